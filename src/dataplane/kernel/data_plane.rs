@@ -14,7 +14,9 @@ use std::{collections::BTreeMap, future::Future, io, path::PathBuf, time::Durati
 pub enum DataPlaneError {
     /// `ip_vs` is neither loaded nor loadable.
     #[error(
-        "IPVS is not available and `modprobe ip_vs` failed ({modprobe}): install the kernel modules ({packages}), or remove the `director` role from this node's agent.toml",
+        "IPVS is not available and `modprobe ip_vs` failed ({modprobe}): install the \
+         kernel modules ({packages}), or remove the `director` role from this node's \
+         agent.toml",
         packages = MODULE_PACKAGES
     )]
     NoIpvs {
@@ -49,7 +51,9 @@ pub enum DataPlaneError {
     #[error(transparent)]
     Interface(super::io::address::AddressError),
     #[error(
-        "cannot decapsulate GUE without the kernel module `fou`: load it with `modprobe fou`, and run `lvs-agent configure` to load it at boot; if it is missing, install the kernel modules ({packages})",
+        "cannot decapsulate GUE without the kernel module `fou`: load it with \
+         `modprobe fou`, and run `lvs-agent configure` to load it at boot; if it is \
+         missing, install the kernel modules ({packages})",
         packages = MODULE_PACKAGES
     )]
     NoFou,

@@ -266,10 +266,10 @@ fn perform(kernel: &mut KernelState, step: &Step) -> Result<(), i32> {
             kernel.original_settings.entry(name.clone()).or_insert(before);
         }
         Step::Setting(SettingStep::Restore(name)) => {
-            if let (Some(present), Some(former)) =
+            if let (Some(present), Some(original)) =
                 (kernel.settings.get_mut(name), kernel.original_settings.remove(name))
             {
-                *present = former;
+                *present = original;
             }
         }
         Step::Route(RouteStep::Add(route)) => {

@@ -113,7 +113,16 @@ struct Deadlines {
     armed: BootInstant,
 }
 
-/// The desired fence, and the one last written to the kernel.
+/// The desired fence, and the one last written to the kernel. Each VIP moves through these states:
+///
+/// ```text
+///            open            close
+///  Absent ────────▶ Open ───────────▶ Closed
+///    ▲               │  ◀───────────    │
+///    │               │       open       │
+///    └───────────────┴──────────────────┘
+///       forget, or the address lifetime has run out
+/// ```
 #[derive(Clone, Debug, Default)]
 pub struct FenceState {
     wanted: Tables,

@@ -109,9 +109,9 @@ impl Listing {
         let mut tables = tables.into_iter();
         let mut all = tables.next()?;
         let mut services: BTreeMap<_, ListedService> = BTreeMap::new();
-        let mut stands_still = all.counters_frozen;
+        let mut counters_frozen = all.counters_frozen;
         let others = tables.flat_map(|table| {
-            stands_still |= table.counters_frozen;
+            counters_frozen |= table.counters_frozen;
             table.services
         });
         for service in std::mem::take(&mut all.services).into_iter().chain(others) {
@@ -120,11 +120,7 @@ impl Listing {
                 Entry::Occupied(mut known) => known.get_mut().add(service),
             }
         }
-        Some(Listing {
-            services: services.into_values().collect(),
-            counters_frozen: stands_still,
-            ..all
-        })
+        Some(Listing { services: services.into_values().collect(), counters_frozen, ..all })
     }
 }
 

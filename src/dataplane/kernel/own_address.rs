@@ -142,25 +142,36 @@ fn given(
     let refuse = |reason: String| Err(network.failure(reason));
     if address.is_loopback() || is_link_local(address) {
         return refuse(format!(
-            "{address} is not reachable from other machines: use an address that all nodes can reach"
+            "{address} is not reachable from other machines: use an address that all \
+             nodes can reach"
         ));
     }
     let found = network.addresses.iter().find(|found| found.address == address);
     let mut warnings = Vec::new();
     match found.map(|found| (found, found.address_kind)) {
-        None => warnings.push(format!("{address} is not configured on this machine: the agent will wait for it")),
+        None => warnings.push(format!(
+            "{address} is not configured on this machine: the agent will wait for it"
+        )),
         Some((found, AddressKind::Vip)) => {
-            return refuse(format!("{address} on {} is a VIP and can move: use the machine's own address", found.interface));
+            return refuse(format!(
+                "{address} on {} is a VIP and can move: use the machine's own address",
+                found.interface
+            ));
         }
         Some((_, AddressKind::Loopback)) => {
-            return refuse(format!("{address} is on lo, which holds the VIPs of real servers: use the address of a network interface"));
+            return refuse(format!(
+                "{address} is on lo, which holds the VIPs of real servers: use the address \
+                 of a network interface"
+            ));
         }
         Some((found, AddressKind::PointToPoint)) => warnings.push(format!(
-            "{} is a point-to-point link: it cannot carry VIPs or traffic from directors to real servers",
+            "{} is a point-to-point link: it cannot carry VIPs or traffic from directors \
+             to real servers",
             found.interface
         )),
         Some((found, AddressKind::HostWithLifetime)) => warnings.push(format!(
-            "{address}/{} on {} has a lifetime: if it is a VIP and not from DHCP, use the machine's own address",
+            "{address}/{} on {} has a lifetime: if it is a VIP and not from DHCP, use the \
+             machine's own address",
             found.prefix, found.interface
         )),
         Some((_, AddressKind::Own | AddressKind::LinkScope)) => {}

@@ -307,7 +307,8 @@ pub struct Dest {
     pub upper_threshold: u32,
     /// Resume scheduling below this many connections.
     pub lower_threshold: u32,
-    /// Its connections keep their conntrack entry, which source NAT needs. IPv4 only; listings do not show it.
+    /// Its connections keep their conntrack entry, which source NAT needs. IPv4 only; listings do
+    /// not show it.
     #[serde(skip)]
     pub conntrack: bool,
 }

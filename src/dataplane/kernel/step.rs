@@ -78,7 +78,8 @@ impl Step {
 
     /// Returns true if this step starts the backup sync daemon.
     pub fn starts_backup_daemon(&self) -> bool {
-        matches!(self, Step::Setting(SettingStep::Set(name, _)) if *name == settings::SYNC_DAEMONS[1])
+        let [_, backup] = settings::SYNC_DAEMONS;
+        matches!(self, Step::Setting(SettingStep::Set(name, _)) if name == backup)
     }
 
     /// Returns true if this step must be skipped once `failed` has failed.

@@ -40,7 +40,8 @@ const STATES: [(Protocol, &str, u16); 5] = [
     (Protocol::Sctp, "ESTABLISHED", 8),
 ];
 
-/// The states of a handshake. The kernel does not sync them, but a VIP may move in the middle of one.
+/// The states of a handshake. The kernel does not sync them, but a VIP may move in the middle of
+/// one.
 const HANDSHAKE_STATES: [(Protocol, &str, u16); 7] = [
     (Protocol::Tcp, "SYN_RECV", 3),
     (Protocol::Sctp, "INIT1", 1),
@@ -385,7 +386,8 @@ mod tests {
     fn server_of_another_family_is_left_out() {
         assert_eq!(
             synced(
-                "TCP 0A000009 0FA0 0A000064 0050 2001:0db8:0000:0000:0000:0000:0000:0021 0050 ESTABLISHED 900"
+                "TCP 0A000009 0FA0 0A000064 0050 2001:0db8:0000:0000:0000:0000:0000:0021 \
+                 0050 ESTABLISHED 900"
             ),
             None
         );

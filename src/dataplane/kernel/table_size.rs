@@ -111,12 +111,14 @@ impl fmt::Display for TableProblem {
                     (1_u64 << table.bits, OVERLOADED_PER_BUCKET << table.bits);
                 write!(
                     f,
-                    "the IPVS connection table has reached {connections} entries in {buckets} buckets, which slows every packet"
+                    "the IPVS connection table has reached {connections} entries in \
+                     {buckets} buckets, which slows every packet"
                 )
             }
             Self::ConntrackNearlyFull { limit } => write!(
                 f,
-                "the conntrack table has reached {NEARLY_FULL_PERCENT}% of its {limit} entries; when it is full, new connections are dropped"
+                "the conntrack table has reached {NEARLY_FULL_PERCENT}% of its {limit} \
+                 entries; when it is full, new connections are dropped"
             ),
         }
     }
@@ -148,11 +150,13 @@ impl Problem for TableProblem {
                 };
                 if table.built_in {
                     format!(
-                        "add `ip_vs.{PARAMETER}={bits}` to the kernel command line{limit} and reboot"
+                        "add `ip_vs.{PARAMETER}={bits}` to the kernel command line{limit} \
+                         and reboot"
                     )
                 } else {
                     format!(
-                        "set `options ip_vs {PARAMETER}={bits}` in /etc/modprobe.d{limit} and reboot"
+                        "set `options ip_vs {PARAMETER}={bits}` in /etc/modprobe.d{limit} \
+                         and reboot"
                     )
                 }
             }

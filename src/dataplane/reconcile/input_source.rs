@@ -2,7 +2,7 @@
 //! dispatcher derives from it.
 
 use super::ReconcileInputs;
-use lvs_model::{Service, VipName, shared::Shared, state::ClusterState};
+use lvs_model::{VipName, state::ClusterState};
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tokio::{
     sync::watch::{self, error::RecvError},
@@ -82,33 +82,6 @@ impl InputSource {
     pub(super) async fn next(&mut self) -> Result<ReconcileInputs, RecvError> {
         self.changed().await?;
         Ok(self.take().await)
-    }
-}
-
-impl ReconcileInputs {
-    /// Returns true if `newer` may be applied before the dispatcher has passed it on.
-    ///
-    /// It may not if the change affects the guard, which must act first. The guard tracks members,
-    /// VIP groups, which groups have services, and which this node serves. Nor may new verdicts
-    /// after a period without a leader: the dispatcher first compares them with the current check
-    /// results.
-    fn is_compatible_with(&self, newer: &ClusterState) -> bool {
-        let (current, old, new) = (&self.state, &self.state.rules, &newer.rules);
-        if self.is_leaderless && newer.verdicts != current.verdicts {
-            return false;
-        }
-        let is_here = |service: &Service| {
-            service.servers.values().any(|server| newer.is_server_at(server, self.address))
-        };
-        let is_compatible = |(old, new): (&Shared<Service>, &Shared<Service>)| {
-            new.is_same(old)
-                || (&new.name, &new.vip) == (&old.name, &old.vip) && !is_here(new) && !is_here(old)
-        };
-        (&newer.cluster_id, &newer.nodes) == (&current.cluster_id, &current.nodes)
-            && (new.is_same(old)
-                || (&new.vips, &new.ipvs) == (&old.vips, &old.ipvs)
-                    && new.services.len() == old.services.len()
-                    && old.services.values().zip(new.services.values()).all(is_compatible))
     }
 }
 

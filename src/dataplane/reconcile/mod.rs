@@ -1,7 +1,10 @@
 //! The reconciler: keeps this node's kernel in line with the cluster configuration.
 //!
-//! [`ServiceCache`] computes the desired state, [`plan`] computes the steps to reach it, and
-//! [`run`] is the loop that executes them.
+//! - `desired` computes the desired state. `desired/decide.rs` takes servers in and out of
+//!   rotation, with `weight`, `slow_start` and `reachability`.
+//! - `plan` computes the steps from the observed to the desired state.
+//! - `task` is the loop that executes them, fed by `input_source`.
+//! - `io` records which VIPs the agent owns, and withdraws a node.
 
 mod claims;
 mod connections;
@@ -26,7 +29,6 @@ mod slow_start;
 mod task;
 mod unprogrammed;
 mod weight;
-mod withdraw;
 
 pub use connections::{ServerConnections, connections};
 pub use desired::{
@@ -35,7 +37,7 @@ pub use desired::{
 pub use differences::differences;
 pub use director_link::DirectorLink;
 pub use input_source::InputSource;
-pub use io::{Owned, RestoreError, restore_kernel};
+pub use io::{Owned, RestoreError, WithdrawError, restore_kernel, withdraw};
 pub use local_clients::LocalClientsRefused;
 pub use own_decisions::OwnDecisions;
 pub use plan::{foreign_services, plan};
@@ -48,18 +50,18 @@ pub use slow_start::SlowStart;
 pub use task::{POLL_INTERVAL, run};
 pub use unprogrammed::Unprogrammed;
 pub use weight::takes_new;
-pub use withdraw::{WithdrawError, withdraw};
 
 use crate::kernel::{IpvsUse, KernelState, ServiceKey};
 use lvs_base::clock::BootInstant;
 use lvs_model::{
-    NodeName, Ownership, Role, Roles, ServiceName, VipName,
+    NodeName, Ownership, Role, Roles, Service, ServiceName, VipName,
+    shared::Shared,
     state::{ClusterState, Target},
     verdict::{DynamicWeights, LocalVerdicts, Observation},
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
-    net::IpAddr,
+    net::{IpAddr, Ipv4Addr},
     sync::Arc,
 };
 
@@ -116,6 +118,60 @@ impl ReconcileInputs {
     fn ipvs_use(&self) -> IpvsUse {
         let needed = self.roles.has(Role::Director) && !self.state.rules.services.is_empty();
         if needed { IpvsUse::Required } else { IpvsUse::IfLoaded }
+    }
+
+    /// The inputs that all directors share, without any director's own probes or VIPs.
+    pub fn for_any_director(
+        state: Arc<ClusterState>,
+        vips_ready: BTreeMap<NodeName, VipsReady>,
+        weights: Arc<DynamicWeights>,
+    ) -> Self {
+        Self {
+            loaded: true,
+            roles: Roles::new([Role::Director]).expect("the set of roles is not empty"),
+            // An address that matches no server.
+            address: Ipv4Addr::UNSPECIFIED.into(),
+            state,
+            vips_ready: Arc::new(vips_ready),
+            weights,
+            own: Arc::default(),
+            local_verdicts: Arc::default(),
+            is_leaderless: false,
+            ownership: Ownership::new(),
+            in_transit: BTreeSet::new(),
+            kept_whole: BTreeSet::new(),
+            in_grace: BTreeSet::new(),
+            sync_interface: None,
+            virtual_mac_parents: BTreeSet::new(),
+            directors: BTreeMap::new(),
+        }
+    }
+
+    /// Returns true if `newer` may be applied before the dispatcher has passed it on.
+    ///
+    /// It may not if the change affects the guard, which must act first. The guard tracks members,
+    /// VIP groups, which groups have services, and which this node serves. Nor may new verdicts
+    /// after a period without a leader: the dispatcher first compares them with the current check
+    /// results.
+    fn is_compatible_with(&self, newer: &ClusterState) -> bool {
+        let (current, old, new) = (&self.state, &self.state.rules, &newer.rules);
+        if self.is_leaderless && newer.verdicts != current.verdicts {
+            return false;
+        }
+        let is_served = |service: &Service| {
+            service.servers.values().any(|server| newer.is_server_at(server, self.address))
+        };
+        let is_compatible = |(old, new): (&Shared<Service>, &Shared<Service>)| {
+            new.is_same(old)
+                || (&new.name, &new.vip) == (&old.name, &old.vip)
+                    && !is_served(new)
+                    && !is_served(old)
+        };
+        (&newer.cluster_id, &newer.nodes) == (&current.cluster_id, &current.nodes)
+            && (new.is_same(old)
+                || (&new.vips, &new.ipvs) == (&old.vips, &old.ipvs)
+                    && new.services.len() == old.services.len()
+                    && old.services.values().zip(new.services.values()).all(is_compatible))
     }
 }
 

@@ -13,13 +13,14 @@ impl fmt::Display for ReturnLimit {
         match &self.0 {
             FilterLimit::NoNftables(error) => write!(
                 f,
-                "NAT responses are routed by source port, which breaks path MTU discovery, wildcard UDP sockets, containers \
-                 and ports that VIP groups share ({error})"
+                "NAT responses are routed by source port, which breaks path MTU discovery, \
+                 wildcard UDP sockets, containers and ports that VIP groups share ({error})"
             ),
             FilterLimit::NoConntrack(error) => {
                 write!(
                     f,
-                    "NAT responses from ports that containers publish do not return through the director ({error})"
+                    "NAT responses from ports that containers publish do not return \
+                     through the director ({error})"
                 )
             }
         }

@@ -25,6 +25,16 @@ pub struct SlowStart {
 }
 
 /// A server's slow start phase.
+///
+/// ```text
+///             in rotation          leaves rotation
+///  (unknown) ────────────▶ Full ──────────────────▶ Out ◀── down, drained or disabled when unknown
+///      │                    ▲                       │ ▲
+///      │           duration │               returns │ │ leaves rotation
+///      │           is over  │                       ▼ │
+///      │                    └───────────────────── Ramping
+///      └── partial weight in the kernel at start ──▶
+/// ```
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Phase {
     /// It has its full weight.
@@ -133,7 +143,10 @@ impl SlowStart {
     ) -> bool {
         let percent =
             percent_from_kernel(service, full, weight_in_kernel(service, None, requested.0.into()));
-        matches!(self.servers.get(target), Some(Phase::Ramping { resumed_at: Some(resumed_at), .. }) if Some(*resumed_at) == percent)
+        matches!(
+            self.servers.get(target),
+            Some(Phase::Ramping { resumed_at: Some(at), .. }) if Some(*at) == percent
+        )
     }
 
     /// Records the current decisions.

@@ -103,7 +103,7 @@ pub async fn run<P: DataPlane, C: Clock>(
             let observed = tokio::select! {
                 // Reading is cancel-safe, so a withdrawal does not wait for a large table.
                 () = cancel.cancelled() => return,
-                observed = reconciler.read_kernel(&current, found, &clock, source.clone()) => observed,
+                read = reconciler.read_kernel(&current, found, &clock, source.clone()) => read,
             };
             let Some(observed) = observed else { continue };
             // Never cancelled midway. Every wait inside has a deadline.
@@ -130,6 +130,16 @@ pub async fn run<P: DataPlane, C: Clock>(
     }
 }
 
+/// The state of the loop. `settled` and `last_checked` say how much is known about the kernel.
+///
+/// ```text
+///              full read, then a pass that leaves only rejected steps
+///  Unsettled ─────────────────────────────────────────────────────────▶ Settled
+///   │   ▲  ◀───────────────────────────────────────────────────────────  │   ▲
+///   └───┘      read error, or a failed step with more left to do         └───┘
+///  retry with backoff                              idle: drift check, then a pass if it finds any
+///                                                  input change: fast path, then a pass
+/// ```
 struct Reconciler<P> {
     plane: P,
     owned: Owned,
@@ -234,11 +244,12 @@ impl<P: DataPlane> Reconciler<P> {
         if found != DriftCheck::Unknown {
             return Some(self.plane.observe_cached(inputs.ipvs_use()).await);
         }
+        let may_abort = self.last_checked.is_some() && self.aborted_reads < MAX_ABORTED_READS;
         let observed = tokio::select! {
             // Cancel-safe: reading changes nothing, and the next `changed` sees a change that is
             // missed here.
             observed = self.plane.observe(inputs.ipvs_use()) => observed,
-            Ok(()) = source.changed(), if self.last_checked.is_some() && self.aborted_reads < MAX_ABORTED_READS => {
+            Ok(()) = source.changed(), if may_abort => {
                 self.aborted_reads += 1;
                 return None;
             }

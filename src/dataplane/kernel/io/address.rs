@@ -1,8 +1,9 @@
-//! Adds, removes and lists interface addresses over rtnetlink, optionally with a kernel lifetime.
+//! The rtnetlink client: adds, removes and lists interface addresses, optionally with a kernel
+//! lifetime, and looks up links and neighbours. Routes, rules and links are changed through it too.
 
 use futures_util::StreamExt as _;
 use lvs_base::clock::{BootClock, BootInstant, Clock};
-use lvs_model::{host_prefix, is_same_network};
+use lvs_model::{Mac, host_prefix, is_same_network};
 use rtnetlink::{
     Handle,
     packet_core::{
@@ -12,6 +13,8 @@ use rtnetlink::{
     packet_route::{
         AddressFamily, RouteNetlinkMessage,
         address::{AddressAttribute, AddressFlags, AddressMessage, AddressProtocol, CacheInfo},
+        link::{LinkAttribute, LinkExtentMask, LinkFlags, LinkMessage},
+        neighbour::{NeighbourAddress, NeighbourAttribute, NeighbourFlags, NeighbourMessage},
     },
 };
 use std::{
@@ -22,9 +25,7 @@ use std::{
     time::Duration,
 };
 
-mod batch;
 mod error;
-mod vrf;
 
 pub use error::AddressError;
 
@@ -42,6 +43,9 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 const READ_GRACE: Duration = Duration::from_millis(20);
 /// An IPv4 address can be on an interface once per prefix length, so at most 33 times.
 const MAX_PREFIXES: usize = 33;
+/// The responses to this many requests easily fit the default receive buffer of 212,992 bytes
+/// (`net.core.rmem_default`).
+const MAX_IN_FLIGHT: usize = 32;
 /// The kernel's value for an infinite lifetime.
 const FOREVER: u32 = u32::MAX;
 
@@ -274,6 +278,115 @@ impl Addresses {
             result => result,
         }
     }
+
+    /// Refreshes `kept` concurrently, then adds `new` one at a time, so that none is requested
+    /// after a stall has outlasted the lease. Continues after errors. Returns the entries of `kept`
+    /// that were missing, and the last error.
+    pub async fn install_all_for<'a>(
+        &self,
+        kept: impl IntoIterator<Item = (&'a str, IpAddr)>,
+        new: impl IntoIterator<Item = (&'a str, IpAddr)>,
+        lease: LeaseLifetime,
+    ) -> (Vec<(&'a str, IpAddr)>, Result<(), AddressError>) {
+        let refreshes = kept.into_iter().map(|(interface, address)| async move {
+            let was_present = self.refresh_for(interface, address, lease).await?;
+            Ok((!was_present).then_some((interface, address)))
+        });
+        let results: Vec<_> =
+            futures_util::stream::iter(refreshes).buffer_unordered(MAX_IN_FLIGHT).collect().await;
+        let (mut missing, mut failed) = (Vec::new(), Ok(()));
+        for result in results {
+            match result {
+                Ok(absent) => missing.extend(absent),
+                Err(error) => failed = Err(error),
+            }
+        }
+        for (interface, address) in new {
+            if let Err(error) = self.install_for(interface, address, lease).await {
+                failed = Err(error);
+            }
+        }
+        (missing, failed)
+    }
+
+    /// Removes the addresses concurrently. Tries all of them and returns the first error.
+    pub async fn remove_all(
+        &self,
+        places: impl IntoIterator<Item = (&str, IpAddr)>,
+    ) -> Result<(), AddressError> {
+        let removals =
+            places.into_iter().map(|(interface, address)| self.remove(interface, address));
+        let results: Vec<_> =
+            futures_util::stream::iter(removals).buffer_unordered(MAX_IN_FLIGHT).collect().await;
+        results.into_iter().collect()
+    }
+
+    /// Returns true if an interface other than `lo` has this address as part of a subnet.
+    pub async fn is_on_network(&self, address: IpAddr) -> Result<bool, AddressError> {
+        let matches = |found: &InstalledAddress| {
+            found.address == address && found.interface != LOOPBACK && !found.is_host()
+        };
+        Ok(self.list().await?.iter().any(matches))
+    }
+
+    /// The MTU of the interface that has this address, if any.
+    pub async fn mtu_at(&self, address: IpAddr) -> Result<Option<u32>, AddressError> {
+        let found = self
+            .list()
+            .await?
+            .into_iter()
+            .find(|found| found.address == address && found.interface != LOOPBACK);
+        let read = found.and_then(|found| {
+            std::fs::read_to_string(format!("/sys/class/net/{}/mtu", found.interface)).ok()
+        });
+        Ok(read.and_then(|text| text.trim().parse().ok()))
+    }
+
+    /// Returns whether the interface is up with a carrier, or `None` if it does not exist.
+    pub async fn has_carrier(&self, interface: &str) -> Result<Option<bool>, AddressError> {
+        let mut all = LinkMessage::default();
+        all.attributes.push(LinkAttribute::ExtMask(vec![LinkExtentMask::SkipStats]));
+        let messages = self
+            .request(RouteNetlinkMessage::GetLink(all), NLM_F_DUMP)
+            .await
+            .map_err(AddressError::Interfaces)?;
+        let named = LinkAttribute::IfName(interface.to_owned());
+        let link = messages.into_iter().find_map(|message| match message {
+            RouteNetlinkMessage::NewLink(link) if link.attributes.contains(&named) => Some(link),
+            _ => None,
+        });
+        Ok(link.map(|link| link.header.flags.contains(LinkFlags::LowerUp)))
+    }
+
+    /// Returns the MAC address of `address` on an interface. If it is unknown, starts resolution
+    /// and returns `None`, so a later call may succeed.
+    pub async fn neighbour(
+        &self,
+        index: u32,
+        address: IpAddr,
+    ) -> Result<Option<Mac>, AddressError> {
+        let known = match self
+            .request(RouteNetlinkMessage::GetNeighbour(neighbour_message(index, address)), 0)
+            .await
+        {
+            Ok(known) => known,
+            Err(unknown) if unknown.kind() == io::ErrorKind::NotFound => Vec::new(),
+            Err(error) => return Err(AddressError::Neighbour(error)),
+        };
+        let mac = known.iter().find_map(|message| match message {
+            RouteNetlinkMessage::NewNeighbour(neighbour) => mac_of(neighbour),
+            _ => None,
+        });
+        if mac.is_none() {
+            let mut wanted = neighbour_message(index, address);
+            wanted.header.flags = NeighbourFlags::Use;
+            let requested = self
+                .request(RouteNetlinkMessage::NewNeighbour(wanted), NLM_F_CREATE | NLM_F_REPLACE)
+                .await;
+            requested.map_err(AddressError::Neighbour)?;
+        }
+        Ok(mac)
+    }
 }
 
 /// Opens a netlink socket. Its task ends when the last handle is dropped.
@@ -360,7 +473,8 @@ pub(super) fn parse_address(
     let (mut proto, mut valid_lft) = (None, None);
     for attribute in &message.attributes {
         match attribute {
-            // On IPv4 `Local` is the address and `Address` its peer; IPv6 mostly has `Address` alone.
+            // On IPv4 `Local` is the address and `Address` its peer; IPv6 mostly has `Address`
+            // alone.
             AddressAttribute::Local(local) => address = Some(*local),
             AddressAttribute::Address(other) => address = address.or(Some(*other)),
             AddressAttribute::Protocol(mark) => proto = Some(u8::from(*mark)),
@@ -405,6 +519,26 @@ pub fn interface_index(interface: &str) -> Result<u32, AddressError> {
 /// A socket for the ioctls that map interface names and indexes. Any kind works.
 pub(super) fn ioctl_socket() -> io::Result<UnixDatagram> {
     UnixDatagram::unbound()
+}
+
+fn neighbour_message(index: u32, address: IpAddr) -> NeighbourMessage {
+    let mut message = NeighbourMessage::default();
+    message.header.ifindex = index;
+    let (family, address) = match address {
+        IpAddr::V4(address) => (AddressFamily::Inet, NeighbourAddress::Inet(address)),
+        IpAddr::V6(address) => (AddressFamily::Inet6, NeighbourAddress::Inet6(address)),
+    };
+    message.header.family = family;
+    message.attributes.push(NeighbourAttribute::Destination(address));
+    message
+}
+
+/// Returns `None` while resolution is pending, or if it has failed.
+fn mac_of(neighbour: &NeighbourMessage) -> Option<Mac> {
+    neighbour.attributes.iter().find_map(|attribute| match attribute {
+        NeighbourAttribute::LinkLayerAddress(bytes) => bytes.as_slice().try_into().ok().map(Mac),
+        _ => None,
+    })
 }
 
 #[cfg(test)]

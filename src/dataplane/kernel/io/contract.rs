@@ -339,9 +339,9 @@ async fn settings_are_set_and_restored<P: DataPlane>(plane: &mut P) {
     execute_ok(plane, &all().chain(all()).map(set).collect::<Vec<_>>()).await;
     let seen = observe(plane).await;
     assert!(seen.satisfies(&ARP_SILENCE) && seen.satisfies(&RESCHEDULING));
-    let former = seen.original_settings.iter().all(|(name, value)| before[name] == *value);
+    let recorded = seen.original_settings.iter().all(|(name, value)| before[name] == *value);
     assert!(
-        former && seen.original_settings.len() == all().count(),
+        recorded && seen.original_settings.len() == all().count(),
         "{:?}",
         seen.original_settings
     );

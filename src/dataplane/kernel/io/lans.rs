@@ -72,7 +72,8 @@ fn each_address(mut visit: impl FnMut(&str, Address)) -> io::Result<()> {
     }
     let mut next = list;
     while !next.is_null() {
-        // SAFETY: getifaddrs(3) has made a list that ends with a null pointer, and it is freed only below.
+        // SAFETY: getifaddrs(3) has made a list that ends with a null pointer, and it is freed only
+        // below.
         let entry = unsafe { &*next };
         // SAFETY: each entry has a NUL-terminated name that lives until the list is freed.
         let name = unsafe { CStr::from_ptr(entry.ifa_name) };

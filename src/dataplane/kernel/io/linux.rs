@@ -4,7 +4,7 @@
 use super::{
     address::{AddressError, Addresses, InstalledAddress, LOOPBACK},
     ipvs::{HashTables, Ipvs, MIN_SLICE, Slices, Summary, size},
-    reply_routes::ReplyFilters,
+    reply_routes::{ReplyFilters, add_reply_route, remove_reply_route, reply_routes},
     settings::Settings,
     table_size::PROC_FILE,
 };
@@ -14,7 +14,7 @@ use crate::kernel::{
     StepFailure, data_plane::skipped_after, hash_order::HashedServices,
 };
 use lvs_base::errors::with_sources;
-use lvs_model::{shared::Shared, tables::fill};
+use lvs_model::shared::Shared;
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
@@ -59,7 +59,7 @@ struct HostState {
     reply_routes: BTreeSet<ReplyRoute>,
     return_path: ReturnPathState,
     settings: BTreeMap<String, String>,
-    former_settings: BTreeMap<String, String>,
+    original_settings: BTreeMap<String, String>,
 }
 
 impl Linux {
@@ -133,7 +133,7 @@ impl Linux {
             reply_routes,
             return_path,
             settings,
-            former_settings,
+            original_settings,
         } = host;
         Ok(KernelState {
             services,
@@ -143,14 +143,14 @@ impl Linux {
             reply_routes,
             return_path,
             settings,
-            original_settings: former_settings,
+            original_settings,
         })
     }
 
     async fn read_host_state(&self) -> Result<HostState, DataPlaneError> {
         let listed = self.addresses.list().await.map_err(DataPlaneError::Addresses)?;
         let reply_routes =
-            self.addresses.reply_routes().await.map_err(DataPlaneError::Addresses)?;
+            reply_routes(&self.addresses).await.map_err(DataPlaneError::Addresses)?;
         let return_path = self.reply_filters.observe(!reply_routes.is_empty(), &listed);
         let (hosts, others): (Vec<_>, Vec<_>) =
             listed.into_iter().partition(InstalledAddress::is_host);
@@ -160,12 +160,12 @@ impl Linux {
         let (on_loopback, on_other_links): (Vec<_>, Vec<_>) =
             others.into_iter().partition(|installed| installed.interface == LOOPBACK);
         let on_loopback = on_loopback.into_iter().map(|installed| installed.address);
-        let former_settings = self.settings.original_values()?;
+        let original_settings = self.settings.original_values()?;
         let ipv4 = on_other_links.iter().filter(|installed| installed.address.is_ipv4());
         let mut settings = self
             .settings
             .rp_filters(ipv4.map(|installed| installed.interface.as_str()).collect())?;
-        settings.extend(self.settings.current_values(&former_settings).await?);
+        settings.extend(self.settings.current_values(&original_settings).await?);
         Ok(HostState {
             lo_addresses: on_lo.map(|installed| installed.address).collect(),
             lo_networks: on_loopback
@@ -178,7 +178,7 @@ impl Linux {
             reply_routes,
             return_path,
             settings,
-            former_settings,
+            original_settings,
         })
     }
 
@@ -195,9 +195,9 @@ impl Linux {
             StepError::Failed(with_sources(&error))
         }
         match step {
-            RouteStep::Add(route) => self.addresses.add_reply_route(route).await.map_err(failed),
+            RouteStep::Add(route) => add_reply_route(&self.addresses, route).await.map_err(failed),
             RouteStep::Remove(route) => {
-                self.addresses.remove_reply_route(route).await.map_err(failed)
+                remove_reply_route(&self.addresses, route).await.map_err(failed)
             }
             RouteStep::SetFilter(family, filter) => {
                 self.reply_filters.install(*family, filter).map_err(failed)
@@ -303,15 +303,6 @@ fn changed(mut tables: Tables, steps: &[&IpvsStep], failed: &[StepFailure]) -> O
     for step in steps {
         if pending_failures.next_if(|failure| failure.step.ipvs() == Some(*step)).is_none() {
             step.apply_to(&mut tables);
-        }
-    }
-    // A mostly new map was filled in key order, which leaves its nodes half empty. Repack it.
-    for service_steps in steps.chunk_by(|one, next| one.service() == next.service()) {
-        if let Some(service) = tables
-            .get_mut(service_steps[0].service())
-            .filter(|service| service_steps.len() > service.dests.len() / 2)
-        {
-            fill(&mut service.dests);
         }
     }
     (!failed.iter().any(|failure| failure.invalidates_cache(&tables))).then_some(tables)

@@ -1,4 +1,11 @@
-//! Linux implementation: netlink, addresses, routes, sysctls and process capabilities.
+//! The Linux implementation of the data plane, and the kernel access that other crates need.
+//!
+//! - `linux` implements `DataPlane` with the modules below.
+//! - `ipvs` talks to IPVS over generic netlink and /proc.
+//! - `address` is the rtnetlink client. `reply_routes`, `routing_entries`, `tunnels`,
+//!   `virtual_links` and `vrf` use it for routes, rules and links, and `changes` follows events.
+//! - `nft` writes the agent's nftables tables, and `fence` the ones that enforce leases.
+//! - `settings` sets and restores sysctls and other settings.
 
 pub mod address;
 pub mod changes;
@@ -6,11 +13,10 @@ pub mod changes;
 mod contract;
 pub mod fence;
 mod ipv6_tables;
-pub mod ipvs;
+mod ipvs;
 pub mod lans;
 mod linux;
 mod modules;
-mod neighbours;
 mod network;
 mod nft;
 mod own_address;
@@ -26,23 +32,33 @@ pub mod table_size;
 pub(crate) mod tests;
 mod tunnels;
 mod virtual_links;
+mod vrf;
 
 pub use ipv6_tables::{ipv6_routes, own_ipv6_addresses};
-pub use ipvs::{ImportResult, Ipvs, connections, connections_to, load_modules, sample_connections};
+pub use ipvs::{
+    ImportResult, Ipvs, connections, connections_to, import_connections, load_modules,
+    sample_connections,
+};
+#[cfg(feature = "testing")]
+pub use ipvs::{frame, wire};
 pub use linux::{Linux, capabilities};
 pub use modules::Modules;
-pub use network::{is_own, is_unresolvable};
+pub use network::{is_own, is_unresolvable, node_network};
 pub use nft::{
     Firewall,
     handover::{HandoverRules, HandoverTable},
     probe_bypass,
 };
-pub use own_address::primary_name;
+pub use own_address::{host_network, primary_name};
 pub use packet::{
     ETH_P_ARP, ETH_P_IPV6, PacketSocket, arp_socket, hardware_address, link_address,
     neighbour_socket,
 };
+pub use routing_entries::{add_routing_entry, remove_routing_entry, remove_stale_routing_entries};
 pub use secondaries::PromoteSecondaries;
 pub use settings::ipvs_sysctls;
 pub use sync_beacon::{Beacon, BeaconSocket};
-pub use virtual_links::{parent_index, virtual_link};
+pub use virtual_links::{
+    create_virtual_link, delete_stale_virtual_links, delete_virtual_link, parent_index,
+    virtual_link,
+};

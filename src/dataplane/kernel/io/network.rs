@@ -4,6 +4,7 @@ use super::{
     address::{AddressError, Addresses, InstalledAddress, LOOPBACK, MARK},
     tunnels::is_without_arp,
     virtual_links::parent_index,
+    vrf::vrf_tables,
 };
 use crate::kernel::own_address::is_link_local;
 use lvs_model::NodeNetwork;
@@ -11,7 +12,7 @@ use rtnetlink::{
     packet_core::NLM_F_DUMP,
     packet_route::{
         RouteNetlinkMessage,
-        link::{LinkAttribute, LinkExtentMask, LinkFlags, LinkMessage, Prop},
+        link::{LinkAttribute, LinkExtentMask, LinkMessage, Prop},
     },
 };
 use std::{collections::BTreeSet, net::IpAddr};
@@ -20,86 +21,46 @@ use std::{collections::BTreeSet, net::IpAddr};
 /// rejects.
 pub(super) const INTERFACES: &str = "/proc/self/net/dev";
 
-impl Addresses {
-    pub async fn network(&self) -> Result<NodeNetwork, AddressError> {
-        let text = std::fs::read_to_string(INTERFACES).map_err(AddressError::Interfaces)?;
-        let mut interfaces = names(&text);
-        interfaces.extend(self.alternative_names().await?);
-        let permanent = self.list().await?.into_iter().filter(is_permanent);
-        let (published, others): (Vec<_>, Vec<_>) =
-            permanent.partition(|found| is_own(found) && !is_unresolvable(found));
-        let addresses = published.into_iter().map(|found| found.address).collect();
-        let in_vrf = self.vrf_tables().await?.into_keys().collect();
-        Ok(NodeNetwork {
-            interfaces,
-            in_vrf,
-            addresses,
-            more_addresses: !others.is_empty(),
-            ..NodeNetwork::default()
-        })
-    }
+/// The interfaces and permanent addresses of this network namespace.
+pub async fn node_network(netlink: &Addresses) -> Result<NodeNetwork, AddressError> {
+    let text = std::fs::read_to_string(INTERFACES).map_err(AddressError::Interfaces)?;
+    let mut interfaces = names(&text);
+    interfaces.extend(alternative_names(netlink).await?);
+    let permanent = netlink.list().await?.into_iter().filter(is_permanent);
+    let (published, others): (Vec<_>, Vec<_>) =
+        permanent.partition(|found| is_own(found) && !is_unresolvable(found));
+    let addresses = published.into_iter().map(|found| found.address).collect();
+    let in_vrf = vrf_tables(netlink).await?.into_keys().collect();
+    Ok(NodeNetwork {
+        interfaces,
+        in_vrf,
+        addresses,
+        more_addresses: !others.is_empty(),
+        ..NodeNetwork::default()
+    })
+}
 
-    /// Returns true if an interface other than `lo` has this address as part of a subnet.
-    pub async fn is_on_network(&self, address: IpAddr) -> Result<bool, AddressError> {
-        let matches = |found: &InstalledAddress| {
-            found.address == address && found.interface != LOOPBACK && !found.is_host()
-        };
-        Ok(self.list().await?.iter().any(matches))
-    }
-
-    /// The MTU of the interface that has this address, if any.
-    pub async fn mtu_at(&self, address: IpAddr) -> Result<Option<u32>, AddressError> {
-        let found = self
-            .list()
-            .await?
-            .into_iter()
-            .find(|found| found.address == address && found.interface != LOOPBACK);
-        let read = found.and_then(|found| {
-            std::fs::read_to_string(format!("/sys/class/net/{}/mtu", found.interface)).ok()
-        });
-        Ok(read.and_then(|text| text.trim().parse().ok()))
-    }
-
-    /// Returns whether the interface is up with a carrier, or `None` if it does not exist.
-    pub async fn has_carrier(&self, interface: &str) -> Result<Option<bool>, AddressError> {
-        let mut all = LinkMessage::default();
-        all.attributes.push(LinkAttribute::ExtMask(vec![LinkExtentMask::SkipStats]));
-        let messages = self
-            .request(RouteNetlinkMessage::GetLink(all), NLM_F_DUMP)
-            .await
-            .map_err(AddressError::Interfaces)?;
-        let is_named = |attribute: &LinkAttribute| matches!(attribute, LinkAttribute::IfName(name) if name == interface);
-        let link = messages.into_iter().find_map(|message| match message {
-            RouteNetlinkMessage::NewLink(link) if link.attributes.iter().any(is_named) => {
-                Some(link)
-            }
-            _ => None,
-        });
-        Ok(link.map(|link| link.header.flags.contains(LinkFlags::LowerUp)))
-    }
-
-    /// Alternative names (`ip link property`), which the kernel accepts like names.
-    async fn alternative_names(&self) -> Result<BTreeSet<String>, AddressError> {
-        let mut all = LinkMessage::default();
-        all.attributes.push(LinkAttribute::ExtMask(vec![LinkExtentMask::SkipStats]));
-        let messages = self
-            .request(RouteNetlinkMessage::GetLink(all), NLM_F_DUMP)
-            .await
-            .map_err(AddressError::Interfaces)?;
-        let links = messages.into_iter().filter_map(|message| match message {
-            RouteNetlinkMessage::NewLink(link) => Some(link.attributes),
-            _ => None,
-        });
-        let properties = links.flatten().filter_map(|attribute| match attribute {
-            LinkAttribute::PropList(properties) => Some(properties),
-            _ => None,
-        });
-        let names = properties.flatten().filter_map(|property| match property {
-            Prop::AltIfName(name) => Some(name),
-            _ => None,
-        });
-        Ok(names.collect())
-    }
+/// Alternative names (`ip link property`), which the kernel accepts like names.
+async fn alternative_names(netlink: &Addresses) -> Result<BTreeSet<String>, AddressError> {
+    let mut all = LinkMessage::default();
+    all.attributes.push(LinkAttribute::ExtMask(vec![LinkExtentMask::SkipStats]));
+    let messages = netlink
+        .request(RouteNetlinkMessage::GetLink(all), NLM_F_DUMP)
+        .await
+        .map_err(AddressError::Interfaces)?;
+    let links = messages.into_iter().filter_map(|message| match message {
+        RouteNetlinkMessage::NewLink(link) => Some(link.attributes),
+        _ => None,
+    });
+    let properties = links.flatten().filter_map(|attribute| match attribute {
+        LinkAttribute::PropList(properties) => Some(properties),
+        _ => None,
+    });
+    let names = properties.flatten().filter_map(|property| match property {
+        Prop::AltIfName(name) => Some(name),
+        _ => None,
+    });
+    Ok(names.collect())
 }
 
 /// Parses /proc/net/dev: two header lines, then a name, a colon and counters per interface. Skips
@@ -178,7 +139,7 @@ mod tests {
     #[tokio::test]
     async fn network_lists_loopback_but_not_its_address() {
         let (addresses, localhost) = (Addresses::open().unwrap(), IpAddr::from([127, 0, 0, 1]));
-        let network = addresses.network().await.unwrap();
+        let network = node_network(&addresses).await.unwrap();
         assert!(network.interfaces.contains(LOOPBACK) && !network.more, "{network:?}");
         assert!(
             !network.addresses.contains(&localhost)

@@ -1,7 +1,10 @@
 //! Reads the interfaces, addresses and default routes from which the node's address is chosen.
 
-use super::address::{
-    AddressError, Addresses, InstalledAddress, LOOPBACK, MARK, ioctl_socket, parse_address,
+use super::{
+    address::{
+        AddressError, Addresses, InstalledAddress, LOOPBACK, MARK, ioctl_socket, parse_address,
+    },
+    network::node_network,
 };
 use crate::kernel::{
     Family,
@@ -20,30 +23,26 @@ use rtnetlink::{
 };
 use std::{net::IpAddr, os::unix::net::UnixDatagram};
 
-impl Addresses {
-    pub async fn host_network(&self) -> Result<HostNetwork, AddressError> {
-        let socket = ioctl_socket().map_err(AddressError::List)?;
-        let all = RouteNetlinkMessage::GetAddress(AddressMessage::default());
-        let addresses = self.request(all, NLM_F_DUMP).await.map_err(AddressError::List)?;
-        let mut routes = Vec::new();
-        for family in [AddressFamily::Inet, AddressFamily::Inet6] {
-            let mut all = RouteMessage::default();
-            all.header.address_family = family;
-            let listed = self.request(RouteNetlinkMessage::GetRoute(all), NLM_F_DUMP).await;
-            routes.extend(listed.map_err(AddressError::Routes)?);
-        }
-        Ok(HostNetwork {
-            interfaces: self.network().await?.interfaces,
-            addresses: addresses
-                .iter()
-                .filter_map(|message| host_address(&socket, message))
-                .collect(),
-            default_routes: routes
-                .iter()
-                .flat_map(|message| default_routes_of(&socket, message))
-                .collect(),
-        })
+/// Reads all addresses and default routes.
+pub async fn host_network(netlink: &Addresses) -> Result<HostNetwork, AddressError> {
+    let socket = ioctl_socket().map_err(AddressError::List)?;
+    let all = RouteNetlinkMessage::GetAddress(AddressMessage::default());
+    let addresses = netlink.request(all, NLM_F_DUMP).await.map_err(AddressError::List)?;
+    let mut routes = Vec::new();
+    for family in [AddressFamily::Inet, AddressFamily::Inet6] {
+        let mut all = RouteMessage::default();
+        all.header.address_family = family;
+        let listed = netlink.request(RouteNetlinkMessage::GetRoute(all), NLM_F_DUMP).await;
+        routes.extend(listed.map_err(AddressError::Routes)?);
     }
+    Ok(HostNetwork {
+        interfaces: node_network(netlink).await?.interfaces,
+        addresses: addresses.iter().filter_map(|message| host_address(&socket, message)).collect(),
+        default_routes: routes
+            .iter()
+            .flat_map(|message| default_routes_of(&socket, message))
+            .collect(),
+    })
 }
 
 /// Resolves an alternative interface name to the primary one. `None` if there is no such interface.
@@ -165,7 +164,7 @@ mod tests {
 
     #[tokio::test]
     async fn host_network_classifies_loopback() {
-        let network = Addresses::open().unwrap().host_network().await.unwrap();
+        let network = host_network(&Addresses::open().unwrap()).await.unwrap();
         let loopback =
             network.addresses.iter().find(|found| found.address == IpAddr::from([127, 0, 0, 1]));
         assert_eq!(

@@ -36,108 +36,111 @@ const TABLE_BASE: u32 = 0x4c00_0000;
 /// kernel would then choose the rule's source.
 const FINDS_SOURCE: u32 = 0x1_0000;
 
-impl Addresses {
-    /// The agent's reply routes, including those of earlier releases.
-    pub async fn reply_routes(&self) -> Result<BTreeSet<ReplyRoute>, AddressError> {
-        let mut rules = Vec::new();
-        for family in [AddressFamily::Inet, AddressFamily::Inet6] {
-            let mut all = RuleMessage::default();
-            all.header.family = family;
-            let response = self
-                .request(RouteNetlinkMessage::GetRule(all), NLM_F_DUMP)
-                .await
-                .map_err(AddressError::Routes)?;
-            rules.extend(response.into_iter().filter_map(|message| match message {
-                RouteNetlinkMessage::NewRule(rule) => read_rule(&rule),
-                _ => None,
-            }));
-        }
-        if rules.is_empty() {
-            return Ok(BTreeSet::new());
-        }
-        let gateways = self.gateways().await?;
-        let with_gateway = |(table, route): (u32, ReplyRoute)| ReplyRoute {
-            gateway: gateways.get(&table).copied().unwrap_or(route.gateway),
-            ..route
-        };
-        Ok(rules.into_iter().map(with_gateway).collect())
+/// The agent's reply routes, including those of earlier releases.
+pub async fn reply_routes(netlink: &Addresses) -> Result<BTreeSet<ReplyRoute>, AddressError> {
+    let mut rules = Vec::new();
+    for family in [AddressFamily::Inet, AddressFamily::Inet6] {
+        let mut all = RuleMessage::default();
+        all.header.family = family;
+        let response = netlink
+            .request(RouteNetlinkMessage::GetRule(all), NLM_F_DUMP)
+            .await
+            .map_err(AddressError::Routes)?;
+        rules.extend(response.into_iter().filter_map(|message| match message {
+            RouteNetlinkMessage::NewRule(rule) => read_rule(&rule),
+            _ => None,
+        }));
     }
+    if rules.is_empty() {
+        return Ok(BTreeSet::new());
+    }
+    let gateways = gateways(netlink).await?;
+    let with_gateway = |(table, route): (u32, ReplyRoute)| ReplyRoute {
+        gateway: gateways.get(&table).copied().unwrap_or(route.gateway),
+        ..route
+    };
+    Ok(rules.into_iter().map(with_gateway).collect())
+}
 
-    /// The gateway of each of the agent's tables.
-    async fn gateways(&self) -> Result<BTreeMap<u32, IpAddr>, AddressError> {
-        let mut gateways = BTreeMap::new();
-        for family in [AddressFamily::Inet, AddressFamily::Inet6] {
-            let mut all = RouteMessage::default();
-            all.header.address_family = family;
-            let response = self
-                .request(RouteNetlinkMessage::GetRoute(all), NLM_F_DUMP)
-                .await
-                .map_err(AddressError::Routes)?;
-            for message in response {
-                let RouteNetlinkMessage::NewRoute(route) = message else { continue };
-                if route.header.protocol != RouteProtocol::from(MARK) {
-                    continue;
-                }
-                let (mut table, mut gateway) = (None, None);
-                for attribute in &route.attributes {
-                    match attribute {
-                        RouteAttribute::Table(number) => table = Some(*number),
-                        RouteAttribute::Gateway(RouteAddress::Inet(address)) => {
-                            gateway = Some(IpAddr::V4(*address))
-                        }
-                        RouteAttribute::Gateway(RouteAddress::Inet6(address)) => {
-                            gateway = Some(IpAddr::V6(*address))
-                        }
-                        _ => {}
+/// The gateway of each of the agent's tables.
+async fn gateways(netlink: &Addresses) -> Result<BTreeMap<u32, IpAddr>, AddressError> {
+    let mut gateways = BTreeMap::new();
+    for family in [AddressFamily::Inet, AddressFamily::Inet6] {
+        let mut all = RouteMessage::default();
+        all.header.address_family = family;
+        let response = netlink
+            .request(RouteNetlinkMessage::GetRoute(all), NLM_F_DUMP)
+            .await
+            .map_err(AddressError::Routes)?;
+        for message in response {
+            let RouteNetlinkMessage::NewRoute(route) = message else { continue };
+            if route.header.protocol != RouteProtocol::from(MARK) {
+                continue;
+            }
+            let (mut table, mut gateway) = (None, None);
+            for attribute in &route.attributes {
+                match attribute {
+                    RouteAttribute::Table(number) => table = Some(*number),
+                    RouteAttribute::Gateway(RouteAddress::Inet(address)) => {
+                        gateway = Some(IpAddr::V4(*address))
                     }
+                    RouteAttribute::Gateway(RouteAddress::Inet6(address)) => {
+                        gateway = Some(IpAddr::V6(*address))
+                    }
+                    _ => {}
                 }
-                gateways.extend(table.zip(gateway));
             }
+            gateways.extend(table.zip(gateway));
         }
-        Ok(gateways)
     }
+    Ok(gateways)
+}
 
-    /// Adds the route to the gateway, then the rule that selects it.
-    pub async fn add_reply_route(&self, route: &ReplyRoute) -> Result<(), AddressError> {
-        let by_gateway = RouteNetlinkMessage::NewRoute(default_route(route.gateway));
-        self.change(by_gateway, NLM_F_ACK | NLM_F_CREATE | NLM_F_REPLACE, &[]).await?;
-        self.change(
-            RouteNetlinkMessage::NewRule(rule(route)),
-            NLM_F_ACK | NLM_F_CREATE | NLM_F_EXCL,
-            &[libc::EEXIST],
-        )
-        .await
+/// Adds the route to the gateway, then the rule that selects it.
+pub async fn add_reply_route(netlink: &Addresses, route: &ReplyRoute) -> Result<(), AddressError> {
+    let by_gateway = RouteNetlinkMessage::NewRoute(default_route(route.gateway));
+    change(netlink, by_gateway, NLM_F_ACK | NLM_F_CREATE | NLM_F_REPLACE, &[]).await?;
+    change(
+        netlink,
+        RouteNetlinkMessage::NewRule(rule(route)),
+        NLM_F_ACK | NLM_F_CREATE | NLM_F_EXCL,
+        &[libc::EEXIST],
+    )
+    .await
+}
+
+/// Removes the rule, and the route unless another rule uses it.
+pub async fn remove_reply_route(
+    netlink: &Addresses,
+    route: &ReplyRoute,
+) -> Result<(), AddressError> {
+    change(netlink, RouteNetlinkMessage::DelRule(rule(route)), NLM_F_ACK, &[libc::ENOENT]).await?;
+    if reply_routes(netlink).await?.iter().any(|other| other.gateway == route.gateway)
+        || route.gateway.is_unspecified()
+    {
+        return Ok(());
     }
+    change(
+        netlink,
+        RouteNetlinkMessage::DelRoute(default_route(route.gateway)),
+        NLM_F_ACK,
+        &[libc::ESRCH],
+    )
+    .await
+}
 
-    /// Removes the rule, and the route unless another rule uses it.
-    pub async fn remove_reply_route(&self, route: &ReplyRoute) -> Result<(), AddressError> {
-        self.change(RouteNetlinkMessage::DelRule(rule(route)), NLM_F_ACK, &[libc::ENOENT]).await?;
-        if self.reply_routes().await?.iter().any(|other| other.gateway == route.gateway)
-            || route.gateway.is_unspecified()
-        {
-            return Ok(());
+/// Sends a change. The error numbers in `ignored` mean that it is already in effect.
+async fn change(
+    netlink: &Addresses,
+    message: RouteNetlinkMessage,
+    flags: u16,
+    ignored: &[i32],
+) -> Result<(), AddressError> {
+    match netlink.request(message, flags).await {
+        Err(error) if !error.raw_os_error().is_some_and(|number| ignored.contains(&number)) => {
+            Err(AddressError::ChangeRoute(error))
         }
-        self.change(
-            RouteNetlinkMessage::DelRoute(default_route(route.gateway)),
-            NLM_F_ACK,
-            &[libc::ESRCH],
-        )
-        .await
-    }
-
-    /// Sends a change. The error numbers in `ignored` mean that it is already in effect.
-    async fn change(
-        &self,
-        message: RouteNetlinkMessage,
-        flags: u16,
-        ignored: &[i32],
-    ) -> Result<(), AddressError> {
-        match self.request(message, flags).await {
-            Err(error) if !error.raw_os_error().is_some_and(|number| ignored.contains(&number)) => {
-                Err(AddressError::ChangeRoute(error))
-            }
-            Ok(_) | Err(_) => Ok(()),
-        }
+        Ok(_) | Err(_) => Ok(()),
     }
 }
 

@@ -21,107 +21,101 @@ use rtnetlink::{
 };
 use std::{net::IpAddr, time::Duration};
 
-impl Addresses {
-    /// Adds a route or rule, or renews its lifetime. Its source address must be configured.
-    pub async fn add_routing_entry(
-        &self,
-        entry: &RoutingEntry,
-        valid_lft: Duration,
-    ) -> Result<(), AddressError> {
-        let request =
-            match entry {
-                RoutingEntry::Route { interface, route: spec } => RouteNetlinkMessage::NewRoute(
-                    route(interface_index(interface)?, spec, Some(valid_lft)),
-                ),
-                RoutingEntry::Rule { from, rule: spec } => {
-                    RouteNetlinkMessage::NewRule(rule(*from, spec))
+/// Adds a route or rule, or renews its lifetime. Its source address must be configured.
+pub async fn add_routing_entry(
+    netlink: &Addresses,
+    entry: &RoutingEntry,
+    valid_lft: Duration,
+) -> Result<(), AddressError> {
+    let request = match entry {
+        RoutingEntry::Route { interface, route: spec } => {
+            RouteNetlinkMessage::NewRoute(route(interface_index(interface)?, spec, Some(valid_lft)))
+        }
+        RoutingEntry::Rule { from, rule: spec } => RouteNetlinkMessage::NewRule(rule(*from, spec)),
+    };
+    // Rules can be duplicated, so they need `NLM_F_EXCL`. Routes cannot, and an existing one is
+    // not replaced because it may belong to another program.
+    let flags = if matches!(entry, RoutingEntry::Rule { .. }) {
+        NLM_F_CREATE | NLM_F_EXCL
+    } else {
+        NLM_F_CREATE
+    };
+    change_routing_entry(netlink, request, flags, &[libc::EEXIST], || format!("add {entry}")).await
+}
+
+/// Removes a route or rule. Succeeds if it is already gone.
+pub async fn remove_routing_entry(
+    netlink: &Addresses,
+    entry: &RoutingEntry,
+) -> Result<(), AddressError> {
+    let request = match entry {
+        RoutingEntry::Route { interface, route: spec } => match interface_index(interface) {
+            Ok(index) => RouteNetlinkMessage::DelRoute(route(index, spec, None)),
+            // The routes were removed with the interface.
+            Err(AddressError::NoInterface { .. }) => return Ok(()),
+            Err(other) => return Err(other),
+        },
+        RoutingEntry::Rule { from, rule: spec } => RouteNetlinkMessage::DelRule(rule(*from, spec)),
+    };
+    change_routing_entry(netlink, request, 0, &[libc::ESRCH, libc::ENOENT], || {
+        format!("remove {entry}")
+    })
+    .await
+}
+
+/// Removes the routes and rules left by a previous run.
+pub async fn remove_stale_routing_entries(netlink: &Addresses) -> Result<(), AddressError> {
+    for family in [AddressFamily::Inet, AddressFamily::Inet6] {
+        let (mut rules, mut routes) = (RuleMessage::default(), RouteMessage::default());
+        rules.header.family = family;
+        routes.header.address_family = family;
+        let rules = dump(netlink, RouteNetlinkMessage::GetRule(rules)).await?;
+        let routes = dump(netlink, RouteNetlinkMessage::GetRoute(routes)).await?;
+        for message in rules.into_iter().chain(routes) {
+            let request = match message {
+                RouteNetlinkMessage::NewRule(rule) if is_vip_rule(&rule) => {
+                    RouteNetlinkMessage::DelRule(rule)
                 }
+                RouteNetlinkMessage::NewRoute(route) if is_vip_route(&route) => {
+                    RouteNetlinkMessage::DelRoute(route)
+                }
+                _ => continue,
             };
-        // Rules can be duplicated, so they need `NLM_F_EXCL`. Routes cannot, and an existing one is
-        // not replaced because it may belong to another program.
-        let flags = if matches!(entry, RoutingEntry::Rule { .. }) {
-            NLM_F_CREATE | NLM_F_EXCL
-        } else {
-            NLM_F_CREATE
-        };
-        self.change_routing_entry(request, flags, &[libc::EEXIST], || format!("add {entry}")).await
-    }
-
-    /// Removes a route or rule. Succeeds if it is already gone.
-    pub async fn remove_routing_entry(&self, entry: &RoutingEntry) -> Result<(), AddressError> {
-        let request = match entry {
-            RoutingEntry::Route { interface, route: spec } => match interface_index(interface) {
-                Ok(index) => RouteNetlinkMessage::DelRoute(route(index, spec, None)),
-                // The routes were removed with the interface.
-                Err(AddressError::NoInterface { .. }) => return Ok(()),
-                Err(other) => return Err(other),
-            },
-            RoutingEntry::Rule { from, rule: spec } => {
-                RouteNetlinkMessage::DelRule(rule(*from, spec))
-            }
-        };
-        self.change_routing_entry(request, 0, &[libc::ESRCH, libc::ENOENT], || {
-            format!("remove {entry}")
-        })
-        .await
-    }
-
-    /// Removes the routes and rules left by a previous run.
-    pub async fn remove_stale_routing_entries(&self) -> Result<(), AddressError> {
-        for family in [AddressFamily::Inet, AddressFamily::Inet6] {
-            let (mut rules, mut routes) = (RuleMessage::default(), RouteMessage::default());
-            rules.header.family = family;
-            routes.header.address_family = family;
-            let rules = self.dump(RouteNetlinkMessage::GetRule(rules)).await?;
-            let routes = self.dump(RouteNetlinkMessage::GetRoute(routes)).await?;
-            for message in rules.into_iter().chain(routes) {
-                let request = match message {
-                    RouteNetlinkMessage::NewRule(rule) if is_vip_rule(&rule) => {
-                        RouteNetlinkMessage::DelRule(rule)
-                    }
-                    RouteNetlinkMessage::NewRoute(route) if is_vip_route(&route) => {
-                        RouteNetlinkMessage::DelRoute(route)
-                    }
-                    _ => continue,
-                };
-                let what = || "remove a route or policy rule left by a previous run".to_owned();
-                self.change_routing_entry(request, 0, &[libc::ESRCH, libc::ENOENT], what).await?;
-            }
-        }
-        Ok(())
-    }
-
-    async fn dump(
-        &self,
-        all: RouteNetlinkMessage,
-    ) -> Result<Vec<RouteNetlinkMessage>, AddressError> {
-        match self.request(all, NLM_F_DUMP).await {
-            // A kernel without policy rules, or without IPv6.
-            Err(error)
-                if matches!(error.raw_os_error(), Some(libc::EOPNOTSUPP | libc::EAFNOSUPPORT)) =>
-            {
-                Ok(Vec::new())
-            }
-            found => found.map_err(AddressError::Routes),
+            let what = || "remove a route or policy rule left by a previous run".to_owned();
+            change_routing_entry(netlink, request, 0, &[libc::ESRCH, libc::ENOENT], what).await?;
         }
     }
+    Ok(())
+}
 
-    /// Sends a change. The error numbers in `ignored` mean that it is already in effect.
-    async fn change_routing_entry(
-        &self,
-        request: RouteNetlinkMessage,
-        flags: u16,
-        ignored: &[i32],
-        what: impl FnOnce() -> String,
-    ) -> Result<(), AddressError> {
-        match self.request(request, flags).await {
-            Err(source)
-                if !source.raw_os_error().is_some_and(|number| ignored.contains(&number)) =>
-            {
-                Err(AddressError::RoutingEntry { what: what(), source })
-            }
-            Ok(_) | Err(_) => Ok(()),
+async fn dump(
+    netlink: &Addresses,
+    all: RouteNetlinkMessage,
+) -> Result<Vec<RouteNetlinkMessage>, AddressError> {
+    match netlink.request(all, NLM_F_DUMP).await {
+        // A kernel without policy rules, or without IPv6.
+        Err(error)
+            if matches!(error.raw_os_error(), Some(libc::EOPNOTSUPP | libc::EAFNOSUPPORT)) =>
+        {
+            Ok(Vec::new())
         }
+        found => found.map_err(AddressError::Routes),
+    }
+}
+
+/// Sends a change. The error numbers in `ignored` mean that it is already in effect.
+async fn change_routing_entry(
+    netlink: &Addresses,
+    request: RouteNetlinkMessage,
+    flags: u16,
+    ignored: &[i32],
+    what: impl FnOnce() -> String,
+) -> Result<(), AddressError> {
+    match netlink.request(request, flags).await {
+        Err(source) if !source.raw_os_error().is_some_and(|number| ignored.contains(&number)) => {
+            Err(AddressError::RoutingEntry { what: what(), source })
+        }
+        Ok(_) | Err(_) => Ok(()),
     }
 }
 

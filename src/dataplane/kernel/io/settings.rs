@@ -1,22 +1,27 @@
 //! Reads, sets and restores kernel settings. Original values are recorded on disk.
 
-mod director;
-mod forwarding;
 mod legacy;
 
 use super::{
     address::Addresses,
     ipvs::{Ipvs, TIMEOUT_ATTRIBUTES},
-    nft::{NftError, accept, mss},
+    nft::{
+        NftError, accept, mss,
+        source_nat::{self, local_clients, sets::Sets},
+    },
     sync_binding::SyncBindings,
-    tunnels::{gue_ports, link_state, set_gue_port},
+    tunnels::{gue_ports, link_state, set_gue_port, set_link, set_own_tunnel},
+    vrf::{set_vrf_networks, vrf_networks, vrf_tables},
 };
 use crate::kernel::{
     DataPlaneError, Family, OUTDATED, STOPPED, SyncDaemon,
     settings::{
         ALL_RP_FILTER, ARP_SILENCE, GUE_PORTS, IPVS_ONLY, IPVS_SYSCTLS, IPVS_TIMEOUTS, LINKS,
         LOCAL_PORTS, MSS_CLAMP, NOT_TAKEN, OwnTunnel, RESCHEDULING, SYNC_DAEMONS, TAKEN, UP,
-        forwarding::loose_rp_filter, is_equivalent,
+        director::{LOCAL_CLIENTS, LOCAL_CLIENTS_REFUSED, VRF_NETWORKS, VRF_TABLES},
+        forwarding::{FORWARDING, loose_rp_filter},
+        is_equivalent,
+        source_nat::SOURCE_NAT,
     },
 };
 use lvs_base::{errors::with_sources, io::durable};
@@ -29,7 +34,7 @@ use std::{
     path::{Path, PathBuf},
     str::FromStr,
     sync::{
-        Arc, Mutex,
+        Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
 };
@@ -41,6 +46,13 @@ const RECORD: &str = "former-settings.json";
 const RESTRICT_TO_IPVS: &str = "restrict VIP traffic to IPVS";
 const VERSION: u32 = 1;
 const SYSCTLS: &str = "/proc/sys";
+const ACCEPT_REDIRECTS: &str = "net/ipv4/conf/all/accept_redirects";
+const DEFAULT_V4: &str = "net/ipv4/conf/default/forwarding";
+const IPV6: &str = FORWARDING[1].1;
+const MALFORMED: DataPlaneError = DataPlaneError::Malformed("set element matches no set");
+
+/// Sysctls by name.
+type Values = BTreeMap<String, String>;
 
 /// The names of this kernel's IPVS sysctls. Empty if IPVS is not loaded.
 pub fn ipvs_sysctls() -> BTreeSet<String> {
@@ -60,10 +72,19 @@ struct SettingsRecord {
     boot: String,
     /// The original value and the agent's value, by name.
     values: BTreeMap<String, (String, String)>,
-    /// For each forwarding switch that the agent has turned on, the former values of the sysctls
+    /// For each forwarding switch that the agent has turned on, the original values of the sysctls
     /// that the kernel overwrote.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    side_effects: BTreeMap<String, forwarding::Values>,
+    side_effects: BTreeMap<String, Values>,
+}
+
+impl SettingsRecord {
+    /// Returns true if the agent has left all IPv6 interfaces as routers, as an older release or a
+    /// crash while switching does.
+    fn has_unwanted_routers(&self) -> bool {
+        self.values.get(IPV6).is_some_and(|(original, _)| original == "0")
+            && !self.side_effects.contains_key(IPV6)
+    }
 }
 
 /// The settings of this network namespace.
@@ -102,10 +123,9 @@ impl Settings {
     ) -> Result<BTreeMap<String, String>, DataPlaneError> {
         let fixed = ARP_SILENCE.iter().chain(&RESCHEDULING).map(|setting| setting.name.to_string());
         let fixed = fixed.chain([ALL_RP_FILTER, LOCAL_PORTS].map(str::to_owned));
-        let ipvs_sysctl_names =
-            ipvs_sysctl_names(&self.directory).map(|name| format!("{IPVS_SYSCTLS}/{name}"));
+        let ipvs = ipvs_sysctl_names(&self.directory).map(|name| format!("{IPVS_SYSCTLS}/{name}"));
         let mut present = BTreeMap::new();
-        for name in fixed.chain(ipvs_sysctl_names).chain(held.keys().cloned()) {
+        for name in fixed.chain(ipvs).chain(held.keys().cloned()) {
             if let Some(value) = self.value(&name).await? {
                 present.insert(name, value);
             }
@@ -139,7 +159,7 @@ impl Settings {
     /// The original values of the settings that the agent has changed.
     pub fn original_values(&self) -> Result<BTreeMap<String, String>, DataPlaneError> {
         let values = self.record()?.map(|record| record.values).unwrap_or_default();
-        Ok(values.into_iter().map(|(name, (former, _))| (name, former)).collect())
+        Ok(values.into_iter().map(|(name, (original, _))| (name, original)).collect())
     }
 
     /// Sets a value. The original is saved to disk first, and is never replaced by one of the
@@ -153,9 +173,9 @@ impl Settings {
             boot: self.read_boot_id()?,
             ..SettingsRecord::default()
         });
-        let former = record.values.remove(name).map_or(present, |(former, _)| former);
-        record.values.insert(name.to_owned(), (former, value.to_owned()));
-        if let Some(family) = forwarding::switched_by(name) {
+        let original = record.values.remove(name).map_or(present, |(original, _)| original);
+        record.values.insert(name.to_owned(), (original, value.to_owned()));
+        if let Some(family) = switched_by(name) {
             return self.start_forwarding(family, name, record);
         }
         self.save_record(&record)?;
@@ -166,19 +186,19 @@ impl Settings {
     /// changed it since.
     pub async fn restore(&self, name: &str) -> Result<(), DataPlaneError> {
         let Some(mut record) = self.record()? else { return self.delete_record() };
-        let Some((former, ours)) = record.values.get(name).cloned() else { return Ok(()) };
+        let Some((original, ours)) = record.values.get(name).cloned() else { return Ok(()) };
         // Only the agent uses these, and their value changes when an interface does, so always
         // restore them.
         let is_agent_owned =
             matches!(SettingKind::of(name), SettingKind::MssClamp(..) | SettingKind::OwnTunnel(..));
-        if let Some(family) = forwarding::switched_by(name) {
-            self.stop_forwarding(family, name, &former, &record)?;
+        if let Some(family) = switched_by(name) {
+            self.stop_forwarding(family, name, &original, &record)?;
         } else if matches!(SettingKind::of(name), SettingKind::Director(_)) {
             self.write(name, "").await?;
         } else if is_agent_owned
             || self.value(name).await?.is_some_and(|present| is_equivalent(name, &present, &ours))
         {
-            self.write(name, &former).await?;
+            self.write(name, &original).await?;
         }
         record.values.remove(name);
         record.side_effects.remove(name);
@@ -219,8 +239,8 @@ impl Settings {
         if records.peek().is_none() {
             return Ok(None);
         }
-        let read_boot_id = self.read_boot_id()?;
-        Ok(records.filter(|record| record.boot == read_boot_id).reduce(|newer, mut older| {
+        let boot = self.read_boot_id()?;
+        Ok(records.filter(|record| record.boot == boot).reduce(|newer, mut older| {
             older.values.extend(newer.values);
             older.side_effects.extend(newer.side_effects);
             older
@@ -296,14 +316,14 @@ impl Settings {
 
     async fn write(&self, name: &str, value: &str) -> Result<(), DataPlaneError> {
         match SettingKind::of(name) {
-            SettingKind::Link(link) => {
-                self.addresses.set_link(link, value == UP).await.map_err(DataPlaneError::Interface)
-            }
-            SettingKind::OwnTunnel(tunnel, at) => self
-                .addresses
-                .set_own_tunnel(tunnel, at, value == UP)
+            SettingKind::Link(link) => set_link(&self.addresses, link, value == UP)
                 .await
                 .map_err(DataPlaneError::Interface),
+            SettingKind::OwnTunnel(tunnel, at) => {
+                set_own_tunnel(&self.addresses, tunnel, at, value == UP)
+                    .await
+                    .map_err(DataPlaneError::Interface)
+            }
             SettingKind::GuePort(family, port) => set_gue_port(family, port, value == TAKEN).await,
             SettingKind::Director(setting) => self.write_director(setting, value).await,
             SettingKind::IpvsOnly(family) => {
@@ -339,6 +359,242 @@ impl Settings {
             }
         }
     }
+
+    fn local_clients_refusal(&self) -> Option<(String, String)> {
+        self.local_clients_error().clone().map(|error| (LOCAL_CLIENTS_REFUSED.to_owned(), error))
+    }
+
+    fn local_clients_error(&self) -> MutexGuard<'_, Option<String>> {
+        self.local_clients_error.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    async fn vrf_tables(&self) -> Result<Vec<(String, String)>, DataPlaneError> {
+        let tables = vrf_tables(&self.addresses).await.map_err(DataPlaneError::Addresses)?;
+        Ok(tables
+            .iter()
+            .map(|(interface, table)| (format!("{VRF_TABLES}{interface}"), table.to_string()))
+            .collect())
+    }
+
+    async fn director_value(
+        &self,
+        name: &str,
+        setting: DirectorSetting,
+    ) -> Result<String, DataPlaneError> {
+        match setting {
+            DirectorSetting::SourceNat(family) => {
+                source_nat::read(family).map_err(nft_error("read the source NAT table"))
+            }
+            // Forwarding works without this table, so do not keep retrying on a kernel that rejects
+            // it.
+            DirectorSetting::LocalClients(_) if self.local_clients_error().is_some() => Ok(self
+                .record()?
+                .and_then(|mut record| record.values.remove(name))
+                .map(|(_, ours)| ours)
+                .unwrap_or_default()),
+            DirectorSetting::LocalClients(own) => Ok(local_clients::read(own).unwrap_or_default()),
+            DirectorSetting::VrfNetworks(family) => {
+                let networks = vrf_networks(&self.addresses, family)
+                    .await
+                    .map_err(DataPlaneError::Addresses)?;
+                Ok(networks.map_or_else(|| "incomplete".to_owned(), |networks| joined(&networks)))
+            }
+        }
+    }
+
+    async fn write_director(
+        &self,
+        setting: DirectorSetting,
+        value: &str,
+    ) -> Result<(), DataPlaneError> {
+        match setting {
+            DirectorSetting::SourceNat(family) => {
+                let sets = Sets::parse(&source_nat::layouts(), family, value).ok_or(MALFORMED)?;
+                source_nat::write(family, &sets).map_err(nft_error("write the source NAT table"))
+            }
+            DirectorSetting::LocalClients(own) => {
+                let sets = Sets::parse(&local_clients::layouts(), Family::of(&own), value)
+                    .ok_or(MALFORMED)?;
+                let error =
+                    local_clients::write(own, &sets).err().map(|error| with_sources(&error));
+                if let (None, Some(error)) =
+                    (std::mem::replace(&mut *self.local_clients_error(), error.clone()), error)
+                {
+                    tracing::warn!(
+                        error,
+                        "programs on this director cannot use its VIPs while it is active"
+                    );
+                }
+                Ok(())
+            }
+            DirectorSetting::VrfNetworks(family) => {
+                let networks = values(value, "VRF network without a table")?;
+                set_vrf_networks(&self.addresses, family, &networks)
+                    .await
+                    .map_err(DataPlaneError::Addresses)
+            }
+        }
+    }
+
+    /// Reports IPv6 forwarding as not in force while interfaces remain to be turned back into
+    /// hosts.
+    fn flag_unwanted_routers(&self, present: &mut Values) -> Result<(), DataPlaneError> {
+        if let Some(value) = present.get_mut(IPV6).filter(|value| *value == "1")
+            && self.record()?.is_some_and(|record| record.has_unwanted_routers())
+        {
+            "1, and no interface accepts router advertisements".clone_into(value);
+        }
+        Ok(())
+    }
+
+    /// Turns forwarding on. `record` has the switch's original value and is saved first.
+    ///
+    /// Either switch overwrites `forwarding` of every interface and of `default`. `ip_forward` also
+    /// inverts `all/accept_redirects` (`inet_forward_change` in net/ipv4/devinet.c), and switching
+    /// IPv6 off clears `force_forwarding`.
+    ///
+    /// IPv4 forwards by the per-interface values, so these are recorded and restored at the end.
+    /// IPv6 forwards by `all` alone. An interface's value only decides whether it behaves as a
+    /// router, which ignores router advertisements. Those values are therefore restored at once, so
+    /// that every interface, including later ones, keeps learning routes.
+    fn start_forwarding(
+        &self,
+        family: Family,
+        name: &str,
+        mut record: SettingsRecord,
+    ) -> Result<(), DataPlaneError> {
+        let is_off = self.sysctl(name)?.as_deref() == Some("0");
+        let mut affected = self.affected(family)?;
+        match family {
+            Family::V4 => {
+                if is_off {
+                    record.side_effects.entry(name.to_owned()).or_insert(affected);
+                }
+                self.save_record(&record)?;
+                self.write_sysctl(name, "1")
+            }
+            // Even writing the same value would make every interface a router.
+            Family::V6 if !is_off && !record.has_unwanted_routers() => self.save_record(&record),
+            Family::V6 => {
+                if !is_off {
+                    affected.retain(|name, _| name.ends_with("/forwarding"));
+                    affected.values_mut().for_each(|value| "0".clone_into(value));
+                }
+                record.side_effects.remove(name);
+                self.switch_ipv6("1", &affected, &record)?;
+                record.side_effects.insert(name.to_owned(), Values::new());
+                self.save_record(&record)
+            }
+        }
+    }
+
+    /// Resets the switch to `original`, along with each affected sysctl that no other program has
+    /// changed.
+    fn stop_forwarding(
+        &self,
+        family: Family,
+        name: &str,
+        original: &str,
+        record: &SettingsRecord,
+    ) -> Result<(), DataPlaneError> {
+        if self.sysctl(name)?.is_none_or(|present| present == original || present == "0") {
+            return Ok(());
+        }
+        let mut affected = self.affected(family)?;
+        match (family, record.side_effects.get(name)) {
+            // Recorded by an older version: the kernel's result is the best guess.
+            (_, None) => self.write_sysctl(name, original),
+            (Family::V6, Some(_)) => self.switch_ipv6(original, &affected, record),
+            (Family::V4, Some(before)) => {
+                for (name, value) in &mut affected {
+                    let by_kernel = if name == ACCEPT_REDIRECTS { "0" } else { "1" };
+                    // An interface that has appeared since would have inherited the default.
+                    if let Some(original) =
+                        before.get(name).or(before.get(DEFAULT_V4)).filter(|_| value == by_kernel)
+                    {
+                        value.clone_from(original);
+                    }
+                }
+                self.write_sysctl(name, original)?;
+                self.write_sysctls(&affected)
+            }
+        }
+    }
+
+    /// Writes the IPv6 switch and then `affected`.
+    ///
+    /// Each write of a 1 drops the advertised routes of all interfaces whose `accept_ra` is not 2
+    /// (`rt6_purge_dflt_routers` in net/ipv6/route.c), so it is 2 for that moment. These values are
+    /// in the record meanwhile, and the next pass restores them after a crash or an error.
+    fn switch_ipv6(
+        &self,
+        value: &str,
+        affected: &Values,
+        record: &SettingsRecord,
+    ) -> Result<(), DataPlaneError> {
+        let mut accepting_ra = self.per_interface("net/ipv6/conf", "accept_ra")?;
+        accepting_ra.retain(|name, value| value == "1" && !name.contains("/default/"));
+        let mut interim = record.clone();
+        interim.values.extend(
+            accepting_ra.keys().map(|name| (name.clone(), ("1".to_owned(), "2".to_owned()))),
+        );
+        self.save_record(&interim)?;
+        accepting_ra.keys().try_for_each(|name| self.write_sysctl(name, "2"))?;
+        self.write_sysctl(IPV6, value)?;
+        self.write_sysctls(affected)?;
+        self.write_sysctls(&accepting_ra)
+    }
+
+    /// The present values of the sysctls that the family's switch overwrites.
+    fn affected(&self, family: Family) -> Result<Values, DataPlaneError> {
+        let (mut values, more) = match family {
+            Family::V4 => {
+                let redirects = self
+                    .sysctl(ACCEPT_REDIRECTS)?
+                    .map(|value| (ACCEPT_REDIRECTS.to_owned(), value));
+                (self.per_interface("net/ipv4/conf", "forwarding")?, Values::from_iter(redirects))
+            }
+            Family::V6 => (
+                self.per_interface("net/ipv6/conf", "forwarding")?,
+                self.per_interface("net/ipv6/conf", "force_forwarding")?,
+            ),
+        };
+        values.extend(more);
+        Ok(values)
+    }
+
+    /// One sysctl of every interface and of `default`, but not of `all`.
+    fn per_interface(&self, directory: &str, sysctl: &str) -> Result<Values, DataPlaneError> {
+        let path = self.directory.join(directory);
+        let mut values = Values::new();
+        for entry in fs::read_dir(&path)
+            .map_err(failed("list", &path))?
+            .flatten()
+            .filter(|entry| entry.file_name() != "all")
+        {
+            let name = format!("{directory}/{}/{sysctl}", entry.file_name().to_string_lossy());
+            values.extend(self.sysctl(&name)?.map(|value| (name, value)));
+        }
+        Ok(values)
+    }
+
+    fn write_sysctls(&self, values: &Values) -> Result<(), DataPlaneError> {
+        for (name, value) in values {
+            if self.sysctl(name)?.is_some_and(|present| present != *value) {
+                self.write_sysctl(name, value)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes a sysctl, unless its interface has just disappeared.
+    fn write_sysctl(&self, name: &str, value: &str) -> Result<(), DataPlaneError> {
+        let path = self.directory.join(name);
+        match fs::write(&path, value) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            written => written.map_err(failed("write", &path)),
+        }
+    }
 }
 
 /// The kernel object behind a setting's name.
@@ -347,7 +603,7 @@ enum SettingKind<'a> {
     /// With the tunnel's local address.
     OwnTunnel(OwnTunnel, IpAddr),
     GuePort(Family, u16),
-    Director(director::DirectorSetting),
+    Director(DirectorSetting),
     IpvsOnly(Family),
     /// With the interface name.
     MssClamp(Family, &'a str),
@@ -374,25 +630,53 @@ impl<'a> SettingKind<'a> {
         if let Some(link) = name.strip_prefix(LINKS) {
             return SettingKind::Link(link);
         }
-        if let Some(setting) = director::DirectorSetting::of(name) {
+        if let Some(setting) = DirectorSetting::of(name) {
             return SettingKind::Director(setting);
         }
         if let Some((family, _)) = IPVS_ONLY.iter().find(|(_, of_family)| *of_family == name) {
             return SettingKind::IpvsOnly(*family);
         }
-        if let Some(place) = SYNC_DAEMONS.iter().position(|daemon| *daemon == name) {
-            return SettingKind::SyncDaemon { is_master: place == 0 };
+        if let Some(index) = SYNC_DAEMONS.iter().position(|daemon| *daemon == name) {
+            return SettingKind::SyncDaemon { is_master: index == 0 };
         }
-        let segments = |(family, prefix): &(Family, &str)| {
+        let clamp = |(family, prefix): &(Family, &str)| {
             Some(SettingKind::MssClamp(*family, name.strip_prefix(prefix)?))
         };
-        if let Some(segments) = MSS_CLAMP.iter().find_map(segments) {
-            return segments;
+        if let Some(clamp) = MSS_CLAMP.iter().find_map(clamp) {
+            return clamp;
         }
         let found =
             OwnTunnel::ALL.iter().find_map(tunnel).or_else(|| GUE_PORTS.iter().find_map(port));
         found.or_else(|| timeout().map(SettingKind::Timeout)).unwrap_or(SettingKind::Sysctl(name))
     }
+}
+
+/// A director's tables and policy rules. They belong to the agent alone, so restoring one removes
+/// it.
+#[derive(Clone, Copy)]
+enum DirectorSetting {
+    SourceNat(Family),
+    /// With the director's address.
+    LocalClients(IpAddr),
+    VrfNetworks(Family),
+}
+
+impl DirectorSetting {
+    fn of(name: &str) -> Option<Self> {
+        let family = |names: [(Family, &str); 2]| {
+            names.into_iter().find(|(_, own)| *own == name).map(|(family, _)| family)
+        };
+        let local = || name.strip_prefix(LOCAL_CLIENTS)?.parse().ok().map(Self::LocalClients);
+        family(SOURCE_NAT)
+            .map(Self::SourceNat)
+            .or(family(VRF_NETWORKS).map(Self::VrfNetworks))
+            .or_else(local)
+    }
+}
+
+/// The family whose forwarding this sysctl switches.
+fn switched_by(name: &str) -> Option<Family> {
+    FORWARDING.into_iter().find(|(_, switch)| *switch == name).map(|(family, _)| family)
 }
 
 fn nft_error(action: &'static str) -> impl Fn(NftError) -> DataPlaneError {

@@ -159,7 +159,8 @@ async fn pipelines_a_thousand_services() {
     let removed = BootClock.now() - begun;
     assert_eq!(*observe(&mut linux).await.services, [].into());
     print_figure(&format!(
-        "1000 services x 10 destinations: {} steps in {added:?}, read in {read:?}, drift check {drift_check:?}, removed in {removed:?}",
+        "1000 services x 10 destinations: {} steps in {added:?}, read in {read:?}, \
+         drift check {drift_check:?}, removed in {removed:?}",
         steps.len()
     ));
 }

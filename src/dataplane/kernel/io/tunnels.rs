@@ -54,67 +54,67 @@ fn flags(name: &str) -> Option<LinkFlags> {
         .map(LinkFlags::from_bits_retain)
 }
 
-impl Addresses {
-    /// Sets an interface up or down. Requests a missing fallback device first, which makes the
-    /// kernel load its module.
-    pub async fn set_link(&self, name: &str, up: bool) -> Result<(), AddressError> {
-        if link_state(name) == ABSENT
-            && let Some((_, kind, _)) = DEVICES.iter().find(|(device, ..)| *device == name)
-        {
-            self.add_link(name, vec![LinkInfo::Kind(kind.clone())]).await?;
-        }
-        self.set_link_flag(name, up).await
+/// Sets an interface up or down. Requests a missing fallback device first, which makes the
+/// kernel load its module.
+pub async fn set_link(netlink: &Addresses, name: &str, up: bool) -> Result<(), AddressError> {
+    if link_state(name) == ABSENT
+        && let Some((_, kind, _)) = DEVICES.iter().find(|(device, ..)| *device == name)
+    {
+        add_link(netlink, name, vec![LinkInfo::Kind(kind.clone())]).await?;
     }
+    set_link_flag(netlink, name, up).await
+}
 
-    /// Creates or removes one of the agent's tunnel devices, with `at` as its local address.
-    pub async fn set_own_tunnel(
-        &self,
-        tunnel: OwnTunnel,
-        at: IpAddr,
-        present: bool,
-    ) -> Result<(), AddressError> {
-        let name = tunnel.device(&at);
-        if present {
-            if link_state(&name) == ABSENT {
-                self.add_link(&name, own_device_info(tunnel, at)).await?;
-            }
-            return self.set_link_flag(&name, true).await;
+/// Creates or removes one of the agent's tunnel devices, with `at` as its local address.
+pub async fn set_own_tunnel(
+    netlink: &Addresses,
+    tunnel: OwnTunnel,
+    at: IpAddr,
+    present: bool,
+) -> Result<(), AddressError> {
+    let name = tunnel.device(&at);
+    if present {
+        if link_state(&name) == ABSENT {
+            add_link(netlink, &name, own_device_info(tunnel, at)).await?;
         }
-        let mut message = LinkMessage::default();
-        message.attributes = vec![LinkAttribute::IfName(name.clone())];
-        match self.request(RouteNetlinkMessage::DelLink(message), NLM_F_ACK).await {
-            Err(source) if source.raw_os_error() != Some(libc::ENODEV) => {
-                Err(AddressError::Link { interface: name, source })
-            }
-            Ok(_) | Err(_) => Ok(()),
+        return set_link_flag(netlink, &name, true).await;
+    }
+    let mut message = LinkMessage::default();
+    message.attributes = vec![LinkAttribute::IfName(name.clone())];
+    match netlink.request(RouteNetlinkMessage::DelLink(message), NLM_F_ACK).await {
+        Err(source) if source.raw_os_error() != Some(libc::ENODEV) => {
+            Err(AddressError::Link { interface: name, source })
         }
+        Ok(_) | Err(_) => Ok(()),
     }
+}
 
-    async fn add_link(&self, name: &str, info: Vec<LinkInfo>) -> Result<(), AddressError> {
-        let module = module_of(&info);
-        let mut message = LinkMessage::default();
-        message.attributes =
-            vec![LinkAttribute::IfName(name.to_owned()), LinkAttribute::LinkInfo(info)];
-        let result = self
-            .request(RouteNetlinkMessage::NewLink(message), NLM_F_ACK | NLM_F_CREATE | NLM_F_EXCL)
-            .await;
-        result.map(|_| ()).or_else(|source| match source.raw_os_error() {
-            // Loading the module created the device.
-            Some(libc::EEXIST) if link_state(name) != ABSENT => Ok(()),
-            errno => Err(refused(name, module.filter(|_| errno == Some(libc::EOPNOTSUPP)), source)),
-        })
-    }
+async fn add_link(
+    netlink: &Addresses,
+    name: &str,
+    info: Vec<LinkInfo>,
+) -> Result<(), AddressError> {
+    let module = module_of(&info);
+    let mut message = LinkMessage::default();
+    message.attributes =
+        vec![LinkAttribute::IfName(name.to_owned()), LinkAttribute::LinkInfo(info)];
+    let result = netlink
+        .request(RouteNetlinkMessage::NewLink(message), NLM_F_ACK | NLM_F_CREATE | NLM_F_EXCL)
+        .await;
+    result.map(|_| ()).or_else(|source| match source.raw_os_error() {
+        // Loading the module created the device.
+        Some(libc::EEXIST) if link_state(name) != ABSENT => Ok(()),
+        errno => Err(refused(name, module.filter(|_| errno == Some(libc::EOPNOTSUPP)), source)),
+    })
+}
 
-    async fn set_link_flag(&self, name: &str, up: bool) -> Result<(), AddressError> {
-        let mut message = LinkMessage::default();
-        message.header.index = interface_index(name)?;
-        message.header.change_mask = LinkFlags::Up;
-        message.header.flags = if up { LinkFlags::Up } else { LinkFlags::empty() };
-        let result = self.request(RouteNetlinkMessage::SetLink(message), NLM_F_ACK).await;
-        result
-            .map(|_| ())
-            .map_err(|source| AddressError::Link { interface: name.to_owned(), source })
-    }
+async fn set_link_flag(netlink: &Addresses, name: &str, up: bool) -> Result<(), AddressError> {
+    let mut message = LinkMessage::default();
+    message.header.index = interface_index(name)?;
+    message.header.change_mask = LinkFlags::Up;
+    message.header.flags = if up { LinkFlags::Up } else { LinkFlags::empty() };
+    let result = netlink.request(RouteNetlinkMessage::SetLink(message), NLM_F_ACK).await;
+    result.map(|_| ()).map_err(|source| AddressError::Link { interface: name.to_owned(), source })
 }
 
 /// The kernel module for this kind of device.

@@ -1,7 +1,11 @@
 //! Macvlan links that carry a virtual router's MAC address (RFC 9568 §7.3). The guard creates and
 //! deletes them along with their VIPs.
 
-use super::address::{AddressError, Addresses, interface_index};
+use super::{
+    address::{AddressError, Addresses, interface_index},
+    tunnels::set_link,
+    vrf::vrf_of,
+};
 use lvs_model::Mac;
 use rtnetlink::{
     packet_core::{NLM_F_CREATE, NLM_F_EXCL},
@@ -54,89 +58,84 @@ pub fn virtual_link(interface: &str, mac: Mac) -> Result<String, AddressError> {
     interface_index(interface).map(|index| link_name(mac, index))
 }
 
-impl Addresses {
-    /// Creates or repairs the link on `interface`, and returns its name. On error the link does not
-    /// exist.
-    ///
-    /// The link is in bridge mode. In private mode it would consume all multicast that other hosts
-    /// send from the same MAC address, so the parent would miss the advertisements of a keepalived
-    /// with `use_vmac` (`macvlan_handle_frame` in drivers/net/macvlan.c).
-    pub async fn create_virtual_link(
-        &self,
-        interface: &str,
-        mac: Mac,
-    ) -> Result<String, AddressError> {
-        let refused =
-            |source| AddressError::VirtualLink { interface: interface.to_owned(), mac, source };
-        let index = interface_index(interface)?;
-        let name = link_name(mac, index);
-        let bridged = InfoData::MacVlan(vec![InfoMacVlan::Mode(MacVlanMode::Bridge)]);
-        let mut message = LinkMessage::default();
-        message.attributes = vec![
-            LinkAttribute::IfName(name.clone()),
-            LinkAttribute::Link(index),
-            LinkAttribute::Address(mac.0.to_vec()),
-            LinkAttribute::LinkInfo(vec![
-                LinkInfo::Kind(InfoKind::MacVlan),
-                LinkInfo::Data(bridged),
-            ]),
-        ];
-        // Packets for its VIPs must arrive in the VRF of the interface.
-        message
-            .attributes
-            .extend(self.vrf_of(interface).await.map(|vrf| LinkAttribute::Controller(vrf.index)));
-        match self.request(RouteNetlinkMessage::NewLink(message), NLM_F_CREATE | NLM_F_EXCL).await {
-            Err(error) if error.raw_os_error() != Some(libc::EEXIST) => return Err(refused(error)),
-            Ok(_) | Err(_) => {}
-        }
-        // Set the sysctls while the link is still down and silent.
-        let is_up = match prepare(&name, mac) {
-            Ok(()) => self.set_link(&name, true).await,
-            Err(error) => Err(refused(error)),
-        };
-        if let Err(error) = is_up {
-            self.delete_virtual_link(&name).await.ok();
-            return Err(match error {
-                AddressError::Link { source, .. } => refused(source),
-                other => other,
-            });
-        }
-        Ok(name)
+/// Creates or repairs the link on `interface`, and returns its name. On error the link does not
+/// exist.
+///
+/// The link is in bridge mode. In private mode it would consume all multicast that other hosts
+/// send from the same MAC address, so the parent would miss the advertisements of a keepalived
+/// with `use_vmac` (`macvlan_handle_frame` in drivers/net/macvlan.c).
+pub async fn create_virtual_link(
+    netlink: &Addresses,
+    interface: &str,
+    mac: Mac,
+) -> Result<String, AddressError> {
+    let refused =
+        |source| AddressError::VirtualLink { interface: interface.to_owned(), mac, source };
+    let index = interface_index(interface)?;
+    let name = link_name(mac, index);
+    let bridged = InfoData::MacVlan(vec![InfoMacVlan::Mode(MacVlanMode::Bridge)]);
+    let mut message = LinkMessage::default();
+    message.attributes = vec![
+        LinkAttribute::IfName(name.clone()),
+        LinkAttribute::Link(index),
+        LinkAttribute::Address(mac.0.to_vec()),
+        LinkAttribute::LinkInfo(vec![LinkInfo::Kind(InfoKind::MacVlan), LinkInfo::Data(bridged)]),
+    ];
+    // Packets for its VIPs must arrive in the VRF of the interface.
+    message
+        .attributes
+        .extend(vrf_of(netlink, interface).await.map(|vrf| LinkAttribute::Controller(vrf.index)));
+    match netlink.request(RouteNetlinkMessage::NewLink(message), NLM_F_CREATE | NLM_F_EXCL).await {
+        Err(error) if error.raw_os_error() != Some(libc::EEXIST) => return Err(refused(error)),
+        Ok(_) | Err(_) => {}
     }
+    // Set the sysctls while the link is still down and silent.
+    let is_up = match prepare(&name, mac) {
+        Ok(()) => set_link(netlink, &name, true).await,
+        Err(error) => Err(refused(error)),
+    };
+    if let Err(error) = is_up {
+        delete_virtual_link(netlink, &name).await.ok();
+        return Err(match error {
+            AddressError::Link { source, .. } => refused(source),
+            other => other,
+        });
+    }
+    Ok(name)
+}
 
-    /// Deletes a link and its addresses. Succeeds if it is already gone.
-    pub async fn delete_virtual_link(&self, name: &str) -> Result<(), AddressError> {
-        let mut message = LinkMessage::default();
-        message.header.index = match interface_index(name) {
-            Err(AddressError::NoInterface { .. }) => return Ok(()),
-            index => index?,
-        };
-        match self.request(RouteNetlinkMessage::DelLink(message), 0).await {
-            Err(source) if source.raw_os_error() != Some(libc::ENODEV) => {
-                Err(AddressError::Link { interface: name.to_owned(), source })
-            }
-            Ok(_) | Err(_) => Ok(()),
+/// Deletes a link and its addresses. Succeeds if it is already gone.
+pub async fn delete_virtual_link(netlink: &Addresses, name: &str) -> Result<(), AddressError> {
+    let mut message = LinkMessage::default();
+    message.header.index = match interface_index(name) {
+        Err(AddressError::NoInterface { .. }) => return Ok(()),
+        index => index?,
+    };
+    match netlink.request(RouteNetlinkMessage::DelLink(message), 0).await {
+        Err(source) if source.raw_os_error() != Some(libc::ENODEV) => {
+            Err(AddressError::Link { interface: name.to_owned(), source })
         }
+        Ok(_) | Err(_) => Ok(()),
     }
+}
 
-    /// Deletes the links left by a previous run.
-    pub async fn delete_stale_virtual_links(&self) -> Result<(), AddressError> {
-        let links = fs::read_dir(LINKS)
-            .into_iter()
-            .flatten()
-            .flatten()
-            .filter_map(|link| link.file_name().into_string().ok());
-        let has_virtual_mac = |name: &String| {
-            fs::read_to_string(format!("{LINKS}/{name}/address"))
-                .is_ok_and(|mac| mac.starts_with(VIRTUAL_MAC_PREFIX))
-        };
-        let stale: Vec<String> =
-            links.filter(|name| parent_index(name).is_some() && has_virtual_mac(name)).collect();
-        for name in stale {
-            self.delete_virtual_link(&name).await?;
-        }
-        Ok(())
+/// Deletes the links left by a previous run.
+pub async fn delete_stale_virtual_links(netlink: &Addresses) -> Result<(), AddressError> {
+    let links = fs::read_dir(LINKS)
+        .into_iter()
+        .flatten()
+        .flatten()
+        .filter_map(|link| link.file_name().into_string().ok());
+    let has_virtual_mac = |name: &String| {
+        fs::read_to_string(format!("{LINKS}/{name}/address"))
+            .is_ok_and(|mac| mac.starts_with(VIRTUAL_MAC_PREFIX))
+    };
+    let stale: Vec<String> =
+        links.filter(|name| parent_index(name).is_some() && has_virtual_mac(name)).collect();
+    for name in stale {
+        delete_virtual_link(netlink, &name).await?;
     }
+    Ok(())
 }
 
 fn prepare(name: &str, mac: Mac) -> io::Result<()> {
@@ -172,9 +171,8 @@ mod tests {
     #[tokio::test]
     async fn missing_link_deletes_fine_and_missing_parent_fails() {
         let addresses = Addresses::open().unwrap();
-        addresses.delete_virtual_link("vip4-51-ffffff").await.unwrap();
-        let refused = addresses
-            .create_virtual_link("no-such-if", Mac([0, 0, 0x5e, 0, 1, 51]))
+        delete_virtual_link(&addresses, "vip4-51-ffffff").await.unwrap();
+        let refused = create_virtual_link(&addresses, "no-such-if", Mac([0, 0, 0x5e, 0, 1, 51]))
             .await
             .unwrap_err();
         assert!(refused.to_string().contains("`no-such-if`"), "{refused}");

@@ -262,18 +262,30 @@ proptest::proptest! {
         routes in proptest::collection::vec((0u8..2, 0u32..3), 0..4),
     ) {
         use AddressKind::{HostWithLifetime, Loopback, LinkScope, Own, PointToPoint, Vip};
-        let kind = |number: u8| [Own, PointToPoint, HostWithLifetime, Vip, Loopback, LinkScope][usize::from(number)];
+        let kind = |number: u8| {
+            [Own, PointToPoint, HostWithLifetime, Vip, Loopback, LinkScope][usize::from(number)]
+        };
         let addresses: Vec<HostAddress> = (0u8..)
             .zip(kinds)
             .map(|(number, (good_for, interface, prefix))| host_address(&format!("eth{interface} 10.0.{number}.11/{prefix}"), kind(good_for)))
             .collect();
-        let routes = routes.into_iter().map(|(interface, metric)| route(&format!("eth{interface}"), metric, None)).collect();
+        let routes = routes
+            .into_iter()
+            .map(|(interface, metric)| route(&format!("eth{interface}"), metric, None))
+            .collect();
         let network = machine(addresses, routes);
         for wanted in [WantedAddress::default(), wanted(None, Some("eth0"))] {
             match choose(&network, &wanted) {
                 Ok(chosen) => {
-                    let found = network.addresses.iter().find(|found| found.address == chosen.address).unwrap();
-                    proptest::prop_assert_eq!((found.address_kind, Some(&found.interface)), (Own, chosen.interface.as_ref()));
+                    let found = network
+                        .addresses
+                        .iter()
+                        .find(|found| found.address == chosen.address)
+                        .unwrap();
+                    proptest::prop_assert_eq!(
+                        (found.address_kind, Some(&found.interface)),
+                        (Own, chosen.interface.as_ref())
+                    );
                 }
                 Err(none) => proptest::prop_assert!(none.candidates.iter().all(|found| found.address_kind == Own)),
             }

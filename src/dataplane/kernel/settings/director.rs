@@ -17,7 +17,8 @@ pub const LOCAL_CLIENTS: &str = "local-clients/";
 /// A read-only setting: the error with which the kernel has refused the table for local clients.
 pub const LOCAL_CLIENTS_REFUSED: &str = "local-clients-refused";
 
-/// The prefix of read-only settings: the routing table of the interface that follows, if it is in a VRF.
+/// The prefix of read-only settings: the routing table of the interface that follows, if it is in a
+/// VRF.
 pub const VRF_TABLES: &str = "vrf-table/";
 
 /// The names of the settings of [`vrf_networks`], by family.

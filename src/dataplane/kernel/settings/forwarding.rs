@@ -23,7 +23,8 @@ pub fn nat_forwarding(families: &BTreeSet<Family>, interfaces: &BTreeSet<&str>) 
     settings
 }
 
-/// The interface accepts packets from any source that is reachable by some interface (RFC 3704 §2.4).
+/// The interface accepts packets from any source that is reachable by some interface (RFC 3704
+/// §2.4).
 pub fn loose_rp_filter(interface: &str) -> Setting {
     Setting::on_demand(format!("net/ipv4/conf/{interface}/rp_filter"), "2")
 }

@@ -20,7 +20,8 @@ pub enum Element {
     Server(SocketAddr),
     /// This service reaches such a server without source NAT.
     Plain(ServiceKey, SocketAddr),
-    /// A service with source NAT, which IPVS prefers to a less specific service in [`Element::Plain`].
+    /// A service with source NAT, which IPVS prefers to a less specific service in
+    /// [`Element::Plain`].
     Translated(ServiceKey),
     /// Packets for this service bypass conntrack.
     Untracked(ServiceKey),

@@ -195,24 +195,29 @@ fn exclude_path_faults(input: &DesiredInput<'_>, service: &Service, decisions: &
             .map(|own| own.reason.to_string())
     };
     let keeps_all = input.kept_whole.contains(&service.name);
-    let some_remain =
+    let any_remain =
         decisions.iter().any(|decision| pool::takes_new(decision) && fault(decision).is_none())
             || decisions.iter().any(|decision| pool::can_stand_in(input, service, decision));
     for decision in decisions.iter_mut().filter(|decision| decision.presence.weight().is_some()) {
         let Some(reason) = fault(decision) else { continue };
         if keeps_all {
             decision.add_remark(format_args!(
-                "only this director cannot reach it ({reason}) or most of the pool: keeping it in and failing the VIP over"
+                "only this director cannot reach it ({reason}) or most of the pool: \
+                 keeping it in and failing the VIP over"
             ));
         } else if input.in_grace.contains(&decision.target) {
             let grace = DurationText(service.when_down.path_faults.grace);
             decision.add_remark(format_args!(
-                "only this director cannot reach it ({reason}): it will be taken out after {grace} (`path_fault_grace`)"
+                "only this director cannot reach it ({reason}): it will be taken out after \
+                 {grace} (`path_fault_grace`)"
             ));
-        } else if some_remain {
+        } else if any_remain {
             decision.take_out(OutReason::PathFault(reason));
         } else {
-            decision.add_remark(format_args!("unreachable from this director ({reason}), but kept in because no other server is reachable"));
+            decision.add_remark(format_args!(
+                "unreachable from this director ({reason}), but kept in because no other \
+                 server is reachable"
+            ));
         }
     }
 }

@@ -49,11 +49,21 @@ impl fmt::Display for OutReason {
             OutReason::Down(votes) => f.pad(votes),
             OutReason::NoVerdict => f.pad("waiting for the first health check results"),
             OutReason::VipNotReady(why) => write!(f, "VIP not ready on the server: {why}"),
-            OutReason::NoReport(node) => write!(f, "waiting for {node} to report that the VIP is ready"),
-            OutReason::NoAgent => f.pad("no node has this address: run `lvs-agent join` on the server, or mark it agentless"),
-            OutReason::PathFault(why) => write!(f, "path fault, unreachable from this director: {why}"),
+            OutReason::NoReport(node) => {
+                write!(f, "waiting for {node} to report that the VIP is ready")
+            }
+            OutReason::NoAgent => f.pad(
+                "no node has this address: run `lvs-agent join` on the server, or mark it \
+                 agentless",
+            ),
+            OutReason::PathFault(why) => {
+                write!(f, "path fault, unreachable from this director: {why}")
+            }
             OutReason::QuorumLost(how) => write!(f, "the service is below its quorum: {how}"),
-            OutReason::NotHolder => f.pad("this director is also a real server of the service and does not hold the VIP"),
+            OutReason::NotHolder => f.pad(
+                "this director is also a real server of the service and does not hold the \
+                 VIP",
+            ),
             OutReason::Disabled => f.pad("disabled by an administrator"),
         }
     }

@@ -9,44 +9,8 @@ use crate::{
     reconcile::{ReconcileInputs, slow_start::SlowStart},
 };
 use lvs_base::clock::BootInstant;
-use lvs_model::{
-    NodeName, Ownership, Role, Roles, Service, state::ClusterState, verdict::DynamicWeights,
-};
-use std::{
-    cell::Cell,
-    collections::{BTreeMap, BTreeSet},
-    net::Ipv4Addr,
-    sync::Arc,
-};
-
-impl ReconcileInputs {
-    /// The inputs that all directors share, without any director's own probes or VIPs.
-    pub fn for_any_director(
-        state: Arc<ClusterState>,
-        vips_ready: BTreeMap<NodeName, VipsReady>,
-        weights: Arc<DynamicWeights>,
-    ) -> Self {
-        Self {
-            loaded: true,
-            roles: Roles::new([Role::Director]).expect("the set of roles is not empty"),
-            // An address that matches no server.
-            address: Ipv4Addr::UNSPECIFIED.into(),
-            state,
-            vips_ready: Arc::new(vips_ready),
-            weights,
-            own: Arc::default(),
-            local_verdicts: Arc::default(),
-            is_leaderless: false,
-            ownership: Ownership::new(),
-            in_transit: BTreeSet::new(),
-            kept_whole: BTreeSet::new(),
-            in_grace: BTreeSet::new(),
-            sync_interface: None,
-            virtual_mac_parents: BTreeSet::new(),
-            directors: BTreeMap::new(),
-        }
-    }
-}
+use lvs_model::{NodeName, Service, state::ClusterState, verdict::DynamicWeights};
+use std::{cell::Cell, collections::BTreeMap, sync::Arc};
 
 /// Pool decisions from the inputs that all directors share. They leave out each director's own
 /// probe results and connections, which other nodes do not have.

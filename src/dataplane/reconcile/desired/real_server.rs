@@ -170,7 +170,8 @@ fn nat_requirements(
     let gateway = all.copied().find(|address| is_gateway(&address)).ok_or_else(|| {
         let vip = &service.vip;
         format!(
-            "NAT responses cannot return through the director: VIP group {vip} has no usable gateway address in a network of this node"
+            "NAT responses cannot return through the director: VIP group {vip} has no \
+             usable gateway address in a network of this node"
         )
     })?;
     let endpoints = response_ports(input, service, own)

@@ -218,14 +218,14 @@ impl Planner<'_> {
             held.partition(|one| self.is_held_by_other(name, &one.group));
         let vip = kept.first().or(lost.first()).map_or(self.returns[0].gateway, |one| one.gateway);
         let observed = self.input.observed;
-        let is_beside_vip = |address: &&IpAddr| {
+        let shares_vip_network = |address: &&IpAddr| {
             Family::of(address) == self.family
                 && observed.interface_to(**address) == observed.interface_to(vip)
         };
         let own = link
             .addresses
             .iter()
-            .find(is_beside_vip)
+            .find(shares_vip_network)
             .filter(|_| link.is_in_service && lost.is_empty());
         own.copied().unwrap_or(vip)
     }

@@ -14,9 +14,9 @@ pub(super) fn settings(input: &DesiredInput<'_>) -> Vec<Setting> {
 }
 
 /// With direct routing and NAT, packets keep the client's source address and arrive from the
-/// director, while the route to the client may use another interface. Strict mode drops them, so the
-/// receiving interface gets loose mode. The kernel takes the greater of `all` and the interface's
-/// own value, so other interfaces stay strict.
+/// director, while the route to the client may use another interface. Strict mode drops them, so
+/// the receiving interface gets loose mode. The kernel takes the greater of `all` and the
+/// interface's own value, so other interfaces stay strict.
 fn rp_filters(input: &DesiredInput<'_>) -> Vec<Setting> {
     let services =
         input.state.rules.services.values().filter(|_| input.roles.has(Role::RealServer));

@@ -59,7 +59,8 @@ pub(super) fn add_settings(
     }
     desired.settings.extend(tables(&elements));
     if needs_sysctl {
-        // Rescheduling a reused port costs its first SYN wherever a half-seen connection stays tracked.
+        // Rescheduling a reused port costs its first SYN wherever a half-seen connection stays
+        // tracked.
         if elements.iter().any(|element| matches!(element, Element::OneWay(_))) {
             desired.settings.retain(|setting| setting.name != RESCHEDULING[1].name);
         }

@@ -264,7 +264,8 @@ fn mostly_unreachable_pool_is_kept_whole() {
     assert_eq!(servers(&wanted), [21, 22, 23]);
     assert_eq!(
         reason(&wanted, "r1"),
-        "up, VIP ready; only this director cannot reach it (connection refused) or most of the pool: keeping it in and failing the VIP over"
+        "up, VIP ready; only this director cannot reach it (connection refused) or \
+         most of the pool: keeping it in and failing the VIP over"
     );
     assert_eq!(reason(&wanted, "r3"), "up, VIP ready");
     // A server that is down by verdict is still taken out.
@@ -293,7 +294,8 @@ fn path_fault_waits_for_the_grace_period() {
     assert_eq!(servers(&wanted), [21, 23]);
     assert_eq!(
         reason(&wanted, "r1"),
-        "up, VIP ready; only this director cannot reach it (connection refused): it will be taken out after 5s (`path_fault_grace`)"
+        "up, VIP ready; only this director cannot reach it (connection refused): it \
+         will be taken out after 5s (`path_fault_grace`)"
     );
 }
 

@@ -1,9 +1,9 @@
-//! The reconciler's on-disk state.
+//! The reconciler's on-disk state, and the withdrawal that uses it.
 
 mod owned;
-mod restore;
 #[cfg(test)]
 mod tests;
+mod withdraw;
 
 pub use owned::Owned;
-pub use restore::{RestoreError, restore_kernel};
+pub use withdraw::{RestoreError, WithdrawError, restore_kernel, withdraw};

@@ -81,14 +81,14 @@ fn kernel() -> impl Strategy<Value = KernelState> {
             ..FakeDataPlane::default().state()
         };
         kernel.settings.extend(SYNC_DAEMONS.map(|daemon| (daemon.to_owned(), STOPPED.to_owned())));
-        for (group, (is_in_force, is_former_kept)) in
+        for (group, (is_in_force, has_original)) in
             [(&ARP_SILENCE[..], arp), (&RESCHEDULING[..], ipvs), (&sync_daemons()[..], sync)]
         {
             for setting in group {
                 if is_in_force {
                     kernel.settings.insert(setting.name.to_string(), setting.value.to_string());
                 }
-                if is_former_kept {
+                if has_original {
                     kernel.original_settings.insert(setting.name.to_string(), ORIGINAL.to_owned());
                 }
             }
@@ -186,7 +186,10 @@ proptest! {
         let after = execute(&observed, &steps);
         prop_assert_eq!(&after, &expected(&desired, &observed));
         prop_assert_eq!(plan(&desired, &after, &owned()), vec![]);
-        prop_assert_eq!(foreign_services(&desired, &observed, &owned()), foreign_services(&desired, &after, &owned()));
+        prop_assert_eq!(
+            foreign_services(&desired, &observed, &owned()),
+            foreign_services(&desired, &after, &owned())
+        );
     }
 
     #[test]
@@ -214,7 +217,10 @@ proptest! {
     }
 
     #[test]
-    fn remaining_services_never_vanish_or_run_empty(desired in desired_state(), observed in kernel()) {
+    fn remaining_services_never_vanish_or_run_empty(
+        desired in desired_state(),
+        observed in kernel(),
+    ) {
         let steps = plan(&desired, &observed, &owned());
         for done in 0..=steps.len() {
             let now = execute(&observed, &steps[..done]);
@@ -222,14 +228,23 @@ proptest! {
                 let Some(before) = observed.services.get(key) else { continue };
                 let pool = now.services.get(key).map(|service| service.dests.len());
                 prop_assert!(pool.is_some(), "{} is gone after {} steps", key, done);
-                prop_assert!(pool >= Some(before.dests.len().min(service.dests.len())), "{} runs empty", key);
+                prop_assert!(
+                    pool >= Some(before.dests.len().min(service.dests.len())),
+                    "{} runs empty",
+                    key
+                );
             }
         }
     }
 
     #[test]
-    fn vip_is_never_on_lo_without_arp_suppression(desired in desired_state(), observed in kernel()) {
-        let leaks = |state: &KernelState| state.lo_addresses.iter().any(|lo| *lo != address(4)) && !state.satisfies(&ARP_SILENCE);
+    fn vip_is_never_on_lo_without_arp_suppression(
+        desired in desired_state(),
+        observed in kernel(),
+    ) {
+        let leaks = |state: &KernelState| {
+            state.lo_addresses.iter().any(|lo| *lo != address(4)) && !state.satisfies(&ARP_SILENCE)
+        };
         let steps = plan(&desired, &observed, &owned());
         for done in 0..=steps.len() {
             let now = execute(&observed, &steps[..done]);
@@ -244,7 +259,12 @@ proptest! {
         if let Some(before) = steps.iter().position(starts) {
             let now = execute(&observed, &steps[..before]);
             for (key, service) in &desired.services {
-                prop_assert_eq!(now.services.get(key), Some(&**service), "{} when a daemon starts", key);
+                prop_assert_eq!(
+                    now.services.get(key),
+                    Some(&**service),
+                    "{} when a daemon starts",
+                    key
+                );
             }
         }
     }

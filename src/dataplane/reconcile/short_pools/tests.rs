@@ -151,16 +151,27 @@ proptest! {
             if let Some(new) = new_reachable {
                 (reachable, stale_until) = (new, world.second + STALE_S);
             }
-            let alive: Vec<u8> = SERVERS.iter().zip(healthy).filter(|(_, up)| *up).map(|((_, byte), _)| *byte).collect();
+            let alive: Vec<u8> = SERVERS
+                .iter()
+                .zip(healthy)
+                .filter(|(_, up)| *up)
+                .map(|((_, byte), _)| *byte)
+                .collect();
             for _ in 0..seconds {
                 let pool = world.step(healthy, reachable);
                 if alive.is_empty() || world.second <= stale_until {
                     continue;
                 }
-                let (good, bad): (Vec<u8>, Vec<u8>) = pool.iter().partition(|byte| alive.contains(byte));
+                let (good, bad): (Vec<u8>, Vec<u8>) =
+                    pool.iter().partition(|byte| alive.contains(byte));
                 prop_assert!(!good.is_empty(), "{pool:?} at {}", world.second);
                 // Only a floor above the number of healthy servers keeps dead ones beside them.
-                prop_assert_eq!(bad.len(), usize::from(floor.unwrap_or(0)).saturating_sub(alive.len()), "{:?}", pool);
+                prop_assert_eq!(
+                    bad.len(),
+                    usize::from(floor.unwrap_or(0)).saturating_sub(alive.len()),
+                    "{:?}",
+                    pool
+                );
             }
         }
     }

@@ -169,8 +169,16 @@ proptest! {
     }
 
     #[test]
-    fn weight_changes_at_most_once_a_second(duration in 1_u64..4000, ms in 0_u64..4_000_000, less in 0_u64..1000) {
-        let phase = Phase::Ramping { since: BootInstant::default(), duration: Duration::from_secs(duration), resumed_at: None };
+    fn weight_changes_at_most_once_a_second(
+        duration in 1_u64..4000,
+        ms in 0_u64..4_000_000,
+        less in 0_u64..1000,
+    ) {
+        let phase = Phase::Ramping {
+            since: BootInstant::default(),
+            duration: Duration::from_secs(duration),
+            resumed_at: None,
+        };
         let at = |ms| phase.percent(BootInstant::from_boot(Duration::from_millis(ms)));
         let whole = ms / 1000 * 1000;
         prop_assert_eq!(at(whole + less), at(whole));

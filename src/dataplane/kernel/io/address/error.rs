@@ -9,11 +9,13 @@ pub enum AddressError {
     #[error("cannot open a netlink socket: lvs-agent needs CAP_NET_ADMIN, run it as root")]
     Open(#[source] io::Error),
     #[error(
-        "interface `{interface}` does not exist: check `ip link` and correct the VIP group's interface"
+        "interface `{interface}` does not exist: check `ip link` and correct the VIP \
+         group's interface"
     )]
     NoInterface { interface: String, source: io::Error },
     #[error(
-        "cannot {what}: check `ip address show dev {interface}` and that lvs-agent has CAP_NET_ADMIN"
+        "cannot {what}: check `ip address show dev {interface}` and that lvs-agent \
+         has CAP_NET_ADMIN"
     )]
     Kernel {
         /// The operation, such as `add 192.0.2.10 to eth0`.
@@ -34,13 +36,16 @@ pub enum AddressError {
     Link { interface: String, source: io::Error },
     /// The kernel does not support this kind of interface.
     #[error(
-        "cannot create interface {interface}: kernel module `{module}` could not be loaded; install the kernel modules ({packages})",
+        "cannot create interface {interface}: kernel module `{module}` could not be \
+         loaded; install the kernel modules ({packages})",
         packages = MODULE_PACKAGES
     )]
     NoModule { interface: String, module: &'static str, source: io::Error },
     /// The macvlan link for a virtual router's MAC address could not be created.
     #[error(
-        "cannot use MAC address {mac} on {interface}: this needs the macvlan kernel module, an interface that is not a bridge or bond port, and no other program (such as keepalived) using that address"
+        "cannot use MAC address {mac} on {interface}: this needs the macvlan kernel \
+         module, an interface that is not a bridge or bond port, and no other program \
+         (such as keepalived) using that address"
     )]
     VirtualLink { interface: String, mac: Mac, source: io::Error },
     /// A route or rule that follows a VIP could not be changed.
@@ -53,6 +58,9 @@ pub enum AddressError {
 impl AddressError {
     /// Returns true if the lease expired before all requests were sent.
     pub fn is_lease_expired(&self) -> bool {
-        matches!(self, AddressError::Kernel { source, .. } if source.kind() == io::ErrorKind::Interrupted)
+        matches!(
+            self,
+            AddressError::Kernel { source, .. } if source.kind() == io::ErrorKind::Interrupted
+        )
     }
 }

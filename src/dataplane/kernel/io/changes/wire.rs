@@ -123,7 +123,8 @@ fn address(payload: &[u8], gone: bool) -> Result<Option<Change>, DataPlaneError>
     let (mut local, mut other) = (None, None);
     for attribute in attributes_of(payload.get(ADDRESS_HEADER_BYTES..).ok_or(SHORT)?) {
         match attribute? {
-            // On IPv4 `IFA_LOCAL` is the address and `IFA_ADDRESS` its peer; IPv6 mostly has `IFA_ADDRESS` alone.
+            // On IPv4 `IFA_LOCAL` is the address and `IFA_ADDRESS` its peer; IPv6 mostly has
+            // `IFA_ADDRESS` alone.
             (IFA_LOCAL, bytes) => local = ip(bytes),
             (IFA_ADDRESS, bytes) => other = ip(bytes),
             _ => (),

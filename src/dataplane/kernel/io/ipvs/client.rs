@@ -1,22 +1,26 @@
-//! The IPVS netlink client: resolves the family, reads the tables and executes steps.
+//! The IPVS netlink client: tables, counters, timeouts and sync daemons.
 
 use super::{
-    frame::KernelRefusal,
+    connections::{first_connections, run_cancellable},
+    daemons::{read_daemon, start_daemon, stop_daemon},
+    frame::{Attributes, KernelRefusal, Request},
+    listing::{one_timeout, read_counters, read_listed_dest, read_timeouts},
     socket::{DumpStatus, RequestResult, Socket},
     tracked,
-    wire::{self, Listed},
+    wire::{self, Listed, attribute, command, nested},
 };
 use crate::kernel::{
     DataPlaneError, Dest, DestKey, IpvsService, IpvsStep, IpvsUse, ServiceKey, ServiceOptions,
-    StepError, StepFailure,
+    StepError, StepFailure, SyncDaemon,
     hash_order::depends_on_order,
     io::table_size::{self, PROC_FILE},
+    listing::{IpvsState, ListedService, Listing, Timeouts, WantedConnections, sort_key},
 };
 use lvs_base::errors::with_sources;
 use lvs_model::MODULE_PACKAGES;
 use std::{
     collections::{BTreeMap, BTreeSet},
-    io,
+    fs, io,
     path::Path,
     process::Stdio,
     time::Duration,
@@ -26,6 +30,9 @@ use tokio::{process::Command, time::timeout};
 /// Attempts at dumping a table that keeps changing.
 const DUMP_ATTEMPTS: u32 = 5;
 const MODPROBE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Exists since Linux 5.16. Older kernels always run the estimator.
+const ESTIMATION: &str = "/proc/sys/net/ipv4/vs/run_estimation";
+const ZERO: &str = "zero counters";
 /// Absolute paths instead of `PATH`, because the agent runs as root.
 const MODPROBE_CANDIDATES: [&str; 2] = ["/sbin/modprobe", "/usr/sbin/modprobe"];
 const IP_VS: &str = "ip_vs";
@@ -197,6 +204,162 @@ impl Ipvs {
         let family = resolve(&mut socket).await?;
         Ok(family.map(|family| (socket, family)))
     }
+
+    /// Lists all services with their counters, in ipvsadm's order. `None` if IPVS is not loaded.
+    pub async fn list(&mut self) -> Result<Option<Listing>, DataPlaneError> {
+        let Some(info) = self.info().await? else { return Ok(None) };
+        let Some((mut socket, family)) = self.connect_if_loaded().await? else { return Ok(None) };
+        let mut services = services_with_counters(&mut socket, family).await?;
+        for service in &mut services {
+            let key = service.key;
+            let listed = |payload: &[u8]| {
+                service.dests.push(read_listed_dest(payload, &key)?);
+                Ok(())
+            };
+            socket.dump(&wire::dump_dests(family, &key), listed).await?;
+            service.dests.sort_by_key(|dest| dest.key);
+        }
+        services.sort_by_key(|service| sort_key(&service.key));
+        self.put_back(socket, family);
+        let counters_frozen = fs::read_to_string(ESTIMATION).is_ok_and(|value| value.trim() == "0");
+        Ok(Some(Listing {
+            version: info.version,
+            table_size: info.table_size,
+            services,
+            counters_frozen,
+        }))
+    }
+
+    /// Lists the services with their counters but without servers. `None` if IPVS is not loaded.
+    pub async fn list_services(&mut self) -> Result<Option<Vec<ListedService>>, DataPlaneError> {
+        let Some((mut socket, family)) = self.connect_if_loaded().await? else { return Ok(None) };
+        let services = services_with_counters(&mut socket, family).await?;
+        self.put_back(socket, family);
+        Ok(Some(services))
+    }
+
+    /// The idle connection timeouts. `None` if IPVS is not loaded.
+    pub async fn timeouts(&mut self) -> Result<Option<Timeouts>, DataPlaneError> {
+        let Some((mut socket, family)) = self.connect_if_loaded().await? else { return Ok(None) };
+        let request = Request::new(family, command::GET_CONFIG, &Attributes::default());
+        let response =
+            socket.request(&request, read_timeouts).await?.map_err(refused("get timeouts"))?;
+        self.put_back(socket, family);
+        response.ok_or(DataPlaneError::Malformed("no timeouts")).map(Some)
+    }
+
+    /// Resets the counters of one service and its servers, or of all services. Returns false if
+    /// IPVS is not loaded.
+    pub async fn zero(&mut self, service: Option<&ServiceKey>) -> Result<bool, DataPlaneError> {
+        let Some((mut socket, family)) = self.connect_if_loaded().await? else { return Ok(false) };
+        let response = socket.request(&wire::zero(family, service), |_| Ok(())).await?;
+        self.put_back(socket, family);
+        match response {
+            Ok(_) => Ok(true),
+            Err(refusal) if refusal.errno == libc::ESRCH => {
+                let source = io::Error::new(io::ErrorKind::NotFound, "IPVS has no such service");
+                Err(DataPlaneError::Netlink { action: ZERO, source })
+            }
+            Err(refusal) => Err(refused(ZERO)(refusal)),
+        }
+    }
+
+    /// Sets one timeout. `attribute` is one of `TIMEOUT_ATTRIBUTES`.
+    pub async fn set_timeout(
+        &mut self,
+        attribute: u16,
+        seconds: u32,
+    ) -> Result<(), DataPlaneError> {
+        let (mut socket, family) = self.connect().await?;
+        let response = socket.request(&one_timeout(family, attribute, seconds), |_| Ok(())).await?;
+        response.map_err(refused("set a timeout"))?;
+        self.put_back(socket, family);
+        Ok(())
+    }
+
+    /// Lists the running sync daemons.
+    pub async fn daemons(&mut self) -> Result<Vec<SyncDaemon>, DataPlaneError> {
+        let Some((mut socket, family)) = self.connect_if_loaded().await? else {
+            return Ok(Vec::new());
+        };
+        let mut daemons = Vec::new();
+        let request = Request::dump(family, command::GET_DAEMON, &Attributes::default());
+        let listed = |payload: &[u8]| {
+            daemons.push(read_daemon(nested(payload, attribute::DAEMON)?)?);
+            Ok(())
+        };
+        socket.dump(&request, listed).await?;
+        self.put_back(socket, family);
+        Ok(daemons)
+    }
+
+    /// Makes `wanted` the master or backup daemon, or stops that daemon if `None`. The kernel
+    /// cannot reconfigure a running daemon, so a different one is stopped first.
+    pub async fn set_daemon(
+        &mut self,
+        is_master: bool,
+        wanted: Option<&SyncDaemon>,
+    ) -> Result<(), DataPlaneError> {
+        let running =
+            self.daemons().await?.into_iter().find(|daemon| daemon.is_master == is_master);
+        if running.as_ref() == wanted {
+            return Ok(());
+        }
+        let (mut socket, family) = self.connect().await?;
+        if running.is_some() {
+            let stopped = socket.request(&stop_daemon(family, is_master), |_| Ok(())).await?;
+            stopped.map_err(refused("stop a sync daemon"))?;
+        }
+        if let Some(daemon) = wanted {
+            socket
+                .request(&start_daemon(family, daemon), |_| Ok(()))
+                .await?
+                .map_err(refused("start a sync daemon"))?;
+        }
+        self.put_back(socket, family);
+        Ok(())
+    }
+
+    /// Stops the daemon that `import_connections` may have started, and no other.
+    pub async fn stop_private_daemon(&mut self) -> Result<(), DataPlaneError> {
+        if self.daemons().await?.iter().any(SyncDaemon::is_private) {
+            self.set_daemon(false, None).await
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Returns timeouts, sync daemons and the first matching connections.
+    pub async fn runtime_state(
+        &mut self,
+        wanted: WantedConnections,
+    ) -> Result<IpvsState, DataPlaneError> {
+        let (timeouts, daemons) = (self.timeouts().await?, self.daemons().await?);
+        let (connections, has_more) = match wanted {
+            WantedConnections::None => (Vec::new(), false),
+            WantedConnections::All | WantedConnections::To { .. } => {
+                run_cancellable(move |cancelled| first_connections(wanted, cancelled)).await?
+            }
+        };
+        Ok(IpvsState { timeouts, daemons, connections, has_more })
+    }
+}
+
+async fn services_with_counters(
+    socket: &mut Socket,
+    family: u16,
+) -> Result<Vec<ListedService>, DataPlaneError> {
+    let mut services = Vec::new();
+    // The dump is not atomic: a service that changes meanwhile is listed in either state.
+    let listed = |payload: &[u8]| {
+        if let Listed::Service(key, options) = wire::read_service(payload)? {
+            let counters = read_counters(nested(payload, attribute::SERVICE)?, [10, 12])?;
+            services.push(ListedService { key, options, counters, dests: Vec::new() });
+        }
+        Ok(())
+    };
+    socket.dump(&wire::dump_services(family), listed).await?;
+    Ok(services)
 }
 
 async fn resolve(socket: &mut Socket) -> Result<Option<u16>, DataPlaneError> {
@@ -329,7 +492,8 @@ fn describe_missing_module(options: &ServiceOptions, is_loaded: impl Fn(&str) ->
         return "the required kernel module has only just been loaded".to_owned();
     }
     format!(
-        "kernel module `{}` could not be loaded: install the kernel modules ({MODULE_PACKAGES}), or change the service so that it is not needed",
+        "kernel module `{}` could not be loaded: install the kernel modules \
+         ({MODULE_PACKAGES}), or change the service so that it is not needed",
         missing.join("` or `")
     )
 }

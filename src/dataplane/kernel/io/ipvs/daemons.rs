@@ -1,9 +1,8 @@
-//! Lists, starts and stops the IPVS connection sync daemons (`include/uapi/linux/ip_vs.h`).
+//! Netlink encoding of the IPVS connection sync daemons (`include/uapi/linux/ip_vs.h`).
 
 use super::{
-    client::{Ipvs, refused},
     frame::{Attributes, Request, attributes_of, text_of, u16_at, u32_at},
-    wire::{attribute, command, nested, read_address},
+    wire::{attribute, command, read_address},
 };
 use crate::kernel::{DataPlaneError, SyncDaemon};
 use std::net::{IpAddr, SocketAddr};
@@ -24,52 +23,7 @@ const fn state(is_master: bool) -> u32 {
     if is_master { 1 } else { 2 }
 }
 
-impl Ipvs {
-    /// Lists the running sync daemons.
-    pub async fn daemons(&mut self) -> Result<Vec<SyncDaemon>, DataPlaneError> {
-        let Some((mut socket, family)) = self.connect_if_loaded().await? else {
-            return Ok(Vec::new());
-        };
-        let mut daemons = Vec::new();
-        let request = Request::dump(family, command::GET_DAEMON, &Attributes::default());
-        let listed = |payload: &[u8]| {
-            daemons.push(read_daemon(nested(payload, attribute::DAEMON)?)?);
-            Ok(())
-        };
-        socket.dump(&request, listed).await?;
-        self.put_back(socket, family);
-        Ok(daemons)
-    }
-
-    /// Makes `wanted` the master or backup daemon, or stops that daemon if `None`. The kernel
-    /// cannot reconfigure a running daemon, so a different one is stopped first.
-    pub async fn set_daemon(
-        &mut self,
-        is_master: bool,
-        wanted: Option<&SyncDaemon>,
-    ) -> Result<(), DataPlaneError> {
-        let running =
-            self.daemons().await?.into_iter().find(|daemon| daemon.is_master == is_master);
-        if running.as_ref() == wanted {
-            return Ok(());
-        }
-        let (mut socket, family) = self.connect().await?;
-        if running.is_some() {
-            let stopped = socket.request(&stop(family, is_master), |_| Ok(())).await?;
-            stopped.map_err(refused("stop a sync daemon"))?;
-        }
-        if let Some(daemon) = wanted {
-            socket
-                .request(&start(family, daemon), |_| Ok(()))
-                .await?
-                .map_err(refused("start a sync daemon"))?;
-        }
-        self.put_back(socket, family);
-        Ok(())
-    }
-}
-
-fn start(family: u16, daemon: &SyncDaemon) -> Request {
+pub(super) fn start_daemon(family: u16, daemon: &SyncDaemon) -> Request {
     let SyncDaemon { is_master, interface, id, max_bytes, group, ttl } = daemon;
     let attributes = Attributes::default()
         .put_u32(daemon_attribute::STATE, state(*is_master))
@@ -90,7 +44,7 @@ fn start(family: u16, daemon: &SyncDaemon) -> Request {
 }
 
 /// The kernel uses only the state, but requires the other attributes to be present.
-fn stop(family: u16, is_master: bool) -> Request {
+pub(super) fn stop_daemon(family: u16, is_master: bool) -> Request {
     let attributes = Attributes::default()
         .put_u32(daemon_attribute::STATE, state(is_master))
         .put_text(daemon_attribute::INTERFACE, "")
@@ -102,7 +56,7 @@ fn stop(family: u16, is_master: bool) -> Request {
     )
 }
 
-fn read_daemon(inner: &[u8]) -> Result<SyncDaemon, DataPlaneError> {
+pub(super) fn read_daemon(inner: &[u8]) -> Result<SyncDaemon, DataPlaneError> {
     const INCOMPLETE: DataPlaneError =
         DataPlaneError::Malformed("missing or truncated sync daemon attribute");
     let (mut state, mut interface, mut id, mut max_bytes, mut group, mut port, mut ttl) =
@@ -136,7 +90,10 @@ mod tests {
     //! Checks against netlink payloads captured from `ipvsadm` 1.31 on Linux 7.3 with `strace -xx`.
 
     use super::{
-        super::wire::tests::{bytes, payload},
+        super::wire::{
+            nested,
+            tests::{bytes, payload},
+        },
         *,
     };
 
@@ -166,8 +123,8 @@ mod tests {
 
     #[test]
     fn start_and_stop_match_ipvsadm() {
-        assert_eq!(payload(&start(0x16, &backup()), 0x16, 0x5), bytes(START));
-        assert_eq!(payload(&stop(0x16, true), 0x16, 0x5), bytes(STOP));
+        assert_eq!(payload(&start_daemon(0x16, &backup()), 0x16, 0x5), bytes(START));
+        assert_eq!(payload(&stop_daemon(0x16, true), 0x16, 0x5), bytes(STOP));
     }
 
     #[test]

@@ -128,14 +128,14 @@ async fn change_keeping_connections(
 ) -> Result<Vec<StepFailure>, DataPlaneError> {
     let failed =
         |action| move |source| DataPlaneError::File { action, path: EXPIRE_NODEST.into(), source };
-    let former = fs::read_to_string(EXPIRE_NODEST).map_err(failed("read"))?;
-    let expires = former.trim() != "0";
+    let original = fs::read_to_string(EXPIRE_NODEST).map_err(failed("read"))?;
+    let expires = original.trim() != "0";
     if expires {
         fs::write(EXPIRE_NODEST, "0").map_err(failed("write"))?;
     }
     let failures = ipvs.change(&steps.iter().collect::<Vec<_>>()).await;
     if expires {
-        fs::write(EXPIRE_NODEST, former).map_err(failed("write"))?;
+        fs::write(EXPIRE_NODEST, original).map_err(failed("write"))?;
     }
     Ok(failures)
 }

@@ -1,14 +1,16 @@
 //! Imports other directors' connections into IPVS by sending sync messages to the local backup
 //! daemon.
 
-use super::{client::Ipvs, listing::connections};
+use super::{
+    client::Ipvs,
+    connections::{connections, run_cancellable},
+};
 use crate::kernel::{
     DataPlaneError, Forward, IpvsService, IpvsUse, ServiceKey, SyncDaemon,
     connection_scan::ConnectionScan,
     listing::Connection,
     sync_message::{ImportMode, Route, SyncedConnection, messages},
 };
-use lvs_base::tasks::blocking;
 use socket2::{Domain, Protocol, SockAddr, Socket, Type};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -44,71 +46,57 @@ pub struct ImportResult {
     pub missing: usize,
 }
 
-impl Ipvs {
-    /// Imports the connections that this director's tables would forward in the same way.
-    /// Cancellation may leave the import incomplete.
-    pub async fn import_connections(
-        &mut self,
-        connections: Vec<SyncedConnection>,
-        intake: ImportMode,
-    ) -> Result<ImportResult, DataPlaneError> {
-        let tables = self.read(IpvsUse::IfLoaded).await?;
-        let forwarded = run_cancellable(move |_| forwarded(connections, &tables)).await;
-        if forwarded.is_empty() {
-            return Ok(ImportResult::default());
-        }
-        let all = forwarded.len();
-        if let ImportMode::BeforeMove(addresses) = &intake
-            && let Some(daemon) = self.backup_daemon(&intake).await?
-        {
-            overwrite(&daemon, &forwarded, addresses.clone()).await?;
-        }
-        // Skip existing entries. They may be newer than the import, which would turn a closed
-        // connection back into an established one.
-        let mut missing = not_in_table(forwarded).await?;
-        let mut failures = 0;
-        while !missing.is_empty() && failures < MAX_FAILED_ROUNDS {
-            let Some(daemon) = self.backup_daemon(&intake).await? else { break };
-            let begun = Instant::now();
-            inject(&daemon, &missing).await?;
-            sleep(if failures == 0 { SETTLE_DELAY } else { RESEND_DELAY }).await;
-            let sent_count = missing.len();
-            missing = not_in_table(missing).await?;
-            // Listing can take half a minute, by which time some imported entries have expired.
-            let since_s = begun.elapsed().as_secs();
-            missing.retain(|(connection, _)| u64::from(connection.expires_s) > since_s);
-            failures += u32::from(missing.len() > sent_count / 2);
-        }
-        Ok(ImportResult { known: all - missing.len(), missing: missing.len() })
+/// Imports the connections that this director's tables would forward in the same way.
+/// Cancellation may leave the import incomplete.
+pub async fn import_connections(
+    ipvs: &mut Ipvs,
+    connections: Vec<SyncedConnection>,
+    mode: ImportMode,
+) -> Result<ImportResult, DataPlaneError> {
+    let tables = ipvs.read(IpvsUse::IfLoaded).await?;
+    let forwarded = run_cancellable(move |_| forwarded(connections, &tables)).await;
+    if forwarded.is_empty() {
+        return Ok(ImportResult::default());
     }
+    let all = forwarded.len();
+    if let ImportMode::BeforeMove(addresses) = &mode
+        && let Some(daemon) = backup_daemon(ipvs, &mode).await?
+    {
+        overwrite(&daemon, &forwarded, addresses.clone()).await?;
+    }
+    // Skip existing entries. They may be newer than the import, which would turn a closed
+    // connection back into an established one.
+    let mut missing = not_in_table(forwarded).await?;
+    let mut failures = 0;
+    while !missing.is_empty() && failures < MAX_FAILED_ROUNDS {
+        let Some(daemon) = backup_daemon(ipvs, &mode).await? else { break };
+        let begun = Instant::now();
+        inject(&daemon, &missing).await?;
+        sleep(if failures == 0 { SETTLE_DELAY } else { RESEND_DELAY }).await;
+        let sent_count = missing.len();
+        missing = not_in_table(missing).await?;
+        // Listing can take half a minute, by which time some imported entries have expired.
+        let since_s = begun.elapsed().as_secs();
+        missing.retain(|(connection, _)| u64::from(connection.expires_s) > since_s);
+        failures += u32::from(missing.len() > sent_count / 2);
+    }
+    Ok(ImportResult { known: all - missing.len(), missing: missing.len() })
+}
 
-    async fn backup_daemon(
-        &mut self,
-        intake: &ImportMode,
-    ) -> Result<Option<SyncDaemon>, DataPlaneError> {
-        let running = self.daemons().await?.into_iter().find(|daemon| !daemon.is_master);
-        // With `backup_only`, IPVS stops forwarding while a backup daemon runs.
-        let would_stop_ipvs =
-            || fs::read_to_string(BACKUP_ONLY).is_ok_and(|value| value.trim() != "0");
-        if running.is_some() || *intake == ImportMode::Resync || would_stop_ipvs() {
-            return Ok(running);
-        }
-        let daemon = SyncDaemon::private(
-            rand::random_range(1..=u8::MAX),
-            rand::random_range(61_000..65_000),
-        );
-        self.set_daemon(false, Some(&daemon)).await?;
-        Ok(Some(daemon))
+async fn backup_daemon(
+    ipvs: &mut Ipvs,
+    mode: &ImportMode,
+) -> Result<Option<SyncDaemon>, DataPlaneError> {
+    let running = ipvs.daemons().await?.into_iter().find(|daemon| !daemon.is_master);
+    // With `backup_only`, IPVS stops forwarding while a backup daemon runs.
+    let would_stop_ipvs = || fs::read_to_string(BACKUP_ONLY).is_ok_and(|value| value.trim() != "0");
+    if running.is_some() || *mode == ImportMode::Resync || would_stop_ipvs() {
+        return Ok(running);
     }
-
-    /// Stops the daemon that [`Ipvs::import_connections`] may have started, and no other.
-    pub async fn stop_private_daemon(&mut self) -> Result<(), DataPlaneError> {
-        if self.daemons().await?.iter().any(SyncDaemon::is_private) {
-            self.set_daemon(false, None).await
-        } else {
-            Ok(())
-        }
-    }
+    let daemon =
+        SyncDaemon::private(rand::random_range(1..=u8::MAX), rand::random_range(61_000..65_000));
+    ipvs.set_daemon(false, Some(&daemon)).await?;
+    Ok(Some(daemon))
 }
 
 /// Sends all connections, then replaces entries that name another server and date from an earlier
@@ -161,16 +149,6 @@ async fn overwrite(
     inject(daemon, &active.chain(conflicts.iter().cloned()).collect::<Vec<_>>()).await
 }
 
-/// Runs `work` on a blocking thread, to keep the single-threaded runtime responsive. The token is
-/// cancelled when the future is dropped.
-pub(super) async fn run_cancellable<T: Send + 'static>(
-    work: impl FnOnce(&CancellationToken) -> T + Send + 'static,
-) -> T {
-    let cancelled = CancellationToken::new();
-    let _cancel_on_drop = cancelled.clone().drop_guard();
-    blocking(move || work(&cancelled)).await
-}
-
 /// Lists all local connections until cancelled. Listing can take minutes, and would otherwise delay
 /// the exit of the process.
 fn list(
@@ -179,9 +157,9 @@ fn list(
 ) -> Result<(), DataPlaneError> {
     connections(|connection| {
         if cancelled.is_cancelled() {
-            let doing = "list connections (cancelled)";
+            let action = "list connections (cancelled)";
             return Err(DataPlaneError::Netlink {
-                action: doing,
+                action,
                 source: io::ErrorKind::Interrupted.into(),
             });
         }

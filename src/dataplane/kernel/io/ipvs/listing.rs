@@ -1,150 +1,21 @@
-//! Reads and resets IPVS counters and timeouts, and lists connections
-//! (`include/uapi/linux/ip_vs.h`).
+//! Netlink encoding of IPVS counters and timeouts (`include/uapi/linux/ip_vs.h`).
 
 use super::{
-    client::{Ipvs, refused},
     frame::{Attributes, Request, attributes_of, u32_at, u64_at},
-    wire::{self, Listed, attribute, body, command, nested},
+    wire::{self, attribute, body, command, nested},
 };
 use crate::kernel::{
     DataPlaneError, ServiceKey,
-    listing::{Connection, Counters, ListedDest, ListedService, Listing, Timeouts, sort_key},
-};
-use std::{
-    fs::{self, File},
-    io::{self, BufRead, BufReader, ErrorKind},
-    path::Path,
+    listing::{Counters, ListedDest, Timeouts},
 };
 
 /// Attributes of `IPVS_CMD_SET_CONFIG`: TCP, TCP after a FIN, UDP.
 pub const TIMEOUT_ATTRIBUTES: [u16; 3] = [4, 5, 6];
 
-/// Exists since Linux 5.16. Older kernels always run the estimator.
-const ESTIMATION: &str = "/proc/sys/net/ipv4/vs/run_estimation";
-const ZERO: &str = "zero counters";
-const CONNECTIONS: &str = "/proc/net/ip_vs_conn";
-
-impl Ipvs {
-    /// Lists all services with their counters, in ipvsadm's order. `None` if IPVS is not loaded.
-    pub async fn list(&mut self) -> Result<Option<Listing>, DataPlaneError> {
-        let Some(info) = self.info().await? else { return Ok(None) };
-        let Some((mut socket, family)) = self.connect_if_loaded().await? else { return Ok(None) };
-        let mut services = services_with_counters(&mut socket, family).await?;
-        for service in &mut services {
-            let key = service.key;
-            let listed = |payload: &[u8]| {
-                service.dests.push(read_dest(payload, &key)?);
-                Ok(())
-            };
-            socket.dump(&wire::dump_dests(family, &key), listed).await?;
-            service.dests.sort_by_key(|dest| dest.key);
-        }
-        services.sort_by_key(|service| sort_key(&service.key));
-        self.put_back(socket, family);
-        let stands_still = fs::read_to_string(ESTIMATION).is_ok_and(|value| value.trim() == "0");
-        Ok(Some(Listing {
-            version: info.version,
-            table_size: info.table_size,
-            services,
-            counters_frozen: stands_still,
-        }))
-    }
-
-    /// Lists the services with their counters but without servers. `None` if IPVS is not loaded.
-    pub async fn list_services(&mut self) -> Result<Option<Vec<ListedService>>, DataPlaneError> {
-        let Some((mut socket, family)) = self.connect_if_loaded().await? else { return Ok(None) };
-        let services = services_with_counters(&mut socket, family).await?;
-        self.put_back(socket, family);
-        Ok(Some(services))
-    }
-
-    /// The idle connection timeouts. `None` if IPVS is not loaded.
-    pub async fn timeouts(&mut self) -> Result<Option<Timeouts>, DataPlaneError> {
-        let Some((mut socket, family)) = self.connect_if_loaded().await? else { return Ok(None) };
-        let request = Request::new(family, command::GET_CONFIG, &Attributes::default());
-        let response =
-            socket.request(&request, read_timeouts).await?.map_err(refused("get timeouts"))?;
-        self.put_back(socket, family);
-        response.ok_or(DataPlaneError::Malformed("no timeouts")).map(Some)
-    }
-
-    /// Resets the counters of one service and its servers, or of all services. Returns false if
-    /// IPVS is not loaded.
-    pub async fn zero(&mut self, service: Option<&ServiceKey>) -> Result<bool, DataPlaneError> {
-        let Some((mut socket, family)) = self.connect_if_loaded().await? else { return Ok(false) };
-        let response = socket.request(&wire::zero(family, service), |_| Ok(())).await?;
-        self.put_back(socket, family);
-        match response {
-            Ok(_) => Ok(true),
-            Err(refusal) if refusal.errno == libc::ESRCH => {
-                let source = io::Error::new(ErrorKind::NotFound, "IPVS has no such service");
-                Err(DataPlaneError::Netlink { action: ZERO, source })
-            }
-            Err(refusal) => Err(refused(ZERO)(refusal)),
-        }
-    }
-
-    /// Sets one timeout. `attribute` is one of [`TIMEOUT_ATTRIBUTES`].
-    pub async fn set_timeout(
-        &mut self,
-        attribute: u16,
-        seconds: u32,
-    ) -> Result<(), DataPlaneError> {
-        let (mut socket, family) = self.connect().await?;
-        let response = socket.request(&one_timeout(family, attribute, seconds), |_| Ok(())).await?;
-        response.map_err(refused("set a timeout"))?;
-        self.put_back(socket, family);
-        Ok(())
-    }
-}
-
-async fn services_with_counters(
-    socket: &mut super::socket::Socket,
-    family: u16,
-) -> Result<Vec<ListedService>, DataPlaneError> {
-    let mut services = Vec::new();
-    // The dump is not atomic: a service that changes meanwhile is listed in either state.
-    let listed = |payload: &[u8]| {
-        if let Listed::Service(key, options) = wire::read_service(payload)? {
-            let counters = read_counters(nested(payload, attribute::SERVICE)?, [10, 12])?;
-            services.push(ListedService { key, options, counters, dests: Vec::new() });
-        }
-        Ok(())
-    };
-    socket.dump(&wire::dump_services(family), listed).await?;
-    Ok(services)
-}
-
-/// The first `limit` connections. The table is in hash order, so they are a random sample.
-pub fn sample_connections(limit: usize) -> Result<Vec<Connection>, DataPlaneError> {
-    let mut sample = Vec::new();
-    let read = connections::<Option<DataPlaneError>>(|connection| {
-        sample.push(connection);
-        if sample.len() < limit { Ok(()) } else { Err(None) }
-    });
-    read.err().flatten().map_or(Ok(sample), Err)
-}
-
-/// Streams the connection table, which may have millions of entries.
-pub fn connections<E: From<DataPlaneError>>(
-    mut visit: impl FnMut(Connection) -> Result<(), E>,
-) -> Result<(), E> {
-    let path = Path::new(CONNECTIONS);
-    let failed = |source| DataPlaneError::File { action: "read", path: path.to_owned(), source };
-    let file = match File::open(path) {
-        // IPVS is not loaded.
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
-        opened => opened.map_err(failed)?,
-    };
-    for line in BufReader::new(file).lines().skip(1) {
-        if let Ok(connection) = line.map_err(failed)?.parse() {
-            visit(connection)?;
-        }
-    }
-    Ok(())
-}
-
-fn read_dest(payload: &[u8], service: &ServiceKey) -> Result<ListedDest, DataPlaneError> {
+pub(super) fn read_listed_dest(
+    payload: &[u8],
+    service: &ServiceKey,
+) -> Result<ListedDest, DataPlaneError> {
     let (key, dest) = wire::read_dest(payload, service)?;
     let inner = nested(payload, attribute::DEST)?;
     let (mut active, mut inactive, mut persistent) = (0, 0, 0);
@@ -168,7 +39,7 @@ fn read_dest(payload: &[u8], service: &ServiceKey) -> Result<ListedDest, DataPla
 
 /// `kinds` are the attribute with 32-bit counters and the one with 64-bit counters, which newer
 /// kernels add.
-fn read_counters(inner: &[u8], kinds: [u16; 2]) -> Result<Counters, DataPlaneError> {
+pub(super) fn read_counters(inner: &[u8], kinds: [u16; 2]) -> Result<Counters, DataPlaneError> {
     let mut counters = Counters::default();
     for attribute in attributes_of(inner) {
         let (kind, nest) = attribute?;
@@ -199,11 +70,11 @@ fn read_counters(inner: &[u8], kinds: [u16; 2]) -> Result<Counters, DataPlaneErr
     Ok(counters)
 }
 
-fn one_timeout(family: u16, attribute: u16, seconds: u32) -> Request {
+pub(super) fn one_timeout(family: u16, attribute: u16, seconds: u32) -> Request {
     Request::new(family, command::SET_CONFIG, &Attributes::default().put_u32(attribute, seconds))
 }
 
-fn read_timeouts(payload: &[u8]) -> Result<Timeouts, DataPlaneError> {
+pub(super) fn read_timeouts(payload: &[u8]) -> Result<Timeouts, DataPlaneError> {
     let (mut tcp, mut tcp_fin, mut udp) = (None, None, None);
     for attribute in attributes_of(body(payload)?) {
         match attribute? {

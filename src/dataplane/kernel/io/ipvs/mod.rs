@@ -1,12 +1,12 @@
 //! Reads and changes IPVS tables over generic netlink.
 
 mod client;
+mod connections;
 mod daemons;
 pub mod frame;
 mod hash_tables;
 mod import;
 mod listing;
-mod runtime_state;
 mod slices;
 pub(crate) mod socket;
 mod summary;
@@ -14,8 +14,9 @@ mod tracked;
 pub mod wire;
 
 pub use client::{Ipvs, load_modules};
+pub use connections::{connections, sample_connections};
 pub(crate) use hash_tables::HashTables;
-pub use import::{ImportResult, connections_to};
-pub use listing::{TIMEOUT_ATTRIBUTES, connections, sample_connections};
+pub use import::{ImportResult, connections_to, import_connections};
+pub(crate) use listing::TIMEOUT_ATTRIBUTES;
 pub(crate) use slices::{MIN_SLICE, Slices, size};
 pub(crate) use summary::Summary;

@@ -115,8 +115,8 @@ impl Socket {
             let wait = if overflowed.is_some() { Duration::ZERO } else { RESPONSE_TIMEOUT };
             let datagram =
                 match (self.receive(wait, "receive an acknowledgement").await, overflowed.take()) {
-                    (Ok(datagram), former) => {
-                        overflowed = former;
+                    (Ok(datagram), overflow) => {
+                        overflowed = overflow;
                         datagram
                     }
                     (Err(DataPlaneError::Netlink { source, .. }), _)
@@ -128,7 +128,7 @@ impl Socket {
                         });
                         continue;
                     }
-                    (Err(_), Some(former)) => return Err(former),
+                    (Err(_), Some(overflow)) => return Err(overflow),
                     (Err(error), None) => return Err(error),
                 };
             for frame in frames(datagram) {

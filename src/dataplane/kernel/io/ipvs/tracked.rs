@@ -1,7 +1,9 @@
-//! Destinations whose connections keep their conntrack entry (`IP_VS_CONN_F_NFCT`), which source NAT needs.
+//! Destinations whose connections keep their conntrack entry (`IP_VS_CONN_F_NFCT`), which source
+//! NAT needs.
 //!
 //! Netlink masks this flag in both directions and clears it with every edit. Only the older socket
-//! options carry it, and they know IPv4 only (`do_ip_vs_set_ctl` in net/netfilter/ipvs/ip_vs_ctl.c).
+//! options carry it, and they know IPv4 only (`do_ip_vs_set_ctl` in
+//! net/netfilter/ipvs/ip_vs_ctl.c).
 
 use super::{frame::KernelRefusal, socket::RequestResult};
 use crate::kernel::{Dest, DestKey, Family, Forward, IpvsStep, ServiceKey};

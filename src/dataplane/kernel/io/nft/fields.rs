@@ -107,7 +107,8 @@ impl Field {
             (3, self.address_offset(family)),
             (4, self.bytes(family)),
         ];
-        // Only IPv4 has a header checksum; that of TCP and UDP covers the addresses in both families.
+        // Only IPv4 has a header checksum; that of TCP and UDP covers the addresses in both
+        // families.
         let checksums = [(6, by_family(family, 1, 0)), (7, by_family(family, 10, 0)), (8, 1)];
         let data = place
             .into_iter()
@@ -145,7 +146,8 @@ impl Field {
     }
 
     fn expression(self, family: Family, register: u32) -> Attributes {
-        // `NFTA_META_*` and `NFTA_CT_*` both start with register and key. Direction 0 is the original one.
+        // `NFTA_META_*` and `NFTA_CT_*` both start with register and key. Direction 0 is the
+        // original one.
         let keyed = |key| number(number(Attributes::default(), 1, register), 2, key);
         let original = |key| expression("ct", &keyed(key).put(3, &[0]));
         match self {

@@ -28,14 +28,14 @@ pub enum NftError {
     #[error("cannot {0} for nftables")]
     Socket(&'static str, #[source] io::Error),
     /// The kernel rejected the whole batch.
-    #[error("the kernel rejected the agent's nftables request{}", said(.0))]
+    #[error("the kernel rejected the agent's nftables request{}", kernel_text(.0))]
     Refused(KernelRefusal, #[source] io::Error),
     /// The response was missing or could not be parsed.
     #[error("no valid response from the kernel to an nftables request")]
     NoResponse(#[source] Option<DataPlaneError>),
 }
 
-fn said(refusal: &KernelRefusal) -> String {
+fn kernel_text(refusal: &KernelRefusal) -> String {
     refusal.text.as_ref().map(|text| format!(" ({text})")).unwrap_or_default()
 }
 

@@ -43,10 +43,10 @@ impl Machine {
     /// The current and the original value of a sysctl.
     async fn values(&self, name: &str) -> (i64, Option<i64>) {
         let number = |text: &String| text.parse().unwrap();
-        let former = self.settings.original_values().unwrap();
+        let original = self.settings.original_values().unwrap();
         (
-            number(&self.settings.current_values(&former).await.unwrap()[name]),
-            former.get(name).map(number),
+            number(&self.settings.current_values(&original).await.unwrap()[name]),
+            original.get(name).map(number),
         )
     }
 }
@@ -222,12 +222,12 @@ async fn every_release_keeps_its_original_sysctls() {
     let mut checked = 0;
     for state in releases.flat_map(|release| folders(release.join("states"))) {
         let settings = Settings::open(&state.join("data"), Addresses::open().unwrap());
-        let former =
+        let original =
             Settings { boot_id: state.join("boot_id"), ..settings }.original_values().unwrap();
         for line in fs::read_to_string(state.join("original-sysctls")).unwrap().lines() {
             let (name, value) = line.split_once(" = ").unwrap();
             assert_eq!(
-                former.get(&name.replace('.', "/")).map(String::as_str),
+                original.get(&name.replace('.', "/")).map(String::as_str),
                 Some(value),
                 "{name} in {}",
                 state.display()

@@ -87,7 +87,8 @@ proptest! {
     fn cached_result_equals_fresh_result(
         changes in vec((0..23_u8, 1..=3_u8, any::<bool>(), any::<bool>()), 1..30),
     ) {
-        let (mut inputs, mut observed, mut cache) = (director(), KernelState::default(), ServiceCache::default());
+        let (mut inputs, mut observed, mut cache) =
+            (director(), KernelState::default(), ServiceCache::default());
         for (what, server, use_fast_path, is_applied) in changes {
             apply_change(&mut inputs, what, &format!("r{server}"));
             let ahead = use_fast_path.then(|| update_few(&mut cache, &inputs)).flatten();
@@ -97,7 +98,12 @@ proptest! {
             }
             prop_assert_eq!(&wanted, &desired(&mut ServiceCache::default(), &inputs, &observed));
             if is_applied {
-                observed.services = wanted.services.iter().map(|(key, service)| (*key, (**service).clone())).collect::<BTreeMap<_, _>>().into();
+                observed.services = wanted
+                    .services
+                    .iter()
+                    .map(|(key, service)| (*key, (**service).clone()))
+                    .collect::<BTreeMap<_, _>>()
+                    .into();
                 observed.networks = [((host(what), 24), "eth1".to_owned())].into();
             }
         }

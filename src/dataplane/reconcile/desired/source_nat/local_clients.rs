@@ -29,7 +29,8 @@ pub(super) fn settings(input: &DesiredInput<'_>, desired: &Desired) -> Vec<Setti
     for (service, key) in
         keys.filter(|(_, key)| desired.services.contains_key(key)).take(MAX_SERVICES)
     {
-        // SCTP carries addresses in its chunks, and a service on all ports would catch the responses.
+        // SCTP carries addresses in its chunks, and a service on all ports would catch the
+        // responses.
         let ServiceKey::Address {
             protocol: protocol @ (Protocol::Tcp | Protocol::Udp),
             address,

@@ -72,11 +72,18 @@ fn some_change() -> impl Strategy<Value = Option<MaintenanceChange>> {
 proptest! {
     #[test]
     fn drained_or_disabled_servers_never_get_connections(
-        maintenance in prop::array::uniform3(some_change()), down in prop::array::uniform3(any::<bool>()), unseen in prop::array::uniform3(any::<bool>()),
+        maintenance in prop::array::uniform3(some_change()),
+        down in prop::array::uniform3(any::<bool>()),
+        unseen in prop::array::uniform3(any::<bool>()),
         floor in 0_u16..4, kernel in prop::sample::subsequence(vec![21_u8, 22, 23], 0..=3)
     ) {
         let names = ["r1", "r2", "r3"];
-        let own: BTreeMap<_, _> = names.iter().zip(unseen).filter(|(_, unseen)| *unseen).map(|(server, _)| own(server, HealthState::Down)).collect();
+        let own: BTreeMap<_, _> = names
+            .iter()
+            .zip(unseen)
+            .filter(|(_, unseen)| *unseen)
+            .map(|(server, _)| own(server, HealthState::Down))
+            .collect();
         let inputs = with_state(ReconcileInputs { own: Arc::new(own), ..director() }, |state| {
             when_down(state, Some(Floor::Servers(floor)), None);
             for (at, server) in names.iter().enumerate() {
@@ -89,7 +96,9 @@ proptest! {
             }
         });
         let wanted = decide_with(&inputs, &kernel_with(&kernel));
-        let in_service = |change: &Option<MaintenanceChange>| !matches!(change, Some(MaintenanceChange::Drain | MaintenanceChange::Disable));
+        let in_service = |change: &Option<MaintenanceChange>| {
+            !matches!(change, Some(MaintenanceChange::Drain | MaintenanceChange::Disable))
+        };
         for (at, server) in names.iter().enumerate() {
             let weight = presence(&wanted, server).weight();
             prop_assert!(in_service(&maintenance[at]) || weight.is_none_or(|weight| weight.0 == 0));
@@ -97,6 +106,12 @@ proptest! {
         }
         let left = maintenance.iter().filter(|change| in_service(change)).count();
         let taking = weights(&wanted).iter().filter(|(_, weight)| *weight > 0).count();
-        prop_assert!(taking >= left.min(floor.into()), "{} of {} take new connections, the floor is {}", taking, left, floor);
+        prop_assert!(
+            taking >= left.min(floor.into()),
+            "{} of {} take new connections, the floor is {}",
+            taking,
+            left,
+            floor
+        );
     }
 }

@@ -177,7 +177,10 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(1000))]
 
     #[test]
-    fn pool_matches_the_reference_model(known in prop::collection::vec(some_server(), 3), keys in some_keys()) {
+    fn pool_matches_the_reference_model(
+        known in prop::collection::vec(some_server(), 3),
+        keys in some_keys(),
+    ) {
         prop_assert_eq!(weights(&decided(&known, &keys)), reference_model(&known, &keys));
     }
 }
@@ -198,7 +201,8 @@ fn sorry_server_takes_over_below_quorum() {
     assert_eq!(servers(&wanted), [SORRY]);
     assert_eq!(
         reason(&wanted, "r1"),
-        "the service is below its quorum: its servers that take traffic have weight 43 of 66 together, and its quorum is 45; traffic goes to the sorry server 192.0.2.99"
+        "the service is below its quorum: weight in rotation is 43 of 66, quorum is 45; \
+         traffic goes to the sorry server 192.0.2.99"
     );
     assert!(reason(&wanted, "r3").starts_with("2 of 3 say down"), "{}", reason(&wanted, "r3"));
 }

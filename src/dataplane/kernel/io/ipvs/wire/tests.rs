@@ -319,7 +319,10 @@ fn parsing_stops_at_the_first_broken_frame() {
 
 proptest! {
     #[test]
-    fn parsers_never_panic(noise in proptest::collection::vec(any::<u8>(), 0..300), at in 0_usize..300) {
+    fn parsers_never_panic(
+        noise in proptest::collection::vec(any::<u8>(), 0..300),
+        at in 0_usize..300,
+    ) {
         for frame in frames(&noise).flatten() {
             let _ = frame.acknowledgement();
         }
@@ -331,7 +334,12 @@ proptest! {
             dest[place] = *byte;
         }
         for payload in [&noise, &service, &dest] {
-            let _ = (read_service(payload), read_dest(payload, &tcp()), read_info(payload), read_family(payload));
+            let _ = (
+                read_service(payload),
+                read_dest(payload, &tcp()),
+                read_info(payload),
+                read_family(payload),
+            );
         }
     }
 }

@@ -23,7 +23,18 @@ const ATTEMPTS: u32 = 4;
 /// repeated, so that the fence does not stay open past the lease.
 const MAX_COMMIT_DELAY: Duration = Duration::from_millis(10);
 
-/// The fence of this network namespace.
+/// The fence of this network namespace, and how it is currently renewed.
+///
+/// ```text
+///            first VIP              packets fail even after a rebuild
+///  Unused ─────────────▶ Packets ─────────────────────────────────────▶ Transactions
+///                         ▲  │   ◀───────────────────────────────────────    │
+///                         │  │      packets work again (tried every 10 s)    │
+///        retry after 10 s │  ▼ a transaction fails                           │
+///                        Disabled ◀──────────────────────────────────────────┘
+/// ```
+/// `in_use`, `fallback` and `failure` hold the state. A successful retry resumes the previous way
+/// of renewing, and [`Fence::remove`] returns to `Unused`.
 #[derive(Default)]
 pub struct Fence {
     socket: Option<Socket>,
@@ -209,7 +220,11 @@ impl Fence {
 
     fn log_rebuild(&mut self, cause: &(dyn Error + 'static)) {
         if let Some(times) = self.rebuild_log.due(BootClock.now()) {
-            tracing::warn!(error = %with_sources(cause), times, "nftables table lvs-agent was removed or changed, rebuilding it");
+            tracing::warn!(
+                error = %with_sources(cause),
+                times,
+                "nftables table lvs-agent was removed or changed, rebuilding it"
+            );
         }
     }
 
@@ -237,7 +252,8 @@ impl Fence {
             tracing::warn!(
                 error = reason,
                 removed,
-                "nftables fence is unavailable; VIPs expire only by address lifetime, in whole seconds"
+                "nftables fence is unavailable; VIPs expire only by address lifetime, in \
+                 whole seconds"
             );
         }
         self.failure = Some(Failure { reason, retry_at: now + RETRY_INTERVAL });

@@ -1,0 +1,88 @@
+//! Reads the IPVS connection table from /proc.
+
+use crate::kernel::{Connection, DataPlaneError, WantedConnections};
+use lvs_base::tasks::blocking;
+use std::{
+    fs::File,
+    io::{BufRead, BufReader, ErrorKind},
+    path::Path,
+};
+use tokio_util::sync::CancellationToken;
+
+const CONNECTIONS: &str = "/proc/net/ip_vs_conn";
+/// Connection limit per response, about 2 MiB. Before Linux 6.13 the cost per connection grows with
+/// the size of the table.
+const MAX_CONNECTIONS: usize = 20_000;
+
+/// The reason why reading stopped early.
+enum Stop {
+    /// The limit was reached, or the caller has gone away.
+    Full,
+    Failed(DataPlaneError),
+}
+
+impl From<DataPlaneError> for Stop {
+    fn from(error: DataPlaneError) -> Self {
+        Stop::Failed(error)
+    }
+}
+
+/// The first matching connections, and whether there are more.
+pub(super) fn first_connections(
+    wanted: WantedConnections,
+    cancelled: &CancellationToken,
+) -> Result<(Vec<Connection>, bool), DataPlaneError> {
+    let mut found = Vec::new();
+    let read = connections(|connection| {
+        let is_wanted = wanted.matches(&connection);
+        if (is_wanted && found.len() == MAX_CONNECTIONS) || cancelled.is_cancelled() {
+            return Err(Stop::Full);
+        }
+        found.extend(is_wanted.then_some(connection));
+        Ok(())
+    });
+    match read {
+        Ok(()) => Ok((found, false)),
+        Err(Stop::Full) => Ok((found, true)),
+        Err(Stop::Failed(error)) => Err(error),
+    }
+}
+
+/// The first `limit` connections. The table is in hash order, so they are a random sample.
+pub fn sample_connections(limit: usize) -> Result<Vec<Connection>, DataPlaneError> {
+    let mut sample = Vec::new();
+    let read = connections::<Option<DataPlaneError>>(|connection| {
+        sample.push(connection);
+        if sample.len() < limit { Ok(()) } else { Err(None) }
+    });
+    read.err().flatten().map_or(Ok(sample), Err)
+}
+
+/// Streams the connection table, which may have millions of entries.
+pub fn connections<E: From<DataPlaneError>>(
+    mut visit: impl FnMut(Connection) -> Result<(), E>,
+) -> Result<(), E> {
+    let path = Path::new(CONNECTIONS);
+    let failed = |source| DataPlaneError::File { action: "read", path: path.to_owned(), source };
+    let file = match File::open(path) {
+        // IPVS is not loaded.
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+        opened => opened.map_err(failed)?,
+    };
+    for line in BufReader::new(file).lines().skip(1) {
+        if let Ok(connection) = line.map_err(failed)?.parse() {
+            visit(connection)?;
+        }
+    }
+    Ok(())
+}
+
+/// Runs `work` on a blocking thread, to keep the single-threaded runtime responsive. The token is
+/// cancelled when the future is dropped.
+pub(super) async fn run_cancellable<T: Send + 'static>(
+    work: impl FnOnce(&CancellationToken) -> T + Send + 'static,
+) -> T {
+    let cancelled = CancellationToken::new();
+    let _cancel_on_drop = cancelled.clone().drop_guard();
+    blocking(move || work(&cancelled)).await
+}
