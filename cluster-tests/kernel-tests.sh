@@ -1,9 +1,10 @@
 #!/bin/bash
-# The unit tests that want a real kernel: the data plane's contract, IPVS against ipvsadm, the fence, the reconcile loop. Runs inside the lab.
-# kernel-tests.sh TEST-BINARY: each test in a network namespace of its own.
+# Runs the unit tests that need a real kernel: the data plane contract, IPVS against ipvsadm, the
+# fence and the reconcile loop. Each test gets its own network namespace.
+# Usage, inside the lab: kernel-tests.sh TEST-BINARY
 set -u
 binary=$1 failed=0 count=0
-for name in $("$binary" --list | sed -n 's/^\(\(kernel\|reconcile\)::io::\(fence::calls::\)\?tests::.*\): test$/\1/p'); do
+for name in $("$binary" --list | sed -n 's/^\(\(kernel\|reconcile\)::io::\(fence::driver::\)\?tests::.*\): test$/\1/p'); do
   count=$((count + 1))
   ip netns add "t$count"
   if LVS_LAB=1 ip netns exec "t$count" "$binary" --exact "$name" --nocapture >"/tmp/t$count" 2>&1 && ! grep -q '^SKIPPED' "/tmp/t$count"; then

@@ -36,7 +36,7 @@ led=$(leader)
 # committed: prints the number of verdicts committed since `mark`, and the time of the last commit.
 committed() {
   local log=$LVS_LAB_LOG/$led.agent.log
-  tail -n +$((${MARK[$log]} + 1)) "$log" | awk '/verdicts committed/ { at = $1; sub(/.*servers=/, ""); servers += $1 } END { print servers + 0, at }'
+  tail -n +$((${MARK[$log]} + 1)) "$log" | awk '/health state changes committed/ { at = $1; sub(/.*servers=/, ""); servers += $1 } END { print servers + 0, at }'
 }
 all_committed() { [ "$(committed | cut -d ' ' -f 1)" -ge $((SERVICES * SERVERS)) ]; }
 # changes NAME FAULT KERNELS: FAULT flips each server's verdict once. All changes must be committed

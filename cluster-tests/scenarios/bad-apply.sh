@@ -61,7 +61,7 @@ for director in d1 d2; do
   expect "the cluster serves" wait_until 10 serves
 done
 sed 's/^scheduler = .*/scheduler = "mh"/' "$LVS_LAB_CLUSTER" >"$SCRATCH/mh.toml"
-warned_of_module() { on d1 lvs-agent plan "$SCRATCH/mh.toml" 2>&1 | grep -q "needs the kernel module ip_vs_mh, which d1, d2 cannot load; install the package"; }
+warned_of_module() { on d1 lvs-agent plan "$SCRATCH/mh.toml" 2>&1 | grep -q "needs the kernel module ip_vs_mh, which d1, d2 cannot load; install the kernel modules"; }
 expect "plan warns of a scheduler that the directors' kernels lack" wait_until 5 warned_of_module
 
 # Valid but suspicious files. ended CODE CMD…: expects this exit code, and saves stderr in
@@ -77,22 +77,22 @@ nowhere=$SCRATCH/nowhere.toml taken=$SCRATCH/taken.toml
 sed -e 's/^interface = .*/interface = "eth9"/' -e 's/^address = "10.0.0.23"/address = "10.0.0.99"/' "$LVS_LAB_CLUSTER" >"$nowhere"
 sed -e 's/^addresses = .*/addresses = ["10.0.0.21"]/' -e 's/^address = "10.0.0.21"/address = "10.0.0.99"/' "$LVS_LAB_CLUSTER" >"$taken"
 first=$(holder)
-all_known() { on "$1" lvs-agent plan "$nowhere" >"$SCRATCH/out" 2>&1 && ! grep -q "it is not known" "$SCRATCH/out"; }
+all_known() { on "$1" lvs-agent plan "$nowhere" >"$SCRATCH/out" 2>&1 && ! grep -q "unknown for" "$SCRATCH/out"; }
 for host in d1 d2 r2; do expect "$host knows all nodes' interfaces" wait_until 5 all_known $host; done
 ended 0 on r2 lvs-agent plan "$LVS_LAB_CLUSTER"
 expect_eq "warnings for the lab's own file" "$(cat "$SCRATCH/warned")" ""
 ended 0 on r2 lvs-agent plan "$taken"
 warned "vip web: 10.0.0.21 is the address of r1,"
-warned "server http/r1: no member of the cluster is at 10.0.0.99,"
+warned "server http/r1: no cluster member has the address 10.0.0.99,"
 ended 0 on d1 lvs-agent plan "$nowhere"
-warned "d1 has no eth9, it has .*eth0.*; d2 has no eth9, it has .*eth0.*; $first holds it now"
+warned "d1 has no eth9, only .*eth0.*; d2 has no eth9, only .*eth0.*; $first is the active director"
 sed 's/^addresses = .*/addresses = ["10.0.0.100", "10.0.0.10", "10.0.0.101"]/' "$LVS_LAB_CLUSTER" >"$SCRATCH/answers.toml"
 ended 0 on d2 lvs-agent plan "$SCRATCH/answers.toml"
 warned "vip web: 10.0.0.10 is in use: 02:00:0a:00:00:0a answers for it by ARP on eth0 of d2;"
 expect_eq "how many VIPs are in use" "$(grep -c "^.*:[0-9]*:[0-9]*: warning: " "$SCRATCH/warned")" 1
 ended 5 on d1 lvs-agent plan --strict "$nowhere"
 ended 5 on d1 lvs-agent apply --strict "$nowhere"
-warned "no director that is heard has its interface"
+warned "no reachable director has its interface"
 ended 5 on d2 lvs-agent apply --strict --json "$taken"
 expect_eq "the revision after refusals" "$(status d1 .cluster.revision)" "$revision"
 expect_eq "the holder after refusals" "$(holder)" "$first"
@@ -102,25 +102,30 @@ expect_eq "the warnings in json" "$(on d1 lvs-agent plan --json "$nowhere" | jq 
 # Without --strict the file is applied. Every node reports why the VIP is down, and logs it once.
 mark
 ended 0 on d1 lvs-agent apply "$nowhere"
-warned "server http/r3: no member of the cluster is at 10.0.0.99,"
-unheld="no node holds VIP group web: d1: no interface eth9; d2: no interface eth9"
-says_why() { [ "$(status "$1" '.conditions[] | select(.code == "vip_unheld") | .message')" = "$unheld" ]; }
+warned "server http/r3: no cluster member has the address 10.0.0.99,"
+# Worker and guard each report a missing interface, in their own words.
+missing='(no interface eth9|interface eth9 is missing)'
+unheld() { # HOST D2_REASON
+  status "$1" '.conditions[] | select(.code == "vip_unheld") | .message' |
+    grep -qxE "VIP group web has no active director: d1: $missing; d2: $2"
+}
+says_why() { unheld "$1" "$missing"; }
 expect "a director reports why the VIP is unheld" wait_until 5 says_why d2
 expect "a real server reports it too" wait_until 5 says_why r1
 sleep 20
 lines() { tail -n +$((${MARK[$LVS_LAB_LOG/$2.agent.log]} + 1)) "$LVS_LAB_LOG/$2.agent.log" | grep -E "WARN|ERROR" | grep -c "$1"; }
 for director in d1 d2; do
-  expect_eq "lines in the log of $director" "$(lines 'no such interface.*eth9' "$director")" 1
+  expect_eq "lines in the log of $director" "$(lines 'interface is missing.*eth9' "$director")" 1
   expect_eq "with the critical condition" "$(lines eth9 "$director")" 2
 done
 # The interface appears, at first without carrier. It gets no VIP, and status reports why.
 on d2 ip link add eth9 type veth peer name eth8
-no_carrier() { [ "$(status "$1" '.conditions[] | select(.code == "vip_unheld") | .message')" = "no node holds VIP group web: d1: no interface eth9; d2: its interface eth9 is set down" ]; }
+no_carrier() { unheld "$1" "its interface eth9 is administratively down"; }
 expect "an interface that is down gets no VIP, and status reports it" wait_until 5 no_carrier r1
 on d2 ip link set eth8 up
 on d2 ip link set eth9 up
 expect "the VIP is held once the interface is up" wait_until 5 holds d2
-expect "status reports that d1 could not take it over" grep -q "d1 has no eth9, it has .*eth0" <(status r1 '.problems[]')
+expect "status reports that d1 could not take it over" grep -q "d1 has no eth9, only .*eth0" <(status r1 '.problems[]')
 ended 0 on d1 lvs-agent apply "$LVS_LAB_CLUSTER"
 expect "the cluster serves again" wait_until 10 serves
 expect "--prune applies an empty file" said on d1 lvs-agent apply --prune "$SCRATCH/empty.toml"

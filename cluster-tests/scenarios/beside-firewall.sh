@@ -88,7 +88,8 @@ on "$active" nft -f "$SCRATCH/firewall.nft"
 fenced_again "another flush"
 
 expect "$active still holds both groups" eval 'holds "$active" && holds_six'
-# The number of neighbour advertisements with which the formerly active director answers a client's solicitation.
+# The number of neighbour advertisements with which the formerly active director answers a client's
+# solicitation.
 advertisements() {
   on c ip -6 neigh flush dev eth0
   (sleep 0.2 && on c ping -c 1 -W 0.2 $V6 >/dev/null) &

@@ -22,12 +22,12 @@ expect_le moved_ms "$WAITED" 1000
 start after on c probe http "http://$VIP/" --every 10 --for 3
 expect "$first reports itself as degraded" wait_until 5 fitness_is "$first" "$first 1 reaches 0 of 3 servers of http"
 expect "$second reports $first as degraded" wait_until 2 fitness_is "$second" "$first 1 reaches 0 of 3 servers of http"
-expect "$first logs its new fitness" logged '"?fitness to hold a vip changed' "$first"
+expect "$first logs its new fitness" logged 'director is degraded for a VIP group' "$first"
 expect "$first still has all servers in rotation" sends_to_all "$first"
 expect "$second has all servers in rotation" sends_to_all "$second"
 expect_eq "verdicts" "$(status "$second" '[.services[0].servers[].verdict] | join(" ")')" "up up up"
 said on "$first" lvs-agent status
-expect "its status reports it" grep -q "$first is less fit to hold it (1 of 1000): reaches 0 of 3 servers of http" "$SCRATCH/said"
+expect "its status reports it" grep -q "$first is degraded (fitness 1 of 1000): reaches 0 of 3 servers of http" "$SCRATCH/said"
 join_line probe
 figure failed_requests "$(value failed "$LINE")"
 figure outage_ms "$(value outage_ms "$LINE")"
@@ -54,7 +54,7 @@ expect "$first is fit again" wait_until 20 fitness_is "$second" ""
 # it, and the VIP does not move.
 first=$(holder)
 second=$(other "$first")
-gives_time() { on "$first" lvs-agent status --json | grep -q "leaves it out if that lasts for 3s"; }
+gives_time() { on "$first" lvs-agent status --json | grep -q "it will be taken out after 3s"; }
 blind "$first" r1
 expect "$first reports that it gives r1 time" wait_until 3 gives_time
 expect "$first still has all servers in rotation" sends_to_all "$first"
@@ -79,7 +79,7 @@ mark
 for server in r1 r2 r3; do crash-web $server; done
 expect "no verdict is up" wait_until 10 nobody_is_up "$first"
 expect "the VIP is where it was" holds "$first"
-expect "no director was degraded" not logged "fitness to hold a vip changed" d1 d2
+expect "no director was degraded" not logged "degraded for a VIP group" d1 d2
 end watch
 join_line watch
 expect_eq arp_macs_max "$(value arp_macs_max "$LINE")" 1

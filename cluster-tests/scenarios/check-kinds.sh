@@ -25,13 +25,13 @@ kind() {
 }
 kind ping 'timeout after 500 ms in ping' 'type = "ping"' 'type = "ping"\nconnect_address = { r1 = "10.0.0.91", r2 = "10.0.0.92", r3 = "10.0.0.93" }'
 kind http 'body' 'type = "http"\npath = "/"\nbody = "r[123]"' 'type = "http"\npath = "/"\nbody = "^nothing like it$"'
-kind steps 'waiting for "\^SSH-"; the answer is' 'type = "tcp"\nsteps = [{ send = "GET / HTTP/1.0\\r\\n\\r\\n" }, { expect = "^HTTP/1" }]' 'type = "tcp"\nsteps = [{ send = "GET / HTTP/1.0\\r\\n\\r\\n" }, { expect = "^SSH-" }]'
+kind steps 'waiting for "\^SSH-"; received' 'type = "tcp"\nsteps = [{ send = "GET / HTTP/1.0\\r\\n\\r\\n" }, { expect = "^HTTP/1" }]' 'type = "tcp"\nsteps = [{ send = "GET / HTTP/1.0\\r\\n\\r\\n" }, { expect = "^SSH-" }]'
 
 # A file check sets state and weight. Changes are noticed without waiting for the interval.
 TOLD=/run/check-kinds
 mkdir -p $TOLD
 echo -1 >$TOLD/all
-kind file "$TOLD/all says -1" "type = \"file\"\npath = \"$TOLD/{server}\"" "type = \"file\"\npath = \"$TOLD/all\""
+kind file "$TOLD/all contains -1" "type = \"file\"\npath = \"$TOLD/{server}\"" "type = \"file\"\npath = \"$TOLD/all\""
 sed -e 's/^interval = .*/interval = "60s"/' -e 's/^scheduler = .*/scheduler = "wrr"/' -e "s|^path = .*|path = \"$TOLD/{server}\"|" "$SCRATCH/kind.toml" >"$SCRATCH/file.toml"
 said on d1 lvs-agent apply "$SCRATCH/file.toml"
 expect "file: all servers are up without files" wait_until 15 verdicts up
@@ -106,6 +106,6 @@ end answer-r1
 expect "udp: a server that has ended is out" wait-pool r1 d1 d2 --out --within 20
 now_ms NOW
 expect_le udp.isolated_ms $((NOW - BEGUN)) 100
-expect "udp: the reason is reported" wait_until 5 told 'no process listens at 10\.0\.0\.21:5300'
+expect "udp: the reason is reported" wait_until 5 told 'no process listens on 10\.0\.0\.21:5300'
 end answer-r2 answer-r3
 no_panic

@@ -43,8 +43,8 @@ kind http2 82 'type = "http"\nversion = "2"\npath = "/up"' 'HTTP' 80 'type = "ht
 kind https 443 "type = \"http\"\npath = \"/up\"\n$TLS" '^TLS: received corrupt message' 80 "type = \"http\"\npath = \"/up\"\n$TLS"
 kind https2 443 "type = \"http\"\nversion = \"2\"\npath = \"/up\"\n$TLS" '^status 503' 443 "type = \"http\"\nversion = \"2\"\n$TLS"
 kind https-client 444 "type = \"http\"\n$TLS\n$CLIENT" '^status 400' 444 "type = \"http\"\n$TLS"
-kind dns 53 'type = "dns"\nname = "www.example.org"\nanswer = "10.0.0.80"' '^the answer is 10\.0\.0\.80$' 53 'type = "dns"\nname = "www.example.org"\nanswer = "10.0.0.81"'
-kind dns-tcp 53 'type = "dns"\nname = "www.example.org"\ntransport = "tcp"' '^the answer is NXDOMAIN$' 53 'type = "dns"\nname = "ftp.example.org"\ntransport = "tcp"'
+kind dns 53 'type = "dns"\nname = "www.example.org"\nanswer = "10.0.0.80"' '^unexpected response: 10\.0\.0\.80$' 53 'type = "dns"\nname = "www.example.org"\nanswer = "10.0.0.81"'
+kind dns-tcp 53 'type = "dns"\nname = "www.example.org"\ntransport = "tcp"' '^unexpected response: NXDOMAIN$' 53 'type = "dns"\nname = "ftp.example.org"\ntransport = "tcp"'
 kind smtp 25 'type = "smtp"' '"530 ' 21 'type = "smtp"'
 kind smtps 465 "type = \"smtp\"\n$TLS" 'not valid for name' 465 "type = \"smtp\"\ntls = true\n$NOT_ITS_NAME"
 kind smtp-starttls 25 "type = \"smtp\"\n$STARTTLS" 'not valid for name' 25 "type = \"smtp\"\nstarttls = true\n$NOT_ITS_NAME"
@@ -59,7 +59,7 @@ kind radius 1812 "type = \"radius\"\n$SECRET" '^timeout after 10000 ms' 1812 "ty
 kind radius-login 1812 "type = \"radius\"\n$SECRET\nuser = \"probe\"\n$LOGIN" '"Access-Reject"' 1812 "type = \"radius\"\n$SECRET\nuser = \"probe\"\n$WRONG_LOGIN"
 kind redis 6379 "type = \"redis\"\n$LOGIN" 'NOAUTH' 6379 'type = "redis"'
 kind redis-tls 6380 "type = \"redis\"\n$LOGIN\n$TLS" 'WRONGPASS' 6380 "type = \"redis\"\n$WRONG_LOGIN\n$TLS"
-kind postgresql 5432 'type = "postgresql"' '^the answer is "[0-9.]+-?"$' 3306 'type = "postgresql"'
+kind postgresql 5432 'type = "postgresql"' '^unexpected response: "[0-9.]+-?"$' 3306 'type = "postgresql"'
 kind mysql 3306 'type = "mysql"\nuser = "probe"' 'Access denied' 3306 'type = "mysql"\nuser = "nobody"'
 QUERY='query = "select 1"'
 kind postgresql-login 5432 "type = \"postgresql\"\nuser = \"probe\"\n$LOGIN\n$QUERY\n$STARTTLS" 'password authentication failed' \
@@ -68,7 +68,7 @@ kind mysql-login 3306 "type = \"mysql\"\nuser = \"reader\"\n$LOGIN\n$QUERY\n$STA
   3306 "type = \"mysql\"\nuser = \"reader\"\n$WRONG_LOGIN"
 kind mysql8 3308 'type = "mysql"' 'Access denied|not loaded' 3308 'type = "mysql"\nuser = "nobody"'
 READER="type = \"mysql\"\nuser = \"reader\"\n$LOGIN\ndatabase = \"shop\""
-kind mysql8-login 3308 "$READER\nquery = \"call health()\"" '^the query gives no row$' 3308 "$READER\nquery = \"select 1 limit 0\""
+kind mysql8-login 3308 "$READER\nquery = \"call health()\"" '^the query returned no rows$' 3308 "$READER\nquery = \"select 1 limit 0\""
 kind mysql8-tls 3308 "$READER\n$QUERY\n$STARTTLS" 'Access denied' 3308 "type = \"mysql\"\nuser = \"reader\"\n$WRONG_LOGIN"
 kind postgresql-saslprep 5432 "type = \"postgresql\"\nuser = \"wide\"\npassword_file = \"$SERVERS/wide\"" 'password authentication failed' \
   5432 "type = \"postgresql\"\nuser = \"wide\"\n$LOGIN"

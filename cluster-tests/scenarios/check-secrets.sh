@@ -74,7 +74,7 @@ expect "an administrator's export changes nothing" on d1 lvs-agent plan --exit-c
 expect "no file's content is in the export" not grep -q FILE-S3CRET "$SCRATCH/export.toml"
 
 sed 's|{ file = "line" }|{ file = "../agent.toml" }|' "$SCRATCH/cluster.toml" >"$SCRATCH/outside.toml"
-refused "a file outside the directory" "put the file into $SECRETS" on d1 lvs-agent apply "$SCRATCH/outside.toml"
+refused "a file outside the directory" "put the file in $SECRETS" on d1 lvs-agent apply "$SCRATCH/outside.toml"
 put d1 token 'FILE-S3CRET\r\nX-Admin: yes\n'
-hides "a file with two lines" "$SECRETS/token must hold a header's value" on d1 lvs-agent check "$SCRATCH/cluster.toml" header/r1
+hides "a file with two lines" "$SECRETS/token must contain a header's value" on d1 lvs-agent check "$SCRATCH/cluster.toml" header/r1
 expect "no header is injected" not grep -q X-Admin "$SCRATCH/requests"

@@ -17,13 +17,13 @@ start probe on c probe http "http://$VIP/" --every 5 --for 25
 sleep 1
 expect "the clock of $first is slow from now on" skew "$first" -50 30
 expect "the VIP is on $second within 15 s" wait_until 15 holds "$second"
-expect "$first reports why in its log" logged "clock of this node is wrong.*slower than those of most voters" "$first"
-expect "$first logs why it released the VIP" logged "vip let go.*the clock of this node runs at another rate than others" "$first"
-expect "$first reports its clock in status" wait_until 3 problem "$first" "clock of this node runs 5[.][0-9]% slower than those of most voters"
+expect "$first reports why in its log" logged "local clock rate is wrong.*slower than most voters' clocks" "$first"
+expect "$first logs why it released the VIP" logged "VIP released.*this node's clock rate differs from the voters'" "$first"
+expect "$first reports its clock in status" wait_until 3 problem "$first" "this node's clock runs 5[.][0-9]% slower than most voters' clocks"
 expect "$second names $first" wait_until 10 problem "$second" "clock of node n[0-9]+ runs [45][.][0-9]% slow"
 join_line probe
 expect_le "outage_ms_of_the_hand_over" "$(value outage_ms "$LINE")" 50
-expect "$first has nothing against its clock once it runs right" wait_until 60 not problem "$first" "clock of this node"
+expect "$first has nothing against its clock once it runs right" wait_until 60 not problem "$first" "this node's clock"
 expect "$second no longer reports the clock" wait_until 15 not problem "$second" "clock of node"
 expect "the VIP stays on $second" holds "$second"
 stop-agent "$second" || give_up "the agent of $second does not stop"
@@ -35,9 +35,9 @@ expect "the cluster serves again" wait_until 20 serves
 mark
 start probe on c probe http "http://$VIP/" --every 5 --for 40
 expect "the clock of r3 is fast from now on" skew r3 50 25
-expect "r3 reports its clock in status" wait_until 20 problem r3 "clock of this node runs [45][.][0-9]% faster than those of most voters"
+expect "r3 reports its clock in status" wait_until 20 problem r3 "this node's clock runs [45][.][0-9]% faster than most voters' clocks"
 expect "$first names r3" wait_until 10 problem "$first" "clock of node n[0-9]+ runs [45][.][0-9]% fast"
-expect "r3 has nothing against its clock once it runs right" wait_until 30 not problem r3 "clock of this node"
+expect "r3 has nothing against its clock once it runs right" wait_until 30 not problem r3 "this node's clock"
 join_line probe
 expect_eq "requests_failed_with_a_voter_whose_clock_is_fast" "$(value failed "$LINE")" 0
 expect "the VIP stays on $first" holds "$first"

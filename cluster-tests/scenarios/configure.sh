@@ -22,11 +22,11 @@ value_of() { jq -r ".$1" <<<"$2"; }
 # The state after package installation: a template without settings.
 for host in d1 d2 r1 r2 r3; do on "$host" sh -c "cat >$file" <"$template"; done
 expect "version needs no agent.toml" said on d1 lvs-agent version
-refused "an agent with the unedited template" "$file does not say yet what this node is: run .lvs-agent configure --roles director., or edit it" on d1 lvs-agent run
+refused "an agent with the unedited template" "$file is not configured yet: run .lvs-agent configure --roles director., or set" on d1 lvs-agent run
 status_of on d1 lvs-agent run
 ended_with run 2
 on d2 rm $file
-refused "an agent without a file" "$file is not there, so this node does not know what it is: run .lvs-agent configure" on d2 lvs-agent run
+refused "an agent without a file" "$file does not exist: run .lvs-agent configure" on d2 lvs-agent run
 
 # d1: systemd, a default route, a second address in the subnet, and a second interface with a higher
 # metric.
@@ -41,13 +41,13 @@ d1() { inside d1 /run/lvs/lvs-agent "$@"; }
 expect "the unit fails with the unedited template" not said inside d1 systemctl start lvs-agent
 failed_state() { [ "$(property d1 ActiveState)" = failed ]; }
 expect "the service has failed, and is not tried again" wait_until 5 failed_state
-expect "its status reports what is missing ($(property d1 StatusText))" says d1 'does not say yet what this node is: run `lvs-agent configure'
+expect "its status reports what is missing ($(property d1 StatusText))" says d1 'is not configured yet: run `lvs-agent configure'
 sleep 5
 expect_eq "restarts" "$(property d1 NRestarts)" 0
 expect "configure on d1" said d1 configure --roles director --node d1
-words "address 10.0.0.11, of the default route on eth0"
+words "address 10.0.0.11, from the default route on eth0"
 words "wrote $file"
-words "the service lvs-agent is enabled and was started"
+words "lvs-agent.service is enabled and was started"
 expect "the service runs" active d1
 expect_eq "it is enabled" "$(property d1 UnitFileState)" enabled
 expect_eq "owner and mode of the file" "$(on d1 stat -c '%U %a' $file)" "root 644"
@@ -57,8 +57,8 @@ token=$(jq -r .token.token <<<"$founded")
 # d2: no systemd, no default route, one address, and a VIP on lo.
 on d2 ip addr add "$VIP/32" dev lo
 expect "configure on d2" said configured d2 --roles director --interface eth0 --seeds 10.0.0.11
-words "address 10.0.0.12, the first one of eth0"
-words "systemd does not run here: have your service manager run \`lvs-agent run\`"
+words "address 10.0.0.12, the first address of eth0"
+words "systemd is not running: have your service manager run \`lvs-agent run\`"
 expect "the interface is a director's" has_line d2 'interface = "eth0"'
 on d2 ip addr del "$VIP/32" dev lo
 # r1: several addresses and no default route. The error lists the command for each candidate.
@@ -66,7 +66,7 @@ on r1 ip link add eth1 type veth peer name eth1p
 on r1 ip addr add 192.168.78.1/24 dev eth1
 status_of configured r1 --roles real-server
 ended_with "configure on r1" 2
-words "this machine has no default route, but several addresses"
+words "this machine has several addresses and no default route"
 words "lvs-agent configure --roles real-server --address 10.0.0.21   # on eth0"
 words "lvs-agent configure --roles real-server --address 192.168.78.1   # on eth1"
 expect "nothing was written" on r1 cmp -s - $file <"$template"
@@ -76,11 +76,11 @@ on r2 ip addr add 10.0.0.222/24 dev eth0
 on r2 ip route add default via 10.0.0.10 dev eth0 src 10.0.0.22
 on r2 ip route add default dev eth0 metric 5000 src 10.0.0.222
 expect "configure on r2" said configured r2 --roles real-server
-words "address 10.0.0.22, of the default route on eth0"
+words "address 10.0.0.22, from the default route on eth0"
 # r3: an address that is not configured yet.
 on r3 ip addr del 10.0.0.23/24 dev eth0
 expect "configure on r3" said configured r3 --roles real-server --address 10.0.0.23
-words "warning: 10.0.0.23 is on no interface of this machine now: the agent waits until it is"
+words "warning: 10.0.0.23 is not configured on this machine: the agent will wait for it"
 status_of configured r3 --roles real-server --address 127.0.0.1
 ended_with "configure with an address of lo" 2
 on r3 ip addr add 10.0.0.23/24 dev eth0
@@ -120,7 +120,7 @@ in_zone() { [ "$(status d2 '.nodes[] | select(.name == "d1") | .zone')" = z1 ]; 
 expect "the other nodes see the zone" wait_until 20 in_zone
 status_of d1 configure --roles director --node d9
 ended_with "configure with another name" 5
-words "this node is d1 in its cluster"
+words "this node is named d1 in cluster"
 
 # A member keeps its name when the host name changes, also where agent.toml sets none.
 as_host() { on r2 unshare --uts sh -c 'printf %s "$1" >/proc/sys/kernel/hostname && shift && exec lvs-agent "$@"' - "$@"; } # NAME ARG…
@@ -139,9 +139,9 @@ expect "a restart with a broken file fails" not said inside d1 systemctl restart
 expect "and the status reports where ($(property d1 StatusText))" says d1 'agent.toml has 1 problem: /etc/lvs-agent/agent.toml:[0-9]*:1: agent.toml has no key `colour`'
 status_of d1 configure --roles director --node d1 --zone z1
 ended_with "configure of an edited file" 5
-words "was edited by hand and is left as it is"
+words "was edited by hand and has not been changed"
 expect "with force" said d1 configure --roles director --node d1 --zone z1 --force
-words "the service lvs-agent is enabled and was started"
+words "lvs-agent.service is enabled and was started"
 expect "d1 is a member again" wait_until 20 says d1 ' of cluster '
 expect "the cluster serves still" wait_until 20 serves
 expect "no panic" no_panic

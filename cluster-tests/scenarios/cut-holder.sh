@@ -13,10 +13,10 @@ mark
 cut "$first"
 expect "$second takes the VIP" wait_until 3 holds "$second"
 figure handover_ms "$WAITED"
-expect "$first has released the VIP" wait_until 3 logged "vip let go" "$first"
+expect "$first has released the VIP" wait_until 3 logged "VIP released" "$first"
 # The guard locks the code that removes a VIP before it adds one, so it needs no disk read at the
 # deadline.
-expect_eq pages_to_map_for_the_removal "$(value page_faults "$(logged "vip let go" "$first")")" 0
+expect_eq pages_to_map_for_the_removal "$(value page_faults "$(logged "VIP released" "$first")")" 0
 join_line probe
 expect_le outage_ms "$(value outage_ms "$LINE")" 500
 join_line watch

@@ -40,15 +40,15 @@ lost() {
   "${@:3}" down "$first"
   sleep 1.5
   expect "$name: the second VIP is on $second alone" second_by "$second"
-  expect "$name: $first reports why in its log" logged "vip let go.*its interface cannot carry it" "$first"
-  expect "$name: and in status" problem "$first" "interface eth1 of this node $words: VIP group web2 is left to other directors"
+  expect "$name: $first reports why in its log" logged "VIP released.*its interface is unusable" "$first"
+  expect "$name: and in status" problem "$first" "interface eth1 $words.* VIP group web2 is left to other directors"
   expect "$name: $second knows that $first could not take it" wait_until 3 not could "$second" "$first"
   join_line probe
   expect_le "${name}_outage_ms" "$(value outage_ms "$LINE")" 330
   probing 4
   "${@:3}" up "$first"
   sleep 0.5
-  expect "$name: a link that has just come back is waited for" problem "$first" "interface eth1 of this node has been up for less than a second"
+  expect "$name: a link that has just come back is waited for" problem "$first" "interface eth1 has been up for less than a second"
   expect "$name: $first reports no problem once the link is stable" wait_until 3 not problem "$first" "interface eth1"
   join_line probe
   expect_eq "${name}_failed_on_return" "$(value failed "$LINE")" 0
@@ -56,18 +56,18 @@ lost() {
 }
 set_here() { ip -n "$2" link set eth1 "$1"; }
 set_at_switch() { ip link set "$2-1" "$1"; }
-lost set_down "is set down" set_here
+lost set_down "is administratively down" set_here
 lost no_carrier "has no carrier" set_at_switch
 expect_eq "holder of the first VIP all the time" "$(holder)" "$holder_of_first"
 
 # No director takes the VIP on a dead link, even if it is the only one left.
 first=$(holder $SECOND) second=$(other "$(holder $SECOND)")
 set_at_switch down "$second"
-expect "$second reports that its link is down" wait_until 3 problem "$second" "interface eth1 of this node has no carrier"
+expect "$second reports that its link is down" wait_until 3 problem "$second" "interface eth1 has no carrier"
 stop-agent "$first"
 sleep 2
 expect_eq "holders while the only link is dead" "$(holder $SECOND)" ""
-expect "status reports why the VIP is unheld" problem "$second" "no node holds VIP group web2: .*$second: its interface eth1 has no carrier"
+expect "status reports why the VIP is unheld" problem "$second" "VIP group web2 has no active director: .*$second: its interface eth1 has no carrier"
 set_at_switch up "$second"
 expect "$second takes the second VIP when its link is back" wait_until 5 second_by "$second"
 expect_ge "taken_after_link_ms" "$WAITED" 900

@@ -67,7 +67,7 @@ expect_eq "exit status of a plan without changes" $? 0
 expect "r1 stays drained" both weighs r1 0
 expect "r2 stays disabled" both gone r2
 said on d1 lvs-agent drain r3
-expect "draining the last server causes a warning" grep -q "warning: service http: no server takes new connections now" "$SCRATCH/said"
+expect "draining the last server causes a warning" grep -q "warning: service http: no server accepts new connections now" "$SCRATCH/said"
 expect "the last server is drained" wait_until 2 both weighs r3 0
 
 for server in r1 r2 r3; do said on d1 lvs-agent enable "$server"; done

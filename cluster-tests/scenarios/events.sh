@@ -61,9 +61,9 @@ in_order() { tr '\n' ',' | sed "s/node-silent $former,vip-taken web/vip-taken we
 order=$(told --kind server,vip-taken,node-silent,drift | tail -n 7 | in_order)
 expect_eq "the events" "$order" \
   "server-down http/r3,server-up http/r3,vip-taken web,node-silent $former,drift-put-back $director,server-maintained r2,server-maintained r2,"
-expect "the unreachable node is named" grep -q "what $former has seen is missing: it is not heard" "$SCRATCH/missing"
+expect "the unreachable node is named" grep -q "events from $former are missing: unreachable" "$SCRATCH/missing"
 expect "the server event has the reason" grep -q "server-down .*http/r3: is down (its agent on r3: no process listens" "$SCRATCH/said"
-expect "the failover event names both directors" grep -q "vip-taken .*web: $director has taken it from $former" "$SCRATCH/said"
+expect "the failover event names both directors" grep -q "vip-taken .*web: $director took over from $former" "$SCRATCH/said"
 expect "there is an event for apply" grep -q "rules-applied .*revision 1: applied on d1: services http; VIP groups changed" "$SCRATCH/said"
 expect "there is an event for a join" grep -q "node-joined .*r3: has joined, as real-server" "$SCRATCH/said"
 
@@ -73,7 +73,7 @@ follower=$!
 # Let the follower finish its first poll.
 sleep 2
 on "$director" lvs-agent weight r2 7 >/dev/null
-follows() { jq -r .text "$SCRATCH/followed" | grep -q "given weight 7 by an administrator on $director"; }
+follows() { jq -r .text "$SCRATCH/followed" | grep -q "set to weight 7 by an administrator on $director"; }
 expect "--follow prints a new event" wait_until 5 follows
 kill $follower
 expect_eq "events printed by --follow" "$(jq -r .kind "$SCRATCH/followed" | tr '\n' ' ')" "server-maintained "

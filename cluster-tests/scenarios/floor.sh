@@ -29,10 +29,10 @@ wrong() {
   expect "$1: still $2 of 3" in_pool "$2"
 }
 wrong "by default" 1 ""
-kept() { on "$1" lvs-agent status --json | grep -q "kept in, or too few servers of this pool would remain"; }
+kept() { on "$1" lvs-agent status --json | grep -q "still receiving traffic because too few servers would remain"; }
 expect "status reports why it stays" kept d1
 expect "on a real server, too" kept r2
-expect_eq "problems of the pool there" "$(status r2 '.problems[] | select(test("no server in its pool"))')" ""
+expect_eq "problems of the pool there" "$(status r2 '.problems[] | select(test("no server in rotation|none in rotation"))')" ""
 wrong "floor of two" 2 "floor = 2"
 
 pool 80 '[service.sorry_server]\naddress = "10.0.0.23"\nport = 80\nsource_nat = true' "1 2"
@@ -73,7 +73,7 @@ start probe on c probe http "http://$VIP/" --every 10 --for 2
 join_line probe
 expect_eq "quorum: failed requests" "$(value failed "$LINE")" 0
 expect_eq "quorum: requests of r1" "$(requests r1 "$LINE")" 0
-gives_way() { on "$1" lvs-agent explain http/r1 | tr -s '\n ' ' ' | grep -q "has lost its quorum"; }
+gives_way() { on "$1" lvs-agent explain http/r1 | tr -s '\n ' ' ' | grep -q "is below its quorum"; }
 expect "quorum: a director explains why r1 is out" gives_way d1
 expect "quorum: another member does, too" gives_way r1
 start-web r2
@@ -87,7 +87,7 @@ expect "inhibit: r1 stays with weight 0" wait_until 5 inhibited
 start probe on c probe http "http://$VIP/" --every 10 --for 2
 join_line probe
 expect_eq "inhibit: failed requests" "$(value failed "$LINE")" 0
-told() { on d1 lvs-agent status --json | grep -q "it stays in IPVS with weight 0"; }
+told() { on d1 lvs-agent status --json | grep -q "kept in IPVS with weight 0"; }
 expect "inhibit: status reports it" told
 start-web r1
 expect "inhibit: r1 has its weight again" wait_until 10 not inhibited

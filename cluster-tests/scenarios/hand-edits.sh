@@ -27,8 +27,8 @@ expect "removal of the VIP manually is restored" wait_until 3 holds "$director"
 expect_le "removal_of_the_vip_back_ms" "$WAITED" 1000
 sleep 2
 since() { tail -n +$((MARK[$LVS_LAB_LOG/$1.agent.log] + 1)) "$LVS_LAB_LOG/$1.agent.log" | grep -cE -- "$2"; }
-expect_eq "lines that log it as drift" "$(since "$director" "somebody else removed the vip, put back.* places=\"?$VIP on eth0\"? drifted=true")" 1
-expect_eq "lines of a VIP that moves" "$(since d1 'vip (taken|let go)') $(since d2 'vip (taken|let go)')" "0 0"
+expect_eq "lines that log it as drift" "$(since "$director" "restored a VIP that another program removed.* places=\"?$VIP on eth0\"? drifted=true")" 1
+expect_eq "lines of a VIP that moves" "$(since d1 'VIP (acquired|released)') $(since d2 'VIP (acquired|released)')" "0 0"
 expect_eq "the foreign service" "$(on "$director" ipvsadm -Sn | grep 10.0.0.99)" "$foreign"
 on d1 lvs-agent apply "$LVS_LAB_CLUSTER"
 sleep 2
@@ -54,7 +54,7 @@ limit=10
 hidden_edit() { # NAME WORDS ARGS…: runs ipvsadm with ARGS, and expects the agent to log WORDS.
   mark
   on "$director" ipvsadm "${@:3}" || give_up "ipvsadm ${*:3}"
-  expect "$1 manually is found" wait_until $((limit + 5)) logged "putting it back.*$2" "$director"
+  expect "$1 manually is found" wait_until $((limit + 5)) logged "reverting an external change.*$2" "$director"
   expect_le "$1_found_ms" "$WAITED" $((limit * 1000))
 }
 is_clean() { [ "$(on "$director" lvs-agent ipvs save | grep -cE -- '-x 7|sh-port')" = 0 ]; }

@@ -1,5 +1,6 @@
 #!/bin/bash
-# With sh, mh and dh, both directors map clients alike after isolations, hand edits, drains and reboots, and reordering ends no connection.
+# With sh, mh and dh, both directors map clients alike after isolations, hand edits, drains and
+# reboots, and reordering ends no connection.
 # lab: --both-kernels
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib/open.sh"

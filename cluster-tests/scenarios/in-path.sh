@@ -65,27 +65,27 @@ found() {
 }
 # Checkers stagger their probes from the second probe on.
 sleep 2
-found "no VIP" r1 lacks_vip has_vip "no answer for $VIP:80 by direct routing"
+found "no VIP" r1 lacks_vip has_vip "no response on $VIP:80 by direct routing"
 sed 's/^/    | /' "$SCRATCH/explained"
-found "firewall" r2 drops drops_nothing "no answer for $VIP:80 by direct routing"
+found "firewall" r2 drops drops_nothing "no response on $VIP:80 by direct routing"
 
 said on d1 lvs-agent apply "$SCRATCH/others.toml"
 ALL=6
 expect "by UDP and by IPv6 all are in" wait_until 10 all_in
 sleep 2
-found "no VIP of a service by UDP" r1 lacks_vip has_vip "no answer to pings of $VIP by direct routing"
+found "no VIP of a service by UDP" r1 lacks_vip has_vip "no ping reply on $VIP by direct routing"
 PLACE=("$V6/128" dev lo) OWN="http://[2001:db8::2N]/"
-found "no VIP of IPv6" r2 lacks_vip has_vip "no answer for [$V6]:80 by direct routing"
+found "no VIP of IPv6" r2 lacks_vip has_vip "no response on [$V6]:80 by direct routing"
 
 for server in r1 r2 r3; do real $server dr stop && real $server "${TUNNEL[$server]}" start; done
 said on d1 lvs-agent apply "$SCRATCH/tun.toml"
 ALL=3 PLACE=("$VIP/32" dev tunl0) OWN=http://10.0.0.2N/
 sleep 2
 expect "by tunnels all are in" all_in
-found "no VIP behind an IPIP tunnel" r3 lacks_vip has_vip "no answer for $VIP:80 through its IPIP tunnel"
-found "no VIP behind a GUE tunnel" r1 lacks_vip has_vip "no answer for $VIP:80 through its GUE tunnel"
+found "no VIP behind an IPIP tunnel" r3 lacks_vip has_vip "no response on $VIP:80 through its IPIP tunnel"
+found "no VIP behind a GUE tunnel" r1 lacks_vip has_vip "no response on $VIP:80 through its GUE tunnel"
 PLACE=("$VIP/32" dev gre0)
-found "no VIP behind a GRE tunnel" r2 lacks_vip has_vip "no answer for $VIP:80 through its GRE tunnel"
+found "no VIP behind a GRE tunnel" r2 lacks_vip has_vip "no response on $VIP:80 through its GRE tunnel"
 
 # The agent cannot know whether real clients are affected by a missing return path, so it only
 # warns.
@@ -94,7 +94,7 @@ lvs-agent realserver-script --os linux --vip "$VIP" --forward nat >"$SCRATCH/nat
 said on d1 lvs-agent apply "$SCRATCH/nat.toml"
 for server in r1 r2 r3; do real $server "${TUNNEL[$server]}" stop; done
 for server in r1 r2; do real $server nat start; done
-names_r3() { problem "$(other "$(holder)")" "^service http: answers of r3 to other networks do not come back"; }
+names_r3() { problem "$(other "$(holder)")" "^service http: responses from r3 to other networks do not return"; }
 expect "nat: the standby also names the server without a return path" wait_until 10 names_r3
 expect "nat: it stays in" all_in
 real r3 nat start

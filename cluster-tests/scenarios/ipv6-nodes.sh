@@ -18,7 +18,7 @@ three_vote() { [ "$(status d1 '.cluster.voters | length')" = 3 ]; }
 
 for host in c d1 d2 r1; do only_v6 $host; done
 expect "configure on d1" configured d1 --roles director
-expect "it takes the IPv6 address" grep -qF "address $(v6 d1), the only one of this machine, on eth0" "$SCRATCH/said"
+expect "it takes the IPv6 address" grep -qF "address $(v6 d1), this machine's only address, on eth0" "$SCRATCH/said"
 expect "configure on d2, with a seed" configured d2 --roles director --seeds "[$(v6 d1)]"
 expect "configure on r1" configured r1 --roles real-server
 start-agent d1 d2 r1
@@ -57,7 +57,7 @@ expect "nothing is wrong afterwards" wait_until 30 said on r1 lvs-agent verify
 has_v6 r2
 start-agent r2
 expect "r2 answers" wait_until 10 answers r2
-refused "a node with an IPv4 address" "10\.0\.0\.22 is not of the family of 2001:db8::.*all of IPv6" on r2 lvs-agent join "$(v6 d1)" --token "$token"
+refused "a node with an IPv4 address" "10\.0\.0\.22 is not in the same address family as 2001:db8::.*all IPv6" on r2 lvs-agent join "$(v6 d1)" --token "$token"
 
 # Without an IPv4 address, the kernel sends to the default group from 0.0.0.0.
 sed -i '/^group = /d' "$SCRATCH/six.toml"

@@ -94,7 +94,7 @@ on d2 sysctl -qw net.ipv4.vs.run_estimation=0 || give_up "estimation cannot be s
 attempts 443 2
 sleep 3
 expect "the table is listed where the kernel adds up nothing any longer" said on d2 lvs-agent ipvs list --stats -n
-expect "with a warning" grep -q "IPVS does not go on counting" "$SCRATCH/said"
+expect "with a warning" grep -q "IPVS is not updating its counters" "$SCRATCH/said"
 expect "the counters have indeed stopped" are_counted 0 2
 
 # Convert the table to a cluster file and apply it.

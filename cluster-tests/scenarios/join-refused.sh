@@ -12,7 +12,7 @@ foreign=$(on r6 lvs-agent init --json | jq -r .token.token)
 start-agent r4 && start-agent r5
 wait_until 5 answers r4 && wait_until 5 answers r5
 # Outside a cluster: a real server cannot run `init`, and all other commands give the same error.
-refused "init on a real server" 'r4 is no director: agent.toml says `roles = \["real-server"\]`.*add "director" to `roles`' on r4 lvs-agent init
+refused "init on a real server" 'r4 is not a director: agent.toml has `roles = \["real-server"\]`.*add "director" to `roles`' on r4 lvs-agent init
 expect_eq "CA files left on r4" "$(on r4 sh -c 'ls /var/lib/lvs-agent | grep -c "^ca-"')" 0
 for command in "node list" "node list --json" "node remove r1 --yes" "token list" export leave "keys rotate"; do
   # shellcheck disable=SC2086
@@ -41,7 +41,7 @@ attempt() {
   expect "the cluster has logged $1" logged "$LOG" d1 d2 r1 r2 r3
   sleep 8
 }
-LOG='(refused|not let in).*from=10\.0\.0\.24'
+LOG='(refused|rejected).*from=10\.0\.0\.24'
 # The node's own agent rejects this without contacting the cluster.
 refused "a node without a token" "token create" on r4 lvs-agent join 10.0.0.11
 sleep 8

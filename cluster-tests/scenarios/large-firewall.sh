@@ -1,5 +1,6 @@
 #!/bin/bash
-# The active director commits no nftables transaction while it holds its VIPs, so listing a large firewall takes as long there as on the standby.
+# The active director commits no nftables transaction while it holds its VIPs, so listing a large
+# firewall takes as long there as on the standby.
 # lab: --time real --kernel none --cluster none --packages nft:nftables,iptables-nft:iptables
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib/phases.sh"

@@ -1,5 +1,6 @@
 #!/bin/bash
-# Of two directors with agentless servers, the survivor follows the servers' health within 10 s, whichever director died.
+# Of two directors with agentless servers, the survivor follows the servers' health within 10 s,
+# whichever director died.
 # lab: --cluster none
 . "$(dirname "$0")/lib.sh"
 

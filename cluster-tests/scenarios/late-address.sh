@@ -27,7 +27,7 @@ before=$(agent-pids "$late")
 expect_eq "exit status of a command meanwhile" "$(code "$late" export)" 6
 sleep 4
 expect_eq "guard and worker of $late" "$(agent-pids "$late")" "$before"
-expect_eq "lines about it" "$(times "$late" 'waiting for this node.s address') $(times "$late" 'this node has not started')" "1 1"
+expect_eq "lines about it" "$(times "$late" 'waiting for this node.s address') $(times "$late" 'node cannot start')" "1 1"
 on "$late" ip addr add "$(address "$late")/24" dev eth0
 expect "$late goes on once the address is there" wait_until 5 started "$late"
 expect_le "start_after_address_ms" "$WAITED" 2000
@@ -39,14 +39,14 @@ expect_eq "guard and worker of $late, still" "$(agent-pids "$late")" "$before"
 stop-agent r1
 renamed r1 r9
 start-agent r1
-expect "r1 reports that its name is wrong" wait_until 5 waits_for r1 'this node is called r9 in agent.toml, but r1 in its cluster: set'
+expect "r1 reports that its name is wrong" wait_until 5 waits_for r1 'this node is named r9 in agent.toml, but r1 in its cluster: set'
 said on r1 lvs-agent status
 expect "the text status reports it too" grep -q '^NOT STARTED' "$SCRATCH/said"
 before=$(agent-pids r1)
 expect_eq "exit status of leave meanwhile" "$(code r1 leave)" 6
 sleep 4
 expect_eq "guard and worker of r1" "$(agent-pids r1)" "$before"
-expect_eq "lines about it" "$(times r1 'this node has not started')" 1
+expect_eq "lines about it" "$(times r1 'node cannot start')" 1
 expect "r1 keeps the VIP on lo" vip_on_lo r1
 renamed r1 r1
 expect "r1 starts by itself once its name is put right" wait_until 10 started r1
@@ -64,7 +64,7 @@ on "$director" ip link set eth1 up && on "$director" ip link set eth1p up
 expect "a second VIP network is applied" on "$director" lvs-agent apply "$SCRATCH/two.toml"
 second_on() { on "$1" ip -o addr show dev eth1 2>/dev/null | grep -q ' 10.0.1.100/32 '; }
 expect "$director holds the second VIP on eth1" wait_until 10 second_on "$director"
-expect "$late reports what it lacks" wait_until 10 problem "$late" 'has no interface eth1 and leaves VIP group web2'
+expect "$late reports what it lacks" wait_until 10 problem "$late" 'has no interface eth1, so it cannot serve VIP group web2'
 expect "$late reports that interface means nothing here" problem "$late" '`interface = "eth0"` in agent.toml'
 on "$late" ip link add eth1 type veth peer name eth1p
 on "$late" ip link set eth1 up && on "$late" ip link set eth1p up

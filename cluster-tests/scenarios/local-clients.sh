@@ -1,5 +1,6 @@
 #!/bin/bash
-# A program on either director reaches the cluster's services at the VIP, by direct routing, tunnels and both families, also across a rule change and after the VIP has moved.
+# A program on either director reaches the cluster's services at the VIP, by direct routing, tunnels
+# and both families, also across a rule change and after the VIP has moved.
 # lab: --both-kernels --packages nft:nftables,socat:socat
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib/services.sh"

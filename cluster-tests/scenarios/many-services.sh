@@ -61,7 +61,7 @@ edit removal_of_a_service 1000 -D -t "$VIP:1000"
 # Kill the holder's worker twice, then restart its agent. The IPVS table must not change.
 table() { on "$director" lvs-agent ipvs save | sort | md5sum; }
 worker() { agent-pids "$director" | awk '$1 == "worker" { print $2 }'; }
-changes() { grep -cE "changing the kernel|changed few services in the kernel" "$LVS_LAB_LOG/$director.agent.log"; }
+changes() { grep -cE "updating the kernel|applied a small change to IPVS" "$LVS_LAB_LOG/$director.agent.log"; }
 before=$(table) changed=$(changes)
 start probe on c probe http "http://$VIP/" --every 20 --for 120
 for _ in 1 2; do

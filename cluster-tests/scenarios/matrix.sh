@@ -7,7 +7,8 @@
 . "$(dirname "$0")/lib/spread.sh"
 
 WAYS=(dr nat ipip gre gre-full gue gue-full gue-remote) PROTOCOLS=(tcp udp sctp mark)
-# Besides the schedulers: persistence by client, by network and by call, thresholds, and the flags of sh and mh.
+# Besides the schedulers: persistence by client, by network and by call, thresholds, and the flags
+# of sh and mh.
 KINDS=("${SCHEDULERS[@]}" client net call limit sh-port mh-port)
 declare -A VIPS=([4]=$VIP [6]=$V6) NETWORKS=([4]=10.0.0. [6]=2001:db8::)
 for host in c d1 d2 r1 r2 r3; do has_v6 $host; done

@@ -1,5 +1,6 @@
 #!/bin/bash
-# A cluster of commit 2ff94a5 is stopped and started with this build: members, keys, tokens and rules stay, and leave restores the sysctls.
+# A cluster of commit 2ff94a5 is stopped and started with this build: members, keys, tokens and
+# rules stay, and leave restores the sysctls.
 # lab: --cluster none --alone --released 2ff94a5
 . "$(dirname "$0")/lib.sh"
 

@@ -95,7 +95,7 @@ join_line probe
 expect_le outage_ms "$(value outage_ms "$LINE")" 20
 expect_eq "the last line in the FIFO of $second" "$(tail -n 1 "$SCRATCH/$second")" 'INSTANCE "web" STOP 100'
 expect "the script of $second gets STOP" grep -q '^INSTANCE web STOP 100 web' "$BOARD/$second"
-troubled() { problem "$first" 'script moved does not take'; }
+troubled() { problem "$first" 'script moved failed for'; }
 expect "status reports the hung script" wait_until 10 troubled
 rm "$BOARD/hang.$first"
 expect "the script is retried, and the problem ends" wait_until 20 not troubled

@@ -1,5 +1,6 @@
 #!/bin/bash
-# A director with IPv6 NAT keeps and learns routes from router advertisements on every interface, also on one that appears later, and not where accept_ra is 0.
+# A director with IPv6 NAT keeps and learns routes from router advertisements on every interface,
+# also on one that appears later, and not where accept_ra is 0.
 # lab: --both-kernels --packages socat:socat
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib/services.sh"
@@ -15,7 +16,8 @@ uplink() {
   done
   sleep 1.2
 }
-# advertise NAME…: RFC 4861 §4.2, with a router lifetime of 600 s. Option 41:18 is the multicast hop limit.
+# advertise NAME…: RFC 4861 §4.2, with a router lifetime of 600 s. Option 41:18 is the multicast hop
+# limit.
 advertise() {
   for name in "$@"; do
     printf '\206\0\0\0\0\0\2\130\0\0\0\0\0\0\0\0' |

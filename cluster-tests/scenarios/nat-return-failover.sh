@@ -1,5 +1,6 @@
 #!/bin/bash
-# Two VIP groups on different directors share a NAT server's port. Open connections survive moves and a failover, also when the server speaks first, and no verdict changes.
+# Two VIP groups on different directors share a NAT server's port. Open connections survive moves
+# and a failover, also when the server speaks first, and no verdict changes.
 # lab: --both-kernels --packages socat:socat,nft:nftables
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib/nat.sh"
@@ -18,7 +19,8 @@ file() {
 place() { [ "$(holder "10.0.0.$2")" = "$3" ] || said on "$3" lvs-agent switchover "$1" --to "$3" --wait; }
 apart() { wait_until 20 place web 100 d1 && wait_until 20 place www 101 d2 && sleep 1; }
 
-# idle_connections: 18, through each group, family and server. pushed NAME: all get the server's line.
+# idle_connections: 18, through each group, family and server. pushed NAME: all get the server's
+# line.
 idle_connections() {
   local family target n
   flock 8 && IDLE=() && : >"$SCRATCH/pushed"

@@ -1,5 +1,6 @@
 #!/bin/bash
-# NAT responses return through the director in both families: with path MTU discovery, from wildcard UDP sockets, from containers, and to the server itself. Direct clients bypass the director.
+# NAT responses return through the director in both families: with path MTU discovery, from wildcard
+# UDP sockets, from containers, and to the server itself. Direct clients bypass the director.
 # lab: --both-kernels --packages socat:socat,nft:nftables
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib/router.sh"
@@ -17,7 +18,8 @@ link gw eth0 10.0.0.1 2001:db8::1 && link gw eth1 192.0.2.1 2001:db8:f::1 && lin
 ip netns exec gw sysctl -qw net.ipv6.conf.all.forwarding=1
 default_via far 192.0.2.1 2001:db8:f::1
 for host in d1 d2 r3; do default_via $host 10.0.0.1 2001:db8::1; done
-# r1 has its default route on a second interface, and strict reverse-path filtering. r2 has no route to the client.
+# r1 has its default route on a second interface, and strict reverse-path filtering. r2 has no route
+# to the client.
 on r1 ip route del 192.0.2.0/24 && on r2 ip route del 192.0.2.0/24
 ip -n gw link add eth2 type veth peer name eth1 netns r1
 link gw eth2 10.9.0.1 2001:db8:9::1 && link r1 eth1 10.9.0.21 2001:db8:9::21 && default_via r1 10.9.0.1 2001:db8:9::1
@@ -100,7 +102,8 @@ expect "r1 withdraws" said on r1 lvs-agent withdraw
 expect_eq "the return path of r1" "$(return_path r1)" ""
 expect_eq "rp_filter and fwmark_reflect of r1" "$(on r1 sysctl -n net.ipv4.conf.eth0.rp_filter net.ipv6.fwmark_reflect | xargs)" "0 0"
 
-# A table that another process owns makes the kernel refuse the agent's, as one without nftables does.
+# A table that another process owns makes the kernel refuse the agent's, as one without nftables
+# does.
 { echo 'add table ip lvs-agent-reply { flags owner; }' && sleep 60; } | on r1 nft -i >/dev/null &
 stop-agent r1 && start-agent r1
 expect "without nftables, r1 is in again" wait_until 20 all_in

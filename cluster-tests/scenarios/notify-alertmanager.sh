@@ -1,5 +1,6 @@
 #!/bin/bash
-# Debian's Alertmanager has an alert for as long as its fault holds, also when the sending node dies or the faulty server is removed.
+# Debian's Alertmanager has an alert for as long as its fault holds, also when the sending node dies
+# or the faulty server is removed.
 # lab: --packages prometheus-alertmanager:prometheus-alertmanager -- it waits a minute for an alert to be repeated
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib/notify.sh"

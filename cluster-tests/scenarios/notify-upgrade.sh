@@ -1,5 +1,6 @@
 #!/bin/bash
-# Nodes of commit 0badd444 and of this build share a webhook during an upgrade: each event arrives once, and the stored token is removed.
+# Nodes of commit 0badd444 and of this build share a webhook during an upgrade: each event arrives
+# once, and the stored token is removed.
 # lab: --cluster none --alone --released 0badd444 --packages json_pp:perl
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib/notify.sh"
@@ -15,7 +16,7 @@ expect "the old build stores the token" wait_until 10 stores_token r1
 # The standby learns the sender's progress within 2 s.
 announce() {
   on d1 lvs-agent weight r3 "$1" >/dev/null
-  expect "event $1 arrives" wait_until 40 has_accepted plain "given weight $1"
+  expect "event $1 arrives" wait_until 40 has_accepted plain "\(given\|set to\) weight $1"
   sleep 4
 }
 announce 2

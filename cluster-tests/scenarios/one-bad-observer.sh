@@ -41,7 +41,7 @@ steady 10 "the clock of $second is slow"
 steady 5 "the clock of $second is late"
 token "$second" >/dev/null
 now_ms now
-line=$(logged 'join token made' "$second") || give_up "$second does not log that it has made a token"
+line=$(logged 'join token created' "$second") || give_up "$second does not log that it has made a token"
 expect_ge "clock offset in its log (ms)" $((now - $(date -d "${line%% *}" +%s%3N))) 1900
 end skew
 steady 5 "the clock of $second is right again"
@@ -53,11 +53,11 @@ votes() {
 }
 expect "$second votes" wait_until 10 votes '^up '
 # has_no_vote WHY: true if the standby last logged that it abstains. Its "up" votes still count.
-has_no_vote() { grep 'finds real servers down is' "$LVS_LAB_LOG/$second.agent.log" | tail -n 1 | grep -qE -- "is no vote.*${1-}"; }
+has_no_vote() { grep -E 'abstains from voting servers down|votes on server health again' "$LVS_LAB_LOG/$second.agent.log" | tail -n 1 | grep -qE -- "abstains from voting.*${1-}"; }
 expect "$second has its vote" wait_until 30 not has_no_vote
 while :; do signal STOP "$second" && sleep 0.43 && signal CONT "$second" && sleep 0.1; done &
 starved=$!
-expect "$second reports that it runs late" wait_until 30 has_no_vote 'it runs late by its own clock'
+expect "$second reports that it runs late" wait_until 30 has_no_vote 'timers run late'
 kill $starved
 wait $starved
 signal CONT "$second"
@@ -66,12 +66,12 @@ expect "$second has its vote again once it does not" wait_until 30 not has_no_vo
 # Drop its packets to the web servers. Traffic between agents is unaffected.
 on "$second" tc qdisc replace dev eth0 clsact
 on "$second" tc filter add dev eth0 egress protocol ip flower ip_proto tcp dst_port 80 action drop
-expect "$second reports that it alone fails on all" wait_until 20 votes '^unable it alone fails on nearly all that it asks'
+expect "$second reports that it alone fails on all" wait_until 20 votes '^unable nearly all probes fail from this node only'
 observers() { status "$first" '[.services[0].servers[] | select(.name == "r1") | .votes[] | select(.state == "up")] | length'; }
 has_observers() { [ "$(observers)" = 3 ]; }
 expect "another one observes in its place" wait_until 10 has_observers
 said on "$first" lvs-agent status
-expect "status reports why" grep -qE "$second cannot ask for [0-9a-z ]+: it alone fails on nearly all" "$SCRATCH/said"
+expect "status reports why" grep -qE "$second cannot run the check for [0-9a-z ]+: nearly all probes fail" "$SCRATCH/said"
 said on "$first" lvs-agent status --matrix
 expect_eq "servers that the matrix shows as up with one checker unable" "$(grep -cE '^http/r[123] +up .* unable\b' "$SCRATCH/said")" 3
 steady 3 "$second has no vote"

@@ -1,5 +1,6 @@
 #!/bin/bash
-# Drains and weights follow a server that is renamed or briefly removed, enable respects node maintenance, the epoch counts switchovers, and reasons are current.
+# Drains and weights follow a server that is renamed or briefly removed, enable respects node
+# maintenance, the epoch counts switchovers, and reasons are current.
 . "$(dirname "$0")/lib.sh"
 
 told() { expect "the output contains '$1'" grep -qF -- "$1" "$SCRATCH/said"; }
@@ -32,7 +33,7 @@ sleep 3
 expect "the server that has returned gets no connections" not sends_to d1 r3
 expect_eq "the weight of r2" "$(server r1 r2 .maintenance.weight)" 7
 expect "plan --strict passes" said on d1 lvs-agent plan --strict - < <(sed '/^ *weight = /d; s/^\( *\)name = "r2"/&\n\1weight = 3/' "$LVS_LAB_CLUSTER")
-told "the override of weight 7 hides the file's weight 3"
+told "the weight override 7 hides the configured weight 3"
 said on d1 lvs-agent enable r3
 
 echo "== Epochs"

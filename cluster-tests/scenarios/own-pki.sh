@@ -61,11 +61,11 @@ refused "a node whose certificate is no server's" "certificate" joins r3
 on r3 sed -i '/^\[tls\]/,$d' /etc/lvs-agent/agent.toml
 again r3
 refused "a node without a certificate" "tls|certificate" joins r3
-expect "the cluster has logged the rejected node" logged '(refused|turned away).*(r3|10\.0\.0\.23)|(r3|10\.0\.0\.23).*(refused|turned away)' d1
+expect "the cluster has logged the rejected node" logged '(refused|rejected).*(r3|10\.0\.0\.23)|(r3|10\.0\.0\.23).*(refused|rejected)' d1
 expect_eq "the members" "$(members d1)" "d1 d2 r1 r2"
-refused "token create" "your own ca" on d1 lvs-agent token create
-refused "ca rotate" "your own ca" on d1 lvs-agent ca rotate
-refused "identity create" "your own ca" on d1 lvs-agent identity create ops --admin --output "$SCRATCH/ops.pem"
+refused "token create" "external CA" on d1 lvs-agent token create
+refused "ca rotate" "external CA" on d1 lvs-agent ca rotate
+refused "identity create" "external CA" on d1 lvs-agent identity create ops --admin --output "$SCRATCH/ops.pem"
 
 node ours r3 lvs-real-server
 tls r3 r3 ours && again r3

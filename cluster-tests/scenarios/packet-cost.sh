@@ -1,10 +1,12 @@
 #!/bin/bash
-# The time per forwarded packet for DR and NAT at 1,000 and 400,000 connections, beside a table made by ipvsadm with stock settings.
+# The time per forwarded packet for DR and NAT at 1,000 and 400,000 connections, beside a table made
+# by ipvsadm with stock settings.
 # lab: --rarely --figures --time real --cluster none --memory 2048 --kernel-arg ip_vs.conn_tab_bits=20 --timeout 1200 -- fills four tables with 400,000 connections each
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib/phases.sh"
 
-# d1 runs the agent. d2 and r2 have stock tables; r2 shows how much two equal directors differ. r3 is the server.
+# d1 runs the agent. d2 and r2 have stock tables; r2 shows how much two equal directors differ. r3
+# is the server.
 STOCK=10.0.0.200 TWIN=10.0.0.201 SERVER=$(address r3)
 ROUNDS=9
 BITS=$(cat /sys/module/ip_vs/parameters/conn_tab_bits)
@@ -41,7 +43,8 @@ measure() { # dr|nat CONNECTIONS TURNS_PER_ROUND ADDRESS…
   on d1 ping -c 1 "$SERVER" >/dev/null && on d2 ping -c 1 "$SERVER" >/dev/null && on r2 ping -c 1 "$SERVER" >/dev/null
   before=$(received)
   on c probe flows "${targets[@]}" --flows "$2" --rounds $((ROUNDS * $3)) --batches 1 >"$SCRATCH/turns" || give_up "no traffic"
-  # The machine's speed drifts, so each batch is compared with the stock director's in the same turn.
+  # The machine's speed drifts, so each batch is compared with the stock director's in the same
+  # turn.
   for ((round = 0; round < ROUNDS; round++)); do
     sed -n "$((round * $3 + 1)),$(((round + 1) * $3))s/ns=//p" "$SCRATCH/turns" >"$SCRATCH/round"
     keep "$name.agent_ns" "$(middle '$1')" && keep "$name.stock_ns" "$(middle '$2')"

@@ -58,7 +58,7 @@ said on "$from" lvs-agent switchover cloud --to "$(other "$from")"
 expect "the group without addresses is switched over" wait_until 5 claimed_by "$(other "$from")"
 sleep 7
 expect "a manual move sticks" holds d1
-is_noted() { status r1 '.notes[]' | grep -qF 'VIP group web is on d1, which it prefers less than d2 (an administrator has moved it away from there'; }
+is_noted() { status r1 '.notes[]' | grep -qF 'VIP group web is on d1, but prefers d2 (an administrator moved it away'; }
 expect "status reports why" is_noted
 
 # Move all groups of a node at once.

@@ -1,5 +1,6 @@
 #!/bin/bash
-# Without [ipvs.sync], open connections and persistence survive every planned move: by DR, NAT, tunnel and mark, for IPv4 and IPv6, with leases and VRRP.
+# Without [ipvs.sync], open connections and persistence survive every planned move: by DR, NAT,
+# tunnel and mark, for IPv4 and IPv6, with leases and VRRP.
 # lab: --both-kernels --packages nftables -- nine moves with up to eight services
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib/open.sh"
@@ -46,7 +47,7 @@ still_sticky() { CLIENTS="203 207 205" sticky >/dev/null && expect_eq "$1: persi
 
 first=$(sticky)
 moved switchover 10 'said on d1 lvs-agent switchover web'
-expect "the report counts them" grep -qE '[0-9]{2} of [0-9]{2} open connections are known' "$SCRATCH/said"
+expect "the report counts them" grep -qE '[0-9]{2} of [0-9]{2} open connections synced' "$SCRATCH/said"
 still_sticky switchover
 expect_eq "sync daemons afterwards" "$(on d1 ipvsadm -L --daemon; on d2 ipvsadm -L --daemon)" ""
 

@@ -30,9 +30,9 @@ figure failed_requests "$(value failed "$LINE")"
 second=$(holder)
 figure moved "$([ "$first" = "$second" ] && echo 0 || echo 1)"
 expect "one director holds the VIP" held
-expect "it logs fallback mode" logged "vip taken by fallback" "$second"
+expect "it logs fallback mode" logged "VIP acquired in fallback mode" "$second"
 expect "status reports it" mode_is "$second" fallback
-expect "status calls it a problem" problem "$second" "$second holds VIP group web by fallback, without a majority of the voters"
+expect "status calls it a problem" problem "$second" "VIP group web (is|has been) active on $second in fallback mode"
 expect "the dead servers are out of both pools, though there is no quorum" wait_until 10 both alone_serves
 watching 3
 join_line watch

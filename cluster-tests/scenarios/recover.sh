@@ -1,5 +1,6 @@
 #!/bin/bash
-# A director recovers a cluster that has lost its majority: no request fails, drains and tokens stay, and lost voters that come back follow it.
+# A director recovers a cluster that has lost its majority: no request fails, drains and tokens
+# stay, and lost voters that come back follow it.
 # lab: --gate
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib/lifecycle.sh"
@@ -12,9 +13,9 @@ refused "a recovery with a quorum" "nothing to recover" on "$survivor" lvs-agent
 power-off "$lost" && power-off r1
 expect "the quorum is lost" wait_until 10 not has_quorum "$survivor"
 wait_until 10 not has_quorum r2
-expect "the VIP is held in fallback mode" wait_until 10 problem "$survivor" "by fallback"
-refused "a recovery on a real server" "no director" on r2 lvs-agent recover --yes
-refused "a recovery without --yes" "say --yes" on "$survivor" lvs-agent recover
+expect "the VIP is held in fallback mode" wait_until 10 problem "$survivor" "in fallback mode"
+refused "a recovery on a real server" "not a director" on r2 lvs-agent recover --yes
+refused "a recovery without --yes" "pass --yes" on "$survivor" lvs-agent recover
 
 traffic 100
 expect "the cluster is recovered" said on "$survivor" lvs-agent recover --yes --json

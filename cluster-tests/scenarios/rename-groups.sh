@@ -5,7 +5,8 @@
 . "$(dirname "$0")/lib.sh"
 
 OTHER=10.0.0.101
-# rules FILE GROUP=ADDRESS[,ADDRESS]…: a cluster file with these groups, each with the lab's service.
+# rules FILE GROUP=ADDRESS[,ADDRESS]…: a cluster file with these groups, each with the lab's
+# service.
 rules() {
   local group addresses
   for group in "${@:2}"; do

@@ -35,14 +35,14 @@ expect "$director sees it as unreachable" wait_until 10 not hears "$director" "$
 before=$(agent-pids "$director")
 now_ms begun
 expect "the holder is not restarted while the other director is down" \
-  ends_with 4 "nothing is restarted: after 5 s this still waits for .*another director that can take VIP group web: $(other "$director") is not heard" \
+  ends_with 4 "nothing was restarted: after 5 s, still waiting for .*another director that can take VIP group web: $(other "$director") is unreachable" \
   on "$director" lvs-agent restart --timeout 5
 now_ms now
 expect_le gave_up_after_ms $((now - begun)) 7000
 expect_eq "processes of the holder" "$(agent-pids "$director")" "$before"
 start-agent "$(other "$director")"
 expect "the restart succeeds once the other director is back" said on "$director" lvs-agent restart
-expect "the output reports that the guard still runs the old version" grep -q '^worker replaced, it runs lvs-agent .*the guard still runs version' "$SCRATCH/said"
+expect "the output reports that the guard still runs the old version" grep -q '^the worker now runs lvs-agent .*the guard still runs [0-9]' "$SCRATCH/said"
 # Without a running agent.
 stop-agent r3
 expect "without an agent it reports it" ends_with 3 'cannot reach the agent' on r3 lvs-agent restart

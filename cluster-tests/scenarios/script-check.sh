@@ -84,12 +84,12 @@ weight() { on "$1" ipvsadm -Ln | awk -v server="$(address "$2"):80" '$1 == "->" 
 weighs() { [ "$(weight "$1" "$2")" = "$3" ]; }
 sed 's/^script = .*/&\ndynamic_weight = true/' "$SCRATCH/cluster.toml" >"$SCRATCH/weights.toml"
 said on d1 lvs-agent apply "$SCRATCH/weights.toml"
-expect "apply shows it" grep -q 'tells the weight' "$SCRATCH/said"
+expect "apply shows it" grep -q 'dynamic weight' "$SCRATCH/said"
 expect "a script that ends with 0 leaves the weight of the file" wait_until 10 both weighs r1 1
 echo 12 >$BOARD/r1
 expect "a code of 12 is weight 10 on both directors" wait_until 10 both weighs r1 10
 said on r2 lvs-agent explain r1
-expect "any node explains it" grep -qE 'weight +10 by its check, 1 in the cluster file' "$SCRATCH/said"
+expect "any node explains it" grep -qE 'weight +10 set by its health check, 1 in the cluster file' "$SCRATCH/said"
 echo 52 >$BOARD/r1.d1
 sleep 3
 expect "one checker that differs changes nothing" both weighs r1 10
@@ -148,17 +148,17 @@ decided_without_d2() { # NAME REASON
   expect "the others take r1 back" is_in r1
 }
 on d2 chmod g+w /etc/lvs-agent/checks/check-web
-decided_without_d2 "not safe" 'can be written by others than root: chmod go-w'
+decided_without_d2 "not safe" 'is writable by users other than root: chmod go-w'
 on d2 sh -c 'chmod g-w /etc/lvs-agent/checks/check-web && mv /etc/lvs-agent/checks/check-web /etc/lvs-agent/checks/elsewhere'
-decided_without_d2 "missing" 'is on this node: put the script there|put the script there'
+decided_without_d2 "missing" 'put the script there'
 said on d1 lvs-agent status
-expect "status names the checker that cannot run it" grep -qE 'd2 cannot ask for [0-9a-z ]+: there is no /etc/lvs-agent/checks/check-web' "$SCRATCH/said"
+expect "status names the checker that cannot run it" grep -qE 'd2 cannot run the check for [0-9a-z ]+: /etc/lvs-agent/checks/check-web does not exist' "$SCRATCH/said"
 # If only one checker can run it, that one decides.
 for host in r1 r3; do on $host mv /etc/lvs-agent/checks/check-web /etc/lvs-agent/checks/elsewhere; done
 only_d1_asks() { votes r2 d1 '^up ' && votes r2 d2 '^unable ' && votes r2 r1 '^unable ' && votes r2 r3 '^unable '; }
 expect "only d1 can check r2" wait_until 10 only_d1_asks
 said on d1 lvs-agent explain r2
-expect "explain reports that the others decide" grep -q 'd2: cannot be asked from there .*the others decide without it' "$SCRATCH/said"
+expect "explain reports that the others decide" grep -q 'd2: unable to run the check.*(not counted)' "$SCRATCH/said"
 echo fail >$BOARD/r2
 expect "d1 alone isolates r2" is_out r2
 rm $BOARD/r2
@@ -169,21 +169,21 @@ expect "d2 checks again" wait_until 10 votes r1 d2 '^up exit 0'
 # A dead runner is not restarted, and nothing else is affected.
 mark
 kill -9 "$(pid d2 runner)"
-expect "d2 reports that its runner is gone" wait_until 10 votes r1 d2 '^unable the script runner is gone: restart the agent'
+expect "d2 reports that its runner is gone" wait_until 10 votes r1 d2 '^unable the script runner has exited: restart the agent'
 sleep 3
 log=$LVS_LAB_LOG/d2.agent.log
-expect_eq "errors logged of it" "$(tail -n +$((${MARK[$log]} + 1)) "$log" | grep -c 'the script runner is gone, no script check is run here')" 1
+expect_eq "errors logged of it" "$(tail -n +$((${MARK[$log]} + 1)) "$log" | grep -c 'script runner exited, script checks are unavailable')" 1
 expect "all servers stay in" both sends_to_all
 undisturbed
 
 # `plan` and `apply` warn about a director that has scripts turned off.
 on d2 sed -i '/^\[scripts\]/,$d' /etc/lvs-agent/agent.toml
 expect "d2's agent is restarted without [scripts]" restart
-expect "d2 reports that scripts are off" wait_until 10 votes r1 d2 '^unable script checks are off on this node'
+expect "d2 reports that scripts are off" wait_until 10 votes r1 d2 '^unable script checks are disabled on this node'
 expect "d2 is reachable from d1" wait_until 10 hears d1 d2
 for command in plan apply; do
   said on d1 lvs-agent $command "$SCRATCH/weights.toml"
-  expect "$command warns about the checker that cannot run it" grep -q 'warning: service http: d2 cannot run its script, and the other observers decide without' "$SCRATCH/said"
+  expect "$command warns about the checker that cannot run it" grep -q 'warning: service http: d2 cannot run its check script, so the other checkers decide alone' "$SCRATCH/said"
 done
 
 # When the guard exits, the runner and its scripts exit too.

@@ -1,5 +1,6 @@
 #!/bin/bash
-# Real servers with a strict rp_filter and their default route on a second interface serve far clients, and a container behind a tunnel gets long uploads without ICMP.
+# Real servers with a strict rp_filter and their default route on a second interface serve far
+# clients, and a container behind a tunnel gets long uploads without ICMP.
 # lab: --both-kernels --packages nft:nftables,socat:socat
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib/services.sh"

@@ -137,7 +137,7 @@ on r2 mount -t overlay overlay -o "lowerdir=$SCRATCH/lib:/usr/lib" /usr/lib || g
 stop-agent r2 && start-agent r2
 wait_until 10 answers r2 || give_up "the agent of r2 does not answer"
 said on r2 lvs-agent join 10.0.0.11 --token "$(token d1)" || give_up "r2 does not join without modules"
-named() { on d1 lvs-agent plan "$SCRATCH/gre.toml" 2>&1 | grep -q "needs the kernel module ip_gre, which r2 cannot load; install the package"; }
+named() { on d1 lvs-agent plan "$SCRATCH/gre.toml" 2>&1 | grep -q "needs the kernel module ip_gre, which r2 cannot load; install the kernel modules"; }
 expect "modules missing: plan names the one that gre needs, and r2" wait_until 10 named
 expect "modules missing: gre is applied" said on d1 lvs-agent apply "$SCRATCH/gre.toml"
 expect "modules missing: every node's kernel has it" wait_until 20 in_every_kernel

@@ -26,8 +26,8 @@ follows drain r1 0
 start drained on c probe http "http://$VIP/" --every 20 --for 2
 join_line drained
 expect_eq "requests to a drained server" "$(requests r1 "$LINE")" 0
-expect "explain names the file" wait_until 5 told r1 "r1 itself: up .*drained by /run/lvs-agent/serving"
-expect "explain shows the weight" told r1 "0 by its own agent, 10 in the cluster file"
+expect "explain names the file" wait_until 5 told r1 "r1 .local.: up .*drained by /run/lvs-agent/serving"
+expect "explain shows the weight" told r1 "0 set by its own agent, 10 in the cluster file"
 on d1 lvs-agent status
 says r1 serving "weight 30%"
 follows "30%" r1 3
@@ -52,6 +52,6 @@ says r3 serving nonsense
 expect "invalid content is reported" wait_until 5 told r3 "write drain, stop or weight 50%"
 expect "r3 is in" both weighs r3 10
 events() { on d2 lvs-agent events | grep -qE -- "$1"; }
-expect "there is an event for the drain" events 'http/r1: r1 itself: drained by'
-expect "there is an event for its end" events 'http/r1: r1 itself: back in service'
+expect "there is an event for the drain" events 'http/r1: local override on r1: drained by'
+expect "there is an event for its end" events 'http/r1: local override on r1: back in service'
 no_panic

@@ -1,5 +1,6 @@
 #!/bin/bash
-# Voters whose disks take 300 ms for each sync elect a leader and keep it, changes succeed, and status names the slow disks until they recover.
+# Voters whose disks take 300 ms for each sync elect a leader and keep it, changes succeed, and
+# status names the slow disks until they recover.
 # lab: --packages strace:strace
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib/lifecycle.sh"

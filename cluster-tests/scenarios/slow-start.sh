@@ -37,9 +37,9 @@ start risen risen
 start probe on c probe http "http://$VIP/" --every 10 --for 4
 expect_eq "its weight on d2 at first" "$(weight d2 r1)" 1
 said on d1 lvs-agent explain r1
-expect "explain reports it" grep -qE 'weight +1, slow start: 10% of its weight for now' "$SCRATCH/said"
+expect "explain reports it" grep -qE 'weight +1, slow start: currently 10% of its weight' "$SCRATCH/said"
 said on d1 lvs-agent status
-expect "status reports it" grep -qE 'slow start: [12]0% of its weight' "$SCRATCH/said"
+expect "status reports it" grep -qE 'slow start: currently [12]0% of its weight' "$SCRATCH/said"
 join_line probe
 expect_eq "failed requests" "$(value failed "$LINE")" 0
 expect_le "requests to r1 of 400 at first" "$(requests r1 "$LINE")" 80

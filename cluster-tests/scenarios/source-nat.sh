@@ -1,12 +1,15 @@
 #!/bin/bash
-# source_nat on one service changes nothing for the others, by IPv4 and IPv6: direct routing passes a stateful firewall, reused ports do not wait, and plain NAT to the same server and port keeps the client's address.
+# source_nat on one service changes nothing for the others, by IPv4 and IPv6: direct routing passes
+# a stateful firewall, reused ports do not wait, and plain NAT to the same server and port keeps the
+# client's address.
 # lab: --both-kernels --packages nft:nftables,socat:socat
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib/services.sh"
 
 for host in c d1 d2 r1 r2 r3; do has_v6 $host; done
 on r1 socat TCP6-LISTEN:9000,fork,reuseaddr SYSTEM:'echo $SOCAT_PEERADDR' >/dev/null 2>&1 &
-# firewall STATES: drops packets for the direct-routing ports unless they are in one of these states.
+# firewall STATES: drops packets for the direct-routing ports unless they are in one of these
+# states.
 firewall() {
   for host in d1 d2; do
     on $host nft "add table inet host; delete table inet host; table inet host {

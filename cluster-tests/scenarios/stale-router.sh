@@ -35,11 +35,11 @@ ip -n gw neigh replace "$VIP" lladdr 02:00:0a:00:00:42 nud permanent dev eth0
 mark
 stop-agent "$other"
 expect "$former takes the VIP" wait_until 3 holds "$former"
-names_gateway() { problem "$1" "gateway 10.0.0.1 answers $former, but not $VIP of VIP group web"; }
+names_gateway() { problem "$1" "gateway 10.0.0.1 replies to $former, but not to its VIP $VIP .VIP group web"; }
 wait_until 20 names_gateway r1
 expect_le named_after_ms "$WAITED" 6000
-expect "the holder's log names the gateway" wait_until 1 logged "a gateway looks for the vip elsewhere.*10.0.0.1" "$former"
-expect "the holder has announced the VIP again" logged "announcing vips again for neighbours that look elsewhere" "$former"
+expect "the holder's log names the gateway" wait_until 1 logged "a gateway still has a stale entry for the VIP.*10.0.0.1" "$former"
+expect "the holder has announced the VIP again" logged "re-announcing VIPs that neighbours resolve to another machine" "$former"
 
 # Make the wrong entry dynamic. The next periodic announcement is 40 s later.
 ip -n gw neigh replace "$VIP" lladdr 02:00:0a:00:00:42 nud reachable dev eth0

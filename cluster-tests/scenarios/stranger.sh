@@ -10,11 +10,11 @@ MAC=02:00:0a:00:00:42 V6=2001:db8::100
 for host in d1 d2 r1 r2 r3; do has_v6 $host; done
 (cat "$LVS_LAB_CLUSTER" && printf '\n[[vip]]\nname = "six"\naddresses = ["%s"]\ninterface = "eth0"\n' $V6) >"$SCRATCH/six.toml"
 expect "an IPv6 VIP is applied too" said on d1 lvs-agent apply "$SCRATCH/six.toml"
-answered="$VIP of VIP group web, which $director holds, is also answered by $MAC, which is no member's .seen by "
+answered="$VIP of VIP group web, active on $director, is also answered by $MAC, which is not a cluster member .seen by "
 # names HOST: true if its status names the non-member's MAC and the node that saw it.
 names() { problem "$1" "${answered}[a-z0-9]+"; }
 all_name() { local host && for host in d1 d2 r1 r2 r3; do names $host || return; done; }
-names_v6() { problem "$1" "$V6 of VIP group six, which d[12] holds, is also answered by $MAC, which is no member's .seen by [a-z0-9]+"; }
+names_v6() { problem "$1" "$V6 of VIP group six, active on d[12], is also answered by $MAC, which is not a cluster member .seen by [a-z0-9]+"; }
 none_names() { local host && for host in d1 d2 r1 r2 r3; do not names $host || return; done; }
 # True if the client's ARP entry for the VIP has this MAC.
 knows_mac() { on c ip neigh show "$VIP" | grep -qF "$1"; }
@@ -29,10 +29,10 @@ ip -n stranger addr add 10.0.0.66/24 dev eth0 && ip -n stranger addr add "$VIP/3
 wait_until 30 names d1
 expect_le named_after_ms "$WAITED" 13000
 expect "every node's status names it" wait_until 3 all_name
-expect "the holder's log names it" wait_until 1 logged "a machine that is no member answers for the vip.*$MAC" "$director"
-expect "the holder has the VIP announced again" wait_until 1 logged "announcing vips again for neighbours that look elsewhere" "$director"
+expect "the holder's log names it" wait_until 1 logged "a non-member answers for the VIP.*$MAC" "$director"
+expect "the holder has the VIP announced again" wait_until 1 logged "re-announcing VIPs that neighbours resolve to another machine" "$director"
 sleep 20
-times=$(tail -n +$((MARK[$LVS_LAB_LOG/$director.agent.log] + 1)) "$LVS_LAB_LOG/$director.agent.log" | grep -c "announcing vips again")
+times=$(tail -n +$((MARK[$LVS_LAB_LOG/$director.agent.log] + 1)) "$LVS_LAB_LOG/$director.agent.log" | grep -c "re-announcing VIPs")
 expect_le announced_again "$times" 6
 expect "it is still named" all_name
 expect "the VIP has not moved" holds "$director"
@@ -46,7 +46,7 @@ expect_le named_v6_after_ms "$WAITED" 13000
 expect "there is a plan for new VIPs" said on d1 lvs-agent plan "$SCRATCH/new.toml"
 warned() { grep -qE "warning: vip new: $1" "$SCRATCH/said"; }
 expect "it warns of the one that is in use" warned "2001:db8::66 is in use: $MAC answers for it by neighbour discovery on eth0 of d1;"
-expect "and of the one that is in no network of its interface" warned "2001:db8:1::1 is on eth0, which on d[12] is in 2001:db8::/64:"
+expect "and of the one that is in no network of its interface" warned "2001:db8:1::1 is outside the networks of eth0 on d[12] .2001:db8::/64.,"
 expect_eq "warnings about new VIPs" "$(grep -c "warning: vip new: " "$SCRATCH/said")" 2
 
 # The client has the wrong MAC cached when the non-member leaves.
@@ -55,6 +55,6 @@ ip link del stranger-0
 wait_until 20 none_names
 expect_le gone_after_ms "$WAITED" 6000
 expect "nor is it named for the IPv6 VIP" wait_until 6 not names_v6 r1
-expect "the log reports that all agree again" wait_until 1 logged "neighbours agree again on who holds the vip" "$director"
+expect "the log reports that all agree again" wait_until 1 logged "neighbours resolve the VIP correctly again" "$director"
 expect "the client has the holder's MAC" wait_until 1 knows_mac "$(on "$director" cat /sys/class/net/eth0/address)"
 expect "no agent panicked" no_panic

@@ -29,8 +29,8 @@ put() {
   join_line watch
   expect_le "$1_found_ms" "$(longest "$SCRATCH/$1.log" "$2")" 100
   expect "$1: the VIP is off" not on_eth0 "$2"
-  expect "$1: the log reports it" logged "somebody else has put the vip on an interface of this node, taken off.* interface=\"?eth0\"?" "$2"
-  expect "$1: the status of $2 reports it" wait_until 3 problem "$2" "somebody else has put $VIP of VIP group web on eth0 of this node, which does not hold it: taken off"
+  expect "$1: the log reports it" logged "removed a VIP that another program added.* interface=\"?eth0\"?" "$2"
+  expect "$1: the status of $2 reports it" wait_until 3 problem "$2" "removed $VIP of VIP group web from eth0: another program added it"
   right_mac "$1"
 }
 put standby "$standby" 32
@@ -47,13 +47,13 @@ for host in r1 "$standby"; do on "$host" sh -c "ip link add old0 type dummy && i
 expect "the VIP on a dummy interface of $standby is taken off" wait_until 3 not on_dummy "$standby"
 sleep 1
 expect "that of r1, a real server, stays" on_dummy r1
-expect "r1's status does not report it" eval '! own_problems r1 | grep -q "on old0 of this node"'
+expect "r1's status does not report it" eval '! own_problems r1 | grep -q old0'
 expect "it is not mistaken for r1's own address" not problem d1 "is the address of r1"
 right_mac dummy
 on r1 ip link del old0
 expect "$director holds the VIP" holds "$director"
 expect_eq "problems of $director" "$(own_problems "$director")" ""
-expect "it reports the strays of the standby" problem "$director" "^on $standby: somebody else has put"
+expect "it reports the strays of the standby" problem "$director" "^on $standby: removed .* another program added it"
 
 # At startup the VIP is the primary address of the subnet, and the server's own address is
 # secondary.
@@ -64,7 +64,7 @@ mark
 start-agent r3
 expect "it is taken off when the agent starts" wait_until 10 not on_eth0 r3
 expect "r3 keeps its own address" on r3 sh -c "ip -o addr show dev eth0 | grep -q ' $(address r3)/24 '"
-expect "the log reports it" logged "somebody else has put the vip on an interface of this node, taken off" r3
+expect "the log reports it" logged "removed a VIP that another program added" r3
 expect "the cluster serves again" wait_until 20 serves
 right_mac at_start
 
@@ -78,12 +78,12 @@ mark
 ) &
 contest=$!
 sleep 4
-expect "status reports that it comes again and again" wait_until 2 problem r2 "something else on this machine puts $VIP of VIP group web on eth0 again and again"
+expect "status reports that it comes again and again" wait_until 2 problem r2 "another program keeps adding $VIP of VIP group web to eth0"
 log=$LVS_LAB_LOG/r2.agent.log
-times=$(tail -n +$((${MARK[$log]} + 1)) "$log" | grep -c "the vip on an interface.*taken off")
+times=$(tail -n +$((${MARK[$log]} + 1)) "$log" | grep -cE "removed a VIP that another program added|keeps adding the VIP; removed it")
 expect_ge removals_in_4_s "$times" 6
 expect_le removals_in_4_s "$times" 10
-expect "so does the log" logged "something else on this machine puts the vip on an interface again and again" r2
+expect "so does the log" logged "another program keeps adding the VIP" r2
 touch "$SCRATCH/enough"
 wait $contest
 POLL=0.25 expect "the last one is taken off, too" wait_until 20 not on_eth0 r2

@@ -48,15 +48,15 @@ sleep 5
 expect "the VIP stays where it was moved" holds "$successor"
 said on r1 lvs-agent explain web
 explains() { grep -qE "$1" <(tr -s ' \n' ' ' <"$SCRATCH/said"); }
-expect "explain shows the holder and the candidates on any node" explains "VIP group web: held by $successor why a majority .* $director could take it"
+expect "explain shows the holder and the candidates on any node" explains "VIP group web: active on $successor why lease granted by a majority .* $director can take over"
 expect "and why it has moved" explains "moved from $director to $successor by an administrator on $asked"
 
-refused "an unknown group" "no VIP group is called db: there are web" on d1 lvs-agent switchover db
-refused "a real server as the holder" "r1 is no director" on d1 lvs-agent switchover web --to r1
-refused "a switchover on a real server" "only directors change the cluster" on r1 lvs-agent switchover web
-refused "a director that holds nothing, without a group" "holds no VIP group: name the one" on "$(other "$successor")" lvs-agent switchover
+refused "an unknown group" "no VIP group is named db: known groups: web" on d1 lvs-agent switchover db
+refused "a real server as the holder" "r1 is not a director" on d1 lvs-agent switchover web --to r1
+refused "a switchover on a real server" "only directors can change the cluster" on r1 lvs-agent switchover web
+refused "a director that holds nothing, without a group" "no VIP group is active on .*: name the group" on "$(other "$successor")" lvs-agent switchover
 said on d1 lvs-agent switchover web --to "$successor"
-expect "a move to the current holder is no error" grep -q "web is on $successor already" "$SCRATCH/said"
+expect "a move to the current holder is no error" grep -q "web is already on $successor" "$SCRATCH/said"
 
 # Evacuate the holder, alternately from the other director and from the holder itself.
 empty() { said on "$2" lvs-agent maintenance on "$1" --json && [ "$(moves .from)" = "$1" ]; }

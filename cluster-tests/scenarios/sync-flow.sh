@@ -1,5 +1,6 @@
 #!/bin/bash
-# Sync daemons restart when their interface or a start-up setting changes; sync that stops flowing is a condition, and missed connections are copied afterwards.
+# Sync daemons restart when their interface or a start-up setting changes; sync that stops flowing
+# is a condition, and missed connections are copied afterwards.
 # lab: --both-kernels --packages nftables -- each fault must last until it is reported
 . "$(dirname "$0")/lib.sh"
 

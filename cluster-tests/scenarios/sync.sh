@@ -50,7 +50,7 @@ expect_eq "the idle connection" "$(value end "$LINE") $(value echoed "$LINE")" "
 mark
 on "$first" ipvsadm --stop-daemon backup
 expect "a manually stopped daemon is restarted" wait_until 3 has_daemons "$first"
-expect "the restart is logged" logged "putting it back.*sync.backup|sync.backup.*putting it back" "$first"
+expect "the restart is logged" logged "reverting an external change.*sync.backup|sync.backup.*reverting an external change" "$first"
 start-agent "$second"
 expect "$second is back" wait_until 10 answers "$second"
 

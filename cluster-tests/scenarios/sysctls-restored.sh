@@ -1,18 +1,21 @@
 #!/bin/bash
-# No forwarding method leaves a trace in /proc/sys/net of a director or a real server: not after the service is removed, and not after withdraw or leave.
+# No forwarding method leaves a trace in /proc/sys/net of a director or a real server: not after the
+# service is removed, and not after withdraw or leave.
 # lab: --cluster none --both-kernels -- seven forwarding methods, one after the other
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib/services.sh"
 
 hosts=(d1 d2 r1 r2)
 for host in c d1 d2 r1 r2 r3; do has_v6 $host; done
-# d2 and r2 have the kernel's defaults. d1 and r1 have values that a careless restore would overwrite.
+# d2 and r2 have the kernel's defaults. d1 and r1 have values that a careless restore would
+# overwrite.
 for host in d1 r1; do
   on $host ip link add routed type dummy && on $host ip addr add 192.0.2.1/24 dev routed
   on $host sysctl -qew net.ipv4.conf.all.{accept_redirects=0,rp_filter=1} net.ipv{4,6}.conf.routed.forwarding=1 \
     net.ipv6.conf.routed.{accept_ra=0,force_forwarding=1} net.ipv4.conf.eth0.arp_announce=1
 done
-# The kernel's own tunnel devices get their IPv6 sysctls when they are first up, and cannot be removed.
+# The kernel's own tunnel devices get their IPv6 sysctls when they are first up, and cannot be
+# removed.
 for host in r1 r2; do for device in tunl0 gre0; do on $host sh -c "ip link set $device up && ip link set $device down"; done; done
 # Left out: a counter, and what the kernel generates or rotates by itself.
 sysctls() { on "$1" grep -rs . /proc/sys/net | grep -vE '/(nf_conntrack_count|tcp_fastopen_key):' | sort; }

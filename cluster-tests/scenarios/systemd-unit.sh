@@ -38,7 +38,7 @@ start probe on c probe http "http://$VIP/" --every 10 --for 10
 sleep 1
 if holds d2; then stop-agent d2; fi
 expect "d1 holds the VIP" wait_until 10 holds d1
-expect "its status reports it" wait_until 5 says d1 'holds 1 of 1 vips: web'
+expect "its status reports it" wait_until 5 says d1 'active for 1 of 1 VIP groups: web'
 join_line probe
 expect_ge answered "$(value ok "$LINE")" 1
 expect_le failed "$(value failed "$LINE")" 30

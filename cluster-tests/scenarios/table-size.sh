@@ -1,5 +1,6 @@
 #!/bin/bash
-# configure sizes the IPVS connection table unless an administrator has, and status warns of an overloaded table and of a nearly full conntrack table.
+# configure sizes the IPVS connection table unless an administrator has, and status warns of an
+# overloaded table and of a nearly full conntrack table.
 # lab: --alone --both-kernels --packages nft:nftables
 . "$(dirname "$0")/lib.sh"
 

@@ -36,15 +36,15 @@ touch $BOARD/full
 expect "a script that fails costs its weight" wait_until 5 fitness_is "$first" "$second 800 track disk fails: exit 2: disk: /srv is full"
 expect_le script_ms "$WAITED" 1500
 echo 25 >$BOARD/load
-expect "a number is multiplied by its weight" wait_until 5 fitness_is "$first" "$second 550 track disk fails: exit 2: disk: /srv is full; track load fails: its number is 25"
+expect "a number is multiplied by its weight" wait_until 5 fitness_is "$first" "$second 550 track disk fails: exit 2: disk: /srv is full; track load fails: file contains 25"
 on "$second" ip link set uplink down
-expect "an interface without a carrier adds to it" wait_until 5 fitness_is "$first" "$second 250 track disk fails: exit 2: disk: /srv is full; track load fails: its number is 25; track uplink fails: uplink has no carrier"
+expect "an interface without a carrier adds to it" wait_until 5 fitness_is "$first" "$second 250 track disk fails: exit 2: disk: /srv is full; track load fails: file contains 25; track uplink fails: uplink has no carrier"
 rm $BOARD/full $BOARD/load
 on "$second" ip link set uplink up
 touch $BOARD/drain
-expect "without a weight it is the last resort, at once" wait_until 5 fitness_is "$first" "$second 1 track drain fails: $BOARD/drain is there"
+expect "without a weight it is the last resort, at once" wait_until 5 fitness_is "$first" "$second 1 track drain fails: $BOARD/drain exists"
 said on "$second" lvs-agent status
-expect "its status reports it" grep -q "$second is less fit to hold it (1 of 1000): track drain fails" "$SCRATCH/said"
+expect "its status reports it" grep -q "$second is degraded (fitness 1 of 1000): track drain fails" "$SCRATCH/said"
 rm $BOARD/drain
 expect "it is fit again" wait_until 20 fitness_is "$first" ""
 expect_ge fit_again_ms "$WAITED" 5000
@@ -52,4 +52,4 @@ expect "the VIP has not moved" holds "$first"
 
 # An invalid agent.toml is reported with line and column.
 setting "$second" '[[track]]' 'name = "bad"' 'type = "proces"'
-refused "a track of an unknown type" 'agent.toml:[0-9]+:[0-9]+: `type`: `proces` is not a type of track: use script, file or interface' on "$second" lvs-agent run
+refused "a track of an unknown type" 'agent.toml:[0-9]+:[0-9]+: `type`: `proces` is not a track type: use script, file, interface or process' on "$second" lvs-agent run

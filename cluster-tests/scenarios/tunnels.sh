@@ -8,7 +8,7 @@ expect "the cluster serves at first" wait_until 20 serves
 
 finds_no_more() {
   on r1 lvs-agent verify >"$SCRATCH/found"
-  grep -q ' checks by ' "$SCRATCH/found" && ! grep -E '^[^ ]+: ' "$SCRATCH/found" | grep -qvF "another program changes what the agent keeps"
+  grep -q ' checks by ' "$SCRATCH/found" && ! grep -E '^[^ ]+: ' "$SCRATCH/found" | grep -qvF "another program keeps changing the agent's settings"
 }
 # by NAME SERVER-ADDRESSES DEVICE KEYS: serves an IPv4 VIP through this tunnel. DEVICE is the prefix
 # of the device name on the servers.

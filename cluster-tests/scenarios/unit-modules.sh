@@ -1,5 +1,6 @@
 #!/bin/bash
-# Under the shipped systemd unit, which hides the kernel's modules, `plan` still warns of a module that a director lacks.
+# Under the shipped systemd unit, which hides the kernel's modules, `plan` still warns of a module
+# that a director lacks.
 # lab: --alone
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib/systemd.sh"

@@ -1,11 +1,13 @@
 #!/bin/bash
-# A cluster of the real 0badd444 binary is upgraded node by node under DR and NAT traffic, goes back, and is finished: no request fails, with either build as leader.
+# A cluster of the real 0badd444 binary is upgraded node by node under DR and NAT traffic, goes
+# back, and is finished: no request fails, with either build as leader.
 # lab: --cluster none --alone --released 0badd444 --timeout 1500 --packages nft:nftables -- twenty restarts, and twice 600 log entries so that snapshots are sent
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib/lifecycle.sh"
 . "$(dirname "$0")/lib/nat.sh"
 
-# The lab starts the program at this path. Each host has its own /run/lvs-agent, so a link there chooses its build.
+# The lab starts the program at this path. Each host has its own /run/lvs-agent, so a link there
+# chooses its build.
 agent=$(readlink -f "$(command -v lvs-agent)")
 declare -A BUILD=([old]=$agent.old [new]=$agent.new) RUNS=()
 mv "$agent" "${BUILD[new]}" && cp "$LVS_LAB_RELEASED_0badd444" "${BUILD[old]}" && ln -s /run/lvs-agent/program "$agent" ||
@@ -17,7 +19,8 @@ for host in "${hosts[@]}"; do install_on "$host" old; done
 form-cluster "$CLUSTER_FILE" || give_up "no cluster"
 expect_eq "the versions at first" "$(status d1 '[.nodes[].version] | unique | join(" ")')" 0.1.0
 
-# A NAT service on a VIP of its own: its servers cannot route responses to a VIP that they have on lo.
+# A NAT service on a VIP of its own: its servers cannot route responses to a VIP that they have on
+# lo.
 NAT_URL=http://10.0.0.101:8080/
 {
   cat "$CLUSTER_FILE"

@@ -1,10 +1,12 @@
 #!/bin/bash
-# Open connections survive the move from a holder of 0badd444 to an upgraded standby, whichever of the two gets the command.
+# Open connections survive the move from a holder of 0badd444 to an upgraded standby, whichever of
+# the two gets the command.
 # lab: --cluster none --alone --released 0badd444
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib/open.sh"
 
-# The lab starts the program at this path. Each host has its own /run/lvs-agent, so a link there chooses its build.
+# The lab starts the program at this path. Each host has its own /run/lvs-agent, so a link there
+# chooses its build.
 agent=$(readlink -f "$(command -v lvs-agent)")
 mv "$agent" "$agent.new" && cp "$LVS_LAB_RELEASED_0badd444" "$agent.old" && ln -s /run/lvs-agent/program "$agent" ||
   give_up "the released binary cannot be put in place"

@@ -39,14 +39,14 @@ found() {
 mac() { on "$1" cat /sys/class/net/eth0/address; }
 
 on r3 ip addr del "$VIP/32" dev lo
-finds "1 VIP missing on lo" r3 "does not answer packets for $VIP:80 that a director sends it by direct routing"
+finds "1 VIP missing on lo" r3 "does not answer packets for $VIP:80 forwarded by direct routing"
 expect_eq "--node limits the checks to that node" "$(on d1 lvs-agent verify --node r1 --json | jq -c '[(.looked | keys), .problems]')" '[["r1"],[]]'
 on r3 sh "$SCRATCH/real" start
 
 on r1 ip addr add "$VIP/24" dev lo
 alone() { ! on r1 ip -o addr show dev lo | grep -q "$VIP/24"; }
 expect "the agent removes it, since r1 would treat the whole subnet as local" wait_until 2 alone
-finds "2 VIP with its whole network" r1 "with its whole network"
+finds "2 VIP with its whole network" r1 "with a network prefix"
 
 on r3 sysctl -qw net.ipv4.conf.all.arp_ignore=0 net.ipv4.conf.lo.arp_ignore=0
 on r3 ip addr add $V6/128 dev eth0 nodad
@@ -60,20 +60,20 @@ second=$(other "$(holder)")
 kill -STOP $(agent-pids "$second" | awk '{ print $2 }')
 on "$second" sh -c "ip addr add $VIP/32 dev eth0; ip addr add $V6/128 dev eth0 nodad"
 on "$(other "$second")" lvs-agent verify --json >"$SCRATCH/found"
-expect_eq "4 a second holder, whose agent is stopped" "$(jq -r --arg node "$second" '.problems[] | select(.on == $node and (.what | startswith("it answers for"))) | .on' "$SCRATCH/found" | head -n 1)" "$second"
-found "4 a second holder of the address of IPv6" "$second" "it answers for $V6"
+expect_eq "4 a second holder, whose agent is stopped" "$(jq -r --arg node "$second" '.problems[] | select(.on == $node and (.what | startswith("answers for"))) | .on' "$SCRATCH/found" | head -n 1)" "$second"
+found "4 a second holder of the address of IPv6" "$second" "answers for $V6"
 on "$second" sh -c "ip addr del $VIP/32 dev eth0; ip addr del $V6/128 dev eth0"
 # shellcheck disable=SC2046
 kill -CONT $(agent-pids "$second" | awk '{ print $2 }')
 expect "the second director is there again" wait_until 20 hears "$(other "$second")" "$second"
 
 on c ip addr add "$VIP/32" dev eth0
-finds "5 a stranger has the VIP" "$(mac c)" "a machine that is no member answers for $VIP"
+finds "5 a stranger has the VIP" "$(mac c)" "a non-member answers for $VIP"
 on c ip addr del "$VIP/32" dev eth0
 
 on d1 ipvsadm -e -t "$VIP:80" -r 10.0.0.21:80 -g -w 7
 sleep 1
-finds "6 IPVS's table edited" d1 "another program changes what the agent keeps"
+finds "6 IPVS's table edited" d1 "another program keeps changing the agent's settings"
 # Edits that are faster than the agent's repairs show up in the table itself.
 start editor on d1 sh -c "while ipvsadm -E -t $VIP:80 -s rr; do sleep 0.02; done"
 names_it() { on d1 lvs-agent verify --json | jq -e '.problems[] | select(.on == "d1" and (.what | contains("has scheduler rr instead of wlc")) and .fix != "")' >/dev/null; }
@@ -94,26 +94,26 @@ file 'protocol = "udp"\n' '1 2' >"$SCRATCH/udp.toml"
 said on d1 lvs-agent apply "$SCRATCH/udp.toml"
 expect "all are in, by UDP" wait_until 10 in_pool 3
 on r3 ip addr del "$VIP/32" dev lo
-finds "8 VIP missing on lo, for a service by UDP" r3 "does not answer an echo request to $VIP that a director sends it by direct routing"
+finds "8 VIP missing on lo, for a service by UDP" r3 "does not answer an echo request to $VIP sent by direct routing"
 on r3 sh "$SCRATCH/real" start
 
 file 'forward = "tun"\n' '1 2' >"$SCRATCH/tun.toml"
 said on d1 lvs-agent apply "$SCRATCH/tun.toml"
 sleep 2
 on r2 ip link set eth0 mtu 1400
-plan_tells() { on d1 lvs-agent plan "$SCRATCH/tun.toml" 2>&1 | grep -q 'tun.toml:[0-9]*:[0-9]*: warning: server http/r2: the tunnel has no room'; }
+plan_tells() { on d1 lvs-agent plan "$SCRATCH/tun.toml" 2>&1 | grep -q 'tun.toml:[0-9]*:[0-9]*: warning: server http/r2: large tunnelled packets will be dropped'; }
 expect "plan warns about it, with the position" wait_until 5 plan_tells
-finds "9 a tunnel that is too narrow" r2 "answers short packets for $VIP:80 through its IPIP tunnel, and none of 1480 bytes"
+finds "9 a tunnel that is too narrow" r2 "answers short packets for $VIP:80 through its IPIP tunnel, but not packets of 1480 bytes"
 on r2 ip link set eth0 mtu 1500
 
 on r3 sh "$SCRATCH/real" stop
 file 'forward = "nat"\n' '1 2' >"$SCRATCH/nat.toml"
 said on d1 lvs-agent apply "$SCRATCH/nat.toml"
 expect "all are in, by NAT" wait_until 10 in_pool 3
-finds "10 no way back to the director" r3 "do not come back through the director"
+finds "10 no way back to the director" r3 "do not return through the director"
 on d1 lvs-agent realserver-script --os linux --vip "$VIP" --forward nat >"$SCRATCH/nat"
 on r3 sh "$SCRATCH/nat" start
-expect_eq "return path problems once it exists" "$(on d1 lvs-agent verify --json | jq -r '.problems[].what | select(contains("come back"))')" ""
+expect_eq "return path problems once it exists" "$(on d1 lvs-agent verify --json | jq -r '.problems[].what | select(contains("do not return"))')" ""
 
 # A VIP that no director can hold gets no ARP replies, until a misconfigured machine has it.
 NOBODYS=10.0.0.109
@@ -122,7 +122,7 @@ expect "a VIP that no director can hold is applied" said on d1 lvs-agent apply "
 expect "it does not answer a ping" not on c ping -c 1 -W 1 $NOBODYS
 expect_eq "problems of an unheld VIP" "$(on d1 lvs-agent verify --json | jq -r --arg vip $NOBODYS '.problems[].what | select(contains($vip))')" ""
 on r3 ip addr add $NOBODYS/32 dev lo
-finds "11 somebody answers for a VIP that nobody holds" "$(mac r3)" "answers for $NOBODYS, and nobody holds VIP group nobodys"
+finds "11 somebody answers for a VIP that nobody holds" "$(mac r3)" "answers for $NOBODYS, but VIP group nobodys has no active director"
 on r3 ip addr del $NOBODYS/32 dev lo
 
 # Text output and exit codes.

@@ -1,5 +1,6 @@
 #!/bin/bash
-# VIP probes raise no alarm and move no VIP during failover, switchover, drain, apply, server crashes and 20% loss to the prober, nor behind a firewall that admits only clients.
+# VIP probes raise no alarm and move no VIP during failover, switchover, drain, apply, server
+# crashes and 20% loss to the prober, nor behind a firewall that admits only clients.
 # lab: --packages nftables --timeout 900 -- a minute of packet loss, with status polled throughout
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib/vip-probe.sh"
@@ -16,7 +17,7 @@ quiet() {
   expect "$1: the probes pass" wait_until 20 probes_are "${STATES:-passing passing passing}"
   sleep 3
   expect_eq "$1: alarms" "$(sort -u "$SCRATCH/alarms")" ""
-  expect "$1: no director is blamed" not logged "failed through it" d1 d2
+  expect "$1: no director is blamed" not logged "fails through this director|failed through it" d1 d2
 }
 rules() { # FORWARD
   group "\"$VIP\", \"10.0.0.101\", \"10.0.0.102\""

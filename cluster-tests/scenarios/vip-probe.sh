@@ -1,5 +1,6 @@
 #!/bin/bash
-# A director that fails to forward while its servers are healthy loses the VIP within 5 s; if both directors fail alike, the VIP stays and status is critical.
+# A director that fails to forward while its servers are healthy loses the VIP within 5 s; if both
+# directors fail alike, the VIP stays and status is critical.
 # lab: --both-kernels --packages nftables --timeout 900 -- nine faults, and waits to see that the VIP does not bounce
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib/vip-probe.sh"
@@ -21,7 +22,8 @@ repair() {
   on "$second" lvs-agent switchover web --to "$first" >/dev/null
   expect "$first is cleared" wait_until 10 cleared
   expect "$first keeps the VIP" holds "$first"
-  # After a switchover to a less fit director, the former holder leaves it the VIP for a minute. A restart ends that.
+  # After a switchover to a less fit director, the former holder leaves it the VIP for a minute. A
+  # restart ends that.
   stop-agent "$second" && start-agent "$second" && sleep 7
 }
 
@@ -45,7 +47,7 @@ sleep 11
 expect "the preferred director does not take it back" holds "$second"
 on "$second" lvs-agent switchover web --to "$first" >/dev/null
 expect "a switchover to the broken director is undone" wait_until 8 holds "$second"
-expect "it may be tested again 5 s later" wait_until 8 fitness_is r1 "$first 300 service v4 failed through it"
+expect "it may be tested again 5 s later" wait_until 8 fitness_is r1 "$first 300 service v4 fails through this director"
 repair
 
 # With direct routing, conntrack sees one direction only. A bare connect would still succeed.
@@ -85,7 +87,7 @@ repair
 
 for server in r1 r2 r3; do crash-web $server; done
 expect "dead servers without a check are critical" wait_until 5 has r1 "critical vip_probe_failed null"
-refused "verify" "service echo: it fails through its VIP, and so do its servers" on d1 lvs-agent verify
+refused "verify" "service echo: fails through its VIP, and so do its servers" on d1 lvs-agent verify
 expect "but move nothing" holds "$first"
 for server in r1 r2 r3; do start-web $server; done
 
@@ -102,7 +104,7 @@ sleep 2
 expect_eq "connections to it" "$(on "$first" ipvsadm -Ln --stats | awk '$1 == "TCP" { print $3 }')" 0
 for server in r1 r2 r3; do crash-web $server; done
 wait_until 5 eval '[ "$(status d1 "any(.services[0].servers[]; .verdict == \"up\")")" = false ]'
-refused "verify" "service off: it has no healthy server" on d1 lvs-agent verify
+refused "verify" "service off: no healthy server accepts" on d1 lvs-agent verify
 for server in r1 r2 r3; do start-web $server; done
 
 apply < <(group "\"$VIP\"" '[vip.vrrp]' 'vrid = 5' 'interval = "200ms"' && service http 'port = 80' "$HTTP")

@@ -20,7 +20,7 @@ for ((n = 1; n <= 5; n++)); do
 done
 expect "the VIP is there" holds "$director"
 expect_ge announcements $(($(announced) - before)) 10
-expect_eq "lines that log it as drift" "$(since "$director" "somebody else removed the vip, put back.* places=\"?$VIP on eth0\"? drifted=true")" 5
+expect_eq "lines that log it as drift" "$(since "$director" "restored a VIP that another program removed.* places=\"?$VIP on eth0\"? drifted=true")" 5
 expect "probe and watch ran to the end" end probe watch
 join_line watch
 expect_le holders_max "$(value holders_max "$LINE")" 1
@@ -38,19 +38,19 @@ for ((n = 0; n < 100; n++)); do
 done
 now_ms now
 sleep 0.2
-times=$(($(since "$director" "somebody else removed the vip, put back") - 5))
+times=$(($(since "$director" "restored a VIP that another program removed") - 5))
 expect_le put_back_per_s $((times * 1000 / (now - begun))) 25
 # It is restored at least every 100 ms, apart from the last partial interval.
 expect_ge times_put_back "$times" $(((now - begun) / 100 - 1))
 expect "the VIP is there after all of that" holds "$director"
 said on r1 lvs-agent events --kind drift
-expect "any node lists the event" grep -q "drift-put-back .*$director: somebody else had changed its kernel (found nothing), put back: put $VIP on eth0" "$SCRATCH/said"
+expect "any node lists the event" grep -q "drift-put-back .*$director: reverted another program's change to the kernel (found nothing): add $VIP to eth0" "$SCRATCH/said"
 # `events --follow` exits when its reader closes the pipe, even if no event arrives.
 now_ms begun
 on r1 timeout 30 lvs-agent events --follow --kind drift | head -n 1 >"$SCRATCH/first"
 now_ms now
 expect_eq "lines that were read" "$(grep -c drift-put-back "$SCRATCH/first")" 1
 expect_le "ms until events --follow ends without its reader" $((now - begun)) 1000
-expect_eq "lines of a VIP that moves" "$(since d1 'vip (taken|let go)') $(since d2 'vip (taken|let go)')" "0 0"
+expect_eq "lines of a VIP that moves" "$(since d1 'VIP (acquired|released)') $(since d2 'VIP (acquired|released)')" "0 0"
 kill "${PIDS[arp]}"
 expect "no panic" no_panic

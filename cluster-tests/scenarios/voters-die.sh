@@ -19,7 +19,7 @@ next_victim() {
   done
 }
 # True once the dead voter is replaced, or status says that no replacement exists.
-settled() { [ "$(status "$(seen_by)" "(.cluster.voters | length) % 2 == 1 and any(.nodes[]; .name == \"$1\" and ((.voter | not) or (.voter_why | test(\"nobody can take its place\"))))")" = true ]; }
+settled() { [ "$(status "$(seen_by)" "(.cluster.voters | length) % 2 == 1 and any(.nodes[]; .name == \"$1\" and ((.voter | not) or (.voter_why | test(\"no replacement is available\"))))")" = true ]; }
 weight=1
 applies() { sed "s/^weight = .*/weight = $weight/" "$LVS_LAB_CLUSTER" >"$SCRATCH/next.toml" && on "$(seen_by)" lvs-agent apply "$SCRATCH/next.toml" >"$SCRATCH/applied" 2>&1; }
 

@@ -1,5 +1,6 @@
 #!/bin/bash
-# With the directors' service interface in a VRF, every forwarding method serves both families and a virtual MAC works, while programs outside the VRF still cannot reach into it.
+# With the directors' service interface in a VRF, every forwarding method serves both families and a
+# virtual MAC works, while programs outside the VRF still cannot reach into it.
 # lab: --cluster none --both-kernels
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib/services.sh"

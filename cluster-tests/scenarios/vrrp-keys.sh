@@ -57,7 +57,7 @@ expect "and the IPv6 VIP" wait_until 10 six_on d1
 # A track without a weight is a fault.
 touch $BOARD/drain
 expect "a track without a weight is a fault" wait_until 5 holds d2
-expect "d1 names the track" problem d1 "d1 is less fit to hold VIP group web .0 of 1000.: track drain fails: $BOARD/drain is there"
+expect "d1 names the track" problem d1 "d1 is degraded for VIP group web .fitness 0 of 1000.: track drain fails: $BOARD/drain exists"
 expect "the other group stays" six_on d1
 rm $BOARD/drain
 expect "d1 takes part again" wait_until 20 holds d1

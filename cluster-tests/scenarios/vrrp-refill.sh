@@ -29,7 +29,7 @@ sleep 4
 knows() { on d1 ipvsadm -Lnc | grep -q " 10\.0\.0\.10:[0-9]* *$VIP:80 "; }
 now_ms begun
 power-on d1
-POLL=0.25 expect "d1 reports that it lacks the open connections" wait_until 20 fitness_is r1 "d1 500 it does not know the open connections yet"
+POLL=0.25 expect "d1 reports that it lacks the open connections" wait_until 20 fitness_is r1 "d1 500 open connections are not synced yet"
 expect "they are not in its kernel" not knows
 POLL=1 expect "the connection is synced to d1" wait_until 40 knows
 expect "keepalived has the VIP until then" holds d2

@@ -35,7 +35,7 @@ wait_until 5 told_are d1 'INSTANCE "web" MASTER 200,' || give_up "d1 does not wr
 
 # keepalived takes over after 156/256 of an interval.
 takes switchover d2 said on d1 lvs-agent switchover web --force
-expect "the output names the new master" grep -q '^web went from d1 to 10\.0\.0\.12, no member of the cluster: nobody answered for it for ' "$SCRATCH/said"
+expect "the output names the new master" grep -q '^moved web from d1 to 10\.0\.0\.12 (not a cluster member): ARP gap ' "$SCRATCH/said"
 expect "d1 takes it back by its priority" wait_until 10 holds d1
 # d1 holds off for 6.4 s, of which one or two have passed.
 expect_ge back_after_ms "$WAITED" 4000
@@ -68,7 +68,7 @@ POLL=0.25 expect "d1 makes way for d2" wait_until 20 holds d2
 # It yields after 10 s, some of which may have passed.
 expect_ge relieved_after_ms "$WAITED" 7000
 expect "clients are served" wait_until 2 serves_client
-is_explained() { on d2 lvs-agent explain web | grep -q 'moved from d1 to d2, which is fitter'; }
+is_explained() { on d2 lvs-agent explain web | grep -q 'moved from d1 to d2, which has a higher fitness'; }
 expect "explain gives the reason" wait_until 5 is_explained
 
 GROUP=('only = ["d1"]')
@@ -77,7 +77,7 @@ expect "d2 releases the VIP, although d1 reaches no server" wait_until 5 holds d
 power-off d1
 sleep 3
 expect_eq "holders without d1" "$(holder)" ''
-is_left_alone() { [ "$(status d2 '.vips[0].why_unheld')" = 'd1: not heard; d2: not among the directors that the cluster file names with `only`' ]; }
+is_left_alone() { [ "$(status d2 '.vips[0].why_unheld')" = "d1: unreachable; d2: not listed in the group's \`only\`" ]; }
 expect "d2 reports why" wait_until 10 is_left_alone
 
 summary switchover - 140

@@ -33,7 +33,7 @@ takes agent_stops d2 stop-agent d1
 takes agent_starts d1 start-agent d1
 expect "d1 is master, as r1 sees it" wait_until 5 vrrp_is r1 master
 expect "another virtual router has its address" stranger_is_master
-expect "its id is noted" wait_until 5 notes "eth0 also has VRRP id 53, of 10.0.0.10"
+expect "its id is noted" wait_until 5 notes "eth0 also has VRRP id 53, used by 10.0.0.10"
 expect_eq problems "$(problems d1)" ''
 
 # keepalived has the higher priority. The agent (priority 200) has a skew of 56/256 intervals.
@@ -64,7 +64,7 @@ wait_until 5 holds d1 || give_up "d1 has only one of two groups that move togeth
 # A router with the same ID but other addresses is ignored and reported.
 stranger_ends
 stranger_begins 51 '  version 3'
-expect "a router with the same id and another address is named" wait_until 10 problem d1 "the VRRP router 10.0.0.10 on eth0 has the id 51 of VIP group web, and advertises other addresses"
+expect "a router with the same id and another address is named" wait_until 10 problem d1 "VRRP router 10.0.0.10 on eth0 uses id 51 of VIP group web and advertises different addresses"
 expect "d1 keeps the VIP beside it" holds d1
 stranger_ends
 
@@ -72,10 +72,10 @@ stranger_ends
 rules 'vrid = 51' 'version = 2' 'password = "secret"' 'priorities = { d1 = 200 }'
 expect "version 2 is applied" said on d1 lvs-agent apply "$SCRATCH/cluster.toml"
 stranger_begins 51 '  version 2'
-expect "a router without the password is named" wait_until 10 problem d1 "the VRRP router 10.0.0.10 on eth0 has the id 51 of VIP group web, and has another password, or none"
+expect "a router without the password is named" wait_until 10 problem d1 "VRRP router 10.0.0.10 on eth0 uses id 51 of VIP group web and has a different password, or none"
 stranger_ends
 HIDDEN=yes stranger_begins 51 '  version 2'
-expect "a router that cannot be read is named" wait_until 10 problem d1 "the VRRP router 10.0.0.10 on eth0 has the id 51 of VIP group web, and advertises no address"
+expect "a router that cannot be read is named" wait_until 10 problem d1 "VRRP router 10.0.0.10 on eth0 uses id 51 of VIP group web and advertises no address"
 expect "d1 keeps the VIP" holds d1
 stranger_ends
 WITH_PASSWORD=('  version 2' '  authentication {' '    auth_type PASS' '    auth_pass secret' '  }')

@@ -72,10 +72,10 @@ sleep 1
 expect_eq "events with one server left, which is one below the quorum" "$(told)" ""
 crash-web r3
 tells() { told | grep -qx "$1"; }
-expect "the loss of the quorum is an event" wait_until 5 tells "service-short http: its servers that take traffic have weight 0 of 3 together, and its quorum is 2 ± 1"
+expect "the loss of the quorum is an event" wait_until 5 tells "service-short http: weight in rotation is 0 of 3, quorum is 2 ± 1"
 expect "each director runs its script" wait_until 10 ran "d1 service-short,d2 service-short,"
 said on d1 lvs-agent status
-expect "status names the service" problem d1 "http.*have weight 0 of 3 together, and its quorum is 2"
+expect "status names the service" problem d1 "http.*weight in rotation is 0 of 3, quorum is 2"
 
 expect "a certificate of an unknown CA is refused, and status reports it" wait_until 20 troubled "TLS: .*(UnknownIssuer|unknown issuer)"
 status r1 '.problems[]'

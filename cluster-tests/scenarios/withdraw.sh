@@ -20,7 +20,7 @@ for host in d1 d2 r1 r3; do BEFORE[$host]=$(sysctls $host); done
 start-agent r3
 expect "before there is a cluster" wait_until 10 answers r3
 expect "a node in no cluster has nothing to withdraw" said on r3 lvs-agent withdraw
-expect "it reports it" grep -q 'nothing to withdraw: this node is in no cluster' "$SCRATCH/said"
+expect "it reports it" grep -q 'nothing to withdraw: this node is not in a cluster' "$SCRATCH/said"
 stop-agent r3
 form-cluster "$(dirname "$0")/../cluster.toml" || give_up "no cluster"
 expect "the VIP is on lo of r3" vip_on_lo r3

@@ -14,7 +14,7 @@ for host in d1 d2 r1 r2 r3; do
   on "$host" sh -c "mv $log $log.away && mkdir $log" || give_up "the log of $host stays"
 done
 workers | xargs kill -9
-last_resort() { logged "no worker for too long" "$1"; }
+last_resort() { logged "worker down for too long" "$1"; }
 for host in d1 d2; do expect "$host is the last resort after a while" wait_until 15 last_resort $host; done
 sleep "$(in_short 15 45)"
 expect "$first holds on" holds "$first"

@@ -66,7 +66,7 @@ without_agents_network() {
   figure "moved_$name" "$([ "$first" = "$second" ] && echo 0 || echo 1)"
   expect "$name: one director holds the VIP" held
   expect "$name: $second reports that it does so in fallback mode" mode_is "$second" fallback
-  expect "$name: so does its log" logged "vip taken by fallback" "$second"
+  expect "$name: so does its log" logged "VIP acquired in fallback mode" "$second"
   watching 8
   sleep "1.$(printf %03d $((phase * 3)))"
   agents_heal

@@ -1,7 +1,8 @@
 # Sourced after lib.sh by scenarios about the return path of NAT, in both address families.
 # shellcheck shell=bash
 
-# address_in FAMILY NUMBER: an address on the lab's LAN. at FAMILY NUMBER: the same as URLs and socat write it.
+# address_in FAMILY NUMBER: an address on the lab's LAN. at FAMILY NUMBER: the same as URLs and
+# socat write it.
 address_in() { if [ "$1" = 4 ]; then echo "10.0.0.$2"; else echo "2001:db8::$2"; fi; }
 at() { if [ "$1" = 4 ]; then address_in "$@"; else echo "[$(address_in "$@")]"; fi; }
 

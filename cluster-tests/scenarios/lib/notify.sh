@@ -1,4 +1,5 @@
-# Shared by the scenarios about [[notify]]. The receivers run on the client and keep their files in $BOARD.
+# Shared by the scenarios about [[notify]]. The receivers run on the client and keep their files in
+# $BOARD.
 # shellcheck shell=bash
 
 BOARD=/run/notify
@@ -15,7 +16,8 @@ certificate() {
 restart() { stop-agent "$1" && start-agent "$1"; }
 listens() { on c ss -Hltn "sport = $1" | grep -q .; }
 
-# start_mock: runs notify-mock.pl on port 8080. accepted SERVICE: the bodies that this service has accepted.
+# start_mock: runs notify-mock.pl on port 8080. accepted SERVICE: the bodies that this service has
+# accepted.
 MOCK=http://10.0.0.10:8080
 start_mock() {
   on c perl "$(dirname "${BASH_SOURCE[0]}")/notify-mock.pl" $BOARD &

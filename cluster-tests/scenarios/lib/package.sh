@@ -22,7 +22,8 @@ build_package() (
   rm -r "$root"
 )
 
-# boot_debian HOST: a systemd without lvs-agent, with a writable /usr and a dpkg database of its own.
+# boot_debian HOST: a systemd without lvs-agent, with a writable /usr and a dpkg database of its
+# own.
 boot_debian() {
   boot "$1" && inside "$1" sh -e <<'SETUP'
 mkdir /run/usr /run/usr.work

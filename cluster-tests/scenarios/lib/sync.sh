@@ -5,7 +5,7 @@
 # learning DIRECTOR: prints its resync log line since `mark`. learned DIRECTOR: true if there is
 # one.
 hears_connections() { on "$1" ipvsadm -L --daemon | grep -q "^backup"; }
-learning() { logged "took in the connections of other directors" "$1"; }
+learning() { logged "resynced connections from the other directors" "$1"; }
 learned() { learning "$1" >/dev/null; }
 # True if no director is degraded.
 all_fit() { [ "$(status r1 '[.vips[].less_fit[]] | length')" = 0 ]; }
