@@ -174,7 +174,8 @@ fn subject(x509: &X509Certificate<'_>, marks: MarkerSans) -> Result<Subject, Bad
         (None, [access]) => Subject::Identity { name: name(x509)?, access: *access },
         (None, []) => {
             return Err(bad_subject(
-                "its OU has none of lvs-director, lvs-real-server, lvs-witness, lvs-admin, lvs-read-only",
+                "its OU has none of lvs-director, lvs-real-server, lvs-witness, lvs-admin, \
+                 lvs-read-only",
             ));
         }
         _ => {

@@ -12,14 +12,21 @@
 //! A node sends signed datagrams until the peer's datagrams name the node's current session, and
 //! again if the peer forgets that session. The receiver's node ID is authenticated but not sent.
 //!
+//! ```text
+//!             authenticated datagram           its latest datagram
+//!             from the peer                    names our session
+//!  no session ─────────────────────▶ signed ─────────────────────▶ paired
+//!  (signed)                            ▲                             │
+//!                                      └─────────────────────────────┘
+//!                                 the peer restarts, or forgets our session
+//! ```
+//!
 //! A receiver accepts only datagrams addressed to its current session, and each sequence number
 //! once. Datagrams recorded before it started, or meant for another node, have no effect, and no
 //! clock is involved. If the sender has the wrong session or pair key, the receiver replies with a
 //! *notice* (a signed datagram with no body) and the sender retransmits its last message.
 
 mod cipher;
-#[cfg(any(test, feature = "testing"))]
-mod fixed;
 mod header;
 mod peer;
 mod rejection;
@@ -95,6 +102,26 @@ impl DatagramCipher {
         node_key: Arc<NodeKey>,
     ) -> Self {
         Self::with_session_key(SessionKey::generate(), kind, cluster_id, me, session, node_key)
+    }
+
+    /// Like `new`, but derives the session key from the session number, so that datagrams can be
+    /// compared with recorded fixtures.
+    #[cfg(any(test, feature = "testing"))]
+    pub fn fixed(
+        kind: Kind,
+        cluster_id: &str,
+        me: NodeId,
+        session: u8,
+        node_key: Arc<NodeKey>,
+    ) -> Self {
+        Self::with_session_key(
+            SessionKey::from_bytes(&[session; 32]),
+            kind,
+            cluster_id,
+            me,
+            session.into(),
+            node_key,
+        )
     }
 
     fn with_session_key(
@@ -210,10 +237,10 @@ impl Inner {
         let mut before = std::mem::take(&mut self.peers);
         let me = self.me;
         for (id, (addr, key)) in members.iter().filter(|(id, _)| **id != me) {
-            let place = CanonicalAddr::from(*addr);
+            let canonical_addr = CanonicalAddr::from(*addr);
             let known = before.remove(id).filter(|peer| peer.key == *key);
-            let mut peer = known.unwrap_or_else(|| Peer::new(place, *key));
-            peer.addr = place;
+            let mut peer = known.unwrap_or_else(|| Peer::new(canonical_addr, *key));
+            peer.addr = canonical_addr;
             self.peers.insert(*id, peer);
         }
         self.ids_by_address = self.peers.iter().map(|(id, peer)| (peer.addr, *id)).collect();

@@ -115,15 +115,30 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(32))]
         #[test]
         fn signature_binds_key_purpose_and_message(
-            message: Vec<u8>, other: Vec<u8>, purpose in 0..4_usize, wrong in 0..4_usize, bit in 0..SIGNATURE_BYTES * 8,
+            message: Vec<u8>,
+            other: Vec<u8>,
+            purpose in 0..4_usize,
+            wrong in 0..4_usize,
+            bit in 0..SIGNATURE_BYTES * 8,
         ) {
             let key = NodeKey::generate();
             let mut signature = key.sign(ALL[purpose], &message);
             prop_assert_eq!(signature.0.len(), SIGNATURE_BYTES);
             prop_assert!(verify(&key.public(), ALL[purpose], &message, &signature));
-            prop_assert_eq!(verify(&key.public(), ALL[wrong], &message, &signature), wrong == purpose);
-            prop_assert_eq!(verify(&key.public(), ALL[purpose], &other, &signature), other == message);
-            prop_assert!(!verify(&NodeKey::generate().public(), ALL[purpose], &message, &signature));
+            prop_assert_eq!(
+                verify(&key.public(), ALL[wrong], &message, &signature),
+                wrong == purpose
+            );
+            prop_assert_eq!(
+                verify(&key.public(), ALL[purpose], &other, &signature),
+                other == message
+            );
+            prop_assert!(!verify(
+                &NodeKey::generate().public(),
+                ALL[purpose],
+                &message,
+                &signature
+            ));
             signature.0[bit / 8] ^= 1 << (bit % 8);
             prop_assert!(!verify(&key.public(), ALL[purpose], &message, &signature));
         }
@@ -131,7 +146,12 @@ mod tests {
         #[test]
         fn random_bytes_are_neither_signature_nor_key(bytes: Vec<u8>) {
             let key = NodeKey::generate();
-            prop_assert!(!verify(&key.public(), Purpose::NodeState, b"word", &Signature(bytes.clone())));
+            prop_assert!(!verify(
+                &key.public(),
+                Purpose::NodeState,
+                b"word",
+                &Signature(bytes.clone())
+            ));
             prop_assert!(NodeKey::from_pkcs8(&bytes).is_err());
         }
     }

@@ -39,7 +39,8 @@ pub struct JoinToken {
 pub enum BadToken {
     /// The prefix is missing.
     #[error(
-        "this is not a join token: tokens begin with `lvs1_`; create one with `lvs-agent token create` on a director"
+        "this is not a join token: tokens begin with `lvs1_`; create one with `lvs-agent token \
+         create` on a director"
     )]
     NotAToken,
     /// The length or checksum is wrong.

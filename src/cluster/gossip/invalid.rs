@@ -44,11 +44,6 @@ pub struct InvalidCounts {
 }
 
 impl InvalidCounts {
-    /// The count for one reason.
-    pub fn total(&self, why: Invalid) -> u64 {
-        self.counts[why as usize]
-    }
-
     /// Counts a rejection. Returns the total if it should be logged now, at most once a minute.
     pub fn count(&mut self, why: Invalid, now: BootInstant) -> Option<u64> {
         let count = &mut self.counts[why as usize];

@@ -51,44 +51,57 @@ const INFORMED: &str = "informed";
 pub const SIGNATURE: &str = "sig";
 
 /// Encodes a node state. Also returns the keys that were dropped because their values are too long.
-pub fn entries(word: &NodeState) -> (BTreeMap<String, String>, Vec<String>) {
-    let facts = serde_json::to_string(&word.info).expect("node info is serialisable");
+pub fn entries(node_state: &NodeState) -> (BTreeMap<String, String>, Vec<String>) {
+    let info = serde_json::to_string(&node_state.info).expect("node info is serialisable");
     let mut all = BTreeMap::from([
-        ("facts".to_owned(), facts),
-        ("rev".to_owned(), word.revision.to_string()),
+        ("facts".to_owned(), info),
+        ("rev".to_owned(), node_state.revision.to_string()),
     ]);
-    all.extend(word.informed.then(|| (INFORMED.to_owned(), String::new())));
+    all.extend(node_state.informed.then(|| (INFORMED.to_owned(), String::new())));
     all.extend(
-        word.observations
+        node_state
+            .observations
             .iter()
             .map(|(target, seen)| (format!("obs/{target}"), observation_text(seen))),
     );
     all.extend(
-        word.observations
+        node_state
+            .observations
             .iter()
             .filter_map(|(target, seen)| Some((format!("why/{target}"), notes::value(seen)?))),
     );
-    all.extend(up_bitmap::entries(&word.up_bitmap));
+    all.extend(up_bitmap::entries(&node_state.up_bitmap));
     all.extend(
-        word.in_place.iter().map(|(vip, state)| (format!("place/{vip}"), place_text(state))),
+        node_state
+            .in_place
+            .iter()
+            .map(|(vip, state)| (format!("place/{vip}"), readiness_text(state))),
     );
-    let why = |vip| word.hold_blockers.get(vip).map(String::as_str);
+    let why = |vip| node_state.hold_blockers.get(vip).map(String::as_str);
     all.extend(
-        word.holding
+        node_state
+            .holding
             .iter()
             .map(|(vip, holding)| (format!("hold/{vip}"), hold_text(*holding, why(vip)))),
     );
-    all.extend(word.degraded.iter().map(|(vip, less)| (format!("fit/{vip}"), fit_text(less))));
-    all.extend(word.moved_off.iter().map(|vip| (format!("off/{vip}"), String::new())));
-    all.extend(word.network.as_ref().map(|network| ("net".to_owned(), network_text(network))));
-    let sysctls =
-        word.network.iter().map(|network| &network.ipvs_sysctls).filter(|names| !names.is_empty());
+    all.extend(
+        node_state.degraded.iter().map(|(vip, less)| (format!("fit/{vip}"), fit_text(less))),
+    );
+    all.extend(node_state.moved_off.iter().map(|vip| (format!("off/{vip}"), String::new())));
+    all.extend(
+        node_state.network.as_ref().map(|network| ("net".to_owned(), network_text(network))),
+    );
+    let sysctls = node_state
+        .network
+        .iter()
+        .map(|network| &network.ipvs_sysctls)
+        .filter(|names| !names.is_empty());
     all.extend(sysctls.map(|names| {
         ("vs".to_owned(), names.iter().map(String::as_str).collect::<Vec<_>>().join(" "))
     }));
-    all.extend(neighbours::entries(&word.neighbours));
-    all.extend(vip_probes::entries(&word.vip_probes));
-    all.extend(conditions::entries(&word.conditions));
+    all.extend(neighbours::entries(&node_state.neighbours));
+    all.extend(vip_probes::entries(&node_state.vip_probes));
+    all.extend(conditions::entries(&node_state.conditions));
     let too_long: Vec<String> =
         all.iter().filter(|(_, v)| v.len() > MAX_VALUE_BYTES).map(|(key, _)| key.clone()).collect();
     all.retain(|_, value| value.len() <= MAX_VALUE_BYTES);
@@ -139,7 +152,7 @@ fn read_entry(view: &mut NodeView, key: &str, value: &str) -> Option<()> {
             view.up_bitmap.blocks.insert(block.parse().ok()?, up_bitmap::read_block(value)?);
         }
         ["place", vip] => {
-            view.in_place.insert(vip.parse::<VipName>().ok()?, read_place(value)?);
+            view.in_place.insert(vip.parse::<VipName>().ok()?, read_readiness(value)?);
         }
         ["hold", vip] => {
             let (vip, (holding, why)) = (vip.parse::<VipName>().ok()?, read_hold(value)?);
@@ -218,14 +231,14 @@ fn read_observation(text: &str) -> Option<Observation> {
     })
 }
 
-fn place_text(state: &Result<(), String>) -> String {
+fn readiness_text(state: &Result<(), String>) -> String {
     match state {
         Ok(()) => "yes".to_owned(),
         Err(why) => format!("no {}", one_line(why)),
     }
 }
 
-fn read_place(text: &str) -> Option<Result<(), String>> {
+fn read_readiness(text: &str) -> Option<Result<(), String>> {
     match text.split_once(' ') {
         None if text == "yes" => Some(Ok(())),
         Some(("no", why)) => Some(Err(one_line(why))),

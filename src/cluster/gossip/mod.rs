@@ -4,26 +4,53 @@
 //! A node state is published as a whole but sent as individual keys, so only changes travel. Other
 //! members relay it, so its node signs it. The view combines the states of all nodes. Gossip is not
 //! authoritative: its failure detector gives only a hint.
+//!
+//! - `task` runs chitchat, and `view` has the states that it publishes and receives.
+//! - `keys` encodes a state, `signature` signs it, and `verified_states` keeps the valid ones.
+//! - `wire` parses each incoming message and `validation` filters it before chitchat sees it.
+//! - `io` is the encrypted transport, with `parts` for long messages and `pace` for idle traffic.
 
 mod invalid;
 mod io;
-pub mod keys;
-pub mod local_state;
+mod keys;
+mod local_state;
 mod node_info;
 mod oversized;
 mod pace;
-pub mod parts;
+mod parts;
 mod peer_key;
 mod settings;
-pub mod signature;
+mod signature;
 mod task;
 mod tuning;
-pub mod validation;
+mod validation;
 mod verified_states;
 mod view;
-pub mod wire;
+mod wire;
 
 pub use node_info::{BuildInfo, ReplicaInfo};
 pub use settings::GossipSettings;
 pub use task::{GossipError, GossipInputs, run};
 pub use view::{ClusterView, KeyInventory, NodeInfo, NodeState, NodeView};
+
+/// Internals for the fuzz targets and the release tests.
+#[cfg(feature = "testing")]
+pub mod testing {
+    pub use super::{
+        local_state::LocalState,
+        validation::{Sender, Validator, clear_node_state},
+        wire::{Message, craft},
+    };
+
+    pub mod keys {
+        pub use crate::gossip::keys::*;
+    }
+
+    pub mod parts {
+        pub use crate::gossip::parts::*;
+    }
+
+    pub mod signature {
+        pub use crate::gossip::signature::*;
+    }
+}

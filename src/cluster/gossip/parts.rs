@@ -19,6 +19,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 /// Longer messages do not use datagrams, because each part adds a chance of loss.
 pub const MAX_PARTS: usize = 8;
+#[cfg(any(test, feature = "testing"))]
 pub const MAX_MESSAGE_BYTES: usize = MAX_PARTS * PART_BYTES;
 /// Payload size of one part.
 pub const PART_BYTES: usize = MAX_BODY_BYTES - HEAD_BYTES;
@@ -103,6 +104,7 @@ impl Reassembler {
     }
 
     /// Bytes currently buffered.
+    #[cfg(any(test, feature = "testing"))]
     pub fn bytes(&self) -> usize {
         self.pending.values().flat_map(|partial| partial.parts.iter().flatten()).map(Vec::len).sum()
     }

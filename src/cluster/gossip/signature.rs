@@ -89,7 +89,11 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(64))]
 
         #[test]
-        fn signature_binds_entries_origin_and_counter(mut entries in some_entries(), mut other in some_entries(), counter: u64) {
+        fn signature_binds_entries_origin_and_counter(
+            mut entries in some_entries(),
+            mut other in some_entries(),
+            counter: u64,
+        ) {
             let key = NodeKey::generate();
             let signature = sign(&key, ORIGIN, counter, pairs(&entries));
             let same = entries == other;
@@ -97,21 +101,37 @@ mod tests {
                 entries.insert(SIGNATURE.to_owned(), signature.clone());
             }
             prop_assert_eq!(verify_state(&key.public(), ORIGIN, pairs(&entries)), Some(counter));
-            prop_assert_eq!(verify_state(&key.public(), ORIGIN, pairs(&other)), same.then_some(counter));
-            prop_assert_eq!(verify_state(&NodeKey::generate().public(), ORIGIN, pairs(&entries)), None);
+            prop_assert_eq!(
+                verify_state(&key.public(), ORIGIN, pairs(&other)),
+                same.then_some(counter)
+            );
+            prop_assert_eq!(
+                verify_state(&NodeKey::generate().public(), ORIGIN, pairs(&entries)),
+                None
+            );
             for wrong in [
-                Origin { cluster_id: "green", ..ORIGIN }, Origin { node: NodeId(4), ..ORIGIN }, Origin { generation: 8, ..ORIGIN },
+                Origin { cluster_id: "green", ..ORIGIN },
+                Origin { node: NodeId(4), ..ORIGIN },
+                Origin { generation: 8, ..ORIGIN },
             ] {
                 prop_assert_eq!(verify_state(&key.public(), wrong, pairs(&entries)), None);
             }
-            let counted_on = format!("{} {}", counter.wrapping_add(1), signature.split_once(' ').unwrap().1);
+            let counted_on =
+                format!("{} {}", counter.wrapping_add(1), signature.split_once(' ').unwrap().1);
             entries.insert(SIGNATURE.to_owned(), counted_on);
             prop_assert_eq!(verify_state(&key.public(), ORIGIN, pairs(&entries)), None);
         }
 
         #[test]
         fn malformed_signature_never_panics(text in "\\PC{0,90}|[0-9]{1,22} [A-Za-z0-9+/]{0,90}") {
-            prop_assert_eq!(verify_state(&NodeKey::generate().public(), ORIGIN, [(SIGNATURE, text.as_str())].into_iter()), None);
+            prop_assert_eq!(
+                verify_state(
+                    &NodeKey::generate().public(),
+                    ORIGIN,
+                    [(SIGNATURE, text.as_str())].into_iter()
+                ),
+                None
+            );
         }
     }
 

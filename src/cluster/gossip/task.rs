@@ -12,11 +12,11 @@ use super::{
     settings::GossipSettings,
     signature::Origin,
     tuning::{config, incarnation_retention, own_id},
-    validation::Validator,
+    validation::{KEY_BYTES, Validator, clear_node_state},
     verified_states::{StateChange, VerifiedStates},
     view::{ClusterView, Incarnation, NodeState, NodeView, ViewBuilder},
 };
-use chitchat::{Chitchat, ChitchatHandle, ChitchatId, spawn_chitchat};
+use chitchat::{Chitchat, ChitchatHandle, ChitchatId, Deserializable, Heartbeat, spawn_chitchat};
 use lvs_base::{
     clock::{BootClock, Clock},
     debounce::debounce_interval,
@@ -38,11 +38,6 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-mod inputs;
-mod upkeep;
-
-pub use inputs::GossipInputs;
-
 /// Number of nodes to which a change is pushed. They spread it to the rest within an interval.
 const PUSH_FANOUT: usize = 8;
 /// Debounce for rebuilding the view: one datagram carries many keys, and each raises an event.
@@ -52,12 +47,26 @@ const HOUSEKEEPING: Duration = Duration::from_secs(1);
 /// Timeout for announcing a shutdown.
 const LEAVE_TIMEOUT: Duration = Duration::from_millis(300);
 
+#[derive(Debug)]
+pub struct GossipInputs {
+    /// Seed addresses. Unreachable seeds are contacted in turn, and reaching any member discovers
+    /// all.
+    pub seeds: watch::Receiver<BTreeSet<SocketAddr>>,
+    /// The members and keys. Only these nodes are accepted, and nothing is sent without a key.
+    pub peer_keys: watch::Receiver<Arc<PeerKeys>>,
+    /// The state to publish.
+    pub node_state: watch::Receiver<Arc<NodeState>>,
+    /// Needed to decode other nodes' bitmaps of healthy servers.
+    pub target_indexes: watch::Receiver<TargetIndexes>,
+}
+
 /// Fatal gossip errors. The worker must be restarted.
 #[derive(Debug, thiserror::Error)]
 pub enum GossipError {
     /// The socket could not be bound.
     #[error(
-        "gossip cannot start on {listen} (UDP): check that no other agent is running and that this machine has the address"
+        "gossip cannot start on {listen} (UDP): check that no other agent is running and that \
+         this machine has the address"
     )]
     Start {
         listen: SocketAddr,
@@ -90,9 +99,9 @@ pub async fn run(
     let mut gossip = Gossip::start(settings, first, view, bulk_queues).await?;
     gossip.target_indexes = target_indexes.borrow_and_update().clone();
     let key_events = Arc::new(Notify::new());
-    let told = key_events.clone();
+    let notify = key_events.clone();
     let _subscription =
-        gossip.handle.with_chitchat(|chitchat| subscribe(chitchat, told.clone())).await;
+        gossip.handle.with_chitchat(|chitchat| subscribe(chitchat, notify.clone())).await;
     // Fires after a round in which a node appeared, disappeared or changed. Also covers deletions,
     // which raise no events.
     let mut rounds = gossip.handle.with_chitchat(|chitchat| chitchat.live_nodes_watcher()).await;
@@ -118,8 +127,12 @@ pub async fn run(
                 gossip.publish(&current).await;
                 gossip.refresh().await;
             }
-            () = key_events.notified(), if rebuild_at.is_none() => rebuild_at = Some(not_before.max(Instant::now() + DEBOUNCE)),
-            Ok(()) = rounds.changed(), if rebuild_at.is_none() => rebuild_at = Some(not_before.max(Instant::now())),
+            () = key_events.notified(), if rebuild_at.is_none() => {
+                rebuild_at = Some(not_before.max(Instant::now() + DEBOUNCE));
+            }
+            Ok(()) = rounds.changed(), if rebuild_at.is_none() => {
+                rebuild_at = Some(not_before.max(Instant::now()));
+            }
             () = sleep_until(rebuild_at.unwrap_or(not_before)), if rebuild_at.is_some() => {
                 rebuild_at = None;
                 gossip.refresh().await;
@@ -142,7 +155,9 @@ pub async fn run(
                 gossip.contact_seed(&seeds.borrow_and_update());
             }
             () = transport.overtaken() => gossip.sync_counters().await,
-            _ = first_contact.tick(), if gossip.peers.is_empty() => gossip.contact_seed(&seeds.borrow_and_update()),
+            _ = first_contact.tick(), if gossip.peers.is_empty() => {
+                gossip.contact_seed(&seeds.borrow_and_update());
+            }
             _ = housekeeping.tick() => {
                 gossip.sync_counters().await;
                 gossip.contact_seed(&seeds.borrow_and_update());
@@ -221,7 +236,7 @@ impl Gossip {
             local,
             last_view_inputs,
             peers,
-            told,
+            notify,
             seed_contacts,
         ) = Default::default();
         Ok(Self {
@@ -238,7 +253,7 @@ impl Gossip {
             local,
             last_view_inputs,
             peers,
-            pushes: told,
+            pushes: notify,
             seed_contacts,
         })
     }
@@ -349,8 +364,8 @@ impl Gossip {
 
     /// The largest number of observations published by any node.
     fn max_observations(&self) -> usize {
-        let told = |node: &NodeView| node.observations.len() + node.up_bitmap.count();
-        self.view.borrow().nodes.values().map(told).max().unwrap_or_default()
+        let notify = |node: &NodeView| node.observations.len() + node.up_bitmap.count();
+        self.view.borrow().nodes.values().map(notify).max().unwrap_or_default()
     }
 
     /// Verifies changed node states and drops vanished ones. Returns all peer incarnations with
@@ -367,7 +382,11 @@ impl Gossip {
                 self.states.poll(&self.settings.cluster_id, &self.peer_keys, id, state);
             changed |= key_events != StateChange::Unchanged;
             if let StateChange::First(Some(key)) = key_events {
-                tracing::warn!(node = %id.node_id, key, "unknown gossip key, possibly from a newer version");
+                tracing::warn!(
+                    node = %id.node_id,
+                    key,
+                    "unknown gossip key, possibly from a newer version"
+                );
             }
             known.insert(id.clone(), live.contains(id));
         }
@@ -377,8 +396,8 @@ impl Gossip {
     /// A peer's registered address (not the gossiped one) and whether it is a director.
     fn peer(&self, id: &ChitchatId) -> Option<(SocketAddr, bool)> {
         let peer_key = PeerKey::by_name(&id.node_id, &self.peer_keys)?;
-        let facts = self.states.verified(id).and_then(|view| view.info.as_ref());
-        Some((peer_key.addr, facts.is_some_and(|facts| facts.roles.has(Role::Director))))
+        let info = self.states.verified(id).and_then(|view| view.info.as_ref());
+        Some((peer_key.addr, info.is_some_and(|info| info.roles.has(Role::Director))))
     }
 
     /// Announces the shutdown, so that peers need not wait for their failure detectors.
@@ -399,6 +418,74 @@ impl Gossip {
             // The process exits anyway, and failure detectors will notice.
             Err(_) => Ok(()),
         }
+    }
+
+    /// Republishes this node's state if it was overwritten, and refetches states that stay
+    /// unverifiable.
+    async fn repair_states(&mut self) {
+        if !self.handle.with_chitchat(|chitchat| self.local.is_intact(chitchat)).await {
+            tracing::warn!("another member overwrote this node's gossip state, republishing it");
+            self.publish_entries(self.local.entries().clone()).await;
+        }
+        let shared = self.handle.chitchat();
+        let mut chitchat = shared.lock().await;
+        let live: BTreeSet<ChitchatId> = chitchat.live_nodes().cloned().collect();
+        for id in self.states.overdue(|id| live.contains(id)) {
+            tracing::warn!(
+                node = %id.node_id,
+                "a node's gossip state has had no valid signature for a while, keeping the last \
+                 valid one"
+            );
+            self.transport.validator().distrust(&id);
+            clear_node_state(&mut chitchat, &id);
+        }
+        self.enforce_size_limits(&mut chitchat);
+    }
+
+    /// Measures each node's state and clears those above the size limit.
+    fn enforce_size_limits(&mut self, chitchat: &mut Chitchat) {
+        let mut validation = self.transport.validator();
+        let (mut held, mut oversized, share) =
+            (BTreeMap::<String, usize>::new(), Vec::new(), validation.state_budget());
+        for (id, state) in chitchat.node_states() {
+            let sizes = state
+                .key_values_including_deleted()
+                .map(|(key, entry)| key.len() + entry.value.len() + KEY_BYTES);
+            let size: usize = sizes.sum();
+            if size > share && *id.node_id != *self.settings.node.as_str() {
+                oversized.push(id.clone());
+            }
+            *held.entry(id.node_id.to_string()).or_default() += size;
+        }
+        let found: BTreeSet<NodeName> =
+            validation.record_sizes(&held).iter().filter_map(|name| name.parse().ok()).collect();
+        drop(validation);
+        if self.oversized.poll(&found) {
+            self.last_view_inputs = None;
+        }
+        for id in oversized {
+            tracing::warn!(
+                node = %id.node_id,
+                "a node's gossip state exceeds the size limit, fetching it again"
+            );
+            clear_node_state(chitchat, &id);
+        }
+    }
+
+    /// Gives the validator this node's counters, and advances the heartbeat if peers report a
+    /// higher one.
+    async fn sync_counters(&mut self) {
+        let shared = self.handle.chitchat();
+        let mut chitchat = shared.lock().await;
+        let mut validation = self.transport.validator();
+        let own = chitchat.self_node_state();
+        if let Some(heartbeat) = validation
+            .overtaken()
+            .and_then(|count| Heartbeat::deserialize(&mut &count.to_le_bytes()[..]).ok())
+        {
+            own.try_set_heartbeat(heartbeat);
+        }
+        validation.set_own_counters(self.local.version(), own.heartbeat().into());
     }
 }
 

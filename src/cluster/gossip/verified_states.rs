@@ -13,8 +13,8 @@ use chitchat::{ChitchatId, NodeState};
 use lvs_model::state::security::PeerKeys;
 use std::collections::HashMap;
 
-/// Consecutive calls of [`VerifiedStates::overdue`] before an incomplete state is reported, and again
-/// at each doubling. A large state takes several rounds to spread.
+/// Consecutive calls of [`VerifiedStates::overdue`] before an incomplete state is reported, and
+/// again at each doubling. A large state takes several rounds to spread.
 const OVERDUE_AFTER: u32 = 10;
 
 #[derive(Debug, Default)]

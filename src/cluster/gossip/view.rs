@@ -99,7 +99,10 @@ impl ClusterView {
 
     /// True if the node last reported that it holds the VIP group.
     pub fn holds(&self, node: &NodeName, vip: &VipName) -> bool {
-        self.nodes.get(node).and_then(|heard| heard.holding.get(vip)).is_some_and(Holding::is_held)
+        self.nodes
+            .get(node)
+            .and_then(|peer_view| peer_view.holding.get(vip))
+            .is_some_and(Holding::is_held)
     }
 
     /// Live nodes other than `me`.
@@ -107,7 +110,7 @@ impl ClusterView {
         &'a self,
         me: &'a NodeName,
     ) -> impl Iterator<Item = (&'a NodeName, &'a NodeView)> {
-        self.nodes.iter().filter(move |(node, heard)| *node != me && heard.live)
+        self.nodes.iter().filter(move |(node, peer_view)| *node != me && peer_view.live)
     }
 
     /// Live nodes other than `me` that hold the VIP group.
@@ -176,11 +179,11 @@ impl ViewBuilder {
     /// not retract the previous state.
     pub fn view(
         &mut self,
-        heard: impl Iterator<Item = Incarnation>,
+        incarnations: impl Iterator<Item = Incarnation>,
         now: BootInstant,
     ) -> ClusterView {
         let mut best: BTreeMap<NodeName, Incarnation> = BTreeMap::new();
-        for incarnation in heard {
+        for incarnation in incarnations {
             if self
                 .started
                 .get(&incarnation.node)
@@ -267,9 +270,9 @@ mod tests {
 
     const START: BootInstant = BootInstant::from_boot(Duration::from_secs(100));
 
-    fn heard(node: &str, generation: u64, live: bool, revision: u64) -> Incarnation {
+    fn started(node: &str, generation: u64, live: bool, revision: u64) -> Incarnation {
         let roles = Roles::new([lvs_model::Role::Director]).unwrap();
-        let facts = NodeInfo {
+        let info = NodeInfo {
             roles,
             addr: "10.0.0.1:7400".parse().unwrap(),
             version: String::new(),
@@ -280,7 +283,7 @@ mod tests {
             build: Default::default(),
             replica: Default::default(),
         };
-        let view = NodeView { live, revision, info: Some(facts), ..NodeView::default() };
+        let view = NodeView { live, revision, info: Some(info), ..NodeView::default() };
         Incarnation { node: node.parse().unwrap(), generation, view }
     }
 
@@ -288,7 +291,7 @@ mod tests {
         view.nodes
             .iter()
             .map(|(name, view)| {
-                format!("{name} {} {}", if view.live { "live" } else { "silent" }, view.revision)
+                format!("{name} {} {}", if view.live { "live" } else { "down" }, view.revision)
             })
             .collect()
     }
@@ -296,12 +299,12 @@ mod tests {
     #[test]
     fn latest_live_incarnation_wins() {
         for (incarnations, expected) in [
-            (vec![heard("a", 1, true, 10)], "a live 10"),
-            (vec![heard("a", 1, false, 10), heard("a", 2, true, 20)], "a live 20"),
-            (vec![heard("a", 2, true, 20), heard("a", 1, true, 10)], "a live 20"),
-            (vec![heard("a", 1, false, 10), heard("a", 2, false, 20)], "a silent 20"),
+            (vec![started("a", 1, true, 10)], "a live 10"),
+            (vec![started("a", 1, false, 10), started("a", 2, true, 20)], "a live 20"),
+            (vec![started("a", 2, true, 20), started("a", 1, true, 10)], "a live 20"),
+            (vec![started("a", 1, false, 10), started("a", 2, false, 20)], "a down 20"),
             // The clock was set back before the second start.
-            (vec![heard("a", 9, false, 10), heard("a", 2, true, 20)], "a live 20"),
+            (vec![started("a", 9, false, 10), started("a", 2, true, 20)], "a live 20"),
         ] {
             assert_eq!(
                 summary(&ViewBuilder::default().view(incarnations.into_iter(), START)),
@@ -314,20 +317,22 @@ mod tests {
     fn stale_incarnation_is_ignored() {
         let mut builder = ViewBuilder::default();
         assert_eq!(
-            summary(&builder.view([heard("a", 2, true, 20)].into_iter(), START)),
+            summary(&builder.view([started("a", 2, true, 20)].into_iter(), START)),
             ["a live 20"]
         );
         assert_eq!(
             summary(
-                &builder
-                    .view([heard("a", 2, false, 20), heard("a", 1, true, 10)].into_iter(), START)
+                &builder.view(
+                    [started("a", 2, false, 20), started("a", 1, true, 10)].into_iter(),
+                    START
+                )
             ),
-            ["a silent 20"]
+            ["a down 20"]
         );
         // A different node with the same name may start at any number.
         builder.retain(|_| false);
         assert_eq!(
-            summary(&builder.view([heard("a", 1, true, 10)].into_iter(), START)),
+            summary(&builder.view([started("a", 1, true, 10)].into_iter(), START)),
             ["a live 10"]
         );
     }
@@ -335,34 +340,34 @@ mod tests {
     #[test]
     fn last_state_outlives_chitchat() {
         let mut builder = ViewBuilder::default();
-        builder.view([heard("a", 1, true, 10), heard("b", 1, true, 5)].into_iter(), START);
+        builder.view([started("a", 1, true, 10), started("b", 1, true, 5)].into_iter(), START);
         assert_eq!(
-            summary(&builder.view([heard("b", 1, true, 6)].into_iter(), START)),
-            ["a silent 10", "b live 6"]
+            summary(&builder.view([started("b", 1, true, 6)].into_iter(), START)),
+            ["a down 10", "b live 6"]
         );
     }
 
     #[test]
     fn restarted_node_keeps_state_until_it_publishes() {
         let unpublished = |generation| {
-            let mut incarnation = heard("a", generation, true, 0);
+            let mut incarnation = started("a", generation, true, 0);
             incarnation.view.info = None;
             incarnation
         };
         let mut builder = ViewBuilder::default();
         assert_eq!(summary(&builder.view([unpublished(1)].into_iter(), START)), ["a live 0"]);
         assert_eq!(
-            summary(&builder.view([heard("a", 1, true, 10)].into_iter(), START)),
+            summary(&builder.view([started("a", 1, true, 10)].into_iter(), START)),
             ["a live 10"]
         );
         assert_eq!(
-            summary(&builder.view([heard("a", 1, false, 10), unpublished(2)].into_iter(), START)),
-            ["a silent 10"]
+            summary(&builder.view([started("a", 1, false, 10), unpublished(2)].into_iter(), START)),
+            ["a down 10"]
         );
         // chitchat has forgotten the old one by now.
-        assert_eq!(summary(&builder.view([unpublished(2)].into_iter(), START)), ["a silent 10"]);
+        assert_eq!(summary(&builder.view([unpublished(2)].into_iter(), START)), ["a down 10"]);
         assert_eq!(
-            summary(&builder.view([heard("a", 2, true, 20)].into_iter(), START)),
+            summary(&builder.view([started("a", 2, true, 20)].into_iter(), START)),
             ["a live 20"]
         );
     }
@@ -370,8 +375,8 @@ mod tests {
     #[test]
     fn unreachable_nodes_are_evicted_first() {
         let mut builder = ViewBuilder::default();
-        builder.view((0..MAX_REMEMBERED).map(|i| heard(&format!("n{i:05}"), 1, true, 0)), START);
-        let view = builder.view((0..10).map(|i| heard(&format!("a{i}"), 1, true, 0)), START);
+        builder.view((0..MAX_REMEMBERED).map(|i| started(&format!("n{i:05}"), 1, true, 0)), START);
+        let view = builder.view((0..10).map(|i| started(&format!("a{i}"), 1, true, 0)), START);
         assert_eq!((view.nodes.len(), view.live().len()), (MAX_REMEMBERED, 10));
     }
 
@@ -380,7 +385,7 @@ mod tests {
         let (mut builder, a) = (ViewBuilder::default(), "a".parse::<NodeName>().unwrap());
         let mut returns = |live, generation, after_ms| {
             let view = builder.view(
-                [heard("a", generation, live, 1)].into_iter(),
+                [started("a", generation, live, 1)].into_iter(),
                 START + Duration::from_millis(after_ms),
             );
             view.nodes[&a].returns
@@ -405,9 +410,9 @@ mod tests {
     fn late_first_contact_counts_as_a_return() {
         let mut builder = ViewBuilder::default();
         let mut returns = |nodes: &[&str], after_ms| -> Vec<usize> {
-            let heard = nodes.iter().map(|node| heard(node, 1, true, 1));
+            let incarnations = nodes.iter().map(|node| started(node, 1, true, 1));
             builder
-                .view(heard, START + Duration::from_millis(after_ms))
+                .view(incarnations, START + Duration::from_millis(after_ms))
                 .nodes
                 .values()
                 .map(|node| node.returns)

@@ -6,6 +6,7 @@
 //! output of [`Message::write`]. The layout is that of chitchat 0.11 (its `message.rs`,
 //! `digest.rs`, `delta.rs` and `serialize.rs`).
 
+#[cfg(any(test, feature = "testing"))]
 pub mod craft;
 
 use super::{invalid::Invalid, keys::MAX_VALUE_BYTES};

@@ -36,8 +36,9 @@ const RETRY: Duration = Duration::from_secs(5);
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(20);
 /// Interval between a moved node's searches for the other members.
 const LOCATE_INTERVAL: Duration = Duration::from_secs(1);
-/// Time for which a moved node watches its old IP. An original that was down while its clone started
-/// regains its place within this time. After it, the machine at the old address is the stale one.
+/// Time for which a moved node watches its old IP. An original that was down while its clone
+/// started regains its place within this time. After it, the machine at the old address is the
+/// stale one.
 const OLD_ADDRESS_WATCH: Duration = Duration::from_secs(3600);
 
 /// Runs until `shutdown`.
@@ -139,7 +140,12 @@ impl AddressUpdate {
                 }
             }
             if log_throttle.due(&(), "telling", BootClock.now()).is_some() {
-                tracing::info!(node = %config.node, address = %config.address, zone = ?config.zone, "registering the new address or zone from agent.toml");
+                tracing::info!(
+                    node = %config.node,
+                    address = %config.address,
+                    zone = ?config.zone,
+                    "registering the new address or zone from agent.toml"
+                );
             }
             let addr =
                 self.parking_address().filter(|_| failures % 3 == 2).unwrap_or(config.address);

@@ -35,16 +35,16 @@ pub enum Admission {
 }
 
 /// Decides a join request.
-pub fn decide(asked: &AdmissionInput<'_>) -> Result<Admission, JoinRefusal> {
-    let request = asked.join.request();
-    check_request(asked, request)?;
-    if asked.state.security.uses_external_ca() {
-        check_certificate(asked.certificate, request)?;
+pub fn decide(input: &AdmissionInput<'_>) -> Result<Admission, JoinRefusal> {
+    let request = input.join.request();
+    check_request(input, request)?;
+    if input.state.security.uses_external_ca() {
+        check_certificate(input.certificate, request)?;
     }
-    if asked.state.security.barred.contains(&request.name) {
+    if input.state.security.barred.contains(&request.name) {
         return Err(JoinRefusal::Refused(CommandRefusal::Barred(request.name.clone())));
     }
-    let same_name = asked.state.nodes.get(&request.name);
+    let same_name = input.state.nodes.get(&request.name);
     let returning = match &request.known {
         Some((_, id)) => Some(returning(same_name, request, *id)?),
         None => None,
@@ -54,24 +54,24 @@ pub fn decide(asked: &AdmissionInput<'_>) -> Result<Admission, JoinRefusal> {
     // key or machine.
     let is_another = |record: &NodeRecord| record.key != request.key || record.addr != request.addr;
     let is_taken = |record: &&NodeRecord| {
-        ((asked.is_reachable)(record) && (is_another(record) || request.known.is_none()))
-            || ((asked.is_awaited)(record) && is_another(record))
+        ((input.is_reachable)(record) && (is_another(record) || request.known.is_none()))
+            || ((input.is_awaited)(record) && is_another(record))
     };
     if let Some(record) = same_name.filter(is_taken) {
         return Err(JoinRefusal::NameTaken { name: record.name.clone(), addr: record.addr });
     }
     let copied = |record: &&NodeRecord| record.key == request.key && record.name != request.name;
-    if let Some(NodeRecord { name, addr, .. }) = asked.state.nodes.values().find(copied) {
+    if let Some(NodeRecord { name, addr, .. }) = input.state.nodes.values().find(copied) {
         return Err(JoinRefusal::KeyTaken { name: name.clone(), addr: *addr });
     }
-    let (roles, token) = authorise(asked, request, same_name)?;
+    let (roles, token) = authorise(input, request, same_name)?;
     if let Some(record) = returning.filter(|record| is_unchanged(record, request, &roles)) {
         return Ok(Admission::AlreadyMember(record.id));
     }
     let JoinRequest { name, addr, zone, key, .. } = request.clone();
     let joining = Joining { name, roles, addr, zone, key, keeps_id: returning.is_some(), token };
     // Checked again when the entry is applied; this only avoids writing a doomed entry.
-    asked.state.check_joining(&joining).map_err(JoinRefusal::Refused)?;
+    input.state.check_joining(&joining).map_err(JoinRefusal::Refused)?;
     Ok(Admission::Commit(Command::NodeJoined(joining)))
 }
 
@@ -80,8 +80,8 @@ fn is_unchanged(record: &NodeRecord, request: &JoinRequest, roles: &Roles) -> bo
 }
 
 /// Checks that do not depend on the sender.
-fn check_request(asked: &AdmissionInput<'_>, request: &JoinRequest) -> Result<(), JoinRefusal> {
-    let AdmissionInput { state, now_unix_s, .. } = asked;
+fn check_request(input: &AdmissionInput<'_>, request: &JoinRequest) -> Result<(), JoinRefusal> {
+    let AdmissionInput { state, now_unix_s, .. } = input;
     if !is_plausible(request.addr) {
         return Err(JoinRefusal::Address(request.addr));
     }
@@ -123,11 +123,11 @@ fn returning<'a>(
 /// Authorises the node by its membership, its external certificate or its token. Returns the roles
 /// that it gets.
 fn authorise(
-    asked: &AdmissionInput<'_>,
+    input: &AdmissionInput<'_>,
     request: &JoinRequest,
     same_name: Option<&NodeRecord>,
 ) -> Result<(Roles, Option<TokenUse>), JoinRefusal> {
-    if asked.state.security.uses_external_ca() {
+    if input.state.security.uses_external_ca() {
         // The certificate has been checked to cover the roles, which replace any earlier ones.
         return Ok((request.roles.clone(), None));
     }
@@ -137,7 +137,7 @@ fn authorise(
             check_roles(record, request)?;
             Ok((record.roles.clone(), None))
         }
-        None => Ok((request.roles.clone(), Some(check_token(asked, request)?))),
+        None => Ok((request.roles.clone(), Some(check_token(input, request)?))),
     }
 }
 
@@ -149,19 +149,19 @@ fn check_roles(record: &NodeRecord, request: &JoinRequest) -> Result<(), JoinRef
     Err(JoinRefusal::Roles { name: record.name.clone(), has, asked })
 }
 
-fn check_token(asked: &AdmissionInput<'_>, request: &JoinRequest) -> Result<TokenUse, JoinRefusal> {
+fn check_token(input: &AdmissionInput<'_>, request: &JoinRequest) -> Result<TokenUse, JoinRefusal> {
     let refused =
         |refusal: SecurityRefusal| JoinRefusal::Refused(CommandRefusal::Security(refusal));
     let no_token = || JoinRefusal::NoToken { roles: comma_separated(&request.roles) };
-    let id = asked.join.token().ok_or_else(no_token)?;
-    let security = &asked.state.security;
+    let id = input.join.token().ok_or_else(no_token)?;
+    let security = &input.state.security;
     let token =
         security.tokens.get(&id).ok_or_else(|| refused(SecurityRefusal::NoSuchToken(id)))?;
     // Verify first, so that only the token's holder learns whether it is still valid.
-    if !asked.join.is_signed_by(&token.key) {
+    if !input.join.is_signed_by(&token.key) {
         return Err(JoinRefusal::ForgedToken(id));
     }
-    let token = TokenUse { id, at_unix_s: asked.now_unix_s };
+    let token = TokenUse { id, at_unix_s: input.now_unix_s };
     security.check_token(&token, &request.roles).map_err(refused)?;
     Ok(token)
 }

@@ -2,12 +2,11 @@
 
 use super::{
     admission::{Admission, AdmissionInput, decide},
-    member::ClusterMember,
     recent_admissions::RecentAdmissions,
     request::{JoinAccepted, JoinRefusal, SignedJoin, VerifiedJoin},
 };
 use crate::{
-    raft::{NotLeading, Proposed},
+    raft::{NotLeading, Proposed, RaftNode},
     rpc::CallError,
 };
 use lvs_base::clock::{BootClock, Clock};
@@ -17,12 +16,16 @@ use lvs_model::{
 };
 use lvs_transport::certificate::Certificate;
 use std::{sync::Arc, time::Duration};
-use tokio::time::{Instant, sleep};
+use tokio::{
+    sync::Mutex,
+    time::{Instant, sleep},
+};
 
 /// Timeout for getting a node admitted. The requester waits slightly longer.
 const ADMIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for the leader to take its turn, confirm its leadership and commit.
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(8);
+
 enum NotAdmitted {
     Refused(JoinRefusal),
     NotLeader(Option<NodeId>),
@@ -43,7 +46,23 @@ impl From<NotLeading> for NotAdmitted {
     }
 }
 
-impl ClusterMember {
+/// Admits nodes to the cluster. Clones share state.
+#[derive(Clone)]
+pub(super) struct Admitter {
+    raft: RaftNode,
+    recent_admissions: Arc<Mutex<RecentAdmissions>>,
+}
+
+impl Admitter {
+    pub(super) fn new(raft: RaftNode) -> Self {
+        Self { raft, recent_admissions: Arc::default() }
+    }
+
+    #[cfg(test)]
+    pub(super) async fn clear_recent_admissions(&self) {
+        *self.recent_admissions.lock().await = RecentAdmissions::default();
+    }
+
     /// Admits a node, locally if this node leads and otherwise through the leader.
     pub(super) async fn admit(
         &self,
@@ -66,10 +85,10 @@ impl ClusterMember {
                 }
             };
             let is_final = !matches!(refusal, JoinRefusal::NoQuorum(_));
-            if is_final || Instant::now() + self.raft().timing().election_max >= until {
+            if is_final || Instant::now() + self.raft.timing().election_max >= until {
                 return Err(refusal);
             }
-            sleep(self.raft().timing().pause).await;
+            sleep(self.raft.timing().pause).await;
         }
     }
 
@@ -81,7 +100,7 @@ impl ClusterMember {
         self.admit_here(&signed.verify()?, None).await.map_err(|error| match error {
             NotAdmitted::Refused(refusal) => refusal,
             NotAdmitted::NotLeader(_) => {
-                JoinRefusal::NoQuorum(format!("{} is no longer the leader", self.raft().id()))
+                JoinRefusal::NoQuorum(format!("{} is no longer the leader", self.raft.id()))
             }
         })
     }
@@ -92,15 +111,15 @@ impl ClusterMember {
         signed: &SignedJoin,
     ) -> Result<JoinAccepted, JoinRefusal> {
         let no_quorum = |why: String| Err(JoinRefusal::NoQuorum(why));
-        let Some(addr) = self.raft().address_of(leader) else {
+        let Some(addr) = self.raft.address_of(leader) else {
             return no_quorum(format!("leader {leader} has no known address"));
         };
-        if self.raft().published().borrow().state.security.authorities.issuing.is_none() {
+        if self.raft.published().borrow().state.security.authorities.issuing.is_none() {
             // With an external CA the leader needs the certificate, which only its owner can
             // present.
             return Err(JoinRefusal::AskLeader(addr));
         }
-        match self.raft().peers().call(Some(leader), addr, signed, FORWARD_TIMEOUT).await {
+        match self.raft.peers().call(Some(leader), addr, signed, FORWARD_TIMEOUT).await {
             Ok(joined) => joined,
             Err(CallError::Failed { reason: why, .. }) => no_quorum(why),
             Err(error) => no_quorum(error.to_string()),
@@ -114,8 +133,8 @@ impl ClusterMember {
     ) -> Result<JoinAccepted, NotAdmitted> {
         let request = join.request();
         // One request at a time, so that the second of two nodes with the same name sees the first.
-        let mut recent_admissions = self.recent_admissions().lock().await;
-        self.raft().confirm_leadership().await?;
+        let mut recent_admissions = self.recent_admissions.lock().await;
+        self.raft.proposer().confirm_leadership().await?;
         let id = match self.decide(join, certificate, &recent_admissions)? {
             Admission::AlreadyMember(id) => id,
             Admission::Commit(change) => {
@@ -125,8 +144,14 @@ impl ClusterMember {
             }
         };
         drop(recent_admissions);
-        tracing::info!(node = %request.name, %id, addr = %request.addr, version = ?request.version, "node joined");
-        Ok(accepted(&self.raft().published().borrow().state.clone(), id))
+        tracing::info!(
+            node = %request.name,
+            %id,
+            addr = %request.addr,
+            version = ?request.version,
+            "node joined"
+        );
+        Ok(accepted(&self.raft.published().borrow().state.clone(), id))
     }
 
     fn decide(
@@ -135,8 +160,8 @@ impl ClusterMember {
         certificate: Option<&Certificate>,
         recent_admissions: &RecentAdmissions,
     ) -> Result<Admission, JoinRefusal> {
-        let state = self.raft().published().borrow().state.clone();
-        let (live, liveness, now) = (self.raft().live(), self.raft().liveness(), BootClock.now());
+        let state = self.raft.published().borrow().state.clone();
+        let (live, liveness, now) = (self.raft.live(), self.raft.liveness(), BootClock.now());
         let is_reachable = |node: &NodeRecord| live.borrow().contains(&node.name);
         let is_awaited = |node: &NodeRecord| recent_admissions.contains(&node.name, &liveness, now);
         let now_unix_s = BootClock.unix_now().as_secs();
@@ -153,7 +178,7 @@ impl ClusterMember {
     async fn commit_join(&self, change: Command) -> Result<NodeId, NotAdmitted> {
         let no_quorum =
             |why: &str| Err(NotAdmitted::Refused(JoinRefusal::NoQuorum(why.to_owned())));
-        match self.raft().propose_here(change, self.raft().name()).await {
+        match self.raft.proposer().propose_here(change, self.raft.name()).await {
             Proposed::Done(applied) => match applied.result {
                 Ok(Some(id)) => Ok(id),
                 Ok(None) => no_quorum("no node ID was assigned"),

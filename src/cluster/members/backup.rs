@@ -53,7 +53,8 @@ struct Stored {
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
     #[error(
-        "is not a backup: `lvs-agent backup FILE` writes one, and a cluster file is for `lvs-agent apply`"
+        "is not a backup: `lvs-agent backup FILE` writes one, and a cluster file is for \
+         `lvs-agent apply`"
     )]
     NotABackup,
     #[error("does not match its checksum: it is incomplete or was changed, so use another copy")]

@@ -6,21 +6,23 @@
 //! use this one path.
 
 use super::{
-    member::ClusterMember,
     message::{CertifyRequest, FetchAuthorityKey},
     request::CertifyRefusal,
 };
-use crate::rpc::{BootstrapPeer, CallError, Peers};
+use crate::{
+    raft::RaftNode,
+    rpc::{BootstrapPeer, CallError, Peers},
+};
 use futures_util::future::join_all;
 use lvs_base::clock::{BootClock, Clock};
 use lvs_model::{Fingerprint, NodeId, NodeName, NodeRecord, PublicKey, state::ClusterState};
 use lvs_transport::{
     authority::{self, Authority, NodeSubject},
     certificate::Certificate,
-    io::files,
+    files,
     tls::{self, Credentials, Trust},
 };
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 use tokio::time::timeout;
 use zeroize::Zeroizing;
 
@@ -71,16 +73,27 @@ impl From<&BootstrapPeer> for DirectorAddress {
     }
 }
 
-impl ClusterMember {
+/// Signs certificates with the CA keys on this node, and obtains them from other directors.
+#[derive(Clone)]
+pub(super) struct Certifier {
+    raft: RaftNode,
+    data_dir: PathBuf,
+}
+
+impl Certifier {
+    pub(super) fn new(raft: RaftNode, data_dir: PathBuf) -> Self {
+        Self { raft, data_dir }
+    }
+
     /// Obtains a certificate chain (DER) for this node's key, signing locally if it has the issuing
     /// CA's key and otherwise asking a director. No valid certificate is needed.
     ///
-    /// The last argument lists trusted CAs that the lagging local state does not know yet. If there
+    /// `adopted` lists trusted CAs that the lagging local state does not know yet. If there
     /// are any, the node does not sign for itself, because it would use an outdated CA.
     ///
     /// # Errors
     /// No director can sign now. The caller retries.
-    pub async fn request_certificate(
+    pub(super) async fn request_certificate(
         &self,
         csr: Vec<u8>,
         adopted: &[Vec<u8>],
@@ -90,11 +103,11 @@ impl ClusterMember {
         {
             return Ok(chain);
         }
-        let state = self.raft().published().borrow().state.clone();
+        let state = self.raft.published().borrow().state.clone();
         let trusted: Vec<Vec<u8>> =
             state.security.authorities.trusted.values().chain(adopted).cloned().collect();
         let trusted = if trusted.is_empty() {
-            files::trusted(self.data_dir()).unwrap_or_default()
+            files::trusted(&self.data_dir).unwrap_or_default()
         } else {
             trusted
         };
@@ -120,7 +133,7 @@ impl ClusterMember {
             Credentials::new(None, Trust::Authorities(trusted.clone())).ok()?,
         );
         let (me, directory, request) =
-            (self.raft().id(), self.raft().directory(), CertifyRequest { csr });
+            (self.raft.id(), self.raft.directory(), CertifyRequest { csr });
         let former = self.other_directors(state).into_iter().map(|director| director.addr);
         let addresses = directory.unknown_callers(me).into_iter().chain(former);
         let responses =
@@ -138,11 +151,11 @@ impl ClusterMember {
     ///
     /// # Errors
     /// No reachable director has it, or this node is not a director.
-    pub async fn fetch_authority(
+    pub(super) async fn fetch_authority(
         &self,
         fingerprint: Fingerprint,
     ) -> Result<Zeroizing<Vec<u8>>, CertifyError> {
-        let state = self.raft().published().borrow().state.clone();
+        let state = self.raft.published().borrow().state.clone();
         let certificate = state
             .security
             .authorities
@@ -154,7 +167,7 @@ impl ClusterMember {
         for director in &directors {
             let request = FetchAuthorityKey(fingerprint);
             let response = self
-                .raft()
+                .raft
                 .peers()
                 .call(Some(director.id), director.addr, &request, DIRECTOR_TIMEOUT)
                 .await;
@@ -163,7 +176,7 @@ impl ClusterMember {
                     Ok(_) => return Ok(key),
                     Err(error) => error.to_string(),
                 },
-                Err(CallError::Failed { reason: why, .. }) => why,
+                Err(CallError::Failed { reason, .. }) => reason,
                 Err(error) => error.to_string(),
             };
             tried.push(format!("{}: {why}", director.name));
@@ -173,9 +186,15 @@ impl ClusterMember {
 
     /// Until the state has arrived, any bootstrap peer may be a director.
     fn other_directors(&self, state: &ClusterState) -> Vec<DirectorAddress> {
-        let me = self.raft().id();
+        let me = self.raft.id();
         if state.nodes.is_empty() {
-            return self.identity().bootstrap_peers.iter().map(DirectorAddress::from).collect();
+            return self
+                .raft
+                .directory()
+                .bootstrap_peers()
+                .iter()
+                .map(DirectorAddress::from)
+                .collect();
         }
         state.directors().filter(|node| node.id != me).map(DirectorAddress::from).collect()
     }
@@ -188,7 +207,7 @@ impl ClusterMember {
         let key = authority::requested_key(csr)
             .map_err(|error| CertifyRefusal::Request(error.to_string()))?;
         let authority = self.issuing_authority()?;
-        let mut published = self.raft().published();
+        let mut published = self.raft.published();
         let is_known = timeout(
             ADMISSION_TIMEOUT,
             published.wait_for(|now| now.state.nodes.values().any(|node| node.key == key)),
@@ -200,26 +219,32 @@ impl ClusterMember {
         let node =
             state.nodes.values().find(|node| node.key == key).ok_or(CertifyRefusal::NoMember)?;
         let subject = NodeSubject {
-            cluster_id: self.raft().cluster_id(),
+            cluster_id: self.raft.cluster_id(),
             name: &node.name,
             id: node.id,
             roles: &node.roles,
         };
         let signed = authority.sign_node(csr, &subject, BootClock.unix_now());
         let certificate = signed.map_err(|error| CertifyRefusal::Request(error.to_string()))?;
-        tracing::info!(node = %node.name, id = %node.id, certificate = %certificate.fingerprint, until_unix_s = certificate.not_after_unix_s, "certificate signed");
+        tracing::info!(
+            node = %node.name,
+            id = %node.id,
+            certificate = %certificate.fingerprint,
+            until_unix_s = certificate.not_after_unix_s,
+            "certificate signed"
+        );
         Ok(vec![certificate.der, authority.certificate().to_vec()])
     }
 
     fn issuing_authority(&self) -> Result<Authority, CertifyRefusal> {
-        let state = self.raft().published().borrow().state.clone();
+        let state = self.raft.published().borrow().state.clone();
         let authorities = &state.security.authorities;
         let uses_external_ca = !state.cluster_id.is_empty() && authorities.issuing.is_none();
         if uses_external_ca {
             return Err(CertifyRefusal::NotOurs);
         }
         let certificate = authorities.issuing.and_then(|issuing| authorities.trusted.get(&issuing));
-        match certificate.map(|certificate| files::authority(self.data_dir(), certificate)) {
+        match certificate.map(|certificate| files::authority(&self.data_dir, certificate)) {
             Some(Ok(Some(authority))) => Ok(authority),
             Some(Err(error)) => {
                 tracing::error!(%error, "the CA key cannot be used");
@@ -240,14 +265,14 @@ impl ClusterMember {
         &self,
         fingerprint: &Fingerprint,
     ) -> Result<Zeroizing<Vec<u8>>, String> {
-        let state = self.raft().published().borrow().state.clone();
+        let state = self.raft.published().borrow().state.clone();
         let certificate = state
             .security
             .authorities
             .trusted
             .get(fingerprint)
             .ok_or_else(|| format!("CA {fingerprint} is not trusted"))?;
-        match files::authority(self.data_dir(), certificate) {
+        match files::authority(&self.data_dir, certificate) {
             Ok(Some(authority)) => Ok(authority.pkcs8()),
             Ok(None) => Err(format!("this node does not have the key of CA {fingerprint}")),
             Err(error) => Err(error.to_string()),
@@ -278,15 +303,14 @@ pub(super) async fn ask_directors(
                 Ok(Ok(chain)) => match verify_issued(&chain, key, &trusted) {
                     Ok(certificate) => return Ok((chain, certificate)),
                     Err(why) => {
-                        let untrusted_issuer = untrusted_issuer(&chain, &trusted);
+                        let issuer = untrusted_issuer(&chain, &trusted);
                         untrusted = untrusted
-                            .or(untrusted_issuer
-                                .map(|authority| (director.name.clone(), authority)));
+                            .or(issuer.map(|authority| (director.name.clone(), authority)));
                         why
                     }
                 },
                 Ok(Err(refusal)) => refusal.to_string(),
-                Err(CallError::Failed { reason: why, .. }) => why,
+                Err(CallError::Failed { reason, .. }) => reason,
                 Err(error) => error.to_string(),
             };
         tried.push(format!("{}: {why}", director.name));

@@ -7,7 +7,7 @@ use super::message::Locate;
 use crate::{raft::RaftNode, rpc::Peers};
 use lvs_base::io::durable::{self, FileIoError};
 use lvs_model::{NodeName, config::AgentConfig};
-use lvs_transport::{certificate::Subject, io::files, tls::Credentials};
+use lvs_transport::{certificate::Subject, files, tls::Credentials};
 use std::{
     net::SocketAddr,
     path::{Path, PathBuf},
@@ -21,7 +21,10 @@ const MAX_FILE_BYTES: u64 = 128;
 #[derive(Debug, thiserror::Error)]
 pub enum CloneError {
     #[error(
-        "this machine is a clone of {name}, which was found running at {original}. To make it a separate node: stop the agent, empty {}, set another `node` in agent.toml, start the agent and run `lvs-agent join`. To replace the original: shut the original down, then delete {}",
+        "this machine is a clone of {name}, which was found running at {original}. To make it a \
+         separate node: stop the agent, empty {}, set another `node` in agent.toml, start the \
+         agent and run `lvs-agent join`. To replace the original: shut the original down, then \
+         delete {}",
         data_dir.display(),
         data_dir.join(files::CLONE_MARKER).display()
     )]

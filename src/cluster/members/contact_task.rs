@@ -2,8 +2,10 @@
 //! wait for handshakes. A node without a leader contacts other members, which reveals whether it
 //! was removed or is no longer trusted.
 
-use super::member::ClusterMember;
-use crate::rpc::{CallError, GreetingPurpose};
+use crate::{
+    raft::RaftNode,
+    rpc::{CallError, GreetingPurpose},
+};
 use lvs_model::NodeId;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -24,8 +26,7 @@ const UNTRUSTED_BACKOFF_POLLS: u32 = 10;
 const MEMBERS_PER_POLL: usize = 3;
 
 /// Runs until `shutdown`. Goes idle once this node's removal is confirmed.
-pub async fn run(member: ClusterMember, shutdown: CancellationToken) {
-    let node = member.raft();
+pub async fn run(node: RaftNode, shutdown: CancellationToken) {
     let (mut turn, mut leaderless) = (0, 0);
     let mut seen = node.view();
     let mut voters = BTreeSet::new();
@@ -58,9 +59,9 @@ pub async fn run(member: ClusterMember, shutdown: CancellationToken) {
         }
         let targets = if is_lost {
             turn += MEMBERS_PER_POLL;
-            next_batch(others(&member), turn)
+            next_batch(others(&node), turn)
         } else if view.voters.contains(&node.id()) {
-            others(&member).into_iter().filter(|(id, _)| view.voters.contains(id)).collect()
+            others(&node).into_iter().filter(|(id, _)| view.voters.contains(id)).collect()
         } else {
             Vec::new()
         };
@@ -72,7 +73,7 @@ pub async fn run(member: ClusterMember, shutdown: CancellationToken) {
                 greeted = node.peers().greet(id, addr, greeting(&view.voters, node.id(), id, is_lost)) => trust.record(id, &greeted),
             }
         }
-        node.peers().set_untrusted(trust.untrusted_reason(&others(&member)));
+        node.peers().set_untrusted(trust.untrusted_reason(&others(&node)));
     }
 }
 
@@ -135,11 +136,9 @@ fn next_batch(members: Vec<(NodeId, SocketAddr)>, turn: usize) -> Vec<(NodeId, S
     members.iter().cycle().skip(from).take(MEMBERS_PER_POLL.min(members.len())).copied().collect()
 }
 
-fn others(member: &ClusterMember) -> Vec<(NodeId, SocketAddr)> {
-    let node = member.raft();
+fn others(node: &RaftNode) -> Vec<(NodeId, SocketAddr)> {
     let state = node.published().borrow().state.clone();
-    let peer_addrs =
-        member.identity().bootstrap_peers.iter().map(|peer_addrs| (peer_addrs.id, peer_addrs.addr));
+    let peer_addrs = node.directory().bootstrap_peers().iter().map(|peer| (peer.id, peer.addr));
     let members: Vec<_> = if state.nodes.is_empty() {
         peer_addrs.collect()
     } else {

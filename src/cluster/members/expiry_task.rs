@@ -25,9 +25,15 @@ async fn expire(raft: &RaftNode) {
         let now = state.borrow().clone();
         for name in expired(&now, &raft.unreachable_for()) {
             if raft.is_leader_with_quorum() && raft.unreachable_for().contains_key(&name) {
-                let outcome =
-                    raft.propose_here(Command::ServerExpired(name.clone()), raft.name()).await;
-                tracing::info!(node = %name, ?outcome, "removing a real server that has been unreachable too long");
+                let outcome = raft
+                    .proposer()
+                    .propose_here(Command::ServerExpired(name.clone()), raft.name())
+                    .await;
+                tracing::info!(
+                    node = %name,
+                    ?outcome,
+                    "removing a real server that has been unreachable too long"
+                );
             }
         }
     }

@@ -1,22 +1,39 @@
 //! A member's RPC handler: serves join, certificate and CA key requests, and routes all others.
 
 use super::{
-    member::ClusterMember,
+    admit::Admitter,
+    certify::Certifier,
+    locate::handle_locate,
     message::{CertifyRequest, FetchAuthorityKey, Locate},
     request::{CertifyRefusal, JoinAccepted, JoinRefusal, SignedJoin},
 };
-use crate::rpc::{
-    Caller, ClientIdentity, Method, PeerStatus, RpcHandler, RpcRequest, RpcResponse, VotingPeer,
-    receive_bulk_message,
+use crate::{
+    raft::{RaftNode, RaftServer},
+    rpc::{
+        Caller, ClientIdentity, Method, PeerStatus, RequestInbox, RpcHandler, RpcRequest,
+        RpcResponse, VotingPeer, receive_bulk_message,
+    },
 };
 use futures_util::{FutureExt, future::BoxFuture};
 use lvs_model::NodeId;
-use lvs_transport::certificate::Certificate;
-use std::time::Duration;
+use lvs_transport::{bulk_message::BulkInbox, certificate::Certificate};
+use std::{net::SocketAddr, time::Duration};
 
-impl RpcHandler for ClusterMember {
+/// Routes each request to the part of the member that serves it.
+pub(super) struct MemberHandler {
+    pub raft: RaftNode,
+    pub raft_server: RaftServer,
+    pub admitter: Admitter,
+    pub certifier: Certifier,
+    /// This node's listen address.
+    pub addr: SocketAddr,
+    pub bulk_inbox: BulkInbox,
+    pub request_inbox: RequestInbox,
+}
+
+impl RpcHandler for MemberHandler {
     fn voters(&self) -> Vec<VotingPeer> {
-        self.raft().voters()
+        self.raft.voters()
     }
 
     fn handle<'a>(&'a self, caller: &'a Caller, request: RpcRequest) -> BoxFuture<'a, RpcResponse> {
@@ -35,7 +52,7 @@ impl RpcHandler for ClusterMember {
     }
 }
 
-impl ClusterMember {
+impl MemberHandler {
     async fn handle_non_member(
         &self,
         caller: &Caller,
@@ -46,12 +63,12 @@ impl ClusterMember {
             Method::Join => {
                 let signed = request.decode()?;
                 Ok(RpcResponse::encode::<SignedJoin>(
-                    &admit(self, caller, certificate, signed).await,
+                    &self.admit(caller, certificate, signed).await,
                 ))
             }
             Method::Certify => {
                 let CertifyRequest { csr } = request.decode()?;
-                Ok(RpcResponse::encode::<CertifyRequest>(&certify(self, caller, &csr).await))
+                Ok(RpcResponse::encode::<CertifyRequest>(&self.certify(caller, &csr).await))
             }
             Method::Raft
             | Method::Propose
@@ -75,20 +92,22 @@ impl ClusterMember {
         certificate: &Certificate,
         request: &RpcRequest,
     ) -> Result<RpcResponse, RpcResponse> {
-        let status = self.raft().directory().status(certificate, id);
-        if let Some(reply) = self.raft().handle_request((id, certificate), &status, request).await {
+        let status = self.raft.directory().status(certificate, id);
+        if let Some(reply) =
+            self.raft_server.handle_request((id, certificate), &status, request).await
+        {
             return Ok(reply);
         }
-        let status = status.map_err(|refusal| self.raft().refusal_response(id, refusal))?;
+        let status = status.map_err(|refusal| self.raft_server.refusal_response(id, refusal))?;
         match request.method {
             // Forwarded by a member, so it is not forwarded again.
             Method::Join => {
                 let signed: SignedJoin = request.decode()?;
-                Ok(RpcResponse::encode::<SignedJoin>(&self.admit_forwarded(signed).await))
+                Ok(RpcResponse::encode::<SignedJoin>(&self.admitter.admit_forwarded(signed).await))
             }
             Method::Certify => {
                 let CertifyRequest { csr } = request.decode()?;
-                Ok(RpcResponse::encode::<CertifyRequest>(&self.certify(&csr).await))
+                Ok(RpcResponse::encode::<CertifyRequest>(&self.certifier.certify(&csr).await))
             }
             Method::AuthorityKey => {
                 let key_request: FetchAuthorityKey = request.decode()?;
@@ -96,15 +115,18 @@ impl ClusterMember {
                     self.export_authority_key(&status, &key_request),
                 ))
             }
-            Method::Locate => {
-                Ok(RpcResponse::encode::<Locate>(&self.handle_locate(id, request.decode()?)))
-            }
-            Method::BulkMessage => receive_bulk_message(self.bulk_inbox(), id, request),
-            Method::Machine => Ok(self.request_inbox().submit(request.clone()).await),
+            Method::Locate => Ok(RpcResponse::encode::<Locate>(&handle_locate(
+                &self.raft,
+                self.addr,
+                id,
+                request.decode()?,
+            ))),
+            Method::BulkMessage => receive_bulk_message(&self.bulk_inbox, id, request),
+            Method::Machine => Ok(self.request_inbox.submit(request.clone()).await),
             Method::SwitchOver | Method::ZeroCounters | Method::Handover
                 if matches!(status, PeerStatus::Member { director: true, .. }) =>
             {
-                Ok(self.request_inbox().submit(request.clone()).await)
+                Ok(self.request_inbox.submit(request.clone()).await)
             }
             Method::SwitchOver | Method::Handover => {
                 Err(RpcResponse::Failed("only directors may move VIPs".to_owned()))
@@ -127,49 +149,49 @@ impl ClusterMember {
             return Err("only directors may fetch the CA key".to_owned());
         };
         tracing::info!(node = %record.name, %authority, "sent the CA key to a director");
-        self.authority_key(authority)
+        self.certifier.authority_key(authority)
     }
-}
 
-async fn admit(
-    member: &ClusterMember,
-    caller: &Caller,
-    certificate: Option<&Certificate>,
-    signed: SignedJoin,
-) -> Result<JoinAccepted, JoinRefusal> {
-    if let Some(wait) = caller.limits.retry_after(caller.from.ip()) {
-        return Err(JoinRefusal::TooOften { wait_s: rounded_up(wait) });
+    async fn admit(
+        &self,
+        caller: &Caller,
+        certificate: Option<&Certificate>,
+        signed: SignedJoin,
+    ) -> Result<JoinAccepted, JoinRefusal> {
+        if let Some(wait) = caller.limits.retry_after(caller.from.ip()) {
+            return Err(JoinRefusal::TooOften { wait_s: rounded_up(wait) });
+        }
+        let (name, admitted) = match signed.verify() {
+            Ok(join) => {
+                (Some(join.request().name.clone()), self.admitter.admit(&join, certificate).await)
+            }
+            Err(refusal) => (None, Err(refusal)),
+        };
+        let refused = admitted.as_ref().err().filter(|refusal| !refusal.is_transient());
+        if let Some(reason) = refused.filter(|_| caller.limits.record_failure(caller.from.ip())) {
+            let node = name.as_ref().map_or("(unverified)", |name| name.as_str());
+            tracing::warn!(node, from = %caller.from, %reason, "join request rejected");
+        }
+        admitted
     }
-    let (name, admitted) = match signed.verify() {
-        Ok(join) => (Some(join.request().name.clone()), member.admit(&join, certificate).await),
-        Err(refusal) => (None, Err(refusal)),
-    };
-    let refused = admitted.as_ref().err().filter(|refusal| !refusal.is_transient());
-    if let Some(reason) = refused.filter(|_| caller.limits.record_failure(caller.from.ip())) {
-        let node = name.as_ref().map_or("(unverified)", |name| name.as_str());
-        tracing::warn!(node, from = %caller.from, %reason, "join request rejected");
-    }
-    admitted
-}
 
-async fn certify(
-    member: &ClusterMember,
-    caller: &Caller,
-    csr: &[u8],
-) -> Result<Vec<Vec<u8>>, CertifyRefusal> {
-    // Exempt members from the rate limit: one with an untrusted certificate fails every connection,
-    // and needs this request to recover.
-    let is_member_address = member.raft().directory().is_member_address(caller.from.ip());
-    if let Some(wait) = caller.limits.retry_after(caller.from.ip()).filter(|_| !is_member_address) {
-        return Err(CertifyRefusal::TooOften { wait_s: rounded_up(wait) });
+    async fn certify(&self, caller: &Caller, csr: &[u8]) -> Result<Vec<Vec<u8>>, CertifyRefusal> {
+        // Exempt members from the rate limit: one with an untrusted certificate fails every
+        // connection, and needs this request to recover.
+        let is_member_address = self.raft.directory().is_member_address(caller.from.ip());
+        if let Some(wait) =
+            caller.limits.retry_after(caller.from.ip()).filter(|_| !is_member_address)
+        {
+            return Err(CertifyRefusal::TooOften { wait_s: rounded_up(wait) });
+        }
+        let certified = self.certifier.certify(csr).await;
+        if let Err(reason @ (CertifyRefusal::NoMember | CertifyRefusal::Request(_))) = &certified
+            && caller.limits.record_failure(caller.from.ip())
+        {
+            tracing::warn!(from = %caller.from, %reason, "certificate request rejected");
+        }
+        certified
     }
-    let certified = member.certify(csr).await;
-    if let Err(reason @ (CertifyRefusal::NoMember | CertifyRefusal::Request(_))) = &certified
-        && caller.limits.record_failure(caller.from.ip())
-    {
-        tracing::warn!(from = %caller.from, %reason, "certificate request rejected");
-    }
-    certified
 }
 
 fn rounded_up(wait: Duration) -> u64 {

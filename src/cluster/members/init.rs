@@ -15,7 +15,7 @@ use lvs_model::{
 };
 use lvs_transport::{
     authority::{self, Authority, AuthorityError, NodeSubject},
-    io::files::{self, FileError},
+    files::{self, FileError},
     node_key::NodeKey,
     token::JoinToken,
 };
@@ -62,11 +62,14 @@ pub struct FoundedCluster {
 #[derive(Debug, thiserror::Error)]
 pub enum InitError {
     /// The node already belongs to a cluster.
-    #[error("this node is {id} of cluster {cluster_id} already: move {} away to create another cluster", data_dir.display())]
+    #[error("this node is {id} of cluster {cluster_id} already: move {} away to create another \
+             cluster", data_dir.display())]
     Member { data_dir: PathBuf, cluster_id: String, id: NodeId },
     /// The founder must be a director, or no member would have the CA key.
     #[error(
-        "{name} is not a director: agent.toml has `roles = [{}]`, and a cluster without a director cannot be changed or admit nodes; run `lvs-agent init` on a director, or add \"director\" to `roles` in agent.toml, restart the agent and try again",
+        "{name} is not a director: agent.toml has `roles = [{}]`, and a cluster without a \
+         director cannot be changed or admit nodes; run `lvs-agent init` on a director, or add \
+         \"director\" to `roles` in agent.toml, restart the agent and try again",
         quoted(roles)
     )]
     NoDirector { name: NodeName, roles: Roles },

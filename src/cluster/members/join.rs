@@ -16,8 +16,8 @@ use lvs_model::{Fingerprint, NodeName, NodeRecord, Roles, TimingProfile, ZoneNam
 use lvs_transport::{
     authority::{self, AuthorityError, NodeSubject},
     certificate::Subject,
+    files::{self, FileError},
     fingerprint::fingerprint,
-    io::files::{self, FileError},
     node_key::NodeKey,
     tls::{Credentials, TlsError, Trust},
     token::JoinToken,
@@ -53,7 +53,8 @@ pub enum JoinError {
     NoSeed,
     /// The node has neither a token nor a trusted CA, so it cannot authenticate the cluster.
     #[error(
-        "a new node needs a token: run `lvs-agent token create` on a director, then `lvs-agent join SEED --token T` here; with an external CA, set `[tls]` in agent.toml instead"
+        "a new node needs a token: run `lvs-agent token create` on a director, then `lvs-agent \
+         join SEED --token T` here; with an external CA, set `[tls]` in agent.toml instead"
     )]
     NoToken,
     #[error("no seed answered: {}; {UNREACHABLE_HINT}", TriedSeeds(tried))]
@@ -63,7 +64,8 @@ pub enum JoinError {
     },
     /// Some seeds responded but cannot admit nodes now.
     #[error(
-        "no seed can admit this node now: {}; try again when the cluster has a leader (`lvs-agent status` on a member)",
+        "no seed can admit this node now: {}; try again when the cluster has a leader \
+         (`lvs-agent status` on a member)",
         TriedSeeds(tried)
     )]
     Unavailable {
@@ -71,7 +73,12 @@ pub enum JoinError {
         tried: Vec<(SocketAddr, String)>,
     },
     /// The seeds are not in the token's cluster, or have replaced the CA that this node trusts.
-    #[error("no seed presented the CA of the cluster that {}: {}; {}", if *with_token { "the token is for" } else { "this node was in" }, TriedSeeds(tried), untrusted_hint(*with_token))]
+    #[error(
+        "no seed presented the CA of the cluster that {}: {}; {}",
+        if *with_token { "the token is for" } else { "this node was in" },
+        TriedSeeds(tried),
+        untrusted_hint(*with_token)
+    )]
     Untrusted {
         /// The expected CA came from a token.
         with_token: bool,
@@ -86,10 +93,14 @@ pub enum JoinError {
     NoCertificate { why: CertifyError },
     /// The certificate contradicts the seed's response, so one of them is false.
     #[error(
-        "the response of {seed} contradicts the certificate that a director signed: {what}; use another seed, and investigate {seed}"
+        "the response of {seed} contradicts the certificate that a director signed: {what}; use \
+         another seed, and investigate {seed}"
     )]
     Contradiction { seed: SocketAddr, what: String },
-    #[error("cannot create the data directory {}: check `data_dir` in agent.toml and its permissions", data_dir.display())]
+    #[error(
+        "cannot create the data directory {}: check `data_dir` in agent.toml and its permissions",
+        data_dir.display()
+    )]
     DataDir {
         data_dir: PathBuf,
         #[source]
@@ -109,15 +120,21 @@ pub enum JoinError {
 }
 
 /// Printed when no seed is reachable.
-pub const UNREACHABLE_HINT: &str = "check that an agent is running there, and that the firewall allows TCP and UDP between the nodes on that port and the next (7400 and 7401)";
+pub const UNREACHABLE_HINT: &str = "check that an agent is running there, and that the firewall \
+                                    allows TCP and UDP between the nodes on that port and the \
+                                    next (7400 and 7401)";
 
 fn certificate_hint(why: &CertifyError) -> &'static str {
     match why {
         CertifyError::Untrusted { .. } => {
-            "the cluster's CA was or is being replaced: create a new token with `lvs-agent token create` on a director, and run `lvs-agent join SEED --token T` with it"
+            "the cluster's CA was or is being replaced: create a new token with `lvs-agent token \
+             create` on a director, and run `lvs-agent join SEED --token T` with it"
         }
         CertifyError::NoDirector => {
-            "if this node was the cluster's only director, run `lvs-agent recover --from FILE` here with a backup, or copy node.key, trusted.crt and ca-*.key from its old disk into the data directory and run `lvs-agent join SEED` again; without the CA key, no certificates can be issued for this cluster"
+            "if this node was the cluster's only director, run `lvs-agent recover --from FILE` \
+             here with a backup, or copy node.key, trusted.crt and ca-*.key from its old disk \
+             into the data directory and run `lvs-agent join SEED` again; without the CA key, no \
+             certificates can be issued for this cluster"
         }
         CertifyError::NoAuthority | CertifyError::Tls(_) | CertifyError::AllFailed(_) => {
             "run the same `lvs-agent join` again"
@@ -140,7 +157,8 @@ fn untrusted_hint(with_token: bool) -> &'static str {
     if with_token {
         "create a token on a director of the cluster to join (`ca rotate` invalidates older tokens)"
     } else {
-        "if its CA was replaced while this node was offline, run `lvs-agent token create` on a director, then `lvs-agent join SEED --token T` here"
+        "if its CA was replaced while this node was offline, run `lvs-agent token create` on a \
+         director, then `lvs-agent join SEED --token T` here"
     }
 }
 
@@ -300,7 +318,7 @@ impl JoinAttempt<'_> {
                     refusal.to_string()
                 }
                 Ok(Err(refusal)) => return Err(JoinError::Refused { seed, refusal }),
-                Err(CallError::Failed { reason: why, .. }) => why,
+                Err(CallError::Failed { reason, .. }) => reason,
                 Err(CallError::Refused {
                     refusal: refusal @ HelloRefusal::WrongVersion { .. },
                     ..

@@ -14,7 +14,7 @@ pub fn key_inventory(state: &ClusterState, view: &ClusterView) -> BTreeMap<NodeN
         view.nodes.iter().filter(|(name, node)| node.live && state.nodes.contains_key(*name));
     live.map(|(name, node)| {
         let reported =
-            node.info.as_ref().map(|facts| facts.key_inventory.clone()).unwrap_or_default();
+            node.info.as_ref().map(|info| info.key_inventory.clone()).unwrap_or_default();
         let gossip::KeyInventory { keys, authorities, issuer, signs, .. } = reported;
         (name.clone(), KeyInventory { keys, authorities, issuer, signs })
     })

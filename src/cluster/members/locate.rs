@@ -2,10 +2,7 @@
 //!
 //! A member is trusted only about its own address. Addresses that it relays are just hints to call.
 
-use super::{
-    member::ClusterMember,
-    message::{Locate, LocateResponse},
-};
+use super::message::{Locate, LocateResponse};
 use crate::{
     raft::RaftNode,
     rpc::{PeerStatus, is_plausible},
@@ -18,20 +15,22 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 /// Addresses called per round by a member that has moved. Others call two.
 const PER_ROUND: usize = 16;
 
-impl ClusterMember {
-    /// Handles a request from member `from`.
-    pub(super) fn handle_locate(&self, from: NodeId, Locate { addr }: Locate) -> LocateResponse {
-        let raft = self.raft();
-        accept_address(raft, from, addr);
-        let view = raft.view().borrow().clone();
-        let moved_voters =
-            raft.directory().moved().into_iter().filter(|(id, _)| view.voters.contains(id));
-        LocateResponse {
-            node: raft.id(),
-            addr: self.addr(),
-            moved_voters: moved_voters.map(|(_, addr)| addr).collect(),
-            recorded: recorded(raft, from).filter(|_| view.quorum),
-        }
+/// Handles a request from member `from`.
+pub(super) fn handle_locate(
+    raft: &RaftNode,
+    own_addr: SocketAddr,
+    from: NodeId,
+    Locate { addr }: Locate,
+) -> LocateResponse {
+    accept_address(raft, from, addr);
+    let view = raft.view().borrow().clone();
+    let moved_voters =
+        raft.directory().moved().into_iter().filter(|(id, _)| view.voters.contains(id));
+    LocateResponse {
+        node: raft.id(),
+        addr: own_addr,
+        moved_voters: moved_voters.map(|(_, addr)| addr).collect(),
+        recorded: recorded(raft, from).filter(|_| view.quorum),
     }
 }
 

@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use zeroize::Zeroizing;
 
 impl Rpc for SignedJoin {
-    const TOPIC: Method = Method::Join;
+    const METHOD: Method = Method::Join;
     type Response = Result<JoinAccepted, JoinRefusal>;
 }
 
@@ -20,7 +20,7 @@ pub struct CertifyRequest {
 }
 
 impl Rpc for CertifyRequest {
-    const TOPIC: Method = Method::Certify;
+    const METHOD: Method = Method::Certify;
     /// The certificate (DER), followed by the CA's.
     type Response = Result<Vec<Vec<u8>>, CertifyRefusal>;
 }
@@ -30,7 +30,7 @@ impl Rpc for CertifyRequest {
 pub struct FetchAuthorityKey(pub Fingerprint);
 
 impl Rpc for FetchAuthorityKey {
-    const TOPIC: Method = Method::AuthorityKey;
+    const METHOD: Method = Method::AuthorityKey;
     /// PKCS#8.
     type Response = Zeroizing<Vec<u8>>;
 }
@@ -43,7 +43,7 @@ pub struct Locate {
 }
 
 impl Rpc for Locate {
-    const TOPIC: Method = Method::Locate;
+    const METHOD: Method = Method::Locate;
     type Response = LocateResponse;
 }
 

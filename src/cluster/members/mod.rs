@@ -1,8 +1,14 @@
 //! Cluster membership: founding, joining, certificates, key rotation, address changes, leaving,
 //! backup and recovery.
 //!
-//! [`init`] founds a cluster and [`join`] requests admission to one. [`ClusterMember`] is a running
-//! member, and serves other nodes' join and certificate requests.
+//! - `init` founds a cluster and `join` requests admission to one, with the types in `request`.
+//! - `member` has [`ClusterMember`], a running member. Its `handler` routes other nodes' requests
+//!   to `admit` (which applies the rules in `admission`), `certify` and `locate`.
+//! - `renewal_task` and `rotation_task` replace certificates and keys. `rejoin` catches up after a
+//!   missed CA rotation.
+//! - `address_task` and `clone_check` handle moved and cloned machines. `contact_task` notices that
+//!   this node was removed, and `expiry_task` removes unreachable real servers.
+//! - `backup`, `recovery_plan` and `recover` rebuild a cluster that has lost its quorum.
 
 pub mod address_task;
 mod admission;
@@ -17,7 +23,7 @@ mod init;
 mod io;
 mod join;
 mod join_settings;
-pub mod key_inventory;
+mod key_inventory;
 mod locate;
 mod member;
 mod message;
@@ -28,7 +34,7 @@ mod rejoin;
 mod removal_check;
 mod renewal;
 pub mod renewal_task;
-pub mod request;
+mod request;
 pub mod rotation_task;
 
 pub use backup::{Backup, MAX_BACKUP_BYTES};
@@ -38,11 +44,15 @@ pub use init::{FoundedCluster, InitError, InitSettings, init};
 pub use io::identity::{IdentityError, NodeIdentity};
 pub use join::{JoinError, JoinSettings, UNREACHABLE_HINT, join};
 pub use join_settings::{external_credentials, gossip_seeds, join_settings};
+pub use key_inventory::key_inventory;
 pub use member::{ClusterMember, MemberSettings, MemberStartError};
-#[cfg(any(test, feature = "testing"))]
-pub use message::Locate;
-pub use message::{CertifyRequest, FetchAuthorityKey};
 pub use recover::{RecoverError, Recovery};
 pub use rejoin::RejoinError;
 pub use removal_check::RemovalCheck;
 pub use request::{JoinAccepted, JoinRefusal, JoinRequest, SignedJoin};
+
+#[cfg(any(test, feature = "testing"))]
+pub use {
+    message::{CertifyRequest, FetchAuthorityKey, Locate},
+    request::MAX_JOIN_REQUEST_BYTES,
+};

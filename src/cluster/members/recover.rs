@@ -22,7 +22,7 @@ use lvs_model::{
 };
 use lvs_transport::{
     authority::{self, Authority, AuthorityError, NodeSubject},
-    io::files::{self, FileError},
+    files::{self, FileError},
     tls::{Credentials, Trust},
 };
 use std::{io, net::SocketAddr, time::Duration};
@@ -35,14 +35,16 @@ pub enum RecoverError {
     #[error(transparent)]
     Refused(#[from] RecoveryRefusal),
     #[error(
-        "director {name} of this cluster is alive at {addr}: run `lvs-agent recover` there if it has no quorum, then `lvs-agent join` here with a token"
+        "director {name} of this cluster is alive at {addr}: run `lvs-agent recover` there if it \
+         has no quorum, then `lvs-agent join` here with a token"
     )]
     DirectorAlive { name: NodeName, addr: SocketAddr },
     /// agent.toml and the cluster disagree about who issues certificates, or `[tls]` is unusable.
     #[error("{0}")]
     Tls(String),
     #[error(
-        "neither this node nor the backup has the key of the cluster's CA: use a backup that was made on another director"
+        "neither this node nor the backup has the key of the cluster's CA: use a backup that was \
+         made on another director"
     )]
     NoAuthorityKey,
     #[error("cannot create the data directory")]

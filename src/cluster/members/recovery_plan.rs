@@ -20,16 +20,19 @@ pub enum RecoveryRefusal {
     #[error("this node has no usable copy of the cluster's state: pass a backup with --from FILE")]
     NoState,
     #[error(
-        "{0} is not a director: run this on a director, or with --from FILE on a machine whose agent.toml has that role"
+        "{0} is not a director: run this on a director, or with --from FILE on a machine whose \
+         agent.toml has that role"
     )]
     NoDirector(NodeName),
     #[error(
-        "the backup belongs to cluster {theirs}, but this node is in {ours}: run `lvs-agent leave --force` here first, or use another backup"
+        "the backup belongs to cluster {theirs}, but this node is in {ours}: run `lvs-agent \
+         leave --force` here first, or use another backup"
     )]
     OtherCluster { theirs: String, ours: String },
     /// With an external CA, survivors would reject a name that they do not know.
     #[error(
-        "with an external CA, this node must take the name of a lost member: set `node` in agent.toml and install a certificate for that name"
+        "with an external CA, this node must take the name of a lost member: set `node` in \
+         agent.toml and install a certificate for that name"
     )]
     UnknownName,
     /// The state rejects this node as a member.

@@ -2,16 +2,17 @@
 //! the new CA, and the member's registered key authenticates it to a director. It keeps its data,
 //! and no leader is needed, since it may be the missing vote.
 
-use super::{
-    certify::verify_issued, member::ClusterMember, message::CertifyRequest, request::CertifyRefusal,
+use super::{certify::verify_issued, message::CertifyRequest, request::CertifyRefusal};
+use crate::{
+    raft::RaftNode,
+    rpc::{CallError, Peers},
 };
-use crate::rpc::{CallError, Peers};
 use lvs_model::{NodeId, NodeName, PublicKey, Role};
 use lvs_transport::{
     authority,
     certificate::{Certificate, Subject},
+    files::{self, FileError},
     fingerprint::fingerprint,
-    io::files::{self, FileError},
     tls::{Credentials, TlsError, Trust},
     token::JoinToken,
 };
@@ -19,6 +20,7 @@ use std::{
     collections::{BTreeSet, VecDeque},
     io::ErrorKind,
     net::SocketAddr,
+    path::Path,
     time::Duration,
 };
 use tokio::time::sleep;
@@ -34,20 +36,26 @@ const MAX_WAITS: u32 = 5;
 pub enum RejoinError {
     /// The token's cluster does not know this node's key.
     #[error(
-        "this node is in cluster {ours}, but the token's cluster has no member with this node's key: if that is another cluster, run `lvs-agent leave` here; if it is the same one and has removed this node or was recreated, run `lvs-agent leave --force`; then repeat the `lvs-agent join`"
+        "this node is in cluster {ours}, but the token's cluster has no member with this node's \
+         key: if that is another cluster, run `lvs-agent leave` here; if it is the same one and \
+         has removed this node or was recreated, run `lvs-agent leave --force`; then repeat the \
+         `lvs-agent join`"
     )]
     NoMember { ours: String },
     /// The token belongs to another cluster.
     #[error(
-        "the token is for cluster {theirs}, but this node is in {ours}: to switch, first run `lvs-agent leave` here, or `lvs-agent leave --force` if {ours} no longer exists"
+        "the token is for cluster {theirs}, but this node is in {ours}: to switch, first run \
+         `lvs-agent leave` here, or `lvs-agent leave --force` if {ours} no longer exists"
     )]
     OtherCluster { theirs: String, ours: String },
     #[error(
-        "the cluster's CA was replaced after the token was created: create another with `lvs-agent token create` on a director"
+        "the cluster's CA was replaced after the token was created: create another with \
+         `lvs-agent token create` on a director"
     )]
     OldToken,
     #[error(
-        "no director signed a certificate for this node: {0}; use a director as SEED, and create the token on it"
+        "no director signed a certificate for this node: {0}; use a director as SEED, and create \
+         the token on it"
     )]
     AllFailed(String),
     #[error(transparent)]
@@ -65,99 +73,92 @@ enum RejoinOutcome {
     Failed(String),
 }
 
-impl ClusterMember {
-    /// Obtains a certificate from any director of the token's cluster, starting with `seeds`.
-    /// Returns it followed by the token's CA (DER). Writes nothing.
-    pub async fn rejoin(
-        &self,
-        seeds: &[SocketAddr],
-        token: &JoinToken,
-    ) -> Result<Vec<Vec<u8>>, RejoinError> {
-        let key = files::node_key(self.data_dir())?;
-        let peers = Peers::for_non_member(Credentials::new(None, Trust::Pinned(token.pin()))?);
-        let csr = authority::request(&key);
-        let mut queue: VecDeque<SocketAddr> = seeds.iter().copied().collect();
-        let mut asked: BTreeSet<SocketAddr> = BTreeSet::new();
-        let (mut tried, mut is_no_member, mut waits) = (Vec::new(), false, 0);
-        while let Some(addr) = queue.pop_front() {
-            let why = match request_from(&peers, addr, &csr).await {
-                RejoinOutcome::Chain(chain) => return self.check(chain, key.public(), token),
-                RejoinOutcome::Wait(pause) if waits < MAX_WAITS => {
-                    waits += 1;
-                    sleep(pause).await;
-                    queue.push_front(addr);
-                    continue;
-                }
-                RejoinOutcome::Wait(pause) => format!("rate limited for {} s", pause.as_secs()),
-                RejoinOutcome::Redirect(names) => {
-                    asked.insert(addr);
-                    queue.extend(
-                        self.addresses_of(&names).into_iter().filter(|at| asked.insert(*at)),
-                    );
-                    "it is not a director with the CA key".to_owned()
-                }
-                RejoinOutcome::NoMember => {
-                    // A director with a stale state may also respond this way.
-                    is_no_member = true;
-                    "it does not know this member".to_owned()
-                }
-                RejoinOutcome::Failed(why) => why,
-            };
-            tried.push(format!("{addr}: {why}"));
-        }
-        let ours = self.raft().cluster_id().to_owned();
-        Err(if is_no_member {
-            RejoinError::NoMember { ours }
-        } else {
-            RejoinError::AllFailed(tried.join("; "))
-        })
-    }
-
-    /// A seed may be any member, and may lie, so accept only a certificate signed by the token's
-    /// CA.
-    fn check(
-        &self,
-        chain: Vec<Vec<u8>>,
-        key: PublicKey,
-        token: &JoinToken,
-    ) -> Result<Vec<Vec<u8>>, RejoinError> {
-        let pinned: Vec<Vec<u8>> =
-            chain.iter().skip(1).filter(|der| token.is_for(&fingerprint(der))).cloned().collect();
-        if pinned.is_empty() {
-            return Err(RejoinError::OldToken);
-        }
-        let leaf: Certificate =
-            verify_issued(&chain, key, &pinned).map_err(RejoinError::AllFailed)?;
-        let ours = self.raft().cluster_id().to_owned();
-        if let Some(theirs) = leaf.cluster_id.filter(|theirs| *theirs != ours) {
-            return Err(RejoinError::OtherCluster { theirs, ours });
-        }
-        let me = (&self.identity().name, Some(self.raft().id()));
-        match &leaf.subject {
-            Subject::Node { name, id, .. } if (name, *id) == me => Ok(chain),
-            // The node has since rejoined with another disk and ID.
-            Subject::Node { .. } | Subject::Identity { .. } => Err(RejoinError::NoMember { ours }),
-        }
-    }
-
-    /// The last known addresses of these directors, or of all directors if `names` is empty.
-    fn addresses_of(&self, names: &[NodeName]) -> Vec<SocketAddr> {
-        let state = self.raft().published().borrow().state.clone();
-        let peer_addrs = self
-            .identity()
-            .bootstrap_peers
-            .iter()
-            .map(|peer_addrs| (peer_addrs.id, &peer_addrs.name, peer_addrs.addr));
-        let directors = state
-            .nodes
-            .values()
-            .filter(|node| node.roles.has(Role::Director) || names.contains(&node.name));
-        let known = directors.map(|node| (node.id, &node.name, node.addr)).chain(peer_addrs);
-        let wanted = |(id, name, _): &(NodeId, &NodeName, SocketAddr)| {
-            *id != self.raft().id() && (names.is_empty() || names.contains(name))
+/// Obtains a certificate from any director of the token's cluster, starting with `seeds`.
+/// Returns it followed by the token's CA (DER). Writes nothing.
+pub(super) async fn rejoin(
+    raft: &RaftNode,
+    data_dir: &Path,
+    seeds: &[SocketAddr],
+    token: &JoinToken,
+) -> Result<Vec<Vec<u8>>, RejoinError> {
+    let key = files::node_key(data_dir)?;
+    let peers = Peers::for_non_member(Credentials::new(None, Trust::Pinned(token.pin()))?);
+    let csr = authority::request(&key);
+    let mut queue: VecDeque<SocketAddr> = seeds.iter().copied().collect();
+    let mut asked: BTreeSet<SocketAddr> = BTreeSet::new();
+    let (mut tried, mut is_no_member, mut waits) = (Vec::new(), false, 0);
+    while let Some(addr) = queue.pop_front() {
+        let why = match request_from(&peers, addr, &csr).await {
+            RejoinOutcome::Chain(chain) => return verify_chain(raft, chain, key.public(), token),
+            RejoinOutcome::Wait(pause) if waits < MAX_WAITS => {
+                waits += 1;
+                sleep(pause).await;
+                queue.push_front(addr);
+                continue;
+            }
+            RejoinOutcome::Wait(pause) => format!("rate limited for {} s", pause.as_secs()),
+            RejoinOutcome::Redirect(names) => {
+                asked.insert(addr);
+                queue.extend(addresses_of(raft, &names).into_iter().filter(|at| asked.insert(*at)));
+                "it is not a director with the CA key".to_owned()
+            }
+            RejoinOutcome::NoMember => {
+                // A director with a stale state may also respond this way.
+                is_no_member = true;
+                "it does not know this member".to_owned()
+            }
+            RejoinOutcome::Failed(why) => why,
         };
-        known.filter(wanted).map(|(.., addr)| addr).collect()
+        tried.push(format!("{addr}: {why}"));
     }
+    let ours = raft.cluster_id().to_owned();
+    Err(if is_no_member {
+        RejoinError::NoMember { ours }
+    } else {
+        RejoinError::AllFailed(tried.join("; "))
+    })
+}
+
+/// A seed may be any member, and may lie, so accept only a certificate signed by the token's
+/// CA.
+fn verify_chain(
+    raft: &RaftNode,
+    chain: Vec<Vec<u8>>,
+    key: PublicKey,
+    token: &JoinToken,
+) -> Result<Vec<Vec<u8>>, RejoinError> {
+    let pinned: Vec<Vec<u8>> =
+        chain.iter().skip(1).filter(|der| token.is_for(&fingerprint(der))).cloned().collect();
+    if pinned.is_empty() {
+        return Err(RejoinError::OldToken);
+    }
+    let leaf: Certificate = verify_issued(&chain, key, &pinned).map_err(RejoinError::AllFailed)?;
+    let ours = raft.cluster_id().to_owned();
+    if let Some(theirs) = leaf.cluster_id.filter(|theirs| *theirs != ours) {
+        return Err(RejoinError::OtherCluster { theirs, ours });
+    }
+    let me = (raft.name(), Some(raft.id()));
+    match &leaf.subject {
+        Subject::Node { name, id, .. } if (name, *id) == me => Ok(chain),
+        // The node has since rejoined with another disk and ID.
+        Subject::Node { .. } | Subject::Identity { .. } => Err(RejoinError::NoMember { ours }),
+    }
+}
+
+/// The last known addresses of these directors, or of all directors if `names` is empty.
+fn addresses_of(raft: &RaftNode, names: &[NodeName]) -> Vec<SocketAddr> {
+    let state = raft.published().borrow().state.clone();
+    let peers =
+        raft.directory().bootstrap_peers().iter().map(|peer| (peer.id, &peer.name, peer.addr));
+    let directors = state
+        .nodes
+        .values()
+        .filter(|node| node.roles.has(Role::Director) || names.contains(&node.name));
+    let known = directors.map(|node| (node.id, &node.name, node.addr)).chain(peers);
+    let wanted = |(id, name, _): &(NodeId, &NodeName, SocketAddr)| {
+        *id != raft.id() && (names.is_empty() || names.contains(name))
+    };
+    known.filter(wanted).map(|(.., addr)| addr).collect()
 }
 
 async fn request_from(peers: &Peers, addr: SocketAddr, csr: &[u8]) -> RejoinOutcome {

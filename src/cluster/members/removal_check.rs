@@ -48,7 +48,8 @@ impl RemovalCheck<'_> {
             return Ok(());
         }
         Err(format!(
-            "without that node only {there} of the {wanted} voters needed are reachable: bring others back first, or try again shortly if one is still leaving"
+            "without that node only {there} of the {wanted} voters needed are reachable: bring \
+             others back first, or try again shortly if one is still leaving"
         ))
     }
 
@@ -56,7 +57,7 @@ impl RemovalCheck<'_> {
     pub fn signers(&self, ca: Fingerprint) -> BTreeSet<&NodeName> {
         let live = self.view.nodes.iter().filter(|(_, node)| node.live);
         let signs = live.filter(|(_, node)| {
-            node.info.as_ref().is_some_and(|facts| facts.key_inventory.signs.contains(&ca))
+            node.info.as_ref().is_some_and(|info| info.key_inventory.signs.contains(&ca))
         });
         signs.map(|(name, _)| name).filter(|name| self.state.is_director(name)).collect()
     }
@@ -74,7 +75,8 @@ impl RemovalCheck<'_> {
         let todo = if self.state.security.uses_external_ca() {
             "join another node whose certificate has lvs-director, or remove the other nodes first"
         } else {
-            "make another node a director too (`lvs-agent node set-roles NAME --roles` with its current roles plus director, or join a new one), or remove the other nodes first"
+            "make another node a director too (`lvs-agent node set-roles NAME --roles` with its \
+             current roles plus director, or join a new one), or remove the other nodes first"
         };
         if !others.clone().any(|name| self.state.is_director(name)) {
             return Err(format!(
@@ -85,7 +87,8 @@ impl RemovalCheck<'_> {
         let signers = self.signers(issuing);
         if signers.contains(gone) && signers.len() == 1 {
             return Err(format!(
-                "among the reachable directors, only {gone} has the CA key, which would be lost: wait until another has fetched it, {todo}"
+                "among the reachable directors, only {gone} has the CA key, which would be lost: \
+                 wait until another has fetched it, {todo}"
             ));
         }
         Ok(())
@@ -100,7 +103,8 @@ impl RemovalCheck<'_> {
             let rules = match vips + services {
                 0 => String::new(),
                 _ => format!(
-                    "its configuration ({vips} in [[vip]], {services} in [[service]]; save it with `lvs-agent export`), "
+                    "its configuration ({vips} in [[vip]], {services} in [[service]]; save it \
+                     with `lvs-agent export`), "
                 ),
             };
             let ca = if security.uses_external_ca() {
@@ -109,7 +113,8 @@ impl RemovalCheck<'_> {
                 ", its CA key, its tokens and remote identities"
             };
             return Some(format!(
-                "{gone} is the only node of cluster {cluster_id}, which ends with it: {rules}its log{ca} will be lost permanently"
+                "{gone} is the only node of cluster {cluster_id}, which ends with it: {rules}its \
+                 log{ca} will be lost permanently"
             ));
         }
         let others: Vec<&NodeName> =
@@ -121,7 +126,8 @@ impl RemovalCheck<'_> {
         }
         let names: Vec<&str> = others.iter().map(|name| name.as_str()).collect();
         Some(format!(
-            "{gone} is the last reachable director: until {} is back, the VIPs are down and the cluster cannot be changed",
+            "{gone} is the last reachable director: until {} is back, the VIPs are down and the \
+             cluster cannot be changed",
             names.join(" or ")
         ))
     }
@@ -161,7 +167,7 @@ mod tests {
                         .filter(|(node_name, _)| *node_name == node.name.as_str())
                         .map(|(_, ca)| *ca);
                     let holds = KeyInventory { signs: has.collect(), ..KeyInventory::default() };
-                    let facts = NodeInfo {
+                    let info = NodeInfo {
                         roles: node.roles.clone(),
                         addr: node.addr,
                         version: String::new(),
@@ -174,7 +180,7 @@ mod tests {
                     };
                     (
                         node.name.clone(),
-                        NodeView { live: true, info: Some(facts), ..NodeView::default() },
+                        NodeView { live: true, info: Some(info), ..NodeView::default() },
                     )
                 },
             );

@@ -104,13 +104,14 @@ pub fn check_subject(
     roles: Option<&Roles>,
 ) -> Result<(), String> {
     let Subject::Node { name, roles: certified, .. } = &leaf.subject else {
-        return Err(
-            "this certificate belongs to a remote identity: issue one for this node, see `[tls]` in docs/security.md".to_owned()
-        );
+        return Err("this certificate belongs to a remote identity: issue one for this node, see \
+                    `[tls]` in docs/security.md"
+            .to_owned());
     };
     if name != node {
         return Err(format!(
-            "this certificate has CN {name}, but in agent.toml this node is {node}: install this node's certificate, or correct `node`"
+            "this certificate has CN {name}, but in agent.toml this node is {node}: install this \
+             node's certificate, or correct `node`"
         ));
     }
     let lacks: Vec<String> = roles
@@ -123,7 +124,8 @@ pub fn check_subject(
         return Ok(());
     }
     Err(format!(
-        "this certificate grants {certified}, but this node has more roles: issue one that also has {}",
+        "this certificate grants {certified}, but this node has more roles: issue one that also \
+         has {}",
         lacks.join(", ")
     ))
 }

@@ -23,7 +23,7 @@ use lvs_model::{
 use lvs_transport::{
     authority::{self, Authority},
     certificate::Certificate,
-    io::files,
+    files,
     tls::{self, Credentials, TlsIdentity, Trust},
 };
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
@@ -66,7 +66,11 @@ pub fn load_external(
     renewal::check_subject(&leaf, &config.node, roles).map_err(|why| format!("{file}: {why}"))?;
     let now = BootClock.unix_now().as_secs().clamp(leaf.not_before_unix_s, leaf.not_after_unix_s);
     tls::verify(&chain, &authorities, now).map_err(|why| {
-        format!("{file} was not issued by the CA in {}: {why}; put the CA of this cluster's certificates there", tls.ca.display())
+        format!(
+            "{file} was not issued by the CA in {}: {why}; put the CA of this cluster's \
+             certificates there",
+            tls.ca.display()
+        )
     })?;
     Ok((Some(TlsIdentity { chain, key }), Trust::Authorities(authorities)))
 }
@@ -253,9 +257,10 @@ impl Renewal {
         fingerprint: Fingerprint,
         certificate: &[u8],
     ) -> Result<(), String> {
-        let key = self.member.fetch_authority(fingerprint).await.map_err(|error| {
+        let key = self.member.certifier().fetch_authority(fingerprint).await.map_err(|error| {
             format!(
-                "cannot fetch the key of CA {fingerprint}: {error}; if no director has it any more, run `lvs-agent ca rotate` on one"
+                "cannot fetch the key of CA {fingerprint}: {error}; if no director has it any \
+                 more, run `lvs-agent ca rotate` on one"
             )
         })?;
         let authority =
@@ -284,10 +289,9 @@ impl Renewal {
         match (need, own) {
             (Some(need), _) => self.renew(need, adopted).await,
             (None, Some(own)) => Ok(own),
-            (None, None) => {
-                Err("this node has no certificate, and the cluster has no built-in CA: see [tls] in docs/security.md"
-                    .to_owned())
-            }
+            (None, None) => Err("this node has no certificate, and the cluster has no built-in \
+                                 CA: see [tls] in docs/security.md"
+                .to_owned()),
         }
     }
 
@@ -298,13 +302,19 @@ impl Renewal {
     ) -> Result<OwnCertificate, String> {
         let dir = &self.config.data_dir;
         let key = files::node_key(dir).map_err(|error| with_sources(&error))?;
-        let result = self.member.request_certificate(authority::request(&key), adopted).await;
+        let result =
+            self.member.certifier().request_certificate(authority::request(&key), adopted).await;
         let chain =
             result.map_err(|error| format!("cannot renew the certificate ({need}): {error}"))?;
         let own = parse_own_certificate(&chain)?;
         files::save_certificate(dir, &chain).map_err(|error| with_sources(&error))?;
         self.reload_credentials()?;
-        tracing::info!(why = %need, ca = %own.issuer, until_unix_s = own.leaf.not_after_unix_s, "certificate renewed");
+        tracing::info!(
+            why = %need,
+            ca = %own.issuer,
+            until_unix_s = own.leaf.not_after_unix_s,
+            "certificate renewed"
+        );
         Ok(own)
     }
 

@@ -138,16 +138,21 @@ impl JoinAccepted {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, thiserror::Error)]
 pub enum JoinRefusal {
     #[error(
-        "the cluster's timing profile is `{cluster}`, but this node's is `{asked}`: set `timing = \"{cluster}\"` in agent.toml"
+        "the cluster's timing profile is `{cluster}`, but this node's is `{asked}`: set `timing \
+         = \"{cluster}\"` in agent.toml"
     )]
     Timing { cluster: TimingProfile, asked: TimingProfile },
     /// A live member has the name.
     #[error(
-        "the name {name} belongs to the node at {addr}, which is still reachable or was just admitted: give this node another name; or, to replace that node, stop that one and wait until `lvs-agent node list` shows it as unreachable, or run `lvs-agent node remove {name}` on a director"
+        "the name {name} belongs to the node at {addr}, which is still reachable or was just \
+         admitted: give this node another name; or, to replace that node, stop that one and wait \
+         until `lvs-agent node list` shows it as unreachable, or run `lvs-agent node remove \
+         {name}` on a director"
     )]
     NameTaken { name: NodeName, addr: SocketAddr },
     #[error(
-        "this node has data from cluster {theirs}, but the seed belongs to {ours}: run `lvs-agent leave` here, then join again"
+        "this node has data from cluster {theirs}, but the seed belongs to {ours}: run \
+         `lvs-agent leave` here, then join again"
     )]
     OtherCluster {
         /// The joining node's cluster.
@@ -157,22 +162,26 @@ pub enum JoinRefusal {
     },
     /// The node's ID no longer belongs to a member.
     #[error(
-        "{id} is no longer a member; it left or was replaced: run `lvs-agent leave` here, then `lvs-agent join SEED --token T`"
+        "{id} is no longer a member; it left or was replaced: run `lvs-agent leave` here, then \
+         `lvs-agent join SEED --token T`"
     )]
     Forgotten { id: NodeId },
     /// The node has a member's data but not its key.
     #[error(
-        "{id} is registered with a different key than this node's node.key: run `lvs-agent leave` here, then `lvs-agent join SEED --token T`"
+        "{id} is registered with a different key than this node's node.key: run `lvs-agent \
+         leave` here, then `lvs-agent join SEED --token T`"
     )]
     OtherKey { id: NodeId },
     /// Another member has the node's key.
     #[error(
-        "{name} at {addr} has the same node.key, so this data directory is a copy: remove it and join again"
+        "{name} at {addr} has the same node.key, so this data directory is a copy: remove it and \
+         join again"
     )]
     KeyTaken { name: NodeName, addr: SocketAddr },
     /// A returning member requests more roles than it has.
     #[error(
-        "{name} has the roles {has} in this cluster, not {asked}: run `lvs-agent node set-roles {name} --roles {asked}` on a director"
+        "{name} has the roles {has} in this cluster, not {asked}: run `lvs-agent node set-roles \
+         {name} --roles {asked}` on a director"
     )]
     Roles {
         name: NodeName,
@@ -182,7 +191,8 @@ pub enum JoinRefusal {
         asked: String,
     },
     #[error(
-        "a new node needs a token: run `lvs-agent token create --roles {roles}` on a director, then `lvs-agent join SEED --token T` here"
+        "a new node needs a token: run `lvs-agent token create --roles {roles}` on a director, \
+         then `lvs-agent join SEED --token T` here"
     )]
     NoToken {
         /// The requested roles, comma-separated.
@@ -193,16 +203,22 @@ pub enum JoinRefusal {
     ForgedToken(TokenId),
     /// The node's own signature is wrong.
     #[error(
-        "the request is not signed with the key that it contains: run `lvs-agent join` again; if this persists, install the same lvs-agent version on both nodes"
+        "the request is not signed with the key that it contains: run `lvs-agent join` again; if \
+         this persists, install the same lvs-agent version on both nodes"
     )]
     Forged,
     /// Signed for another cluster, or for a CA that is no longer trusted.
     #[error(
-        "the request was signed for a CA that this cluster does not use: run `lvs-agent token create` on a director for a new token"
+        "the request was signed for a CA that this cluster does not use: run `lvs-agent token \
+         create` on a director for a new token"
     )]
     OtherAuthority,
     /// Signed too long ago, or in the future.
-    #[error("the request was signed {} s {} by this cluster's clock: set this node's clock correctly", .s.unsigned_abs(), if *.s < 0 { "ahead" } else { "ago" })]
+    #[error(
+        "the request was signed {} s {} by this cluster's clock: set this node's clock correctly",
+        .s.unsigned_abs(),
+        if *.s < 0 { "ahead" } else { "ago" }
+    )]
     Clock {
         /// The request's age in seconds.
         s: i64,
@@ -212,7 +228,8 @@ pub enum JoinRefusal {
     NoCertificate,
     /// The certificate does not cover the requested name or roles.
     #[error(
-        "this node's certificate is for {has}, but it requests {asked}: install a matching certificate, see `[tls]` in agent.toml"
+        "this node's certificate is for {has}, but it requests {asked}: install a matching \
+         certificate, see `[tls]` in agent.toml"
     )]
     Certificate {
         /// Name and roles in the certificate.
@@ -224,7 +241,8 @@ pub enum JoinRefusal {
     #[error("the request must go to the leader at {0}: run `lvs-agent join {0}`")]
     AskLeader(SocketAddr),
     #[error(
-        "{0} is not a usable node address: set `address` in agent.toml to where other nodes can reach this one"
+        "{0} is not a usable node address: set `address` in agent.toml to where other nodes can \
+         reach this one"
     )]
     Address(SocketAddr),
     #[error(
@@ -238,7 +256,8 @@ pub enum JoinRefusal {
     #[error("{0}")]
     Refused(CommandRefusal),
     #[error(
-        "the cluster has no quorum: {0}; run `lvs-agent join` again once `lvs-agent status` on a member shows one"
+        "the cluster has no quorum: {0}; run `lvs-agent join` again once `lvs-agent status` on a \
+         member shows one"
     )]
     NoQuorum(String),
 }
@@ -270,7 +289,8 @@ pub enum CertifyRefusal {
     },
     /// No member has that key.
     #[error(
-        "no member of this cluster has this node's key: it was removed, or never joined; run `lvs-agent join SEED --token T` here"
+        "no member of this cluster has this node's key: it was removed, or never joined; run \
+         `lvs-agent join SEED --token T` here"
     )]
     NoMember,
     /// The cluster uses an external CA.

@@ -132,7 +132,12 @@ async fn propose_step(
     // Wait until the change is applied, or it would be proposed again.
     if let Err(error) = raft.propose_and_apply(Command::Security(change), PROPOSAL_TIMEOUT).await {
         if let Some(times) = failing.due(&(), &error.to_string(), BootClock.now()) {
-            tracing::warn!(wanted = ?next_step, %error, times, "key rotation step failed, retrying");
+            tracing::warn!(
+                wanted = ?next_step,
+                %error,
+                times,
+                "key rotation step failed, retrying"
+            );
         }
         sleep(RETRY_DELAY).await;
     }

@@ -16,7 +16,8 @@ use tokio_util::sync::CancellationToken;
 /// Triggers heartbeats while this node leads, and updates their recipients and quorum flag.
 pub async fn run(
     node: RaftNode,
-    (recipients, quorum_flag): (Recipients, QuorumFlag),
+    recipients: Recipients,
+    quorum_flag: QuorumFlag,
     shutdown: CancellationToken,
 ) {
     let mut server = node.raft().server_metrics();

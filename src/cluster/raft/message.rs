@@ -35,7 +35,8 @@ pub enum RaftRequest {
         #[serde(with = "wire")]
         request: AppendEntriesRequest<TypeConfig>,
         /// The leader has a quorum.
-        is_backed: bool,
+        #[serde(rename = "is_backed")]
+        leader_has_quorum: bool,
     },
     Vote(#[serde(with = "wire")] VoteRequest<TypeConfig>),
     PreVote(#[serde(with = "wire")] VoteRequest<TypeConfig>),
@@ -44,7 +45,8 @@ pub enum RaftRequest {
         #[serde(with = "wire")]
         vote: Vote,
         /// The leader has a quorum.
-        is_backed: bool,
+        #[serde(rename = "is_backed")]
+        leader_has_quorum: bool,
         #[serde(with = "wire")]
         meta: SnapshotMeta,
         #[serde(with = "serde_bytes")]
@@ -69,7 +71,7 @@ impl RaftRequest {
 }
 
 impl Rpc for RaftRequest {
-    const TOPIC: Method = Method::Raft;
+    const METHOD: Method = Method::Raft;
     type Response = RaftResponse;
 }
 
@@ -88,7 +90,7 @@ pub enum RaftResponse {
 pub struct Propose(pub PackedCommand);
 
 impl Rpc for Propose {
-    const TOPIC: Method = Method::Propose;
+    const METHOD: Method = Method::Propose;
     type Response = Proposed;
 }
 
@@ -97,7 +99,7 @@ impl Rpc for Propose {
 pub struct GetVoters;
 
 impl Rpc for GetVoters {
-    const TOPIC: Method = Method::Voters;
+    const METHOD: Method = Method::Voters;
     type Response = Voters;
 }
 
@@ -153,7 +155,7 @@ pub struct FetchState {
 }
 
 impl Rpc for FetchState {
-    const TOPIC: Method = Method::State;
+    const METHOD: Method = Method::State;
     type Response = StateResponse;
 }
 

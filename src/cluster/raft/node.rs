@@ -1,52 +1,119 @@
-//! The handle to this node's Raft.
+//! The handle to this node's Raft: its state, proposals, replica checks, leaving and shutdown.
 
 use super::{
-    RaftView,
-    fault::RaftFault,
+    fault::{RaftFault, RaftStartError},
     io::{
+        disk::LogOwner,
         log_store::LogStore,
-        state_machine::{AppliedState, StateMachine},
+        raft_client::RaftNetwork,
+        state_machine::{self, AppliedState, OpenRaft, StateMachine},
+        store_error::StoreError,
     },
-    sender_trust::ReportedVoters,
+    leader_contact::LeaderContact,
+    leadership,
+    membership_observer::MembershipObserver,
+    message::FetchState,
+    proposer::{Committed, ProposeError, Proposer},
+    quorum_flag::QuorumFlag,
+    recipients::Recipients,
+    replacement::{RECOVERY_TERMS, Replacement},
+    sender_trust::{ReportedVoters, is_director},
     timing::RaftTiming,
-    types::{LogId, TypeConfig, Vote},
-    voters::Liveness,
+    view::RaftView,
+    voters::{Liveness, current_reasons},
 };
-use crate::rpc::{Directory, Peers, PublishedState};
-use lvs_base::{clock::BootInstant, tasks::Tasks};
-use lvs_model::{Event, NodeId, NodeName, state::ClusterState};
+use crate::rpc::{
+    BootstrapPeer, CallError, Directory, Peers, PublishedState, RpcHandler, RpcServer, VotingPeer,
+    serve,
+};
+use lvs_base::{
+    clock::{BootClock, BootInstant, Clock},
+    tasks::Tasks,
+};
+use lvs_model::{
+    Event, NodeId, NodeName, TimingProfile,
+    state::{ClusterState, Command, CommandRefusal},
+};
+use lvs_transport::{certificate::Certificate, tls::Credentials};
 use openraft::{Raft, ServerState, async_runtime::WatchReceiver};
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
+    net::SocketAddr,
+    path::{Path, PathBuf},
     sync::{
         Arc, Mutex, MutexGuard,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
 };
-use tokio::sync::{Notify, broadcast, watch};
+use tokio::{
+    net::TcpListener,
+    sync::{Notify, broadcast, watch},
+    time::{Instant, sleep, timeout, timeout_at},
+};
 use tokio_util::sync::CancellationToken;
-
-pub(super) use leader_contact::LeaderContact;
-
-mod bootstrap;
-mod leader_contact;
-pub(super) mod leadership;
-mod leave;
-mod replica;
-mod start;
-mod stop;
-
-pub(crate) use bootstrap::{BootstrapError, Founder, bootstrap, create_log, discard_log};
-pub use replica::{FetchedState, NewerReplica};
-pub use start::RaftSettings;
-
-pub(super) type OpenRaft = Raft<TypeConfig, StateMachine>;
 
 /// Name of the task that serves other nodes' requests.
 const PEER_SERVER: &str = "peer server";
+/// Timeout for a successor to take over from a stopping leader.
+const HANDOVER_TIMEOUT: Duration = Duration::from_millis(500);
+/// Timeout for each stage of the shutdown.
+const STOP_TIMEOUT: Duration = Duration::from_secs(1);
+/// Timeout for fetching a snapshot.
+const FETCH_TIMEOUT: Duration = Duration::from_secs(30);
+
+#[derive(Clone)]
+pub struct RaftSettings {
+    pub data_dir: PathBuf,
+    pub cluster_id: String,
+    pub me: NodeId,
+    pub name: NodeName,
+    pub timing: TimingProfile,
+    /// The members at the time this node joined.
+    pub bootstrap_peers: Vec<BootstrapPeer>,
+    /// Updated in place by certificate renewal.
+    pub credentials: Credentials,
+}
+
+/// The sending ends of the node's channels, which its tasks update.
+pub(super) struct TaskOutputs {
+    pub view: watch::Sender<RaftView>,
+    pub state: watch::Sender<Arc<ClusterState>>,
+    pub liveness: watch::Sender<Arc<Liveness>>,
+    pub fault: watch::Sender<Option<RaftFault>>,
+    pub recipients: Recipients,
+    pub quorum_flag: QuorumFlag,
+}
+
+/// A director that has applied entries missing from this node's log.
+#[derive(Clone, Copy, Debug)]
+pub struct NewerReplica {
+    pub id: NodeId,
+    pub addr: SocketAddr,
+    /// The revision of its cluster configuration.
+    pub revision: u64,
+    /// The cluster was recovered after this node's last entry.
+    pub is_recovered: bool,
+}
+
+/// Another member's applied state.
+#[derive(Debug)]
+pub struct FetchedState {
+    /// Index of the last applied entry.
+    pub index: u64,
+    pub state: ClusterState,
+    /// The same state as a replacement for this node's log.
+    pub replacement: Replacement,
+}
 
 /// A handle to this node's Raft. Clones share state.
+///
+/// ```text
+///  start ──▶ running ──shutdown──▶ handing over ──▶ closing the log ──▶ stopped
+///               │                  (still serves RPCs)
+///               ├─ log, openraft or a task fails ──▶ failed (the worker exits)
+///               └─ leave ──▶ handing over ──▶ removal committed ──▶ no longer a voter
+/// ```
 #[derive(Clone)]
 pub struct RaftNode {
     inner: Arc<Inner>,
@@ -74,8 +141,7 @@ struct Inner {
     priority_state: watch::Receiver<Arc<ClusterState>>,
     applied: watch::Receiver<Arc<AppliedState>>,
     conflict: Mutex<Option<(NodeId, BootInstant)>>,
-    /// The last entry that this node acknowledged as stored, and to which leader.
-    acknowledged: Mutex<Option<(Vote, LogId)>>,
+    proposer: Proposer,
     view: watch::Receiver<RaftView>,
     liveness: watch::Receiver<Arc<Liveness>>,
     fault: watch::Receiver<Option<RaftFault>>,
@@ -88,6 +154,99 @@ struct Inner {
 }
 
 impl RaftNode {
+    /// Opens the log and starts openraft. The caller spawns the tasks that drive the outputs.
+    pub(super) async fn open(
+        settings: RaftSettings,
+        membership_observer: Arc<dyn MembershipObserver>,
+        live: watch::Receiver<BTreeSet<NodeName>>,
+        shutdown: CancellationToken,
+    ) -> Result<(Self, TaskOutputs), RaftStartError> {
+        let RaftSettings { data_dir, cluster_id, me, name, timing, bootstrap_peers, credentials } =
+            settings;
+        let stamp = LogOwner::new(&cluster_id, me.0);
+        let (log, snapshot) = LogStore::open(&data_dir, &stamp, membership_observer).await?;
+        let (timing, ttl) = (RaftTiming::for_profile(timing), timing.ttl());
+        let (machine, published) = StateMachine::new(log.clone(), snapshot);
+        let (events, priority_state, applied) =
+            (machine.events(), machine.priority_state(), machine.positioned_state());
+        let directory = Directory::new(&cluster_id, published.clone(), &bootstrap_peers);
+        let peers = Peers::for_member(me, directory.clone(), credentials);
+        let recipients = Recipients::default();
+        let network =
+            RaftNetwork::new(peers.clone(), Some(directory.clone()), timing, recipients.clone());
+        let quorum_flag = network.quorum_flag();
+        let raft = open_raft(&cluster_id, me, timing, network, log.clone(), machine);
+        let raft =
+            raft.await.map_err(|why| RaftStartError::Raft { data_dir: data_dir.clone(), why })?;
+        let (view_sender, view) = watch::channel(RaftView::default());
+        let (state_sender, state) = watch::channel(published.borrow().state.clone());
+        let (liveness_sender, liveness) = watch::channel(Arc::default());
+        let (fault_sender, fault) = watch::channel(None);
+        let proposer = Proposer {
+            me,
+            name: name.clone(),
+            timing,
+            raft: raft.clone(),
+            directory: directory.clone(),
+            peers: peers.clone(),
+            state: state.clone(),
+            view: view.clone(),
+            fault: fault.clone(),
+        };
+        let node = Self {
+            inner: Arc::new(Inner {
+                me,
+                name,
+                directory,
+                timing,
+                ttl,
+                raft,
+                log,
+                peers,
+                leader_contact: Default::default(),
+                reported_voters: Default::default(),
+                unknown_sender: Notify::new(),
+                leaving: AtomicBool::new(false),
+                live,
+                published,
+                events: Mutex::new(Some(events)),
+                state,
+                priority_state,
+                applied,
+                conflict: Default::default(),
+                proposer,
+                view,
+                liveness,
+                fault,
+                shutdown,
+                stop_serving: CancellationToken::new(),
+                tasks: Tasks::default(),
+                stopped: CancellationToken::new(),
+            }),
+        };
+        let outputs = TaskOutputs {
+            view: view_sender,
+            state: state_sender,
+            liveness: liveness_sender,
+            fault: fault_sender,
+            recipients,
+            quorum_flag,
+        };
+        Ok((node, outputs))
+    }
+
+    /// Serves RPCs on `listener` until leadership has been handed over during shutdown.
+    pub fn serve(
+        &self,
+        listener: TcpListener,
+        credentials: Credentials,
+        handler: Arc<dyn RpcHandler>,
+    ) {
+        let Inner { tasks, shutdown, stop_serving, directory, me, .. } = self.inner.as_ref();
+        let server = RpcServer { me: *me, directory: directory.clone(), credentials, handler };
+        tasks.spawn(PEER_SERVER, shutdown, serve(listener, server, stop_serving.clone()));
+    }
+
     /// The cluster state as applied on this node.
     pub fn state(&self) -> watch::Receiver<Arc<ClusterState>> {
         self.inner.state.clone()
@@ -138,7 +297,7 @@ impl RaftNode {
         }
     }
 
-    /// Stops Raft and waits for it. Equivalent to cancelling the token given to [`RaftNode::start`]
+    /// Stops Raft and waits for it. Equivalent to cancelling the token given at startup
     /// and awaiting [`RaftNode::stopped`].
     pub async fn shutdown(&self) {
         self.inner.shutdown.cancel();
@@ -152,10 +311,6 @@ impl RaftNode {
 
     pub fn tasks(&self) -> &Tasks {
         &self.inner.tasks
-    }
-
-    pub(super) fn fault(&self) -> Option<RaftFault> {
-        self.inner.fault.borrow().clone()
     }
 
     pub fn name(&self) -> &NodeName {
@@ -219,10 +374,6 @@ impl RaftNode {
         &self.inner.unknown_sender
     }
 
-    pub(super) fn acknowledged(&self) -> MutexGuard<'_, Option<(Vote, LogId)>> {
-        self.inner.acknowledged.lock().expect("the lock is not poisoned")
-    }
-
     pub(super) fn leader_contact(&self) -> &LeaderContact {
         &self.inner.leader_contact
     }
@@ -244,4 +395,339 @@ impl RaftNode {
     pub fn published(&self) -> watch::Receiver<PublishedState> {
         self.inner.published.clone()
     }
+
+    /// Cancelled during shutdown, once leadership has been handed over.
+    pub(super) fn stop_serving(&self) -> CancellationToken {
+        self.inner.stop_serving.clone()
+    }
+
+    pub(crate) fn proposer(&self) -> &Proposer {
+        &self.inner.proposer
+    }
+
+    /// Commits `change` through the current leader, retrying until `within` has passed. This node
+    /// may not have applied it on return.
+    pub async fn propose(
+        &self,
+        change: Command,
+        within: Duration,
+    ) -> Result<Committed, ProposeError> {
+        self.proposer().propose(change, within).await
+    }
+
+    /// Like [`RaftNode::propose`], but also waits until this node has applied the change.
+    pub async fn propose_and_apply(
+        &self,
+        change: Command,
+        within: Duration,
+    ) -> Result<Committed, ProposeError> {
+        self.proposer().propose_and_apply(change, within).await
+    }
+
+    /// The current address of a node in the newest membership.
+    pub fn address_of(&self, id: NodeId) -> Option<SocketAddr> {
+        self.proposer().address_of(id)
+    }
+
+    /// The voters in the newest membership of this node's log, committed or not.
+    pub fn voters(&self) -> Vec<VotingPeer> {
+        let metrics = self.raft().metrics();
+        let metrics = metrics.borrow_watched();
+        let membership = metrics.membership_config.membership();
+        let voter = |id| {
+            membership.get_node(&id).map(|node| VotingPeer {
+                id: NodeId(id),
+                name: node.name.clone(),
+                addr: node.addr,
+            })
+        };
+        membership.voter_ids().filter_map(voter).collect()
+    }
+
+    /// True if `id` is a known voter and the certificate has its name.
+    pub(super) fn votes(&self, id: NodeId, certificate: &Certificate) -> bool {
+        self.voters().iter().any(|voter| voter.matches(id, certificate))
+    }
+
+    /// Explains why each member is or is not a voter. Most accurate on the leader.
+    pub fn voter_reasons(&self) -> BTreeMap<NodeName, String> {
+        let metrics = self.raft().metrics().borrow_watched().clone();
+        let (state, live) = (self.state().borrow().clone(), self.live().borrow().clone());
+        current_reasons(&metrics, &state.nodes, &live, &self.liveness(), BootClock.now())
+    }
+
+    /// The unreachable members and for how long. A leader counts from its election.
+    pub fn unreachable_for(&self) -> BTreeMap<NodeName, Duration> {
+        self.liveness().unreachable_for(BootClock.now())
+    }
+
+    /// The state with its log position.
+    pub fn applied(&self) -> watch::Receiver<Arc<AppliedState>> {
+        self.inner.applied.clone()
+    }
+
+    /// The log's commit latency, if the disk is slow.
+    pub fn slow_disk(&self) -> Option<Duration> {
+        self.log().slow_commits()
+    }
+
+    /// The last leader whose log contradicted what this node has committed, and when.
+    pub fn last_conflict(&self) -> Option<(NodeId, BootInstant)> {
+        *self.inner.conflict.lock().expect("the lock is not poisoned")
+    }
+
+    /// Queries the replica at `addr`. Returns `None` if it is not a director, is not ahead, or
+    /// lacks the last administrative change made on this node, which takes precedence over older
+    /// ones.
+    ///
+    /// # Errors
+    /// The call failed. Version 0.1.0 closes the connection.
+    pub async fn newer_replica_at(
+        &self,
+        id: Option<NodeId>,
+        addr: SocketAddr,
+        within: Duration,
+    ) -> Result<Option<NewerReplica>, CallError> {
+        let request =
+            FetchState { snapshot: false, entry: self.inner.applied.borrow().last_change };
+        let (response, certificate) = self.peers().call_at(id, addr, &request, within).await?;
+        let is_director = self
+            .directory()
+            .status(&certificate, response.node)
+            .is_ok_and(|status| is_director(&status, &certificate));
+        let is_ahead = !response.lacks_entry
+            && response.applied.is_some_and(|applied| !self.log().has(&applied));
+        let own_term = self.log().vote().map_or(0, |vote| vote.leader_id.term);
+        let is_recovered = response.term >= own_term.saturating_add(RECOVERY_TERMS);
+        Ok((is_director && is_ahead).then_some(NewerReplica {
+            id: response.node,
+            addr,
+            revision: response.revision,
+            is_recovered,
+        }))
+    }
+
+    /// Fetches a member's applied state. The error is a one-line message.
+    pub async fn fetch_state(&self, id: NodeId, addr: SocketAddr) -> Result<FetchedState, String> {
+        let called = self
+            .peers()
+            .call_at(Some(id), addr, &FetchState { snapshot: true, entry: None }, FETCH_TIMEOUT)
+            .await;
+        let (response, _) = called.map_err(|error| error.to_string())?;
+        let snapshot = response.snapshot.ok_or("it sent no state")?;
+        let index = snapshot.meta.last_log_id.ok_or("it has no state yet")?.index;
+        let state = state_machine::decode(&snapshot.data)
+            .map_err(|error| error.to_string())?
+            .deduplicated();
+        if state.cluster_id != self.cluster_id() {
+            return Err("its state belongs to another cluster".to_owned());
+        }
+        Ok(FetchedState {
+            index,
+            state,
+            replacement: Replacement { snapshot, term: response.term },
+        })
+    }
+
+    /// Replaces the log once this Raft has [stopped](RaftNode::stopped). The node keeps its vote.
+    ///
+    /// # Errors
+    /// As [`Replacement::install`].
+    pub fn replace_log(
+        &self,
+        data_dir: &Path,
+        replacement: &Replacement,
+    ) -> Result<(), StoreError> {
+        replacement.install_keeping(
+            self.log().vote(),
+            data_dir,
+            &LogOwner::new(self.cluster_id(), self.id().0),
+        )
+    }
+
+    pub(super) fn record_conflict(&self, leader: NodeId) {
+        *self.inner.conflict.lock().expect("the lock is not poisoned") =
+            Some((leader, BootClock.now()));
+    }
+
+    /// Leaves the cluster permanently and waits until the others no longer need this node's vote.
+    /// Succeeds if it was already removed.
+    ///
+    /// # Errors
+    /// As [`RaftNode::propose`]. [`ProposeError::Unknown`] if it is still a voter after `within`;
+    /// it should then keep running until it is not.
+    pub async fn leave(&self, within: Duration) -> Result<(), ProposeError> {
+        let until = Instant::now() + within;
+        // Members reject a leader that is no longer a member, so another leader must revoke this
+        // node's vote.
+        self.try_hand_over().await;
+        self.set_leaving(true);
+        let (mut removed, mut state) = (self.peers().removed(), self.state());
+        let name = self.name();
+        let is_out =
+            |state: &Arc<ClusterState>| !state.nodes.is_empty() && !state.nodes.contains_key(name);
+        let gone = tokio::select! {
+            // All arms are cancel-safe: a committed proposal shows up in the state.
+            gone = self.propose(Command::NodeLeft(name.clone()), within) => gone.map(drop),
+            // A removed node may get no response to its proposal.
+            Ok(_) = state.wait_for(is_out) => Ok(()),
+            Ok(_) = removed.wait_for(Option::is_some) => return Ok(()),
+        };
+        match gone {
+            Ok(()) | Err(ProposeError::Refused(CommandRefusal::NoSuchNode(_))) => {}
+            Err(error) => {
+                self.set_leaving(false);
+                return Err(error);
+            }
+        }
+        self.wait_until_non_voter(until).await
+    }
+
+    /// After this node's removal, waits until a majority has committed its demotion, or a member
+    /// reports the removal.
+    ///
+    /// # Errors
+    /// [`ProposeError::Unknown`] if it still appears to be a voter at `until`.
+    pub async fn wait_until_non_voter(&self, until: Instant) -> Result<(), ProposeError> {
+        let (mut view, mut removed, me) = (self.view(), self.peers().removed(), self.id());
+        let settled = async {
+            // Both arms are cancel-safe.
+            tokio::select! {
+                _ = view.wait_for(|view| !view.voters.contains(&me)) => false,
+                Ok(_) = removed.wait_for(Option::is_some) => true,
+            }
+        };
+        match timeout_at(until, settled).await {
+            Ok(true) => Ok(()),
+            Ok(false) => self.wait_removal_committed(until).await,
+            Err(_) => Err(ProposeError::Unknown {
+                why: "it is no longer a member, but is still a voter".to_owned(),
+            }),
+        }
+    }
+
+    /// A leader sees its own demotion as soon as it is written, but must stay until it is
+    /// committed.
+    async fn wait_removal_committed(&self, until: Instant) -> Result<(), ProposeError> {
+        let mut metrics = self.raft().metrics();
+        let me = self.id().0;
+        // A follower that is no longer a voter learned that from a leader, and need not wait.
+        while {
+            let metrics = metrics.borrow_watched();
+            metrics.state == ServerState::Leader
+                && metrics.committed_membership_config.membership().voter_ids().any(|id| id == me)
+        } {
+            if !matches!(timeout_at(until, metrics.changed()).await, Ok(Ok(()))) {
+                return Err(ProposeError::Unknown {
+                    why: "its removal is not committed yet".to_owned(),
+                });
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) async fn stop_on_shutdown(self) {
+        // Release waiters even if this task panics or is cancelled.
+        let _stopped = self.inner.stopped.clone().drop_guard();
+        self.inner.shutdown.cancelled().await;
+        self.try_hand_over().await;
+        if timeout(STOP_TIMEOUT, self.inner.raft.shutdown()).await.is_err() {
+            tracing::warn!("raft did not stop in time");
+        }
+        self.inner.stop_serving.cancel();
+        let closed = timeout(STOP_TIMEOUT, self.inner.log.close()).await;
+        if !matches!(closed, Ok(Ok(()))) {
+            tracing::warn!(?closed, "raft log was not closed cleanly");
+        }
+        if timeout(STOP_TIMEOUT, self.inner.tasks.all_ended()).await.is_err() {
+            tracing::warn!(tasks = self.inner.tasks.running(), "raft tasks did not stop in time");
+        }
+    }
+
+    /// Hands over leadership, if this node has it, within a timeout.
+    async fn try_hand_over(&self) {
+        if timeout(HANDOVER_TIMEOUT, self.hand_over()).await.is_err() {
+            tracing::warn!("leadership transfer timed out");
+        }
+    }
+
+    /// Transfers leadership to the most up-to-date voter and waits for it.
+    async fn hand_over(&self) {
+        let metrics = self.inner.raft.metrics();
+        let (leads, successor) = {
+            let metrics = metrics.borrow_watched();
+            (
+                metrics.state == ServerState::Leader,
+                leadership::successor(&metrics, &self.state().borrow()),
+            )
+        };
+        let Some(successor) = successor.filter(|_| leads) else { return };
+        tracing::info!(node = %NodeId(successor), "transferring raft leadership");
+        if !self.transfer_to(successor).await {
+            return;
+        }
+        // Keep serving for the successor's first entry, which a cluster of two or three needs to
+        // commit.
+        sleep(self.inner.timing.pause).await;
+    }
+
+    /// Transfers leadership and waits until this node has stepped down. Returns false if openraft
+    /// has stopped.
+    pub(super) async fn transfer_to(&self, successor: u64) -> bool {
+        let mut metrics = self.raft().metrics();
+        if self.raft().trigger().transfer_leader(successor).await.is_err() {
+            return false;
+        }
+        while metrics.borrow_watched().state == ServerState::Leader {
+            if metrics.changed().await.is_err() {
+                return false;
+            }
+        }
+        true
+    }
+
+    /// Stops like a killed process, without a handover.
+    #[cfg(test)]
+    pub async fn crash(&self) {
+        self.inner.stop_serving.cancel();
+        let _ = self.inner.raft.shutdown().await;
+        let _ = self.inner.log.close().await;
+        // A restart needs the port.
+        let port_is_free = async {
+            while self.inner.tasks.running().contains(PEER_SERVER) {
+                sleep(Duration::from_millis(1)).await;
+            }
+        };
+        timeout(STOP_TIMEOUT, port_is_free).await.expect("the port is free in time");
+    }
+
+    /// Waits until there are `count` voters and no change is in progress.
+    #[cfg(test)]
+    pub(crate) async fn voters_settled(&self, count: usize, within: Duration) {
+        let settled = |metrics: &openraft::RaftMetrics<_>| {
+            let sets = metrics.membership_config.membership().get_joint_config();
+            sets.len() == 1 && sets[0].len() == count
+        };
+        self.raft()
+            .wait(Some(within))
+            .metrics(settled, "the expected number of voters")
+            .await
+            .unwrap();
+    }
+}
+
+/// Starts openraft on an open log. On return it has applied everything up to the stored commit
+/// index.
+pub(super) async fn open_raft(
+    cluster_id: &str,
+    me: NodeId,
+    timing: RaftTiming,
+    network: RaftNetwork,
+    log: LogStore,
+    machine: StateMachine,
+) -> Result<OpenRaft, String> {
+    let config = timing.config(cluster_id).validate().map_err(|error| error.to_string())?;
+    Raft::new(me.0, Arc::new(config), network, log, machine)
+        .await
+        .map_err(|error| error.to_string())
 }

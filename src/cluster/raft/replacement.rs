@@ -9,7 +9,7 @@ use super::{
     types::{LogId, RaftMember, SnapshotMeta, StoredMembership, Vote},
 };
 use lvs_model::{NodeId, codec::CodecError, packed, state::ClusterState};
-use lvs_transport::io::files;
+use lvs_transport::files;
 use openraft::Membership;
 use serde::{Deserialize, Serialize};
 use std::{

@@ -38,7 +38,7 @@ impl SlowDisk {
         Some(sorted[1]).filter(|median| *median > REPORTED)
     }
 
-    /// What to write for `vote`; `None` if the stored vote covers it.
+    /// The vote to write for `vote`, or `None` if the stored vote covers it.
     pub fn vote_to_store(&mut self, vote: Vote) -> Option<Vote> {
         let term = vote.leader_id.term;
         let previous = self.vote.replace(vote);
@@ -102,11 +102,14 @@ mod tests {
 
     proptest! {
         #[test]
-        fn the_stored_vote_is_never_below_the_real_one(steps in prop::collection::vec((1_u64..20, any::<[bool; 3]>()), 1..40)) {
+        fn the_stored_vote_is_never_below_the_real_one(
+            steps in prop::collection::vec((1_u64..20, any::<[bool; 3]>()), 1..40),
+        ) {
             let (mut disk, mut term, mut stored) = (SlowDisk::default(), 0, None);
             for (ahead, [committed, slow, release]) in steps {
                 term += ahead;
-                let vote = if committed { Vote::new_committed(term, 1) } else { Vote::new(term, 1) };
+                let vote =
+                    if committed { Vote::new_committed(term, 1) } else { Vote::new(term, 1) };
                 disk.committed(if slow { SLOW } else { Duration::ZERO });
                 stored = disk.vote_to_store(vote).or(stored);
                 if release {

@@ -3,8 +3,9 @@
 use super::{
     RaftView,
     fault::RaftFault,
-    node::leadership::{contact_timeout, has_leader_contact, has_quorum, quorum_age, votes},
-    node::{OpenRaft, RaftNode},
+    io::state_machine::OpenRaft,
+    leadership::{contact_timeout, has_leader_contact, has_quorum, quorum_age, votes},
+    node::RaftNode,
 };
 use crate::rpc::HelloRefusal;
 use lvs_base::errors::with_sources;
@@ -90,9 +91,17 @@ fn publish(
     view.send_if_modified(|view| {
         let newer = *view != now;
         if view.leader != now.leader || view.quorum != now.quorum {
-            tracing::info!(from = ?view.leader, to = ?now.leader, term = now.term, quorum = now.quorum, "raft leader or quorum changed");
+            tracing::info!(
+                from = ?view.leader,
+                to = ?now.leader,
+                term = now.term,
+                quorum = now.quorum,
+                "raft leader or quorum changed"
+            );
         }
-        if let Some(why) = now.refused.as_ref().filter(|_| view.refused.is_none() && !node.is_leaving()) {
+        if let Some(why) =
+            now.refused.as_ref().filter(|_| view.refused.is_none() && !node.is_leaving())
+        {
             tracing::error!(why, "this node is no longer a member of its cluster");
         }
         *view = now;

@@ -311,7 +311,8 @@ impl Wire for TransferLeaderRequest<TypeConfig> {
     }
 }
 
-/// Why a node does not take over as leader. Each variant has the expected value, then the actual one.
+/// Why a node does not take over as leader. Each variant has the expected value, then the actual
+/// one.
 #[derive(Serialize, Deserialize)]
 pub enum WireTransferError {
     /// It follows another leader.

@@ -33,7 +33,8 @@ pub enum Accepted {
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, thiserror::Error)]
 pub enum HelloRefusal {
-    #[error("it uses protocol version {theirs}, but this node supports {} to {}: upgrade lvs-agent on the older node", PROTOCOL_VERSION, Level::MAX.format(PROTOCOL_VERSION))]
+    #[error("it uses protocol version {theirs}, but this node supports {} to {}: upgrade \
+             lvs-agent on the older node", PROTOCOL_VERSION, Level::MAX.format(PROTOCOL_VERSION))]
     WrongVersion { theirs: u16 },
     #[error("it belongs to another cluster, {theirs}")]
     WrongCluster { theirs: String },
@@ -42,7 +43,10 @@ pub enum HelloRefusal {
     #[serde(rename = "SomebodyElse")]
     WrongNode { theirs: NodeId },
     /// The sender is a former member.
-    #[error("{id} was removed from the cluster: run `lvs-agent leave` on it{}", rejoin_hint(barred.as_ref()))]
+    #[error(
+        "{id} was removed from the cluster: run `lvs-agent leave` on it{}",
+        rejoin_hint(barred.as_ref())
+    )]
     Removed {
         id: NodeId,
         /// Its name, if that is barred.
@@ -65,12 +69,14 @@ pub enum HelloRefusal {
     /// The certificate is from an external CA, so it has no node ID, and the receiver does not know
     /// its name.
     #[error(
-        "the peer does not know a member called {name} yet; if this persists, restart the leader's agent (see `lvs-agent status`) until a node that the peer knows becomes leader"
+        "the peer does not know a member called {name} yet; if this persists, restart the \
+         leader's agent (see `lvs-agent status`) until a node that the peer knows becomes leader"
     )]
     Unknown { name: NodeName },
     /// Like `Unknown`, but the receiver has the name on its barred list.
     #[error(
-        "{name} was removed from the cluster: to readmit it, run `lvs-agent node allow {name}` on a director"
+        "{name} was removed from the cluster: to readmit it, run `lvs-agent node allow {name}` \
+         on a director"
     )]
     Barred { name: NodeName },
 }

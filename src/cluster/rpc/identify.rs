@@ -91,11 +91,11 @@ impl KnownMembers<'_> {
         }
     }
 
-    /// Handles an ID above all known ones. `vouched` means that the CA confirms the ID or that the
-    /// name is known. The peer is never told that it was removed, because this node cannot know
-    /// that.
-    fn later(&self, vouched: bool, name: &NodeName) -> Result<PeerStatus, HelloRefusal> {
-        match (vouched, self.state.security.barred.contains(name)) {
+    /// Handles an ID above all known ones. `is_plausible_id` means that the CA confirms the ID or
+    /// that the name is known. The peer is never told that it was removed, because this node cannot
+    /// know that.
+    fn later(&self, is_plausible_id: bool, name: &NodeName) -> Result<PeerStatus, HelloRefusal> {
+        match (is_plausible_id, self.state.security.barred.contains(name)) {
             (true, _) => Ok(PeerStatus::Later),
             (false, true) => Err(HelloRefusal::Barred { name: name.clone() }),
             (false, false) => Err(HelloRefusal::Unknown { name: name.clone() }),

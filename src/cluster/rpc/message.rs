@@ -86,7 +86,7 @@ impl Method {
 /// A request type, with its method and response type.
 pub trait Rpc: Serialize + DeserializeOwned + Sync {
     /// Each method has exactly one request type.
-    const TOPIC: Method;
+    const METHOD: Method;
     type Response: Serialize + DeserializeOwned;
 }
 
@@ -103,7 +103,7 @@ pub struct RpcRequest {
 impl RpcRequest {
     /// Encodes a request. Fails if it is too long.
     pub fn encode<Q: Rpc>(request: &Q) -> Result<Self, CodecError> {
-        Ok(Self { method: Q::TOPIC, body: codec::encode(request, MAX_REQUEST_BYTES)? })
+        Ok(Self { method: Q::METHOD, body: codec::encode(request, MAX_REQUEST_BYTES)? })
     }
 
     /// Decodes the request. `Q` must be the type for this method.
@@ -111,7 +111,7 @@ impl RpcRequest {
     /// # Errors
     /// The error response to send if decoding fails.
     pub fn decode<Q: Rpc>(&self) -> Result<Q, RpcResponse> {
-        debug_assert_eq!(self.method, Q::TOPIC);
+        debug_assert_eq!(self.method, Q::METHOD);
         codec::decode(&self.body, MAX_REQUEST_BYTES)
             .map_err(|error| RpcResponse::Failed(format!("invalid request: {error}")))
     }
@@ -131,8 +131,8 @@ pub enum RpcResponse {
 
 impl RpcResponse {
     /// Encodes the response to a request of type `Q`.
-    pub fn encode<Q: Rpc>(answer: &Q::Response) -> Self {
-        match codec::encode(answer, Q::TOPIC.response_limit()) {
+    pub fn encode<Q: Rpc>(response: &Q::Response) -> Self {
+        match codec::encode(response, Q::METHOD.response_limit()) {
             Ok(bytes) => RpcResponse::Success(Zeroizing::new(bytes)),
             Err(error) => RpcResponse::Failed(format!("the response cannot be sent: {error}")),
         }
@@ -140,7 +140,7 @@ impl RpcResponse {
 
     /// Encodes a handler's result.
     pub fn from_result<Q: Rpc>(result: Result<Q::Response, String>) -> Self {
-        result.map_or_else(RpcResponse::Failed, |answer| Self::encode::<Q>(&answer))
+        result.map_or_else(RpcResponse::Failed, |response| Self::encode::<Q>(&response))
     }
 }
 
@@ -152,7 +152,7 @@ mod tests {
     struct Double(u32);
 
     impl Rpc for Double {
-        const TOPIC: Method = Method::Voters;
+        const METHOD: Method = Method::Voters;
         type Response = Vec<u8>;
     }
 

@@ -137,6 +137,10 @@ proptest! {
         let bit = bit.index(csr.len() * 8);
         csr[bit / 8] ^= 1 << (bit % 8);
         // The unsigned wrapper has more than one valid encoding.
-        prop_assert!(requested_key(&csr).is_err() || requested_key(&csr) == Ok(key.public()), "with bit {} flipped", bit);
+        prop_assert!(
+            requested_key(&csr).is_err() || requested_key(&csr) == Ok(key.public()),
+            "with bit {} flipped",
+            bit
+        );
     }
 }

@@ -125,7 +125,11 @@ proptest! {
     }
 
     #[test]
-    fn corruption_changes_fingerprint_and_never_panics(at: prop::sample::Index, byte: u8, cut: prop::sample::Index) {
+    fn corruption_changes_fingerprint_and_never_panics(
+        at: prop::sample::Index,
+        byte: u8,
+        cut: prop::sample::Index,
+    ) {
         for pem in [include_str!("../testdata/rsa.pem"), include_str!("../testdata/ed25519.pem")] {
             let der = pem_to_der(pem).remove(0);
             let mut changed = der.clone();

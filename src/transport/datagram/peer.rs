@@ -100,8 +100,14 @@ impl Session {
 }
 
 impl Peer {
-    pub fn new(place: CanonicalAddr, key: PublicKey) -> Self {
-        Self { addr: place, key, session: None, last_sent: None, notices: TokenBucket::default() }
+    pub fn new(canonical: CanonicalAddr, key: PublicKey) -> Self {
+        Self {
+            addr: canonical,
+            key,
+            session: None,
+            last_sent: None,
+            notices: TokenBucket::default(),
+        }
     }
 
     /// The current session number, or 0 before the first datagram.
@@ -228,8 +234,8 @@ mod tests {
 
     #[test]
     fn ipv4_mapped_address_is_canonicalised() {
-        let place = |text: &str| CanonicalAddr::from(text.parse::<SocketAddr>().unwrap());
-        assert_eq!(place("[::ffff:192.0.2.1]:7400"), place("192.0.2.1:7400"));
-        assert_ne!(place("192.0.2.1:7401"), place("192.0.2.1:7400"));
+        let canonical = |text: &str| CanonicalAddr::from(text.parse::<SocketAddr>().unwrap());
+        assert_eq!(canonical("[::ffff:192.0.2.1]:7400"), canonical("192.0.2.1:7400"));
+        assert_ne!(canonical("192.0.2.1:7401"), canonical("192.0.2.1:7400"));
     }
 }

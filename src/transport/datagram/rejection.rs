@@ -30,7 +30,8 @@ pub enum Rejected {
     #[error("datagram is encrypted with {0}, which this node does not have")]
     Key(KeyId),
     #[error(
-        "datagram is from an old session of {0}: it was replayed, or that node's clock and data directory were rolled back"
+        "datagram is from an old session of {0}: it was replayed, or that node's clock and data \
+         directory were rolled back"
     )]
     OldSession(NodeId),
     /// Already received, or older than the replay window.

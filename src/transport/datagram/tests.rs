@@ -144,11 +144,11 @@ fn replay_flood_gets_bounded_replies() {
     let (a, _) = paired();
     let recorded: Vec<Vec<u8>> = (0..500).map(|_| a.seal(addr(2), b"ask").unwrap()).collect();
     let restarted = node(2, 21);
-    let answers = recorded
+    let replies = recorded
         .iter()
         .filter(|old| matches!(deliver(&restarted, addr(1), old), Ok(Outcome::Reply(_))))
         .count();
-    assert_eq!(answers, 10);
+    assert_eq!(replies, 10);
     // After 100 ms the genuine datagram gets a notice, and all replays are rejected without
     // decryption.
     let genuine = a.seal(addr(2), b"ask").unwrap();
@@ -397,9 +397,13 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn each_datagram_is_accepted_once(bodies in prop::collection::vec(prop::collection::vec(any::<u8>(), 0..MAX_BODY_BYTES), 1..20), order: prop::sample::Index) {
+    fn each_datagram_is_accepted_once(
+        bodies in prop::collection::vec(prop::collection::vec(any::<u8>(), 0..MAX_BODY_BYTES), 1..20),
+        order: prop::sample::Index,
+    ) {
         let (a, b) = paired();
-        let mut datagrams: Vec<_> = bodies.iter().map(|body| (body, a.seal(addr(2), body).unwrap())).collect();
+        let mut datagrams: Vec<_> =
+            bodies.iter().map(|body| (body, a.seal(addr(2), body).unwrap())).collect();
         let middle = order.index(datagrams.len());
         datagrams.rotate_left(middle);
         for (body, datagram) in &datagrams {
@@ -412,7 +416,10 @@ proptest! {
 
     #[test]
     fn corrupt_or_truncated_datagram_is_rejected(
-        body in prop::collection::vec(any::<u8>(), 0..100), bit: prop::sample::Index, end: prop::sample::Index, signed: bool
+        body in prop::collection::vec(any::<u8>(), 0..100),
+        bit: prop::sample::Index,
+        end: prop::sample::Index,
+        signed: bool,
     ) {
         let (a, b) = paired();
         let form = if signed { Form::Signed } else { Form::Paired };
@@ -422,8 +429,15 @@ proptest! {
         changed[bit / 8] ^= 1 << (bit % 8);
         // A corrupted session number can at most trigger a notice.
         let came = deliver(&b, addr(1), &changed);
-        prop_assert!(came.is_err() || matches!(&came, Ok(Outcome::Reply(notice)) if Form::Notice == self::form(notice)), "{came:?}");
-        prop_assert_eq!(deliver(&b, addr(1), &good[..end.index(good.len())]), Err(Rejected::Length));
+        prop_assert!(
+            came.is_err()
+                || matches!(&came, Ok(Outcome::Reply(notice)) if Form::Notice == self::form(notice)),
+            "{came:?}"
+        );
+        prop_assert_eq!(
+            deliver(&b, addr(1), &good[..end.index(good.len())]),
+            Err(Rejected::Length)
+        );
         // The genuine datagram is still accepted.
         prop_assert_eq!(deliver(&b, addr(1), &good), Ok(Outcome::Body(body)));
     }

@@ -50,16 +50,21 @@ mod tests {
         /// The reference model remembers every number.
         #[test]
         fn window_matches_reference_model(
-            steps in prop::collection::vec((0_u64..400, prop::bool::weighted(0.05)), 1..300), base in prop_oneof![Just(0), any::<u64>()]
+            steps in prop::collection::vec((0_u64..400, prop::bool::weighted(0.05)), 1..300),
+            base in prop_oneof![Just(0), any::<u64>()],
         ) {
             let (mut window, mut model) = (ReplayWindow::default(), BTreeSet::new());
             let base = base.min(u64::MAX - 1_000_000);
             for (step, leap) in steps {
                 let sequence = base + if leap { step * 1000 } else { step };
                 let highest = model.last().copied();
-                let behind = highest.is_some_and(|highest: u64| highest.saturating_sub(sequence) >= WIDTH);
+                let behind =
+                    highest.is_some_and(|highest: u64| highest.saturating_sub(sequence) >= WIDTH);
                 prop_assert_eq!(window.is_new(sequence), !behind && !model.contains(&sequence));
-                prop_assert_eq!(window.is_latest(sequence), highest.is_none_or(|highest| sequence > highest));
+                prop_assert_eq!(
+                    window.is_latest(sequence),
+                    highest.is_none_or(|highest| sequence > highest)
+                );
                 if window.is_new(sequence) {
                     window.mark(sequence);
                     model.insert(sequence);

@@ -120,16 +120,16 @@ mod tests {
     async fn inbox_is_bounded_per_member_and_in_total() {
         let slot = BulkInbox::default();
         assert_eq!(slot.push(from(1)), Err(BulkRejected::Closed));
-        let (mut mailbox, _sent) = BulkQueues::new(&slot);
+        let (mut queues, _sent) = BulkQueues::new(&slot);
         assert_eq!(slot.push(from(1)), Ok(()));
         assert_eq!(slot.push(from(1)), Err(BulkRejected::Busy));
         let others = (2..).take_while(|member| slot.push(from(*member)).is_ok()).count();
         assert_eq!(others, QUEUE_CAPACITY - 1);
-        let delivery = mailbox.inbox.recv().await.unwrap();
+        let delivery = queues.inbox.recv().await.unwrap();
         assert_eq!(slot.push(from(1)), Err(BulkRejected::Busy), "the first is still being read");
         drop(delivery);
         assert_eq!(slot.push(from(1)), Ok(()));
-        drop(mailbox);
+        drop(queues);
         assert_eq!(slot.push(from(999)), Err(BulkRejected::Closed));
         let long = BulkMessage { body: vec![0; MAX_BULK_MESSAGE_BYTES + 1], ..from(1) };
         assert_eq!(slot.push(long), Err(BulkRejected::TooLong(MAX_BULK_MESSAGE_BYTES + 1)));

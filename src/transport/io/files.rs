@@ -45,12 +45,19 @@ pub const CLONE_MARKER: &str = "clone-of";
 const SESSION: &str = "session-";
 const SESSIONS: [&str; 2] = ["gossip", "guard"];
 
-const KEY_HINT: &str = "restore it from a backup; or stop the agent, move it, node.crt, identity.json and raft.redb out of the data directory, start the agent, and run `lvs-agent join SEED --token T` with a token for all of the node's roles";
+const KEY_HINT: &str = "restore it from a backup; or stop the agent, move it, node.crt, \
+                        identity.json and raft.redb out of the data directory, start the agent, \
+                        and run `lvs-agent join SEED --token T` with a token for all of the \
+                        node's roles";
 const CERTIFICATE_HINT: &str =
     "remove it and restart lvs-agent, which then requests a new certificate";
-const TRUSTED_HINT: &str = "remove it and restart lvs-agent, which restores the CAs from the cluster state; if that fails, run `lvs-agent join SEED --token TOKEN`";
-const ADOPTED_HINT: &str = "remove it; if `lvs-agent status` then reports that no member trusts this node, run `lvs-agent join SEED --token TOKEN` again";
-const AUTHORITY_HINT: &str = "remove it and restart lvs-agent, which fetches it from another director; if no director has it, run `lvs-agent ca rotate`";
+const TRUSTED_HINT: &str = "remove it and restart lvs-agent, which restores the CAs from the \
+                            cluster state; if that fails, run `lvs-agent join SEED --token \
+                            TOKEN`";
+const ADOPTED_HINT: &str = "remove it; if `lvs-agent status` then reports that no member trusts \
+                            this node, run `lvs-agent join SEED --token TOKEN` again";
+const AUTHORITY_HINT: &str = "remove it and restart lvs-agent, which fetches it from another \
+                              director; if no director has it, run `lvs-agent ca rotate`";
 const SESSION_HINT: &str =
     "check this machine's clock, then remove the file; numbering resumes from the current time";
 
@@ -74,7 +81,8 @@ pub enum FileError {
     },
     /// Other users can read a private key of this node.
     #[error(
-        "{} can be read by other users (mode {mode:04o}): run `chmod 600` on it and restart lvs-agent; if the key may have leaked, also {}",
+        "{} can be read by other users (mode {mode:04o}): run `chmod 600` on it and restart \
+         lvs-agent; if the key may have leaked, also {}",
         path.display(),
         revocation_hint(path)
     )]

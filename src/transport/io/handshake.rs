@@ -65,11 +65,13 @@ fn explain_with_leaf(error: io::Error, leaf: &PeerLeaf) -> io::Error {
         Some(tls) => io::Error::new(error.kind(), describe_error(tls, leaf)),
         None if error.kind() == io::ErrorKind::UnexpectedEof => io::Error::new(
             error.kind(),
-            "the peer closed the connection during the TLS handshake: check that this is an lvs-agent port",
+            "the peer closed the connection during the TLS handshake: check that this is an \
+             lvs-agent port",
         ),
         None if error.kind() == io::ErrorKind::ConnectionReset => io::Error::new(
             error.kind(),
-            "the peer reset the connection before TLS: too many recent attempts from this address failed (wait a minute), or its agent is stopping",
+            "the peer reset the connection before TLS: too many recent attempts from this \
+             address failed (wait a minute), or its agent is stopping",
         ),
         None => error,
     }
@@ -97,7 +99,8 @@ fn describe_rejection(why: &CertificateError, leaf: &PeerLeaf) -> String {
     match why {
         CertificateError::UnknownIssuer => {
             format!(
-                "its certificate was issued by another cluster's CA, or by one that is not trusted any more ({shown})"
+                "its certificate was issued by another cluster's CA, or by one that is not \
+                 trusted any more ({shown})"
             )
         }
         CertificateError::ExpiredContext { time, not_after } => {
@@ -107,22 +110,26 @@ fn describe_rejection(why: &CertificateError, leaf: &PeerLeaf) -> String {
         CertificateError::NotValidYetContext { time, not_before } => {
             let (now, begin) = (format_time(time.as_secs()), format_time(not_before.as_secs()));
             format!(
-                "its certificate is not valid yet: valid from {begin}, local time is {now}; synchronise the clocks ({shown})"
+                "its certificate is not valid yet: valid from {begin}, local time is {now}; \
+                 synchronise the clocks ({shown})"
             )
         }
         CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
             format!(
-                "its certificate has the wrong key usage: a node needs the extended key usages serverAuth and clientAuth ({shown})"
+                "its certificate has the wrong key usage: a node needs the extended key usages \
+                 serverAuth and clientAuth ({shown})"
             )
         }
         CertificateError::BadSignature => {
             format!(
-                "its certificate is not signed by the CA that it names, or the peer lacks the matching key ({shown})"
+                "its certificate is not signed by the CA that it names, or the peer lacks the \
+                 matching key ({shown})"
             )
         }
         CertificateError::Other(other) if other.0.is::<NotPinned>() => {
             format!(
-                "it is not in the cluster that issued the join token: it has a different CA ({shown})"
+                "it is not in the cluster that issued the join token: it has a different CA \
+                 ({shown})"
             )
         }
         other => format!("its certificate cannot be used: {other} ({shown})"),
@@ -133,19 +140,28 @@ fn describe_rejection(why: &CertificateError, leaf: &PeerLeaf) -> String {
 fn describe_alert(alert: AlertDescription) -> String {
     match alert {
         AlertDescription::UnknownCA | AlertDescription::CertificateUnknown => {
-            "the peer rejected our certificate: it does not trust the issuing CA, so it belongs to another cluster or our certificate is outdated"
+            "the peer rejected our certificate: it does not trust the issuing CA, so it belongs \
+             to another cluster or our certificate is outdated"
         }
         AlertDescription::CertificateExpired => {
-            "the peer rejected our certificate: by its clock it has expired or is not valid yet; compare both clocks"
+            "the peer rejected our certificate: by its clock it has expired or is not valid yet; \
+             compare both clocks"
         }
         AlertDescription::CertificateRevoked => "the peer rejected our certificate as revoked",
-        AlertDescription::BadCertificate | AlertDescription::DecryptError => "the peer rejected our certificate as invalid",
-        AlertDescription::UnsupportedCertificate => {
-            "the peer rejected our certificate: a node needs the extended key usages serverAuth and clientAuth"
+        AlertDescription::BadCertificate | AlertDescription::DecryptError => {
+            "the peer rejected our certificate as invalid"
         }
-        AlertDescription::CertificateRequired => "the peer requires a client certificate and we have none",
+        AlertDescription::UnsupportedCertificate => {
+            "the peer rejected our certificate: a node needs the extended key usages serverAuth \
+             and clientAuth"
+        }
+        AlertDescription::CertificateRequired => {
+            "the peer requires a client certificate and we have none"
+        }
         AlertDescription::AccessDenied => "the peer has no certificate yet, or denied access",
-        AlertDescription::ProtocolVersion | AlertDescription::HandshakeFailure => "the peer does not support this node's TLS 1.3 parameters",
+        AlertDescription::ProtocolVersion | AlertDescription::HandshakeFailure => {
+            "the peer does not support this node's TLS 1.3 parameters"
+        }
         other => return format!("the peer aborted the TLS handshake: {other:?}"),
     }
     .to_owned()

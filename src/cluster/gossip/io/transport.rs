@@ -106,6 +106,7 @@ impl GossipTransport {
         self.overtaken.notified().await;
     }
 
+    #[cfg(test)]
     pub fn losses(&self) -> &LossCounters {
         &self.losses
     }
@@ -208,7 +209,10 @@ impl GossipSocket {
             .is_none_or(|(bulk_message, out)| out.try_send(bulk_message).is_err())
         {
             self.transport.losses.unsent.fetch_add(1, Ordering::Relaxed);
-            tracing::debug!(%to, "dropped gossip that is too long for datagrams: the bulk queue is unavailable");
+            tracing::debug!(
+                %to,
+                "dropped gossip that is too long for datagrams: the bulk queue is unavailable"
+            );
         }
     }
 
@@ -252,8 +256,8 @@ impl GossipSocket {
                 let validated = self.read(sender, body).transpose()?;
                 self.accept(sender, from, validated)
             }
-            Ok(Opened::Reply(answer)) => {
-                let _ = self.classify_send(self.socket.get_ref().send_to(&answer, from), from);
+            Ok(Opened::Reply(reply)) => {
+                let _ = self.classify_send(self.socket.get_ref().send_to(&reply, from), from);
                 None
             }
             Ok(Opened::Nothing) => None,
@@ -284,15 +288,26 @@ impl GossipSocket {
     ) -> Option<ChitchatMessage> {
         let losses = &self.transport.losses;
         match validated {
-            Ok(Validated { message, dropped: doubts }) => {
-                losses.filtered.fetch_add(u64::from(!doubts.is_empty()), Ordering::Relaxed);
-                for why in doubts {
+            Ok(Validated { message, dropped }) => {
+                losses.filtered.fetch_add(u64::from(!dropped.is_empty()), Ordering::Relaxed);
+                for why in dropped {
                     match self.rejections.count(why, sender.now) {
                         Some(count) => {
-                            tracing::warn!(node = %sender.node, %from, %why, count, "ignored part of a member's gossip")
+                            tracing::warn!(
+                                node = %sender.node,
+                                %from,
+                                %why,
+                                count,
+                                "ignored part of a member's gossip"
+                            )
                         }
                         None => {
-                            tracing::debug!(node = %sender.node, %from, %why, "ignored part of a member's gossip")
+                            tracing::debug!(
+                                node = %sender.node,
+                                %from,
+                                %why,
+                                "ignored part of a member's gossip"
+                            )
                         }
                     }
                 }
@@ -302,10 +317,22 @@ impl GossipSocket {
                 losses.invalid.fetch_add(1, Ordering::Relaxed);
                 match self.rejections.count(why, sender.now) {
                     Some(count) => {
-                        tracing::warn!(node = %sender.node, %from, %why, count, "rejected a member's gossip: a correct agent of this version would not send it")
+                        tracing::warn!(
+                            node = %sender.node,
+                            %from,
+                            %why,
+                            count,
+                            "rejected a member's gossip: a correct agent of this version would \
+                             not send it"
+                        )
                     }
                     None => {
-                        tracing::debug!(node = %sender.node, %from, %why, "rejected a member's gossip")
+                        tracing::debug!(
+                            node = %sender.node,
+                            %from,
+                            %why,
+                            "rejected a member's gossip"
+                        )
                     }
                 }
                 None
@@ -378,8 +405,8 @@ impl Socket for GossipSocket {
 
 /// The next bulk message. Pends forever if the queue is closed or absent.
 async fn next_delivery(inbox: &mut Option<mpsc::Receiver<Delivery>>) -> Delivery {
-    if let Some(parcels) = inbox {
-        match parcels.recv().await {
+    if let Some(receiver) = inbox {
+        match receiver.recv().await {
             Some(delivery) => return delivery,
             None => *inbox = None,
         }

@@ -7,7 +7,7 @@ use lvs_model::{
 };
 use proptest::prelude::*;
 
-fn facts() -> NodeInfo {
+fn info() -> NodeInfo {
     let roles = Roles::new([Role::Director, Role::RealServer]).unwrap();
     let json = serde_json::json!({ "roles": roles, "addr": "192.0.2.1:7400", "version": "0.1.0", "kernel": ["ip_vs 1.2.1"] });
     serde_json::from_value(json).unwrap()
@@ -23,10 +23,10 @@ prop_compose! {
         places in prop::collection::btree_map("[a-z]{1,4}", prop::option::of("[ -~]{0,40}"), 0..4),
         held in prop::collection::btree_map("[a-z]{1,4}", prop::option::of((0..4_u64, any::<u64>())), 0..4),
         why in prop::option::of("[ -~é]{0,40}"),
-        less_fit in prop::collection::btree_map("[a-z]{1,4}", (0..1000_u16, "[ -~é]{0,40}"), 0..3),
+        degraded in prop::collection::btree_map("[a-z]{1,4}", (0..1000_u16, "[ -~é]{0,40}"), 0..3),
         moved_off in prop::collection::btree_set("[a-z]{1,4}", 0..3),
         interfaces in prop::option::of(prop::collection::btree_set("[!-.0-9;-~]{1,15}", 0..20)),
-        found_up in up_bitmap::any_bitmap(),
+        up_bitmap in up_bitmap::any_bitmap(),
         revision: u64,
         informed: bool,
     ) -> NodeState {
@@ -40,23 +40,23 @@ prop_compose! {
             None => Holding::NotHeld,
         };
         let obstacle = |(vip, held): (&String, &Option<_>)| Some((vip.parse().unwrap(), why.clone().filter(|_| held.is_none())?));
-        let obstacles = held.iter().filter_map(obstacle).collect();
+        let hold_blockers = held.iter().filter_map(obstacle).collect();
         let less = |(fitness, why)| Degraded { fitness: Fitness(fitness), reason: why };
         NodeState {
-            hold_blockers: obstacles,
-            degraded: less_fit.into_iter().map(|(vip, of)| (vip.parse().unwrap(), less(of))).collect(),
+            hold_blockers,
+            degraded: degraded.into_iter().map(|(vip, of)| (vip.parse().unwrap(), less(of))).collect(),
             moved_off: moved_off.into_iter().map(|vip| vip.parse().unwrap()).collect(),
             network: interfaces.map(|interfaces| NodeNetwork { interfaces, ..NodeNetwork::default() }),
             neighbours: NeighbourReport::default(),
             vip_probes: Default::default(),
             conditions: Vec::new(),
-            info: facts(),
+            info: info(),
             observations: observations.into_iter().map(|(on, (i, reason, weight, since_unix_ms, fingerprint))| {
                 (target(on), Observation { state: seen[i as usize], reason: reason.into(), weight: weight.map(Weight), since_unix_ms, fingerprint })
             }).collect(),
             in_place: places.into_iter().map(|(vip, why)| (vip.parse().unwrap(), why.map_or(Ok(()), Err))).collect(),
             holding: held.into_iter().map(|(vip, held)| (vip.parse().unwrap(), holding(held))).collect(),
-            up_bitmap: found_up,
+            up_bitmap,
             revision,
             informed,
         }
@@ -72,14 +72,51 @@ proptest! {
     fn node_state_round_trips(state in any_node_state()) {
         let (entries, too_long) = entries(&state);
         prop_assert!(too_long.is_empty());
-        let NodeState { info: facts, observations, up_bitmap: found_up, in_place, holding, hold_blockers: obstacles, degraded: less_fit, moved_off, network, neighbours, vip_probes, conditions, revision, informed } = state;
-        let facts = Some(facts);
-        let view = NodeView { live: true, returns: 0, info: facts, observations: observations.into(), up_bitmap: found_up.into(), target_index: None, in_place, holding, hold_blockers: obstacles, degraded: less_fit, moved_off, network, neighbours, vip_probes, conditions, revision, informed, is_oversized: false };
+        let NodeState {
+            info,
+            observations,
+            up_bitmap,
+            in_place,
+            holding,
+            hold_blockers,
+            degraded,
+            moved_off,
+            network,
+            neighbours,
+            vip_probes,
+            conditions,
+            revision,
+            informed,
+        } = state;
+        let info = Some(info);
+        let view = NodeView {
+            live: true,
+            returns: 0,
+            info,
+            observations: observations.into(),
+            up_bitmap: up_bitmap.into(),
+            target_index: None,
+            in_place,
+            holding,
+            hold_blockers,
+            degraded,
+            moved_off,
+            network,
+            neighbours,
+            vip_probes,
+            conditions,
+            revision,
+            informed,
+            is_oversized: false,
+        };
         prop_assert_eq!(read_all(&entries), ParsedState { view, junk: None });
     }
 
     #[test]
-    fn junk_is_skipped_and_reported(key in "[a-z/]{0,12}|obs/[a-z]/[a-z]|place/[a-z]|hold/[a-z]|fit/[a-z]|rev|net|facts", value in "\\PC{0,40}") {
+    fn junk_is_skipped_and_reported(
+        key in "[a-z/]{0,12}|obs/[a-z]/[a-z]|place/[a-z]|hold/[a-z]|fit/[a-z]|rev|net|facts",
+        value in "\\PC{0,40}",
+    ) {
         let parsed = read([(key.as_str(), value.as_str()), ("rev", "7")].into_iter());
         prop_assert_eq!(parsed.view.revision, 7);
         prop_assert!(parsed.junk.is_none_or(|junk| junk == key));
@@ -161,7 +198,7 @@ fn notes_survive_truncated_reason() {
 #[test]
 fn oversized_value_is_not_published() {
     let mut state = NodeState {
-        info: facts(),
+        info: info(),
         observations: BTreeMap::new(),
         up_bitmap: Default::default(),
         in_place: BTreeMap::new(),

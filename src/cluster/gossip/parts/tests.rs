@@ -92,11 +92,19 @@ proptest! {
         order in prop::collection::vec(any::<prop::sample::Index>(), 0..60),
     ) {
         // Stay within the per-member limit of incomplete messages.
-        let messages: Vec<(u64, Vec<u8>)> =
-            lengths.iter().zip(0_u8..).map(|((length, member), fill)| (*member, vec![fill; *length])).collect();
+        let messages: Vec<(u64, Vec<u8>)> = lengths
+            .iter()
+            .zip(0_u8..)
+            .map(|((length, member), fill)| (*member, vec![fill; *length]))
+            .collect();
         let mut pipe: Vec<(usize, usize, Vec<u8>)> = Vec::new();
         for (at, (_, message)) in messages.iter().enumerate().take(MAX_PENDING_PER_MEMBER) {
-            pipe.extend(parts(at as u32, message).into_iter().enumerate().map(|(index, part)| (at, index, part)));
+            pipe.extend(
+                parts(at as u32, message)
+                    .into_iter()
+                    .enumerate()
+                    .map(|(index, part)| (at, index, part)),
+            );
         }
         let total = pipe.clone();
         let mut assembly = Reassembler::default();

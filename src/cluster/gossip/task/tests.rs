@@ -33,7 +33,7 @@ fn free_addr() -> SocketAddr {
 }
 
 fn node_state(addr: SocketAddr, revision: u64) -> NodeState {
-    let facts = NodeInfo {
+    let info = NodeInfo {
         roles: Roles::new([Role::Director]).unwrap(),
         addr,
         version: "0.1.0".to_owned(),
@@ -45,7 +45,7 @@ fn node_state(addr: SocketAddr, revision: u64) -> NodeState {
         replica: Default::default(),
     };
     NodeState {
-        info: facts,
+        info,
         observations: BTreeMap::new(),
         up_bitmap: Default::default(),
         in_place: BTreeMap::new(),
@@ -130,7 +130,7 @@ struct Node {
     node_state: watch::Sender<Arc<NodeState>>,
     seeds: watch::Sender<BTreeSet<SocketAddr>>,
     peer_keys: watch::Sender<Arc<PeerKeys>>,
-    numberings: watch::Sender<TargetIndexes>,
+    target_indexes: watch::Sender<TargetIndexes>,
     view: watch::Receiver<Arc<ClusterView>>,
     shutdown: CancellationToken,
     task: JoinHandle<Result<(), GossipError>>,
@@ -140,22 +140,22 @@ const INTERVAL: Duration = Duration::from_millis(50);
 
 impl Node {
     fn start(settings: GossipSettings, seeds: &[SocketAddr], peer_keys: PeerKeys) -> Self {
-        let (name, mailbox) = (settings.node.clone(), bulk::bulk_queues(&settings, &peer_keys));
+        let (name, queues) = (settings.node.clone(), bulk::bulk_queues(&settings, &peer_keys));
         let (seeds, seeds_rx) = watch::channel(seeds.iter().copied().collect());
         let (peer_keys, peer_keys_rx) = watch::channel(Arc::new(peer_keys));
         let (node_state, node_state_rx) =
             watch::channel(Arc::new(node_state(settings.listen, settings.generation)));
-        let (numberings, numberings_rx) = watch::channel(TargetIndexes::default());
+        let (target_indexes, target_indexes_rx) = watch::channel(TargetIndexes::default());
         let (shutdown, (view_tx, view)) =
             (CancellationToken::new(), watch::channel(Arc::default()));
         let inputs = GossipInputs {
             seeds: seeds_rx,
             peer_keys: peer_keys_rx,
             node_state: node_state_rx,
-            target_indexes: numberings_rx,
+            target_indexes: target_indexes_rx,
         };
-        let task = tokio::spawn(run(settings, inputs, view_tx, mailbox, shutdown.clone()));
-        Self { name, node_state, seeds, peer_keys, numberings, view, shutdown, task }
+        let task = tokio::spawn(run(settings, inputs, view_tx, queues, shutdown.clone()));
+        Self { name, node_state, seeds, peer_keys, target_indexes, view, shutdown, task }
     }
 
     fn set_peer_keys(&self, peer_keys: PeerKeys) {
@@ -209,12 +209,12 @@ async fn one_seed_connects_all_nodes() {
     });
     let c: NodeName = "c".parse().unwrap();
     for node in &mut nodes {
-        let said = |view: &ClusterView| {
+        let has_observation = |view: &ClusterView| {
             view.nodes[&c].observations.get(&target("r1"))
                 == Some(&observation(HealthState::Down, 7))
                 && view.nodes[&c].in_place.len() == 1
         };
-        node.wait_for("c's observation", said).await;
+        node.wait_for("c's observation", has_observation).await;
     }
     nodes[2].update_state(|node_state| node_state.observations.clear());
     for node in &mut nodes {
@@ -261,10 +261,10 @@ async fn stopping_node_says_goodbye() {
     .await
     .unwrap();
     let goodbye = Arc::new(Notify::new());
-    let told = goodbye.clone();
+    let notified = goodbye.clone();
     peer.with_chitchat(|chitchat| {
-        let told = told.clone();
-        chitchat.subscribe_event(keys::BYE, move |_| told.notify_one()).forever();
+        let notified = notified.clone();
+        chitchat.subscribe_event(keys::BYE, move |_| notified.notify_one()).forever();
     })
     .await;
     // The bare peer has no signed state, so it is absent from b's view.
@@ -349,11 +349,11 @@ async fn key_rotation_keeps_all_nodes_live() {
                 KeyRing { primary: Some(KeyId(primary)), keys: keys.clone(), ..KeyRing::default() };
             nodes[turn].set_peer_keys(PeerKeys { keyring: ring, ..peer_keys(&members) });
             nodes[turn].update_state(|node_state| node_state.revision = round);
-            let (told, publisher) = (1 - turn, ["a", "b"][turn]);
-            nodes[told]
+            let (notified, publisher) = (1 - turn, ["a", "b"][turn]);
+            nodes[notified]
                 .wait_for("the new revision", |view| revision(view, publisher) == Some(round))
                 .await;
-            assert!(live("a b")(&nodes[told].view.borrow()));
+            assert!(live("a b")(&nodes[notified].view.borrow()));
         }
     }
 }
@@ -427,7 +427,7 @@ async fn bind_error_names_the_address() {
 fn push_prefers_directors_and_rotates() {
     let addr = |i: u8| SocketAddr::from(([10, 0, 0, i], 7400));
     let peers: BTreeMap<SocketAddr, bool> = (1..=20).map(|i| (addr(i), i > 18)).collect();
-    let mut told = BTreeSet::new();
+    let mut notified = BTreeSet::new();
     for turn in 0..18 {
         let targets = push_targets(&peers, turn);
         assert_eq!(targets.len(), PUSH_FANOUT);
@@ -435,8 +435,8 @@ fn push_prefers_directors_and_rotates() {
             targets[..2].iter().collect::<BTreeSet<_>>(),
             [addr(19), addr(20)].iter().collect()
         );
-        told.extend(targets);
+        notified.extend(targets);
     }
-    assert_eq!(told.len(), 20);
+    assert_eq!(notified.len(), 20);
     assert_eq!(push_targets(&BTreeMap::new(), 3), []);
 }

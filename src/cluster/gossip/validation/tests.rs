@@ -190,15 +190,15 @@ fn older_incarnation_is_ignored() {
 #[test]
 fn invented_incarnations_do_not_block_the_real_one() {
     let mut validator = validator();
-    let told = |validator: &mut Validator, by: Sender, generation| {
+    let reported = |validator: &mut Validator, by: Sender, generation| {
         mentioned(validator, by, &id("a", generation), 5, 5).0.is_some()
     };
     let invented =
-        (1..10_000).filter(|generation| told(&mut validator, by("z", 0), *generation)).count();
+        (1..10_000).filter(|generation| reported(&mut validator, by("z", 0), *generation)).count();
     assert!(invented > 10, "{invented} incarnations fit");
-    assert!(told(&mut validator, by_session("a", 20_000, 0), 20_000));
+    assert!(reported(&mut validator, by_session("a", 20_000, 0), 20_000));
     let started = (20_001..40_000)
-        .filter(|start| told(&mut validator, by_session("a", *start, 0), *start))
+        .filter(|start| reported(&mut validator, by_session("a", *start, 0), *start))
         .count();
     let all = (1 + invented + started) * (DIGEST_ENTRY_BYTES + 1) * NAMES.len();
     assert!(all <= DIGEST_BYTES, "{all} bytes if every member had as many");
@@ -207,7 +207,7 @@ fn invented_incarnations_do_not_block_the_real_one() {
         (None, vec![Invalid::TooManyIncarnations])
     );
     // Space is freed once chitchat has forgotten them.
-    assert!(told(&mut validator, by_session("a", 50_000, KEPT.as_secs()), 50_000));
+    assert!(reported(&mut validator, by_session("a", 50_000, KEPT.as_secs()), 50_000));
 }
 
 #[test]
@@ -305,7 +305,8 @@ fn budget_scales_with_configuration_and_is_capped() {
 fn invalid_claims_are_dropped_and_the_rest_kept() {
     let mut validator = validator();
     let (a, b, me) = (id("a", 1), id("b", 1), id("me", 7));
-    let told = digest(&[(&a, UNCLAIMED_LIMIT + 1, 0, 5), (&b, 5, 0, 5), (&id("x", 1), 5, 0, 5)]);
+    let reported =
+        digest(&[(&a, UNCLAIMED_LIMIT + 1, 0, 5), (&b, 5, 0, 5), (&id("x", 1), 5, 0, 5)]);
     let items = [
         node(&b, 0, 0),
         set("k", "v", 5),
@@ -314,7 +315,7 @@ fn invalid_claims_are_dropped_and_the_rest_kept() {
         node(&a, 0, 0),
         max_version(5),
     ];
-    let (left, dropped) = filter(&mut validator, by("z", 0), &syn_ack(&told, &items));
+    let (left, dropped) = filter(&mut validator, by("z", 0), &syn_ack(&reported, &items));
     assert_eq!(dropped, [Invalid::Ahead]);
     assert_eq!(left.matches("b:1:").count(), 2, "{left}");
     assert!(!left.contains("a:1:") && !left.contains("me:7:") && !left.contains("x:1:"), "{left}");

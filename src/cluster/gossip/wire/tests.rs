@@ -135,9 +135,9 @@ async fn real_chitchat_message_is_parsed() {
         .send(source, Message::read(&syn("blue", &digest(&[]))).unwrap().write().unwrap())
         .await
         .unwrap();
-    let (_, answer) = socket.recv().await.unwrap();
+    let (_, response) = socket.recv().await.unwrap();
     let mut bytes = Vec::new();
-    answer.serialize(&mut bytes);
+    response.serialize(&mut bytes);
     let message = Message::read(&bytes).unwrap();
     assert_eq!((message.digest.len(), message.delta.len(), message.delta[0].count), (1, 1, KEYS));
     let uncompressed = message.to_bytes().unwrap();

@@ -221,7 +221,8 @@ fn member_keeps_its_granted_roles() {
     let refused = case.decide(&more).unwrap_err();
     assert_eq!(
         refused.to_string(),
-        "r9 has the roles real-server,witness in this cluster, not director,real-server,witness: run `lvs-agent node set-roles r9 --roles director,real-server,witness` on a director"
+        "r9 has the roles real-server,witness in this cluster, not director,real-server,witness: \
+         run `lvs-agent node set-roles r9 --roles director,real-server,witness` on a director"
     );
 }
 

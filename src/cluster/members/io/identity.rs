@@ -6,7 +6,7 @@ use crate::{
 };
 use lvs_base::io::durable::{self, FileIoError};
 use lvs_model::{NodeId, NodeName, TimingProfile};
-use lvs_transport::io::files::{self, FileError};
+use lvs_transport::files::{self, FileError};
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 

@@ -25,7 +25,7 @@ use lvs_model::{
     state::{Command, CommandRefusal, RuleSet},
 };
 use lvs_transport::{
-    io::files::{self, RAFT_LOG as FILE},
+    files::{self, RAFT_LOG},
     tls::{Credentials, TlsIdentity, Trust},
     token::JoinToken,
 };
@@ -254,7 +254,7 @@ impl Cluster {
             live.remove(name);
         });
         for member in self.running() {
-            *member.member().recent_admissions().lock().await = RecentAdmissions::default();
+            member.member().admitter.clear_recent_admissions().await;
         }
     }
 
@@ -296,16 +296,11 @@ impl Cluster {
 /// A distinct configuration for each `n`.
 fn rules(n: u8) -> RuleSet {
     let name: lvs_model::VipName = format!("vip-{n}").parse().unwrap();
-    let group = lvs_model::VipGroup {
-        name: name.clone(),
-        addresses: BTreeSet::from([std::net::IpAddr::from([10, 9, 9, n])]),
-        interface: "eth0".to_owned(),
-        elsewhere: BTreeMap::new(),
-        on_quorum_loss: lvs_model::OnQuorumLoss::default(),
-        vrrp: None,
-        routing: Default::default(),
-        preference: Default::default(),
-    };
+    let group = lvs_model::VipGroup::new(
+        name.clone(),
+        "eth0",
+        BTreeSet::from([std::net::IpAddr::from([10, 9, 9, n])]),
+    );
     RuleSet { vips: BTreeMap::from([(name, group)]), ..RuleSet::default() }
 }
 

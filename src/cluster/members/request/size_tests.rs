@@ -84,7 +84,8 @@ proptest! {
         let _ = codec::decode::<RpcRequest>(&bytes, MAX_NON_MEMBER_REQUEST_BYTES);
         let _ = codec::decode::<RpcResponse>(&bytes, MAX_HELLO_BYTES);
         let _ = codec::decode::<JoinRequest>(&bytes, MAX_JOIN_REQUEST_BYTES);
-        let unsigned = SignedJoin { request: bytes, by_node: Signature(Vec::new()), by_token: None };
+        let unsigned =
+            SignedJoin { request: bytes, by_node: Signature(Vec::new()), by_token: None };
         prop_assert!(unsigned.verify().is_err());
     }
 
@@ -95,11 +96,17 @@ proptest! {
         bytes[at % length] = to;
         let _ = codec::decode::<SignedJoin>(&bytes, MAX_NON_MEMBER_REQUEST_BYTES);
         bytes.truncate(cut);
-        prop_assert!(codec::decode::<SignedJoin>(&bytes, MAX_NON_MEMBER_REQUEST_BYTES).is_err() || cut >= length);
+        prop_assert!(
+            codec::decode::<SignedJoin>(&bytes, MAX_NON_MEMBER_REQUEST_BYTES).is_err()
+                || cut >= length
+        );
         let response: Result<JoinAccepted, JoinRefusal> = Ok(accepted(3));
         let mut response = codec::encode(&response, Method::Join.response_limit()).unwrap();
         let length = response.len();
         response[at % length] = to;
-        let _ = codec::decode::<Result<JoinAccepted, JoinRefusal>>(&response, Method::Join.response_limit());
+        let _ = codec::decode::<Result<JoinAccepted, JoinRefusal>>(
+            &response,
+            Method::Join.response_limit(),
+        );
     }
 }

@@ -12,7 +12,7 @@ use crate::raft::{
     types::{Entry, LogId, StoredMembership, TypeConfig, Vote, level_of},
 };
 use lvs_model::{Level, packed};
-use lvs_transport::io::files::RAFT_LOG as FILE;
+use lvs_transport::files::RAFT_LOG;
 use openraft::{
     OptionalSend,
     entry::RaftEntry,
@@ -73,7 +73,7 @@ impl LogStore {
         stamp: &LogOwner,
         membership_observer: Arc<dyn MembershipObserver>,
     ) -> Result<(Self, Option<StoredSnapshot>), StoreError> {
-        let path = data_dir.join(FILE);
+        let path = data_dir.join(RAFT_LOG);
         let (disk, contents) = migration::open(&path, stamp)?;
         Self::start(disk, contents, path, membership_observer, GUARD_TIMEOUT).await
     }

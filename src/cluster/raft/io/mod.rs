@@ -1,8 +1,10 @@
-//! openraft's storage and network implementations.
+//! Raft's I/O: the log, the state machine, and the RPC client and server.
 
+pub mod bootstrap;
 pub mod disk;
 pub mod log_store;
-pub(crate) mod raft_client;
+pub mod raft_client;
+pub mod raft_server;
 pub mod state_machine;
-pub(crate) mod store_error;
+pub mod store_error;
 mod writer;

@@ -134,9 +134,14 @@ impl RaftClient {
             return Ok(theirs);
         }
         let mut higher_terms = self.higher_terms.lock().expect("the lock is not poisoned");
-        let believed = higher_terms.accept(&theirs, ours, BootClock.now());
-        tracing::warn!(node = %self.to, term = theirs.leader_id.term, believed = believed.is_some(), "a non-voter responded with a higher term");
-        believed.ok_or_else(|| {
+        let accepted = higher_terms.accept(&theirs, ours, BootClock.now());
+        tracing::warn!(
+            node = %self.to,
+            term = theirs.leader_id.term,
+            believed = accepted.is_some(),
+            "a non-voter responded with a higher term"
+        );
+        accepted.ok_or_else(|| {
             Unreachable::from_string(format!(
                 "{} is not a voter and responded with a higher term",
                 self.to
@@ -178,7 +183,10 @@ impl RaftNetworkV2<TypeConfig> for RaftClient {
         let ours = request.vote;
         self.peers.require_level(request.entries.iter().map(level_of).max().unwrap_or_default());
         match self
-            .call(RaftRequest::Append { request, is_backed: self.quorum_flag.get() }, within)
+            .call(
+                RaftRequest::Append { request, leader_has_quorum: self.quorum_flag.get() },
+                within,
+            )
             .await?
         {
             RaftResponse::Append(AppendEntriesResponse::HigherVote(theirs)) => {
@@ -212,13 +220,17 @@ impl RaftNetworkV2<TypeConfig> for RaftClient {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
-        let is_backed = self.quorum_flag.get();
+        let leader_has_quorum = self.quorum_flag.get();
         self.peers.require_level(packed::level_of(&snapshot.snapshot));
-        let request =
-            RaftRequest::Snapshot { vote, is_backed, meta: snapshot.meta, data: snapshot.snapshot };
+        let request = RaftRequest::Snapshot {
+            vote,
+            leader_has_quorum,
+            meta: snapshot.meta,
+            data: snapshot.snapshot,
+        };
         tokio::select! {
             // Cancel-safe: dropping a call drops its connection.
-            answer = self.call(request, option.hard_ttl()) => match answer.map_err(StreamingError::Unreachable)? {
+            reply = self.call(request, option.hard_ttl()) => match reply.map_err(StreamingError::Unreachable)? {
                 RaftResponse::Snapshot(response) if response.vote > vote => {
                     let later = self.filter_higher_vote(response.vote, &vote).map_err(StreamingError::Unreachable)?;
                     Ok(SnapshotResponse::new(later))

@@ -105,6 +105,9 @@ impl io::Write for Hasher {
     }
 }
 
+/// openraft with this state machine.
+pub type OpenRaft = openraft::Raft<TypeConfig, StateMachine>;
+
 /// The replicated state and its snapshots.
 pub struct StateMachine {
     applied: Option<LogId>,
@@ -215,7 +218,13 @@ impl StateMachine {
                 if let (Ok(_), Some(origin)) = (&result, packed.origin()) {
                     events.extend(before.events(&self.state, id.index, origin));
                 }
-                tracing::debug!(index = id.index, %change, refused = ?result.as_ref().err(), cpu_us = thread_cpu_us(), "change applied");
+                tracing::debug!(
+                    index = id.index,
+                    %change,
+                    refused = ?result.as_ref().err(),
+                    cpu_us = thread_cpu_us(),
+                    "change applied"
+                );
                 result
             }
             EntryPayload::Membership(membership) => {

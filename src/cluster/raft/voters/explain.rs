@@ -1,14 +1,52 @@
 //! Explains why each node is or is not a voter, for `status`.
 
 use super::{
+    liveness::Liveness,
     next_change::{DEAD_AFTER, MembershipInput, precedence, record, wanted_move, wanted_voters},
+    progress::{caught_up, members},
     selection::{Move, Precedence, max_voters_for},
 };
+use crate::raft::types::TypeConfig;
+use lvs_base::clock::BootInstant;
 use lvs_model::{NodeId, NodeName, NodeRecord, Role};
+use openraft::RaftMetrics;
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
 };
+
+/// Explains each member's vote from a node's current Raft metrics.
+pub fn current_reasons(
+    metrics: &RaftMetrics<TypeConfig>,
+    nodes: &BTreeMap<NodeName, NodeRecord>,
+    live: &BTreeSet<NodeName>,
+    liveness: &Liveness,
+    now: BootInstant,
+) -> BTreeMap<NodeName, String> {
+    let members = members(metrics);
+    // Only the leader knows the other nodes' log positions.
+    let caught_up = match &metrics.replication {
+        Some(_) => caught_up(metrics),
+        None => members.addresses.keys().copied().collect(),
+    };
+    let input = MembershipInput {
+        me: NodeId(metrics.id),
+        nodes,
+        live,
+        unreachable_for: &liveness.unreachable_for(now),
+        on_probation: &liveness.on_probation(now),
+        caught_up: &caught_up,
+        acking: &BTreeSet::new(),
+        has_membership: &BTreeSet::new(),
+        members: &members,
+        settled: true,
+        own_term_committed: true,
+        quiet_for: Duration::ZERO,
+        settled_for: Duration::ZERO,
+        spacing: Duration::ZERO,
+    };
+    reasons(&input)
+}
 
 /// Returns the explanation for each member.
 pub fn reasons(input: &MembershipInput) -> BTreeMap<NodeName, String> {

@@ -2,13 +2,13 @@
 //! logs.
 
 use super::{
-    explain,
     liveness::Liveness,
-    next_change::{MembershipChange, MembershipInput, RaftMembers, STABLE_AFTER, next_change},
+    next_change::{MembershipChange, MembershipInput, STABLE_AFTER, next_change},
+    progress::{acking, caught_up, has_membership, is_settled, members, own_term_committed},
 };
 use crate::raft::{
-    node::{RaftNode, leadership},
-    timing::RaftTiming,
+    leadership,
+    node::RaftNode,
     types::{LogId, RaftMember, TypeConfig},
 };
 use lvs_base::clock::{BootClock, BootInstant, Clock};
@@ -36,8 +36,6 @@ const STABLE_POLL_INTERVAL: Duration = Duration::from_millis(500);
 const FOLLOWER_POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Timeout for a membership change. The next poll, or the next leader, sees its outcome.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
-/// A learner that lags by at most this many entries may be promoted.
-const MAX_PROMOTION_LAG: u64 = 100;
 /// A demoted voter stays a learner until it is removed separately.
 const KEEP_AS_LEARNER: bool = true;
 /// A log of this size triggers a snapshot, however few entries it has.
@@ -92,10 +90,6 @@ impl Stability {
     fn settled_for(&self, now: BootInstant) -> Duration {
         self.settled.map_or(Duration::ZERO, |(_, settled)| now.saturating_since(settled))
     }
-}
-
-fn is_settled(metrics: &RaftMetrics<TypeConfig>) -> bool {
-    metrics.membership_config.log_id() == metrics.committed_membership_config.log_id()
 }
 
 /// Manages the membership while this node leads, and always publishes the members' liveness.
@@ -197,89 +191,13 @@ fn update_liveness<'a>(
 /// A leader that must lose its vote transfers leadership first, which avoids an election timeout.
 async fn hand_over(node: &RaftNode, seen: &RaftMetrics<TypeConfig>) {
     let Some(successor) = leadership::successor(seen, &node.state().borrow()) else { return };
-    tracing::info!(node = %NodeId(successor), "transferring raft leadership before this node loses its vote");
+    tracing::info!(
+        node = %NodeId(successor),
+        "transferring raft leadership before this node loses its vote"
+    );
     if timeout(CHANGE_TIMEOUT, node.transfer_to(successor)).await.is_err() {
         tracing::warn!("leadership transfer timed out");
     }
-}
-
-impl RaftNode {
-    /// Explains why each member is or is not a voter. Most accurate on the leader.
-    pub fn voter_reasons(&self) -> BTreeMap<NodeName, String> {
-        let metrics = self.raft().metrics().borrow_watched().clone();
-        let now = BootClock.now();
-        let (state, live, current_liveness) =
-            (self.state().borrow().clone(), self.live().borrow().clone(), self.liveness());
-        let members = members(&metrics);
-        // Only the leader knows the other nodes' log positions.
-        let caught_up = match &metrics.replication {
-            Some(_) => caught_up(&metrics),
-            None => members.addresses.keys().copied().collect(),
-        };
-        let input = MembershipInput {
-            me: self.id(),
-            nodes: &state.nodes,
-            live: &live,
-            unreachable_for: &current_liveness.unreachable_for(now),
-            on_probation: &current_liveness.on_probation(now),
-            caught_up: &caught_up,
-            acking: &BTreeSet::new(),
-            has_membership: &BTreeSet::new(),
-            members: &members,
-            settled: true,
-            own_term_committed: true,
-            quiet_for: Duration::ZERO,
-            settled_for: Duration::ZERO,
-            spacing: Duration::ZERO,
-        };
-        explain::reasons(&input)
-    }
-
-    /// The unreachable members and for how long. A leader counts from its election.
-    pub fn unreachable_for(&self) -> BTreeMap<NodeName, Duration> {
-        self.liveness().unreachable_for(BootClock.now())
-    }
-}
-
-fn own_term_committed(metrics: &RaftMetrics<TypeConfig>) -> bool {
-    metrics.local_committed.is_some_and(|id| id.leader_id == metrics.vote.leader_id)
-}
-
-fn members(metrics: &RaftMetrics<TypeConfig>) -> RaftMembers {
-    let membership = metrics.membership_config.membership();
-    RaftMembers {
-        voters: membership
-            .get_joint_config()
-            .iter()
-            .map(|set| set.iter().copied().map(NodeId).collect())
-            .collect(),
-        addresses: membership.nodes().map(|(id, node)| (NodeId(*id), node.addr)).collect(),
-    }
-}
-
-fn caught_up(metrics: &RaftMetrics<TypeConfig>) -> BTreeSet<NodeId> {
-    let last = metrics.last_log_index.unwrap_or(0);
-    let near = |id: &Option<LogId>| id.is_some_and(|id| id.index + MAX_PROMOTION_LAG >= last);
-    let replication = metrics.replication.iter().flatten();
-    replication.filter(|(_, matched)| near(matched)).map(|(id, _)| NodeId(*id)).collect()
-}
-
-/// Nodes that recently acknowledged a heartbeat or an entry.
-fn acking(metrics: &RaftMetrics<TypeConfig>, timing: RaftTiming) -> BTreeSet<NodeId> {
-    use openraft::Instant;
-    let votes = |id: &u64| metrics.membership_config.voter_ids().any(|voter| voter == *id);
-    let heartbeats = metrics.heartbeat.iter().flatten();
-    let recent = heartbeats
-        .filter(|(id, at)| at.is_some_and(|at| at.elapsed() <= timing.contact_timeout(votes(id))));
-    recent.map(|(id, _)| NodeId(*id)).collect()
-}
-
-/// Nodes that have stored the effective membership.
-fn has_membership(metrics: &RaftMetrics<TypeConfig>) -> BTreeSet<NodeId> {
-    let Some(entry) = metrics.membership_config.log_id() else { return BTreeSet::new() };
-    let replication = metrics.replication.iter().flatten();
-    let knows = |matched: &Option<LogId>| matched.is_some_and(|id| id.index >= entry.index);
-    replication.filter(|(_, matched)| knows(matched)).map(|(id, _)| NodeId(*id)).collect()
 }
 
 async fn apply_change(node: &RaftNode, seen: &RaftMetrics<TypeConfig>, change: MembershipChange) {

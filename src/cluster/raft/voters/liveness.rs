@@ -24,6 +24,13 @@ pub struct Liveness {
 }
 
 /// A member's current state and its start time.
+///
+/// ```text
+///  reachable ──lost──▶ unreachable ──DEAD_AFTER──▶ dead
+///    ▲   ▲                  │                       │ returns
+///    │   └─────returns──────┘                       ▼
+///    └────────PROBATION × 2^(deaths - 1)────── on probation
+/// ```
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Period {
     live: bool,

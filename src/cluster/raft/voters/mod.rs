@@ -5,8 +5,10 @@ mod explain;
 pub(crate) mod leader_task;
 mod liveness;
 mod next_change;
+mod progress;
 mod selection;
 
+pub use explain::current_reasons;
 pub use liveness::Liveness;
 pub use next_change::precedence;
 pub use selection::{MAX_VOTERS, Precedence, voter_limit};

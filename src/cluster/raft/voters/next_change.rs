@@ -23,6 +23,13 @@ const DEPARTED_GRACE: Duration = Duration::from_secs(5);
 
 /// One step. It becomes one membership entry, or two (joint, then uniform) if it changes the
 /// voters.
+///
+/// ```text
+///               AddLearner                 Promote
+///  not in Raft ───────────────▶ learner ───────────────────────▶ voter
+///              ◀───────────────         ◀───────────────────────
+///               RemoveLearner              Demote, RemoveVoter
+/// ```
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum MembershipChange {
     /// Finishes a joint configuration left by a previous leader.

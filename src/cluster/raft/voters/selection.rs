@@ -243,11 +243,11 @@ impl<'p, 'a> PlannedMove<'p, 'a> {
     /// Tie-breaker: prefer demoting unreachable voters, not the leader, and the newest; prefer
     /// promoting the oldest.
     fn tie_breaker(&self) -> impl Ord + use<> {
-        let silent = self.out.iter().filter(|voter| !voter.usable).count();
+        let unreachable = self.out.iter().filter(|voter| !voter.usable).count();
         let spares_me = !self.out.iter().any(|voter| voter.is_me);
         let out: Vec<NodeId> = self.out.iter().map(|voter| voter.id).collect();
         let into: Vec<NodeId> = self.into.iter().map(|new| new.id).collect();
-        (silent, spares_me, out, Reverse(into))
+        (unreachable, spares_me, out, Reverse(into))
     }
 
     /// True if every intermediate set has a usable majority and stays independent of real servers

@@ -170,7 +170,8 @@ fn removed_node_is_told_how_to_rejoin() {
     assert_eq!(refused, HelloRefusal::Removed { id: NodeId(3), barred: Some(name("r1")) });
     assert_eq!(
         refused.to_string(),
-        "n3 was removed from the cluster: run `lvs-agent leave` on it; to rejoin, then run `lvs-agent node allow r1` on a director and `lvs-agent join SEED` here"
+        "n3 was removed from the cluster: run `lvs-agent leave` on it; to rejoin, then run \
+         `lvs-agent node allow r1` on a director and `lvs-agent join SEED` here"
     );
     // An unknown ID may have been readmitted since, so the refusal is not `Removed`.
     let refused = status(&state, &external("r1"), 1_000_000_000).unwrap_err();

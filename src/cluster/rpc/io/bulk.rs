@@ -19,7 +19,7 @@ pub struct BulkRequest {
 }
 
 impl Rpc for BulkRequest {
-    const TOPIC: Method = Method::BulkMessage;
+    const METHOD: Method = Method::BulkMessage;
     type Response = ();
 }
 

@@ -77,7 +77,7 @@ impl CallError {
             }
             CallError::Closed { .. } => "it closed the connection".to_owned(),
             CallError::Timeout { within, .. } => format!("no response within {within:?}"),
-            CallError::Failed { reason: why, .. } => why.clone(),
+            CallError::Failed { reason, .. } => reason.clone(),
             CallError::BadResponse { source, .. } => format!("invalid response: {source}"),
             CallError::TooLong { source, .. } => format!("the request cannot be sent: {source}"),
             CallError::Connecting { .. } => "still connecting".to_owned(),

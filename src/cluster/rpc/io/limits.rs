@@ -226,9 +226,9 @@ mod tests {
             .collect();
         assert_eq!(proven.len(), MAX_MEMBER_CONNECTIONS);
         // As many again connect and never authenticate.
-        let silent: Vec<ConnectionSlot> =
+        let pending: Vec<ConnectionSlot> =
             (0..300).filter_map(|n| arrive(n, AddressClass::Members)).collect();
-        assert_eq!(silent.len(), MAX_UNAUTHENTICATED);
+        assert_eq!(pending.len(), MAX_UNAUTHENTICATED);
         let from_voters: Vec<ConnectionSlot> = (0..5 * 4)
             .map(|n| {
                 let mut slot = arrive(1000 + n % 5, AddressClass::Voters)

@@ -4,16 +4,17 @@
 use super::{
     call_error::CallError,
     directory::Directory,
-    stream::{OpenConnection, Stream},
+    stream::{self, ConnectError, OpenConnection, Stream},
 };
 use crate::rpc::{
-    hello::HelloRefusal,
+    hello::{Accepted, Hello, HelloRefusal, MAX_HELLO_BYTES, PROTOCOL_VERSION},
     message::{MAX_FRAME_BYTES, Rpc, RpcRequest, RpcResponse, transfer_time},
     removal_report::RemovalReports,
 };
 use lvs_base::clock::{BootClock, Clock};
 use lvs_model::{Fingerprint, Level, NodeId, codec};
 use lvs_transport::{
+    certificate::{Certificate, Subject},
     frame::{FrameError, read_frame, write_frame},
     handshake,
     tls::Credentials,
@@ -30,11 +31,6 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-mod connect;
-mod greet;
-
-pub use greet::GreetingPurpose;
-
 /// Idle connections per peer: enough for entries, heartbeats, a snapshot and a proposal at once.
 /// Also limits concurrent connection attempts.
 const PER_PEER: usize = 4;
@@ -46,6 +42,17 @@ const MAX_CONNECTION_AGE: Duration = Duration::from_secs(10 * 60);
 
 /// The expected peer and its address.
 type PoolKey = (Option<NodeId>, SocketAddr);
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum GreetingPurpose {
+    /// Keeps one connection ready, so that a vote does not wait for a handshake.
+    Warm,
+    /// Replaces the pooled connection, because a new hello reveals whether this node was removed.
+    Reconnect,
+    /// Sends a hello and closes. Slots for non-voters are few, and in an outage all of them
+    /// connect.
+    HelloOnly,
+}
 
 struct PooledConnection {
     stream: Stream,
@@ -307,6 +314,204 @@ impl Peers {
     fn refusals(&self) -> MutexGuard<'_, BTreeMap<SocketAddr, String>> {
         self.inner.refusals.lock().expect("the lock is not poisoned")
     }
+
+    /// From now on, connects only to nodes that support `level`. Call this before sending anything
+    /// of that level, which may be before this node has applied it.
+    pub fn require_level(&self, level: Level) {
+        let mut required = self.inner.required_level.lock().expect("the lock is not poisoned");
+        if level > *required {
+            *required = level;
+            self.idle().clear();
+        }
+    }
+
+    fn level(&self) -> Level {
+        let required = *self.inner.required_level.lock().expect("the lock is not poisoned");
+        match &self.inner.local {
+            LocalSide::NonMember => required,
+            LocalSide::Member { directory, .. } => required.max(directory.level()),
+        }
+    }
+
+    /// Connects, and retries at a higher level if the peer requires one.
+    async fn connect(&self, key: PoolKey) -> Result<OpenConnection, CallError> {
+        let level = self.level();
+        let mut connected = self.connect_at(key, level).await;
+        if let Err(CallError::Refused { refusal: HelloRefusal::WrongVersion { theirs }, .. }) =
+            connected
+            && let Some(higher) =
+                Level::from_format(theirs, PROTOCOL_VERSION).filter(|theirs| *theirs > level)
+        {
+            connected = self.connect_at(key, higher).await;
+        }
+        connected.map_err(|error| match error {
+            CallError::Refused { addr, refusal } => self.refused(addr, refusal),
+            other => other,
+        })
+    }
+
+    async fn connect_at(
+        &self,
+        (to, addr): PoolKey,
+        level: Level,
+    ) -> Result<OpenConnection, CallError> {
+        let credentials = self.inner.credentials.as_ref().ok_or(CallError::Closed { addr })?;
+        let own = match &self.inner.local {
+            LocalSide::NonMember => None,
+            LocalSide::Member { me, directory } => directory.address_of(*me).map(|own| own.ip()),
+        };
+        let connected = stream::connect(addr, own, credentials).await;
+        let mut connected = connected.map_err(|error| match error {
+            ConnectError::Tcp(source) => CallError::Connect { addr, source },
+            ConnectError::Tls(source) => {
+                self.log_refusal(addr, &source.to_string());
+                CallError::Tls { addr, source }
+            }
+        })?;
+        self.check_server(to, addr, &connected.certificate)?;
+        self.send_hello((to, addr), level, &mut connected.stream).await?;
+        Ok(connected)
+    }
+
+    /// Checks that the server is the intended node. A trusted certificate is not enough: a real
+    /// server must not pass for the leader.
+    fn check_server(
+        &self,
+        to: Option<NodeId>,
+        addr: SocketAddr,
+        certificate: &Certificate,
+    ) -> Result<(), CallError> {
+        let wrong_node = |found: String| {
+            let error = CallError::WrongNode { addr, found };
+            self.log_refusal(addr, &error.reason());
+            Err(error)
+        };
+        let Subject::Node { name, id, .. } = &certificate.subject else {
+            return wrong_node("not a node".to_owned());
+        };
+        let (expected_name, cluster_id) = match &self.inner.local {
+            LocalSide::NonMember => (None, None),
+            LocalSide::Member { directory, .. } => {
+                (to.and_then(|to| directory.name_of(to)), Some(directory.cluster_id()))
+            }
+        };
+        let is_intended = match (to, id) {
+            (Some(to), Some(id)) => to == *id,
+            // External certificates have no node ID, so compare names if the member's record is
+            // known.
+            (Some(_), None) => expected_name.is_none_or(|expected| expected == *name),
+            (None, _) => true,
+        };
+        let is_ours = cluster_id
+            .zip(certificate.cluster_id.as_deref())
+            .is_none_or(|(ours, theirs)| ours == theirs);
+        if is_intended && is_ours { Ok(()) } else { wrong_node(name.to_string()) }
+    }
+
+    async fn send_hello(
+        &self,
+        (to, addr): PoolKey,
+        level: Level,
+        stream: &mut Stream,
+    ) -> Result<(), CallError> {
+        let (cluster_id, from) = match &self.inner.local {
+            LocalSide::NonMember => (None, None),
+            LocalSide::Member { me, directory } => {
+                (Some(directory.cluster_id().to_owned()), Some(*me))
+            }
+        };
+        let hello = Hello { version: level.format(PROTOCOL_VERSION), cluster_id, from, to };
+        write_frame(stream, &hello, MAX_HELLO_BYTES).await.map_err(|error| broken(addr, error))?;
+        // In TLS 1.3, only the first read shows whether the peer accepted this node's certificate.
+        match read_frame(stream, MAX_HELLO_BYTES).await {
+            Ok(Some(Accepted::Accepted)) => {
+                self.refusals().remove(&addr);
+                self.removal_reports().withdraw(addr);
+                Ok(())
+            }
+            Ok(Some(Accepted::Refused(refusal))) => Err(CallError::Refused { addr, refusal }),
+            Ok(None) => Err(CallError::Closed { addr }),
+            Err(error) => {
+                let error = broken(addr, error);
+                self.log_refusal(addr, &error.reason());
+                Err(error)
+            }
+        }
+    }
+
+    /// Connects to the node at `addr` and exchanges hellos.
+    pub async fn greet(
+        &self,
+        to: NodeId,
+        addr: SocketAddr,
+        greeting: GreetingPurpose,
+    ) -> Result<(), CallError> {
+        let key = (Some(to), addr);
+        let has_good = |kept: &Vec<PooledConnection>| kept.iter().any(PooledConnection::is_usable);
+        if greeting == GreetingPurpose::Warm && self.idle().get(&key).is_some_and(has_good) {
+            return Ok(());
+        }
+        let connected = self.connect_detached(key).await?;
+        // Replace the older connections, because the peer has few slots.
+        let kept = PooledConnection { stream: connected.stream, since: Instant::now() };
+        match greeting {
+            GreetingPurpose::Warm | GreetingPurpose::Reconnect => {
+                drop(self.idle().insert(key, vec![kept]))
+            }
+            GreetingPurpose::HelloOnly => {}
+        }
+        Ok(())
+    }
+
+    /// Number of idle connections to `to`.
+    #[cfg(test)]
+    pub fn idle_count(&self, to: NodeId, addr: SocketAddr) -> usize {
+        self.idle().get(&(Some(to), addr)).map_or(0, Vec::len)
+    }
+
+    /// Calls node `id` over a new connection. Also returns the certificate that it presented.
+    pub async fn call_back<Q: Rpc>(
+        &self,
+        id: NodeId,
+        addr: SocketAddr,
+        rpc: &Q,
+        within: Duration,
+    ) -> Result<(Q::Response, Certificate), CallError> {
+        self.call_at(Some(id), addr, rpc, within).await
+    }
+
+    /// Returns the verified certificate of the node at `addr`.
+    pub async fn certificate_at(
+        &self,
+        addr: SocketAddr,
+        within: Duration,
+    ) -> Result<Certificate, CallError> {
+        let connected = timeout(within, self.connect((None, addr)))
+            .await
+            .unwrap_or(Err(CallError::Timeout { addr, within }));
+        Ok(connected?.certificate)
+    }
+
+    /// Like [`Peers::call_back`]. Without `id`, any node of the cluster may respond.
+    pub async fn call_at<Q: Rpc>(
+        &self,
+        id: Option<NodeId>,
+        addr: SocketAddr,
+        rpc: &Q,
+        within: Duration,
+    ) -> Result<(Q::Response, Certificate), CallError> {
+        let request =
+            RpcRequest::encode(rpc).map_err(|source| CallError::TooLong { addr, source })?;
+        let exchanged = async {
+            let mut connected = self.connect((id, addr)).await?;
+            let reply =
+                self.check_reply(addr, exchange(&mut connected.stream, addr, &request).await?)?;
+            Ok((reply, connected.certificate))
+        };
+        let (reply, certificate) =
+            timeout(within, exchanged).await.unwrap_or(Err(CallError::Timeout { addr, within }))?;
+        Ok((decode_response::<Q>(addr, reply)?, certificate))
+    }
 }
 
 /// A permit for one concurrent connection attempt to a peer.
@@ -353,7 +558,7 @@ async fn exchange(
 
 fn decode_response<Q: Rpc>(addr: SocketAddr, reply: RpcResponse) -> Result<Q::Response, CallError> {
     match reply {
-        RpcResponse::Success(bytes) => codec::decode(&bytes, Q::TOPIC.response_limit())
+        RpcResponse::Success(bytes) => codec::decode(&bytes, Q::METHOD.response_limit())
             .map_err(|source| CallError::BadResponse { addr, source }),
         RpcResponse::Refused(refusal) => Err(CallError::Refused { addr, refusal }),
         RpcResponse::Failed(why) => Err(CallError::Failed { addr, reason: why }),

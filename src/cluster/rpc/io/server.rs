@@ -200,7 +200,10 @@ async fn serve_connection(
     if timeout(NON_MEMBER_MAX_DURATION, serving).await.unwrap_or(0) == 0
         && caller.limits.record_failure(from.ip())
     {
-        tracing::warn!(%from, "closed a non-member's connection that sent no request or lasted too long");
+        tracing::warn!(
+            %from,
+            "closed a non-member's connection that sent no request or lasted too long"
+        );
     }
 }
 
@@ -266,10 +269,10 @@ async fn accept_hello(
     let refusal = wrong_version(hello.version, server.directory.level())
         .or_else(|| check_destination(&hello, server.directory.cluster_id(), server.me));
     let accepted = refusal.map_or_else(|| identify_client(&hello, certificate, server), Err);
-    let welcome = accepted
+    let response = accepted
         .as_ref()
         .map_or_else(|refusal| Accepted::Refused(refusal.clone()), |_| Accepted::Accepted);
-    write_frame(&mut stream, &welcome, MAX_HELLO_BYTES).await.map_err(|_| HelloError::Harmless)?;
+    write_frame(&mut stream, &response, MAX_HELLO_BYTES).await.map_err(|_| HelloError::Harmless)?;
     match accepted {
         Ok(identity) => Ok((stream, identity)),
         Err(HelloRefusal::WrongNode { .. }) => Err(HelloError::Harmless),

@@ -59,7 +59,11 @@ async fn connect_tcp(addr: SocketAddr, own: Option<IpAddr>) -> io::Result<TcpStr
     let socket = TcpSocket::new_v6()?;
     if let Err(error) = socket.bind(SocketAddr::new(own, 0)) {
         // This node's address has changed and the cluster does not know yet.
-        tracing::debug!(%error, %own, "cannot bind to the registered address, letting the kernel choose");
+        tracing::debug!(
+            %error,
+            %own,
+            "cannot bind to the registered address, letting the kernel choose"
+        );
     }
     socket.connect(addr).await
 }

@@ -60,7 +60,7 @@ impl World {
     fn arrive(&mut self, to: usize, datagram: &[u8]) {
         match deliver_at(self.now, &self.nodes[to], addr(2 - to as u64), datagram) {
             Ok(Outcome::Body(body)) => self.accepted.push((to, self.sessions[to], body)),
-            Ok(Outcome::Reply(answer)) => self.in_flight.push((1 - to, answer)),
+            Ok(Outcome::Reply(reply)) => self.in_flight.push((1 - to, reply)),
             Ok(Outcome::Nothing) | Err(_) => {}
         }
     }
@@ -126,7 +126,10 @@ proptest! {
                 world.arrive(to, &datagram);
             }
             let expected = (1 - index, world.sessions[1 - index], body);
-            prop_assert_eq!(world.accepted.iter().filter(|accepted| **accepted == expected).count(), 1);
+            prop_assert_eq!(
+                world.accepted.iter().filter(|accepted| **accepted == expected).count(),
+                1
+            );
         }
         // Both directions are now paired.
         for index in [first, 1 - first] {
@@ -134,7 +137,10 @@ proptest! {
             let (to, datagram) = world.in_flight.pop().unwrap();
             prop_assert_eq!(form(&datagram), Form::Paired);
             world.arrive(to, &datagram);
-            prop_assert_eq!(world.accepted.last(), Some(&(1 - index, world.sessions[1 - index], body)));
+            prop_assert_eq!(
+                world.accepted.last(),
+                Some(&(1 - index, world.sessions[1 - index], body))
+            );
             prop_assert!(world.in_flight.is_empty());
         }
     }

@@ -66,7 +66,8 @@ fn certificates(path: &Path, hint: &str) -> Result<Vec<Vec<u8>>, FileError> {
     match pem::certificates(&text) {
         Some(found) if !found.is_empty() => Ok(found),
         Some(_) if text.first() == Some(&0x30) => Err(unsuitable(&format!(
-            "it is in DER form: convert it with `openssl x509 -inform DER -in {} -out CERTIFICATE.pem`",
+            "it is in DER form: convert it with `openssl x509 -inform DER -in {} -out \
+             CERTIFICATE.pem`",
             path.display()
         ))),
         Some(_) => Err(unsuitable("no certificate found")),
@@ -77,7 +78,11 @@ fn certificates(path: &Path, hint: &str) -> Result<Vec<Vec<u8>>, FileError> {
 fn private_key(path: &Path) -> Result<Zeroizing<Vec<u8>>, FileError> {
     let (mode, text) = read(path)?;
     if mode & EXPOSED != 0 {
-        tracing::warn!(file = %path.display(), mode = %format_args!("{mode:04o}"), "private key is readable by other users");
+        tracing::warn!(
+            file = %path.display(),
+            mode = %format_args!("{mode:04o}"),
+            "private key is readable by other users"
+        );
     }
     let unsuitable = |why: &str, hint: String| FileError::Invalid {
         path: path.to_owned(),

@@ -216,7 +216,8 @@ fn invalid_files_are_reported_with_a_hint() {
         (
             RSA.1,
             RSA.1,
-            "their.pem cannot be used: no certificate found; it must contain the node's PEM certificate",
+            "their.pem cannot be used: no certificate found; it must contain the node's PEM \
+             certificate",
         ),
         ("\x30\x10", RSA.1, "`openssl x509 -inform DER -in "),
         (&RSA.0[..500], RSA.1, "its PEM sections are damaged"),
@@ -249,10 +250,18 @@ fn only_ca_certificates_are_trusted() {
 
 proptest! {
     #[test]
-    fn pem_round_trips(sections in prop::collection::vec(prop::collection::vec(any::<u8>(), 1..200), 0..4)) {
-        prop_assert_eq!(pem::certificates(&pem::encode(pem::CERTIFICATE, &sections)).unwrap(), sections.clone());
+    fn pem_round_trips(
+        sections in prop::collection::vec(prop::collection::vec(any::<u8>(), 1..200), 0..4),
+    ) {
+        prop_assert_eq!(
+            pem::certificates(&pem::encode(pem::CERTIFICATE, &sections)).unwrap(),
+            sections.clone()
+        );
         if let [section] = sections.as_slice() {
-            prop_assert_eq!(&*pem::decode_secret(&pem::encode(pem::PRIVATE_KEY, &[section])).unwrap(), section);
+            prop_assert_eq!(
+                &*pem::decode_secret(&pem::encode(pem::PRIVATE_KEY, &[section])).unwrap(),
+                section
+            );
         }
     }
 

@@ -16,8 +16,8 @@ struct Scene {
 
 impl Scene {
     async fn new() -> Self {
-        let (one, two, liar_at) = (free_addr(), free_addr(), free_addr());
-        let members = peer_keys(&[("a", one), ("b", two), ("z", liar_at)]);
+        let (one, two, attacker_addr) = (free_addr(), free_addr(), free_addr());
+        let members = peer_keys(&[("a", one), ("b", two), ("z", attacker_addr)]);
         let mut a = Node::start(settings("a", "blue", one, 1, INTERVAL), &[two], members.clone());
         let mut b = Node::start(settings("b", "blue", two, 1, INTERVAL), &[one], members.clone());
         a.wait_for("b", |view| live("a b")(view) && revision(view, "b") == Some(1)).await;
@@ -25,7 +25,7 @@ impl Scene {
         let (id, key) = key_of("z");
         let seal = DatagramCipher::new(Kind::Gossip, "blue", id, 1, key);
         seal.update(&members.keyring, &members.members);
-        let socket = tokio::net::UdpSocket::bind(liar_at).await.unwrap();
+        let socket = tokio::net::UdpSocket::bind(attacker_addr).await.unwrap();
         let scene = Self { a, b, to: one, target: ChitchatId::new("b", 1, two), seal, socket };
         // Establish the attacker's session with `a`.
         scene.send_forged(&syn("blue", &digest(&[]))).await;
@@ -46,16 +46,16 @@ impl Scene {
 
     /// Asserts that b's next state reaches `a` and that b stays live.
     async fn assert_state_arrives(&mut self, next: u64) {
-        self.b.update_state(|word| word.revision = next);
+        self.b.update_state(|state| state.revision = next);
         self.a
             .wait_for("b's next state", |view| {
                 live("a b")(view) && revision(view, "b") == Some(next)
             })
             .await;
         // Wait longer than the failure detector needs.
-        let silent =
+        let lost =
             timeout(INTERVAL * 20, self.a.view.wait_for(|view| !live("a b")(view))).await.is_ok();
-        assert!(!silent, "b became unreachable again");
+        assert!(!lost, "b became unreachable again");
         assert!(!self.a.task.is_finished() && !self.b.task.is_finished());
     }
 }
@@ -93,7 +93,7 @@ async fn forged_equal_versions_are_detected() {
     let forged = (4..60).map(|version| set(&format!("junk{version}"), "1", version));
     // Many datagrams, so that some arrive before b's own change.
     for round in 2..8 {
-        scene.b.update_state(|word| word.revision = round);
+        scene.b.update_state(|state| state.revision = round);
         let body = ack(&std::iter::once(node(&target, 0, 0))
             .chain(forged.clone().take(2 * round as usize))
             .collect::<Vec<_>>());

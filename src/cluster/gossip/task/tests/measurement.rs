@@ -26,15 +26,15 @@ async fn measure(interval: Duration) {
     let mut took = Vec::new();
     for round in 0..100_u64 {
         let start = Instant::now();
-        first.update_state(|word| {
-            word.observations.insert(target("r1"), observation(HealthState::Up, round));
+        first.update_state(|state| {
+            state.observations.insert(target("r1"), observation(HealthState::Up, round));
         });
         let waits = others.iter_mut().map(|node| async {
-            let told = |view: &ClusterView| {
+            let has_arrived = |view: &ClusterView| {
                 let view = &view.nodes[&"n0".parse::<NodeName>().unwrap()];
                 view.observations.get(&target("r1")).is_some_and(|seen| seen.since_unix_ms == round)
             };
-            node.wait_for("the change", told).await;
+            node.wait_for("the change", has_arrived).await;
             start.elapsed()
         });
         took.extend(futures_util::future::join_all(waits).await);

@@ -16,9 +16,9 @@ async fn bitmap_is_decoded_once_the_index_is_known() {
     let (rules, r1) = (fixture::cluster().rules, fixture::target("http", "r1"));
     let service = &rules.services[&r1.service];
     let fingerprint = fingerprint_or_zero(service, &service.servers[&r1.server]);
-    let (numbering, mut found_up) = (TargetIndex::from_rules(&rules), UpBitmap::default());
-    assert!(found_up.insert(&numbering, &r1, fingerprint));
-    b.update_state(|word| word.up_bitmap = found_up);
+    let (index, mut found_up) = (TargetIndex::from_rules(&rules), UpBitmap::default());
+    assert!(found_up.insert(&index, &r1, fingerprint));
+    b.update_state(|state| state.up_bitmap = found_up);
     let name: NodeName = "b".parse().unwrap();
     let read = |view: &ClusterView| {
         let found = view
@@ -32,8 +32,8 @@ async fn bitmap_is_decoded_once_the_index_is_known() {
     })
     .await;
     assert_eq!(read(&a.view.borrow()), None);
-    a.numberings.send_modify(|numberings| {
-        numberings.record(1, numbering, BootInstant::from_boot(Duration::ZERO))
+    a.target_indexes.send_modify(|target_indexes| {
+        target_indexes.record(1, index, BootInstant::from_boot(Duration::ZERO))
     });
     a.wait_for("which server b finds up", |view| read(view) == Some(HealthState::Up)).await;
 }

@@ -25,8 +25,8 @@ struct ChannelSocket(mpsc::Receiver<Received>, mpsc::Sender<Vec<u8>>);
 #[async_trait::async_trait]
 impl Transport for ChannelTransport {
     async fn open(&self, _: SocketAddr) -> anyhow::Result<Box<dyn Socket>> {
-        let (heard, sent) = self.0.lock().unwrap().take().unwrap();
-        Ok(Box::new(ChannelSocket(heard, sent)))
+        let (incoming, sent) = self.0.lock().unwrap().take().unwrap();
+        Ok(Box::new(ChannelSocket(incoming, sent)))
     }
 }
 
@@ -80,34 +80,34 @@ async fn largest_digest_fits_and_cannot_grow() {
     }
     validator.update(&peer_keys);
     validator.set_own_counters(1 << 20, 1);
-    let (to_victim, heard) = mpsc::channel(1);
+    let (to_victim, incoming) = mpsc::channel(1);
     let (sent, mut from_victim) = mpsc::channel(64);
     let entries = (0..40).map(|key| (format!("obs/web/r{key}"), "x".repeat(1500))).collect();
     let victim =
-        spawn_chitchat(config(&me), entries, &ChannelTransport(Mutex::new(Some((heard, sent)))))
+        spawn_chitchat(config(&me), entries, &ChannelTransport(Mutex::new(Some((incoming, sent)))))
             .await
             .unwrap();
 
     // One member mentions all others, then each announces its next incarnation.
     let first: Vec<ChitchatId> = (1..MAX_MEMBERS).map(|number| id(number, 1)).collect();
-    let asked =
+    let first_syn =
         syn("0123456789abcdef", &digest(&first.iter().map(|id| (id, 5, 0, 0)).collect::<Vec<_>>()));
-    let mut bodies = vec![(sender(1, 1), asked)];
+    let mut bodies = vec![(sender(1, 1), first_syn)];
     bodies.extend((1..MAX_MEMBERS).map(|number| {
         (sender(number, 2), syn("0123456789abcdef", &digest(&[(&id(number, 2), 5, 0, 0)])))
     }));
     let longest_of = |bytes: &[u8]| assert!(bytes.len() <= LONGEST, "{} bytes", bytes.len());
     let mut last = Vec::new();
     for (by, body) in bodies {
-        let heard = validator.validate(by, &body).unwrap();
-        assert!(heard.dropped.is_empty(), "{:?} of {by:?}", heard.dropped);
-        to_victim.send((id(1, 1).gossip_advertise_addr, heard.message)).await.unwrap();
+        let incoming = validator.validate(by, &body).unwrap();
+        assert!(incoming.dropped.is_empty(), "{:?} of {by:?}", incoming.dropped);
+        to_victim.send((id(1, 1).gossip_advertise_addr, incoming.message)).await.unwrap();
         // Skip the SYN of chitchat's own first round.
         while let Some(bytes) = from_victim.recv().await {
             longest_of(&bytes);
-            let answers = Message::read(&bytes).unwrap().cluster_id.is_none();
+            let is_response = Message::read(&bytes).unwrap().cluster_id.is_none();
             last = bytes;
-            if answers {
+            if is_response {
                 break;
             }
         }
@@ -118,14 +118,14 @@ async fn largest_digest_fits_and_cannot_grow() {
     victim.gossip(id(1, 1).gossip_advertise_addr).unwrap();
     longest_of(&from_victim.recv().await.unwrap());
     for known_version in [0, 40] {
-        let answer = syn_ack(&digest(&[(&me, 1, 0, known_version)]), &[]);
-        let heard = validator.validate(sender(1, 2), &answer).unwrap();
-        to_victim.send((id(1, 1).gossip_advertise_addr, heard.message)).await.unwrap();
+        let response = syn_ack(&digest(&[(&me, 1, 0, known_version)]), &[]);
+        let incoming = validator.validate(sender(1, 2), &response).unwrap();
+        to_victim.send((id(1, 1).gossip_advertise_addr, incoming.message)).await.unwrap();
         longest_of(&from_victim.recv().await.unwrap());
     }
     let changes = ack(&[node(&id(1, 2), 0, 0), set("rev", "7", 1)]);
-    let heard = validator.validate(sender(1, 2), &changes).unwrap();
-    to_victim.send((id(1, 1).gossip_advertise_addr, heard.message)).await.unwrap();
+    let incoming = validator.validate(sender(1, 2), &changes).unwrap();
+    to_victim.send((id(1, 1).gossip_advertise_addr, incoming.message)).await.unwrap();
 
     // Neither third incarnations nor replacements for departed members fit until the old ones
     // expire.

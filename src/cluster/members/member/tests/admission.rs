@@ -88,7 +88,7 @@ async fn tokens_are_limited_by_role_uses_and_time() {
     let refused = refusal(cluster.join_with(server(&node, Some(&forged))).await.unwrap_err());
     assert_eq!(refused, JoinRefusal::ForgedToken(forged.id()));
     assert_eq!(cluster.record("r1"), None);
-    assert!(!node.dir.path().join(FILE).exists(), "a refused node has no log");
+    assert!(!node.dir.path().join(RAFT_LOG).exists(), "a refused node has no log");
 
     let joined = cluster.join_with(server(&node, Some(&token))).await.unwrap();
     assert_eq!(

@@ -39,8 +39,9 @@ async fn lagging_node_reports_committed_but_not_applied() {
     let cluster = Cluster::with_nodes(1).await;
     let node = cluster.members[0].node();
     let made = node.propose_and_apply(apply(0, 1), TIMEOUT).await.unwrap();
-    node.wait_applied(made.index, Instant::now() + TIMEOUT).await.unwrap();
+    node.proposer().wait_applied(made.index, Instant::now() + TIMEOUT).await.unwrap();
     let ahead = node
+        .proposer()
         .wait_applied(made.index + 1000, Instant::now() + Duration::from_millis(20))
         .await
         .unwrap_err();

@@ -1,13 +1,14 @@
 //! Tests of a member with a failing disk.
 
 use super::*;
+use std::path::Path;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn damaged_log_prevents_start_of_that_node_only() {
     let mut cluster = Cluster::with_nodes(3).await;
     cluster.wait_for_voters(&[1, 2, 3]).await;
     cluster.members[2].crash().await;
-    let file = cluster.members[2].dir.path().join(FILE);
+    let file = cluster.members[2].dir.path().join(RAFT_LOG);
     let bytes = std::fs::read(&file).unwrap();
     let live = cluster.live.clone();
     for damaged in [&bytes[..bytes.len() / 2], &[], b"rubbish"] {

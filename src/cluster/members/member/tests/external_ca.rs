@@ -96,8 +96,8 @@ async fn removed_node_is_barred_until_allowed() {
     let addr = cluster.members[0].addr;
     // A member may have rejoined under a new ID, but nodes with a leader reject its Raft messages.
     for member in cluster.running() {
-        let heard = call(&with_unknown_id, member.addr, &vote_for(far.0)).await;
-        assert!(matches!(heard, Err(CallError::Failed { .. })), "{} accepted it", member.name);
+        let accepted = call(&with_unknown_id, member.addr, &vote_for(far.0)).await;
+        assert!(matches!(accepted, Err(CallError::Failed { .. })), "{} accepted it", member.name);
     }
     cluster.members[0]
         .node()
@@ -193,8 +193,8 @@ async fn returning_node_needs_a_leader_it_knows() {
     cluster.members[2].try_start(&live).await.unwrap();
     let mut state = cluster.members[2].node().state();
     let soon = Duration::from_secs(2);
-    let heard = timeout(soon, state.wait_for(|state| state.revision == 1)).await.is_ok();
-    assert!(!heard || !new.is_leader_with_quorum(), "it does not know n4");
+    let accepted = timeout(soon, state.wait_for(|state| state.revision == 1)).await.is_ok();
+    assert!(!accepted || !new.is_leader_with_quorum(), "it does not know n4");
 
     // Follow the logged advice: restart the leaders that it does not know.
     drop(new);

@@ -31,7 +31,7 @@ impl Member {
 }
 
 pub(super) fn vote_for(id: u64) -> RaftRequest {
-    RaftRequest::PreVote(VoteRequest::new(crate::raft::types::Vote::new(1000, id), None))
+    RaftRequest::PreVote(VoteRequest::new(raft::types::Vote::new(1000, id), None))
 }
 
 pub(super) async fn call<Q: Rpc>(
@@ -187,7 +187,7 @@ async fn removed_node_is_rejected_at_its_next_request() {
         "on a new one"
     );
     let csr = authority::request(&files::node_key(server.dir.path()).unwrap());
-    let error = running.request_certificate(csr, &[]).await.unwrap_err();
+    let error = running.certifier().request_certificate(csr, &[]).await.unwrap_err();
     assert!(error.to_string().contains("no member of this cluster has this node's key"), "{error}");
     let mut view = running.raft().view();
     let refusal = timeout(TIMEOUT, view.wait_for(|view| view.refused.is_some()))
@@ -225,14 +225,18 @@ async fn directors_sign_certificates_and_share_ca_key() {
             .unwrap()
             .is_none()
     );
-    let key = second.member().fetch_authority(issuing).await.unwrap();
+    let key = second.member().certifier().fetch_authority(issuing).await.unwrap();
     let ca = files::trusted(second.dir.path()).unwrap().remove(0);
     files::save_authority(second.dir.path(), &authority::Authority::from_parts(&ca, &key).unwrap())
         .unwrap();
     for member in &cluster.members {
         let key = files::node_key(member.dir.path()).unwrap();
-        let chain =
-            member.member().request_certificate(authority::request(&key), &[]).await.unwrap();
+        let chain = member
+            .member()
+            .certifier()
+            .request_certificate(authority::request(&key), &[])
+            .await
+            .unwrap();
         let certificate = Certificate::parse(&chain[0]).unwrap();
         assert_eq!((certificate.key, chain.last()), (Some(key.public()), Some(&ca)));
     }

@@ -33,7 +33,7 @@ fn heartbeat(of: u64) -> RaftRequest {
     let vote = Vote::new_committed(HIGH_TERM, of);
     let request =
         AppendEntriesRequest { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None };
-    RaftRequest::Append { request, is_backed: true }
+    RaftRequest::Append { request, leader_has_quorum: true }
 }
 
 /// Vote requests, a heartbeat and a snapshot, all for a higher term.
@@ -50,7 +50,7 @@ async fn attempts(of: u64, from: &RaftNode) -> Vec<RaftRequest> {
         heartbeat(of),
         RaftRequest::Snapshot {
             vote: Vote::new_committed(HIGH_TERM, of),
-            is_backed: true,
+            leader_has_quorum: true,
             meta: snapshot.meta,
             data: snapshot.snapshot,
         },
@@ -156,9 +156,9 @@ async fn new_node_accepts_leader_reported_as_voter() {
     let mut state = newcomer.node().state();
     let seen = timeout(TIMEOUT, state.wait_for(|state| state.nodes.len() == 4)).await;
     seen.expect("the newcomer has the state").unwrap();
-    let is_vouched_for = newcomer.node().is_reported_voter(NodeId(2));
+    let is_reported = newcomer.node().is_reported_voter(NodeId(2));
     assert!(
-        is_vouched_for || second.view().borrow().term > term,
+        is_reported || second.view().borrow().term > term,
         "it accepted a leader that it could not verify"
     );
     drop(second);

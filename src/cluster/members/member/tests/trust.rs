@@ -34,7 +34,12 @@ impl Member {
 
     async fn renew(&self) {
         let key = files::node_key(self.dir.path()).unwrap();
-        let chain = self.member().request_certificate(authority::request(&key), &[]).await.unwrap();
+        let chain = self
+            .member()
+            .certifier()
+            .request_certificate(authority::request(&key), &[])
+            .await
+            .unwrap();
         files::save_certificate(self.dir.path(), &chain).unwrap();
         self.reload_credentials();
     }
@@ -95,12 +100,12 @@ async fn member_that_missed_ca_rotation_rejoins_by_token() {
     cluster.members[3].try_start(&live).await.unwrap();
     let node = cluster.members[3].member().clone();
     let mut view = node.raft().view();
-    let told = timeout(TIMEOUT, view.wait_for(|view| view.untrusted.is_some()))
+    let untrusted_view = timeout(TIMEOUT, view.wait_for(|view| view.untrusted.is_some()))
         .await
         .unwrap()
         .unwrap()
         .clone();
-    assert_eq!(told.refused, None, "no member can reach it: {told:?}");
+    assert_eq!(untrusted_view.refused, None, "no member can reach it: {untrusted_view:?}");
 
     let dir = cluster.members[3].dir.path();
     let before = NodeIdentity::load(dir).unwrap().unwrap();

@@ -32,7 +32,7 @@ async fn open(
 }
 
 async fn fresh(scratch: &Scratch, membership_observer: Arc<dyn MembershipObserver>) -> LogStore {
-    Disk::create(&scratch.path().join(FILE), &stamp()).unwrap();
+    Disk::create(&scratch.path().join(RAFT_LOG), &stamp()).unwrap();
     open(scratch, membership_observer).await.0
 }
 
@@ -81,7 +81,7 @@ struct FakeGuard {
 impl FakeGuard {
     fn new(scratch: &Scratch) -> Arc<Self> {
         Arc::new(Self {
-            path: scratch.path().join(FILE),
+            path: scratch.path().join(RAFT_LOG),
             reported: Mutex::default(),
             hangs: false,
             fails: Mutex::new(false),
@@ -176,7 +176,7 @@ async fn guard_failure_stops_storage() {
 async fn guard_timeout_stops_the_log() {
     let scratch = Scratch::new();
     let hangs = FakeGuard { hangs: true, ..Arc::into_inner(FakeGuard::new(&scratch)).unwrap() };
-    let path = scratch.path().join(FILE);
+    let path = scratch.path().join(RAFT_LOG);
     Disk::create(&path, &stamp()).unwrap();
     let (disk, contents) = Disk::open(&path, &stamp()).unwrap();
     let started =
@@ -192,18 +192,18 @@ async fn commit_index_is_persisted() {
     append(&mut log, (0..5).map(|index| blank_ent::<TypeConfig>(1, 1, index))).await.unwrap();
     log.save_committed(Some(id(2))).await.unwrap();
     append(&mut log, [blank_ent::<TypeConfig>(1, 1, 5)]).await.unwrap();
-    let crashed = std::fs::read(scratch.path().join(FILE)).unwrap();
+    let crashed = std::fs::read(scratch.path().join(RAFT_LOG)).unwrap();
     log.save_committed(Some(id(4))).await.unwrap();
     log.close().await.unwrap();
     let (mut log, _) = open(&scratch, Arc::new(NoGuard)).await;
     assert_eq!(log.read_committed().await.unwrap(), Some(id(4)));
 
     log.save_committed(Some(id(5))).await.unwrap();
-    let path = scratch.path().join(FILE);
+    let path = scratch.path().join(RAFT_LOG);
     let on_disk = |bytes: Vec<u8>| {
         let copy = Scratch::new();
-        std::fs::write(copy.path().join(FILE), bytes).unwrap();
-        Disk::open(&copy.path().join(FILE), &stamp()).unwrap().1.committed
+        std::fs::write(copy.path().join(RAFT_LOG), bytes).unwrap();
+        Disk::open(&copy.path().join(RAFT_LOG), &stamp()).unwrap().1.committed
     };
     assert_eq!(on_disk(crashed), Some(id(2)), "written with the next entry");
     for _ in 0..100 {

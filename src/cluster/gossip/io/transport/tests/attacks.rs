@@ -58,13 +58,13 @@ impl Scene {
         let (me, other) = (id(&here), id(&there));
         let messages = vec![("rev".to_owned(), "7".to_owned()), ("sig".to_owned(), "1".to_owned())];
         let slot = BulkInbox::default();
-        let (mailbox, _) = BulkQueues::new(&slot);
+        let (queues, _) = BulkQueues::new(&slot);
         let (victim, losses) = if bare {
             (spawn_chitchat(config(&me), messages, &UdpTransport).await.unwrap(), None)
         } else {
             here.transport.validator().update(&super::peer_keys([&here, &there, &attacker]));
             here.transport.validator().set_own_counters(2, 1);
-            let transport = here.transport.with_bulk_queues(1, mailbox);
+            let transport = here.transport.with_bulk_queues(1, queues);
             (spawn_chitchat(config(&me), messages, &transport).await.unwrap(), Some(transport))
         };
         let socket = UdpSocket::bind(attacker.addr).await.unwrap();
@@ -170,7 +170,8 @@ async fn max_version_below_key_version() {
     crashes_only_bare_chitchat(Some(Invalid::OutOfOrder), messages).await;
 }
 
-/// `state.rs`, `set` and `delete`: `self.max_version + 1`; in release `assert!(version > self.max_version)`.
+/// `state.rs`, `set` and `delete`: `self.max_version + 1`; in release `assert!(version >
+/// self.max_version)`.
 #[tokio::test]
 async fn own_version_at_u64_max() {
     let messages = |scene: &Scene| vec![ack(&[node(&scene.me, 0, 0), max_version(u64::MAX)])];
@@ -200,7 +201,8 @@ async fn key_starting_with_multibyte_character() {
     crashes_only_bare_chitchat(Some(Invalid::BadEntry), messages).await;
 }
 
-/// `lib.rs`, `process_message`: `MAX_UDP_DATAGRAM_PAYLOAD_SIZE - 1 - self_digest.serialized_len()`; `delta.rs`, `with_mtu`: `assert!(mtu >= 100)`.
+/// `lib.rs`, `process_message`: `MAX_UDP_DATAGRAM_PAYLOAD_SIZE - 1 - self_digest.serialized_len()`;
+/// `delta.rs`, `with_mtu`: `assert!(mtu >= 100)`.
 #[tokio::test]
 async fn digest_overflow() {
     let unknown_nodes = |scene: &Scene| {

@@ -68,7 +68,11 @@ proptest! {
         events in proptest::collection::vec(event(), 0..14),
         all_return: bool,
     ) {
-        let specs: Vec<String> = nodes.iter().zip(1..).map(|((director, zone), id)| node_spec(id, *director, *zone)).collect();
+        let specs: Vec<String> = nodes
+            .iter()
+            .zip(1..)
+            .map(|((director, zone), id)| node_spec(id, *director, *zone))
+            .collect();
         let mut world = World::with_nodes(&specs.iter().map(String::as_str).collect::<Vec<_>>());
         let mut last = specs.len();
         world.advance(minutes(1));
@@ -90,15 +94,23 @@ proptest! {
         }
         let all_alive = world.nodes.values().all(|node| world.alive.contains(&node.id));
         if all_return || all_alive {
-            let voters: Vec<&NodeRecord> = world.voters().iter().map(|id| world.record(id)).collect();
+            let voters: Vec<&NodeRecord> =
+                world.voters().iter().map(|id| world.record(id)).collect();
             prop_assert_eq!(world.score(&voters), world.best(), "{:?}", world.ids());
             prop_assert_eq!(world.members.addresses.len(), world.nodes.len());
         } else if world.voters().iter().all(|id| world.nodes.values().any(|node| node.id == *id)) {
-            let voters: Vec<&NodeRecord> = world.voters().iter().map(|id| world.record(id)).collect();
+            let voters: Vec<&NodeRecord> =
+                world.voters().iter().map(|id| world.record(id)).collect();
             // With failed nodes, no dead node votes while a live member could replace it.
             let dead_votes = voters.iter().any(|node| !world.alive.contains(&node.id));
             let (idle, zoned) = (
-                world.nodes.values().filter(|node| world.alive.contains(&node.id) && !world.voters().contains(&node.id)).count(),
+                world
+                    .nodes
+                    .values()
+                    .filter(|node| {
+                        world.alive.contains(&node.id) && !world.voters().contains(&node.id)
+                    })
+                    .count(),
                 world.nodes.values().any(|node| node.zone.is_some()),
             );
             prop_assert!(zoned || !dead_votes || idle == 0, "{:?} {:?}", world.ids(), world.alive);

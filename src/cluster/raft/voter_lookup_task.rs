@@ -109,7 +109,13 @@ fn query_targets(node: &RaftNode) -> Vec<(NodeId, SocketAddr)> {
     let (directors, others): (Vec<_>, Vec<_>) =
         state.nodes.values().partition(|record| record.roles.has(Role::Director));
     let members = directors.into_iter().chain(others).map(|record| (record.id, record.addr));
-    let met = node.directory().bootstrap_peers().iter().map(|met| (met.id, met.addr));
+    let bootstrap =
+        node.directory().bootstrap_peers().iter().map(|bootstrap| (bootstrap.id, bootstrap.addr));
     let mut seen = BTreeSet::from([node.id()]);
-    voters.chain(members).chain(met).filter(|(id, _)| seen.insert(*id)).take(MAX_QUERIED).collect()
+    voters
+        .chain(members)
+        .chain(bootstrap)
+        .filter(|(id, _)| seen.insert(*id))
+        .take(MAX_QUERIED)
+        .collect()
 }

@@ -1,20 +1,16 @@
 //! Writes the first log of a new cluster, with this node as the only voter.
 
-use super::start::open_raft;
+use super::{
+    disk::{Disk, LogOwner},
+    log_store::LogStore,
+    raft_client::RaftNetwork,
+    state_machine::StateMachine,
+    store_error::StoreError,
+};
 use crate::{
     raft::{
-        io::{
-            disk::{Disk, LogOwner},
-            log_store::LogStore,
-            raft_client::RaftNetwork,
-            state_machine::StateMachine,
-            store_error::StoreError,
-        },
-        membership_observer::NoGuard,
-        packed_command::PackedCommand,
-        recipients::Recipients,
-        timing::RaftTiming,
-        types::RaftMember,
+        membership_observer::NoGuard, node::open_raft, packed_command::PackedCommand,
+        recipients::Recipients, timing::RaftTiming, types::RaftMember,
     },
     rpc::Peers,
 };
@@ -23,7 +19,7 @@ use lvs_model::{
     NodeId, NodeName, TimingProfile,
     state::{Command, Origin},
 };
-use lvs_transport::io::files::RAFT_LOG as FILE;
+use lvs_transport::files::RAFT_LOG;
 use std::{
     collections::BTreeMap, fmt::Display, net::SocketAddr, path::Path, sync::Arc, time::Duration,
 };
@@ -100,10 +96,10 @@ async fn write(founder: &Founder<'_>, entries: Vec<Command>) -> Result<(), Boots
 
 /// Creates an empty log for node `me`. Fails if one exists.
 pub fn create_log(data_dir: &Path, cluster_id: &str, me: NodeId) -> Result<(), StoreError> {
-    Disk::create(&data_dir.join(FILE), &LogOwner::new(cluster_id, me.0))
+    Disk::create(&data_dir.join(RAFT_LOG), &LogOwner::new(cluster_id, me.0))
 }
 
 /// Removes the log left by a failed `init` or `join`.
 pub fn discard_log(data_dir: &Path) -> Result<(), StoreError> {
-    Disk::discard(&data_dir.join(FILE))
+    Disk::discard(&data_dir.join(RAFT_LOG))
 }

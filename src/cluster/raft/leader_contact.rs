@@ -26,8 +26,8 @@ impl Contact {
 
 impl LeaderContact {
     /// Records a message from the leader.
-    pub(in crate::raft) fn record(&self, is_backed: bool) {
-        *self.last() = Some(Contact { at: BootClock.now(), had_quorum: is_backed });
+    pub fn record(&self, leader_has_quorum: bool) {
+        *self.last() = Some(Contact { at: BootClock.now(), had_quorum: leader_has_quorum });
     }
 
     /// Time since the last contact.
@@ -67,24 +67,24 @@ mod tests {
     /// (`quorum_loss_probe_interval`).
     fn changes(timing: RaftTiming, votes: bool, gone: Range<u64>) -> Vec<(u64, bool)> {
         let (lease, turn) = (ms(timing.election_max), 2 * ms(timing.election_max));
-        let (mut acknowledged, mut beats, mut was_backed) = (0_u64, 0_u32, true);
+        let (mut acknowledged, mut beats, mut had_quorum_before) = (0_u64, 0_u32, true);
         let (mut contact, mut changes) = (None::<Contact>, Vec::new());
         for now in 0..gone.end + 10 * turn {
             let at = BootInstant::from_boot(Duration::from_millis(now));
             if now.is_multiple_of(ms(timing.heartbeat)) {
-                let silence = now - acknowledged;
-                let is_recent = silence <= ms(timing.contact_timeout(true));
-                let is_backed = has_quorum(is_recent, Duration::from_millis(now), timing);
-                let is_for_all =
-                    beats.is_multiple_of(LEARNER_HEARTBEAT_DIVISOR) || is_backed != was_backed;
-                let is_sent = silence < lease || (silence - lease) / turn % 2 == 1;
+                let since_ack = now - acknowledged;
+                let is_recent = since_ack <= ms(timing.contact_timeout(true));
+                let leader_has_quorum = has_quorum(is_recent, Duration::from_millis(now), timing);
+                let is_for_all = beats.is_multiple_of(LEARNER_HEARTBEAT_DIVISOR)
+                    || leader_has_quorum != had_quorum_before;
+                let is_sent = since_ack < lease || (since_ack - lease) / turn % 2 == 1;
                 if is_sent && (votes || is_for_all) {
-                    contact = Some(Contact { at, had_quorum: is_backed });
+                    contact = Some(Contact { at, had_quorum: leader_has_quorum });
                 }
                 if is_sent && !gone.contains(&now) {
                     acknowledged = now;
                 }
-                (beats, was_backed) = (beats + 1, is_backed);
+                (beats, had_quorum_before) = (beats + 1, leader_has_quorum);
             }
             let has_majority = contact
                 .is_some_and(|contact| contact.has_majority(timing.contact_timeout(votes), at));

@@ -1,26 +1,31 @@
 //! Commits a change, locally or through the leader, and retries if the leader changes.
 
 use super::{
+    RaftView,
     fault::RaftFault,
+    io::state_machine::OpenRaft,
     message::{Propose, Proposed},
-    node::RaftNode,
     packed_command::PackedCommand,
+    timing::RaftTiming,
     types::AppliedEntry,
 };
-use crate::rpc::{CallError, transfer_time};
+use crate::rpc::{CallError, Directory, Peers, transfer_time};
 use lvs_base::clock::{BootClock, Clock};
 use lvs_model::{
     NodeId, NodeName,
     codec::CodecError,
-    state::{Command, CommandRefusal, Origin, SecurityChange, SecurityRefusal},
+    state::{ClusterState, Command, CommandRefusal, Origin, SecurityChange, SecurityRefusal},
 };
 use openraft::{
     ReadPolicy,
     async_runtime::WatchReceiver,
     errors::{ClientWriteError, LinearizableReadError, RaftError},
 };
-use std::{net::SocketAddr, time::Duration};
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep, timeout, timeout_at},
+};
 
 /// Commit timeout, after which the leader reports the outcome as unknown.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -54,7 +59,8 @@ pub enum ProposeError {
     Forbidden(String),
     /// The change is committed, but this node has not applied it yet.
     #[error(
-        "the change is committed, but has not reached this node yet, which still shows the old state: check `lvs-agent status` for a reachable leader"
+        "the change is committed, but has not reached this node yet, which still shows the old \
+         state: check `lvs-agent status` for a reachable leader"
     )]
     NotApplied,
     /// This node's own Raft has stopped.
@@ -62,7 +68,8 @@ pub enum ProposeError {
     Stopped(RaftFault),
 }
 
-const FINISH_FIRST: &str = "upgrade every node (`lvs-agent upgrade status` lists them) and run `lvs-agent upgrade finish`, or remove the key";
+const FINISH_FIRST: &str = "upgrade every node (`lvs-agent upgrade status` lists them) and run \
+                            `lvs-agent upgrade finish`, or remove the key";
 
 impl From<CodecError> for ProposeError {
     fn from(error: CodecError) -> Self {
@@ -108,14 +115,14 @@ enum Attempt {
 
 /// True if the refusal shows that an earlier attempt had already made the change.
 fn was_already_made(change: &SecurityChange, refusal: &SecurityRefusal) -> bool {
-    use {SecurityChange as Change, SecurityRefusal as Says};
+    use {SecurityChange as Change, SecurityRefusal as Refusal};
     matches!(
         (change, refusal),
-        (Change::TokenRevoked(_), Says::NotThere(_))
-            | (Change::IdentityRevoked(_), Says::NoSuchIdentity(_))
-            | (Change::NodeAllowed(_), Says::NotBarred(_))
-            | (Change::KeyDropped(_), Says::NoSuchKey(_))
-            | (Change::AuthorityDropped(_), Says::NoSuchAuthority(_))
+        (Change::TokenRevoked(_), Refusal::NotThere(_))
+            | (Change::IdentityRevoked(_), Refusal::NoSuchIdentity(_))
+            | (Change::NodeAllowed(_), Refusal::NotBarred(_))
+            | (Change::KeyDropped(_), Refusal::NoSuchKey(_))
+            | (Change::AuthorityDropped(_), Refusal::NoSuchAuthority(_))
     )
 }
 
@@ -125,12 +132,25 @@ fn committed(applied: AppliedEntry) -> Result<Committed, ProposeError> {
     Ok(Committed { index, revision, changed })
 }
 
-impl RaftNode {
-    /// Like [`RaftNode::propose`], but also waits until this node has applied the change, so that
+/// The client side of proposals.
+pub(crate) struct Proposer {
+    pub(super) me: NodeId,
+    pub(super) name: NodeName,
+    pub(super) timing: RaftTiming,
+    pub(super) raft: OpenRaft,
+    pub(super) directory: Directory,
+    pub(super) peers: Peers,
+    pub(super) state: watch::Receiver<Arc<ClusterState>>,
+    pub(super) view: watch::Receiver<RaftView>,
+    pub(super) fault: watch::Receiver<Option<RaftFault>>,
+}
+
+impl Proposer {
+    /// Like [`Self::propose`], but also waits until this node has applied the change, so that
     /// its next reader sees it.
     ///
     /// # Errors
-    /// As [`RaftNode::propose`], and [`ProposeError::NotApplied`] if it is not applied here in time.
+    /// As [`Self::propose`], and [`ProposeError::NotApplied`] if it is not applied here in time.
     pub async fn propose_and_apply(
         &self,
         change: Command,
@@ -143,12 +163,8 @@ impl RaftNode {
     }
 
     /// Waits until this node has applied the log up to `index`.
-    pub(crate) async fn wait_applied(
-        &self,
-        index: u64,
-        until: Instant,
-    ) -> Result<(), ProposeError> {
-        let mut view = self.view();
+    pub async fn wait_applied(&self, index: u64, until: Instant) -> Result<(), ProposeError> {
+        let mut view = self.view.clone();
         // The state is published before the matching view.
         match timeout_at(until, view.wait_for(|view| view.applied >= index)).await {
             Ok(Ok(_)) => Ok(()),
@@ -169,9 +185,9 @@ impl RaftNode {
         change: Command,
         within: Duration,
     ) -> Result<Committed, ProposeError> {
-        let packed = PackedCommand::pack_at(&change, self.directory().level())?;
+        let packed = PackedCommand::pack_at(&change, self.directory.level())?;
         let until = Instant::now() + within;
-        let before = self.state().borrow().revision;
+        let before = self.state.borrow().revision;
         let mut uncertain = None;
         let mut why = "not tried".to_owned();
         while Instant::now() < until {
@@ -187,10 +203,11 @@ impl RaftNode {
                 Ok(Attempt::Forbidden(reason)) => return Err(ProposeError::Forbidden(reason)),
                 Err(_) => uncertain = Some("timed out".to_owned()),
             }
-            if let Some(fault) = self.fault() {
+            let fault = self.fault.borrow().clone();
+            if let Some(fault) = fault {
                 return Err(ProposeError::Stopped(fault));
             }
-            sleep(self.timing().pause.min(until.saturating_duration_since(Instant::now()))).await;
+            sleep(self.timing.pause.min(until.saturating_duration_since(Instant::now()))).await;
         }
         Err(uncertain
             .map_or(ProposeError::NoLeader { within, why }, |why| ProposeError::Unknown { why }))
@@ -198,9 +215,8 @@ impl RaftNode {
 
     async fn attempt(&self, change: &Command, packed: &PackedCommand) -> Attempt {
         let replaced = |leader| Attempt::MaybeWritten(format!("{leader} was replaced as leader"));
-        match self.unless_replaced(self.id(), self.propose_here(change.clone(), self.name())).await
-        {
-            None => replaced(self.id()),
+        match self.unless_replaced(self.me, self.propose_here(change.clone(), &self.name)).await {
+            None => replaced(self.me),
             Some(Proposed::Done(applied)) => Attempt::Done(applied),
             Some(Proposed::Unknown(why)) => Attempt::MaybeWritten(why),
             Some(Proposed::Forbidden(why)) => Attempt::Forbidden(why),
@@ -220,13 +236,15 @@ impl RaftNode {
         leader: NodeId,
         attempt: impl Future<Output = T>,
     ) -> Option<T> {
-        let mut view = self.view();
+        let mut view = self.view.clone();
         let term = view.borrow().term;
+        let is_replaced =
+            |view: &RaftView| view.term > term && view.leader.is_some_and(|other| other != leader);
         // Cancel-safe: an abandoned attempt is reported as possibly written.
         tokio::select! {
             biased;
             result = attempt => Some(result),
-            Ok(_) = view.wait_for(|view| view.term > term && view.leader.is_some_and(|other| other != leader)) => None,
+            Ok(_) = view.wait_for(is_replaced) => None,
         }
     }
 
@@ -236,12 +254,12 @@ impl RaftNode {
         };
         let request = Propose(change.clone());
         match self
-            .peers()
+            .peers
             .call(
                 Some(leader),
                 addr,
                 &request,
-                COMMIT_TIMEOUT + transfer_time(change.bytes()) * 2 + self.timing().election_max,
+                COMMIT_TIMEOUT + transfer_time(change.bytes()) * 2 + self.timing.election_max,
             )
             .await
         {
@@ -259,27 +277,27 @@ impl RaftNode {
     }
 
     /// Commits `change`, proposed by node `by`, if this node is the leader.
-    pub(crate) async fn propose_here(&self, change: Command, by: &NodeName) -> Proposed {
+    pub async fn propose_here(&self, change: Command, by: &NodeName) -> Proposed {
         let now = BootClock.unix_now();
         let change = change.with_leader_clock(now.as_secs());
-        let packed = match PackedCommand::pack_at(&change, self.directory().level()) {
+        let packed = match PackedCommand::pack_at(&change, self.directory.level()) {
             Ok(packed) => packed.with_origin(Origin::new(by, now)),
             Err(error) => {
                 return Proposed::Forbidden(format!("the change cannot be written: {error}"));
             }
         };
         let within = COMMIT_TIMEOUT + transfer_time(packed.bytes()) * 2;
-        match timeout(within, self.raft().client_write(packed)).await {
+        match timeout(within, self.raft.client_write(packed)).await {
             Ok(Ok(response)) => Proposed::Done(response.data),
             Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward)))) => {
                 Proposed::NotLeader {
-                    leader: forward.leader_id.map(NodeId).filter(|leader| *leader != self.id()),
+                    leader: forward.leader_id.map(NodeId).filter(|leader| *leader != self.me),
                 }
             }
             Ok(Err(error)) => Proposed::Unknown(error.to_string()),
             Err(_) => Proposed::Unknown(format!(
                 "{} is the leader, but no majority stored the change within {within:?}",
-                self.id()
+                self.me
             )),
         }
     }
@@ -295,13 +313,13 @@ impl RaftNode {
         let made = match (change, &applied.result) {
             (Command::Apply { .. } | Command::Edit { .. }, Ok(_)) => true,
             (Command::Apply { rules, .. }, Err(CommandRefusal::Stale { current, .. })) => {
-                let mut state = self.state();
+                let mut state = self.state.clone();
                 let seen =
                     timeout_at(until, state.wait_for(|state| state.revision >= *current)).await;
                 matches!(seen, Ok(Ok(state)) if state.rules == *rules)
             }
             (Command::Edit { edit, .. }, Err(CommandRefusal::Stale { current, .. })) => {
-                let mut state = self.state();
+                let mut state = self.state.clone();
                 let seen =
                     timeout_at(until, state.wait_for(|state| state.revision >= *current)).await;
                 matches!(seen, Ok(Ok(state)) if edit.is_applied_in(&state.rules))
@@ -325,26 +343,26 @@ impl RaftNode {
     /// The address of a node in the newest membership, preferring the directory, which learns of
     /// moves first.
     pub fn address_of(&self, id: NodeId) -> Option<SocketAddr> {
-        let metrics = self.raft().metrics();
+        let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let node = metrics.membership_config.membership().get_node(&id.0)?;
-        Some(self.directory().address_of(id).unwrap_or(node.addr))
+        Some(self.directory.address_of(id).unwrap_or(node.addr))
     }
 
     /// Confirms that this node is the leader and has applied everything committed so far (a
     /// linearizable read).
-    pub(crate) async fn confirm_leadership(&self) -> Result<(), NotLeading> {
+    pub async fn confirm_leadership(&self) -> Result<(), NotLeading> {
         let no_quorum = |why: String| Err(NotLeading::NoQuorum(why));
-        match timeout(LEADERSHIP_TIMEOUT, self.raft().ensure_linearizable(ReadPolicy::ReadIndex))
+        match timeout(LEADERSHIP_TIMEOUT, self.raft.ensure_linearizable(ReadPolicy::ReadIndex))
             .await
         {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward)))) => {
-                let leader = forward.leader_id.map(NodeId).filter(|leader| *leader != self.id());
+                let leader = forward.leader_id.map(NodeId).filter(|leader| *leader != self.me);
                 Err(NotLeading::Other(leader))
             }
             Ok(Err(error)) => no_quorum(error.to_string()),
-            Err(_) => no_quorum(format!("{} is the leader, but no majority responds", self.id())),
+            Err(_) => no_quorum(format!("{} is the leader, but no majority responds", self.me)),
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Decides whether the current leader has a quorum, and which voter should succeed it.
 
-use super::leader_contact::LeaderContact;
-use crate::raft::{
+use super::{
+    leader_contact::LeaderContact,
     timing::RaftTiming,
     types::{StoredMembership, TypeConfig},
 };

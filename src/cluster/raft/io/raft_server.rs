@@ -1,0 +1,358 @@
+//! Handles other members' Raft requests. The sender is looked up for every request, so a removal
+//! takes effect at once.
+
+use super::state_machine::is_readable;
+use crate::{
+    raft::{
+        message::{
+            FetchState, GetVoters, Propose, Proposed, RaftRequest, RaftResponse, StateResponse,
+            StoredSnapshot, Voters,
+        },
+        node::RaftNode,
+        permissions::may_propose,
+        replacement::RECOVERY_TERMS,
+        sender_trust::{RaftSender, is_director},
+        types::{LogId, TypeConfig, Vote},
+    },
+    rpc::{HelloRefusal, Method, PeerStatus, RpcRequest, RpcResponse},
+};
+use lvs_base::clock::{BootClock, Clock};
+use lvs_model::{NodeId, NodeRecord, state::Command};
+use lvs_transport::certificate::Certificate;
+use openraft::{
+    async_runtime::WatchReceiver,
+    raft::{AppendEntriesRequest, AppendEntriesResponse},
+    storage::Snapshot,
+};
+use std::sync::{Mutex, MutexGuard};
+use tokio::{task::spawn_blocking, time::sleep};
+
+/// Maximum number of directors listed in a response about the voters.
+const MAX_DIRECTORS_LISTED: usize = 64;
+
+/// The server side of Raft's RPCs.
+pub(crate) struct RaftServer {
+    node: RaftNode,
+    /// The last entry that this node acknowledged as stored, and to which leader.
+    acknowledged: Mutex<Option<(Vote, LogId)>>,
+}
+
+impl RaftServer {
+    pub fn new(node: RaftNode) -> Self {
+        Self { node, acknowledged: Mutex::default() }
+    }
+
+    /// Handles a request from member `id`. `status` is the result of looking the sender up.
+    ///
+    /// Returns `None` for methods that do not belong to Raft.
+    pub async fn handle_request(
+        &self,
+        (id, certificate): (NodeId, &Certificate),
+        status: &Result<PeerStatus, HelloRefusal>,
+        frame: &RpcRequest,
+    ) -> Option<RpcResponse> {
+        let result = match frame.method {
+            Method::Raft => self.handle_raft_request((id, certificate), status, frame).await,
+            Method::Propose | Method::Voters | Method::State => match status {
+                Ok(status) => self.handle_member_request(status, frame).await,
+                Err(refusal) => Err(self.refusal_response(id, refusal.clone())),
+            },
+            Method::Join
+            | Method::Certify
+            | Method::AuthorityKey
+            | Method::BulkMessage
+            | Method::Machine
+            | Method::SwitchOver
+            | Method::Locate
+            | Method::Handover
+            | Method::ZeroCounters => return None,
+        };
+        Some(result.unwrap_or_else(|reply| reply))
+    }
+
+    async fn handle_member_request(
+        &self,
+        status: &PeerStatus,
+        frame: &RpcRequest,
+    ) -> Result<RpcResponse, RpcResponse> {
+        if frame.method == Method::Voters {
+            let GetVoters = frame.decode()?;
+            return Ok(RpcResponse::encode::<GetVoters>(&voters(&self.node)));
+        }
+        if frame.method == Method::State {
+            return Ok(RpcResponse::from_result::<FetchState>(
+                self.handle_fetch_state(frame.decode()?).await,
+            ));
+        }
+        let Propose(packed) = frame.decode()?;
+        let change = packed
+            .command()
+            .map_err(|error| RpcResponse::Failed(format!("invalid change: {error}")))?;
+        Ok(RpcResponse::encode::<Propose>(&propose(&self.node, status, change).await))
+    }
+
+    async fn handle_raft_request(
+        &self,
+        (id, certificate): (NodeId, &Certificate),
+        status: &Result<PeerStatus, HelloRefusal>,
+        frame: &RpcRequest,
+    ) -> Result<RpcResponse, RpcResponse> {
+        let request: RaftRequest = frame.decode()?;
+        match self.raft_refusal((id, certificate), status, &request) {
+            None => Ok(RpcResponse::from_result::<RaftRequest>(self.dispatch(request).await)),
+            Some(reply) => Err(reply),
+        }
+    }
+
+    /// The response to a rejected member. A node that learns of its removal stops and deletes its
+    /// data, so it is not told while its vote may still be needed.
+    pub fn refusal_response(&self, id: NodeId, refusal: HelloRefusal) -> RpcResponse {
+        match refusal {
+            HelloRefusal::Removed { .. } if still_votes(&self.node, id) => {
+                RpcResponse::Failed(format!(
+                    "{id} was removed; it remains a voter until a majority of the others has \
+                     committed its removal"
+                ))
+            }
+            refusal => RpcResponse::Refused(refusal),
+        }
+    }
+
+    /// Returns the error response if a Raft message must be rejected.
+    fn raft_refusal(
+        &self,
+        (id, certificate): (NodeId, &Certificate),
+        status: &Result<PeerStatus, HelloRefusal>,
+        request: &RaftRequest,
+    ) -> Option<RpcResponse> {
+        let node = &self.node;
+        let claimed = request.claimed_sender();
+        if claimed != id {
+            tracing::warn!(
+                from = %id,
+                speaks_for = %claimed,
+                "rejected a raft message sent in another node's name"
+            );
+            return Some(RpcResponse::Failed(format!(
+                "{id} sent a message in the name of {claimed}"
+            )));
+        }
+        let status = match status {
+            Ok(status) => status,
+            Err(HelloRefusal::Removed { .. })
+                if still_votes(node, id) && is_current_leader(node, id, request) =>
+            {
+                return None;
+            }
+            Err(refusal) => return Some(self.refusal_response(id, refusal.clone())),
+        };
+        let sender = RaftSender {
+            votes: node.votes(id, certificate),
+            is_current_leader: is_current_leader(node, id, request),
+            is_director: is_director(status, certificate),
+            is_reported_voter: node.reported_voters().contains(id, BootClock.now()),
+            has_recovered: leader_vote(request).is_some_and(|theirs| {
+                let own = node.log().vote().map_or(0, |vote| vote.leader_id.term);
+                theirs.leader_id.term >= own.saturating_add(RECOVERY_TERMS)
+            }),
+        };
+        let leaderless = node.is_leaderless();
+        if sender.is_accepted(leaderless) {
+            return None;
+        }
+        tracing::debug!(from = %id, leaderless, "rejected a raft message from a non-voter");
+        if leaderless {
+            // Other members may know a newer membership. The sender retries while they are asked.
+            node.unknown_sender().notify_one();
+        }
+        Some(RpcResponse::Failed(format!("{id} is not a voter, as far as {} knows", node.id())))
+    }
+
+    async fn dispatch(&self, request: RaftRequest) -> Result<RaftResponse, String> {
+        let (node, raft) = (&self.node, self.node.raft());
+        let failed = |error: &dyn std::fmt::Display| error.to_string();
+        if self.is_conflict(&request) {
+            return Err(format!(
+                "{} has committed entries that the leader lacks: check whether a disk was restored",
+                node.id()
+            ));
+        }
+        match request {
+            RaftRequest::Append { request, leader_has_quorum } => {
+                let response = self.append(request).await?;
+                if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
+                    node.leader_contact().record(leader_has_quorum);
+                }
+                Ok(RaftResponse::Append(response))
+            }
+            RaftRequest::Vote(request) => {
+                raft.vote(request).await.map(RaftResponse::Vote).map_err(|e| failed(&e))
+            }
+            RaftRequest::PreVote(request) => {
+                raft.pre_vote(request).await.map(RaftResponse::Vote).map_err(|e| failed(&e))
+            }
+            RaftRequest::Snapshot { vote, leader_has_quorum, meta, data } => {
+                if !is_readable(&data) {
+                    return Err("the snapshot cannot be decoded: check that both nodes run \
+                                compatible versions of lvs-agent"
+                        .to_owned());
+                }
+                node.leader_contact().record(leader_has_quorum);
+                let snapshot = Snapshot { meta, snapshot: data };
+                raft.install_full_snapshot(vote, snapshot)
+                    .await
+                    .map(RaftResponse::Snapshot)
+                    .map_err(|e| failed(&e))
+            }
+            RaftRequest::Transfer(request) => raft
+                .handle_transfer_leader(request)
+                .await
+                .map(RaftResponse::Transfer)
+                .map_err(|e| failed(&e)),
+        }
+    }
+
+    /// Passes entries or a heartbeat to openraft, which responds only once all earlier entries are
+    /// on disk. On a slow disk the leader would see a timeout. A heartbeat that claims nothing
+    /// beyond what this node has already acknowledged to the same leader is therefore answered
+    /// after a short wait.
+    async fn append(
+        &self,
+        request: AppendEntriesRequest<TypeConfig>,
+    ) -> Result<AppendEntriesResponse<TypeConfig>, String> {
+        let node = &self.node;
+        let (vote, is_heartbeat) = (request.vote, request.entries.is_empty());
+        let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
+        let acknowledged = || self.acknowledged().filter(|(to, _)| *to == vote).map(|(_, id)| id);
+        let is_nothing_new = async {
+            sleep(node.timing().pause).await;
+            is_heartbeat && last <= acknowledged() && node.log().vote() == Some(vote)
+        };
+        let response = tokio::select! {
+            // Both arms are cancel-safe: openraft already has the request, and only its response is
+            // dropped.
+            response = node.raft().append_entries(request) => response.map_err(|error| error.to_string())?,
+            true = is_nothing_new => AppendEntriesResponse::Success,
+        };
+        if let (AppendEntriesResponse::Success, Some(last)) = (&response, last.max(acknowledged()))
+        {
+            *self.acknowledged() = Some((vote, last));
+        }
+        Ok(response)
+    }
+
+    fn acknowledged(&self) -> MutexGuard<'_, Option<(Vote, LogId)>> {
+        self.acknowledged.lock().expect("the lock is not poisoned")
+    }
+
+    /// True if the sender lacks entries that this node has committed, which only happens after a
+    /// disk restore. openraft would truncate them without undoing their effects.
+    fn is_conflict(&self, request: &RaftRequest) -> bool {
+        let (vote, ids, leader_has_quorum): (_, Vec<LogId>, _) = match request {
+            RaftRequest::Append { request, leader_has_quorum } => {
+                let entries = request.entries.iter().map(|entry| entry.log_id);
+                (
+                    request.vote,
+                    request.prev_log_id.into_iter().chain(entries).collect(),
+                    *leader_has_quorum,
+                )
+            }
+            RaftRequest::Snapshot { vote, meta, leader_has_quorum, .. } => {
+                (*vote, meta.last_log_id.into_iter().collect(), *leader_has_quorum)
+            }
+            RaftRequest::Vote(_) | RaftRequest::PreVote(_) | RaftRequest::Transfer(_) => {
+                return false;
+            }
+        };
+        // A deposed leader's log may differ legitimately; openraft rejects it with the higher vote.
+        let conflicts = Some(vote) >= self.node.log().vote()
+            && ids.iter().any(|id| self.node.log().contradicts_committed(id));
+        if conflicts && leader_has_quorum {
+            self.node.record_conflict(request.claimed_sender());
+        }
+        conflicts
+    }
+
+    async fn handle_fetch_state(&self, request: FetchState) -> Result<StateResponse, String> {
+        let applied = self.node.applied().borrow().clone();
+        let term = self.node.raft().metrics().borrow_watched().current_term;
+        let (meta, revision) = (applied.meta.clone(), applied.state.revision);
+        let lacks_entry = request.entry.is_some_and(|entry| !self.node.log().has(&entry));
+        let mut response = StateResponse {
+            lacks_entry,
+            node: self.node.id(),
+            term,
+            applied: meta.last_log_id,
+            revision,
+            snapshot: None,
+        };
+        if request.snapshot {
+            let encoded = spawn_blocking(move || applied.encode())
+                .await
+                .map_err(|error| error.to_string())?;
+            response.snapshot =
+                Some(StoredSnapshot { meta, data: encoded.map_err(|error| error.to_string())? });
+        }
+        Ok(response)
+    }
+}
+
+fn still_votes(node: &RaftNode, id: NodeId) -> bool {
+    node.voters().iter().any(|voter| voter.id == id)
+}
+
+/// True if the sender is the current leader, in its own term. A leader that is removed or demoted
+/// keeps leading until that is committed or it has handed over; `leave` on a leader or founder
+/// depends on this. It cannot be elected again.
+fn is_current_leader(node: &RaftNode, id: NodeId, request: &RaftRequest) -> bool {
+    let Some(vote) = leader_vote(request) else { return false };
+    let metrics = node.raft().metrics();
+    let metrics = metrics.borrow_watched();
+    metrics.current_leader == Some(id.0) && metrics.vote == vote
+}
+
+/// The sender's vote, for requests that only leaders send.
+fn leader_vote(request: &RaftRequest) -> Option<Vote> {
+    match request {
+        RaftRequest::Append { request, .. } => Some(request.vote),
+        RaftRequest::Snapshot { vote, .. } => Some(*vote),
+        RaftRequest::Vote(_) | RaftRequest::PreVote(_) | RaftRequest::Transfer(_) => None,
+    }
+}
+
+/// The known voters, and directors that can also be asked.
+fn voters(node: &RaftNode) -> Voters {
+    let state = node.published().borrow().state.clone();
+    let directors = state
+        .directors()
+        .take(MAX_DIRECTORS_LISTED)
+        .map(|record| (record.id, record.addr))
+        .collect();
+    let metrics = node.raft().metrics();
+    let voters =
+        metrics.borrow_watched().membership_config.membership().voter_ids().map(NodeId).collect();
+    Voters { voters, directors }
+}
+
+async fn propose(node: &RaftNode, status: &PeerStatus, change: Command) -> Proposed {
+    let PeerStatus::Member { record, director } = status else {
+        // The sender has newer entries than this node, so this node is not the leader.
+        return Proposed::NotLeader { leader: None };
+    };
+    if may_propose(record, *director, &change) {
+        return node.proposer().propose_here(change, &record.name).await;
+    }
+    tracing::warn!(
+        from = %record.name,
+        %change,
+        "rejected a proposal that the sender is not permitted to make"
+    );
+    Proposed::Forbidden(forbidden(node, record))
+}
+
+fn forbidden(node: &RaftNode, peer: &NodeRecord) -> String {
+    let state = node.published().borrow().state.clone();
+    let directors: Vec<String> =
+        state.directors().map(|node| node.name.to_string()).take(5).collect();
+    format!("{} may not change this: run this on a director ({})", peer.name, directors.join(", "))
+}

@@ -1,0 +1,27 @@
+//! This node's view of Raft, as published to the rest of the worker.
+
+use lvs_model::NodeId;
+use std::collections::BTreeSet;
+
+/// This node's view of Raft: leader, voters and quorum.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct RaftView {
+    /// The leader, as far as this node knows.
+    pub leader: Option<NodeId>,
+    pub term: u64,
+    /// The voters, including both sets during a joint configuration.
+    pub voters: BTreeSet<NodeId>,
+    /// Members that do not vote.
+    pub learners: BTreeSet<NodeId>,
+    /// A leader has a quorum. The leader knows from acknowledgements, and tells the others in each
+    /// message.
+    pub quorum: bool,
+    /// Last applied log index.
+    pub applied: u64,
+    /// The state has been restored up to the last stored commit index, so it is safe to act on.
+    pub loaded: bool,
+    /// Set permanently once this node is no longer a member, with the reason and the next step.
+    pub refused: Option<String>,
+    /// Set while TLS fails with every reachable member, with one of the errors.
+    pub untrusted: Option<String>,
+}
