@@ -92,7 +92,7 @@ pub struct Abstention {
     fails_since: Option<BootInstant>,
     /// While abstaining: the state published instead of `Down`, the reason, and the start in Unix
     /// milliseconds.
-    lost: Option<(HealthState, &'static str, u64)>,
+    abstaining: Option<(HealthState, &'static str, u64)>,
     /// Failed servers that only this late node can check. Without an exception they would get
     /// traffic for as long as it runs late.
     late_votes: LateVotes,
@@ -111,9 +111,9 @@ impl Abstention {
                 .filter(|since| *since + LONE_FAILURE_DELAY <= now.boot)
                 .map(|_| (HealthState::Unable, ALONE_REASON))
         };
-        let has_changed = self.lost.map(|(published, why, _)| (published, why)) != why;
+        let has_changed = self.abstaining.map(|(published, why, _)| (published, why)) != why;
         if has_changed {
-            self.lost = why.map(|(published, why)| (published, why, unix_ms(now.unix)));
+            self.abstaining = why.map(|(published, why)| (published, why, unix_ms(now.unix)));
         }
         let previous = take(&mut self.late_votes);
         if why.is_some_and(|(published, _)| published == HealthState::Late) {
@@ -127,15 +127,15 @@ impl Abstention {
     }
 
     /// The reason for abstaining, or `None` if this node votes.
-    pub fn lost(&self) -> Option<&'static str> {
-        self.lost.map(|(_, why, _)| why)
+    pub fn reason(&self) -> Option<&'static str> {
+        self.abstaining.map(|(_, why, _)| why)
     }
 
     /// The next time at which [`Abstention::step`] must run even without a change.
     pub fn deadline(&self) -> Option<BootInstant> {
         let settled = self
             .fails_since
-            .filter(|_| self.lost.is_none())
+            .filter(|_| self.abstaining.is_none())
             .map(|since| since + LONE_FAILURE_DELAY);
         let late_votes =
             self.late_votes.values().filter(|(_, is_vote)| !is_vote).map(|(from, _)| *from);
@@ -144,7 +144,7 @@ impl Abstention {
 
     /// The observations to gossip. Probing continues while abstaining, and a director still acts on
     /// its own unfiltered results.
-    pub fn published<'a>(
+    pub fn apply<'a>(
         &'a self,
         own: &'a BTreeMap<Target, Observation>,
     ) -> impl Iterator<Item = (Target, Observation)> + 'a {
@@ -155,11 +155,12 @@ impl Abstention {
                 && found.reason.causes().iter().all(|cause| **cause == Cause::NoRoute);
             let no_route = is_unreached
                 .then(|| (HealthState::Unable, Reason::from(Cause::NoRoute), found.since_unix_ms));
-            let lost = self
-                .lost
+            let abstaining = self
+                .abstaining
                 .filter(|_| self.late_votes.get(target).is_none_or(|(_, is_vote)| !is_vote));
             let published = match no_route.or_else(|| {
-                lost.filter(|_| found.state == HealthState::Down)
+                abstaining
+                    .filter(|_| found.state == HealthState::Down)
                     .map(|(state, why, since)| (state, why.into(), since))
             }) {
                 Some((state, reason, since_unix_ms)) => Observation {
@@ -246,7 +247,7 @@ mod tests {
 
     /// The reason for which d1 abstains in each second, given the results of d1 and two other
     /// nodes.
-    fn lost(seconds: &[[&str; 3]], runs_late: bool) -> Vec<Option<&'static str>> {
+    fn abstaining(seconds: &[[&str; 3]], runs_late: bool) -> Vec<Option<&'static str>> {
         let names = ["d1", "d2", "r9"].map(|node| node.parse::<NodeName>().unwrap());
         let mut vote = Abstention::default();
         let each = seconds.iter().zip(0..).map(|(letters, second)| {
@@ -259,7 +260,7 @@ mod tests {
             let inputs =
                 AbstentionInputs { me, own, assignments, reports, runs_late, others_suffice: true };
             vote.step(&inputs, at(second));
-            vote.lost()
+            vote.reason()
         });
         each.collect()
     }
@@ -269,15 +270,15 @@ mod tests {
         let blind = ["---", "+++", "+++"];
         let seconds = [[blind; 6].as_slice(), &[["--+", "+++", "+++"], blind]].concat();
         assert_eq!(
-            lost(&seconds, false),
+            abstaining(&seconds, false),
             [None, None, None, None, None, Some(ALONE_REASON), None, None]
         );
         assert_eq!(
-            lost(&[["-----", "-++++", "-++++"]; 6], false)[5],
+            abstaining(&[["-----", "-++++", "-++++"]; 6], false)[5],
             Some(ALONE_REASON),
             "one server is really down"
         );
-        assert_eq!(lost(&[["+++"; 3]], true), [Some(LATE_REASON)]);
+        assert_eq!(abstaining(&[["+++"; 3]], true), [Some(LATE_REASON)]);
     }
 
     #[test]
@@ -296,7 +297,7 @@ mod tests {
         let mut vote = Abstention::default();
         assert!(!vote.step(&inputs, at(0)));
         assert!(vote.step(&AbstentionInputs { others_suffice: true, ..inputs }, at(1)));
-        assert!(vote.step(&inputs, at(2)) && vote.lost().is_none());
+        assert!(vote.step(&inputs, at(2)) && vote.reason().is_none());
     }
 
     #[test]
@@ -343,7 +344,7 @@ mod tests {
             };
             let changed = vote.step(&inputs, at(second));
             let published = vote
-                .published(own)
+                .apply(own)
                 .map(|(_, published)| if published.state == HealthState::Down { '-' } else { '.' });
             let published: String = published.collect();
             assert_eq!(
@@ -365,21 +366,24 @@ mod tests {
             ["xxx", "+++", "+++"],
             ["--------++", "++++++++++", "++++++++++"],
         ] {
-            assert_eq!(lost(&[letters; 9], false), [None; 9], "{letters:?}");
+            assert_eq!(abstaining(&[letters; 9], false), [None; 9], "{letters:?}");
         }
         let many = ["-".repeat(99) + "+", "+".repeat(100), "+".repeat(100)];
-        assert_eq!(lost(&[many.each_ref().map(String::as_str); 9], false)[8], Some(ALONE_REASON));
+        assert_eq!(
+            abstaining(&[many.each_ref().map(String::as_str); 9], false)[8],
+            Some(ALONE_REASON)
+        );
     }
 
     #[test]
     fn abstention_replaces_only_down_observations() {
         let own = found("--x+");
         let vote = Abstention {
-            lost: Some((HealthState::Unable, ALONE_REASON, 12)),
+            abstaining: Some((HealthState::Unable, ALONE_REASON, 12)),
             ..Abstention::default()
         };
         let published: Vec<_> = vote
-            .published(&own)
+            .apply(&own)
             .map(|(_, published)| {
                 (published.state, published.reason.to_string(), published.since_unix_ms)
             })
@@ -390,13 +394,12 @@ mod tests {
             published,
             [without(ALONE_REASON, 12), without(ALONE_REASON, 12), without("refused", 7), up]
         );
-        assert!(Abstention::default().published(&own).eq(own.clone()));
+        assert!(Abstention::default().apply(&own).eq(own.clone()));
         let late = Abstention {
-            lost: Some((HealthState::Late, LATE_REASON, 12)),
+            abstaining: Some((HealthState::Late, LATE_REASON, 12)),
             ..Abstention::default()
         };
-        let published: Vec<_> =
-            late.published(&own).map(|(_, published)| published.state).collect();
+        let published: Vec<_> = late.apply(&own).map(|(_, published)| published.state).collect();
         assert_eq!(
             published,
             [HealthState::Late, HealthState::Late, HealthState::Unable, HealthState::Up]
@@ -411,7 +414,7 @@ mod tests {
             .for_each(|found| found.reason = Reason::from(Cause::NoRoute).labelled("/ready"));
         let vote = Abstention::default();
         let published: Vec<_> = vote
-            .published(&own)
+            .apply(&own)
             .map(|(_, published)| {
                 (published.state, published.reason.to_string(), published.since_unix_ms)
             })
@@ -426,11 +429,10 @@ mod tests {
             ]
         );
         let late = Abstention {
-            lost: Some((HealthState::Late, LATE_REASON, 12)),
+            abstaining: Some((HealthState::Late, LATE_REASON, 12)),
             ..Abstention::default()
         };
-        let published: Vec<_> =
-            late.published(&own).map(|(_, published)| published.state).collect();
+        let published: Vec<_> = late.apply(&own).map(|(_, published)| published.state).collect();
         assert_eq!(
             published,
             [HealthState::Late, HealthState::Unable, HealthState::Suspect],
@@ -439,6 +441,6 @@ mod tests {
         own.values_mut().for_each(|found| {
             found.reason = [Cause::Refused, Cause::NoRoute].map(Reason::from).into_iter().collect()
         });
-        assert!(vote.published(&own).eq(own.clone()), "another check really fails");
+        assert!(vote.apply(&own).eq(own.clone()), "another check really fails");
     }
 }

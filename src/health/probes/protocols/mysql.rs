@@ -206,7 +206,7 @@ impl<'a> Mysql<'a> {
         Action::Pass(self.packet(&[QUIT]))
     }
 
-    /// Handles an error packet. Except before the login, `text` starts with `#` and a
+    /// Handles an error packet. Except before the login, the text starts with `#` and a
     /// five-character SQLSTATE.
     fn refused(&self, code: u16, error_text: &[u8]) -> Action {
         if self.check.user.is_none()
