@@ -1,6 +1,6 @@
 //! Authentication and authorisation of requests. Local and remote clients share the same routes.
 
-use super::{MAX_REQUEST_BYTES, failure::FailureResponse};
+use crate::{failure::FailureResponse, limits::MAX_REQUEST_BYTES};
 use axum::{
     body::{Body, to_bytes},
     extract::{Request, State},
@@ -68,8 +68,8 @@ pub(super) enum RouteAccess {
     LocalOnly,
 }
 
-const NO_CERTIFICATE: &str = "a client certificate is required: create one with `lvs-agent identity create NAME` on a director, \
-then run `lvs-agent --server HOST:PORT --cert NAME.pem …`";
+const NO_CERTIFICATE: &str = "a client certificate is required: create one with `lvs-agent \
+    identity create NAME` on a director, then run `lvs-agent --server HOST:PORT --cert NAME.pem …`";
 
 /// Authenticates a request, or responds with 401 or 403. This is the outermost layer, so it runs
 /// before routing and before any body is read.
@@ -78,9 +78,9 @@ pub(super) async fn authenticate(
     mut request: Request,
     next: Next,
 ) -> Response {
-    match who(&peer) {
-        Ok(who) => {
-            request.extensions_mut().insert(who);
+    match identify(&peer) {
+        Ok(requester) => {
+            request.extensions_mut().insert(requester);
             request.extensions_mut().insert(peer);
             next.run(request).await
         }
@@ -88,7 +88,7 @@ pub(super) async fn authenticate(
     }
 }
 
-fn who(peer: &RequestOrigin) -> Result<Requester, FailureResponse> {
+fn identify(peer: &RequestOrigin) -> Result<Requester, FailureResponse> {
     let RequestOrigin::Remote { source, certificate, authoriser } = peer else {
         return Ok(Requester::Local);
     };
@@ -99,7 +99,13 @@ fn who(peer: &RequestOrigin) -> Result<Requester, FailureResponse> {
     match authoriser.access(certificate) {
         Ok(caller) => Ok(Requester::Remote { source: *source, caller }),
         Err(why) => {
-            tracing::warn!(%source, subject = ?certificate.subject, certificate = %certificate.fingerprint, why, "refused a remote request");
+            tracing::warn!(
+                %source,
+                subject = ?certificate.subject,
+                certificate = %certificate.fingerprint,
+                why,
+                "refused a remote request"
+            );
             Err(FailureResponse::new(StatusCode::FORBIDDEN, why))
         }
     }
@@ -111,7 +117,7 @@ pub(super) async fn authorise(
     request: Request,
     next: Next,
 ) -> Response {
-    let Some(who) = request.extensions().get::<Requester>().cloned() else {
+    let Some(requester) = request.extensions().get::<Requester>().cloned() else {
         // Reachable only if a route lacks the authentication layer. Fail closed.
         return FailureResponse::new(
             StatusCode::INTERNAL_SERVER_ERROR,
@@ -120,8 +126,8 @@ pub(super) async fn authorise(
         .into_response();
     };
     let (method, path) = (request.method().clone(), request.uri().path().to_owned());
-    if let Err(why) = check_access(&who, required) {
-        tracing::warn!(who = %who, %method, path, why, "denied an admin request");
+    if let Err(why) = check_access(&requester, required) {
+        tracing::warn!(who = %requester, %method, path, why, "denied an admin request");
         return FailureResponse::new(StatusCode::FORBIDDEN, why).into_response();
     }
     let request = match buffer_body(request, required).await {
@@ -130,7 +136,13 @@ pub(super) async fn authorise(
     };
     let response = next.run(request).await;
     if matches!(required, RouteAccess::Change | RouteAccess::LocalOnly) {
-        tracing::info!(who = %who, %method, path, code = response.status().as_u16(), "handled an admin change request");
+        tracing::info!(
+            who = %requester,
+            %method,
+            path,
+            code = response.status().as_u16(),
+            "handled an admin change request"
+        );
     }
     response
 }
@@ -154,13 +166,15 @@ async fn buffer_body(request: Request, required: RouteAccess) -> Result<Request,
         let code = if is_long { StatusCode::PAYLOAD_TOO_LARGE } else { StatusCode::BAD_REQUEST };
         FailureResponse::new(code, format!("cannot read the request body: {error}"))
     })?;
-    check_access(&who(&peer)?, required)
+    check_access(&identify(&peer)?, required)
         .map_err(|why| FailureResponse::new(StatusCode::FORBIDDEN, why))?;
     Ok(Request::from_parts(parts, Body::from(body)))
 }
 
-fn check_access(who: &Requester, required: RouteAccess) -> Result<(), String> {
-    let Requester::Remote { caller: RemoteAdmin { name, access }, .. } = who else { return Ok(()) };
+fn check_access(requester: &Requester, required: RouteAccess) -> Result<(), String> {
+    let Requester::Remote { caller: RemoteAdmin { name, access }, .. } = requester else {
+        return Ok(());
+    };
     match (required, access) {
         (RouteAccess::LocalOnly, _) => {
             Err("this request is only allowed on the node itself, not through the remote API"
@@ -169,7 +183,8 @@ fn check_access(who: &Requester, required: RouteAccess) -> Result<(), String> {
         (RouteAccess::Read, Access::ReadOnly | Access::Admin)
         | (RouteAccess::Secrets | RouteAccess::Change, Access::Admin) => Ok(()),
         (RouteAccess::Secrets | RouteAccess::Change, Access::ReadOnly) => Err(format!(
-            "{name} has read-only access (status, explain, events, plan, export, …): use an admin certificate"
+            "{name} has read-only access (status, explain, events, plan, export, …): use an admin \
+             certificate"
         )),
     }
 }
@@ -200,9 +215,9 @@ mod tests {
             source: "192.0.2.7:999".parse().unwrap(),
             caller: RemoteAdmin { name: "ann".to_owned(), access },
         };
-        let allowed = |who: &Requester| {
+        let allowed = |requester: &Requester| {
             [RouteAccess::Read, RouteAccess::Secrets, RouteAccess::Change, RouteAccess::LocalOnly]
-                .map(|required| check_access(who, required).is_ok())
+                .map(|required| check_access(requester, required).is_ok())
         };
         assert_eq!(allowed(&Requester::Local), [true; 4]);
         assert_eq!(allowed(&remote(Access::Admin)), [true, true, true, false]);

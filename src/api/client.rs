@@ -6,25 +6,17 @@ mod error;
 pub use connect::RemoteAgent;
 pub use error::ClientError;
 
-use super::{
-    CHANGE_DEADLINE, JOIN_DEADLINE, READ_DEADLINE,
-    ipvs::{NodeIpvs, NodeTable, NodeZeroed, ZeroRequest},
-    lifecycle::{BackupResponse, FinishResponse, RecoverRequest, RecoverResponse, UpgradeStatus},
-    maintenance::{MaintenanceList, MaintenanceRequest, MaintenanceResponse},
-    message::{
-        ApplyRequest, ApplyResponse, CreatedIdentity, CreatedToken, IdentityRequest,
-        IdentityStatus, InitRequest, InitResponse, JoinClusterRequest, JoinClusterResponse,
-        LeaveRequest, PlanRequest, PlanResponse, RolesRequest, TokenRequest, TokenStatus, Version,
-        WithdrawResponse,
-    },
-    status::Status,
-    switchover::{
-        NextHolder, NodeMaintenanceRequest, NodeMaintenanceResponse, SwitchoverRequest,
-        SwitchoverResponse,
-    },
-    switchover_deadline, time_for_bytes,
+use crate::{
+    ApplyRequest, ApplyResponse, BackupResponse, CreatedIdentity, CreatedToken, FinishResponse,
+    IdentityRequest, IdentityStatus, InitRequest, InitResponse, JoinClusterRequest,
+    JoinClusterResponse, LeaveRequest, MaintenanceList, MaintenanceRequest, MaintenanceResponse,
+    NextHolder, NodeIpvs, NodeMaintenanceRequest, NodeMaintenanceResponse, NodeTable, NodeZeroed,
+    PlanRequest, PlanResponse, RecoverRequest, RecoverResponse, RolesRequest, Status,
+    SwitchoverRequest, SwitchoverResponse, TokenRequest, TokenStatus, UpgradeStatus, Version,
+    WithdrawResponse, ZeroRequest,
+    limits::{CHANGE_DEADLINE, JOIN_DEADLINE, READ_DEADLINE, switchover_deadline, time_for_bytes},
+    verification::Verification,
 };
-use crate::verification::Verification;
 use connect::AgentEndpoint;
 use hyper::{Method, body::Bytes};
 use lvs_dataplane::kernel::WantedConnections;

@@ -1,6 +1,20 @@
 //! Errors of admin operations.
 
 use lvs_model::state::CommandRefusal;
+use serde::{Deserialize, Serialize};
+
+/// HTTP status of a request that must be repeated with `confirmed`.
+pub const UNCONFIRMED: u16 = 428;
+
+/// The body of every error response.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct ErrorBody {
+    /// A one-line summary.
+    pub error: String,
+    /// One line each; for an invalid file, every problem with its position.
+    #[serde(default)]
+    pub details: Vec<String>,
+}
 
 /// The reason why the agent refused or failed a request.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -10,7 +24,9 @@ pub enum AdminError {
     NotInCluster,
     /// This agent is in a cluster already.
     #[error(
-        "this node is already in cluster {0}: run `lvs-agent leave` before joining another. If it is no longer trusted because the CA was rotated while it was offline, pass `join` a token (`lvs-agent token create` on a director)"
+        "this node is already in cluster {0}: run `lvs-agent leave` before joining another. If it \
+         is no longer trusted because the CA was rotated while it was offline, pass `join` a token \
+         (`lvs-agent token create` on a director)"
     )]
     InCluster(String),
     /// This agent is in a cluster, but its member cannot start.

@@ -1,6 +1,6 @@
 //! Converts errors to HTTP responses with an [`ErrorBody`].
 
-use super::{AdminError, message::ErrorBody};
+use crate::error::{AdminError, ErrorBody};
 use axum::{
     Json,
     extract::rejection::{JsonRejection, PathRejection, QueryRejection},

@@ -1,30 +1,33 @@
 //! An in-memory agent for tests, with a real CA but no cluster.
 
-mod lifecycle;
-mod vips;
+#![allow(clippy::unwrap_used, reason = "test support")]
 
 use super::{
-    AdminError, ApplyOutcome, Authoriser, CreatedIdentity, CreatedToken, IdentityRequest,
-    IdentityStatus, InitResponse, JoinClusterResponse, LeaveRequest, MachinesAdmin,
-    MaintainedServer, MaintenanceList, MaintenanceRequest, MaintenanceResponse, MaintenanceStatus,
-    MembersAdmin, NodeIpvs, NodeTable, NodeZeroed, RemoteAdmin, RulesAdmin, SecurityAdmin,
-    ServerOfService, ServersAdmin, Status, TokenRequest, TokenStatus, WithdrawResponse,
-    ZeroRequest, status::sample,
+    AdminError, ApplyOutcome, Authoriser, BackupResponse, CreatedIdentity, CreatedToken,
+    FinishResponse, IdentityRequest, IdentityStatus, InitResponse, JoinClusterResponse,
+    LeaveRequest, LifecycleAdmin, MachinesAdmin, MaintainedServer, MaintenanceList,
+    MaintenanceRequest, MaintenanceResponse, MaintenanceStatus, MembersAdmin, MovedConnections,
+    MovedGroup, NextHolder, NodeIpvs, NodeMaintenanceRequest, NodeMaintenanceResponse, NodeTable,
+    NodeZeroed, RecoverResponse, RemoteAdmin, RulesAdmin, SecurityAdmin, ServerOfService,
+    ServersAdmin, Status, SwitchoverRequest, SwitchoverResponse, TokenRequest, TokenStatus,
+    UpgradeStatus, VipsAdmin, WithdrawResponse, ZeroRequest, status::sample,
 };
 use crate::verification::Verification;
 use async_trait::async_trait;
 use lvs_base::clock::{BootClock, Clock};
+use lvs_cluster::members::Backup;
 use lvs_dataplane::kernel::WantedConnections;
 use lvs_events::EventHistory;
 use lvs_model::{
-    Access, IdentityName, KeyId, Maintenance, NodeId, NodeName, Role, Roles, ServiceName, TokenId,
+    Access, IdentityName, KeyId, Level, Maintenance, NodeId, NodeName, Role, Roles, ServiceName,
+    TokenId, VipName,
     shared::Shared,
     state::{CommandRefusal, RuleSet, SecurityRefusal, Warning},
 };
 use lvs_transport::{
     authority::{Authority, NodeSubject, request},
     certificate::{Certificate, Subject},
-    io::files,
+    files,
     node_key::NodeKey,
     tls::{Credentials, TlsIdentity, Trust},
     token::JoinToken,
@@ -210,7 +213,7 @@ impl ServersAdmin for Fake {
 
 #[async_trait]
 impl MembersAdmin for Fake {
-    async fn init(&self, _level: lvs_model::Level) -> Result<InitResponse, AdminError> {
+    async fn init(&self, _level: Level) -> Result<InitResponse, AdminError> {
         if !self.outside {
             return Err(AdminError::InCluster("c1".to_owned()));
         }
@@ -235,10 +238,10 @@ impl MembersAdmin for Fake {
         Ok(JoinClusterResponse { cluster_id: "c1".to_owned(), node: "d9".parse().unwrap() })
     }
 
-    async fn leave(&self, how: LeaveRequest) -> Result<(), AdminError> {
+    async fn leave(&self, request: LeaveRequest) -> Result<(), AdminError> {
         self.require_cluster()?;
         let alone = self.status.lock().unwrap().nodes.len() == 1;
-        match how {
+        match request {
             LeaveRequest { force: true, .. } => Ok(()),
             LeaveRequest { confirmed: true, .. } if alone => Ok(()),
             _ if alone => Err(AdminError::Unconfirmed("this is the only node".to_owned())),
@@ -409,6 +412,93 @@ impl SecurityAdmin for Fake {
         removed
             .map(|_| ())
             .ok_or_else(|| CommandRefusal::from(SecurityRefusal::NoSuchIdentity(name)).into())
+    }
+}
+
+#[async_trait]
+impl VipsAdmin for Fake {
+    /// Succeeds only if a target director is given.
+    async fn switch_over(
+        &self,
+        request: SwitchoverRequest,
+    ) -> Result<SwitchoverResponse, AdminError> {
+        self.require_cluster()?;
+        let to = request
+            .to
+            .ok_or_else(|| AdminError::Refused("no other director can take it now".to_owned()))?;
+        self.member(&to)?;
+        let mut status = self.status.lock().unwrap();
+        let selected = status
+            .vips
+            .iter_mut()
+            .filter(|vip| request.group.as_ref().is_none_or(|group| *group == vip.name));
+        let moves = selected.filter_map(|vip| {
+            let (group, from) = (vip.name.clone(), vip.holder.replace(to.clone())?);
+            let confirmed_by = vec![to.clone()];
+            let to = Some(to.clone());
+            Some(MovedGroup {
+                group,
+                from,
+                to,
+                router: None,
+                outage_us: Some(2_000),
+                confirmed_by,
+                connections: None,
+            })
+        });
+        Ok(SwitchoverResponse { moves: moves.collect() })
+    }
+
+    async fn maintain_node(
+        &self,
+        request: NodeMaintenanceRequest,
+    ) -> Result<NodeMaintenanceResponse, AdminError> {
+        self.require_cluster()?;
+        let NodeMaintenanceRequest { node, on, force: _ } = request;
+        let node = node.unwrap_or_else(|| "d1".parse().unwrap());
+        let at = self.member(&node)?;
+        self.status.lock().unwrap().nodes[at].maintenance_since_unix_s = on.then_some(0);
+        Ok(NodeMaintenanceResponse {
+            node,
+            on,
+            moves: Vec::new(),
+            servers: Vec::new(),
+            warnings: Vec::new(),
+            log_index: 0,
+        })
+    }
+
+    /// Always returns d2, with all but two connections synced.
+    async fn next_holder(&self, _group: VipName) -> Result<Option<NextHolder>, AdminError> {
+        self.require_cluster()?;
+        let connections = MovedConnections { open: 820, known: Some(818), opening: 3 };
+        Ok(Some(NextHolder { node: "d2".parse().unwrap(), connections }))
+    }
+}
+
+#[async_trait]
+impl LifecycleAdmin for Fake {
+    fn level(&self) -> Option<Level> {
+        None
+    }
+
+    async fn upgrade_status(&self) -> Result<UpgradeStatus, AdminError> {
+        self.require_cluster()?;
+        Ok(UpgradeStatus { level: Level::MAX, max_level: Level::MAX, nodes: Vec::new() })
+    }
+
+    async fn finish_upgrade(&self) -> Result<FinishResponse, AdminError> {
+        self.require_cluster()?;
+        Ok(FinishResponse { level: Level::MAX, changed: false })
+    }
+
+    async fn backup(&self) -> Result<BackupResponse, AdminError> {
+        self.require_cluster()?;
+        Ok(BackupResponse::new(b"secret", true))
+    }
+
+    async fn recover(&self, _backup: Option<Backup>) -> Result<RecoverResponse, AdminError> {
+        Err(AdminError::Refused("the cluster has a quorum".to_owned()))
     }
 }
 

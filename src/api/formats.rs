@@ -1,6 +1,6 @@
 //! Protocol and storage versions that two builds must share to work together.
 
-use lvs_cluster::{raft, rpc::hello::PROTOCOL_VERSION};
+use lvs_cluster::{raft, rpc::PROTOCOL_VERSION};
 use lvs_model::Level;
 use lvs_transport::datagram;
 use lvs_vip::guard::protocol::GUARD_CHANNEL;

@@ -4,10 +4,11 @@
 //! the handshake and request head have time and size limits, and the body is not read.
 
 use super::{
-    Admin, Authoriser, READ_DEADLINE,
+    Admin, Authoriser,
     access::RequestOrigin,
     connection_limit::ConnectionLimit,
-    routes::{Api, for_peer},
+    endpoints::{for_peer, router},
+    limits::READ_DEADLINE,
     server::{ACCEPT_BACKOFF, CONNECTION_DEADLINE, drain},
 };
 use axum::Router;
@@ -50,7 +51,7 @@ pub async fn serve_remote(
     authoriser: Arc<dyn Authoriser>,
     shutdown: CancellationToken,
 ) {
-    let routes = Api::new(admin).routes();
+    let routes = router(&admin);
     let connection_limit = ConnectionLimit::new(MAX_CONNECTIONS, MAX_PER_SOURCE);
     let mut connections = JoinSet::new();
     loop {
@@ -64,7 +65,10 @@ pub async fn serve_remote(
         match accepted {
             Ok((stream, source)) => {
                 let Some(slot) = connection_limit.take(permit, source.ip()) else {
-                    tracing::debug!(%source, "refused a remote connection: too many from this address");
+                    tracing::debug!(
+                        %source,
+                        "refused a remote connection: too many from this address"
+                    );
                     continue;
                 };
                 let (routes, credentials, authoriser) =

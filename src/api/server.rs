@@ -1,10 +1,10 @@
 //! Serves the admin API on the local unix socket.
 
 use super::{
-    Admin, AdminListener, MAX_REQUEST_BYTES, READ_DEADLINE,
+    Admin, AdminListener,
     access::RequestOrigin,
-    routes::{Api, for_peer},
-    switchover_deadline, time_for_bytes,
+    endpoints::{for_peer, router},
+    limits::{MAX_REQUEST_BYTES, READ_DEADLINE, switchover_deadline, time_for_bytes},
 };
 use axum::Router;
 use hyper_util::{
@@ -38,7 +38,7 @@ pub(super) const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 /// Serves until `shutdown`, then gives running requests half a second to finish and removes the
 /// socket. Changes in progress continue in their own tasks.
 pub async fn serve(listener: AdminListener, admin: Arc<dyn Admin>, shutdown: CancellationToken) {
-    let routes = for_peer(Api::new(admin).routes(), RequestOrigin::Local);
+    let routes = for_peer(router(&admin), RequestOrigin::Local);
     let connection_limit = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     let mut connections = JoinSet::new();
     loop {

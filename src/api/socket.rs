@@ -13,7 +13,10 @@ use tokio::net::{UnixListener, UnixStream};
 pub enum BindError {
     #[error("another agent is already listening on {}", .0.display())]
     InUse(PathBuf),
-    #[error("{} exists and is not a socket: move it away, or change `socket` in agent.toml", .0.display())]
+    #[error(
+        "{} exists and is not a socket: move it away, or change `socket` in agent.toml",
+        .0.display()
+    )]
     NotASocket(PathBuf),
     #[error("cannot listen on {}", path.display())]
     Io {

@@ -73,7 +73,8 @@ impl Verification {
                 }
                 Err(why) => {
                     let fix = format!(
-                        "see `systemctl status lvs-agent` on {node}; if it is permanently gone, run `lvs-agent node remove {node}`"
+                        "see `systemctl status lvs-agent` on {node}; if it is permanently gone, \
+                         run `lvs-agent node remove {node}`"
                     );
                     found
                         .entry(Finding::new(

@@ -1,7 +1,7 @@
 //! Connects to an agent and performs one HTTP exchange.
 
 use super::error::ClientError;
-use crate::MAX_RESPONSE_BYTES;
+use crate::limits::MAX_RESPONSE_BYTES;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::{Method, Request, StatusCode, body::Bytes};
 use hyper_util::rt::TokioIo;

@@ -1,13 +1,16 @@
 //! Errors of the admin API client.
 
-use crate::message::ErrorBody;
+use crate::error::ErrorBody;
 use std::{io, path::PathBuf, time::Duration};
 
 /// A request failed or was refused.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
     /// No agent listens on the socket.
-    #[error("cannot reach the agent at {}: is `lvs-agent run` running? (systemctl status lvs-agent)", socket.display())]
+    #[error(
+        "cannot reach the agent at {}: is `lvs-agent run` running? (systemctl status lvs-agent)",
+        socket.display()
+    )]
     NotReachable {
         socket: PathBuf,
         #[source]
@@ -23,7 +26,7 @@ pub enum ClientError {
         #[source]
         source: io::Error,
     },
-    /// The remote agent's certificate is not trusted, or it does not accept this client's certificate.
+    /// The remote agent's certificate is not trusted, or it rejects this client's.
     #[error("TLS authentication with the agent at {server} failed: {reason}")]
     NotTrusted {
         server: String,

@@ -3,7 +3,7 @@
 use super::*;
 use crate::{
     ApplyRequest, Client, ClientError, IdentityRequest, JoinClusterRequest, LeaveRequest,
-    MAX_REQUEST_BYTES, RemoteAgent, SecurityAdmin, TokenRequest, Version, fake::Fake,
+    RemoteAgent, SecurityAdmin, TokenRequest, Version, fake::Fake, limits::MAX_REQUEST_BYTES,
 };
 use lvs_base::clock::{BootClock, Clock};
 use lvs_model::{Access, Role, Roles};
@@ -57,7 +57,7 @@ async fn identity(fake: &Fake, name: &str, access: Access) -> TlsIdentity {
         rand::random::<u64>()
     ));
     std::fs::write(&file, bundle).unwrap();
-    let (mut chain, key) = lvs_transport::io::files::external(&file, &file).unwrap();
+    let (mut chain, key) = lvs_transport::files::external(&file, &file).unwrap();
     std::fs::remove_file(&file).unwrap();
     chain.truncate(1);
     TlsIdentity { chain, key }
@@ -192,7 +192,7 @@ async fn both_sides_reject_another_clusters_certificate() {
     let foreign =
         client(address, Some(certificate(&other, "ann", Access::Admin, Duration::ZERO)), &fake);
     let reason = trust_error(foreign.status().await);
-    assert!(reason.contains("refuses our certificate"), "{reason}");
+    assert!(reason.contains("rejected our certificate"), "{reason}");
     let misled =
         client(address, Some(certificate(&fake, "ann", Access::Admin, Duration::ZERO)), &other);
     let reason = trust_error(misled.status().await);
@@ -273,7 +273,8 @@ async fn revocation_during_a_request_rejects_it() {
         handshake::connect(TcpStream::connect(address).await.unwrap(), &credentials).await.unwrap();
     let body = serde_json::to_string(&token_request()).unwrap();
     let head = format!(
-        "POST /v1/tokens HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\nContent-Length: {}\r\nExpect: 100-continue\r\n\r\n",
+        "POST /v1/tokens HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\n\
+         Content-Length: {}\r\nExpect: 100-continue\r\n\r\n",
         body.len()
     );
     stream.write_all(head.as_bytes()).await.unwrap();

@@ -2,10 +2,12 @@
 
 use super::*;
 use crate::{
-    AdminError, ApplyRequest, ApplyResponse, BindError, CHANGE_DEADLINE, Client, ClientError,
-    ErrorBody, IdentityRequest, InitRequest, JOIN_DEADLINE, JoinClusterRequest, LeaveRequest,
-    MAX_REQUEST_BYTES, MembersAdmin, PlanRequest, SecurityAdmin, TokenRequest, Version,
+    AdminError, ApplyRequest, ApplyResponse, BindError, Client, ClientError, ErrorBody,
+    IdentityRequest, InitRequest, JoinClusterRequest, LeaveRequest, MembersAdmin, PlanRequest,
+    SecurityAdmin, TokenRequest, Version,
     fake::{Fake, SocketDir},
+    handler::{Api, ChangeLock},
+    limits::{CHANGE_DEADLINE, JOIN_DEADLINE},
 };
 use axum::http::StatusCode;
 use lvs_model::{
@@ -138,7 +140,7 @@ async fn strict_apply_with_warnings_changes_nothing() {
     assert_eq!(body.error, "refused because of --strict: nothing was changed");
     assert!(
         body.details[0]
-            .starts_with("warning: server http/r9: no member of the cluster is at 10.0.0.99"),
+            .starts_with("warning: server http/r9: no cluster member has the address 10.0.0.99"),
         "{body:?}"
     );
     assert_eq!(fake.rules.lock().unwrap().0, 0);
@@ -173,7 +175,7 @@ async fn errors_map_to_http_statuses() {
     assert_eq!(refusal(client.leave(&LeaveRequest::default()).await).0, 503);
     let (code, body) = refusal(client.apply(&apply_request(WEB, Some(9))).await);
     assert_eq!(code, 409);
-    assert!(body.error.contains("revision 0, the change was made for revision 9"), "{body:?}");
+    assert!(body.error.contains("revision 0, but the change was made for revision 9"), "{body:?}");
     let socket = dir.socket();
     assert!(raw(&socket, "GET /v2 HTTP/1.1\r\nHost: x\r\n\r\n").await.starts_with("HTTP/1.1 404"));
     assert!(
@@ -182,7 +184,8 @@ async fn errors_map_to_http_statuses() {
     let unknown_field = "{\"file_name\":\"a\",\"text\":\"\",\"base\":1}";
     let post = |body: &str, length: usize| {
         format!(
-            "POST /v1/apply HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\nContent-Length: {length}\r\n\r\n{body}"
+            "POST /v1/apply HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\n\
+             Content-Length: {length}\r\n\r\n{body}"
         )
     };
     let response = raw(&socket, &post(unknown_field, unknown_field.len())).await;
@@ -247,7 +250,8 @@ async fn out_of_range_values_are_refused() {
     let build_request = |method: &str, path: &str, body: &str| {
         let length = body.len();
         format!(
-            "{method} {path} HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\nContent-Length: {length}\r\n\r\n{body}"
+            "{method} {path} HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\n\
+             Content-Length: {length}\r\n\r\n{body}"
         )
     };
     for (request, code) in [
@@ -287,7 +291,7 @@ const SOON: Duration = Duration::from_millis(20);
 #[tokio::test]
 async fn change_outlives_its_client_and_blocks_others() {
     let fake = Arc::new(Fake::default());
-    let api = Api::new(fake.clone());
+    let api = Api::new(fake.clone(), &ChangeLock::default());
     let admin = fake.clone();
     let seeds = vec!["10.0.0.11:7400".parse().unwrap()];
     let gone =
@@ -303,7 +307,7 @@ async fn change_outlives_its_client_and_blocks_others() {
 
 #[tokio::test]
 async fn timed_out_change_releases_the_lock() {
-    let api = Api::new(Arc::new(Fake::default()));
+    let api = Api::new(Arc::new(Fake::default()), &ChangeLock::default());
     let late = api.change::<()>(SOON, std::future::pending()).await.unwrap_err();
     assert_eq!(late.code, StatusCode::GATEWAY_TIMEOUT);
     assert!(

@@ -1,21 +1,25 @@
 //! A fully populated status, for rendering tests.
 
-use super::*;
-use lvs_model::{Protocol, Scheduler, Scope, Severity};
-use std::net::Ipv4Addr;
+use super::{
+    ClusterStatus, DegradedDirector, Health, LocalView, MissingVip, NodeStatus, ObservationStatus,
+    PoolCounts, Rotation, SecurityStatus, ServerStatus, ServiceStatus, Status, VerdictStatus,
+    VipMode, VipStatus, VoteStatus,
+};
+use lvs_model::{Condition, Fingerprint, KeyId, Protocol, Role, Roles, Scheduler, Scope, Severity};
+use std::{fmt::Debug, net::Ipv4Addr, str::FromStr};
 
-fn name<T: std::str::FromStr<Err: std::fmt::Debug>>(text: &str) -> T {
+fn name<T: FromStr<Err: Debug>>(text: &str) -> T {
     text.parse().expect("sample names are valid")
 }
 
-fn node(text: &str, last: u8, role: lvs_model::Role, reachable: bool) -> NodeStatus {
+fn node(text: &str, last: u8, role: Role, reachable: bool) -> NodeStatus {
     NodeStatus {
         name: name(text),
         address: (Ipv4Addr::new(10, 0, 0, last), 7400).into(),
         roles: Roles::new([role]).expect("one role"),
         version: reachable.then(|| "0.1.0".to_owned()),
         reachable,
-        voter_why: if role == lvs_model::Role::Director {
+        voter_why: if role == Role::Director {
             "votes: director"
         } else {
             "votes: real server, there are not enough directors"
@@ -87,7 +91,7 @@ fn up(observer: &str) -> VoteStatus {
 
 /// Two directors and three real servers: r2 is down, and r3 is unreachable and lacks its VIP.
 pub fn status() -> Status {
-    use lvs_model::Role::{Director, RealServer};
+    use Role::{Director, RealServer};
     let refused = "connection refused";
     let r1 = ServerStatus {
         local: Some(LocalView {

@@ -1,6 +1,6 @@
 //! Services and servers in the response of `GET /v1/status`.
 
-use crate::maintenance::MaintenanceStatus;
+use crate::endpoints::servers::MaintenanceStatus;
 use lvs_model::{NodeName, Protocol, Scheduler, ServerName, ServiceName, VipName};
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;

@@ -8,7 +8,8 @@ fn json_field_names_are_stable() {
     };
     assert_eq!(
         keys(&json),
-        "cluster conditions counts foreign guard_version health no_fence nodes not_started notes problems self services version vips"
+        "cluster conditions counts foreign guard_version health no_fence nodes not_started notes \
+         problems self services version vips"
     );
     assert_eq!(keys(&json["cluster"]), "id leader level quorum revision security term voters");
     assert_eq!(
@@ -17,11 +18,13 @@ fn json_field_names_are_stable() {
     );
     assert_eq!(
         keys(&json["nodes"][0]),
-        "address applied_index certificate_expires_unix_s kernel maintenance_since_unix_s name reachable revision roles state_hash version voter voter_why withdrawn zone"
+        "address applied_index certificate_expires_unix_s kernel maintenance_since_unix_s name \
+         reachable revision roles state_hash version voter voter_why withdrawn zone"
     );
     assert_eq!(
         keys(&json["vips"][0]),
-        "addresses cannot_hold could_hold elsewhere epoch held_ms holder holders in_place interface less_fit missing mode moved_off name vrrp why_unheld"
+        "addresses cannot_hold could_hold elsewhere epoch held_ms holder holders in_place \
+         interface less_fit missing mode moved_off name vrrp why_unheld"
     );
     assert_eq!(
         keys(&json["services"][0]),
@@ -30,7 +33,8 @@ fn json_field_names_are_stable() {
     let server = &json["services"][0]["servers"][1];
     assert_eq!(
         keys(server),
-        "address agentless check_weight in_place local maintenance name own_check own_weight slow_start state steady_ms verdict verdict_age_ms votes weight why"
+        "address agentless check_weight in_place local maintenance name own_check own_weight \
+         slow_start state steady_ms verdict verdict_age_ms votes weight why"
     );
     assert_eq!(keys(&server["votes"][0]), "age_ms fresh observer own reason replaced state");
     assert_eq!(server["state"], "out");

@@ -1,9 +1,51 @@
-//! Request and response bodies for switchover and node maintenance.
+//! Endpoints for switchover and node maintenance.
 
-use super::maintenance::ServerOfService;
+use super::{config::RulesAdmin, servers::ServerOfService};
+use crate::{
+    access::RouteAccess,
+    error::AdminError,
+    failure::FailureResponse,
+    handler::{Api, JsonBody, Route, UrlQuery, slow_read},
+    limits::switchover_deadline,
+};
+use async_trait::async_trait;
+use axum::{
+    Json,
+    extract::{Query, State},
+    routing::{get, post},
+};
 use lvs_model::{NodeName, VipName};
 use serde::{Deserialize, Serialize};
-use std::net::IpAddr;
+use std::{net::IpAddr, time::Duration};
+
+/// VIP placement.
+#[async_trait]
+pub trait VipsAdmin: RulesAdmin {
+    /// Moves VIP groups from their active director to another one.
+    async fn switch_over(
+        &self,
+        request: SwitchoverRequest,
+    ) -> Result<SwitchoverResponse, AdminError>;
+
+    /// Starts or ends the maintenance of a node.
+    async fn maintain_node(
+        &self,
+        request: NodeMaintenanceRequest,
+    ) -> Result<NodeMaintenanceResponse, AdminError>;
+
+    /// Returns the director that would take over a VIP group, and how many of the group's
+    /// connections it has synced. `None` if there is no candidate, or if either director cannot
+    /// count its connections in time.
+    async fn next_holder(&self, group: VipName) -> Result<Option<NextHolder>, AdminError>;
+}
+
+pub(crate) fn routes() -> Vec<Route<dyn VipsAdmin>> {
+    vec![
+        (RouteAccess::Read, "/v1/next-holder", get(next_holder)),
+        (RouteAccess::Change, "/v1/switchover", post(switch_over)),
+        (RouteAccess::Change, "/v1/node-maintenance", post(maintain_node)),
+    ]
+}
 
 /// Request to move VIP groups to another director.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -105,4 +147,57 @@ pub struct NodeMaintenanceResponse {
     pub warnings: Vec<String>,
     /// Raft log index of the change.
     pub log_index: u64,
+}
+
+async fn switch_over(
+    State(api): State<Api<dyn VipsAdmin>>,
+    body: JsonBody<SwitchoverRequest>,
+) -> Result<Json<SwitchoverResponse>, FailureResponse> {
+    let Json(request) = body?;
+    let (admin, deadline) = (api.admin.clone(), deadline(&api).await);
+    api.change(deadline, async move { admin.switch_over(request).await }).await.map(Json)
+}
+
+async fn maintain_node(
+    State(api): State<Api<dyn VipsAdmin>>,
+    body: JsonBody<NodeMaintenanceRequest>,
+) -> Result<Json<NodeMaintenanceResponse>, FailureResponse> {
+    let Json(request) = body?;
+    let (admin, deadline) = (api.admin.clone(), deadline(&api).await);
+    api.change(deadline, async move { admin.maintain_node(request).await }).await.map(Json)
+}
+
+async fn next_holder(
+    State(api): State<Api<dyn VipsAdmin>>,
+    query: UrlQuery<GroupQuery>,
+) -> Result<Json<Option<NextHolder>>, FailureResponse> {
+    let Query(GroupQuery { group }) = query?;
+    slow_read(api.admin.next_holder(group)).await.map(Json)
+}
+
+/// Allows time for every VIP group to move. Outside a cluster the request fails immediately anyway.
+async fn deadline(api: &Api<dyn VipsAdmin>) -> Duration {
+    switchover_deadline(api.admin.rules().await.map_or(0, |(_, rules)| rules.vips.len()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{fake::Fake, handler::ChangeLock};
+    use lvs_model::state::{RuleSet, fixture};
+    use std::sync::Arc;
+
+    #[tokio::test]
+    async fn switchover_timeout_grows_with_the_group_count() {
+        let fake = Arc::new(Fake::default());
+        let api = Api::<dyn VipsAdmin>::new(fake.clone(), &ChangeLock::default());
+        let none = deadline(&api).await;
+        let vips = (0..200_u8).map(|number| fixture::vip(&format!("vip{number}"), number));
+        let rules = RuleSet {
+            vips: vips.map(|vip| (vip.name.clone(), vip)).collect(),
+            ..RuleSet::default()
+        };
+        *fake.rules.lock().unwrap() = (1, rules.into());
+        assert_eq!(deadline(&api).await, none + Duration::from_secs(400));
+    }
 }

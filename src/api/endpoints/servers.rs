@@ -1,10 +1,43 @@
-//! Request and response bodies for draining, disabling and reweighting real servers.
+//! Endpoints that drain, disable, enable and reweight real servers.
 
+use crate::{
+    access::RouteAccess,
+    error::AdminError,
+    failure::FailureResponse,
+    handler::{Api, JsonBody, Route, slow_read},
+    limits::CHANGE_DEADLINE,
+};
+use async_trait::async_trait;
+use axum::{
+    Json,
+    extract::State,
+    routing::{get, post},
+};
 use lvs_model::{
     Halt, Maintenance, MaintenanceChange, NodeName, ServerName, ServerSelector, ServiceName,
     state::Target,
 };
 use serde::{Deserialize, Serialize};
+
+/// Overrides for individual real servers.
+#[async_trait]
+pub trait ServersAdmin: Send + Sync + 'static {
+    /// Drains, disables, enables or reweights servers.
+    async fn maintain(
+        &self,
+        request: MaintenanceRequest,
+    ) -> Result<MaintenanceResponse, AdminError>;
+
+    /// Lists servers with overrides and their connection counts. Queries every reachable director.
+    async fn list_maintenance(&self) -> Result<MaintenanceList, AdminError>;
+}
+
+pub(crate) fn routes() -> Vec<Route<dyn ServersAdmin>> {
+    vec![
+        (RouteAccess::Read, "/v1/maintenance", get(list_maintenance)),
+        (RouteAccess::Change, "/v1/maintenance", post(maintain)),
+    ]
+}
 
 /// Request to drain, disable, enable or reweight servers.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -101,4 +134,19 @@ pub struct MaintainedServer {
     pub persistent: u64,
     /// True if some director still sends it new connections.
     pub takes_new: bool,
+}
+
+async fn list_maintenance(
+    State(api): State<Api<dyn ServersAdmin>>,
+) -> Result<Json<MaintenanceList>, FailureResponse> {
+    slow_read(api.admin.list_maintenance()).await.map(Json)
+}
+
+async fn maintain(
+    State(api): State<Api<dyn ServersAdmin>>,
+    body: JsonBody<MaintenanceRequest>,
+) -> Result<Json<MaintenanceResponse>, FailureResponse> {
+    let Json(request) = body?;
+    let admin = api.admin.clone();
+    api.change(CHANGE_DEADLINE, async move { admin.maintain(request).await }).await.map(Json)
 }

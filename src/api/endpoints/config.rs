@@ -1,0 +1,257 @@
+//! Endpoints for the status and the cluster configuration.
+
+use crate::{
+    access::{Requester, RouteAccess},
+    error::AdminError,
+    failure::FailureResponse,
+    handler::{Api, JsonBody, Route, UrlQuery, json_response, read, run_blocking},
+    limits::CHANGE_DEADLINE,
+    status::Status,
+};
+use async_trait::async_trait;
+use axum::{
+    Extension, Json,
+    extract::{Query, State},
+    response::Response,
+    routing::{get, post},
+};
+use lvs_model::{
+    ServiceName,
+    config::{Problems, cluster},
+    shared::Shared,
+    state::{Difference, RuleSet, Warning, diff, removals},
+};
+use serde::{Deserialize, Serialize};
+
+/// Cluster configuration and status.
+#[async_trait]
+pub trait RulesAdmin: Send + Sync + 'static {
+    /// Returns this agent's local view without querying other nodes. An agent without a running
+    /// member returns [`Status::without_member`].
+    async fn status(&self, service: Option<ServiceName>) -> Status;
+
+    /// Returns the configuration that this node has applied, with its revision.
+    async fn rules(&self) -> Result<(u64, Shared<RuleSet>), AdminError>;
+
+    /// Describes the active drains and overrides, one line each.
+    async fn overrides(&self) -> Vec<String> {
+        Vec::new()
+    }
+
+    /// Describes the overrides that would mask part of `rules`, one line each.
+    async fn override_notes(&self, _rules: &RuleSet) -> Vec<String> {
+        Vec::new()
+    }
+
+    /// Finds settings that are valid but probably mistakes, given this node's view of the cluster.
+    async fn warnings(&self, rules: &RuleSet) -> Result<Vec<Warning>, AdminError>;
+
+    /// Returns only the notes of [`RulesAdmin::status`], which is much cheaper.
+    async fn notes(&self) -> Vec<String> {
+        self.status(None).await.notes
+    }
+
+    /// Replaces the configuration. Fails if `base` is given and is no longer the current revision.
+    async fn apply(&self, rules: RuleSet, base: Option<u64>) -> Result<ApplyOutcome, AdminError>;
+}
+
+pub(crate) fn routes() -> Vec<Route<dyn RulesAdmin>> {
+    vec![
+        (RouteAccess::Read, "/v1/status", get(status)),
+        (RouteAccess::Read, "/v1/export", get(export_rules)),
+        (RouteAccess::Read, "/v1/plan", post(plan)),
+        (RouteAccess::Change, "/v1/apply", post(apply)),
+    ]
+}
+
+/// Prefix of export comments that list overrides which the file does not contain.
+pub const OMITTED_PREFIX: &str = "# not in this file: ";
+
+/// Query parameter that limits `status` to one service. Without it, as many are listed as fit.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ServiceQuery {
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub service: Option<ServiceName>,
+}
+
+/// Request to compare a cluster file with the current configuration.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct PlanRequest {
+    /// Used in error messages.
+    pub file_name: String,
+    pub text: String,
+    /// Allow an empty file.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub prune: bool,
+}
+
+/// The changes that applying a cluster file would make.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct PlanResponse {
+    /// The revision that the file was compared with. `apply` accepts it as `base_revision`.
+    pub revision: u64,
+    /// Empty if the file matches the current configuration.
+    pub changes: Vec<Difference>,
+    /// Settings that are valid but probably mistakes. Empty from older agents.
+    #[serde(default)]
+    pub warnings: Vec<Warning>,
+    /// The notes of [`Status`], plus possibly surprising effects of the file. Notes
+    /// never cause a refusal.
+    #[serde(default)]
+    pub notes: Vec<String>,
+}
+
+/// Request to replace the cluster configuration.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ApplyRequest {
+    /// Used in error messages.
+    pub file_name: String,
+    pub text: String,
+    /// Refuse the change if the current revision differs from this one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub base_revision: Option<u64>,
+    /// Allow an empty file, which deletes the whole configuration.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub prune: bool,
+    /// Refuse when there are warnings.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub strict: bool,
+}
+
+/// The result of an `apply`.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct ApplyResponse {
+    /// The configuration revision after the apply.
+    pub revision: u64,
+    pub changed: bool,
+    /// The changes relative to this node's previous copy.
+    pub changes: Vec<Difference>,
+    /// The warnings that `plan` would have given before the change.
+    #[serde(default)]
+    pub warnings: Vec<Warning>,
+    /// The same notes that `plan` gives.
+    #[serde(default)]
+    pub notes: Vec<String>,
+}
+
+/// The result of an `apply` that was committed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ApplyOutcome {
+    /// The configuration revision after the apply.
+    pub revision: u64,
+    /// True if the apply changed the configuration.
+    pub changed: bool,
+}
+
+async fn status(
+    State(api): State<Api<dyn RulesAdmin>>,
+    query: UrlQuery<ServiceQuery>,
+) -> Result<Json<Status>, FailureResponse> {
+    let Query(ServiceQuery { mut service }) = query?;
+    // Outside a cluster there is no configuration to look in; the status reports that.
+    if let (Some(name), Ok((_, rules))) = (&mut service, api.admin.rules().await) {
+        let unknown = || {
+            AdminError::Refused(format!(
+                "no service named {name}: `lvs-agent export` lists all services"
+            ))
+        };
+        *name =
+            rules.services.keys().find(|known| known.matches(name)).ok_or_else(unknown)?.clone();
+    }
+    read(async { Ok(api.admin.status(service).await) }).await.map(Json)
+}
+
+async fn export_rules(
+    State(api): State<Api<dyn RulesAdmin>>,
+    Extension(requester): Extension<Requester>,
+) -> Result<String, FailureResponse> {
+    let (revision, mut rules) = read(api.admin.rules()).await?;
+    if !requester.may_see_secrets() {
+        rules.hide_secrets();
+    }
+    let empty_hint = if rules.vips.is_empty() {
+        "# the configuration is empty: `lvs-agent apply` accepts this file only with --prune\n"
+    } else {
+        ""
+    };
+    let omitted: String = api
+        .admin
+        .overrides()
+        .await
+        .iter()
+        .map(|line| format!("{OMITTED_PREFIX}{line}\n"))
+        .collect();
+    Ok(format!(
+        "# lvs-agent cluster file, exported at revision {revision}\n{empty_hint}{omitted}\n{}",
+        cluster::to_toml(&rules)
+    ))
+}
+
+async fn plan(
+    State(api): State<Api<dyn RulesAdmin>>,
+    body: JsonBody<PlanRequest>,
+) -> Result<Response, FailureResponse> {
+    let Json(request) = body?;
+    let (revision, rules) = read(api.admin.rules()).await?;
+    let (wanted, changes, removals) =
+        parse(request.file_name, request.text, request.prune, rules).await?;
+    let warnings = [read(api.admin.warnings(&wanted)).await?, removals].concat();
+    let notes = read(notes(&api, config_notes(&api, &wanted).await)).await?;
+    json_response(PlanResponse { revision, changes, warnings, notes }).await
+}
+
+async fn apply(
+    State(api): State<Api<dyn RulesAdmin>>,
+    body: JsonBody<ApplyRequest>,
+) -> Result<Response, FailureResponse> {
+    let Json(request) = body?;
+    let (_, before) = read(api.admin.rules()).await?;
+    let (wanted, changes, removals) =
+        parse(request.file_name, request.text, request.prune, before).await?;
+    let (admin, file_notes) = (api.admin.clone(), config_notes(&api, &wanted).await);
+    // Hold the change lock across both, so that this node changes nothing in between.
+    let work = async move {
+        let warnings = [admin.warnings(&wanted).await?, removals].concat();
+        if request.strict && !warnings.is_empty() {
+            return Err(AdminError::Warned(
+                warnings.iter().map(|warning| format!("warning: {warning}")).collect(),
+            ));
+        }
+        admin.apply(wanted, request.base_revision).await.map(|applied| (applied, warnings))
+    };
+    let (ApplyOutcome { revision, changed }, warnings) = api.change(CHANGE_DEADLINE, work).await?;
+    // The change is committed, so a failure to get the notes must not fail the request.
+    let notes = read(notes(&api, file_notes)).await.unwrap_or_default();
+    json_response(ApplyResponse { revision, changed, changes, warnings, notes }).await
+}
+
+async fn config_notes(api: &Api<dyn RulesAdmin>, rules: &RuleSet) -> Vec<String> {
+    rules.notes().into_iter().chain(api.admin.override_notes(rules).await).collect()
+}
+
+async fn notes(
+    api: &Api<dyn RulesAdmin>,
+    file_notes: Vec<String>,
+) -> Result<Vec<String>, AdminError> {
+    Ok(file_notes.into_iter().chain(api.admin.notes().await).collect())
+}
+
+/// Parses a cluster file and compares it with the current configuration. Runs on a blocking thread
+/// because large files are slow.
+async fn parse(
+    file: String,
+    text: String,
+    prune: bool,
+    current: Shared<RuleSet>,
+) -> Result<(RuleSet, Vec<Difference>, Vec<Warning>), FailureResponse> {
+    let compared = move || {
+        let wanted = cluster::parse_to_apply(&file, &text, prune)?;
+        let changes = diff(&current, &wanted);
+        let removals = if prune { Vec::new() } else { removals(&current, &wanted) };
+        Ok((wanted, changes, removals))
+    };
+    run_blocking(compared).await?.map_err(|problems: Problems| FailureResponse::from(problems))
+}

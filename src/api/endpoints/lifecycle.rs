@@ -1,0 +1,236 @@
+//! Endpoints for versions, upgrade, backup and recovery.
+
+use crate::{
+    access::RouteAccess,
+    error::AdminError,
+    failure::FailureResponse,
+    formats::Formats,
+    handler::{Api, JsonBody, Route, read, run_blocking, slow_read},
+    limits::CHANGE_DEADLINE,
+};
+use async_trait::async_trait;
+use axum::{
+    Json,
+    extract::State,
+    routing::{get, post},
+};
+use data_encoding::BASE64;
+use lvs_base::build_info;
+use lvs_cluster::members::Backup;
+use lvs_model::{Level, NodeName};
+use serde::{Deserialize, Serialize};
+use zeroize::Zeroizing;
+
+/// Upgrade, backup and recovery.
+#[async_trait]
+pub trait LifecycleAdmin: Send + Sync + 'static {
+    /// The cluster's level; `None` without a running member.
+    fn level(&self) -> Option<Level>;
+
+    /// Returns the cluster's level and the level that each member supports.
+    async fn upgrade_status(&self) -> Result<UpgradeStatus, AdminError>;
+
+    /// Raises the cluster's level to this build's, unless a member blocks that.
+    async fn finish_upgrade(&self) -> Result<FinishResponse, AdminError>;
+
+    /// Returns the replicated state and the CA keys.
+    async fn backup(&self) -> Result<BackupResponse, AdminError>;
+
+    /// Makes this node the only voter of its cluster, or of the backup's.
+    async fn recover(&self, backup: Option<Backup>) -> Result<RecoverResponse, AdminError>;
+}
+
+pub(crate) fn routes() -> Vec<Route<dyn LifecycleAdmin>> {
+    vec![
+        (RouteAccess::Read, "/v1/version", get(version)),
+        (RouteAccess::Read, "/v1/upgrade", get(upgrade_status)),
+        (RouteAccess::Change, "/v1/upgrade/finish", post(finish_upgrade)),
+        (RouteAccess::LocalOnly, "/v1/backup", get(backup)),
+        (RouteAccess::LocalOnly, "/v1/recover", post(recover)),
+    ]
+}
+
+/// The version of the program.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Version {
+    pub version: String,
+    /// The formats in use, which depend on `level`. `None` from older agents.
+    #[serde(default)]
+    pub formats: Option<Formats>,
+    /// The worker's process ID, which lets a client detect a restart. `None` from older agents.
+    #[serde(default)]
+    pub pid: Option<u32>,
+    #[serde(default)]
+    pub commit: Option<String>,
+    /// The highest level that it supports.
+    #[serde(default)]
+    pub max_level: Level,
+    /// The level of its cluster; `None` without a running member, and from version 0.1.0.
+    #[serde(default)]
+    pub level: Option<Level>,
+}
+
+impl Version {
+    /// This build's version, outside a cluster.
+    pub fn current() -> Self {
+        Self::running_at(None)
+    }
+
+    /// This build's version, as an agent in a cluster at `level`.
+    pub fn running_at(level: Option<Level>) -> Self {
+        Self {
+            version: build_info::version().to_owned(),
+            formats: Some(Formats::at(level.unwrap_or_default())),
+            pid: Some(std::process::id()),
+            commit: build_info::commit().map(str::to_owned),
+            max_level: Level::MAX,
+            level,
+        }
+    }
+}
+
+/// The cluster's level and the level that each member supports.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct UpgradeStatus {
+    /// The current level.
+    pub level: Level,
+    /// The level that `upgrade finish` sets.
+    pub max_level: Level,
+    /// The members, by name.
+    pub nodes: Vec<NodeVersion>,
+}
+
+impl UpgradeStatus {
+    /// The reasons why the upgrade cannot be finished now.
+    pub fn blockers(&self) -> impl Iterator<Item = &str> {
+        self.nodes.iter().filter_map(|node| node.blocks.as_deref())
+    }
+}
+
+/// One member's build. The optional fields are `None` until its gossip has been received.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct NodeVersion {
+    pub name: NodeName,
+    pub reachable: bool,
+    /// The version of its worker.
+    pub version: Option<String>,
+    /// The commit that it was built from, if reported.
+    pub commit: Option<String>,
+    /// The highest level that it supports.
+    pub max_level: Option<Level>,
+    /// The reason why it blocks `upgrade finish`, and the next step.
+    pub blocks: Option<String>,
+}
+
+/// The result of `upgrade finish`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct FinishResponse {
+    /// The level after the request.
+    pub level: Level,
+    /// True if the level was raised.
+    pub changed: bool,
+}
+
+/// A backup. It holds private keys, so it has no `Debug`.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct BackupResponse {
+    /// The file, in base64.
+    backup: Zeroizing<String>,
+    /// True if the director was in contact with a leader that had quorum, so the backup is current.
+    pub quorum: bool,
+}
+
+impl BackupResponse {
+    pub fn new(file: &[u8], quorum: bool) -> Self {
+        Self { backup: to_base64(file), quorum }
+    }
+
+    /// Decodes the file. Returns `None` for invalid base64.
+    pub fn file(&self) -> Option<Zeroizing<Vec<u8>>> {
+        from_base64(&self.backup)
+    }
+}
+
+/// Request to recover the cluster on this node.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct RecoverRequest {
+    /// A backup file in base64; without it, this node's own replica is used.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    backup: Option<Zeroizing<String>>,
+    /// The operator confirms that the lost voters are shut down. Without it the response is 428.
+    #[serde(default)]
+    pub confirmed: bool,
+}
+
+impl RecoverRequest {
+    /// A confirmed request.
+    pub fn confirmed(file: Option<&[u8]>) -> Self {
+        Self { backup: file.map(to_base64), confirmed: true }
+    }
+
+    /// Decodes the backup file, if any. Invalid base64 yields an empty file.
+    pub fn file(&self) -> Option<Zeroizing<Vec<u8>>> {
+        self.backup.as_ref().map(|text| from_base64(text).unwrap_or_default())
+    }
+}
+
+/// Confirms that the recovered cluster has been written to this node's disk.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct RecoverResponse {
+    /// Unchanged by the recovery.
+    pub cluster_id: String,
+    /// This node, the only voter for the moment.
+    pub node: NodeName,
+    /// The configuration revision.
+    pub revision: u64,
+}
+
+fn to_base64(bytes: &[u8]) -> Zeroizing<String> {
+    Zeroizing::new(BASE64.encode(bytes))
+}
+
+fn from_base64(text: &str) -> Option<Zeroizing<Vec<u8>>> {
+    BASE64.decode(text.as_bytes()).ok().map(Zeroizing::new)
+}
+
+async fn version(State(api): State<Api<dyn LifecycleAdmin>>) -> Json<Version> {
+    Json(Version::running_at(api.admin.level()))
+}
+
+async fn upgrade_status(
+    State(api): State<Api<dyn LifecycleAdmin>>,
+) -> Result<Json<UpgradeStatus>, FailureResponse> {
+    read(api.admin.upgrade_status()).await.map(Json)
+}
+
+async fn finish_upgrade(
+    State(api): State<Api<dyn LifecycleAdmin>>,
+) -> Result<Json<FinishResponse>, FailureResponse> {
+    let admin = api.admin.clone();
+    api.change(CHANGE_DEADLINE, async move { admin.finish_upgrade().await }).await.map(Json)
+}
+
+async fn backup(
+    State(api): State<Api<dyn LifecycleAdmin>>,
+) -> Result<Json<BackupResponse>, FailureResponse> {
+    slow_read(api.admin.backup()).await.map(Json)
+}
+
+async fn recover(
+    State(api): State<Api<dyn LifecycleAdmin>>,
+    body: JsonBody<RecoverRequest>,
+) -> Result<Json<RecoverResponse>, FailureResponse> {
+    let Json(request) = body?;
+    if !request.confirmed {
+        return Err(AdminError::Unconfirmed(
+            "shut down the lost voters permanently, then send `confirmed`".to_owned(),
+        )
+        .into());
+    }
+    let backup =
+        run_blocking(move || request.file().map(|file| Backup::decode(&file)).transpose()).await?;
+    let backup = backup.map_err(|error| AdminError::Invalid(format!("the file {error}")))?;
+    let admin = api.admin.clone();
+    api.change(CHANGE_DEADLINE, async move { admin.recover(backup).await }).await.map(Json)
+}

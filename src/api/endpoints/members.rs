@@ -1,0 +1,221 @@
+//! Endpoints for cluster membership and for taking this node out of service.
+
+use super::security::CreatedToken;
+use crate::{
+    access::RouteAccess,
+    error::AdminError,
+    failure::FailureResponse,
+    handler::{Api, EmptyResponse, JsonBody, PathName, Route, require_range, require_roles},
+    limits::{CHANGE_DEADLINE, JOIN_DEADLINE},
+};
+use async_trait::async_trait;
+use axum::{
+    Json,
+    extract::{Path, State},
+    routing::{delete, post, put},
+};
+use lvs_model::{Level, NodeName, Roles};
+use serde::{Deserialize, Serialize};
+use std::{fmt, net::SocketAddr};
+use zeroize::Zeroizing;
+
+/// Cluster membership.
+#[async_trait]
+pub trait MembersAdmin: Send + Sync + 'static {
+    /// Creates a cluster with this node as its first member.
+    async fn init(&self, level: Level) -> Result<InitResponse, AdminError>;
+
+    /// Joins the cluster through `seeds`, or through the seeds in agent.toml if that is empty.
+    ///
+    /// No token is needed by a node that the cluster already knows or that has a certificate from
+    /// an external CA. A member that is given a token of its own cluster adopts the CA named in the
+    /// token.
+    async fn join(
+        &self,
+        seeds: Vec<SocketAddr>,
+        token: Option<Zeroizing<String>>,
+    ) -> Result<JoinClusterResponse, AdminError>;
+
+    /// Leaves the cluster and reverts the agent's changes to this machine. With `force`, the other
+    /// nodes are not notified.
+    async fn leave(&self, request: LeaveRequest) -> Result<(), AdminError>;
+
+    /// Takes this node out of service until the agent restarts, and reverts its kernel changes. The
+    /// node stays a member. Without a running member, only the kernel is reverted.
+    async fn withdraw(&self) -> Result<WithdrawResponse, AdminError>;
+
+    /// Shuts the worker down cleanly. The guard keeps running and starts the binary now on disk.
+    async fn restart_worker(&self) -> Result<(), AdminError>;
+
+    /// Removes another node permanently and revokes its certificate and keys. With an external CA
+    /// its name is barred, even if it is no longer a member.
+    async fn remove_node(&self, name: NodeName) -> Result<(), AdminError>;
+
+    /// Lifts the bar on a node name.
+    async fn allow_node(&self, name: NodeName) -> Result<(), AdminError>;
+
+    async fn set_roles(&self, name: NodeName, roles: Roles) -> Result<(), AdminError>;
+}
+
+pub(crate) fn routes() -> Vec<Route<dyn MembersAdmin>> {
+    vec![
+        (RouteAccess::LocalOnly, "/v1/init", post(init)),
+        (RouteAccess::LocalOnly, "/v1/join", post(join)),
+        (RouteAccess::LocalOnly, "/v1/leave", post(leave)),
+        (RouteAccess::LocalOnly, "/v1/withdraw", post(withdraw)),
+        (RouteAccess::LocalOnly, "/v1/restart-worker", post(restart_worker)),
+        (RouteAccess::Change, "/v1/nodes/{name}", delete(remove_node)),
+        (RouteAccess::Change, "/v1/nodes/{name}/allow", post(allow_node)),
+        (RouteAccess::Change, "/v1/nodes/{name}/roles", put(set_roles)),
+    ]
+}
+
+/// Request to create a cluster. The node's name, roles and timing come from agent.toml.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct InitRequest {
+    /// The initial level. Defaults to the highest that this build supports.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub level: Option<Level>,
+}
+
+/// The result of `init`.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct InitResponse {
+    #[serde(flatten)]
+    pub membership: JoinClusterResponse,
+    /// The address at which the other nodes reach this one.
+    pub seed: SocketAddr,
+    /// A join token for any role. `None` with an external CA.
+    pub token: Option<CreatedToken>,
+}
+
+/// Request to join a cluster. `Debug` omits the token.
+#[derive(Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct JoinClusterRequest {
+    /// Members to contact. If empty, the seeds in agent.toml are used.
+    #[serde(default)]
+    pub seeds: Vec<SocketAddr>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub token: Option<Zeroizing<String>>,
+}
+
+impl fmt::Debug for JoinClusterRequest {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "join {:?} {} a token",
+            self.seeds,
+            if self.token.is_some() { "with" } else { "without" }
+        )
+    }
+}
+
+/// The result of `join`.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct JoinClusterResponse {
+    pub cluster_id: String,
+    pub node: NodeName,
+}
+
+/// Request to leave the cluster. Older clients send `null`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct LeaveRequest {
+    /// Remove the local data without notifying other nodes. The cluster still lists this node.
+    #[serde(default)]
+    pub force: bool,
+    /// Leave even if this is the last node or the last reachable director. Without it, such a
+    /// request gets 428.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub confirmed: bool,
+}
+
+/// The result of `withdraw`.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct WithdrawResponse {
+    pub node: NodeName,
+    /// True if the node is out of service until its agent restarts. False if it is in no cluster.
+    pub withdrawn: bool,
+    /// Number of kernel changes reverted.
+    pub changes: usize,
+    /// Effects on the cluster, one line each.
+    pub warnings: Vec<String>,
+}
+
+/// Request to change a node's roles.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct RolesRequest {
+    /// The complete new set.
+    pub roles: Roles,
+}
+
+async fn init(
+    State(api): State<Api<dyn MembersAdmin>>,
+    body: JsonBody<InitRequest>,
+) -> Result<Json<InitResponse>, FailureResponse> {
+    let level = body?.level.unwrap_or(Level::MAX);
+    require_range("level", level, &(Level::FIRST..=Level::MAX))?;
+    let admin = api.admin.clone();
+    api.change(CHANGE_DEADLINE, async move { admin.init(level).await }).await.map(Json)
+}
+
+async fn join(
+    State(api): State<Api<dyn MembersAdmin>>,
+    body: JsonBody<JoinClusterRequest>,
+) -> Result<Json<JoinClusterResponse>, FailureResponse> {
+    let Json(request) = body?;
+    let admin = api.admin.clone();
+    api.change(JOIN_DEADLINE, async move { admin.join(request.seeds, request.token).await })
+        .await
+        .map(Json)
+}
+
+async fn leave(
+    State(api): State<Api<dyn MembersAdmin>>,
+    body: JsonBody<Option<LeaveRequest>>,
+) -> EmptyResponse {
+    let request = body?.0.unwrap_or_default();
+    api.change_unit(JOIN_DEADLINE, move |admin| async move { admin.leave(request).await }).await
+}
+
+async fn withdraw(
+    State(api): State<Api<dyn MembersAdmin>>,
+) -> Result<Json<WithdrawResponse>, FailureResponse> {
+    let admin = api.admin.clone();
+    api.change(CHANGE_DEADLINE, async move { admin.withdraw().await }).await.map(Json)
+}
+
+async fn restart_worker(State(api): State<Api<dyn MembersAdmin>>) -> EmptyResponse {
+    api.change_unit(CHANGE_DEADLINE, |admin| async move { admin.restart_worker().await }).await
+}
+
+async fn remove_node(
+    State(api): State<Api<dyn MembersAdmin>>,
+    name: PathName<NodeName>,
+) -> EmptyResponse {
+    let Path(name) = name?;
+    api.change_unit(CHANGE_DEADLINE, |admin| async move { admin.remove_node(name).await }).await
+}
+
+async fn allow_node(
+    State(api): State<Api<dyn MembersAdmin>>,
+    name: PathName<NodeName>,
+) -> EmptyResponse {
+    let Path(name) = name?;
+    api.change_unit(CHANGE_DEADLINE, |admin| async move { admin.allow_node(name).await }).await
+}
+
+async fn set_roles(
+    State(api): State<Api<dyn MembersAdmin>>,
+    name: PathName<NodeName>,
+    body: JsonBody<RolesRequest>,
+) -> EmptyResponse {
+    let Path(name) = name?;
+    let Json(RolesRequest { roles }) = body?;
+    require_roles(&roles)?;
+    api.change_unit(CHANGE_DEADLINE, |admin| async move { admin.set_roles(name, roles).await })
+        .await
+}

@@ -1,0 +1,237 @@
+//! Endpoints for join tokens, remote identities and key rotation.
+
+use crate::{
+    access::RouteAccess,
+    error::AdminError,
+    failure::FailureResponse,
+    handler::{Api, EmptyResponse, JsonBody, PathName, Route, read, require_range, require_roles},
+    limits::CHANGE_DEADLINE,
+};
+use async_trait::async_trait;
+use axum::{
+    Json,
+    extract::{Path, State},
+    routing::{delete, get, post},
+};
+use lvs_model::{Access, Fingerprint, IdentityName, NodeName, Roles, TokenId};
+use serde::{Deserialize, Serialize};
+use std::{fmt, ops::RangeInclusive};
+use zeroize::Zeroizing;
+
+/// Join tokens, remote identities and key rotation.
+#[async_trait]
+pub trait SecurityAdmin: Send + Sync + 'static {
+    async fn create_token(&self, request: TokenRequest) -> Result<CreatedToken, AdminError>;
+
+    /// The valid join tokens, without their secrets.
+    async fn tokens(&self) -> Result<Vec<TokenStatus>, AdminError>;
+
+    async fn revoke_token(&self, id: TokenId) -> Result<(), AdminError>;
+
+    /// Starts a gossip key rotation. The status shows its progress.
+    async fn rotate_keys(&self) -> Result<(), AdminError>;
+
+    /// Starts replacing the CA and all node certificates. The status shows the progress.
+    async fn rotate_authority(&self) -> Result<(), AdminError>;
+
+    /// Creates a client certificate for the remote API.
+    async fn create_identity(
+        &self,
+        request: IdentityRequest,
+    ) -> Result<CreatedIdentity, AdminError>;
+
+    /// The identities that may use the remote API.
+    async fn identities(&self) -> Result<Vec<IdentityStatus>, AdminError>;
+
+    /// Revokes a remote identity's certificate.
+    async fn revoke_identity(&self, name: IdentityName) -> Result<(), AdminError>;
+}
+
+pub(crate) fn routes() -> Vec<Route<dyn SecurityAdmin>> {
+    vec![
+        (RouteAccess::Secrets, "/v1/tokens", get(tokens)),
+        (RouteAccess::Change, "/v1/tokens", post(create_token)),
+        (RouteAccess::Change, "/v1/tokens/{id}", delete(revoke_token)),
+        (RouteAccess::Secrets, "/v1/identities", get(identities)),
+        (RouteAccess::Change, "/v1/identities", post(create_identity)),
+        (RouteAccess::Change, "/v1/identities/{name}", delete(revoke_identity)),
+        (RouteAccess::Change, "/v1/keys/rotate", post(rotate_keys)),
+        (RouteAccess::Change, "/v1/ca/rotate", post(rotate_authority)),
+    ]
+}
+
+/// Allowed join token lifetime in seconds: one minute to 30 days.
+pub const TOKEN_TTL_S: RangeInclusive<u64> = 60..=30 * 86_400;
+
+/// Allowed number of uses of a join token.
+pub const TOKEN_USES: RangeInclusive<u32> = 1..=1000;
+
+/// Allowed lifetime of a remote identity's certificate in seconds: one minute to one year.
+pub const IDENTITY_TTL_S: RangeInclusive<u64> = 60..=365 * 86_400;
+
+/// Request to create a join token.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct TokenRequest {
+    pub ttl_s: u64,
+    /// Number of nodes that may join with it.
+    pub uses: u32,
+    /// Roles that those nodes may have.
+    pub roles: Roles,
+}
+
+/// A new join token. This is the only place where its secret is returned. `Debug` omits it.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CreatedToken {
+    pub token: Zeroizing<String>,
+    #[serde(flatten)]
+    pub status: TokenStatus,
+}
+
+impl fmt::Debug for CreatedToken {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.status.fmt(f)
+    }
+}
+
+/// A join token without its secret.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct TokenStatus {
+    pub id: TokenId,
+    /// Roles that joining nodes may have.
+    pub roles: Roles,
+    pub uses_left: u32,
+    pub expires_unix_s: u64,
+    /// The node on which it was created.
+    pub made_by: NodeName,
+}
+
+/// Request to create a client certificate for the remote API.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct IdentityRequest {
+    pub name: IdentityName,
+    pub access: Access,
+    pub ttl_s: u64,
+}
+
+/// A new client certificate. This is the only place where its private key is returned. `Debug`
+/// omits it.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CreatedIdentity {
+    /// PEM: private key, certificate, and the CAs to trust.
+    pub bundle: Zeroizing<String>,
+    #[serde(flatten)]
+    pub status: IdentityStatus,
+}
+
+impl fmt::Debug for CreatedIdentity {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.status.fmt(f)
+    }
+}
+
+/// An identity that may use the remote API.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct IdentityStatus {
+    pub name: IdentityName,
+    pub access: Access,
+    /// SHA-256 of its certificate.
+    pub certificate: Fingerprint,
+    pub expires_unix_s: u64,
+}
+
+async fn tokens(
+    State(api): State<Api<dyn SecurityAdmin>>,
+) -> Result<Json<Vec<TokenStatus>>, FailureResponse> {
+    read(api.admin.tokens()).await.map(Json)
+}
+
+async fn create_token(
+    State(api): State<Api<dyn SecurityAdmin>>,
+    body: JsonBody<TokenRequest>,
+) -> Result<Json<CreatedToken>, FailureResponse> {
+    let Json(request) = body?;
+    require_range("ttl_s", request.ttl_s, &TOKEN_TTL_S)?;
+    require_range("uses", request.uses, &TOKEN_USES)?;
+    require_roles(&request.roles)?;
+    let admin = api.admin.clone();
+    api.change(CHANGE_DEADLINE, async move { admin.create_token(request).await }).await.map(Json)
+}
+
+async fn revoke_token(
+    State(api): State<Api<dyn SecurityAdmin>>,
+    id: PathName<TokenId>,
+) -> EmptyResponse {
+    let Path(id) = id?;
+    api.change_unit(CHANGE_DEADLINE, |admin| async move { admin.revoke_token(id).await }).await
+}
+
+async fn identities(
+    State(api): State<Api<dyn SecurityAdmin>>,
+) -> Result<Json<Vec<IdentityStatus>>, FailureResponse> {
+    read(api.admin.identities()).await.map(Json)
+}
+
+async fn create_identity(
+    State(api): State<Api<dyn SecurityAdmin>>,
+    body: JsonBody<IdentityRequest>,
+) -> Result<Json<CreatedIdentity>, FailureResponse> {
+    let Json(request) = body?;
+    require_range("ttl_s", request.ttl_s, &IDENTITY_TTL_S)?;
+    let admin = api.admin.clone();
+    api.change(CHANGE_DEADLINE, async move { admin.create_identity(request).await }).await.map(Json)
+}
+
+async fn revoke_identity(
+    State(api): State<Api<dyn SecurityAdmin>>,
+    name: PathName<IdentityName>,
+) -> EmptyResponse {
+    let Path(name) = name?;
+    api.change_unit(CHANGE_DEADLINE, |admin| async move { admin.revoke_identity(name).await }).await
+}
+
+async fn rotate_keys(State(api): State<Api<dyn SecurityAdmin>>) -> EmptyResponse {
+    api.change_unit(CHANGE_DEADLINE, |admin| async move { admin.rotate_keys().await }).await
+}
+
+async fn rotate_authority(State(api): State<Api<dyn SecurityAdmin>>) -> EmptyResponse {
+    api.change_unit(CHANGE_DEADLINE, |admin| async move { admin.rotate_authority().await }).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::JoinClusterRequest;
+    use lvs_model::Role;
+
+    #[test]
+    fn debug_omits_secrets_but_json_keeps_them() {
+        let request = JoinClusterRequest {
+            seeds: Vec::new(),
+            token: Some(Zeroizing::new("lvs1_secret".to_owned())),
+        };
+        let status = TokenStatus {
+            id: TokenId([1; 8]),
+            roles: Roles::new([Role::Witness]).unwrap(),
+            uses_left: 1,
+            expires_unix_s: 1,
+            made_by: "d1".parse().unwrap(),
+        };
+        let token = CreatedToken { token: Zeroizing::new("lvs1_secret".to_owned()), status };
+        let status = IdentityStatus {
+            name: "ann".parse().unwrap(),
+            access: Access::Admin,
+            certificate: Fingerprint([1; 32]),
+            expires_unix_s: 1,
+        };
+        let identity = CreatedIdentity { bundle: Zeroizing::new("lvs1_secret".to_owned()), status };
+        for (logged, json) in [
+            (format!("{request:?}"), serde_json::to_string(&request).unwrap()),
+            (format!("{token:?}"), serde_json::to_string(&token).unwrap()),
+            (format!("{identity:?}"), serde_json::to_string(&identity).unwrap()),
+        ] {
+            assert!(!logged.contains("secret") && json.contains("secret"), "{logged} {json}");
+        }
+    }
+}

@@ -1,0 +1,34 @@
+//! Timeouts and size limits that the client and the server share.
+
+use lvs_model::config::cluster::MAX_FILE_BYTES;
+use std::time::Duration;
+
+/// Maximum request body: the largest cluster file fits, JSON-escaped. Smaller in tests, which send
+/// an oversized body: an unoptimised build encrypts only a few MB per second.
+pub const MAX_REQUEST_BYTES: usize = if cfg!(test) { 8 << 20 } else { 2 * MAX_FILE_BYTES };
+/// Maximum response that a client accepts. The largest is the plan for a full-size configuration
+/// against an empty cluster.
+pub const MAX_RESPONSE_BYTES: usize = 256 << 20;
+/// Timeout for requests that only read the agent's own state.
+pub(crate) const READ_DEADLINE: Duration = Duration::from_secs(5);
+/// Timeout for a change through Raft. After it, the outcome is unknown.
+pub const CHANGE_DEADLINE: Duration = Duration::from_secs(20);
+/// Cluster file bytes that a slow machine parses, compares or writes per second. Scales timeouts.
+const SLOWEST_BYTES_PER_S: usize = 256 << 10;
+/// Base timeout for a switchover: the new director may have to request a lease first.
+const SWITCHOVER_DEADLINE: Duration = Duration::from_secs(60);
+/// Extra timeout per VIP group, since groups move one at a time. A move usually takes half a
+/// second, or longer if the old director misses the new one's announcement.
+const LONGEST_MOVE_S: u64 = 2;
+/// A join retries its seeds and may wait for a snapshot.
+pub const JOIN_DEADLINE: Duration = Duration::from_secs(90);
+
+/// Timeout for a switchover of `groups` VIP groups.
+pub(crate) const fn switchover_deadline(groups: usize) -> Duration {
+    SWITCHOVER_DEADLINE.saturating_add(Duration::from_secs(LONGEST_MOVE_S * groups as u64))
+}
+
+/// Extra time for a request or response that carries a cluster file of `bytes` bytes.
+pub(crate) const fn time_for_bytes(bytes: usize) -> Duration {
+    Duration::from_secs((bytes / SLOWEST_BYTES_PER_S) as u64)
+}
