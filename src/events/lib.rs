@@ -1,9 +1,15 @@
 //! The cluster's event history and notifications.
 //!
-//! Every node records events on its own disk: changes made by Raft log entries, and what it
-//! observes locally. Any node can merge the records of all members. For each `[[notify]]` receiver,
-//! one node delivers the events. Separately, each director reports its own VIP state changes to
-//! scripts and FIFOs, as keepalived does. See docs/internals/events.md.
+//! Every node records events on its own disk, and any node can merge the records of all members.
+//! See docs/internals/events.md.
+//!
+//! - `record`, `io::record_file`: one node's bounded record.
+//! - `merge`, `seen`: combine the records of several nodes, and filter out events seen before.
+//! - `alarms`: turns critical conditions into events.
+//! - `notifier`: picks the node that sends to a `[[notify]]` receiver.
+//! - `delivery`: queues, formats and sends events and alerts.
+//! - `moves`, `moves_task`: report this director's VIP states to scripts and FIFOs, as keepalived
+//!   does.
 
 mod alarms;
 pub mod delivery;
@@ -11,23 +17,14 @@ mod io;
 mod merge;
 mod moves;
 mod moves_task;
-mod news;
 mod notifier;
 mod record;
+mod seen;
 
 pub use alarms::Alarms;
 pub use io::record_file::{EventLog, delete_event_log};
 pub use merge::{EventHistory, MissingNode};
-pub use moves_task::{MoveNotifier, MoveSources, NotifyErrors, run as tell_moves};
-pub use news::SeenEvents;
+pub use moves_task::{MoveNotifier, MoveSources, NotifyErrors, run as notify_moves};
 pub use notifier::{Notifier, ProgressByReceiver};
-
-use serde::{Deserialize, Serialize};
-
-/// Selects events from a node's record.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct EventQuery {
-    pub since_unix_ms: u64,
-    /// Return at most this many, keeping the latest.
-    pub most: u32,
-}
+pub use record::EventQuery;
+pub use seen::SeenEvents;

@@ -110,18 +110,18 @@ mod tests {
 
     #[test]
     fn observations_merge_only_within_the_window() {
-        let silent = |node: &str, unix_ms| {
+        let unreachable = |node: &str, unix_ms| {
             event(&format!("{node}/{unix_ms}"), unix_ms, node, EventKind::NodeSilent)
         };
-        let heard = |node: &str, unix_ms| {
+        let reachable = |node: &str, unix_ms| {
             event(&format!("{node}/{unix_ms}"), unix_ms, node, EventKind::NodeHeard)
         };
         let merged = merge([
-            silent("r1", 300),
-            silent("d2", 100),
-            heard("d2", 400),
-            silent("r2", 5100),
-            silent("d2", 9000),
+            unreachable("r1", 300),
+            unreachable("d2", 100),
+            reachable("d2", 400),
+            unreachable("r2", 5100),
+            unreachable("d2", 9000),
         ]);
         assert_eq!(ids(&merged), ["d2/100", "d2/400", "d2/9000"]);
         let seen_by: Vec<&str> = merged[0].seen_by.iter().map(NodeName::as_str).collect();

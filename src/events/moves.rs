@@ -15,7 +15,16 @@ pub type LastSent = BTreeMap<MoveSubject, GroupMove>;
 
 /// This node's state for each VIP group and sync group.
 ///
-/// Changes are not queued: a slow receiver gets only the current state.
+/// Changes are not queued: a slow receiver gets only the current state. A receiver sees these
+/// transitions, and STOP from any state when the group is removed or the agent stops:
+///
+/// ```text
+///         blocked           takeover            answered a rival's advertisement
+/// FAULT <--------- BACKUP ----------> MASTER ----------------------> MASTER_RX_LOWER_PRI
+///   |   --------->        <----------  |                             (stays MASTER)
+///   |   unblocked           release    |
+///   +<------ release while blocked ----+
+/// ```
 #[derive(Clone, Debug, Default)]
 pub struct MoveStates {
     /// Each state, with the sequence number of the change that produced it.

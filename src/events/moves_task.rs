@@ -310,7 +310,10 @@ impl MoveNotifier {
 
 fn load(file: &Path) -> LastSent {
     let read = durable::read(file, MAX_FILE_BYTES).unwrap_or_else(|error| {
-        tracing::warn!(error = %with_sources(&error), "cannot read the VIP states last sent to a script");
+        tracing::warn!(
+            error = %with_sources(&error),
+            "cannot read the VIP states last sent to a script"
+        );
         None
     });
     let last_sent: Vec<GroupMove> =
@@ -323,7 +326,10 @@ async fn save(file: &Path, last_sent: LastSent) {
     let (path, text) =
         (file.to_owned(), serde_json::to_vec(&last_sent).expect("a move is always serialisable"));
     if let Ok(Err(error)) = spawn_blocking(move || durable::write(&path, &text)).await {
-        tracing::warn!(error = %with_sources(&error), "cannot save the VIP states sent to a script; it may get them again after a restart");
+        tracing::warn!(
+            error = %with_sources(&error),
+            "cannot save the VIP states sent to a script; it may get them again after a restart"
+        );
     }
 }
 

@@ -7,7 +7,7 @@
 //! Earlier releases identify a webhook by its URL and do not recognise the digest that later ones
 //! send instead. Such a node always sends, so upgraded nodes leave the sending to it.
 
-use super::{merge::MERGE_WINDOW_MS, news::SeenEvents};
+use super::{merge::MERGE_WINDOW_MS, seen::SeenEvents};
 use lvs_model::{Event, NodeName, public_key};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -142,10 +142,10 @@ mod tests {
             done_unix_ms: *done_unix_ms,
             tells: *tells,
         };
-        let of = |at: &Option<(u64, bool)>| {
+        let response = |at: &Option<(u64, bool)>| {
             at.iter().map(|at| ("script page".to_owned(), progress(at))).collect()
         };
-        nodes.iter().map(|(node, at)| (name(node), of(at))).collect()
+        nodes.iter().map(|(node, at)| (name(node), response(at))).collect()
     }
 
     fn live(nodes: &[&str]) -> BTreeSet<NodeName> {

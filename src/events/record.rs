@@ -1,12 +1,20 @@
 //! One node's event record: two bounded halves. When the newer half is full, the older is
 //! discarded. Pure.
 
-use super::EventQuery;
 use lvs_model::Event;
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
 /// Maximum size of one half as JSON lines: a few thousand events.
 pub const HALF_BYTES: usize = 512 << 10;
+
+/// Selects events from a node's record.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct EventQuery {
+    pub since_unix_ms: u64,
+    /// Return at most this many, keeping the latest.
+    pub most: u32,
+}
 
 /// Events in arrival order, without duplicates.
 #[derive(Debug, Default)]
@@ -19,7 +27,7 @@ pub struct Record {
 
 /// The file operation that persists an added event.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Write {
+pub enum RecordWrite {
     /// Append the line to the newer half.
     Append(String),
     /// Rename the newer half to the older one, and start a new file with the line.
@@ -36,7 +44,7 @@ impl Record {
 
     /// Adds an event and returns the write to perform. Returns `None` for a duplicate or an event
     /// that was already discarded: each start replays the latest log entries.
-    pub fn add(&mut self, event: Event) -> Option<Write> {
+    pub fn add(&mut self, event: Event) -> Option<RecordWrite> {
         let is_discarded = self.older.first().is_some_and(|oldest| event.unix_ms < oldest.unix_ms);
         if is_discarded || !self.ids.insert(event.id.clone()) {
             return None;
@@ -51,7 +59,7 @@ impl Record {
         }
         self.newer_bytes += line.len();
         self.newer.push(event);
-        Some(if rotations { Write::Rotate(line) } else { Write::Append(line) })
+        Some(if rotations { RecordWrite::Rotate(line) } else { RecordWrite::Append(line) })
     }
 
     /// Returns the matching events in time order.
@@ -93,9 +101,8 @@ mod tests {
     fn events_are_deduplicated_and_sorted() {
         let mut record = Record::default();
         for n in [3, 1, 2] {
-            assert!(
-                matches!(record.add(event(n)), Some(Write::Append(line)) if line.ends_with("}\n"))
-            );
+            let write = record.add(event(n));
+            assert!(matches!(write, Some(RecordWrite::Append(line)) if line.ends_with("}\n")));
         }
         assert_eq!(record.add(event(1)), None);
         assert_eq!(record.since(ALL), [event(1), event(2), event(3)]);
@@ -107,7 +114,7 @@ mod tests {
     fn size_is_bounded_and_discarded_events_stay_out() {
         let mut record = Record::default();
         let rotations: Vec<u64> = (1..20_000)
-            .filter(|n| matches!(record.add(event(*n)), Some(Write::Rotate(_))))
+            .filter(|n| matches!(record.add(event(*n)), Some(RecordWrite::Rotate(_))))
             .collect();
         assert!(rotations.len() > 2, "{rotations:?}");
         let kept = record.since(ALL);

@@ -51,7 +51,8 @@ impl Problem for NotifyFailed {
 
     fn fix(&self) -> String {
         format!(
-            "check [[notify]] number {0} in that node's agent.toml, and run `lvs-agent notify test {0}` there",
+            "check [[notify]] number {0} in that node's agent.toml, and run `lvs-agent notify test \
+             {0}` there",
             self.number
         )
     }

@@ -130,7 +130,11 @@ fn alertmanager(AlertUpdate { alert, is_firing }: &AlertUpdate, now_unix_ms: u64
 
 fn pagerduty(AlertUpdate { alert, is_firing }: &AlertUpdate, routing_key: Option<&str>) -> Value {
     if !is_firing {
-        return json!({ "routing_key": routing_key, "event_action": "resolve", "dedup_key": alert.key() });
+        return json!({
+            "routing_key": routing_key,
+            "event_action": "resolve",
+            "dedup_key": alert.key(),
+        });
     }
     json!({
         "routing_key": routing_key,

@@ -33,6 +33,14 @@ struct Entry {
     retry: Option<Retry>,
 }
 
+/// The alerts of one receiver. Each entry is in one of two states:
+///
+/// ```text
+///  condition starts           condition ends           resolved, or too old
+/// -----------------> firing -----------------> ended -----------------------> removed
+///                       ^                        |
+///                       +--- condition returns --+
+/// ```
 #[derive(Debug)]
 pub(super) struct Ledger {
     format: AlertFormat,

@@ -23,7 +23,7 @@ pub use alert::Alert;
 pub use alert_task::{AlertInputs, Duty, run as deliver_alerts};
 pub use error::NotifyFailed;
 pub use io::sender::Sender;
-pub use queue::CAPACITY as QUEUE;
+pub use queue::CAPACITY as QUEUE_CAPACITY;
 pub use queue_task::run as deliver_events;
 pub use status_task::Delivery;
 pub use test_task::send_test;

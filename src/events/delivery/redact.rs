@@ -1,4 +1,5 @@
-//! Removes a receiver's credentials from its error messages, which reach logs and other nodes. Pure.
+//! Removes a receiver's credentials from its error messages, which reach logs and other nodes.
+//! Pure.
 
 use super::text::clipped;
 

@@ -3,7 +3,7 @@
 
 use crate::{
     EventQuery,
-    record::{HALF_BYTES, Record, Write as Writing},
+    record::{HALF_BYTES, Record, RecordWrite},
 };
 use lvs_base::{
     clock::{BootClock, Clock},
@@ -68,13 +68,18 @@ impl EventLog {
     pub fn add(&self, event: Event) {
         let mut state = self.state();
         let State { record, file, failing } = &mut *state;
-        let Some(writing) = record.add(event) else { return };
-        if let Err(error) = self.write(file, &writing) {
+        let Some(operation) = record.add(event) else { return };
+        if let Err(error) = self.write(file, &operation) {
             // Reopen the file for the next event.
             *file = None;
             if let Some(times) = failing.due(&(), &error.to_string(), BootClock.now()) {
                 let path = self.0.data_dir.join(NEWER);
-                tracing::warn!(error = %with_sources(&error), path = %path.display(), times, "cannot write events to disk; they are kept only until the next restart");
+                tracing::warn!(
+                    error = %with_sources(&error),
+                    path = %path.display(),
+                    times,
+                    "cannot write events to disk; they are kept only until the next restart"
+                );
             }
         }
         drop(state);
@@ -95,11 +100,11 @@ impl EventLog {
         self.0.state.lock().expect("no holder of this lock panics")
     }
 
-    fn write(&self, file: &mut Option<File>, writing: &Writing) -> io::Result<()> {
+    fn write(&self, file: &mut Option<File>, operation: &RecordWrite) -> io::Result<()> {
         let path = self.0.data_dir.join(NEWER);
-        let line = match writing {
-            Writing::Append(line) => line,
-            Writing::Rotate(line) => {
+        let line = match operation {
+            RecordWrite::Append(line) => line,
+            RecordWrite::Rotate(line) => {
                 *file = None;
                 durable::ignore_not_found(fs::rename(&path, self.0.data_dir.join(OLDER)))?;
                 line
@@ -138,7 +143,10 @@ fn read(path: &Path, header: &str) -> Vec<Event> {
         Ok(None) => return Vec::new(),
         Ok(Some(bytes)) => String::from_utf8_lossy(&bytes).into_owned(),
         Err(error) => {
-            tracing::warn!(error = %with_sources(&error), "cannot read past events; continuing without them");
+            tracing::warn!(
+                error = %with_sources(&error),
+                "cannot read past events; continuing without them"
+            );
             return Vec::new();
         }
     };

@@ -151,8 +151,12 @@ mod tests {
 
     #[tokio::test]
     async fn chunked_refusal_is_read() {
-        let result =
-            posted(vec!["200 OK\r\ntransfer-encoding: chunked\r\n\r\n5\r\n{\"err\r\n8\r\ncode\":7}\r\n0\r\n\r\n"]).await.0;
+        let result = posted(vec![
+            "200 OK\r\ntransfer-encoding: chunked\r\n\r\n5\r\n{\"err\r\n8\r\ncode\":7}\r\n\
+             0\r\n\r\n",
+        ])
+        .await
+        .0;
         assert_eq!(result, Err(SendError::Refused("status 200 OK: errcode 7".to_owned())));
     }
 }
