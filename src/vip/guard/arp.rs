@@ -15,7 +15,8 @@ const REPLY: u16 = 2;
 
 /// Returns both forms of gratuitous ARP, because neighbours differ in which one they accept.
 pub fn announcements(mac: Mac, vip: Ipv4Addr) -> [[u8; FRAME_BYTES]; 2] {
-    // RFC 5227's announcement is a request with an empty target; the older gratuitous reply repeats the sender (RFC 5944 §4.6).
+    // RFC 5227's announcement is a request with an empty target; the older gratuitous reply repeats
+    // the sender (RFC 5944 §4.6).
     [frame(REQUEST, mac, vip, UNKNOWN_MAC, vip), frame(REPLY, mac, vip, mac, vip)]
 }
 

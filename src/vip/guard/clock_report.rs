@@ -29,10 +29,10 @@ impl ClockMonitor {
         match self.reported_own.deviation() {
             Some(deviation) => vec![GuardProblem::OwnClock { deviation }],
             None => {
-                let of_peer = |(node, rate): (&NodeId, &Rate)| {
+                let peer_problem = |(node, rate): (&NodeId, &Rate)| {
                     Some(GuardProblem::PeerClock { node: *node, deviation: describe(*rate)? })
                 };
-                self.reported_peers.iter().filter_map(of_peer).collect()
+                self.reported_peers.iter().filter_map(peer_problem).collect()
             }
         }
     }

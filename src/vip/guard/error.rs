@@ -3,7 +3,7 @@
 use super::io::{lock::LockError, runner::RunnerStartError};
 use lvs_base::io::privilege::PrivilegeError;
 use lvs_dataplane::kernel::io::address::AddressError;
-use lvs_transport::{io::files::FileError, node_key::BadKey};
+use lvs_transport::{files::FileError, node_key::BadKey};
 use std::{net::SocketAddr, path::PathBuf};
 
 /// An error that keeps the guard from starting or continuing.
@@ -26,7 +26,8 @@ pub enum GuardError {
     Thread(&'static str),
     /// A helper thread is stuck in the kernel.
     #[error(
-        "guard thread `{0}` timed out waiting for the kernel: check for another program that keeps changing interfaces"
+        "guard thread `{0}` timed out waiting for the kernel: check for another program that \
+         keeps changing interfaces"
     )]
     ThreadBlocked(&'static str),
     #[error("cannot listen on {listen} (udp): is another lvs-agent running?")]
@@ -37,7 +38,8 @@ pub enum GuardError {
     Sweep(#[source] AddressError),
     /// The record of installed addresses is unreadable.
     #[error(
-        "cannot read {path}: if it is corrupt, remove the addresses it lists by hand and then delete it"
+        "cannot read {path}: if it is corrupt, remove the addresses it lists by hand and then \
+         delete it"
     )]
     VipFile { path: PathBuf, source: std::io::Error },
 }

@@ -1,22 +1,12 @@
 //! The guard's event loop. Each turn handles one event, by priority: deadlines, signals, the
 //! worker, datagrams.
 
-mod clocks;
-mod fallback;
-mod hello;
-mod orders;
-mod switchover;
-mod telling;
-mod vrrp;
-mod watching;
-
 use super::{
     clock_report::ClockMonitor,
     effect::Effect,
-    error::GuardError,
+    error::{GuardError, SessionError},
     executor::Executor,
     group_state::FallbackRole,
-    identity::Identity,
     io::{
         environment::OtherBuild, kernel_thread::Completion, notify::ServiceManager,
         socket::Incoming, timer::BootTimer, vip_file::VipFile, watch::InterfaceWatcher,
@@ -25,19 +15,29 @@ use super::{
     leases::{LeaseEvent, Leases, Moment},
     options::GuardOptions,
     other_routers::OtherRouters,
-    protocol::{PREPARE_STOP, ToWorker},
-    report::StatusReporter,
+    protocol::{AddressDrift, GroupSpec, PREPARE_STOP, ToGuard, ToWorker},
+    report::{GuardStatus, StatusReporter},
     supervisor::{Supervisor, SupervisorEffect, WorkerEvent},
     switchover::{SwitchoverTimer, arp_interest},
-    wakeup::{Stopping, Wakeup},
+    unexpected_addresses::{UnexpectedAddress, UnexpectedAddresses},
 };
+use crate::lease::ArpKind;
 use lvs_base::{
-    clock::{BootClock, BootInstant, Clock},
+    clock::{BootClock, BootInstant, Clock, unix_ms},
     errors::with_sources,
 };
-use lvs_model::{HoldBlockers, Holding, Ownership, PublicKey, VipName};
+use lvs_model::{
+    HoldBlockers, Holding, LeaseMembership, NodeId, Ownership, Problem, PublicKey, TimingProfile,
+    VipName,
+};
+use lvs_transport::{
+    datagram::{DatagramCipher, Kind},
+    files::next_session,
+    node_key::NodeKey,
+};
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    sync::Arc,
     time::Duration,
 };
 use tokio::signal::unix::Signal;
@@ -46,12 +46,22 @@ use tokio::signal::unix::Signal;
 /// If the kernel refuses, the addresses expire by their lifetime.
 const RETIRE_LIMIT: Duration = Duration::from_secs(1);
 
-/// The running guard.
+/// The running guard. It feeds I/O into the pure state machines and their effects to the executor.
+///
+/// ```text
+///  timer, datagrams, ARP, VRRP ──▶ Leases ──effects──▶ Executor ──▶ sockets
+///                                   ▲ ▲ ▲                 │
+///  netlink ──▶ InterfaceMonitor ────╯ │ ╰─ completions ── address and fence threads
+///  worker ───▶ Supervisor ────────────╯
+/// ```
+///
+/// A graceful shutdown lets the other directors copy the connections, releases all VIPs, and then
+/// stops the worker.
 pub(super) struct EventLoop {
     options: GuardOptions,
     started: BootInstant,
     executor: Executor,
-    watch: InterfaceWatcher,
+    watcher: InterfaceWatcher,
     /// The last turn handled netlink events, so datagrams have priority in the next.
     netlink_was_last: bool,
     vip_file: VipFile,
@@ -89,6 +99,41 @@ pub(super) struct EventLoop {
     report: StatusReporter,
 }
 
+/// Progress of a graceful shutdown.
+#[derive(Clone, Copy)]
+struct Stopping {
+    /// VIPs are still held while other directors copy the connections.
+    is_preparing: bool,
+    /// Deadline for that copy, and afterwards for the handover.
+    retired_by: BootInstant,
+    /// The handover is over, and the worker was told to stop.
+    worker_stopping: bool,
+}
+
+enum Wakeup {
+    Deadline,
+    Terminate,
+    Reload,
+    Worker(WorkerActivity),
+    /// A helper thread completed a request.
+    Kernel(Completion),
+    /// Netlink reported interface or address changes.
+    Network,
+    /// A watched ARP or neighbour discovery frame arrived.
+    Arp,
+    /// A VRRP packet arrived.
+    Vrrp,
+    Datagram(Option<Incoming>),
+}
+
+/// This node's identity, from the worker's `Hello`.
+#[derive(Clone, PartialEq, Eq, Debug)]
+struct Identity {
+    id: NodeId,
+    cluster_id: String,
+    timing: TimingProfile,
+}
+
 impl EventLoop {
     pub(super) fn new(
         options: GuardOptions,
@@ -98,7 +143,7 @@ impl EventLoop {
         let started = BootClock.now();
         let manager = ServiceManager::from_environment();
         Ok(Self {
-            watch: InterfaceWatcher::open(options.listen.ip(), started)?,
+            watcher: InterfaceWatcher::open(options.listen.ip(), started)?,
             netlink_was_last: false,
             workers: Workers::new(options.worker.clone())?,
             options,
@@ -184,15 +229,21 @@ impl EventLoop {
         let deadline = self.deadline();
         Ok(tokio::select! {
             biased;
-            waited = self.timer.until(deadline) => waited.map(|()| Wakeup::Deadline).map_err(GuardError::Runtime)?,
+            waited = self.timer.until(deadline) => {
+                waited.map(|()| Wakeup::Deadline).map_err(GuardError::Runtime)?
+            }
             Some(done) = self.executor.completions.recv() => Wakeup::Kernel(done),
             _ = terminate.recv() => Wakeup::Terminate,
             _ = interrupt.recv() => Wakeup::Terminate,
             _ = hang_up.recv() => Wakeup::Reload,
             activity = self.workers.next() => Wakeup::Worker(activity),
-            result = self.watch.readable(), if !self.netlink_was_last => result.map(|()| Wakeup::Network).map_err(GuardError::Runtime)?,
+            result = self.watcher.readable(), if !self.netlink_was_last => {
+                result.map(|()| Wakeup::Network).map_err(GuardError::Runtime)?
+            }
             incoming = self.executor.socket.receive() => Wakeup::Datagram(incoming),
-            result = self.watch.readable(), if self.netlink_was_last => result.map(|()| Wakeup::Network).map_err(GuardError::Runtime)?,
+            result = self.watcher.readable(), if self.netlink_was_last => {
+                result.map(|()| Wakeup::Network).map_err(GuardError::Runtime)?
+            }
             () = self.executor.vrrp.readable() => Wakeup::Vrrp,
             () = self.executor.arp.readable() => Wakeup::Arp,
         })
@@ -200,8 +251,8 @@ impl EventLoop {
 
     fn deadline(&self) -> Option<BootInstant> {
         let leases = self.leases.as_ref().and_then(Leases::deadline);
-        let watch = self.watch.deadline(self.executor.is_busy());
-        [leases, self.executor.announcer.deadline(), watch, self.slow_deadline()]
+        let watcher = self.watcher.deadline(self.executor.is_busy());
+        [leases, self.executor.announcer.deadline(), watcher, self.slow_deadline()]
             .into_iter()
             .flatten()
             .min()
@@ -214,13 +265,13 @@ impl EventLoop {
             .stopping
             .filter(|stopping| !stopping.worker_stopping)
             .map(|stopping| stopping.retired_by);
-        let rare = [
+        let deadlines = [
             self.executor.deadline(),
             self.supervisor.deadline(),
             retired_by,
             self.report.deadline(),
         ];
-        rare.into_iter().flatten().min()
+        deadlines.into_iter().flatten().min()
     }
 
     /// Handles due deadlines. Leases come first, so that a guard that wakes late removes its VIPs
@@ -297,7 +348,7 @@ impl EventLoop {
         }
     }
 
-    // Leases
+    // --- Leases ---
 
     /// Never blocks. Slow kernel work completes later as [`Wakeup::Kernel`].
     fn lease_event(&mut self, event: LeaseEvent) {
@@ -322,9 +373,9 @@ impl EventLoop {
 
     /// Handles a completion from a helper thread.
     fn on_kernel_completion(&mut self, done: Completion) -> Result<(), GuardError> {
-        let is_listed = matches!(done, Completion::Listed(_));
+        let is_dump = matches!(done, Completion::Listed(_));
         match &done {
-            Completion::Listed(listed) => self.watch.finish_dump(listed.clone(), BootClock.now()),
+            Completion::Listed(listed) => self.watcher.finish_dump(listed.clone(), BootClock.now()),
             Completion::UnexpectedRemoved(stray, result) => {
                 self.on_unexpected_removed(stray, result.clone())
             }
@@ -339,13 +390,13 @@ impl EventLoop {
             self.lease_event(event);
         }
         // Address checks were deferred while changes were in progress.
-        if is_listed || !self.executor.is_busy() {
+        if is_dump || !self.executor.is_busy() {
             self.check_interfaces();
         }
         Ok(())
     }
 
-    // Worker
+    // --- Worker supervision ---
 
     fn worker_event(&mut self, event: WorkerEvent) {
         for command in self.supervisor.step(event, BootClock.now()) {
@@ -382,7 +433,10 @@ impl EventLoop {
                 self.worker_event(WorkerEvent::Started);
             }
             WorkerActivity::Spawned(Err(error)) => {
-                tracing::error!(%error, program = %self.options.worker.program.display(), "cannot start the worker; retrying");
+                tracing::error!(
+                    %error, program = %self.options.worker.program.display(),
+                    "cannot start the worker; retrying"
+                );
                 self.worker_event(WorkerEvent::StartFailed);
             }
             WorkerActivity::Message(frame) => {
@@ -409,8 +463,437 @@ impl EventLoop {
             }
         }
     }
+
+    // --- Messages from the worker ---
+
+    async fn on_worker_message(&mut self, frame: ToGuard) {
+        match frame {
+            ToGuard::Beat => (),
+            ToGuard::Hello { id, cluster_id, timing, node_key } => {
+                self.on_hello(Identity { id, cluster_id, timing }, &node_key.0).await;
+            }
+            ToGuard::PeerKeys { keyring, members } => {
+                self.executor.socket.set_peer_keys(&keyring, &members);
+                let listening =
+                    members.into_iter().map(|(node, (address, _))| (node, address)).collect();
+                self.lease_event(LeaseEvent::Members(listening));
+            }
+            ToGuard::Membership(membership) => {
+                // Acknowledge only after the voter has the membership. Without an identity there is
+                // no voter, so nothing is granted.
+                let id = membership.id;
+                self.set_clock_voters(&membership);
+                self.lease_event(LeaseEvent::Membership(membership));
+                self.send(ToWorker::MembershipKnown(id));
+            }
+            ToGuard::Groups(specs) => {
+                self.worker_event(WorkerEvent::Configured);
+                self.monitor_groups(&specs);
+                // A foreign VRID may now belong to a group.
+                self.other_routers = OtherRouters::default();
+                self.lease_event(LeaseEvent::Groups(specs));
+            }
+            ToGuard::Announce(groups) => self.announce_again(&groups),
+            ToGuard::NotStarted(why) => self.not_started = why,
+            ToGuard::Ready(ready) => self.lease_event(LeaseEvent::Ready(ready)),
+            ToGuard::Fitness(fitness) => self.lease_event(LeaseEvent::Fitness(fitness)),
+            ToGuard::SwitchOver { group, to } => self.switch_over(group, to),
+            ToGuard::MayStop => self.retire_to_stop(),
+            ToGuard::Leave => {
+                tracing::info!("leaving the cluster; releasing all VIPs");
+                (self.leaving, self.withdrawn) = (true, false);
+                self.monitor_groups(&[]);
+                self.lease_event(LeaseEvent::RetireAll);
+            }
+            ToGuard::Withdraw => {
+                tracing::info!("node withdrawn by an operator; releasing all VIPs");
+                (self.leaving, self.withdrawn) = (true, true);
+                self.lease_event(LeaseEvent::RetireAll);
+            }
+        }
+    }
+
+    async fn on_hello(&mut self, identity: Identity, node_key: &[u8]) {
+        // The worker may see the node's address appear before the guard does. Sweep leftovers
+        // before holding anything.
+        if !self.executor.listen().await.unwrap_or(false) {
+            return self.worker_event(WorkerEvent::ProtocolError);
+        }
+        if let Err(error) = self.start_session(&identity, node_key) {
+            tracing::error!(
+                error = %with_sources(&error),
+                "cannot start a lease session for this node"
+            );
+            return self.worker_event(WorkerEvent::ProtocolError);
+        }
+        self.greeted = true;
+        self.last_sent = None;
+        self.watcher.last_sent = None;
+        if self.identity.as_ref() == Some(&identity) {
+            if self.stopping.is_none() && !self.withdrawn {
+                self.lease_event(LeaseEvent::Resume);
+            }
+            return;
+        }
+        // The node or cluster changed, so earlier leases and promises do not apply.
+        let remaining = self.leases.take().map(|leases| leases.places()).unwrap_or_default();
+        self.executor.remove_remaining(&remaining).await;
+        // A previous guard's promises predate this guard's start. This guard's own may be as recent
+        // as now.
+        let quiet_since = if self.identity.is_none() { self.started } else { BootClock.now() };
+        tracing::info!(
+            node = %identity.id, cluster = identity.cluster_id, timing = %identity.timing,
+            "guard joined the lease protocol"
+        );
+        self.leases = Some(Leases::new(identity.id, identity.timing, quiet_since, rand::random()));
+        self.clocks = Some(ClockMonitor::new(identity.id));
+        self.identity = Some(identity);
+        if self.withdrawn {
+            self.lease_event(LeaseEvent::RetireAll);
+        }
+    }
+
+    /// Keeps the session if the identity is unchanged. A new one would add a round trip to the next
+    /// renewal.
+    fn start_session(&mut self, identity: &Identity, node_key: &[u8]) -> Result<(), SessionError> {
+        let key = NodeKey::from_pkcs8(node_key)?;
+        let public = key.public();
+        if self.identity.as_ref() == Some(identity) && self.signing_key == Some(public) {
+            return Ok(());
+        }
+        let unix_ms = unix_ms(BootClock.unix_now());
+        let session = next_session(&self.options.data_dir, "guard", unix_ms)?;
+        self.executor.socket.set_session(DatagramCipher::new(
+            Kind::Lease,
+            &identity.cluster_id,
+            identity.id,
+            session,
+            Arc::new(key),
+        ));
+        self.signing_key = Some(public);
+        Ok(())
+    }
+
+    // --- Interfaces ---
+
+    /// Evaluates the interfaces and acts on the result. Does nothing until all netlink events are
+    /// read, or if nothing changed, as after an address refresh.
+    fn check_interfaces(&mut self) {
+        let (now, is_busy) = (BootClock.now(), self.executor.is_busy());
+        let is_current = self.watcher.catch_up(now);
+        if self.watcher.start_dump(now) {
+            self.executor.list();
+        }
+        if !is_current || !self.watcher.monitor.has_changes(is_busy, now) {
+            return;
+        }
+        self.dirty = true;
+        let Some(leases) = &self.leases else { return };
+        let assessment = self.watcher.monitor.assess(&leases.claims(), is_busy, now);
+        if *leases.blocked_links() != assessment.blocked {
+            log_links(leases.blocked_links(), &assessment.blocked);
+            self.lease_event(LeaseEvent::Links(assessment.blocked));
+        }
+        for group in assessment.to_restore {
+            self.lease_event(LeaseEvent::NeedsRestore(group));
+        }
+        for unexpected in assessment.unexpected {
+            self.executor.remove_unexpected(unexpected);
+        }
+        self.sync_vrrp_sources();
+    }
+
+    fn check_interfaces_if_due(&mut self, now: BootInstant) {
+        if self.watcher.deadline(self.executor.is_busy()).is_some_and(|deadline| deadline <= now) {
+            self.check_interfaces();
+        }
+    }
+
+    /// Call before the leases get the groups. Their startup removal would otherwise delete an
+    /// unexpected address without reporting it.
+    fn monitor_groups(&mut self, specs: &[GroupSpec]) {
+        let Some(identity) = &self.identity else { return };
+        self.watcher.monitor.set_groups(specs, identity.id);
+        self.check_interfaces();
+    }
+
+    /// Handles the result of removing an unexpected address.
+    fn on_unexpected_removed(
+        &mut self,
+        unexpected: &UnexpectedAddress,
+        result: Result<(), String>,
+    ) {
+        let UnexpectedAddress { group, address, interface } = unexpected;
+        let attempts =
+            self.watcher.monitor.record_removal(unexpected, result.clone(), BootClock.now());
+        let is_recurring = UnexpectedAddresses::is_recurring(attempts);
+        if result.is_ok() {
+            let (step, found) =
+                (format!("remove {address} from {interface}"), format!("{address} on {interface}"));
+            self.send_drift(AddressDrift { step, found });
+        }
+        match result {
+            Err(why) => {
+                tracing::error!(
+                    vip = %group, %address, interface, error = why, attempts,
+                    "cannot remove a VIP that another program added; retrying"
+                );
+            }
+            Ok(()) if is_recurring => {
+                tracing::error!(
+                    vip = %group, %address, interface, attempts,
+                    "another program keeps adding the VIP; removed it and backing off"
+                );
+            }
+            Ok(()) => {
+                tracing::warn!(
+                    vip = %group, %address, interface, attempts,
+                    "removed a VIP that another program added"
+                );
+            }
+        }
+    }
+
+    /// Sent on every change and after `Hello`.
+    fn send_problems(&mut self) {
+        let clocks = self.clocks.as_ref().map(ClockMonitor::problems).unwrap_or_default();
+        let routers = self
+            .leases
+            .iter()
+            .flat_map(|leases| leases.vrrp_send_problems().chain(leases.vrrp_mismatches()));
+        let notes = self.other_routers.notes(BootClock.now());
+        let machine =
+            self.watcher.monitor.problems().into_iter().chain(self.executor.fence_fallback.clone());
+        let problems: Vec<_> =
+            clocks.into_iter().chain(machine).chain(routers).chain(notes).collect();
+        if self.greeted && self.watcher.last_sent.as_ref() != Some(&problems) {
+            self.watcher.last_sent = Some(problems.clone());
+            self.send(ToWorker::Problems(problems));
+        }
+    }
+
+    // --- Fallback mode and switchover ---
+
+    /// Reads pending ARP and neighbour discovery frames.
+    fn receive_arp(&mut self) {
+        let Some(leases) = &self.leases else { return };
+        let lease_interest = leases.arp_interest();
+        let seen = self.executor.arp.take(&arp_interest(leases, self.switchover.as_ref()));
+        for (group, kind) in seen {
+            self.check_switchover_done(&group, kind);
+            if lease_interest
+                .values()
+                .flat_map(|vips| vips.values())
+                .any(|concerned| *concerned == group)
+            {
+                self.lease_event(LeaseEvent::Arp(group, kind));
+            }
+        }
+    }
+
+    /// Logs groups that enter or leave fallback mode. The address thread logs the address changes.
+    fn log_fallbacks(&mut self) {
+        let now = self.leases.as_ref().map(Leases::fallbacks).unwrap_or_default();
+        let before = std::mem::take(&mut self.fallbacks);
+        for (group, _) in now.iter().filter(|(group, _)| !before.contains_key(*group)) {
+            tracing::warn!(
+                vip = %group,
+                "lease quorum lost; electing the active director in fallback mode"
+            );
+        }
+        for (group, was) in before.iter().filter(|(group, _)| !now.contains_key(*group)) {
+            match was {
+                FallbackRole::Holding => {
+                    tracing::info!(vip = %group, "fallback mode ended; this node was active")
+                }
+                FallbackRole::Electing => tracing::info!(vip = %group, "fallback mode ended"),
+            }
+        }
+        self.fallbacks = now;
+    }
+
+    /// Only the latest switchover is timed.
+    fn switch_over(&mut self, group: VipName, to: NodeId) {
+        tracing::info!(vip = %group, %to, "switchover started");
+        let held = self
+            .leases
+            .as_ref()
+            .and_then(|leases| leases.claims().held.remove(&group))
+            .unwrap_or_default();
+        self.switchover = Some(SwitchoverTimer::new(&group, held, BootClock.now()));
+        self.lease_event(LeaseEvent::SwitchOver { group, to });
+    }
+
+    /// Completes the switchover if this frame is another machine's claim of the VIP.
+    fn check_switchover_done(&mut self, group: &VipName, kind: ArpKind) {
+        let seen = self
+            .switchover
+            .as_ref()
+            .and_then(|switchover| switchover.gap(group, kind, BootClock.now()));
+        if let Some(gap) = seen {
+            self.switchover = None;
+            // Close the socket now. Unread frames would keep waking the loop.
+            if let Some(leases) = &self.leases {
+                self.executor.arp.listen(&leases.arp_interest());
+            }
+            tracing::info!(
+                vip = %group, micros = gap.as_micros(),
+                "switchover complete: another host announced the VIP"
+            );
+            self.send(ToWorker::SwitchedOver { group: group.clone(), gap });
+        }
+    }
+
+    // --- VRRP ---
+
+    /// Reads pending advertisements and updates the listener state.
+    fn receive_vrrp(&mut self) {
+        let adverts = self.executor.vrrp.take();
+        // A router whose socket just failed must not declare the Master down.
+        self.sync_vrrp_listeners();
+        if !self.executor.vrrp.is_open() {
+            return;
+        }
+        for advert in adverts {
+            let Some(leases) = &self.leases else { break };
+            // Any host on the network can flood these, so filter before stepping the leases.
+            if leases.wants_advert(&advert) {
+                self.dirty = true;
+                self.lease_event(LeaseEvent::VrrpReceived(advert));
+            } else if !leases.has_vrid(&advert.interface, advert.vrid) {
+                self.dirty |= self.other_routers.record(advert, BootClock.now());
+            }
+        }
+        if let Some(leases) = &self.leases {
+            self.executor
+                .vrrp
+                .log_mismatches(leases.vrrp_mismatches().map(|problem| problem.line()));
+        }
+    }
+
+    /// Reports changed listeners. A socket counts only once it has joined the multicast group.
+    fn sync_vrrp_listeners(&mut self) {
+        let listeners = self.executor.vrrp.listeners();
+        if self.leases.as_ref().is_some_and(|leases| *leases.vrrp_listeners() != listeners) {
+            self.dirty = true;
+            self.lease_event(LeaseEvent::VrrpListeners(listeners));
+        }
+    }
+
+    fn sync_vrrp_sources(&mut self) {
+        let sources = self.watcher.monitor.vrrp_sources();
+        if self.leases.as_ref().is_some_and(|leases| *leases.vrrp_sources() != sources) {
+            self.lease_event(LeaseEvent::VrrpSources(sources));
+        }
+    }
+
+    // --- Clock rates ---
+
+    /// Call before handling the datagram's messages.
+    fn compare_clocks(&mut self, incoming: &Incoming) {
+        let Some(clocks) = &mut self.clocks else { return };
+        let Incoming { from, session, stamp, at, .. } = incoming;
+        if clocks.rates.record(*from, *session, *stamp, *at) {
+            self.dirty = true;
+            if let Some(own) = clocks.log_changes() {
+                self.lease_event(LeaseEvent::Clock(own));
+            }
+        }
+    }
+
+    fn set_clock_voters(&mut self, membership: &LeaseMembership) {
+        if let Some(clocks) = &mut self.clocks {
+            clocks.rates.set_voters(membership.all_voters().collect());
+        }
+    }
+
+    // --- Publishing state ---
+
+    /// Publishes whatever has changed.
+    fn publish_state(&mut self) {
+        self.record_placements();
+        self.log_fallbacks();
+        let (ownership, obstacles) = self
+            .leases
+            .as_ref()
+            .map(|leases| (leases.ownership(), leases.blockers()))
+            .unwrap_or_default();
+        let state = (ownership, obstacles, self.executor.fence_error());
+        self.notify_manager(&state.0);
+        self.send_ownership(state);
+        self.send_problems();
+    }
+
+    /// Sent on every change and after `Hello`.
+    fn send_ownership(&mut self, state: (Ownership, HoldBlockers, Option<String>)) {
+        if self.greeted && self.last_sent.as_ref() != Some(&state) {
+            self.last_sent = Some(state.clone());
+            self.send(ToWorker::Ownership(state.0, state.1, state.2));
+        }
+    }
+
+    /// Best effort: drift is also logged, in case the worker is not ready or is backlogged.
+    fn send_drift(&mut self, drift: AddressDrift) {
+        if let Some(worker) = self.workers.running().filter(|_| self.greeted) {
+            worker.send_if_room(ToWorker::Drift(drift));
+        }
+    }
+
+    /// Sends status changes and watchdog pings.
+    fn notify_manager(&mut self, held: &Ownership) {
+        let now = BootClock.now();
+        let waits_for = self.not_started.clone().or_else(|| self.executor.waits_for());
+        let status = GuardStatus {
+            served: self.supervisor.has_served(),
+            worker_alive: self.supervisor.is_worker_alive(now),
+            worker: self.supervisor.is_running(),
+            other_build: self.other_build,
+            withdrawn: self.withdrawn,
+            node: self
+                .identity
+                .as_ref()
+                .map(|identity| (identity.id, identity.cluster_id.as_str())),
+            not_started: waits_for.as_deref(),
+            held,
+        };
+        let notifications = self.report.step(status, now);
+        self.manager.notify(&notifications);
+    }
+
+    fn send(&mut self, message: ToWorker) {
+        let Some(worker) = self.workers.running() else { return };
+        if let Err(error) = worker.send(message) {
+            tracing::error!(%error, "killing the worker");
+            worker.kill();
+        }
+    }
+
+    /// Queues another announcement of these groups, if held, for the loop's next turn.
+    fn announce_again(&mut self, groups: &BTreeSet<VipName>) {
+        let held = self.leases.as_ref().map(|leases| leases.claims().held).unwrap_or_default();
+        let places =
+            held.iter().filter(|(group, _)| groups.contains(*group)).flat_map(|(_, places)| places);
+        self.executor.announcer.queue.push(places);
+    }
+
+    fn record_placements(&mut self) {
+        // Until the startup sweep, the file must keep listing the previous run's addresses.
+        if self.executor.waits_for().is_none() {
+            let places = self.leases.as_ref().map(Leases::places).unwrap_or_default();
+            self.vip_file.set(&places);
+        }
+    }
 }
 
 fn current_moment() -> Moment {
     Moment { now: BootClock.now(), unix: BootClock.unix_now() }
+}
+
+fn log_links(before: &HoldBlockers, now: &HoldBlockers) {
+    for (group, why) in now.iter().filter(|(group, why)| before.get(*group) != Some(why)) {
+        tracing::warn!(vip = %group, why, "interface unusable; leaving the VIP to other directors");
+    }
+    for group in before.keys().filter(|group| !now.contains_key(*group)) {
+        tracing::info!(vip = %group, "VIP interface is usable again");
+    }
 }

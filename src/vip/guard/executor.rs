@@ -142,7 +142,10 @@ impl Executor {
         match self.socket.bind() {
             Err(error) if error.kind() == ErrorKind::AddrNotAvailable => {
                 if startup.next.replace(BootClock.now() + ADDRESS_POLL_INTERVAL).is_none() {
-                    tracing::warn!(address = %listen.ip(), "waiting for this node's address to appear on this machine");
+                    tracing::warn!(
+                        address = %listen.ip(),
+                        "waiting for this node's address to appear on this machine"
+                    );
                 }
                 return Ok(false);
             }
@@ -340,10 +343,16 @@ impl Executor {
             Ok(Ok(())) => self.fence.end().await,
             // Leave the fence in place until its elements expire.
             Ok(Err(error)) => {
-                tracing::error!(error = %with_sources(&error), "cannot remove the VIP; it stays until its lifetime expires")
+                tracing::error!(
+                    error = %with_sources(&error),
+                    "cannot remove the VIP; it stays until its lifetime expires"
+                )
             }
             Err(error) => {
-                tracing::error!(error = %with_sources(&error), "cannot remove the VIP; it stays until its lifetime expires")
+                tracing::error!(
+                    error = %with_sources(&error),
+                    "cannot remove the VIP; it stays until its lifetime expires"
+                )
             }
         }
     }

@@ -1,33 +1,33 @@
 //! One VIP group on this node: its holder, fallback or virtual router, its installed addresses and
 //! its announcements.
 
+mod virtual_router;
+
+pub use virtual_router::{Participation, ReceivedAdvertisement, VrrpEvent};
+
+use self::virtual_router::VirtualRouter;
 use super::{
     arp::AnnounceSchedule,
     effect::{Effect, HeldBy},
     placement::{Placement, VirtualLink},
+    problem::GuardProblem,
     protocol::GroupSpec,
 };
 use crate::{
-    lease::{Fallback, Holder, HolderEffect, HolderState, LeaseMessage},
-    vrrp::RouterState,
+    lease::{
+        Fallback, FallbackContext, FallbackEffect, FallbackEvent, Holder, HolderEffect,
+        HolderState, LeaseMessage, LeaseSide,
+    },
+    vrrp::{Router, RouterEffect, RouterState},
 };
 use lvs_base::clock::{BootInstant, unix_ms};
-use lvs_dataplane::kernel::RoutingEntry;
-use lvs_model::{Holding, NodeId, VipName};
-use std::{collections::BTreeSet, net::IpAddr, time::Duration};
-
-mod fallback;
-mod pending;
-mod places;
-mod release;
-mod transfer;
-mod virtual_router;
-mod vrrp;
-
-pub use fallback::FallbackRole;
-pub use release::LINGER_TIME;
-use virtual_router::VirtualRouter;
-pub use virtual_router::{Participation, ReceivedAdvertisement, VrrpEvent};
+use lvs_dataplane::kernel::{RoutingEntry, fence::Packets};
+use lvs_model::{Fitness, Holding, NodeId, OnQuorumLoss, VipName, vrrp_router::RESIGN_PRIORITY};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+    time::Duration,
+};
 
 /// Retry interval for a failed removal. Nothing is released until it succeeds; the address lifetime
 /// runs out meanwhile.
@@ -39,12 +39,34 @@ const LIFETIME_MARGIN: Duration = Duration::from_millis(100);
 /// `rtnl_lock` when a refresh is due.
 const STALL_MARGIN: Duration = Duration::from_millis(1500);
 
+/// Release reason when the kernel does not install a group in time.
+const TOO_SLOW: &str = "the kernel did not add the VIP within one lease period";
+
+/// Time that addresses stay after the release, to forward packets in flight. A successor usually
+/// takes 5 ms. If it misses a message it retries after ttl/4, which this covers in the `lan`
+/// profile.
+pub const LINGER_TIME: Duration = Duration::from_millis(100);
+
 /// Translates the decisions of a group's state machines into kernel effects, and tracks their
 /// progress.
+///
+/// ```text
+///   idle ──won──▶ installing ──confirmed──▶ held ──handover──▶ closing the fence
+///    ▲                │                      │                    │          │ confirmed
+///    │ confirmed      │ failed, or too slow  │ lost      no fence │          ▼
+///    │                ▼                      ▼           in time  │      lingering
+///    ╰──────────── removing ◀────────────────┴────────────────────┴──────────╯ after 100 ms
+/// ```
+///
+/// The fields `installing`, `held` and `removing` hold this state. A held group is also
+/// `installing` while its addresses are refreshed or changed.
+///
+/// Only a removal may follow a pending installation, and nothing may follow a pending removal.
+/// Every completion is therefore either for the latest request or obsolete.
 #[derive(Clone, Debug)]
 pub struct GroupState {
     spec: GroupSpec,
-    holder_mut: Holder,
+    holder: Holder,
     fallback: Fallback,
     /// `None` for a leased group.
     virtual_router: Option<VirtualRouter>,
@@ -101,7 +123,7 @@ struct Removing {
     why: &'static str,
     epoch: Option<u64>,
     retry_at: Option<BootInstant>,
-    closing: release::FenceClose,
+    closing: FenceClose,
     /// Set if the group was won again and waits for this removal: the first expiry of the new
     /// lease.
     done_by: Option<BootInstant>,
@@ -114,13 +136,33 @@ pub enum GroupEffect {
     Effect(Effect),
 }
 
+/// Progress of closing the fence for a handover.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum FenceClose {
+    /// No handover.
+    Open,
+    /// [`Effect::Close`] is pending.
+    Requested,
+    /// Closed, so another node may have the addresses. Only a new lease reopens it.
+    Closed,
+}
+
+/// A group's fallback role, for the log.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum FallbackRole {
+    /// No majority responds, and this director takes part in the election.
+    Electing,
+    /// This director holds the group in fallback mode.
+    Holding,
+}
+
 impl GroupState {
     pub fn new(spec: GroupSpec, holder: Holder, mut fallback: Fallback) -> Self {
         fallback.set_candidates(spec.candidates.clone());
         Self {
             virtual_router: VirtualRouter::from_spec(&spec),
             spec,
-            holder_mut: holder,
+            holder,
             fallback,
             probe_count: 0,
             install_error: None,
@@ -139,23 +181,19 @@ impl GroupState {
     }
 
     pub fn holder_mut(&mut self) -> &mut Holder {
-        &mut self.holder_mut
+        &mut self.holder
     }
 
     pub fn holder(&self) -> &Holder {
-        &self.holder_mut
-    }
-
-    pub fn leased(&self) -> &BTreeSet<IpAddr> {
-        self.holder_mut.leased()
+        &self.holder
     }
 
     pub fn holder_deadline(&self) -> Option<BootInstant> {
-        self.holder_mut.deadline()
+        self.holder.deadline()
     }
 
     pub fn state(&self) -> HolderState {
-        self.holder_mut.state()
+        self.holder.state()
     }
 
     /// Applies a changed configuration. Dropped addresses are removed at the next tick, which
@@ -174,7 +212,7 @@ impl GroupState {
 
     /// Returns true if this node holds the lease.
     pub fn holds(&self) -> bool {
-        matches!(self.holder_mut.state(), HolderState::Holding { .. })
+        matches!(self.holder.state(), HolderState::Holding { .. })
     }
 
     /// Time until which the installed addresses may stay. `None` if the group is not held or is
@@ -221,18 +259,9 @@ impl GroupState {
 
     /// The state reported to the worker.
     pub fn holding(&self) -> Holding {
-        if let Some((priority, state, master, rivals)) = self.vrrp_status() {
-            return match (self.held, state) {
-                (Some(Held { since_unix_ms, .. }), _) => {
-                    Holding::Master { since_unix_ms, priority, rivals }
-                }
-                (None, RouterState::Backup) if self.install_error.is_none() => {
-                    Holding::Backup { priority, master }
-                }
-                (None, RouterState::Backup | RouterState::Down | RouterState::Master) => {
-                    Holding::NotHeld
-                }
-            };
+        if let Some(router) = &self.virtual_router {
+            let held_since = self.held.map(|held| held.since_unix_ms);
+            return router.holding(held_since, self.install_error.is_some());
         }
         match self.held {
             Some(Held { epoch, since_unix_ms, by_lease: true, .. }) => {
@@ -256,7 +285,7 @@ impl GroupState {
         let announcement = self.held.map(|held| held.schedule.deadline());
         let install = self.install_due().or(self.install_deadline());
         [
-            self.holder_mut.deadline(),
+            self.holder.deadline(),
             self.fallback.deadline(),
             self.vrrp_deadline(),
             retry,
@@ -434,5 +463,512 @@ impl GroupState {
             group: self.name(),
             places: self.configured_places().filter(|place| self.may_have(place.1)).collect(),
         }
+    }
+
+    // --- Wanted and installed addresses ---
+
+    /// Returns true if the lease, if there is one, covers the address.
+    fn may_have(&self, address: IpAddr) -> bool {
+        !self.holds() || self.holder.leased().contains(&address)
+    }
+
+    /// Returns true if the installed `place` should stay.
+    fn should_keep(&self, place: &Placement) -> bool {
+        ((!self.is_leaving && self.is_configured(place)) || self.transferring.contains(&place.1))
+            && self.may_have(place.1)
+    }
+
+    /// Returns true if an installed address has left the group.
+    fn has_stale(&self) -> bool {
+        self.placed.iter().any(|place| !self.should_keep(place))
+    }
+
+    /// Schedules an immediate removal of addresses that have left the group.
+    fn schedule_stale_removal(&mut self) {
+        self.stale_due = (self.held.is_some() && self.has_stale()).then(BootInstant::default);
+    }
+
+    pub fn is_configured(&self, (interface, address): &Placement) -> bool {
+        let group = &self.spec.group;
+        group.addresses.contains(address) && group.interface_of(*address) == interface
+    }
+
+    fn configured_places(&self) -> impl Iterator<Item = Placement> + '_ {
+        self.spec.group.placements().map(|(interface, address)| (interface.to_owned(), address))
+    }
+
+    /// The configured and transferring addresses that the lease covers.
+    fn wanted(&self) -> impl Iterator<Item = Placement> + '_ {
+        let kept = self.placed.iter().filter(|place| {
+            self.transferring.contains(&place.1) && (self.is_leaving || !self.is_configured(place))
+        });
+        self.configured_places()
+            .filter(|_| !self.is_leaving)
+            .chain(kept.cloned())
+            .filter(|(_, address)| self.may_have(*address))
+    }
+
+    /// Returns true if the address lifetimes outlast a lease ending at `until`, so that the renewal
+    /// needs no kernel request. Lifetimes are whole seconds, and leases are usually shorter.
+    fn outlasts(&self, until: BootInstant) -> bool {
+        let kept = self.valid_until.is_some_and(|valid_until| valid_until >= until);
+        kept && self.held.is_some() && !self.has_stale() && self.has_placed_all()
+    }
+
+    /// Cheaper variant of `outlasts` for a renewal of the same addresses. Any address change has
+    /// already been requested.
+    fn is_settled_until(&self, until: BootInstant) -> bool {
+        let is_settled = self.held.is_some()
+            && !self.needs_install
+            && self.stale_due.is_none()
+            && !self.is_pending();
+        is_settled && self.valid_until.is_some_and(|valid_until| valid_until >= until)
+    }
+
+    /// Returns true if every configured address that the lease covers is installed.
+    fn has_placed_all(&self) -> bool {
+        let placed = self
+            .placed
+            .iter()
+            .filter(|place| self.is_configured(place) && self.may_have(place.1))
+            .count();
+        self.is_leaving
+            || placed
+                == self
+                    .spec
+                    .group
+                    .addresses
+                    .iter()
+                    .filter(|address| self.may_have(**address))
+                    .count()
+    }
+
+    // --- Pending kernel requests ---
+
+    /// The lease expired before the installation finished. It may have been renewed since.
+    pub fn install_expired(&mut self) {
+        self.needs_install |= self.installing.take().is_some();
+    }
+
+    /// Gives the group up if the kernel has not installed it within the first lease, since another
+    /// node may succeed. Returns true if so.
+    pub fn give_up_if_slow(&mut self, now: BootInstant) -> bool {
+        let gives_up = self.install_deadline().is_some_and(|at| now >= at);
+        if gives_up {
+            (self.given_up, self.install_error) = (true, Some(TOO_SLOW.to_owned()));
+        }
+        gives_up
+    }
+
+    /// Returns true if the group must not be held until the kernel responds.
+    pub fn is_given_up(&self) -> bool {
+        self.given_up
+    }
+
+    /// The installed addresses if the group is held, even while a change is pending.
+    pub fn held_places(&self) -> Option<&BTreeSet<Placement>> {
+        self.held.is_some().then_some(&self.placed)
+    }
+
+    /// Deadline for the first installation. Removing leftovers of the previous hold must fit into
+    /// the same time.
+    fn install_deadline(&self) -> Option<BootInstant> {
+        let installed_by = self.installing.as_ref().map(|installing| installing.until);
+        let removed_by =
+            self.removing.filter(|_| self.needs_install).and_then(|removing| removing.done_by);
+        installed_by.or(removed_by).filter(|_| self.held.is_none() && !self.given_up)
+    }
+
+    /// Returns true while a kernel request is pending.
+    pub fn is_pending(&self) -> bool {
+        self.installing.is_some()
+            || self.removing.is_some_and(|removing| removing.retry_at.is_none())
+    }
+
+    /// Time of an installation that is needed regardless of holder events.
+    fn install_due(&self) -> Option<BootInstant> {
+        let due = if self.needs_install { Some(BootInstant::default()) } else { self.stale_due };
+        due.filter(|_| !self.is_pending())
+    }
+
+    /// Records a lease won or renewed while a request is pending. `upgraded` means that a fallback
+    /// hold became this lease.
+    fn install_later(&mut self, until: BootInstant, upgraded: bool, epoch: u64) {
+        self.needs_install |= upgraded || !self.outlasts(until);
+        self.set_removal_deadline(until);
+        let by_lease = self.holds();
+        if let Some(installing) = &mut self.installing {
+            (installing.epoch, installing.by_lease) = (epoch, by_lease);
+            installing.announce |= upgraded;
+        }
+    }
+
+    // --- Release and graceful handover ---
+
+    /// Starts the release. For a handover, `by` is the time to remove the addresses if the fence is
+    /// not yet closed.
+    fn release(&mut self, why: &'static str, by: Option<BootInstant>) -> Option<GroupEffect> {
+        let is_settled = self.installing.is_none();
+        let epoch = self.held.take().map(|held| held.epoch);
+        (self.installing, self.needs_install) = (None, false);
+        if self.is_pending() {
+            // A removal is already pending, and nothing was installed since.
+            return None;
+        }
+        let why = self.blocker.or(self.given_up.then_some(TOO_SLOW)).unwrap_or(why);
+        self.stale_due = None;
+        let by = by.filter(|_| is_settled && epoch.is_some() && self.may_linger());
+        let closing = if by.is_some() { FenceClose::Requested } else { FenceClose::Open };
+        self.removing = Some(Removing { why, epoch, retry_at: by, closing, done_by: None });
+        if by.is_some() {
+            return Some(GroupEffect::Effect(Effect::Close {
+                group: self.name(),
+                places: self.placed.clone(),
+            }));
+        }
+        self.remove_effect().map(GroupEffect::Effect)
+    }
+
+    /// Completes [`Effect::Close`]. Returns true if it was still wanted: the group is then
+    /// released, and its addresses are removed later.
+    pub fn closed(&mut self, now: BootInstant) -> bool {
+        let requested =
+            self.removing.as_mut().filter(|removing| removing.closing == FenceClose::Requested);
+        let Some(removing) = requested else { return false };
+        (removing.closing, removing.retry_at) = (FenceClose::Closed, Some(now + LINGER_TIME));
+        true
+    }
+
+    /// The fence is unavailable, so addresses that rely on it are removed at the next tick, which
+    /// becomes due.
+    pub fn unfenced(&mut self) {
+        let waiting = self
+            .removing
+            .iter_mut()
+            .filter(|removing| removing.closing != FenceClose::Open && removing.retry_at.is_some());
+        waiting.for_each(|removing| removing.retry_at = Some(BootInstant::default()));
+    }
+
+    /// Returns true if addresses remain that another node may already hold.
+    fn is_lingering(&self) -> bool {
+        self.removing.is_some_and(|removing| removing.closing == FenceClose::Closed)
+    }
+
+    /// The group was won again. Lingering addresses are removed before they are added again, so
+    /// that the fence never reopens over an address that another node may have had.
+    fn restart_after_linger(&mut self, until: BootInstant) -> Option<GroupEffect> {
+        self.needs_install = true;
+        self.set_removal_deadline(until);
+        self.start_removal().map(GroupEffect::Effect)
+    }
+
+    /// Records when a new lease needs the pending removal to be done.
+    fn set_removal_deadline(&mut self, until: BootInstant) {
+        if let Some(removing) = &mut self.removing {
+            removing.done_by.get_or_insert(until);
+        }
+    }
+
+    /// Starts the scheduled removal.
+    fn start_removal(&mut self) -> Option<Effect> {
+        let removing = self.removing.as_mut()?;
+        removing.retry_at = None;
+        if removing.closing == FenceClose::Requested {
+            removing.closing = FenceClose::Open;
+        }
+        self.remove_effect()
+    }
+
+    /// Lingering requires that late packets are forwarded as the successor would, and that no
+    /// address moves to another group.
+    fn may_linger(&self) -> bool {
+        let stays = !self.is_leaving
+            && self.transferring.is_empty()
+            && self.placed.iter().all(|place| self.is_configured(place));
+        stays && self.spec.packets == Packets::Forward
+    }
+
+    // --- Address transfer between groups ---
+
+    /// Returns true if a majority reports that another node holds the group.
+    pub fn is_held_elsewhere(&self) -> bool {
+        self.holder.is_held_elsewhere()
+    }
+
+    /// Returns true if this state can continue under a changed configuration of the same name.
+    pub fn is_compatible(&self, spec: &GroupSpec) -> bool {
+        let (before, now) = (&self.spec.group, &spec.group);
+        let same_kind = before.vrrp.is_some() == now.vrrp.is_some()
+            && before.addresses.is_empty() == now.addresses.is_empty();
+        same_kind && before.virtual_mac() == now.virtual_mac()
+    }
+
+    /// Marks the group as deleted, or as changed too much to continue.
+    pub fn mark_leaving(&mut self) {
+        self.is_leaving = true;
+    }
+
+    pub fn is_leaving(&self) -> bool {
+        self.is_leaving
+    }
+
+    /// The addresses to request: the configured ones, plus any still installed.
+    pub fn requested_addresses(&self) -> BTreeSet<IpAddr> {
+        let configured = self.spec.group.addresses.iter().copied().filter(|_| !self.is_leaving);
+        configured.chain(self.placed.iter().map(|(_, address)| *address)).collect()
+    }
+
+    /// Sets the installed addresses that are about to move to another group on this node.
+    pub fn keep_for_transfer(&mut self, kept: BTreeSet<IpAddr>) {
+        if self.transferring != kept {
+            self.transferring = kept;
+            self.schedule_stale_removal();
+        }
+    }
+
+    /// Drops addresses that another group on this node now holds. Returns true if there were any.
+    pub fn cede(&mut self, places: &BTreeSet<Placement>) -> bool {
+        let before = self.placed.len();
+        self.placed.retain(|place| !places.contains(place));
+        self.transferring.retain(|address| !places.iter().any(|(_, ceded)| ceded == address));
+        self.placed.len() < before
+    }
+
+    /// Returns true if it keeps addresses for another group.
+    pub fn is_transferring(&self) -> bool {
+        !self.transferring.is_empty()
+    }
+
+    /// Returns true if this group has installed `place` and will keep it.
+    pub fn keeps(&self, place: &Placement) -> bool {
+        (self.held.is_some() || self.installing.is_some())
+            && self.removing.is_none()
+            && self.placed.contains(place)
+    }
+
+    /// Makes the next renewal refresh the lifetimes, which another group may have overwritten.
+    pub fn refresh_soon(&mut self) {
+        self.valid_until = None;
+        self.needs_install |= self.installing.is_some();
+    }
+
+    // --- Fallback mode ---
+
+    /// Steps the fallback state machine. Also call this after every holder step.
+    pub fn step_fallback(&mut self, event: FallbackEvent, now: BootInstant) -> Vec<GroupEffect> {
+        let context = self.fallback_context(now);
+        let effects = self.fallback.step(event, context, now);
+        self.holder.set_pre_vote_until(self.fallback.pre_vote_until());
+        let fitness = context.eligible.unwrap_or(Fitness::NONE);
+        effects.into_iter().filter_map(|effect| self.translate_fallback(effect, fitness)).collect()
+    }
+
+    pub fn fallback_deadline(&self) -> Option<BootInstant> {
+        self.fallback.deadline()
+    }
+
+    /// Returns `None` outside fallback mode.
+    pub fn fallback_role(&self) -> Option<FallbackRole> {
+        match self.fallback.until() {
+            Some(_) => Some(FallbackRole::Holding),
+            None => self.fallback.is_active().then_some(FallbackRole::Electing),
+        }
+    }
+
+    /// The addresses, with their interfaces, whose ARP frames the fallback needs now.
+    pub fn watched_by_fallback(&self) -> impl Iterator<Item = (&str, IpAddr)> {
+        self.vips().filter(|_| self.fallback.is_active())
+    }
+
+    /// Returns true once the holder, fallback and virtual router have all released permanently.
+    pub fn is_retired(&self) -> bool {
+        self.holder.state() == HolderState::Retired
+            && self.fallback.is_idle()
+            && self.vrrp_is_idle()
+            && self.removing.is_none()
+    }
+
+    /// Expiry and epoch of the current hold, whether by lease, fallback or VRRP.
+    fn current_hold(&self) -> Option<(BootInstant, u64)> {
+        match self.holder.state() {
+            HolderState::Holding { until, epoch } => Some((until, epoch)),
+            HolderState::Idle
+            | HolderState::Requesting
+            | HolderState::Removing
+            | HolderState::Retired => Some((self.fallback.until().or(self.vrrp_until())?, 0)),
+        }
+    }
+
+    /// Converts a fallback hold into the lease just won. Returns false if there was none.
+    fn upgrade_to_lease(&mut self, epoch: u64) -> bool {
+        match &mut self.held {
+            Some(held @ Held { by_lease: false, .. }) => {
+                (held.by_lease, held.epoch) = (true, epoch);
+                true
+            }
+            Some(_) | None => false,
+        }
+    }
+
+    fn fallback_context(&self, now: BootInstant) -> FallbackContext {
+        let lease = match self.holder.state() {
+            HolderState::Holding { .. } => LeaseSide::Holds,
+            HolderState::Idle | HolderState::Requesting => LeaseSide::Free,
+            HolderState::Removing | HolderState::Retired => LeaseSide::Busy,
+        };
+        let eligible = self
+            .holder
+            .fallback_fitness(now)
+            .filter(|_| self.spec.group.on_quorum_loss == OnQuorumLoss::Fallback);
+        let (unanswered_since, was_answered) =
+            (self.holder.unanswered_since(), self.holder.has_been_answered());
+        FallbackContext { eligible, lease, unanswered_since, was_answered }
+    }
+
+    fn translate_fallback(
+        &mut self,
+        effect: FallbackEffect,
+        fitness: Fitness,
+    ) -> Option<GroupEffect> {
+        match effect {
+            FallbackEffect::Send { to, state } => Some(GroupEffect::Send(
+                to,
+                LeaseMessage::Advert { group: self.name(), state, fitness },
+            )),
+            FallbackEffect::Probe { all } => {
+                let one = self.probe_count.checked_rem(self.vips().count());
+                let mut vips = BTreeMap::<String, Vec<IpAddr>>::new();
+                for (_, (interface, vip)) in
+                    self.vips().enumerate().filter(|(nth, _)| all || one == Some(*nth))
+                {
+                    vips.entry(interface.to_owned()).or_default().push(vip);
+                }
+                self.probe_count = self.probe_count.wrapping_add(1);
+                Some(GroupEffect::Effect(Effect::Probe { group: self.name(), vips }))
+            }
+            FallbackEffect::Announce => Some(GroupEffect::Effect(self.announce_effect())),
+            FallbackEffect::Hold { until, fresh } => {
+                self.translate(HolderEffect::Install { until, fresh, epoch: 0 })
+            }
+            FallbackEffect::Remove { why } => self.translate(HolderEffect::Remove { why }),
+        }
+    }
+
+    /// The addresses that may be installed, with their interfaces.
+    fn vips(&self) -> impl Iterator<Item = (&str, IpAddr)> {
+        self.spec.group.placements().filter(|(_, address)| self.may_have(*address))
+    }
+
+    // --- VRRP ---
+
+    /// Returns true if the group uses VRRP instead of a lease.
+    pub fn uses_vrrp(&self) -> bool {
+        self.spec.group.vrrp.is_some()
+    }
+
+    /// Steps the virtual router. Also call this after every holder step. `unix` is for signatures.
+    pub fn step_vrrp(
+        &mut self,
+        event: VrrpEvent,
+        participation: Participation,
+        now: BootInstant,
+        unix: Duration,
+    ) -> Vec<GroupEffect> {
+        let Some(mut virtual_router) = self.virtual_router.take() else { return Vec::new() };
+        // The holder's startup removal must finish first.
+        let participation = Participation {
+            eligible: participation.eligible.filter(|_| self.holder.state() == HolderState::Idle),
+            ..participation
+        };
+        let mut actions = Vec::new();
+        if event == VrrpEvent::Removed && std::mem::take(&mut virtual_router.resign_pending) {
+            let resignation = virtual_router.advertise(RESIGN_PRIORITY, &self.spec, unix);
+            actions.extend(resignation.map(GroupEffect::Effect));
+        }
+        for effect in virtual_router.step(event, participation, &self.spec, now, unix) {
+            actions.extend(self.translate_router(effect, &mut virtual_router, unix));
+        }
+        self.virtual_router = Some(virtual_router);
+        actions
+    }
+
+    fn translate_router(
+        &mut self,
+        effect: RouterEffect,
+        virtual_router: &mut VirtualRouter,
+        unix: Duration,
+    ) -> Option<GroupEffect> {
+        match effect {
+            // Priority 0 makes others take over, so it waits until the addresses are removed.
+            RouterEffect::Send { priority: RESIGN_PRIORITY } if self.removing.is_some() => {
+                virtual_router.resign_pending = true;
+                None
+            }
+            RouterEffect::Send { priority } => {
+                virtual_router.resign_pending = false;
+                virtual_router.clear_send_failure();
+                virtual_router.advertise(priority, &self.spec, unix).map(GroupEffect::Effect)
+            }
+            RouterEffect::Hold { until, fresh } => {
+                virtual_router.until = Some(until);
+                self.translate(HolderEffect::Install { until, fresh, epoch: 0 })
+            }
+            RouterEffect::Announce => {
+                self.settled_places().is_some().then(|| GroupEffect::Effect(self.announce_effect()))
+            }
+            RouterEffect::Remove { why } => {
+                virtual_router.until = None;
+                self.translate(HolderEffect::Remove { why })
+            }
+            RouterEffect::Discard { .. } => None,
+        }
+    }
+
+    pub fn vrrp_deadline(&self) -> Option<BootInstant> {
+        self.virtual_router.as_ref()?.deadline()
+    }
+
+    /// Returns `None` for a leased group.
+    pub fn router(&self) -> Option<&Router> {
+        self.virtual_router.as_ref().map(VirtualRouter::router)
+    }
+
+    /// See [`VirtualRouter::set_sync_ready_at`].
+    pub fn set_sync_ready_at(&mut self, at: Option<BootInstant>, now: BootInstant) -> bool {
+        self.virtual_router.as_mut().is_some_and(|router| router.set_sync_ready_at(at, now))
+    }
+
+    /// The VRRP interface and whether it uses IPv4. `None` for a leased group.
+    pub fn vrrp_link(&self) -> Option<(&str, bool)> {
+        Some((&self.spec.group.interface, self.virtual_router.as_ref()?.is_ipv4()))
+    }
+
+    /// Like `vrrp_link`, but only while the router needs advertisements.
+    pub fn listens_on(&self) -> Option<(&str, bool)> {
+        let is_listening = self.virtual_router.as_ref()?.is_listening();
+        self.vrrp_link().filter(|_| is_listening)
+    }
+
+    /// Returns true if an advertisement is for this group's virtual router.
+    pub fn concerns(&self, received: &ReceivedAdvertisement) -> bool {
+        self.virtual_router.as_ref().is_some_and(|router| router.accepts(received, &self.spec))
+    }
+
+    pub fn vrrp_send_problem(&self) -> Option<GuardProblem> {
+        self.virtual_router.as_ref()?.send_problem(&self.spec)
+    }
+
+    pub fn vrrp_mismatches(&self) -> impl Iterator<Item = GuardProblem> {
+        self.virtual_router.iter().flat_map(|router| router.mismatches(&self.spec))
+    }
+
+    /// Expiry of the current VRRP hold.
+    fn vrrp_until(&self) -> Option<BootInstant> {
+        self.virtual_router.as_ref()?.until
+    }
+
+    /// Returns true if there is no running virtual router.
+    fn vrrp_is_idle(&self) -> bool {
+        self.router().is_none_or(|router| router.state() == RouterState::Down)
     }
 }

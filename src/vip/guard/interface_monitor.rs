@@ -14,14 +14,12 @@ use lvs_dataplane::kernel::io::{
     changes::{Change, LinkState},
     parent_index,
 };
-use lvs_model::{HoldBlockers, NodeId, VipName, host_prefix};
+use lvs_model::{HoldBlockers, NodeId, VipName, host_prefix, vrrp_router::advertised};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
     time::Duration,
 };
-
-mod sources;
 
 /// Minimum interval between restores of a VIP that another program keeps removing.
 const RESTORE_INTERVAL: Duration = Duration::from_millis(50);
@@ -278,10 +276,14 @@ impl InterfaceMonitor {
             .collect();
         let found = self.addresses.iter().filter_map(|(index, address, prefix)| {
             let group = self.groups.get(address)?.clone();
-            let above = self.virtual_links.get(index).map(|(name, over)| (name.as_str(), *over));
-            let (interface, over) = above.or_else(|| Some((self.links.name(*index)?, *index)))?;
-            let is_alone = *prefix == host_prefix(address) && self.without_arp.contains(index);
-            let is_harmless = interface == LOOPBACK || is_alone && self.silent.contains(&group);
+            let virtual_link =
+                self.virtual_links.get(index).map(|(name, over)| (name.as_str(), *over));
+            let (interface, over) =
+                virtual_link.or_else(|| Some((self.links.name(*index)?, *index)))?;
+            let is_host_without_arp =
+                *prefix == host_prefix(address) && self.without_arp.contains(index);
+            let is_harmless =
+                interface == LOOPBACK || is_host_without_arp && self.silent.contains(&group);
             let is_unexpected =
                 !is_harmless && *address != self.own && !ours.contains(&(over, *address));
             let interface = interface.to_owned();
@@ -304,9 +306,9 @@ impl InterfaceMonitor {
     pub fn deadline(&self, is_busy: bool) -> Option<BootInstant> {
         let settling = self.blocked.values().filter(|(_, why)| *why == Unusable::Settling);
         let steady = settling.filter_map(|(interface, _)| self.links.usable_at(interface));
-        let of_addresses =
+        let address_deadlines =
             self.unexpected.deadline().into_iter().chain(self.next_restore).filter(|_| !is_busy);
-        steady.chain(of_addresses).min()
+        steady.chain(address_deadlines).min()
     }
 
     /// Current problems, for `status`.
@@ -331,6 +333,38 @@ impl InterfaceMonitor {
             }
         };
         self.blocked.iter().map(|(group, reason)| (group.clone(), why(reason))).collect()
+    }
+
+    /// Returns `None` for a leased group.
+    fn vrrp_binding(spec: &GroupSpec) -> Option<(VipName, VrrpBinding)> {
+        let peers = spec.group.vrrp.as_ref()?.peers.clone();
+        let is_ipv4 = advertised(&spec.group).first()?.is_ipv4();
+        Some((
+            spec.group.name.clone(),
+            VrrpBinding { interface: spec.group.interface.clone(), is_ipv4, peers },
+        ))
+    }
+
+    /// Chooses a non-VIP address on each VRRP group's interface. Prefers one listed in `peers`,
+    /// since peers accept no other; then this node's own; then the lowest. For IPv6 it must be
+    /// link-local (RFC 9568 §5.1.2.1) unless listed in `peers`.
+    pub fn vrrp_sources(&self) -> BTreeMap<VipName, IpAddr> {
+        self.vrrp_bindings
+            .iter()
+            .filter_map(|(group, binding)| Some((group.clone(), self.source_on(binding)?)))
+            .collect()
+    }
+
+    fn source_on(&self, VrrpBinding { interface, is_ipv4, peers }: &VrrpBinding) -> Option<IpAddr> {
+        let index = self.links.index(interface)?;
+        let fits = |address: &IpAddr| match address {
+            IpAddr::V4(_) => *is_ipv4,
+            IpAddr::V6(own) => !is_ipv4 && (own.is_unicast_link_local() || peers.contains(address)),
+        };
+        let here =
+            self.addresses.iter().filter(|(on, ..)| *on == index).map(|(_, address, _)| *address);
+        here.filter(|address| fits(address) && !self.groups.contains_key(address))
+            .min_by_key(|address| (!peers.contains(address), *address != self.own, *address))
     }
 }
 

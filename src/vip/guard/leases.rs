@@ -1,136 +1,68 @@
 //! All lease state of this node: one voter, a holder per eligible group, and the routing of
 //! messages between them. Pure: it returns effects.
 
+mod events;
+mod peer_addresses;
+mod reserve;
+mod step;
+
+pub use events::{ArpInterest, LeaseEvent, Moment, VrrpInterest, VrrpSources};
+
+use self::{
+    peer_addresses::PeerAddresses,
+    reserve::RemovalTimer,
+    step::{Step, Work, route},
+};
 use super::{
     clock_rates::OwnClock,
     effect::Effect,
-    group_state::{GroupEffect, GroupState, ReceivedAdvertisement, VrrpEvent},
+    group_state::{FallbackRole, GroupState, Participation, ReceivedAdvertisement, VrrpEvent},
+    interface_monitor::Claims,
     placement::Placement,
+    problem::GuardProblem,
     protocol::GroupSpec,
 };
-use crate::lease::{
-    ArpKind, FallbackEvent, HolderEffect, HolderEvent, HolderIncarnation, HolderState,
-    LeaseMessage, LeaseTiming, Voter, VoterEffect, VoterEvent, rule_toggles::RuleToggles,
+use crate::{
+    lease::{
+        BatchHasher, BatchId, BatchRounds, Fallback, FallbackEvent, Holder, HolderEffect,
+        HolderEvent, HolderIncarnation, HolderState, LeaseMessage, LeaseTiming, Round, RuleToggles,
+        Voter, VoterEffect, VoterEvent, transition_time,
+    },
+    vrrp::all_ready_at,
 };
 use lvs_base::clock::BootInstant;
-use lvs_model::{Fitness, HoldBlockers, LeaseMembership, NodeId, TimingProfile, VipName};
+use lvs_model::{
+    Fitness, HoldBlockers, Holding, LeaseMembership, NodeId, Ownership, SyncName, TimingProfile,
+    VipName,
+};
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     net::{IpAddr, SocketAddr},
+    sync::Arc,
     time::Duration,
 };
 
-mod answers;
-mod batch;
-mod deadlines;
-mod fallback;
-mod groups;
-mod peer_addresses;
-mod readiness;
-mod reserve;
-mod simulated;
-mod sync_group;
-mod transfer;
-mod views;
-mod vrrp;
-mod work;
+/// One paused group still sends a request this often, so that guards can compare their clocks.
+const MAX_PAUSE: Duration = Duration::from_secs(1);
 
-pub use fallback::ArpInterest;
-use peer_addresses::PeerAddresses;
-pub use vrrp::{VrrpInterest, VrrpSources};
-use work::{Work, route};
+/// Release reason when the interface goes down.
+const LINK_LOST: &str = "its interface is unusable";
 
-/// The current time on both clocks.
-#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-pub struct Moment {
-    /// Boot-time clock, for all lease decisions.
-    pub now: BootInstant,
-    /// Unix time, for reports, VRRP signatures and initial round numbers.
-    pub unix: Duration,
-}
-
-/// An input of [`Leases`].
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum LeaseEvent {
-    /// The effective Raft membership, from the worker.
-    Membership(LeaseMembership),
-    /// The lease address of every member, from the worker.
-    Members(BTreeMap<NodeId, SocketAddr>),
-    /// All VIP groups, from the worker.
-    Groups(Vec<GroupSpec>),
-    /// True if the kernel has the cluster configuration, from the worker.
-    Ready(bool),
-    /// This node's fitness per group, from the worker. Groups that are not listed are fully fit.
-    Fitness(BTreeMap<VipName, Fitness>),
-    /// True if a worker is running or was recently. Without one, this node is the last resort.
-    WorkerAlive(bool),
-    /// The eligible groups whose interface is unusable, with the reasons.
-    Links(HoldBlockers),
-    /// The state of the local clock.
-    Clock(OwnClock),
-    /// A group's addresses are missing, or neighbours may have forgotten them.
-    NeedsRestore(VipName),
-    /// A datagram from another guard.
-    Received {
-        from: NodeId,
-        /// The address for responses.
-        source: SocketAddr,
-        messages: Vec<LeaseMessage>,
-    },
-    /// [`Effect::Probe`] failed, so other owners of the group cannot be detected.
-    ProbeFailed(VipName),
-    /// Another host's frame for an address in [`Leases::arp_interest`].
-    Arp(VipName, ArpKind),
-    /// The source address for each VRRP group.
-    VrrpSources(VrrpSources),
-    /// The part of [`Leases::vrrp_interest`] on which advertisements can now be received.
-    VrrpListeners(VrrpInterest),
-    /// An advertisement from another router.
-    VrrpReceived(ReceivedAdvertisement),
-    /// [`Effect::Advertise`] failed.
-    AdvertFailed {
-        group: VipName,
-        /// The failed destinations.
-        to: Vec<IpAddr>,
-        /// The kernel's error.
-        why: String,
-    },
-    /// [`Effect::Install`] completed.
-    Installed {
-        group: VipName,
-        /// The kernel keeps the addresses at least until then.
-        valid_until: BootInstant,
-        /// Stale addresses that could not be removed.
-        left: BTreeSet<Placement>,
-    },
-    /// The lease expired before [`Effect::Install`] ran.
-    InstallExpired(VipName),
-    /// [`Effect::Install`] failed.
-    InstallFailed {
-        group: VipName,
-        /// The kernel's error.
-        why: String,
-    },
-    /// [`Effect::Remove`] completed.
-    Removed(VipName),
-    /// [`Effect::Remove`] failed.
-    RemovalFailed(VipName),
-    /// [`Effect::Close`] completed.
-    Closed(VipName),
-    /// The kernel fence is unavailable, so nothing is closed.
-    Unfenced,
-    /// An operator requested a switchover.
-    SwitchOver { group: VipName, to: NodeId },
-    /// Release every group until [`LeaseEvent::Resume`]: on shutdown, leave or withdrawal. The
-    /// voter keeps running.
-    RetireAll,
-    /// A worker sent `Hello` after [`LeaseEvent::RetireAll`].
-    Resume,
-    /// A deadline passed.
-    Tick,
-}
+/// Release reason when the clock cannot time a lease.
+const WRONG_CLOCK: &str = "this node's clock rate differs from the voters'";
 
 /// The lease, fallback and VRRP state machines of one guard.
+///
+/// ```text
+///                                ╭─▶ Voter
+///  LeaseEvent ──▶ work queue ────┼─▶ Holder ────────╮
+///                     ▲          ├─▶ Fallback ──────┼─▶ GroupState ──▶ Effect
+///                     │          ╰─▶ VirtualRouter ─╯   (one per group)
+///                     ╰── messages addressed to this node
+/// ```
+///
+/// A step runs until the queue is empty. It then creates and retires groups, and recomputes the
+/// deadline.
 #[derive(Clone, Debug)]
 pub struct Leases {
     me: NodeId,
@@ -163,25 +95,37 @@ pub struct Leases {
     in_fallback: bool,
     /// A group's deadline or expiry may have changed.
     deadlines_changed: bool,
-    batch: batch::RenewalBatch,
+    batch: RenewalBatch,
     /// Incarnation of the next holder.
     next_incarnation: HolderIncarnation,
     peers: PeerAddresses,
-    removals: reserve::RemovalTimer,
+    removals: RemovalTimer,
     vrrp_sources: VrrpSources,
     vrrp_listeners: VrrpInterest,
     /// Buffers of the previous step, for reuse.
     scratch: Step,
 }
 
-/// The working state of one step. It is reused so that renewals do not allocate.
-#[derive(Clone, Default, Debug)]
-struct Step {
-    at: Moment,
-    queue: VecDeque<Work>,
-    effects: VecDeque<Effect>,
-    /// Scratch buffer for holder effects.
-    holder_effects: Vec<HolderEffect>,
+/// State of batched renewal.
+#[derive(Clone, Debug, Default)]
+struct RenewalBatch {
+    rounds: BatchRounds,
+    /// Cached batch id. `None` after a change.
+    id: Option<BatchId>,
+    /// Time of the last request for a paused group.
+    last_keepalive: BootInstant,
+}
+
+/// A snapshot of a group's batch entry. The `Arc` keeps its address set alive, so pointer
+/// comparison is reliable.
+type BatchEntry = Option<(HolderIncarnation, Arc<BTreeSet<IpAddr>>)>;
+
+impl RenewalBatch {
+    /// Invalidates open requests. A change of held groups does not: a voter promised any new group
+    /// later than the batch that it renews, so that promise lasts longer.
+    pub fn voters_changed(&mut self) {
+        self.rounds.clear();
+    }
 }
 
 impl Leases {
@@ -226,10 +170,10 @@ impl Leases {
             first_expiry: None,
             in_fallback: false,
             deadlines_changed: true,
-            batch: batch::RenewalBatch::default(),
+            batch: RenewalBatch::default(),
             next_incarnation: incarnation,
             peers: PeerAddresses::default(),
-            removals: reserve::RemovalTimer::default(),
+            removals: RemovalTimer::default(),
             vrrp_sources: VrrpSources::new(),
             vrrp_listeners: VrrpInterest::new(),
             scratch: Step::default(),
@@ -397,24 +341,918 @@ impl Leases {
         self.step_fallback(group, FallbackEvent::Tick, step);
         self.step_router(group, VrrpEvent::Tick, step);
     }
+
+    // --- Deadlines ---
+
+    /// Time of the next `LeaseEvent::Tick`.
+    pub fn deadline(&self) -> Option<BootInstant> {
+        self.deadline
+    }
+
+    /// Recomputes the deadline and the earliest expiry in one pass, and renews the fence if that
+    /// expiry changed.
+    fn update_deadlines(&mut self, step: &mut Step) {
+        (self.deadline, self.in_fallback) = (self.transfer_until, false);
+        let mut first_expiry = None;
+        for state in self.groups.values() {
+            self.deadline = earlier(self.deadline, state.deadline());
+            first_expiry = earlier(first_expiry, state.expiry());
+            self.in_fallback |= state.fallback_role().is_some();
+        }
+        if first_expiry != std::mem::replace(&mut self.first_expiry, first_expiry) {
+            step.effects.extend(first_expiry.map(|until| Effect::Extend { until }));
+        }
+    }
+
+    /// Runs due work by urgency. Announcements come last, so that a group released meanwhile is not
+    /// announced. When one lease is due, all are renewed: in a batch if possible, and otherwise in
+    /// shared datagrams.
+    fn tick(&mut self, step: &mut Step) {
+        let now = step.at.now;
+        let renews =
+            self.groups.values().any(|state| state.holds() && is_due(state.holder_deadline(), now));
+        let batched = renews && self.renew_batch(step);
+        let due = self.groups.iter().filter(|(_, state)| is_due(state.deadline(), now));
+        let due: Vec<VipName> = due.map(|(group, _)| group.clone()).collect();
+        self.give_up_slow(&due, step);
+        self.tick_holders(&due, step);
+        if renews && !batched {
+            let held = self.groups.iter().filter(|(_, state)| state.holds());
+            step.queue
+                .extend(held.map(|(group, _)| Work::Holder(group.clone(), HolderEvent::Renew)));
+        }
+        self.tick_fallbacks(&due, step);
+        self.tick_routers(&due, step);
+        self.drain_queue(step);
+        let from = step.effects.len();
+        step.effects
+            .extend(due.iter().filter_map(|group| self.groups.get_mut(group)?.take_due(now)));
+        self.review_effects(from, step);
+    }
+
+    fn tick_holders(&mut self, due: &[VipName], step: &mut Step) {
+        let now = step.at.now;
+        let deadlines = due
+            .iter()
+            .filter_map(|group| Some((self.groups.get(group)?.holder_deadline()?, group)));
+        let mut due: Vec<_> = deadlines.filter(|(deadline, _)| *deadline <= now).collect();
+        due.sort();
+        for (_, group) in due {
+            let event = self.due_event(group, now);
+            step.queue.push_back(Work::Holder(group.clone(), event));
+        }
+    }
+
+    // --- Batched renewal ---
+
+    /// Sends a batched renewal unless some lease must be renewed on its own. Returns true if it was
+    /// sent.
+    fn renew_batch(&mut self, step: &mut Step) -> bool {
+        let may_batch = self.batch.rounds.may_batch();
+        let Some(membership) = self.membership.as_ref().filter(|_| may_batch) else { return false };
+        let (id, now) = (membership.id, step.at.now);
+        let mut hasher = self.batch.id.is_none().then(BatchHasher::default);
+        let mut last = 0;
+        for (group, state) in &self.groups {
+            let holder = state.holder();
+            let Some((incarnation, addresses)) = holder.batch_entry() else { continue };
+            if !holder.can_batch(id, now) {
+                return false;
+            }
+            if let Some(hasher) = &mut hasher {
+                hasher.add(group, incarnation, addresses.iter());
+            }
+            last = last.max(holder.last_round());
+        }
+        let batch = *self.batch.id.get_or_insert_with(|| hasher.unwrap_or_default().id());
+        let (round, ttl) = (last + 1, self.timing.ttl);
+        self.batch.rounds.start(round, ttl, now);
+        self.deadlines_changed = true;
+        for voter in membership.all_voters() {
+            step.post(
+                self.me,
+                &self.peers,
+                voter,
+                LeaseMessage::Renew { round, membership: id, ttl, batch },
+            );
+        }
+        self.for_each_holding(step, |holder, holder_effects| {
+            holder.on_batch_sent(round, now, holder_effects)
+        });
+        true
+    }
+
+    /// Handles a voter's response to a batch.
+    fn on_batch_response(&mut self, by: NodeId, round: Round, is_renewed: bool, step: &mut Step) {
+        let Some(membership) =
+            self.membership.as_ref().filter(|membership| membership.has_voter(by))
+        else {
+            return;
+        };
+        if !is_renewed {
+            return self.batch.rounds.record_not_renewed(round);
+        }
+        let Some(won) = self.batch.rounds.record_renewed(by, round, membership) else { return };
+        self.deadlines_changed = true;
+        let from = step.effects.len();
+        let now = step.at.now;
+        self.for_each_holding(step, |holder, holder_effects| {
+            holder.on_batch_renewed(won, now, holder_effects)
+        });
+        self.review_effects(from, step);
+    }
+
+    fn for_each_holding(
+        &mut self,
+        step: &mut Step,
+        notify: impl Fn(&mut Holder, &mut Vec<HolderEffect>),
+    ) {
+        let mut holder_effects = std::mem::take(&mut step.holder_effects);
+        for state in self.groups.values_mut().filter(|state| state.holds()) {
+            notify(state.holder_mut(), &mut holder_effects);
+            for effect in holder_effects.drain(..) {
+                state
+                    .translate(effect)
+                    .into_iter()
+                    .for_each(|action| step.apply(self.me, &self.peers, action));
+            }
+        }
+        step.holder_effects = holder_effects;
+    }
+
+    /// A group's current batch entry.
+    fn batch_entry(state: &GroupState) -> BatchEntry {
+        state
+            .holder()
+            .batch_entry()
+            .map(|(incarnation, addresses)| (incarnation, Arc::clone(addresses)))
+    }
+
+    /// Invalidates the batch id if a group's entry differs from `before`.
+    fn invalidate_batch_if_changed(&mut self, group: &VipName, before: &BatchEntry) {
+        let now = self.groups.get(group).and_then(Self::batch_entry);
+        let is_same = match (before, &now) {
+            (None, None) => true,
+            (Some((incarnation, addresses)), Some((now, present))) => {
+                incarnation == now && Arc::ptr_eq(addresses, present)
+            }
+            (None, Some(_)) | (Some(_), None) => false,
+        };
+        if !is_same {
+            self.batch.id = None;
+        }
+    }
+
+    /// The event for a holder that is due: a tick, or a pause because the local voter has promised
+    /// the group to another node.
+    fn due_event(&mut self, group: &VipName, now: BootInstant) -> HolderEvent {
+        match self.promised_elsewhere(group, now) {
+            Some(until) if now < self.batch.last_keepalive + MAX_PAUSE => {
+                HolderEvent::PromisedUntil(until)
+            }
+            Some(_) => {
+                self.batch.last_keepalive = now;
+                HolderEvent::Tick
+            }
+            None => HolderEvent::Tick,
+        }
+    }
+
+    /// Wakes a paused holder after the local voter's promise was released early.
+    fn on_promise_released(&self, group: &VipName, now: BootInstant) -> Option<HolderEvent> {
+        let waits =
+            self.groups.contains_key(group) && self.promised_elsewhere(group, now).is_none();
+        // Wait briefly: a `HandOver` may follow and set the order.
+        waits.then(|| HolderEvent::PromisedUntil(now + self.timing.step * 2))
+    }
+
+    fn promised_elsewhere(&self, group: &VipName, now: BootInstant) -> Option<BootInstant> {
+        let votes =
+            self.membership.as_ref().is_some_and(|membership| membership.has_voter(self.me));
+        let (by, until) = self
+            .voter
+            .promise(group)
+            .filter(|(by, until)| votes && *by != self.me && *until > now)?;
+        self.groups.get(group).filter(|state| state.holder().may_pause(by, now)).map(|_| until)
+    }
+
+    // --- Creating and retiring groups ---
+
+    fn set_groups(&mut self, specs: Vec<GroupSpec>, step: &mut Step) {
+        self.groups_changed = true;
+        self.transfer_until = Some(step.at.now + transition_time(self.timing.ttl));
+        // Grant no lease for a VRRP group, even to a node with an outdated configuration.
+        let by_lease = |spec: &GroupSpec| {
+            if spec.group.vrrp.is_some() { Vec::new() } else { spec.candidates.clone() }
+        };
+        let candidates =
+            specs.iter().map(|spec| (spec.group.name.clone(), by_lease(spec))).collect();
+        step.queue.push_back(Work::Voter(VoterEvent::Candidates(candidates)));
+        self.specs = specs.into_iter().map(|spec| (spec.group.name.clone(), spec)).collect();
+        for (name, state) in &mut self.groups {
+            // A group is retired and recreated if it switches between lease and VRRP, gains its
+            // first address, loses its last, or changes its MAC.
+            if let Some(spec) = self.specs.get(name).filter(|spec| state.is_compatible(spec)) {
+                state.set_spec(spec.clone());
+                step.queue.push_back(Work::Holder(
+                    name.clone(),
+                    HolderEvent::Addresses(state.requested_addresses()),
+                ));
+                step.queue.push_back(Work::Holder(
+                    name.clone(),
+                    HolderEvent::Candidates(spec.candidates.clone()),
+                ));
+            } else {
+                state.mark_leaving();
+            }
+        }
+    }
+
+    /// Creates a state for every eligible group. Unwanted states are retired and then dropped; a
+    /// group that returns meanwhile gets a new state.
+    fn reconcile_groups(&mut self, step: &mut Step) {
+        self.groups.retain(|_, state| !state.is_retired());
+        let missing: Vec<GroupSpec> =
+            self.specs.values().filter(|spec| self.lacks(&spec.group.name)).cloned().collect();
+        for spec in missing {
+            self.add_group(spec, step);
+        }
+        self.drain_queue(step);
+        self.settle_transfers(step);
+        for (name, state) in &self.groups {
+            if (!self.wants(name) || state.is_leaving())
+                && state.state() != HolderState::Removing
+                && !state.is_transferring()
+            {
+                step.queue.push_back(Work::Holder(name.clone(), HolderEvent::Retire));
+            }
+        }
+    }
+
+    fn wants(&self, group: &VipName) -> bool {
+        !self.retiring
+            && self.specs.get(group).is_some_and(|spec| spec.candidates.contains(&self.me))
+    }
+
+    fn lacks(&self, group: &VipName) -> bool {
+        self.wants(group) && !self.groups.contains_key(group)
+    }
+
+    fn add_group(&mut self, spec: GroupSpec, step: &mut Step) {
+        let name = spec.group.name.clone();
+        let first_round = u64::try_from(step.at.unix.as_micros()).unwrap_or(u64::MAX);
+        let mut holder = Holder::with_toggles(
+            self.me,
+            name.clone(),
+            self.timing,
+            first_round,
+            self.next_incarnation,
+            self.toggles,
+        );
+        if spec.group.addresses.is_empty() {
+            holder.set_name_only();
+        }
+        self.next_incarnation = self.next_incarnation.wrapping_add(1);
+        let mut send = |event| step.queue.push_back(Work::Holder(name.clone(), event));
+        if let Some(membership) = &self.membership {
+            send(HolderEvent::Membership(membership.clone()));
+        }
+        send(HolderEvent::Candidates(spec.candidates.clone()));
+        send(HolderEvent::Addresses(spec.group.addresses.clone()));
+        send(HolderEvent::Fitness(self.fitness_for(&name)));
+        send(self.readiness(&name));
+        self.groups
+            .insert(name, GroupState::new(spec, holder, Fallback::new(self.me, self.timing)));
+        self.update_blockers();
+    }
+
+    // --- Readiness and fitness ---
+
+    /// A group whose interface goes down is released immediately.
+    fn set_blocked_links(&mut self, blocked: HoldBlockers, step: &mut Step) {
+        let before = std::mem::replace(&mut self.blocked_links, blocked);
+        self.update_blockers();
+        let changed = self
+            .groups
+            .keys()
+            .filter(|group| before.contains_key(*group) != self.blocked_links.contains_key(*group));
+        step.queue.extend(changed.map(|group| Work::Holder(group.clone(), self.readiness(group))));
+    }
+
+    /// A node with a wrong clock holds no lease. With a fast clock it also grants none.
+    fn set_clock(&mut self, clock: OwnClock, step: &mut Step) {
+        self.clock = clock;
+        self.voter.set_clock_is_fast(!clock.may_grant());
+        self.update_blockers();
+        self.broadcast_readiness(step);
+    }
+
+    fn broadcast_readiness(&self, step: &mut Step) {
+        step.queue.extend(
+            self.groups.keys().map(|group| Work::Holder(group.clone(), self.readiness(group))),
+        );
+    }
+
+    fn update_blockers(&mut self) {
+        for (group, state) in &mut self.groups {
+            let link = self.blocked_links.contains_key(group).then_some(LINK_LOST);
+            state.set_blocker(link.or((!self.clock.may_hold()).then_some(WRONG_CLOCK)));
+        }
+    }
+
+    /// A VRRP group never requests a lease.
+    fn readiness(&self, group: &VipName) -> HolderEvent {
+        let uses_vrrp = self.groups.get(group).is_some_and(GroupState::uses_vrrp);
+        HolderEvent::Ready(!uses_vrrp && self.is_ready(group))
+    }
+
+    /// This node is ready for a group if the kernel has the configuration, the interface is usable,
+    /// the clock is good, and no installation has timed out.
+    fn is_ready(&self, group: &VipName) -> bool {
+        let is_given_up = self.groups.get(group).is_some_and(GroupState::is_given_up);
+        self.ready
+            && !self.blocked_links.contains_key(group)
+            && self.clock.may_hold()
+            && !is_given_up
+    }
+
+    /// Releases groups that the kernel has not installed within one lease.
+    fn give_up_slow(&mut self, due: &[VipName], step: &mut Step) {
+        for group in due {
+            if self.groups.get_mut(group).is_some_and(|state| state.give_up_if_slow(step.at.now)) {
+                step.queue.push_back(Work::Holder(group.clone(), self.readiness(group)));
+            }
+        }
+    }
+
+    fn fitness_for(&self, group: &VipName) -> Fitness {
+        let reported = self.fitness.get(group).copied().unwrap_or(Fitness::FULL);
+        if self.worker_alive { reported } else { reported.min(Fitness::LAST_RESORT) }
+    }
+
+    fn broadcast_fitness(&self, step: &mut Step) {
+        let fitness = |group: &VipName| HolderEvent::Fitness(self.fitness_for(group));
+        step.queue
+            .extend(self.groups.keys().map(|group| Work::Holder(group.clone(), fitness(group))));
+    }
+
+    // --- Kernel completions ---
+
+    fn on_installed(
+        &mut self,
+        group: VipName,
+        valid_until: BootInstant,
+        left: BTreeSet<Placement>,
+        step: &mut Step,
+    ) {
+        let Some(state) = self.groups.get_mut(&group) else { return };
+        let before = state.placed().clone();
+        state.installed(step.at.now, step.at.unix, valid_until, left);
+        let gone = &before - state.placed();
+        step.queue.push_back(Work::Holder(group.clone(), HolderEvent::Installed));
+        self.on_addresses_removed(&group, &gone, step);
+        self.update_removal_reserve();
+    }
+
+    fn on_install_failed(&mut self, group: VipName, why: String, step: &mut Step) {
+        if self.groups.get_mut(&group).is_some_and(|state| state.install_failed(why)) {
+            step.queue.push_back(Work::Holder(group.clone(), HolderEvent::InstallFailed));
+            step.queue.push_back(Work::Fallback(group.clone(), FallbackEvent::InstallFailed));
+            step.queue.push_back(Work::Vrrp(group, VrrpEvent::InstallFailed));
+        }
+    }
+
+    fn on_removed(&mut self, group: VipName, step: &mut Step) {
+        self.groups_changed = true;
+        self.removals.end(step.at.now);
+        let Some(state) = self.groups.get_mut(&group) else { return };
+        let gone = state.placed().clone();
+        state.removed();
+        step.queue.push_back(Work::Vrrp(group.clone(), VrrpEvent::Removed));
+        step.queue.push_back(Work::Holder(group.clone(), HolderEvent::Removed));
+        step.queue.push_back(Work::Holder(group.clone(), self.readiness(&group)));
+        step.queue.push_back(Work::Fallback(group.clone(), FallbackEvent::Removed));
+        self.on_addresses_removed(&group, &gone, step);
+        self.update_removal_reserve();
+    }
+
+    /// The fence is closed, so the group counts as released. Its addresses are removed later.
+    fn on_fence_closed(&mut self, group: VipName, step: &mut Step) {
+        if self.groups.get_mut(&group).is_some_and(|state| state.closed(step.at.now)) {
+            self.groups_changed = true;
+            step.queue.push_back(Work::Holder(group, HolderEvent::Removed));
+        }
+    }
+
+    fn on_removal_failed(&mut self, group: &VipName, now: BootInstant) {
+        self.removals.end(now);
+        if let Some(state) = self.groups.get_mut(group) {
+            state.removal_failed(now);
+        }
+    }
+
+    /// Starts timing if the effect is a removal.
+    fn note_removal(&mut self, effect: &Effect, now: BootInstant) {
+        if let Effect::Remove { places, .. } = effect {
+            self.removals.begin(places.len(), now);
+        }
+    }
+
+    /// Updates all holders after the address count or the estimate changed.
+    fn update_removal_reserve(&mut self) {
+        let addresses = self.groups.values().map(|state| state.placed().len()).sum();
+        let learned = if self.toggles.learned_reserve {
+            self.removals.reserve(addresses, self.timing.removal, self.timing.ttl)
+        } else {
+            self.timing.removal
+        };
+        self.groups.values_mut().for_each(|state| state.holder_mut().set_removal_reserve(learned));
+    }
+
+    // --- Address transfer between groups ---
+
+    /// Passes addresses to targets that now hold them, and keeps those that a target may still win.
+    fn settle_transfers(&mut self, step: &mut Step) {
+        let Some(until) = self.transfer_until else { return };
+        let in_time = step.at.now < until;
+        let (mut targets, mut succeeded) = (BTreeSet::new(), BTreeSet::new());
+        for source in self.groups.keys().cloned().collect::<Vec<_>>() {
+            let (mut ceded, mut kept) = (BTreeSet::new(), BTreeSet::new());
+            // A pending installation could add the address again.
+            let is_settled = self.groups.get(&source).is_some_and(|state| !state.is_pending());
+            for (place, target) in self.pending_transfers(&source) {
+                let Some(state) = self.groups.get(&target) else { continue };
+                if is_settled
+                    && state.settled_places().is_some_and(|places| places.contains(&place))
+                {
+                    ceded.insert(place);
+                    succeeded.insert(target);
+                } else if in_time && may_win(state) {
+                    kept.insert(place.1);
+                    targets.insert(target);
+                }
+            }
+            let Some(state) = self.groups.get_mut(&source) else { continue };
+            if state.cede(&ceded) {
+                step.queue.push_back(Work::Holder(
+                    source.clone(),
+                    HolderEvent::Addresses(state.requested_addresses()),
+                ));
+            }
+            state.keep_for_transfer(kept);
+        }
+        // The source group may have been the last to set their lifetimes.
+        self.groups
+            .iter_mut()
+            .filter(|(group, _)| succeeded.contains(*group))
+            .for_each(|(_, state)| state.refresh_soon());
+        for group in self.groups.keys() {
+            step.queue.push_back(Work::Holder(
+                group.clone(),
+                HolderEvent::AwaitsTransfer(targets.contains(group)),
+            ));
+        }
+        if targets.is_empty() {
+            self.transfer_until = None;
+        }
+    }
+
+    /// The installed addresses of `source` that now belong to another group on this node, with that
+    /// group.
+    fn pending_transfers(&self, source: &VipName) -> BTreeMap<Placement, VipName> {
+        let Some(state) = self.groups.get(source) else { return BTreeMap::new() };
+        // A leaving group is recreated under the same name as a different kind of group.
+        let is_own = |place: &Placement| {
+            self.wants(source) && !state.is_leaving() && state.is_configured(place)
+        };
+        let target = |place: &Placement| {
+            let has = |(name, state): &(&VipName, &GroupState)| {
+                *name != source && self.wants(name) && state.is_configured(place)
+            };
+            self.groups.iter().find(has).map(|(name, _)| name.clone())
+        };
+        let leaving = state.placed().iter().filter(|place| !is_own(place));
+        leaving.filter_map(|place| Some((place.clone(), target(place)?))).collect()
+    }
+
+    /// Post-processes the effects from index `from` on: protects other groups' addresses from
+    /// removal, and times removals.
+    fn review_effects(&mut self, from: usize, step: &mut Step) {
+        for effect in step.effects.iter_mut().skip(from) {
+            self.protect_other_groups(effect);
+            self.note_removal(effect, step.at.now);
+        }
+    }
+
+    /// Drops addresses that another group keeps from a removal. That group is responsible for them
+    /// from now on.
+    fn protect_other_groups(&mut self, effect: &mut Effect) {
+        let (group, leaving) = match effect {
+            Effect::Remove { group, places, .. } => (group, places),
+            Effect::Install { group, stale, .. } if !stale.is_empty() => (group, stale),
+            Effect::Install { .. }
+            | Effect::Send { .. }
+            | Effect::Extend { .. }
+            | Effect::Close { .. }
+            | Effect::Announce { .. }
+            | Effect::Probe { .. }
+            | Effect::Advertise { .. } => return,
+        };
+        for (_, other) in self.groups.iter_mut().filter(|(name, _)| *name != group) {
+            let before = leaving.len();
+            leaving.retain(|place| !other.keeps(place));
+            if leaving.len() < before {
+                other.refresh_soon();
+            }
+        }
+    }
+
+    /// Tells the voters about removed addresses, and notes the groups that now own them.
+    fn on_addresses_removed(
+        &mut self,
+        group: &VipName,
+        gone: &BTreeSet<Placement>,
+        step: &mut Step,
+    ) {
+        let Some(state) = self.groups.get(group) else { return };
+        if gone.is_empty() {
+            return;
+        }
+        step.queue.push_back(Work::Holder(
+            group.clone(),
+            HolderEvent::Addresses(state.requested_addresses()),
+        ));
+        let gone: BTreeSet<IpAddr> = gone.iter().map(|(_, address)| *address).collect();
+        let others = self
+            .specs
+            .iter()
+            .filter(|(name, spec)| *name != group && !spec.group.addresses.is_disjoint(&gone));
+        self.freed_groups.extend(others.map(|(name, _)| name.clone()));
+    }
+
+    /// Tells the other candidates of those groups that the addresses are free.
+    fn notify_freed_groups(&mut self, step: &mut Step) {
+        for group in std::mem::take(&mut self.freed_groups) {
+            let Some(spec) = self.specs.get(&group) else { continue };
+            for to in spec.candidates.iter().filter(|node| **node != self.me) {
+                step.post(
+                    self.me,
+                    &self.peers,
+                    *to,
+                    LeaseMessage::HandOver { group: group.clone(), first: None },
+                );
+            }
+        }
+    }
+
+    // --- Fallback mode ---
+
+    /// The addresses to watch now. Empty while a majority responds.
+    pub fn arp_interest(&self) -> ArpInterest {
+        let mut interest = ArpInterest::new();
+        if !self.in_fallback {
+            return interest;
+        }
+        for (group, state) in &self.groups {
+            for (interface, vip) in state.watched_by_fallback() {
+                interest.entry(interface.to_owned()).or_default().insert(vip, group.clone());
+            }
+        }
+        interest
+    }
+
+    /// The groups in fallback mode, with this node's role.
+    pub fn fallbacks(&self) -> BTreeMap<VipName, FallbackRole> {
+        self.groups
+            .iter()
+            .filter_map(|(group, state)| Some((group.clone(), state.fallback_role()?)))
+            .collect()
+    }
+
+    /// Ticks the fallbacks that are due among these groups.
+    fn tick_fallbacks(&self, due: &[VipName], step: &mut Step) {
+        let now = step.at.now;
+        let is_due = |group: &&VipName| {
+            self.groups.get(*group).is_some_and(|state| is_due(state.fallback_deadline(), now))
+        };
+        step.queue.extend(
+            due.iter()
+                .filter(is_due)
+                .map(|group| Work::Fallback(group.clone(), FallbackEvent::Tick)),
+        );
+    }
+
+    fn step_fallback(&mut self, group: &VipName, event: FallbackEvent, step: &mut Step) {
+        let Some(state) = self.groups.get_mut(group) else { return };
+        let from = step.effects.len();
+        self.deadlines_changed = true;
+        for action in state.step_fallback(event, step.at.now) {
+            step.apply(self.me, &self.peers, action);
+        }
+        self.groups_changed |= state.is_retired();
+        self.review_effects(from, step);
+    }
+
+    // --- VRRP ---
+
+    /// The interfaces to listen on now.
+    pub fn vrrp_interest(&self) -> VrrpInterest {
+        let listening = self.groups.values().filter_map(GroupState::listens_on);
+        listening.map(|(interface, is_ipv4)| (interface.to_owned(), is_ipv4)).collect()
+    }
+
+    pub fn vrrp_sources(&self) -> &VrrpSources {
+        &self.vrrp_sources
+    }
+
+    pub fn vrrp_listeners(&self) -> &VrrpInterest {
+        &self.vrrp_listeners
+    }
+
+    /// A problem for each group whose advertisements cannot be sent.
+    pub fn vrrp_send_problems(&self) -> impl Iterator<Item = GuardProblem> {
+        self.groups.values().filter_map(GroupState::vrrp_send_problem)
+    }
+
+    /// A problem for each mismatched router that shares a group's VRID.
+    pub fn vrrp_mismatches(&self) -> impl Iterator<Item = GuardProblem> {
+        self.groups.values().flat_map(GroupState::vrrp_mismatches)
+    }
+
+    /// Blockers for VRRP groups without a source address.
+    fn sourceless_routers(&self) -> impl Iterator<Item = (VipName, String)> {
+        let sourceless = self
+            .groups
+            .iter()
+            .filter(|(group, state)| state.uses_vrrp() && !self.vrrp_sources.contains_key(*group));
+        sourceless.map(|(group, _)| {
+            (group.clone(), "its interface has no source address for VRRP".to_owned())
+        })
+    }
+
+    /// Blockers for VRRP groups with a failing track.
+    fn faulty_routers(&self) -> impl Iterator<Item = (VipName, String)> {
+        let faulty = self
+            .groups
+            .iter()
+            .filter(|(group, state)| state.uses_vrrp() && self.fitness_for(group) == Fitness::NONE);
+        faulty.map(|(group, _)| {
+            (group.clone(), "a failing track puts it in VRRP FAULT state".to_owned())
+        })
+    }
+
+    fn set_vrrp_sources(&mut self, sources: VrrpSources, step: &mut Step) {
+        self.vrrp_sources = sources;
+        self.tick_all_routers(step);
+    }
+
+    fn set_vrrp_listeners(&mut self, listeners: VrrpInterest, step: &mut Step) {
+        self.vrrp_listeners = listeners;
+        self.tick_all_routers(step);
+    }
+
+    fn tick_all_routers(&self, step: &mut Step) {
+        let by_vrrp = self.groups.iter().filter(|(_, state)| state.uses_vrrp());
+        step.queue.extend(by_vrrp.map(|(group, _)| Work::Vrrp(group.clone(), VrrpEvent::Tick)));
+    }
+
+    /// The work for a switchover. With VRRP, priorities choose the successor.
+    fn switchover(&self, group: VipName, to: NodeId) -> Work {
+        if self.groups.get(&group).is_some_and(GroupState::uses_vrrp) {
+            Work::Vrrp(group, VrrpEvent::GiveWay)
+        } else {
+            Work::Holder(group, HolderEvent::SwitchOver(to))
+        }
+    }
+
+    /// Returns true if an advertisement is for one of this node's virtual routers.
+    pub fn wants_advert(&self, advert: &ReceivedAdvertisement) -> bool {
+        self.groups.values().any(|state| state.concerns(advert))
+    }
+
+    /// Returns true if any configured group uses this VRID on the interface.
+    pub fn has_vrid(&self, interface: &str, vrid: u8) -> bool {
+        let mut groups = self
+            .specs
+            .values()
+            .map(|spec| &spec.group)
+            .filter(|group| group.interface == interface);
+        groups.any(|group| group.vrrp.as_ref().is_some_and(|instance| instance.vrid == vrid))
+    }
+
+    fn receive_advert(&self, advert: &ReceivedAdvertisement, step: &mut Step) {
+        let concerned = self.groups.iter().filter(|(_, state)| state.concerns(advert));
+        step.queue.extend(
+            concerned
+                .map(|(group, _)| Work::Vrrp(group.clone(), VrrpEvent::Received(advert.clone()))),
+        );
+    }
+
+    /// Ticks the routers that are due among these groups.
+    fn tick_routers(&self, due: &[VipName], step: &mut Step) {
+        let now = step.at.now;
+        let is_due = |group: &&VipName| {
+            self.groups.get(*group).is_some_and(|state| is_due(state.vrrp_deadline(), now))
+        };
+        step.queue.extend(
+            due.iter().filter(is_due).map(|group| Work::Vrrp(group.clone(), VrrpEvent::Tick)),
+        );
+    }
+
+    fn step_router(&mut self, group: &VipName, event: VrrpEvent, step: &mut Step) {
+        if !self.groups.get(group).is_some_and(GroupState::uses_vrrp) {
+            return;
+        }
+        let participation = Participation {
+            eligible: self.vrrp_fitness(group),
+            source: self.vrrp_sources.get(group).copied(),
+            can_receive: self.can_receive_vrrp(group),
+        };
+        let Some(state) = self.groups.get_mut(group) else { return };
+        let from = step.effects.len();
+        self.deadlines_changed = true;
+        for action in state.step_vrrp(event, participation, step.at.now, step.at.unix) {
+            step.apply(self.me, &self.peers, action);
+        }
+        self.groups_changed |= state.is_retired();
+        self.review_effects(from, step);
+        self.propagate_to_sync_group(group, step);
+    }
+
+    /// Returns true if the group's advertisements can be received.
+    fn can_receive_vrrp(&self, group: &VipName) -> bool {
+        let link = self.groups.get(group).and_then(GroupState::vrrp_link);
+        link.is_some_and(|(interface, is_ipv4)| {
+            self.vrrp_listeners.contains(&(interface.to_owned(), is_ipv4))
+        })
+    }
+
+    /// This node's fitness for a VRRP group, or `None` if it is not eligible.
+    fn vrrp_fitness(&self, group: &VipName) -> Option<Fitness> {
+        let stays = self.groups.get(group).is_some_and(|state| !state.is_leaving());
+        let eligible = stays && self.wants(group) && self.is_ready(group);
+        Some(self.sync_group_fitness(group)).filter(|fitness| eligible && *fitness > Fitness::NONE)
+    }
+
+    // --- VRRP sync groups ---
+
+    /// All members of the group's sync group, including itself. Empty if it has none.
+    fn sync_members(&self, group: &VipName) -> impl Iterator<Item = &VipName> {
+        // Skip the scan in the common case: this is called for each of up to a thousand groups.
+        let sync = self.specs.get(group).and_then(sync_of);
+        let members_of =
+            move |sync| self.specs.iter().filter(move |(_, spec)| sync_of(spec) == Some(sync));
+        sync.into_iter().flat_map(members_of).map(|(name, _)| name)
+    }
+
+    /// Propagates a router's state to its sync group. Call after each router step.
+    fn propagate_to_sync_group(&mut self, group: &VipName, step: &mut Step) {
+        let members: Vec<VipName> = self.sync_members(group).cloned().collect();
+        if members.is_empty() {
+            return;
+        }
+        let all_ready = all_ready_at(
+            members.iter().map(|group| self.groups.get(group).and_then(GroupState::router)),
+        );
+        for group in members {
+            if self
+                .groups
+                .get_mut(&group)
+                .is_some_and(|state| state.set_sync_ready_at(all_ready, step.at.now))
+            {
+                step.queue.push_back(Work::Vrrp(group, VrrpEvent::StepBack));
+            }
+        }
+    }
+
+    /// The lowest fitness in the sync group. With different priorities, one member could move to
+    /// another router without the rest.
+    fn sync_group_fitness(&self, group: &VipName) -> Fitness {
+        let least = self.sync_members(group).map(|group| self.fitness_for(group)).min();
+        least.unwrap_or_else(|| self.fitness_for(group))
+    }
+
+    /// Adds a blocker for every group whose sync group has a blocked member.
+    fn with_sync_blockers(&self, own: HoldBlockers) -> HoldBlockers {
+        let is_blocked =
+            |group: &&VipName| own.contains_key(*group) || !self.groups.contains_key(*group);
+        let why = |group: &VipName| {
+            let other = self.sync_members(group).find(is_blocked)?;
+            Some((
+                group.clone(),
+                format!("VIP group {other} in the same sync group cannot be held here"),
+            ))
+        };
+        let follow: HoldBlockers = self.groups.keys().filter_map(why).collect();
+        // A group's own blocker wins, since it is closer to the cause.
+        follow.into_iter().chain(own).collect()
+    }
+
+    // --- Reported state ---
+
+    /// The state of every group, as reported to the worker.
+    pub fn ownership(&self) -> Ownership {
+        let holding = |group| self.groups.get(group).map_or(Holding::NotHeld, GroupState::holding);
+        self.specs.keys().map(|group| (group.clone(), holding(group))).collect()
+    }
+
+    /// Reasons why this node cannot hold groups: kernel errors, its clock, VRRP faults and
+    /// interfaces.
+    pub fn blockers(&self) -> HoldBlockers {
+        let refused = self
+            .groups
+            .iter()
+            .filter_map(|(group, state)| Some((group.clone(), state.install_error()?.to_owned())));
+        let clock = self.clock.problem().into_iter();
+        let clock =
+            clock.flat_map(|why| self.groups.keys().map(move |group| (group.clone(), why.clone())));
+        let vrrp = self.faulty_routers().chain(self.sourceless_routers());
+        self.with_sync_blockers(
+            refused.chain(clock).chain(vrrp).chain(self.blocked_links.clone()).collect(),
+        )
+    }
+
+    /// The last value of `LeaseEvent::Links`.
+    pub fn blocked_links(&self) -> &HoldBlockers {
+        &self.blocked_links
+    }
+
+    /// The addresses that the leases have on interfaces.
+    pub fn claims(&self) -> Claims {
+        let held = |(group, state): (&VipName, &GroupState)| {
+            Some((group.clone(), state.held_places()?.clone()))
+        };
+        Claims {
+            ours: self.groups.values().flat_map(GroupState::claims).collect(),
+            held: self.groups.iter().filter_map(held).collect(),
+        }
+    }
+
+    /// Every address that this node has installed or may install.
+    pub fn places(&self) -> BTreeSet<Placement> {
+        self.groups.values().flat_map(GroupState::places).collect()
+    }
+
+    /// Returns true once everything is released after `LeaseEvent::RetireAll`.
+    pub fn all_retired(&self) -> bool {
+        self.groups.values().all(GroupState::is_retired)
+    }
+
+    // --- Simulation ---
+
+    /// Changes the ttl of future requests.
+    #[cfg(feature = "testing")]
+    pub fn set_timing(&mut self, timing: LeaseTiming) {
+        self.timing = timing;
+        self.groups.values_mut().for_each(|state| state.holder_mut().set_timing(timing));
+        self.update_removal_reserve();
+        // An immediate tick recomputes the deadlines.
+        self.deadline = Some(BootInstant::default());
+        self.deadlines_changed = true;
+    }
+
+    /// Expiry of the lease under which this node has `place` for `group`, if any.
+    #[cfg(feature = "testing")]
+    pub fn lease_on(&self, group: &VipName, place: &Placement) -> Option<BootInstant> {
+        let state = self.groups.get(group).filter(|state| {
+            state.placed().contains(place) && state.holder().leased().contains(&place.1)
+        })?;
+        match state.state() {
+            HolderState::Holding { until, .. } => Some(until),
+            HolderState::Idle
+            | HolderState::Requesting
+            | HolderState::Removing
+            | HolderState::Retired => None,
+        }
+    }
+
+    #[cfg(feature = "testing")]
+    pub fn states(&self) -> impl Iterator<Item = (&VipName, &GroupState)> {
+        self.groups.iter()
+    }
 }
 
-impl Step {
-    fn apply(&mut self, me: NodeId, addresses: &PeerAddresses, action: GroupEffect) {
-        match action {
-            GroupEffect::Send(to, message) => self.post(me, addresses, to, message),
-            GroupEffect::Effect(effect) => self.effects.push_back(effect),
-        }
-    }
+/// The earlier of two optional deadlines.
+fn earlier(one: Option<BootInstant>, other: Option<BootInstant>) -> Option<BootInstant> {
+    one.into_iter().chain(other).min()
+}
 
-    /// Delivers a message locally, or emits a datagram if the peer's address is known.
-    fn post(&mut self, me: NodeId, addresses: &PeerAddresses, to: NodeId, message: LeaseMessage) {
-        if to == me {
-            self.queue.push_back(route(me, message));
-        } else if let Some(to) = addresses.destination(to, &message) {
-            self.effects.push_back(Effect::Send { to, message });
-        }
+fn is_due(deadline: Option<BootInstant>, now: BootInstant) -> bool {
+    deadline.is_some_and(|deadline| deadline <= now)
+}
+
+/// Returns true if this node may still win a newly configured group. Another holder would not
+/// release it for this node.
+fn may_win(state: &GroupState) -> bool {
+    match state.state() {
+        HolderState::Requesting => !state.is_held_elsewhere(),
+        HolderState::Holding { .. } | HolderState::Removing => true,
+        HolderState::Idle | HolderState::Retired => false,
     }
+}
+
+fn sync_of(spec: &GroupSpec) -> Option<&SyncName> {
+    spec.group.vrrp.as_ref()?.sync.as_ref()
 }
 
 #[cfg(test)]

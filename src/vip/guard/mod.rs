@@ -1,24 +1,28 @@
 //! The guard process: holds VIPs, votes on leases, announces addresses and supervises the worker.
+//! See docs/internals/guard.md.
 //!
-//! Decisions are pure: `Leases` and `GroupState` for leases, `Supervisor` for the worker,
-//! `InterfaceMonitor` for interfaces, and `ClockRates` for clocks. `EventLoop` drives them.
-//! `Executor` applies their effects, on helper threads where the kernel may block. See
-//! docs/internals/guard.md.
+//! - `event_loop` drives everything. `executor` applies its effects through `io`, on helper threads
+//!   where the kernel may block.
+//! - `leases` runs the voter and a `group_state` per VIP group, and returns `effect`s.
+//! - `supervisor` restarts the worker, [`protocol`] defines the messages between the two, and
+//!   `report` notifies systemd.
+//! - `interface_monitor` checks `links` and finds `unexpected_addresses`.
+//! - `clock_rates` compares the local clock with the voters'.
+//! - `arp`, `nd` and `announcements` build and pace the frames that announce a VIP.
 
 mod announcements;
 mod arp;
-pub mod clock_rates;
+mod clock_rates;
 mod clock_report;
-pub mod effect;
+mod effect;
 mod error;
 mod event_loop;
 mod executor;
 mod group_state;
-mod identity;
 mod interface_monitor;
-pub mod io;
-pub mod kernel_queue;
-pub mod leases;
+mod io;
+mod kernel_queue;
+mod leases;
 mod links;
 mod nd;
 mod options;
@@ -26,37 +30,49 @@ mod other_routers;
 mod placement;
 mod problem;
 pub mod protocol;
-pub mod report;
+mod report;
 mod supervisor;
 mod switchover;
 mod unexpected_addresses;
-mod wakeup;
 
-pub use error::GuardError;
-use event_loop::EventLoop;
-use executor::Executor;
-pub use io::arp_probe;
-pub use io::{
-    channel::{ChannelError, GUARD_FD, GuardChannel, GuardGone, GuardHandle},
-    environment::{OtherBuild, guard_version, is_withdrawn},
-    lock::{DataDirLock, LockError, lock_holder},
-    runner::RunnerCommand,
-    sweep::{SweepError, sweep_leftovers},
-    worker::WorkerCommand,
+pub use self::{
+    error::GuardError,
+    io::{
+        arp_probe,
+        channel::{ChannelError, GUARD_FD, GuardChannel, GuardGone, GuardHandle},
+        environment::{OtherBuild, guard_version, is_withdrawn},
+        lock::{DataDirLock, LockError, lock_holder},
+        notify::ServiceManager,
+        runner::{self, RunnerCommand},
+        sweep::{SweepError, sweep_leftovers},
+        worker::WorkerCommand,
+    },
+    options::GuardOptions,
+    problem::GuardProblem,
+    report::SdNotify,
 };
-use io::{
-    privilege, runner,
-    socket::LeaseSocket,
-    vip_file::{self, VipFile},
+
+#[cfg(feature = "testing")]
+pub use self::{
+    clock_rates::ClockStamp,
+    effect::Effect,
+    group_state::LINGER_TIME,
+    kernel_queue::KernelQueue,
+    leases::{LeaseEvent, Leases, Moment},
+    placement::Placement,
+};
+
+use self::{
+    event_loop::EventLoop,
+    executor::Executor,
+    io::{
+        privilege,
+        socket::LeaseSocket,
+        vip_file::{self, VipFile},
+    },
 };
 use lvs_base::io::privilege::{AGENT, drop_privileges};
 use lvs_dataplane::kernel::io::load_modules;
-pub use options::GuardOptions;
-pub use problem::GuardProblem;
-
-#[cfg(feature = "testing")]
-pub use self::{group_state::LINGER_TIME, placement::Placement};
-
 use std::sync::Arc;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 

@@ -11,15 +11,18 @@ pub enum GuardProblem {
     #[error("interface {interface} {state}")]
     InterfaceDown { group: VipName, interface: String, state: String },
     #[error(
-        "removed {address} of VIP group {group} from {interface}: another program added it, but this node is not the active director"
+        "removed {address} of VIP group {group} from {interface}: another program added it, but \
+         this node is not the active director"
     )]
     StrayRemoved { group: VipName, address: IpAddr, interface: String },
     #[error(
-        "another program keeps adding {address} of VIP group {group} to {interface}, but this node is not the active director (removed {attempts} times, now backing off)"
+        "another program keeps adding {address} of VIP group {group} to {interface}, but this \
+         node is not the active director (removed {attempts} times, now backing off)"
     )]
     StrayReturns { group: VipName, address: IpAddr, interface: String, attempts: u32 },
     #[error(
-        "cannot remove {address} of VIP group {group}, which another program added to {interface} although this node is not the active director: {error}"
+        "cannot remove {address} of VIP group {group}, which another program added to \
+         {interface} although this node is not the active director: {error}"
     )]
     StrayStuck { group: VipName, address: IpAddr, interface: String, error: String },
     #[error("this node's clock {deviation}, so it leaves VIPs to other directors")]
@@ -27,7 +30,8 @@ pub enum GuardProblem {
     #[error("clock of node {node} {deviation}")]
     PeerClock { node: NodeId, deviation: String },
     #[error(
-        "cannot send VRRP advertisements for VIP group {group} on {interface} ({error}), so other routers consider this node down"
+        "cannot send VRRP advertisements for VIP group {group} on {interface} ({error}), so \
+         other routers consider this node down"
     )]
     VrrpUnsent { group: VipName, interface: String, error: String },
     #[error(
@@ -44,7 +48,8 @@ pub enum GuardProblem {
     #[error("{interface} also has VRRP id {vrid}, used by {router}")]
     VrrpOtherId { interface: String, vrid: u8, router: IpAddr },
     #[error(
-        "the fence is renewed by nftables transactions, so nft and iptables cannot list a large ruleset: {error}"
+        "the fence is renewed by nftables transactions, so nft and iptables cannot list a large \
+         ruleset: {error}"
     )]
     FenceFallback { error: String },
 }
@@ -95,7 +100,8 @@ impl Problem for GuardProblem {
             }
             Self::StrayRemoved { interface, .. } => {
                 format!(
-                    "check for keepalived, or for the address in the network configuration of {interface}"
+                    "check for keepalived, or for the address in the network configuration of \
+                     {interface}"
                 )
             }
             Self::StrayReturns { .. } => "stop that program, for example keepalived".to_owned(),
@@ -108,7 +114,8 @@ impl Problem for GuardProblem {
             Self::VrrpUnsent { .. } => "allow outgoing IP protocol 112 in the firewall".to_owned(),
             Self::VrrpMismatch { remedy, .. } => remedy.clone(),
             Self::VrrpOtherId { vrid, .. } => format!(
-                "do not use id {vrid} for a VIP group unless it should share the VIP with that router"
+                "do not use id {vrid} for a VIP group unless it should share the VIP with that \
+                 router"
             ),
             Self::FenceFallback { .. } => {
                 "bring lo up, and remove any tc filter that drops or delays its packets".to_owned()

@@ -86,11 +86,12 @@ impl StatusReporter {
 }
 
 fn status(guard: GuardStatus<'_>) -> String {
-    let doing = match (guard.not_started, guard.node) {
+    let summary = match (guard.not_started, guard.node) {
         (Some(why), _) => format!("not started: {}", why.replace(char::is_control, " ")),
         (None, Some((id, cluster))) if guard.withdrawn => {
             format!(
-                "{id} of cluster {cluster}, withdrawn by an operator: run systemctl restart lvs-agent to return it to service"
+                "{id} of cluster {cluster}, withdrawn by an operator: run systemctl restart \
+                 lvs-agent to return it to service"
             )
         }
         (None, None) => "not in a cluster: waiting for init or join".to_owned(),
@@ -100,10 +101,11 @@ fn status(guard: GuardStatus<'_>) -> String {
     };
     match (guard.other_build, guard.worker) {
         (true, _) => format!(
-            "{doing}; no worker, because the binary on disk is a different build than the running guard: run systemctl restart lvs-agent"
+            "{summary}; no worker, because the binary on disk is a different build than the \
+             running guard: run systemctl restart lvs-agent"
         ),
-        (false, true) => doing,
-        (false, false) => format!("{doing}; worker is down, restarting it"),
+        (false, true) => summary,
+        (false, false) => format!("{summary}; worker is down, restarting it"),
     }
 }
 
@@ -198,7 +200,9 @@ mod tests {
         let none = Ownership::new();
         let other = GuardStatus { other_build: true, ..guard(&none) };
         let mut report = StatusReporter::new(None, at(0));
-        let expected = "n3 of cluster blue, no active VIP groups; no worker, because the binary on disk is a different build than the running guard: run systemctl restart lvs-agent";
+        let expected = "n3 of cluster blue, no active VIP groups; no worker, because the binary \
+             on disk is a different build than the running guard: run systemctl restart \
+             lvs-agent";
         assert_eq!(
             report.step(other, at(0)),
             [SdNotify::Ready, SdNotify::Status(expected.to_owned())]
@@ -213,7 +217,8 @@ mod tests {
     #[test]
     fn withdrawn_status_names_the_way_back() {
         let none = Ownership::new();
-        let expected = "n3 of cluster blue, withdrawn by an operator: run systemctl restart lvs-agent to return it to service";
+        let expected = "n3 of cluster blue, withdrawn by an operator: run systemctl restart \
+             lvs-agent to return it to service";
         assert_eq!(status(GuardStatus { withdrawn: true, ..guard(&none) }), expected);
     }
 
@@ -224,7 +229,8 @@ mod tests {
             (0..20).map(|n| (format!("vip{n:02}").parse().unwrap(), held)).collect();
         assert_eq!(
             holding(&ownership),
-            "active for 20 of 20 VIP groups: vip00, vip01, vip02, vip03, vip04, vip05, vip06, vip07, …"
+            "active for 20 of 20 VIP groups: vip00, vip01, vip02, vip03, vip04, vip05, vip06, \
+             vip07, …"
         );
     }
 

@@ -88,6 +88,18 @@ enum Outage {
 }
 
 /// Supervises a guard's successive worker processes.
+///
+/// ```text
+///      ╭───── start failed ────╮
+///      ▼                       │
+///   Backoff ──delay ends──▶ Starting ──▶ Running ──Stop──▶ Stopping ──timeout──▶ Ending
+///      ▲                                  │   │                │                   │
+///      ├──────────── exited ──────────────╯   │ hung, or       │ exited            │ exited
+///      │                                      ▼ protocol error ▼                   │
+///      ╰──────────── exited ─────────────── Killed            Gone ◀───────────────╯
+/// ```
+///
+/// `Stop` leads from `Backoff` and `Starting` to `Gone`, and from `Killed` to `Ending`.
 #[derive(Clone, Debug)]
 pub struct Supervisor {
     phase: Phase,

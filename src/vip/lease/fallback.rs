@@ -2,17 +2,19 @@
 //! each other elect a holder as VRRP routers do (RFC 9568), and probe for the VIP before claiming
 //! it (RFC 5227).
 
+mod deference;
+mod events;
+mod timing;
+
+pub use events::{ArpKind, FallbackContext, FallbackEffect, FallbackEvent, LeaseSide};
+
+use self::{
+    deference::Deference,
+    timing::{FallbackTiming, PROBES},
+};
 use super::{LeaseTiming, message::AdvertState};
 use lvs_base::clock::BootInstant;
 use lvs_model::{Fitness, NodeId};
-
-mod deference;
-mod events;
-mod times;
-
-use deference::Deference;
-pub use events::{ArpKind, FallbackContext, FallbackEffect, FallbackEvent, LeaseSide};
-use times::{FallbackTiming, PROBES};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Phase {
@@ -38,10 +40,21 @@ enum Phase {
 }
 
 /// The fallback state machine of one group on one node.
+///
+/// ```text
+///   Off ──no majority for 2 ttl──▶ Standby ──no advert from a holder──▶ Probing
+///    ▲                                ▲                                  │   │
+///    │ confirmed                      ╰── VIP answered, or a conflict ───╯   │ three probes
+///    │                                                                       ▼ unanswered
+///   Removing ◀── another owner, ineligible, expiring, no lease granted ── Holding
+/// ```
+///
+/// `Standby` and `Probing` return to `Off` when a majority responds. Winning the lease leads to
+/// `Off` from any state, without a removal.
 #[derive(Clone, Debug)]
 pub struct Fallback {
     me: NodeId,
-    times: FallbackTiming,
+    timing: FallbackTiming,
     candidates: Vec<NodeId>,
     context: FallbackContext,
     phase: Phase,
@@ -64,7 +77,7 @@ impl Fallback {
         };
         Self {
             me,
-            times: FallbackTiming::new(timing),
+            timing: FallbackTiming::new(timing),
             candidates: Vec::new(),
             context,
             phase: Phase::Off,
@@ -104,7 +117,7 @@ impl Fallback {
             Phase::Off => self.begins_at(),
             Phase::Standby { next } | Phase::Probing { next, .. } => Some(next),
             Phase::Holding { until, renew_at } => {
-                Some(renew_at.min(until.saturating_sub(self.times.removal)))
+                Some(renew_at.min(until.saturating_sub(self.timing.removal)))
             }
             Phase::Removing { .. } => None,
         }
@@ -137,7 +150,7 @@ impl Fallback {
             Phase::Standby { .. } | Phase::Probing { .. } => {
                 BootInstant::from_boot(std::time::Duration::MAX)
             }
-            Phase::Off => self.deference.until(self.last_advert, &self.times),
+            Phase::Off => self.deference.until(self.last_advert, &self.timing),
             Phase::Holding { .. } | Phase::Removing { .. } => BootInstant::default(),
         }
     }
@@ -160,7 +173,7 @@ impl Fallback {
 
     /// Runs before every event, as for a lease.
     fn remove_if_expiring(&mut self, now: BootInstant, effects: &mut Vec<FallbackEffect>) {
-        if self.until().is_some_and(|until| now >= until.saturating_sub(self.times.removal)) {
+        if self.until().is_some_and(|until| now >= until.saturating_sub(self.timing.removal)) {
             self.remove("fallback hold expired", false, effects);
         }
     }
@@ -178,7 +191,7 @@ impl Fallback {
                 match state {
                     AdvertState::Leased => self.yield_to(
                         "another director holds the lease",
-                        self.times.ttl * 2,
+                        self.timing.ttl * 2,
                         now,
                         effects,
                     ),
@@ -189,18 +202,18 @@ impl Fallback {
             }
             FallbackEvent::Advert { .. } | FallbackEvent::Tick => {}
             FallbackEvent::Arp(ArpKind::Claim) => {
-                self.yield_to("another host answers for the VIP", self.times.ttl, now, effects)
+                self.yield_to("another host answers for the VIP", self.timing.ttl, now, effects)
             }
             FallbackEvent::Arp(ArpKind::Probe) => self.on_conflicting_probe(now),
             // Never claim the VIP without a successful probe.
             FallbackEvent::ProbeFailed => {
                 if let Phase::Probing { .. } = self.phase {
-                    self.phase = Phase::Standby { next: now + self.times.ttl };
+                    self.phase = Phase::Standby { next: now + self.timing.ttl };
                 }
             }
             FallbackEvent::InstallFailed => {
                 if self.until().is_some() {
-                    self.not_before = now + self.times.back_off;
+                    self.not_before = now + self.timing.back_off;
                     self.remove("the kernel rejected the VIP", true, effects);
                 }
             }
@@ -263,7 +276,7 @@ impl Fallback {
         if self.context.lease == LeaseSide::Holds {
             return effects.push(FallbackEffect::Send { to: from, state: AdvertState::Leased });
         }
-        let back = now + self.times.probe_backoff;
+        let back = now + self.timing.probe_backoff;
         match self.phase {
             Phase::Holding { .. } => {
                 effects.push(FallbackEffect::Send { to: from, state: AdvertState::Fallback })
@@ -315,7 +328,7 @@ impl Fallback {
     /// rank, so each director backs off for as long as all better ones need to finish probing. The
     /// best does not back off.
     fn on_conflicting_probe(&mut self, now: BootInstant) {
-        let back = now + self.times.probe_backoff * self.directors_before();
+        let back = now + self.timing.probe_backoff * self.directors_before();
         match &mut self.phase {
             Phase::Standby { next } => *next = (*next).max(back),
             phase @ Phase::Probing { .. } if back > now => *phase = Phase::Standby { next: back },
@@ -334,7 +347,7 @@ impl Fallback {
             Phase::Off if is_lost => {
                 let next = self
                     .last_advert
-                    .map_or(now, |last_advert| (last_advert + self.times.master_down).max(now))
+                    .map_or(now, |last_advert| (last_advert + self.timing.master_down).max(now))
                     + self.skew();
                 self.phase = Phase::Standby { next: next.max(self.not_before) };
             }
@@ -351,7 +364,7 @@ impl Fallback {
                 self.answered_since = None;
                 self.extend(true, now, effects);
             }
-            Phase::Off => self.deference.expire(self.last_advert, &self.times, now),
+            Phase::Off => self.deference.expire(self.last_advert, &self.timing, now),
             Phase::Standby { .. } | Phase::Probing { .. } | Phase::Removing { .. } => {}
         }
     }
@@ -363,7 +376,7 @@ impl Fallback {
         if sent + 1 == PROBES {
             self.broadcast(AdvertState::Probing, effects);
         }
-        self.phase = Phase::Probing { sent: sent + 1, next: now + self.times.probe };
+        self.phase = Phase::Probing { sent: sent + 1, next: now + self.timing.probe };
     }
 
     /// Every renewal probes again, because two partitions may have merged and announcements are
@@ -376,7 +389,7 @@ impl Fallback {
     ) {
         let is_answered = self.begins_at().is_none_or(|at| now < at);
         self.answered_since = self.answered_since.or(Some(now)).filter(|_| is_answered);
-        if self.answered_since.is_some_and(|since| now >= since + self.times.lease_timeout) {
+        if self.answered_since.is_some_and(|since| now >= since + self.timing.lease_timeout) {
             return self.remove("quorum is back, but the lease was not granted", true, effects);
         }
         if now >= renew_at {
@@ -386,8 +399,8 @@ impl Fallback {
     }
 
     fn extend(&mut self, fresh: bool, now: BootInstant, effects: &mut Vec<FallbackEffect>) {
-        let until = now + self.times.ttl;
-        self.phase = Phase::Holding { until, renew_at: now + self.times.advert };
+        let until = now + self.timing.ttl;
+        self.phase = Phase::Holding { until, renew_at: now + self.timing.advert };
         effects.push(FallbackEffect::Hold { until, fresh });
         self.broadcast(AdvertState::Fallback, effects);
     }
@@ -407,9 +420,9 @@ impl Fallback {
     fn begins_at(&self) -> Option<BootInstant> {
         let FallbackContext { eligible, lease, unanswered_since, was_answered } = self.context;
         let wait = if was_answered {
-            self.times.quorum_timeout
+            self.timing.quorum_timeout
         } else {
-            self.times.startup_quorum_timeout
+            self.timing.startup_quorum_timeout
         };
         unanswered_since
             .filter(|_| eligible.is_some() && lease == LeaseSide::Free)
@@ -419,7 +432,7 @@ impl Fallback {
     /// Time to probe if the holder that just advertised goes silent (`Active_Down_Interval`, RFC
     /// 9568 §6.1).
     fn holder_down_at(&self, now: BootInstant) -> BootInstant {
-        (now + self.times.master_down + self.skew()).max(self.not_before)
+        (now + self.timing.master_down + self.skew()).max(self.not_before)
     }
 
     fn rank(&self, node: NodeId) -> usize {
@@ -438,7 +451,7 @@ impl Fallback {
     }
 
     fn skew(&self) -> std::time::Duration {
-        self.times.skew * self.directors_before()
+        self.timing.skew * self.directors_before()
     }
 }
 

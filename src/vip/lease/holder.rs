@@ -1,33 +1,66 @@
 //! The holder state machine: requests one group's lease, counts grants, and removes the VIP before
 //! the lease expires.
 
-pub use super::holder_state::{HolderEffect, HolderEvent, HolderState, LeaseTiming};
+mod addresses;
+mod events;
+mod quorum_watch;
+
+pub use events::{HolderEffect, HolderEvent, HolderState};
+
+use self::{
+    addresses::Addresses,
+    quorum_watch::{QuorumWatch, Responses},
+};
 use super::{
     candidate_rank::CandidateRank,
     message::{HolderIncarnation, LeaseMessage, RefusalReason, Round},
+    promise_duration,
     rounds::{KnownMembership, Rounds},
     rule_toggles::RuleToggles,
-    tally::{RoundParams, RoundResult},
+    tally::{RoundParams, RoundResult, Tally, VoterRefusal},
+    timing::LeaseTiming,
 };
 use lvs_base::clock::BootInstant;
-use lvs_model::{Fitness, NodeId, VipName};
-use std::{collections::BTreeSet, time::Duration};
-
-mod addresses;
-mod batch;
-mod fitness;
-mod messages;
-mod quorum_watch;
-mod switchover;
-
-pub use switchover::OFFERS_WITHIN_TTLS;
+use lvs_model::{Fitness, MembershipId, NodeId, VipName};
+use std::{collections::BTreeSet, net::IpAddr, sync::Arc, time::Duration};
 
 /// Backoff after the kernel rejects the VIP, in ttls.
 const BACK_OFF_TTLS: u32 = 10;
 
-/// The holder of one group on one node.
+/// A membership adopted from refusals expires after this many ttls, in case it is never committed.
+const ADOPTED_FOR_TTLS: u32 = 4;
+
+/// A candidate offers to take over only if a majority responded to it within this many ttls.
+/// Otherwise it could not win the lease.
+const ANSWERED_WITHIN_TTLS: u32 = 2;
+
+/// Failback is suppressed for this long after a switchover to a less fit director. Draining a
+/// director moves its groups first and records the maintenance afterwards; they must not come back
+/// in between.
+const NO_FAILBACK_FOR: Duration = Duration::from_secs(60);
+
+/// Time the target has to send its offer, in ttls. A paused target must first get responses from
+/// the voters.
+pub const OFFERS_WITHIN_TTLS: u32 = 4;
+
+/// The holder of one group on one node. Its rules are numbered in docs/internals/lease.md.
 ///
-/// Its first effect is always [`HolderEffect::Remove`], and it sends nothing until that is
+/// ```text
+///   New            Idle ──eligible──▶ Waiting ──its turn──▶ Requesting
+///    │             ▲  │                  ▲                    │    │
+///    │ first event │  │ retire           └──── round lost ────┘    │ majority grants
+///    │             │  ▼                                            ▼
+///    │   confirmed │ Retired                                    Holding ◀─╮ renews
+///    ▼             │                                               │  ╰───╯ every ttl/4
+///   Removing ──────╯                                               │
+///    ▲                                                             │
+///    ╰──── expiring, ineligible, install failed, offer accepted ───╯
+/// ```
+///
+/// `Waiting` and `Requesting` return to `Idle` when the node is no longer eligible. `Release` for
+/// a held lease is sent only on leaving `Removing`.
+///
+/// The first effect is always [`HolderEffect::Remove`], and nothing is sent until that is
 /// confirmed. A previous guard may have left the VIP behind, and this guard's messages could
 /// release the promise that covered it.
 #[derive(Clone, Debug)]
@@ -46,13 +79,13 @@ pub struct Holder {
     held_elsewhere: bool,
     /// See [`HolderEvent::AwaitsTransfer`].
     awaits_transfer: bool,
-    addresses: addresses::Addresses,
+    addresses: Addresses,
     /// Renew as early as allowed, because a missing address may now be free.
     renew_soon: bool,
-    responses: fitness::Responses,
-    silence: quorum_watch::QuorumWatch,
+    responses: Responses,
+    quorum: QuorumWatch,
     /// The pending [`HolderEvent::SwitchOver`].
-    switchover: Option<switchover::SwitchoverTarget>,
+    switchover: Option<SwitchoverTarget>,
     /// Set after a switchover to a less fit director: its deadline and that director's fitness.
     /// Until then this node offers to take the group back only on another switchover, or if that
     /// fitness drops further.
@@ -101,10 +134,17 @@ enum Successor {
     First(NodeId),
 }
 
+/// The target of a pending switchover.
+#[derive(Clone, Copy, Debug)]
+struct SwitchoverTarget {
+    node: NodeId,
+    until: BootInstant,
+}
+
 impl Holder {
     /// Creates a holder.
     ///
-    /// `first_sync_round` must exceed every round of this node's previous guards: use the Unix time in
+    /// `first_round` must exceed every round of this node's previous guards: use the Unix time in
     /// microseconds. If that clock went back, voters refuse the round and the holder skips past
     /// theirs. `incarnation` must be unique among this node's holders.
     pub fn new(
@@ -139,10 +179,10 @@ impl Holder {
             silent_since: None,
             held_elsewhere: false,
             awaits_transfer: false,
-            addresses: addresses::Addresses::default(),
+            addresses: Addresses::default(),
             renew_soon: false,
-            responses: fitness::Responses::default(),
-            silence: quorum_watch::QuorumWatch::default(),
+            responses: Responses::default(),
+            quorum: QuorumWatch::default(),
             switchover: None,
             no_failback: None,
             retiring: false,
@@ -247,7 +287,7 @@ impl Holder {
     /// Makes the transition that follows from the current inputs and `now`.
     fn advance(&mut self, now: BootInstant, effects: &mut Vec<HolderEffect>) {
         if let Some(reason) = self.ineligible_reason(now) {
-            self.silence.reset();
+            self.quorum.reset();
             return self.give_up(reason, effects);
         }
         if self.phase == HolderPhase::Idle {
@@ -317,9 +357,9 @@ impl Holder {
             .silent_since
             .take()
             .is_some_and(|since| !self.responses.has_majority_since(membership, since));
-        let pre_vote = (silent || self.silence.is_pre_vote(now))
+        let pre_vote = (silent || self.quorum.is_pre_vote(now))
             && !matches!(self.phase, HolderPhase::Holding { .. });
-        self.silence.on_request(now);
+        self.quorum.on_request(now);
         let params =
             RoundParams { ttl: self.timing.ttl, pre_vote, addresses: self.addresses.wanted() };
         let tally = self.rounds.start(params, membership, now);
@@ -448,6 +488,608 @@ impl Holder {
         if failed && !self.toggles.no_release_while_holding {
             self.release(true, effects);
         }
+    }
+
+    // --- Responses and handovers ---
+
+    fn receive(
+        &mut self,
+        from: NodeId,
+        message: LeaseMessage,
+        now: BootInstant,
+        effects: &mut Vec<HolderEffect>,
+    ) {
+        if message.group() != Some(&self.group) {
+            return;
+        }
+        if let LeaseMessage::Grant { round, incarnation, .. }
+        | LeaseMessage::Refuse { round, incarnation, .. } = &message
+        {
+            self.on_response(from, (*round, *incarnation), now);
+        }
+        match message {
+            LeaseMessage::Grant { round, incarnation, lacking, epoch, .. }
+                if self.is_valid_response(from, round, incarnation) =>
+            {
+                self.epoch = self.epoch.max(epoch);
+                self.on_grant(from, (round, lacking), now, effects);
+            }
+            LeaseMessage::Refuse { round, incarnation, why, epoch, .. }
+                if self.is_valid_response(from, round, incarnation) =>
+            {
+                self.epoch = self.epoch.max(epoch);
+                self.on_refusal(from, round, why, now, effects);
+            }
+            LeaseMessage::HandOver { first, .. } if self.rank.is_other(from) => {
+                self.on_handover(from, first, now, effects)
+            }
+            LeaseMessage::Seek { fitness, .. } if self.rank.is_other(from) => {
+                self.on_seek(from, fitness, now, effects)
+            }
+            LeaseMessage::Offer { fitness, .. } if self.rank.is_other(from) => {
+                self.on_offer(from, fitness, now, effects)
+            }
+            // The round is closed, or the sender was not asked. Such a response must not change the
+            // membership or the round, because a non-voter could forge it.
+            LeaseMessage::Grant { .. } | LeaseMessage::Refuse { .. } => {}
+            // The sender is not a candidate.
+            LeaseMessage::HandOver { .. }
+            | LeaseMessage::Seek { .. }
+            | LeaseMessage::Offer { .. } => {}
+            // Handled by `Fallback`.
+            LeaseMessage::Advert { .. } => {}
+            // Handled by the voter or by batched renewal.
+            LeaseMessage::Request { .. }
+            | LeaseMessage::Release { .. }
+            | LeaseMessage::Renew { .. } => {}
+            LeaseMessage::Renewed { .. } | LeaseMessage::NotRenewed { .. } => {}
+        }
+    }
+
+    fn is_valid_response(
+        &self,
+        from: NodeId,
+        round: Round,
+        incarnation: HolderIncarnation,
+    ) -> bool {
+        let was_asked = |tally: &Tally| tally.is_voter(from) || !self.toggles.only_round_voters;
+        (incarnation == self.incarnation || !self.toggles.same_incarnation)
+            && self.rounds.get(round).is_some_and(was_asked)
+    }
+
+    fn on_grant(
+        &mut self,
+        from: NodeId,
+        (round, lacking): (Round, BTreeSet<IpAddr>),
+        now: BootInstant,
+        effects: &mut Vec<HolderEffect>,
+    ) {
+        let Some(tally) = self.rounds.get_mut(round) else { return };
+        tally.grant(from, lacking);
+        let Some(tally) = self.rounds.get(round) else { return };
+        if self.outcome(tally) != RoundResult::Won {
+            return;
+        }
+        let counted_from = if self.toggles.count_from_t0 { tally.t0 } else { now };
+        let until = counted_from + self.toggles.hold_duration(tally.ttl);
+        let is_won_already =
+            matches!(self.phase, HolderPhase::Holding { until: before, .. } if before == until);
+        if is_won_already && self.addresses.are_all_leased() {
+            return;
+        }
+        let addresses =
+            self.addresses.valid_in_round(tally.won_addresses(self.toggles.both_majorities), round);
+        if !self.addresses.suffice(&addresses) {
+            // A lease without any address is useless.
+            return;
+        }
+        if tally.pre_vote {
+            return self.on_pre_vote_won(round, now, effects);
+        }
+        if now < until.saturating_sub(self.timing.removal) {
+            self.quorum.on_majority();
+            self.epoch_unknown_until.take_if(|last| round > *last);
+            self.on_won(until, addresses, effects);
+            self.rounds.forget_before(round);
+        }
+    }
+
+    /// A renewal needs a majority for every address already held. Other addresses are optional.
+    fn outcome(&self, tally: &Tally) -> RoundResult {
+        let nothing = BTreeSet::new();
+        let needed = if matches!(self.phase, HolderPhase::Holding { .. }) {
+            self.addresses.leased()
+        } else {
+            &nothing
+        };
+        tally.outcome(needed, self.toggles.both_majorities)
+    }
+
+    fn on_won(
+        &mut self,
+        until: BootInstant,
+        addresses: BTreeSet<IpAddr>,
+        effects: &mut Vec<HolderEffect>,
+    ) {
+        match self.phase {
+            // Later grants can add addresses to a round that is already won.
+            HolderPhase::Holding { until: before, epoch }
+                if until > before
+                    || (until == before && !addresses.is_subset(self.addresses.leased())) =>
+            {
+                self.addresses.lease(addresses);
+                self.phase = HolderPhase::Holding { until, epoch };
+                effects.push(HolderEffect::Install { until, fresh: false, epoch });
+            }
+            // `Waiting` has no open round unless the simulation disables `dead_rounds`.
+            HolderPhase::Requesting | HolderPhase::Waiting { .. } => {
+                self.epoch = self.epoch.saturating_add(1);
+                self.epoch_unknown_until = Some(self.rounds.last());
+                self.addresses.lease(addresses);
+                self.phase = HolderPhase::Holding { until, epoch: self.epoch };
+                effects.push(HolderEffect::Install { until, fresh: true, epoch: self.epoch });
+            }
+            HolderPhase::New
+            | HolderPhase::Idle
+            | HolderPhase::Holding { .. }
+            | HolderPhase::Removing { .. }
+            | HolderPhase::Retired => {}
+        }
+    }
+
+    fn on_refusal(
+        &mut self,
+        from: NodeId,
+        round: Round,
+        why: RefusalReason,
+        now: BootInstant,
+        effects: &mut Vec<HolderEffect>,
+    ) {
+        let may_have_granted = matches!(why, RefusalReason::OldRound { .. });
+        let held_by = if let RefusalReason::Held { by, .. } = &why { Some(*by) } else { None };
+        let Some(tally) = self.rounds.get_mut(round) else { return };
+        // Cap the reported time: no promise lasts longer.
+        let longest = promise_duration(self.timing.ttl);
+        let free_at = match why {
+            RefusalReason::Held { by, remaining } if self.rank.has_handed_over(by, now) => {
+                now + remaining.min(self.timing.min_request_interval())
+            }
+            RefusalReason::Held { remaining, .. } | RefusalReason::Quiet { remaining } => {
+                now + remaining.min(longest)
+            }
+            RefusalReason::NotCandidate | RefusalReason::TtlTooLong { .. } => now + self.timing.ttl,
+            RefusalReason::NewerMembership(membership) => {
+                tally.hints.record_membership(from, membership);
+                now
+            }
+            RefusalReason::OldRound { last } => {
+                tally.hints.record_round(from, last);
+                now
+            }
+        };
+        tally.refuse(from, VoterRefusal { free_at, held_by, may_have_granted });
+        let another_holds = tally.is_promised_to_another(self.rank.me());
+        let lost =
+            self.rounds.get(round).is_some_and(|tally| self.outcome(tally) == RoundResult::Lost);
+        let learned = self.apply_hints(round, now);
+        match self.phase {
+            HolderPhase::Requesting if learned => {
+                self.release(false, effects);
+                self.phase = HolderPhase::Waiting { retry_at: now };
+            }
+            HolderPhase::Requesting if lost => self.on_round_lost(now, effects),
+            // The lease must have expired although the local clock disagrees. The machine may have
+            // been frozen together with its clock.
+            HolderPhase::Holding { .. } if another_holds => {
+                self.remove(
+                    "a majority of voters granted the lease to another node",
+                    Successor::Nobody,
+                    effects,
+                );
+            }
+            HolderPhase::Holding { .. } if learned => self.request(now, effects),
+            HolderPhase::New
+            | HolderPhase::Idle
+            | HolderPhase::Waiting { .. }
+            | HolderPhase::Requesting
+            | HolderPhase::Holding { .. }
+            | HolderPhase::Removing { .. }
+            | HolderPhase::Retired => {}
+        }
+    }
+
+    /// A majority granted the pre-vote.
+    fn on_pre_vote_won(&mut self, round: Round, now: BootInstant, effects: &mut Vec<HolderEffect>) {
+        let is_newest = self.rounds.newest().is_some_and(|tally| tally.round == round);
+        if self.phase == HolderPhase::Requesting && is_newest {
+            self.silent_since = None;
+            if self.quorum.is_pre_vote(now) {
+                return self.defer_to_fallback_holder(now);
+            }
+            self.request(now, effects);
+        }
+    }
+
+    /// Adopts the membership or round that enough voters reported. Returns true if anything
+    /// changed.
+    fn apply_hints(&mut self, round: Round, now: BootInstant) -> bool {
+        let Some(tally) = self.rounds.get(round) else { return false };
+        let min_voters = if self.toggles.two_voter_hints { tally.hint_threshold() } else { 1 };
+        let (newer, last) =
+            (tally.hints.newer_membership(min_voters).cloned(), tally.hints.last_round(min_voters));
+        let expires = now + self.timing.ttl * ADOPTED_FOR_TTLS;
+        let adopted = newer.is_some_and(|newer| {
+            self.membership.adopt(newer, now, expires, self.toggles.reported_and_adopted)
+        });
+        let caught_up = last.is_some_and(|last| self.rounds.catch_up(last));
+        adopted || caught_up
+    }
+
+    /// Releases the lost round and schedules a retry for when a majority can be free.
+    fn on_round_lost(&mut self, now: BootInstant, effects: &mut Vec<HolderEffect>) {
+        let retry_at =
+            self.rounds.newest().map_or(now, |tally| self.rank.retry_time(tally, now, self.timing));
+        self.silent_since = self.rounds.newest().map(|tally| tally.t0);
+        self.held_elsewhere =
+            self.rounds.newest().is_some_and(|tally| tally.is_promised_to_another(self.rank.me()));
+        if let Some(last) = self.rounds.newest().and_then(|tally| tally.hints.plausible_round()) {
+            self.rounds.catch_up(last);
+        }
+        self.release(false, effects);
+        self.phase = HolderPhase::Waiting { retry_at: self.turn(retry_at) };
+    }
+
+    fn on_handover(
+        &mut self,
+        from: NodeId,
+        first: Option<NodeId>,
+        now: BootInstant,
+        effects: &mut Vec<HolderEffect>,
+    ) {
+        self.rank.record_handover(from, first, now + self.timing.renewal_interval());
+        if matches!(self.phase, HolderPhase::Holding { .. }) {
+            return self.request_missing_addresses();
+        }
+        if self.phase == HolderPhase::Requesting {
+            self.release(false, effects);
+        }
+        if matches!(self.phase, HolderPhase::Requesting | HolderPhase::Waiting { .. }) {
+            self.phase = HolderPhase::Waiting {
+                retry_at: self.turn(self.rank.turn_after_handover(now, self.timing)),
+            };
+        }
+    }
+
+    // --- Addresses ---
+
+    /// Addresses that may be on the interface while in
+    /// [`HolderState::Holding`].
+    pub fn leased(&self) -> &BTreeSet<IpAddr> {
+        self.addresses.leased()
+    }
+
+    /// Marks the group as configured without addresses, so only its name is leased. Call before the
+    /// first event.
+    pub fn set_name_only(&mut self) {
+        self.addresses.set_name_only();
+    }
+
+    /// Returns true if a majority refused the last round because the group or its addresses are
+    /// promised to another node.
+    pub fn is_held_elsewhere(&self) -> bool {
+        self.held_elsewhere
+            && matches!(self.phase, HolderPhase::Waiting { .. } | HolderPhase::Requesting)
+    }
+
+    /// A change is sent to the voters immediately.
+    fn set_addresses(
+        &mut self,
+        wanted: &BTreeSet<IpAddr>,
+        now: BootInstant,
+        effects: &mut Vec<HolderEffect>,
+    ) {
+        let changed = self.addresses.set_wanted(wanted, self.rounds.next());
+        if changed && matches!(self.phase, HolderPhase::Holding { .. }) {
+            self.renew(now, effects);
+        }
+    }
+
+    /// If another group on this node holds addresses of this one, the holder skips the wait for its
+    /// rank.
+    fn set_awaits_transfer(&mut self, inherits: bool, now: BootInstant) {
+        let begins = inherits && !self.awaits_transfer;
+        self.awaits_transfer = inherits;
+        if let HolderPhase::Waiting { .. } = self.phase
+            && begins
+        {
+            self.phase =
+                HolderPhase::Waiting { retry_at: self.turn(self.rank.turn_for_transfer(now)) };
+        }
+    }
+
+    /// Renews early if addresses are missing: another candidate may just have released them.
+    fn request_missing_addresses(&mut self) {
+        self.renew_soon = !self.addresses.are_all_leased();
+    }
+
+    // --- Batched renewal ---
+
+    /// This lease's entry in the batch: incarnation and requested addresses. `None` unless holding.
+    pub fn batch_entry(&self) -> Option<(HolderIncarnation, &Arc<BTreeSet<IpAddr>>)> {
+        matches!(self.phase, HolderPhase::Holding { .. })
+            .then(|| (self.incarnation, self.addresses.requested()))
+    }
+
+    /// Returns true if this lease can be renewed in a batch. It must cover all wanted addresses,
+    /// use the worker's membership, and have won one of its last two rounds. After two lost rounds
+    /// the holder needs the hints in individual refusals.
+    pub fn can_batch(&self, reported: MembershipId, now: BootInstant) -> bool {
+        let HolderPhase::Holding { until, .. } = self.phase else { return false };
+        let last_would_end = self.rounds.sent_at() + self.toggles.hold_duration(self.timing.ttl);
+        now < until.saturating_sub(self.timing.removal)
+            && self.addresses.are_all_leased()
+            && !self.renew_soon
+            && self.epoch_unknown_until.is_none()
+            && self.ineligible_reason(now).is_none()
+            && self.membership.at(now).is_some_and(|membership| membership.id == reported)
+            && last_would_end <= until + self.timing.renewal_interval() * 3 / 2
+    }
+
+    pub fn last_round(&self) -> Round {
+        self.rounds.last()
+    }
+
+    /// Records that a batch request was sent in `round`. `now` must be read before sending.
+    pub fn on_batch_sent(
+        &mut self,
+        round: Round,
+        now: BootInstant,
+        effects: &mut Vec<HolderEffect>,
+    ) {
+        self.rounds.record_batch(round, now);
+        self.quorum.on_request(now);
+        self.seek(effects);
+        self.seek_target(now, effects);
+    }
+
+    /// Extends the lease after a majority renewed the batch sent at `t0`.
+    pub fn on_batch_renewed(
+        &mut self,
+        (t0, ttl): (BootInstant, Duration),
+        now: BootInstant,
+        effects: &mut Vec<HolderEffect>,
+    ) {
+        self.remove_if_expiring(now, effects);
+        let renewed = t0 + self.toggles.hold_duration(ttl);
+        if let HolderPhase::Holding { until, epoch } = self.phase
+            && renewed > until
+        {
+            self.quorum.on_majority();
+            self.phase = HolderPhase::Holding { until: renewed, epoch };
+            effects.push(HolderEffect::Extend { until: renewed, epoch });
+        }
+    }
+
+    /// Returns true if requests may pause while the local voter has a promise to `by`: a majority
+    /// refused for the same reason, and no handover is under way.
+    pub fn may_pause(&self, by: NodeId, now: BootInstant) -> bool {
+        let waits = matches!(self.phase, HolderPhase::Waiting { .. });
+        waits
+            && self.is_held_elsewhere()
+            && !self.awaits_transfer
+            && !self.rank.has_handed_over(by, now)
+    }
+
+    /// Reschedules the next request for the end of the local voter's promise to another node, which
+    /// may also have moved earlier.
+    fn on_promised_until(&mut self, until: BootInstant, now: BootInstant) {
+        let HolderPhase::Waiting { retry_at } = self.phase else { return };
+        let turn = self.turn(self.rank.turn(until, self.timing));
+        // Only a majority's refusal proves quorum. This voter alone also promises to candidates
+        // that cannot reach a majority.
+        if self.is_held_elsewhere() {
+            self.quorum.reset();
+        }
+        self.phase = HolderPhase::Waiting {
+            retry_at: if now >= retry_at { turn } else { retry_at.min(turn) },
+        };
+    }
+
+    // --- Fitness ---
+
+    /// Records a response from any voter.
+    fn on_response(
+        &mut self,
+        by: NodeId,
+        (round, incarnation): (Round, HolderIncarnation),
+        now: BootInstant,
+    ) {
+        let votes = self.membership.at(now).is_some_and(|membership| membership.has_voter(by));
+        if votes && incarnation == self.incarnation {
+            self.responses.record(by, now);
+            self.record_timely_response(by, round, now);
+        }
+    }
+
+    fn set_fitness(&mut self, fitness: Fitness, effects: &mut Vec<HolderEffect>) {
+        self.fitness = fitness;
+        // The cause of `LAST_RESORT` may hit the other directors a moment later, so that case waits
+        // for the next renewal.
+        if matches!(self.phase, HolderPhase::Holding { .. }) && fitness > Fitness::LAST_RESORT {
+            self.seek(effects);
+        }
+    }
+
+    /// Asks the other candidates for a fitter one. If none offers, this node keeps holding.
+    fn seek(&self, effects: &mut Vec<HolderEffect>) {
+        if self.fitness < Fitness::FULL && self.fitness > Fitness::NONE {
+            let message = LeaseMessage::Seek { group: self.group.clone(), fitness: self.fitness };
+            effects.extend(
+                self.rank.others().map(|to| HolderEffect::Send { to, message: message.clone() }),
+            );
+        }
+    }
+
+    fn on_seek(
+        &mut self,
+        by: NodeId,
+        fitness: Fitness,
+        now: BootInstant,
+        effects: &mut Vec<HolderEffect>,
+    ) {
+        let since = now.saturating_sub(self.timing.ttl * ANSWERED_WITHIN_TTLS);
+        let answered = self
+            .membership
+            .at(now)
+            .is_some_and(|membership| self.responses.has_majority_since(membership, since));
+        let wants = matches!(self.phase, HolderPhase::Waiting { .. } | HolderPhase::Requesting);
+        // `Seek` with `Fitness::NONE` means a switchover to this node.
+        let no_failback = self.no_failback.is_some_and(|(until, chosen)| {
+            now < until && fitness >= chosen && fitness > Fitness::NONE
+        });
+        if !wants || no_failback || self.fitness <= fitness || !self.rank.may_request(now) {
+            return;
+        }
+        if answered {
+            let message = LeaseMessage::Offer { group: self.group.clone(), fitness: self.fitness };
+            effects.push(HolderEffect::Send { to: by, message });
+        } else if matches!(self.phase, HolderPhase::Waiting { .. }) {
+            // Requests were paused. Send one, so that the voters have responded before the next
+            // `Seek`.
+            self.request(now, effects);
+        }
+    }
+
+    fn on_offer(
+        &mut self,
+        by: NodeId,
+        fitness: Fitness,
+        now: BootInstant,
+        effects: &mut Vec<HolderEffect>,
+    ) {
+        if !matches!(self.phase, HolderPhase::Holding { .. }) {
+            return;
+        }
+        if self.is_switchover_target(by) {
+            if fitness < self.fitness {
+                self.no_failback = Some((now + NO_FAILBACK_FOR, fitness));
+            }
+            self.remove("switchover to another director", Successor::First(by), effects);
+        } else if fitness > self.fitness {
+            self.remove("another director is healthier", Successor::First(by), effects);
+        }
+    }
+
+    /// Adjusts the request time `at`. A degraded node lets healthy ones go first, unless it is the
+    /// named successor or the addresses are transferring between its own groups.
+    fn turn(&self, at: BootInstant) -> BootInstant {
+        if self.fitness < Fitness::FULL
+            && !self.awaits_transfer
+            && !self.rank.is_named_successor(at)
+        {
+            at + self.timing.renewal_interval()
+        } else {
+            at
+        }
+    }
+
+    // --- Switchover ---
+
+    fn start_switchover(
+        &mut self,
+        node: NodeId,
+        now: BootInstant,
+        effects: &mut Vec<HolderEffect>,
+    ) {
+        if matches!(self.phase, HolderPhase::Holding { .. }) && self.rank.is_other(node) {
+            self.switchover =
+                Some(SwitchoverTarget { node, until: now + self.timing.ttl * OFFERS_WITHIN_TTLS });
+            self.seek_target(now, effects);
+        }
+    }
+
+    /// Sends `Seek` to the target, immediately and with each renewal. `Fitness::NONE` makes any
+    /// eligible target offer.
+    fn seek_target(&mut self, now: BootInstant, effects: &mut Vec<HolderEffect>) {
+        self.switchover = self.switchover.filter(|target| now < target.until);
+        effects.extend(self.switchover.map(|SwitchoverTarget { node: to, .. }| {
+            let message = LeaseMessage::Seek { group: self.group.clone(), fitness: Fitness::NONE };
+            HolderEffect::Send { to, message }
+        }));
+    }
+
+    fn is_switchover_target(&self, node: NodeId) -> bool {
+        self.switchover.is_some_and(|target| target.node == node)
+    }
+
+    /// Chooses how to release. With a named successor, or when retiring, the VIP keeps forwarding
+    /// behind the fence until the successor has it.
+    fn release_effect(&self, why: &'static str, successor: Successor) -> HolderEffect {
+        let is_graceful = match successor {
+            Successor::Nobody => false,
+            Successor::Any => self.retiring,
+            Successor::First(_) => true,
+        };
+        match self.phase {
+            HolderPhase::Holding { until, .. } if is_graceful => {
+                HolderEffect::HandOver { why, by: until.saturating_sub(self.timing.removal) }
+            }
+            HolderPhase::New
+            | HolderPhase::Idle
+            | HolderPhase::Waiting { .. }
+            | HolderPhase::Requesting
+            | HolderPhase::Holding { .. }
+            | HolderPhase::Removing { .. }
+            | HolderPhase::Retired => HolderEffect::Remove { why },
+        }
+    }
+
+    /// Lets a named successor go first. A healthy former holder would otherwise win, because it
+    /// knows first that the group is free.
+    fn yield_to_successor(&mut self, successor: Successor, now: BootInstant) {
+        self.switchover = None;
+        if matches!(successor, Successor::First(_)) && self.fitness == Fitness::FULL {
+            self.rank.back_off(now + self.timing.renewal_interval());
+        }
+    }
+
+    // --- Quorum loss ---
+
+    /// Time since which requests have had no timely majority. `None` if the last one did, or none
+    /// was sent.
+    pub fn unanswered_since(&self) -> Option<BootInstant> {
+        self.quorum.unanswered_since()
+    }
+
+    /// Returns true if a majority has ever responded in time.
+    pub fn has_been_answered(&self) -> bool {
+        self.quorum.ever_answered()
+    }
+
+    /// This node's fitness for fallback mode, or `None` if it may not hold the group at all.
+    pub fn fallback_fitness(&self, now: BootInstant) -> Option<Fitness> {
+        (self.ineligible_reason(now).is_none() && self.rank.may_request(now))
+            .then_some(self.fitness)
+    }
+
+    /// Sends only pre-votes until `until`, so that the fallback holder wins the lease first.
+    pub fn set_pre_vote_until(&mut self, until: BootInstant) {
+        self.quorum.pre_vote_until = until;
+    }
+
+    /// Records a voter's response, which may complete a majority.
+    fn record_timely_response(&mut self, by: NodeId, round: Round, now: BootInstant) {
+        let is_late = round < self.rounds.last()
+            || now > self.rounds.sent_at() + self.timing.renewal_interval();
+        if !is_late {
+            self.quorum.on_response(by, self.membership.at(now), now);
+        }
+    }
+
+    /// The pre-vote succeeded, but the fallback holder still has precedence.
+    fn defer_to_fallback_holder(&mut self, now: BootInstant) {
+        let retry_at = self.quorum.pre_vote_until.min(now + self.timing.renewal_interval());
+        self.phase = HolderPhase::Waiting { retry_at };
     }
 }
 

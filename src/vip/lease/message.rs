@@ -33,7 +33,7 @@ pub enum RefusalReason {
     TtlTooLong { max: Duration },
 }
 
-/// A message between guards.
+/// A message between guards. The serde names are those of released formats.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum LeaseMessage {
     /// Requests the lease of `group` for `ttl`.

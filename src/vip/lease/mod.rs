@@ -1,23 +1,32 @@
 //! The VIP lease: pure voter and holder state machines, and the messages between guards. See
 //! docs/internals/lease.md.
+//!
+//! - [`Voter`] grants leases, and [`Holder`] requests one for a VIP group.
+//! - [`Fallback`] elects a holder while no majority of the voters responds.
+//! - `rounds`, `tally`, `refusal_hints` and `candidate_rank` count responses and schedule requests
+//!   for the holder. `renewal_batch` renews all of a node's leases at once.
 
 mod candidate_rank;
 mod fallback;
 mod holder;
-mod holder_state;
-pub mod message;
+mod message;
 mod refusal_hints;
-pub(crate) mod renewal_batch;
+mod renewal_batch;
 mod rounds;
-#[doc(hidden)]
-pub mod rule_toggles;
+mod rule_toggles;
 mod tally;
-pub(crate) mod voter;
+mod timing;
+mod voter;
 
 pub use fallback::{ArpKind, Fallback, FallbackContext, FallbackEffect, FallbackEvent, LeaseSide};
-pub use holder::{Holder, HolderEffect, HolderEvent, HolderState, LeaseTiming, OFFERS_WITHIN_TTLS};
-pub use message::{AdvertState, HolderIncarnation, LeaseMessage, RefusalReason, Round};
+pub use holder::{Holder, HolderEffect, HolderEvent, HolderState, OFFERS_WITHIN_TTLS};
+pub use message::{AdvertState, BatchId, HolderIncarnation, LeaseMessage, RefusalReason, Round};
+pub use rule_toggles::RuleToggles;
+pub use timing::LeaseTiming;
 pub use voter::{Voter, VoterEffect, VoterEvent};
+
+pub(crate) use renewal_batch::{BatchHasher, BatchRounds};
+pub(crate) use voter::transition_time;
 
 use std::time::Duration;
 

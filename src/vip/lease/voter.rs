@@ -1,6 +1,9 @@
 //! The voter state machine, which grants leases. It promises each group and each address to at most
 //! one node, until the promise expires or is released.
 
+mod promises;
+
+use self::promises::{BatchRequest, LeaseRequest, Promises};
 use super::{
     message::{LeaseMessage, RefusalReason},
     promise_duration,
@@ -8,18 +11,12 @@ use super::{
     rule_toggles::RuleToggles,
 };
 use lvs_base::clock::BootInstant;
-use lvs_model::{LeaseMembership, NodeId, VipName};
-use promises::{BatchRequest, Promises};
-use request::LeaseRequest;
+use lvs_model::{LeaseMembership, MembershipId, NodeId, VipName};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
     time::Duration,
 };
-
-mod batch;
-mod promises;
-mod request;
 
 /// Length of the transition after a configuration change, in promise durations. Leases from the old
 /// configuration stay renewable during it, so that VIPs do not move needlessly.
@@ -48,9 +45,18 @@ pub enum VoterEffect {
     Send { to: NodeId, message: LeaseMessage },
 }
 
-/// One node's voter for all groups. It needs no timer: expiry is evaluated when a request arrives.
+/// One node's voter for all groups. Its rules are numbered in docs/internals/lease.md.
 ///
-/// The configuration bounds its state to one record per group and one round per candidate. A group
+/// ```text
+///  Quiet ──one promise duration after start──▶ Free ──Request──▶ Promised ◀─╮ Request or Renew
+///                                               ▲                  │   ╰────╯ from the holder
+///                                               ╰─Release, expiry──╯
+/// ```
+///
+/// `Free` and `Promised` apply per group and per address. These states are implicit, and there is
+/// no timer: expiry is evaluated when a request arrives.
+///
+/// The configuration bounds the state to one record per group and one round per candidate. A group
 /// or candidate that is no longer configured is dropped once its promise expires.
 #[derive(Clone, Debug)]
 pub struct Voter {
@@ -234,6 +240,36 @@ impl Voter {
     fn quiet_remaining(&self, now: BootInstant) -> Option<Duration> {
         let over = self.started + self.toggles.promise_duration(self.ttl_max);
         (now < over && self.toggles.quiet_after_restart).then(|| over - now)
+    }
+
+    /// Renews all or nothing, by the rules for single requests. The sender learns the reason from
+    /// the per-group requests that follow.
+    fn renew(
+        &mut self,
+        request: BatchRequest,
+        membership: MembershipId,
+        now: BootInstant,
+    ) -> LeaseMessage {
+        let round = request.round;
+        let in_transition = now < self.candidates_changed_at + transition_time(self.ttl_max);
+        let may_grant = self.quiet_remaining(now).is_none()
+            && !self.clock_is_fast
+            && round < MAX_ROUND
+            && request.ttl <= self.ttl_max;
+        let (Some(own), Some(candidates), true) = (&self.membership, &self.candidates, may_grant)
+        else {
+            return LeaseMessage::NotRenewed { round };
+        };
+        let is_known = membership >= own.id || !self.toggles.refuse_older_membership;
+        // Existing leases stay renewable during a configuration transition.
+        let may_hold = |group: &_| {
+            in_transition
+                || candidates.get(group).is_some_and(|allowed| allowed.contains(&request.from))
+        };
+        match is_known && self.promises.renew_all(request, may_hold, self.toggles, now) {
+            true => LeaseMessage::Renewed { round },
+            false => LeaseMessage::NotRenewed { round },
+        }
     }
 }
 

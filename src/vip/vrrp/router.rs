@@ -4,17 +4,17 @@
 //! paused long enough for a takeover, or that cannot send while another Master exists, removes its
 //! addresses and becomes Backup.
 
+mod discard;
+mod events;
+mod intervals;
+mod master_down_timer;
+
+pub use events::{DiscardReason, RouterEffect, RouterEvent, RouterState};
+
+use self::master_down_timer::MasterDownTimer;
 use lvs_base::clock::BootInstant;
 use lvs_model::vrrp_router::{Advertisement, OWNER, RESIGN_PRIORITY, RouterSettings, VrrpVersion};
 use std::{net::IpAddr, time::Duration};
-
-mod discard;
-mod events;
-mod times;
-mod watch;
-
-pub use events::{DiscardReason, RouterEffect, RouterEvent, RouterState};
-use watch::MasterDownTimer;
 
 /// Number of master-down intervals without preemption after the kernel rejects the addresses,
 /// sending fails, or a switchover. Otherwise a router with a high priority would keep taking the
@@ -35,6 +35,17 @@ enum Phase {
 }
 
 /// The state machine of one virtual router.
+///
+/// ```text
+///           Startup               master-down timer ends
+///   Down ────────────▶ Backup ─────────────────────────────▶ Master ◀─╮ advertises
+///    │                   ▲                                    │ ▲ ╰───╯ every interval
+///    │                   ╰── better Master, pause, failure, ──╯ │
+///    │                       StepBack or GiveWay                │
+///    ╰────────────────────── Startup as owner ──────────────────╯
+/// ```
+///
+/// `Shutdown` leads to `Down` from any state.
 #[derive(Clone, Debug)]
 pub struct Router {
     settings: RouterSettings,
@@ -90,7 +101,7 @@ impl Router {
         match self.phase {
             Phase::Down => None,
             Phase::Backup(timer) => {
-                Some(timer.end(self.settings.version, self.priority).max(self.not_before))
+                Some(timer.deadline(self.settings.version, self.priority).max(self.not_before))
             }
             Phase::Master { next, .. } => Some(next),
         }
@@ -233,7 +244,7 @@ impl Router {
     /// lower-priority Master removes the addresses before they are announced here.
     fn advertise(&mut self, next: BootInstant, now: BootInstant) -> Vec<RouterEffect> {
         let fresh = self.state() != RouterState::Master;
-        let until = now + times::max_master_down(self.settings.version, self.settings.interval);
+        let until = now + intervals::max_master_down(self.settings.version, self.settings.interval);
         self.phase = Phase::Master { next, until };
         vec![RouterEffect::Send { priority: self.priority }, RouterEffect::Hold { until, fresh }]
     }
@@ -253,7 +264,7 @@ impl Router {
             Phase::Master { .. } => {
                 let interval = self.settings.interval;
                 let master_down =
-                    times::master_down(self.settings.version, self.priority, interval);
+                    intervals::master_down(self.settings.version, self.priority, interval);
                 (self.not_before, self.no_preempt_until) =
                     (now + master_down, now + master_down * NO_PREEMPT_INTERVALS);
                 self.resign(
@@ -285,7 +296,7 @@ impl Router {
             Phase::Master { .. } => {
                 let interval = self.settings.interval;
                 self.no_preempt_until = now
-                    + times::master_down(self.settings.version, self.priority, interval)
+                    + intervals::master_down(self.settings.version, self.priority, interval)
                         * NO_PREEMPT_INTERVALS;
                 self.resign(
                     "switchover to another router",
@@ -306,7 +317,7 @@ impl Router {
             Phase::Master { .. } if is_cut_off => {
                 let interval = self.settings.interval;
                 self.no_preempt_until = now
-                    + times::master_down(self.settings.version, self.priority, interval)
+                    + intervals::master_down(self.settings.version, self.priority, interval)
                         * NO_PREEMPT_INTERVALS;
                 self.phase = Phase::Backup(MasterDownTimer::new(interval, now));
                 vec![RouterEffect::Remove {

@@ -1,15 +1,15 @@
 //! Wraps the VRRP state machine with signatures, sync groups and diagnosis of misconfigured peers.
 
 use crate::{
-    guard::protocol::GroupSpec,
+    guard::{effect::Effect, problem::GuardProblem, protocol::GroupSpec},
     vrrp::{
-        DiscardReason, ReplayMarks, Router, RouterEvent, RouterState, Sequence, SignatureProblem,
-        SignedMessage, WireError, verify,
+        DiscardReason, ReplayMarks, Router, RouterEffect, RouterEvent, RouterState, Sequence,
+        SignatureProblem, SignedMessage, WireError, checksum_form, destinations, sign, verify,
     },
 };
 use lvs_base::clock::BootInstant;
 use lvs_model::{
-    Fitness, VrrpInstance,
+    Fitness, Holding, VrrpInstance,
     vrrp_router::{
         Advertisement, OWNER, RESIGN_PRIORITY, RouterSettings, advertised, router_settings,
     },
@@ -87,42 +87,42 @@ pub struct Participation {
 /// The virtual router of one group.
 #[derive(Clone, Debug)]
 pub struct VirtualRouter {
-    pub(super) router: Router,
-    pub(super) source: IpAddr,
+    router: Router,
+    source: IpAddr,
     /// The effective priority, as last computed.
-    pub(super) priority: u8,
+    priority: u8,
     /// As Master: time by which others may have taken over.
-    pub(super) until: Option<BootInstant>,
+    pub until: Option<BootInstant>,
     /// Advertise priority 0 once the addresses are removed.
-    pub(super) resign_pending: bool,
+    pub resign_pending: bool,
     /// As Backup: the current Master.
-    pub(super) master: Option<IpAddr>,
-    pub(super) mismatches: BTreeMap<IpAddr, Mismatch>,
+    master: Option<IpAddr>,
+    mismatches: BTreeMap<IpAddr, Mismatch>,
     /// Time from which the whole sync group can be MASTER. `None` if a member is down.
-    pub(super) all_ready: Option<BootInstant>,
+    all_ready: Option<BootInstant>,
     /// A `StepBack` event is already queued.
-    pub(super) step_back_queued: bool,
+    step_back_queued: bool,
     /// Retry time while it is eligible but cannot receive advertisements.
-    pub(super) listen_retry_at: Option<BootInstant>,
+    listen_retry_at: Option<BootInstant>,
     /// Set if the last advertisement could not be sent.
-    pub(super) send_failure: Option<SendFailure>,
+    send_failure: Option<SendFailure>,
     /// As Master: another Master with a lower priority.
     rival: Option<Rival>,
     /// Number of times that such a Master appeared.
-    pub(super) rivals: u32,
+    rivals: u32,
     /// A lower-priority Master seen before this time is not counted again.
     rivals_until: BootInstant,
     /// Sequence number of the last signed advertisement.
-    pub(super) last_sequence: Option<Sequence>,
+    last_sequence: Option<Sequence>,
     /// Sequence numbers of other routers.
     marks: ReplayMarks,
 }
 
 /// A failure to send an advertisement.
 #[derive(Clone, Debug)]
-pub(super) struct SendFailure {
-    pub(super) why: String,
-    pub(super) at: BootInstant,
+struct SendFailure {
+    why: String,
+    at: BootInstant,
 }
 
 /// Another Master with a lower priority.
@@ -137,9 +137,9 @@ struct Rival {
 
 /// Another router with the same VRID and incompatible settings.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Mismatch {
-    pub(super) why: &'static str,
-    pub(super) remedy: &'static str,
+struct Mismatch {
+    why: &'static str,
+    remedy: &'static str,
     last_seen: BootInstant,
 }
 
@@ -185,18 +185,189 @@ impl VirtualRouter {
         }
     }
 
+    /// Handles one event and returns the protocol's effects. `unix` is for signatures.
+    pub fn step(
+        &mut self,
+        event: VrrpEvent,
+        participation: Participation,
+        spec: &GroupSpec,
+        now: BootInstant,
+        unix: Duration,
+    ) -> Vec<RouterEffect> {
+        let mut events = self.prepare(participation, spec, now);
+        let received = match event {
+            VrrpEvent::Tick => {
+                events.extend(self.may_be_master(now).then_some(RouterEvent::Tick));
+                None
+            }
+            VrrpEvent::Received(ReceivedAdvertisement { source, decoded: Err(why), .. }) => {
+                self.record_malformed(source, why, now);
+                None
+            }
+            VrrpEvent::Received(ReceivedAdvertisement {
+                source,
+                decoded: Ok((advertisement, signed)),
+                ..
+            }) => {
+                let problem = self.verify_signature(signed.as_ref(), source, spec, unix);
+                if problem.is_none_or(|problem| problem == SignatureProblem::Tolerated) {
+                    events.push(RouterEvent::Received {
+                        advertisement: advertisement.clone(),
+                        source,
+                    });
+                }
+                Some((source, advertisement, problem))
+            }
+            VrrpEvent::InstallFailed => {
+                events.push(RouterEvent::InstallFailed);
+                None
+            }
+            VrrpEvent::StepBack => {
+                self.step_back_queued = false;
+                events.push(RouterEvent::StepBack);
+                None
+            }
+            VrrpEvent::GiveWay => {
+                events.push(RouterEvent::GiveWay);
+                None
+            }
+            VrrpEvent::SendFailed { to, why } => {
+                self.send_failure = Some(SendFailure { why, at: now });
+                events.push(RouterEvent::SendFailed(to));
+                None
+            }
+            VrrpEvent::Removed => None,
+        };
+        let effects: Vec<RouterEffect> =
+            events.into_iter().flat_map(|event| self.router.step(event, now)).collect();
+        if let Some((source, advertisement, problem)) = received {
+            let discarded = effects.iter().find_map(|effect| match effect {
+                RouterEffect::Discard { why } => Some(*why),
+                RouterEffect::Send { .. }
+                | RouterEffect::Hold { .. }
+                | RouterEffect::Announce
+                | RouterEffect::Remove { .. } => None,
+            });
+            self.record_sender(source, &advertisement, problem, discarded, spec, now);
+            if effects.contains(&RouterEffect::Announce) {
+                self.count_rival(&advertisement, now);
+            }
+        }
+        if self.router.state() != RouterState::Backup {
+            self.master = None;
+        }
+        self.expire(now);
+        effects
+    }
+
+    /// Builds and signs an advertisement.
+    pub fn advertise(&mut self, priority: u8, spec: &GroupSpec, unix: Duration) -> Option<Effect> {
+        let instance = spec.group.vrrp.as_ref()?;
+        let advertisement = self.router.settings().advertisement(priority);
+        let trailer = instance.hmac.as_ref().and_then(|hmac| {
+            sign(&advertisement, self.source, hmac, &mut self.last_sequence, unix)
+        });
+        Some(Effect::Advertise {
+            group: spec.group.name.clone(),
+            interface: spec.group.interface.clone(),
+            source: self.source,
+            to: destinations(instance, self.source),
+            advertisement,
+            trailer,
+            checksum: checksum_form(&instance.protocol),
+        })
+    }
+
+    /// Forgets the last send failure. If the next send fails too, it is reported again.
+    pub fn clear_send_failure(&mut self) {
+        self.send_failure = None;
+    }
+
+    pub fn deadline(&self) -> Option<BootInstant> {
+        match self.router.state() {
+            RouterState::Down => self.listen_retry_at,
+            RouterState::Backup => Some(self.router.deadline()?.max(self.all_ready?)),
+            RouterState::Master => self.router.deadline(),
+        }
+    }
+
+    pub fn router(&self) -> &Router {
+        &self.router
+    }
+
+    pub fn is_ipv4(&self) -> bool {
+        self.source.is_ipv4()
+    }
+
+    /// Returns true while the router needs advertisements.
+    pub fn is_listening(&self) -> bool {
+        self.router.state() != RouterState::Down || self.listen_retry_at.is_some()
+    }
+
+    /// Sets the time from which the whole sync group can be MASTER (`None` if a member is down).
+    /// Returns true if this router must step back.
+    pub fn set_sync_ready_at(&mut self, at: Option<BootInstant>, now: BootInstant) -> bool {
+        self.all_ready = at;
+        let is_alone = self.router.state() == RouterState::Master && at.is_none_or(|at| now < at);
+        is_alone && !std::mem::replace(&mut self.step_back_queued, true)
+    }
+
+    /// Returns true if an advertisement is for this router.
+    pub fn accepts(&self, received: &ReceivedAdvertisement, spec: &GroupSpec) -> bool {
+        let Some(VrrpInstance { vrid, peers, .. }) = &spec.group.vrrp else { return false };
+        let is_expected_sender =
+            if peers.is_empty() { received.is_multicast } else { peers.contains(&received.source) };
+        let is_here = received.interface == spec.group.interface
+            && received.source.is_ipv4() == self.is_ipv4();
+        is_here && is_expected_sender && received.vrid == *vrid
+    }
+
+    /// The state to report to the worker. `held_since` is set while the addresses are installed.
+    pub fn holding(&self, held_since: Option<u64>, install_failed: bool) -> Holding {
+        let Self { priority, master, rivals, .. } = *self;
+        match held_since {
+            Some(since_unix_ms) => Holding::Master { since_unix_ms, priority, rivals },
+            None if self.router.state() == RouterState::Backup && !install_failed => {
+                Holding::Backup { priority, master }
+            }
+            None => Holding::NotHeld,
+        }
+    }
+
+    /// The problem to report if advertisements cannot be sent.
+    pub fn send_problem(&self, spec: &GroupSpec) -> Option<GuardProblem> {
+        Some(GuardProblem::VrrpUnsent {
+            error: self.send_failure.as_ref()?.why.clone(),
+            group: spec.group.name.clone(),
+            interface: spec.group.interface.clone(),
+        })
+    }
+
+    /// The problems to report about other routers with this VRID.
+    pub fn mismatches(&self, spec: &GroupSpec) -> impl Iterator<Item = GuardProblem> {
+        let vrid = spec.group.vrrp.as_ref().map_or(0, |instance| instance.vrid);
+        self.mismatches.iter().map(move |(source, mismatch)| GuardProblem::VrrpMismatch {
+            group: spec.group.name.clone(),
+            interface: spec.group.interface.clone(),
+            vrid,
+            router: *source,
+            mismatch: mismatch.why.to_owned(),
+            remedy: mismatch.remedy.to_owned(),
+        })
+    }
+
     /// A group outside a sync group is always ready.
     fn initial_ready_at(instance: &VrrpInstance) -> Option<BootInstant> {
         instance.sync.is_none().then(BootInstant::default)
     }
 
     /// Returns true if it is MASTER, or may become MASTER when its own timer ends.
-    pub(super) fn may_be_master(&self, now: BootInstant) -> bool {
+    fn may_be_master(&self, now: BootInstant) -> bool {
         self.router.state() == RouterState::Master || self.all_ready.is_some_and(|at| now >= at)
     }
 
     /// Returns the events that precede every step: source, priority, and startup or shutdown.
-    pub(super) fn prepare(
+    fn prepare(
         &mut self,
         participation: Participation,
         spec: &GroupSpec,
@@ -225,7 +396,7 @@ impl VirtualRouter {
 
     /// Verifies a received advertisement. Returns `None` if it is valid or signing is not
     /// configured.
-    pub(super) fn verify_signature(
+    fn verify_signature(
         &mut self,
         signed: Option<&SignedMessage>,
         source: IpAddr,
@@ -238,7 +409,7 @@ impl VirtualRouter {
 
     /// Records the sender as Master or as mismatched. `problem` and `discarded` are the reasons for
     /// ignoring it, if any.
-    pub(super) fn record_sender(
+    fn record_sender(
         &mut self,
         source: IpAddr,
         advertisement: &Advertisement,
@@ -247,9 +418,9 @@ impl VirtualRouter {
         spec: &GroupSpec,
         now: BootInstant,
     ) {
-        let from_spec = |addresses: &[IpAddr]| addresses.iter().copied().collect::<BTreeSet<_>>();
+        let as_set = |addresses: &[IpAddr]| addresses.iter().copied().collect::<BTreeSet<_>>();
         let has_others =
-            from_spec(&advertisement.addresses) != from_spec(self.router.settings().addresses());
+            as_set(&advertisement.addresses) != as_set(self.router.settings().addresses());
         let is_signed = spec.group.vrrp.as_ref().is_some_and(|instance| instance.hmac.is_some());
         let found = match (discarded, problem) {
             (Some(DiscardReason::Version), _) => {
@@ -278,7 +449,8 @@ impl VirtualRouter {
                 ))
             }
             (None, _) if self.ignores_us(source, advertisement, now) => Some((
-                "stays MASTER with a lower priority, so it does not receive this node's advertisements",
+                "stays MASTER with a lower priority, so it does not receive this node's \
+                 advertisements",
                 if is_signed { FIREWALLS_AND_KEYS } else { FIREWALLS },
             )),
             (None, problem) => problem.map(describe_signature_problem),
@@ -295,7 +467,7 @@ impl VirtualRouter {
     }
 
     /// Records a malformed advertisement with this router's VRID.
-    pub(super) fn record_malformed(&mut self, source: IpAddr, why: WireError, now: BootInstant) {
+    fn record_malformed(&mut self, source: IpAddr, why: WireError, now: BootInstant) {
         self.record_mismatch(source, describe_wire_error(why), OTHER_SETTINGS, now);
     }
 
@@ -312,7 +484,7 @@ impl VirtualRouter {
     }
 
     /// Counts a lower-priority Master, once per appearance.
-    pub(super) fn count_rival(&mut self, received: &Advertisement, now: BootInstant) {
+    fn count_rival(&mut self, received: &Advertisement, now: BootInstant) {
         self.rivals = self.rivals.saturating_add(u32::from(now >= self.rivals_until));
         self.rivals_until = now + received.interval * 3;
     }
@@ -333,7 +505,7 @@ impl VirtualRouter {
     }
 
     /// Expires old mismatches and send failures.
-    pub(super) fn expire(&mut self, now: BootInstant) {
+    fn expire(&mut self, now: BootInstant) {
         let state = self.router.state();
         // A router that is down is rarely stepped, so its entries would never expire.
         self.mismatches.retain(|_, mismatch| {

@@ -37,16 +37,7 @@ fn address(index: u32, address: &str, prefix: u8, gone: bool) -> Change {
 
 /// The group is on `eth1`.
 fn specs(candidates: &[NodeId]) -> Vec<GroupSpec> {
-    let group = VipGroup {
-        name: web(),
-        addresses: [vip()].into(),
-        interface: "eth1".to_owned(),
-        elsewhere: [].into(),
-        on_quorum_loss: lvs_model::OnQuorumLoss::default(),
-        vrrp: None,
-        routing: Default::default(),
-        preference: Default::default(),
-    };
+    let group = VipGroup::new(web(), "eth1", [vip()].into());
     vec![GroupSpec {
         group,
         candidates: candidates.to_vec(),
@@ -114,9 +105,8 @@ fn down_or_missing_link_blocks_only_candidates() {
     assert_eq!(monitor.assess(&Claims::default(), false, at(0)), blocked);
     assert_eq!(
         monitor.problems().iter().map(lvs_model::Problem::line).collect::<Vec<_>>(),
-        [
-            "interface eth1 has no carrier: bring it up; until then VIP group web is left to other directors"
-        ]
+        ["interface eth1 has no carrier: bring it up; until then VIP group web is left to \
+             other directors"]
     );
     assert_eq!(monitor.assess(&Claims::default(), false, at(1)), blocked);
     monitor.apply_event(Change::LinkGone { index: ETH1 }, at(2));

@@ -253,7 +253,10 @@ impl AddressWorker {
         };
         if !missing.is_empty() {
             let places = format_places(missing);
-            tracing::warn!(vip = %group, epoch, places, drifted = true, "restored a VIP that another program removed");
+            tracing::warn!(
+                vip = %group, epoch, places, drifted = true,
+                "restored a VIP that another program removed"
+            );
             self.drifts
                 .push(AddressDrift { step: format!("add {places}"), found: "nothing".to_owned() });
             self.routing.on_restored(&group);
@@ -263,7 +266,10 @@ impl AddressWorker {
             Err(error) => {
                 let (why, key) = (with_sources(&error), (group, Operation::Install));
                 if let Some(times) = self.failing.due(&key, &why, BootClock.now()) {
-                    tracing::error!(vip = %key.0, error = why, times, "cannot add the VIP; retrying");
+                    tracing::error!(
+                        vip = %key.0, error = why, times,
+                        "cannot add the VIP; retrying"
+                    );
                 }
                 return LeaseEvent::InstallFailed { group: key.0, why };
             }
@@ -274,13 +280,22 @@ impl AddressWorker {
             let install_us = micros(BootClock.now() - started);
             match by {
                 HeldBy::Fallback => {
-                    tracing::warn!(vip = %group, places = %format_places(as_text(places)), install_us, "VIP acquired in fallback mode, without quorum")
+                    tracing::warn!(
+                        vip = %group, places = %format_places(borrowed(places)), install_us,
+                        "VIP acquired in fallback mode, without quorum"
+                    )
                 }
                 HeldBy::Vrrp => {
-                    tracing::info!(vip = %group, places = %format_places(as_text(places)), install_us, "VIP acquired as VRRP master")
+                    tracing::info!(
+                        vip = %group, places = %format_places(borrowed(places)), install_us,
+                        "VIP acquired as VRRP master"
+                    )
                 }
                 HeldBy::Lease => {
-                    tracing::info!(vip = %group, epoch, places = %format_places(as_text(places)), install_us, "VIP acquired")
+                    tracing::info!(
+                        vip = %group, epoch, places = %format_places(borrowed(places)), install_us,
+                        "VIP acquired"
+                    )
                 }
             }
         }
@@ -299,7 +314,10 @@ impl AddressWorker {
             Err(error) => {
                 let why = with_sources(&error);
                 if let Some(times) = self.failing.due(&key, &why, BootClock.now()) {
-                    tracing::error!(vip = %group, error = why, times, "cannot remove a former VIP address; retrying");
+                    tracing::error!(
+                        vip = %group, error = why, times,
+                        "cannot remove a former VIP address; retrying"
+                    );
                 }
                 stale.clone()
             }
@@ -317,7 +335,10 @@ impl AddressWorker {
         if let Err(error) = self.remove_all(places).await {
             let (error, key) = (with_sources(&error), (group, Operation::Remove));
             if let Some(times) = self.failing.due(&key, &error, BootClock.now()) {
-                tracing::error!(vip = %key.0, epoch, why, error, times, "cannot remove the VIP; retrying");
+                tracing::error!(
+                    vip = %key.0, epoch, why, error, times,
+                    "cannot remove the VIP; retrying"
+                );
             }
             return LeaseEvent::RemovalFailed(key.0);
         }
@@ -326,10 +347,21 @@ impl AddressWorker {
         self.failing.clear(&(group.clone(), Operation::Remove));
         match epoch {
             Some(epoch) if places.is_empty() => {
-                tracing::info!(vip = %group, epoch, why, "VIP group released; no addresses to remove");
+                tracing::info!(
+                    vip = %group, epoch, why,
+                    "VIP group released; no addresses to remove"
+                );
             }
             Some(epoch) => {
-                tracing::info!(vip = %group, epoch, why, places = %format_places(as_text(places)), removal_us, page_faults, "VIP released")
+                tracing::info!(
+                    vip = %group,
+                    epoch,
+                    why,
+                    places = %format_places(borrowed(places)),
+                    removal_us,
+                    page_faults,
+                    "VIP released"
+                )
             }
             None => tracing::debug!(vip = %group, why, removal_us, "VIP confirmed absent"),
         }
@@ -348,7 +380,7 @@ fn micros(duration: Duration) -> u64 {
     u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
 }
 
-fn as_text<'a>(
+fn borrowed<'a>(
     places: impl IntoIterator<Item = &'a Placement>,
 ) -> impl Iterator<Item = (&'a str, IpAddr)> {
     places.into_iter().map(|(interface, address)| (interface.as_str(), *address))

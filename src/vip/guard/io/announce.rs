@@ -64,7 +64,10 @@ impl Announcer {
                     if let Some(times) =
                         self.failing.due(&interface, &error.to_string(), BootClock.now())
                     {
-                        tracing::warn!(interface, vips = vips.len(), %error, times, "cannot announce VIPs");
+                        tracing::warn!(
+                            interface, vips = vips.len(), %error, times,
+                            "cannot announce VIPs"
+                        );
                     }
                 }
             }

@@ -60,14 +60,14 @@ struct Listener {
 impl ArpWatch {
     /// Listens for exactly these addresses.
     pub fn listen(&mut self, interest: &ArpInterest) {
-        let is_of = |vips: &BTreeMap<IpAddr, VipName>, by: Resolution| {
+        let uses = |vips: &BTreeMap<IpAddr, VipName>, by: Resolution| {
             vips.keys().any(|vip| Resolution::of(vip) == by)
         };
         self.open.retain(|(interface, by), _| {
-            interest.get(interface).is_some_and(|vips| is_of(vips, *by))
+            interest.get(interface).is_some_and(|vips| uses(vips, *by))
         });
         for (interface, vips) in interest {
-            for by in Resolution::ALL.into_iter().filter(|by| is_of(vips, *by)) {
+            for by in Resolution::ALL.into_iter().filter(|by| uses(vips, *by)) {
                 let key = (interface.clone(), by);
                 if let Err(error) = self.listener(&key) {
                     self.log_failure(&key, "listen", &error);
@@ -157,7 +157,10 @@ impl ArpWatch {
     fn log_failure(&mut self, key: &(String, Resolution), what: &'static str, error: &io::Error) {
         if let Some(times) = self.failing.due(key, &error.to_string(), BootClock.now()) {
             let (interface, by) = key;
-            tracing::warn!(interface, ?by, what, %error, times, "cannot probe for other owners of a VIP; retrying");
+            tracing::warn!(
+                interface, ?by, what, %error, times,
+                "cannot probe for other owners of a VIP; retrying"
+            );
         }
     }
 }

@@ -17,7 +17,9 @@ const WITHDRAWN: &str = "LVS_AGENT_WITHDRAWN";
 /// The running guard and this binary use different channel versions.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error(
-    "the running guard is a different build: lvs-agent {guard} with worker channel version {channel}, but this binary is {this} with version {GUARD_CHANNEL}; run `systemctl restart lvs-agent`",
+    "the running guard is a different build: lvs-agent {guard} with worker channel version \
+     {channel}, but this binary is {this} with version {GUARD_CHANNEL}; run `systemctl restart \
+     lvs-agent`",
     this = build_info::version()
 )]
 pub struct OtherBuild {
@@ -81,7 +83,8 @@ mod tests {
         {
             let refused = check_channel(channel.as_deref(), Some("0.0.9")).unwrap_err().to_string();
             let begins = format!(
-                "the running guard is a different build: lvs-agent 0.0.9 with worker channel version {version},"
+                "the running guard is a different build: lvs-agent 0.0.9 with worker channel \
+                 version {version},"
             );
             assert!(
                 refused.starts_with(&begins) && refused.ends_with("`systemctl restart lvs-agent`"),

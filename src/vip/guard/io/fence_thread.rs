@@ -149,7 +149,7 @@ impl FenceOps {
             (FenceOp::Close(now), Some(FenceOp::Open { closed, .. })) => *closed = Some(now),
             (FenceOp::Close(_), Some(FenceOp::Forget)) => {}
             (FenceOp::Open { .. } | FenceOp::Close(_) | FenceOp::Forget, _) => {
-                drop(self.vips.insert(vip, op))
+                self.vips.insert(vip, op);
             }
         }
     }

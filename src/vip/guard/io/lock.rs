@@ -10,7 +10,8 @@ use std::{
 #[derive(Debug, thiserror::Error)]
 pub enum LockError {
     #[error(
-        "another lvs-agent (guard pid {pid}) is using the data directory {dir}: stop it, or set a different data_dir"
+        "another lvs-agent (guard pid {pid}) is using the data directory {dir}: stop it, or set \
+         a different data_dir"
     )]
     Taken {
         /// The other guard's pid, from the lock file.

@@ -10,7 +10,11 @@ use lvs_base::{
 };
 use lvs_dataplane::kernel::{
     RoutingEntry,
-    io::address::{AddressError, Addresses},
+    io::{
+        add_routing_entry,
+        address::{AddressError, Addresses},
+        remove_routing_entry,
+    },
 };
 use lvs_model::VipName;
 use std::{
@@ -92,11 +96,17 @@ impl Routing {
     /// the source of their IPv6 routes, and re-adding a route only renews its lifetime, so those
     /// routes are deleted first.
     pub fn on_restored(&mut self, group: &VipName) {
-        let is_of_ipv6 = |entry: &&RoutingEntry| matches!(entry, RoutingEntry::Route { route, .. } if route.to.address.is_ipv6());
-        let of_ipv6: Vec<RoutingEntry> =
-            self.installed.get(group).into_iter().flatten().filter(is_of_ipv6).cloned().collect();
+        let is_ipv6 = |entry: &&RoutingEntry| {
+            matches!(
+                entry,
+                RoutingEntry::Route { route, .. }
+                    if route.to.address.is_ipv6()
+            )
+        };
+        let ipv6_routes: Vec<RoutingEntry> =
+            self.installed.get(group).into_iter().flatten().filter(is_ipv6).cloned().collect();
         let due = self.due_of(group);
-        due.stale.extend(of_ipv6);
+        due.stale.extend(ipv6_routes);
         // IPv4 routes were deleted with the address, so the next refresh starts over.
         due.to_add.clear();
     }
@@ -110,7 +120,7 @@ impl Routing {
         let Some((group, request)) = self.next(BootClock.now()) else { return };
         match request {
             RouteRequest::Remove(entry) => {
-                if self.has_failed(&group, &entry, addresses.remove_routing_entry(&entry).await) {
+                if self.has_failed(&group, &entry, remove_routing_entry(addresses, &entry).await) {
                     self.installed.entry(group).or_default().insert(entry);
                 }
             }
@@ -118,7 +128,7 @@ impl Routing {
                 self.has_failed(
                     &group,
                     &entry,
-                    addresses.add_routing_entry(&entry, valid_lft).await,
+                    add_routing_entry(addresses, &entry, valid_lft).await,
                 );
             }
         }
@@ -184,7 +194,10 @@ impl Routing {
         };
         let error = with_sources(&error);
         if let Some(times) = self.failing.due(entry, &error, BootClock.now()) {
-            tracing::error!(vip = %group, error, times, "cannot update a route or rule of the VIP group; retrying");
+            tracing::error!(
+                vip = %group, error, times,
+                "cannot update a route or rule of the VIP group; retrying"
+            );
         }
         true
     }

@@ -31,7 +31,8 @@ pub enum RunnerStartError {
     Refused(String),
     /// The runner exited or hung before reporting readiness.
     #[error(
-        "the script runner did not start: see its log, or remove [scripts] from agent.toml to run without it"
+        "the script runner did not start: see its log, or remove [scripts] from agent.toml to \
+         run without it"
     )]
     Silent,
 }

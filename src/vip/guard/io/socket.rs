@@ -129,7 +129,10 @@ impl LeaseSocket {
                 Some(Incoming { from, source, session, stamp, at: now, messages })
             }
             Err(error) => {
-                tracing::warn!(%error, %source, node = %header.sender, "cannot decode lease messages");
+                tracing::warn!(
+                    %error, %source, node = %header.sender,
+                    "cannot decode lease messages"
+                );
                 None
             }
         }

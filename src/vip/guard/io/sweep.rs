@@ -3,7 +3,7 @@
 use super::vip_file::{self, Placed};
 use lvs_dataplane::kernel::io::{
     address::{AddressError, Addresses, LOOPBACK},
-    fence,
+    delete_stale_virtual_links, fence, remove_stale_routing_entries,
 };
 use std::{io, path::Path};
 
@@ -24,11 +24,14 @@ pub enum SweepError {
 /// Returns the kernel's error. Safe to retry.
 pub async fn sweep(addresses: &Addresses, recorded: &Placed) -> Result<usize, AddressError> {
     let marked = addresses.remove_marked().await?;
-    addresses.delete_stale_virtual_links().await?;
+    delete_stale_virtual_links(addresses).await?;
     // Some routes outlive their address, because a real server still has the VIP on `lo`.
-    addresses.remove_stale_routing_entries().await?;
+    remove_stale_routing_entries(addresses).await?;
     for found in &marked {
-        tracing::info!(address = %found.address, interface = found.interface, "removed a VIP left by a previous run");
+        tracing::info!(
+            address = %found.address, interface = found.interface,
+            "removed a VIP left by a previous run"
+        );
     }
     // The record also covers kernels that cannot mark addresses.
     for (interface, address) in recorded.iter().filter(|(interface, _)| interface != LOOPBACK) {

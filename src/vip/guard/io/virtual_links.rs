@@ -5,7 +5,7 @@ use crate::guard::placement::{Placement, VirtualLink};
 use lvs_base::errors::with_sources;
 use lvs_dataplane::kernel::io::{
     address::{AddressError, Addresses, interface_index},
-    virtual_link,
+    create_virtual_link, delete_virtual_link, virtual_link,
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -73,7 +73,7 @@ impl VirtualLinks {
     ) -> Result<String, AddressError> {
         let name = virtual_link(over, *mac)?;
         if !self.created.contains(&name) || interface_index(&name).is_err() {
-            addresses.create_virtual_link(over, *mac).await?;
+            create_virtual_link(addresses, over, *mac).await?;
             self.created.insert(name.clone());
         }
         Ok(name)
@@ -93,7 +93,7 @@ impl VirtualLinks {
     pub async fn delete_one(&mut self, addresses: &Addresses) {
         let Some(name) = self.unused().cloned() else { return };
         self.created.remove(&name);
-        if let Err(error) = addresses.delete_virtual_link(&name).await {
+        if let Err(error) = delete_virtual_link(addresses, &name).await {
             tracing::warn!(
                 link = name,
                 error = with_sources(&error),

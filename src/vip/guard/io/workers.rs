@@ -118,9 +118,11 @@ mod tests {
     #[tokio::test]
     async fn spawn_failure_is_reported() {
         let (mut workers, activity) = spawn_first("/no/such/program").await;
-        assert!(
-            matches!(activity, WorkerActivity::Spawned(Err(error)) if error.kind() == io::ErrorKind::NotFound)
-        );
+        assert!(matches!(
+            activity,
+            WorkerActivity::Spawned(Err(error))
+                if error.kind() == io::ErrorKind::NotFound
+        ));
         assert!(workers.running().is_none());
     }
 }

@@ -1,8 +1,6 @@
 //! Estimates the removal reserve: the time needed to remove all of this node's addresses before
 //! their leases expire.
 
-use super::Leases;
-use crate::guard::effect::Effect;
 use lvs_base::clock::BootInstant;
 use std::time::Duration;
 
@@ -29,7 +27,7 @@ struct Run {
 
 impl RemovalTimer {
     /// Records the start of a group's removal.
-    fn begin(&mut self, addresses: usize, now: BootInstant) {
+    pub fn begin(&mut self, addresses: usize, now: BootInstant) {
         let run = self.run.get_or_insert(Run { started: now, groups: 0, addresses: 0 });
         run.groups += 1;
         run.addresses = run.addresses.saturating_add(u32::try_from(addresses).unwrap_or(u32::MAX));
@@ -47,30 +45,10 @@ impl RemovalTimer {
     }
 
     /// The reserve for this many addresses, at least `min`.
-    fn reserve(&self, addresses: usize, min: Duration, ttl: Duration) -> Duration {
+    pub fn reserve(&self, addresses: usize, min: Duration, ttl: Duration) -> Duration {
         let addresses = u32::try_from(addresses).unwrap_or(u32::MAX);
         let wanted = self.per_address.saturating_mul(addresses).saturating_mul(SAFETY_FACTOR);
         wanted.clamp(min, min.max(ttl / MAX_TTL_DIVISOR))
-    }
-}
-
-impl Leases {
-    /// Starts timing if the effect is a removal.
-    pub(super) fn note_removal(&mut self, effect: &Effect, now: BootInstant) {
-        if let Effect::Remove { places, .. } = effect {
-            self.removals.begin(places.len(), now);
-        }
-    }
-
-    /// Updates all holders after the address count or the estimate changed.
-    pub(super) fn update_removal_reserve(&mut self) {
-        let addresses = self.groups.values().map(|state| state.placed().len()).sum();
-        let learned = if self.toggles.learned_reserve {
-            self.removals.reserve(addresses, self.timing.removal, self.timing.ttl)
-        } else {
-            self.timing.removal
-        };
-        self.groups.values_mut().for_each(|state| state.holder_mut().set_removal_reserve(learned));
     }
 }
 
@@ -86,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn reserve_grows_with_removal_time_and_addresses() {
+    pub fn reserve_grows_with_removal_time_and_addresses() {
         let mut removals = RemovalTimer::default();
         assert_eq!(removals.reserve(64, MIN, TTL), MIN);
         removals.begin(6, at(100));

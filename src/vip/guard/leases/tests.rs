@@ -273,7 +273,11 @@ fn guard_removes_before_sending() {
     for id in [D1, D2] {
         let first = &world.node(id).log[0];
         assert!(
-            matches!(first, Effect::Remove { epoch: None, places, .. } if *places == [place("192.0.2.10")].into()),
+            matches!(
+                first,
+                Effect::Remove { epoch: None, places, .. }
+                    if *places == [place("192.0.2.10")].into()
+            ),
             "{first:?}"
         );
     }

@@ -1,6 +1,6 @@
 //! After quorum returns, delays a director's lease request so that the fallback holder wins first.
 
-use super::times::FallbackTiming;
+use super::timing::FallbackTiming;
 use lvs_base::clock::BootInstant;
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -15,10 +15,10 @@ impl Deference {
     }
 
     /// Deference lasts while adverts arrive, up to a fixed limit.
-    pub fn until(&self, last_advert: Option<BootInstant>, times: &FallbackTiming) -> BootInstant {
+    pub fn until(&self, last_advert: Option<BootInstant>, timing: &FallbackTiming) -> BootInstant {
         let Some(since) = self.since else { return BootInstant::default() };
         let last = last_advert.map_or(since, |last_advert| last_advert.max(since));
-        (last + times.deference).min(since + times.max_deference)
+        (last + timing.deference).min(since + timing.max_deference)
     }
 
     /// Resets once adverts have stopped for long enough. Continuing adverts do not restart the
@@ -26,12 +26,12 @@ impl Deference {
     pub fn expire(
         &mut self,
         last_advert: Option<BootInstant>,
-        times: &FallbackTiming,
+        timing: &FallbackTiming,
         now: BootInstant,
     ) {
         let Some(since) = self.since else { return };
         let last = last_advert.map_or(since, |last_advert| last_advert.max(since));
-        if now >= last + times.deference {
+        if now >= last + timing.deference {
             self.since = None;
         }
     }

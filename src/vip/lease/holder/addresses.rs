@@ -1,8 +1,6 @@
 //! Tracks the addresses that a holder requests and those that its lease covers.
 
-use super::{Holder, HolderEffect, HolderPhase};
 use crate::lease::message::Round;
-use lvs_base::clock::BootInstant;
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
@@ -18,13 +16,13 @@ pub(super) struct Addresses {
     requested: Arc<BTreeSet<IpAddr>>,
     /// Addresses covered by the lease. A round is won only if it grants all of them.
     leased: BTreeSet<IpAddr>,
-    /// See [`Holder::set_name_only`].
+    /// The group is configured without addresses, so only its name is leased.
     name_only: bool,
 }
 
 impl Addresses {
     /// Sets the addresses to request from round `next` on. Returns true if the set changed.
-    fn set_wanted(&mut self, wanted: &BTreeSet<IpAddr>, next: Round) -> bool {
+    pub fn set_wanted(&mut self, wanted: &BTreeSet<IpAddr>, next: Round) -> bool {
         let before = self.wanted.len();
         self.wanted.retain(|address, _| wanted.contains(address));
         self.leased.retain(|address| wanted.contains(address));
@@ -39,6 +37,10 @@ impl Addresses {
             self.requested = Arc::new(wanted.clone());
         }
         changed
+    }
+
+    pub fn set_name_only(&mut self) {
+        self.name_only = true;
     }
 
     /// Returns true if a lease of just these addresses is worth holding.
@@ -79,57 +81,5 @@ impl Addresses {
 
     pub fn lease(&mut self, addresses: BTreeSet<IpAddr>) {
         self.leased = addresses;
-    }
-}
-
-impl Holder {
-    /// Addresses that may be on the interface while in
-    /// [`HolderState::Holding`](super::HolderState::Holding).
-    pub fn leased(&self) -> &BTreeSet<IpAddr> {
-        self.addresses.leased()
-    }
-
-    /// Marks the group as configured without addresses, so only its name is leased. Call before the
-    /// first event.
-    pub fn set_name_only(&mut self) {
-        self.addresses.name_only = true;
-    }
-
-    /// Returns true if a majority refused the last round because the group or its addresses are
-    /// promised to another node.
-    pub fn is_held_elsewhere(&self) -> bool {
-        self.held_elsewhere
-            && matches!(self.phase, HolderPhase::Waiting { .. } | HolderPhase::Requesting)
-    }
-
-    /// A change is sent to the voters immediately.
-    pub(super) fn set_addresses(
-        &mut self,
-        wanted: &BTreeSet<IpAddr>,
-        now: BootInstant,
-        effects: &mut Vec<HolderEffect>,
-    ) {
-        let changed = self.addresses.set_wanted(wanted, self.rounds.next());
-        if changed && matches!(self.phase, HolderPhase::Holding { .. }) {
-            self.renew(now, effects);
-        }
-    }
-
-    /// If another group on this node holds addresses of this one, the holder skips the wait for its
-    /// rank.
-    pub(super) fn set_awaits_transfer(&mut self, inherits: bool, now: BootInstant) {
-        let begins = inherits && !self.awaits_transfer;
-        self.awaits_transfer = inherits;
-        if let HolderPhase::Waiting { .. } = self.phase
-            && begins
-        {
-            self.phase =
-                HolderPhase::Waiting { retry_at: self.turn(self.rank.turn_for_transfer(now)) };
-        }
-    }
-
-    /// Renews early if addresses are missing: another candidate may just have released them.
-    pub(super) fn request_missing_addresses(&mut self) {
-        self.renew_soon = self.addresses.leased.len() < self.addresses.wanted.len();
     }
 }

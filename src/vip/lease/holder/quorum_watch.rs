@@ -1,9 +1,10 @@
 //! Tracks since when no majority has responded to a holder, and how long it sends only pre-votes
 //! because another director may hold the group in fallback mode.
 
-use super::{Holder, HolderPhase, Round, fitness::Responses};
+use crate::lease::majority_of_each;
 use lvs_base::clock::BootInstant;
-use lvs_model::{Fitness, NodeId};
+use lvs_model::{LeaseMembership, NodeId};
+use std::collections::BTreeMap;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct QuorumWatch {
@@ -15,7 +16,7 @@ pub(super) struct QuorumWatch {
     /// True once a majority has responded to this incarnation.
     ever_answered: bool,
     /// Only pre-votes are sent until this time.
-    pre_vote_until: BootInstant,
+    pub pre_vote_until: BootInstant,
 }
 
 impl QuorumWatch {
@@ -35,52 +36,55 @@ impl QuorumWatch {
         (self.since, self.in_time) = (None, Responses::default());
     }
 
+    pub fn unanswered_since(&self) -> Option<BootInstant> {
+        self.since
+    }
+
+    pub fn ever_answered(&self) -> bool {
+        self.ever_answered
+    }
+
+    /// Records a timely response to the last request, which may complete a majority.
+    pub fn on_response(
+        &mut self,
+        by: NodeId,
+        membership: Option<&LeaseMembership>,
+        now: BootInstant,
+    ) {
+        let Some(since) = self.since else { return };
+        self.in_time.record(by, now);
+        if membership.is_some_and(|membership| self.in_time.has_majority_since(membership, since)) {
+            self.on_majority();
+        }
+    }
+
     pub fn is_pre_vote(&self, now: BootInstant) -> bool {
         now < self.pre_vote_until
     }
 }
 
-impl Holder {
-    /// Time since which requests have had no timely majority. `None` if the last one did, or none
-    /// was sent.
-    pub fn unanswered_since(&self) -> Option<BootInstant> {
-        self.silence.since
+/// Time of each voter's last response to this incarnation, grant or refusal. Responses count even
+/// after their round is lost: with four voters, two refusals end a round before a majority has
+/// responded.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Responses {
+    last: BTreeMap<NodeId, BootInstant>,
+}
+
+impl Responses {
+    /// Drops nodes that no longer vote.
+    pub fn set_membership(&mut self, membership: &LeaseMembership) {
+        self.last.retain(|voter, _| membership.has_voter(*voter));
     }
 
-    /// Returns true if a majority has ever responded in time.
-    pub fn has_been_answered(&self) -> bool {
-        self.silence.ever_answered
+    pub fn record(&mut self, by: NodeId, now: BootInstant) {
+        self.last.insert(by, now);
     }
 
-    /// This node's fitness for fallback mode, or `None` if it may not hold the group at all.
-    pub fn fallback_fitness(&self, now: BootInstant) -> Option<Fitness> {
-        (self.ineligible_reason(now).is_none() && self.rank.may_request(now))
-            .then_some(self.fitness)
-    }
-
-    /// Sends only pre-votes until `until`, so that the fallback holder wins the lease first.
-    pub fn set_pre_vote_until(&mut self, until: BootInstant) {
-        self.silence.pre_vote_until = until;
-    }
-
-    /// Records a voter's response, which may complete a majority.
-    pub(super) fn record_timely_response(&mut self, by: NodeId, round: Round, now: BootInstant) {
-        let is_late = round < self.rounds.last()
-            || now > self.rounds.sent_at() + self.timing.renewal_interval();
-        let Some(since) = self.silence.since.filter(|_| !is_late) else { return };
-        self.silence.in_time.record(by, now);
-        if self
-            .membership
-            .at(now)
-            .is_some_and(|membership| self.silence.in_time.has_majority_since(membership, since))
-        {
-            self.silence.on_majority();
-        }
-    }
-
-    /// The pre-vote succeeded, but the fallback holder still has precedence.
-    pub(super) fn defer_to_fallback_holder(&mut self, now: BootInstant) {
-        let retry_at = self.silence.pre_vote_until.min(now + self.timing.renewal_interval());
-        self.phase = HolderPhase::Waiting { retry_at };
+    /// Returns true if a majority of the voters has responded since `since`.
+    pub fn has_majority_since(&self, membership: &LeaseMembership, since: BootInstant) -> bool {
+        majority_of_each(&membership.voters, |voter| {
+            self.last.get(voter).is_some_and(|at| *at >= since)
+        })
     }
 }

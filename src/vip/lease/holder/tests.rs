@@ -76,10 +76,9 @@ fn requests(nodes: &[u64], round: Round, index: u64, epoch: u64) -> Vec<HolderEf
 fn pre_votes(nodes: &[u64], round: Round, index: u64, epoch: u64) -> Vec<HolderEffect> {
     let mut requests = requests(nodes, round, index, epoch);
     for request in &mut requests {
-        if let HolderEffect::Send { message: LeaseMessage::Request { pre_vote: dry, .. }, .. } =
-            request
+        if let HolderEffect::Send { message: LeaseMessage::Request { pre_vote, .. }, .. } = request
         {
-            *dry = true;
+            *pre_vote = true;
         }
     }
     requests

@@ -6,13 +6,15 @@ use lvs_model::vrrp_router::{Authentication, Password};
 /// Generates one test per row of an RFC section: router, timed event, expected effects and expected
 /// state.
 macro_rules! rows {
-    ($section:ident { $($name:ident: $router:expr, $event:expr => $effects:expr, $stands:expr;)+ }) => {
+    ($section:ident {
+        $($name:ident: $router:expr, $event:expr => $effects:expr, $status:expr;)+
+    }) => {
         mod $section {
             use super::*;
             $(
                 #[test]
                 fn $name() {
-                    row($router, $event, $effects, $stands);
+                    row($router, $event, $effects, $status);
                 }
             )+
         }

@@ -223,7 +223,9 @@ fn any_settings() -> impl Strategy<Value = RouterSettings> {
 
 proptest! {
     #[test]
-    fn decoder_never_panics(mut message in prop::collection::vec(any::<u8>(), 0..60), is_valid: bool, v2: bool) {
+    fn decoder_never_panics(
+        mut message in prop::collection::vec(any::<u8>(), 0..60), is_valid: bool, v2: bool,
+    ) {
         // Give half of them a valid header and checksum, so that decoding reaches the fields.
         if is_valid && message.len() >= 20 {
             message.truncate(message.len() / 4 * 4);
@@ -245,6 +247,7 @@ proptest! {
             IpAddr::V4(_) => (ip("10.9.0.1"), MULTICAST_V4.into()),
             IpAddr::V6(_) => (ip("fe80::a"), MULTICAST_V6.into()),
         };
-        prop_assert_eq!(decode(&encode(&sent, source, destination, form), source, destination), Ok(sent));
+        let payload = encode(&sent, source, destination, form);
+        prop_assert_eq!(decode(&payload, source, destination), Ok(sent));
     }
 }

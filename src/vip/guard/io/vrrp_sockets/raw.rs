@@ -97,7 +97,11 @@ impl RawListener {
                 joining.join_multicast_v6(&MULTICAST_V6, index)
             };
             if let Err(error) = &result {
-                tracing::error!(interface, %error, "cannot join the VRRP multicast group; this node does not take part in VRRP on the interface");
+                tracing::error!(
+                    interface, %error,
+                    "cannot join the VRRP multicast group; this node does not take part in VRRP \
+                     on the interface"
+                );
             }
             answer.get_or_init(|| result.is_ok());
             joined.notify_one();

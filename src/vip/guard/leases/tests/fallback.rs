@@ -1,7 +1,10 @@
 //! Tests of fallback mode in the guard: addresses, announcements and the return to a lease.
 
 use super::*;
-use crate::guard::{effect::HeldBy, group_state::FallbackRole};
+use crate::{
+    guard::{effect::HeldBy, group_state::FallbackRole},
+    lease::ArpKind,
+};
 
 /// D1 is cut off from the other two, D2 is not ready, and fallback is enabled.
 fn alone() -> World {

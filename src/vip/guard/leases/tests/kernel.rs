@@ -12,8 +12,12 @@ fn renewals_extend_fence_but_rarely_addresses() {
         assert_eq!(world.holders(), [D1]);
     }
     let log = &world.node(D1).log;
-    let renewals =
-        log.iter().filter(|effect| matches!(effect, Effect::Send { to, message: LeaseMessage::Renew { .. } } if *to == address(D2)));
+    let renewals = log.iter().filter(|effect| {
+        matches!(
+            effect,
+            Effect::Send { to, message: LeaseMessage::Renew { .. } }
+                if *to == address(D2))
+    });
     let installed = log.iter().filter(|effect| matches!(effect, Effect::Install { .. }));
     let extended = log.iter().filter(|effect| matches!(effect, Effect::Extend { .. }));
     let counts = (renewals.count(), installed.count(), extended.count());

@@ -105,7 +105,13 @@ fn wrong_clock_hands_over_until_corrected() {
     let clock = OwnClock::Slow { ppm: 31_000 };
     world.event(D1, LeaseEvent::Clock(clock));
     let why = "this node's clock rate differs from the voters'";
-    let removed = |effect: &Effect| matches!(effect, Effect::Remove { why: reason, epoch: Some(1), .. } if *reason == why);
+    let removed = |effect: &Effect| {
+        matches!(
+            effect,
+            Effect::Remove { why: reason, epoch: Some(1), .. }
+                if *reason == why
+        )
+    };
     assert!(world.node(D1).log.iter().any(removed), "{:?}", world.node(D1).log.last());
     world.run_ms(20);
     assert_eq!(world.holders(), [D2]);

@@ -68,7 +68,13 @@ fn lost_addresses_stay_if_another_group_gets_them() {
         world.event(id, LeaseEvent::Groups(vec![spec(&[]), shop.clone()]));
     }
     run(&mut world, 3000);
-    let is_removed = |effect: &Effect| matches!(effect, Effect::Remove { places, .. } if places.contains(&place("192.0.2.10")));
+    let is_removed = |effect: &Effect| {
+        matches!(
+            effect,
+            Effect::Remove { places, .. }
+                if places.contains(&place("192.0.2.10"))
+        )
+    };
     assert!(!world.node(D1).log.iter().any(is_removed));
     assert_eq!((world.holders(), holders(&world).len()), (vec![D1], 1));
 }

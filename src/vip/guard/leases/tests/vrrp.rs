@@ -18,10 +18,10 @@ fn source(node: NodeId) -> IpAddr {
 }
 
 /// A VRRP group in which this node has the given priority.
-fn by_vrrp(priority_value: u8) -> GroupSpec {
+fn by_vrrp(well: u8) -> GroupSpec {
     let mut spec = spec(&["192.0.2.10"]);
     spec.group.vrrp = Some(VrrpInstance::new(51));
-    GroupSpec { priority: VrrpPriority { well: priority_value, less_fit: 49 }, ..spec }
+    GroupSpec { priority: VrrpPriority { well, less_fit: 49 }, ..spec }
 }
 
 fn listeners() -> LeaseEvent {
@@ -42,7 +42,7 @@ fn world() -> World {
 }
 
 /// Like `by_vrrp`, signed with a key of 32 times `byte`.
-fn signed_by(byte: u8, priority_value: u8) -> GroupSpec {
+fn signed_by(byte: u8, well: u8) -> GroupSpec {
     let keys = [(1, VrrpKey::new(vec![byte; 32]).unwrap())].into();
     let hmac = VrrpHmac {
         keys,
@@ -50,7 +50,7 @@ fn signed_by(byte: u8, priority_value: u8) -> GroupSpec {
         mode: VrrpHmacMode::Enforce,
         time_window: Some(Duration::from_secs(5)),
     };
-    let mut spec = by_vrrp(priority_value);
+    let mut spec = by_vrrp(well);
     spec.group.vrrp.as_mut().unwrap().hmac = Some(hmac);
     spec
 }
@@ -246,9 +246,8 @@ fn owner_is_master_at_once_and_reports_second_owner() {
     world.event(D2, LeaseEvent::VrrpReceived(foreign_advert(255)));
     assert_eq!(
         world.node(D2).leases.vrrp_mismatches().map(|problem| problem.line()).collect::<Vec<_>>(),
-        [
-            "VRRP router 10.0.0.9 on eth0 uses id 51 of VIP group web and also has priority 255, which only one router may have: lower one of the priorities"
-        ]
+        ["VRRP router 10.0.0.9 on eth0 uses id 51 of VIP group web and also has priority 255, \
+             which only one router may have: lower one of the priorities"]
     );
 }
 
@@ -291,7 +290,9 @@ fn send_failure_is_reported_and_yields() {
         );
         world.node(D1).leases.vrrp_send_problems().map(|problem| problem.line()).collect::<Vec<_>>()
     };
-    let expected = "cannot send VRRP advertisements for VIP group web on eth0 (Operation not permitted), so other routers consider this node down: allow outgoing IP protocol 112 in the firewall";
+    let expected = "cannot send VRRP advertisements for VIP group web on eth0 (Operation not \
+         permitted), so other routers consider this node down: allow outgoing IP protocol 112 in \
+         the firewall";
     assert_eq!((send_failure(&mut world), world.holders()), (vec![expected.to_owned()], vec![D1]));
     run(&mut world, 1100);
     assert_eq!(world.node(D1).leases.vrrp_send_problems().count(), 0, "the next send succeeded");
@@ -311,9 +312,9 @@ fn persistent_lower_master_is_reported() {
     assert_eq!(claims(3), [""; 0], "these may have been in flight");
     assert_eq!(
         claims(1),
-        [
-            "VRRP router 10.0.0.9 on eth0 uses id 51 of VIP group web and stays MASTER with a lower priority, so it does not receive this node's advertisements: allow IP protocol 112 in both firewalls"
-        ]
+        ["VRRP router 10.0.0.9 on eth0 uses id 51 of VIP group web and stays MASTER with a \
+             lower priority, so it does not receive this node's advertisements: allow IP \
+             protocol 112 in both firewalls"]
     );
     assert_eq!(world.holders(), [D1]);
     assert!(
@@ -394,9 +395,8 @@ fn mismatched_routers_are_reported() {
     });
     assert_eq!(
         others,
-        [
-            "VRRP router 10.0.0.9 on eth0 uses id 51 of VIP group web and advertises different addresses: change one of the ids, or use the same settings on both"
-        ]
+        ["VRRP router 10.0.0.9 on eth0 uses id 51 of VIP group web and advertises different \
+             addresses: change one of the ids, or use the same settings on both"]
     );
     let version = advert(|advert| {
         advert.decoded.as_mut().unwrap().0.version = VrrpVersion::V2(Authentication::None)
@@ -416,7 +416,8 @@ fn malformed_advertisements_are_reported_for_a_minute() {
     world.event(D1, LeaseEvent::VrrpReceived(ReceivedAdvertisement { vrid: 52, ..advert.clone() }));
     assert_eq!(world.node(D1).leases.vrrp_mismatches().count(), 0, "a different virtual router");
     world.event(D1, LeaseEvent::VrrpReceived(advert));
-    let expected = "VRRP router 10.0.0.9 on eth0 uses id 51 of VIP group web and advertises no address: change one of the ids, or use the same settings on both";
+    let expected = "VRRP router 10.0.0.9 on eth0 uses id 51 of VIP group web and advertises no \
+         address: change one of the ids, or use the same settings on both";
     assert_eq!(
         world.node(D1).leases.vrrp_mismatches().map(|problem| problem.line()).collect::<Vec<_>>(),
         [expected]
@@ -463,7 +464,8 @@ fn signature_mismatches_are_reported() {
     for (spec, expected) in [
         (
             signed_by(8, 200),
-            "signs with a different key, or runs keepalived older than 2.4.2: use the same keys on both, or upgrade keepalived",
+            "signs with a different key, or runs keepalived older than 2.4.2: use the same keys \
+             on both, or upgrade keepalived",
         ),
         (by_vrrp(200), "does not sign its advertisements: give it the keys, or a different id"),
     ] {

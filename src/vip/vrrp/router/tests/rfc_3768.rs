@@ -1,5 +1,5 @@
-//! RFC 3768 §6.4.1 to §6.4.3, event by event. The priority is 128 and the interval 2 s, so that `Skew_Time` is 0.5 s and
-//! `Master_Down_Interval` 6.5 s.
+//! RFC 3768 §6.4.1 to §6.4.3, event by event. The priority is 128 and the interval 2 s, so that
+//! `Skew_Time` is 0.5 s and `Master_Down_Interval` 6.5 s.
 
 use super::*;
 use RouterEvent::{Shutdown, Tick};
@@ -42,32 +42,37 @@ fn new_master() -> Router {
 
 rows! { section_6_4_1_initialize {
     startup_enters_backup: down(), (0, STARTUP) => &[], (Backup, Some(6500));
-    an_owner_is_master_at_once: owner(), (0, STARTUP) => &sends(OWNER, 7000, true), (Master, Some(2000));
-    advertisements_mean_nothing: down(), (0, advert_with(200)) => &[], (Down, None);
+    owner_is_master_at_once:
+        owner(), (0, STARTUP) => &sends(OWNER, 7000, true), (Master, Some(2000));
+    advertisement_is_ignored: down(), (0, advert_with(200)) => &[], (Down, None);
 } }
 
 rows! { section_6_4_2_backup {
-    a_shutdown_is_silent: backup(), (100, Shutdown) => &[], (Down, None);
-    the_timer_runs: backup(), (6499, Tick) => &[], (Backup, Some(6500));
-    the_timer_ends: backup(), (6500, Tick) => &sends(128, 13_500, true), (Master, Some(8500));
-    priority_0_leaves_the_skew: backup(), (1000, advert_with(0)) => &[], (Backup, Some(1500));
-    a_higher_priority_sets_the_timer: backup(), (1000, advert_with(129)) => &[], (Backup, Some(7500));
-    so_does_an_equal_one: backup(), (1000, advert_with(128)) => &[], (Backup, Some(7500));
-    a_lower_one_is_discarded: backup(), (1000, advert_with(127)) => &[], (Backup, Some(6500));
-    without_preemption_a_lower_one_sets_the_timer: no_preempt(), (1000, advert_with(127)) => &[], (Backup, Some(7500));
+    shutdown_is_silent: backup(), (100, Shutdown) => &[], (Down, None);
+    timer_pending: backup(), (6499, Tick) => &[], (Backup, Some(6500));
+    timer_fires: backup(), (6500, Tick) => &sends(128, 13_500, true), (Master, Some(8500));
+    priority_0_leaves_only_skew: backup(), (1000, advert_with(0)) => &[], (Backup, Some(1500));
+    higher_priority_resets_timer: backup(), (1000, advert_with(129)) => &[], (Backup, Some(7500));
+    equal_priority_resets_timer: backup(), (1000, advert_with(128)) => &[], (Backup, Some(7500));
+    lower_priority_is_discarded: backup(), (1000, advert_with(127)) => &[], (Backup, Some(6500));
+    lower_priority_resets_timer_without_preemption:
+        no_preempt(), (1000, advert_with(127)) => &[], (Backup, Some(7500));
 } }
 
 rows! { section_6_4_3_master {
-    a_shutdown_sends_priority_0:
-        new_master(), (7000, Shutdown) => &[SHUT_DOWN, RouterEffect::Send { priority: 0 }], (Down, None);
-    the_timer_runs: new_master(), (8499, Tick) => &[], (Master, Some(8500));
-    the_timer_ends: new_master(), (8500, Tick) => &sends(128, 15_500, false), (Master, Some(10_500));
-    priority_0_is_answered_and_sets_the_timer:
+    shutdown_sends_priority_0:
+        new_master(), (7000, Shutdown)
+            => &[SHUT_DOWN, RouterEffect::Send { priority: 0 }], (Down, None);
+    timer_pending: new_master(), (8499, Tick) => &[], (Master, Some(8500));
+    timer_fires: new_master(), (8500, Tick) => &sends(128, 15_500, false), (Master, Some(10_500));
+    priority_0_is_answered:
         new_master(), (7000, advert_with(0)) => &sends(128, 14_000, false), (Master, Some(9000));
-    a_higher_priority_takes_over: new_master(), (7000, advert_with(129)) => &[BETTER], (Backup, Some(13_500));
-    an_equal_one_of_a_higher_address_too:
+    higher_priority_wins:
+        new_master(), (7000, advert_with(129)) => &[BETTER], (Backup, Some(13_500));
+    higher_address_wins_tie:
         new_master(), (7000, advert_from("10.9.0.6", 128)) => &[BETTER], (Backup, Some(13_500));
-    an_equal_one_of_a_lower_address_is_not_answered:
+    lower_address_is_not_answered:
         new_master(), (7000, advert_with(128)) => &[RouterEffect::Announce], (Master, Some(8500));
-    a_lower_one_is_not_answered: new_master(), (7000, advert_with(127)) => &[RouterEffect::Announce], (Master, Some(8500));
+    lower_priority_is_not_answered:
+        new_master(), (7000, advert_with(127)) => &[RouterEffect::Announce], (Master, Some(8500));
 } }

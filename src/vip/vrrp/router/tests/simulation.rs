@@ -17,7 +17,11 @@ struct Message {
 
 impl Message {
     fn is_resignation(&self) -> bool {
-        matches!(&self.event, RouterEvent::Received { advertisement, .. } if advertisement.priority == RESIGN_PRIORITY)
+        matches!(
+            &self.event,
+            RouterEvent::Received { advertisement, .. }
+                if advertisement.priority == RESIGN_PRIORITY
+        )
     }
 }
 
@@ -149,7 +153,7 @@ impl Network {
         }
     }
 
-    /// Starts or stops a random router `changes` times, with random pauses below `pause_ms`.
+    /// Starts or stops a random router `changes` intervals, with random pauses below `pause_ms`.
     fn churn(&mut self, changes: u64, pause_ms: impl Fn(u64) -> u64) {
         for change in 0..changes {
             let to = usize::try_from(self.below(self.routers.len() as u64)).unwrap();
@@ -181,18 +185,21 @@ fn any_routers() -> impl Strategy<Value = (Vec<RouterSettings>, u64)> {
 proptest! {
     #[test]
     fn healed_network_elects_one_master(
-        (settings, seed) in any_routers(), loss_percent in 0..=100_u64, longest_delay_ms in 0..3000_u64,
+        (settings, seed) in any_routers(),
+        loss_percent in 0..=100_u64,
+        longest_delay_ms in 0..3000_u64,
     ) {
         let best = settings.iter().map(|settings| settings.priority).max();
         let preempts = settings[0].preempts;
-        let mut network = Network::new(settings, Impairment { loss_percent, longest_delay_ms }, seed);
+        let impairment = Impairment { loss_percent, longest_delay_ms };
+        let mut network = Network::new(settings, impairment, seed);
         network.churn(10, |_| 6000);
         network.impairment = Impairment { loss_percent: 0, longest_delay_ms: 5 };
         network.in_flight.clear();
         for to in 0..network.routers.len() {
             network.deliver(to, STARTUP);
         }
-        network.run(network.now + times::master_down(V3, 1, Duration::from_secs(1)) * 3);
+        network.run(network.now + intervals::master_down(V3, 1, Duration::from_secs(1)) * 3);
         let masters: Vec<u8> = network.masters().iter().map(|master| master.priority).collect();
         prop_assert_eq!(masters.len(), 1);
         prop_assert!(!preempts || masters.first().copied() == best, "{:?} of {:?}", masters, best);
@@ -204,11 +211,13 @@ proptest! {
     fn lossless_dual_master_is_within_vrrp_bound(
         (settings, seed) in any_routers(), longest_delay_ms in 0..=3_u64, is_rapid: bool,
     ) {
-        let mut network = Network::new(settings, Impairment { loss_percent: 0, longest_delay_ms }, seed);
+        let impairment = Impairment { loss_percent: 0, longest_delay_ms };
+        let mut network = Network::new(settings, impairment, seed);
         network.churn(30, |change| if is_rapid && change % 2 == 0 { 5 } else { 6000 });
         network.run(network.now + Duration::from_secs(10));
         prop_assert!(network.masters().len() <= 1);
-        prop_assert!(network.longest_overlap <= network.allowed_overlap(), "{:?}", network.longest_overlap);
+        let overlap = network.longest_overlap;
+        prop_assert!(overlap <= network.allowed_overlap(), "{:?}", overlap);
     }
 }
 
@@ -227,7 +236,7 @@ fn late_resignation_causes_brief_dual_master() {
     network.run(network.now + Duration::from_secs(10));
     assert!(network.had_stale_resignation);
     let interval = Duration::from_secs(1);
-    let until_next_advertisement = interval - times::skew(V2, 100, interval);
+    let until_next_advertisement = interval - intervals::skew(V2, 100, interval);
     assert!(
         network.longest_overlap.abs_diff(until_next_advertisement) <= Duration::from_millis(2),
         "{:?}",

@@ -7,13 +7,13 @@ fn db() -> VipName {
 }
 
 /// Both groups, for a director with this priority.
-fn both(priority_value: u8) -> LeaseEvent {
+fn both(well: u8) -> LeaseEvent {
     let spec = |(name, vrid, vip): (VipName, u8, &str)| {
         let spec = spec(&[vip]);
         let vrrp =
             Some(VrrpInstance { sync: Some("pair".parse().unwrap()), ..VrrpInstance::new(vrid) });
         let group = VipGroup { name, vrrp, ..spec.group };
-        GroupSpec { group, priority: VrrpPriority { well: priority_value, less_fit: 49 }, ..spec }
+        GroupSpec { group, priority: VrrpPriority { well, less_fit: 49 }, ..spec }
     };
     LeaseEvent::Groups([(web(), 51, "192.0.2.10"), (db(), 52, "192.0.2.20")].map(spec).into())
 }

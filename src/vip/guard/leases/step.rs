@@ -1,10 +1,43 @@
-//! The internal work queue of a step.
+//! The work queue of one `Leases::step`, and the routing of messages to state machines.
 
+use super::{Moment, peer_addresses::PeerAddresses};
 use crate::{
-    guard::group_state::VrrpEvent,
-    lease::{FallbackEvent, HolderEvent, LeaseMessage, Round, VoterEvent},
+    guard::{
+        effect::Effect,
+        group_state::{GroupEffect, VrrpEvent},
+    },
+    lease::{FallbackEvent, HolderEffect, HolderEvent, LeaseMessage, Round, VoterEvent},
 };
 use lvs_model::{NodeId, VipName};
+use std::collections::VecDeque;
+
+/// The working state of one step. It is reused so that renewals do not allocate.
+#[derive(Clone, Default, Debug)]
+pub(super) struct Step {
+    pub at: Moment,
+    pub queue: VecDeque<Work>,
+    pub effects: VecDeque<Effect>,
+    /// Scratch buffer for holder effects.
+    pub holder_effects: Vec<HolderEffect>,
+}
+
+impl Step {
+    pub fn apply(&mut self, me: NodeId, peers: &PeerAddresses, action: GroupEffect) {
+        match action {
+            GroupEffect::Send(to, message) => self.post(me, peers, to, message),
+            GroupEffect::Effect(effect) => self.effects.push_back(effect),
+        }
+    }
+
+    /// Delivers a message locally, or emits a datagram if the peer's address is known.
+    pub fn post(&mut self, me: NodeId, peers: &PeerAddresses, to: NodeId, message: LeaseMessage) {
+        if to == me {
+            self.queue.push_back(route(me, message));
+        } else if let Some(to) = peers.destination(to, &message) {
+            self.effects.push_back(Effect::Send { to, message });
+        }
+    }
+}
 
 /// An event for one of this node's state machines.
 #[derive(Clone, Debug)]

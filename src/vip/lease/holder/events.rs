@@ -1,9 +1,9 @@
-//! Inputs, effects, state and timing of the holder state machine.
+//! Inputs, effects and public state of the holder state machine.
 
-use super::message::LeaseMessage;
+use crate::lease::message::LeaseMessage;
 use lvs_base::clock::BootInstant;
 use lvs_model::{Fitness, LeaseMembership, NodeId};
-use std::{collections::BTreeSet, net::IpAddr, time::Duration};
+use std::{collections::BTreeSet, net::IpAddr};
 
 /// An input of the holder.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -99,36 +99,4 @@ pub enum HolderState {
     Removing,
     /// Released permanently.
     Retired,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct LeaseTiming {
-    /// Lease duration to request.
-    pub ttl: Duration,
-    /// Removal reserve: the holder starts removing the VIP this long before the lease expires.
-    pub removal: Duration,
-    /// Delay between consecutive ranks of candidates.
-    pub step: Duration,
-}
-
-impl LeaseTiming {
-    /// Derives the timing from a ttl.
-    pub fn from_ttl(ttl: Duration) -> Self {
-        Self {
-            ttl,
-            removal: (ttl / 20).max(Duration::from_millis(10)),
-            step: (ttl / 60).max(Duration::from_millis(5)),
-        }
-    }
-
-    /// Interval between renewals, and the timeout for responses.
-    pub(super) fn renewal_interval(&self) -> Duration {
-        self.ttl / 4
-    }
-
-    /// Minimum interval between requests. Well under a step, so that a quick retry comes before the
-    /// next candidate's turn.
-    pub(super) fn min_request_interval(&self) -> Duration {
-        self.step / 4
-    }
 }

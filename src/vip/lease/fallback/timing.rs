@@ -1,6 +1,6 @@
 //! Fallback timing, derived from the lease timing.
 
-use crate::lease::holder_state::LeaseTiming;
+use crate::lease::timing::LeaseTiming;
 use std::time::Duration;
 
 /// Probes before the VIP is claimed (`PROBE_NUM`, RFC 5227 §1.1).

@@ -1,6 +1,6 @@
 //! A Backup's master-down timer.
 
-use super::times;
+use super::intervals;
 use lvs_base::clock::BootInstant;
 use lvs_model::vrrp_router::VrrpVersion;
 use std::time::Duration;
@@ -30,8 +30,8 @@ impl MasterDownTimer {
     }
 
     /// Takeover time for a Backup with this priority.
-    pub fn end(&self, version: VrrpVersion, priority: u8) -> BootInstant {
-        let wait = if self.has_resigned { times::skew } else { times::master_down };
+    pub fn deadline(&self, version: VrrpVersion, priority: u8) -> BootInstant {
+        let wait = if self.has_resigned { intervals::skew } else { intervals::master_down };
         self.since + wait(version, priority, self.interval)
     }
 
