@@ -1,8 +1,4 @@
 //! Command-line definitions of the lab's commands.
-#![expect(
-    missing_docs,
-    reason = "doc comments here are the help that users read; a name that says it all has none"
-)]
 
 use super::{
     attack::args::Attack,
@@ -13,8 +9,9 @@ use super::{
         target::{HttpTarget, TcpTarget},
     },
     stall::Lock,
+    values::{at_least_zero, millis, percent, seconds, signal},
 };
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory, Parser, Subcommand};
 use rustix::process::Signal;
 use std::{
     ffi::OsString,
@@ -31,63 +28,31 @@ use std::{
 )]
 pub struct Cli {
     #[command(subcommand)]
-    pub verb: LabCommand,
+    pub command: LabCommand,
 }
 
 #[derive(Parser)]
 #[command(multicall = true)]
 pub struct Multicall {
     #[command(subcommand)]
-    pub verb: LabCommand,
+    pub command: LabCommand,
 }
 
-fn millis(text: &str) -> Result<Duration, String> {
-    let ms: f64 = text.parse().map_err(|_| format!("{text:?} is not a number of milliseconds"))?;
-    if !(ms > 0.0 && ms < 1e9) {
-        return Err(format!("{text:?} milliseconds is out of range"));
-    }
-    Ok(Duration::from_secs_f64(ms / 1e3))
-}
-
-/// Parses a positive number of seconds, for `value_parser`.
-pub fn seconds(text: &str) -> Result<Duration, String> {
-    let seconds: f64 = text.parse().map_err(|_| format!("{text:?} is not a number of seconds"))?;
-    if !(seconds > 0.0 && seconds < 1e6) {
-        return Err(format!("{text:?} seconds is out of range"));
-    }
-    Ok(Duration::from_secs_f64(seconds))
-}
-
-fn at_least_zero(text: &str) -> Result<f64, String> {
-    text.parse()
-        .ok()
-        .filter(|number: &f64| (0.0..1e6).contains(number))
-        .ok_or_else(|| format!("{text:?} is not a number of 0 or more"))
-}
-
-fn percent(text: &str) -> Result<f64, String> {
-    at_least_zero(text)
-        .ok()
-        .filter(|&number| number <= 100.0)
-        .ok_or_else(|| format!("{text:?} is not a percentage (0 to 100)"))
-}
-
-fn signal(text: &str) -> Result<Signal, String> {
-    match text.trim_start_matches("SIG") {
-        "TERM" | "15" => Ok(Signal::TERM),
-        "INT" | "2" => Ok(Signal::INT),
-        "KILL" | "9" => Ok(Signal::KILL),
-        "HUP" | "1" => Ok(Signal::HUP),
-        "QUIT" | "3" => Ok(Signal::QUIT),
-        other => Err(format!("unknown signal {other:?}: use TERM, INT, KILL, HUP or QUIT")),
-    }
+/// Names under which the binary is installed in the lab.
+pub fn command_names() -> Vec<String> {
+    Cli::command()
+        .get_subcommands()
+        .filter(|command| !command.is_hide_set())
+        .map(|command| command.get_name().to_owned())
+        .collect()
 }
 
 #[derive(Subcommand)]
 pub enum LabCommand {
     /// Run a command on a host, passing through its input, output and exit status
     #[command(
-        after_help = "Examples:\n  on d1 lvs-agent status --json\n  on c curl -s http://$VIP/\n  on r1 df /var/lib/lvs-agent"
+        after_help = "Examples:\n  on d1 lvs-agent status --json\n  on c curl -s http://$VIP/\n  \
+            on r1 df /var/lib/lvs-agent"
     )]
     On {
         host: Host,
@@ -100,9 +65,10 @@ pub enum LabCommand {
     /// Power a host on with fresh kernel state, and start its web server and agent
     PowerOn { host: Host },
     /// Drop all traffic between two hosts, or between one host and all others
-    #[command(
-        after_help = "Examples:\n  cut d1 r1              drop both directions\n  cut --one-way d1 r1    drop frames from d1 to r1\n  cut d1                 isolate d1 from all hosts\n  heal                   undo all of it"
-    )]
+    #[command(after_help = "Examples:\n  cut d1 r1              drop both directions\n  \
+            cut --one-way d1 r1    drop frames from d1 to r1\n  \
+            cut d1                 isolate d1 from all hosts\n  \
+            heal                   undo all of it")]
     Cut {
         /// Drop only frames from A to B (or to all hosts)
         #[arg(long)]
@@ -199,9 +165,8 @@ pub enum LabCommand {
     ///
     /// holders_max is the most hosts that had the address in one sample. arp_macs_max is the most
     /// MACs that answered one ARP request. arp_twice counts requests with two or more answers.
-    #[command(
-        after_help = "Example:\n  watch-holders --every 5 --for 20 &\n  cut d1; sleep 10; heal; wait"
-    )]
+    #[command(after_help = "Example:\n  watch-holders --every 5 --for 20 &\n  \
+            cut d1; sleep 10; heal; wait")]
     WatchHolders {
         #[arg(default_value_t = VIP)]
         address: Ipv4Addr,
@@ -279,9 +244,9 @@ pub enum ProbeKind {
     ///
     /// ok counts responses with status 200 within the timeout. outage_ms is the longest time
     /// without one.
-    #[command(
-        after_help = "Example:\n  on c probe http http://$VIP/ --every 5 --for 10\n\nLines of the log: START_MS TOOK_MS ok|timeout|refused|reset|unreachable|closed|status|error SERVER"
-    )]
+    #[command(after_help = "Example:\n  on c probe http http://$VIP/ --every 5 --for 10\n\n\
+            Lines of the log: START_MS TOOK_MS \
+            ok|timeout|refused|reset|unreachable|closed|status|error SERVER")]
     Http {
         #[arg(help = "http://IP[:PORT][/PATH]")]
         url: HttpTarget,
@@ -379,7 +344,8 @@ pub struct HostRun {
     pub memory_mb: u32,
     #[arg(long)]
     pub kernel_arg: Vec<String>,
-    #[arg(long, default_value_t = REAL_SERVERS_DEFAULT, value_parser = clap::value_parser!(u8).range(1..=i64::from(REAL_SERVERS_MAX)))]
+    #[arg(long, default_value_t = REAL_SERVERS_DEFAULT)]
+    #[arg(value_parser = clap::value_parser!(u8).range(1..=i64::from(REAL_SERVERS_MAX)))]
     pub real_servers: u8,
     #[arg(long, default_value_t = 0)]
     pub zones: u8,

@@ -102,7 +102,8 @@ fn packet_socket() -> Result<OwnedFd> {
     }
     // SAFETY: the descriptor was just created and has no other owner.
     let socket = unsafe { OwnedFd::from_raw_fd(fd) };
-    // SAFETY: sockaddr_ll is plain data, for which zeroes are valid; the pointer and length describe it.
+    // SAFETY: sockaddr_ll is plain data, for which zeroes are valid; the pointer and length
+    // describe it.
     let bound = unsafe {
         let mut address: libc::sockaddr_ll = std::mem::zeroed();
         address.sll_family = libc::AF_PACKET as u16;

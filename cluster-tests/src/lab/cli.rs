@@ -2,7 +2,7 @@
 //! subcommands.
 
 use super::{
-    args::{Cli, HostRun, LabCommand, Multicall, ProbeKind},
+    args::{self, Cli, HostRun, LabCommand, Multicall, ProbeKind},
     attack, cluster,
     daemons::{self, AgentPids},
     faults, holders,
@@ -10,10 +10,10 @@ use super::{
     init,
     job::Job,
     namespaces::{self, HostNamespaces},
-    paths, pauses, pool, power, probe, report, skew, stall, supervise, wall_clock, watch, web,
+    pauses, pool, power, probe, report, skew, stall, supervise, wall_clock, watch, web,
 };
 use anyhow::{Context, Result, bail};
-use clap::{CommandFactory, Parser};
+use clap::Parser;
 use std::{
     ffi::OsString,
     os::unix::process::CommandExt,
@@ -21,15 +21,6 @@ use std::{
     process::ExitCode,
     time::Duration,
 };
-
-/// Names under which the binary is installed in the lab.
-pub fn command_names() -> Vec<String> {
-    Cli::command()
-        .get_subcommands()
-        .filter(|verb| !verb.is_hide_set())
-        .map(|verb| verb.get_name().to_owned())
-        .collect()
-}
 
 /// Parses and runs one command.
 pub fn main() -> ExitCode {
@@ -50,9 +41,12 @@ pub fn main() -> ExitCode {
         report::note(format!("cut: {error}"));
         return ExitCode::FAILURE;
     }
-    let verb =
-        if command_names().contains(&name) { Multicall::parse().verb } else { Cli::parse().verb };
-    match dispatch(verb) {
+    let command = if args::command_names().contains(&name) {
+        Multicall::parse().command
+    } else {
+        Cli::parse().command
+    };
+    match dispatch(command) {
         Ok(status) => ExitCode::from(u8::try_from(status).unwrap_or(1)),
         Err(error) => {
             report::note(format!("{name}: {error:#}"));
@@ -70,8 +64,8 @@ fn coreutils_cut() -> Option<std::io::Error> {
     (!ours).then(|| std::process::Command::new("/usr/bin/cut").args(&args).exec())
 }
 
-fn dispatch(verb: LabCommand) -> Result<i32> {
-    match verb {
+fn dispatch(command: LabCommand) -> Result<i32> {
+    match command {
         LabCommand::Web { name, ports } => web::serve(&name, &ports)?,
         LabCommand::Probe(ProbeKind::Http { url, plan }) => {
             report::line(probe::http::run(&url, &plan.into())?)
@@ -97,29 +91,17 @@ fn dispatch(verb: LabCommand) -> Result<i32> {
             return supervise::keep(&folder, kernel.as_deref(), memory_mb.unwrap_or(1024));
         }
         LabCommand::On { host, command } => return on(host, &command),
-        verb => {
-            enter_lab()?;
-            return run_on_switch(verb);
+        command => {
+            namespaces::enter_lab()?;
+            return run_on_switch(command);
         }
     }
     Ok(0)
 }
 
-/// Enters the lab's root namespaces, keeping the working directory.
-pub fn enter_lab() -> Result<()> {
-    let cwd = std::env::current_dir().unwrap_or_else(|_| PathBuf::from("/"));
-    namespaces::enter_root()
-        .context("this command works only inside the lab (scripts/lab run SCRIPT)")?;
-    if !Path::new(paths::ROOT).join("bin/lvs-lab").exists() {
-        bail!("this command works only inside the lab (scripts/lab run SCRIPT)");
-    }
-    let _ = std::env::set_current_dir(cwd);
-    Ok(())
-}
-
 fn on(host: Host, command: &[OsString]) -> Result<i32> {
     let cwd = std::env::current_dir().unwrap_or_else(|_| PathBuf::from("/"));
-    enter_lab()?;
+    namespaces::enter_lab()?;
     HostNamespaces::open(host)?.enter().with_context(|| format!("enter {host}"))?;
     let _ = std::env::set_current_dir(cwd);
     let [program, args @ ..] = command else { bail!("no command") };
@@ -132,8 +114,8 @@ fn on(host: Host, command: &[OsString]) -> Result<i32> {
     Ok(if error.kind() == std::io::ErrorKind::NotFound { 127 } else { 126 })
 }
 
-fn run_on_switch(verb: LabCommand) -> Result<i32> {
-    match verb {
+fn run_on_switch(command: LabCommand) -> Result<i32> {
+    match command {
         LabCommand::PowerOff { host } => power::off(host)?,
         LabCommand::PowerOn { host } => power::on(&[host])?,
         LabCommand::Cut { one_way, a, b } => {

@@ -131,7 +131,8 @@ pub fn start_web(host: Host) -> Result<()> {
     wait_ready(host, &mut child, "web", || listens(host, 7))
 }
 
-/// True when something on the host listens on this TCP port (dual-stack sockets are in the IPv6 table).
+/// True when something on the host listens on this TCP port (dual-stack sockets are in the IPv6
+/// table).
 fn listens(host: Host, port: u16) -> bool {
     let wanted = format!(":{port:04X}");
     namespaces::within_net(host, || Ok(std::fs::read_to_string("/proc/thread-self/net/tcp6")?))

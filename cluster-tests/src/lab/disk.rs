@@ -74,7 +74,8 @@ pub fn node_config(host: Host) -> Option<String> {
     };
     let zones = std::env::var(ZONES).ok().and_then(|count| count.parse().ok()).unwrap_or(0);
     Some(format!(
-        "node = \"{host}\"\nroles = [\"{role}\"]\ninterface = \"eth0\"\naddress = \"{}\"\nseeds = [\"{}\"]\n{}",
+        "node = \"{host}\"\nroles = [\"{role}\"]\ninterface = \"eth0\"\naddress = \"{}\"\n\
+         seeds = [\"{}\"]\n{}",
         host.address(),
         Host::founder().address(),
         zone(host, zones),
@@ -109,7 +110,8 @@ mod tests {
         let r2: Host = "r2".parse().unwrap();
         assert_eq!(
             node_config(r2).unwrap(),
-            "node = \"r2\"\nroles = [\"real-server\"]\ninterface = \"eth0\"\naddress = \"10.0.0.22\"\nseeds = [\"10.0.0.11\"]\n"
+            "node = \"r2\"\nroles = [\"real-server\"]\ninterface = \"eth0\"\n\
+             address = \"10.0.0.22\"\nseeds = [\"10.0.0.11\"]\n"
         );
     }
 

@@ -8,10 +8,9 @@
 use super::{
     cluster::{self, Expected},
     hosts::Host,
-    init,
     job::{self, Job},
     marks::{self, Mark},
-    namespaces, paths, power, report, run,
+    namespaces, paths, power, report, run, script, setup,
 };
 use anyhow::{Context, Result, bail};
 use std::{
@@ -45,7 +44,7 @@ pub fn run(mut job: Job, job_folder: &Path) -> Result<i32> {
         let ready = if at == 0 {
             prepare_first(&job, job_folder)
         } else {
-            init::adopt_environment(&job);
+            setup::adopt_environment(&job);
             prepare_next(&job, job_folder)
         };
         if let Err(error) = &ready {
@@ -59,13 +58,13 @@ pub fn run(mut job: Job, job_folder: &Path) -> Result<i32> {
             .open(folder.join(OUTPUT))
             .context("open the script's output")?;
         let status = match ready {
-            Ok(()) => init::run_script(&job, std::slice::from_ref(script), Some(output))?,
-            Err(_) => init::SETUP_FAILED,
+            Ok(()) => script::run(&job, std::slice::from_ref(script), Some(output))?,
+            Err(_) => script::SETUP_FAILED,
         };
         std::fs::write(folder.join(job::STATUS), status.to_string())
             .context("write the script's status")?;
         worst = worst.max(status);
-        if status == init::SETUP_FAILED {
+        if status == script::SETUP_FAILED {
             // The next script's setup would fail too.
             break;
         }
@@ -75,7 +74,7 @@ pub fn run(mut job: Job, job_folder: &Path) -> Result<i32> {
 
 /// Sets up the lab and saves its disks. The first script also starts from the saved state.
 fn prepare_first(job: &Job, job_folder: &Path) -> Result<()> {
-    init::set_up(job, job_folder)?;
+    setup::set_up(job, job_folder)?;
     if job.script.len() == 1 {
         return Ok(());
     }
@@ -113,7 +112,7 @@ fn kill_all() -> Result<()> {
     // SAFETY: a plain system call. From PID 1 it reaches the other processes of its PID namespace
     // only.
     unsafe { libc::kill(-1, libc::SIGKILL) };
-    init::reap_all()
+    script::reap_all()
 }
 
 fn power_off_all() -> Result<()> {
@@ -123,7 +122,7 @@ fn power_off_all() -> Result<()> {
 fn power_on_all(job: &Job, job_folder: &Path) -> Result<()> {
     power::on(&Host::all().collect::<Vec<_>>())?;
     marks::set(&Mark::Booted);
-    let Some(file) = init::cluster_file(job_folder)? else {
+    let Some(file) = setup::cluster_file(job_folder)? else {
         return Ok(());
     };
     marks::set(&Mark::Form);

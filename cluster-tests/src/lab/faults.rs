@@ -172,7 +172,8 @@ mod tests {
         let (d1, r1): (Host, Host) = ("d1".parse().unwrap(), "r1".parse().unwrap());
         assert_eq!(
             cut_filter("replace", d1, r1),
-            "filter replace dev r1-0 egress protocol all pref 2 handle 1 flower indev d1-0 action drop"
+            "filter replace dev r1-0 egress protocol all pref 2 handle 1 flower indev d1-0 \
+             action drop"
         );
         assert_eq!(
             cut_filter("del", d1, r1),

@@ -18,7 +18,8 @@ pub fn create_switch() -> Result<()> {
         &[
             "link set lo up".into(),
             format!(
-                "link add {BRIDGE} address 06:00:0a:00:00:01 type bridge stp_state 0 forward_delay 0 mcast_snooping 0"
+                "link add {BRIDGE} address 06:00:0a:00:00:01 type bridge stp_state 0 \
+                 forward_delay 0 mcast_snooping 0"
             ),
             format!("link set {BRIDGE} up"),
         ],
@@ -32,7 +33,8 @@ pub fn plug(hosts: &[Host]) -> Result<()> {
     for &host in hosts {
         let (port, index) = (host.port(), host.port_index());
         links.push(format!(
-            "link add {port} index {index} address 06:00:0a:00:01:{:02x} type veth peer name eth0 address {} netns {host}",
+            "link add {port} index {index} address 06:00:0a:00:01:{:02x} type veth peer name \
+             eth0 address {} netns {host}",
             host.index(),
             mac_text(host.mac()),
         ));

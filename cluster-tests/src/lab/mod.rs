@@ -6,9 +6,9 @@
 //! creates private namespaces if the host kernel is used. It enforces the wall-clock limit and
 //! returns the script's exit status. A [`job`] file passes the parameters in.
 //!
-//! Inside, [`init`] is PID 1. It sets up [`mounts`], the network ([`lan`], [`hosts`]) and the
-//! [`cluster`], then runs the script, or several in one boot ([`each`]). [`marks`] times these
-//! phases.
+//! Inside, [`init`] is PID 1. It runs [`setup`] for the [`mounts`], the network ([`lan`],
+//! [`hosts`]) and the [`cluster`]. Then it runs the [`script`], or several in one boot ([`each`]).
+//! [`marks`] times these phases.
 //!
 //! The script's commands ([`args`], [`cli`]) are all this same binary:
 //! - Hosts: [`namespaces`], [`disk`], [`power`], [`daemons`], [`web`].
@@ -47,11 +47,14 @@ pub mod processor;
 pub mod procs;
 pub mod report;
 pub mod run;
+pub mod script;
+pub mod setup;
 pub mod skew;
 pub mod stall;
 pub mod supervise;
 pub mod ticks;
 pub mod traced;
+pub mod values;
 pub mod wall_clock;
 pub mod watch;
 pub mod web;

@@ -2,7 +2,7 @@
 //! for its disk.
 
 use super::{disk, hosts::Host, paths};
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
 use rustix::{
     fs::{Mode, OFlags},
     mount::{MountFlags, MountPropagationFlags, UnmountFlags},
@@ -22,14 +22,25 @@ fn open(path: &Path) -> Result<OwnedFd> {
         .with_context(|| format!("open {}", path.display()))
 }
 
-/// Enters the namespaces of PID 1. Commands that work on the switch start with this.
-pub fn enter_root() -> Result<()> {
+/// Enters the namespaces of PID 1.
+fn enter_root() -> Result<()> {
     let net = open(Path::new("/proc/1/ns/net"))?;
     let mnt = open(Path::new("/proc/1/ns/mnt"))?;
     move_into_link_name_space(net.as_fd(), Some(LinkNameSpaceType::Network))
         .context("enter the switch's network namespace")?;
     move_into_link_name_space(mnt.as_fd(), Some(LinkNameSpaceType::Mount))
         .context("enter the lab's mount namespace")?;
+    Ok(())
+}
+
+/// Enters the lab's root namespaces, keeping the working directory.
+pub fn enter_lab() -> Result<()> {
+    let cwd = std::env::current_dir().unwrap_or_else(|_| PathBuf::from("/"));
+    enter_root().context("this command works only inside the lab (scripts/lab run SCRIPT)")?;
+    if !Path::new(paths::ROOT).join("bin/lvs-lab").exists() {
+        bail!("this command works only inside the lab (scripts/lab run SCRIPT)");
+    }
+    let _ = std::env::set_current_dir(cwd);
     Ok(())
 }
 

@@ -7,7 +7,8 @@ use std::{
     process::{Command, Stdio},
 };
 
-/// Runs `program args…` with `lines` as its standard input and fails with what it wrote to standard error.
+/// Runs `program args…` with `lines` as its standard input and fails with what it wrote to standard
+/// error.
 pub fn batch(program: &str, args: &[&str], lines: &[String]) -> Result<()> {
     if lines.is_empty() {
         return Ok(());

@@ -7,7 +7,7 @@
 use super::{
     init,
     job::{self, Job},
-    marks, processor, report, ticks,
+    marks, processor, report, script, ticks,
 };
 use anyhow::{Context, Result, bail};
 use rustix::{
@@ -146,7 +146,7 @@ pub fn run(plan: &Plan) -> Result<i32> {
     if !matches!(ended, Ended::Exited) {
         let _ = pidfd_send_signal(&pidfd, Signal::KILL);
     }
-    let keeper_status = init::reap_until(child.id())?;
+    let keeper_status = script::reap_until(child.id())?;
     marks::report(&plan.job, &folder.path, start)?;
     match ended {
         Ended::Exited => status(plan, &folder.path, keeper_status),
@@ -174,7 +174,8 @@ fn status(plan: &Plan, folder: &Path, keeper_status: i32) -> Result<i32> {
         log.lines().filter(|line| !line.trim_start().starts_with("[<")).collect();
     let tail = lines[lines.len().saturating_sub(15)..].join("\n");
     report::note(format!(
-        "lab: the guest died (status {keeper_status}) before the script ended; end of its kernel log:\n{tail}"
+        "lab: the guest died (status {keeper_status}) before the script ended; end of its kernel \
+         log:\n{tail}"
     ));
     Ok(GUEST_DIED)
 }
@@ -353,5 +354,5 @@ pub fn keep(folder: &Path, kernel: Option<&Path>, memory_mb: u32) -> Result<i32>
         // SAFETY: the descriptor was created above, and the guest has its own copy.
         drop(unsafe { OwnedFd::from_raw_fd(copy.as_raw_fd()) });
     }
-    init::reap_until(guest.id())
+    script::reap_until(guest.id())
 }

@@ -134,7 +134,8 @@ impl Traced {
 }
 
 fn trace(request: libc::c_uint, thread: i32, data: usize) -> io::Result<()> {
-    // SAFETY: the requests used here take a number, or the address of a structure that lives during the call.
+    // SAFETY: the requests used here take a number, or the address of a structure that lives during
+    // the call.
     let done = unsafe { libc::ptrace(request, thread, 0_usize, data) };
     if done == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }

@@ -48,7 +48,8 @@ impl fmt::Display for Stats {
         });
         write!(
             f,
-            "holders_max={} arp_macs_max={max_macs} arp_twice={twice} samples={} changes={} unheld_ms={} last={} arp={summary}",
+            "holders_max={} arp_macs_max={max_macs} arp_twice={twice} samples={} changes={} \
+             unheld_ms={} last={} arp={summary}",
             self.holders_max,
             self.samples,
             self.changes,

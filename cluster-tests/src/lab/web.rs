@@ -43,7 +43,8 @@ enum Next {
 pub fn serve(name: &str, ports: &[u16]) -> Result<()> {
     let body = format!("{name}\n");
     let response = format!(
-        "HTTP/1.0 200 OK\r\nServer: lvs-lab\r\nContent-Type: text/plain\r\nContent-Length: {}\r\nConnection: close\r\n\r\n{body}",
+        "HTTP/1.0 200 OK\r\nServer: lvs-lab\r\nContent-Type: text/plain\r\nContent-Length: {}\r\n\
+         Connection: close\r\n\r\n{body}",
         body.len()
     );
     open_files::allow(CLIENTS);

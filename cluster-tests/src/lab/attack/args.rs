@@ -1,15 +1,11 @@
 //! Command-line definitions of the attack commands.
-#![expect(
-    missing_docs,
-    reason = "doc comments here are the help that users read; a name that says it all has none"
-)]
 
 use super::{
     Endpoint, capture, eavesdrop,
     flood::{self, Kind, Plan},
     frames, replay,
 };
-use crate::lab::{args::seconds, cli, hosts::Host, report};
+use crate::lab::{hosts::Host, namespaces, report, values::seconds};
 use anyhow::Result;
 use clap::Subcommand;
 use lvs_model::Fingerprint;
@@ -19,9 +15,8 @@ use std::{net::Ipv4Addr, path::PathBuf, time::Duration};
 #[derive(Subcommand)]
 pub enum Attack {
     /// Write every frame of the LAN to a file (pcap); prints frames=N bytes=N lost=N
-    #[command(
-        after_help = "Example:\n  capture /tmp/all.pcap --for 10 & on d1 lvs-agent apply cluster.toml; wait"
-    )]
+    #[command(after_help = "Example:\n  \
+            capture /tmp/all.pcap --for 10 & on d1 lvs-agent apply cluster.toml; wait")]
     Capture {
         file: PathBuf,
         #[arg(long = "for", value_name = "SECONDS", value_parser = seconds)]
@@ -32,9 +27,9 @@ pub enum Attack {
     /// An IPv4 address is searched as text and as four bytes. Prints "readable: WORD …" for each
     /// word that occurs more often than in random data, then: datagrams=N connections=N bytes=N
     /// patterns=N readable=N.
-    #[command(
-        after_help = "Example:\n  eavesdrop /tmp/all.pcap 10.0.0.11 shop-front --hex $(od -An -tx1 node.key | tr -d ' \\n')"
-    )]
+    #[command(after_help = "Example:\n  \
+            eavesdrop /tmp/all.pcap 10.0.0.11 shop-front --hex $(od -An -tx1 node.key | tr -d ' \
+            \\n')")]
     Eavesdrop {
         file: PathBuf,
         words: Vec<String>,
@@ -49,9 +44,9 @@ pub enum Attack {
     ///
     /// Prints one line: datagrams=N connections=N refused=N said=N heard=N closed=N. said and heard
     /// are the bytes sent and received on connections.
-    #[command(
-        after_help = "Examples:\n  on c replay /tmp/all.pcap                     with the original source addresses\n  on c replay /tmp/all.pcap --from 10.0.0.10    with the client's address"
-    )]
+    #[command(after_help = "Examples:\n  \
+            on c replay /tmp/all.pcap                     with the original source addresses\n  \
+            on c replay /tmp/all.pcap --from 10.0.0.10    with the client's address")]
     Replay {
         file: PathBuf,
         /// Source address of the datagrams [default: the original sender's]
@@ -76,9 +71,8 @@ pub enum Attack {
     /// datagrams=N bytes=N spoofed=N longest=N. For raft and api, some connections stay open and
     /// some complete a TLS handshake without a certificate, and it prints: frames=N connections=N
     /// refused=N handshakes=N bytes=N closed=N.
-    #[command(
-        after_help = "Example:\n  on c flood d1 --at lease --kind mutated --count 100000 --capture /tmp/all.pcap"
-    )]
+    #[command(after_help = "Example:\n  \
+            on c flood d1 --at lease --kind mutated --count 100000 --capture /tmp/all.pcap")]
     Flood {
         host: Host,
         /// gossip, lease, raft or api
@@ -100,7 +94,7 @@ pub enum Attack {
 pub fn run(attack: Attack) -> Result<()> {
     match attack {
         Attack::Capture { file, span } => {
-            cli::enter_lab()?;
+            namespaces::enter_lab()?;
             report::line(capture::run(&file, span)?);
         }
         Attack::Eavesdrop { file, words, hex, ports } => {

@@ -36,7 +36,8 @@ impl fmt::Display for Stats {
         let Self { datagrams, connections, bytes, patterns, readable } = self;
         write!(
             f,
-            "datagrams={datagrams} connections={connections} bytes={bytes} patterns={patterns} readable={readable}"
+            "datagrams={datagrams} connections={connections} bytes={bytes} patterns={patterns} \
+             readable={readable}"
         )
     }
 }

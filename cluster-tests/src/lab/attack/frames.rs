@@ -51,7 +51,8 @@ impl fmt::Display for Stats {
         let Self { frames, connections, refused, handshakes, bytes, closed } = self;
         write!(
             f,
-            "frames={frames} connections={connections} refused={refused} handshakes={handshakes} bytes={bytes} closed={closed}"
+            "frames={frames} connections={connections} refused={refused} handshakes={handshakes} \
+             bytes={bytes} closed={closed}"
         )
     }
 }

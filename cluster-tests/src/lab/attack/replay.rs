@@ -46,7 +46,8 @@ impl fmt::Display for Stats {
         let Self { datagrams, connections, refused, bytes_sent, bytes_received, closed } = self;
         write!(
             f,
-            "datagrams={datagrams} connections={connections} refused={refused} said={bytes_sent} heard={bytes_received} closed={closed}"
+            "datagrams={datagrams} connections={connections} refused={refused} said={bytes_sent} \
+             heard={bytes_received} closed={closed}"
         )
     }
 }

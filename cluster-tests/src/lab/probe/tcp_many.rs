@@ -60,7 +60,8 @@ impl fmt::Display for Stats {
         let (alive, stall_ms) = (connections - reset - closed - unanswered, ticks::ms(*stall));
         write!(
             f,
-            "connections={connections} alive={alive} reset={reset} closed={closed} unanswered={unanswered} "
+            "connections={connections} alive={alive} reset={reset} closed={closed} \
+             unanswered={unanswered} "
         )?;
         write!(f, "sent={sent} echoed={echoed} stall_ms={stall_ms}")
     }
