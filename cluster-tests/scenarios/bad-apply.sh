@@ -40,7 +40,7 @@ wrong "JSON" "rules.json:1:1: this is JSON, and a cluster file is TOML: \`lvs-ag
 sleep 2
 expect_eq "the IPVS table of d1" "$(on d1 ipvsadm -Sn)" "$before"
 expect_eq revision "$(status d1 .cluster.revision)" "$revision"
-join_line probe
+collect probe
 expect_eq failed "$(value failed "$LINE")" 0
 
 # Simulate a kernel package that lacks one scheduler, by overlaying a module list. The machine has
@@ -128,5 +128,5 @@ expect "the VIP is held once the interface is up" wait_until 5 holds d2
 expect "status reports that d1 could not take it over" grep -q "d1 has no eth9, only .*eth0" <(status r1 '.problems[]')
 ended 0 on d1 lvs-agent apply "$LVS_LAB_CLUSTER"
 expect "the cluster serves again" wait_until 10 serves
-expect "--prune applies an empty file" said on d1 lvs-agent apply --prune "$SCRATCH/empty.toml"
+expect "--prune applies an empty file" show_output on d1 lvs-agent apply --prune "$SCRATCH/empty.toml"
 expect_eq "the VIP groups that are left" "$(status d1 '.vips | length')" 0

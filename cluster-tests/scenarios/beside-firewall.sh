@@ -6,7 +6,7 @@
 . "$(dirname "$0")/lib/nftables.sh"
 
 V6=2001:db8::100
-for host in c d1 d2; do has_v6 $host; done
+for host in c d1 d2; do add_v6_address $host; done
 # A second VIP group: IPv6, without services.
 { cat "$LVS_LAB_CLUSTER" && printf '[[vip]]\nname = "six"\naddresses = ["%s"]\ninterface = "eth0"\n' $V6; } >"$SCRATCH/rules.toml"
 expect "the cluster serves" wait_until 20 serves
@@ -16,7 +16,7 @@ on d1 lvs-agent apply "$SCRATCH/rules.toml" >/dev/null || give_up "the configura
 six_is_on() { ip -n "$1" -o addr show dev eth0 | grep -q " $V6/"; }
 holds_six() { six_is_on "$active"; }
 wait_until 10 eval 'six_is_on d1 || six_is_on d2' && sleep 3
-holds_six || said on d1 lvs-agent switchover six --to "$active"
+holds_six || show_output on d1 lvs-agent switchover six --to "$active"
 expect "$active holds both groups" wait_until 10 holds_six
 
 answers_neighbours() {
@@ -103,7 +103,7 @@ kill -9 $(agent-pids "$active" | cut -d' ' -f2)
 sleep 0.4
 expect_eq "advertisements of the dead director" "$(advertisements)" 0
 expect "which still has the IPv6 address" holds_six
-join_line watch
+collect watch
 expect_eq "directors with the address" "$(value holders_max "$LINE")" 2
 expect_eq "directors that answer ARP" "$(value arp_macs_max "$LINE")" 1
 expect "$standby holds the VIP" wait_until 5 holds "$standby"

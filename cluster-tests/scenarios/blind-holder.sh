@@ -8,7 +8,7 @@ nobody_is_up() { [ "$(status "$1" 'any(.services[0].servers[]; .verdict == "up")
 
 # Detection time is interval times fall. Shorten it, to measure what follows detection.
 sed 's/interval = "1s"/interval = "200ms"/; s/timeout = "500ms"/timeout = "100ms"/' "$LVS_LAB_CLUSTER" >"$SCRATCH/cluster.toml"
-said on d1 lvs-agent apply "$SCRATCH/cluster.toml" || give_up "the interval stays"
+show_output on d1 lvs-agent apply "$SCRATCH/cluster.toml" || give_up "the interval stays"
 
 first=$(holder)
 second=$(other "$first")
@@ -26,15 +26,15 @@ expect "$first logs its new fitness" logged 'director is degraded for a VIP grou
 expect "$first still has all servers in rotation" sends_to_all "$first"
 expect "$second has all servers in rotation" sends_to_all "$second"
 expect_eq "verdicts" "$(status "$second" '[.services[0].servers[].verdict] | join(" ")')" "up up up"
-said on "$first" lvs-agent status
-expect "its status reports it" grep -q "$first is degraded (fitness 1 of 1000): reaches 0 of 3 servers of http" "$SCRATCH/said"
-join_line probe
+show_output on "$first" lvs-agent status
+expect "its status reports it" grep -q "$first is degraded (fitness 1 of 1000): reaches 0 of 3 servers of http" "$SCRATCH/last-output"
+collect probe
 figure failed_requests "$(value failed "$LINE")"
 figure outage_ms "$(value outage_ms "$LINE")"
-join_line after
+collect after
 expect_eq failed_afterwards "$(value failed "$LINE")" 0
 
-sees_again "$first"
+restore_path "$first"
 expect "$first is fit again" wait_until 20 fitness_is "$second" ""
 expect_ge fit_again_ms "$WAITED" 5000
 expect "the VIP stays where it is" holds "$second"
@@ -47,7 +47,7 @@ blind "$first" r1 r2
 expect "$first is degraded in proportion" wait_until 5 fitness_is "$second" "$first 333 reaches 1 of 3 servers of http"
 expect "$first still has all servers in rotation" sends_to_all "$first"
 expect "the VIP moves to $second" wait_until 2 holds "$second"
-sees_again "$first"
+restore_path "$first"
 expect "$first is fit again" wait_until 20 fitness_is "$second" ""
 
 # One unreachable server of three stays in rotation for the grace period. Then the director drops
@@ -61,16 +61,16 @@ expect "$first still has all servers in rotation" sends_to_all "$first"
 expect "$first excludes r1 after the grace period" wait_until 8 not sends_to "$first" r1
 expect_ge grace_ms "$WAITED" 1500
 expect_eq "degraded directors" "$(less_fit "$second")" ""
-sees_again "$first"
+restore_path "$first"
 expect "$first has all servers in rotation again" wait_until 10 sends_to_all "$first"
 
 # A service can turn the grace period off.
 sed 's/^scheduler = .*/&\npath_fault_grace = "0s"/' "$SCRATCH/cluster.toml" >"$SCRATCH/at-once.toml"
-said on "$first" lvs-agent apply "$SCRATCH/at-once.toml" || give_up "r1 still gets time"
+show_output on "$first" lvs-agent apply "$SCRATCH/at-once.toml" || give_up "r1 still gets time"
 blind "$first" r1
 expect "$first excludes r1" wait_until 5 not sends_to "$first" r1
 expect_le at_once_ms "$WAITED" 1500
-sees_again "$first"
+restore_path "$first"
 expect "$first has all servers in rotation once more" wait_until 10 sends_to_all "$first"
 
 # When all servers really fail, no director is degraded and the VIP does not move.
@@ -81,5 +81,5 @@ expect "no verdict is up" wait_until 10 nobody_is_up "$first"
 expect "the VIP is where it was" holds "$first"
 expect "no director was degraded" not logged "degraded for a VIP group" d1 d2
 end watch
-join_line watch
+collect watch
 expect_eq arp_macs_max "$(value arp_macs_max "$LINE")" 1

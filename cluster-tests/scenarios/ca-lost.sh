@@ -6,7 +6,7 @@
 
 security() { status "$1" ".cluster.security | $2"; }
 settled() { [ "$(security "$1" '.other_authorities | length')" = 0 ] && [ "$(security "$1" .rotating)" = null ]; }
-in_service() { hears d1 r3 && both sends_to r3; }
+in_service() { sees_reachable d1 r3 && both sends_to r3; }
 
 # r3 is off while both directors lose the CA key and an operator follows the advice in status.
 number=$(on r3 jq -r .node_id /var/lib/lvs-agent/identity.json)
@@ -17,10 +17,10 @@ for host in d1 d2; do on $host sh -c 'rm /var/lib/lvs-agent/ca-*.key'; done
 start-agent d1 && start-agent d2
 expect "the cluster serves without the key" wait_until 30 both sends_to r1
 expect "d1 reports that the key is lost, and what to do" wait_until 60 problem d1 "ca rotate"
-said on d1 lvs-agent ca rotate --timeout 200
+show_output on d1 lvs-agent ca rotate --timeout 200
 expect "ca rotate ends" wait_until 60 settled d2
 expect_eq "d1 and d2 have another CA" "$([ "$(security d1 .authority)" != "$old" ] && security d2 .authority)" "$(security d1 .authority)"
-expect "keys rotate ends" said on d2 lvs-agent keys rotate --timeout 120
+expect "keys rotate ends" show_output on d2 lvs-agent keys rotate --timeout 120
 
 # r3 and the cluster no longer trust each other. One command rejoins it with its data and node ID.
 power-on r3
@@ -30,7 +30,7 @@ on r3 lvs-agent status | tail -n 4
 refused "r3: join without a token" "token create" on r3 lvs-agent join 10.0.0.11
 refused "r3: leave" "leave --force" on r3 lvs-agent leave
 new=$(token d1)
-expect "r3: join with a token" said on r3 lvs-agent join 10.0.0.12 --token "$new"
+expect "r3: join with a token" show_output on r3 lvs-agent join 10.0.0.12 --token "$new"
 expect "r3 is back in service" wait_until 30 in_service
 figure back_after_rotation_ms "$WAITED"
 expect_eq "r3's number" "$(on r3 jq -r .node_id /var/lib/lvs-agent/identity.json)" "$number"
@@ -41,14 +41,14 @@ stop-agent r3 && start-agent r3
 expect "r3 comes back from its disk" wait_until 20 in_service
 
 # A director starts a rotation and dies before another has fetched the new key.
-cut d2 && expect "d1 loses sight of d2" wait_until 20 not hears d1 d2
+cut d2 && expect "d1 loses sight of d2" wait_until 20 not sees_reachable d1 d2
 began=$(on d1 lvs-agent ca rotate --no-wait 2>&1) || echo "$began"
 power-off d1
 heal
 upcoming() { [ "$(security d2 '.other_authorities | length')" -gt 0 ]; }
 if wait_until 20 upcoming; then
   expect "d2 reports that the next CA's key is lost" wait_until 60 problem d2 "ca rotate"
-  said on d2 lvs-agent ca rotate --no-wait
+  show_output on d2 lvs-agent ca rotate --no-wait
   replaced() { settled d2 && [ "$(status d2 '.nodes[] | select(.name == "r1") | .certificate_expires_unix_s')" != null ]; }
   expect "the second rotation ends without d1" wait_until 150 replaced
 else
@@ -57,8 +57,8 @@ fi
 expect "the cluster accepts a configuration change" on d2 lvs-agent apply "$LVS_LAB_CLUSTER"
 
 # Leave without contacting the cluster.
-expect "r2 leaves by force" said on r2 lvs-agent leave --force
-expect "the output names the remaining step" grep -q "node remove r2" "$SCRATCH/said"
+expect "r2 leaves by force" show_output on r2 lvs-agent leave --force
+expect "the output names the remaining step" grep -q "node remove r2" "$SCRATCH/last-output"
 expect "the VIP is off lo of r2" wait_until 5 not vip_on_lo r2
 expect "no key is left on r2" on r2 sh -c '! ls /var/lib/lvs-agent/*.key'
 expect "the cluster still counts r2" knows d2 r2

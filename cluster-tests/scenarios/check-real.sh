@@ -6,7 +6,7 @@
 . "$(dirname "$0")/lib/real-servers.sh"
 
 crash-web r1
-servers_begin || give_up "the servers do not start: $SERVER_LOG reports why"
+servers_start || give_up "the servers do not start: $SERVER_LOG reports why"
 
 # One cluster file per phase. NAME.wanted lists the expected results as SERVICE RESULT WORDS (an
 # extended regular expression).
@@ -128,14 +128,14 @@ expect_ge "ms that the fastest of them took" "$(jq 'map(.took_ms) | min | floor'
 # Exit codes and text output.
 ends() { # STATUS ARG…
   local status=0
-  said on d1 lvs-agent check "${@:2}" || status=$?
+  show_output on d1 lvs-agent check "${@:2}" || status=$?
   expect_eq "status of check ${*:3}" $status "$1"
 }
 ends 0 "$SCRATCH/now.toml" http-up/r1
 ends 1 "$SCRATCH/now.toml" http-closed/r1
-expect "the reason is shown" grep -q 'http-closed/r1 .*failed .*connection refused' "$SCRATCH/said"
+expect "the reason is shown" grep -q 'http-closed/r1 .*failed .*connection refused' "$SCRATCH/last-output"
 ends 2 "$SCRATCH/now.toml" http-up/r2
 chmod 600 "$SERVERS/password" && chown nobody "$SERVERS/password"
 ends 1 "$SCRATCH/now.toml" redis-up/r1
-expect "a file that the agent may not read is named" grep -q "cannot read $SERVERS/password on this node: Permission denied" "$SCRATCH/said"
-expect "nothing of the servers is left" servers_end
+expect "a file that the agent may not read is named" grep -q "cannot read $SERVERS/password on this node: Permission denied" "$SCRATCH/last-output"
+expect "nothing of the servers is left" servers_stop

@@ -21,7 +21,7 @@ expect "$first reports why in its log" logged "local clock rate is wrong.*slower
 expect "$first logs why it released the VIP" logged "VIP released.*this node's clock rate differs from the voters'" "$first"
 expect "$first reports its clock in status" wait_until 3 problem "$first" "this node's clock runs 5[.][0-9]% slower than most voters' clocks"
 expect "$second names $first" wait_until 10 problem "$second" "clock of node n[0-9]+ runs [45][.][0-9]% slow"
-join_line probe
+collect probe
 expect_le "outage_ms_of_the_hand_over" "$(value outage_ms "$LINE")" 50
 expect "$first has nothing against its clock once it runs right" wait_until 60 not problem "$first" "this node's clock"
 expect "$second no longer reports the clock" wait_until 15 not problem "$second" "clock of node"
@@ -38,7 +38,7 @@ expect "the clock of r3 is fast from now on" skew r3 50 25
 expect "r3 reports its clock in status" wait_until 20 problem r3 "this node's clock runs [45][.][0-9]% faster than most voters' clocks"
 expect "$first names r3" wait_until 10 problem "$first" "clock of node n[0-9]+ runs [45][.][0-9]% fast"
 expect "r3 has nothing against its clock once it runs right" wait_until 30 not problem r3 "this node's clock"
-join_line probe
+collect probe
 expect_eq "requests_failed_with_a_voter_whose_clock_is_fast" "$(value failed "$LINE")" 0
 expect "the VIP stays on $first" holds "$first"
 end skew_r3 || give_up "the clock of r3 was not skewed until here"

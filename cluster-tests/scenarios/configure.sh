@@ -11,17 +11,17 @@ configured() { on "$1" lvs-agent configure --node "$@"; } # HOST OPTION…
 has_line() { on "$1" grep -qxF -- "$2" $file; }
 status_of() { # CMD…: saves its exit status.
   local status=0
-  said "$@" || status=$?
+  show_output "$@" || status=$?
   echo "$status" >"$SCRATCH/status"
   [ $status = 0 ] || return 1
 }
 ended_with() { expect_eq "exit status of $1" "$(cat "$SCRATCH/status")" "$2"; }
-words() { expect "the output contains '$1'" grep -qF -- "$1" "$SCRATCH/said"; }
+words() { expect "the output contains '$1'" grep -qF -- "$1" "$SCRATCH/last-output"; }
 value_of() { jq -r ".$1" <<<"$2"; }
 
 # The state after package installation: a template without settings.
 for host in d1 d2 r1 r2 r3; do on "$host" sh -c "cat >$file" <"$template"; done
-expect "version needs no agent.toml" said on d1 lvs-agent version
+expect "version needs no agent.toml" show_output on d1 lvs-agent version
 refused "an agent with the unedited template" "$file is not configured yet: run .lvs-agent configure --roles director., or set" on d1 lvs-agent run
 status_of on d1 lvs-agent run
 ended_with run 2
@@ -38,13 +38,13 @@ on d1 ip link set eth1p up && on d1 ip link set eth1 up
 on d1 ip route add default via 10.0.0.10 dev eth0 metric 100
 on d1 ip route add default via 192.168.77.254 dev eth1 metric 200
 d1() { inside d1 /run/lvs/lvs-agent "$@"; }
-expect "the unit fails with the unedited template" not said inside d1 systemctl start lvs-agent
+expect "the unit fails with the unedited template" not show_output inside d1 systemctl start lvs-agent
 failed_state() { [ "$(property d1 ActiveState)" = failed ]; }
 expect "the service has failed, and is not tried again" wait_until 5 failed_state
 expect "its status reports what is missing ($(property d1 StatusText))" says d1 'is not configured yet: run `lvs-agent configure'
 sleep 5
 expect_eq "restarts" "$(property d1 NRestarts)" 0
-expect "configure on d1" said d1 configure --roles director --node d1
+expect "configure on d1" show_output d1 configure --roles director --node d1
 words "address 10.0.0.11, from the default route on eth0"
 words "wrote $file"
 words "lvs-agent.service is enabled and was started"
@@ -56,7 +56,7 @@ token=$(jq -r .token.token <<<"$founded")
 
 # d2: no systemd, no default route, one address, and a VIP on lo.
 on d2 ip addr add "$VIP/32" dev lo
-expect "configure on d2" said configured d2 --roles director --interface eth0 --seeds 10.0.0.11
+expect "configure on d2" show_output configured d2 --roles director --interface eth0 --seeds 10.0.0.11
 words "address 10.0.0.12, the first address of eth0"
 words "systemd is not running: have your service manager run \`lvs-agent run\`"
 expect "the interface is a director's" has_line d2 'interface = "eth0"'
@@ -70,16 +70,16 @@ words "this machine has several addresses and no default route"
 words "lvs-agent configure --roles real-server --address 10.0.0.21   # on eth0"
 words "lvs-agent configure --roles real-server --address 192.168.78.1   # on eth1"
 expect "nothing was written" on r1 cmp -s - $file <"$template"
-expect "configure on r1 with one of them" said configured r1 --roles real-server --address 10.0.0.21
+expect "configure on r1 with one of them" show_output configured r1 --roles real-server --address 10.0.0.21
 # r2: the default route names a source address.
 on r2 ip addr add 10.0.0.222/24 dev eth0
 on r2 ip route add default via 10.0.0.10 dev eth0 src 10.0.0.22
 on r2 ip route add default dev eth0 metric 5000 src 10.0.0.222
-expect "configure on r2" said configured r2 --roles real-server
+expect "configure on r2" show_output configured r2 --roles real-server
 words "address 10.0.0.22, from the default route on eth0"
 # r3: an address that is not configured yet.
 on r3 ip addr del 10.0.0.23/24 dev eth0
-expect "configure on r3" said configured r3 --roles real-server --address 10.0.0.23
+expect "configure on r3" show_output configured r3 --roles real-server --address 10.0.0.23
 words "warning: 10.0.0.23 is not configured on this machine: the agent will wait for it"
 status_of configured r3 --roles real-server --address 127.0.0.1
 ended_with "configure with an address of lo" 2
@@ -90,7 +90,7 @@ for host in d2 r1 r2 r3; do
   expect "$host answers" wait_until 10 answers "$host"
   seed=10.0.0.11
   [ $host != d2 ] || seed=
-  expect "$host joins" said on $host lvs-agent join $seed --token "$token"
+  expect "$host joins" show_output on $host lvs-agent join $seed --token "$token"
 done
 d1 apply - <"$LVS_LAB_CLUSTER" || give_up "apply fails"
 expect "the cluster serves" wait_until 30 serves
@@ -129,18 +129,18 @@ on r2 sed -i '/^node = /d' $file
 as_host renamed run >/dev/null 2>&1 &
 is_member() { [ "$(status r2 '[.self, .cluster != null] | join(" ")')" = "r2 true" ]; }
 expect "r2 is a member under another host name" wait_until 20 is_member
-expect "configure under that host name" said as_host renamed configure --roles real-server --force
+expect "configure under that host name" show_output as_host renamed configure --roles real-server --force
 expect "it writes the member's name" has_line r2 'node = "r2"'
 
 # After a bad manual edit, a restart fails at once with the reason. `configure` overwrites the file
 # only with --force.
 setting d1 'colour = 1'
-expect "a restart with a broken file fails" not said inside d1 systemctl restart lvs-agent
+expect "a restart with a broken file fails" not show_output inside d1 systemctl restart lvs-agent
 expect "and the status reports where ($(property d1 StatusText))" says d1 'agent.toml has 1 problem: /etc/lvs-agent/agent.toml:[0-9]*:1: agent.toml has no key `colour`'
 status_of d1 configure --roles director --node d1 --zone z1
 ended_with "configure of an edited file" 5
 words "was edited by hand and has not been changed"
-expect "with force" said d1 configure --roles director --node d1 --zone z1 --force
+expect "with force" show_output d1 configure --roles director --node d1 --zone z1 --force
 words "lvs-agent.service is enabled and was started"
 expect "d1 is a member again" wait_until 20 says d1 ' of cluster '
 expect "the cluster serves still" wait_until 20 serves

@@ -17,9 +17,9 @@ expect "$first has released the VIP" wait_until 3 logged "VIP released" "$first"
 # The guard locks the code that removes a VIP before it adds one, so it needs no disk read at the
 # deadline.
 expect_eq pages_to_map_for_the_removal "$(value page_faults "$(logged "VIP released" "$first")")" 0
-join_line probe
+collect probe
 expect_le outage_ms "$(value outage_ms "$LINE")" 500
-join_line watch
+collect watch
 # The isolated director holds the VIP in fallback mode on its own segment. Only ARP replies on the
 # LAN count.
 figure holders_max "$(value holders_max "$LINE")"
@@ -31,8 +31,8 @@ sleep 1
 heal
 sleep 1
 start after watch-holders --every 5 --for 8
-join_line probe
+collect probe
 expect_le outage_of_its_return_ms "$(value outage_ms "$LINE")" 200
-join_line after
+collect after
 expect_eq arp_macs_max_afterwards "$(value arp_macs_max "$LINE")" 1
 expect "one director holds the VIP" held

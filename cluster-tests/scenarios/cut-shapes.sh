@@ -92,7 +92,7 @@ writes() {
 }
 
 # Observation period of a partition, in seconds.
-SPAN=$(in_short 5 9)
+SPAN=$(short_or_long 5 9)
 COUNT=0 HOLDERS=1
 # shape CLASS CUT…: "a-b" cuts both directions, "a>b" only from a to b. CLASS prefixes the figures.
 shape() {
@@ -100,7 +100,7 @@ shape() {
   shift
   heal
   CUT=()
-  be_whole
+  wait_healthy
   COUNT=$((COUNT + 1))
   echo "$class: cut $*; $(holder) holds, $(status d1 .cluster.leader) leads"
   start watch watch-holders --every 5 --arp-every 100 --for "$SPAN" --log "$SCRATCH/watch.log"
@@ -119,10 +119,10 @@ shape() {
 # seen CLASS: waits for the probe and the watcher, and records their results.
 seen() {
   local dark
-  join_line probe
+  collect probe
   dark=$(value outage_ms "$LINE")
   if can_hold; then keep "$1.outage" "$dark"; else echo "no director reaches a majority: outage $dark"; fi
-  join_line watch
+  collect watch
   if [ "$(value holders_max "$LINE")" -gt $HOLDERS ]; then HOLDERS=$(value holders_max "$LINE"); fi
   dark=$(longest_dark "$SCRATCH/watch.log" $((SPAN * 1000)))
   if can_hold; then keep "$1.dark" "$dark"; else echo "no director reaches a majority: dark $dark"; fi
@@ -178,7 +178,7 @@ spoiled() {
   local name=$1 seconds=$2 host begun now
   heal
   CUT=()
-  be_whole
+  wait_healthy
   start watch watch-holders --every 5 --arp-every 100 --for "$seconds" --log "$SCRATCH/watch.log"
   sleep 0.5
   for host in "${VOTERS[@]}"; do "$3" "$host" "${@:4}"; done
@@ -191,7 +191,7 @@ spoiled() {
     sleep 1
     now_ms now
   done
-  join_line watch
+  collect watch
   heal
   # A director that reaches fewer servers than the other hands over the VIP. The address stays in
   # its kernel for another 100 ms, without ARP replies.
@@ -205,11 +205,11 @@ spoiled() {
 }
 
 RANDOM=54
-for ((n = 0; n < $(in_short 1 2); n++)); do named; done
-for ((n = 0; n < $(in_short 2 40); n++)); do any; done
+for ((n = 0; n < $(short_or_long 1 2); n++)); do named; done
+for ((n = 0; n < $(short_or_long 2 40); n++)); do any; done
 # A frame crosses two links, which gives 30% loss or 0 to 200 ms of delay in total.
-spoiled loss30 "$(in_short 15 70)" loss 16.33
-spoiled jitter200 "$(in_short 15 70)" delay 50 50
+spoiled loss30 "$(short_or_long 15 70)" loss 16.33
+spoiled jitter200 "$(short_or_long 15 70)" delay 50 50
 
 expect_eq holders_max "$HOLDERS" 1
 for class in bridge leaves chain star one_way any; do

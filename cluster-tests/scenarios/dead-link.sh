@@ -17,7 +17,7 @@ for server in r1 r2 r3; do ip -n $server route add 10.0.1.10 via 10.0.0.10; done
   printf '[[service]]\nname = "web2"\nvip = "web2"\nprotocol = "tcp"\nport = 80\nscheduler = "rr"\nforward = "dr"\n'
   for n in 1 2 3; do printf '[[service.server]]\nname = "r%d"\naddress = "10.0.0.2%d"\n' $n $n; done
 } >"$SCRATCH/two.toml"
-said on d1 lvs-agent apply "$SCRATCH/two.toml" || give_up "no second VIP network"
+show_output on d1 lvs-agent apply "$SCRATCH/two.toml" || give_up "no second VIP network"
 second_held() { [ "$(holder $SECOND | wc -l)" = 1 ]; }
 second_by() { [ "$(holder $SECOND)" = "$1" ]; }
 answers_to_client() { on c curl -sf -m 0.3 -o /dev/null "http://$SECOND/"; }
@@ -43,14 +43,14 @@ lost() {
   expect "$name: $first reports why in its log" logged "VIP released.*its interface is unusable" "$first"
   expect "$name: and in status" problem "$first" "interface eth1 $words.* VIP group web2 is left to other directors"
   expect "$name: $second knows that $first could not take it" wait_until 3 not could "$second" "$first"
-  join_line probe
+  collect probe
   expect_le "${name}_outage_ms" "$(value outage_ms "$LINE")" 330
   probing 4
   "${@:3}" up "$first"
   sleep 0.5
   expect "$name: a link that has just come back is waited for" problem "$first" "interface eth1 has been up for less than a second"
   expect "$name: $first reports no problem once the link is stable" wait_until 3 not problem "$first" "interface eth1"
-  join_line probe
+  collect probe
   expect_eq "${name}_failed_on_return" "$(value failed "$LINE")" 0
   expect "$name: the second VIP stays on $second" second_by "$second"
 }

@@ -18,17 +18,17 @@ first=$(holder) second=$(other "$(holder)")
 watching 6
 sleep 1
 agents_cut "$first"
-join_line watch
+collect watch
 expect_eq arp_macs_max_one_alone "$(value arp_macs_max "$LINE")" 1
-join_line probe
+collect probe
 expect_le outage_ms_one_alone "$(value outage_ms "$LINE")" 600
 expect "$second holds the VIP" holds "$second"
 expect "by a lease" mode_is "$second" lease
 watching 3
 sleep 1
 agents_heal
-join_line watch
+collect watch
 expect_eq changes_one_back "$(value changes "$LINE")" 0
-join_line probe
+collect probe
 expect_eq failed_one_back "$(value failed "$LINE")" 0
 expect "no panic" no_panic

@@ -30,7 +30,7 @@ on $node rm /var/lib/lvs-agent/ballast
 agent-pids $node >/dev/null || start-agent $node
 caught_up() { [ "$(status $node .cluster.revision)" = "$(status d1 .cluster.revision)" ]; }
 expect "$node catches up once there is room" wait_until 15 caught_up
-join_line probe
+collect probe
 expect_eq failed "$(value failed "$LINE")" 0
-join_line watch
+collect watch
 expect_eq changes_of_holder "$(value changes "$LINE")" 0

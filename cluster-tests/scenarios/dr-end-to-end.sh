@@ -13,7 +13,7 @@ for scheduler in wlc rr; do
 
   start watch watch-holders --for 4
   start probe on c probe http "http://$VIP/" --every 10 --for 3
-  join_line probe
+  collect probe
   expect_eq "$scheduler.sent" "$(value sent "$LINE")" 300
   expect_eq "$scheduler.ok" "$(value ok "$LINE")" 300
   for server in r1 r2 r3; do
@@ -23,7 +23,7 @@ for scheduler in wlc rr; do
       expect_ge "wlc.requests.$server" "$(requests $server "$LINE")" 1
     fi
   done
-  join_line watch
+  collect watch
   expect_eq "$scheduler.arp_macs_max" "$(value arp_macs_max "$LINE")" 1
   expect_eq "$scheduler.arp_answered_by" "$(value arp "$LINE" | sed 's/:.*//')" "$director"
 done

@@ -28,7 +28,7 @@ print "failed=$failed\n";
 PERL
 COUNT=1000
 # Drain the other servers, so that all connections go to r1.
-for server in r2 r3; do said on d1 lvs-agent drain $server; done
+for server in r2 r3; do show_output on d1 lvs-agent drain $server; done
 alone() { not sends_to "$1" r2 && not sends_to "$1" r3; }
 expect "r1 alone gets connections" wait_until 5 both alone
 start hold on c bash -c "ulimit -n 4096 && exec perl '$SCRATCH/client' $VIP $COUNT 15"
@@ -36,7 +36,7 @@ is_open() { grep -qx open "$SCRATCH/hold"; }
 expect "the client has its connections" wait_until 30 is_open
 connections() { on "$(holder)" ipvsadm -Ln | awk '$1 == "->" && $2 == "10.0.0.21:80" { print $5 }'; }
 expect_ge "connections of r1" "$(connections)" $COUNT
-for server in r2 r3; do said on d1 lvs-agent undrain $server; done
+for server in r2 r3; do show_output on d1 lvs-agent undrain $server; done
 start drain on d1 lvs-agent drain r1 --wait --timeout 60s
 sleep 5
 expect "the drain waits for them" kill -0 "${PIDS[drain]}"
@@ -53,7 +53,7 @@ expect_le "ms from the last connection's end to that of the drain" $((NOW - BEGU
   printf '\n[[service]]\nname = "dns"\nvip = "web"\nprotocol = "udp"\nport = 5300\n'
   printf '[[service.server]]\nname = "r1"\naddress = "10.0.0.21"\n[ipvs]\nudp_timeout = "3s"\n'
 } >"$SCRATCH/dns.toml"
-said on d1 lvs-agent apply "$SCRATCH/dns.toml"
+show_output on d1 lvs-agent apply "$SCRATCH/dns.toml"
 flows() { on "$(holder)" ipvsadm -Ln -u "$VIP:5300" | awk '$2 == "10.0.0.21:5300" { print $6 }'; }
 has_flows() { [ "$(flows)" = "$1" ]; }
 expect "UDP: the server is in" wait_until 10 has_flows 0
@@ -66,7 +66,7 @@ start ask on c perl -MIO::Socket::INET -e '
   print "answers=$answers\n"' "$VIP"
 expect "UDP: the server has a flow" wait_until 5 has_flows 1
 start drain on d1 lvs-agent drain dns/r1 --wait --timeout 60s
-join_line ask
+collect ask
 expect_eq "UDP: answers while the server is drained" "$(value answers "$LINE")" 20
 expect "UDP: the drain waits for the flow" kill -0 "${PIDS[drain]}"
 expect "UDP: it ends when IPVS has forgotten the flow" wait "${PIDS[drain]}"

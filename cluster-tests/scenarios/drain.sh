@@ -16,12 +16,12 @@ expect "each server has two connections" wait_until 5 spread
 said_of() { status d1 ".services[0].servers[] | select(.name == \"$1\") | \"\(.state) \(.maintenance.state) \(.maintenance.connections)\""; }
 is_said() { [ "$(said_of "$1")" = "$2" ]; }
 
-said on d1 lvs-agent drain r1 --wait --timeout 1s
+show_output on d1 lvs-agent drain r1 --wait --timeout 1s
 expect_eq "exit status of a drain that takes too long" $? 11
 expect "r1 has weight 0 on both directors" both weighs r1 0
 expect "status shows its connections" is_said r1 "out drained 2"
-said on r2 lvs-agent explain r1
-expect "explain shows them on any node" grep -q "drained since .*, 2 connections" "$SCRATCH/said"
+show_output on r2 lvs-agent explain r1
+expect "explain shows them on any node" grep -q "drained since .*, 2 connections" "$SCRATCH/last-output"
 start probe on c probe http "http://$VIP/" --every 20 --for 60
 start drain on d1 lvs-agent drain http/r1 --wait --timeout 60s
 now_ms BEGUN
@@ -40,7 +40,7 @@ expect "both directors give it nothing new" both weighs r1 0
 expect "the drain waits" kill -0 "${PIDS[drain]}"
 
 for n in 1 2 3 4 5 6; do
-  join_line "echo$n"
+  collect "echo$n"
   expect_eq "end of connection $n" "$(value end "$LINE")" alive
 done
 expect "the drain ends with the connections" wait "${PIDS[drain]}"
@@ -52,32 +52,32 @@ power-off "$standby"
 power-on "$standby"
 expect "a director that was off knows that r1 is drained" wait_until 20 both weighs r1 0
 expect "the probe ran to the end" end probe
-join_line probe
+collect probe
 expect_eq "failed requests" "$(value failed "$LINE")" 0
 expect_eq "new requests to r1" "$(requests r1 "$LINE")" 0
 
-said on d2 lvs-agent disable r2
+show_output on d2 lvs-agent disable r2
 gone() { [ -z "$(column "$1" "$2" 4)" ]; }
 expect "a disabled server is out of IPVS" wait_until 2 both gone r2
 sed 's/^scheduler = .*/scheduler = "rr"/' "$LVS_LAB_CLUSTER" >"$SCRATCH/rr.toml"
-said on d1 lvs-agent apply "$SCRATCH/rr.toml"
-expect "apply lists the drained and disabled servers" grep -q "note: http/r1 is drained, http/r2 is disabled" "$SCRATCH/said"
-said on d1 lvs-agent plan --exit-code "$SCRATCH/rr.toml"
+show_output on d1 lvs-agent apply "$SCRATCH/rr.toml"
+expect "apply lists the drained and disabled servers" grep -q "note: http/r1 is drained, http/r2 is disabled" "$SCRATCH/last-output"
+show_output on d1 lvs-agent plan --exit-code "$SCRATCH/rr.toml"
 expect_eq "exit status of a plan without changes" $? 0
 expect "r1 stays drained" both weighs r1 0
 expect "r2 stays disabled" both gone r2
-said on d1 lvs-agent drain r3
-expect "draining the last server causes a warning" grep -q "warning: service http: no server accepts new connections now" "$SCRATCH/said"
+show_output on d1 lvs-agent drain r3
+expect "draining the last server causes a warning" grep -q "warning: service http: no server accepts new connections now" "$SCRATCH/last-output"
 expect "the last server is drained" wait_until 2 both weighs r3 0
 
-for server in r1 r2 r3; do said on d1 lvs-agent enable "$server"; done
+for server in r1 r2 r3; do show_output on d1 lvs-agent enable "$server"; done
 expect "all are back" wait_until 5 serves
-said on d1 lvs-agent weight r1 7
+show_output on d1 lvs-agent weight r1 7
 expect "a weight manually is in IPVS" wait_until 2 both weighs r1 7
-said on d1 lvs-agent weight r1 --reset
+show_output on d1 lvs-agent weight r1 --reset
 expect "--reset restores the configured weight" wait_until 2 both weighs r1 1
 start probe on c probe http "http://$VIP/" --every 20 --for 2
-join_line probe
+collect probe
 expect_eq "failed requests at last" "$(value failed "$LINE")" 0
 expect_ge "requests to r1 at last" "$(requests r1 "$LINE")" 20
 no_panic

@@ -21,7 +21,7 @@ on d1 lvs-agent apply "$SCRATCH/shop.toml" >"$SCRATCH/applied"
 on d1 lvs-agent status >"$SCRATCH/status"
 power-off "$(holder)"
 expect "the other director takes over" wait_until 5 held
-join_line capture
+collect capture
 expect_eq frames_lost "$(value lost "$LINE")" 0
 
 # Search for the middle of each private key on disk. Ed25519 in PKCS#8 ends with the 32-byte seed.
@@ -36,11 +36,11 @@ expect_ge private_keys_looked_for $((${#hex[@]} / 2)) 6
 start eavesdrop eavesdrop "$SCRATCH/all.pcap" "${hex[@]}" director-alpha director-omega webserver-alpha webserver-omega webserver-later \
   shopfront-vip checkout-service health-of-the-shop pool-member 10.0.0.100 10.0.0.11 10.0.0.12 10.0.0.21 10.0.0.22 10.0.0.23 \
   real-server eth0 "$late" "${late:5:24}"
-join_line eavesdrop
+collect eavesdrop
 expect_ge datagrams "$(value datagrams "$LINE")" 500
 expect_ge connections "$(value connections "$LINE")" 3
 expect_eq readable "$(value readable "$LINE")" 0
 # Control: the same search finds the plaintext of HTTP health checks.
 start control eavesdrop "$SCRATCH/all.pcap" --ports 80 health-of-the-shop
-join_line control
+collect control
 expect_eq readable_on_port_80 "$(value readable "$LINE")" 1

@@ -55,17 +55,17 @@ expect "the hand edit is restored" wait_until 3 sends_to "$director" r2
 on "$director" lvs-agent drain r2 >/dev/null
 on "$director" lvs-agent enable r2 >/dev/null
 
-said on r3 lvs-agent events
+show_output on r3 lvs-agent events
 # The order of node-silent and vip-taken depends on the time of the last lease renewal.
 in_order() { tr '\n' ',' | sed "s/node-silent $former,vip-taken web/vip-taken web,node-silent $former/"; }
 order=$(told --kind server,vip-taken,node-silent,drift | tail -n 7 | in_order)
 expect_eq "the events" "$order" \
   "server-down http/r3,server-up http/r3,vip-taken web,node-silent $former,drift-put-back $director,server-maintained r2,server-maintained r2,"
 expect "the unreachable node is named" grep -q "events from $former are missing: unreachable" "$SCRATCH/missing"
-expect "the server event has the reason" grep -q "server-down .*http/r3: is down (its agent on r3: no process listens" "$SCRATCH/said"
-expect "the failover event names both directors" grep -q "vip-taken .*web: $director took over from $former" "$SCRATCH/said"
-expect "there is an event for apply" grep -q "rules-applied .*revision 1: applied on d1: services http; VIP groups changed" "$SCRATCH/said"
-expect "there is an event for a join" grep -q "node-joined .*r3: has joined, as real-server" "$SCRATCH/said"
+expect "the server event has the reason" grep -q "server-down .*http/r3: is down (its agent on r3: no process listens" "$SCRATCH/last-output"
+expect "the failover event names both directors" grep -q "vip-taken .*web: $director took over from $former" "$SCRATCH/last-output"
+expect "there is an event for apply" grep -q "rules-applied .*revision 1: applied on d1: services http; VIP groups changed" "$SCRATCH/last-output"
+expect "there is an event for a join" grep -q "node-joined .*r3: has joined, as real-server" "$SCRATCH/last-output"
 
 sleep 0.1
 on r3 lvs-agent events --follow --since 0s --json >"$SCRATCH/followed" 2>/dev/null &

@@ -11,7 +11,7 @@ hit() {
   start watch watch-holders --every 2 --arp-every 2 --for 5
   outage_of "$1" "$2" "$3" 5 kill "${@:4}"
   keep "$1.failed" "$(value failed "$LINE")"
-  join_line watch
+  collect watch
   keep "$1.macs" "$(value arp_macs_max "$LINE")"
 }
 
@@ -22,7 +22,7 @@ for profile in fast lan; do
     mapfile -t pids < <(agent-pids "$director" | cut -d' ' -f2)
     hit killed.$profile $n "$(renewal_ms $profile)" -KILL "${pids[@]}"
     start-agent "$director"
-    be_whole
+    wait_healthy
   done
   for ((n = 1; n <= TIMES; n++)); do
     mapfile -t pids < <(agent-pids "$(holder)" | cut -d' ' -f2)
@@ -30,9 +30,9 @@ for profile in fast lan; do
     start watch watch-holders --every 2 --arp-every 2 --for 2
     sleep 0.5
     kill -CONT "${pids[@]}"
-    join_line watch
+    collect watch
     keep stopped.$profile.macs "$(value arp_macs_max "$LINE")"
-    be_whole
+    wait_healthy
   done
 done
 

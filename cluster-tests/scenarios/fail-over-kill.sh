@@ -13,18 +13,18 @@ for setting in default 50ms; do
     start watch watch-holders --every 2 --arp-every 2 --for 6
     outage_of kill_vrrp_child.keepalived_$setting $n "$PERIOD" 6 kill -9 "$(keepalived_pid d1 vrrp)"
     keep kill_vrrp_child.keepalived_$setting.failed "$(value failed "$LINE")"
-    join_line watch
+    collect watch
     keep kill_vrrp_child.keepalived_$setting.macs "$(value arp_macs_max "$LINE")"
     # keepalived backs off before restarting a child that died again, so restart keepalived each
     # round.
     pid=$(keepalived_pid d1)
     kill -TERM "$pid"
     wait_until 10 not kill -0 "$pid" 2>/dev/null || give_up "keepalived of d1 does not end"
-    keepalived_starts d1
+    keepalived_start d1
     keepalived_serves
     sleep 1
   done
-  keepalived_ends
+  keepalived_teardown
 done
 
 # killed NAME N PROCESS: kills this process on the holder, and records the outage and the holders
@@ -35,7 +35,7 @@ killed() {
   start watch watch-holders --every 2 --arp-every 2 --for 5 --log "$SCRATCH/watch.log"
   outage_of "$1" "$2" 75 5 kill -9 "$pid"
   keep "$1.failed" "$(value failed "$LINE")"
-  join_line watch
+  collect watch
   keep "$1.moves" "$(value changes "$LINE")"
   keep "$1.macs" "$(value arp_macs_max "$LINE")"
   # Total time during which both kernels had the address.
@@ -45,7 +45,7 @@ killed() {
 form_with lan
 for ((n = 1; n <= TIMES; n++)); do
   killed kill_worker $n worker
-  be_whole
+  wait_healthy
   # The guard backs off after repeated worker deaths, so restart it each round.
   restart "$(holder)"
 done
@@ -54,7 +54,7 @@ for ((n = 1; n <= TIMES; n++)); do
   director=$(holder)
   killed kill_guard $n guard
   start-agent "$director"
-  be_whole
+  wait_healthy
 done
 
 summary kill_worker 10 10

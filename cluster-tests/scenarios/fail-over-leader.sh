@@ -28,17 +28,17 @@ leader_is() {
 has_leader() { [ -n "$(leader)" ]; }
 
 form-cluster --hosts d1,r1,r2,r3,d2 "$(dirname "$0")/../cluster.toml" || give_up "no cluster"
-be_whole
+wait_healthy
 for ((n = 1; n <= TIMES; n++)); do
   leader_is other
   start watch watch-holders --every 5 --for 4
   outage_of leader_alone $n 75 4 power-off d2
   keep leader_alone.failed "$(value failed "$LINE")"
-  join_line watch
+  collect watch
   keep leader_alone.moves "$(value changes "$LINE")"
   holds d1 || give_up "the VIP is not on d1 any longer"
   power-on d2
-  be_whole
+  wait_healthy
 done
 for ((n = 1; n <= TIMES; n++)); do
   leader_is holder

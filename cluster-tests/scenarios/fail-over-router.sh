@@ -8,16 +8,16 @@
 . "$(dirname "$0")/lib/router.sh"
 
 PROBE=(ip netns exec far probe http "http://$VIP/")
-router_begins
+router_setup
 keepalived_as 50ms
 sleep 2
 for ((n = 1; n <= TIMES; n++)); do keepalived_off_and_on router.keepalived_50ms $n "$PERIOD" 3; done
-keepalived_ends
+keepalived_teardown
 keepalived_as default
 routes_to_router
 sleep 2
 for ((n = 1; n <= TIMES; n++)); do keepalived_off_and_on router.keepalived_default $n "$PERIOD" 6; done
-keepalived_ends
+keepalived_teardown
 routes_to_router
 
 for profile in fast lan; do

@@ -12,11 +12,11 @@ for setting in default 50ms; do
   for ((n = 1; n <= TIMES; n++)); do
     outage_of sigterm.keepalived_$setting $n "$PERIOD" 4 kill -TERM "$(keepalived_pid d1)"
     keep sigterm.keepalived_$setting.failed "$(value failed "$LINE")"
-    keepalived_starts d1
+    keepalived_start d1
     keepalived_serves
     sleep 1
   done
-  keepalived_ends
+  keepalived_teardown
 done
 
 form_with lan
@@ -25,7 +25,7 @@ for ((n = 1; n <= TIMES; n++)); do
   outage_of sigterm $n 75 3 stop-agent "$director"
   keep sigterm.failed "$(value failed "$LINE")"
   start-agent "$director"
-  be_whole
+  wait_healthy
 done
 
 restart_all() {
@@ -33,7 +33,7 @@ restart_all() {
   for host in r1 r2 r3 d2 d1; do restart $host; done
   end probe
 }
-for ((n = 1; n <= $(in_short 1 20); n++)); do
+for ((n = 1; n <= $(short_or_long 1 20); n++)); do
   outage_of restart_all $n 75 60 restart_all
   keep restart_all.failed "$(value failed "$LINE")"
 done

@@ -10,11 +10,11 @@ if [ -n "${LVS_LONG:-}" ]; then
   keepalived_as default
   sleep 2
   for ((n = 1; n <= TIMES; n++)); do keepalived_off_and_on power_off.keepalived_default $n "$PERIOD" 6; done
-  keepalived_ends
+  keepalived_teardown
   keepalived_as 50ms
   sleep 2
   for ((n = 1; n <= TIMES; n++)); do keepalived_off_and_on power_off.keepalived_50ms $n "$PERIOD" 3; done
-  keepalived_ends
+  keepalived_teardown
 fi
 
 for profile in fast lan; do

@@ -26,7 +26,7 @@ for _ in $(seq 15); do
   sleep 2
   on d1 lvs-agent explain http/r1 >>"$SCRATCH/explained"
 done
-join_line edges
+collect edges
 expect_le "changes of the kernel within a minute" "$LINE" 4
 expect_ge "changes of the kernel within a minute" "$LINE" 3
 expect "explain showed why it is out" grep -m 1 "held back for flapping" "$SCRATCH/explained"

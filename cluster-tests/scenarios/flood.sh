@@ -4,7 +4,7 @@
 # lab: --cluster none --timeout 1500 -- with --long, kernel and agent process 800,000 datagrams and frames
 . "$(dirname "$0")/lib.sh"
 
-COUNT=$(in_short 10000 100000) most_ms=$(in_short 10000 80000)
+COUNT=$(short_or_long 10000 100000) most_ms=$(short_or_long 10000 80000)
 for director in d1 d2; do setting $director '[api]' "listen = \"$(address $director):7443\""; done
 form-cluster || give_up "no cluster"
 victim=$(holder)
@@ -17,7 +17,7 @@ start capture capture "$SCRATCH/real.pcap" --for 12
 sleep 1
 stop-agent r3 && start-agent r3
 for _ in 1 2 3; do on c curl -sk -m 2 "https://$(address "$victim"):7443/v1/status" >"$SCRATCH/stranger"; done
-join_line capture
+collect capture
 sleep 5
 everybody=$(pids d1 d2 r1 r2 r3)
 before=$(rss_kb "$victim")
@@ -40,6 +40,6 @@ after=$(rss_kb "$victim")
 expect_le rss_after_kb "$after" $((before * 110 / 100))
 expect_eq "guards and workers" "$(pids d1 d2 r1 r2 r3)" "$everybody"
 expect "no agent panicked" no_panic
-expect_eq "unreachable nodes" "$(unheard d1)" ""
+expect_eq "unreachable nodes" "$(unreachable_nodes d1)" ""
 expect "the cluster takes changes" on d1 lvs-agent apply "$LVS_LAB_CLUSTER"
 undisturbed

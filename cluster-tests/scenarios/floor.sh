@@ -14,7 +14,7 @@ pool() {
     printf '[service.check]\ntype = "tcp"\nport = %s\ninterval = "500ms"\n' "$1"
     for n in $3; do printf '[[service.server]]\nname = "r%d"\naddress = "10.0.0.2%d"\n' "$n" "$n"; done
   } >"$SCRATCH/pool.toml"
-  said on d1 lvs-agent apply "$SCRATCH/pool.toml"
+  show_output on d1 lvs-agent apply "$SCRATCH/pool.toml"
 }
 in_pool() { [ "$(on "$(holder)" ipvsadm -Sn | grep -c -- '-a ')" = "$1" ]; }
 # wrong NAME COUNT KEYS: all checks fail under traffic, and COUNT servers stay in rotation.
@@ -24,7 +24,7 @@ wrong() {
   start probe on c probe http "http://$VIP/" --every 10 --for 8
   pool 9 "$3" "1 2 3"
   expect "$1: $2 of 3 stay in" wait_until 8 in_pool "$2"
-  join_line probe
+  collect probe
   expect_eq "$1: failed requests" "$(value failed "$LINE")" 0
   expect "$1: still $2 of 3" in_pool "$2"
 }
@@ -42,7 +42,7 @@ sorry() { on "$(holder)" ipvsadm -Ln | grep -q "10.0.0.23:80 .*Masq"; }
 expect "sorry server: it is in alone" wait_until 8 sorry
 expect "sorry server: the others are out" in_pool 1
 start probe on c probe http "http://$VIP/" --every 10 --for 2
-join_line probe
+collect probe
 expect_eq "sorry server: failed requests" "$(value failed "$LINE")" 0
 expect_ge "sorry server: its requests" "$(requests r3 "$LINE")" 199
 
@@ -55,8 +55,8 @@ expect "director itself: the others are out" in_pool 1
 former=$(holder) next=$(other "$(holder)")
 start probe on c probe http "http://$VIP/" --every 10 --for 4
 sleep 1
-expect "director itself: the VIP moves to $next" said on d1 lvs-agent switchover web --to "$next" --wait
-join_line probe
+expect "director itself: the VIP moves to $next" show_output on d1 lvs-agent switchover web --to "$next" --wait
+collect probe
 expect_le "director itself: outage (ms)" "$(value outage_ms "$LINE")" 1100
 for host in "$former" "$next"; do expect_ge "director itself: requests of $host" "$(requests "$host" "$LINE")" 50; done
 expect "director itself: the web servers ran to the end" end web-d1 web-d2
@@ -70,7 +70,7 @@ crash-web r2
 expect "quorum: with one server left the sorry server is in" wait_until 5 sorry
 expect "quorum: it is in alone" in_pool 1
 start probe on c probe http "http://$VIP/" --every 10 --for 2
-join_line probe
+collect probe
 expect_eq "quorum: failed requests" "$(value failed "$LINE")" 0
 expect_eq "quorum: requests of r1" "$(requests r1 "$LINE")" 0
 gives_way() { on "$1" lvs-agent explain http/r1 | tr -s '\n ' ' ' | grep -q "is below its quorum"; }
@@ -85,7 +85,7 @@ crash-web r1
 inhibited() { on "$(holder)" ipvsadm -Ln | awk '$2 == "10.0.0.21:80" && $4 == 0 { found = 1 } END { exit !found }'; }
 expect "inhibit: r1 stays with weight 0" wait_until 5 inhibited
 start probe on c probe http "http://$VIP/" --every 10 --for 2
-join_line probe
+collect probe
 expect_eq "inhibit: failed requests" "$(value failed "$LINE")" 0
 told() { on d1 lvs-agent status --json | grep -q "kept in IPVS with weight 0"; }
 expect "inhibit: status reports it" told

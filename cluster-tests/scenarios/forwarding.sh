@@ -34,7 +34,7 @@ forwarded() {
       [[ $1 = nat* ]] && printf 'port = 80\n'
     done
   } >"$SCRATCH/$1.toml"
-  said on d1 lvs-agent apply "$SCRATCH/$1.toml" || return
+  show_output on d1 lvs-agent apply "$SCRATCH/$1.toml" || return
   # Until every node has applied it, packets may still use the old method or reach an unprepared
   # server.
   in_every_kernel() { [ "$(status d1 '.cluster.revision as $new | [.nodes[].revision == $new] | all')" = true ]; }
@@ -45,7 +45,7 @@ forwarded() {
   expect "$1: all servers are in, and answer" wait_until 15 serves_by
   expect "$1: a file comes back as it was sent" echoed "$port"
   start probe on c probe http "$URL" --every 10 --for 2
-  join_line probe
+  collect probe
   expect_eq "$1: failed requests" "$(value failed "$LINE")" 0
   for n in 1 2 3; do expect_ge "$1: requests of r$n" "$(requests r$n "$LINE")" 50; done
 }
@@ -75,10 +75,10 @@ holder_now=$(holder)
 start probe on c probe http "$URL" --every 5 --for 3
 sleep 1
 power-off "$holder_now"
-join_line probe
+collect probe
 expect_le "nat: outage when the holder is powered off (ms)" "$(value outage_ms "$LINE")" 400
 power-on "$holder_now"
-expect "nat: both directors are there again" wait_until 30 hears d1 d2
+expect "nat: both directors are there again" wait_until 30 sees_reachable d1 d2
 forwarded nat-from-director 'forward = "nat"\nsource_nat = true'
 expect "nat from the director's address: real servers need no route" not has_way
 # A service on all ports has no source port that identifies its responses.
@@ -87,7 +87,7 @@ expect "nat from the director's address: real servers need no route" not has_way
   printf '[[service]]\nname = "http"\nvip = "web"\nport = "all"\nforward = "nat"\npersistence = {}\n'
   printf '[[service.server]]\nname = "r1"\naddress = "10.0.0.21"\n'
 } >"$SCRATCH/nat-all.toml"
-expect "nat of all ports is applied" said on d1 lvs-agent apply "$SCRATCH/nat-all.toml"
+expect "nat of all ports is applied" show_output on d1 lvs-agent apply "$SCRATCH/nat-all.toml"
 answers_at_80() { [ "$(status d1 '.services[0].servers[0].state')" = in ] && on c curl -sf -m 0.3 -o /dev/null "http://$VIP/"; }
 expect "nat of all ports: the client is answered" wait_until 15 answers_at_80
 expect_eq "nat of all ports: the long ranges, which leave out the ports of r1's agent" \
@@ -116,12 +116,12 @@ expect_eq "dr: clients send segments of a whole packet" "$(segments)" " mss:1448
   printf '[[service]]\nname = "http"\nvip = "web"\nport = [7, "79-81"]\nscheduler = "rr"\n'
   for n in 1 2 3; do printf '[[service.server]]\nname = "r%d"\naddress = "10.0.0.2%d"\n' $n $n; done
 } >"$SCRATCH/ranges.toml"
-expect "ranges are applied" said on d1 lvs-agent apply "$SCRATCH/ranges.toml"
+expect "ranges are applied" show_output on d1 lvs-agent apply "$SCRATCH/ranges.toml"
 answered_on_each() { for n in 100 101 103; do on c curl -sf -m 0.3 -o /dev/null "http://10.0.0.$n/" || return; done; }
 expect "the port amid a range is answered on the first, a middle and the last address" wait_until 15 answered_on_each
 expect "another port of the list answers, too" echoed 7
 
 # After all these methods, `leave` restores the server's original state.
-expect "r2 leaves" said on r2 lvs-agent leave --yes
+expect "r2 leaves" show_output on r2 lvs-agent leave --yes
 expect_eq "leftovers on r2" "$(diff "$SCRATCH/r2.before" <(machine r2))" ""
 no_panic

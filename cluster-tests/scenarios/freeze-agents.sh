@@ -15,15 +15,15 @@ frozen() {
   start watch watch-holders --every 2 --arp-every 2 --for 3
   sleep 1
   kill -STOP "${pids[@]}"
-  join_line probe
+  collect probe
   expect_le "outage_ms_$name" "$(value outage_ms "$LINE")" "$OUTAGE"
-  join_line watch
+  collect watch
   expect_eq "arp_macs_max_$name" "$(value arp_macs_max "$LINE")" 1
   sleep 7.5
   start watch watch-holders --every 2 --arp-every 2 --for 2
   sleep 0.5
   kill -CONT "${pids[@]}"
-  join_line watch
+  collect watch
   expect_eq "arp_macs_max_as_it_goes_on_$name" "$(value arp_macs_max "$LINE")" 1
   expect "the cluster serves again" wait_until 30 serves
 }

@@ -41,7 +41,7 @@ expect_eq "the foreign service after apply" "$(on "$director" ipvsadm -Sn | grep
   printf '\n[[service]]\nname = "many"\nvip = "web"\nport = "2000-2199"\nscheduler = "sh"\n'
   for n in 1 2 3; do printf '[[service.server]]\nname = "r%d"\naddress = "10.0.0.2%d"\n' $n $n; done
 } >"$SCRATCH/many.toml"
-expect "a service of 200 ports is applied" said on d1 lvs-agent apply "$SCRATCH/many.toml"
+expect "a service of 200 ports is applied" show_output on d1 lvs-agent apply "$SCRATCH/many.toml"
 # Debian's User-Mode Linux kernel omits some entries from /proc/net/ip_vs.
 has_many() { [ "$(on "$director" ipvsadm -Sn | grep -c ' -r ')" -ge 600 ]; }
 expect "$director has it" wait_until 10 has_many
@@ -69,8 +69,8 @@ chosen() { on "$1" sh -c 'sysctl -n net.ipv4.vs.sloppy_tcp && ipvsadm -L --timeo
 is_chosen() { [ "$(chosen "$1")" = "1 1200 " ]; }
 before=$(chosen "$standby")
 { cat "$LVS_LAB_CLUSTER" && printf '\n[ipvs]\ntcp_timeout = "1200s"\n\n  [ipvs.sysctl]\n  no_such_name = 1\n  sloppy_tcp = 1\n  sloppy_sctp = 1\n\n  [ipvs.node.%s.sysctl]\n  sloppy_sctp = 0\n' "$standby"; } >"$SCRATCH/chosen.toml"
-expect "a sysctl and a timeout are chosen" said on d1 lvs-agent apply "$SCRATCH/chosen.toml"
-expect "apply warns of a name that kernels have not" grep -qF "d1, d2 has no sysctl net.ipv4.vs.no_such_name" "$SCRATCH/said"
+expect "a sysctl and a timeout are chosen" show_output on d1 lvs-agent apply "$SCRATCH/chosen.toml"
+expect "apply warns of a name that kernels have not" grep -qF "d1, d2 has no sysctl net.ipv4.vs.no_such_name" "$SCRATCH/last-output"
 expect "both directors have them" wait_until 5 both is_chosen
 has_applied() { [ "$(status d1 ".cluster.revision as \$now | any(.nodes[]; .name == \"$1\" and .revision == \$now)")" = true ]; }
 expect "both directors have applied the revision" wait_until 5 both has_applied
@@ -84,5 +84,5 @@ on "$standby" sysctl -qw net.ipv4.vs.sloppy_sctp=1 || give_up "it cannot be chan
 expect "$standby's override is restored" wait_until 3 for_itself "$standby" 0
 expect "status names the unknown sysctl" problem d1 "has no sysctl net\.ipv4\.vs\.no_such_name"
 expect "no other drift is reported" not problem "$standby" "cannot find"
-expect "$standby is withdrawn" said on "$standby" lvs-agent withdraw
+expect "$standby is withdrawn" show_output on "$standby" lvs-agent withdraw
 expect_eq "the original settings on $standby" "$(chosen "$standby")" "$before"

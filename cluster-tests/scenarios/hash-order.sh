@@ -8,9 +8,9 @@
 more_clients
 order() { on "$1" awk '$1 == "->" && $2 ~ /^0A/ { printf "%s ", substr($2, 7, 2) }' /proc/net/ip_vs; }
 ordered() { [ "$(order "$1")" = "17 16 15 " ]; }
-schedule() { sed "s/^scheduler = .*/scheduler = \"$1\"\n${2:-}/" "$LVS_LAB_CLUSTER" | said on d1 lvs-agent apply -; }
+schedule() { sed "s/^scheduler = .*/scheduler = \"$1\"\n${2:-}/" "$LVS_LAB_CLUSTER" | show_output on d1 lvs-agent apply -; }
 # Only the first time by a crash: a server that keeps failing is held out for longer.
-out_and_back() { said on d1 lvs-agent disable r1 && wait-pool r1 d1 d2 --out && said on d1 lvs-agent enable r1 && wait-pool r1 d1 d2; }
+out_and_back() { show_output on d1 lvs-agent disable r1 && wait-pool r1 d1 d2 --out && show_output on d1 lvs-agent enable r1 && wait-pool r1 d1 d2; }
 
 crash-web r1 && wait-pool r1 d1 d2 --out && start-web r1 && wait-pool r1 d1 d2
 expect "wlc leaves the order alone" not ordered d1
@@ -24,9 +24,9 @@ done
 
 # r2 and r3 are removed and inserted again when r1 returns.
 schedule sh 'scheduler_flags = ["sh-port"]'
-said on d1 lvs-agent disable r1 && wait-pool r1 d1 d2 --out >/dev/null
+show_output on d1 lvs-agent disable r1 && wait-pool r1 d1 d2 --out >/dev/null
 opened "$VIP:80"
-said on d1 lvs-agent enable r1 && wait-pool r1 d1 d2 >/dev/null
+show_output on d1 lvs-agent enable r1 && wait-pool r1 d1 d2 >/dev/null
 expect "r1 is back in its place" wait_until 3 both ordered
 survived reordering 250
 expect_eq expire_nodest_conn "$(on d1 sysctl -n net.ipv4.vs.expire_nodest_conn)" 1
@@ -35,11 +35,11 @@ expect "a hand edit of the order is restored" wait_until 3 ordered d1
 
 # mh remembers the former weight of a drained server, which a rebooted director never saw.
 schedule mh 'scheduler_flags = ["mh-fallback"]'
-said on d1 lvs-agent drain r2 && sleep 1
+show_output on d1 lvs-agent drain r2 && sleep 1
 first=$(mapping "http://$VIP/")
 standby=$(other "$(holder)")
 power-off "$standby" && wait_until 5 not could_take "$standby" && power-on "$standby"
-wait_until 30 could_take "$standby" && said on "$standby" lvs-agent switchover web --wait
+wait_until 30 could_take "$standby" && show_output on "$standby" lvs-agent switchover web --wait
 expect "the rebooted director holds the VIP" wait_until 2 holds "$standby"
 expect_eq "mh with a drained server: clients there" "$(mapping "http://$VIP/")" "$first"
 expect "no agent panicked" no_panic

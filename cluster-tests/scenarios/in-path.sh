@@ -7,7 +7,7 @@
 . "$(dirname "$0")/lib.sh"
 
 V6=2001:db8::100
-for host in d1 d2 r1 r2 r3; do has_v6 $host; done
+for host in d1 d2 r1 r2 r3; do add_v6_address $host; done
 group() { printf '[[vip]]\nname = "web"\naddresses = [%s]\ninterface = "eth0"\n' "$1"; }
 # service NAME NETWORK KEYS [CHECK-KEYS]: a service on the agentless servers r1 to r3, whose
 # addresses start with NETWORK.
@@ -69,7 +69,7 @@ found "no VIP" r1 lacks_vip has_vip "no response on $VIP:80 by direct routing"
 sed 's/^/    | /' "$SCRATCH/explained"
 found "firewall" r2 drops drops_nothing "no response on $VIP:80 by direct routing"
 
-said on d1 lvs-agent apply "$SCRATCH/others.toml"
+show_output on d1 lvs-agent apply "$SCRATCH/others.toml"
 ALL=6
 expect "by UDP and by IPv6 all are in" wait_until 10 all_in
 sleep 2
@@ -78,7 +78,7 @@ PLACE=("$V6/128" dev lo) OWN="http://[2001:db8::2N]/"
 found "no VIP of IPv6" r2 lacks_vip has_vip "no response on [$V6]:80 by direct routing"
 
 for server in r1 r2 r3; do real $server dr stop && real $server "${TUNNEL[$server]}" start; done
-said on d1 lvs-agent apply "$SCRATCH/tun.toml"
+show_output on d1 lvs-agent apply "$SCRATCH/tun.toml"
 ALL=3 PLACE=("$VIP/32" dev tunl0) OWN=http://10.0.0.2N/
 sleep 2
 expect "by tunnels all are in" all_in
@@ -91,7 +91,7 @@ found "no VIP behind a GRE tunnel" r2 lacks_vip has_vip "no response on $VIP:80 
 # warns.
 rules http 'forward = "nat"' >"$SCRATCH/nat.toml"
 lvs-agent realserver-script --os linux --vip "$VIP" --forward nat >"$SCRATCH/nat"
-said on d1 lvs-agent apply "$SCRATCH/nat.toml"
+show_output on d1 lvs-agent apply "$SCRATCH/nat.toml"
 for server in r1 r2 r3; do real $server "${TUNNEL[$server]}" stop; done
 for server in r1 r2; do real $server nat start; done
 names_r3() { problem "$(other "$(holder)")" "^service http: responses from r3 to other networks do not return"; }
@@ -104,7 +104,7 @@ down=$(on d1 lvs-agent events --json --kind server-down | jq -r .subject | tr '\
 expect_eq "those that were ever out" "$down" "http/r1 http/r2 dns/r1 six/r2 tunnels/r3 tunnels/r1 tunnels/r2 "
 
 # The path probe can be turned off.
-said on d1 lvs-agent apply "$SCRATCH/off.toml"
+show_output on d1 lvs-agent apply "$SCRATCH/off.toml"
 sleep 3
 expect "without in_path only the check counts, although no server has the VIP" all_in
 no_panic

@@ -18,7 +18,7 @@ done
   printf '[service.check]\ntype = "http"\npath = "/"\ninterval = "500ms"\n'
   for n in 1 2 3; do printf '[[service.server]]\nname = "r%d"\naddress = "10.0.0.2%d"\nport = 80\n' $n $n; done
 } >"$SCRATCH/inner.toml"
-said on d1 lvs-agent apply "$SCRATCH/inner.toml" || give_up "no group on two interfaces"
+show_output on d1 lvs-agent apply "$SCRATCH/inner.toml" || give_up "no group on two interfaces"
 
 URL=http://$OUTER:8080/
 answers() { on c curl -sf -m 0.3 -o /dev/null "$URL"; }
@@ -44,7 +44,7 @@ moves() {
   start probe on c probe http "$URL" --every 5 --for 3
   sleep 1
   "${@:3}" "$from"
-  join_line probe
+  collect probe
   expect_le "$1: outage (ms)" "$(value outage_ms "$LINE")" "$2"
   expect "$1: both addresses are on $to" on_one "$to"
 }

@@ -36,11 +36,11 @@ requests_pass() { local _ && for _ in $(seq "$1"); do on c curl -s -m 2 "http://
 first=$(holder)
 second=$(other "$first")
 sed 's/^scheduler = .*/&\nvip_probe = false/' "$LVS_LAB_CLUSTER" >"$SCRATCH/unprobed.toml"
-said on d1 lvs-agent apply "$SCRATCH/unprobed.toml" || give_up "VIP probes would be counted too"
+show_output on d1 lvs-agent apply "$SCRATCH/unprobed.toml" || give_up "VIP probes would be counted too"
 sleep 3
-expect "counters are zeroed on all directors" said on d1 lvs-agent ipvs zero --all
+expect "counters are zeroed on all directors" show_output on d1 lvs-agent ipvs zero --all
 expect "three requests are answered" requests_pass 3
-expect "the VIP moves" said on d1 lvs-agent switchover web --to "$second"
+expect "the VIP moves" show_output on d1 lvs-agent switchover web --to "$second"
 expect "two more are answered" requests_pass 2
 expect "$first has counted three connections" wait_until 10 counts 3 --node "$first"
 expect "$second has counted two" wait_until 10 counts 2 --node "$second"
@@ -48,13 +48,13 @@ expect "both together have counted five" counts 5 --all
 # The switchover has copied the first three connections to the second director.
 expect_eq "connections to the service that are shown" "$(shown -t "$VIP:80")" 8
 expect_eq "connections by another protocol that are shown" "$(shown -u "$VIP:80")" 0
-expect "the service's counters are zeroed" said on d1 lvs-agent ipvs zero -t "$VIP:80" --all
+expect "the service's counters are zeroed" show_output on d1 lvs-agent ipvs zero -t "$VIP:80" --all
 expect "both have counted nothing since" counts 0 --all
 refused "a real server that zeroes a director's" "only directors" on r1 lvs-agent ipvs zero --node d1
 refused "a service that is not there" "no such service" on d1 lvs-agent ipvs zero -t "$VIP:81" --all
 
 # Take d2 out of the cluster, so that the agent leaves its table alone.
-said on d2 lvs-agent leave --yes || give_up "d2 does not leave"
+show_output on d2 lvs-agent leave --yes || give_up "d2 does not leave"
 on d2 ipvsadm -R <"$RULES"
 on d2 ipvsadm -A -t '[2001:db8::100]:80' -s wrr -p 300 -M 64
 on d2 ipvsadm -a -t '[2001:db8::100]:80' -r '[2001:db8::21]:80' -g
@@ -81,26 +81,26 @@ attempts() { on c sh -c "for _ in \$(seq $2); do curl -s -m 0.05 http://10.0.0.1
 counted() { on d2 ipvsadm -L -n --stats --exact -t "10.0.0.101:$1" | awk '$1 == "TCP" { print $3 }'; }
 are_counted() { [ "$(counted 80) $(counted 443)" = "$1 $2" ]; }
 sleep 3
-expect "all counters are zeroed" said on d2 lvs-agent ipvs zero
+expect "all counters are zeroed" show_output on d2 lvs-agent ipvs zero
 attempts 80 40
 attempts 443 2
 expect "connections to two services are counted" wait_until 10 are_counted 40 2
 per_s=$(on d2 lvs-agent ipvs list --rate -n -t 10.0.0.101:80 | awk '$1 == "TCP" { print $3 }')
 expect_ge "connections a second, as the kernel estimates them" "$per_s" 1
 expect "ipvsadm shows the same rates" same rates "-L -n --rate" "list -n --rate"
-expect "those of one service are zeroed" said on d2 lvs-agent ipvs zero -t 10.0.0.101:80
+expect "those of one service are zeroed" show_output on d2 lvs-agent ipvs zero -t 10.0.0.101:80
 expect "the other's are not" are_counted 0 2
 on d2 sysctl -qw net.ipv4.vs.run_estimation=0 || give_up "estimation cannot be switched off"
 attempts 443 2
 sleep 3
-expect "the table is listed where the kernel adds up nothing any longer" said on d2 lvs-agent ipvs list --stats -n
-expect "with a warning" grep -q "IPVS is not updating its counters" "$SCRATCH/said"
+expect "the table is listed where the kernel adds up nothing any longer" show_output on d2 lvs-agent ipvs list --stats -n
+expect "with a warning" grep -q "IPVS is not updating its counters" "$SCRATCH/last-output"
 expect "the counters have indeed stopped" are_counted 0 2
 
 # Convert the table to a cluster file and apply it.
 restored() { on d1 lvs-agent ipvs restore - <"$RULES" >"$SCRATCH/cluster.toml"; }
 expect "a saved table becomes a cluster file" restored
-expect "the file is applied" said on d1 lvs-agent apply "$SCRATCH/cluster.toml"
+expect "the file is applied" show_output on d1 lvs-agent apply "$SCRATCH/cluster.toml"
 expect "and gives the director the same table" wait_until 10 has_table d1
 again() { on d1 lvs-agent ipvs save | diff "$RULES" - >&2; }
 expect "ipvs save prints the same table" again

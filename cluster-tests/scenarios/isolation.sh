@@ -4,7 +4,7 @@
 # lab: --timeout 3600 -- the long form repeats everything twenty times
 . "$(dirname "$0")/lib.sh"
 
-RUNS=$(in_short 1 20)
+RUNS=$(short_or_long 1 20)
 silence() { power-off "$1"; }
 unsilence() { power-on "$1"; }
 # Without an agent a script puts the VIP on lo.
@@ -21,7 +21,7 @@ fails() {
     victim=${*:run%$#+1:1}
     wait_until 90 serves || give_up "$name: not all servers come back"
     # Shift the fault within the check interval on each run.
-    sleep "$(in_short 1 15).$((run * 10 / RUNS))37"
+    sleep "$(short_or_long 1 15).$((run * 10 / RUNS))37"
     start probe on c probe http "http://$VIP/" --every 20 --for 30
     sleep 0.5
     now_ms begun
@@ -30,7 +30,7 @@ fails() {
     now_ms now
     sleep 0.3
     end probe
-    join_line probe >/dev/null
+    collect probe >/dev/null
     times+=($((now - begun))) failed+=("$(value failed "$LINE")")
     "$repair" "$victim"
   done

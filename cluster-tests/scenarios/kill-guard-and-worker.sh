@@ -16,14 +16,14 @@ start whole watch-holders --every $every --arp-every $every --for 5
 sleep 1
 # shellcheck disable=SC2046
 kill -9 $(agent-pids "$first" | cut -d' ' -f2)
-join_line probe
+collect probe
 expect_le outage_ms "$(value outage_ms "$LINE")" "$([ "$no_fence" = null ] && echo 50 || echo 2000)"
 figure failed_requests "$(value failed "$LINE")"
-join_line whole
+collect whole
 if [ "$no_fence" = null ]; then expect_eq arp_macs_max "$(value arp_macs_max "$LINE")" 1; else echo "arp_macs_max is not looked at: $no_fence"; fi
 figure addresses_max_at_once "$(value holders_max "$LINE")"
 start after watch-holders --for 20
-join_line after
+collect after
 expect_eq arp_macs_max_afterwards "$(value arp_macs_max "$LINE")" 1
 expect_eq arp_answered_by "$(value arp "$LINE" | sed 's/:.*//')" "$(other "$first")"
 expect_eq holders_max "$(value holders_max "$LINE")" 1

@@ -15,8 +15,8 @@ kill -9 "$before"
 replaced() { local now && now=$(worker) && [ -n "$now" ] && [ "$now" != "$before" ]; }
 expect "another worker runs" wait_until 5 replaced
 figure worker_restart_ms "$WAITED"
-join_line probe
+collect probe
 expect_eq failed "$(value failed "$LINE")" 0
-join_line watch
+collect watch
 expect_eq changes_of_holder "$(value changes "$LINE")" 0
 expect_eq holder "$(holder)" "$director"

@@ -6,7 +6,7 @@
 . "$(dirname "$0")/lib/phases.sh"
 . "$(dirname "$0")/lib/nftables.sh"
 
-for host in d1 d2; do has_v6 $host; done
+for host in d1 d2; do add_v6_address $host; done
 vips_alone | sed "s/\"$VIP\"/&, \"2001:db8::100\"/" >"$SCRATCH/rules.toml"
 # The longer lease of `wan` keeps the VIP in place on a busy machine.
 setting d1 'timing = "wan"'

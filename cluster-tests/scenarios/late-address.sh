@@ -31,7 +31,7 @@ expect_eq "lines about it" "$(times "$late" 'waiting for this node.s address') $
 on "$late" ip addr add "$(address "$late")/24" dev eth0
 expect "$late goes on once the address is there" wait_until 5 started "$late"
 expect_le "start_after_address_ms" "$WAITED" 2000
-expect "$late is reachable again" wait_until 10 hears "$director" "$late"
+expect "$late is reachable again" wait_until 10 sees_reachable "$director" "$late"
 expect_eq "guard and worker of $late, still" "$(agent-pids "$late")" "$before"
 
 # agent.toml has a different node name than the cluster.
@@ -40,8 +40,8 @@ stop-agent r1
 renamed r1 r9
 start-agent r1
 expect "r1 reports that its name is wrong" wait_until 5 waits_for r1 'this node is named r9 in agent.toml, but r1 in its cluster: set'
-said on r1 lvs-agent status
-expect "the text status reports it too" grep -q '^NOT STARTED' "$SCRATCH/said"
+show_output on r1 lvs-agent status
+expect "the text status reports it too" grep -q '^NOT STARTED' "$SCRATCH/last-output"
 before=$(agent-pids r1)
 expect_eq "exit status of leave meanwhile" "$(code r1 leave)" 6
 sleep 4
@@ -50,7 +50,7 @@ expect_eq "lines about it" "$(times r1 'node cannot start')" 1
 expect "r1 keeps the VIP on lo" vip_on_lo r1
 renamed r1 r1
 expect "r1 starts by itself once its name is put right" wait_until 10 started r1
-expect "r1 is reachable again" wait_until 10 hears "$director" r1
+expect "r1 is reachable again" wait_until 10 sees_reachable "$director" r1
 undisturbed
 
 # Two VIP networks. Every agent.toml still says `interface = "eth0"`, and the late director has no

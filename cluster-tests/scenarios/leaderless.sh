@@ -13,7 +13,7 @@ crash-web r4
 expect "r4 is out" wait_until 10 both leaves_out r4
 lose_majority
 start-web r4
-expect "both directors use only r4, although its verdict cannot be committed" wait_until 40 both alone_serves
+expect "both directors use only r4, although its verdict cannot be committed" wait_until 40 both uses_only_r4
 has_no_quorum() { [ "$(status "$1" .cluster.quorum)" = false ]; }
 expect "both directors notice that the majority is gone" wait_until 3 both has_no_quorum
 majorities=0

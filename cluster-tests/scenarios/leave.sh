@@ -16,7 +16,7 @@ expect "r3 leaves" on r3 lvs-agent leave
 expect "the VIP is off lo of r3" wait_until 5 not vip_on_lo r3
 expect_eq "r3's sysctls" "$(arp)" "$before"
 expect "no director sends to r3" wait_until 5 not sends_to "$(holder)" r3
-join_line probe
+collect probe
 expect_eq failed "$(value failed "$LINE")" 0
 # Print any failed requests, for diagnosis.
 grep -v " ok" "$LVS_LAB_LOG/probe.log" | head -n 10

@@ -61,11 +61,11 @@ value() { sed -n "s/.*\b$1=\([^ ]*\).*/\1/p" <<<"$2"; }
 # requests SERVER LINE: prints the number of requests that SERVER answered.
 requests() { local count && count=$(value servers "$2" | tr ',' '\n' | sed -n "s/^$1://p") && echo "${count:-0}"; }
 
-# start NAME CMD…: runs CMD in the background. join_line NAME waits for it and stores its output in
+# start NAME CMD…: runs CMD in the background. collect NAME waits for it and stores its output in
 # $LINE.
 declare -A PIDS=()
 start() { "${@:2}" >"$SCRATCH/$1" & PIDS[$1]=$!; }
-join_line() { wait "${PIDS[$1]}" && LINE=$(cat "$SCRATCH/$1") && echo "$1: $LINE"; }
+collect() { wait "${PIDS[$1]}" && LINE=$(cat "$SCRATCH/$1") && echo "$1: $LINE"; }
 
 # end NAME…: stops probes and watchers, which then print their results. Fails if one had already
 # finished.
@@ -82,11 +82,11 @@ vips_alone() { sed '/^\[\[service\]\]/,$d' "$LVS_LAB_CLUSTER"; }
 
 # address HOST: prints its IPv4 address.
 address() { case $1 in c) echo 10.0.0.10 ;; d*) echo 10.0.0.$((10 + ${1#d})) ;; r*) echo 10.0.0.$((20 + ${1#r})) ;; esac; }
-# speaks_v6 HOST: enables link-local IPv6. has_v6 HOST: also adds an address in 2001:db8::/64 that
-# ends like its IPv4 address. Duplicate address detection is off: it would delay the addresses, and
-# on a real machine it finishes before services start.
-speaks_v6() { on "$1" sysctl -qw net.ipv6.conf.eth0.accept_dad=0 net.ipv6.conf.eth0.disable_ipv6=0; }
-has_v6() { speaks_v6 "$1" && on "$1" ip addr add "2001:db8::$(address "$1" | sed 's/.*[.]//')/64" dev eth0 nodad; }
+# enable_v6 HOST: enables link-local IPv6. add_v6_address HOST: also adds an address in
+# 2001:db8::/64 that ends like its IPv4 address. Duplicate address detection is off: it would delay
+# the addresses, and on a real machine it finishes before services start.
+enable_v6() { on "$1" sysctl -qw net.ipv6.conf.eth0.accept_dad=0 net.ipv6.conf.eth0.disable_ipv6=0; }
+add_v6_address() { enable_v6 "$1" && on "$1" ip addr add "2001:db8::$(address "$1" | sed 's/.*[.]//')/64" dev eth0 nodad; }
 # sends_to DIRECTOR SERVER: true if the director's kernel has the server (r1…) with a weight above
 # 0.
 sends_to() { on "$1" ipvsadm -Ln | awk -v server="$(address "$2"):80" '$1 == "->" && $2 == server && $4 > 0 { found = 1 } END { exit !found }'; }
@@ -113,32 +113,33 @@ blind() {
     on "$host" tc filter add dev eth0 egress protocol ip pref "${server#r}" flower dst_mac "$(on "$server" cat /sys/class/net/eth0/address)" ip_proto tcp dst_port 80 action drop
   done
 }
-sees_again() { on "$1" tc qdisc del dev eth0 clsact; }
+restore_path() { on "$1" tc qdisc del dev eth0 clsact; }
 # less_fit HOST: prints the degraded directors of the first VIP group, with fitness and reason.
 # fitness_is HOST TEXT compares that with TEXT.
 less_fit() { status "$1" '[.vips[0].less_fit[] | "\(.node) \(.fitness) \(.why)"] | join("; ")'; }
 fitness_is() { [ "$(less_fit "$1")" = "$2" ]; }
 
-# said CMD…: runs CMD, shows its output and saves it in $SCRATCH/said. Returns its exit status.
-said() {
+# show_output CMD…: runs CMD, shows its output and saves it in $SCRATCH/last-output. Returns its
+# exit status.
+show_output() {
   local status=0
-  "$@" >"$SCRATCH/said" 2>&1 || status=$?
-  sed 's/^/    | /' "$SCRATCH/said"
+  "$@" >"$SCRATCH/last-output" 2>&1 || status=$?
+  sed 's/^/    | /' "$SCRATCH/last-output"
   return $status
 }
 # refused NAME WORDS CMD…: expects CMD to fail with output that matches WORDS (an extended regular
 # expression).
 refused() {
-  if said "${@:3}"; then verdict no "$1 is refused"; elif grep -qiE -- "$2" "$SCRATCH/said"; then verdict yes "$1 is refused with the expected message"; else verdict no "$1 is refused saying '$2'"; fi
+  if show_output "${@:3}"; then verdict no "$1 is refused"; elif grep -qiE -- "$2" "$SCRATCH/last-output"; then verdict yes "$1 is refused with the expected message"; else verdict no "$1 is refused saying '$2'"; fi
 }
 
 # token HOST [OPTION…]: creates a join token on HOST.
 token() { on "$1" lvs-agent token create --json "${@:2}" | jq -r .token; }
-# setting HOST LINE…: appends to agent.toml. renamed HOST NAME and has_roles HOST ROLE edit it, and
+# setting HOST LINE…: appends to agent.toml. renamed HOST NAME and set_roles HOST ROLE edit it, and
 # are for hosts whose agent has not run yet.
 setting() { local host=$1 && shift && printf '%s\n' "$@" | on "$host" sh -c 'cat >>/etc/lvs-agent/agent.toml'; }
 renamed() { on "$1" sed -i "s/^node = .*/node = \"$2\"/" /etc/lvs-agent/agent.toml; }
-has_roles() { on "$1" sed -i "s/^roles = .*/roles = [\"$2\"]/" /etc/lvs-agent/agent.toml; }
+set_roles() { on "$1" sed -i "s/^roles = .*/roles = [\"$2\"]/" /etc/lvs-agent/agent.toml; }
 # True once the host's agent responds.
 answers() { on "$1" lvs-agent status >/dev/null 2>&1; }
 
@@ -155,12 +156,12 @@ logged() {
   return 1
 }
 
-# Membership as HOST sees it: knows HOST NAME (is a member), hears HOST NAME (is reachable), members
-# HOST, unheard HOST.
+# Membership as HOST sees it: knows HOST NAME (is a member), sees_reachable HOST NAME (is
+# reachable), members HOST, unreachable_nodes HOST.
 knows() { [ "$(status "$1" "any(.nodes[]; .name == \"$2\")")" = true ]; }
-hears() { [ "$(status "$1" "any(.nodes[]; .name == \"$2\" and .reachable)")" = true ]; }
+sees_reachable() { [ "$(status "$1" "any(.nodes[]; .name == \"$2\" and .reachable)")" = true ]; }
 members() { status "$1" '[.nodes[].name] | join(" ")'; }
-unheard() { status "$1" '[.nodes[] | select(.reachable | not) | .name] | join(" ")'; }
+unreachable_nodes() { status "$1" '[.nodes[] | select(.reachable | not) | .name] | join(" ")'; }
 # pids HOST…: prints the PIDs of guards and workers.
 pids() { local host && for host in "$@"; do agent-pids "$host" | sed "s/^/$host /"; done; }
 # Prints the state that must stay the same in an idle cluster: holder, revision, members, voters,
@@ -172,8 +173,8 @@ snapshot() {
   pids d1 d2 r1 r2 r3
 }
 no_panic() { ! grep -l "panicked at" "$LVS_LAB_LOG"/*.agent.log; }
-# in_short SHORT LONG: prints LONG if scripts/lab was run with --long, otherwise SHORT.
-in_short() { if [ -n "${LVS_LONG:-}" ]; then echo "$2"; else echo "$1"; fi; }
+# short_or_long SHORT LONG: prints LONG if scripts/lab was run with --long, otherwise SHORT.
+short_or_long() { if [ -n "${LVS_LONG:-}" ]; then echo "$2"; else echo "$1"; fi; }
 # traffic SECONDS: sends a request every 20 ms and watches the holder, for at most SECONDS.
 # undisturbed: stops both. Expects that they were still running, that no request failed and that the
 # VIP did not move.
@@ -183,10 +184,10 @@ traffic() {
 }
 undisturbed() {
   expect "the probe and the watcher were still running" end probe watch
-  join_line probe
+  collect probe
   expect_eq failed "$(value failed "$LINE")" 0
   grep -v " ok" "$LVS_LAB_LOG/probe.log" | head -n 5
-  join_line watch
+  collect watch
   expect_eq changes_of_holder "$(value changes "$LINE")" 0
   expect_eq holders_max "$(value holders_max "$LINE")" 1
 }

@@ -21,7 +21,7 @@ stolen_ms() { awk '$1 == "cpu" { print $9 * 10 }' /proc/stat; }
 # starve them.
 is_real_time() { local host pid && for host in "$@"; do pid=$(agent-pids "$host" | sed -n 's/^guard //p') && [ "$(awk '{ print $41 }' "/proc/$pid/stat")" = 1 ] || return 1; done; }
 
-seconds=$(in_short 60 600)
+seconds=$(short_or_long 60 600)
 for profile in fast lan; do
   forget_all
   on d1 sed -i '/^timing = /d' /etc/lvs-agent/agent.toml
@@ -33,9 +33,9 @@ for profile in fast lan; do
   stolen=$(stolen_ms)
   start clock watch-clock --for "$seconds"
   start watch watch-holders 10.0.1.1 --hosts d1,d2,r1 --every 20 --arp-every 2 --for "$seconds"
-  join_line watch
+  collect watch
   holders=$LINE
-  join_line clock
+  collect clock
   stolen=$(($(stolen_ms) - stolen))
   figure "$profile.load_average" "$(cut -d' ' -f1 /proc/loadavg)"
   rest

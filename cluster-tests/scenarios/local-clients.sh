@@ -5,7 +5,7 @@
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib/services.sh"
 
-for host in c d1 d2 r1 r2 r3; do has_v6 $host; done
+for host in c d1 d2 r1 r2 r3; do add_v6_address $host; done
 for host in d1 d2; do on $host sysctl -qw net.ipv4.conf.all.rp_filter=1; done
 rules() {
   group "$VIP" $V6
@@ -29,17 +29,17 @@ on r3 socat "UDP4-RECVFROM:5300,bind=$VIP,fork" PIPE >/dev/null 2>&1 &
 sleep 0.2
 expect_eq "a datagram is answered" "$( (echo hello && sleep 0.1) | on "$active" socat -t 0.1 - "UDP4:$VIP:5300")" hello
 expect_eq "accept_local" "$(on "$active" sysctl -n net.ipv4.conf.{all,eth0}.accept_local | xargs)" "0 0"
-expect "nft lists the table" said on "$active" nft list table ip "lvs-agent-local-$(address "$active")"
+expect "nft lists the table" show_output on "$active" nft list table ip "lvs-agent-local-$(address "$active")"
 
 start echo on "$active" probe tcp "$VIP:7" --every 50 --for 60
 sleep 0.3
 applied "one more service" < <(rules && service more 'port = 81' && server r1 && server6 r1)
 expect "the connection was open until here" end echo
-join_line echo
+collect echo
 expect_eq "an open connection after a rule change" "$(value end "$LINE")" alive
 
 expect "a request from a fixed port" from_port "$active" 40001
-expect "the VIP moves" said on d1 lvs-agent switchover web --wait
+expect "the VIP moves" show_output on d1 lvs-agent switchover web --wait
 sleep 2
 expect "the former holder uses that port again" from_port "$active" 40001
 reaches "after the move"

@@ -5,7 +5,7 @@
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib/open.sh"
 
-for host in d1 d2; do has_roles $host 'director", "real-server' && marks $host 10.0.0.102 7; done
+for host in d1 d2; do set_roles $host 'director", "real-server' && marks $host 10.0.0.102 7; done
 form-cluster "$(dirname "$0")/../cluster.toml" || give_up "no cluster"
 for host in d1 d2; do start web-$host on $host web $host 80; done
 service() { # NAME ADDRESS KEYS
@@ -28,18 +28,18 @@ moved() { # NAME CMD…
   expect "$1: $to holds the VIP" holds "$to"
   expect_eq "$1: services on $from" "$(on "$from" ipvsadm -Sn | grep -c '^-A.*:80\|^-A -f')" 0
 }
-file | said on d1 lvs-agent apply -
-moved switchover 'said on d1 lvs-agent switchover web'
+file | show_output on d1 lvs-agent apply -
+moved switchover 'show_output on d1 lvs-agent switchover web'
 moved stop 'stop-agent $from'
 start-agent "$from"
-{ file && echo '[ipvs.sync]'; } | said on d1 lvs-agent apply -
-moved sync 'said on d1 lvs-agent switchover web --wait'
+{ file && echo '[ipvs.sync]'; } | show_output on d1 lvs-agent apply -
+moved sync 'show_output on d1 lvs-agent switchover web --wait'
 sleep 6
 expect "the VIP stays" holds "$to"
 
 # Another service has the standby run sync daemons. Eleven client ports are used twice, so that the
 # holder's new choice of server contradicts the standby's entry.
-{ file && service echo "$VIP" 'port = 7\nserver = [{ name = "r1", address = "10.0.0.21" }]' && echo '[ipvs.sync]'; } | said on d1 lvs-agent apply -
+{ file && service echo "$VIP" 'port = 7\nserver = [{ name = "r1", address = "10.0.0.21" }]' && echo '[ipvs.sync]'; } | show_output on d1 lvs-agent apply -
 wait_until 30 all_in && sleep 7
 on c sysctl -qw net.ipv4.tcp_max_tw_buckets=0
 reused() { # NAME FIRST_PORT

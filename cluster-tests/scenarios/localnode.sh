@@ -6,8 +6,8 @@
 
 V6=2001:db8::100
 # The checkers need IPv6 to reach the servers.
-for host in c d1 d2 r1 r2 r3; do has_v6 $host; done
-for host in d1 d2; do has_roles $host 'director", "real-server'; done
+for host in c d1 d2 r1 r2 r3; do add_v6_address $host; done
+for host in d1 d2; do set_roles $host 'director", "real-server'; done
 form-cluster "$(dirname "$0")/../cluster.toml" || give_up "no cluster"
 for host in d1 d2; do start web-$host on $host web $host 80; done
 
@@ -45,7 +45,7 @@ answered() {
   if [ "$2" != Masq ]; then expect "$1: the other forwards nothing" wait_until 5 has_none "$(other "$(holder)")"; fi
   probes "$3" 2
   for family in IPv4 IPv6; do
-    join_line $family
+    collect $family
     expect_eq "$1, $family: failed requests" "$(value failed "$LINE")" 0
     for node in d1 d2; do expect_ge "$1, $family: requests of $node" "$(requests $node "$LINE")" 90; done
   done
@@ -56,9 +56,9 @@ moves() {
   to=$(other "$(holder)")
   probes "$3" 4
   sleep 1
-  expect "$1: the VIPs move to $to" said on d1 lvs-agent switchover web --to "$to" --wait
+  expect "$1: the VIPs move to $to" show_output on d1 lvs-agent switchover web --to "$to" --wait
   for family in IPv4 IPv6; do
-    join_line $family
+    collect $family
     expect_le "$1, $family: outage (ms)" "$(value outage_ms "$LINE")" 1100
   done
   expect "$1: $to holds them" holds "$to"
@@ -67,7 +67,7 @@ moves() {
 # by METHOD NAME-IN-KERNEL PORT
 by() {
   file "$1" "$3" >"$SCRATCH/$1.toml"
-  expect "$1 is applied" said on d1 lvs-agent apply "$SCRATCH/$1.toml"
+  expect "$1 is applied" show_output on d1 lvs-agent apply "$SCRATCH/$1.toml"
   answered "$1" "$2" "$3"
   moves "$1" "$2" "$3"
   moves "$1, back" "$2" "$3"

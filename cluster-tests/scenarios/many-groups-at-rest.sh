@@ -25,17 +25,17 @@ at_rest() {
 }
 
 directors_form
-for ((n = 1; n <= $(in_short 1 3); n++)); do at_rest 1; done
+for ((n = 1; n <= $(short_or_long 1 3); n++)); do at_rest 1; done
 # One machine does the work of five nodes here, and 200 groups overload a small one.
-for many in $(in_short 20 "20 200"); do
-  there_are "$many"
-  for ((n = 1; n <= $(in_short 1 3); n++)); do at_rest "$many"; done
+for many in $(short_or_long 20 "20 200"); do
+  apply_groups "$many"
+  for ((n = 1; n <= $(short_or_long 1 3); n++)); do at_rest "$many"; done
   expect "all of $many groups are held still" all_held "$many" "${DIRECTORS[@]}"
 done
 summary guards_us_per_s.groups_1 - -
 summary packets_per_s.groups_1 - -
 read -ra one <<<"${KEPT[guards_us_per_s.groups_1]}"
-for many in $(in_short 20 "20 200"); do
+for many in $(short_or_long 20 "20 200"); do
   missed "guards_us_per_s.groups_$many" - $((3 * one[0]))
   summary "packets_per_s.groups_$many" - -
 done

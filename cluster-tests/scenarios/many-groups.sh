@@ -44,12 +44,12 @@ lease_packets() {
 }
 
 # With 200 groups, each virtual second takes many real seconds on a busy machine.
-MANY=$(in_short 20 200)
+MANY=$(short_or_long 20 200)
 directors_form
 lease_packets groups_1_packets_per_s
 for ((n = 1; n <= TIMES; n++)); do moved 1 $n; done
 POLL=0.25 wait_until 30 five_vote || give_up "not all five vote"
-there_are "$MANY"
+apply_groups "$MANY"
 sleep 1
 lease_packets "groups_${MANY}_packets_per_s"
 for ((n = 1; n <= TIMES; n++)); do moved "$MANY" $n; done

@@ -76,7 +76,7 @@ POLL=0.5 expect "the agent is back" wait_until 30 back
 # Wait until it has polled the kernel a few times and has been ready for a while.
 sleep 5
 end probe
-join_line probe
+collect probe
 expect_eq "failed requests" "$(value failed "$LINE")" 0
 expect_eq "changes of the kernel" "$(changes)" "$changed"
 expect_eq "the kernel's table" "$(table)" "$before"

@@ -11,7 +11,7 @@ WAYS=(dr nat ipip gre gre-full gue gue-full gue-remote) PROTOCOLS=(tcp udp sctp 
 # of sh and mh.
 KINDS=("${SCHEDULERS[@]}" client net call limit sh-port mh-port)
 declare -A VIPS=([4]=$VIP [6]=$V6) NETWORKS=([4]=10.0.0. [6]=2001:db8::)
-for host in c d1 d2 r1 r2 r3; do has_v6 $host; done
+for host in c d1 d2 r1 r2 r3; do add_v6_address $host; done
 # A second client.
 on c ip addr add 10.0.0.5/24 dev eth0
 on c ip addr add 2001:db8::5/64 dev eth0 nodad
@@ -116,11 +116,11 @@ is_right() {
   case $1 in
   # Two clients, or two SIP calls of one client, with six connections each.
   client | call) [[ $3 =~ ^(6/6/0|6/0/6|0/6/6)$ ]] ;;
-  net) promised sh "$3" ;;
+  net) is_expected_spread sh "$3" ;;
   limit) [ "$3" = 2/2/8 ] ;;
   # Hashed by client port, with fallback when a server is at its threshold.
   *-port) IFS=/ read -r a b c <<<"$3" && [ $((a + b + c)) = 12 ] && [ "$a" -le 2 ] && [ "$b" -le 2 ] && [ "$c" -lt 12 ] ;;
-  *) promised_open "$1" "$2" "$3" ;;
+  *) is_expected_open_spread "$1" "$2" "$3" ;;
   esac
 }
 # Applies the services of $way, connects to each and collects the results.

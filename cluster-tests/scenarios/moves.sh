@@ -17,7 +17,7 @@ echo "\$* \$LVS_VIP \$LVS_VIP_EPOCH" >>$BOARD/$host
 [ ! -e $BOARD/hang.$host ] || sleep 1000
 SCRIPT
 done
-both speaks_v6
+both enable_v6
 printf '%s\n' '[[vip.route]]' 'to = "10.2.0.0/16"' 'via = "10.0.0.23"' '[[vip.rule]]' 'table = 100' >"$SCRATCH/routing"
 {
   sed "/^interface = /r $SCRATCH/routing" "$(dirname "$0")/../cluster.toml"
@@ -78,7 +78,7 @@ expect_eq "the script's calls so far" "$(ran "$second")" "$taken"
 
 # A hung script, and a FIFO without a reader.
 power-on "$first"
-speaks_v6 "$first"
+enable_v6 "$first"
 expect "$first comes back without them" wait_until 20 sends_to_all "$first"
 expect_eq "route and rule on $first" "$(routing "$first")" ''
 expect "its script gets BACKUP" wait_until 10 ran_last "$first" "INSTANCE web BACKUP 100 web "
@@ -91,7 +91,7 @@ expect_eq "route and rule on $second" "$(routing "$second")" ''
 expect "$first has the route and the rule" wait_until 2 is_led "$first"
 expect "the script of $first gets MASTER" wait_until 5 ran_last "$first" "INSTANCE web MASTER 100 web $(epoch "$first")"
 expect "the requests ran to the end" end probe
-join_line probe
+collect probe
 expect_le outage_ms "$(value outage_ms "$LINE")" 20
 expect_eq "the last line in the FIFO of $second" "$(tail -n 1 "$SCRATCH/$second")" 'INSTANCE "web" STOP 100'
 expect "the script of $second gets STOP" grep -q '^INSTANCE web STOP 100 web' "$BOARD/$second"
@@ -123,6 +123,6 @@ together 51 >"$SCRATCH/vrrp"
   together 52
 } >"$SCRATCH/together.toml"
 reads "$first"
-expect "groups that move together are applied" said on "$first" lvs-agent apply "$SCRATCH/together.toml"
+expect "groups that move together are applied" show_output on "$first" lvs-agent apply "$SCRATCH/together.toml"
 expect "the pipe has both as one" wait_until 15 grep -qx 'GROUP "gateway" MASTER 0' "$SCRATCH/$first"
 no_panic

@@ -5,7 +5,7 @@
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib/services.sh"
 
-for host in c d1 d2 r1 r2 r3; do has_v6 $host; done
+for host in c d1 d2 r1 r2 r3; do add_v6_address $host; done
 ip netns add router
 trap 'ip netns del router; finish' EXIT
 # uplink NAME: an interface of d1 with a router at its other end.

@@ -5,7 +5,7 @@
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib/nat.sh"
 
-for host in c d1 d2 r1 r2 r3; do has_v6 $host; done
+for host in c d1 d2 r1 r2 r3; do add_v6_address $host; done
 # Ports 8001 and 8002 push a line when the scenario releases a lock. Only 8001 is in both groups.
 exec 8>"$SCRATCH/lock"
 for host in r1 r2 r3; do for port in 8001 8002; do
@@ -16,7 +16,7 @@ file() {
   printf '[ipvs.sync]\n' && nat_group web 100 "$@" && nat_group www 101
   INTERVAL=500ms nat_service a web 'port = [80, 8001, 8002]' && nat_service b www 'port = [80, 8001]'
 }
-place() { [ "$(holder "10.0.0.$2")" = "$3" ] || said on "$3" lvs-agent switchover "$1" --to "$3" --wait; }
+place() { [ "$(holder "10.0.0.$2")" = "$3" ] || show_output on "$3" lvs-agent switchover "$1" --to "$3" --wait; }
 apart() { wait_until 20 place web 100 d1 && wait_until 20 place www 101 d2 && sleep 1; }
 
 # idle_connections: 18, through each group, family and server. pushed NAME: all get the server's
@@ -45,7 +45,7 @@ requests_begin() {
 requests_end() {
   local name
   for name in v{4,6}-10{0,1}; do
-    end "$name" && join_line "$name"
+    end "$name" && collect "$name"
     expect_eq "$1: failed requests to $name" "$(value failed "$LINE")" 0
   done
 }
@@ -79,7 +79,7 @@ failover() {
 failover lease
 
 # VRRP takes seconds to fail over, which is longer than the checks need to fail.
-power-on d1 && has_v6 d1
+power-on d1 && add_v6_address d1
 wait_until 30 all_in d2 || give_up "d1 is not back"
 file '[vip.vrrp]' 'vrid = 51' 'excluded = ["2001:db8::100"]' >"$SCRATCH/vrrp.toml"
 nat_applied "$SCRATCH/vrrp.toml" && sleep 5 && apart || give_up "no virtual router on d1"

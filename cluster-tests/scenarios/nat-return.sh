@@ -6,8 +6,8 @@
 . "$(dirname "$0")/lib/router.sh"
 . "$(dirname "$0")/lib/nat.sh"
 
-router_begins
-for host in c d1 d2 r1 r2 r3; do has_v6 $host; done
+router_setup
+for host in c d1 d2 r1 r2 r3; do add_v6_address $host; done
 # link NAMESPACE INTERFACE IPV4 IPV6
 link() {
   ip netns exec "$1" sysctl -qw "net.ipv6.conf.$2.accept_dad=0" "net.ipv6.conf.$2.disable_ipv6=0"
@@ -57,7 +57,7 @@ for family in 4 6; do
   done
   expect_eq "IPv$family: failed requests of the standby director" "$(failures "$(other "$(holder)")" "http://$(at $family 100)/")" 0
 done
-expect "verify finds nothing" said on "$(holder)" lvs-agent verify
+expect "verify finds nothing" show_output on "$(holder)" lvs-agent verify
 expect_eq "conntrack entries on a server without containers" "$(on r3 cat /proc/sys/net/netfilter/nf_conntrack_count)" 0
 
 # Health checks and direct clients get their responses even if the directors forward nothing.
@@ -98,7 +98,7 @@ for damage in "nft flush ruleset" "nft flush chain ip lvs-agent-reply output" "i
   expect "the return path is back after '$damage'" serves_both
 done
 
-expect "r1 withdraws" said on r1 lvs-agent withdraw
+expect "r1 withdraws" show_output on r1 lvs-agent withdraw
 expect_eq "the return path of r1" "$(return_path r1)" ""
 expect_eq "rp_filter and fwmark_reflect of r1" "$(on r1 sysctl -n net.ipv4.conf.eth0.rp_filter net.ipv6.fwmark_reflect | xargs)" "0 0"
 

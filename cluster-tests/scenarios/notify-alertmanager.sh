@@ -20,9 +20,9 @@ for host in r1 r2; do
   restart $host
   expect "the cluster serves again" wait_until 20 serves
 done
-expect "notify test passes" said on r1 lvs-agent notify test
+expect "notify test passes" show_output on r1 lvs-agent notify test
 expect "it leaves no alert" not fires notify_test
-test_says "a wrong path" 'status 40[45]' 'url = "http://10.0.0.10:9093/alerts"' 'format = "alertmanager"'
+expect_notify_test "a wrong path" 'status 40[45]' 'url = "http://10.0.0.10:9093/alerts"' 'format = "alertmanager"'
 
 for host in r1 r2 r3; do crash-web $host; done
 expect "a critical condition fires" wait_until 15 fires "service_down http critical"
@@ -38,7 +38,7 @@ power-off r1
 expect "r2 takes over" wait_until 30 fires "node_unreachable r1 warning"
 expect_eq "alerts for r3" "$(alerts '[.[] | select(.labels.subject == "http/r3")] | length')" 1
 awk -v RS= -v ORS='\n\n' '!/^\[\[service.server\]\]\nname = "r3"/' "$LVS_LAB_CLUSTER" >"$SCRATCH/without.toml"
-expect "r3 is removed while it is down" said on d1 lvs-agent apply "$SCRATCH/without.toml"
+expect "r3 is removed while it is down" show_output on d1 lvs-agent apply "$SCRATCH/without.toml"
 expect "r2 resolves the alert that r1 has fired" wait_until 10 not fires http/r3
 power-on r1
 expect "nothing fires in the end" wait_until 40 are_firing ""

@@ -54,13 +54,13 @@ from='from = "LVS <lvs@example.org>"'
 to='to = ["ops@example.org", "值班 <oncall@example.org>"]'
 account=('user = "lvs"' "password_file = \"$BOARD/password\"")
 trust="ca = \"$BOARD/ours.pem\""
-test_says "plain text" '^ok$' 'smtp = "10.0.0.10"' "$from" "$to"
-test_says "STARTTLS" '^ok$' 'smtp = "10.0.0.10:587"' "$from" "$to" "${account[@]}" "$trust"
-test_says "implicit TLS" '^ok$' 'smtp = "10.0.0.10:465"' "$from" "$to" "${account[@]}" "$trust"
-test_says "a wrong password" '^login: 535' 'smtp = "10.0.0.10:587"' "$from" "$to" 'user = "lvs"' "password_file = \"$BOARD/wrong\"" "$trust"
-test_says "an unknown CA" 'UnknownIssuer|unknown issuer' 'smtp = "10.0.0.10:587"' "$from" "$to" "${account[@]}" "ca = \"$BOARD/theirs.pem\""
-test_says "no STARTTLS" 'does not offer STARTTLS' 'smtp = "10.0.0.10:25"' "$from" "$to" "${account[@]}" "$trust"
-test_says "a closed port" 'refused' 'smtp = "10.0.0.10:26"' "$from" "$to" "$trust"
+expect_notify_test "plain text" '^ok$' 'smtp = "10.0.0.10"' "$from" "$to"
+expect_notify_test "STARTTLS" '^ok$' 'smtp = "10.0.0.10:587"' "$from" "$to" "${account[@]}" "$trust"
+expect_notify_test "implicit TLS" '^ok$' 'smtp = "10.0.0.10:465"' "$from" "$to" "${account[@]}" "$trust"
+expect_notify_test "a wrong password" '^login: 535' 'smtp = "10.0.0.10:587"' "$from" "$to" 'user = "lvs"' "password_file = \"$BOARD/wrong\"" "$trust"
+expect_notify_test "an unknown CA" 'UnknownIssuer|unknown issuer' 'smtp = "10.0.0.10:587"' "$from" "$to" "${account[@]}" "ca = \"$BOARD/theirs.pem\""
+expect_notify_test "no STARTTLS" 'does not offer STARTTLS' 'smtp = "10.0.0.10:25"' "$from" "$to" "${account[@]}" "$trust"
+expect_notify_test "a closed port" 'refused' 'smtp = "10.0.0.10:26"' "$from" "$to" "$trust"
 expect_eq "copies for each recipient" "$(copies ops) $(copies oncall)" "3 3"
 
 expect "the cluster serves" wait_until 20 serves

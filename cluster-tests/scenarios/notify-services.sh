@@ -22,12 +22,12 @@ incidents() {
 }
 incidents_are() { [ "$(incidents)" = "$1" ]; }
 
-test_says "a wrong DingTalk secret" 'errcode 310000: sign not match' "${dingtalk[@]}" "secret_file = \"$BOARD/wrong\""
-test_says "no Feishu signature" 'code 19021' "${feishu[@]}"
-test_says "a wrong routing key" '^status 400 Bad Request: Invalid routing key$' "${pagerduty[@]}" "routing_key_file = \"$BOARD/wrong\""
-test_says "a missing file" "cannot read $BOARD/none" "${pagerduty[@]}" "routing_key_file = \"$BOARD/none\""
-test_says "an echoed token" 'Cannot POST /…/…$' "url = \"$MOCK/unknown/ECHOSECRET\""
-test_says "a redirect to another host" 'not followed' 'url = "http://hook.test:8080/away"' "$headers"
+expect_notify_test "a wrong DingTalk secret" 'errcode 310000: sign not match' "${dingtalk[@]}" "secret_file = \"$BOARD/wrong\""
+expect_notify_test "no Feishu signature" 'code 19021' "${feishu[@]}"
+expect_notify_test "a wrong routing key" '^status 400 Bad Request: Invalid routing key$' "${pagerduty[@]}" "routing_key_file = \"$BOARD/wrong\""
+expect_notify_test "a missing file" "cannot read $BOARD/none" "${pagerduty[@]}" "routing_key_file = \"$BOARD/none\""
+expect_notify_test "an echoed token" 'Cannot POST /…/…$' "url = \"$MOCK/unknown/ECHOSECRET\""
+expect_notify_test "a redirect to another host" 'not followed' 'url = "http://hook.test:8080/away"' "$headers"
 expect "the other host got nothing" not grep -q stolen $BOARD/requests
 
 expect "the cluster serves" wait_until 20 serves
@@ -38,10 +38,10 @@ setting r1 \
   '[[notify]]' "${feishu[@]}" "secret_file = \"$BOARD/sign\"" \
   '[[notify]]' "${pagerduty[@]}" "routing_key_file = \"$BOARD/routing\"" \
   '[[notify]]' 'url = "http://hook.test:8080/moved"' "$headers"
-expect "notify test passes" said on r1 lvs-agent notify test
+expect "notify test passes" show_output on r1 lvs-agent notify test
 expect_eq "PagerDuty's test alert" "$(accepted pagerduty | jq -r .event_action | xargs), open: $(incidents)" "trigger resolve, open: "
 setting r1 '[[notify]]' "url = \"$MOCK/wecom/cgi-bin/webhook/send?key=WRONGSECRET\""
-said on r1 lvs-agent notify test
+show_output on r1 lvs-agent notify test
 expect_eq "the exit code with a failing receiver" $? 1
 restart r1
 expect "the cluster serves again" wait_until 20 serves

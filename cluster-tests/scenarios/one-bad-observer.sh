@@ -70,10 +70,10 @@ expect "$second reports that it alone fails on all" wait_until 20 votes '^unable
 observers() { status "$first" '[.services[0].servers[] | select(.name == "r1") | .votes[] | select(.state == "up")] | length'; }
 has_observers() { [ "$(observers)" = 3 ]; }
 expect "another one observes in its place" wait_until 10 has_observers
-said on "$first" lvs-agent status
-expect "status reports why" grep -qE "$second cannot run the check for [0-9a-z ]+: nearly all probes fail" "$SCRATCH/said"
-said on "$first" lvs-agent status --matrix
-expect_eq "servers that the matrix shows as up with one checker unable" "$(grep -cE '^http/r[123] +up .* unable\b' "$SCRATCH/said")" 3
+show_output on "$first" lvs-agent status
+expect "status reports why" grep -qE "$second cannot run the check for [0-9a-z ]+: nearly all probes fail" "$SCRATCH/last-output"
+show_output on "$first" lvs-agent status --matrix
+expect_eq "servers that the matrix shows as up with one checker unable" "$(grep -cE '^http/r[123] +up .* unable\b' "$SCRATCH/last-output")" 3
 steady 3 "$second has no vote"
 on "$second" tc qdisc del dev eth0 clsact
 expect "$second votes again once it reaches them" wait_until 30 votes '^up '
@@ -86,7 +86,7 @@ on "$second" ip route del unreachable "$(address r1)"
 expect "$second votes again once it has one" wait_until 30 votes '^up '
 
 expect "requests ran to the end" end probe
-join_line probe
+collect probe
 expect_eq "failed requests" "$(value failed "$LINE")" 0
 
 # The holder itself loses 20% of its packets, including requests. It applies the path grace period,

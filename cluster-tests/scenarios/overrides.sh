@@ -3,44 +3,44 @@
 # maintenance, the epoch counts switchovers, and reasons are current.
 . "$(dirname "$0")/lib.sh"
 
-told() { expect "the output contains '$1'" grep -qF -- "$1" "$SCRATCH/said"; }
+told() { expect "the output contains '$1'" grep -qF -- "$1" "$SCRATCH/last-output"; }
 server() { status "$1" ".services[0].servers[] | select(.name == \"$2\") | $3"; }
-apply() { sed "$1" "$LVS_LAB_CLUSTER" | said on d1 lvs-agent apply -; }
+apply() { sed "$1" "$LVS_LAB_CLUSTER" | show_output on d1 lvs-agent apply -; }
 expect "the cluster serves" wait_until 20 serves
 
 echo "== Node maintenance"
-said on d1 lvs-agent maintenance on r1
-said on d1 lvs-agent enable r1
+show_output on d1 lvs-agent maintenance on r1
+show_output on d1 lvs-agent enable r1
 told "stays drained while its node is in maintenance"
 sleep 1
 expect "r1 gets no connections" not sends_to d1 r1
-said on d1 lvs-agent explain r1
+show_output on d1 lvs-agent explain r1
 told "lvs-agent maintenance off r1"
-said on d1 lvs-agent maintenance off r1
+show_output on d1 lvs-agent maintenance off r1
 expect "r1 is back" wait_until 3 serves
 
 echo "== Rename and removal"
-said on d1 lvs-agent drain r3 && said on d1 lvs-agent weight r2 7
+show_output on d1 lvs-agent drain r3 && show_output on d1 lvs-agent weight r2 7
 apply 's/^\( *name = "\)r\([23]\)"/\1web\2"/'
 told "server http/web3 stays drained"
 sleep 3
 expect "the renamed server gets no connections" not sends_to d1 r3
 expect_eq "the weight of web2" "$(server d1 web2 .maintenance.weight)" 7
-sed '/name = "r2"/,$d' "$LVS_LAB_CLUSTER" | sed '$d' | said on d1 lvs-agent apply -
+sed '/name = "r2"/,$d' "$LVS_LAB_CLUSTER" | sed '$d' | show_output on d1 lvs-agent apply -
 expect_eq "configured servers" "$(status d1 '.services[0].servers | length')" 1
 apply ''
 sleep 3
 expect "the server that has returned gets no connections" not sends_to d1 r3
 expect_eq "the weight of r2" "$(server r1 r2 .maintenance.weight)" 7
-expect "plan --strict passes" said on d1 lvs-agent plan --strict - < <(sed '/^ *weight = /d; s/^\( *\)name = "r2"/&\n\1weight = 3/' "$LVS_LAB_CLUSTER")
+expect "plan --strict passes" show_output on d1 lvs-agent plan --strict - < <(sed '/^ *weight = /d; s/^\( *\)name = "r2"/&\n\1weight = 3/' "$LVS_LAB_CLUSTER")
 told "the weight override 7 hides the configured weight 3"
-said on d1 lvs-agent enable r3
+show_output on d1 lvs-agent enable r3
 
 echo "== Epochs"
 first=$(status d1 '.vips[0].epoch') next=$(holder)
 for step in 1 2 3 4; do
   next=$(other "$next")
-  said on d1 lvs-agent switchover web --wait
+  show_output on d1 lvs-agent switchover web --wait
   expect_eq "the epoch after switchover $step" "$(status "$next" '.vips[0].epoch')" $((first + step))
 done
 
@@ -50,5 +50,5 @@ crash-web r1
 expect "the reason is that of its agent" wait_until 3 why_has r2 "^its agent on r1: no process listens"
 power-off r1
 expect "the reason follows the new fault" wait_until 15 why_has r2 "^3 of 3 checkers: \(timeout\|no route\|.*unreachable\)"
-said on d1 lvs-agent status
+show_output on d1 lvs-agent status
 expect "no agent panicked" no_panic

@@ -39,9 +39,9 @@ tls r3 r3 theirs
 setting d1 '[api]' "listen = \"$SERVER\""
 for host in d1 d2 r1 r2 r3; do starts $host || give_up "the agent of $host does not answer"; done
 
-expect "d1 founds the cluster" said on d1 lvs-agent init
-expect "no token is offered" not grep -q lvs1_ "$SCRATCH/said"
-for host in d2 r1 r2; do expect "$host joins without a token" said joins $host; done
+expect "d1 founds the cluster" show_output on d1 lvs-agent init
+expect "no token is offered" not grep -q lvs1_ "$SCRATCH/last-output"
+for host in d2 r1 r2; do expect "$host joins without a token" show_output joins $host; done
 on d1 lvs-agent apply "$LVS_LAB_CLUSTER" >"$SCRATCH/applied" || give_up "the configuration is not applied"
 sends_to_two() { sends_to "$1" r1 && sends_to "$1" r2; }
 expect "the cluster serves" wait_until 20 both sends_to_two
@@ -69,7 +69,7 @@ refused "identity create" "external CA" on d1 lvs-agent identity create ops --ad
 
 node ours r3 lvs-real-server
 tls r3 r3 ours && again r3
-expect "r3 joins with its own certificate" said joins r3
+expect "r3 joins with its own certificate" show_output joins r3
 expect "both directors send to r3" wait_until 20 both sends_to r3
 
 # The running agent reloads the files: first a renewed certificate, then one from a newly trusted
@@ -91,7 +91,7 @@ reload r2
 later() { local now && now=$(expires r2) && [ "$now" -gt "$before" ] 2>/dev/null; }
 expect "r2's certificate of the other CA is taken up at SIGHUP" wait_until 5 later
 sleep 10
-hears_all() { [ "$(unheard d1)$(unheard d2)" = "" ]; }
+hears_all() { [ "$(unreachable_nodes d1)$(unreachable_nodes d2)" = "" ]; }
 expect "all nodes are reachable with two CAs" wait_until 5 hears_all
 expect_eq "guards and workers" "$(pids d1 d2 r1 r2 r3)" "$pids_before"
 undisturbed
@@ -100,9 +100,9 @@ certificate ours eye clientAuth 90 lvs-read-only && certificate ours ops clientA
 remote() { on c lvs-agent --server "$SERVER" --cert "$PKI/$1.pem" --key "$PKI/$1.key" --ca "$PKI/ours.pem" "${@:2}"; }
 expect "read-only: status" remote eye status
 refused "read-only: apply" "read-only|admin" remote eye apply "$LVS_LAB_CLUSTER"
-expect "admin: apply" said remote ops apply "$LVS_LAB_CLUSTER"
+expect "admin: apply" show_output remote ops apply "$LVS_LAB_CLUSTER"
 mark
-expect "admin: node remove" said remote ops node remove r3 --yes
+expect "admin: node remove" show_output remote ops node remove r3 --yes
 # The director that handled the request shows the change at once, the other after replication.
 expect_eq "the members, as d1 has them" "$(members d1)" "d1 d2 r1 r2"
 is_gone() { [ "$(members d2)" = "d1 d2 r1 r2" ]; }
@@ -114,16 +114,16 @@ refused "rename-roles" "certificate" on d1 lvs-agent node rename-roles r2 --role
 # A removed node is barred despite a valid certificate, until an administrator allows it.
 told() { on r3 lvs-agent status --json 2>/dev/null | jq -e '.problems | any(test("node allow r3"))' >"$SCRATCH/problem"; }
 expect "r3's status reports its removal and how to rejoin" wait_until 20 told
-expect "r3 leaves" said on r3 lvs-agent leave
+expect "r3 leaves" show_output on r3 lvs-agent leave
 refused "r3 with the certificate that it had" "removed.*node allow r3" joins r3
 node ours r3 lvs-real-server && again r3
 refused "r3 with a new certificate" "node allow r3" joins r3
 expect_eq "the members" "$(members d2)" "d1 d2 r1 r2"
 expect_eq "barred nodes" "$(status d2 '.cluster.security.barred | join(" ")')" r3
 refused "node allow by a read-only identity" "read-only|admin" remote eye node allow r3
-expect "admin: node allow" said remote ops node allow r3
+expect "admin: node allow" show_output remote ops node allow r3
 refused "a second node allow" "not barred" on d1 lvs-agent node allow r3
-expect "r3 joins again" said joins r3
+expect "r3 joins again" show_output joins r3
 expect "both directors send to r3 again" wait_until 20 both sends_to r3
 expect "no private key is in a log" not grep -l "PRIVATE KEY" "$LVS_LAB_LOG"/*.agent.log
 expect "no agent panicked" no_panic

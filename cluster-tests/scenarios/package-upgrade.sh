@@ -14,7 +14,7 @@ build_package new "$project" "$agent"
 declare -A VERSION=()
 for name in old new; do VERSION[$name]=$(dpkg-deb --field "$SCRATCH/$name.deb" Version) || give_up "the $name package was not built"; done
 
-told() { expect "dpkg prints '$1'" grep -qF -- "$1" "$SCRATCH/said"; }
+told() { expect "dpkg prints '$1'" grep -qF -- "$1" "$SCRATCH/last-output"; }
 installed() { debian "$1" dpkg-query -W -f '${Version}' lvs-agent; }
 running() { debian "$1" lvs-agent status --json | jq -r '"\(.version) \(.guard_version)"'; }
 in_service() { held && both sends_to r1; }
@@ -23,12 +23,12 @@ echo "== A cluster is set up with the old package"
 for host in "${nodes[@]}"; do
   boot_debian "$host" && install_package "$host" old || give_up "the old package is not installed on $host"
   role=director && [ "$host" != r1 ] || role=real-server
-  said debian "$host" lvs-agent configure --node "$host" --roles $role || give_up "$host is not configured"
+  show_output debian "$host" lvs-agent configure --node "$host" --roles $role || give_up "$host is not configured"
   on "$host" cat $config >"$SCRATCH/$host.toml"
 done
 token=$(debian d1 lvs-agent init --json | jq -r .token.token)
-for host in d2 r1; do said debian $host lvs-agent join 10.0.0.11 --token "$token" || give_up "$host does not join"; done
-sed '/^name = "r2"/,$d' "$LVS_LAB_CLUSTER" | sed '$d' | said debian d1 lvs-agent apply - || give_up "the configuration is refused"
+for host in d2 r1; do show_output debian $host lvs-agent join 10.0.0.11 --token "$token" || give_up "$host does not join"; done
+sed '/^name = "r2"/,$d' "$LVS_LAB_CLUSTER" | sed '$d' | show_output debian d1 lvs-agent apply - || give_up "the configuration is refused"
 expect "the cluster serves" wait_until 30 in_service
 
 switch_to() { # PACKAGE HOST…
@@ -54,7 +54,7 @@ inside r1 rm /usr/sbin/policy-rc.d
 
 echo "== Upgrade and finish"
 switch_to new "${nodes[@]}"
-expect "the upgrade is finished" said debian d1 lvs-agent upgrade finish
+expect "the upgrade is finished" show_output debian d1 lvs-agent upgrade finish
 at_level_3() { [ "$(debian "$1" lvs-agent version --json | jq .agent_level)" = 3 ]; }
 expect "d2 is at level 3" wait_until 10 at_level_3 d2
 guard=$(property d2 MainPID)
@@ -65,7 +65,7 @@ dpkg-deb --ctrl-tarfile "$SCRATCH/new.deb" | tar -xO ./preinst | sed "s/^max_lev
 refused "a new package that supports only level 1" "at level 3, and this version supports levels up to 1" debian d2 sh -s upgrade <"$SCRATCH/preinst"
 switch_to new d2
 expect "requests ran to the end" end probe
-join_line probe
+collect probe
 expect_eq "failed requests" "$(value failed "$LINE")" 0
 
 echo "== Removal"
@@ -89,7 +89,7 @@ for host in r2 r3; do
   wait_until 10 debian $host test -S /run/lvs-agent/agent.sock || give_up "2ff94a5 does not run on $host"
 done
 token=$(debian r2 lvs-agent init --json | jq -r .token.token)
-said debian r3 lvs-agent join 10.0.0.22 --token "$token" || give_up "r3 does not join"
+show_output debian r3 lvs-agent join 10.0.0.22 --token "$token" || give_up "r3 does not join"
 refused "the new package" "Stop all agents first" install_package r2 new
 for host in r2 r3; do inside $host pkill -o -x lvs-agent; done
 stopped() { ! inside "$1" pgrep -x lvs-agent >/dev/null; }
@@ -100,7 +100,7 @@ expect "r2 keeps its agent.toml" on r2 grep -qx 'node = "r2"' $config
 echo "== A first installation on an empty machine"
 boot_debian c && install_package c new || give_up "the new package is not installed on c"
 expect "agent.toml is the template" on c cmp -s - $config <"$project/scripts/debian/agent.toml"
-expect "configure" said debian c lvs-agent configure --node c --roles witness --no-service
+expect "configure" show_output debian c lvs-agent configure --node c --roles witness --no-service
 expect_eq "files that dpkg finds modified" "$(debian c dpkg --verify lvs-agent | grep -F agent.toml)" ""
-expect "dpkg does not own agent.toml" not said debian c dpkg-query --search $config
+expect "dpkg does not own agent.toml" not show_output debian c dpkg-query --search $config
 [ $BROKEN = 0 ] || for host in "${nodes[@]}"; do inside "$host" tail -n 30 /run/lvs/log; done

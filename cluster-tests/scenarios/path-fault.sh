@@ -18,7 +18,7 @@ for _ in 1 2 3 4 5; do
 done
 expect_eq "r1's state for the cluster" "$(status "$partner" '.services[0].servers[] | select(.name == "r1") | .state')" in
 start after on c probe http "http://$VIP/" --every 10 --for 2 --log "$LVS_LAB_LOG/after.log"
-join_line after
+collect after
 expect_eq failed_once_excluded "$(value failed "$LINE")" 0
 told() { on "$partner" lvs-agent events --json --kind server-left-out,server-taken-in 2>/dev/null | jq -r '.node + " " + .kind + " " + .subject'; }
 tells() { told | grep -qx "$1"; }
@@ -26,7 +26,7 @@ expect "the other nodes see that $director excludes r1" wait_until 5 tells "$dir
 heal
 expect "$director sends to r1 again" wait_until 10 sends_to "$director" r1
 expect "the recovery is an event too" wait_until 5 tells "$director server-taken-in http/r1"
-join_line probe
+collect probe
 figure failed_requests "$(value failed "$LINE")"
 # Print any failed requests, for diagnosis.
 grep -v " ok" "$LVS_LAB_LOG/after.log" | head -n 10

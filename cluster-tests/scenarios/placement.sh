@@ -48,13 +48,13 @@ expect "web goes back by itself" wait_until 20 holds d2
 expect_ge back_after_ms "$WAITED" 5000
 expect "each director has two groups again" wait_until 15 are_spread
 expect "the requests ran to the end" end probe
-join_line probe
+collect probe
 expect_le outage_ms "$(value outage_ms "$LINE")" 10
 expect_eq failed "$(value failed "$LINE")" 0
 
-said on d2 lvs-agent switchover web --to d1 || give_up "web does not move"
+show_output on d2 lvs-agent switchover web --to d1 || give_up "web does not move"
 from=$(of cloud)
-said on "$from" lvs-agent switchover cloud --to "$(other "$from")"
+show_output on "$from" lvs-agent switchover cloud --to "$(other "$from")"
 expect "the group without addresses is switched over" wait_until 5 claimed_by "$(other "$from")"
 sleep 7
 expect "a manual move sticks" holds d1
@@ -62,8 +62,8 @@ is_noted() { status r1 '.notes[]' | grep -qF 'VIP group web is on d1, but prefer
 expect "status reports why" is_noted
 
 # Move all groups of a node at once.
-expect "d1 hands over several groups" said on d1 lvs-agent switchover
+expect "d1 hands over several groups" show_output on d1 lvs-agent switchover
 expect "d2 holds all four" wait_until 5 has d2 4
-expect "d2 is emptied of them" wait_until 10 said on d2 lvs-agent maintenance on
+expect "d2 is emptied of them" wait_until 10 show_output on d2 lvs-agent maintenance on
 expect "d1 holds all four again" wait_until 5 has d1 4
 expect "no agent panicked" no_panic

@@ -5,7 +5,7 @@
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib/open.sh"
 
-for host in c d1 d2 r1 r2 r3; do has_v6 $host; done
+for host in c d1 d2 r1 r2 r3; do add_v6_address $host; done
 more_clients
 for host in d1 d2; do marks $host 10.0.0.103 7; done
 service() { # NAME ADDRESS KEYS
@@ -27,7 +27,7 @@ file() { # KEYS OF THE GROUP
   service tun6 2001:db8::102 'port = 80\nforward = "tun"'
 }
 all_in() { [ "$(status "$(holder)" '[.services[].servers[].state == "in"] | all')" = true ]; }
-applied() { file "$@" | said on d1 lvs-agent apply - && wait_until 30 all_in && sleep 2; }
+applied() { file "$@" | show_output on d1 lvs-agent apply - && wait_until 30 all_in && sleep 2; }
 SERVICES=("$VIP:80" 10.0.0.101:7 10.0.0.102:80 10.0.0.103:80)
 ALL=("${SERVICES[@]}" "[2001:db8::100]:80" "[2001:db8::101]:7" "[2001:db8::102]:80")
 applied '' 10.0.0.10{0..4} 2001:db8::10{0..2} || give_up "the services do not come up"
@@ -46,33 +46,33 @@ sticky() { echo "$(mapping http://10.0.0.104/) $(mapping http://10.0.0.103/)"; }
 still_sticky() { CLIENTS="203 207 205" sticky >/dev/null && expect_eq "$1: persistent clients" "$(sticky)" "$first"; }
 
 first=$(sticky)
-moved switchover 10 'said on d1 lvs-agent switchover web'
-expect "the report counts them" grep -qE '[0-9]{2} of [0-9]{2} open connections synced' "$SCRATCH/said"
+moved switchover 10 'show_output on d1 lvs-agent switchover web'
+expect "the report counts them" grep -qE '[0-9]{2} of [0-9]{2} open connections synced' "$SCRATCH/last-output"
 still_sticky switchover
 expect_eq "sync daemons afterwards" "$(on d1 ipvsadm -L --daemon; on d2 ipvsadm -L --daemon)" ""
 
 # The former holder's templates are out of date by the time that the group returns.
 on "$to" sysctl -qw net.ipv4.vs.expire_quiescent_template=1
-said on d1 lvs-agent drain r1 && sleep 0.5
+show_output on d1 lvs-agent drain r1 && sleep 0.5
 expect "r1's clients get other servers" test "$(sticky)" != "$first"
 first=$(sticky)
-said on d1 lvs-agent enable r1 && wait_until 20 all_in
-moved maintenance 10 'said on d1 lvs-agent maintenance on $from'
+show_output on d1 lvs-agent enable r1 && wait_until 20 all_in
+moved maintenance 10 'show_output on d1 lvs-agent maintenance on $from'
 still_sticky "back again"
-said on d1 lvs-agent maintenance off "$from"
+show_output on d1 lvs-agent maintenance off "$from"
 
 wait_until 30 could_take "$from"
 start burst on c probe tcp "$VIP:80" --connections 1500 --every 300 --for 4
 start nat-burst on c probe tcp 10.0.0.101:7 --connections 1500 --every 300 --for 4
 sleep 0.2
-said on d1 lvs-agent switchover web
+show_output on d1 lvs-agent switchover web
 for burst in burst nat-burst; do
-  join_line $burst
+  collect $burst
   expect_eq "$burst: connections opened during a move that are alive" "$(value alive "$LINE")" 1500
 done
 moved stop 10 'stop-agent $from'
 start-agent "$from"
-moved withdraw 10 'said on $from lvs-agent withdraw'
+moved withdraw 10 'show_output on $from lvs-agent withdraw'
 expect_eq "tables that withdraw leaves" "$(on "$from" nft list tables | grep handover)" ""
 stop-agent "$from" && start-agent "$from" && wait_until 30 could_take "$from"
 
@@ -81,18 +81,18 @@ applied '[vip.vrrp]\nvrid = 51\npriorities = { d1 = 200, d2 = 100 }' 10.0.0.10{0
 wait_until 20 holds d1 && sleep 5
 first=$(sticky)
 # With VRRP the VIP is unheld for the successor's skew time, 0.6 s here.
-moved vrrp-maintenance 1500 'said on d1 lvs-agent maintenance on d1'
+moved vrrp-maintenance 1500 'show_output on d1 lvs-agent maintenance on d1'
 still_sticky vrrp
 # A preemption is not announced, so a connection may have to retransmit once.
 opened "${ALL[@]}"
-said on d1 lvs-agent maintenance off d1
+show_output on d1 lvs-agent maintenance off d1
 expect "d1 preempts" wait_until 20 holds d1
 survived vrrp-preempt 300
-moved vrrp-switchover 1500 'said on d1 lvs-agent switchover web'
+moved vrrp-switchover 1500 'show_output on d1 lvs-agent switchover web'
 
 # A failover still resets connections, without a long hang.
 start lost on c probe tcp "$VIP:80" --every 50 --for 15
 sleep 0.5 && power-off "$(holder)"
-join_line lost
+collect lost
 expect_eq "a connection after a power loss" "$(value end "$LINE")" reset
 expect "no agent panicked" no_panic

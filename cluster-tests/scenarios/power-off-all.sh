@@ -13,5 +13,5 @@ expect_le "serves_again_ms" "$WAITED" 15000
 expect_eq "the cluster's id" "$(status d1 .cluster.id)" "$id"
 expect_ge revision "$(status d1 .cluster.revision)" "$revision"
 start probe on c probe http "http://$VIP/" --every 10 --for 3
-join_line probe
+collect probe
 expect_eq failed "$(value failed "$LINE")" 0

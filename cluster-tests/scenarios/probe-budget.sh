@@ -6,8 +6,8 @@
 . "$(dirname "$0")/lib/many-servers.sh"
 
 # All checkers together send at most five probes per interval (docs/health-checks.md).
-BUDGET=5 SPAN=$(in_short 10 2)
-many_servers "$(in_short 200 5000)" d1 d2 r1 r2 r3
+BUDGET=5 SPAN=$(short_or_long 10 2)
+many_servers "$(short_or_long 200 5000)" d1 d2 r1 r2 r3
 form-cluster --hosts d1,d2,r1,r2,r3 "$SCRATCH/none.toml" || give_up "no cluster"
 
 # within_budget NAME COUNT MS: expects COUNT probes in MS to be within 20% of the budget.
@@ -16,7 +16,7 @@ within_budget() {
   expect_le "$1_of_100_servers_per_s" $of_100 $((BUDGET * 120))
   expect "$1: all five checkers probe" [ $of_100 -ge $((BUDGET * 80 + 1)) ]
 }
-for services in $(in_short "1 2" 1); do
+for services in $(short_or_long "1 2" 1); do
   apply_services "$services" '[service.check]' 'type = "tcp"' 'port = 80' 'interval = "1s"' 'witnesses = 3'
   POLL=0.5 expect "both directors have all servers" wait_until 30 both all_in
   # The first probes are simultaneous. Checkers are staggered from the second interval on.

@@ -7,8 +7,8 @@
 
 # The long form uses a longer interval, because the guest's one CPU opens only about 1,500
 # connections a second.
-INTERVAL=$(in_short 1 30) SPAN=$(in_short 30 60)
-many_servers "$(in_short 200 5000)" d1 d2
+INTERVAL=$(short_or_long 1 30) SPAN=$(short_or_long 30 60)
+many_servers "$(short_or_long 200 5000)" d1 d2
 
 # The agent runs on d1 and keepalived on d2. They are measured at the same time, because the
 # machine's speed varies from minute to minute.
@@ -63,7 +63,7 @@ beside_keepalived() {
   figure "$1.keepalived.cpu_us_per_probe" $theirs
   expect_le "$1.percent_of_keepalived.cpu_per_probe" $((ours * 100 / theirs)) 100
   # Once a minute the agent drops its unused code pages, so use the maximum over a minute.
-  sleep "$(in_short 30 0)"
+  sleep "$(short_or_long 30 0)"
   ours=$(for _ in $(seq 12); do memory_kb VmRSS "${agent[@]}" && sleep 5; done | sort -n | tail -n 1) theirs=$(memory_kb VmRSS "${keepalived[@]}")
   figure "$1.rss_without_files_kb" "$(memory_kb RssAnon "${agent[@]}")"
   figure "$1.keepalived.rss_without_files_kb" "$(memory_kb RssAnon "${keepalived[@]}")"

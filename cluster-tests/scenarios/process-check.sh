@@ -20,7 +20,7 @@ rules() {
 expect "the cluster serves" wait_until 20 serves
 for n in 1 2 3; do begins r$n; done
 rules "pidfile = \"$PIDFILE\"" >"$SCRATCH/process.toml"
-expect "the configuration is applied" said on d1 lvs-agent apply "$SCRATCH/process.toml"
+expect "the configuration is applied" show_output on d1 lvs-agent apply "$SCRATCH/process.toml"
 expect "explain names the process" wait_until 5 told r1 "r1 (local): up .*the process of $PIDFILE is running"
 expect "all servers are in" wait_until 10 serves
 
@@ -54,10 +54,10 @@ expect_le isolated_ms.max $worst 100
 
 # Lookup by name, and an invalid configuration.
 rules 'name = "web"' >"$SCRATCH/name.toml"
-expect "a name is applied" said on d1 lvs-agent apply "$SCRATCH/name.toml"
+expect "a name is applied" show_output on d1 lvs-agent apply "$SCRATCH/name.toml"
 expect "a process is found by its name" wait_until 5 told r2 "r2 (local): up .*web is running"
 rules 'name = "nobody"' >"$SCRATCH/nobody.toml"
-said on d1 lvs-agent apply "$SCRATCH/nobody.toml"
+show_output on d1 lvs-agent apply "$SCRATCH/nobody.toml"
 expect "no process by a name is down" wait_until 5 is_judged r2 down
 expect "explain gives the reason" wait_until 5 told r2 "no process named nobody"
 sed '$a agentless = true' "$SCRATCH/name.toml" >"$SCRATCH/agentless.toml"

@@ -8,7 +8,7 @@
 
 WAY_BACK=10.0.0.101 WAY_BACK_V6=2001:db8::101
 PROTOCOLS=(udp sctp mark) WAYS=(dr nat tun)
-for host in c d1 d2 r1 r2 r3; do has_v6 $host; done
+for host in c d1 d2 r1 r2 r3; do add_v6_address $host; done
 own() { if [ "$2" = 4 ]; then address "$1"; else echo "2001:db8::$(address "$1" | sed 's/.*[.]//')"; fi; } # HOST FAMILY
 vip_of() { if [ "$1" = 4 ]; then echo "$VIP"; else echo $V6; fi; }
 
@@ -51,7 +51,7 @@ written() { # PROTOCOL WAY FAMILY KIND PORT
   service within-ipv6 "$VIP" rr && printf 'port = 8001\nforward = "tun"\ntunnel = "gre"\n' && server 1 6 && server 2 6 && server 3 6
 } >"$SCRATCH/all.toml"
 expect "the cluster serves at first" wait_until 20 serves
-said on d1 lvs-agent apply "$SCRATCH/all.toml" || give_up "39 services are not applied"
+show_output on d1 lvs-agent apply "$SCRATCH/all.toml" || give_up "39 services are not applied"
 expect "every server of each is in" wait_until 30 all_in 117
 
 # Servers listen on the VIP, or on their own address with NAT.

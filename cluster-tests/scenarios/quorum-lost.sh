@@ -21,10 +21,10 @@ mark
 watching 6
 sleep 1
 lose_majority
-join_line watch
+collect watch
 expect_le unheld_ms "$(value unheld_ms "$LINE")" 1500
 expect_eq arp_macs_max "$(value arp_macs_max "$LINE")" 1
-join_line probe
+collect probe
 expect_le outage_ms "$(value outage_ms "$LINE")" 1500
 figure failed_requests "$(value failed "$LINE")"
 second=$(holder)
@@ -33,11 +33,11 @@ expect "one director holds the VIP" held
 expect "it logs fallback mode" logged "VIP acquired in fallback mode" "$second"
 expect "status reports it" mode_is "$second" fallback
 expect "status calls it a problem" problem "$second" "VIP group web (is|has been) active on $second in fallback mode"
-expect "the dead servers are out of both pools, though there is no quorum" wait_until 10 both alone_serves
+expect "the dead servers are out of both pools, though there is no quorum" wait_until 10 both uses_only_r4
 watching 3
-join_line watch
+collect watch
 expect_eq changes_without_a_majority "$(value changes "$LINE")" 0
-join_line probe
+collect probe
 expect_eq failed_without_a_majority "$(value failed "$LINE")" 0
 
 # Kill the fallback holder's guard and worker. The fence blocks its VIP as it does with a lease, and
@@ -46,9 +46,9 @@ watching 5
 sleep 1
 # shellcheck disable=SC2046
 kill -9 $(agent-pids "$second" | cut -d' ' -f2)
-join_line watch
+collect watch
 expect_eq arp_macs_max_when_its_guard_is_killed "$(value arp_macs_max "$LINE")" 1
-join_line probe
+collect probe
 expect_le outage_ms_when_its_guard_is_killed "$(value outage_ms "$LINE")" 1500
 killed=$second
 second=$(holder)
@@ -62,17 +62,17 @@ mark
 watching 8
 sleep 1
 regain_majority
-join_line watch
+collect watch
 expect_eq changes_when_it_is_back "$(value changes "$LINE")" 0
 expect_eq arp_macs_max_when_it_is_back "$(value arp_macs_max "$LINE")" 1
-join_line probe
+collect probe
 expect_eq failed_when_it_is_back "$(value failed "$LINE")" 0
 expect "$second holds the VIP by a lease" wait_until 5 mode_is "$second" lease
 expect_eq holder_when_it_is_back "$(holder)" "$second"
 expect "all serve again" wait_until 30 serves
 
 sed 's/^interface = .*/&\non_quorum_loss = "release"/' "$SCRATCH/four.toml" >"$SCRATCH/release.toml"
-expect "on_quorum_loss = release is applied" said on d1 lvs-agent apply "$SCRATCH/release.toml"
+expect "on_quorum_loss = release is applied" show_output on d1 lvs-agent apply "$SCRATCH/release.toml"
 expect "five nodes vote again" wait_until 30 eval '[ "$(voters)" = "d1 d2 r1 r2 r3" ]'
 lose_majority
 sleep 3

@@ -35,7 +35,7 @@ for damage in truncated overwritten; do
     expect "$node is back without its log" wait_until 20 back "$node"
   fi
 done
-join_line probe
+collect probe
 expect_eq failed "$(value failed "$LINE")" 0
-join_line watch
+collect watch
 expect_eq holders_max "$(value holders_max "$LINE")" 1

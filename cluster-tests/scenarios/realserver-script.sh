@@ -4,7 +4,7 @@
 . "$(dirname "$0")/lib.sh"
 
 expect "the cluster serves at first" wait_until 20 serves
-expect "r3 leaves the cluster" said on r3 lvs-agent leave --yes
+expect "r3 leaves the cluster" show_output on r3 lvs-agent leave --yes
 # Prints the state that the scripts change.
 machine() { on "$1" sh -c 'ip -o addr show dev lo; ip route; ip rule; cat /proc/sys/net/ipv4/conf/*/arp_* /proc/sys/net/ipv4/conf/*/rp_filter; cat /sys/class/net/tunl0/flags /sys/class/net/gre0/flags; ip fou show'; }
 # Requesting a tunnel device loads its module, which creates a permanent one.
@@ -32,7 +32,7 @@ for way in dr tun gre gue nat; do
     [ -z "$tunnel" ] || printf 'tunnel = "%s"\n' $tunnel
     printf '[[service.server]]\nname = "r3"\naddress = "10.0.0.23"\nagentless = true\n'
   } >"$SCRATCH/$way.toml"
-  expect "$way: the configuration is applied" said on d1 lvs-agent apply "$SCRATCH/$way.toml"
+  expect "$way: the configuration is applied" show_output on d1 lvs-agent apply "$SCRATCH/$way.toml"
   expect "$way: status reports what is missing" not real status
   expect "$way: start" real start
   after=$(machine r3)
@@ -43,7 +43,7 @@ for way in dr tun gre gue nat; do
   answers_by_r3() { [ "$(on c curl -sf -m 0.3 "http://$VIP/")" ]; }
   expect "$way: the client is answered" wait_until 5 answers_by_r3
   start probe on c probe http "http://$VIP/" --every 10 --for 1
-  join_line probe
+  collect probe
   expect_eq "$way: failed requests" "$(value failed "$LINE")" 0
   if [ $way != nat ]; then
     # The real server must not answer ARP for the VIP.
@@ -93,7 +93,7 @@ expect "stop where nothing was started" script dr stop
 expect_eq "changes by that stop" "$(diff <(echo "$before") <(machine r3))" ""
 
 # IPv6 NAT: test only the changes to the machine.
-has_v6 r3
+add_v6_address r3
 routes_of_ipv6() { on r3 sh -c 'ip -6 route show default; cat /proc/sys/net/ipv6/conf/eth0/accept_redirects'; }
 before=$(routes_of_ipv6)
 on d1 lvs-agent realserver-script --os linux --vip 2001:db8::100 --forward nat >"$SCRATCH/six"

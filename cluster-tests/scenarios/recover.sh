@@ -18,8 +18,8 @@ refused "a recovery on a real server" "not a director" on r2 lvs-agent recover -
 refused "a recovery without --yes" "pass --yes" on "$survivor" lvs-agent recover
 
 traffic 100
-expect "the cluster is recovered" said on "$survivor" lvs-agent recover --yes --json
-expect_eq "the nodes that it names as lost" "$(jq -r '.unreachable | join(" ")' "$SCRATCH/said")" "$lost r1"
+expect "the cluster is recovered" show_output on "$survivor" lvs-agent recover --yes --json
+expect_eq "the nodes that it names as lost" "$(jq -r '.unreachable | join(" ")' "$SCRATCH/last-output")" "$lost r1"
 expect "the survivors have its state" wait_until 20 agree "$survivor" 3
 expect_eq "configuration, overrides, tokens and CA" "$(settings "$survivor")" "$before"
 expect "the configuration can be changed" apply_weight "$survivor" 5

@@ -7,7 +7,7 @@
 SERVER=10.0.0.11:7443
 setting d1 '[api]' "listen = \"$SERVER\""
 form-cluster --hosts d1,d2,r1,r2 || give_up "no cluster"
-has_roles r3 director && setting r3 '[api]' 'listen = "10.0.0.23:7443"' && start-agent r3
+set_roles r3 director && setting r3 '[api]' 'listen = "10.0.0.23:7443"' && start-agent r3
 wait_until 5 answers r3
 on r3 lvs-agent init >"$SCRATCH/other"
 
@@ -39,7 +39,7 @@ cat "$SCRATCH/body" && echo
 expect "the answer reports how to get one" grep -q "identity create" "$SCRATCH/body"
 expect_eq "the revision after all refusals" "$(status d1 .cluster.revision)" "$revision"
 
-expect "admin: apply" said remote ops apply "$SCRATCH/three.toml"
+expect "admin: apply" show_output remote ops apply "$SCRATCH/three.toml"
 weighs_three() { on "$1" ipvsadm -Ln | awk '$1 == "->" && $2 ~ /^10/ && $4 != 3 { other = 1 } END { exit other }'; }
 expect "the new weights are in the kernels" wait_until 5 both weighs_three
 expect "the change is logged with identity and address" logged 'ops.*10\.0\.0\.10|10\.0\.0\.10.*ops' d1

@@ -8,7 +8,7 @@ key=$(status d1 .cluster.security.key)
 traffic 300
 sleep 1
 mark
-expect "r3 is removed" said on d1 lvs-agent node remove r3 --yes
+expect "r3 is removed" show_output on d1 lvs-agent node remove r3 --yes
 expect "no director sends to r3" wait_until 5 both not_sent
 expect "d2 knows r3 no more" wait_until 5 not knows d2 r3
 told() { on r3 lvs-agent status --json 2>/dev/null | jq -e '.problems | any(test("removed"))' >"$SCRATCH/problem"; }
@@ -32,7 +32,7 @@ expect "r3 leaves" on r3 lvs-agent leave
 expect "the VIP is off lo of r3" wait_until 5 not vip_on_lo r3
 refused "r3 without a new token" "token create" on r3 lvs-agent join 10.0.0.11
 new=$(token d1)
-expect "r3 comes back with a new token, under its name" said on r3 lvs-agent join 10.0.0.11 --token "$new"
-expect "r3 is reachable" wait_until 10 hears d1 r3
+expect "r3 comes back with a new token, under its name" show_output on r3 lvs-agent join 10.0.0.11 --token "$new"
+expect "r3 is reachable" wait_until 10 sees_reachable d1 r3
 expect "both directors send to r3 again" wait_until 20 both sends_to r3
 expect "no agent panicked" no_panic

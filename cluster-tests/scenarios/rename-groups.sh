@@ -35,10 +35,10 @@ undisturbed_by() {
   sleep 1
   applied "${@:4}"
   for address in $VIP $OTHER; do
-    join_line "probe_$address"
+    collect "probe_$address"
     expect_eq "requests to $address that failed by $what" "$(value failed "$LINE")" 0
     expect_le "outage_ms_${what}_${address##*.}" "$(value outage_ms "$LINE")" "$2"
-    join_line "watch_$address"
+    collect "watch_$address"
     expect_eq "most directors that had $address at a time, by $what" "$(value holders_max "$LINE")" 1
     # If a VIP moves within one 2 ms sample, the old holder's reply and the new holder's
     # announcement may both be seen.

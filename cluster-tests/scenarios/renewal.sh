@@ -28,7 +28,7 @@ expect "all are renewed after 21 days" wait_until 70 good_for 29 d1 d2 r1 r2 r3
 figure renewed_ms "$WAITED"
 expect "it is logged" logged "certificate renewed" r3
 expect_eq "guards and workers" "$(pids d1 d2 r1 r2 r3)" "$everybody"
-expect_eq "unreachable nodes" "$(unheard d1)$(unheard d2)" ""
+expect_eq "unreachable nodes" "$(unreachable_nodes d1)$(unreachable_nodes d2)" ""
 undisturbed
 
 # r3 is off until its certificate has expired.
@@ -36,7 +36,7 @@ power-off r3
 for _ in 1 2; do advance 21 && looks d1 d2 r1 r2; done
 expect "the others have renewed theirs meanwhile" wait_until 5 good_for 29 d1 d2 r1 r2
 power-on r3
-in_service() { hears d1 r3 && both sends_to r3; }
+in_service() { sees_reachable d1 r3 && both sends_to r3; }
 expect "r3 comes back by itself, with a certificate that has ended" wait_until 60 in_service
 figure back_after_42_days_ms "$WAITED"
 expect "r3 has another certificate" wait_until 10 good_for 29 r3

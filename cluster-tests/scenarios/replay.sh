@@ -14,7 +14,7 @@ heavier 5
 stop-agent r3 && start-agent r3
 sleep 4
 heavier 1
-join_line capture
+collect capture
 expect_eq frames_lost "$(value lost "$LINE")" 0
 
 again() { # NAME ARG…: replays the capture and compares the cluster before and after
@@ -37,10 +37,10 @@ again "a replay in nobody's name" --from 10.0.0.99 --only gossip
 # Restarted agents have no replay history, but must still reject traffic from before their start.
 for node in r1 r2; do
   stop-agent $node && start-agent $node
-  wait_until 10 hears d1 $node
+  wait_until 10 sees_reachable d1 $node
   on c replay "$SCRATCH/all.pcap"
 done
-expect "all nodes are reachable" wait_until 10 test -z "$(unheard d1)"
+expect "all nodes are reachable" wait_until 10 test -z "$(unreachable_nodes d1)"
 expect_eq "the members" "$(members d1)" "d1 d2 r1 r2 r3"
 undisturbed
 
@@ -50,12 +50,12 @@ stop-agent "$first"
 expect "$second holds the VIP" wait_until 5 holds "$second"
 sleep 1
 start-agent "$first"
-wait_until 10 hears "$second" "$first"
+wait_until 10 sees_reachable "$second" "$first"
 on c replay "$SCRATCH/all.pcap" --only lease
 sleep 2
 on c replay "$SCRATCH/all.pcap" --only lease
 expect "$second holds the VIP still" holds "$second"
-join_line watch
+collect watch
 expect_eq arp_macs_max "$(value arp_macs_max "$LINE")" 1
 # A handover is two changes: both directors have the VIP, then only the new one.
 expect_le changes "$(value changes "$LINE")" 2

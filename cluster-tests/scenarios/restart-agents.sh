@@ -13,9 +13,9 @@ for host in r1 r2 r3 d2 d1; do
   figure "back_ms.$host" "$WAITED"
 done
 expect "every server is in on both directors" wait_until 10 serves
-join_line probe
+collect probe
 expect_eq failed_one_by_one "$(value failed "$LINE")" 0
-join_line watch
+collect watch
 expect_eq arp_macs_max "$(value arp_macs_max "$LINE")" 1
 
 before=$(on d1 ipvsadm -Sn)
@@ -25,6 +25,6 @@ for host in r1 r2 r3 d1 d2; do wait "${PIDS[$host]}"; done
 for host in r1 r2 r3 d1 d2; do start-agent $host; done
 expect "services and VIP come back" wait_until 20 serves
 figure all_at_once_back_ms "$WAITED"
-join_line probe
+collect probe
 figure all_at_once_outage_ms "$(value outage_ms "$LINE")"
 expect_eq "the IPVS table of d1 after the restart" "$(on d1 ipvsadm -Sn)" "$before"

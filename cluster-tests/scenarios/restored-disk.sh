@@ -47,7 +47,7 @@ power-off d1 && wait_until 10 holds d2 && power-on d1 && wait_until 30 agree d2 
 start watch watch-holders --every 10 --no-arp --for 100
 roll_back d1 d1-early
 catches_up d1 3
-end watch && join_line watch
+end watch && collect watch
 expect_eq holders_max "$(value holders_max "$LINE")" 1
 
 # The quorum needs the restored voter, which must elect the up-to-date one.

@@ -17,16 +17,16 @@ roll() {
 expect "the cluster serves" wait_until 20 serves
 start probe on c probe http "http://$VIP/" --every 50 --for 60
 roll deploy && roll rollback
-end probe && join_line probe
+end probe && collect probe
 expect_le outage_ms "$(value outage_ms "$LINE")" 500
-said on r1 lvs-agent explain http/r3
-expect "the last server is still held back" grep -q "why .*held back for flapping" "$SCRATCH/said"
+show_output on r1 lvs-agent explain http/r3
+expect "the last server is still held back" grep -q "why .*held back for flapping" "$SCRATCH/last-output"
 
 echo "== With a sorry server that does not answer"
 expect "all servers are back" wait_until 70 serves
-printf '[service.sorry_server]\naddress = "10.0.0.99"\n' | cat "$LVS_LAB_CLUSTER" - | said on d1 lvs-agent apply -
+printf '[service.sorry_server]\naddress = "10.0.0.99"\n' | cat "$LVS_LAB_CLUSTER" - | show_output on d1 lvs-agent apply -
 start probe on c probe http "http://$VIP/" --every 50 --for 60
 roll deploy && roll rollback
-end probe && join_line probe
+end probe && collect probe
 expect_le outage_ms_with_sorry_server "$(value outage_ms "$LINE")" 500
 expect "no agent panicked" no_panic

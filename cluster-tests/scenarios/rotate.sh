@@ -20,7 +20,7 @@ rotates() { # NAME JQ-OF-PRESENT JQ-OF-OTHERS CMD…
   local old
   old=$(security d1 "$2")
   now_ms begun
-  expect "$1 rotate" said on d1 lvs-agent "${@:4}"
+  expect "$1 rotate" show_output on d1 lvs-agent "${@:4}"
   now_ms now
   figure "$1_rotation_ms" $((now - begun))
   settled() { [ "$(security d2 "$3 | length")" = 0 ] && [ "$(security d2 .rotating)" = null ]; }
@@ -38,7 +38,7 @@ rotates keys .key .other_keys keys rotate
 rotates ca .authority .other_authorities ca rotate
 sleep 3
 touch "$SCRATCH/stop"
-join_line members
+collect members
 figure looks_at_members "$(wc -l <"$SCRATCH/unheard")"
 expect_eq "samples with an unreachable node" "$(grep -c . "$SCRATCH/unheard")" 0
 expect_eq "guards and workers" "$(pids d1 d2 r1 r2 r3)" "$everybody"
@@ -46,6 +46,6 @@ expect_eq "guards and workers" "$(pids d1 d2 r1 r2 r3)" "$everybody"
 # After the rotations, `apply` and a restart still work.
 expect "the cluster accepts a configuration change" on d2 lvs-agent apply "$LVS_LAB_CLUSTER"
 stop-agent r3 && start-agent r3
-expect "r3 is back" wait_until 10 hears d1 r3
+expect "r3 is back" wait_until 10 sees_reachable d1 r3
 expect "no agent panicked" no_panic
 undisturbed

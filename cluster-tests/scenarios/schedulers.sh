@@ -6,7 +6,7 @@
 . "$(dirname "$0")/lib/spread.sh"
 
 WAYS=(dr nat ipip gre gue)
-for host in c d1 d2 r1 r2 r3; do has_v6 $host; done
+for host in c d1 d2 r1 r2 r3; do add_v6_address $host; done
 
 # servers FAMILY [KEY=VALUE…]: r1 to r3 with weights 1 to 3.
 servers() {
@@ -48,7 +48,7 @@ servers() {
   printf '[ipvs]\ntcp_fin_timeout = "5s"\n'
 } >"$SCRATCH/all.toml"
 expect "the cluster serves at first" wait_until 20 serves
-expect "141 services are applied" said on d1 lvs-agent apply "$SCRATCH/all.toml"
+expect "141 services are applied" show_output on d1 lvs-agent apply "$SCRATCH/all.toml"
 expect "every server of each is in" wait_until 30 all_in 423
 
 for server in r1 r2 r3; do
@@ -114,7 +114,7 @@ for scheduler in "${SCHEDULERS[@]}"; do
   for way in "${WAYS[@]}"; do
     for at in "$VIP" "[$V6]"; do
       got=$(by_http "http://$at:$port/")
-      promised "$scheduler" "$got" || wrong="$wrong $scheduler-$way-$at:$got"
+      is_expected_spread "$scheduler" "$got" || wrong="$wrong $scheduler-$way-$at:$got"
       printf '%-10s' "$got"
     done
     port=$((port + 1))

@@ -71,25 +71,25 @@ is_in() { wait-pool "$1" d1 d2 --within 40; }
 echo fail >$BOARD/r1
 expect "r1 is isolated when its script fails" is_out r1
 sleep 1
-said on d2 lvs-agent status
-expect "status shows the script's first line" grep -q 'exit 2: replica is 40 s behind' "$SCRATCH/said"
-expect "status shows the check" grep -q 'script check-web --depth <redacted> every 1s' "$SCRATCH/said"
+show_output on d2 lvs-agent status
+expect "status shows the script's first line" grep -q 'exit 2: replica is 40 s behind' "$SCRATCH/last-output"
+expect "status shows the check" grep -q 'script check-web --depth <redacted> every 1s' "$SCRATCH/last-output"
 rm $BOARD/r1
 expect "r1 is back when it passes" is_in r1
-said on d1 lvs-agent check "$SCRATCH/cluster.toml" r1
-expect "lvs-agent check runs it too" grep -qE '^http/r1 .* passed .* exit 0' "$SCRATCH/said"
+show_output on d1 lvs-agent check "$SCRATCH/cluster.toml" r1
+expect "lvs-agent check runs it too" grep -qE '^http/r1 .* passed .* exit 0' "$SCRATCH/last-output"
 
 # A script that sets weights. Both directors use the median of the checkers' values.
 weight() { on "$1" ipvsadm -Ln | awk -v server="$(address "$2"):80" '$1 == "->" && $2 == server { print $4 }'; }
 weighs() { [ "$(weight "$1" "$2")" = "$3" ]; }
 sed 's/^script = .*/&\ndynamic_weight = true/' "$SCRATCH/cluster.toml" >"$SCRATCH/weights.toml"
-said on d1 lvs-agent apply "$SCRATCH/weights.toml"
-expect "apply shows it" grep -q 'dynamic weight' "$SCRATCH/said"
+show_output on d1 lvs-agent apply "$SCRATCH/weights.toml"
+expect "apply shows it" grep -q 'dynamic weight' "$SCRATCH/last-output"
 expect "a script that ends with 0 leaves the weight of the file" wait_until 10 both weighs r1 1
 echo 12 >$BOARD/r1
 expect "a code of 12 is weight 10 on both directors" wait_until 10 both weighs r1 10
-said on r2 lvs-agent explain r1
-expect "any node explains it" grep -qE 'weight +10 set by its health check, 1 in the cluster file' "$SCRATCH/said"
+show_output on r2 lvs-agent explain r1
+expect "any node explains it" grep -qE 'weight +10 set by its health check, 1 in the cluster file' "$SCRATCH/last-output"
 echo 52 >$BOARD/r1.d1
 sleep 3
 expect "one checker that differs changes nothing" both weighs r1 10
@@ -109,7 +109,7 @@ in_no_table() { [ -z "$(weight "$1" r1)" ]; }
 expect "a code of 1 is down" wait_until 10 both in_no_table
 rm $BOARD/r[123]
 expect "r1 is back when the script ends with 0" is_in r1
-said on d1 lvs-agent apply "$SCRATCH/cluster.toml"
+show_output on d1 lvs-agent apply "$SCRATCH/cluster.toml"
 expect "all are in without weights of the check" wait_until 10 both sends_to_all
 
 # A script that hangs.
@@ -151,14 +151,14 @@ on d2 chmod g+w /etc/lvs-agent/checks/check-web
 decided_without_d2 "not safe" 'is writable by users other than root: chmod go-w'
 on d2 sh -c 'chmod g-w /etc/lvs-agent/checks/check-web && mv /etc/lvs-agent/checks/check-web /etc/lvs-agent/checks/elsewhere'
 decided_without_d2 "missing" 'put the script there'
-said on d1 lvs-agent status
-expect "status names the checker that cannot run it" grep -qE 'd2 cannot run the check for [0-9a-z ]+: /etc/lvs-agent/checks/check-web does not exist' "$SCRATCH/said"
+show_output on d1 lvs-agent status
+expect "status names the checker that cannot run it" grep -qE 'd2 cannot run the check for [0-9a-z ]+: /etc/lvs-agent/checks/check-web does not exist' "$SCRATCH/last-output"
 # If only one checker can run it, that one decides.
 for host in r1 r3; do on $host mv /etc/lvs-agent/checks/check-web /etc/lvs-agent/checks/elsewhere; done
 only_d1_asks() { votes r2 d1 '^up ' && votes r2 d2 '^unable ' && votes r2 r1 '^unable ' && votes r2 r3 '^unable '; }
 expect "only d1 can check r2" wait_until 10 only_d1_asks
-said on d1 lvs-agent explain r2
-expect "explain reports that the others decide" grep -q 'd2: unable to run the check.*(not counted)' "$SCRATCH/said"
+show_output on d1 lvs-agent explain r2
+expect "explain reports that the others decide" grep -q 'd2: unable to run the check.*(not counted)' "$SCRATCH/last-output"
 echo fail >$BOARD/r2
 expect "d1 alone isolates r2" is_out r2
 rm $BOARD/r2
@@ -180,10 +180,10 @@ undisturbed
 on d2 sed -i '/^\[scripts\]/,$d' /etc/lvs-agent/agent.toml
 expect "d2's agent is restarted without [scripts]" restart
 expect "d2 reports that scripts are off" wait_until 10 votes r1 d2 '^unable script checks are disabled on this node'
-expect "d2 is reachable from d1" wait_until 10 hears d1 d2
+expect "d2 is reachable from d1" wait_until 10 sees_reachable d1 d2
 for command in plan apply; do
-  said on d1 lvs-agent $command "$SCRATCH/weights.toml"
-  expect "$command warns about the checker that cannot run it" grep -q 'warning: service http: d2 cannot run its check script, so the other checkers decide alone' "$SCRATCH/said"
+  show_output on d1 lvs-agent $command "$SCRATCH/weights.toml"
+  expect "$command warns about the checker that cannot run it" grep -q 'warning: service http: d2 cannot run its check script, so the other checkers decide alone' "$SCRATCH/last-output"
 done
 
 # When the guard exits, the runner and its scripts exit too.

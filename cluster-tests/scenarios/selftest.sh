@@ -16,8 +16,8 @@ on d1 sed -i "s/^address = .*/address = \"$DIRECTOR\"/" /etc/lvs-agent/agent.tom
 on r1 sed -i "s/^address = .*/address = \"$SERVER\"/" /etc/lvs-agent/agent.toml
 start-agent d1 r1
 for host in d1 r1; do wait_until 10 answers $host || give_up "the agent of $host does not answer"; done
-said on d1 lvs-agent init || give_up "no cluster"
-said on r1 lvs-agent join $DIRECTOR --token "$(token d1)" || give_up "r1 does not join"
+show_output on d1 lvs-agent init || give_up "no cluster"
+show_output on r1 lvs-agent join $DIRECTOR --token "$(token d1)" || give_up "r1 does not join"
 start web on r1 web r1 $PORT
 
 head -c 32 /dev/urandom >"$SCRATCH/sent"
@@ -33,7 +33,7 @@ by() {
     printf '[[service]]\nname = "test"\nvip = "test"\naddresses = ["%s"]\nport = %d\nscheduler = "rr"\nforward = "%s"\n' $TEST_VIP $PORT "$1"
     printf '[[service.server]]\nname = "r1"\naddress = "%s"\n' $SERVER
   } >"$SCRATCH/$1.toml"
-  expect "$1 is applied" said on d1 lvs-agent apply "$SCRATCH/$1.toml"
+  expect "$1 is applied" show_output on d1 lvs-agent apply "$SCRATCH/$1.toml"
   expect "$1: the kernel forwards to the server like that" wait_until 15 forwards "$2"
   expect "$1: what the client sends arrives" wait_until 5 arrives && arrives && PASSED=$((PASSED + 1))
   figure "ip_forward_$1" "$(on d1 sysctl -n net.ipv4.ip_forward)"

@@ -6,10 +6,10 @@
 . "$(dirname "$0")/lib/services.sh"
 . "$(dirname "$0")/lib/router.sh"
 
-router_begins
+router_setup
 ip netns add container
 trap 'for name in gw far container; do ip netns del $name; done; finish' EXIT
-for host in c d1 d2 r1 r2 r3; do has_v6 $host; done
+for host in c d1 d2 r1 r2 r3; do add_v6_address $host; done
 SERVICE_ADDRESSES="\"$VIP\""
 expect "the cluster serves at first" wait_until 20 serves
 

@@ -6,7 +6,7 @@
 . "$(dirname "$0")/lib.sh"
 
 V6=2001:db8::100
-for host in c d1 d2 r2; do has_v6 $host; done
+for host in c d1 d2 r2; do add_v6_address $host; done
 # Load the tunnel modules first, because loading one creates its devices.
 for module in ipip sit ip6_tunnel ip_gre ip6_gre fou; do modprobe -q $module; done
 # A device gets its IPv6 sysctls when it is first brought up.
@@ -57,9 +57,9 @@ in_service() { [ "$(status d1 '[.services[].servers[] | select(.state != "in")] 
 goes_on() {
   start four on c probe http "http://$VIP/" --every 20 --for "$2"
   start six on c probe http "http://[$V6]/" --every 20 --for "$2"
-  join_line four
+  collect four
   expect_eq "$1: failed requests by IPv4" "$(value failed "$LINE")" 0
-  join_line six
+  collect six
   expect_eq "$1: failed requests by IPv6" "$(value failed "$LINE")" 0
 }
 # comes_back NAME: allows a short interruption, then expects no failed request.
@@ -67,7 +67,7 @@ comes_back() { expect "$1: it answers" wait_until 10 answered && figure "$1: bac
 has_vips() { vip_on_lo r2 && on r2 ip -6 -o addr show dev lo | grep -q " $V6/128 "; }
 is_silent() { [ "$(on r2 sysctl -n net.ipv4.conf.{all,lo}.arp_{ignore,announce} | tr '\n' ' ')" = "1 2 1 2 " ]; }
 in_every_kernel() { [ "$(status d1 '.cluster.revision as $new | [.nodes[].revision == $new] | all')" = true ]; }
-is_back() { [ "$(status r2 .cluster.quorum)" = true ] && hears d1 r2; }
+is_back() { [ "$(status r2 .cluster.quorum)" = true ] && sees_reachable d1 r2; }
 # True once duplicate address detection has finished.
 is_settled() { ! on r2 ip -6 addr | grep -q tentative; }
 as_before() { diff "$SCRATCH/before" <(machine r2) >"$SCRATCH/left"; }
@@ -78,9 +78,9 @@ serves_by() {
   [ "$1" != nat ] || has_vip=no
   wait_until 5 is_settled
   machine r2 >"$SCRATCH/before"
-  said on r2 lvs-agent join 10.0.0.11 --token "$(token d1)" || give_up "$1: r2 does not join"
+  show_output on r2 lvs-agent join 10.0.0.11 --token "$(token d1)" || give_up "$1: r2 does not join"
   file "${@:2}" >"$SCRATCH/$1.toml"
-  expect "$1 is applied" said on d1 lvs-agent apply "$SCRATCH/$1.toml"
+  expect "$1 is applied" show_output on d1 lvs-agent apply "$SCRATCH/$1.toml"
   expect "$1: every node's kernel has it" wait_until 20 in_every_kernel
   expect "$1: r2 serves both VIPs" wait_until 20 in_service
 
@@ -104,7 +104,7 @@ serves_by() {
   on r2 ip link set eth0 down
   sleep 0.5
   on r2 ip link set eth0 up
-  has_v6 r2
+  add_v6_address r2
   comes_back "$1, link down and up"
 
   ip link add late0 netns r2 type veth peer name late0 netns c
@@ -117,7 +117,7 @@ serves_by() {
   ip -n r2 link del late0
 
   expect "$1: r2 is reachable" wait_until 20 is_back
-  expect "$1: r2 leaves" said on r2 lvs-agent leave --yes
+  expect "$1: r2 leaves" show_output on r2 lvs-agent leave --yes
   wait_until 5 as_before
   expect_eq "$1: leftovers on r2" "$(cat "$SCRATCH/left")" ""
 }
@@ -136,10 +136,10 @@ mkdir -p "$list" && : >"$list/modules.dep"
 on r2 mount -t overlay overlay -o "lowerdir=$SCRATCH/lib:/usr/lib" /usr/lib || give_up "no list of modules on r2"
 stop-agent r2 && start-agent r2
 wait_until 10 answers r2 || give_up "the agent of r2 does not answer"
-said on r2 lvs-agent join 10.0.0.11 --token "$(token d1)" || give_up "r2 does not join without modules"
+show_output on r2 lvs-agent join 10.0.0.11 --token "$(token d1)" || give_up "r2 does not join without modules"
 named() { on d1 lvs-agent plan "$SCRATCH/gre.toml" 2>&1 | grep -q "needs the kernel module ip_gre, which r2 cannot load; install the kernel modules"; }
 expect "modules missing: plan names the one that gre needs, and r2" wait_until 10 named
-expect "modules missing: gre is applied" said on d1 lvs-agent apply "$SCRATCH/gre.toml"
+expect "modules missing: gre is applied" show_output on d1 lvs-agent apply "$SCRATCH/gre.toml"
 expect "modules missing: every node's kernel has it" wait_until 20 in_every_kernel
 expect "modules missing: r2 serves both VIPs" wait_until 20 in_service
 goes_on "modules missing" 1

@@ -15,7 +15,7 @@ follows() {
 }
 
 sed -e 's/^scheduler = .*/scheduler = "wrr"/' -e 's/^weight = 1$/weight = 10/' "$LVS_LAB_CLUSTER" >"$SCRATCH/wrr.toml"
-said on d1 lvs-agent apply "$SCRATCH/wrr.toml"
+show_output on d1 lvs-agent apply "$SCRATCH/wrr.toml"
 expect "the cluster serves" wait_until 20 serves
 for n in 1 2 3 4 5 6; do start "echo$n" on c probe tcp "$VIP:80" --every 50 --for 20; done
 start probe on c probe http "http://$VIP/" --every 20 --for 60
@@ -24,7 +24,7 @@ sleep 1
 says r1 serving drain
 follows drain r1 0
 start drained on c probe http "http://$VIP/" --every 20 --for 2
-join_line drained
+collect drained
 expect_eq "requests to a drained server" "$(requests r1 "$LINE")" 0
 expect "explain names the file" wait_until 5 told r1 "r1 .local.: up .*drained by /run/lvs-agent/serving"
 expect "explain shows the weight" told r1 "0 set by its own agent, 10 in the cluster file"
@@ -35,11 +35,11 @@ unsays r1 serving
 follows "back" r1 10
 
 for n in 1 2 3 4 5 6; do
-  join_line "echo$n"
+  collect "echo$n"
   expect_eq "end of connection $n" "$(value end "$LINE")" alive
 done
 expect "the probe ran to the end" end probe
-join_line probe
+collect probe
 expect_eq "failed requests" "$(value failed "$LINE")" 0
 
 says r2 serving.http stop

@@ -19,9 +19,9 @@ undisturbed_by() {
   sleep 10
   undisturbed
   expect "requests to the other VIP ran to the end" end other watch_other
-  join_line other
+  collect other
   expect_eq "failed_other_$1" "$(value failed "$LINE")" 0
-  join_line watch_other
+  collect watch_other
   expect_eq "changes_of_holder_other_$1" "$(value changes "$LINE")" 0
 }
 
@@ -40,11 +40,11 @@ sleep 2
 
 expect "$first waits for the kernel" stalled "$first"
 undisturbed_by holder
-join_line "stall_$first"
+collect "stall_$first"
 
 # Two of three voters are left: both directors.
 stop-agent r1 || give_up "the agent does not stop"
 expect "$second waits for the kernel" stalled "$second"
 undisturbed_by voter
-join_line "stall_$second"
+collect "stall_$second"
 expect "no agent panicked" no_panic

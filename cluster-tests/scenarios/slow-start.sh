@@ -6,9 +6,9 @@
 
 expect "the cluster serves" wait_until 20 serves
 sed 's/^scheduler = .*/&\nslow_start = "20s"/' "$LVS_LAB_CLUSTER" >"$SCRATCH/slow.toml"
-said on d1 lvs-agent plan "$SCRATCH/slow.toml"
-expect "plan shows the slow start" grep -q "slow start over 20s" "$SCRATCH/said"
-said on d1 lvs-agent apply "$SCRATCH/slow.toml"
+show_output on d1 lvs-agent plan "$SCRATCH/slow.toml"
+expect "plan shows the slow start" grep -q "slow start over 20s" "$SCRATCH/last-output"
+show_output on d1 lvs-agent apply "$SCRATCH/slow.toml"
 # weight DIRECTOR SERVER: its IPVS weight, which slow start scales to ten times the configured one.
 # weights DIRECTOR WEIGHTS: compares those of r1, r2 and r3.
 weight() { on "$1" ipvsadm -Ln | awk -v server="$(address "$2"):80" '$1 == "->" && $2 == server { print $4 }'; }
@@ -36,11 +36,11 @@ now_ms BEGUN
 start risen risen
 start probe on c probe http "http://$VIP/" --every 10 --for 4
 expect_eq "its weight on d2 at first" "$(weight d2 r1)" 1
-said on d1 lvs-agent explain r1
-expect "explain reports it" grep -qE 'weight +1, slow start: currently 10% of its weight' "$SCRATCH/said"
-said on d1 lvs-agent status
-expect "status reports it" grep -qE 'slow start: currently [12]0% of its weight' "$SCRATCH/said"
-join_line probe
+show_output on d1 lvs-agent explain r1
+expect "explain reports it" grep -qE 'weight +1, slow start: currently 10% of its weight' "$SCRATCH/last-output"
+show_output on d1 lvs-agent status
+expect "status reports it" grep -qE 'slow start: currently [12]0% of its weight' "$SCRATCH/last-output"
+collect probe
 expect_eq "failed requests" "$(value failed "$LINE")" 0
 expect_le "requests to r1 of 400 at first" "$(requests r1 "$LINE")" 80
 expect_ge "requests to r1 of 400 at first" "$(requests r1 "$LINE")" 5
@@ -69,10 +69,10 @@ expect "an agent that starts gives all their whole weights" weights "$former" "1
 wait "${PIDS[risen]}"
 expect_eq "the weights of r1 there, in their order" "$(cat "$SCRATCH/risen")" "1 2 3 4 5 6 7 8 9 10 "
 
-said on d1 lvs-agent drain r2
+show_output on d1 lvs-agent drain r2
 expect "a drained server has weight 0" wait_until 3 both weights "10 0 10"
-said on d1 lvs-agent enable r2
+show_output on d1 lvs-agent enable r2
 expect "and a slow start after that" wait_until 3 both weights "10 1 10"
-said on d1 lvs-agent apply "$LVS_LAB_CLUSTER"
+show_output on d1 lvs-agent apply "$LVS_LAB_CLUSTER"
 expect "without the key the file's weights are in IPVS" wait_until 3 both weights "1 1 1"
 no_panic

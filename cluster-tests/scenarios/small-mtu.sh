@@ -43,13 +43,13 @@ start probe on c probe http "http://$VIP/" --every 50 --for 10 --log "$LVS_LAB_L
 sleep 2
 power-off "$partner"
 expect "$director holds the VIP" wait_until 10 holds "$director"
-join_line probe
+collect probe
 expect_le outage_ms "$(value outage_ms "$LINE")" 1500
 start after on c probe http "http://$VIP/" --every 50 --for 5
-join_line after
+collect after
 expect_eq failed_once_it_holds "$(value failed "$LINE")" 0
 
-join_line capture
+collect capture
 count() { tcpdump -nr "$SCRATCH/lan.pcap" "$1" 2>/dev/null | wc -l; }
 expect_eq fragments "$(count 'ip[6:2] & 0x3fff != 0')" 0
 expect_eq long_datagrams "$(count 'udp and greater 1295')" 0

@@ -6,7 +6,7 @@
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib/services.sh"
 
-for host in c d1 d2 r1 r2 r3; do has_v6 $host; done
+for host in c d1 d2 r1 r2 r3; do add_v6_address $host; done
 on r1 socat TCP6-LISTEN:9000,fork,reuseaddr SYSTEM:'echo $SOCAT_PEERADDR' >/dev/null 2>&1 &
 # firewall STATES: drops packets for the direct-routing ports unless they are in one of these
 # states.
@@ -95,7 +95,7 @@ for vip in "$VIP" "[$V6]"; do
   expect_eq "marks, $VIP: direct routing echoes" "$(echo hello | on c timeout 1 socat - "TCP:$vip:9004")" hello
 done
 others "beside marks"
-expect "nft lists the tables" said on "$active" nft list table ip6 lvs-agent-nat
+expect "nft lists the tables" show_output on "$active" nft list table ip6 lvs-agent-nat
 
 applied "without source_nat again" < <(plain)
 expect_eq "conntrack for all services at the end" "$(conntrack)" 0

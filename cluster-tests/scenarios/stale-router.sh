@@ -5,7 +5,7 @@
 . "$(dirname "$0")/lib/router.sh"
 
 expect "the cluster serves at first" wait_until 20 serves
-router_begins
+router_setup
 ip netns exec gw sysctl -qw net.ipv4.neigh.eth0.base_reachable_time_ms=14400000
 reaches() { ip netns exec far curl -sf -m 0.3 -o /dev/null "http://$VIP/"; }
 expect "a client behind the router reaches the VIP" wait_until 5 reaches

@@ -7,9 +7,9 @@
 expect "the cluster serves at first" wait_until 20 serves
 director=$(holder)
 MAC=02:00:0a:00:00:42 V6=2001:db8::100
-for host in d1 d2 r1 r2 r3; do has_v6 $host; done
+for host in d1 d2 r1 r2 r3; do add_v6_address $host; done
 (cat "$LVS_LAB_CLUSTER" && printf '\n[[vip]]\nname = "six"\naddresses = ["%s"]\ninterface = "eth0"\n' $V6) >"$SCRATCH/six.toml"
-expect "an IPv6 VIP is applied too" said on d1 lvs-agent apply "$SCRATCH/six.toml"
+expect "an IPv6 VIP is applied too" show_output on d1 lvs-agent apply "$SCRATCH/six.toml"
 answered="$VIP of VIP group web, active on $director, is also answered by $MAC, which is not a cluster member .seen by "
 # names HOST: true if its status names the non-member's MAC and the node that saw it.
 names() { problem "$1" "${answered}[a-z0-9]+"; }
@@ -43,11 +43,11 @@ ip -n stranger addr add $V6/128 dev eth0 nodad && ip -n stranger addr add 2001:d
 wait_until 30 names_v6 r1
 expect_le named_v6_after_ms "$WAITED" 13000
 (cat "$SCRATCH/six.toml" && printf '[[vip]]\nname = "new"\naddresses = ["2001:db8::66-2001:db8::67", "2001:db8:1::1"]\ninterface = "eth0"\n') >"$SCRATCH/new.toml"
-expect "there is a plan for new VIPs" said on d1 lvs-agent plan "$SCRATCH/new.toml"
-warned() { grep -qE "warning: vip new: $1" "$SCRATCH/said"; }
+expect "there is a plan for new VIPs" show_output on d1 lvs-agent plan "$SCRATCH/new.toml"
+warned() { grep -qE "warning: vip new: $1" "$SCRATCH/last-output"; }
 expect "it warns of the one that is in use" warned "2001:db8::66 is in use: $MAC answers for it by neighbour discovery on eth0 of d1;"
 expect "and of the one that is in no network of its interface" warned "2001:db8:1::1 is outside the networks of eth0 on d[12] .2001:db8::/64.,"
-expect_eq "warnings about new VIPs" "$(grep -c "warning: vip new: " "$SCRATCH/said")" 2
+expect_eq "warnings about new VIPs" "$(grep -c "warning: vip new: " "$SCRATCH/last-output")" 2
 
 # The client has the wrong MAC cached when the non-member leaves.
 on c ip neigh replace "$VIP" lladdr $MAC nud reachable dev eth0

@@ -11,7 +11,7 @@ on_eth0() { on "$1" ip -o addr show dev eth0 | grep -q " $VIP/"; }
 right_mac() {
   on c ip neigh flush dev eth0
   start probe on c probe http "http://$VIP/" --every 20 --for 1
-  join_line probe
+  collect probe
   expect_eq "$1: failed requests" "$(value failed "$LINE")" 0
   for server in r1 r2 r3; do expect_ge "$1_requests_$server" "$(requests $server "$LINE")" 5; done
   expect_eq "$1: the MAC that answers for the VIP" "$(on c ip neigh show "$VIP" | sed -n 's/.*lladdr \([^ ]*\).*/\1/p')" \
@@ -26,7 +26,7 @@ put() {
   start watch watch-holders --hosts "$director,$2" --every 2 --no-arp --for 1 --log "$SCRATCH/$1.log"
   sleep 0.2
   on "$2" ip addr add "$VIP/$3" dev eth0 || give_up "$2 does not take the VIP"
-  join_line watch
+  collect watch
   expect_le "$1_found_ms" "$(longest "$SCRATCH/$1.log" "$2")" 100
   expect "$1: the VIP is off" not on_eth0 "$2"
   expect "$1: the log reports it" logged "removed a VIP that another program added.* interface=\"?eth0\"?" "$2"

@@ -6,34 +6,34 @@
 . "$(dirname "$0")/lib/phases.sh"
 
 # moves FILTER: queries the first move in the command's JSON output.
-moves() { jq -r ".moves[0] | $1" "$SCRATCH/said"; }
+moves() { jq -r ".moves[0] | $1" "$SCRATCH/last-output"; }
 # switch FROM TO ASKED: runs the switchover on ASKED, which may be any director.
-switch() { said on "$3" lvs-agent switchover web --to "$2" --json && [ "$(moves '"\(.from) \(.to)"')" = "$1 $2" ]; }
+switch() { show_output on "$3" lvs-agent switchover web --to "$2" --json && [ "$(moves '"\(.from) \(.to)"')" = "$1 $2" ]; }
 measured() { # NAME: outage_of has already recorded the outage
   keep "$1.failed" "$(value failed "$LINE")"
   keep "$1.told_us" "$(moves .outage_us)"
 }
 
-be_whole
+wait_healthy
 # The output reports how many open connections are carried over.
 carries() { [ "$(moves '.connections | "\(.known) of \(.open)"')" = "$1" ]; }
 director=$(holder)
 successor=$(other "$director")
 start lost on c probe tcp "$VIP:80" --every 500 --for 3
 sleep 1
-said on d1 lvs-agent switchover web --to "$successor" --json
+show_output on d1 lvs-agent switchover web --to "$successor" --json
 expect "without sync a connection is carried over too" carries "1 of 1"
-join_line lost
+collect lost
 { cat "$LVS_LAB_CLUSTER" && printf '\n[ipvs.sync]\n'; } >"$SCRATCH/synced.toml"
-expect "connection sync is turned on" said on d1 lvs-agent apply "$SCRATCH/synced.toml"
+expect "connection sync is turned on" show_output on d1 lvs-agent apply "$SCRATCH/synced.toml"
 start kept on c probe tcp "$VIP:80" --every 500 --for 20
 sleep 9
 expect_eq "synced connections according to explain" "$(on r1 lvs-agent explain web --json | jq -r '.[0].next_holder | "\(.known) of \(.open) known to \(.node)"')" "1 of 1 known to $director"
-said on d1 lvs-agent switchover web --to "$director" --wait --json
+show_output on d1 lvs-agent switchover web --to "$director" --wait --json
 expect "with sync a connection is carried over" carries "1 of 1"
-join_line kept
+collect kept
 expect_eq "that connection" "$(value end "$LINE")" alive
-expect "they do not any longer" said on d1 lvs-agent apply "$LVS_LAB_CLUSTER"
+expect "they do not any longer" show_output on d1 lvs-agent apply "$LVS_LAB_CLUSTER"
 
 for ((n = 1; n <= TIMES; n++)); do
   director=$(holder)
@@ -46,8 +46,8 @@ done
 expect_eq "the confirming nodes" "$(moves '.confirmed_by | sort | join(" ")')" "d1 d2"
 sleep 5
 expect "the VIP stays where it was moved" holds "$successor"
-said on r1 lvs-agent explain web
-explains() { grep -qE "$1" <(tr -s ' \n' ' ' <"$SCRATCH/said"); }
+show_output on r1 lvs-agent explain web
+explains() { grep -qE "$1" <(tr -s ' \n' ' ' <"$SCRATCH/last-output"); }
 expect "explain shows the holder and the candidates on any node" explains "VIP group web: active on $successor why lease granted by a majority .* $director can take over"
 expect "and why it has moved" explains "moved from $director to $successor by an administrator on $asked"
 
@@ -55,11 +55,11 @@ refused "an unknown group" "no VIP group is named db: known groups: web" on d1 l
 refused "a real server as the holder" "r1 is not a director" on d1 lvs-agent switchover web --to r1
 refused "a switchover on a real server" "only directors can change the cluster" on r1 lvs-agent switchover web
 refused "a director that holds nothing, without a group" "no VIP group is active on .*: name the group" on "$(other "$successor")" lvs-agent switchover
-said on d1 lvs-agent switchover web --to "$successor"
-expect "a move to the current holder is no error" grep -q "web is already on $successor" "$SCRATCH/said"
+show_output on d1 lvs-agent switchover web --to "$successor"
+expect "a move to the current holder is no error" grep -q "web is already on $successor" "$SCRATCH/last-output"
 
 # Evacuate the holder, alternately from the other director and from the holder itself.
-empty() { said on "$2" lvs-agent maintenance on "$1" --json && [ "$(moves .from)" = "$1" ]; }
+empty() { show_output on "$2" lvs-agent maintenance on "$1" --json && [ "$(moves .from)" = "$1" ]; }
 in_maintenance() { [ "$(status "$2" ".nodes[] | select(.name == \"$1\") | .maintenance_since_unix_s != null")" = true ]; }
 could_hold() { [ "$(status "$1" ".vips[0].could_hold | index(\"$1\") != null")" = true ]; }
 for ((n = 1; n <= TIMES; n++)); do
@@ -68,7 +68,7 @@ for ((n = 1; n <= TIMES; n++)); do
   outage_of maintenance $n 75 3 empty "$director" "$asked"
   measured maintenance
   holds "$(other "$director")" || give_up "the VIP is not on the other director"
-  [ "$n" = "$TIMES" ] || said on "$asked" lvs-agent maintenance off "$director" --wait || give_up "$director is not back"
+  [ "$n" = "$TIMES" ] || show_output on "$asked" lvs-agent maintenance off "$director" --wait || give_up "$director is not back"
 done
 successor=$(other "$director")
 expect "status shows it on another node" in_maintenance "$director" r1
@@ -77,7 +77,7 @@ refused "the last director" "no other director can take VIP group web from $succ
 stop-agent "$director" && start-agent "$director"
 expect "its agent is back" wait_until 20 sees_all "$director"
 expect "it is in maintenance still" in_maintenance "$director" "$director"
-refuses_it() { ! said on "$successor" lvs-agent switchover web --to "$director" && grep -q "$director cannot take VIP group web now: in maintenance" "$SCRATCH/said"; }
+refuses_it() { ! show_output on "$successor" lvs-agent switchover web --to "$director" && grep -q "$director cannot take VIP group web now: in maintenance" "$SCRATCH/last-output"; }
 expect "a switchover to it is refused, and reason is reported" wait_until 5 refuses_it
 expect "the VIP is where it was" holds "$successor"
 power-off "$director" && power-on "$director"
@@ -88,14 +88,14 @@ sleep 3
 expect "it takes no VIP, even as the last director" not held
 start-agent "$successor"
 expect "the other one has it again" wait_until 20 holds "$successor"
-be_whole
+wait_healthy
 
-expect "it is back in service" said on "$director" lvs-agent maintenance off --wait
+expect "it is back in service" show_output on "$director" lvs-agent maintenance off --wait
 expect "it could hold the VIP" could_hold "$director"
 start watch watch-holders --every 2 --arp-every 2 --for 5
 outage_of back 1 75 3 switch "$successor" "$director" "$successor"
 expect "it holds the VIP" holds "$director"
-join_line watch
+collect watch
 # Both kernels briefly have the VIP so that no packet is lost, but only one answers ARP.
 expect_eq unheld_ms "$(value unheld_ms "$LINE")" 0
 expect_eq arp_macs_max "$(value arp_macs_max "$LINE")" 1
@@ -105,25 +105,25 @@ stop-agent "$successor"
 start waiting on "$director" lvs-agent switchover web --to "$successor" --wait --json
 sleep 1
 start-agent "$successor"
-expect "a switchover waits for a director that is just coming back" join_line waiting
+expect "a switchover waits for a director that is just coming back" collect waiting
 expect "that director has the VIP" wait_until 2 holds "$successor"
-be_whole
+wait_healthy
 
 # Maintenance drains a real server. A server that was already drained stays drained afterwards.
 drained() { [ "$(status d1 '[.services[0].servers[] | select(.maintenance.state == "drained") | .name] | join(" ")')" = "$1" ]; }
-said on d1 lvs-agent drain r2
-expect "a real server empties itself" said on r1 lvs-agent maintenance on --wait
+show_output on d1 lvs-agent drain r2
+expect "a real server empties itself" show_output on r1 lvs-agent maintenance on --wait
 expect "it is drained" wait_until 5 drained "r1 r2"
-said on d1 lvs-agent maintenance on r2
-said on d1 lvs-agent maintenance off r1
-said on d1 lvs-agent maintenance off r2
+show_output on d1 lvs-agent maintenance on r2
+show_output on d1 lvs-agent maintenance off r1
+show_output on d1 lvs-agent maintenance off r2
 expect "the previously drained server stays drained" wait_until 5 drained r2
 
 # With VRRP the next router takes over, and the higher priority preempts it after 30 s.
 sed '/^interface = /a [vip.vrrp]\nvrid = 51\npriorities = { d1 = 200, d2 = 100 }' "$LVS_LAB_CLUSTER" >"$SCRATCH/vrrp.toml"
-expect "VRRP is applied" said on d1 lvs-agent apply "$SCRATCH/vrrp.toml"
+expect "VRRP is applied" show_output on d1 lvs-agent apply "$SCRATCH/vrrp.toml"
 expect "d1 is master" wait_until 15 holds d1
-expect "the master yields" wait_until 10 said on d2 lvs-agent switchover web --to d2
+expect "the master yields" wait_until 10 show_output on d2 lvs-agent switchover web --to d2
 expect "d2 has the VIP" holds d2
 expect "d1 takes it back" wait_until 45 holds d1
 

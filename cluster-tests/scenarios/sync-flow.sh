@@ -6,7 +6,7 @@
 
 link() { on "$1" ip link add sync0 link eth0 type vlan id 9 && on "$1" ip addr add "10.9.0.${1#d}/24" dev sync0 && on "$1" ip link set sync0 up; }
 link d1 && link d2
-applied() { { cat "$LVS_LAB_CLUSTER" && printf '[ipvs.sync]\ninterface = "sync0"\n%b\n' "${1:-}"; } | said on d1 lvs-agent apply -; }
+applied() { { cat "$LVS_LAB_CLUSTER" && printf '[ipvs.sync]\ninterface = "sync0"\n%b\n' "${1:-}"; } | show_output on d1 lvs-agent apply -; }
 applied
 active=$(holder) && standby=$(other "$active")
 conditions() { status r1 '[.conditions[] | select(.code | startswith("sync_")) | "\(.code) \(.subject) on \(.node)"] | sort | join(", ")'; }

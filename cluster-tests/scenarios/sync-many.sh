@@ -4,7 +4,7 @@
 # busy connection stalls no longer than it would alone.
 # lab: --rarely --figures --cluster none --memory 6144 --timeout 3600 -- thousands of connections stay open for a minute; the long form has 10,000 for twenty rounds (TIMES=100 for more) and 100,000 for one
 . "$(dirname "$0")/lib.sh"
-TIMES=${TIMES:-$(in_short 1 20)}
+TIMES=${TIMES:-$(short_or_long 1 20)}
 . "$(dirname "$0")/lib/phases.sh"
 . "$(dirname "$0")/lib/sync.sh"
 
@@ -56,7 +56,7 @@ returns() {
     stall_of "return_stall_ms.$1"
 
     for director in d2 d1; do
-      said on $director lvs-agent switchover web --to $director --wait || give_up "the VIP is not handed over to $director in round $n"
+      show_output on $director lvs-agent switchover web --to $director --wait || give_up "the VIP is not handed over to $director in round $n"
       sleep 1
       stall_of "switchover_stall_ms.$1"
     done
@@ -65,7 +65,7 @@ returns() {
 }
 
 # Seconds between messages on each of the many connections.
-EVERY=$(in_short 6 30)
+EVERY=$(short_or_long 6 30)
 # crowd CONNECTIONS COUNT [OPTION…]: expects CONNECTIONS connections to survive COUNT rounds.
 crowd() {
   start live on c probe tcp "$VIP:80" --every 5 --for 7000 --log "$SCRATCH/live.log"
@@ -78,9 +78,9 @@ crowd() {
   # Let every connection send through the final holder.
   sleep $((EVERY + 1))
   expect "the connections were open until now" end live crowd
-  join_line live
+  collect live
   expect_eq "the live connection" "$(value end "$LINE")" alive
-  join_line crowd
+  collect crowd
   expect_eq "connections that live, of $1" "$(value alive "$LINE")" "$1"
   expect_eq "connections that were reset, closed or not answered" "$(value reset "$LINE") $(value closed "$LINE") $(value unanswered "$LINE")" "0 0 0"
   expect_le "stall_ms_of_any.$1" "$(value stall_ms "$LINE")" 350
@@ -100,11 +100,11 @@ crowd() {
 } >"$SCRATCH/cluster.toml"
 setting d1 'timing = "fast"'
 form-cluster --hosts d1,d2,r3 "$SCRATCH/cluster.toml" || give_up "no cluster"
-expect "both directors run the backup sync daemon" wait_until 5 both hears_connections
+expect "both directors run the backup sync daemon" wait_until 5 both runs_backup_daemon
 expect "d1 has the VIP" wait_until 30 holds d1
 expect "both are fit" wait_until 30 fitness_is d1 ''
 
-crowd "$(in_short 2000 10000)" "$TIMES"
+crowd "$(short_or_long 2000 10000)" "$TIMES"
 if [ -n "${LVS_LONG:-}" ]; then
   # One source address has about 28,000 ports.
   for last in 201 202 203 204; do on c ip addr add "10.0.0.$last/24" dev eth0; done

@@ -13,7 +13,7 @@ BEST=10.0.0.101
   printf '%s\n' '' '[[service]]' 'name = "more"' 'vip = "best"' 'port = 80' 'forward = "dr"' '[service.check]' 'type = "http"' 'path = "/"'
   for n in 1 2 3; do printf '[[service.server]]\nname = "r%d"\naddress = "10.0.0.2%d"\n' $n $n; done
 } >"$SCRATCH/cluster.toml"
-said on d1 lvs-agent apply "$SCRATCH/cluster.toml" || give_up "the configuration is not applied"
+show_output on d1 lvs-agent apply "$SCRATCH/cluster.toml" || give_up "the configuration is not applied"
 
 both_on() { [ "$(holder)" = "$1" ] && [ "$(holder $BEST)" = "$1" ]; }
 served() { on c curl -sf -m 0.3 -o /dev/null "http://$BEST/" && on c curl -sf -m 0.3 -o /dev/null "http://$VIP/"; }
@@ -36,7 +36,7 @@ expect "until then both VIPs stay on d2" both_on d2
 expect "d1 takes both VIPs back by itself" wait_until 18 both_on d1
 figure back_ms "$WAITED"
 for how in by_vrrp by_lease; do
-  join_line $how
+  collect $how
   expect_eq "the idle connection through the VIP held $how" "$(value end "$LINE") $(value echoed "$LINE")" "alive 2"
 done
 expect "no agent panicked" no_panic

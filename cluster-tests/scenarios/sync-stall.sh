@@ -11,7 +11,7 @@
 # stall_of NAME: closes the connection and records its longest stall.
 stall_of() {
   end live || give_up "the connection was over before its time: $(cat "$SCRATCH/live")"
-  join_line live
+  collect live
   [ "$(value alive "$LINE")" = 1 ] || give_up "the connection did not live on ($1)"
   keep "$1" "$(value stall_ms "$LINE")"
 }
@@ -27,7 +27,7 @@ keepalived_stall() {
   beat d1
   phase "$2" "$PERIOD"
   power-off d1
-  join_line live
+  collect live
   keep "$1" "$(value stall_ms "$LINE")"
   keepalived_returns
 }
@@ -36,7 +36,7 @@ if [ -n "${LVS_LONG:-}" ]; then
   sleep 2
   keepalived_stall power_off_stall_ms.keepalived 1
   expect_eq "the connection without lvs_sync_daemon" "$(value end "$LINE")" reset
-  keepalived_ends
+  keepalived_teardown
   GLOBAL_DEFS=('  lvs_sync_daemon eth0 inst web')
   keepalived_as default
   sleep 2
@@ -44,13 +44,13 @@ if [ -n "${LVS_LONG:-}" ]; then
     keepalived_stall power_off_stall_ms.keepalived_sync "$n"
     [ "$(value end "$LINE")" = alive ] || give_up "the connection did not live on with lvs_sync_daemon"
   done
-  keepalived_ends
+  keepalived_teardown
 fi
 
 { cat "$LVS_LAB_CLUSTER" && printf '\n[ipvs.sync]\n'; } >"$SCRATCH/synced.toml"
 setting d1 'timing = "fast"'
 form-cluster "$SCRATCH/synced.toml" || give_up "no cluster"
-expect "both directors run the backup sync daemon" wait_until 5 both hears_connections
+expect "both directors run the backup sync daemon" wait_until 5 both runs_backup_daemon
 expect "both are fit" wait_until 30 all_fit
 
 for ((n = 1; n <= TIMES; n++)); do
@@ -75,7 +75,7 @@ for ((n = 1; n <= TIMES; n++)); do
 
   connect
   phase "$n" 25
-  said on "$first" lvs-agent switchover web --to "$first" || give_up "the VIP is not handed over: $(cat "$SCRATCH/said")"
+  show_output on "$first" lvs-agent switchover web --to "$first" || give_up "the VIP is not handed over: $(cat "$SCRATCH/last-output")"
   sleep 1
   stall_of switchover_stall_ms
 done

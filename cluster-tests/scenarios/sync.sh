@@ -9,8 +9,8 @@ has_daemons() { [ "$(on "$1" ipvsadm -L --daemon | cut -d, -f1-2 | sort | tr '\n
 no_daemons() { [ -z "$(on "$1" ipvsadm -L --daemon)" ]; }
 
 { cat "$LVS_LAB_CLUSTER" && printf '\n[ipvs.sync]\n'; } >"$SCRATCH/synced.toml"
-expect "plan succeeds" said on d1 lvs-agent plan "$SCRATCH/synced.toml"
-expect "it names the group" grep -q '+ ipvs sync: id 1 .*224.0.0.81 port 8848' "$SCRATCH/said"
+expect "plan succeeds" show_output on d1 lvs-agent plan "$SCRATCH/synced.toml"
+expect "it names the group" grep -q '+ ipvs sync: id 1 .*224.0.0.81 port 8848' "$SCRATCH/last-output"
 on d1 lvs-agent apply "$SCRATCH/synced.toml" >/dev/null || give_up "the configuration is not applied"
 expect "both directors run both sync daemons" wait_until 5 both has_daemons
 expect_eq "the daemons that lvs-agent lists" "$(on d1 lvs-agent ipvs list --daemon | sort)" "$(on d1 ipvsadm -L --daemon | sort)"
@@ -22,7 +22,7 @@ start idle on c probe tcp "$VIP:80" --every 50000 --for 55
 start live on c probe tcp "$VIP:80" --every 40 --for 8
 sleep 4
 power-off "$first"
-join_line live
+collect live
 expect_eq "the connection after the loss of power" "$(value end "$LINE")" alive
 # The default lease outlasts short pauses, so a failover takes up to 300 ms. That misses the
 # client's retransmission at 200 ms, and the next one is at 600 ms.
@@ -40,11 +40,11 @@ sleep 4
 stop-agent "$second"
 expect "the VIP is on $first again" wait_until 2 holds "$first"
 expect "$second's sync daemons run although its agent is stopped" has_daemons "$second"
-join_line live
+collect live
 expect_eq "the connection after the return" "$(value end "$LINE")" alive
 # No packet was lost: a retransmission would have taken 200 ms.
 expect_le return_stall_ms "$(value stall_ms "$LINE")" 20
-join_line idle
+collect idle
 expect_eq "the idle connection" "$(value end "$LINE") $(value echoed "$LINE")" "alive 2"
 
 mark
@@ -66,11 +66,11 @@ expect "$second resyncs the connections that it missed" wait_until 10 learned "$
 expect "$second is fit for the VIP again" wait_until 20 all_fit
 stop-agent "$first"
 expect "the VIP is on $second" wait_until 2 holds "$second"
-join_line unheard
+collect unheard
 expect_eq "the connection that was opened while $second was cut off" "$(value end "$LINE") $(value echoed "$LINE")" "alive 2"
 
 start-agent "$first"
 expect "$first is back" wait_until 10 answers "$first"
-expect "$first is withdrawn" said on "$first" lvs-agent withdraw
+expect "$first is withdrawn" show_output on "$first" lvs-agent withdraw
 expect "no daemon is left there" no_daemons "$first"
 expect "no agent panicked" no_panic

@@ -6,7 +6,7 @@
 . "$(dirname "$0")/lib/services.sh"
 
 hosts=(d1 d2 r1 r2)
-for host in c d1 d2 r1 r2 r3; do has_v6 $host; done
+for host in c d1 d2 r1 r2 r3; do add_v6_address $host; done
 # d2 and r2 have the kernel's defaults. d1 and r1 have values that a careless restore would
 # overwrite.
 for host in d1 r1; do
@@ -58,9 +58,9 @@ applied "all at once" < <(everything)
 expect_ge "sysctls that d1 holds" "$(changes d1 boot | grep -c '^>')" 10
 on d1 ip link add late type dummy
 stop-agent d1 --signal KILL && start-agent d1
-expect "d1 is back" wait_until 30 hears d2 d1
-for host in r2 d2; do expect "$host leaves" said on $host lvs-agent leave --yes; done
-for host in r1 d1; do expect "$host withdraws" said on $host lvs-agent withdraw; done
+expect "d1 is back" wait_until 30 sees_reachable d2 d1
+for host in r2 d2; do expect "$host leaves" show_output on $host lvs-agent leave --yes; done
+for host in r1 d1; do expect "$host withdraws" show_output on $host lvs-agent withdraw; done
 expect_eq "forwarding on an interface that came meanwhile" "$(on d1 sysctl -n net.ipv{4,6}.conf.late.forwarding | xargs)" "0 0"
 on d1 ip link del late
 unchanged "after withdraw and leave" boot

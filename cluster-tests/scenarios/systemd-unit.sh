@@ -29,7 +29,7 @@ expect "r1 has the VIP on lo" wait_until 20 vip_on_lo r1
 expect "all servers are in both directors' tables" wait_until 20 both sends_to_all
 
 # As the standby, d1 probes the service through the VIP from within the unit.
-holds d2 || said on d2 lvs-agent switchover web --to d2 --wait
+holds d2 || show_output on d2 lvs-agent switchover web --to d2 --wait
 probed() { [ "$(status d2 '.services[0].vip_probe | "\(.state) \(.probers[0])"')" = "passing d1" ]; }
 expect "the VIP probe of d1 passes" wait_until 20 probed
 
@@ -39,7 +39,7 @@ sleep 1
 if holds d2; then stop-agent d2; fi
 expect "d1 holds the VIP" wait_until 10 holds d1
 expect "its status reports it" wait_until 5 says d1 'active for 1 of 1 VIP groups: web'
-join_line probe
+collect probe
 expect_ge answered "$(value ok "$LINE")" 1
 expect_le failed "$(value failed "$LINE")" 30
 
@@ -53,7 +53,7 @@ for host in d1 r1; do
 done
 # The other checkers run no scripts, so only d1's own vote is inspected.
 sed -e 's/^type = "http"/type = "script"\nscript = "tell"/' -e '/^path = /d' -e '/^status = /d' "$LVS_LAB_CLUSTER" >"$SCRATCH/scripts.toml"
-applied() { said inside d1 /run/lvs/lvs-agent apply - <"$1"; }
+applied() { show_output inside d1 /run/lvs/lvs-agent apply - <"$1"; }
 expect "a script check is applied" applied "$SCRATCH/scripts.toml"
 told() { inside d1 /run/lvs/lvs-agent status --json | jq -r '.services[0].servers[0].votes[] | select(.observer == "d1") | .state + " " + .reason'; }
 has_told() { told | grep -q '^down exit 1: '; }

@@ -6,7 +6,7 @@
 
 FILE=/etc/modprobe.d/00-lvs-agent.conf
 # configure HOST ROLE [OPTION…]
-configure() { said on "$1" lvs-agent configure --force --node "$1" --address "$(address "$1")" --roles "$2" "${@:3}"; }
+configure() { show_output on "$1" lvs-agent configure --force --node "$1" --address "$(address "$1")" --roles "$2" "${@:3}"; }
 condition() { status d1 ".conditions[]? | select(.code == \"$1\" and .node == \"$active\") | \"\(.severity): \(.message): \(.fix)\""; }
 warns() { condition "$1" | grep -E "^warning: .*$2"; }
 is_clear() { [ "$(status d1 "[.conditions[] | select(.code == \"$1\")] | length")" = 0 ]; }
@@ -44,7 +44,7 @@ expect "an administrator's setting stands" not test -e $FILE
 rm /etc/modprobe.d/site.conf
 configure d2 director
 expect_eq "the setting for 1 GB" "$(grep -v '^#' $FILE)" "options ip_vs conn_tab_bits=19"
-expect "IPVS is built in, so configure names the boot parameter" grep -q 'ip_vs.conn_tab_bits=19' "$SCRATCH/said"
+expect "IPVS is built in, so configure names the boot parameter" grep -q 'ip_vs.conn_tab_bits=19' "$SCRATCH/last-output"
 sed -i 's/=19/=16/' $FILE
 configure d2 director
 expect "an edited file stays" grep -q '=16$' $FILE

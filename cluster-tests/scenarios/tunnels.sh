@@ -3,7 +3,7 @@
 # agent creates a device on each real server, restores it when deleted, and removes it afterwards.
 . "$(dirname "$0")/lib.sh"
 
-for host in d1 d2 r1 r2 r3; do has_v6 $host; done
+for host in d1 d2 r1 r2 r3; do add_v6_address $host; done
 expect "the cluster serves at first" wait_until 20 serves
 
 finds_no_more() {
@@ -19,7 +19,7 @@ by() {
     printf '[service.check]\ntype = "http"\ninterval = "500ms"\n'
     for n in 1 2 3; do printf '[[service.server]]\nname = "r%d"\naddress = "%s%d"\nnode = "r%d"\n' $n "$2" $n $n; done
   } >"$SCRATCH/$1.toml"
-  expect "$1 is applied" said on d1 lvs-agent apply "$SCRATCH/$1.toml"
+  expect "$1 is applied" show_output on d1 lvs-agent apply "$SCRATCH/$1.toml"
   in_every_kernel() { [ "$(status d1 '.cluster.revision as $new | [.nodes[].revision == $new] | all')" = true ]; }
   expect "$1: every node's kernel has it" wait_until 15 in_every_kernel
   all_in() { [ "$(status d1 '[.services[0].servers[] | select(.state == "in")] | length')" = 3 ]; }
@@ -35,13 +35,13 @@ by() {
   expect "$1: all servers are in again" wait_until 15 serves_by
   expect "$1: verify finds nothing but that it was deleted" wait_until 10 finds_no_more
   start probe on c probe http "http://$VIP/" --every 10 --for 2
-  join_line probe
+  collect probe
   expect_eq "$1: failed requests" "$(value failed "$LINE")" 0
 }
 by ipip-in-ipv6 2001:db8::2 lvs-ip6- ''
 by gue-in-ipv6 2001:db8::2 lvs-ip6- 'tunnel = "gue"'
 by gre-with-checksums 10.0.0.2 lvs-gre- 'tunnel = "gre"\ntunnel_checksum = "full"'
 
-expect "r1 leaves" said on r1 lvs-agent leave --yes
+expect "r1 leaves" show_output on r1 lvs-agent leave --yes
 expect_eq "leftovers on r1" "$(on r1 sh -c 'ip -o link; ip fou show' | grep -cE 'lvs-|gue')" 0
 no_panic

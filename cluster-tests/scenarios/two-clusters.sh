@@ -30,21 +30,21 @@ refused "d2's joining of the first cluster" "in cluster" on d2 lvs-agent join 10
 refused "r1's joining of the second with its token" "in cluster" on r1 lvs-agent join 10.0.0.12 --token "$(token d2)"
 # A new node finds its cluster among seeds from both.
 start-agent r3 && wait_until 5 answers r3
-expect "r3 joins the second cluster, whose token it has" said on r3 lvs-agent join 10.0.0.11 10.0.0.12 --token "$(token d2)"
+expect "r3 joins the second cluster, whose token it has" show_output on r3 lvs-agent join 10.0.0.11 10.0.0.12 --token "$(token d2)"
 sleep 10
 expect_eq "members of the first" "$(members d1)" "d1 r1"
 expect_eq "members of the second" "$(members d2)" "d2 r2 r3"
 expect_eq "r1's cluster" "$(status r1 .cluster.id)" "$(status d1 .cluster.id)"
 expect_eq "r3's cluster" "$(status r3 .cluster.id)" "$(status d2 .cluster.id)"
-expect_eq "unreachable in the first" "$(unheard d1)" ""
-expect_eq "unreachable in the second" "$(unheard d2)" ""
+expect_eq "unreachable in the first" "$(unreachable_nodes d1)" ""
+expect_eq "unreachable in the second" "$(unreachable_nodes d2)" ""
 expect_eq "holder of the first VIP" "$(holder)" d1
 expect_eq "holder of the second VIP" "$(holder $OTHER)" d2
 undisturbed
 expect "the second cluster's probe and watcher were still running" end second watch_second
-join_line second
+collect second
 expect_eq failed_in_the_second "$(value failed "$LINE")" 0
 expect_eq servers_of_the_second "$(value servers "$LINE" | sed 's/:.*//')" r2
-join_line watch_second
+collect watch_second
 expect_eq changes_in_the_second "$(value changes "$LINE")" 0
 expect "no agent panicked" no_panic

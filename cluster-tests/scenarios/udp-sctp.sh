@@ -48,8 +48,8 @@ for (reverse @flows) {
 PERL
 start flows on c perl "$SCRATCH/flows.pl" "$VIP" "$SCRATCH/go"
 expect "the flows are open" wait_until 10 grep -q open "$SCRATCH/flows"
-said on d1 lvs-agent switchover web --wait
-touch "$SCRATCH/go" && join_line flows
+show_output on d1 lvs-agent switchover web --wait
+touch "$SCRATCH/go" && collect flows
 expect_eq "flows that were kept" "$(grep -c kept <<<"$LINE")" 12
 
 for protocol in udp sctp; do

@@ -80,28 +80,28 @@ switch new d1
 refused "a newer key" 'remove_servers_after.*upgrade finish' new_key d1 apply
 refused "a plan with it" 'remove_servers_after.*upgrade finish' new_key d1 plan
 refused "the finish" 'd2 runs version 0.1.0' on d1 lvs-agent upgrade finish
-expect "upgrade status works" said on d1 lvs-agent upgrade status
+expect "upgrade status works" show_output on d1 lvs-agent upgrade status
 expect_eq "the nodes that block the finish" "$(on d1 lvs-agent upgrade status --json | jq -r '[.nodes[] | select(.blocks) | .name] | join(" ")')" "d2 r1 r2"
 switch new d2 r1
 expect "a new build leads" lead_by new
 snapshot_to r2 3
 switch new r2
-expect "a new build's backup at level 1" said on d1 lvs-agent backup /tmp/level-1.backup
+expect "a new build's backup at level 1" show_output on d1 lvs-agent backup /tmp/level-1.backup
 
 switch old "${hosts[@]}"
 expect "the old builds change the configuration" apply_weight d1 4
 switch new "${hosts[@]}"
-expect "the upgrade is finished" said on d1 lvs-agent upgrade finish
-expect "the newer key is accepted" said new_key d2 apply
+expect "the upgrade is finished" show_output on d1 lvs-agent upgrade finish
+expect "the newer key is accepted" show_output new_key d2 apply
 expect "all nodes have the same state" wait_until 20 agree d1 5
 expect_eq "the level on r1" "$(status r1 .cluster.level)" 3
 expect "a node restarts at the new level" restart r1
 expect "the probe ran to the end" end probe
-join_line probe
+collect probe
 expect_eq failed "$(value failed "$LINE")" 0
 figure requests "$(value sent "$LINE")"
 expect "the NAT probe ran to the end" end nat
-join_line nat
+collect nat
 expect_eq failed_nat "$(value failed "$LINE")" 0
 figure requests_nat "$(value sent "$LINE")"
 grep -v " ok" "$LVS_LAB_LOG"/{probe,nat}.log | head -n 10

@@ -20,8 +20,8 @@ on "$new" ln -sfn "$agent.new" /run/lvs-agent/program && stop-agent "$new" && st
 for asked in "$old" "$new"; do
   wait_until 30 could_take "$new" && sleep 6 || give_up "$new is not ready"
   opened "$VIP:80"
-  expect "a switchover on $asked succeeds" said on "$asked" lvs-agent switchover web --to "$new"
+  expect "a switchover on $asked succeeds" show_output on "$asked" lvs-agent switchover web --to "$new"
   survived "asked on $asked" 300
-  expect "the group moves back to the old build" said on "$new" lvs-agent switchover web --to "$old"
+  expect "the group moves back to the old build" show_output on "$new" lvs-agent switchover web --to "$old"
 done
 expect "no agent panicked" no_panic

@@ -8,7 +8,7 @@
 # The lab starts the program at this path.
 agent=$(readlink -f "$(command -v lvs-agent)")
 mv "$agent" "$agent.new" && cp "$LVS_LAB_RELEASED_0badd444" "$agent" || give_up "the released binary cannot be put in place"
-for host in c d1 d2 r1 r2 r3; do has_v6 $host; done
+for host in c d1 d2 r1 r2 r3; do add_v6_address $host; done
 {
   group "$VIP" $V6
   service masqueraded 'port = 80' 'forward = "nat"' 'source_nat = true' "addresses = [\"$VIP\"]" && server r1 && server r2
@@ -42,7 +42,7 @@ expect "r3 clamps after NAT" on r3 sh -c 'nft list table ip lvs-agent-mss-eth0 |
 sleep 1
 expect "the requests ran to the end" end four six
 for family in four six; do
-  join_line $family
+  collect $family
   expect_eq "$family: failed requests" "$(value failed "$LINE")" 0
 done
 

@@ -3,7 +3,7 @@
 # longer than 10 ms.
 # lab: --memory 3072 --timeout 3600 -- all five hosts run systemd and restart in turn, twenty times in the long form
 . "$(dirname "$0")/lib.sh"
-TIMES=${TIMES:-$(in_short 1 20)}
+TIMES=${TIMES:-$(short_or_long 1 20)}
 . "$(dirname "$0")/lib/phases.sh"
 
 # Make a second version by patching the version string in the binary, because another build would
@@ -41,8 +41,8 @@ upgrade() {
   director=$(holder)
   for host in r1 r2 r3 "$(other "$director")" "$director"; do
     install_on "$host" "$1" || give_up "the program of $host cannot be replaced"
-    expect "the agent of $host is restarted" said inside "$host" /run/lvs/lvs-agent restart --json
-    expect_eq "restarted on $host" "$(jq -r .restarted "$SCRATCH/said")" all
+    expect "the agent of $host is restarted" show_output inside "$host" /run/lvs/lvs-agent restart --json
+    expect_eq "restarted on $host" "$(jq -r .restarted "$SCRATCH/last-output")" all
     [ "$host" != r3 ] || expect_eq "versions in the cluster by then" "$(versions)" 2
   done
   expect "the VIP is on the other director" holds "$(other "$director")"

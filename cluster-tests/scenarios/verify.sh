@@ -5,10 +5,10 @@
 . "$(dirname "$0")/lib.sh"
 
 expect "the cluster serves at first" wait_until 20 serves
-expect "r3 leaves the cluster" said on r3 lvs-agent leave --yes
+expect "r3 leaves the cluster" show_output on r3 lvs-agent leave --yes
 # The group also has an IPv6 address, which no service uses. r2 has no IPv6.
 V6=2001:db8::100
-for host in d1 d2 r1 r3; do has_v6 $host; done
+for host in d1 d2 r1 r3; do add_v6_address $host; done
 on d1 lvs-agent realserver-script --os linux --vip "$VIP" >"$SCRATCH/real"
 on r3 sh "$SCRATCH/real" start
 # file KEYS SERVERS: prints a service with these keys.
@@ -19,9 +19,9 @@ file() {
 }
 in_pool() { [ "$(status "$(holder)" '[.services[0].servers[] | select(.state == "in")] | length')" = "$1" ]; }
 ALSO=", \"$V6\"" file '' '1 2' >"$SCRATCH/dr.toml"
-expect "an agentless server is configured" said on d1 lvs-agent apply "$SCRATCH/dr.toml"
+expect "an agentless server is configured" show_output on d1 lvs-agent apply "$SCRATCH/dr.toml"
 expect "all are in" wait_until 10 in_pool 3
-expect "nothing is wrong" wait_until 10 said on r1 lvs-agent verify
+expect "nothing is wrong" wait_until 10 show_output on r1 lvs-agent verify
 
 # finds NAME MACHINE WORDS: runs `verify` and expects this problem, with a fix. found: the same,
 # using the previous output.
@@ -65,7 +65,7 @@ found "4 a second holder of the address of IPv6" "$second" "answers for $V6"
 on "$second" sh -c "ip addr del $VIP/32 dev eth0; ip addr del $V6/128 dev eth0"
 # shellcheck disable=SC2046
 kill -CONT $(agent-pids "$second" | awk '{ print $2 }')
-expect "the second director is there again" wait_until 20 hears "$(other "$second")" "$second"
+expect "the second director is there again" wait_until 20 sees_reachable "$(other "$second")" "$second"
 
 on c ip addr add "$VIP/32" dev eth0
 finds "5 a stranger has the VIP" "$(mac c)" "a non-member answers for $VIP"
@@ -91,14 +91,14 @@ finds "8 a firewall" r2 "does not answer packets for $VIP:80"
 on r2 tc qdisc del dev eth0 clsact
 
 file 'protocol = "udp"\n' '1 2' >"$SCRATCH/udp.toml"
-said on d1 lvs-agent apply "$SCRATCH/udp.toml"
+show_output on d1 lvs-agent apply "$SCRATCH/udp.toml"
 expect "all are in, by UDP" wait_until 10 in_pool 3
 on r3 ip addr del "$VIP/32" dev lo
 finds "8 VIP missing on lo, for a service by UDP" r3 "does not answer an echo request to $VIP sent by direct routing"
 on r3 sh "$SCRATCH/real" start
 
 file 'forward = "tun"\n' '1 2' >"$SCRATCH/tun.toml"
-said on d1 lvs-agent apply "$SCRATCH/tun.toml"
+show_output on d1 lvs-agent apply "$SCRATCH/tun.toml"
 sleep 2
 on r2 ip link set eth0 mtu 1400
 plan_tells() { on d1 lvs-agent plan "$SCRATCH/tun.toml" 2>&1 | grep -q 'tun.toml:[0-9]*:[0-9]*: warning: server http/r2: large tunnelled packets will be dropped'; }
@@ -108,7 +108,7 @@ on r2 ip link set eth0 mtu 1500
 
 on r3 sh "$SCRATCH/real" stop
 file 'forward = "nat"\n' '1 2' >"$SCRATCH/nat.toml"
-said on d1 lvs-agent apply "$SCRATCH/nat.toml"
+show_output on d1 lvs-agent apply "$SCRATCH/nat.toml"
 expect "all are in, by NAT" wait_until 10 in_pool 3
 finds "10 no way back to the director" r3 "do not return through the director"
 on d1 lvs-agent realserver-script --os linux --vip "$VIP" --forward nat >"$SCRATCH/nat"
@@ -118,7 +118,7 @@ expect_eq "return path problems once it exists" "$(on d1 lvs-agent verify --json
 # A VIP that no director can hold gets no ARP replies, until a misconfigured machine has it.
 NOBODYS=10.0.0.109
 { cat "$SCRATCH/nat.toml" && printf '[[vip]]\nname = "nobodys"\naddresses = ["%s"]\ninterface = "eth0"\nonly = ["d9"]\n' $NOBODYS; } >"$SCRATCH/nobodys.toml"
-expect "a VIP that no director can hold is applied" said on d1 lvs-agent apply "$SCRATCH/nobodys.toml"
+expect "a VIP that no director can hold is applied" show_output on d1 lvs-agent apply "$SCRATCH/nobodys.toml"
 expect "it does not answer a ping" not on c ping -c 1 -W 1 $NOBODYS
 expect_eq "problems of an unheld VIP" "$(on d1 lvs-agent verify --json | jq -r --arg vip $NOBODYS '.problems[].what | select(contains($vip))')" ""
 on r3 ip addr add $NOBODYS/32 dev lo

@@ -60,7 +60,7 @@ quiet "a crash of all servers"
 
 first=$(holder)
 loss "$(other "$first")" 20
-sleep "$(in_short 60 600)"
+sleep "$(short_or_long 60 600)"
 heal
 quiet loss
 expect "the VIP has stayed" holds "$first"
@@ -70,5 +70,5 @@ both firewall input "ip daddr 10.0.0.103 ip saddr != $(address c) drop"
 apply < <(group "\"$VIP\", \"10.0.0.103\"" && service private 'addresses = ["10.0.0.103"]' 'port = 80' "$HTTP")
 expect "a firewall that admits only clients is a note" wait_until 10 has r1 "info vip_probe_blocked $(holder)"
 STATES=doubtful quiet "that firewall"
-expect "verify accepts it" said on d1 lvs-agent verify
+expect "verify accepts it" show_output on d1 lvs-agent verify
 end client alarms

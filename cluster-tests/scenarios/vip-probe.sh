@@ -27,7 +27,7 @@ repair() {
   stop-agent "$second" && start-agent "$second" && sleep 7
 }
 
-for host in c d1 d2 r1 r2 r3; do has_v6 $host; done
+for host in c d1 d2 r1 r2 r3; do add_v6_address $host; done
 first=$(holder) && second=$(other "$first")
 apply < <(
   group "\"$VIP\", \"$V6\"" "prefer = [\"$first\"]" 'preempt = true' 'preempt_delay = "5s"'
@@ -66,7 +66,7 @@ refused "verify" "$second: service http fails through its VIP" on r2 lvs-agent v
 sleep 10
 expect "it is still critical" has d1 "critical vip_probe_failed $second"
 expect "$second holds" holds "$second"
-end watch && join_line watch
+end watch && collect watch
 expect_le changes_of_holder "$(value changes "$LINE")" 2 # one move: off, then on
 no_firewall "$second"
 expect "a repair ends it" wait_until 3 probes_are passing

@@ -22,11 +22,11 @@ expect "the VIP is there" holds "$director"
 expect_ge announcements $(($(announced) - before)) 10
 expect_eq "lines that log it as drift" "$(since "$director" "restored a VIP that another program removed.* places=\"?$VIP on eth0\"? drifted=true")" 5
 expect "probe and watch ran to the end" end probe watch
-join_line watch
+collect watch
 expect_le holders_max "$(value holders_max "$LINE")" 1
 gap=$(awk '{ if (since != "" && $1 - since > most) most = $1 - since; since = $2 == "-" ? $1 : "" } END { printf "%d\n", most }' "$SCRATCH/holders")
 expect_le gap_ms "$gap" 100
-join_line probe
+collect probe
 expect_le outage_ms "$(value outage_ms "$LINE")" 100
 expect_eq failed "$(value failed "$LINE")" 0
 # Delete it continuously. The VIP is missing most of the time, but no other director takes it.
@@ -43,8 +43,8 @@ expect_le put_back_per_s $((times * 1000 / (now - begun))) 25
 # It is restored at least every 100 ms, apart from the last partial interval.
 expect_ge times_put_back "$times" $(((now - begun) / 100 - 1))
 expect "the VIP is there after all of that" holds "$director"
-said on r1 lvs-agent events --kind drift
-expect "any node lists the event" grep -q "drift-put-back .*$director: reverted another program's change to the kernel (found nothing): add $VIP to eth0" "$SCRATCH/said"
+show_output on r1 lvs-agent events --kind drift
+expect "any node lists the event" grep -q "drift-put-back .*$director: reverted another program's change to the kernel (found nothing): add $VIP to eth0" "$SCRATCH/last-output"
 # `events --follow` exits when its reader closes the pipe, even if no event arrives.
 now_ms begun
 on r1 timeout 30 lvs-agent events --follow --kind drift | head -n 1 >"$SCRATCH/first"

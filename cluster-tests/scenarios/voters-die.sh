@@ -48,12 +48,12 @@ for round in 1 2 3 4; do
 done
 expect_eq "nodes alive" "$(wc -w <<<"$alive")" 3
 start probe on c probe http "http://$VIP/" --every 20 --for 3
-join_line probe
+collect probe
 for server in r1 r2 r3; do case " $alive " in *" $server "*) any=yes ;; esac done
 if [ "${any:-}" = yes ]; then expect_eq failed "$(value failed "$LINE")" 0; fi
 
 for host in d1 d2 r1 r2 r3 r4 r5; do case " $alive " in *" $host "*) ;; *) power-on $host ;; esac done
-five() { [ "$(status "$(seen_by)" '.cluster.voters | length')" = 5 ] && [ -z "$(unheard "$(seen_by)")" ]; }
+five() { [ "$(status "$(seen_by)" '.cluster.voters | length')" = 5 ] && [ -z "$(unreachable_nodes "$(seen_by)")" ]; }
 POLL=2 expect "all come back, and five vote again" wait_until 120 five
 figure five_again_ms "$WAITED"
 expect "no agent panicked" no_panic

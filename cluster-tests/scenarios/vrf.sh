@@ -33,7 +33,7 @@ form-cluster "$SCRATCH/vips.toml" >/dev/null || give_up "no cluster"
 answered() { on c curl -sf -m 0.5 -o /dev/null "http://$1/"; }
 method() { # NAME LINE…
   applied "$1" < <(rules "${@:2}")
-  expect "$1: no warning about the VRF" not grep -q "warning.*VRF" "$SCRATCH/said"
+  expect "$1: no warning about the VRF" not grep -q "warning.*VRF" "$SCRATCH/last-output"
   for vip in $INNER "[$V6]"; do expect "$1: $VIP is served" wait_until 3 answered "$vip"; done
 }
 method dr
@@ -46,8 +46,8 @@ method source_nat 'forward = "nat"' 'source_nat = true'
 method tun 'forward = "tun"'
 
 { rules 'forward = "tun"' && printf '[[service.server]]\nname = "far"\naddress = "192.0.2.9"\nagentless = true\n'; } >"$SCRATCH/far.toml"
-said on d1 lvs-agent plan "$SCRATCH/far.toml"
-expect "plan warns of a server behind a router" grep -q "eth1 of d1 is in a VRF, but IPVS looks for the route to 192.0.2.9" "$SCRATCH/said"
+show_output on d1 lvs-agent plan "$SCRATCH/far.toml"
+expect "plan warns of a server behind a router" grep -q "eth1 of d1 is in a VRF, but IPVS looks for the route to 192.0.2.9" "$SCRATCH/last-output"
 
 applied "a virtual MAC" < <(
   vips $INNER && printf '[vip.vrrp]\nvrid = 9\ninterval = "200ms"\nvirtual_mac = true\n'

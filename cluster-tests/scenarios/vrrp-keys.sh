@@ -23,7 +23,7 @@ rules() {
 }
 pings() { on c ping -c 1 -W 1 "$VIP" >/dev/null; }
 
-both has_v6
+both add_v6_address
 setting d1 '[[track]]' 'name = "load"' 'type = "file"' "path = \"$BOARD/load\"" 'weight = -50' 'interval = "200ms"'
 setting d1 '[[track]]' 'name = "drain"' 'type = "file"' "path = \"$BOARD/drain\"" 'expects = "absent"' 'vips = ["web"]' 'interval = "200ms"'
 rules 'priorities = { d1 = 200 }'
@@ -65,12 +65,12 @@ expect "d1 takes part again" wait_until 20 holds d1
 # Packets for the VIP that IPVS does not handle.
 expect "d1 answers a ping" wait_until 5 pings
 rules 'priorities = { d1 = 200 }' 'accept = false'
-expect "packets for IPVS alone are applied" said on d1 lvs-agent apply "$SCRATCH/cluster.toml"
+expect "packets for IPVS alone are applied" show_output on d1 lvs-agent apply "$SCRATCH/cluster.toml"
 expect "d1 does not answer a ping any longer" wait_until 5 not pings
 expect "clients are served" serves_client
 expect "the VIP has not moved" holds d1
 rules 'priorities = { d1 = 255 }' 'accept = false'
-expect "an owner is applied" said on d1 lvs-agent apply "$SCRATCH/cluster.toml"
+expect "an owner is applied" show_output on d1 lvs-agent apply "$SCRATCH/cluster.toml"
 expect "an owner answers a ping" wait_until 5 pings
 expect "its priority is 255" wait_until 5 priority_is 255
 expect_eq problems "$(problems d1)" ''

@@ -4,7 +4,7 @@
 # keepalived's default (VRRPv2 over IPv4, no password) and VRRPv3 over IPv6 together.
 # lab: --cluster none --timeout 1800 -- three router pairs, each with failovers of three seconds
 . "$(dirname "$0")/lib.sh"
-TIMES=${TIMES:-$(in_short 1 20)}
+TIMES=${TIMES:-$(short_or_long 1 20)}
 . "$(dirname "$0")/lib/phases.sh"
 . "$(dirname "$0")/lib/keepalived.sh"
 . "$(dirname "$0")/lib/vrrp.sh"
@@ -31,12 +31,12 @@ answered_v6() { on c curl -sf -m 1 -o /dev/null "http://[$V6]/"; }
 does() {
   case $3.$1 in
   *.power_off) power-off "$2" ;;
-  agent.power_on) power-on "$2" && has_v6 "$2" ;;
-  keepalived.power_on) power-on "$2" && has_v6 "$2" && keepalived_starts "$2" ;;
+  agent.power_on) power-on "$2" && add_v6_address "$2" ;;
+  keepalived.power_on) power-on "$2" && add_v6_address "$2" && keepalived_start "$2" ;;
   agent.stop) stop-agent "$2" ;;
   keepalived.stop) kill "$(keepalived_pid "$2")" ;;
   agent.start) start-agent "$2" ;;
-  keepalived.start) keepalived_starts "$2" ;;
+  keepalived.start) keepalived_start "$2" ;;
   esac
 }
 # moves PAIR MASTER PROGRAM: the higher-priority router loses the VIPs and preempts again, by power
@@ -53,20 +53,20 @@ moves() {
       wait_until 5 six_on "$to" || give_up "$step.$1: the IPv6 VIP does not follow to $to"
       sleep 0.5
       end six || give_up "$step.$1: the probe of IPv6 was over before"
-      join_line six
+      collect six
       keep "$step.$1.ipv6" "$(value outage_ms "$LINE")"
     done
   done
 }
 
-for host in c d1 d2 r1 r2 r3; do has_v6 $host; done
+for host in c d1 d2 r1 r2 r3; do add_v6_address $host; done
 for host in r1 r2 r3; do on $host ip addr add "$V6/128" dev lo; done
 MORE_INSTANCES="$(instance_six @priority)
 $(virtual_server $V6 2001:db8::21 2001:db8::22 2001:db8::23)"
-keepalived_begins '  advert_int 1'
+keepalived_setup '  advert_int 1'
 sleep 1
 moves two_keepalived d1 keepalived
-for host in d1 d2; do power-off $host && power-on $host && has_v6 $host; done
+for host in d1 d2; do power-off $host && power-on $host && add_v6_address $host; done
 
 rules 150
 form-cluster --hosts d1 "$SCRATCH/cluster.toml" || give_up "no cluster"

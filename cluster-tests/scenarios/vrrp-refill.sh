@@ -39,7 +39,7 @@ now_ms back
 expect_ge back_after_ms $((back - begun)) 38000
 sleep 2
 expect "the client has spoken until here" end live
-join_line live
+collect live
 expect_eq "connections that live on" "$(value alive "$LINE")" 1
 figure stall_ms "$(value stall_ms "$LINE")"
 expect "no agent panicked" no_panic

@@ -34,8 +34,8 @@ keepalived_joins 100 '  version 3' '  advert_int 0.2'
 wait_until 5 told_are d1 'INSTANCE "web" MASTER 200,' || give_up "d1 does not write to its pipe: $(cat "$SCRATCH/told.d1")"
 
 # keepalived takes over after 156/256 of an interval.
-takes switchover d2 said on d1 lvs-agent switchover web --force
-expect "the output names the new master" grep -q '^moved web from d1 to 10\.0\.0\.12 (not a cluster member): ARP gap ' "$SCRATCH/said"
+takes switchover d2 show_output on d1 lvs-agent switchover web --force
+expect "the output names the new master" grep -q '^moved web from d1 to 10\.0\.0\.12 (not a cluster member): ARP gap ' "$SCRATCH/last-output"
 expect "d1 takes it back by its priority" wait_until 10 holds d1
 # d1 holds off for 6.4 s, of which one or two have passed.
 expect_ge back_after_ms "$WAITED" 4000

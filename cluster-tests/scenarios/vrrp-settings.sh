@@ -4,11 +4,11 @@
 # keepalived IPv6 master.
 # lab: --cluster none --timeout 1800 -- six settings, each with a restart of keepalived
 . "$(dirname "$0")/lib.sh"
-TIMES=${TIMES:-$(in_short 1 20)}
+TIMES=${TIMES:-$(short_or_long 1 20)}
 . "$(dirname "$0")/lib/phases.sh"
 . "$(dirname "$0")/lib/keepalived.sh"
 . "$(dirname "$0")/lib/vrrp.sh"
-speaks_v6 d1 && speaks_v6 d2
+enable_v6 d1 && enable_v6 d2
 # nothing_wrong: expects d1 to report no problem within 10 s.
 has_none() { [ "$(status d1 '.problems | length')" = 0 ]; }
 nothing_wrong() { wait_until 10 has_none; expect_eq problems "$(problems d1)" ''; }

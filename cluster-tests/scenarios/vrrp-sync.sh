@@ -6,7 +6,7 @@
 . "$(dirname "$0")/lib/keepalived.sh"
 . "$(dirname "$0")/lib/vrrp.sh"
 
-for host in c d1 d2 r1 r2 r3; do has_v6 $host; done
+for host in c d1 d2 r1 r2 r3; do add_v6_address $host; done
 {
   printf '[[vip]]\nname = "web"\naddresses = ["%s", "%s"]\ninterface = "eth0"\n' "$VIP" $V6
   printf '%s\n' '[vip.vrrp]' 'vrid = 51' 'interval = "200ms"' 'priorities = { d1 = 200 }' 'preempt = false' "excluded = [\"$V6\"]"
@@ -34,7 +34,7 @@ outlive() {
   power-off "$1"
   wait_until 5 holds "$2" || give_up "$2 does not follow $1"
   for family in IPv4 IPv6; do
-    join_line $family
+    collect $family
     expect_eq "the connection over $family, from $1 to $2" "$(value end "$LINE")" alive
   done
 }
@@ -51,7 +51,7 @@ outlive d1 d2
 
 expect "keepalived runs the master sync daemon" wait_until 5 runs d2 master
 power-on d1
-has_v6 d1
+add_v6_address d1
 expect "d1 is a backup" wait_until 20 vrrp_is r1 backup
 expect "d1 runs the backup sync daemon" wait_until 10 runs d1 backup
 expect "d1 has its servers" wait_until 20 sends_to_all d1

@@ -19,9 +19,9 @@ expect_le isolation_ms $((now - crash)) 2000
 on d1 lvs-agent status
 sleep 1
 start after on c probe http "http://$VIP/" --every 10 --for 2
-join_line after
+collect after
 expect_eq failed_once_isolated "$(value failed "$LINE")" 0
-join_line probe
+collect probe
 figure failed_requests "$(value failed "$LINE")"
 
 now_ms recovery
@@ -29,17 +29,17 @@ start-web r1
 expect "r1 is back on both directors" wait_until 10 both sends_to r1
 now_ms now
 figure recovery_ms $((now - recovery))
-said on d1 lvs-agent explain r1
-expect "explain shows since when it is up" grep -qE 'changed +[0-9a-z ]+ ago, [^ ]+: is up \([0-9] of 3 checkers: ' "$SCRATCH/said"
-expect "explain reports why it was down" grep -qE ' ago, [^ ]+: is down \(' "$SCRATCH/said"
+show_output on d1 lvs-agent explain r1
+expect "explain shows since when it is up" grep -qE 'changed +[0-9a-z ]+ ago, [^ ]+: is up \([0-9] of 3 checkers: ' "$SCRATCH/last-output"
+expect "explain reports why it was down" grep -qE ' ago, [^ ]+: is down \(' "$SCRATCH/last-output"
 start after on c probe http "http://$VIP/" --every 10 --for 2
-join_line after
+collect after
 expect_eq failed_after_recovery "$(value failed "$LINE")" 0
 expect_ge requests_of_r1_after_recovery "$(requests r1 "$LINE")" 1
 
 reset=0
 for n in 1 2 3 4 5 6; do
-  join_line "echo$n"
+  collect "echo$n"
   if [ "$(value end "$LINE")" = reset ]; then reset=$((reset + 1)); else expect_le "stall_ms.echo$n" "$(value stall_ms "$LINE")" 50; fi
 done
 expect_eq reset_connections "$reset" "$on_r1"

@@ -57,7 +57,7 @@ SCRIPT
 done
 ran() { [ "$(sort $BOARD/routes 2>/dev/null | tr '\n' ',')" = "$1" ]; }
 sed 's/^scheduler = .*/&\nquorum = 2\nquorum_hysteresis = 1/' "$LVS_LAB_CLUSTER" >"$SCRATCH/quorum.toml"
-said on d1 lvs-agent apply "$SCRATCH/quorum.toml"
+show_output on d1 lvs-agent apply "$SCRATCH/quorum.toml"
 expect "the cluster serves with a quorum" wait_until 20 serves
 
 receive_as stranger
@@ -74,7 +74,7 @@ crash-web r3
 tells() { told | grep -qx "$1"; }
 expect "the loss of the quorum is an event" wait_until 5 tells "service-short http: weight in rotation is 0 of 3, quorum is 2 ± 1"
 expect "each director runs its script" wait_until 10 ran "d1 service-short,d2 service-short,"
-said on d1 lvs-agent status
+show_output on d1 lvs-agent status
 expect "status names the service" problem d1 "http.*weight in rotation is 0 of 3, quorum is 2"
 
 expect "a certificate of an unknown CA is refused, and status reports it" wait_until 20 troubled "TLS: .*(UnknownIssuer|unknown issuer)"

@@ -19,8 +19,8 @@ declare -A BEFORE
 for host in d1 d2 r1 r3; do BEFORE[$host]=$(sysctls $host); done
 start-agent r3
 expect "before there is a cluster" wait_until 10 answers r3
-expect "a node in no cluster has nothing to withdraw" said on r3 lvs-agent withdraw
-expect "it reports it" grep -q 'nothing to withdraw: this node is not in a cluster' "$SCRATCH/said"
+expect "a node in no cluster has nothing to withdraw" show_output on r3 lvs-agent withdraw
+expect "it reports it" grep -q 'nothing to withdraw: this node is not in a cluster' "$SCRATCH/last-output"
 stop-agent r3
 form-cluster "$(dirname "$0")/../cluster.toml" || give_up "no cluster"
 expect "the VIP is on lo of r3" vip_on_lo r3
@@ -28,20 +28,20 @@ expect "the VIP is on lo of r3" vip_on_lo r3
 start probe on c probe http "http://$VIP/" --every 10 --for 60 --log "$LVS_LAB_LOG/probe.log"
 start watch watch-holders --every 20 --arp-every 500 --for 60
 sleep 1
-expect "r3 is withdrawn" said on r3 lvs-agent withdraw
+expect "r3 is withdrawn" show_output on r3 lvs-agent withdraw
 expect "the VIP is off lo of r3" not vip_on_lo r3
 expect_eq "r3's sysctls" "$(sysctls r3)" "${BEFORE[r3]}"
 expect "no director sends to r3" not both sends_to r3
 expect "d1 knows it as withdrawn" is_withdrawn r3 d1
 expect "r3 reports how it comes back" says_how r3
-expect_eq "r3 is reachable" "$(unheard d1)" ""
-expect "once more changes nothing" said on r3 lvs-agent withdraw --json
-expect_eq changes "$(jq .changes "$SCRATCH/said")" 0
+expect_eq "r3 is reachable" "$(unreachable_nodes d1)" ""
+expect "once more changes nothing" show_output on r3 lvs-agent withdraw --json
+expect_eq changes "$(jq .changes "$SCRATCH/last-output")" 0
 
 director=$(holder)
 figure holder "$director"
 voters=$(status r1 '.cluster.voters | join(" ")')
-expect "the holder is withdrawn" said on "$director" lvs-agent withdraw
+expect "the holder is withdrawn" show_output on "$director" lvs-agent withdraw
 expect "the other director holds the VIP" holds "$(other "$director")"
 expect "its table is empty" no_services "$director"
 expect_eq "its sysctls" "$(sysctls "$director")" "${BEFORE[$director]}"
@@ -62,10 +62,10 @@ expect "the VIP is on lo of r3 again" vip_on_lo r3
 expect "r3 is no longer withdrawn" not is_withdrawn r3 d1
 undisturbed_but_once() {
   end probe watch || return 1
-  join_line probe
+  collect probe
   expect_eq failed "$(value failed "$LINE")" 0
   grep -v " ok" "$LVS_LAB_LOG/probe.log" | head -n 10
-  join_line watch
+  collect watch
   # A handover is two changes: both directors have the VIP, then only the new one.
   expect_eq changes_of_holder "$(value changes "$LINE")" 2
   expect_eq arp_macs_max "$(value arp_macs_max "$LINE")" 1
@@ -76,14 +76,14 @@ expect "requests and watch ran to the end" undisturbed_but_once
 stop-agent d1 && stop-agent d2 && stop-agent r3
 no_quorum() { [ "$(status r1 .cluster.quorum)" = false ]; }
 expect "there is no quorum" wait_until 20 no_quorum
-expect "r1 is withdrawn without a quorum" said on r1 lvs-agent withdraw
+expect "r1 is withdrawn without a quorum" show_output on r1 lvs-agent withdraw
 expect "the VIP is off lo of r1" not vip_on_lo r1
 expect_eq "r1's sysctls" "$(sysctls r1)" "${BEFORE[r1]}"
 
 # If the agent has crashed or stopped, the command cleans up by itself.
 expect "the VIP is on lo of r3, whose agent is stopped" vip_on_lo r3
-expect "r3 is cleaned up" said on r3 lvs-agent withdraw --json
-expect_eq "an agent runs on r3" "$(jq .agent_runs "$SCRATCH/said")" false
+expect "r3 is cleaned up" show_output on r3 lvs-agent withdraw --json
+expect_eq "an agent runs on r3" "$(jq .agent_runs "$SCRATCH/last-output")" false
 expect "the VIP is off lo of r3" not vip_on_lo r3
 expect_eq "r3's sysctls" "$(sysctls r3)" "${BEFORE[r3]}"
 start-agent d1 d2 r3
@@ -93,11 +93,11 @@ expect "a director holds the VIP" wait_until 10 holder_there
 director=$(holder)
 # A dead guard's address expires within a second. The command runs before that.
 agent-pids "$director" | sed 's/.* //' | xargs kill -9
-expect "the crashed holder is cleaned up" said on "$director" lvs-agent withdraw
+expect "the crashed holder is cleaned up" show_output on "$director" lvs-agent withdraw
 expect "its VIP is gone" not holds "$director"
 expect "its table is empty" no_services "$director"
 expect_eq "its sysctls" "$(sysctls "$director")" "${BEFORE[$director]}"
-expect "once more there is nothing to do" said on "$director" lvs-agent withdraw
-expect "it reports it" grep -q 'nothing to withdraw' "$SCRATCH/said"
+expect "once more there is nothing to do" show_output on "$director" lvs-agent withdraw
+expect "it reports it" grep -q 'nothing to withdraw' "$SCRATCH/last-output"
 start-agent "$director"
 expect "it serves again" wait_until 20 both sends_to r3

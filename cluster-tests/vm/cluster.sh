@@ -26,7 +26,7 @@ asked() {
   "${@:2}"
   sleep $((2 + SLOW / 2))
   expect "the probe was still running ($name)" end probe
-  join_line probe
+  collect probe
   figure "failed.$name" "$(value failed "$LINE")"
   figure "longest_wait_ms.$name" "$(value outage_ms "$LINE")"
 }
@@ -42,9 +42,9 @@ step "The package is installed on each; configure; init on d1, join elsewhere."
 install_on() { copy_to "$1" "$VM_DEB" && on "$1" env DEBIAN_FRONTEND=noninteractive apt-get install -y -q --no-install-recommends "/var/tmp/$(basename "$VM_DEB")" >"$VM_WORK/install.$1" 2>&1; }
 for name in $NODES; do expect "installed on $name" install_on "$name"; done
 for name in $SERVERS; do on "$name" sh -c "hostname >/var/www/html/index.html; systemctl enable -q --now nginx" 2>/dev/null; done
-for name in $NODES; do expect "configure on $name" said on "$name" lvs-agent configure --roles "$(roles "$name")" --timing $TIMING; done
+for name in $NODES; do expect "configure on $name" show_output on "$name" lvs-agent configure --roles "$(roles "$name")" --timing $TIMING; done
 token=$(on d1 lvs-agent init --json | jq -r .token.token)
-for name in d2 $SERVERS; do expect "$name joins" said on "$name" lvs-agent join "$(place d1)" --token "$token"; done
+for name in d2 $SERVERS; do expect "$name joins" show_output on "$name" lvs-agent join "$(place d1)" --token "$token"; done
 interface=$(on d1 ip -o route get $NETWORK.1 | sed -n 's/.* dev \([^ ]*\).*/\1/p')
 {
   printf '[[vip]]\nname = "web"\naddresses = ["%s"]\ninterface = "%s"\n\n' "$VIP" "$interface"
@@ -52,13 +52,13 @@ interface=$(on d1 ip -o route get $NETWORK.1 | sed -n 's/.* dev \([^ ]*\).*/\1/p
   for name in $SERVERS; do printf '\n[[service.server]]\nname = "%s"\naddress = "%s"\n' "$name" "$(place "$name")"; done
 } >"$VM_WORK/cluster.toml"
 copy_to d1 "$VM_WORK/cluster.toml"
-expect "plan" said on d1 lvs-agent plan /var/tmp/cluster.toml
-expect "apply" said on d1 lvs-agent apply --strict /var/tmp/cluster.toml
+expect "plan" show_output on d1 lvs-agent plan /var/tmp/cluster.toml
+expect "apply" show_output on d1 lvs-agent apply --strict /var/tmp/cluster.toml
 expect "the cluster serves" settle
-said on r2 lvs-agent status
+show_output on r2 lvs-agent status
 expect "export reproduces the configuration" on d2 sh -c 'lvs-agent export >/var/tmp/exported.toml && lvs-agent plan --exit-code /var/tmp/exported.toml'
-expect "a token for later" said on d2 lvs-agent token create --roles real-server
-expect "all tokens are revoked" said on d2 sh -c 'for id in $(lvs-agent token list --json | jq -r ".[].id"); do lvs-agent token revoke "$id" || exit; done'
+expect "a token for later" show_output on d2 lvs-agent token create --roles real-server
+expect "all tokens are revoked" show_output on d2 sh -c 'for id in $(lvs-agent token list --json | jq -r ".[].id"); do lvs-agent token revoke "$id" || exit; done'
 asked at-rest sleep 10
 expect_eq "failed at rest" "$(value failed "$LINE")" 0
 

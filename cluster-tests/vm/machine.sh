@@ -31,7 +31,7 @@ deb=/var/tmp/$(basename "$VM_DEB")
 picture >"$VM_WORK/before"
 
 step "The package is installed. It starts nothing."
-expect "the package is installed" said on d1 env DEBIAN_FRONTEND=noninteractive apt-get install -y -q --no-install-recommends "$deb"
+expect "the package is installed" show_output on d1 env DEBIAN_FRONTEND=noninteractive apt-get install -y -q --no-install-recommends "$deb"
 expect_eq "the service" "$(on d1 systemctl is-enabled lvs-agent; on d1 systemctl is-active lvs-agent)" $'disabled\ninactive'
 refused "an unconfigured node" "lvs-agent configure" on d1 lvs-agent run
 on d1 systemctl start lvs-agent 2>/dev/null
@@ -42,18 +42,18 @@ on d1 systemctl reset-failed lvs-agent
 now=$(on d1 date +%s)
 
 step "configure, init: two commands."
-expect "configure" said on d1 lvs-agent configure --roles director
+expect "configure" show_output on d1 lvs-agent configure --roles director
 expect_eq "the service" "$(on d1 systemctl is-enabled lvs-agent; on d1 systemctl is-active lvs-agent)" $'enabled\nactive'
 expect_eq "its name" "$(status d1 .self)" d1
 expect_eq "the unit that withdraws the node at shutdown" "$(on d1 systemctl is-active lvs-agent-withdraw)" active
-expect "init" said on d1 lvs-agent init
+expect "init" show_output on d1 lvs-agent init
 interface=$(on d1 ip -o route get $NETWORK.1 | sed -n 's/.* dev \([^ ]*\).*/\1/p')
 sed -e "s/10\.0\.0\.100/$VIP/; s/^interface = .*/interface = \"$interface\"/" -e "s/10\.0\.0\./$NETWORK./" "$VM_ROOT/cluster-tests/cluster.toml" >"$VM_WORK/cluster.toml"
 copy_to d1 "$VM_WORK/cluster.toml"
-expect "apply" said on d1 lvs-agent apply /var/tmp/cluster.toml
+expect "apply" show_output on d1 lvs-agent apply /var/tmp/cluster.toml
 expect "d1 holds the VIP on $interface" wait_until $((10 * SLOW)) holds d1
 expect "its kernel has the service" on d1 grep -q "^TCP" /proc/net/ip_vs
-said on d1 lvs-agent status
+show_output on d1 lvs-agent status
 exposure=$(on d1 systemd-analyze security lvs-agent --no-pager | sed -n 's/.*exposure level for .*: \([0-9.]*\) .*/\1/p')
 figure exposure "$exposure"
 expect "its exposure is at most 3.0" awk -v exposure="$exposure" 'BEGIN { exit !(exposure != "" && exposure <= 3.0) }'
@@ -87,16 +87,16 @@ on d1 systemctl start lvs-agent
 expect "d1 holds the VIP again" wait_until $((30 * SLOW)) holds d1
 
 step "The package is removed: VIPs are given back, the node's identity stays."
-expect "the package is removed" said on d1 apt-get remove -y -q lvs-agent
+expect "the package is removed" show_output on d1 apt-get remove -y -q lvs-agent
 expect_eq "holders" "$(holder)" ""
 expect_eq "IPVS services" "$(on d1 grep -c ^TCP /proc/net/ip_vs)" 0
 expect "its identity is kept" on d1 test -s /var/lib/lvs-agent/identity.json
-expect "it is installed again" said on d1 env DEBIAN_FRONTEND=noninteractive apt-get install -y -q --no-install-recommends "$deb"
+expect "it is installed again" show_output on d1 env DEBIAN_FRONTEND=noninteractive apt-get install -y -q --no-install-recommends "$deb"
 on d1 systemctl start lvs-agent
 expect "it is the same node, and holds the VIP" wait_until $((30 * SLOW)) holds d1
 
 step "The package is purged: nothing is left."
-expect "the package is purged" said on d1 apt-get purge -y -q lvs-agent
+expect "the package is purged" show_output on d1 apt-get purge -y -q lvs-agent
 picture >"$VM_WORK/after"
 diff "$VM_WORK/before" "$VM_WORK/after" >"$VM_WORK/left"
 expect_eq "leftovers after the purge" "$(cat "$VM_WORK/left")" ""
@@ -104,15 +104,15 @@ expect_eq "leftovers after the purge" "$(cat "$VM_WORK/left")" ""
 step "The same without a package: scripts/install, and its --purge."
 # shellcheck disable=SC2046 # the folder, or nothing
 tar -C "$VM_ROOT" -cz Cargo.toml scripts $(cd "$VM_ROOT" && ls -d target/package/pages 2>/dev/null) -C "$(dirname "$VM_LAB")" lvs-agent | on d1 sh -c 'mkdir -p /opt/lvs-agent/bin && tar -C /opt/lvs-agent -xz && cd /opt/lvs-agent && mv lvs-agent bin/ && if [ -d target ]; then mv target/package/pages . && rm -r target; fi'
-expect "it is installed" said on d1 /opt/lvs-agent/scripts/install --program /opt/lvs-agent/bin/lvs-agent
+expect "it is installed" show_output on d1 /opt/lvs-agent/scripts/install --program /opt/lvs-agent/bin/lvs-agent
 expect_eq "the service" "$(on d1 systemctl is-enabled lvs-agent; on d1 systemctl is-active lvs-agent)" $'disabled\ninactive'
-expect "configure" said on d1 lvs-agent configure --roles director
-expect "init" said on d1 lvs-agent init
-expect "apply" said on d1 lvs-agent apply /var/tmp/cluster.toml
+expect "configure" show_output on d1 lvs-agent configure --roles director
+expect "init" show_output on d1 lvs-agent init
+expect "apply" show_output on d1 lvs-agent apply /var/tmp/cluster.toml
 expect "d1 holds the VIP on $interface" wait_until $((10 * SLOW)) holds d1
-expect "reinstalling refuses to restart the only node" not said on d1 /opt/lvs-agent/scripts/install --program /opt/lvs-agent/bin/lvs-agent
+expect "reinstalling refuses to restart the only node" not show_output on d1 /opt/lvs-agent/scripts/install --program /opt/lvs-agent/bin/lvs-agent
 expect_eq "holder" "$(holder)" d1
-expect "it is purged" said on d1 /opt/lvs-agent/scripts/install --purge
+expect "it is purged" show_output on d1 /opt/lvs-agent/scripts/install --purge
 on d1 rm -rf /opt/lvs-agent
 picture >"$VM_WORK/after"
 diff "$VM_WORK/before" "$VM_WORK/after" >"$VM_WORK/left"

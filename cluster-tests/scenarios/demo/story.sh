@@ -21,7 +21,7 @@ director=$(holder)
 partner=$(other "$director")
 step "The client sends a request every $EVERY ms. $director is the active director."
 start warm on c probe http "http://$VIP/" --every $EVERY --for 2
-join_line warm
+collect warm
 expect_eq failed_requests_at_rest "$(value failed "$LINE")" 0
 
 step "Powering off $director under traffic."
@@ -29,13 +29,13 @@ start watch watch-holders --every $EVERY --arp-every $((10 * EVERY)) --for 22
 start probe on c probe http "http://$VIP/" --every $EVERY --for 5
 sleep 1
 power-off "$director"
-join_line probe
+collect probe
 outage=$(value outage_ms "$LINE")
 failed_failover=$(value failed "$LINE")
 expect_le failover_outage_ms "$outage" $OUTAGE_MAX
 expect "the VIP has failed over to $partner" holds "$partner"
 start after on c probe http "http://$VIP/" --every $EVERY --for 1
-join_line after
+collect after
 expect_eq failed_requests_after_failover "$(value failed "$LINE")" 0
 
 step "Powering on $director. It rejoins automatically."
@@ -51,7 +51,7 @@ now_ms now
 isolation=$((now - crash))
 expect_le isolation_ms "$isolation" $ISOLATION_MAX
 run on "$partner" lvs-agent status
-join_line probe
+collect probe
 failed_isolation=$(value failed "$LINE")
 
 step "Restarting the web server on r1."
@@ -59,9 +59,9 @@ start-web r1
 expect "r1 is back in rotation on both directors" wait_until 10 both sends_to r1
 figure recovery_ms "$WAITED"
 start after on c probe http "http://$VIP/" --every $EVERY --for 1
-join_line after
+collect after
 expect_eq failed_requests_at_the_end "$(value failed "$LINE")" 0
-join_line watch
+collect watch
 holders_max=$(value holders_max "$LINE")
 arp_macs_max=$(value arp_macs_max "$LINE")
 expect_eq holders_max "$holders_max" 1

@@ -18,21 +18,21 @@ agents_lan() {
     ip -n "$host" link set eth1 up && ip -n "$host" addr add "$(agents_address "$host")/24" dev eth1
     on "$host" sed -i "s/^address = .*/address = \"$(agents_address "$host")\"/" /etc/lvs-agent/agent.toml
   done
-  for host in r1 r2 r3; do has_roles $host witness; done
+  for host in r1 r2 r3; do set_roles $host witness; done
   for host in r4 r5 r6; do
     ip -n $host addr add "$VIP/32" dev lo
     on $host sysctl -qw net.ipv4.conf.all.arp_ignore=1 net.ipv4.conf.all.arp_announce=2
   done
   start-agent d1 d2 r1 r2 r3
   for host in d1 d2 r1 r2 r3; do wait_until 10 answers $host || return 1; done
-  said on d1 lvs-agent init || return 1
-  for host in d2 r1 r2 r3; do said on $host lvs-agent join "$(agents_address d1)" --token "$(token d1 --roles director,witness)" || return 1; done
+  show_output on d1 lvs-agent init || return 1
+  for host in d2 r1 r2 r3; do show_output on $host lvs-agent join "$(agents_address d1)" --token "$(token d1 --roles director,witness)" || return 1; done
   {
     printf '[[vip]]\nname = "web"\naddresses = ["%s"]\ninterface = "eth0"\n' "$VIP"
     printf '[[service]]\nname = "web"\nvip = "web"\nport = 80\nscheduler = "rr"\n  [service.check]\n  type = "tcp"\n  interval = "200ms"\n'
     for host in r4 r5 r6; do printf '  [[service.server]]\n  name = "%s"\n  address = "%s"\n  agentless = true\n' $host "$(address $host)"; done
   } >"$SCRATCH/agents-lan.toml"
-  said on d1 lvs-agent apply "$SCRATCH/agents-lan.toml" || return 1
+  show_output on d1 lvs-agent apply "$SCRATCH/agents-lan.toml" || return 1
   wait_until 30 held && wait_until 30 both sends_to r4 && five_voters && wait_until 30 five_vote && wait_until 10 three_answers
 }
 three_answers() { local n && for n in 1 2 3; do on c curl -sf -m 0.5 -o /dev/null "http://$VIP/" || return 1; done; }
@@ -55,11 +55,11 @@ without_agents_network() {
   watching 6
   sleep "1.$(printf %03d "$phase")"
   agents_cut "$@"
-  join_line watch
+  collect watch
   expect_le "unheld_ms_$name" "$(value unheld_ms "$LINE")" 1500
   expect_eq "arp_macs_max_$name" "$(value arp_macs_max "$LINE")" 1
   expect_eq "holders_max_$name" "$(value holders_max "$LINE")" 1
-  join_line probe
+  collect probe
   expect_le "outage_ms_$name" "$(value outage_ms "$LINE")" 1500
   figure "failed_requests_$name" "$(value failed "$LINE")"
   second=$(holder)
@@ -70,10 +70,10 @@ without_agents_network() {
   watching 8
   sleep "1.$(printf %03d $((phase * 3)))"
   agents_heal
-  join_line watch
+  collect watch
   expect_eq "arp_macs_max_${name}_healed" "$(value arp_macs_max "$LINE")" 1
   expect_eq "changes_${name}_healed" "$(value changes "$LINE")" 0
-  join_line probe
+  collect probe
   expect_eq "failed_${name}_healed" "$(value failed "$LINE")" 0
   expect_eq "holder_${name}_healed" "$(holder)" "$second"
   expect "$name: it holds it by a lease again" wait_until 5 mode_is "$second" lease

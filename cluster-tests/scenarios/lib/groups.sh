@@ -20,18 +20,18 @@ all_held() { [ "$(held_by "${@:2}" | sort -u | wc -l)" = $((4 * $1)) ]; }
 # that it works on any kernel.
 directors_form() {
   local host token
-  has_roles r1 director
+  set_roles r1 director
   start-agent d1 d2 r1 r2 r3
   for host in d1 d2 r1 r2 r3; do wait_until 30 answers $host || give_up "the agent of $host does not answer"; done
   on d1 lvs-agent init >"$SCRATCH/init" 2>&1 || { cat "$SCRATCH/init" && give_up "no cluster"; }
   token=$(token d1 --uses 4 --roles director,real-server)
   for host in d2 r1 r2 r3; do on $host lvs-agent join 10.0.0.11 --token "$token" >"$SCRATCH/join" 2>&1 || { cat "$SCRATCH/join" && give_up "$host does not join"; }; done
-  there_are 1
+  apply_groups 1
   POLL=0.25 wait_until 60 five_vote || give_up "not all five vote"
 }
 five_vote() { [ "$(status d2 '[([.nodes[] | select(.reachable)] | length), (.cluster.voters | length), .cluster.quorum] | @csv')" = '5,5,true' ]; }
-# there_are N: applies N groups and waits until all are held.
-there_are() {
+# apply_groups N: applies N groups and waits until all are held.
+apply_groups() {
   groups "$1" >"$SCRATCH/groups.toml"
   on d1 lvs-agent apply "$SCRATCH/groups.toml" >"$SCRATCH/applied" 2>&1 || { cat "$SCRATCH/applied" && give_up "$1 groups are not applied"; }
   POLL=0.5 wait_until 30 all_held "$1" "${DIRECTORS[@]}" || give_up "not all of $1 groups are held: $(held_by "${DIRECTORS[@]}" | wc -l) addresses"

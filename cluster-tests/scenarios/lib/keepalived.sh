@@ -3,9 +3,9 @@
 # shellcheck shell=bash
 GLOBAL_DEFS=()
 
-# keepalived_begins LINE…: starts keepalived on both directors with these lines in the VRRP
+# keepalived_setup LINE…: starts keepalived on both directors with these lines in the VRRP
 # instance, and waits for the VIP on d1. The real servers are configured manually.
-keepalived_begins() {
+keepalived_setup() {
   local host
   KEEPALIVED=("$@") BEAT=vrrp
   for host in r1 r2 r3; do
@@ -13,12 +13,12 @@ keepalived_begins() {
     on $host sysctl -qw net.ipv4.conf.{all,lo}.arp_ignore=1 net.ipv4.conf.{all,lo}.arp_announce=2
     on $host ip addr add "$VIP/32" dev lo
   done
-  for host in d1 d2; do keepalived_starts $host; done
+  for host in d1 d2; do keepalived_start $host; done
   keepalived_serves
 }
-# keepalived_starts HOST: uses the lines given to keepalived_begins, $PRIORITY if set, $GLOBAL_DEFS,
+# keepalived_start HOST: uses the lines given to keepalived_setup, $PRIORITY if set, $GLOBAL_DEFS,
 # and $MORE_INSTANCES with @priority substituted.
-keepalived_starts() {
+keepalived_start() {
   local priority=150 more=${MORE_INSTANCES:-}
   [ "$1" = d1 ] || priority=100
   priority=${PRIORITY:-$priority}
@@ -46,16 +46,16 @@ instance_six() {
   printf '%s\n' 'vrrp_instance six {' '  state BACKUP' '  interface eth0' '  version 3' '  virtual_router_id 52' "  priority $1" '  advert_int 1' "${@:2}" \
     '  virtual_ipaddress {' '    fe80::52/64' "    $V6/128" '  }' '}'
 }
-# stranger_begins VRID LINE…: starts an unrelated VRRP router for 10.0.0.99 on c. With $HIDDEN its
-# advertisements list no address.
-stranger_begins() {
+# foreign_router_start VRID LINE…: starts an unrelated VRRP router for 10.0.0.99 on c. With $HIDDEN
+# its advertisements list no address.
+foreign_router_start() {
   printf '%s\n' 'vrrp_instance stranger {' '  state BACKUP' '  interface eth0' "  virtual_router_id $1" '  priority 50' '  advert_int 1' "${@:2}" \
     "  virtual_ipaddress${HIDDEN:+_excluded} { 10.0.0.99/32 dev eth0 }" '}' >"$SCRATCH/keepalived.c.conf"
   on c keepalived -n -l -D -P -f "$SCRATCH/keepalived.c.conf" -p "$SCRATCH/keepalived.c.pid" -r "$SCRATCH/keepalived.c.vrrp" >>"$LVS_LAB_LOG/keepalived.c.log" 2>&1 &
   disown
 }
-stranger_is_master() { on c ip -o addr show dev eth0 | grep -q ' 10.0.0.99/32 '; }
-stranger_ends() {
+foreign_router_is_master() { on c ip -o addr show dev eth0 | grep -q ' 10.0.0.99/32 '; }
+foreign_router_stop() {
   local pid && pid=$(keepalived_pid c)
   kill "$pid" && wait_until 5 not kill -0 "$pid" 2>/dev/null
 }
@@ -75,12 +75,12 @@ keepalived_off_and_on() {
 # keepalived_returns: powers the master on and waits until it has the VIP again.
 keepalived_returns() {
   power-on d1
-  keepalived_starts d1
+  keepalived_start d1
   keepalived_serves
   sleep 1
 }
-# keepalived_ends: reboots all directors and real servers to remove its state.
-keepalived_ends() {
+# keepalived_teardown: reboots all directors and real servers to remove its state.
+keepalived_teardown() {
   local host
   for host in d1 d2 r1 r2 r3; do power-off $host && power-on $host; done
   rm -f "$SCRATCH"/keepalived.*
@@ -90,7 +90,7 @@ keepalived_ends() {
 # Sets $PERIOD to the advertisement interval in milliseconds.
 keepalived_as() {
   case $1 in
-  default) PERIOD=1000 && keepalived_begins '  advert_int 1' ;;
-  50ms) PERIOD=50 && keepalived_begins '  version 3' '  advert_int 0.05' ;;
+  default) PERIOD=1000 && keepalived_setup '  advert_int 1' ;;
+  50ms) PERIOD=50 && keepalived_setup '  version 3' '  advert_int 0.05' ;;
   esac
 }

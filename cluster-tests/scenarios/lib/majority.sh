@@ -13,8 +13,8 @@ add_r4() {
     cat "$LVS_LAB_CLUSTER"
     grep -q '"r4"' "$LVS_LAB_CLUSTER" || printf '\n  [[service.server]]\n  name = "r4"\n  address = "%s"\n' "$(address r4)"
   } >"$SCRATCH/four.toml"
-  expect "a fourth server, which does not vote, serves too" said on d1 lvs-agent apply "$SCRATCH/four.toml"
+  expect "a fourth server, which does not vote, serves too" show_output on d1 lvs-agent apply "$SCRATCH/four.toml"
   expect "both directors send to it" wait_until 10 both sends_to r4
 }
-# alone_serves DIRECTOR: true if only r4 is in rotation.
-alone_serves() { sends_to "$1" r4 && not sends_to "$1" r1 && not sends_to "$1" r2 && not sends_to "$1" r3; }
+# uses_only_r4 DIRECTOR: true if only r4 is in rotation.
+uses_only_r4() { sends_to "$1" r4 && not sends_to "$1" r1 && not sends_to "$1" r2 && not sends_to "$1" r3; }

@@ -33,8 +33,8 @@ tested() {
   printf '%s\n' 'roles = ["real-server"]' 'address = "10.0.0.23"' 'node = "r3"' '[[notify]]' "$@" >"$SCRATCH/tested.toml"
   on r3 lvs-agent --config "$SCRATCH/tested.toml" notify test --json | jq -r '.[0].error // "ok"'
 }
-# test_says NAME PATTERN TABLE_LINE…
-test_says() {
+# expect_notify_test NAME PATTERN TABLE_LINE…
+expect_notify_test() {
   local result && result=$(tested "${@:3}")
   expect "$1: $result" grep -qE -- "$2" <<<"$result"
 }

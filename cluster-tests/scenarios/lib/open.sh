@@ -14,7 +14,7 @@ survived() {
   sleep 1
   for at in "${OPEN[@]}"; do end "open-$at"; done
   for at in "${OPEN[@]}"; do
-    join_line "open-$at" >/dev/null
+    collect "open-$at" >/dev/null
     [ "$(value alive "$LINE")" = 12 ] || { echo "$at: $LINE" && lost=$((lost + 1)); }
     [ "$(value stall_ms "$LINE")" -le $stall ] || stall=$(value stall_ms "$LINE")
   done

@@ -45,7 +45,7 @@ SETUP
 
 # debian HOST CMD…: runs a command with the PATH of a Debian machine, not that of the lab.
 debian() { inside "$1" env PATH=/usr/sbin:/usr/bin:/sbin:/bin "${@:2}"; }
-dpkg_on() { said debian "$1" dpkg --log=/dev/null "${@:2}" </dev/null; }
+dpkg_on() { show_output debian "$1" dpkg --log=/dev/null "${@:2}" </dev/null; }
 
 # install_package HOST NAME: fails at a conffile prompt, because dpkg has no standard input.
 install_package() { inside "$1" sh -c 'cat >/tmp/lvs-agent.deb' <"$SCRATCH/$2.deb" && dpkg_on "$1" --install /tmp/lvs-agent.deb; }

@@ -3,7 +3,7 @@
 # shellcheck shell=bash
 
 # Repetitions: three as a functional test, twenty for a figure.
-TIMES=${TIMES:-$(in_short 3 20)}
+TIMES=${TIMES:-$(short_or_long 3 20)}
 
 sleep_ms() { sleep "$(printf '%d.%03d' $(($1 / 1000)) $(($1 % 1000)))"; }
 
@@ -28,7 +28,7 @@ median_of() { in_order "$1" | awk '{ value[NR] = $1 } END { print value[int(NR /
 
 # median BOUND: prints BOUND in the long form only, because the median of three samples is too
 # noisy.
-median() { in_short - "$1"; }
+median() { short_or_long - "$1"; }
 # summary NAME MEDIAN MAX: reports NAME_min, NAME_median and NAME_max, and checks the last two
 # against MEDIAN and MAX ("-": no bound).
 # missed NAME MEDIAN MAX: the same for goals that are not met yet. They are printed but not checked.
@@ -62,20 +62,20 @@ outage_of() {
   beat "$(holder)"
   phase "$2" "$3"
   "${@:5}" || give_up "${*:5}"
-  join_line probe
+  collect probe
   keep "$1" "$(value outage_ms "$LINE")"
 }
 
 # sees_all HOST: true if HOST reaches all five nodes, and sees all voters and a quorum.
 sees_all() { [ "$(status "$1" '[([.nodes[] | select(.reachable)] | length), (.cluster.voters | length), .cluster.quorum] | @csv')" = "5,$VOTER_COUNT,true" ]; }
 whole() { serves && both sees_all; }
-be_whole() { POLL=0.25 wait_until 30 whole || give_up "the cluster is not in order after 30 s"; }
+wait_healthy() { POLL=0.25 wait_until 30 whole || give_up "the cluster is not in order after 30 s"; }
 # restart HOST: restarts its agent and waits for that host itself, since the others may not notice
 # the restart.
 restart() {
   if ! stop-agent "$1" || ! start-agent "$1"; then give_up "the agent of $1 does not restart"; fi
   wait_until 30 sees_all "$1" || give_up "$1 is not back 30 s after its agent was restarted"
-  be_whole
+  wait_healthy
 }
 # The lease renewal interval of each timing profile.
 renewal_ms() { case $1 in fast) echo 25 ;; lan) echo 75 ;; wan) echo 500 ;; esac; }
@@ -98,7 +98,7 @@ form_with() {
   on d1 sed -i '/^timing = /d' /etc/lvs-agent/agent.toml
   setting d1 "timing = \"$1\""
   form-cluster "$(dirname "$0")/../cluster.toml" || give_up "no cluster with timing $1"
-  be_whole
+  wait_healthy
 }
 
 # off_and_on NAME N PERIOD_MS: powers the holder off, measures the outage, and powers it on.
@@ -108,5 +108,5 @@ off_and_on() {
   outage_of "$1" "$2" "$3" 3 power-off "$director"
   holds "$(other "$director")" || give_up "the VIP is not on $(other "$director")"
   power-on "$director"
-  be_whole
+  wait_healthy
 }

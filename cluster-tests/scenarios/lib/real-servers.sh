@@ -10,7 +10,7 @@ serve() {
   ip netns exec r1 "$@" >>"$SERVER_LOG" 2>&1 </dev/null &
   disown
 }
-# server_pids: prints the processes started on r1 since servers_begin.
+# server_pids: prints the processes started on r1 since servers_start.
 server_pids() { ip netns pids r1 | grep -vxF -f "$SERVERS/before"; }
 signal_servers() { # SIGNAL: ignores processes that have exited.
   local pid && for pid in $(server_pids); do kill -s "$1" "$pid" 2>/dev/null; done
@@ -310,8 +310,8 @@ settings() { # gRPC at 2379
   serve etcd --data-dir "$SERVERS/etcd" --listen-client-urls http://10.0.0.21:2379 --advertise-client-urls http://10.0.0.21:2379
 }
 
-# servers_begin: starts all servers and waits until they listen.
-servers_begin() {
+# servers_start: starts all servers and waits until they listen.
+servers_start() {
   local server port
   mkdir -p "$SERVERS/nginx" && cd "$SERVERS" || return
   ip netns pids r1 >before
@@ -324,8 +324,8 @@ servers_begin() {
   done
   wait_until 60 grep -q 'ready for connections' mysql.log
 }
-# servers_end: sends SIGTERM, then SIGKILL.
-servers_end() {
+# servers_stop: sends SIGTERM, then SIGKILL.
+servers_stop() {
   signal_servers TERM
   wait_until 15 servers_are_gone || signal_servers KILL
   wait_until 5 servers_are_gone

@@ -3,7 +3,7 @@
 # traffic.
 # shellcheck shell=bash
 
-router_begins() {
+router_setup() {
   ip netns add gw && ip netns add far || give_up "no namespaces for router and client"
   ip link add gw-0 index 900 type veth peer name eth0 address 02:00:0a:00:00:01 netns gw
   ip link set gw-0 master br0 up

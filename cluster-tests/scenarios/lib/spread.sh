@@ -93,9 +93,9 @@ spread() { awk '{ n[$1]++ } END { printf "%d/%d/%d", n["r1"], n["r2"], n["r3"] }
 # by_http URL: prints A/B/C for twelve sequential requests from one client.
 by_http() { local urls=() && for _ in {1..12}; do urls+=("$1"); done && on c curl -s -m 1 "${urls[@]}" | spread; }
 
-# promised SCHEDULER A/B/C: true if this is a valid distribution of twelve sequential requests over
-# weights 1, 2 and 3.
-promised() {
+# is_expected_spread SCHEDULER A/B/C: true if this is a valid distribution of twelve sequential
+# requests over weights 1, 2 and 3.
+is_expected_spread() {
   local a b c
   IFS=/ read -r a b c <<<"$2"
   [ $((a + b + c)) = 12 ] || return
@@ -108,17 +108,17 @@ promised() {
   *) [ "$c" -gt 0 ] ;;
   esac
 }
-# promised_open SCHEDULER PROTOCOL A/B/C: the same for twelve concurrent connections over weights 2,
-# 4 and 6, which leaves only one valid result. sed, nq and ovf use only active connections, and IPVS
-# never counts UDP as active, so they see idle servers.
-promised_open() {
+# is_expected_open_spread SCHEDULER PROTOCOL A/B/C: the same for twelve concurrent connections over
+# weights 2, 4 and 6, which leaves only one valid result. sed, nq and ovf use only active
+# connections, and IPVS never counts UDP as active, so they see idle servers.
+is_expected_open_spread() {
   case $1-$2 in
   lc-*) [ "$3" = 4/4/4 ] ;;
   sed-udp) [ "$3" = 0/0/12 ] ;;
-  nq-udp) promised sh "$3" ;;
+  nq-udp) is_expected_spread sh "$3" ;;
   wlc-* | sed-* | nq-*) [ "$3" = 2/4/6 ] ;;
   # ovf treats a server as full at one connection above its weight.
   ovf-tcp | ovf-sctp | ovf-mark) [ "$3" = 0/5/7 ] ;;
-  *) promised "$1" "$3" ;;
+  *) is_expected_spread "$1" "$3" ;;
   esac
 }

@@ -12,7 +12,7 @@ service() {
 # shellcheck disable=SC2034
 HTTP='check = { type = "http", path = "/" }'
 # apply: the cluster file on standard input. It must not run in a subshell.
-apply() { cat >"$SCRATCH/cluster.toml" && { said on "$(holder)" lvs-agent apply --prune "$SCRATCH/cluster.toml" || give_up "the configuration is refused"; }; }
+apply() { cat >"$SCRATCH/cluster.toml" && { show_output on "$(holder)" lvs-agent apply --prune "$SCRATCH/cluster.toml" || give_up "the configuration is refused"; }; }
 
 # probes_are STATES: the probe states of all services, in the order of their names.
 probes_are() { [ "$(status r1 '[.services[].vip_probe.state] | join(" ")')" = "$1" ]; }

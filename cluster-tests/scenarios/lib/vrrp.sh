@@ -17,14 +17,14 @@ rules() {
   } >"$SCRATCH/cluster.toml"
 }
 # applied WHAT LINE…: applies that file and expects success.
-applied() { rules "${@:2}"; expect "$1 is applied" said on d1 lvs-agent apply "$SCRATCH/cluster.toml"; }
+applied() { rules "${@:2}"; expect "$1 is applied" show_output on d1 lvs-agent apply "$SCRATCH/cluster.toml"; }
 
 # has HOST ADDRESS: true if HOST has the address. six_on HOST [ADDRESS]: true if only HOST has it
 # (default: the IPv6 VIP).
 has() { on "$1" ip -o addr show 2>/dev/null | grep -q " $2/"; }
 has_six() { has "$1" "$V6"; }
 six_on() { has "$1" "${2:-$V6}" && ! has "$(other "$1")" "${2:-$V6}"; }
-comes_back() { power-on "$1" && speaks_v6 "$1"; }
+comes_back() { power-on "$1" && enable_v6 "$1"; }
 
 # keepalived_joins PRIORITY LINE…: starts keepalived on d2 and waits until it runs VRRP and has its
 # servers.
@@ -32,7 +32,7 @@ keepalived_joins() {
   local log=$LVS_LAB_LOG/keepalived.d2.log
   PRIORITY=$1 KEEPALIVED=("${@:2}")
   : >"$log"
-  keepalived_starts d2
+  keepalived_start d2
   wait_until 10 grep -q 'Entering BACKUP STATE' "$log" || give_up "keepalived does not start: $(tail -n 5 "$log")"
   wait_until 10 sends_to_all d2 || give_up "keepalived has no servers"
 }
@@ -51,7 +51,7 @@ routers_are() { [ "$(vrrp d1 '.routers | length')" = "$1" ]; }
 d2_joins() {
   start-agent d2
   wait_until 10 answers d2 || give_up "the agent of d2 does not answer"
-  expect "d2 joins" said on d2 lvs-agent join 10.0.0.11 --token "$(token d1 --roles director)"
+  expect "d2 joins" show_output on d2 lvs-agent join 10.0.0.11 --token "$(token d1 --roles director)"
   wait_until 20 sends_to_all d2 || give_up "d2 has no servers"
   expect "d2 could take the VIP" wait_until 20 routers_are 2
 }
@@ -68,7 +68,7 @@ takes() {
   POLL=0.25 wait_until 40 holds "$2" || give_up "$1: the VIP is not on $2 alone after 40 s, but on: $(holder)"
   sleep 1
   end probe || give_up "$1: the probe was over before"
-  join_line probe
+  collect probe
   keep "$1" "$(value outage_ms "$LINE")"
 }
 
