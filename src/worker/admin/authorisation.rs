@@ -43,11 +43,15 @@ fn access(
                 .get(name)
                 .filter(|known| known.certificate == certificate.fingerprint);
             let known = known.ok_or_else(|| {
-                format!("the certificate of {name} was revoked or replaced: create a new one with `lvs-agent identity create {name}`")
+                format!(
+                    "the certificate of {name} was revoked or replaced: create a new one with \
+                     `lvs-agent identity create {name}`"
+                )
             })?;
             if unix_s >= known.expires_unix_s {
                 return Err(format!(
-                    "the certificate of {name} has expired: create a new one with `lvs-agent identity create {name}`"
+                    "the certificate of {name} has expired: create a new one with `lvs-agent \
+                     identity create {name}`"
                 ));
             }
             Ok(RemoteAdmin { name: name.to_string(), access: known.access.min(*access) })

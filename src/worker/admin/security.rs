@@ -31,7 +31,8 @@ pub fn require_director(state: &ClusterState, me: &NodeName) -> Result<(), Admin
     }
     let names: Vec<String> = directors.iter().map(ToString::to_string).collect();
     Err(AdminError::Refused(format!(
-        "only directors can change the cluster: run this on {}, or use --server with an admin certificate",
+        "only directors can change the cluster: run this on {}, or use --server with an admin \
+         certificate",
         if names.is_empty() { "a director".to_owned() } else { names.join(" or ") }
     )))
 }
@@ -46,7 +47,8 @@ fn unix_s() -> u64 {
 
 /// The issuing CA. Clusters with an external CA have none.
 fn issuing(state: &ClusterState) -> Result<Fingerprint, AdminError> {
-    let external_ca = "this cluster uses an external CA ([tls] in agent.toml): issue certificates there; nodes join with their certificate and need no token";
+    let external_ca = "this cluster uses an external CA ([tls] in agent.toml): issue certificates \
+        there; nodes join with their certificate and need no token";
     state.security.authorities.issuing.ok_or_else(|| AdminError::Invalid(external_ca.to_owned()))
 }
 
@@ -69,7 +71,12 @@ pub async fn create_token(
     };
     let status = token_status(secret.id(), &token);
     change(member, SecurityChange::TokenMade { id: secret.id(), token, at_unix_s: now }).await?;
-    tracing::info!(token = %secret.id(), roles = %status.roles, uses = status.uses_left, "join token created");
+    tracing::info!(
+        token = %secret.id(),
+        roles = %status.roles,
+        uses = status.uses_left,
+        "join token created"
+    );
     Ok(CreatedToken { token: secret.text(), status })
 }
 
@@ -178,7 +185,9 @@ pub async fn make_identity(
         .map_err(|error| AdminError::Internal(with_sources(&error)))?;
     let authority = authority.ok_or_else(|| {
         AdminError::Refused(
-            "this director does not have the CA key yet: try again in a moment, or on another director".to_owned(),
+            "this director does not have the CA key yet: try again in a moment, or on another \
+             director"
+                .to_owned(),
         )
     })?;
     let IdentityRequest { name, access, ttl_s } = request;

@@ -184,7 +184,7 @@ async fn hand_over(
     };
     let request = MoveVip { group: group.clone(), to: id(to)?, by_hand: true };
     let gap = match member.hand_over(from, id(from)?, request).await {
-        Ok(VipMoved { nobody_had_it: gap }) => gap,
+        Ok(VipMoved { gap }) => gap,
         // If the connection breaks before the response, the request is retried, and the holder
         // replies that it no longer holds the group. The same happens for a group that moved along
         // with its VRRP sync group, perhaps to a non-member.
@@ -217,16 +217,21 @@ async fn yield_to_router(
     let request = MoveVip { group: group.clone(), to: id, by_hand: true };
     let handed_over = member.hand_over(from, id, request).await;
     // A sync group moves with its first group, so the holder may have nothing left to hand over.
-    let (mut view, within) = (member.views(), CONFIRM_TIMEOUT + delay(member, group));
+    let (mut view, time_limit) = (member.views(), CONFIRM_TIMEOUT + delay(member, group));
     let followed = async {
         let seen = view.wait_for(|view| master_seen_by(from, group, view).is_some()).await;
         seen.ok().and_then(|view| master_seen_by(from, group, &view))
     };
-    let router = timeout(within, followed).await.ok().flatten();
+    let router = timeout(time_limit, followed).await.ok().flatten();
     match (handed_over, router) {
         (handed_over, Some(router)) => {
-            tracing::info!(vip = %group, %from, %router, "administrator released a VIP group to a non-member VRRP router");
-            Ok((handed_over.ok().and_then(|moved| moved.nobody_had_it), router))
+            tracing::info!(
+                vip = %group,
+                %from,
+                %router,
+                "administrator released a VIP group to a non-member VRRP router"
+            );
+            Ok((handed_over.ok().and_then(|moved| moved.gap), router))
         }
         (Ok(_), None) => Err(format!(
             "no router took over; {from} becomes MASTER again after three silent intervals"

@@ -61,8 +61,11 @@ fn new_vips(
     let old: BTreeSet<&IpAddr> =
         state.rules.vips.values().flat_map(|group| &group.addresses).collect();
     let known = |address: &IpAddr| {
-        let of = |warning: &Warning| matches!(warning, Warning::VipIsAHostsAddress { address: host, .. } if host == address);
-        old.contains(address) || found.iter().any(of)
+        let covers = |warning: &Warning| match warning {
+            Warning::VipIsAHostsAddress { address: host, .. } => host == address,
+            _ => false,
+        };
+        old.contains(address) || found.iter().any(covers)
     };
     let vips = rules
         .vips
@@ -112,14 +115,14 @@ mod tests {
         let view = ClusterView { nodes: [node("d1"), node("r1")].into() };
         let taken =
             Warning::VipIsAHostsAddress { vip: name("host"), address: host(21), node: name("r1") };
-        let asked =
+        let probed =
             |me: &str| new_vips(&name(me), &rules, &state, &view, std::slice::from_ref(&taken));
         assert_eq!(
-            asked("d1"),
+            probed("d1"),
             [("eth0".to_owned(), [(host(101), name("new")), (v6, name("six"))].into())].into()
         );
-        assert_eq!(asked("r1"), BTreeMap::new(), "r1 is not a director");
-        assert_eq!(asked("d2"), BTreeMap::new(), "d2 has not listed its interfaces yet");
+        assert_eq!(probed("r1"), BTreeMap::new(), "r1 is not a director");
+        assert_eq!(probed("d2"), BTreeMap::new(), "d2 has not listed its interfaces yet");
     }
 
     #[tokio::test]

@@ -134,7 +134,11 @@ impl ConnectionResync {
             match imported {
                 Ok(ImportResult { missing: 0, .. }) => {}
                 Ok(ImportResult { missing, .. }) => {
-                    tracing::warn!(%node, missing, "some connections of this director could not be resynced")
+                    tracing::warn!(
+                        %node,
+                        missing,
+                        "some connections of this director could not be resynced"
+                    )
                 }
                 Err(error) => {
                     tracing::warn!(%node, error, "cannot resync connections from this director")

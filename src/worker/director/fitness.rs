@@ -17,7 +17,7 @@ use std::{
 pub const RISE_DELAY: Duration = Duration::from_secs(5);
 /// Time from one observer's first failed probe to the others' first, excluding gossip latency.
 const PEER_PROBE_DELAY: Duration = Duration::from_millis(100);
-/// Debounce intervals on that round trip: health, gossip and fan-out, in each direction.
+/// Debounce intervals on that round trip: health, gossip and dispatch, in each direction.
 const DEBOUNCE_HOPS: u32 = 6;
 
 /// The current evidence against this director.
@@ -34,7 +34,15 @@ pub struct Evidence<'a> {
     pub has_peers: bool,
 }
 
-/// Applies hysteresis to this director's fitness.
+/// Applies hysteresis to this director's fitness. Each pool and each group has a state:
+///
+/// ```text
+/// pool:   ok ── lost ──▶ suspect ── settling time ──▶ settled ── reached for 5 s ──▶ ok
+/// group:  full ── penalty ──▶ degraded ── better ──▶ rising ── 5 s ──▶ worst value in that time
+/// ```
+///
+/// Only a settled pool is a penalty. A suspect pool that is reached again is forgotten at once, and
+/// a rising group that gets as bad again is degraded anew.
 #[derive(Clone, Debug)]
 pub struct FitnessTracker {
     settle: Duration,
@@ -144,8 +152,9 @@ impl FitnessTracker {
             self.down_since.entry(service.clone()).or_insert(now);
         }
         for (service, pool) in evidence.lost {
-            let was_alone =
-                |since: BootInstant| self.has_peers_since.is_some_and(|heard| since < heard);
+            let was_alone = |since: BootInstant| {
+                self.has_peers_since.is_some_and(|peers_since| since < peers_since)
+            };
             let was_down = self
                 .down_since
                 .get(service)

@@ -27,7 +27,8 @@ pub struct MoveVip {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct VipMoved {
     /// The time during which no director had the VIP, if it was measured.
-    pub nobody_had_it: Option<Duration>,
+    #[serde(rename = "nobody_had_it")]
+    pub gap: Option<Duration>,
 }
 
 impl Rpc for MoveVip {
@@ -70,7 +71,8 @@ impl OwnVips {
             Ok(Err(_)) => return Err("its guard process has exited".to_owned()),
             Err(_) => {
                 return Err(format!(
-                    "the target did not offer to take over within {} ms: it is unreachable, not ready, or cannot reach a majority of the voters",
+                    "the target did not offer to take over within {} ms: it is unreachable, not \
+                     ready, or cannot reach a majority of the voters",
                     offer_timeout.as_millis()
                 ));
             }
@@ -82,17 +84,17 @@ impl OwnVips {
         let announced = async {
             while seen.changed().await.is_ok() {
                 let latest = seen.borrow_and_update().clone();
-                if let Some((_, nobody_had_it)) = latest.filter(|(of, _)| *of == group) {
-                    return Some(nobody_had_it);
+                if let Some((_, gap)) = latest.filter(|(of, _)| *of == group) {
+                    return Some(gap);
                 }
             }
             None
         };
-        let nobody_had_it = match rules.and_then(announce_timeout) {
-            Some(within) => timeout(within, announced).await.ok().flatten(),
+        let gap = match rules.and_then(announce_timeout) {
+            Some(time_limit) => timeout(time_limit, announced).await.ok().flatten(),
             None => None,
         };
-        Ok(VipMoved { nobody_had_it })
+        Ok(VipMoved { gap })
     }
 }
 
@@ -118,14 +120,18 @@ mod tests {
     fn announcement_timeout_depends_on_vrrp_and_mac() {
         let by_vrrp = |instance| VipGroup { vrrp: Some(instance), ..vip("web", 1) };
         let interval = Duration::from_secs(40);
-        let within = |group: &VipGroup| announce_timeout(group).map(|within| within.as_secs());
-        assert_eq!(within(&vip("web", 1)), Some(1));
-        assert_eq!(within(&by_vrrp(VrrpInstance::new(51))), Some(2));
-        assert_eq!(within(&by_vrrp(VrrpInstance { interval, ..VrrpInstance::new(51) })), Some(10));
+        let time_limit =
+            |group: &VipGroup| announce_timeout(group).map(|time_limit| time_limit.as_secs());
+        assert_eq!(time_limit(&vip("web", 1)), Some(1));
+        assert_eq!(time_limit(&by_vrrp(VrrpInstance::new(51))), Some(2));
         assert_eq!(
-            within(&by_vrrp(VrrpInstance { virtual_mac: true, ..VrrpInstance::new(51) })),
+            time_limit(&by_vrrp(VrrpInstance { interval, ..VrrpInstance::new(51) })),
+            Some(10)
+        );
+        assert_eq!(
+            time_limit(&by_vrrp(VrrpInstance { virtual_mac: true, ..VrrpInstance::new(51) })),
             None
         );
-        assert_eq!(within(&VipGroup { addresses: BTreeSet::new(), ..vip("web", 1) }), None);
+        assert_eq!(time_limit(&VipGroup { addresses: BTreeSet::new(), ..vip("web", 1) }), None);
     }
 }

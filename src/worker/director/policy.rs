@@ -123,7 +123,8 @@ impl Policy {
         let is_local = self.leaderless.use_local_verdicts();
         match (was_local, is_local) {
             (false, true) => tracing::warn!(
-                "no Raft leader: this director now decides server health from the checkers it can reach"
+                "no Raft leader: this director now decides server health from the checkers it can \
+                 reach"
             ),
             (true, false) => tracing::info!(
                 "Raft leader is back: this director uses the cluster's health state again"
@@ -230,7 +231,7 @@ fn outdated(replica: Replica) -> Option<(Fitness, &'static str)> {
     if replica.removed {
         Some((Fitness::NONE, "removed from the cluster"))
     } else {
-        (replica.facts.behind || replica.facts.differs)
+        (replica.info.behind || replica.info.differs)
             .then_some((Fitness::LAST_RESORT, "its copy of the cluster state is out of date"))
     }
 }
@@ -247,8 +248,9 @@ fn has_fitter_director(
         .iter()
         .filter(|(name, node)| *name != me && node.live && state.is_director(name))
         .any(|(_, node)| {
-            let in_service = node.info.as_ref().is_some_and(|facts| !facts.withdrawn);
-            let theirs = node.degraded.get(group).map_or(Fitness::FULL, |less| less.fitness);
+            let in_service = node.info.as_ref().is_some_and(|info| !info.withdrawn);
+            let theirs =
+                node.degraded.get(group).map_or(Fitness::FULL, |degraded| degraded.fitness);
             // A director that has just started has not reported on the group yet.
             in_service
                 && node.holding.contains_key(group)

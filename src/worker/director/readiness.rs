@@ -49,8 +49,8 @@ impl Readiness {
         };
         if is_uninformed && self.was_ready && ready == Some(false) {
             tracing::warn!(
-                "not ready to hold VIPs: waiting for the first health check results, which another \
-                 director already has"
+                "not ready to hold VIPs: waiting for the first health check results, which \
+                 another director already has"
             );
         }
         self.was_ready = ready.unwrap_or(self.was_ready);

@@ -56,11 +56,23 @@ impl Relocation {
                 match taken {
                     Ok(()) => {
                         failing.clear(&group);
-                        tracing::info!(vip = %group, %from, %to, "relocated a VIP group to this director");
+                        tracing::info!(
+                            vip = %group,
+                            %from,
+                            %to,
+                            "relocated a VIP group to this director"
+                        );
                     }
                     Err(error) => {
                         if let Some(times) = failing.due(&group, &error, BootClock.now()) {
-                            tracing::warn!(vip = %group, %from, %to, error, times, "cannot relocate a VIP group to this director");
+                            tracing::warn!(
+                                vip = %group,
+                                %from,
+                                %to,
+                                error,
+                                times,
+                                "cannot relocate a VIP group to this director"
+                            );
                         }
                     }
                 }

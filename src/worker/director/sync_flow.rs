@@ -20,7 +20,8 @@ pub enum SyncProblem {
     )]
     DaemonsDown,
     #[error(
-        "no sync messages from {from} arrive on {interface}, so a failover from {from} would reset open connections"
+        "no sync messages from {from} arrive on {interface}, so a failover from {from} would \
+         reset open connections"
     )]
     Silent { from: NodeName, interface: String, group: SocketAddr },
 }
@@ -52,10 +53,15 @@ impl Problem for SyncProblem {
     fn fix(&self) -> String {
         match self {
             Self::DaemonsDown => {
-                "check that the interface of [ipvs.sync] exists and is up; the agent's log has the error".to_owned()
+                "check that the interface of [ipvs.sync] exists and is up; the agent's log has \
+                 the error"
+                    .to_owned()
             }
             Self::Silent { group, .. } => {
-                format!("allow UDP to {group} between the directors: check firewalls and multicast on the switch")
+                format!(
+                    "allow UDP to {group} between the directors: check firewalls and multicast on \
+                     the switch"
+                )
             }
         }
     }

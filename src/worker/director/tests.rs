@@ -80,7 +80,8 @@ fn track_affects_whole_vrrp_sync_group() {
         state.rules.vips.get_mut(&name(group)).unwrap().vrrp =
             Some(VrrpInstance { sync, ..VrrpInstance::new(vrid) });
     }
-    let lines = "[[track]]\nname = \"uplink\"\ntype = \"interface\"\ninterface = \"eth1\"\nweight = -30\nvips = [\"a\", \"d\"]\n";
+    let lines = "[[track]]\nname = \"uplink\"\ntype = \"interface\"\ninterface = \"eth1\"\nweight = \
+        -30\nvips = [\"a\", \"d\"]\n";
     let mut specs = group_specs(&state, &name("d1"), &BTreeMap::new(), &BTreeSet::new());
     let priorities =
         |specs: &[GroupSpec]| specs.iter().map(|spec| spec.priority.well).collect::<Vec<_>>();
@@ -176,14 +177,14 @@ fn packet_policy_follows_node_roles() {
 #[test]
 fn arp_is_suppressed_except_under_nat() {
     let mut state = cluster();
-    let silent = |state: &ClusterState| {
+    let suppresses_arp = |state: &ClusterState| {
         ["d1", "r1"].map(|node| {
             group_specs(state, &name(node), &BTreeMap::new(), &BTreeSet::new())[0].is_silent
         })
     };
-    assert_eq!(silent(&state), [false, true]);
+    assert_eq!(suppresses_arp(&state), [false, true]);
     server_of(&mut state.rules, "r1").forward = ForwardMethod::Nat;
-    assert_eq!(silent(&state), [false, false]);
+    assert_eq!(suppresses_arp(&state), [false, false]);
 }
 
 #[test]
@@ -239,7 +240,10 @@ fn ambiguous_interface_is_reported() {
             .map(|problem| lvs_model::Problem::line(&problem))
     };
     let ambiguous = reported(&["eth0", "eth1"], "interface = \"bond0\"\n").unwrap();
-    assert!(ambiguous.contains("[interfaces] what eth0 and what eth1 is called"), "{ambiguous}");
+    assert!(
+        ambiguous.contains("map eth0 and eth1 to local names under [interfaces]"),
+        "{ambiguous}"
+    );
     assert_eq!(reported(&["eth0", "eth0"], "interface = \"bond0\"\n"), None);
     assert_eq!(reported(&["eth0", "eth1"], ""), None);
     assert_eq!(
@@ -300,10 +304,10 @@ fn group_needs_the_interfaces_of_all_addresses() {
 fn most_specific_blocker_wins() {
     let state = directors_and_groups(&["d1"], &["a"]);
     let refused = || HoldBlockers::from([(name("a"), "no permission".to_owned())]);
-    let reported = |absent: &[&str], refused, ready: Option<bool>, trouble: Option<&str>| {
+    let reported = |absent: &[&str], refused, ready: Option<bool>, error: Option<&str>| {
         let report = ReconcileReport {
             ready: false,
-            error: trouble.map(str::to_owned),
+            error: error.map(str::to_owned),
             ..ReconcileReport::default()
         };
         let absent = absent.iter().map(|name| (*name).to_owned()).collect();
@@ -316,8 +320,8 @@ fn most_specific_blocker_wins() {
         reported(&[], HoldBlockers::new(), None, None).as_deref(),
         Some("the kernel is not programmed yet")
     );
-    let trouble = reported(&[], HoldBlockers::new(), Some(false), Some("no ip_vs"));
-    assert_eq!(trouble.as_deref(), Some("cannot program the kernel: no ip_vs"));
+    let error = reported(&[], HoldBlockers::new(), Some(false), Some("no ip_vs"));
+    assert_eq!(error.as_deref(), Some("cannot program the kernel: no ip_vs"));
     assert_eq!(reported(&[], refused(), Some(false), None).as_deref(), Some("no permission"));
     assert_eq!(
         reported(&["eth0"], refused(), Some(false), None).as_deref(),
@@ -354,7 +358,7 @@ fn only_reachable_directors_count_as_informed() {
 fn withdrawn_node_reports_all_vips_unavailable() {
     let mut state = directors_and_groups(&["d1", "d2"], &["a", "b"]);
     let here = config("");
-    let facts = |roles: &[Role]| NodeInfo {
+    let info = |roles: &[Role]| NodeInfo {
         roles: Roles::new(roles.iter().copied()).unwrap(),
         addr: here.address,
         version: String::new(),
@@ -366,7 +370,7 @@ fn withdrawn_node_reports_all_vips_unavailable() {
         replica: Default::default(),
     };
     let node_state = |roles: &[Role]| NodeState {
-        info: facts(roles),
+        info: info(roles),
         observations: BTreeMap::new(),
         up_bitmap: Default::default(),
         in_place: [(name("gone"), Ok(()))].into(),
@@ -408,7 +412,7 @@ fn withdrawn_node_reports_all_vips_unavailable() {
 fn withdrawing_last_director_warns() {
     let state = directors_and_groups(&["d1", "d2"], &["a"]);
     let reported = |live, withdrawn| {
-        let facts = NodeInfo {
+        let info = NodeInfo {
             roles: Roles::new([Role::Director]).unwrap(),
             addr: "10.0.0.12:7400".parse().unwrap(),
             version: String::new(),
@@ -420,7 +424,7 @@ fn withdrawing_last_director_warns() {
             replica: Default::default(),
         };
         let view = ClusterView {
-            nodes: [(name("d2"), NodeView { live, info: Some(facts), ..NodeView::default() })]
+            nodes: [(name("d2"), NodeView { live, info: Some(info), ..NodeView::default() })]
                 .into(),
         };
         last_director_warning(&state, &view, &name("d1"))

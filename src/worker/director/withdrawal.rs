@@ -34,11 +34,14 @@ pub fn last_director_warning(
     me: &NodeName,
 ) -> Option<String> {
     let serves =
-        |node: &NodeView| node.live && !node.info.as_ref().is_some_and(|facts| facts.withdrawn);
+        |node: &NodeView| node.live && !node.info.as_ref().is_some_and(|info| info.withdrawn);
     let mut others =
         view.nodes.iter().filter(|(name, _)| *name != me && !state.is_in_maintenance(name));
     let others = others.any(|(name, node)| state.is_director(name) && serves(node));
     (state.is_director(me) && !others && !state.rules.vips.is_empty()).then(|| {
-        format!("{me} was the last reachable director in service: the VIPs are down until another director returns or {me} is restarted")
+        format!(
+            "{me} was the last reachable director in service: the VIPs are down until another \
+             director returns or {me} is restarted"
+        )
     })
 }

@@ -18,7 +18,7 @@ pub struct AssignmentCache {
 }
 
 impl AssignmentCache {
-    /// Returns the result of `health::assignments`, as the same `Arc` for as long as it is
+    /// Returns the result of `lvs_health::assignments`, as the same `Arc` for as long as it is
     /// unchanged.
     ///
     /// `observers` must come from the observer cache for this state and pool. That `Arc` changes
@@ -27,20 +27,19 @@ impl AssignmentCache {
         &mut self,
         me: &NodeName,
         state: &ClusterState,
-        witnesses: &ObserverPool,
+        pool: &ObserverPool,
         observers: &Arc<TargetObservers>,
     ) -> &Arc<Assignments> {
         if !Arc::ptr_eq(&self.from, observers) {
             self.max_observers = verdict::max_observers(observers);
             let mut with_retries = observers.clone();
-            for target in witnesses
+            for target in pool
                 .unable
                 .iter()
                 .filter(|(_, unable)| unable.contains(me))
                 .map(|(target, _)| target)
             {
-                let keeps_trying =
-                    verdict::is_replaced(state, witnesses, &with_retries, target, me);
+                let keeps_trying = verdict::is_replaced(state, pool, &with_retries, target, me);
                 if keeps_trying
                     && let Some(chosen) = Arc::make_mut(&mut with_retries).get_mut(target)
                 {
@@ -91,13 +90,12 @@ mod tests {
             &mut self,
             me: &str,
             state: &ClusterState,
-            witnesses: &ObserverPool,
+            pool: &ObserverPool,
         ) -> Arc<Assignments> {
-            let known = self.known.get(state, witnesses);
-            let observers = known.unwrap_or_else(|| {
-                self.known.put(state, witnesses, observers_of_targets(state, witnesses))
-            });
-            self.assigned.update(&name(me), state, witnesses, &observers).clone()
+            let known = self.known.get(state, pool);
+            let observers = known
+                .unwrap_or_else(|| self.known.put(state, pool, observers_of_targets(state, pool)));
+            self.assigned.update(&name(me), state, pool, &observers).clone()
         }
     }
 
@@ -177,24 +175,24 @@ mod tests {
     fn unable_observer_is_replaced_but_keeps_trying() {
         let mut state = cluster();
         let target = target("http", "r1");
-        let observers = |state: &ClusterState, witnesses: &ObserverPool| {
-            let names = &observers_of_targets(state, witnesses)[&target].names;
+        let observers = |state: &ClusterState, pool: &ObserverPool| {
+            let names = &observers_of_targets(state, pool)[&target].names;
             names.iter().map(ToString::to_string).collect::<Vec<_>>()
         };
         assert_eq!(observers(&state, &all_reachable(&state)), ["d1", "d2", "r2"]);
         state.apply(&joined("r3", 23, Role::RealServer)).unwrap();
-        let mut witnesses = all_reachable(&state);
-        witnesses.unable.insert(target.clone(), ["d1"].map(name).into());
-        assert_eq!(observers(&state, &witnesses), ["d2", "r2", "r3"]);
-        let is_assigned = |node, witnesses: &ObserverPool| {
-            Caches::default().update(node, &state, witnesses).contains_key(&target)
+        let mut pool = all_reachable(&state);
+        pool.unable.insert(target.clone(), ["d1"].map(name).into());
+        assert_eq!(observers(&state, &pool), ["d2", "r2", "r3"]);
+        let is_assigned = |node, pool: &ObserverPool| {
+            Caches::default().update(node, &state, pool).contains_key(&target)
         };
         for (node, expected) in
             [("d1", true), ("d2", true), ("r1", false), ("r2", true), ("r3", true)]
         {
-            assert_eq!(is_assigned(node, &witnesses), expected, "{node}");
+            assert_eq!(is_assigned(node, &pool), expected, "{node}");
         }
-        witnesses.unable.insert(target.clone(), ["d1", "r3"].map(name).into());
-        assert!(is_assigned("r3", &witnesses), "its replacement keeps trying too");
+        pool.unable.insert(target.clone(), ["d1", "r3"].map(name).into());
+        assert!(is_assigned("r3", &pool), "its replacement keeps trying too");
     }
 }

@@ -141,7 +141,7 @@ impl ChecksTask {
         let abstention_changed = self.update_abstention(&state, &reports, &observations, now);
         let results_changed = !Arc::ptr_eq(&observations, &self.previous.observations);
         if state_changed || index_changed || abstention_changed || results_changed {
-            let results = self.abstention.published(&observations);
+            let results = self.abstention.apply(&observations);
             let (records, up_bitmap) = compact(results, self.target_indexes.published());
             send_if_changed(&self.outputs.results, CheckResults { records, up_bitmap });
         }
@@ -198,9 +198,9 @@ impl ChecksTask {
             runs_late: *self.inputs.runs_late.borrow_and_update(),
             others_suffice: others_suffice(me, &state.nodes, reports, max_observers),
         };
-        let before = self.abstention.lost();
+        let before = self.abstention.reason();
         let has_changed = self.abstention.step(&inputs, now);
-        match self.abstention.lost() {
+        match self.abstention.reason() {
             reason if reason == before => {}
             Some(why) => tracing::warn!(
                 why,

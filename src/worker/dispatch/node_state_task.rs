@@ -59,7 +59,7 @@ impl NodeStateTask {
             info: NodeInfo {
                 roles: vips.roles,
                 key_inventory: self.key_inventory.borrow_and_update().clone(),
-                replica: self.replica.borrow_and_update().facts,
+                replica: self.replica.borrow_and_update().info,
                 ..self.node_info.clone()
             },
             observations,

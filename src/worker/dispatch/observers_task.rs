@@ -24,21 +24,21 @@ impl SharedObservers {
     pub async fn get(
         &self,
         state: &Arc<ClusterState>,
-        witnesses: &ObserverPool,
+        pool: &ObserverPool,
     ) -> Arc<TargetObservers> {
         let mut known = self.0.lock().await;
-        if let Some(observers) = known.get(state, witnesses) {
+        if let Some(observers) = known.get(state, pool) {
             return observers;
         }
         let servers: usize =
             state.rules.services.values().map(|service| service.checked_servers().count()).sum();
         let observers = if servers * state.nodes.len() < OFFLOAD_THRESHOLD {
-            observers_of_targets(state, witnesses)
+            observers_of_targets(state, pool)
         } else {
-            let (state, witnesses) = (state.clone(), witnesses.clone());
-            blocking(move || observers_of_targets(&state, &witnesses)).await
+            let (state, pool) = (state.clone(), pool.clone());
+            blocking(move || observers_of_targets(&state, &pool)).await
         };
-        known.put(state, witnesses, observers)
+        known.put(state, pool, observers)
     }
 
     /// Returns the weights that checks report. Observers are computed only if some check reports a
@@ -74,14 +74,13 @@ mod tests {
         service(&mut large.rules).servers =
             servers.map(|server| (server.name.clone(), server)).collect();
         large.revision += 1;
-        let witnesses =
+        let pool =
             ObserverPool { live: large.nodes.keys().cloned().collect(), ..ObserverPool::default() };
         let shared = SharedObservers::default();
         for state in [cluster(), large].map(Arc::new) {
-            let (one, other) =
-                tokio::join!(shared.get(&state, &witnesses), shared.get(&state, &witnesses));
+            let (one, other) = tokio::join!(shared.get(&state, &pool), shared.get(&state, &pool));
             assert!(Arc::ptr_eq(&one, &other));
-            assert_eq!(*one, observers_of_targets(&state, &witnesses));
+            assert_eq!(*one, observers_of_targets(&state, &pool));
         }
     }
 }

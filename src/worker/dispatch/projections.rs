@@ -75,7 +75,7 @@ pub fn director_links(
                 .filter(|(_, holding)| holding.is_held())
                 .map(|(group, _)| group.clone())
                 .collect(),
-            is_in_service: peer.live && !peer.info.as_ref().is_some_and(|facts| facts.withdrawn),
+            is_in_service: peer.live && !peer.info.as_ref().is_some_and(|info| info.withdrawn),
         };
         Some((name.clone(), link))
     };

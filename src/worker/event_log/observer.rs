@@ -88,7 +88,8 @@ impl EventDetector {
                     (format!("vip/{vip}/fallback/{since_unix_ms}"), *since_unix_ms, how)
                 }
                 // Only its priority changed.
-                Holding::Master { since_unix_ms, .. } if matches!(previous, Some(Holding::Master { since_unix_ms: before, .. }) if before == since_unix_ms) =>
+                Holding::Master { since_unix_ms, .. }
+                    if master_since(previous) == Some(*since_unix_ms) =>
                 {
                     continue;
                 }
@@ -287,6 +288,13 @@ fn not_holding_reason(node: &NodeView, vip: &VipName) -> Option<String> {
     let blocker = node.hold_blockers.get(vip).map(|why| why.to_string());
     blocker
         .or_else(|| node.degraded.get(vip).map(|degraded| format!("degraded: {}", degraded.reason)))
+}
+
+fn master_since(holding: Option<&Holding>) -> Option<u64> {
+    match holding? {
+        Holding::Master { since_unix_ms, .. } => Some(*since_unix_ms),
+        _ => None,
+    }
 }
 
 #[cfg(test)]

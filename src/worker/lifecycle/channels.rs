@@ -67,7 +67,7 @@ pub struct Channels {
     pub vip_prober: VipProber,
     pub conditions: ConditionBoard,
     pub handed_over: Watch<ProgressByReceiver>,
-    /// The conditions of `status`, once the rules are loaded.
+    /// The conditions of `status`, once the state is loaded.
     pub all_conditions: Watch<Option<Vec<Condition>>>,
     /// Failing notify scripts and FIFOs, with their errors.
     pub hook_errors: Watch<NotifyErrors>,

@@ -134,20 +134,20 @@ impl Member {
     pub async fn query_machines(
         &self,
         node: Option<NodeName>,
-        question: MachineQuery,
+        query: MachineQuery,
     ) -> Result<Vec<(NodeName, Result<MachineResponse, String>)>, AdminError> {
-        let nodes = self.node_or_all(node, question.is_for_directors())?;
-        Ok(self.machine.query(self.raft(), nodes, question).await)
+        let nodes = self.node_or_all(node, query.is_for_directors())?;
+        Ok(self.machine.query(self.raft(), nodes, query).await)
     }
 
     /// Resets the IPVS counters on `node`, or on every director. Fails if `node` is unknown.
     pub async fn zero_counters(
         &self,
         node: Option<NodeName>,
-        order: &ZeroCounters,
+        request: &ZeroCounters,
     ) -> Result<Vec<(NodeName, Result<(), String>)>, AdminError> {
         let nodes = self.node_or_all(node, true)?;
-        Ok(self.machine.zero_counters(self.raft(), nodes, order).await)
+        Ok(self.machine.zero_counters(self.raft(), nodes, request).await)
     }
 
     fn node_or_all(
@@ -171,7 +171,7 @@ impl Member {
     /// Queries the reachable directors. Also returns the names of the unreachable ones.
     pub async fn query_directors(
         &self,
-        question: MachineQuery,
+        query: MachineQuery,
     ) -> (Vec<(NodeName, Result<MachineResponse, String>)>, Vec<NodeName>) {
         let (state, view) = (self.state(), self.view());
         let is_reachable = |name: &NodeName| {
@@ -181,7 +181,7 @@ impl Member {
             state.directors().partition(|record| is_reachable(&record.name));
         let nodes = reachable.into_iter().map(|record| (record.name.clone(), record.id)).collect();
         let unreachable = unreachable.into_iter().map(|record| record.name.clone()).collect();
-        (self.machine.query(self.raft(), nodes, question).await, unreachable)
+        (self.machine.query(self.raft(), nodes, query).await, unreachable)
     }
 
     /// The events that reachable members recorded since `since_unix_ms`.
@@ -209,9 +209,9 @@ impl Member {
         &self,
         node: &NodeName,
         id: NodeId,
-        order: MoveVip,
+        request: MoveVip,
     ) -> Result<VipMoved, String> {
-        self.machine.hand_over(self.raft(), (node, id), order).await
+        self.machine.hand_over(self.raft(), (node, id), request).await
     }
 
     pub fn handovers(&self) -> &Handovers {
@@ -344,7 +344,7 @@ impl Member {
             ClusterMember::start(settings, membership_observer, live, CancellationToken::new())
                 .await?;
         let raft = cluster.raft().clone();
-        let facts = NodeInfo {
+        let info = NodeInfo {
             roles: config.roles.clone(),
             addr: config.address,
             version: build_info::version().to_owned(),
@@ -355,7 +355,7 @@ impl Member {
             build,
             replica: Default::default(),
         };
-        let channels = Channels::new(&config, &raft, facts.clone(), guard, withdrawn);
+        let channels = Channels::new(&config, &raft, info.clone(), guard, withdrawn);
         let member = Arc::new(Self {
             config: config.clone(),
             cluster: cluster.clone(),
@@ -375,7 +375,7 @@ impl Member {
             config,
             identity,
             cluster,
-            node_info: facts,
+            node_info: info,
             node_key: Arc::new(node_key),
             credentials,
             key_files: member.key_files.clone(),

@@ -55,7 +55,8 @@ pub enum MemberError {
     },
     /// The configured node name differs from the one registered in the cluster.
     #[error(
-        "this node is named {config} in agent.toml, but {identity} in its cluster: set `node = \"{identity}\"`, or move the data directory away and join again"
+        "this node is named {config} in agent.toml, but {identity} in its cluster: set `node = \
+         \"{identity}\"`, or move the data directory away and join again"
     )]
     Renamed { config: NodeName, identity: NodeName },
 }

@@ -87,17 +87,22 @@ pub async fn run(config: AgentConfig, reread: Reread) -> Result<(), AgentError> 
     let (requests_tx, requests_rx) = mpsc::channel(REQUEST_QUEUE);
     let no_fence = guard.no_fence.clone();
     let build = build_info(&guard_version);
-    let seen =
+    let worker_state =
         WorkerState { guard_version, stage: stage_rx.clone(), withdrawn: withdrawn_rx, no_fence };
-    let agent = Arc::new(Agent::new(config.clone(), seen, requests_tx));
+    let agent = Arc::new(Agent::new(config.clone(), worker_state, requests_tx));
     let serving =
         tasks.spawn("admin api", &stop, lvs_api::serve(listener, agent.clone(), stop.clone()));
     let remote = RemoteApi {
         admin: agent,
         authoriser: Arc::new(authorisation::ClusterAuthoriser::new(stage_rx)),
     };
-    tracing::info!(node = %config.node, roles = %config.roles, version = build_info::version(), "worker started");
-    let life = Worker {
+    tracing::info!(
+        node = %config.node,
+        roles = %config.roles,
+        version = build_info::version(),
+        "worker started"
+    );
+    let worker = Worker {
         config,
         build,
         guard,
@@ -107,7 +112,7 @@ pub async fn run(config: AgentConfig, reread: Reread) -> Result<(), AgentError> 
         requests: requests_rx,
         stop: stop.clone(),
     };
-    let running_worker = life.run_until_stopped(stage, reread);
+    let running_worker = worker.run_until_stopped(stage, reread);
     tokio::pin!(running_worker);
     // Cancel-safe: the lifecycle future is awaited again below, and a fault is not consumed.
     let ended = tokio::select! {
@@ -184,7 +189,7 @@ impl Worker {
     }
 
     /// Tries once to start the member. Returns `None` if stopped while outside a cluster. A pending
-    /// `init` or `join` reply is left in `entered`.
+    /// `init` or `join` reply is left in `pending_entry`.
     async fn start(
         &mut self,
         stage: &watch::Sender<Stage>,
@@ -207,7 +212,12 @@ impl Worker {
         if !is_local_address(config.address.ip()) {
             return Err(NotStarted::Address(config.address.ip()));
         }
-        tracing::debug!(node = %config.node, id = %identity.node_id, cluster = identity.cluster_id, "starting as a cluster member");
+        tracing::debug!(
+            node = %config.node,
+            id = %identity.node_id,
+            cluster = identity.cluster_id,
+            "starting as a cluster member"
+        );
         let identity_and_build = (identity, self.build.clone());
         Ok(Some(
             Member::start(

@@ -28,7 +28,8 @@ pub async fn backup(raft: &RaftNode, config: &AgentConfig) -> Result<BackupRespo
         let authority =
             files::authority(&config.data_dir, certificate).map_err(|error| internal(&error))?;
         if authority.is_none() && state.security.authorities.issuing == Some(*fingerprint) {
-            let why = "this director does not have the CA key yet: try again in a moment, or on another director";
+            let why = "this director does not have the CA key yet: try again in a moment, or on \
+                another director";
             return Err(AdminError::Refused(why.to_owned()));
         }
         authorities.extend(authority);
@@ -47,14 +48,16 @@ pub async fn prepare_inside(
     backup: Option<Backup>,
 ) -> Result<Recovery, AdminError> {
     if raft.view().borrow().quorum {
-        let why = "the cluster has a leader with a quorum, so there is nothing to recover: use `lvs-agent node remove` for lost nodes and `lvs-agent apply` to change the configuration";
+        let why = "the cluster has a leader with a quorum, so there is nothing to recover: use \
+            `lvs-agent node remove` for lost nodes and `lvs-agent apply` to change the \
+            configuration";
         return Err(AdminError::Refused(why.to_owned()));
     }
     let applied = raft.applied().borrow().clone();
     let mut directors =
         view.others(&config.node).filter(|(name, _)| applied.state.is_director(name));
     let ahead = directors.find(|(_, node)| {
-        node.info.as_ref().is_some_and(|facts| facts.replica.applied > applied.index())
+        node.info.as_ref().is_some_and(|info| info.replica.applied > applied.index())
     });
     if let Some((name, _)) = ahead {
         return Err(AdminError::Refused(format!(

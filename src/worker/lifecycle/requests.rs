@@ -91,7 +91,8 @@ impl PendingEntry {
 fn state_timeout() -> AdminError {
     let seconds = STATE_TIMEOUT.as_secs();
     AdminError::Timeout(format!(
-        "this node has joined, but did not receive the cluster state within {seconds} s: `lvs-agent status` shows when it arrives and whether a leader is reachable"
+        "this node has joined, but did not receive the cluster state within {seconds} s: \
+         `lvs-agent status` shows when it arrives and whether a leader is reachable"
     ))
 }
 
@@ -131,7 +132,10 @@ pub async fn serve_outside(
     requests: &mut mpsc::Receiver<WorkerRequest>,
     stop: &CancellationToken,
 ) -> Option<(NodeIdentity, PendingEntry)> {
-    tracing::info!(node = %config.node, "not in a cluster: waiting for `lvs-agent init` or `lvs-agent join SEED --token TOKEN`");
+    tracing::info!(
+        node = %config.node,
+        "not in a cluster: waiting for `lvs-agent init` or `lvs-agent join SEED --token TOKEN`"
+    );
     loop {
         // Both are cancel-safe.
         let request = tokio::select! {
@@ -298,10 +302,12 @@ pub fn usable_seeds(
             format!("{own} is this node itself: a seed must be an existing member; {todo}{instead}")
         }
         Some(own) => format!(
-            "`seeds` in agent.toml names only this node itself ({own}): a seed must be an existing member; {todo}, or add it to `seeds` and restart the agent{instead}"
+            "`seeds` in agent.toml names only this node itself ({own}): a seed must be an \
+             existing member; {todo}, or add it to `seeds` and restart the agent{instead}"
         ),
         None => format!(
-            "no seed given: a seed must be an existing member; {todo}, or set `seeds` in agent.toml and restart the agent{instead}"
+            "no seed given: a seed must be an existing member; {todo}, or set `seeds` in \
+             agent.toml and restart the agent{instead}"
         ),
     }))
 }

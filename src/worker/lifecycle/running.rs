@@ -283,9 +283,9 @@ impl Running {
         // Notifies the hook scripts, as when the agent stops.
         self.ending.cancel();
         self.stop_tasks().await;
-        // The director task may have sent the VIP groups again since the first request, and the guard
-        // would then keep removing their addresses from this machine. If the guard is gone, the
-        // worker exits anyway.
+        // The director task may have sent the VIP groups again since the first request, and the
+        // guard would then keep removing their addresses from this machine. If the guard is gone,
+        // the worker exits anyway.
         let _ = self.guard.leave().await;
         let forgotten = NodeIdentity::remove_all(&self.config.data_dir)
             .map_err(|error| AdminError::Internal(with_sources(&error)));
@@ -312,7 +312,8 @@ impl Running {
 fn suggest_force(error: AdminError) -> AdminError {
     match error {
         AdminError::NoQuorum(why) => AdminError::NoQuorum(format!(
-            "{why}; if the cluster no longer exists or is permanently unreachable, `lvs-agent leave --force` cleans up locally"
+            "{why}; if the cluster no longer exists or is permanently unreachable, `lvs-agent \
+             leave --force` cleans up locally"
         )),
         other => other,
     }

@@ -116,10 +116,10 @@ impl Parts {
             ..
         } = self;
         let (stop, report) = (shutdown.child_token(), channels.report.0);
-        let news = InputSource::new(channels.reconcile.1, cluster.raft().priority_state())
+        let inputs = InputSource::new(channels.reconcile.1, cluster.raft().priority_state())
             .with_transits(channels.handovers.in_transit.subscribe());
         let reconcile =
-            reconcile::run(data_plane, owned, news, report.clone(), BootClock, stop.clone());
+            reconcile::run(data_plane, owned, inputs, report.clone(), BootClock, stop.clone());
         // A withdrawn node does not program the kernel.
         let running = (!*withdrawn.borrow()).then(|| tasks.spawn("reconcile", &stop, reconcile));
         let (view, kernel, ending) =
@@ -185,9 +185,9 @@ impl Parts {
             withdrawn: channels.withdrawn.clone(),
             ending: channels.ending.clone(),
         };
-        let (scripts, directory, troubles) =
+        let (scripts, directory, errors) =
             (scripts.clone(), runtime_dir(config), channels.hook_errors.0.clone());
-        let hooks = MoveNotifier { scripts, directory, errors: troubles };
+        let hooks = MoveNotifier { scripts, directory, errors };
         self.run("vip hooks", |stop| lvs_events::notify_moves(targets, sources, hooks, stop));
     }
 
@@ -220,8 +220,8 @@ impl Parts {
         self.run("mark rules", |stop| mark_task::run(machine.clone(), stop));
         let relocation = Relocation { machine: machine.clone(), raft: raft.clone() };
         self.run("relocation", |stop| relocation.run(stop));
-        let (report, refilled) = (channels.report.1.clone(), channels.resynced.0.clone());
-        let resync = ConnectionResync { machine, raft: raft.clone(), report, resynced: refilled };
+        let (report, resynced) = (channels.report.1.clone(), channels.resynced.0.clone());
+        let resync = ConnectionResync { machine, raft: raft.clone(), report, resynced };
         self.run("connection resync", |stop| resync.run(stop));
     }
 
@@ -235,7 +235,7 @@ impl Parts {
             interval: self.identity.timing.gossip_interval(),
             generation,
         };
-        let (mailbox, sent) = BulkQueues::new(self.cluster.bulk_inbox());
+        let (bulk_queues, sent) = BulkQueues::new(self.cluster.bulk_inbox());
         let inputs = GossipInputs {
             seeds: channels.seeds.1.clone(),
             peer_keys: channels.peer_keys.1.clone(),
@@ -243,7 +243,7 @@ impl Parts {
             target_indexes: channels.target_indexes.1.clone(),
         };
         let view = channels.view.0.clone();
-        self.run("gossip", |stop| gossip::run(settings, inputs, view, mailbox, stop));
+        self.run("gossip", |stop| gossip::run(settings, inputs, view, bulk_queues, stop));
         let raft = self.cluster.raft().clone();
         self.run("bulk messages", |stop| bulk_message_task::run(raft, sent, stop));
     }

@@ -29,7 +29,8 @@ pub enum NotStarted {
     /// The node's address is not on this machine yet. Binding with `IP_FREEBIND` instead would hide
     /// a wrong address.
     #[error(
-        "waiting for address {0} to appear on this machine; if `address` in agent.toml is wrong, correct it and restart the agent"
+        "waiting for address {0} to appear on this machine; if `address` in agent.toml is wrong, \
+         correct it and restart the agent"
     )]
     Address(IpAddr),
     /// The identity file is unreadable.

@@ -83,8 +83,8 @@ pub struct Machine {
 }
 
 impl Machine {
-    async fn answer(&self, question: MachineQuery) -> Result<MachineResponse, String> {
-        match question {
+    async fn answer(&self, query: MachineQuery) -> Result<MachineResponse, String> {
+        match query {
             MachineQuery::Verify => {
                 let (state, view) = (self.state.borrow().clone(), self.view.borrow().clone());
                 let (report, withdrawn) = (self.report.borrow().clone(), *self.withdrawn.borrow());
@@ -105,18 +105,18 @@ impl Machine {
                 examined.findings.extend(tables);
                 Ok(MachineResponse::Examined(examined))
             }
-            MachineQuery::Events(query) => {
+            MachineQuery::Events(call) => {
                 let known = self
                     .events
-                    .since(query)
+                    .since(call)
                     .into_iter()
                     .filter(|event| event.kind.is_in_first_level());
                 Ok(MachineResponse::Events(known.collect(), self.handed_over.borrow().clone()))
             }
-            MachineQuery::EventsAsJson(query) => {
+            MachineQuery::EventsAsJson(call) => {
                 let json = self
                     .events
-                    .since(query)
+                    .since(call)
                     .into_iter()
                     .filter_map(|event| serde_json::to_string(&event).ok());
                 Ok(MachineResponse::EventsAsJson(json.collect(), self.handed_over.borrow().clone()))
@@ -165,10 +165,10 @@ impl Machine {
         )
     }
 
-    async fn hand_over_local(&self, order: MoveVip) -> Result<VipMoved, String> {
+    async fn hand_over_local(&self, request: MoveVip) -> Result<VipMoved, String> {
         let state = self.state.borrow().clone();
-        let rules = state.rules.vips.get(&order.group);
-        self.vips.hand_over(order, state.timing, rules).await
+        let rules = state.rules.vips.get(&request.group);
+        self.vips.hand_over(request, state.timing, rules).await
     }
 
     /// Makes a member, or this node, hand over a VIP group.
@@ -176,14 +176,14 @@ impl Machine {
         &self,
         raft: &RaftNode,
         (node, id): (&NodeName, NodeId),
-        order: MoveVip,
+        request: MoveVip,
     ) -> Result<VipMoved, String> {
         let moved = if *node == self.me {
-            self.hand_over_local(order.clone()).await?
+            self.hand_over_local(request.clone()).await?
         } else {
-            query(raft, id, &order, MOVE_TIMEOUT).await?
+            call(raft, id, &request, MOVE_TIMEOUT).await?
         };
-        self.record_move(node, &order);
+        self.record_move(node, &request);
         Ok(moved)
     }
 
@@ -221,9 +221,9 @@ impl Machine {
         &self,
         raft: &RaftNode,
         nodes: BTreeMap<NodeName, NodeId>,
-        question: MachineQuery,
+        query: MachineQuery,
     ) -> Vec<(NodeName, Result<MachineResponse, String>)> {
-        let within = match question {
+        let time_limit = match query {
             MachineQuery::Verify
             | MachineQuery::Causes
             | MachineQuery::Ipvs
@@ -232,15 +232,15 @@ impl Machine {
             MachineQuery::Connections => CONNECTIONS_TIMEOUT,
             MachineQuery::OpenConnections => OPEN_CONNECTIONS_TIMEOUT,
         };
-        let asked = nodes.into_iter().map(|(node, id)| async move {
+        let calls = nodes.into_iter().map(|(node, id)| async move {
             let answer = if node == self.me {
-                self.answer(question).await
+                self.answer(query).await
             } else {
-                query(raft, id, &question, within).await
+                call(raft, id, &query, time_limit).await
             };
             (node, answer)
         });
-        stream::iter(asked).buffer_unordered(MAX_CONCURRENT_CALLS).collect().await
+        stream::iter(calls).buffer_unordered(MAX_CONCURRENT_CALLS).collect().await
     }
 
     /// Resets the IPVS counters on these members, which may include this node.
@@ -248,29 +248,32 @@ impl Machine {
         &self,
         raft: &RaftNode,
         nodes: BTreeMap<NodeName, NodeId>,
-        order: &ZeroCounters,
+        request: &ZeroCounters,
     ) -> Vec<(NodeName, Result<(), String>)> {
-        let asked = nodes.into_iter().map(|(node, id)| async move {
+        let calls = nodes.into_iter().map(|(node, id)| async move {
             let done = if node == self.me {
-                zero(order).await
+                zero(request).await
             } else {
-                query(raft, id, order, RPC_TIMEOUT).await
+                call(raft, id, request, RPC_TIMEOUT).await
             };
             (node, done)
         });
-        stream::iter(asked).buffer_unordered(MAX_CONCURRENT_CALLS).collect().await
+        stream::iter(calls).buffer_unordered(MAX_CONCURRENT_CALLS).collect().await
     }
 }
 
 /// Calls another member, with a timeout.
-async fn query<T, Q: Rpc<Response = Result<T, String>>>(
+async fn call<T, Q: Rpc<Response = Result<T, String>>>(
     raft: &RaftNode,
     id: NodeId,
-    asked: &Q,
-    within: Duration,
+    request: &Q,
+    time_limit: Duration,
 ) -> Result<T, String> {
     let addr = raft.directory().address_of(id).ok_or("address unknown")?;
-    raft.peers().call(Some(id), addr, asked, within).await.map_err(|error| error.to_string())?
+    raft.peers()
+        .call(Some(id), addr, request, time_limit)
+        .await
+        .map_err(|error| error.to_string())?
 }
 
 /// Serves requests until `shutdown`.
@@ -289,8 +292,8 @@ pub async fn run(machine: Machine, inbox: RequestInbox, shutdown: CancellationTo
         in_flight.spawn(async move {
             let answer = if inbound_request.request.method == Method::SwitchOver {
                 match inbound_request.request.decode::<MoveVip>() {
-                    Ok(order) => {
-                        RpcResponse::encode::<MoveVip>(&machine.hand_over_local(order).await)
+                    Ok(request) => {
+                        RpcResponse::encode::<MoveVip>(&machine.hand_over_local(request).await)
                     }
                     Err(reply) => reply,
                 }
@@ -303,15 +306,13 @@ pub async fn run(machine: Machine, inbox: RequestInbox, shutdown: CancellationTo
                 }
             } else if inbound_request.request.method == Method::ZeroCounters {
                 match inbound_request.request.decode::<ZeroCounters>() {
-                    Ok(order) => RpcResponse::encode::<ZeroCounters>(&zero(&order).await),
+                    Ok(request) => RpcResponse::encode::<ZeroCounters>(&zero(&request).await),
                     Err(reply) => reply,
                 }
             } else {
                 let _permit = query_slots.acquire().await.expect("the semaphore is never closed");
                 match inbound_request.request.decode::<MachineQuery>() {
-                    Ok(question) => {
-                        RpcResponse::encode::<MachineQuery>(&machine.answer(question).await)
-                    }
+                    Ok(query) => RpcResponse::encode::<MachineQuery>(&machine.answer(query).await),
                     Err(reply) => reply,
                 }
             };

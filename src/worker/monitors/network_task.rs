@@ -59,7 +59,11 @@ async fn poll(config: &AgentConfig, out: watch::Sender<Option<NodeNetwork>>) {
             // Keep the last good result.
             Err(error) => {
                 if let Some(times) = failing.due(&(), &error.to_string(), BootClock.now()) {
-                    tracing::warn!(error = %lvs_base::errors::with_sources(&error), times, "cannot read this node's network configuration");
+                    tracing::warn!(
+                        error = %lvs_base::errors::with_sources(&error),
+                        times,
+                        "cannot read this node's network configuration"
+                    );
                 }
             }
         }

@@ -65,8 +65,10 @@ impl StallWatch {
             return Ok(Duration::ZERO);
         }
         let services = self.ipvs.list_services().await?.into_iter().flatten();
-        let tcp =
-            services.filter(|service| !matches!(service.key, ServiceKey::Address { protocol, .. } if protocol != Protocol::Tcp));
+        let tcp = services.filter(|service| match service.key {
+            ServiceKey::Address { protocol, .. } => protocol == Protocol::Tcp,
+            ServiceKey::Mark { .. } => true,
+        });
         let before = std::mem::replace(
             &mut self.counters,
             tcp.map(|service| (service.key, service.counters)).collect(),

@@ -157,15 +157,22 @@ impl Problem for Disagreement {
             (false, true) => ("neighbour discovery", "`ip -6 neighbour show proxy`"),
         };
         match self.kind {
-            DisagreementKind::OtherHost { owner: Some(_), .. } => format!("on that node, check that the agent runs, `ip address`, and {silence}"),
+            DisagreementKind::OtherHost { owner: Some(_), .. } => {
+                format!("on that node, check that the agent runs, `ip address`, and {silence}")
+            }
             DisagreementKind::OtherHost { owner: None, .. } => {
-                "find that machine in the switch's MAC table, and remove the address from it".to_owned()
+                "find that machine in the switch's MAC table, and remove the address from it"
+                    .to_owned()
             }
             DisagreementKind::Unanswered => {
-                format!("check that frames pass between them, and that nothing on {} filters {by}", self.holder)
+                format!(
+                    "check that frames pass between them, and that nothing on {} filters {by}",
+                    self.holder
+                )
             }
             DisagreementKind::StaleGateway(_) => {
-                "clear the gateway's neighbour entry for the VIP (`ip neighbour`), and check whether it filters packets from the VIP"
+                "clear the gateway's neighbour entry for the VIP (`ip neighbour`), and check \
+                 whether it filters packets from the VIP"
                     .to_owned()
             }
         }
@@ -210,13 +217,15 @@ impl Display for Disagreement {
             DisagreementKind::Unanswered => {
                 write!(
                     f,
-                    "no host answers for {vips} of VIP group {group}, active on {holder} (seen by {seen_by})"
+                    "no host answers for {vips} of VIP group {group}, active on {holder} (seen by \
+                     {seen_by})"
                 )
             }
             DisagreementKind::StaleGateway(gateway) => {
                 write!(
                     f,
-                    "gateway {gateway} replies to {holder}, but not to its VIP {vips} (VIP group {group})"
+                    "gateway {gateway} replies to {holder}, but not to its VIP {vips} (VIP group \
+                     {group})"
                 )
             }
         }
@@ -259,9 +268,9 @@ mod tests {
         reports(&mut view, "r2", &[11, 66]);
         assert_eq!(
             lines(&state, &view),
-            [
-                "192.0.2.100 of VIP group front, active on d1, is also answered by 02:00:c0:00:02:42, which is not a cluster member (seen by r1, r2): find that machine in the switch's MAC table, and remove the address from it"
-            ]
+            ["192.0.2.100 of VIP group front, active on d1, is also answered by \
+                02:00:c0:00:02:42, which is not a cluster member (seen by r1, r2): find that \
+                machine in the switch's MAC table, and remove the address from it"]
         );
         reports(&mut view, "r1", &[12]);
         reports(&mut view, "r2", &[11]);

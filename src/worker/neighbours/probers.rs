@@ -11,8 +11,8 @@ use std::{
     net::IpAddr,
 };
 
-/// Probers per [`GroupPart`] of a group. One alone might be on a healthy segment of the network; all
-/// members would cause an ARP storm after each move.
+/// Probers per [`GroupPart`] of a group. One alone might be on a healthy segment of the network;
+/// all members would cause an ARP storm after each move.
 const PROBERS: usize = 3;
 
 /// A group's addresses of one family on one configured interface. Not every member is on each of a

@@ -47,7 +47,7 @@ const CATCH_UP_POLL: Duration = Duration::from_millis(100);
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Replica {
     /// The part that is published by gossip.
-    pub facts: ReplicaInfo,
+    pub info: ReplicaInfo,
     /// True once the node may act on its replica: it has reached a leader or polled the other
     /// directors.
     pub checked: bool,
@@ -103,13 +103,13 @@ impl ReplicaWatch {
             let hash = hashed.filter(|(at, _)| *at == index).map(|(_, hash)| hash);
             let (seen, source) = self.comparison(&applied, hash);
             let judgement = tracker.step(&seen, BootClock.now());
-            self.update(|Replica { facts, removed, .. }| {
+            self.update(|Replica { info, removed, .. }| {
                 if busy.is_multiple_of(BUSY_TICKS) {
-                    (facts.applied, facts.hash) = (index, hash);
+                    (info.applied, info.hash) = (index, hash);
                 }
-                (facts.behind, facts.differs) = (judgement.behind, judgement.differs);
+                (info.behind, info.differs) = (judgement.behind, judgement.differs);
                 // Rounded, so that not every commit causes gossip.
-                facts.slow_disk_ms = self
+                info.slow_disk_ms = self
                     .raft
                     .slow_disk()
                     .and_then(|took| u64::try_from(took.as_millis() / 100 * 100).ok());
@@ -180,7 +180,12 @@ impl ReplicaWatch {
             return Ok(None);
         }
         let (own_revision, revision) = (own.state.revision, theirs.state.revision);
-        tracing::warn!(%leader, own_revision, revision, "this node's state differs from the leader's: replacing it");
+        tracing::warn!(
+            %leader,
+            own_revision,
+            revision,
+            "this node's state differs from the leader's: replacing it"
+        );
         Ok(Some(theirs.replacement))
     }
 
@@ -195,7 +200,8 @@ impl ReplicaWatch {
             let knows_of_recovery = AtomicBool::new(false);
             let has_current_leader = async {
                 let _ = view.wait_for(|view| view.quorum).await;
-                // Lost voters can elect a leader of their own before the recovered one reaches them.
+                // Lost voters can elect a leader of their own before the recovered one reaches
+                // them.
                 if knows_of_recovery.load(Relaxed) {
                     pending::<()>().await;
                 }
@@ -223,7 +229,13 @@ impl ReplicaWatch {
                 match self.raft.fetch_state(newer.id, newer.addr).await {
                     Ok(theirs) => {
                         let (own_revision, revision) = (state.revision, theirs.state.revision);
-                        tracing::warn!(director = %newer.id, own_revision, revision, "this voter has lost committed entries: restoring another director's state");
+                        tracing::warn!(
+                            director = %newer.id,
+                            own_revision,
+                            revision,
+                            "this voter has lost committed entries: restoring another director's \
+                             state"
+                        );
                         return theirs.replacement;
                     }
                     Err(why) => {
@@ -239,8 +251,8 @@ impl ReplicaWatch {
         }
     }
 
-    /// Keeps a starting director from taking a VIP while another one is ahead. Lost voters that come
-    /// back together after a recovery would otherwise grant each other a lease at once.
+    /// Keeps a starting director from taking a VIP while another one is ahead. Lost voters that
+    /// come back together after a recovery would otherwise grant each other a lease at once.
     async fn wait_while_outdated(&self, knows_of_recovery: &AtomicBool) {
         let until = Instant::now() + POLL;
         loop {

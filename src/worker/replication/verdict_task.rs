@@ -98,7 +98,13 @@ async fn commit(
     counted: &ClusterState,
 ) -> Result<(), ProposeError> {
     for change in due.iter().take(MAX_LOGGED) {
-        tracing::info!(service = %change.target.service, server = %change.target.server, to = ?change.to, why = change.why.text, "proposing a health state change");
+        tracing::info!(
+            service = %change.target.service,
+            server = %change.target.server,
+            to = ?change.to,
+            why = change.why.text,
+            "proposing a health state change"
+        );
     }
     if due.len() > MAX_LOGGED {
         tracing::info!(

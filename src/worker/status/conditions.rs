@@ -46,7 +46,8 @@ pub(super) fn add_to(status: &mut Status, input: &StatusInput<'_>, pools: PoolPr
     list.derived(misplaced);
     list.derived(upgrade::note(input.state, input.view));
     list.posted();
-    // `problems` has never listed single servers, and monitoring that pages on it must not start to.
+    // `problems` has never listed single servers, and monitoring that pages on it must not start
+    // to.
     let listed = list.status.problems.len();
     list.derived(servers);
     status.problems.truncate(listed);

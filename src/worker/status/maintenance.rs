@@ -41,17 +41,23 @@ pub fn consequences(
         {
             lines.push(match &service.when_down.sorry_server {
                 Some(sorry) => {
-                    format!("service {name}: no server accepts new connections now; the sorry server {} is active", sorry.address)
+                    format!(
+                        "service {name}: no server accepts new connections now; the sorry server \
+                         {} is active",
+                        sorry.address
+                    )
                 }
                 None => format!(
-                    "service {name}: no server accepts new connections now, and there is no sorry server: new clients will fail"
+                    "service {name}: no server accepts new connections now, and there is no sorry \
+                     server: new clients will fail"
                 ),
             });
         } else if let Some(advice) = weight_zero_advice(service)
             .filter(|_| changed.iter().any(|target| is_quiesced(state, target, service)))
         {
             lines.push(format!(
-                "service {name}: the {} scheduler still sends some clients to a server of weight 0, and they fail: {advice}",
+                "service {name}: the {} scheduler still sends some clients to a server of weight \
+                 0, and they fail: {advice}",
                 service.scheduler
             ));
         }
@@ -114,8 +120,8 @@ pub(super) fn note(state: &ClusterState) -> Option<Note> {
         .then(|| Note::ServersOutOfService { named: halted[..halted.len() - more].to_vec(), more })
 }
 
-/// Notes for `plan` and `apply`: the overrides that hide a weight which `rules` change, and those that
-/// a renamed or returning server keeps.
+/// Notes for `plan` and `apply`: the overrides that hide a weight which `rules` change, and those
+/// that a renamed or returning server keeps.
 pub fn override_notes(state: &ClusterState, rules: &RuleSet, unix_s: u64) -> Vec<String> {
     let mut after = state.clone();
     let has_overrides = !state.maintenance.is_empty() || !state.removed_servers.is_empty();
@@ -144,7 +150,8 @@ pub fn override_notes(state: &ClusterState, rules: &RuleSet, unix_s: u64) -> Vec
             set.weight.filter(|weight| is_changed && weight.value != server.weight)
         {
             notes.push(format!(
-                "server {target}: the weight override {} hides the configured weight {}: `lvs-agent weight {target} --reset` removes it",
+                "server {target}: the weight override {} hides the configured weight {}: \
+                 `lvs-agent weight {target} --reset` removes it",
                 weight.value.0, server.weight.0
             ));
         }

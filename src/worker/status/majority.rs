@@ -72,7 +72,10 @@ mod tests {
         let found =
             note_for(5, &[Director, RealServer, RealServer, RealServer, RealServer]).unwrap();
         assert!(
-            found.starts_with("Raft quorum depends on real servers: 4 of 5 voters are real servers only (r2, r3, r4, r5). If they fail,"),
+            found.starts_with(
+                "Raft quorum depends on real servers: 4 of 5 voters are real servers only (r2, \
+                 r3, r4, r5). If they fail,"
+            ),
             "{found}"
         );
         assert!(found.ends_with(": add one more director or witness"), "{found}");

@@ -103,22 +103,22 @@ fn cluster(input: &StatusInput<'_>) -> ClusterStatus {
 fn node_status(input: &StatusInput<'_>, name: &NodeName, id: NodeId) -> NodeStatus {
     let record = &input.state.nodes[name];
     let peer = input.view.nodes.get(name);
-    let facts = peer.and_then(|node| node.info.as_ref());
-    let replica = facts.map(|facts| facts.replica).filter(|replica| replica.applied > 0);
+    let info = peer.and_then(|node| node.info.as_ref());
+    let replica = info.map(|info| info.replica).filter(|replica| replica.applied > 0);
     NodeStatus {
         name: name.clone(),
         address: record.addr,
         roles: record.roles.clone(),
-        version: facts.map(|facts| facts.version.clone()),
+        version: info.map(|info| info.version.clone()),
         reachable: peer.is_some_and(|node| node.live),
         voter: input.raft.voters.contains(&id),
         voter_why: input.voters_why.get(name).cloned().unwrap_or_default(),
         zone: record.zone.clone(),
-        certificate_expires_unix_s: facts
-            .and_then(|facts| facts.key_inventory.certificate_expires_unix_s),
-        kernel: facts.map(|facts| facts.kernel.clone()).unwrap_or_default(),
+        certificate_expires_unix_s: info
+            .and_then(|info| info.key_inventory.certificate_expires_unix_s),
+        kernel: info.map(|info| info.kernel.clone()).unwrap_or_default(),
         revision: peer.map_or(0, |node| node.revision),
-        withdrawn: facts.is_some_and(|facts| facts.withdrawn),
+        withdrawn: info.is_some_and(|info| info.withdrawn),
         maintenance_since_unix_s: input
             .state
             .nodes_in_maintenance

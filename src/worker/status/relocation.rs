@@ -127,9 +127,8 @@ fn degraded_master_move(
             !together.iter().any(|(group, _)| degraded.contains_key(*group))
         })
     };
-    let should_yield = matches!(holding(holder), Some(Holding::Master { priority, .. }) if *priority != OWNER)
-        && !is_healthy(holder);
-    if !should_yield {
+    let Some(Holding::Master { priority, .. }) = holding(holder) else { return None };
+    if *priority == OWNER || is_healthy(holder) {
         return None;
     }
     let others = could_hold(state, view, group)
@@ -289,7 +288,7 @@ fn blocker(input: &StatusInput<'_>, vip: &VipStatus, name: &NodeName) -> Option<
         return Some("not a director of this cluster".to_owned());
     }
     let could = vip.could_hold.iter().flatten().any(|could| could == name);
-    (!could || vip.less_fit.iter().any(|less| less.node == *name))
+    (!could || vip.less_fit.iter().any(|degraded| degraded.node == *name))
         .then(|| hindrance(input, vip, name))
 }
 

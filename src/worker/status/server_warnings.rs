@@ -69,7 +69,8 @@ pub(super) enum ServerWarning {
     #[error("service {service}: the certificate of {servers} {end}")]
     Certificate { service: ServiceName, servers: String, end: CertificateExpiry },
     #[error(
-        "service {service}: responses from {servers} to other networks do not return through the director"
+        "service {service}: responses from {servers} to other networks do not return through the \
+         director"
     )]
     NoReturnPath { service: ServiceName, servers: String },
     #[error("{0} more groups of servers have similar problems")]
@@ -106,7 +107,8 @@ impl Problem for ServerWarning {
         match self {
             Self::Certificate { .. } => "renew it",
             Self::NoReturnPath { .. } => {
-                "route their responses through the VIP group's address, or set `in_path = false` in the check if clients are served anyway"
+                "route their responses through the VIP group's address, or set `in_path = false` \
+                 in the check if clients are served anyway"
             }
             Self::More(_) => "see the votes in `lvs-agent status --json`",
         }

@@ -35,7 +35,7 @@ pub(super) struct Listed {
 /// The voting data, computed once for all servers.
 struct Votes<'a> {
     reports: ObserverReports<'a>,
-    witnesses: ObserverPool,
+    pool: ObserverPool,
     observers: TargetObservers,
     weights: DynamicWeights,
 }
@@ -45,10 +45,10 @@ struct Votes<'a> {
 pub(super) fn list(input: &StatusInput<'_>, max_servers: usize) -> Listed {
     let state = input.state;
     let reports = input.view.observer_reports();
-    let witnesses = ObserverPool::from_reports(state, &reports);
-    let observers = verdict::observers_of_targets(state, &witnesses);
+    let pool = ObserverPool::from_reports(state, &reports);
+    let observers = verdict::observers_of_targets(state, &pool);
     let weights = verdict::dynamic_weights(state, &reports, &observers);
-    let votes = Votes { reports, witnesses, observers, weights };
+    let votes = Votes { reports, pool, observers, weights };
     let directors = LazyCell::new(|| {
         let in_place =
             input.view.nodes.iter().map(|(name, node)| (name.clone(), node.in_place.clone()));
@@ -172,8 +172,7 @@ fn server_status(
     let target = &decision.target;
     let mut ballots = verdict::ballots(input.state, &votes.reports, &votes.observers, target);
     add_local_details(&mut ballots, input.me, input.own.get(target));
-    let replaced =
-        verdict::replaced_observers(input.state, &votes.witnesses, &votes.observers, target);
+    let replaced = verdict::replaced_observers(input.state, &votes.pool, &votes.observers, target);
     let replaced = replaced.into_iter().map(|observer| {
         let observation = votes
             .reports

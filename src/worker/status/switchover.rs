@@ -154,7 +154,8 @@ fn movable(vip: &VipStatus) -> Result<&NodeName, AdminError> {
             )))
         }
         (Some(holder), VipMode::Fallback) => Err(AdminError::NoQuorum(format!(
-            "VIP group {name} is active on {holder} in fallback mode (without quorum): restore a majority of the voters first"
+            "VIP group {name} is active on {holder} in fallback mode (without quorum): restore a \
+             majority of the voters first"
         ))),
         (Some(holder), VipMode::Lease | VipMode::Vrrp) => Ok(holder),
     }
@@ -186,7 +187,8 @@ fn next_master(
     };
     match wanted.filter(|wanted| *wanted != node) {
         Some(wanted) => Err(AdminError::Refused(format!(
-            "{wanted} would not take over VRRP group {} from {from}: {node} would, with priority {priority}; see `priorities` in the cluster file",
+            "{wanted} would not take over VRRP group {} from {from}: {node} would, with priority \
+             {priority}; see `priorities` in the cluster file",
             vip.name
         ))),
         None => Ok(Some(node.clone())),
@@ -217,7 +219,8 @@ fn wanted(
         .filter(|_| suspicion.is_none_or(|suspicion| fitness(input, vip, to) < suspicion.fitness()))
     {
         Some(fitter) => Err(AdminError::Refused(format!(
-            "{to} has a lower fitness for VIP group {name} than {fitter}, and would hand it over again: {}",
+            "{to} has a lower fitness for VIP group {name} than {fitter}, and would hand it over \
+             again: {}",
             hindrance(input, vip, to)
         ))),
         None => Ok(to.clone()),
@@ -253,15 +256,15 @@ fn best(
 
 fn fitness(input: &StatusInput<'_>, vip: &VipStatus, director: &NodeName) -> Fitness {
     let node = input.view.nodes.get(director);
-    node.and_then(|node| node.degraded.get(&vip.name)).map_or(Fitness::FULL, |less| less.fitness)
+    node.and_then(|node| node.degraded.get(&vip.name)).map_or(Fitness::FULL, |entry| entry.fitness)
 }
 
 /// The reason why a director is degraded or cannot take the group.
 pub(super) fn hindrance(input: &StatusInput<'_>, vip: &VipStatus, director: &NodeName) -> String {
-    let degraded = vip.less_fit.iter().find(|less| less.node == *director);
+    let degraded = vip.less_fit.iter().find(|entry| entry.node == *director);
     let is_free = vip.could_hold.iter().flatten().any(|could| could == director);
     match degraded.filter(|_| is_free) {
-        Some(less) => format!("fitness {} of 1000, {}", less.fitness, less.why),
+        Some(entry) => format!("fitness {} of 1000, {}", entry.fitness, entry.why),
         None => input
             .state
             .rules

@@ -13,7 +13,7 @@ use lvs_model::{
         Command, SecurityChange, Verdict,
         fixture::{self, host, joined, name, server_of, service, target, verdict_change},
     },
-    verdict::{self, HealthState as Sight},
+    verdict::{self, HealthState},
 };
 
 mod conditions;
@@ -46,7 +46,7 @@ impl World {
             ["r1", "r2"].map(|server| verdict_change("http", server, Verdict::Up, "all say up"));
         state.apply(&Command::Verdicts(up.into())).unwrap();
         let nodes = state.nodes.values().map(|node| {
-            let facts = NodeInfo {
+            let info = NodeInfo {
                 roles: node.roles.clone(),
                 addr: node.addr,
                 version: "1.2.3".to_owned(),
@@ -59,7 +59,7 @@ impl World {
             };
             (
                 node.name.clone(),
-                NodeView { live: true, info: Some(facts), revision: 1, ..NodeView::default() },
+                NodeView { live: true, info: Some(info), revision: 1, ..NodeView::default() },
             )
         });
         let view = ClusterView { nodes: nodes.collect() };
@@ -100,7 +100,7 @@ impl World {
     }
 
     /// Sets the check result of `node` for `http/r1`.
-    fn reports(&mut self, node: &str, seen: Sight, since_unix_ms: u64) {
+    fn reports(&mut self, node: &str, seen: HealthState, since_unix_ms: u64) {
         let service = &self.state.rules.services[&name("http")];
         let check = service.check.as_ref().unwrap();
         let address = verdict::check_address(service, &service.servers[&name("r1")], check);
@@ -226,7 +226,8 @@ fn newest_claim_wins_and_two_are_a_problem() {
         assert_eq!(
             world.problems(),
             [
-                "VIP group front is active on more than one node: d2, d1: check that these directors can reach each other"
+                "VIP group front is active on more than one node: d2, d1: check that these \
+                directors can reach each other"
             ]
         );
     }
@@ -252,7 +253,8 @@ fn unreachable_nodes_claim_is_ignored() {
     world.node("d1").live = false;
     let vip = world.vip();
     assert_eq!((vip.holder, vip.holders, vip.epoch, vip.held_ms), (None, names(&[]), None, None));
-    let unheld = "VIP group front has no active director: no quorum (d1, d2 unreachable); d1: unreachable; d2: unreachable: see `lvs-agent explain front`";
+    let unheld = "VIP group front has no active director: no quorum (d1, d2 unreachable); d1: \
+        unreachable; d2: unreachable: see `lvs-agent explain front`";
     assert_eq!(
         world.problems(),
         [
@@ -320,9 +322,8 @@ fn missing_vip_on_real_server_shows_the_cause() {
     );
     assert_eq!(
         world.problems(),
-        [
-            "VIP group front is not configured on real server r2: arp_ignore is read-only: run `lvs-agent verify --node r2`"
-        ]
+        ["VIP group front is not configured on real server r2: arp_ignore is read-only: run \
+            `lvs-agent verify --node r2`"]
     );
     world.node("r2").in_place.clear();
     assert_eq!(world.vip().missing, missing("not yet reported by its agent"));
@@ -351,9 +352,9 @@ fn quorum_loss_is_a_problem() {
     assert_eq!((cluster.quorum, cluster.leader), (false, None));
     assert_eq!(
         status.problems,
-        [
-            "no quorum: configuration and health states are frozen, but forwarding continues: restore a majority of the voters, or run `lvs-agent recover` on a director if they are permanently lost"
-        ]
+        ["no quorum: configuration and health states are frozen, but forwarding continues: \
+            restore a majority of the voters, or run `lvs-agent recover` on a director if they \
+            are permanently lost"]
     );
 }
 
@@ -396,8 +397,10 @@ fn missing_director_is_a_problem() {
     assert_eq!(
         world.problems(),
         [
-            "no node has the director role: join a director, or see `lvs-agent node set-roles --help`",
-            "VIP group front has no active director: no node has the director role: see `lvs-agent explain front`"
+            "no node has the director role: join a director, or see `lvs-agent node set-roles \
+             --help`",
+            "VIP group front has no active director: no node has the director role: see \
+             `lvs-agent explain front`"
         ]
     );
 }

@@ -41,7 +41,7 @@ pub(super) fn could_hold(
 ) -> Vec<NodeName> {
     let could = |name: &NodeName| {
         view.nodes.get(name).is_some_and(|node| {
-            let in_service = node.live && node.info.as_ref().is_some_and(|facts| !facts.withdrawn);
+            let in_service = node.live && node.info.as_ref().is_some_and(|info| !info.withdrawn);
             // A director that has just started has not reported on the group yet.
             let free = matches!(
                 node.holding.get(&group.name),

@@ -10,13 +10,13 @@ pub fn status(state: &ClusterState, view: &ClusterView) -> UpgradeStatus {
     let target = Level::MAX.max(state.level);
     let node = |name: &NodeName| {
         let peer = view.nodes.get(name);
-        let facts = peer.and_then(|node| node.info.as_ref());
+        let info = peer.and_then(|node| node.info.as_ref());
         NodeVersion {
             name: name.clone(),
             reachable: peer.is_some_and(|node| node.live),
-            version: facts.map(|facts| facts.version.clone()),
-            commit: facts.and_then(|facts| facts.build.commit.clone()),
-            max_level: facts.map(|facts| facts.build.max_level),
+            version: info.map(|info| info.version.clone()),
+            commit: info.and_then(|info| info.build.commit.clone()),
+            max_level: info.map(|info| info.build.max_level),
             blocks: blocker(name, peer, target).filter(|_| state.level < target),
         }
     };
@@ -28,17 +28,17 @@ pub fn status(state: &ClusterState, view: &ClusterView) -> UpgradeStatus {
 }
 
 fn blocker(name: &NodeName, peer: Option<&NodeView>, target: Level) -> Option<String> {
-    let Some(facts) = peer.filter(|node| node.live).and_then(|node| node.info.as_ref()) else {
+    let Some(info) = peer.filter(|node| node.live).and_then(|node| node.info.as_ref()) else {
         return Some(format!(
             "{name} is unreachable: bring it back, or run `lvs-agent node remove {name}`"
         ));
     };
-    match &facts.build.old_guard {
-        _ if facts.build.max_level >= target => None,
+    match &info.build.old_guard {
+        _ if info.build.max_level >= target => None,
         Some(guard) => Some(format!(
             "the guard of {name} still runs version {guard}: run `lvs-agent restart` there"
         )),
-        None => Some(format!("{name} runs version {}: upgrade lvs-agent there", facts.version)),
+        None => Some(format!("{name} runs version {}: upgrade lvs-agent there", info.version)),
     }
 }
 

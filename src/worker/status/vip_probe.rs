@@ -34,13 +34,15 @@ impl fmt::Display for VipProbeProblem {
                     (None, Some(Layer::Servers)) => {
                         write!(
                             f,
-                            "service {service} fails through its VIP, and so do its servers directly ({seen})"
+                            "service {service} fails through its VIP, and so do its servers \
+                             directly ({seen})"
                         )
                     }
                     (None, _) => {
                         write!(
                             f,
-                            "service {service} fails through its VIP on {holder} although its servers are healthy ({seen})"
+                            "service {service} fails through its VIP on {holder} although its \
+                             servers are healthy ({seen})"
                         )
                     }
                     (Some(Doubt::Disputed), _) => {
@@ -52,13 +54,15 @@ impl fmt::Display for VipProbeProblem {
                     (Some(Doubt::ClientsServed), _) => {
                         write!(
                             f,
-                            "service {service} serves clients through {holder}, but not its VIP probe ({seen})"
+                            "service {service} serves clients through {holder}, but not its VIP \
+                             probe ({seen})"
                         )
                     }
                     (Some(Doubt::NeverPassed), _) => {
                         write!(
                             f,
-                            "service {service} has never passed its probe through the VIP on {holder} ({seen})"
+                            "service {service} has never passed its probe through the VIP on \
+                             {holder} ({seen})"
                         )
                     }
                 }
@@ -66,7 +70,8 @@ impl fmt::Display for VipProbeProblem {
             Self::Suspected { director, vip, service } => {
                 write!(
                     f,
-                    "{director} is presumed unable to forward VIP group {vip}, because service {service} failed through it"
+                    "{director} is presumed unable to forward VIP group {vip}, because service \
+                     {service} failed through it"
                 )
             }
         }
@@ -107,20 +112,29 @@ impl Problem for VipProbeProblem {
                 "repair the servers, and give the service a check of this port".to_owned()
             }
             Self::Fails { doubt: None, holder, .. } => {
-                format!("run `lvs-agent verify`, and check the firewall and routes of {holder} and of the servers")
+                format!(
+                    "run `lvs-agent verify`, and check the firewall and routes of {holder} and of \
+                     the servers"
+                )
             }
             Self::Fails { doubt: Some(Doubt::Disputed), prober, .. } => {
                 format!("check the firewall and routes between {prober} and the VIP")
             }
             Self::Fails { doubt: Some(Doubt::ClientsServed), failure, .. } => {
-                format!("allow {} as a client, or set `vip_probe = false` for the service", failure.source)
+                format!(
+                    "allow {} as a client, or set `vip_probe = false` for the service",
+                    failure.source
+                )
             }
             Self::Fails { doubt: Some(Doubt::NeverPassed), .. } => {
-                "run `lvs-agent verify`; if clients are served, set `vip_probe = false` for the service".to_owned()
+                "run `lvs-agent verify`; if clients are served, set `vip_probe = false` for the \
+                 service"
+                    .to_owned()
             }
             Self::Suspected { director, vip, .. } => {
                 format!(
-                    "repair it, then test it with `lvs-agent switchover {vip} --to {director}`, or run `lvs-agent restart` there"
+                    "repair it, then test it with `lvs-agent switchover {vip} --to {director}`, \
+                     or run `lvs-agent restart` there"
                 )
             }
         }

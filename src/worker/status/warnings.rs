@@ -287,7 +287,7 @@ impl<'a> WarningInput<'a> {
         let lacks = |node: &&NodeName| {
             self.peer(node)
                 .and_then(|node| node.info.as_ref())
-                .is_some_and(|facts| facts.lacks_scripts)
+                .is_some_and(|info| info.lacks_scripts)
         };
         let unable: BTreeSet<NodeName> = self.state.nodes.keys().filter(lacks).cloned().collect();
         let live = self.view.live();

@@ -84,14 +84,17 @@ fn conflict(
             node,
             format!("answers for {vip} on {interface} ({mac}), but {instead}"),
             format!(
-                "on {node}, run `ip address | grep {vip}`: {silence}; remove it from any other interface"
+                "on {node}, run `ip address | grep {vip}`: {silence}; remove it from any other \
+                 interface"
             ),
         ),
         None => Finding::new(
             mac,
             format!("a non-member answers for {vip}, but {instead}"),
             format!(
-                "find {mac} in the switches' MAC tables, and remove {vip} from that machine; a real server without an agent must suppress ARP for it (`lvs-agent realserver-script`)"
+                "find {mac} in the switches' MAC tables, and remove {vip} from that machine; a \
+                 real server without an agent must suppress ARP for it (`lvs-agent \
+                 realserver-script`)"
             ),
         ),
     }
@@ -135,9 +138,8 @@ mod tests {
         assert_eq!(found(&[]), ["d1: 192.0.2.100 is active on d1, but r2 gets no reply for it"]);
         assert_eq!(
             found(&[11, 21]),
-            [
-                "r1: answers for 192.0.2.100 on eth0 (02:00:00:00:00:15), but d1 is the active director"
-            ]
+            ["r1: answers for 192.0.2.100 on eth0 (02:00:00:00:00:15), but d1 is the active \
+                director"]
         );
         assert!(found(&[66])[0].starts_with("02:00:00:00:00:42: a non-member answers"));
         assert_eq!(

@@ -42,7 +42,8 @@ impl Causes {
         let mut general = Vec::new();
         for chain in firewall.forward_drops.iter().filter(|_| is_director && has_nat) {
             let what = format!(
-                "its firewall's FORWARD policy is drop (chain {chain}), and NAT responses pass that chain"
+                "its firewall's FORWARD policy is drop (chain {chain}), and NAT responses pass \
+                 that chain"
             );
             general.push(cause(
                 what,
@@ -51,7 +52,8 @@ impl Causes {
         }
         for chain in firewall.input_drops.iter().filter(|_| is_director || is_server) {
             let what = format!(
-                "its firewall's INPUT policy is drop (chain {chain}), and packets for the VIP pass that chain"
+                "its firewall's INPUT policy is drop (chain {chain}), and packets for the VIP \
+                 pass that chain"
             );
             general.push(cause(
                 what,
@@ -60,7 +62,8 @@ impl Causes {
         }
         for chain in firewall.invalid_drops.iter().filter(|_| is_director && has_one_way) {
             let what = format!(
-                "its firewall drops `invalid` packets (chain {chain}), which can hit direct routing and tunnels, since a director sees only one direction"
+                "its firewall drops `invalid` packets (chain {chain}), which can hit direct \
+                 routing and tunnels, since a director sees only one direction"
             );
             general.push(cause(
                 what,
@@ -81,7 +84,8 @@ impl Causes {
         }
         if !strict_interfaces.is_empty() && (is_director || is_server) {
             let what = format!(
-                "rp_filter is strict on {}, which drops clients whose route leaves by another interface",
+                "rp_filter is strict on {}, which drops clients whose route leaves by another \
+                 interface",
                 join_abbreviated(strict_interfaces)
             );
             general.push(cause(what, "set net.ipv4.conf.INTERFACE.rp_filter to 2".to_owned()));

@@ -58,13 +58,15 @@ pub fn evaluate(machine: &Machine<'_>) -> (usize, Vec<Finding>) {
     for drift in report.recent_drift.iter().filter(|drift| machine.now < drift.last + RECENT) {
         let ago = (machine.now - drift.last).as_secs();
         let what = format!(
-            "another program keeps changing the agent's settings ({} times, last {ago} s ago): found {}, had to {}",
+            "another program keeps changing the agent's settings ({} times, last {ago} s ago): \
+             found {}, had to {}",
             drift.times, drift.found, drift.step
         );
         findings.push(Finding::new(
             me,
             what,
-            "find that program, for example a cron job, keepalived or a network manager, and stop it",
+            "find that program, for example a cron job, keepalived or a network manager, and stop \
+             it",
         ));
     }
     let groups: BTreeMap<IpAddr, &VipGroup> = state
@@ -193,9 +195,8 @@ mod tests {
         let reported = found(false, &[], &report, BootInstant::from_boot(Duration::from_secs(7)));
         assert_eq!(
             reported,
-            [
-                "another program keeps changing the agent's settings (3 times, last 7 s ago): found nothing, had to add x"
-            ]
+            ["another program keeps changing the agent's settings (3 times, last 7 s ago): found \
+                nothing, had to add x"]
         );
         assert_eq!(found(false, &[], &report, BootInstant::from_boot(RECENT)), [""; 0]);
     }

@@ -110,10 +110,12 @@ pub fn evaluate(me: &NodeName, path: &Path, result: &PathResult) -> Option<Findi
         PathResult::NoReply if *method == ForwardMethod::Nat => {
             let route = match is_agentless {
                 true => {
-                    "the default route must point to the VIP group's address on that network (`lvs-agent realserver-script --forward nat`)"
+                    "the default route must point to the VIP group's address on that network \
+                     (`lvs-agent realserver-script --forward nat`)"
                 }
                 false => {
-                    "the agent must be running, no `ip rule` before 7400 may capture the responses, `nft -t list ruleset` must show lvs-agent-reply"
+                    "the agent must be running, no `ip rule` before 7400 may capture the \
+                     responses, `nft -t list ruleset` must show lvs-agent-reply"
                 }
             };
             let dropped = if matches!(to, ProbeDestination::Echo(_)) {
@@ -123,7 +125,8 @@ pub fn evaluate(me: &NodeName, path: &Path, result: &PathResult) -> Option<Findi
             };
             (
                 format!(
-                    "responses from {to} to clients in other networks do not return through the director"
+                    "responses from {to} to clients in other networks do not return through the \
+                     director"
                 ),
                 format!("on {on}: {route}, and no firewall may drop {dropped}"),
             )
@@ -131,24 +134,29 @@ pub fn evaluate(me: &NodeName, path: &Path, result: &PathResult) -> Option<Findi
         PathResult::NoReply if matches!(to, ProbeDestination::Echo(_)) => (
             format!("does not answer an echo request to {vip} sent {by}"),
             format!(
-                "on {on}: `ip address | grep {vip}` must show a host address (`lvs-agent realserver-script` adds it), and echo requests must be allowed (`sysctl net.ipv4.icmp_echo_ignore_all`, firewall)"
+                "on {on}: `ip address | grep {vip}` must show a host address (`lvs-agent \
+                 realserver-script` adds it), and echo requests must be allowed (`sysctl \
+                 net.ipv4.icmp_echo_ignore_all`, firewall)"
             ),
         ),
         PathResult::NoReply => (
             format!("does not answer packets for {to} forwarded {by}"),
             format!(
-                "on {on}: `ip address | grep {vip}` must show a host address (`lvs-agent realserver-script` adds it), and no firewall may drop packets for it"
+                "on {on}: `ip address | grep {vip}` must show a host address (`lvs-agent \
+                 realserver-script` adds it), and no firewall may drop packets for it"
             ),
         ),
         PathResult::TooLong(bytes) => (
             format!("answers short packets for {to} {by}, but not packets of {bytes} bytes"),
             format!(
-                "give every link between directors and {on} the same MTU (`ip link`), or the servers' interfaces a smaller one than the directors'"
+                "give every link between directors and {on} the same MTU (`ip link`), or the \
+                 servers' interfaces a smaller one than the directors'"
             ),
         ),
         PathResult::NoNeighbour => (
             format!(
-                "{server} does not resolve on the network of {me}: direct routing cannot cross routers"
+                "{server} does not resolve on the network of {me}: direct routing cannot cross \
+                 routers"
             ),
             "connect it to the directors' network, or use forward = \"tun\"".to_owned(),
         ),

@@ -37,17 +37,20 @@ pub fn evaluate_probes(
             Some(Layer::Forwarding) => Finding::new(
                 holder,
                 format!(
-                    "service {service} fails through its VIP although its servers are healthy ({failure})"
+                    "service {service} fails through its VIP although its servers are healthy \
+                     ({failure})"
                 ),
                 format!("check the firewall and routes of {holder} and of the servers; {or_off}"),
             ),
             Some(Layer::Response) => Finding::new(
                 holder,
                 format!(
-                    "service {service} accepts connections through its VIP, but fails its check there ({failure})"
+                    "service {service} accepts connections through its VIP, but fails its check \
+                     there ({failure})"
                 ),
                 format!(
-                    "check the MTU on the path, and how the servers handle requests for the VIP; {or_off}"
+                    "check the MTU on the path, and how the servers handle requests for the VIP; \
+                     {or_off}"
                 ),
             ),
             Some(Layer::Servers) | None => Finding::new(

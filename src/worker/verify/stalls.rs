@@ -54,7 +54,9 @@ impl Problem for Stall {
     }
 
     fn fix(&self) -> String {
-        "run `lvs-agent verify`, and check the firewalls and the route from the servers back to the clients".to_owned()
+        "run `lvs-agent verify`, and check the firewalls and the route from the servers back to \
+         the clients"
+            .to_owned()
     }
 }
 
@@ -151,11 +153,14 @@ impl<'a> ServicesByAddress<'a> {
     fn at(&self, vip: SocketAddr) -> Option<&'a Service> {
         let services = self.0.get(&vip.ip())?;
         let on_port = |port: u16| {
-            let listens = |service: &&Service| matches!(&service.listener, Listener::Ports(Protocol::Tcp, ports) if ports.iter().any(|own| own == port));
+            let listens = |service: &&Service| match &service.listener {
+                Listener::Ports(Protocol::Tcp, ports) => ports.iter().any(|own| own == port),
+                _ => false,
+            };
             services.iter().copied().find(listens)
         };
-        // Scanners leave stuck handshakes on the closed ports of a service that takes all ports, but
-        // its clients' completed connections count against them.
+        // Scanners leave stuck handshakes on the closed ports of a service that takes all ports,
+        // but its clients' completed connections count against them.
         let by_mark = || {
             services.iter().copied().find(|service| matches!(service.listener, Listener::Mark(_)))
         };

@@ -80,11 +80,11 @@ impl Handovers {
             return;
         }
         let request = Handover::Prepare { from: from.clone(), groups };
-        let within = PREPARE_TIMEOUT + Duration::from_millis(200);
+        let time_limit = PREPARE_TIMEOUT + Duration::from_millis(200);
         let prepared = if *to == self.me {
             self.answer(request).await
         } else {
-            self.call(to, &request, within).await
+            self.call(to, &request, time_limit).await
         };
         if let Err(error) = prepared {
             tracing::warn!(%from, %to, error, "connections were not copied before the move");
@@ -144,12 +144,12 @@ impl Handovers {
             }
             Handover::Table { groups, extent } => {
                 let addresses = table_addresses(&self.state(), &groups);
-                let within = if extent == Extent::Quick {
+                let time_limit = if extent == Extent::Quick {
                     QUICK_LISTING_TIMEOUT
                 } else {
                     FULL_LISTING_TIMEOUT
                 };
-                let connections = connections_to(addresses, within)
+                let connections = connections_to(addresses, time_limit)
                     .await
                     .map_err(|error| with_sources(&error))?;
                 let packed = blocking(move || PackedConnections::pack(&connections)).await;
@@ -250,7 +250,8 @@ impl Handovers {
         }
     }
 
-    /// An older agent lists groups that it no longer holds only for `ipvs list`, up to 20,000 lines.
+    /// An older agent lists groups that it no longer holds only for `ipvs list`, up to 20,000
+    /// lines.
     async fn legacy_table(&self, from: &NodeName) -> Result<Vec<SyncedConnection>, String> {
         let listed = self
             .call(from, &MachineQuery::IpvsState(WantedConnections::All), FULL_LISTING_TIMEOUT)
@@ -293,21 +294,21 @@ impl Handovers {
         &self,
         node: &NodeName,
         request: &Q,
-        within: Duration,
+        time_limit: Duration,
     ) -> Result<T, String> {
-        self.try_call(node, request, within).await?.map_err(|error| error.to_string())?
+        self.try_call(node, request, time_limit).await?.map_err(|error| error.to_string())?
     }
 
     async fn try_call<Q: Rpc>(
         &self,
         node: &NodeName,
         request: &Q,
-        within: Duration,
+        time_limit: Duration,
     ) -> Result<Result<Q::Response, CallError>, String> {
         let id =
             self.state().nodes.get(node).map(|record| record.id).ok_or("not a cluster member")?;
         let addr = self.raft.directory().address_of(id).ok_or("address unknown")?;
-        Ok(self.raft.peers().call(Some(id), addr, request, within).await)
+        Ok(self.raft.peers().call(Some(id), addr, request, time_limit).await)
     }
 
     fn state(&self) -> Arc<ClusterState> {

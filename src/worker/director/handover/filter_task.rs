@@ -15,7 +15,8 @@ pub(super) struct Filter {
 
 #[derive(Clone, Debug, thiserror::Error)]
 #[error(
-    "cannot install the handover rules in nftables, so connections opened during a move may be reset: {0}"
+    "cannot install the handover rules in nftables, so connections opened during a move may be \
+     reset: {0}"
 )]
 struct RulesRefused(String);
 
@@ -40,7 +41,8 @@ impl Filter {
             if let Some(RulesRefused(error)) = refused.as_ref().filter(|_| !self.has_failed) {
                 tracing::warn!(
                     error,
-                    "cannot install the handover rules in nftables: connections opened during a move may be reset"
+                    "cannot install the handover rules in nftables: connections opened during a \
+                     move may be reset"
                 );
             }
             self.has_failed = refused.is_some();

@@ -156,7 +156,11 @@ async fn copy(handovers: Handovers, from: NodeName, groups: Groups) {
             tracing::info!(%from, known, missing, "copied connections after a move")
         }
         Err(why) => {
-            tracing::info!(%from, why, "could not copy connections from the previous active director")
+            tracing::info!(
+                %from,
+                why,
+                "could not copy connections from the previous active director"
+            )
         }
     }
     handovers.transits.send_modify(|transits| transits.arrived(&groups));

@@ -16,7 +16,13 @@ const LEAVING_FOR: Duration = Duration::from_secs(3);
 
 pub type Groups = BTreeSet<VipName>;
 
-/// Each transit ends at its deadline at the latest.
+/// The state of each group on this director. Each transit ends at its deadline at the latest.
+///
+/// ```text
+///    ┌── announced or taken ──▶ arriving ── copied ──▶ held
+/// standby                                               │ released
+///    └◀──── table collected ─── leaving ◀───────────────┘
+/// ```
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Transits {
     held: Groups,

@@ -151,7 +151,8 @@ fn repeated_drift_is_reported_once_a_minute() {
         .collect();
     let first =
         "drift-put-back d2 reverted another program's change to the kernel (found nothing): add r1";
-    let later = "drift-put-back d2 reverted another program's change to the kernel 60 times (found nothing): add r1";
+    let later = "drift-put-back d2 reverted another program's change to the kernel 60 times \
+        (found nothing): add r1";
     assert_eq!(events, [first, later]);
     assert_eq!(detector.drift_repeats(&drift(at(169)), at(300), 1), [], "it was already reported");
 }

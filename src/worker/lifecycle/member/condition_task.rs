@@ -25,7 +25,7 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(10);
 /// Some conditions start without any input changing, such as an expiring certificate.
 const IDLE: Duration = Duration::from_secs(60);
 
-/// Runs until `shutdown`, and publishes the conditions on `out` once the rules are loaded.
+/// Runs until `shutdown`, and publishes the conditions on `out` once the state is loaded.
 pub async fn run(
     member: Arc<Member>,
     out: watch::Sender<Option<Vec<Condition>>>,
@@ -34,7 +34,7 @@ pub async fn run(
     let (mut alarms, mut changes) = (Alarms::default(), Changes::new(&member));
     let watch = async {
         loop {
-            // The rules are incomplete while the log is being replayed.
+            // The state is incomplete while the log is being replayed.
             let loaded = member.raft_view.borrow().loaded.then(|| member.clone());
             let (conditions, cost) =
                 blocking(|| cpu_time_of(|| loaded.map(|member| member.conditions()))).await;
@@ -80,16 +80,21 @@ impl Changes {
             raft_view,
             view,
             report,
-            renewal_errors: troubles,
-            guard_problems: seen_by_guard,
-            hook_errors: unmoved,
+            renewal_errors,
+            guard_problems,
+            hook_errors,
             machine,
             ..
         } = member;
         let posted = &machine.conditions.subscribe();
         let cluster = [each(state), each(raft_view), each(view)];
-        let local =
-            [each(report), each(troubles), each(seen_by_guard), each(unmoved), each(posted)];
+        let local = [
+            each(report),
+            each(renewal_errors),
+            each(guard_problems),
+            each(hook_errors),
+            each(posted),
+        ];
         Self(cluster.into_iter().chain(local).collect())
     }
 

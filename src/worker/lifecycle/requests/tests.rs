@@ -42,12 +42,12 @@ async fn init_without_director_role_fails_cleanly() {
         let Err(AdminError::Refused(why)) = init(&config, Level::MAX).await else {
             panic!("{roles}: not refused")
         };
-        for words in [
+        for expected in [
             "r1 is no director: agent.toml says",
             message,
             "run `lvs-agent init` on a director, or add \"director\" to `roles`",
         ] {
-            assert!(why.contains(words), "{words} is not in {why}");
+            assert!(why.contains(expected), "{expected} is not in {why}");
         }
         assert!(!config.data_dir.exists(), "no data directory was created");
     }
@@ -80,7 +80,8 @@ fn own_address_is_not_a_seed() {
         (
             "",
             "10.0.0.21",
-            "`seeds` in agent.toml names only this node itself (10.0.0.21:7400): a seed must be an existing member",
+            "`seeds` in agent.toml names only this node itself (10.0.0.21:7400): a seed must be \
+             an existing member",
         ),
         ("", "", "no seed given: a seed must be an existing member"),
     ] {

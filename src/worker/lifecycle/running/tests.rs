@@ -97,10 +97,12 @@ async fn task_exit_stops_the_member_and_names_the_task() {
     };
     // Closing the gossip view makes the verdict task return.
     drop(gossip);
-    let (_orders, mut given) = mpsc::channel(1);
-    let ended =
-        tokio::time::timeout(TIMEOUT, running.until_ended(&mut given, &CancellationToken::new()))
-            .await;
+    let (_requests_tx, mut requests_rx) = mpsc::channel(1);
+    let ended = tokio::time::timeout(
+        TIMEOUT,
+        running.until_ended(&mut requests_rx, &CancellationToken::new()),
+    )
+    .await;
     let why = ended.expect("the member stops").err().map(|error| error.to_string());
     assert_eq!(why.as_deref(), Some("the task `verdicts` ended by itself: it returned"));
 }

@@ -4,7 +4,7 @@ use super::*;
 use lvs_api::{AdminError, LeaveRequest};
 use lvs_base::tasks::Tasks;
 use lvs_transport::frame;
-use lvs_vip::guard::{GuardChannel as Channel, protocol::ToGuard};
+use lvs_vip::guard::protocol::ToGuard;
 use std::os::unix::net::UnixStream as StdUnixStream;
 use tokio::{net::UnixStream, sync::oneshot};
 
@@ -27,7 +27,7 @@ struct Fixture {
     stop: CancellationToken,
     guard: GuardChannel,
     guard_end: UnixStream,
-    orders: (mpsc::Sender<WorkerRequest>, mpsc::Receiver<WorkerRequest>),
+    requests: (mpsc::Sender<WorkerRequest>, mpsc::Receiver<WorkerRequest>),
 }
 
 /// A node named d9 whose agent.toml now contains `file`.
@@ -39,9 +39,9 @@ fn fixture(file: Option<AgentConfig>) -> Fixture {
         reread: Box::new(move || file.clone()),
         stage: watch::channel(Stage::Outside).0,
         stop: CancellationToken::new(),
-        guard: Channel::serve(worker, &Tasks::default()).unwrap(),
+        guard: GuardChannel::serve(worker, &Tasks::default()).unwrap(),
         guard_end: UnixStream::from_std(guard).unwrap(),
-        orders: mpsc::channel(1),
+        requests: mpsc::channel(1),
     }
 }
 
@@ -69,7 +69,7 @@ async fn reports_reason_and_backs_off_to_five_seconds() {
         stop,
         guard,
         guard_end,
-        orders: (requests_tx, requests_rx),
+        requests: (requests_tx, requests_rx),
     } = &mut fixture;
     let seen = stage.subscribe();
     let mut waiting = StartRetry::new(config, reread, stage, stop);
@@ -107,8 +107,9 @@ async fn reports_reason_and_backs_off_to_five_seconds() {
 #[tokio::test(start_paused = true)]
 async fn missing_address_is_polled_at_a_fixed_rate() {
     let mut fixture = fixture(None);
-    let Fixture { config, reread, stage, stop, guard, orders: (_requests_tx, requests_rx), .. } =
-        &mut fixture;
+    let Fixture {
+        config, reread, stage, stop, guard, requests: (_requests_tx, requests_rx), ..
+    } = &mut fixture;
     let mut waiting = StartRetry::new(config, reread, stage, stop);
     let begun = Instant::now();
     for _ in 0..4 {
@@ -124,8 +125,9 @@ async fn missing_address_is_polled_at_a_fixed_rate() {
 #[tokio::test(start_paused = true)]
 async fn reload_retries_at_once_and_stop_exits() {
     let mut fixture = fixture(None);
-    let Fixture { config, reread, stage, stop, guard, orders: (_requests_tx, requests_rx), .. } =
-        &mut fixture;
+    let Fixture {
+        config, reread, stage, stop, guard, requests: (_requests_tx, requests_rx), ..
+    } = &mut fixture;
     let mut waiting = StartRetry::new(config, reread, stage, stop);
     let begun = Instant::now();
     guard.reload.notify_one();
@@ -150,7 +152,13 @@ async fn config_change_restarts_worker_unless_address_changed() {
     ] {
         let mut fixture = fixture(Some(file));
         let Fixture {
-            config, reread, stage, stop, guard, orders: (_requests_tx, requests_rx), ..
+            config,
+            reread,
+            stage,
+            stop,
+            guard,
+            requests: (_requests_tx, requests_rx),
+            ..
         } = &mut fixture;
         assert_eq!(
             StartRetry::new(config, reread, stage, stop)
@@ -165,8 +173,9 @@ async fn config_change_restarts_worker_unless_address_changed() {
 #[tokio::test]
 async fn lost_guard_is_fatal() {
     let mut fixture = fixture(None);
-    let Fixture { config, reread, stage, stop, guard, orders: (_requests_tx, requests_rx), .. } =
-        &mut fixture;
+    let Fixture {
+        config, reread, stage, stop, guard, requests: (_requests_tx, requests_rx), ..
+    } = &mut fixture;
     let gone = NotStarted::Member(MemberError::Guard(GuardGone));
     let error = StartRetry::new(config, reread, stage, stop)
         .wait(gone, guard, requests_rx, &watch::channel(false).0)
@@ -187,7 +196,7 @@ async fn withdraw_works_before_the_member_starts() {
         stop,
         guard,
         guard_end,
-        orders: (requests_tx, requests_rx),
+        requests: (requests_tx, requests_rx),
     } = &mut fixture;
     let withdrawn = watch::channel(false).0;
     let (reply, answer) = oneshot::channel();
@@ -211,8 +220,9 @@ async fn withdraw_works_before_the_member_starts() {
 #[tokio::test]
 async fn restart_request_exits_while_waiting() {
     let mut fixture = fixture(None);
-    let Fixture { config, reread, stage, stop, guard, orders: (requests_tx, requests_rx), .. } =
-        &mut fixture;
+    let Fixture {
+        config, reread, stage, stop, guard, requests: (requests_tx, requests_rx), ..
+    } = &mut fixture;
     let (reply, answer) = oneshot::channel();
     requests_tx.send(WorkerRequest::RestartWorker(reply)).await.unwrap();
     let next = StartRetry::new(config, reread, stage, stop)

@@ -64,7 +64,10 @@ async fn run_loop(
         let due: BTreeSet<VipName> =
             reannouncer.due(&disputed, BootClock.now()).intersection(&is_held).cloned().collect();
         if !due.is_empty() {
-            tracing::info!(vips = %names(&due), "re-announcing VIPs that neighbours resolve to another machine");
+            tracing::info!(
+                vips = %names(&due),
+                "re-announcing VIPs that neighbours resolve to another machine"
+            );
             inputs.guard.announce(due)?;
         }
         inputs
@@ -162,16 +165,35 @@ fn log(
             let ((vip, mistaken), places, seen_by) = (&about, names(&addresses), names(&seen_by));
             match mistaken {
                 DisagreementKind::OtherHost { mac, owner: Some((node, interface)), .. } => {
-                    tracing::warn!(%vip, places, %mac, owner = %node, interface, seen_by, "address conflict: another member answers for the VIP");
+                    tracing::warn!(
+                        %vip,
+                        places,
+                        %mac,
+                        owner = %node,
+                        interface,
+                        seen_by,
+                        "address conflict: another member answers for the VIP"
+                    );
                 }
                 DisagreementKind::OtherHost { mac, owner: None, .. } => {
-                    tracing::warn!(%vip, places, %mac, seen_by, "address conflict: a non-member answers for the VIP");
+                    tracing::warn!(
+                        %vip,
+                        places,
+                        %mac,
+                        seen_by,
+                        "address conflict: a non-member answers for the VIP"
+                    );
                 }
                 DisagreementKind::Unanswered => {
                     tracing::warn!(%vip, places, seen_by, "no host answers for the VIP")
                 }
                 DisagreementKind::StaleGateway(gateway) => {
-                    tracing::warn!(%vip, places, %gateway, "a gateway still has a stale entry for the VIP after re-announcing");
+                    tracing::warn!(
+                        %vip,
+                        places,
+                        %gateway,
+                        "a gateway still has a stale entry for the VIP after re-announcing"
+                    );
                 }
             }
         }

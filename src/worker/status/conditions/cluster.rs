@@ -43,11 +43,13 @@ impl Problem for ClusterProblem {
     fn fix(&self) -> String {
         match self {
             Self::NoQuorum => {
-                "restore a majority of the voters, or run `lvs-agent recover` on a director if they are permanently lost"
+                "restore a majority of the voters, or run `lvs-agent recover` on a director if \
+                 they are permanently lost"
             }
             Self::NoDirector { .. } => "join a director, or see `lvs-agent node set-roles --help`",
             Self::IssuingKeyLost(_) => {
-                "bring back a director that has it, or run `lvs-agent ca rotate` on a director while certificates are valid"
+                "bring back a director that has it, or run `lvs-agent ca rotate` on a director \
+                 while certificates are valid"
             }
             Self::UpcomingKeyLost(_) => "run `lvs-agent ca rotate` on a director again",
         }
@@ -75,7 +77,7 @@ fn lost_keys(input: &StatusInput<'_>) -> Vec<ClusterProblem> {
     let check = RemovalCheck { state, view, voters: &raft.voters };
     let authorities = &state.security.authorities;
     let has_inventory = |node: &NodeView| {
-        node.live && node.info.as_ref().is_some_and(|facts| !facts.key_inventory.keys.is_empty())
+        node.live && node.info.as_ref().is_some_and(|info| !info.key_inventory.keys.is_empty())
     };
     // Nodes that have just started have not published their key inventory yet.
     if !view.nodes.iter().any(|(name, node)| state.is_director(name) && has_inventory(node)) {

@@ -91,7 +91,6 @@ impl Problem for MemberProblem {
 
 /// A problem that only the node itself can see.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[expect(missing_docs, reason = "the messages describe the variants")]
 pub enum LocalProblem {
     #[error("agent.toml of {node} has the roles {configured}, but the cluster granted {granted}")]
     RolesDiffer { node: NodeName, configured: Roles, granted: Roles, has_external_ca: bool },
@@ -102,7 +101,8 @@ pub enum LocalProblem {
     #[error("node {node} has no interface {interface}, so it cannot serve VIP group {group}")]
     InterfaceMissing { node: NodeName, interface: String, group: VipName },
     #[error(
-        "`interface = \"{interface}\"` in agent.toml of {node} is ignored, because the VIP groups use several interfaces"
+        "`interface = \"{interface}\"` in agent.toml of {node} is ignored, because the VIP groups \
+         use several interfaces"
     )]
     InterfaceUnused { node: NodeName, interface: String, unmapped: Vec<String> },
     #[error("{0}")]
@@ -149,12 +149,15 @@ impl Problem for LocalProblem {
     fn fix(&self) -> String {
         match self {
             Self::RolesDiffer { has_external_ca: true, .. } => {
-                "issue a certificate with matching roles, then run `lvs-agent leave` and `lvs-agent join SEED` here".to_owned()
+                "issue a certificate with matching roles, then run `lvs-agent leave` and \
+                 `lvs-agent join SEED` here"
+                    .to_owned()
             }
             Self::RolesDiffer { node, configured, .. } => {
                 let roles: Vec<String> = configured.iter().map(|role| role.to_string()).collect();
                 format!(
-                    "change agent.toml, or run `lvs-agent node set-roles {node} --roles {}` on a director",
+                    "change agent.toml, or run `lvs-agent node set-roles {node} --roles {}` on a \
+                     director",
                     roles.join(",")
                 )
             }
@@ -163,18 +166,26 @@ impl Problem for LocalProblem {
                 "reissue its certificate or theirs; see [tls] in agent.toml".to_owned()
             }
             Self::Untrusted { node, .. } => format!(
-                "if the CA was replaced while {node} was offline, run `lvs-agent token create` on a director and `lvs-agent join SEED --token T` here, which keeps its data; if the cluster no longer exists, run `lvs-agent leave --force` here"
+                "if the CA was replaced while {node} was offline, run `lvs-agent token create` on \
+                 a director and `lvs-agent join SEED --token T` here, which keeps its data; if \
+                 the cluster no longer exists, run `lvs-agent leave --force` here"
             ),
             Self::InterfaceMissing { .. } => {
-                "check `ip link`; if it has another name on that node, map it under [interfaces] in agent.toml".to_owned()
+                "check `ip link`; if it has another name on that node, map it under [interfaces] \
+                 in agent.toml"
+                    .to_owned()
             }
             Self::InterfaceUnused { unmapped, .. } => {
                 format!("map {} to local names under [interfaces]", unmapped.join(" and "))
             }
-            Self::RenewalFailed(_) | Self::KernelRefuses { .. } => "the agent retries; see `journalctl -u lvs-agent`".to_owned(),
+            Self::RenewalFailed(_) | Self::KernelRefuses { .. } => {
+                "the agent retries; see `journalctl -u lvs-agent`".to_owned()
+            }
             Self::HookFailed { .. } => "see [[notify]] in agent.toml of this node".to_owned(),
             Self::OldGuard { .. } => "run `lvs-agent restart` here".to_owned(),
-            Self::Withdrawn => "`systemctl restart lvs-agent` (or a reboot) puts it back in service".to_owned(),
+            Self::Withdrawn => {
+                "`systemctl restart lvs-agent` (or a reboot) puts it back in service".to_owned()
+            }
         }
     }
 }
@@ -198,7 +209,7 @@ fn faults(input: &StatusInput<'_>, node: &NodeStatus) -> Vec<MemberFault> {
     // A withdrawn node reports that itself, even without a running member.
     faults.extend((node.withdrawn && node.name != *input.me).then_some(MemberFault::Withdrawn));
     if let Some(replica) =
-        peer.filter(|peer| peer.live).and_then(|peer| peer.info.as_ref()).map(|facts| facts.replica)
+        peer.filter(|peer| peer.live).and_then(|peer| peer.info.as_ref()).map(|info| info.replica)
     {
         if replica.differs {
             faults.push(MemberFault::StateDiffers);

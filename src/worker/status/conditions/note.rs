@@ -4,22 +4,31 @@ use lvs_model::{Level, NodeName, Problem, Severity, Subject, VipName};
 
 /// An informational condition.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[expect(missing_docs, reason = "the messages describe the variants")]
 pub enum Note {
     #[error(
-        "Raft quorum depends on real servers: {} of {voters} voters are real servers only ({}). If they fail, the configuration cannot change, no node can join, and VIPs enter fallback mode (or are released, with `on_quorum_loss = \"release\"`)",
+        "Raft quorum depends on real servers: {} of {voters} voters are real servers only ({}). \
+         If they fail, the configuration cannot change, no node can join, and VIPs enter \
+         fallback mode (or are released, with `on_quorum_loss = \"release\"`)",
         servers.len(),
         servers.join(", ")
     )]
     RealServersDecide { servers: Vec<String>, voters: usize, lacking: usize, idle: Vec<String> },
-    #[error("{} {} in maintenance and will not take VIPs", .0.join(", "), if .0.len() == 1 { "is" } else { "are" })]
+    #[error(
+        "{} {} in maintenance and will not take VIPs",
+        .0.join(", "),
+        if .0.len() == 1 { "is" } else { "are" }
+    )]
     NodesInMaintenance(Vec<String>),
-    #[error("{}{}", named.join(", "), if *more > 0 { format!(" and {more} more servers are out of service") } else { String::new() })]
+    #[error("{}{}", named.join(", "), and_more(*more))]
     ServersOutOfService { named: Vec<String>, more: usize },
     #[error("VIP group {group} is on {holder}, but prefers {}", preferred.join(", "))]
     VipNotOnPreferred { group: VipName, holder: NodeName, preferred: Vec<String> },
     #[error("every node supports level {0}")]
     UpgradeUnfinished(Level),
+}
+
+fn and_more(more: usize) -> String {
+    if more > 0 { format!(" and {more} more servers are out of service") } else { String::new() }
 }
 
 impl Problem for Note {

@@ -13,14 +13,20 @@ pub(super) enum VipProblem {
     #[error("VIP group {group} has no active director: {why}")]
     Unheld { group: VipName, why: String },
     #[error(
-        "VIP group {group} has been active on {holder} in fallback mode (without quorum) for {seconds} s"
+        "VIP group {group} has been active on {holder} in fallback mode (without quorum) for \
+         {seconds} s"
     )]
     Fallback { group: VipName, holder: NodeName, seconds: u64 },
     #[error("VIP group {group} is active on more than one node: {}", names(holders))]
     SeveralHolders { group: VipName, holders: Vec<NodeName> },
     #[error("VIP group {group} is not configured on real server {}: {}", missing.node, missing.why)]
     NotInPlace { group: VipName, missing: MissingVip },
-    #[error("{} is degraded for VIP group {group} (fitness {} of 1000): {}", director.node, director.fitness, director.why)]
+    #[error(
+        "{} is degraded for VIP group {group} (fitness {} of 1000): {}",
+        director.node,
+        director.fitness,
+        director.why
+    )]
     Degraded { group: VipName, director: DegradedDirector },
 }
 
@@ -102,7 +108,7 @@ pub(super) fn problems(input: &StatusInput<'_>, vips: &[VipStatus]) -> Vec<VipPr
             .nodes
             .get(node)
             .and_then(|peer| peer.info.as_ref())
-            .is_some_and(|facts| facts.withdrawn)
+            .is_some_and(|info| info.withdrawn)
     };
     let mut problems = Vec::new();
     for vip in vips {

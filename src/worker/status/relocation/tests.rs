@@ -138,63 +138,90 @@ fn rebalancing_delay_restarts_on_any_move() {
     assert!(awaited.step(wanted(&["d1", "d1", "d1", "d2"]), at(119)).is_some());
 }
 
+fn check_rebalancing(holders: &[usize], preferred: Vec<Option<usize>>) {
+    let holders: Vec<&str> = holders.iter().map(|holder| DIRECTORS[*holder]).collect();
+    let mut placements = spread(&holders, &DIRECTORS);
+    for (placement, preferred) in placements.iter_mut().zip(preferred) {
+        placement.preference.prefer =
+            preferred.into_iter().map(|node| name(DIRECTORS[node])).collect();
+        placement.preference.preempt_after = preferred.map(|_| DELAY);
+    }
+    let mut moves = 0;
+    while let Some(WantedMove { what: Move { group, from, to }, .. }) =
+        wanted_moves(&placements, Rebalance { after: Some(DELAY) }).pop()
+    {
+        let placement = placements.iter_mut().find(|placement| placement.group == group).unwrap();
+        assert_eq!(&placement.holder, &from);
+        placement.others.remove(&to);
+        placement.others.insert(from, false);
+        placement.holder = to;
+        moves += 1;
+        assert!(moves <= 3 * placements.len(), "the moves do not terminate");
+    }
+    let count = |director: &&str| {
+        placements.iter().filter(|placement| placement.holder.as_str() == *director).count()
+    };
+    let counts: Vec<usize> = DIRECTORS.iter().map(count).collect();
+    let (most, fewest) =
+        (counts.iter().max().copied().unwrap(), counts.iter().min().copied().unwrap());
+    let is_free = |placement: &Placement| {
+        placement.preference.preempt_after.is_none() && count(&placement.holder.as_str()) == most
+    };
+    assert!(most < fewest + 2 || !placements.iter().any(is_free), "{most} and {fewest}");
+    assert!(placements.iter().all(|placement| {
+        placement.preference.prefer.first().is_none_or(|first| *first == placement.holder)
+    }));
+}
+
+/// Each step of `history` toggles a director, and then waits for some seconds.
+fn check_returns(history: Vec<(usize, u64)>) {
+    let (mut is_up, mut holder, mut now) = ([true; 4], 0, 0);
+    let (mut awaited, mut returns, mut moves, mut last) =
+        (PendingMoves::default(), 0, 0, None::<u64>);
+    let wanted = |holder: usize, is_up: [bool; 4]| {
+        let others: Vec<_> =
+            (0..4).filter(|n| *n != holder && is_up[*n]).map(|n| (DIRECTORS[n], false)).collect();
+        wanted_moves(&[placement(DIRECTORS[holder], &others)], Rebalance::default())
+    };
+    // End with a quiet period.
+    for (director, seconds) in history
+        .into_iter()
+        .map(|(director, seconds)| (Some(director), seconds))
+        .chain([(None, 200)])
+    {
+        if let Some(director) = director {
+            is_up[director] = !is_up[director];
+            returns += usize::from(is_up[director]);
+        }
+        // Failover is immediate.
+        holder = if is_up[holder] { holder } else { (0..4).find(|n| is_up[*n]).unwrap_or(holder) };
+        for _ in 0..=seconds / 5 {
+            now += 5;
+            if let Some(Move { to, .. }) = awaited.step(wanted(holder, is_up), at(now)) {
+                let to = DIRECTORS.iter().position(|director| *director == to.as_str()).unwrap();
+                assert!(is_up[to] && to < holder, "from {holder} to {to}");
+                assert!(last.is_none_or(|last| now - last >= DELAY.as_secs()));
+                (holder, moves, last) = (to, moves + 1, Some(now));
+            }
+        }
+    }
+    assert!(moves <= returns, "{moves} moves, {returns} returns");
+    assert!(wanted(holder, is_up).is_empty(), "the group is not on its best director");
+}
+
 proptest! {
     #[test]
     fn rebalancing_converges_to_an_even_spread(
         holders in prop::collection::vec(0..4_usize, 0..12),
         preferred in prop::collection::vec(prop::option::of(0..4_usize), 12),
     ) {
-        let holders: Vec<&str> = holders.iter().map(|holder| DIRECTORS[*holder]).collect();
-        let mut placements = spread(&holders, &DIRECTORS);
-        for (placement, preferred) in placements.iter_mut().zip(preferred) {
-            placement.preference.prefer = preferred.into_iter().map(|node| name(DIRECTORS[node])).collect();
-            placement.preference.preempt_after = preferred.map(|_| DELAY);
-        }
-        let mut moves = 0;
-        while let Some(WantedMove { what: Move { group, from, to }, .. }) = wanted_moves(&placements, Rebalance { after: Some(DELAY) }).pop() {
-            let placement = placements.iter_mut().find(|placement| placement.group == group).unwrap();
-            prop_assert_eq!(&placement.holder, &from);
-            placement.others.remove(&to);
-            placement.others.insert(from, false);
-            placement.holder = to;
-            moves += 1;
-            prop_assert!(moves <= 3 * placements.len(), "the moves do not terminate");
-        }
-        let count = |director: &&str| placements.iter().filter(|placement| placement.holder.as_str() == *director).count();
-        let counts: Vec<usize> = DIRECTORS.iter().map(count).collect();
-        let (most, fewest) = (counts.iter().max().copied().unwrap(), counts.iter().min().copied().unwrap());
-        let is_free = |placement: &Placement| placement.preference.preempt_after.is_none() && count(&placement.holder.as_str()) == most;
-        prop_assert!(most < fewest + 2 || !placements.iter().any(is_free), "{} and {}", most, fewest);
-        prop_assert!(placements.iter().all(|placement| placement.preference.prefer.first().is_none_or(|first| *first == placement.holder)));
+        check_rebalancing(&holders, preferred);
     }
 
     #[test]
-    fn each_director_return_causes_at_most_one_move(history in prop::collection::vec((0..4_usize, 0..100_u64), 0..60)) {
-        let (mut is_up, mut holder, mut now) = ([true; 4], 0, 0);
-        let (mut awaited, mut returns, mut moves, mut last) = (PendingMoves::default(), 0, 0, None::<u64>);
-        let wanted = |holder: usize, is_up: [bool; 4]| {
-            let others: Vec<_> = (0..4).filter(|n| *n != holder && is_up[*n]).map(|n| (DIRECTORS[n], false)).collect();
-            wanted_moves(&[placement(DIRECTORS[holder], &others)], Rebalance::default())
-        };
-        // End with a quiet period.
-        for (director, seconds) in history.into_iter().map(|(director, seconds)| (Some(director), seconds)).chain([(None, 200)]) {
-            if let Some(director) = director {
-                is_up[director] = !is_up[director];
-                returns += usize::from(is_up[director]);
-            }
-            // Failover is immediate.
-            holder = if is_up[holder] { holder } else { (0..4).find(|n| is_up[*n]).unwrap_or(holder) };
-            for _ in 0..=seconds / 5 {
-                now += 5;
-                if let Some(Move { to, .. }) = awaited.step(wanted(holder, is_up), at(now)) {
-                    let to = DIRECTORS.iter().position(|director| *director == to.as_str()).unwrap();
-                    prop_assert!(is_up[to] && to < holder, "from {} to {}", holder, to);
-                    prop_assert!(last.is_none_or(|last| now - last >= DELAY.as_secs()));
-                    (holder, moves, last) = (to, moves + 1, Some(now));
-                }
-            }
-        }
-        prop_assert!(moves <= returns, "{} moves, {} returns", moves, returns);
-        prop_assert!(wanted(holder, is_up).is_empty(), "the group is not on its best director");
+    fn each_director_return_causes_at_most_one_move(
+        history in prop::collection::vec((0..4_usize, 0..100_u64), 0..60),
+    ) {
+        check_returns(history);
     }
 }

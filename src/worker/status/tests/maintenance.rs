@@ -34,7 +34,8 @@ fn drained_server_is_out_with_a_note() {
 fn draining_the_last_server_warns() {
     let mut world = World::healthy();
     assert_eq!(apply(&mut world, "r1", MaintenanceChange::Drain), [""; 0]);
-    let no_server = "service http: no server accepts new connections now, and there is no sorry server: new clients will fail";
+    let no_server = "service http: no server accepts new connections now, and there is no sorry \
+        server: new clients will fail";
     assert_eq!(apply(&mut world, "r2", MaintenanceChange::Disable), [no_server]);
     assert_eq!(apply(&mut world, "r1", MaintenanceChange::Enable), [""; 0]);
     // The remaining server is down, or its VIP is not ready.

@@ -39,11 +39,11 @@ fn note_explains_why_group_is_not_on_preferred() {
         "an administrator moved it away: `lvs-agent switchover front --to d2` moves it back";
     assert_eq!((note(&world).as_str(), goes_to(&world)), (by_hand, vec![]));
     world.node("d2").moved_off.clear();
-    let less = Degraded {
+    let degraded = Degraded {
         fitness: Fitness(500),
         reason: "open connections are not synced yet".to_owned(),
     };
-    world.node("d2").degraded.insert(name("front"), less);
+    world.node("d2").degraded.insert(name("front"), degraded);
     let unsynced = "fitness 500 of 1000, open connections are not synced yet";
     assert_eq!((note(&world).as_str(), goes_to(&world)), (unsynced, vec![]));
     world.node("d2").degraded.clear();
@@ -82,11 +82,11 @@ fn degraded_vrrp_master_yields_without_preempt() {
         moves.map(|it| format!("{}: {} -> {}", it.group, it.from, it.to)).collect()
     };
     assert_eq!(goes(&world), [""; 0], "the MASTER is healthy");
-    let less =
+    let degraded =
         Degraded { fitness: Fitness(1), reason: "reaches 0 of 3 servers of http".to_owned() };
-    world.node("d1").degraded.insert(name("inner"), less.clone());
+    world.node("d1").degraded.insert(name("inner"), degraded.clone());
     assert_eq!(goes(&world), ["front: d1 -> d2"], "the other group moves along");
-    world.node("d2").degraded.insert(name("front"), less);
+    world.node("d2").degraded.insert(name("front"), degraded);
     assert_eq!(goes(&world), [""; 0], "both are degraded");
     world.node("d2").degraded.clear();
     for group in ["front", "inner"] {
@@ -118,7 +118,8 @@ fn note_lists_directors_up_to_the_first_ready_one() {
         names(&["d9", "r1", "d2", "d3"]);
     let none = "(not a director of this cluster)";
     let message = format!(
-        "VIP group front is on d1, but prefers d9 {none}, r1 {none}, d2 (ready: `lvs-agent switchover front --to d2`)"
+        "VIP group front is on d1, but prefers d9 {none}, r1 {none}, d2 (ready: `lvs-agent \
+         switchover front --to d2`)"
     );
     let notes: Vec<String> =
         world.status().conditions.into_iter().map(|note| note.message).collect();

@@ -17,10 +17,10 @@ fn expiring_server_certificate_is_a_problem() {
         ..Default::default()
     });
     service(&mut world.state.rules).check.as_mut().unwrap().kind = CheckKind::Http(check);
-    world.reports("d1", Sight::Up, 0);
+    world.reports("d1", HealthState::Up, 0);
     assert_eq!(world.problems(), [""; 0]);
     let report_expiry = |world: &mut World, observer: &str, days| {
-        world.reports(observer, Sight::Up, 0);
+        world.reports(observer, HealthState::Up, 0);
         let observation = world.node(observer).observations.get_mut(&target("http", "r1")).unwrap();
         observation.reason = Cause::Certificate(CertificateExpiry::InDays(days)).into();
     };
@@ -35,7 +35,7 @@ fn expiring_server_certificate_is_a_problem() {
 fn missing_return_path_counts_only_on_the_holder() {
     let mut world = World::healthy();
     server_of(&mut world.state.rules, "r1").forward = ForwardMethod::Nat;
-    world.reports("d1", Sight::Up, 0);
+    world.reports("d1", HealthState::Up, 0);
     assert_eq!(world.problems(), [""; 0]);
     world.node("d1").observations.get_mut(&target("http", "r1")).unwrap().reason =
         Cause::NoReturnPath.into();

@@ -10,8 +10,8 @@ use lvs_model::{Floor, PoolQuorum, Weight, WhenDown};
 #[test]
 fn votes_show_each_observers_result_and_age() {
     let mut world = World::healthy();
-    world.reports("d1", Sight::Up, 7_500);
-    world.reports("d2", Sight::Down, NOW_MS + 500);
+    world.reports("d1", HealthState::Up, 7_500);
+    world.reports("d2", HealthState::Down, NOW_MS + 500);
     world.node("d2").live = false;
     let vote = |observer: &str, state, reason: &str, age_ms, fresh| VoteStatus {
         observer: name(observer),
@@ -31,7 +31,7 @@ fn votes_show_each_observers_result_and_age() {
             vote("r2", ObservationStatus::Unknown, "no probe finished yet", None, true),
         ]
     );
-    world.reports("d1", Sight::Suspect, 9_999);
+    world.reports("d1", HealthState::Suspect, 9_999);
     let suspicion = world.server("r1").votes.remove(0);
     assert_eq!((suspicion.state, suspicion.age_ms), (ObservationStatus::Suspect, Some(1)));
     // A result for a former check does not count for the current one.
@@ -42,9 +42,9 @@ fn votes_show_each_observers_result_and_age() {
 #[test]
 fn unable_observer_is_replaced_but_late_one_is_not() {
     let mut world = World::healthy();
-    world.reports("d1", Sight::Up, 7_500);
-    world.reports("d2", Sight::Unable, 7_500);
-    world.reports("r2", Sight::Late, 7_500);
+    world.reports("d1", HealthState::Up, 7_500);
+    world.reports("d2", HealthState::Unable, 7_500);
+    world.reports("r2", HealthState::Late, 7_500);
     let votes = world.server("r1").votes;
     let shown: Vec<_> =
         votes.iter().map(|vote| (vote.observer.as_str(), vote.state, vote.replaced)).collect();
@@ -70,7 +70,7 @@ fn own_vote_has_details_that_the_bitmap_lacks() {
     world.own.insert(
         r1,
         Observation {
-            state: Sight::Up,
+            state: HealthState::Up,
             reason: reason.into(),
             weight: None,
             since_unix_ms: 7_500,
@@ -98,7 +98,7 @@ fn status_shows_the_committed_verdict() {
     let r1 = world.server("r1");
     assert_eq!(
         (r1.verdict, r1.state, r1.why.as_str()),
-        (VerdictStatus::Undecided, Rotation::Out, "waiting for its first verdict")
+        (VerdictStatus::Undecided, Rotation::Out, "waiting for the first health check results")
     );
     service(&mut world.state.rules).check = None;
     let r1 = world.server("r1");
@@ -133,7 +133,7 @@ fn local_decisions_override_derived_ones() {
         );
     }
     let result = Observation {
-        state: Sight::Down,
+        state: HealthState::Down,
         reason: "refused".into(),
         weight: None,
         since_unix_ms: 0,
@@ -158,8 +158,8 @@ fn non_forwarding_nodes_show_the_sorry_server() {
     world.set_verdict("r2", Verdict::Down);
     let (r1, r2) = (world.server("r1"), world.server("r2"));
     assert_eq!((r1.state, r1.verdict), (Rotation::Out, VerdictStatus::Up));
-    let why = "its service has lost its quorum: its servers that take traffic have weight 1 of 2 together, and its quorum is 2";
-    let answers = "; the sorry server 192.0.2.21 answers";
+    let why = "the service is below its quorum: weight in rotation is 1 of 2, quorum is 2";
+    let answers = "; traffic goes to the sorry server 192.0.2.21";
     assert_eq!(
         [r1.why, r2.why],
         [
@@ -177,7 +177,8 @@ fn non_forwarding_nodes_show_the_floor() {
     let shown =
         ["r1", "r2"].map(|server| world.server(server)).map(|server| (server.state, server.why));
     let kept = format!(
-        "no current result; at the last verdict: 2 of 3; kept in, or too few servers of this pool would remain (`floor`){chosen}"
+        "no current result; at the last verdict: 2 of 3; still receiving traffic because too few \
+         servers would remain (`floor`){chosen}"
     );
     assert_eq!(
         shown,
@@ -194,9 +195,9 @@ fn non_forwarding_nodes_show_the_floor() {
 
 #[test]
 fn empty_pool_is_a_problem() {
-    let empty = [
-        "service http has no healthy server, and none in rotation: see `lvs-agent status --service http`",
-    ];
+    let empty =
+        ["service http has no healthy server, and none in rotation: see `lvs-agent status \
+            --service http`"];
     let mut world = World::healthy();
     service(&mut world.state.rules).when_down.floor = Some(Floor::Servers(0));
     world.set_verdict("r1", Verdict::Down);

@@ -13,9 +13,8 @@ fn unheld_vip_lists_each_directors_blocker() {
     }
     assert_eq!(
         world.problems(),
-        [
-            "VIP group front has no active director: d1: no interface eth9; d2: no interface eth9: see `lvs-agent explain front`"
-        ]
+        ["VIP group front has no active director: d1: no interface eth9; d2: no interface eth9: \
+            see `lvs-agent explain front`"]
     );
     world.node("d2").live = false;
     assert_eq!(world.vip().why_unheld.as_deref(), Some("d1: no interface eth9; d2: unreachable"));
@@ -32,7 +31,7 @@ fn standby_without_the_interface_is_a_problem() {
     }
     let problems = world.problems();
     assert!(
-        matches!(&problems[..], [one] if one.starts_with("vip front: d2 has no eth0, it has eth1;")),
+        matches!(&problems[..], [one] if one.starts_with("vip front: d2 has no eth0, only eth1;")),
         "{problems:?}"
     );
 }
@@ -44,7 +43,8 @@ fn standby_without_a_kernel_module_is_a_problem() {
     world.node("d2").network =
         Some(NodeNetwork { missing_modules: ["ip_vs_wlc".to_owned()].into(), ..network });
     let problems = world.problems();
-    let expected = "service http: it needs the kernel module ip_vs_wlc, which d2 cannot load: install the package";
+    let expected = "service http: needs the kernel module ip_vs_wlc, which d2 cannot load: \
+        install the kernel modules package";
     assert!(matches!(&problems[..], [one] if one.starts_with(expected)), "{problems:?}");
 }
 
@@ -109,7 +109,8 @@ fn fallback_is_a_problem_and_a_lease_outranks_it() {
         (vip.mode, vip.holder.clone(), vip.epoch, vip.held_ms),
         (VipMode::Fallback, Some(name("d2")), None, Some(6_000))
     );
-    let expected = "VIP group front has been active on d2 in fallback mode (without quorum) for 6 s: restore a majority of the voters";
+    let expected = "VIP group front has been active on d2 in fallback mode (without quorum) for 6 \
+        s: restore a majority of the voters";
     assert_eq!(status.problems, [expected]);
     world.holds("d1", 1, 1_000);
     assert_eq!(

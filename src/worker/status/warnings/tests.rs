@@ -49,17 +49,17 @@ fn unknown_directors_in_prefer_or_only_warn() {
     let mut rules = web();
     let group = rules.vips.get_mut(&name("front")).unwrap();
     group.preference.prefer = vec![name("d2"), name("r1"), name("d9")];
-    let todo = "; correct `prefer` or `only`, or let it join as one";
+    let todo = "; correct `prefer` or `only`, or join it as a director";
     assert_eq!(
         messages(&rules, &state, &view),
         [format!("vip front: the cluster has no director d9, r1{todo}")]
     );
     let group = rules.vips.get_mut(&name("front")).unwrap();
     (group.preference.prefer, group.preference.only) = (vec![], [name("d9")].into());
-    let nobody = "and as it is for nobody else, nobody can hold it";
+    let unheld = "and no other director may hold it";
     assert_eq!(
         messages(&rules, &state, &view),
-        [format!("vip front: the cluster has no director d9, {nobody}{todo}")]
+        [format!("vip front: the cluster has no director d9, {unheld}{todo}")]
     );
 }
 
@@ -74,7 +74,7 @@ fn director_without_sync_interface_warns() {
     }
     let found = messages(&rules, &state, &view);
     assert!(
-        found.len() == 1 && found[0].starts_with("[ipvs.sync] does nothing on d2: "),
+        found.len() == 1 && found[0].starts_with("[ipvs.sync] has no effect on d2: "),
         "{found:?}"
     );
     rules.ipvs.sync =
@@ -90,7 +90,7 @@ fn server_without_member_warns_unless_agentless() {
     let found = messages(&rules, &state, &view);
     assert_eq!(found.len(), 1);
     assert!(
-        found[0].starts_with("server http/r2: no member of the cluster is at 192.0.2.99, so"),
+        found[0].starts_with("server http/r2: no cluster member has the address 192.0.2.99, so"),
         "{found:?}"
     );
     server_of(&mut rules, "r2").agentless = true;
@@ -104,7 +104,7 @@ fn server_on_node_without_the_role_warns() {
     let mut rules = web();
     server_of(&mut rules, "r2").address = host(23);
     let found = messages(&rules, &state, &view);
-    assert!(found[0].contains("w1 is no real server (witness)"), "{found:?}");
+    assert!(found[0].contains("w1 is not a real server (witness)"), "{found:?}");
     assert!(
         found[0].ends_with("`lvs-agent node set-roles w1 --roles witness,real-server`"),
         "{found:?}"
@@ -117,14 +117,13 @@ fn interface_missing_on_all_directors_warns() {
     network(&mut view, "d2").interfaces.insert("eth1".to_owned());
     assert_eq!(
         messages(&on("eth9"), &state, &view),
-        [
-            "vip front: no director that is heard has its interface: d1 has no eth9, it has eth0; d2 has no eth9, it has eth0, eth1; \
-          d1 holds it now and gives it up, then nobody holds it; correct `interface`, or make that interface"
-        ]
+        ["vip front: no reachable director has its interface: d1 has no eth9, only eth0; d2 \
+             has no eth9, only eth0, eth1; d1 will release it, leaving no active director; \
+             correct `interface`, or create that interface"]
     );
     view.nodes.get_mut(&name("d1")).unwrap().live = false;
     let found = messages(&on("eth9"), &state, &view);
-    assert!(found[0].contains("of d1 it is not known; nobody can hold it;"), "{found:?}");
+    assert!(found[0].contains("unknown for d1; no director can hold it;"), "{found:?}");
 }
 
 #[test]
@@ -148,15 +147,14 @@ fn interface_missing_on_one_director_warns() {
     network(&mut view, "d1").interfaces.insert("eth1".to_owned());
     let found = messages(&on("eth1"), &state, &view);
     assert!(
-        found[0]
-            .starts_with("vip front: d2 has no eth1, it has eth0; it cannot be taken over there;"),
+        found[0].starts_with("vip front: d2 has no eth1, only eth0; it cannot fail over there;"),
         "{found:?}"
     );
     network(&mut view, "d1").interfaces.remove("eth1");
     network(&mut view, "d2").interfaces.insert("eth1".to_owned());
     let found = messages(&on("eth1"), &state, &view);
     assert!(
-        found[0].contains("d1 has no eth1, it has eth0; d1 holds it now and gives it up;"),
+        found[0].contains("d1 has no eth1, only eth0; d1 is active and will release it;"),
         "{found:?}"
     );
 }
@@ -170,10 +168,7 @@ fn interface_mapping_overrides_the_cluster_file() {
     assert_eq!(messages(&on("eth9"), &state, &view), [""; 0]);
     network(&mut view, "d2").called = [("eth0".to_owned(), "ens3".to_owned())].into();
     let found = messages(&on("eth0"), &state, &view);
-    assert!(
-        found[0].contains("d2 has no ens3 (as its agent.toml says), it has eth0;"),
-        "{found:?}"
-    );
+    assert!(found[0].contains("d2 has no ens3 (set in its agent.toml), only eth0;"), "{found:?}");
 }
 
 #[test]
@@ -211,7 +206,7 @@ fn long_lists_are_cut() {
         view.nodes.insert(name(&node), NodeView { live: true, network, ..NodeView::default() });
     }
     let found = messages(&RuleSet { services: Default::default(), ..on("eth9") }, &state, &view);
-    assert!(found[0].contains("eth07 and 12 more; and 12 more; nobody"), "{found:?}");
+    assert!(found[0].contains("eth07 and 12 more; and 12 more; no director"), "{found:?}");
 }
 
 #[test]
@@ -230,11 +225,12 @@ fn vip_outside_the_interface_networks_warns() {
     let outside = found(&["10.0.0.0/24", "10.1.0.0/24"]);
     assert!(
         outside[0].starts_with(
-            "vip front: 192.0.2.100 is on eth0, which on d1 is in 10.0.0.0/24, 10.1.0.0/24: "
+            "vip front: 192.0.2.100 is outside the networks of eth0 on d1 (10.0.0.0/24, \
+             10.1.0.0/24), "
         ),
         "{outside:?}"
     );
-    assert!(found(&["2001:db8::/64"])[0].contains("is in no IPv4 network"));
+    assert!(found(&["2001:db8::/64"])[0].contains("(no IPv4 network)"));
     let mut rules = web();
     let vip: IpAddr = "2001:db8::100".parse().unwrap();
     rules.vips.get_mut(&name("front")).unwrap().addresses = [vip].into();
@@ -246,9 +242,9 @@ fn vip_outside_the_interface_networks_warns() {
     assert_eq!(found(&["192.0.2.0/24", "2001:db8::/64"]), [""; 0]);
     assert!(
         found(&["192.0.2.0/24", "2001:db8:1::/64"])[0]
-            .contains("2001:db8::100 is on eth0, which on d1 is in 2001:db8:1::/64: ")
+            .contains("2001:db8::100 is outside the networks of eth0 on d1 (2001:db8:1::/64), ")
     );
-    assert!(found(&["192.0.2.0/24"])[0].contains("is in no IPv6 network"));
+    assert!(found(&["192.0.2.0/24"])[0].contains("(no IPv6 network)"));
 }
 
 #[test]
@@ -266,13 +262,13 @@ fn missing_kernel_module_warns_once() {
     assert_eq!(found.len(), 2);
     assert!(
         found[0].starts_with(
-            "service http: it needs the kernel module ip_vs_mh, which d1, d2 cannot load; install"
+            "service http: needs the kernel module ip_vs_mh, which d1, d2 cannot load; install"
         ),
         "{found:?}"
     );
     assert!(
         found[1].starts_with(
-            "service http: it needs the kernel module ipip, which r1 cannot load; install"
+            "service http: needs the kernel module ipip, which r1 cannot load; install"
         ),
         "{found:?}"
     );
@@ -300,7 +296,7 @@ fn observers_without_scripts_warn() {
         "agents are assumed to run scripts by default"
     );
     let lacks = |view: &mut ClusterView, node: &str| {
-        let facts = NodeInfo {
+        let info = NodeInfo {
             roles: Roles::new([Role::Witness]).unwrap(),
             addr: "192.0.2.1:7400".parse().unwrap(),
             version: String::new(),
@@ -312,7 +308,7 @@ fn observers_without_scripts_warn() {
             replica: Default::default(),
         };
         let node = view.nodes.entry(name(node)).or_default();
-        (node.live, node.info) = (true, Some(facts));
+        (node.live, node.info) = (true, Some(info));
     };
     lacks(&mut view, "d2");
     let found = warnings(&rules, &state, &view);
@@ -330,13 +326,14 @@ fn observers_without_scripts_warn() {
     }
     let found = messages(&rules, &state, &view);
     assert!(
-        found[0].contains("the other observers decide without") && found.len() == 1,
+        found[0].contains("the other checkers decide alone") && found.len() == 1,
         "d1 alone can: {found:?}"
     );
     lacks(&mut view, "d1");
     let found = messages(&rules, &state, &view);
     assert!(
-        found[0].starts_with("service http: no observer of some server can run its script")
+        found[0]
+            .starts_with("service http: some server has no checker that can run its check script")
             && found.len() == 1,
         "{found:?}"
     );
@@ -404,7 +401,8 @@ fn missing_ipvs_sysctl_warns_once() {
     for node in ["d1", "d2", "r1"] {
         network(&mut view, node).ipvs_sysctls = ["conntrack".to_owned()].into();
     }
-    let named = "ipvs: the kernel of d1, d2 has no sysctl net.ipv4.vs.est_nice and does without it";
+    let named =
+        "ipvs: the kernel of d1, d2 has no sysctl net.ipv4.vs.est_nice, so it is ignored there";
     assert_eq!(
         messages(&rules, &state, &view),
         [format!("{named}; correct the name, or use a newer kernel there")]
@@ -424,9 +422,10 @@ fn ipvs_settings_for_unknown_director_warn() {
     rules.ipvs.nodes = ["d2", "d22", "r1"]
         .map(|node| (name(node), [("conntrack".to_owned(), "1".to_owned())].into()))
         .into();
-    let none = |node: &str, meant: &str| {
+    let none = |node: &str, hint: &str| {
         format!(
-            "ipvs: the cluster has no director {node}, so that [ipvs.node.{node}] does nothing; correct the name{meant}, or let it join as one"
+            "ipvs: the cluster has no director {node}, so [ipvs.node.{node}] has no effect; \
+             correct the name{hint}, or join it as a director"
         )
     };
     assert_eq!(

@@ -40,7 +40,8 @@ pub async fn probe_paths(
     let mut routes = BTreeMap::new();
     for (at, path) in paths.iter().enumerate() {
         if addresses.iter().any(|own| own.address == path.server) {
-            results[at] = PathResult::Accepted; // this director is the server, so IPVS delivers locally
+            // This director is the server, so IPVS delivers locally.
+            results[at] = PathResult::Accepted;
             continue;
         }
         match route(path, &mut own, &neighbours, base.wrapping_add(u32::try_from(at).unwrap_or(0)))

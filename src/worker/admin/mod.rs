@@ -83,13 +83,13 @@ pub struct WorkerState {
 }
 
 impl Agent {
-    /// `orders` leads to the worker's main loop.
+    /// `requests` leads to the worker's main loop.
     pub fn new(
         config: Arc<AgentConfig>,
-        seen: WorkerState,
-        orders: mpsc::Sender<WorkerRequest>,
+        worker: WorkerState,
+        requests: mpsc::Sender<WorkerRequest>,
     ) -> Self {
-        Self { config, worker: seen, requests: orders, first_seen: Mutex::default() }
+        Self { config, worker, requests, first_seen: Mutex::default() }
     }
 
     fn member(&self) -> Result<Arc<Member>, AdminError> {
