@@ -28,7 +28,7 @@ async fn old_guard_and_withdrawal_show_in_status() {
     assert_eq!(status.guard_version.as_deref(), Some("0.0.9"));
     assert_eq!(status.no_fence.as_deref(), Some("no nftables"));
     assert!(
-        status.problems[1].starts_with("the guard of this node runs version 0.0.9"),
+        status.problems[1].starts_with("the guard process runs version 0.0.9"),
         "{:?}",
         status.problems
     );

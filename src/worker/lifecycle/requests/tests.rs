@@ -43,7 +43,7 @@ async fn init_without_director_role_fails_cleanly() {
             panic!("{roles}: not refused")
         };
         for expected in [
-            "r1 is no director: agent.toml says",
+            "r1 is not a director: agent.toml has",
             message,
             "run `lvs-agent init` on a director, or add \"director\" to `roles`",
         ] {

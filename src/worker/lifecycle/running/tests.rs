@@ -104,5 +104,8 @@ async fn task_exit_stops_the_member_and_names_the_task() {
     )
     .await;
     let why = ended.expect("the member stops").err().map(|error| error.to_string());
-    assert_eq!(why.as_deref(), Some("the task `verdicts` ended by itself: it returned"));
+    assert_eq!(
+        why.as_deref(),
+        Some("task `verdicts` exited unexpectedly: returned without an error")
+    );
 }

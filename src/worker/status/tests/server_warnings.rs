@@ -26,7 +26,10 @@ fn expiring_server_certificate_is_a_problem() {
     };
     report_expiry(&mut world, "d1", 12);
     report_expiry(&mut world, "d2", 12);
-    assert_eq!(world.problems(), ["service http: the certificate of r1 ends in 12 days: renew it"]);
+    assert_eq!(
+        world.problems(),
+        ["service http: the certificate of r1 expires in 12 days: renew it"]
+    );
     service(&mut world.state.rules).check.as_mut().unwrap().port = Some(8443);
     assert_eq!(world.problems(), [""; 0], "the result was for another port");
 }
