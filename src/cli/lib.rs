@@ -1,6 +1,14 @@
-//! The command line: argument definitions, commands and pure renderers.
+//! The `lvs-agent` command line.
+//!
+//! - `args`: the command tree, options and help texts.
+//! - `commands`: one file per command. Most call the agent through the admin API.
+//! - `render`: pure functions that turn responses into text.
+//! - `terminal`, `exit`: escaped output, prompts, progress and exit codes.
+//! - `import`: converts ipvsadm rules to a cluster file.
+//! - `realserver`: setup scripts for servers without an agent.
+//! - `log`: logging for the agent's processes.
 
-pub mod args;
+mod args;
 mod commands;
 mod exit;
 mod import;
@@ -9,9 +17,10 @@ mod realserver;
 mod render;
 mod terminal;
 
-pub use args::{Args, CliCommand};
+pub use args::{Args, CliCommand, LogArgs};
 pub use commands::run;
 pub use exit::{CommandFailure, Exit};
+
 use lvs_base::text::characters::is_unsafe;
 
 /// Prints the help or a usage error, and returns the exit code.

@@ -11,9 +11,41 @@ use tracing_subscriber::EnvFilter;
 /// Raft's shutdown as errors. The user's filter is appended, so it overrides this one.
 const QUIET: &str = "openraft=error,openraft::raft::raft_inner=off,chitchat=warn";
 
+/// Filters may name a component as `lvs_agent::COMPONENT`, whichever crate it lives in. Released
+/// configuration files use these names, so they must not change.
+const COMPONENTS: [(&str, &str); 27] = [
+    ("agent", "lvs_worker"),
+    ("api", "lvs_api"),
+    ("base", "lvs_base"),
+    ("cli", "lvs_cli"),
+    ("clock", "lvs_base::clock"),
+    ("config", "lvs_model::config"),
+    ("events", "lvs_events"),
+    ("gossip", "lvs_cluster::gossip"),
+    ("guard", "lvs_vip::guard"),
+    ("health", "lvs_health"),
+    ("in_path", "lvs_health::path_probe"),
+    ("kernel", "lvs_dataplane::kernel"),
+    ("link", "lvs_transport"),
+    ("members", "lvs_cluster::members"),
+    ("neighbours", "lvs_worker::neighbours"),
+    ("peers", "lvs_cluster::rpc"),
+    ("raft", "lvs_cluster::raft"),
+    ("reconcile", "lvs_dataplane::reconcile"),
+    ("repeats", "lvs_base::repeats"),
+    ("rules", "lvs_model::state"),
+    ("status", "lvs_worker::status"),
+    ("tasks", "lvs_base::tasks"),
+    ("verdict", "lvs_model::verdict"),
+    ("verify", "lvs_worker::verify"),
+    ("vip", "lvs_vip::lease"),
+    ("vip_probe", "lvs_worker::vip_probe"),
+    ("vrrp", "lvs_vip::vrrp"),
+];
+
 /// Starts logging with the filter from `--log` or `LVS_AGENT_LOG`, or else the `configured` one.
 pub fn start(args: &LogArgs, configured: &str) {
-    let wanted = args.log.as_deref().unwrap_or(configured);
+    let wanted = resolve_components(args.log.as_deref().unwrap_or(configured));
     let filter = EnvFilter::try_new(format!("{QUIET},{wanted}"))
         .unwrap_or_else(|_| EnvFilter::new(lvs_model::config::agent::DEFAULT_LOG));
     let colours = terminal::colours(&stderr());
@@ -32,6 +64,20 @@ pub fn start(args: &LogArgs, configured: &str) {
     };
 }
 
+/// Replaces each `lvs_agent::COMPONENT` in `filter` with its module, and a bare `lvs_agent` with the
+/// prefix that all crates share.
+fn resolve_components(filter: &str) -> String {
+    let resolve = |directive: &str| {
+        let rest = directive.trim_start().strip_prefix("lvs_agent")?;
+        let Some(path) = rest.strip_prefix("::") else { return Some(format!("lvs_{rest}")) };
+        let (name, rest) = path.split_at(path.find([':', '=', '[']).unwrap_or(path.len()));
+        let (_, module) = COMPONENTS.iter().find(|(component, _)| *component == name)?;
+        Some(format!("{module}{rest}"))
+    };
+    let directives = filter.split(',').map(|part| resolve(part).unwrap_or_else(|| part.to_owned()));
+    directives.collect::<Vec<_>>().join(",")
+}
+
 /// Writes to stderr, escaping control characters in fields. Each write is one event.
 struct Escaping {
     colours: bool,
@@ -47,5 +93,42 @@ impl Write for Escaping {
 
     fn flush(&mut self) -> io::Result<()> {
         stderr().flush()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tracing_subscriber::filter::{LevelFilter, Targets};
+
+    fn logs_debug(filter: &str, target: &str) -> bool {
+        let targets: Targets = resolve_components(filter).parse().unwrap();
+        targets.would_enable(target, &LevelFilter::DEBUG.into_level().unwrap())
+    }
+
+    #[test]
+    fn component_filters_select_their_crate() {
+        assert!(logs_debug("info,lvs_agent::guard=debug", "lvs_vip::guard::leases"));
+        assert!(!logs_debug("info,lvs_agent::guard=debug", "lvs_vip::lease"));
+        assert!(logs_debug("lvs_agent::raft::io=debug", "lvs_cluster::raft::io::disk"));
+        assert!(!logs_debug("lvs_agent::raft::io=debug", "lvs_cluster::raft::task"));
+        assert!(logs_debug("lvs_vip::guard=debug", "lvs_vip::guard"));
+    }
+
+    #[test]
+    fn bare_name_selects_all_crates_but_no_library() {
+        for target in ["lvs_agent", "lvs_health::task", "lvs_worker"] {
+            assert!(logs_debug("warn,lvs_agent=debug", target), "{target}");
+        }
+        assert!(!logs_debug("warn,lvs_agent=debug", "openraft::core"));
+    }
+
+    #[test]
+    fn every_component_names_an_existing_module() {
+        let sources = lvs_base::io::scratch::repository_root().join("src");
+        for (component, module) in COMPONENTS {
+            let path = sources.join(module.trim_start_matches("lvs_").replace("::", "/"));
+            assert!(path.is_dir() || path.with_extension("rs").is_file(), "{component}: {module}");
+        }
     }
 }

@@ -85,8 +85,11 @@ pub fn script(spec: &ScriptSpec) -> Result<String, String> {
         (Os::Windows, ForwardMethod::Dr) => include_str!("realserver/windows.ps1"),
         (Os::Windows, ForwardMethod::Nat) => include_str!("realserver/windows-nat.ps1"),
         (Os::Freebsd, ForwardMethod::Tun) => {
-            return Err("tunnel scripts are available only for --os linux, since gif(4) accepts packets from only one director: use --forward dr, or set up one gif per director"
-                .to_owned());
+            return Err(
+                "tunnel scripts are available only for --os linux, since gif(4) accepts packets \
+                 from only one director: use --forward dr, or set up one gif per director"
+                    .to_owned(),
+            );
         }
         (Os::Windows, ForwardMethod::Tun) => {
             return Err(

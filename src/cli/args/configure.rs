@@ -1,6 +1,6 @@
-//! Arguments of `configure`.
+//! Arguments and help of `configure`.
 
-use super::security::roles;
+use super::parse::roles;
 use clap::Args as ClapArgs;
 use lvs_model::{
     NodeName, Roles, TimingProfile, ZoneName,
@@ -46,3 +46,24 @@ pub struct ConfigureArgs {
     #[arg(long)]
     pub json: bool,
 }
+
+pub(super) const CONFIGURE_HELP: &str = "\
+Writes this node's agent.toml without prompting. If systemd is running and lvs-agent.service is \
+installed, it also enables and starts (or restarts) the service and waits for the agent. Run \
+`lvs-agent init` or `lvs-agent join` next.
+
+Examples:
+  lvs-agent configure --roles director
+  lvs-agent configure --roles real-server --interface eth1
+  lvs-agent configure --roles director,real-server --address 10.0.0.11 --zone rack-1
+  lvs-agent configure --roles witness --seeds 10.0.0.11 && lvs-agent join --token-file token.txt
+  lvs-agent configure --roles director --dry-run    # print the file, change nothing
+  lvs-agent configure --roles director --json | jq -r .address
+
+Without --address, it uses the first address of --interface, or else the source address of the \
+default route. It uses IPv6 if IPv4 has no default route or if --seeds are IPv6, and never picks a \
+VIP. An address that is not configured yet causes a warning; the agent waits for it. `interface` \
+in agent.toml is the interface for VIPs, so it is written only for a director with --interface.
+
+A hand-edited agent.toml that lacks the requested settings is left alone (exit code 5) unless \
+--force is given. The file is replaced atomically, and the old one is kept as agent.toml.bak-DATE.";

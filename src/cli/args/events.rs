@@ -53,14 +53,17 @@ fn since(text: &str) -> Result<Since, String> {
         .iter()
         .find_map(|suffix| OffsetDateTime::parse(&format!("{text}{suffix}"), &Rfc3339).ok());
     let unix_ms = at.and_then(|at| u64::try_from(at.unix_timestamp_nanos() / 1_000_000).ok());
-    unix_ms
-        .map(Since::At)
-        .ok_or_else(|| "use a duration such as 10m, 12h or 7d, or a date such as 2026-12-20 or 2026-12-20T14:30".to_owned())
+    unix_ms.map(Since::At).ok_or_else(|| {
+        "use a duration such as 10m, 12h or 7d, or a date such as 2026-12-20 or \
+         2026-12-20T14:30"
+            .to_owned()
+    })
 }
 
 pub(super) const EVENTS_HELP: &str = "\
 Shows the cluster's events in time order: health changes with their votes, VIP moves, applied \
-configurations, drains, membership changes, unreachable nodes and reverted drift. Works on any node.
+configurations, drains, membership changes, unreachable nodes and reverted drift. Works on any \
+node.
 
 Examples:
   lvs-agent events
@@ -68,8 +71,8 @@ Examples:
   lvs-agent events --since '2026-12-20 14:30' --kind server,vip
   lvs-agent events --json --kind server-down | jq -r '.subject + \" \" + .text'
 
-Each line has the time (UTC), the node, the kind, the subject and a description. Every member keeps \
-its latest 1 MB of events. This command merges those of all reachable members and names the \
+Each line has the time (UTC), the node, the kind, the subject and a description. Every member \
+keeps its latest 1 MB of events. This command merges those of all reachable members and names the \
 unreachable ones on stderr.
 
 Kinds: server-down, server-up, server-left-out, server-taken-in, server-maintained, service-short, \

@@ -1,13 +1,13 @@
 //! Arguments and help of `health`.
 
-use super::seconds;
+use super::parse::seconds;
 use clap::Args as ClapArgs;
 use lvs_model::ServiceName;
 use std::time::Duration;
 
 pub(super) const HEALTH_HELP: &str = "\
-Prints one line with the worst condition in the cluster, as seen by this node. Use it as a check in \
-Nagios, Icinga or a similar system. `lvs-agent status` lists all conditions with their fixes.
+Prints one line with the worst condition in the cluster, as seen by this node. Use it as a check \
+in Nagios, Icinga or a similar system. `lvs-agent status` lists all conditions with their fixes.
 
 Examples:
   lvs-agent health

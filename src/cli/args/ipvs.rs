@@ -1,6 +1,5 @@
-//! Arguments of `ipvs`.
+//! Arguments and help of `ipvs` and `stats`.
 
-use super::help::{IPVS_LIST_HELP, IPVS_RESTORE_HELP, IPVS_SAVE_HELP, IPVS_ZERO_HELP};
 use clap::{ArgGroup, Args as ClapArgs, Subcommand};
 use lvs_model::NodeName;
 use std::{net::IpAddr, path::PathBuf};
@@ -48,10 +47,21 @@ pub struct IpvsServiceArgs {
     #[arg(long, value_name = "VIP:PORT", group = "service")]
     pub sctp_service: Option<String>,
     /// Only this firewall-mark service.
-    #[arg(long, short, value_name = "MARK", group = "service", value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(
+        long,
+        short,
+        value_name = "MARK",
+        group = "service",
+        value_parser = clap::value_parser!(u32).range(1..)
+    )]
     pub fwmark_service: Option<u32>,
     /// The firewall-mark service is IPv6.
-    #[arg(long, short = '6', requires = "fwmark_service", conflicts_with_all = ["tcp_service", "udp_service", "sctp_service"])]
+    #[arg(
+        long,
+        short = '6',
+        requires = "fwmark_service",
+        conflicts_with_all = ["tcp_service", "udp_service", "sctp_service"]
+    )]
     pub ipv6: bool,
 }
 
@@ -93,7 +103,10 @@ pub struct IpvsListArgs {
     #[arg(long, group = "what")]
     pub thresholds: bool,
     /// Show persistent connection counts. With --conn, show persistence engine data.
-    #[arg(long, conflicts_with_all = ["stats", "rate", "thresholds", "tun_info", "timeouts", "daemon"])]
+    #[arg(
+        long,
+        conflicts_with_all = ["stats", "rate", "thresholds", "tun_info", "timeouts", "daemon"]
+    )]
     pub persistent_conn: bool,
     /// Show tunnel encapsulation.
     #[arg(long, group = "what")]
@@ -144,3 +157,108 @@ pub struct IpvsRestoreArgs {
     #[arg(long, short, value_name = "FILE")]
     pub output: Option<PathBuf>,
 }
+
+/// Arguments of `stats`.
+#[derive(Clone, PartialEq, Eq, Debug, ClapArgs)]
+pub struct StatsArgs {
+    #[command(flatten)]
+    pub service: IpvsServiceArgs,
+    /// Show per-second rates instead of totals.
+    #[arg(long)]
+    pub rate: bool,
+    /// Show only this director's counters.
+    #[arg(long, value_name = "NAME")]
+    pub node: Option<NodeName>,
+    /// Print exact numbers, without K, M or G.
+    #[arg(long)]
+    pub exact: bool,
+}
+
+impl StatsArgs {
+    /// Returns the equivalent `ipvs list` command.
+    pub fn to_ipvs_command(&self) -> IpvsCommand {
+        IpvsCommand::List(IpvsListArgs {
+            service: self.service.clone(),
+            stats: !self.rate,
+            rate: self.rate,
+            node: self.node.clone(),
+            all: self.node.is_none(),
+            exact: self.exact,
+            numeric: true,
+            ..IpvsListArgs::default()
+        })
+    }
+}
+
+pub(super) const STATS_HELP: &str = "\
+Shows the connections, packets and bytes of each service and server, summed over all directors. It \
+is short for `lvs-agent ipvs list --stats --all -n`.
+
+Examples:
+  lvs-agent stats
+  lvs-agent stats --rate
+  lvs-agent stats -t 10.0.0.100:80 --node d1
+
+The kernel updates the counters every two seconds, and `lvs-agent ipvs zero --all` resets them. \
+With direct routing and tunnels, responses bypass the director, so the outgoing counters stay 0.";
+
+pub(super) const IPVS_HELP: &str = "\
+Reads and writes the formats of ipvsadm(8), which need not be installed. `list`, `save` and `zero` \
+work on this machine's kernel, with or without an agent. To change services, convert them with \
+`restore` and run `lvs-agent apply`.
+
+Examples:
+  lvs-agent ipvs list -n
+  lvs-agent ipvs save > rules && ipvsadm -R < rules
+  ipvsadm -Sn | lvs-agent ipvs restore - -o cluster.toml";
+
+const IPVS_LIST_HELP: &str = "\
+Lists the IPVS table. Options and output match `ipvsadm -L`, except that addresses are never \
+resolved to names.
+
+Examples:
+  lvs-agent ipvs list -n
+  lvs-agent ipvs list -t 10.0.0.100:80 --stats --all
+  lvs-agent ipvs list --all --rate         # summed over the directors
+  lvs-agent ipvs list --conn -n | grep 10.0.0.21
+  lvs-agent ipvs list --timeouts --all     # one section per director
+
+With --conn, port 0 matches every port of the address, and --all shows the first 20000 connections \
+of each director. The kernel does not report a connection's firewall mark.";
+
+const IPVS_SAVE_HELP: &str = "\
+Prints one line per service and server, for `ipvsadm -R` or `lvs-agent ipvs restore`. Unlike \
+`ipvsadm -S`, it includes connection thresholds (-x, -y).
+
+Example:
+  lvs-agent ipvs save > rules && ipvsadm -R < rules";
+
+const IPVS_ZERO_HELP: &str = "\
+Zeroes the counters shown by `lvs-agent ipvs list --stats`, for one service and its servers or for \
+all services.
+
+Examples:
+  lvs-agent ipvs zero
+  lvs-agent ipvs zero -t 10.0.0.100:80 --all
+
+By default it acts on the local kernel and needs no agent. --node and --all go through the agent, \
+and only a director may zero another node's counters. The kernel updates its totals every two \
+seconds, so very recent traffic may still be counted afterwards.";
+
+const IPVS_RESTORE_HELP: &str = "\
+Converts ipvsadm rules to a cluster file for `lvs-agent plan` and `apply`. The input is the output \
+of `ipvsadm -Sn` or `ipvsadm -Ln`, commands copied from a terminal, or a shell script that calls \
+ipvsadm.
+
+Examples:
+  ipvsadm -Sn | lvs-agent ipvs restore - --interface eth1 -o cluster.toml
+  lvs-agent ipvs restore /etc/ipvsadm.rules | lvs-agent plan -
+  lvs-agent ipvs restore lvs.sh --vip 10.0.0.100     # the VIP of firewall-mark services
+
+A script is parsed, not run. Variables, here-documents and the `start` action are understood; \
+loops are not, and other commands are skipped with a warning.
+
+The result has one VIP group with all virtual addresses, the services with their servers, and \
+[ipvs] for `--set` and `--start-daemon`. A server at 127.0.0.1 becomes the sorry server. A table \
+saved from a running director lacks the servers that were down. If a rule is invalid or there are \
+none, the command writes nothing and exits with 2.";

@@ -35,8 +35,9 @@ Exit codes:
   5  refused; nothing was changed";
 
 pub(super) const BACKUP_HELP: &str = "\
-Saves everything needed to rebuild the cluster: configuration, members, drains and weight overrides, \
-tokens, identities, gossip keys and the CA's private key. Run it on a director; it needs no quorum.
+Saves everything needed to rebuild the cluster: configuration, members, drains and weight \
+overrides, tokens, identities, gossip keys and the CA's private key. Run it on a director; it \
+needs no quorum.
 
 Examples:
   lvs-agent backup /var/backups/lvs-agent.backup
@@ -46,16 +47,17 @@ Keep the file secret: it gives full control of the cluster. It has mode 0600 and
 later versions can read it.";
 
 pub(super) const RECOVER_HELP: &str = "\
-Recovers a cluster that has permanently lost a majority of its voters. Shut the lost voters down, then \
-run this on one director, which becomes the only voter. It is refused while the cluster has quorum.
+Recovers a cluster that has permanently lost a majority of its voters. Shut the lost voters down, \
+then run this on one director, which becomes the only voter. It is refused while the cluster has \
+quorum.
 
 Examples:
   lvs-agent recover --yes
   lvs-agent recover --from lvs-agent.backup --yes
 
-The other nodes follow without new tokens and become voters again. VIPs on a surviving director keep \
-serving. A lost voter that comes back follows the recovered cluster once it reaches it, but may hold \
-a VIP until then.
+The other nodes follow without new tokens and become voters again. VIPs on a surviving director \
+keep serving. A lost voter that comes back follows the recovered cluster once it reaches it, but \
+may hold a VIP until then.
 
 If no director is left, configure a new machine as a director, start its agent and pass --from. \
 Changes made after the backup are lost, and nodes that joined after it need a new token.

@@ -1,4 +1,4 @@
-//! Arguments of `init`, `join`, `leave` and `restart`.
+//! Arguments and help of `init`, `join`, `leave` and `restart`.
 
 use clap::Args as ClapArgs;
 use lvs_model::{Level, config::value::node_address};
@@ -11,7 +11,11 @@ pub struct InitArgs {
     #[arg(long)]
     pub json: bool,
     /// Start at this compatibility level, so that older versions can join [default: the highest].
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=i64::from(Level::MAX.0)))]
+    #[arg(
+        long,
+        value_name = "N",
+        value_parser = clap::value_parser!(u16).range(1..=i64::from(Level::MAX.0))
+    )]
     pub level: Option<u16>,
 }
 
@@ -31,7 +35,12 @@ pub struct JoinArgs {
     #[arg(long)]
     pub json: bool,
     /// Stop waiting for the configuration after this time. The node keeps trying.
-    #[arg(long, value_name = "SECONDS", default_value_t = 60, value_parser = clap::value_parser!(u32).range(1..=86_400))]
+    #[arg(
+        long,
+        value_name = "SECONDS",
+        default_value_t = 60,
+        value_parser = clap::value_parser!(u32).range(1..=86_400)
+    )]
     pub timeout: u32,
 }
 
@@ -56,7 +65,12 @@ pub struct RestartArgs {
     #[arg(long)]
     pub force: bool,
     /// Timeout for the safety checks, and for each later step.
-    #[arg(long, value_name = "SECONDS", default_value_t = 60, value_parser = clap::value_parser!(u32).range(1..=86_400))]
+    #[arg(
+        long,
+        value_name = "SECONDS",
+        default_value_t = 60,
+        value_parser = clap::value_parser!(u32).range(1..=86_400)
+    )]
     pub timeout: u32,
     /// Print JSON: the old and new versions, restarted processes and step durations.
     #[arg(long)]
@@ -79,3 +93,85 @@ impl fmt::Debug for TokenText {
         f.write_str("(token)")
     }
 }
+
+pub(super) const INIT_HELP: &str = "\
+Creates a cluster with this node as its first member, including the CA, the node's certificate and \
+the gossip key. Run it once, on a director. It prints the `join` command for the other nodes.
+
+Examples:
+  lvs-agent init
+  lvs-agent init --json | jq -r .token.token
+
+Anyone with the printed token can join until it expires, so treat it like a password. The cluster \
+takes its timing profile from this node's agent.toml.";
+
+pub(super) const JOIN_HELP: &str = "\
+Joins an existing cluster and waits until this node has received the configuration. A seed is the \
+address of any other member; one responding seed is enough. Without seeds, those in agent.toml are \
+used.
+
+Examples:
+  lvs-agent join 10.0.0.11 --token lvs1_4f0k...
+  lvs-agent join 10.0.0.11,10.0.0.12:7400 --token-file token.txt
+  ssh d1 lvs-agent token create --json | jq -r .token | lvs-agent join 10.0.0.11 --token-file -
+  lvs-agent join --timeout 300     # seeds from agent.toml, keys restored from a backup
+
+The token comes from `lvs-agent init` or `lvs-agent token create`, and authenticates both sides. \
+Other local users can see command-line arguments, so prefer --token-file or LVS_AGENT_TOKEN.
+
+A member that still has its data needs no token, even at a new address. A member that lost its \
+disk can rejoin under its old name once the cluster sees it as unreachable; it needs a token for \
+all its former roles. A member that was offline during a CA rotation and is no longer trusted (see \
+`status`) also runs `join` with a new token, and keeps its data and membership.";
+
+pub(super) const LEAVE_HELP: &str = "\
+Removes this node from its cluster permanently. A director hands its VIPs over, a real server \
+removes them from `lo`, sysctls are restored and the node's keys are deleted. For a temporary \
+stop, stop the service instead. For a dead node, run `lvs-agent node remove NAME` on a director.
+
+Examples:
+  lvs-agent leave
+  lvs-agent leave --yes       # no prompt, for scripts
+  lvs-agent leave --json
+  lvs-agent leave --force     # the cluster no longer exists
+
+The command is refused if the other nodes would lose quorum, and on the last director while other \
+nodes remain. If this is the only node or the only reachable director, it asks for confirmation; \
+without a terminal, pass --yes.
+
+--force cleans up locally without contacting other nodes: it releases VIPs, restores `lo` and \
+sysctls, and deletes keys, certificates and the Raft log. On the last director with the CA key, \
+that key is lost. The cluster still counts the node as a member (and voter) until it rejoins or \
+you run `lvs-agent node remove NAME` on a director.
+
+Exit codes:
+  0  left
+  1  left, but some changes could not be reverted; or you declined
+  2  confirmation is needed but there is no terminal: pass --yes
+  3  the agent is not running
+  4  no quorum, or timeout: run it again
+  5  refused; nothing was changed";
+
+pub(super) const RESTART_HELP: &str = "\
+Restarts this node's agent without failing new requests. The package runs it after an upgrade.
+
+Examples:
+  lvs-agent restart
+  lvs-agent restart --timeout 300
+  lvs-agent restart --force     # skip the safety checks
+  lvs-agent restart --json | jq -r .version
+
+It first checks that this binary and the running agent use compatible protocol and storage \
+versions. It then waits until the cluster has quorum without this node, another director can take \
+over its VIPs, and no other node is restarting.
+
+Next it restarts the worker, which moves no VIPs, and waits until the kernel is programmed again. \
+Finally systemd restarts the service, and the guard hands its VIPs over before it exits. Without \
+systemd, only the worker is restarted.
+
+Exit codes:
+  0  restarted (only the worker, without systemd)
+  1  the agent did not come back
+  3  the agent is not running
+  4  timed out waiting until the restart was safe
+  5  refused: incompatible versions, or no other node can take over its VIPs or its vote";

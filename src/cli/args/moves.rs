@@ -1,6 +1,6 @@
 //! Arguments and help of `switchover`, `maintenance` and `withdraw`.
 
-use super::servers::timeout;
+use super::parse::timeout;
 use clap::{Args as ClapArgs, ValueEnum};
 use lvs_model::{NodeName, VipName};
 use std::time::Duration;
@@ -82,18 +82,18 @@ Examples:
   lvs-agent switchover web --json | jq '.moves[].outage_us'
 
 Open connections are copied to the new director and survive, except those that use `source_nat`. \
-The reported gap runs from when the old director starts removing the addresses until it sees the new \
-one announce them.
+The reported gap runs from when the old director starts removing the addresses until it sees the \
+new one announce them.
 
-The group stays on the new director. With `preempt`, it returns after the old director has been out \
-of service and has recovered.
+The group stays on the new director. With `preempt`, it returns after the old director has been \
+out of service and has recovered.
 
 A VRRP group goes to the router with the next lower priority, and returns after 30 seconds if \
-`preempt` is set. If only a non-member such as keepalived can take over, pass --force. If no router \
-does, the director takes the group back after three advertisement intervals.
+`preempt` is set. If only a non-member such as keepalived can take over, pass --force. If no \
+router does, the director takes the group back after three advertisement intervals.
 
-The command is refused if the target cannot take the group, if it is less fit than another director, \
-or if the group is in fallback mode (no quorum).
+The command is refused if the target cannot take the group, if it is less fit than another \
+director, or if the group is in fallback mode (no quorum).
 
 Exit codes:
   0  moved, or already there
@@ -112,14 +112,15 @@ Examples:
   lvs-agent maintenance off d1 --wait
   lvs-agent maintenance on d1 --json | jq '.moves'
 
-The node keeps its Raft vote and its IPVS table. An unreachable node can be put in maintenance too, \
-and stays out of service when it returns. A director can change any node; other nodes only themselves.
+The node keeps its Raft vote and its IPVS table. An unreachable node can be put in maintenance \
+too, and stays out of service when it returns. A director can change any node; other nodes only \
+themselves.
 
 Without --force, the command is refused if no other director can take over one of the node's VIP \
 groups, or if no director would remain in service.
 
-After `off`, groups with `preempt` return automatically. Move others back with \
-`lvs-agent switchover GROUP --to NODE`. Servers that were drained manually stay drained.
+After `off`, groups with `preempt` return automatically. Move others back with `lvs-agent \
+switchover GROUP --to NODE`. Servers that were drained manually stay drained.
 
 Exit codes:
   0   success
@@ -129,9 +130,9 @@ Exit codes:
   11  --wait: connections remained at the timeout";
 
 pub(super) const WITHDRAW_HELP: &str = "\
-Takes this node out of service and reverts the agent's kernel changes, for example before the package \
-is removed. The node stays a member and keeps its Raft vote. `systemctl restart lvs-agent` or a \
-reboot returns it to service.
+Takes this node out of service and reverts the agent's kernel changes, for example before the \
+package is removed. The node stays a member and keeps its Raft vote. `systemctl restart lvs-agent` \
+or a reboot returns it to service.
 
 Examples:
   lvs-agent withdraw

@@ -22,15 +22,15 @@ pub struct NotifyTestArgs {
 }
 
 pub(super) const NOTIFY_HELP: &str = "\
-The [[notify]] tables in agent.toml configure receivers of events: scripts, webhooks, chat services, \
-Alertmanager, PagerDuty and mail servers.
+The [[notify]] tables in agent.toml configure receivers of events: scripts, webhooks, chat \
+services, Alertmanager, PagerDuty and mail servers.
 
 Example:
   lvs-agent notify test";
 
 const TEST_HELP: &str = "\
-Sends a notify-test event to each receiver in agent.toml, ignoring `kinds`. It reads the current file \
-and needs no running agent.
+Sends a notify-test event to each receiver in agent.toml, ignoring `kinds`. It reads the current \
+file and needs no running agent.
 
 Examples:
   lvs-agent notify test

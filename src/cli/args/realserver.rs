@@ -1,4 +1,4 @@
-//! Arguments of `realserver-script`.
+//! Arguments and help of `realserver-script`.
 
 use crate::realserver::{ForwardMethod, Os, TunnelKind};
 use clap::Args as ClapArgs;
@@ -11,7 +11,13 @@ pub struct RealserverScriptArgs {
     #[arg(long, value_enum, ignore_case = true)]
     pub os: Os,
     /// The VIP. Repeat the option or use commas for several.
-    #[arg(long, value_name = "ADDRESS", value_delimiter = ',', required = true, value_parser = lvs_model::config::value::ip_address)]
+    #[arg(
+        long,
+        value_name = "ADDRESS",
+        value_delimiter = ',',
+        required = true,
+        value_parser = lvs_model::config::value::ip_address
+    )]
     pub vip: Vec<IpAddr>,
     /// Forwarding method, as `forward` in the cluster file.
     #[arg(long, value_enum, ignore_case = true, default_value_t)]
@@ -20,10 +26,29 @@ pub struct RealserverScriptArgs {
     #[arg(long, value_enum, ignore_case = true)]
     pub tunnel: Option<TunnelKind>,
     /// With --tunnel gue: the UDP port, as `tunnel_port` in the cluster file.
-    #[arg(long, value_name = "PORT", default_value_t = 6080, value_parser = clap::value_parser!(u16).range(1..))]
+    #[arg(
+        long,
+        value_name = "PORT",
+        default_value_t = 6080,
+        value_parser = clap::value_parser!(u16).range(1..)
+    )]
     pub tunnel_port: u16,
     /// With --forward nat: the directors' floating address on the server's network [default: the
     /// first --vip].
     #[arg(long, value_name = "ADDRESS")]
     pub gateway: Option<IpAddr>,
 }
+
+pub(super) const REALSERVER_SCRIPT_HELP: &str = "\
+Prints a start/stop/status script that sets up a real server without an agent: the VIP as a host \
+address on the loopback interface with ARP suppressed, or the settings for tunnels or NAT. Mark \
+such a server `agentless = true` in the cluster file.
+
+Examples:
+  lvs-agent realserver-script --os linux --vip 10.0.0.100 > lvs-real && sh lvs-real start
+  lvs-agent realserver-script --os linux --vip 10.0.0.100 --forward tun --tunnel gue
+  lvs-agent realserver-script --os freebsd --vip 10.0.0.100,10.0.0.101
+  lvs-agent realserver-script --os windows --vip 10.0.0.100 > lvs-real.ps1
+
+`start` is idempotent, and `stop` restores the previous settings. The script's header explains how \
+to verify the result.";

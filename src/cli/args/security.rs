@@ -1,15 +1,9 @@
-//! Arguments of `node`, `token`, `identity`, `keys` and `ca`.
+//! Arguments and help of `node`, `token`, `identity`, `keys` and `ca`.
 
-use super::help::{
-    CA_ROTATE_HELP, IDENTITY_CREATE_HELP, IDENTITY_LIST_HELP, IDENTITY_REVOKE_HELP,
-    KEYS_ROTATE_HELP, NODE_ALLOW_HELP, NODE_LIST_HELP, NODE_REMOVE_HELP, NODE_ROLES_HELP,
-    TOKEN_CREATE_HELP, TOKEN_LIST_HELP, TOKEN_REVOKE_HELP,
-};
+use super::parse::roles;
 use clap::{Args as ClapArgs, Subcommand};
 use lvs_api::{IDENTITY_TTL_S, TOKEN_TTL_S, TOKEN_USES};
-use lvs_model::{
-    Access, DurationText, IdentityName, NodeName, Role, Roles, TokenId, config::value,
-};
+use lvs_model::{Access, DurationText, IdentityName, NodeName, Roles, TokenId};
 use std::{ops::RangeInclusive, path::PathBuf, time::Duration};
 
 const DAY: Duration = Duration::from_secs(86_400);
@@ -27,8 +21,8 @@ pub enum NodeCommand {
     #[command(after_help = NODE_ALLOW_HELP)]
     Allow(NodeAllowArgs),
     /// Change a node's roles.
-    #[command(after_help = NODE_ROLES_HELP)]
-    RenameRoles(NodeRolesArgs),
+    #[command(after_help = NODE_ROLES_HELP, visible_alias = "rename-roles")]
+    SetRoles(NodeRolesArgs),
 }
 
 /// Subcommands of `token`.
@@ -129,8 +123,10 @@ pub struct TokenCreateArgs {
     #[arg(long, value_name = "TIME", default_value = "1h", value_parser = ttl(TOKEN_TTL_S))]
     pub ttl: Duration,
     /// Number of nodes that may join with it (1 to 1000).
-    #[arg(long, value_name = "N", default_value_t = 1,
-          value_parser = clap::value_parser!(u32).range(i64::from(*TOKEN_USES.start())..=i64::from(*TOKEN_USES.end())))]
+    #[arg(long, value_name = "N", default_value_t = 1)]
+    #[arg(value_parser = clap::value_parser!(u32).range(
+        i64::from(*TOKEN_USES.start())..=i64::from(*TOKEN_USES.end())
+    ))]
     pub uses: u32,
     /// Comma-separated roles that they may have: director, real-server, witness.
     #[arg(long, value_name = "ROLES", default_value = "real-server", value_parser = roles)]
@@ -158,7 +154,12 @@ pub struct RotateArgs {
     #[arg(long)]
     pub no_wait: bool,
     /// Stop waiting after this time. The rotation continues.
-    #[arg(long, value_name = "SECONDS", default_value_t = 600, value_parser = clap::value_parser!(u32).range(1..=86_400))]
+    #[arg(
+        long,
+        value_name = "SECONDS",
+        default_value_t = 600,
+        value_parser = clap::value_parser!(u32).range(1..=86_400)
+    )]
     pub timeout: u32,
     /// Print the final keys and CAs as JSON, as in `status`.
     #[arg(long)]
@@ -205,11 +206,6 @@ impl IdentityCreateArgs {
     }
 }
 
-pub(super) fn roles(text: &str) -> Result<Roles, String> {
-    let listed: Result<Vec<Role>, String> = text.split(',').map(value::role).collect();
-    Roles::new(listed?).ok_or_else(|| "name at least one role".to_owned())
-}
-
 /// Returns a parser for a lifetime within `range_s`.
 fn ttl(range_s: RangeInclusive<u64>) -> impl Fn(&str) -> Result<Duration, String> + Clone {
     move |text| {
@@ -224,3 +220,160 @@ fn ttl(range_s: RangeInclusive<u64>) -> impl Fn(&str) -> Result<Duration, String
         ))
     }
 }
+
+pub(super) const NODE_HELP: &str = "\
+Lists the cluster's members and manages other nodes.
+
+Examples:
+  lvs-agent node list
+  lvs-agent node remove r7
+  lvs-agent node allow r7
+  lvs-agent node set-roles r3 --roles real-server,witness";
+
+const NODE_LIST_HELP: &str = "\
+Lists each member's address, roles, reachability, Raft voter status and certificate expiry. \
+Certificates renew automatically. Outside a cluster, it exits with 5.
+
+Examples:
+  lvs-agent node list
+  lvs-agent node list --json | jq -r '.[] | select(.reachable | not) | .name'";
+
+const NODE_REMOVE_HELP: &str = "\
+Removes nodes from the cluster permanently, whether or not they are running. A removed node's \
+certificate is revoked immediately, and the keys that it knows are rotated.
+
+Examples:
+  lvs-agent node remove r7
+  lvs-agent node remove r7 --yes     # no prompt, for scripts
+
+All names are validated before the first node is removed. The command is refused if the remaining \
+nodes would lose quorum. The agent's changes on a removed machine remain until you run `lvs-agent \
+leave` there, and it needs a token to rejoin.
+
+With an external CA ([tls] in agent.toml), the name is barred until `lvs-agent node allow NAME`, \
+even if it was not a member.";
+
+const NODE_ALLOW_HELP: &str = "\
+Lifts the bar on a removed node in a cluster with an external CA ([tls] in agent.toml). Such a \
+node's certificate stays valid, so `node remove` bars its name instead.
+
+Examples:
+  lvs-agent node allow r7
+  lvs-agent node allow r7 --json
+
+Then run `lvs-agent join SEED` on the node, after `lvs-agent leave` if it still has the cluster's \
+data. `lvs-agent node list` shows barred names. With the built-in CA, a removed node rejoins with \
+a token instead.";
+
+const NODE_ROLES_HELP: &str = "\
+Replaces a node's roles. The node renews its certificate automatically. The cluster's record takes \
+precedence over `roles` in the node's agent.toml; update that too, or `status` reports the mismatch.
+
+Examples:
+  lvs-agent node set-roles r3 --roles director,real-server
+  lvs-agent node set-roles d3 --roles witness";
+
+pub(super) const TOKEN_HELP: &str = "\
+A join token admits new nodes. It is limited in lifetime, number of uses and roles. The cluster \
+stores only what it needs to verify a token, so a lost token cannot be shown again.
+
+Examples:
+  lvs-agent token create
+  lvs-agent token list
+  lvs-agent token revoke 5f0c2a9e11d3b7a4";
+
+const TOKEN_CREATE_HELP: &str = "\
+Creates a join token and prints the `join` command for new nodes. A joining node may have any of \
+the token's roles that its agent.toml requests.
+
+Examples:
+  lvs-agent token create     # one real server, valid for an hour
+  lvs-agent token create --uses 30 --ttl 1d
+  lvs-agent token create --roles director,real-server
+  lvs-agent token create --json | jq -r .token";
+
+const TOKEN_LIST_HELP: &str = "\
+Lists the valid join tokens by ID. The secrets are not stored and cannot be shown.
+
+Example:
+  lvs-agent token list";
+
+const TOKEN_REVOKE_HELP: &str = "\
+Revokes a join token immediately. Nodes that have already joined with it remain members.
+
+Example:
+  lvs-agent token revoke 5f0c2a9e11d3b7a4";
+
+pub(super) const IDENTITY_HELP: &str = "\
+A remote identity is a client certificate with which a person or program uses the API through \
+--server.
+
+Examples:
+  lvs-agent identity create grafana --read-only
+  lvs-agent --server d1:7443 --cert grafana.pem status
+  lvs-agent identity revoke grafana
+
+To enable the remote API on a node, add this to its agent.toml:
+
+  [api]
+  listen = \"0.0.0.0:7443\"";
+
+const IDENTITY_CREATE_HELP: &str = "\
+Creates a client certificate for the remote API. It writes the certificate, its private key and \
+the cluster's CA to one file that only you can read. The key is stored nowhere else.
+
+Examples:
+  lvs-agent identity create grafana     # writes grafana.pem
+  lvs-agent identity create ann --admin --ttl 90d --output ann.pem
+  lvs-agent --server d1:7443 --cert ann.pem apply cluster.toml
+
+A read-only identity (the default) can run status, explain, events, plan, export and similar \
+commands, but cannot list tokens or identities. An admin identity can do everything that the \
+remote API allows. Reusing a name revokes its previous certificate.";
+
+const IDENTITY_LIST_HELP: &str = "\
+Lists the remote identities with their access level and expiry.
+
+Example:
+  lvs-agent identity list";
+
+const IDENTITY_REVOKE_HELP: &str = "\
+Revokes an identity's certificate immediately, on all nodes.
+
+Example:
+  lvs-agent identity revoke grafana";
+
+pub(super) const KEYS_HELP: &str = "\
+Manages the key that encrypts and authenticates gossip and lease messages.
+
+Example:
+  lvs-agent keys rotate";
+
+const KEYS_ROTATE_HELP: &str = "\
+Rotates the key that encrypts and authenticates gossip and lease messages, without interruption. \
+The cluster distributes the new key, switches to it and retires the old one; this command shows \
+the progress.
+
+Examples:
+  lvs-agent keys rotate
+  lvs-agent keys rotate --no-wait     # follow the progress in `lvs-agent status`
+
+An unreachable node gets the new key when it returns. The key also rotates automatically when a \
+node leaves or is removed.";
+
+pub(super) const CA_HELP: &str = "\
+Manages the cluster's CA, which signs the certificates of nodes and remote identities.
+
+Example:
+  lvs-agent ca rotate";
+
+const CA_ROTATE_HELP: &str = "\
+Replaces the cluster's CA and all node certificates, without interruption. The cluster distributes \
+the new CA, reissues every certificate and retires the old CA; this command shows the progress.
+
+Examples:
+  lvs-agent ca rotate
+  lvs-agent ca rotate --timeout 1800
+  lvs-agent ca rotate --no-wait     # follow the progress in `lvs-agent status`
+
+Join tokens and remote identities issued under the old CA stop working. Create new ones.";

@@ -1,7 +1,8 @@
 //! Arguments and help of `explain`, `check`, `drain`, `disable`, `enable` and `weight`.
 
+use super::parse::timeout;
 use clap::Args as ClapArgs;
-use lvs_model::{DurationText, ServerSelector, ServiceName};
+use lvs_model::{ServerSelector, ServiceName};
 use std::{path::PathBuf, time::Duration};
 
 /// Arguments of `explain`.
@@ -86,10 +87,6 @@ pub struct WeightArgs {
     pub reset: bool,
 }
 
-pub(super) fn timeout(text: &str) -> Result<Duration, String> {
-    text.parse::<DurationText>().map(|timeout| timeout.0)
-}
-
 pub(super) const EXPLAIN_HELP: &str = "\
 Explains why a real server is in or out of rotation, or why a VIP group is on its current director.
 
@@ -102,13 +99,14 @@ Examples:
 For a server, it shows the weight, health state, health check, each checker's result and its age, \
 the conditions for returning to rotation, and the last ten state changes.
 
-For a VIP group, it shows the active director, how and when it took over, which other directors could \
-take over, how many connections the next one has synced, and the latest moves with their reasons. \
-History comes from all reachable members; unreachable ones are named on stderr.";
+For a VIP group, it shows the active director, how and when it took over, which other directors \
+could take over, how many connections the next one has synced, and the latest moves with their \
+reasons. History comes from all reachable members; unreachable ones are named on stderr.";
 
 pub(super) const CHECK_HELP: &str = "\
-Runs each health check in a cluster file once, from this machine, and shows its result and duration. \
-It needs no agent or cluster and changes nothing, so use it to test a file before `lvs-agent apply`.
+Runs each health check in a cluster file once, from this machine, and shows its result and \
+duration. It needs no agent or cluster and changes nothing, so use it to test a file before \
+`lvs-agent apply`.
 
 Examples:
   lvs-agent check cluster.toml
@@ -116,9 +114,9 @@ Examples:
   lvs-agent export | lvs-agent check -
   lvs-agent check cluster.toml --json | jq -r '.[] | select(.result != \"passed\") | .reason'
 
-Checks run with the agent's privileges, and scripts as the user set in [scripts] in agent.toml. Each \
-server is probed at its own address only; `lvs-agent verify` also tests the path through the VIP. \
-For a \"process\" check, it tests only that the machine responds.
+Checks run with the agent's privileges, and scripts as the user set in [scripts] in agent.toml. \
+Each server is probed at its own address only; `lvs-agent verify` also tests the path through the \
+VIP. For a \"process\" check, it tests only that the machine responds.
 
 Exit codes:
   0  all checks passed
@@ -136,13 +134,13 @@ Examples:
   lvs-agent drain http/r1 --wait --until-conns 10
   lvs-agent drain 10.0.0.21 --json | jq -r '.servers[].service'
 
-A drained server does not count towards `floor`. If no other server remains, the sorry server takes \
-over. Without one, new clients get no response, and the command warns about that.
+A drained server does not count towards `floor`. If no other server remains, the sorry server \
+takes over. Without one, new clients get no response, and the command warns about that.
 
---wait counts active connections (ActiveConn in `ipvsadm -L`) over all directors; with [ipvs.sync], \
-each counts once. A TCP connection whose client has vanished counts until IPVS expires it after 15 \
-minutes. UDP and firewall-mark services also count InActConn: a UDP flow expires 5 minutes after its \
-last datagram, or after `udp_timeout` in [ipvs].
+--wait counts active connections (ActiveConn in `ipvsadm -L`) over all directors; with \
+[ipvs.sync], each counts once. A TCP connection whose client has vanished counts until IPVS \
+expires it after 15 minutes. UDP and firewall-mark services also count InActConn: a UDP flow \
+expires 5 minutes after its last datagram, or after `udp_timeout` in [ipvs].
 
 With persistence, known clients keep reaching the server until their entry expires, unless \
 [ipvs.sysctl] has `expire_quiescent_template = 1`.
@@ -164,8 +162,8 @@ Examples:
   lvs-agent disable r1 --service http";
 
 pub(super) const ENABLE_HELP: &str = "\
-Reverses `lvs-agent drain` or `disable`. The server gets new connections as soon as it is healthy. A \
-weight override stays in effect.
+Reverses `lvs-agent drain` or `disable`. The server gets new connections as soon as it is healthy. \
+A weight override stays in effect.
 
 Examples:
   lvs-agent enable r1

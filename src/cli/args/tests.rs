@@ -3,6 +3,7 @@
 use super::*;
 use clap::CommandFactory;
 use lvs_model::Access;
+use std::time::Duration;
 
 fn command(line: &str) -> Result<CliCommand, clap::Error> {
     Args::try_parse_from(line.split(' ')).map(|args| args.command)
@@ -18,7 +19,10 @@ fn help_lists_all_commands_within_100_columns() {
     let mut definition = Args::command();
     let help = definition.render_long_help().to_string();
     let words =
-        "run configure init join leave switchover maintenance withdraw restart status events explain drain disable enable undrain weight verify check plan apply export ipvs realserver-script node token identity keys ca version --server"
+        "run configure init join leave switchover maintenance withdraw restart status stats \
+         validate events \
+         explain drain disable enable undrain weight verify check plan apply export ipvs \
+         realserver-script node token identity keys ca version --server"
             .split(' ');
     for word in words.chain(["  10  plan --exit-code", "  11  drain --wait"]) {
         assert!(help.contains(word), "{word} is missing in\n{help}");
@@ -30,18 +34,35 @@ fn help_lists_all_commands_within_100_columns() {
     check_help(&mut definition, "lvs-agent");
 }
 
-/// Asserts that every command's help has an example and fits the terminal.
+/// Asserts that every command's help starts with a description and examples, and fits the terminal.
 fn check_help(definition: &mut clap::Command, path: &str) {
     for sub in definition.get_subcommands_mut() {
         let path = format!("{path} {}", sub.get_name());
         let text = sub.clone().term_width(100).render_long_help().to_string();
         assert!(text.lines().all(|line| line.chars().count() <= 100), "{text}");
-        assert!(
-            text.contains("xample")
-                || matches!(sub.get_name(), "worker" | "script-runner" | "help"),
-            "{path} has no example"
-        );
-        check_help(sub, &path);
+        if !sub.is_hide_set() && sub.get_name() != "help" {
+            let (lead, _) = text.split_once("\n\nUsage:").unwrap_or_default();
+            assert!(lead.contains("\n\nExample"), "{path} has no description and example:\n{text}");
+        }
+        if sub.get_name() != "help" {
+            check_help(sub, &path);
+        }
+    }
+}
+
+#[test]
+fn alternative_names_are_equivalent() {
+    let parse = |line: &str| command(&format!("lvs-agent {line}")).unwrap();
+    assert_eq!(
+        parse("node set-roles r1 --roles witness"),
+        parse("node rename-roles r1 --roles witness")
+    );
+    for (stats, list) in [
+        ("stats", "ipvs list --stats --all -n"),
+        ("stats --rate --exact -f 8 --node d1", "ipvs list --rate --exact -f 8 --node d1 -n"),
+    ] {
+        let CliCommand::Stats(args) = parse(stats) else { panic!("{stats}") };
+        assert_eq!(CliCommand::Ipvs(args.to_ipvs_command()), parse(list));
     }
 }
 
@@ -98,8 +119,8 @@ fn configure_requires_only_roles() {
         (minimal.address, minimal.interface, minimal.seeds.len(), minimal.force),
         (None, None, 0, false)
     );
-    let all = "--roles real-server,director --address 10.0.0.11 --interface eth0 --node d1 --zone z1 --seeds 10.0.0.12,10.0.0.13:7500 \
-               --timing wan --force --json --no-service --dry-run";
+    let all = "--roles real-server,director --address 10.0.0.11 --interface eth0 --node d1 --zone \
+        z1 --seeds 10.0.0.12,10.0.0.13:7500 --timing wan --force --json --no-service --dry-run";
     let all = configure(&all.split_whitespace().collect::<Vec<_>>().join(" ")).unwrap();
     assert_eq!(all.roles.to_string(), "director, real-server");
     assert_eq!(all.address, Some("10.0.0.11:7400".parse().unwrap()));
@@ -108,8 +129,8 @@ fn configure_requires_only_roles() {
         ("", "--roles <ROLES>"),
         ("--roles king", "`king` is not a role"),
         ("--roles director --address d1", "host names are not looked up"),
-        ("--roles director --address fe80::1", "good on one link only"),
-        ("--roles director --address 0.0.0.0", "not the address of one machine"),
+        ("--roles director --address fe80::1", "is link-local"),
+        ("--roles director --address 0.0.0.0", "not a unicast address"),
         ("--roles director --interface lo", "not on `lo`"),
         ("--roles director --timing slow", "use fast, lan or wan"),
     ] {

@@ -14,7 +14,8 @@ use std::{
 pub(super) async fn run(client: &Client, args: &BackupArgs) -> Result<Exit, CommandFailure> {
     let to_stdout = args.file == Path::new("-");
     if to_stdout && (args.json || stdout().is_terminal()) {
-        let line = "a backup is binary and contains private keys: give a file name, or redirect stdout and omit --json";
+        let line = "a backup is binary and contains private keys: give a file name, or redirect \
+            stdout and omit --json";
         return Err(CommandFailure::new(Exit::Invalid, line));
     }
     let response = client.backup().await.map_err(too_old)?;
@@ -36,12 +37,16 @@ pub(super) async fn run(client: &Client, args: &BackupArgs) -> Result<Exit, Comm
     let (name, cluster_id, revision) =
         (args.file.display().to_string(), &state.cluster_id, state.revision);
     if args.json {
-        print_json(
-            &serde_json::json!({ "file": name, "cluster_id": cluster_id, "revision": revision, "bytes": file.len() }),
-        )?;
+        print_json(&serde_json::json!({
+            "file": name,
+            "cluster_id": cluster_id,
+            "revision": revision,
+            "bytes": file.len(),
+        }))?;
     } else {
         terminal::print(&format!(
-            "wrote {name}: cluster {cluster_id} at revision {revision}, {} nodes. Keep it secret: it contains the cluster's keys\n",
+            "wrote {name}: cluster {cluster_id} at revision {revision}, {} nodes. Keep it secret: \
+             it contains the cluster's keys\n",
             state.nodes.len()
         ))?;
     }

@@ -13,14 +13,14 @@ use lvs_base::{
     io::privilege::{AGENT, drop_privileges},
     tasks::Tasks,
 };
-use lvs_health::{ScriptRunner, hysteresis::ProbeOutcome, io::probe};
+use lvs_health::{ProbeOutcome, ScriptRunner, probe};
 use lvs_model::{
     Check, CheckKind, ServerName, ServerSelector, ServiceName,
     config::cluster,
     state::{RuleSet, Target},
     verdict::check_address,
 };
-use lvs_vip::guard::{RunnerCommand, io::runner};
+use lvs_vip::guard::{RunnerCommand, runner};
 use serde::Serialize;
 use std::net::SocketAddr;
 use tokio_util::sync::CancellationToken;
@@ -57,7 +57,7 @@ pub(super) async fn run(args: &Args, opts: &CheckArgs) -> Result<Exit, CommandFa
         let subject = opts
             .real_server
             .as_ref()
-            .map_or_else(|| "service".to_owned(), |of| format!("server {of}"));
+            .map_or_else(|| "service".to_owned(), |selector| format!("server {selector}"));
         let line = format!("{file} has no {subject} with a health check: add [service.check]");
         return Err(CommandFailure::new(Exit::Invalid, line));
     }
@@ -83,9 +83,10 @@ pub(super) async fn run(args: &Args, opts: &CheckArgs) -> Result<Exit, CommandFa
     })
 }
 
-fn select_checks<'a>(rules: &'a RuleSet, of: Option<&ServerSelector>) -> Vec<CheckJob<'a>> {
+fn select_checks<'a>(rules: &'a RuleSet, selector: Option<&ServerSelector>) -> Vec<CheckJob<'a>> {
     let selected = rules.checked_targets().filter(|(_, service, server)| {
-        of.is_none_or(|of| of.matches(&service.name, &server.name, server.address))
+        selector
+            .is_none_or(|selector| selector.matches(&service.name, &server.name, server.address))
     });
     let select_checks = selected.flat_map(|(target, service, server)| {
         let has_several = service.checks_of(server).count() > 1;
@@ -161,14 +162,15 @@ mod tests {
              [[service.server]]\nname = \"r1\"\naddress = \"10.0.0.21\"\n\
              [[service.server]]\nname = \"r2\"\naddress = \"10.0.0.22\"\n\
              [[service.server]]\nname = \"r3\"\naddress = \"10.0.0.23\"\n\
-             check = [{{ type = \"file\", path = \"{0}/r2\" }}, {{ type = \"file\", path = \"{0}/r1\", port = 81 }}]\n\
+             check = [{{ type = \"file\", path = \"{0}/r2\" }}, {{ type = \"file\", path = \
+             \"{0}/r1\", port = 81 }}]\n\
              [[service]]\nname = \"unasked\"\nvip = \"web\"\nport = 81\n\
              [[service.server]]\nname = \"r1\"\naddress = \"10.0.0.21\"\n",
             directory.display()
         );
         let rules = cluster::parse("c.toml", &text)
             .unwrap_or_else(|error| panic!("{}", error.lines().join("\n")));
-        let count = |of: &str| select_checks(&rules, Some(&of.parse().unwrap())).len();
+        let count = |selector: &str| select_checks(&rules, Some(&selector.parse().unwrap())).len();
         assert_eq!(
             (count("r1"), count("http/r2"), count("10.0.0.22"), count("unasked/r1")),
             (1, 1, 1, 0)

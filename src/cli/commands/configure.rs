@@ -18,7 +18,7 @@ use lvs_base::errors::with_sources;
 use lvs_cluster::members::NodeIdentity;
 use lvs_dataplane::kernel::{
     Family,
-    io::{address::Addresses, primary_name},
+    io::{address::Addresses, host_network, primary_name},
     own_address::{ChosenAddress, NoAddress, WantedAddress, choose},
 };
 use lvs_model::{
@@ -114,7 +114,7 @@ pub(super) async fn run(args: &Args, opts: &ConfigureArgs) -> Result<Exit, Comma
 async fn address(opts: &ConfigureArgs) -> Result<ChosenAddress, CommandFailure> {
     let read_error = |error| CommandFailure::new(Exit::Failed, with_sources(&error));
     let network =
-        Addresses::open().map_err(read_error)?.host_network().await.map_err(read_error)?;
+        host_network(&Addresses::open().map_err(read_error)?).await.map_err(read_error)?;
     let wanted = WantedAddress {
         address: opts.address.map(|address| address.ip()),
         // All nodes of a cluster use the same address family.
@@ -180,7 +180,8 @@ fn current_cluster(
     let (name, id) = (&identity.name, &identity.cluster_id);
     if *name != config.node {
         let line = format!(
-            "this node is named {name} in cluster {id} and cannot be renamed to {}: pass --node {name}, or run `lvs-agent leave` first",
+            "this node is named {name} in cluster {id} and cannot be renamed to {}: pass --node \
+             {name}, or run `lvs-agent leave` first",
             config.node
         );
         if !opts.force {
@@ -191,7 +192,8 @@ fn current_cluster(
     if existing.is_none_or(|existing| existing.roles != config.roles) {
         let roles = config.roles.to_string().replace(", ", ",");
         warnings.push(format!(
-            "{name} is a member of cluster {id}, whose record of its roles takes precedence: run `lvs-agent node set-roles {name} --roles {roles}` on a director"
+            "{name} is a member of cluster {id}, whose record of its roles takes precedence: run \
+             `lvs-agent node set-roles {name} --roles {roles}` on a director"
         ));
     }
     if let Some(existing) = existing.filter(|existing| existing.address != config.address) {

@@ -180,7 +180,8 @@ fn not_found(status: &Status, selector: &ServerSelector) -> String {
         ),
         None if listed < status.counts.servers => {
             format!(
-                "no server {server} is out of rotation, and the cluster is too large to list the others: use SERVICE/{server}"
+                "no server {server} is out of rotation, and the cluster is too large to list the \
+                 others: use SERVICE/{server}"
             )
         }
         None => format!("no server or VIP group named {server}: see `lvs-agent status`"),

@@ -39,7 +39,8 @@ fn warn_about_overrides(text: &str) {
         String::new()
     };
     terminal::warn(&format!(
-        "warning: a cluster file does not include drains or overrides; `lvs-agent backup` saves these too:\n{lines}{more}"
+        "warning: a cluster file does not include drains or overrides; `lvs-agent backup` saves \
+         these too:\n{lines}{more}"
     ));
 }
 

@@ -64,7 +64,11 @@ async fn create(client: &Client, args: &IdentityCreateArgs) -> Result<(), Comman
         let (name, access) = (&status.name, status.access);
         let (certificate, end) = (status.certificate, status.expires_unix_s);
         return print_json(&serde_json::json!({
-            "name": name, "access": access, "certificate": certificate, "expires_unix_s": end, "file": file
+            "name": name,
+            "access": access,
+            "certificate": certificate,
+            "expires_unix_s": end,
+            "file": file,
         }));
     }
     terminal::print(&render::identity(&status, &path.display().to_string()))

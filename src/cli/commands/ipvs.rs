@@ -24,7 +24,8 @@ use std::{
     net::{IpAddr, SocketAddr, ToSocketAddrs},
 };
 
-const FROZEN_COUNTERS: &str = "warning: net.ipv4.vs.run_estimation is 0, so IPVS is not updating its counters: these values are frozen\n";
+const FROZEN_COUNTERS: &str = "warning: net.ipv4.vs.run_estimation is 0, so IPVS is not updating \
+    its counters: these values are frozen\n";
 
 /// The source of the IPVS tables.
 #[derive(Clone, Copy)]
@@ -53,8 +54,8 @@ pub(super) async fn run(
 }
 
 /// Returns the selected service, or `None` for all.
-fn selected_service(name: &IpvsServiceArgs) -> Result<Option<ServiceKey>, CommandFailure> {
-    let IpvsServiceArgs { tcp_service, udp_service, sctp_service, fwmark_service, ipv6 } = name;
+fn selected_service(args: &IpvsServiceArgs) -> Result<Option<ServiceKey>, CommandFailure> {
+    let IpvsServiceArgs { tcp_service, udp_service, sctp_service, fwmark_service, ipv6 } = args;
     let names = Resolver { ports: &PortNames::load(), host: &resolve };
     ipvsadm::named_service(
         [tcp_service, udp_service, sctp_service].map(Option::as_deref),
@@ -176,7 +177,8 @@ async fn list_remote_state(
         if state.has_more {
             let shown = state.connections.len();
             terminal::warn(&format!(
-                "warning: showing only {shown} connections of {name}: run `lvs-agent ipvs list --conn` on {name} to see all\n"
+                "warning: showing only {shown} connections of {name}: run `lvs-agent ipvs list \
+                 --conn` on {name} to see all\n"
             ));
         }
     }
@@ -217,7 +219,8 @@ async fn table(source: Source<'_>) -> Result<Listing, CommandFailure> {
 fn not_loaded() -> CommandFailure {
     CommandFailure::new(
         Exit::Failed,
-        "IPVS is not loaded on this machine: run `modprobe ip_vs` (the agent does this on directors)",
+        "IPVS is not loaded on this machine: run `modprobe ip_vs` (the agent does this on \
+         directors)",
     )
 }
 

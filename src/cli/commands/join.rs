@@ -96,7 +96,8 @@ async fn wait_for_rules(
         }
         if Instant::now() >= deadline {
             let line = format!(
-                "the node has joined but is not ready after {} s ({stage}); it keeps trying, see `lvs-agent status`",
+                "the node has joined but is not ready after {} s ({stage}); it keeps trying, see \
+                 `lvs-agent status`",
                 timeout.as_secs()
             );
             return Err(CommandFailure::new(Exit::NoQuorum, line));

@@ -35,7 +35,9 @@ pub(super) async fn run(client: &Client, args: &LeaveArgs) -> Result<Exit, Comma
     } else if force {
         let id = id.unwrap_or_default();
         terminal::print(&format!(
-            "this node has left without notifying the others: cluster {id} still lists {node} until you run `lvs-agent node remove {node}` on a director or {node} rejoins with a token\n"
+            "this node has left without notifying the others: cluster {id} still lists {node} \
+             until you run `lvs-agent node remove {node}` on a director or {node} rejoins with a \
+             token\n"
         ))?;
     } else {
         terminal::print("this node has left its cluster\n")?;

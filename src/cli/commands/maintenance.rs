@@ -25,7 +25,7 @@ pub(super) async fn run(client: &Client, args: &MaintenanceArgs) -> Result<Exit,
     let groups = if on { held_by(client, node).await? } else { 0 };
     let response = client.maintain_node(&request, groups);
     let response = with_progress(client, node, groups, &mut Progress::begin(), response).await?;
-    terminal::warn(&render::consequences(&response.warnings));
+    terminal::warn(&render::warning_lines(&response.warnings));
     if args.json {
         print_json(&response)?
     } else {
@@ -53,7 +53,8 @@ fn summary(response: &NodeMaintenanceResponse) -> String {
             "{node} is in maintenance: it holds no VIPs until `lvs-agent maintenance off {node}`\n"
         ),
         (true, false) => format!(
-            "{node} is in maintenance: it holds no VIPs until `lvs-agent maintenance off {node}`; drained {servers}\n"
+            "{node} is in maintenance: it holds no VIPs until `lvs-agent maintenance off {node}`; \
+             drained {servers}\n"
         ),
         (false, true) => format!("{node} is back in service\n"),
         (false, false) => {

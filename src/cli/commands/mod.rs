@@ -27,6 +27,7 @@ mod switchover;
 mod systemctl;
 mod token;
 mod upgrade;
+mod validate;
 mod verify;
 mod version;
 mod withdraw;
@@ -76,7 +77,8 @@ async fn dispatch(args: &Args) -> Result<Exit, CommandFailure> {
             Exit::Failed,
             "internal error: this command is not handled here",
         )),
-        CliCommand::Plan(plan) if plan.offline => plan::offline(plan),
+        CliCommand::Plan(plan) if plan.offline => validate::plan_offline(plan),
+        CliCommand::Validate(opts) => validate::run(args, opts),
         CliCommand::Configure(opts) => configure::run(args, opts).await,
         CliCommand::RealserverScript(opts) => realserver_script(opts),
         CliCommand::Check(opts) => {
@@ -94,6 +96,7 @@ async fn dispatch(args: &Args) -> Result<Exit, CommandFailure> {
             require_local(args, "ipvs")?;
             ipvs::run(command, None).await
         }
+        CliCommand::Stats(opts) => ipvs::run(&opts.to_ipvs_command(), Some(&client(args)?)).await,
         CliCommand::Init(init) => init::run(&local_client(args, "init")?, init).await,
         CliCommand::Join(join) => join::run(&local_client(args, "join")?, join).await,
         CliCommand::Leave(leave) => leave::run(&local_client(args, "leave")?, leave).await,
@@ -153,7 +156,8 @@ fn require_local(args: &Args, command: &str) -> Result<(), CommandFailure> {
         return Ok(());
     }
     let line = format!(
-        "`{command}` works only on the node itself: run it there, without --server and LVS_AGENT_SERVER"
+        "`{command}` works only on the node itself: run it there, without --server and \
+         LVS_AGENT_SERVER"
     );
     Err(CommandFailure::new(Exit::Invalid, line))
 }
@@ -198,7 +202,8 @@ fn local_client_lenient(args: &Args, command: &str) -> Result<(Client, PathBuf),
         Err(error) if args.config.is_none() => {
             let lines = CommandFailure::from(error).lines.join("\n  ");
             terminal::warn(&format!(
-                "warning: {lines}\nwarning: falling back to {DEFAULT_SOCKET} and {DEFAULT_DATA_DIR}\n"
+                "warning: {lines}\nwarning: falling back to {DEFAULT_SOCKET} and \
+                 {DEFAULT_DATA_DIR}\n"
             ));
             (DEFAULT_SOCKET.into(), DEFAULT_DATA_DIR.into())
         }

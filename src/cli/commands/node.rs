@@ -33,7 +33,7 @@ pub(super) async fn run(client: &Client, command: &NodeCommand) -> Result<Exit, 
                 terminal::print(&format!("{name} may rejoin: run `lvs-agent join SEED` on it\n"))?;
             }
         }
-        NodeCommand::RenameRoles(args) => {
+        NodeCommand::SetRoles(args) => {
             let (name, roles) = (&args.name, &args.roles);
             client.set_roles(name, roles).await?;
             if args.json {
@@ -95,8 +95,10 @@ async fn remove(client: &Client, args: &NodeRemoveArgs) -> Result<(), CommandFai
             terminal::print(&format!("{name} was not a member: {bar}"))?;
         } else {
             terminal::print(&format!(
-                "removed {name}: its certificate is revoked, and the keys that it knows are being rotated\n\
-                 if it is still running, run `lvs-agent leave` there to revert the agent's changes\n{bar}"
+                "removed {name}: its certificate is revoked, and the keys that it knows are being \
+                 rotated\n\
+                 if it is still running, run `lvs-agent leave` there to revert the agent's \
+                 changes\n{bar}"
             ))?;
         }
     }

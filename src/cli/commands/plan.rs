@@ -3,10 +3,6 @@
 use super::{cluster_file, palette, print_json};
 use crate::{CommandFailure, Exit, args::PlanArgs, render, terminal};
 use lvs_api::{Client, PlanRequest};
-use lvs_model::{
-    config::{cluster, mysql_port},
-    state::{RuleSet, removals},
-};
 
 pub(super) async fn run(client: &Client, args: &PlanArgs) -> Result<Exit, CommandFailure> {
     let (file_name, text) = cluster_file(&args.file)?;
@@ -28,24 +24,4 @@ pub(super) async fn run(client: &Client, args: &PlanArgs) -> Result<Exit, Comman
         return Err(CommandFailure::new(Exit::Refused, line));
     }
     Ok(if args.exit_code && !plan.changes.is_empty() { Exit::Changes } else { Exit::Ok })
-}
-
-/// Validates the file without an agent.
-pub(super) fn offline(args: &PlanArgs) -> Result<Exit, CommandFailure> {
-    let (file_name, text) = cluster_file(&args.file)?;
-    let rules = cluster::parse_to_apply(&file_name, &text, args.prune)?;
-    let parts = [
-        plural(rules.vips.len(), "VIP group"),
-        plural(rules.services.len(), "service"),
-        plural(rules.targets().count(), "server"),
-    ];
-    terminal::print(&format!("{file_name} is valid: {}\n", parts.join(", ")))?;
-    let mut warnings = if args.prune { Vec::new() } else { removals(&RuleSet::default(), &rules) };
-    warnings.extend(mysql_port::bare_checks(&rules));
-    terminal::warn(&render::warnings(&warnings, &file_name, &text));
-    Ok(Exit::Ok)
-}
-
-fn plural(count: usize, noun: &str) -> String {
-    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }

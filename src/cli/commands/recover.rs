@@ -50,9 +50,12 @@ pub(super) async fn run(client: &Client, args: &RecoverArgs) -> Result<Exit, Com
     let missing = missing_nodes(client).await?;
     if args.json {
         let (cluster_id, node, revision) = (response.cluster_id, response.node, response.revision);
-        print_json(
-            &serde_json::json!({ "cluster_id": cluster_id, "node": node, "revision": revision, "unreachable": missing }),
-        )?;
+        print_json(&serde_json::json!({
+            "cluster_id": cluster_id,
+            "node": node,
+            "revision": revision,
+            "unreachable": missing,
+        }))?;
     } else {
         terminal::print(&render::recovered(&response, &missing))?;
     }
@@ -103,7 +106,8 @@ async fn missing_nodes(client: &Client) -> Result<Vec<NodeName>, CommandFailure>
     }
     let seconds = LEADER_TIMEOUT.as_secs();
     let line = format!(
-        "the recovered state is on disk, but this node is not the leader after {seconds} s: see `lvs-agent status`"
+        "the recovered state is on disk, but this node is not the leader after {seconds} s: see \
+         `lvs-agent status`"
     );
     Err(CommandFailure::new(Exit::Failed, line))
 }

@@ -4,7 +4,7 @@ use crate::{CommandFailure, Exit, args::RemoteArgs};
 use lvs_api::RemoteAgent;
 use lvs_base::errors::with_sources;
 use lvs_transport::{
-    io::files,
+    files,
     tls::{Credentials, TlsIdentity, Trust},
 };
 use x509_parser::{certificate::X509Certificate, prelude::FromDer};
@@ -12,7 +12,8 @@ use x509_parser::{certificate::X509Certificate, prelude::FromDer};
 pub(super) fn server(name: &str, args: &RemoteArgs) -> Result<RemoteAgent, CommandFailure> {
     let invalid = |line: String| CommandFailure::new(Exit::Invalid, line);
     let Some(cert) = &args.cert else {
-        let line = "--server needs --cert FILE: create one with `lvs-agent identity create NAME` on a director";
+        let line = "--server needs --cert FILE: create one with `lvs-agent identity create NAME` \
+            on a director";
         return Err(invalid(line.to_owned()));
     };
     let unusable = |error: files::FileError| invalid(with_sources(&error));

@@ -68,7 +68,8 @@ pub(super) async fn run(
         }
         Err(reason) => {
             let line = format!(
-                "nothing was restarted, because systemd does not manage this agent ({reason}): restart it the way it was started"
+                "nothing was restarted, because systemd does not manage this agent ({reason}): \
+                 restart it the way it was started"
             );
             return Err(CommandFailure::new(Exit::Failed, line));
         }
@@ -165,7 +166,8 @@ impl Restart<'_> {
         let this = Version::current().version;
         if running != this {
             let line = format!(
-                "the new worker is lvs-agent {running}, but this binary is {this}: the service runs a different binary, so the guard was not restarted"
+                "the new worker is lvs-agent {running}, but this binary is {this}: the service \
+                 runs a different binary, so the guard was not restarted"
             );
             return Err(CommandFailure::new(Exit::Failed, line));
         }
@@ -202,7 +204,8 @@ impl Restart<'_> {
         self.progress.step("restarting the service; it hands its VIPs over first");
         let failed = |reason: String| {
             let line = format!(
-                "the agent did not come back: {reason}; see `systemctl status lvs-agent` and `journalctl -u lvs-agent`"
+                "the agent did not come back: {reason}; see `systemctl status lvs-agent` and \
+                 `journalctl -u lvs-agent`"
             );
             CommandFailure::new(Exit::Failed, line)
         };
@@ -249,9 +252,12 @@ impl Restart<'_> {
         let (node, previous) = (&status.this, &self.agent.version);
         let all = self.steps.iter().any(|(step, _)| step.starts_with("guard"));
         if self.args.json {
-            let steps = self.steps.iter().map(
-                |(step, took)| serde_json::json!({ "step": step, "ms": u64::try_from(took.as_millis()).unwrap_or(u64::MAX) }),
-            );
+            let steps = self.steps.iter().map(|(step, took)| {
+                serde_json::json!({
+                    "step": step,
+                    "ms": u64::try_from(took.as_millis()).unwrap_or(u64::MAX),
+                })
+            });
             return print_json(&serde_json::json!({
                 "node": node, "former_version": previous, "version": now, "guard_version": guard,
                 "restarted": if all { "all" } else { "worker" }, "steps": steps.collect::<Vec<_>>(),
@@ -261,7 +267,8 @@ impl Restart<'_> {
             format!("{node} now runs lvs-agent {now} in guard and worker (was {previous})\n")
         } else {
             format!(
-                "the worker now runs lvs-agent {now}; the guard still runs {guard}: restart it the way it was started\n"
+                "the worker now runs lvs-agent {now}; the guard still runs {guard}: restart it the \
+                 way it was started\n"
             )
         };
         for (step, took) in &self.steps {

@@ -66,7 +66,8 @@ fn print_expiring(expiring: &[IdentityStatus]) -> Result<(), CommandFailure> {
     match names.is_empty() {
         true => Ok(()),
         false => terminal::print(&format!(
-            "these remote identities expire with the old CA and need new certificates (`identity create`): {}\n",
+            "these remote identities expire with the old CA and need new certificates (`identity \
+             create`): {}\n",
             names.join(", ")
         )),
     }
@@ -97,7 +98,10 @@ async fn watch(
             ) => error.to_string(),
             // A CA rotation invalidates a remote administrator's own certificate and trusted CA.
             Err(error) => {
-                return Err(stopped_waiting(subject, &CommandFailure::from(error).lines.join("; ")));
+                return Err(stopped_waiting(
+                    subject,
+                    &CommandFailure::from(error).lines.join("; "),
+                ));
             }
         };
         progress.step(&last);
@@ -113,7 +117,8 @@ async fn watch(
 
 fn stopped_waiting(subject: RotationSubject, reason: &str) -> CommandFailure {
     let line = format!(
-        "the {} rotation continues in the background (see `lvs-agent status`), but this command stopped waiting: {reason}",
+        "the {} rotation continues in the background (see `lvs-agent status`), but this command \
+         stopped waiting: {reason}",
         subject.name()
     );
     CommandFailure::new(Exit::NoQuorum, line)

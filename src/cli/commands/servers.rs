@@ -133,7 +133,7 @@ async fn change(
 ) -> Result<MaintenanceResponse, CommandFailure> {
     let server = args.selector().map_err(|reason| CommandFailure::new(Exit::Invalid, reason))?;
     let response = client.maintain(&MaintenanceRequest { server, change }).await?;
-    terminal::warn(&render::consequences(&response.warnings));
+    terminal::warn(&render::warning_lines(&response.warnings));
     Ok(response)
 }
 
@@ -184,7 +184,10 @@ impl Remaining {
                 .find(|known| known.of == *server && known.maintenance.state.is_some());
             let ServerOfService { service, server } = server;
             drained.push(found.ok_or_else(|| {
-                format!("{service}/{server} is no longer drained: it was enabled or removed from the configuration")
+                format!(
+                    "{service}/{server} is no longer drained: it was enabled or removed from the \
+                     configuration"
+                )
             })?);
         }
         // A server that was disabled in the meantime has no connections.

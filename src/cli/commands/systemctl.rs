@@ -41,7 +41,8 @@ pub(super) async fn run(argv: &[&str], limit: Duration) -> Result<Output, String
         Ok(Ok(output)) => Ok(output),
         Ok(Err(error)) => Err(format!("cannot run {line}: {}", with_sources(&error))),
         Err(_) => Err(format!(
-            "{line} did not finish within {} s: see `systemctl status {UNIT}` and `systemctl list-jobs`",
+            "{line} did not finish within {} s: see `systemctl status {UNIT}` and `systemctl \
+             list-jobs`",
             limit.as_secs()
         )),
     }

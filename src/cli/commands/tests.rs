@@ -7,7 +7,7 @@ use lvs_api::{
     fake::{Fake, SocketDir},
 };
 use lvs_model::{Role, Roles, state::Warning};
-use lvs_transport::io::files;
+use lvs_transport::files;
 use std::{io::IsTerminal, os::unix::fs::PermissionsExt, sync::Arc};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
@@ -260,13 +260,18 @@ async fn failure(dir: &SocketDir, line: &str) -> CommandFailure {
 
 /// Sample command lines for every command. Add new commands here.
 fn every_command(file: &str, output: &str) -> Vec<String> {
-    let lines = "init;join 10.0.0.11;leave;leave --force;leave --yes --json;withdraw;withdraw --json;restart;restart --force --json;status;status --json;plan FILE;plan --exit-code --json FILE;\
-                 apply FILE;apply --json FILE;apply --prune FILE;export;export --output OUTPUT;node list;node list --json;\
-                 node remove r3 --yes;node remove r3 --yes --json;node allow r3;node rename-roles r3 --roles witness;token create;\
-                 token create --json;token list;token list --json;token revoke 5f0c2a9e11d3b7a4;identity create ann --output OUTPUT;\
-                 identity create ann --output -;identity list;identity list --json;identity revoke ann;keys rotate;keys rotate --no-wait;\
-                 upgrade status;upgrade status --json;upgrade finish;backup OUTPUT;\
-                 ca rotate;ca rotate --no-wait --json;explain r1;explain http/r1 --json;events;events --since 1h --kind server --json;drain r1;drain r1 --wait --json;disable r1;enable r1 --json;weight r1 5;switchover web;maintenance on;verify;verify --node d2 --json;ipvs list --all;ipvs save --node d1;ipvs zero --all;version;version --json";
+    let lines = "init;join 10.0.0.11;leave;leave --force;leave --yes --json;withdraw;withdraw \
+        --json;restart;restart --force --json;status;status --json;plan FILE;plan --exit-code \
+        --json FILE;apply FILE;apply --json FILE;apply --prune FILE;export;export --output OUTPUT;\
+        node list;node list --json;node remove r3 --yes;node remove r3 --yes --json;node allow r3;\
+        node set-roles r3 --roles witness;stats;token create;token create --json;token list;token \
+        list --json;token revoke 5f0c2a9e11d3b7a4;identity create ann --output OUTPUT;identity \
+        create ann --output -;identity list;identity list --json;identity revoke ann;keys rotate;\
+        keys rotate --no-wait;upgrade status;upgrade status --json;upgrade finish;backup OUTPUT;ca \
+        rotate;ca rotate --no-wait --json;explain r1;explain http/r1 --json;events;events --since \
+        1h --kind server --json;drain r1;drain r1 --wait --json;disable r1;enable r1 --json;weight \
+        r1 5;switchover web;maintenance on;verify;verify --node d2 --json;ipvs list --all;ipvs \
+        save --node d1;ipvs zero --all;version;version --json";
     lines.split(';').map(|line| line.replace("FILE", file).replace("OUTPUT", output)).collect()
 }
 
@@ -288,6 +293,7 @@ async fn commands_outside_a_cluster_fail_alike() {
                 "run",
                 "configure",
                 "check",
+                "validate",
                 "notify",
                 "ipvs",
                 "realserver-script",
@@ -321,6 +327,39 @@ async fn commands_outside_a_cluster_fail_alike() {
     assert!(!output.exists(), "a failed command leaves no file");
     assert_eq!(exit(&dir, "status").await, Exit::Ok, "status works outside a cluster");
     assert_eq!(exit(&dir, "withdraw").await, Exit::Ok, "there is nothing to withdraw");
+}
+
+#[tokio::test]
+async fn validate_checks_both_kinds_of_file_without_an_agent() {
+    let dir = SocketDir::new("validate");
+    let file = |name: &str, text: &str| {
+        let path = dir.socket().parent().unwrap().with_file_name(name);
+        std::fs::write(&path, text).unwrap();
+        path.display().to_string()
+    };
+    let agent = "node = \"d1\"\nroles = [\"director\"]\naddress = \"10.0.0.11\"\n";
+    for (name, text, error) in [
+        ("a.toml", WEB, None),
+        ("b.toml", agent, None),
+        ("agent.toml", WEB, None),
+        ("c.toml", &format!("{WEB}colour = 1\n"), Some("c.toml:5:1")),
+        ("d.toml", &format!("{agent}colour = 1\n"), Some("d.toml:4:1")),
+        ("e.toml", "", Some("--prune")),
+        ("agent.toml", "", Some("`roles`")),
+    ] {
+        let line = format!("validate {}", file(name, text));
+        let Some(error) = error else {
+            assert_eq!(exit(&dir, &line).await, Exit::Ok, "{line}");
+            continue;
+        };
+        let failed = failure(&dir, &line).await;
+        assert_eq!(failed.exit, Exit::Invalid, "{line}");
+        assert!(failed.lines.concat().contains(error), "{failed:?}");
+    }
+    let (own, empty) = (file("own.toml", agent), file("empty.toml", ""));
+    assert_eq!(exit(&dir, &format!("--config {own} validate")).await, Exit::Ok);
+    assert_eq!(exit(&dir, &format!("validate --prune {empty}")).await, Exit::Ok);
+    assert_eq!(exit(&dir, &format!("validate {own}.missing")).await, Exit::Invalid);
 }
 
 #[tokio::test]

@@ -18,7 +18,8 @@ pub(super) async fn run(client: &Client, command: &UpgradeCommand) -> Result<Exi
             response if args.json => print_json(&response)?,
             FinishResponse { level, changed: true } => {
                 terminal::print(&format!(
-                    "upgrade finished: the cluster is at level {level}, and older versions can no longer run in it\n"
+                    "upgrade finished: the cluster is at level {level}, and older versions can no \
+                     longer run in it\n"
                 ))?;
             }
             FinishResponse { level, changed: false } => {
@@ -34,7 +35,8 @@ pub(super) fn too_old(error: ClientError) -> CommandFailure {
     match error {
         ClientError::Refused { code: 404, .. } => CommandFailure::new(
             Exit::Refused,
-            "the running agent is too old for this command: run `lvs-agent restart` on its node, or use an upgraded node",
+            "the running agent is too old for this command: run `lvs-agent restart` on its node, \
+             or use an upgraded node",
         ),
         other => other.into(),
     }

@@ -55,7 +55,11 @@ pub(super) async fn run(
         let warnings = agent.as_ref().map(|agent| &agent.warnings[..]).unwrap_or_default();
         let running = agent.is_some();
         print_json(&serde_json::json!({
-            "node": node, "withdrawn": withdrawn, "agent_runs": running, "changes": changes, "warnings": warnings,
+            "node": node,
+            "withdrawn": withdrawn,
+            "agent_runs": running,
+            "changes": changes,
+            "warnings": warnings,
         }))?;
     } else {
         terminal::print(&format!("{}\n", summary(agent.as_ref(), changes)))?;
@@ -70,7 +74,8 @@ pub(super) async fn run(
 fn summary(agent: Option<&WithdrawResponse>, changes: usize) -> String {
     match (agent, changes) {
         (Some(WithdrawResponse { node, withdrawn: true, .. }), _) => format!(
-            "{node} is withdrawn and its kernel settings are restored. It is still a member; `systemctl restart lvs-agent` or a reboot returns it to service"
+            "{node} is withdrawn and its kernel settings are restored. It is still a member; \
+             `systemctl restart lvs-agent` or a reboot returns it to service"
         ),
         (Some(_), 0) => "nothing to withdraw: this node is not in a cluster".to_owned(),
         (Some(_), _) => {
@@ -111,13 +116,16 @@ async fn clean_up_locally(data_dir: &Path) -> Result<LocalCleanup, CommandFailur
 fn no_worker(guard: &LockError) -> CommandFailure {
     let seconds = WORKER_TIMEOUT.as_secs();
     let line = format!(
-        "the guard is running, but its worker did not respond within {seconds} s: run `systemctl stop lvs-agent`, then `lvs-agent withdraw` again ({guard})"
+        "the guard is running, but its worker did not respond within {seconds} s: run `systemctl \
+         stop lvs-agent`, then `lvs-agent withdraw` again ({guard})"
     );
     CommandFailure::new(Exit::NotReachable, line)
 }
 
 fn too_old_error() -> CommandFailure {
-    let line = "the running agent is too old to withdraw: run `systemctl stop lvs-agent`, then `lvs-agent withdraw` again";
+    let line = "the running agent is too old to withdraw: run `systemctl stop lvs-agent`, then \
+         `lvs-agent \
+         withdraw` again";
     CommandFailure::new(Exit::Failed, line)
 }
 

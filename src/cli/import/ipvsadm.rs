@@ -53,11 +53,12 @@ const MAX_LISTED: usize = 100;
 /// Messages quote words of the input, which may be of any length.
 const MAX_MESSAGE_CHARS: usize = 400;
 
-const LIVE_TABLE: &str = "a table from a running director lacks the servers that are down, or has them with weight 0: \
-     compare the result with the configuration of keepalived or ldirectord";
+const LIVE_TABLE: &str = "a table from a running director lacks the servers that are down, or has \
+    them with weight 0: compare the result with the configuration of keepalived or ldirectord";
 const TUNNEL_TYPE: &str =
     "`ipvsadm -L` does not show the type of a tunnel, so ipip is assumed: `ipvsadm -Sn` shows it";
-const CONFLICTING_SYNC: &str = "all directors of a cluster share one sync configuration, but an earlier line sets a different one";
+const CONFLICTING_SYNC: &str = "all directors of a cluster share one sync configuration, but an \
+    earlier line sets a different one";
 
 /// Parses `text`, using `file` as its name in messages. A script is not executed: the commands of
 /// its `start` action are read in order, and those other than ipvsadm are skipped.
@@ -96,7 +97,8 @@ pub fn read(file: &str, text: &str, names: &Resolver<'_>) -> Result<Imported, Ve
             _ if !reader.problems.is_empty() => reader.problems,
             (_, Some(line)) => {
                 vec![format!(
-                    "{file}:{line}: no rules found: if the `#` here is root's prompt, remove it from each line"
+                    "{file}:{line}: no rules found: if the `#` here is root's prompt, remove it \
+                     from each line"
                 )]
             }
             (_, None) => vec![format!(
@@ -136,7 +138,10 @@ impl Reader<'_> {
                 if self.rule_count > 2 * (MAX_SERVICES + MAX_SERVERS) {
                     self.add_error(
                         *line,
-                        &format!("too many rules: the limit is {MAX_SERVICES} services and {MAX_SERVERS} servers"),
+                        &format!(
+                            "too many rules: the limit is {MAX_SERVICES} services and \
+                             {MAX_SERVERS} servers"
+                        ),
                     );
                     return ControlFlow::Break(());
                 }
@@ -218,7 +223,8 @@ impl Reader<'_> {
                 self.add(line, addition);
             } else if !self.lacks_service && !table::has(&self.read.table, &addition) {
                 let reason = format!(
-                    "this rule under `{label}` differs from the script's other rules: remove the ones that do not apply"
+                    "this rule under `{label}` differs from the script's other rules: remove the \
+                     ones that do not apply"
                 );
                 self.add_error(line, &reason);
             }

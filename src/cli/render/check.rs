@@ -5,7 +5,7 @@ use super::{
     grid::{Cell, Grid, Row},
     text::{Palette, Tone, clean, columns},
 };
-use lvs_health::{hysteresis::ProbeOutcome, observer::ProbeResult};
+use lvs_health::{ProbeOutcome, ProbeResult};
 use lvs_model::state::Target;
 use std::net::SocketAddr;
 

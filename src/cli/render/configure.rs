@@ -105,7 +105,8 @@ pub(crate) fn configured(done: &Configured) -> String {
         ServiceOutcome::Running => ("lvs-agent.service is enabled and running\n".to_owned(), true),
         ServiceOutcome::NotInstalled => (
             format!(
-                "lvs-agent.service is not installed: install the package, or run `{run}` from your own unit\n"
+                "lvs-agent.service is not installed: install the package, or run `{run}` from your \
+                 own unit\n"
             ),
             false,
         ),
@@ -164,9 +165,11 @@ mod tests {
     fn output_shows_choices_and_next_step() {
         assert_eq!(
             configured(&done()),
-            "node d1: director\naddress 10.0.0.11, from the default route on eth0\nwrote /etc/lvs-agent/agent.toml\n\
+            "node d1: director\naddress 10.0.0.11, from the default route on eth0\n\
+             wrote /etc/lvs-agent/agent.toml\n\
              lvs-agent.service is enabled and was started\n\n\
-             Next:\n  lvs-agent init    # create a cluster\n  lvs-agent join SEED --token TOKEN    # or join one\n"
+             Next:\n  lvs-agent init    # create a cluster\n  lvs-agent join SEED --token TOKEN    \
+             # or join one\n"
         );
         let again = Configured {
             written: false,
@@ -191,7 +194,10 @@ mod tests {
             "{text}"
         );
         assert!(
-            text.ends_with("run `lvs-agent run`\n\nNext, once the agent is running:\n  lvs-agent join SEED --token TOKEN\n"),
+            text.ends_with(
+                "run `lvs-agent run`\n\nNext, once the agent is running:\n  lvs-agent join SEED \
+                 --token TOKEN\n"
+            ),
             "{text}"
         );
         assert_eq!(warning_lines(&done().warnings), "warning: odd?\n");

@@ -174,10 +174,13 @@ fn missing(service: &ServiceStatus, server: &ServerStatus) -> String {
                 Some(steady) => {
                     let steady = age(steady);
                     format!(
-                        "it was flapping, so {majority} of {votes} checkers must report it up for {steady} (currently {up})"
+                        "it was flapping, so {majority} of {votes} checkers must report it up for \
+                         {steady} (currently {up})"
                     )
                 }
-                None => format!("{majority} of {votes} checkers must report it up (currently {up})"),
+                None => {
+                    format!("{majority} of {votes} checkers must report it up (currently {up})")
+                }
             });
         }
     }
@@ -208,14 +211,15 @@ mod tests {
             event(90_000, EventKind::ServerUp, "is up: d2 200"),
             event(0, EventKind::ServerDown, "is down: d1 refused"),
         );
-        let rendered = "  changed   5s ago, 1970-01-01T00:01:30.000Z: is up: d2 200\n            1m 35s ago, 1970-01-01T00:00:00.000Z: is down: d1 refused\n";
+        let rendered = "  changed   5s ago, 1970-01-01T00:01:30.000Z: is up: d2 200\n            \
+            1m 35s ago, 1970-01-01T00:00:00.000Z: is down: d1 refused\n";
         assert_eq!(changes("changed", Some(&[&up, &down]), 95_000), rendered);
         assert!(changes("changed", Some(&[]), 0).starts_with("  changed   no recorded events"));
         assert!(changes("changed", None, 0).starts_with("  changed   unknown"));
     }
 
     #[test]
-    fn a_server_is_explained_with_every_vote_and_with_what_it_takes() {
+    fn server_shows_votes_and_needs() {
         let status = sample::status();
         let service = &status.services[0];
         let rendered: Vec<String> = service
@@ -269,14 +273,8 @@ mod tests {
                 &status.services[0].servers[1],
                 Palette { colours: false },
             );
-            rendered
-                .split_whitespace()
-                .collect::<Vec<_>>()
-                .join(" ")
-                .split_once(" checkers ")
-                .unwrap()
-                .1
-                .to_owned()
+            let (_, checkers) = rendered.split_once("\n  checkers ").unwrap();
+            checkers.split_whitespace().collect::<Vec<_>>().join(" ")
         };
         let one = rendered(&[0]);
         assert!(

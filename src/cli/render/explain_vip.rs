@@ -155,7 +155,10 @@ VIP group web: active on d1
         };
         let rendered = vip_explanation(&vip, None, &[], PLAIN);
         assert!(
-            rendered.starts_with("VIP group web: active on 10.0.0.9, which is not a cluster member\n  reason    elected by VRRP"),
+            rendered.starts_with(
+                "VIP group web: active on 10.0.0.9, which is not a cluster member\n  reason    \
+                 elected by VRRP"
+            ),
             "{rendered}"
         );
         let words: Vec<&str> = rendered.split_whitespace().collect();

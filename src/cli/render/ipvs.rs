@@ -97,7 +97,8 @@ pub fn daemons(daemons: &[SyncDaemon]) -> String {
         let side = if daemon.is_master { "master" } else { "backup" };
         let (ip, port) = (group.ip(), group.port());
         format!(
-            "{side} sync daemon (mcast={interface}, syncid={id}, maxlen={max_bytes}, group={ip}, port={port}, ttl={ttl})\n"
+            "{side} sync daemon (mcast={interface}, syncid={id}, maxlen={max_bytes}, group={ip}, \
+             port={port}, ttl={ttl})\n"
         )
     };
     daemons.iter().map(line).collect()
@@ -136,22 +137,28 @@ fn build_string(write: impl FnOnce(&mut String) -> fmt::Result) -> String {
 fn title(columns: Columns) -> &'static str {
     match columns {
         Columns::Plain => {
-            "Prot LocalAddress:Port Scheduler Flags\n  -> RemoteAddress:Port           Forward Weight ActiveConn InActConn\n"
+            "Prot LocalAddress:Port Scheduler Flags\n  -> RemoteAddress:Port           Forward \
+             Weight ActiveConn InActConn\n"
         }
         Columns::Tunnels => {
-            "Prot LocalAddress:Port Scheduler Flags\n  -> RemoteAddress:Port           Forward TunnelInfo    Weight ActiveConn InActConn\n"
+            "Prot LocalAddress:Port Scheduler Flags\n  -> RemoteAddress:Port           Forward \
+             TunnelInfo    Weight ActiveConn InActConn\n"
         }
         Columns::Stats => {
-            "Prot LocalAddress:Port               Conns   InPkts  OutPkts  InBytes OutBytes\n  -> RemoteAddress:Port\n"
+            "Prot LocalAddress:Port               Conns   InPkts  OutPkts  InBytes OutBytes\n  -> \
+             RemoteAddress:Port\n"
         }
         Columns::Rate => {
-            "Prot LocalAddress:Port                 CPS    InPPS   OutPPS    InBPS   OutBPS\n  -> RemoteAddress:Port\n"
+            "Prot LocalAddress:Port                 CPS    InPPS   OutPPS    InBPS   OutBPS\n  -> \
+             RemoteAddress:Port\n"
         }
         Columns::Thresholds => {
-            "Prot LocalAddress:Port            Uthreshold Lthreshold ActiveConn InActConn \n  -> RemoteAddress:Port\n"
+            "Prot LocalAddress:Port            Uthreshold Lthreshold ActiveConn InActConn \n  -> \
+             RemoteAddress:Port\n"
         }
         Columns::Persistent => {
-            "Prot LocalAddress:Port            Weight    PersistConn ActiveConn InActConn \n  -> RemoteAddress:Port\n"
+            "Prot LocalAddress:Port            Weight    PersistConn ActiveConn InActConn \n  -> \
+             RemoteAddress:Port\n"
         }
     }
 }

@@ -69,6 +69,7 @@ pub(crate) fn recovered(response: &RecoverResponse, missing: &[NodeName]) -> Str
     }
     let names = missing.iter().map(NodeName::as_str).collect::<Vec<_>>().join(" ");
     format!(
-        "{done}still unreachable: {names}\nRunning nodes rejoin automatically. Remove the others with `lvs-agent node remove NAME...`\n"
+        "{done}still unreachable: {names}\nRunning nodes rejoin automatically. Remove the others \
+         with `lvs-agent node remove NAME...`\n"
     )
 }

@@ -51,11 +51,6 @@ pub(super) fn slow_start(server: &ServerStatus) -> Option<String> {
     server.slow_start.map(|percent| format!("slow start: currently {percent}% of its weight"))
 }
 
-/// Renders warnings, one per line.
-pub(crate) fn consequences(warnings: &[String]) -> String {
-    warnings.iter().map(|warning| format!("warning: {}\n", super::text::clean(warning))).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

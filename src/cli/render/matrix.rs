@@ -79,7 +79,7 @@ mod tests {
     use lvs_api::status::sample;
 
     #[test]
-    fn each_server_has_a_row_and_each_observer_a_column() {
+    fn row_per_server_and_column_per_checker() {
         insta::assert_snapshot!(matrix(&sample::status(), Palette { colours: false }));
         let unchecked = Status { services: Vec::new(), ..sample::status() };
         assert_eq!(

@@ -28,7 +28,6 @@ pub(super) use explain::{changes, explanation};
 pub(super) use explain_vip::vip_explanation;
 pub(super) use health::{health_summary, plugin_line};
 pub(super) use lifecycle::{backup_summary, recovered, upgrade};
-pub(super) use maintenance::consequences;
 pub(super) use matrix::matrix;
 pub(super) use notify::{ReceiverTest, receiver_tests};
 pub(super) use plan::{applied, notes, plan, warnings};

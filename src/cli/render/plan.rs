@@ -39,14 +39,14 @@ pub(crate) fn applied(response: &ApplyResponse, palette: Palette) -> String {
 /// Renders warnings, one per line, each with its position in the file if known.
 pub(crate) fn warnings(warnings: &[Warning], name: &str, text: &str) -> String {
     // Parsing a large file again is slow, so skip it if there are no warnings.
-    let places =
+    let positions =
         if warnings.is_empty() { SourceMap::default() } else { SourceMap::new(name, text) };
     let line = |warning: &Warning| {
-        let place = places
+        let position = positions
             .position_of(warning)
-            .map(|place| format!("{}: ", clean(place)))
+            .map(|position| format!("{}: ", clean(position)))
             .unwrap_or_default();
-        format!("{place}warning: {}\n", clean(&warning.to_string()))
+        format!("{position}warning: {}\n", clean(&warning.to_string()))
     };
     warnings.iter().map(line).collect()
 }
@@ -125,9 +125,11 @@ mod tests {
         assert_eq!(
             lines,
             [
-                "c.toml:2:8: warning: vip web: no director that is heard has its interface: d1 has no eth9, it has eth0?[2J; d2 has no eth9, it has eth0?[2J; \
-                 d2 holds it now and gives it up, then nobody holds it; correct `interface`, or make that interface",
-                "c.toml:3:14: warning: vip web: 10.0.0.21 is the address of r1, which would lose its traffic to whoever holds the VIP; use an address that no machine has",
+                "c.toml:2:8: warning: vip web: no reachable director has its interface: d1 has no \
+                 eth9, only eth0?[2J; d2 has no eth9, only eth0?[2J; d2 will release it, leaving \
+                 no active director; correct `interface`, or create that interface",
+                "c.toml:3:14: warning: vip web: 10.0.0.21 is the address of r1, which would lose \
+                 its traffic to the active director; use an unused address",
             ]
         );
     }

@@ -24,7 +24,8 @@ pub(crate) fn cluster_created(created: &InitResponse) -> String {
             format!("{head}\nNext, on every other node:\n{}", join_instructions(created, &[*seed]))
         }
         None => format!(
-            "{head}\nNext, on every other node, with a certificate from your CA in its agent.toml:\n  lvs-agent join {}\n",
+            "{head}\nNext, on every other node, with a certificate from your CA in its \
+             agent.toml:\n  lvs-agent join {}\n",
             seeds(&[*seed])
         ),
     }

@@ -290,7 +290,8 @@ fn services(status: &Status, palette: Palette) -> Vec<String> {
         let more =
             if others > 0 { format!("; {others} more have servers out") } else { String::new() };
         let text = format!(
-            "{services} services, {servers_in} of {servers} servers in rotation{more} (see `status --service NAME`)"
+            "{services} services, {servers_in} of {servers} servers in rotation{more} (see `status \
+             --service NAME`)"
         );
         section(&mut lines, "SERVICES", texts(&[text], Tone::Plain, palette), palette);
     }
@@ -336,8 +337,8 @@ fn service_lines(service: &ServiceStatus, status: &Status, palette: Palette) -> 
 }
 
 fn server_cells(server: &ServerStatus, inline: bool) -> Vec<Cell> {
-    let skip = server.maintenance.as_ref();
-    let state = match (skip.and_then(|skip| skip.state), server.state) {
+    let maintenance = server.maintenance.as_ref();
+    let state = match (maintenance.and_then(|overrides| overrides.state), server.state) {
         (Some(halt), _) => Cell::new(Tone::Warn, halt.to_string()),
         (None, Rotation::In) => Cell::new(Tone::Good, "in"),
         (None, Rotation::Out) => Cell::new(Tone::Bad, "out"),
@@ -401,13 +402,13 @@ fn server_notes(server: &ServerStatus, inline: bool, status: &Status) -> Vec<Cel
             .as_ref()
             .map(|check| Cell::new(Tone::Faint, format!("check {}", clean(check)))),
     );
-    let skip = server.maintenance.as_ref();
-    notes.extend(skip.and_then(halted).map(|halted| Cell::new(Tone::Warn, halted)));
+    let maintenance = server.maintenance.as_ref();
+    notes.extend(maintenance.and_then(halted).map(|halted| Cell::new(Tone::Warn, halted)));
     notes.extend(
         weight_override(server).map(|weight| Cell::new(Tone::Warn, format!("weight {weight}"))),
     );
     notes.extend(slow_start(server).map(|part| Cell::new(Tone::Plain, part)));
-    let is_halted = skip.is_some_and(|skip| skip.state.is_some());
+    let is_halted = maintenance.is_some_and(|overrides| overrides.state.is_some());
     if (server.state == Rotation::Out && !is_halted) || server.verdict == VerdictStatus::Down {
         notes.push(Cell::new(
             Tone::Warn,

@@ -49,7 +49,8 @@ pub(super) fn connection_summary(
         _ if open == 0 => None,
         Some(known) => Some(format!("{known} of {open} open connections synced to {to}")),
         None => Some(format!(
-            "{open} open connections: a planned move keeps them, a failover resets them unless [ipvs.sync] is set"
+            "{open} open connections: a planned move keeps them, a failover resets them unless \
+             [ipvs.sync] is set"
         )),
     };
     let opening = (opening > 0).then(|| format!("{opening} still in handshake"));
@@ -84,9 +85,11 @@ mod tests {
         assert_eq!(
             moves(&[seen, unseen, unmoved, to_non_member]),
             "moved web from d1 to d2: ARP gap 2.4 ms, measured on d1; confirmed by d1 and d2\n\
-             moved web from d1 to d2: ARP gap unknown (d1 saw no announcement); d2 has not confirmed yet: see `lvs-agent status`\n\
+             moved web from d1 to d2: ARP gap unknown (d1 saw no announcement); d2 has not \
+             confirmed yet: see `lvs-agent status`\n\
              web is already on d2\n\
-             moved web from d1 to 10.0.0.9 (not a cluster member): ARP gap 2.4 ms, measured on d1; confirmed by d1\n"
+             moved web from d1 to 10.0.0.9 (not a cluster member): ARP gap 2.4 ms, measured on d1; \
+             confirmed by d1\n"
         );
     }
 

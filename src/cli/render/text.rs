@@ -161,7 +161,10 @@ mod tests {
 
     proptest! {
         #[test]
-        fn wrapped_lines_fit_and_keep_every_short_word(words in proptest::collection::vec("[a-z]{1,30}", 0..40), width in 8usize..60) {
+        fn wrapped_lines_fit_and_keep_every_short_word(
+            words in proptest::collection::vec("[a-z]{1,30}", 0..40),
+            width in 8usize..60,
+        ) {
             let lines = wrap(&words.join(" "), width);
             prop_assert!(lines.iter().all(|line| columns(line) <= width));
             let shown: Vec<&str> = lines.iter().flat_map(|line| line.split(' ')).collect();

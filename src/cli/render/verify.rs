@@ -65,11 +65,13 @@ mod tests {
             &Verification { looked, problems, left_out: [(name("d1"), 3)].into(), unprobed },
             plain,
         );
-        let left_out = "d1 skipped 3 real servers: too many for one run\nservice dns was not probed through its VIP: it is off";
+        let left_out = "d1 skipped 3 real servers: too many for one run\n\
+             service dns was not probed through its VIP: it is off";
         assert_eq!(
             rendered,
             format!(
-                "r1: it is silent\n  fix: wake it\n  seen by d1, d2\n{left_out}\n1 problem: 9 checks by d1, d2\n"
+                "r1: it is silent\n  fix: wake it\n  seen by d1, d2\n{left_out}\n\
+                 1 problem: 9 checks by d1, d2\n"
             )
         );
         let healthy = Verification { looked: [(name("d1"), 4)].into(), ..Verification::default() };

@@ -35,11 +35,15 @@ fn pending(loaded: LoadedTable, bits: u32) -> Option<String> {
     (present < wanted).then(|| {
         if loaded.built_in {
             format!(
-                "IPVS is built into this kernel with {present} connection buckets: for {wanted}, add \
+                "IPVS is built into this kernel with {present} connection buckets: for {wanted}, \
+                 add \
                  `ip_vs.{PARAMETER}={bits}` to the kernel command line and reboot"
             )
         } else {
-            format!("ip_vs is already loaded with {present} connection buckets: it gets {wanted} at the next reboot")
+            format!(
+                "ip_vs is already loaded with {present} connection buckets: it gets {wanted} at \
+                 the next reboot"
+            )
         }
     })
 }

@@ -8,7 +8,7 @@ use lvs_model::{
     NodeId, TimingProfile,
     config::{agent_file::TEMPLATE, load_agent},
 };
-use lvs_transport::io::files;
+use lvs_transport::files;
 use std::{fs, os::unix::fs::PermissionsExt};
 
 /// A temporary directory, removed on drop.
@@ -181,9 +181,8 @@ async fn member_keeps_its_name_and_is_warned_of_changes() {
     );
     assert_eq!(
         warnings,
-        [
-            "at its next start, d1 will notify cluster 0123456789abcdef of its move from 192.0.2.11 to 192.0.2.12"
-        ]
+        ["at its next start, d1 will notify cluster 0123456789abcdef of its move from \
+             192.0.2.11 to 192.0.2.12"]
     );
     let other = AgentConfig {
         roles: "witness"

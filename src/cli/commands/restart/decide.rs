@@ -138,7 +138,8 @@ pub(super) fn check_compatible(
     let (ours, theirs) = (&this.version, &agent.version);
     if let Some(level) = agent.level.filter(|level| *level > this.max_level) {
         return Err(format!(
-            "the cluster is at level {level}, but this binary (lvs-agent {ours}) supports only levels up to {}: the upgrade was finished, so reinstall {theirs} or later",
+            "the cluster is at level {level}, but this binary (lvs-agent {ours}) supports only \
+             levels up to {}: the upgrade was finished, so reinstall {theirs} or later",
             this.max_level
         ));
     }
@@ -153,7 +154,9 @@ pub(super) fn check_compatible(
         None => "the running agent does not report its protocol versions".to_owned(),
     };
     Err(format!(
-        "lvs-agent {ours} (this binary) and {theirs} (the running agent) cannot share a cluster: {reason}. Stop the agents on all nodes, install {ours} everywhere and start them again (see docs/upgrade.md), or use --force to restart only this node"
+        "lvs-agent {ours} (this binary) and {theirs} (the running agent) cannot share a cluster: \
+         {reason}. Stop the agents on all nodes, install {ours} everywhere and start them again \
+         (see docs/upgrade.md), or use --force to restart only this node"
     ))
 }
 
@@ -225,7 +228,10 @@ pub(super) fn not_ready(before: &Status, now: &Status, waited: Duration) -> Opti
 pub(super) fn rollback_advice(agent: &Version, last: &str, seconds: u32) -> String {
     let (this, previous) = (build_info::version(), &agent.version);
     format!(
-        "the new worker (lvs-agent {this}) was not ready within {seconds} s: {last}. The guard still runs {previous}. It keeps its VIPs for 10 s without a working worker, then other directors take over. See `journalctl -u lvs-agent`. To roll back, reinstall {previous}; the guard starts it automatically"
+        "the new worker (lvs-agent {this}) was not ready within {seconds} s: {last}. The guard \
+         still runs {previous}. It keeps its VIPs for 10 s without a working worker, then other \
+         directors take over. See `journalctl -u lvs-agent`. To roll back, reinstall {previous}; \
+         the guard starts it automatically"
     )
 }
 

@@ -61,7 +61,12 @@ const DEFAULT_TIMEOUT_S: u64 = 300;
 #[command(no_binary_name = true, disable_help_flag = true, disable_version_flag = true)]
 struct Settings {
     /// TCP, TCP after FIN and UDP timeouts, at most 31 days each.
-    #[arg(long, num_args = 3, value_parser = clap::value_parser!(u32).range(..=31 * 86_400), conflicts_with = "start_daemon")]
+    #[arg(
+        long,
+        num_args = 3,
+        value_parser = clap::value_parser!(u32).range(..=31 * 86_400),
+        conflicts_with = "start_daemon"
+    )]
     set: Option<Vec<u32>>,
     /// Either value is accepted, since every director runs both daemons.
     #[arg(long, value_parser = ["master", "backup"])]
@@ -95,12 +100,17 @@ fn interpret(words: &[String], names: &Resolver<'_>) -> Result<Line, String> {
     let first = words.first().map_or("", String::as_str);
     let is_script = !first.starts_with('-');
     if is_script && program::restores(words) {
-        return Err("this command reads its rules from another file: pass that file to `lvs-agent ipvs restore`".to_owned());
+        return Err(
+            "this command reads its rules from another file: pass that file to `lvs-agent ipvs \
+             restore`"
+                .to_owned(),
+        );
     }
     if is_script && !program::runs(first, "ipvsadm") {
         if program::hides_rule(words.iter().map(String::as_str)) {
             return Err(format!(
-                "cannot parse the rule after `{first:.80}`: write it as a plain ipvsadm command. {RUN_SCRIPT_HINT}"
+                "cannot parse the rule after `{first:.80}`: write it as a plain ipvsadm command. \
+                 {RUN_SCRIPT_HINT}"
             ));
         }
         return Ok(Line::Other(format!("`{first:.80}` is not an ipvsadm rule")));
@@ -114,7 +124,8 @@ fn interpret(words: &[String], names: &Resolver<'_>) -> Result<Line, String> {
         (None, _) if let Some(setting) = words.iter().find(is_setting) => match unknown {
             // The table is complete without this setting.
             Some(word) => Ok(Line::Other(format!(
-                "`ipvsadm {setting}`, because the value of `{word}` is unknown without running the script"
+                "`ipvsadm {setting}`, because the value of `{word}` is unknown without running the \
+                 script"
             ))),
             None => settings(words),
         },
@@ -134,7 +145,8 @@ fn interpret(words: &[String], names: &Resolver<'_>) -> Result<Line, String> {
             _,
         ) => Err(ONLY_ADDITIONS.to_owned()),
         (None | Some("add-service" | "add-server"), Some(word)) => Err(format!(
-            "`{word:.80}`: the variable's value is unknown without running the script: set it to a literal value on an earlier line. {RUN_SCRIPT_HINT}"
+            "`{word:.80}`: the variable's value is unknown without running the script: set it to a \
+             literal value on an earlier line. {RUN_SCRIPT_HINT}"
         )),
         (None | Some("add-service" | "add-server"), None) if let Some(fault) = &options.error => {
             Err(fault.clone())
@@ -247,7 +259,10 @@ fn endpoint(
         Err(_) => text.rsplit_once(':').unwrap_or((text, "0")),
     };
     let address = whole(host).ok().or_else(|| resolve_host(host, names)).ok_or_else(|| {
-        format!("`{host}` is not an address and cannot be resolved: use `ipvsadm -S -n`, which prints addresses")
+        format!(
+            "`{host}` is not an address and cannot be resolved: use `ipvsadm -S -n`, which prints \
+             addresses"
+        )
     })?;
     let named = || names.ports.port(&protocol.to_string(), port);
     let port = port.parse::<u16>().ok().or_else(named);

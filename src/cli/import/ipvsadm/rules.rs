@@ -100,8 +100,8 @@ fn service(
         }
         ServiceKey::Address { protocol, port, .. } => {
             let ports = if *port == 0 { Ports::all() } else { Ports::one(*port) };
-            let place = if has_one_vip { String::new() } else { format!("{}-", name_part(vip)) };
-            (Listener::Ports(*protocol, ports.clone()), format!("{place}{protocol}-{ports}"))
+            let prefix = if has_one_vip { String::new() } else { format!("{}-", name_part(vip)) };
+            (Listener::Ports(*protocol, ports.clone()), format!("{prefix}{protocol}-{ports}"))
         }
     };
     let options = &kernel_service.options;

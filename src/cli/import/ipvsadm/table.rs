@@ -42,7 +42,8 @@ pub(super) fn add(table: &mut Table, addition: Addition) -> Result<(), String> {
                     .find(|other| other.address.is_loopback() && **other != dest)
             {
                 return Err(format!(
-                    "{dest} is the director itself, which {key} already has as {other}: remove one of the two lines"
+                    "{dest} is the director itself, which {key} already has as {other}: remove one \
+                     of the two lines"
                 ));
             }
             if *service.dests.entry(dest).or_insert(to) != to {
@@ -61,7 +62,9 @@ pub(super) fn remove(table: &mut Table, removal: Removal) {
         Removal::All => table.clear(),
         Removal::Service(key) => drop(table.remove(&key)),
         Removal::Dest(key, dest) => {
-            drop(table.get_mut(&key).and_then(|service| service.dests.remove(&dest)))
+            if let Some(service) = table.get_mut(&key) {
+                service.dests.remove(&dest);
+            }
         }
     }
 }

@@ -42,7 +42,7 @@ fn table(text: &str) -> Table {
 }
 
 #[test]
-fn a_saved_table_becomes_rules_that_say_the_same() {
+fn saved_table_round_trips() {
     let read = parse("t", SAVED).unwrap();
     let dests = read.table.values().map(|service| service.dests.len());
     assert_eq!((read.table.len(), dests.sum::<usize>()), (8, 9));
@@ -55,7 +55,9 @@ fn a_saved_table_becomes_rules_that_say_the_same() {
 
 #[test]
 fn non_ipvsadm_commands_are_skipped() {
-    let script = "#!/bin/sh\niptables -t mangle -A PREROUTING -j MARK --set-mark 8\n/sbin/ipvsadm -C\n\nipvsadm -A -f 8 -s rr  # marked\nipvsadm -a -f 8 -r 192.168.1.198 -w 2 -g\nipvsadm --set 900 120 300\n";
+    let script = "#!/bin/sh\niptables -t mangle -A PREROUTING -j MARK --set-mark 8\n\
+        /sbin/ipvsadm -C\n\nipvsadm -A -f 8 -s rr  # marked\n\
+        ipvsadm -a -f 8 -r 192.168.1.198 -w 2 -g\nipvsadm --set 900 120 300\n";
     let read = parse("lvs.sh", script).unwrap();
     let key = ServiceKey::Mark { mark: 8, family: Family::V4 };
     assert_eq!(
@@ -111,13 +113,16 @@ fn second_loopback_destination_is_refused() {
     let refused =
         parse("t", &format!("-A -t 10.0.0.100:80 -s rr\n{}{}", loopback(81), loopback(80)))
             .unwrap_err();
-    let expected = "127.0.0.1:80 is the director itself, which tcp 10.0.0.100:80 already has as 127.0.0.1:81: remove one of the two lines";
+    let expected = "127.0.0.1:80 is the director itself, which tcp 10.0.0.100:80 already has as \
+         127.0.0.1:81: \
+         remove one of the two lines";
     assert_eq!(refused, [format!("t:3: {expected}")]);
 }
 
 #[test]
 fn timeouts_and_daemons_become_ipvs_settings() {
-    let daemons = "ipvsadm --start-daemon master --mcast-interface eth1 --syncid 7\nipvsadm --start-daemon=backup --mcast-interface=eth1 --syncid=7\n";
+    let daemons = "ipvsadm --start-daemon master --mcast-interface eth1 --syncid 7\n\
+         ipvsadm --start-daemon=backup --mcast-interface=eth1 --syncid=7\n";
     let table = "ipvsadm -A -t 10.0.0.100:80 -s rr\n";
     let read = parse(
         "lvs.sh",
@@ -169,7 +174,9 @@ fn short_and_long_options_are_equivalent() {
     let short =
         table("-A -t 10.0.0.100:80 -s rr -p\n-a -t 10.0.0.100:80 -r 10.0.0.21:8080 -w 5 -x 9 -y 3");
     let long = table(
-        "--add-service --tcp-service=10.0.0.100:80 --scheduler=rr --persistent 300\n--add-server --tcp-service 10.0.0.100:80 --real-server 10.0.0.21 --gatewaying --weight=5 --u-threshold 9 --l-threshold 3",
+        "--add-service --tcp-service=10.0.0.100:80 --scheduler=rr --persistent 300\n\
+         --add-server --tcp-service 10.0.0.100:80 --real-server 10.0.0.21 --gatewaying --weight=5 \
+         --u-threshold 9 --l-threshold 3",
     );
     assert_eq!(short, long, "direct routing ignores the server's port");
     assert_eq!(
@@ -200,8 +207,12 @@ fn named_service_accepts_address_mark_or_nothing() {
 
 #[test]
 fn variables_and_host_names_are_resolved() {
-    let script = "IPVSADM=/sbin/ipvsadm\nVIP=10.0.0.100\ncase \"$1\" in\nstart)\n  $IPVSADM -D -t $VIP:80 2>/dev/null\n  $IPVSADM -A -t \"${VIP}:80\" \\\n    -s wlc -p 300 -M 255.255.255.0\n  $IPVSADM -a -t $VIP:80 -r r1.example:80 -m || exit 1\n  ;;\nstop) $IPVSADM -C ;;\nesac\n";
-    let rules = "-A -t 10.0.0.100:80 -s wlc -p 300 -M 255.255.255.0\n-a -t 10.0.0.100:80 -r 10.0.0.21:80 -m -w 1\n";
+    let script = "IPVSADM=/sbin/ipvsadm\nVIP=10.0.0.100\ncase \"$1\" in\n\
+         start)\n  $IPVSADM -D -t $VIP:80 2>/dev/null\n  $IPVSADM -A -t \"${VIP}:80\" \\\n    -s \
+         wlc -p 300 -M 255.255.255.0\n  $IPVSADM -a -t $VIP:80 -r r1.example:80 -m || exit 1\n  ;\
+         ;\nstop) $IPVSADM -C ;;\nesac\n";
+    let rules = "-A -t 10.0.0.100:80 -s wlc -p 300 -M 255.255.255.0\n\
+         -a -t 10.0.0.100:80 -r 10.0.0.21:80 -m -w 1\n";
     assert_eq!(table(script), table(rules));
     let ipv6_table = table("-A -t [r1.example]:80 -s rr\n");
     assert_eq!(ipv6_table.keys().next().unwrap().address(), Some("2001:db8::21".parse().unwrap()));
@@ -232,7 +243,10 @@ fn mark_service_takes_its_vip_from_iptables() {
 }
 
 #[test]
-fn every_wrong_line_is_said_with_its_place() {
-    let text = "-A -t 10.0.0.100:80\n-A -t 10.0.0.100:80 -s rr\n-a -t 10.0.0.100:81 -r 10.0.0.21\n-a -t 10.0.0.100:80\n-D -t 10.0.0.100:80\n-A\n-A -t www:80\n-A -t 10.0.0.1:nosuch\n-A -t 10.0.0.1:81 -s rr --colour\n-A -t 10.0.0.1:82 -p 60 -M 255.0.255.0\n-A -f 0\n-a -t 10.0.0.100:80 -r 10.0.0.21 -i --tun-type gue\n";
+fn errors_name_their_lines() {
+    let text = "-A -t 10.0.0.100:80\n-A -t 10.0.0.100:80 -s rr\n-a -t 10.0.0.100:81 -r 10.0.0.21\n\
+         -a -t 10.0.0.100:80\n-D -t 10.0.0.100:80\n-A\n-A -t www:80\n-A -t 10.0.0.1:nosuch\n\
+         -A -t 10.0.0.1:81 -s rr --colour\n-A -t 10.0.0.1:82 -p 60 -M 255.0.255.0\n-A -f 0\n\
+         -a -t 10.0.0.100:80 -r 10.0.0.21 -i --tun-type gue\n";
     insta::assert_snapshot!(parse("t", text).unwrap_err().join("\n"));
 }

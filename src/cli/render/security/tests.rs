@@ -25,7 +25,7 @@ fn assert_fits(text: &str) {
 }
 
 #[test]
-fn a_founder_is_told_the_line_for_the_others() {
+fn init_prints_the_join_command() {
     let membership = JoinClusterResponse {
         cluster_id: "7f3a9c51e2b04d18".to_owned(),
         node: "d1".parse().unwrap(),
@@ -41,7 +41,7 @@ fn a_founder_is_told_the_line_for_the_others() {
 }
 
 #[test]
-fn a_token_comes_with_its_line_and_what_it_is_good_for() {
+fn token_shows_join_command_and_limits() {
     let members = ["10.0.0.11:7400", "10.0.0.12:7500"].map(|member| member.parse().unwrap());
     let text = token(&created_token(1, &[Role::Director, Role::RealServer]), &members);
     assert_fits(&text);
@@ -52,7 +52,7 @@ fn a_token_comes_with_its_line_and_what_it_is_good_for() {
 }
 
 #[test]
-fn lists_are_tables_that_fit() {
+fn token_and_identity_lists() {
     let identities =
         [("ann", Access::Admin), ("grafana", Access::ReadOnly)].map(|(name, access)| {
             IdentityStatus {
@@ -77,7 +77,7 @@ fn lists_are_tables_that_fit() {
 }
 
 #[test]
-fn members_are_listed_with_why_they_vote() {
+fn node_list_shows_voter_reasons() {
     let mut status = sample::status();
     status.nodes[0].roles = Roles::new(Role::ALL).unwrap();
     status.nodes[4].voter = false;

@@ -6,12 +6,12 @@ use lvs_api::status::sample;
 const PLAIN: Palette = Palette { colours: false };
 
 #[test]
-fn a_cluster_with_troubles() {
+fn degraded_cluster() {
     insta::assert_snapshot!(status(&sample::status(), true, PLAIN));
 }
 
 #[test]
-fn a_cluster_with_long_names_fits_the_terminal() {
+fn long_names_fit_the_terminal() {
     let text = status(&sample::status_with_long_names(), true, PLAIN);
     for line in text.lines() {
         assert!(columns(line) <= WIDTH, "{} columns: {line}", columns(line));
@@ -20,7 +20,7 @@ fn a_cluster_with_long_names_fits_the_terminal() {
 }
 
 #[test]
-fn zones_and_a_rotation_are_shown_where_there_are_any() {
+fn zones_and_key_rotation() {
     let mut sample = sample::status();
     for (node, zone) in sample.nodes.iter_mut().zip(["rack-a", "rack-b", "rack-a"]) {
         node.zone = Some(zone.parse().unwrap());
@@ -55,7 +55,9 @@ fn colours_change_no_text() {
 fn status_outside_a_cluster_gives_the_next_step() {
     let text = status(&Status::not_in_cluster("d9".parse().unwrap()), true, PLAIN);
     let expected = format!(
-        "UNKNOWN: not in a cluster\nno cluster, as seen by d9, lvs-agent {}\n\nPROBLEMS\n  warning: not in a cluster: run `lvs-agent init`, or `lvs-agent join SEED --token TOKEN`\n",
+        "UNKNOWN: not in a cluster\nno cluster, as seen by d9, lvs-agent {}\n\n\
+         PROBLEMS\n  warning: not in a cluster: run `lvs-agent init`, or `lvs-agent join SEED \
+         --token TOKEN`\n",
         lvs_base::build_info::version()
     );
     assert_eq!(text, expected);
@@ -66,7 +68,10 @@ fn failed_start_differs_from_no_cluster() {
     let why = lvs_api::AdminError::NotStarted("set `node = \"d1\"` in agent.toml".to_owned());
     let text = status(&Status::without_member("d9".parse().unwrap(), &why), true, PLAIN);
     let expected = format!(
-        "UNKNOWN: this node has not started: set `node = \"d1\"` in agent.toml\nNOT STARTED, as seen by d9, lvs-agent {}\n\nPROBLEMS\n  critical: this node has not started: set `node = \"d1\"` in agent.toml: the agent keeps retrying;\n    see `journalctl -u lvs-agent`\n",
+        "UNKNOWN: this node has not started: set `node = \"d1\"` in agent.toml\n\
+         NOT STARTED, as seen by d9, lvs-agent {}\n\nPROBLEMS\n  critical: this node has not \
+         started: set `node = \"d1\"` in agent.toml: the agent keeps retrying;\n    see \
+         `journalctl -u lvs-agent`\n",
         lvs_base::build_info::version()
     );
     assert_eq!(text, expected);

@@ -69,9 +69,10 @@ fn only_voter_may_restart_only_when_alone() {
     let mut status = healthy();
     status.cluster.as_mut().unwrap().voters = vec!["d1".parse().unwrap()];
     status.nodes.truncate(2);
-    assert!(
-        matches!(restart_safety(&status, SETTLE_TIME), RestartSafety::Never(reason) if reason.contains("only voter"))
-    );
+    assert!(matches!(
+        restart_safety(&status, SETTLE_TIME),
+        RestartSafety::Never(reason) if reason.contains("only voter")
+    ));
     status.vips.clear();
     status.nodes.truncate(1);
     assert_eq!(restart_safety(&status, Duration::ZERO), RestartSafety::Safe);
@@ -100,9 +101,10 @@ fn active_director_needs_a_successor() {
     alone.nodes.retain(|node| node.name.as_str() != "d2");
     let voters = ["d1", "r1", "r2"].map(|name| name.parse().unwrap());
     alone.cluster.as_mut().unwrap().voters = voters.to_vec();
-    assert!(
-        matches!(restart_safety(&alone, SETTLE_TIME), RestartSafety::Never(reason) if reason.contains("no other director"))
-    );
+    assert!(matches!(
+        restart_safety(&alone, SETTLE_TIME),
+        RestartSafety::Never(reason) if reason.contains("no other director")
+    ));
 }
 
 #[test]

@@ -21,7 +21,8 @@ fn read(text: &str) -> Vec<String> {
 
 #[test]
 fn branches_follow_the_blocks() {
-    let script = "a; b && c\nfunction do_stop {\n d\n}\ncase $1\nin\n(start|go) if e; then f; fi;;\n lb2) g\n ;;\nesac\nh";
+    let script = "a; b && c\nfunction do_stop {\n d\n}\ncase $1\nin\n\
+         (start|go) if e; then f; fi;;\n lb2) g\n ;;\nesac\nh";
     let branches: Vec<_> = try_read(script)
         .unwrap()
         .iter()
@@ -52,7 +53,8 @@ fn variable_that_depends_on_a_branch_is_unknown() {
 
 #[test]
 fn quotes_comments_and_redirections_are_removed() {
-    let script = "# it's a comment\r\n\nipvsadm -A -t '10.0.0.1:80' \\\n  -s \"rr\" # wlc\nif [ -x a ]; then sudo -n ipvsadm -C 2>&1 >/dev/null; fi\nA=1 b &\n";
+    let script = "# it's a comment\r\n\nipvsadm -A -t '10.0.0.1:80' \\\n  -s \"rr\" # wlc\n\
+         if [ -x a ]; then sudo -n ipvsadm -C 2>&1 >/dev/null; fi\nA=1 b &\n";
     assert_eq!(
         read(script),
         ["3: ipvsadm|-A|-t|10.0.0.1:80|-s|rr", "5: [|-x|a|]", "5: ipvsadm|-C", "6: b"]
@@ -61,7 +63,9 @@ fn quotes_comments_and_redirections_are_removed() {
 
 #[test]
 fn assigned_variables_are_expanded() {
-    let script = "VIP=10.0.0.1 HOW='-g -w 1'\nexport IPVS=$(which ipvsadm)\n$IPVS -a -t ${VIP}:80 -r \"$RIP:80\" $HOW \"$HOW\" '$VIP'\nVIP=`ip a`\na $VIP ${X:-a b} $1 $# b\n";
+    let script = "VIP=10.0.0.1 HOW='-g -w 1'\nexport IPVS=$(which ipvsadm)\n\
+         $IPVS -a -t ${VIP}:80 -r \"$RIP:80\" $HOW \"$HOW\" '$VIP'\nVIP=`ip a`\n\
+         a $VIP ${X:-a b} $1 $# b\n";
     assert_eq!(
         read(script),
         [

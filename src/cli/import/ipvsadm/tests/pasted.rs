@@ -53,7 +53,8 @@ fn every_form_gives_the_same_table() {
         format!("printf -- \"{}\" | ipvsadm -R\n", rules.replace('\n', "\\n")),
         format!("ipvsadm -R <<<'{rules}'\n"),
         format!(
-            "case $1 in\nrestart) ipvsadm -C\n{commands};;\nstart)\n{commands};;\nstop) ipvsadm -C;;\n*) ipvsadm -nL\nesac\n"
+            "case $1 in\nrestart) ipvsadm -C\n{commands};;\nstart)\n{commands};;\n\
+             stop) ipvsadm -C;;\n*) ipvsadm -nL\nesac\n"
         ),
         format!(
             "start() {{\n{commands}}}\nstop()\n{{\nipvsadm {}\n}}\n$1\n",
@@ -63,7 +64,8 @@ fn every_form_gives_the_same_table() {
         format!("[ -x /sbin/ipvsadm -a -f $RULES ]\ncurl -s -u ops:word localhost\n{commands}"),
         format!("case $1 in\nup)\n{commands};;\ndown) ipvsadm -C;;\nesac\n"),
         format!(
-            "iptables -t nat -A INPUT -s 10.0.0.0/8\ncp -a -f a b\nss -a -t\n{commands}[ -n \"$1\" ] && ipvsadm -C\n"
+            "iptables -t nat -A INPUT -s 10.0.0.0/8\ncp -a -f a b\nss -a -t\n\
+             {commands}[ -n \"$1\" ] && ipvsadm -C\n"
         ),
     ];
     let encoded = [

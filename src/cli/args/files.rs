@@ -1,0 +1,129 @@
+//! Arguments and help of `validate`, `plan`, `apply` and `export`.
+
+use clap::Args as ClapArgs;
+use std::path::PathBuf;
+
+/// Arguments of `validate`.
+#[derive(Clone, PartialEq, Eq, Debug, ClapArgs)]
+pub struct ValidateArgs {
+    /// A cluster file or an agent.toml; `-` for stdin [default: this node's agent.toml].
+    #[arg(value_name = "FILE")]
+    pub file: Option<PathBuf>,
+    /// Allow a cluster file without any `[[vip]]`, and do not warn about services without servers.
+    #[arg(long)]
+    pub prune: bool,
+}
+
+/// Arguments of `plan`.
+#[derive(Clone, PartialEq, Eq, Debug, ClapArgs)]
+pub struct PlanArgs {
+    /// The cluster file; `-` for stdin.
+    #[arg(value_name = "FILE")]
+    pub file: PathBuf,
+    /// Print JSON: the base revision, changes and warnings.
+    #[arg(long, conflicts_with = "offline")]
+    pub json: bool,
+    /// Exit with 10 if there are changes.
+    #[arg(long, conflicts_with = "offline")]
+    pub exit_code: bool,
+    /// Exit with 5 if there are warnings. Takes precedence over --exit-code.
+    #[arg(long, conflicts_with = "offline")]
+    pub strict: bool,
+    /// Only validate the file, without contacting the agent.
+    #[arg(long)]
+    pub offline: bool,
+    /// Allow a file without any `[[vip]]`, which would delete the whole configuration. Also
+    /// suppresses warnings about services that are removed or lose all servers.
+    #[arg(long)]
+    pub prune: bool,
+}
+
+/// Arguments of `apply`.
+#[derive(Clone, PartialEq, Eq, Debug, ClapArgs)]
+pub struct ApplyArgs {
+    /// The cluster file; `-` for stdin.
+    #[arg(value_name = "FILE")]
+    pub file: PathBuf,
+    /// Print JSON: the new revision, changes and warnings.
+    #[arg(long)]
+    pub json: bool,
+    /// Refuse unless the configuration is at this revision, as shown by `plan`.
+    #[arg(long, value_name = "N")]
+    pub if_revision: Option<u64>,
+    /// Allow a file without any `[[vip]]`, which deletes the whole configuration. Also suppresses
+    /// warnings about services that are removed or lose all servers.
+    #[arg(long)]
+    pub prune: bool,
+    /// Refuse the file if there are warnings.
+    #[arg(long)]
+    pub strict: bool,
+}
+
+/// Arguments of `export`.
+#[derive(Clone, PartialEq, Eq, Debug, ClapArgs)]
+pub struct ExportArgs {
+    /// Write to this file instead of stdout.
+    #[arg(long, short, value_name = "FILE")]
+    pub output: Option<PathBuf>,
+}
+
+pub(super) const VALIDATE_HELP: &str = "\
+Checks the syntax and values of a cluster file or an agent.toml, and reports all errors at once. \
+It detects the kind of file, needs no agent and changes nothing.
+
+Examples:
+  lvs-agent validate cluster.toml
+  lvs-agent validate new-agent.toml
+  lvs-agent validate     # this node's agent.toml
+
+To compare a cluster file with the running cluster, use `lvs-agent plan`. To run its health \
+checks, use `lvs-agent check`.
+
+Exit codes:
+  0  the file is valid
+  2  the file is invalid or unreadable";
+
+pub(super) const PLAN_HELP: &str = "\
+Shows what `lvs-agent apply FILE` would change, without changing anything. All errors in the file \
+are reported at once.
+
+Examples:
+  lvs-agent plan cluster.toml
+  lvs-agent plan --exit-code cluster.toml || echo 'the cluster differs from the file'
+  lvs-agent plan --strict cluster.toml && lvs-agent apply --strict cluster.toml
+  lvs-agent plan --offline cluster.toml     # validate only; needs no agent
+
+It warns on stderr about valid settings that are probably mistakes: a server address that belongs \
+to no member (it would get no traffic), an interface that the directors lack, or a VIP that is a \
+machine's own address. With --strict, warnings cause exit code 5. Notes describe the cluster's \
+state and never fail --strict.
+
+A file without any [[vip]] is an error unless --prune is given.";
+
+pub(super) const APPLY_HELP: &str = "\
+Replaces the cluster configuration with a cluster file, atomically. Anything that the file does \
+not mention is removed. Applying the same file again changes nothing.
+
+Examples:
+  lvs-agent apply cluster.toml
+  lvs-agent apply --strict cluster.toml          # refuse if there are warnings
+  lvs-agent export | sed 's/weight = 1$/weight = 2/' | lvs-agent apply -
+  lvs-agent apply --if-revision 7 cluster.toml   # refuse if it has changed since
+  lvs-agent apply --prune empty.toml             # delete the whole configuration
+
+It prints the same warnings as `plan`, but applies the file anyway. For example, a VIP whose \
+interface no director has is released immediately. With --strict, the agent refuses a file with \
+warnings before changing anything (exit code 5).
+
+A file without any [[vip]] is refused unless --prune is given.";
+
+pub(super) const EXPORT_HELP: &str = "\
+Prints the cluster configuration as a cluster file. Applying that file changes nothing.
+
+Examples:
+  lvs-agent export > cluster.toml
+  lvs-agent export --output cluster.toml
+
+Drains, disabled servers, weight overrides and node maintenance are not part of the file. A \
+comment and a warning list them, and `lvs-agent backup` saves them. Applying the export of an \
+empty configuration needs --prune.";

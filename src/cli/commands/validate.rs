@@ -1,0 +1,66 @@
+//! `lvs-agent validate` and `plan --offline`: check a file without an agent.
+
+use super::{cluster_file, input_file};
+use crate::{
+    Args, CommandFailure, Exit,
+    args::{PlanArgs, ValidateArgs},
+    render, terminal,
+};
+use lvs_base::text::{Format, decode};
+use lvs_model::{
+    config::{AgentConfig, cluster, decode_file, load_agent, mysql_port, parse_agent},
+    state::{RuleSet, removals},
+};
+use std::path::Path;
+
+pub(super) fn run(args: &Args, opts: &ValidateArgs) -> Result<Exit, CommandFailure> {
+    let Some(path) = &opts.file else {
+        let path = args.config_path();
+        return report_agent_file(&path.display().to_string(), &load_agent(&path)?);
+    };
+    let (name, bytes) = input_file(path)?;
+    let format = detect_format(&name, &decode(bytes.clone()).content);
+    let text = decode_file(&name, bytes, format)?;
+    match format {
+        Format::AgentFile => report_agent_file(&name, &parse_agent(Path::new(&name), &text)?),
+        _ => validate_cluster_file(&name, &text, opts.prune),
+    }
+}
+
+pub(super) fn plan_offline(args: &PlanArgs) -> Result<Exit, CommandFailure> {
+    let (name, text) = cluster_file(&args.file)?;
+    validate_cluster_file(&name, &text, args.prune)
+}
+
+/// Tells the two kinds of file apart by their keys, or by name if those are inconclusive.
+fn detect_format(name: &str, text: &str) -> Format {
+    match Format::guess(text) {
+        Some((_, format @ (Format::AgentFile | Format::ClusterFile))) => format,
+        _ if name.ends_with("agent.toml") => Format::AgentFile,
+        _ => Format::ClusterFile,
+    }
+}
+
+fn report_agent_file(name: &str, config: &AgentConfig) -> Result<Exit, CommandFailure> {
+    let AgentConfig { node, roles, address, .. } = config;
+    terminal::print(&format!("{name} is valid: node {node} ({roles}) at {address}\n"))?;
+    Ok(Exit::Ok)
+}
+
+fn validate_cluster_file(file_name: &str, text: &str, prune: bool) -> Result<Exit, CommandFailure> {
+    let rules = cluster::parse_to_apply(file_name, text, prune)?;
+    let parts = [
+        plural(rules.vips.len(), "VIP group"),
+        plural(rules.services.len(), "service"),
+        plural(rules.targets().count(), "server"),
+    ];
+    terminal::print(&format!("{file_name} is valid: {}\n", parts.join(", ")))?;
+    let mut warnings = if prune { Vec::new() } else { removals(&RuleSet::default(), &rules) };
+    warnings.extend(mysql_port::bare_checks(&rules));
+    terminal::warn(&render::warnings(&warnings, file_name, text));
+    Ok(Exit::Ok)
+}
+
+fn plural(count: usize, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
