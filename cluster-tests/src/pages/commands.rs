@@ -288,8 +288,8 @@ fn environment(page: &mut Page, root: &Command) {
 }
 
 fn text_of(command: &Command) -> String {
-    let after = command.get_after_long_help().or(command.get_after_help());
-    after.map(ToString::to_string).unwrap_or_default()
+    let parts = command.get_before_help().into_iter().chain(command.get_after_help());
+    parts.map(ToString::to_string).collect::<Vec<_>>().join("\n\n")
 }
 
 fn help_of(command: &Command) -> Result<Help> {

@@ -12,7 +12,9 @@ use std::path::Path;
 
 /// The package's documentation directory.
 const DOCUMENTS: &str = "/usr/share/doc/lvs-agent";
-const COLUMNS: [&str; 3] = ["key", "default", "what"];
+/// The heading of the section that has the tables of keys.
+const KEYS: &str = "Keys";
+const COLUMNS: [&str; 3] = ["key", "default", "description"];
 
 /// The definition of a section 5 page.
 struct Format {
@@ -20,8 +22,6 @@ struct Format {
     about: &'static str,
     /// The source document.
     source: &'static str,
-    /// The heading of the document's section to use.
-    heading: &'static str,
     /// The file's standard path, if it has one.
     file: Option<&'static str>,
     /// An example file to include, if the document has none.
@@ -32,8 +32,7 @@ const FORMATS: [Format; 2] = [
     Format {
         name: "agent.toml",
         about: "configuration of one node of an lvs-agent cluster",
-        source: "docs/configuration.md",
-        heading: "agent.toml",
+        source: "docs/agent-config.md",
         file: Some(lvs_model::config::agent::DEFAULT_FILE),
         example: None,
     },
@@ -41,7 +40,6 @@ const FORMATS: [Format; 2] = [
         name: "cluster.toml",
         about: "the VIPs, services, servers and health checks of an lvs-agent cluster",
         source: "docs/cluster-file.md",
-        heading: "The cluster file",
         file: None,
         example: Some("examples/cluster-small-web.toml"),
     },
@@ -50,8 +48,8 @@ const FORMATS: [Format; 2] = [
 /// Returns all section 5 pages with their file names. `tree` is the workspace root; `commands` are
 /// those that have pages.
 pub fn pages(tree: &Path, stamp: &Stamp, commands: &[String]) -> Result<Vec<(String, String)>> {
-    let of = |format: &Format| page(tree, &read(tree, format.source)?, format, stamp, commands);
-    FORMATS.iter().map(|format| Ok((format!("{}.5", format.name), of(format)?))).collect()
+    let render = |format: &Format| page(tree, &read(tree, format.source)?, format, stamp, commands);
+    FORMATS.iter().map(|format| Ok((format!("{}.5", format.name), render(format)?))).collect()
 }
 
 fn read(tree: &Path, path: &str) -> Result<String> {
@@ -78,13 +76,14 @@ fn page(
         table_due: None,
         tables: 0,
     };
-    let introduction =
-        blocks.iter().skip(1).take_while(|block| !matches!(block.value, Block::Heading(..)));
-    let section = section(format.source, &blocks, format.heading)?;
-    for block in introduction.chain(section) {
+    let is_keys =
+        |block: &Located<Block>| matches!(&block.value, Block::Heading(2, text) if text == KEYS);
+    ensure!(blocks.iter().any(is_keys), "{} has no section `## {KEYS}`", format.source);
+    // The first block is the document's title.
+    for block in blocks.iter().skip(1) {
         writer.block(block)?;
     }
-    writer.finish(format.heading)?;
+    writer.finish()?;
     if let Some(path) = format.example {
         let lines: Vec<String> = read(tree, path)?.lines().map(str::to_owned).collect();
         page.section("EXAMPLE")
@@ -106,21 +105,6 @@ fn page(
     Ok(page.finish())
 }
 
-/// Returns the blocks under a second-level heading.
-fn section<'a>(
-    source: &str,
-    blocks: &'a [Located<Block>],
-    heading: &str,
-) -> Result<impl Iterator<Item = &'a Located<Block>> + use<'a>> {
-    let is_start =
-        |block: &Located<Block>| matches!(&block.value, Block::Heading(2, text) if text == heading);
-    let at = blocks
-        .iter()
-        .position(is_start)
-        .with_context(|| format!("{source} has no section `## {heading}`"))?;
-    Ok(blocks[at + 1..].iter().take_while(|block| !matches!(block.value, Block::Heading(1 | 2, _))))
-}
-
 /// The current section of the page.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Part {
@@ -128,6 +112,8 @@ enum Part {
     Keys,
     Example,
     Notes,
+    /// A section of the document other than the keys.
+    Other,
 }
 
 struct Writer<'a> {
@@ -151,6 +137,11 @@ impl Writer<'_> {
             bail!("{source}:{due}: no table of keys follows");
         }
         match &block.value {
+            Block::Heading(2, text) if text == KEYS => self.part = Part::Description,
+            Block::Heading(2, text) => {
+                self.part = Part::Other;
+                self.page.section(&text.to_uppercase());
+            }
             Block::Heading(_, text) => {
                 self.page.subsection(text);
             }
@@ -184,17 +175,17 @@ impl Writer<'_> {
         Ok(())
     }
 
-    fn finish(&self, heading: &str) -> Result<()> {
+    fn finish(&self) -> Result<()> {
         let source = self.source;
         if let Some(due) = self.table_due {
             bail!("{source}:{due}: no table of keys follows");
         }
-        ensure!(self.tables > 0, "{source}: the section `## {heading}` has no table");
+        ensure!(self.tables > 0, "{source}: the section `## {KEYS}` has no table");
         Ok(())
     }
 
     fn enter(&mut self, part: Part, title: &str) {
-        if self.part != part {
+        if self.part != part && self.part != Part::Other {
             self.part = part;
             self.page.section(title);
         }

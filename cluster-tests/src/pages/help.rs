@@ -39,11 +39,7 @@ impl Help {
                     "First steps" => help.first_steps.extend(columns(&lines)?),
                     _ => help.description.push(Part::Titled(title, lines)),
                 },
-                Part::Paragraph(text) => match text.strip_prefix("Exit codes: ") {
-                    Some(codes) => help.exit_codes.extend(inline_exit_codes(codes)?),
-                    None => help.description.push(Part::Paragraph(text)),
-                },
-                code @ Part::Code(_) => help.description.push(code),
+                Part::Paragraph(_) | Part::Code(_) => help.description.push(part),
             }
         }
         Ok(help)
@@ -60,9 +56,16 @@ fn parts(text: &str) -> Result<Vec<Part>> {
         let title = lines[0].strip_suffix(':').filter(|title| !title.starts_with(' '));
         parts.push(match title {
             _ if indented(&lines) => Part::Code(shifted(&lines)),
-            Some(title) if lines.len() > 1 && indented(&lines[1..]) => Part::Titled(title.to_owned(), shifted(&lines[1..])),
-            _ if !lines.iter().any(|line| line.starts_with(' ')) => Part::Paragraph(lines.join(" ")),
-            _ => bail!("this part of a help text is neither a paragraph nor a title with indented lines:\n{block}"),
+            Some(title) if lines.len() > 1 && indented(&lines[1..]) => {
+                Part::Titled(title.to_owned(), shifted(&lines[1..]))
+            }
+            _ if !lines.iter().any(|line| line.starts_with(' ')) => {
+                Part::Paragraph(lines.join(" "))
+            }
+            _ => bail!(
+                "this part of a help text is neither a paragraph nor a title with indented lines:\n\
+                 {block}"
+            ),
         });
     }
     Ok(parts)
@@ -79,24 +82,6 @@ fn columns(lines: &[String]) -> Result<Vec<(String, String)>> {
     lines.iter().map(split).collect()
 }
 
-/// Parses exit codes written as one sentence: `0 left; 1 not left; 2 …`.
-fn inline_exit_codes(text: &str) -> Result<Vec<(String, String)>> {
-    let mut codes: Vec<(String, String)> = Vec::new();
-    for piece in text.trim_end_matches('.').split("; ") {
-        match piece.split_once(' ').filter(|(code, _)| code.parse::<u8>().is_ok()) {
-            Some((code, what)) => codes.push((code.to_owned(), what.to_owned())),
-            None => {
-                let (_, what) = codes
-                    .last_mut()
-                    .with_context(|| format!("`{piece}` does not start with an exit code"))?;
-                what.push_str("; ");
-                what.push_str(piece);
-            }
-        }
-    }
-    Ok(codes)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -107,7 +92,9 @@ mod tests {
 
     #[test]
     fn help_text_is_split_into_parts() {
-        let text = "Says this.\nAnd that.\n\n  [api]\n  listen = 1\n\nExit codes:\n  0   done\n  10  there are  two\n\nFiles:\n  /a  this\n\nMinimal:\n  x\n    y\n\nExamples:\n  one\n  two  # 2";
+        let text = "Says this.\nAnd that.\n\n  [api]\n  listen = 1\n\n\
+             Exit codes:\n  0   done\n  10  there are  two\n\nFiles:\n  /a  this\n\n\
+             Minimal:\n  x\n    y\n\nExamples:\n  one\n  two  # 2";
         let words = |words: &[&str]| words.iter().map(|&word| word.to_owned()).collect::<Vec<_>>();
         let expected = Help {
             description: vec![
@@ -121,20 +108,6 @@ mod tests {
             examples: words(&["one", "two  # 2"]),
         };
         assert_eq!(Help::read(text).unwrap(), expected);
-    }
-
-    #[test]
-    fn exit_codes_may_be_one_sentence() {
-        let help = Help::read(
-            "Exit codes: 0 left; 1 not left: ask; or see; 5 refused, nothing\nwas changed.",
-        )
-        .unwrap();
-        let expected = pairs(&[
-            ("0", "left"),
-            ("1", "not left: ask; or see"),
-            ("5", "refused, nothing was changed"),
-        ]);
-        assert_eq!(help, Help { exit_codes: expected, ..Help::default() });
     }
 
     #[test]

@@ -248,7 +248,8 @@ mod tests {
 
     #[test]
     fn blocks_are_read_with_their_lines() {
-        let text = "## A `b`\none\ntwo **three `four`** [five](six.md#x)\n\n| key | what |\n|---|---|\n| `a` | *b* [c] |\n\n```toml\nx\n\ny\n```\n\n- p\n- q\n  r\n";
+        let text = "## A `b`\none\ntwo **three `four`** [five](six.md#x)\n\n| key | what |\n\
+            |---|---|\n| `a` | *b* [c] |\n\n```toml\nx\n\ny\n```\n\n- p\n- q\n  r\n";
         let blocks = read("a.md", text).unwrap();
         let lines: Vec<usize> = blocks.iter().map(|block| block.line).collect();
         assert_eq!(lines, [1, 2, 5, 9, 15]);

@@ -242,22 +242,28 @@ mod tests {
 
     #[test]
     fn comments_move_above_long_lines() {
-        let text = "a\nb          # short\nlvs-agent join --timeout 300                # the seeds of agent.toml; the node's keys were put back";
-        let expected = "a\n# short\nb\n# the seeds of agent.toml; the node's keys were put back\nlvs-agent join --timeout 300";
+        let text = "a\nb          # short\nlvs-agent join --timeout 300                # the seeds \
+            of agent.toml; the node's keys were put back";
+        let expected = "a\n# short\nb\n# the seeds of agent.toml; the node's keys were put back\n\
+             lvs-agent join --timeout 300";
         assert_eq!(fitted(text), expected);
     }
 
     #[test]
     fn long_command_breaks_after_an_operator() {
-        let text = "ssh d1 lvs-agent token create --json | jq -r .token | lvs-agent join 10.0.0.11 --token-file -";
-        let expected = "ssh d1 lvs-agent token create --json | jq -r .token |\n    lvs-agent join 10.0.0.11 --token-file -";
+        let text = "ssh d1 lvs-agent token create --json | jq -r .token | lvs-agent join 10.0.0.11 \
+             --token-file -";
+        let expected = "ssh d1 lvs-agent token create --json | jq -r .token |\n    lvs-agent join \
+            10.0.0.11 --token-file -";
         assert_eq!(fitted(text), expected);
     }
 
     #[test]
     fn long_command_breaks_outside_quotes() {
-        let text = "lvs-agent one two three four five six seven eight --text 'several words that must stay one'";
-        let expected = "lvs-agent one two three four five six seven eight --text \\\n    'several words that must stay one'";
+        let text = "lvs-agent one two three four five six seven eight --text 'several words that \
+            must stay one'";
+        let expected = "lvs-agent one two three four five six seven eight --text \\\n    'several \
+            words that must stay one'";
         assert_eq!(fitted(text), expected);
         let endless = "x".repeat(EXAMPLE_COLUMNS + 1);
         assert!(fit_lines(&[endless]).unwrap_err().to_string().contains("no place to break"));

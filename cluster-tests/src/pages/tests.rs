@@ -82,7 +82,8 @@ fn visible_commands_have_pages_and_completions() {
 /// Returns bash's completions for these words.
 fn bash_offers(file: &Path, words: &[&str]) -> Vec<String> {
     let script = "source \"$1\"; shift; COMP_WORDS=(\"$@\"); COMP_CWORD=$(($# - 1)); \
-                  function=$(complete -p lvs-agent); function=${function##*-F }; function=${function%% *}; \"$function\" lvs-agent \"${@: -1}\" \"${@: -2:1}\"; echo \"${COMPREPLY[@]}\"";
+         function=$(complete -p lvs-agent); function=${function##*-F }; function=${function%% *}; \
+         \"$function\" lvs-agent \"${@: -1}\" \"${@: -2:1}\"; echo \"${COMPREPLY[@]}\"";
     let output =
         Program::new("bash").args(["-c", script, "bash"]).arg(file).args(words).output().unwrap();
     assert!(
@@ -98,7 +99,7 @@ fn bash_completes_commands_and_options() {
     let dir = TempDir::new("bash");
     write(&dir.0, &completions::files(&lvs_cli::Args::command()).unwrap()).unwrap();
     let file = dir.0.join("lvs-agent.bash");
-    assert_eq!(bash_offers(&file, &["lvs-agent", "st"]), ["status"]);
+    assert_eq!(bash_offers(&file, &["lvs-agent", "st"]), ["status", "stats"]);
     assert_eq!(bash_offers(&file, &["lvs-agent", "node", "r"]), ["remove", "rename-roles"]);
     assert_eq!(bash_offers(&file, &["lvs-agent", "run", "--log-format", ""]), ["text", "json"]);
     let mut root = lvs_cli::Args::command();
@@ -161,7 +162,7 @@ fn overview_has_files_exit_codes_and_environment() {
 }
 
 fn documents() -> [String; 2] {
-    ["docs/configuration.md", "docs/cluster-file.md"]
+    ["docs/agent-config.md", "docs/cluster-file.md"]
         .map(|path| fs::read_to_string(workspace_root().join(path)).unwrap())
 }
 
