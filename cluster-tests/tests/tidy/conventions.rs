@@ -16,6 +16,7 @@ const ASYNC_CODE: &[(&str, &str)] = &[
     ("src/cluster/members/init.rs", "writes the first log"),
     ("src/cluster/members/join.rs", "calls the seeds"),
     ("src/cluster/members/locate.rs", "calls other members"),
+    ("src/cluster/members/member", "tests of whole clusters"),
     ("src/cluster/members/member.rs", "starts a member"),
     ("src/cluster/members/recover.rs", "probes the other directors"),
     ("src/cluster/members/rejoin.rs", "calls the directors"),

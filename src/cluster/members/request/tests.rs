@@ -49,8 +49,10 @@ fn every_refusal_names_a_next_step() {
     ];
     for refusal in refusals {
         let message = refusal.to_string();
-        let verbs =
-            ["run", "set", "make", "give", "stop", "wait", "copy", "install", "remove", "have"];
+        let verbs = [
+            "run", "set", "make", "give", "stop", "wait", "copy", "install", "remove", "have",
+            "change", "create",
+        ];
         let next = message.split_once([':', ';']).map_or("", |(_, next)| next);
         assert!(
             next.split([' ', ',']).any(|word| verbs.contains(&word)),

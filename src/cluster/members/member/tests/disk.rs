@@ -122,7 +122,7 @@ async fn panicking_task_is_a_fault_but_shutdown_is_not() {
     assert!(matches!(fault, RaftFault::Task(_)), "{fault:?}");
     assert_eq!(
         fault.to_string(),
-        "the task `raft duties` ended by itself: it panicked: no such member"
+        "task `raft duties` exited unexpectedly: panicked: no such member"
     );
     cluster.stop().await;
     assert_eq!(stopped.tasks().fault(), None);

@@ -464,14 +464,14 @@ fn voters_are_spread_over_zones() {
     };
     assert_eq!(step(&spread), None, "five would depend on zone a");
     assert_eq!(
-        step(&Case { nodes: "a majority of directors takes priority", ..spread }),
+        step(&Case { nodes: "d1@a r2@b r3@c d4@a d5@a", ..spread }),
         promote(4),
-        "the directors' majority goes first"
+        "a majority of directors takes priority"
     );
     assert_eq!(
-        step(&Case { nodes: "five would not depend on one zone", ..spread }),
+        step(&Case { nodes: "d1@a r2@b r3@c d4@a d5@b", ..spread }),
         promote(4),
-        "so would they not"
+        "five would not depend on one zone"
     );
     let loose = Case { nodes: "d1 r2 r3 d4 d5", ..spread };
     assert_eq!(step(&loose), promote(4), "a node without a zone is its own zone");
