@@ -1,4 +1,4 @@
-//! Cargo's build script: names the commit being built, and fixes the seed of the property tests.
+//! Cargo's build script: passes the commit being built to `main`, as `LVS_AGENT_COMMIT`.
 
 use std::{
     env,
@@ -9,18 +9,11 @@ use std::{
 
 fn main() {
     tell_cargo("rerun-if-changed=scripts/build.rs");
-    set_default("LVS_AGENT_COMMIT", checked_out_commit);
-    // Cargo also sets these variables for the tests that it runs. scripts/properties tries others.
-    set_default("PROPTEST_RNG_SEED", || Some("1".to_owned()));
-}
-
-/// Sets a variable for the crate, unless the caller of cargo has set it.
-fn set_default(name: &str, default: impl FnOnce() -> Option<String>) {
-    tell_cargo(&format!("rerun-if-env-changed={name}"));
-    if env::var_os(name).is_none()
-        && let Some(value) = default()
+    tell_cargo("rerun-if-env-changed=LVS_AGENT_COMMIT");
+    if env::var_os("LVS_AGENT_COMMIT").is_none()
+        && let Some(commit) = checked_out_commit()
     {
-        tell_cargo(&format!("rustc-env={name}={value}"));
+        tell_cargo(&format!("rustc-env=LVS_AGENT_COMMIT={commit}"));
     }
 }
 

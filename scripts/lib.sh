@@ -107,11 +107,12 @@ build_for() {
   quietly "building lvs-agent and the lab" static_cargo "$profile" build --bins "${args[@]}" || die 98 "the build failed; see above"
 }
 
-# Builds the agent's unit tests as scripts/check does, and prints the path of their binary.
+# unit_test_binary CRATE: builds the unit tests as scripts/check does, and prints the path of the
+# binary for src/CRATE. Building only that crate would change the features of its dependencies.
 unit_test_binary() {
   install_missing jq:jq
-  static_cargo dev test -q --workspace --lib --no-run --message-format=json-render-diagnostics |
-    jq -r 'select(.reason == "compiler-artifact" and .executable != null and .target.name == "lvs_agent") | .executable' | grep .
+  static_cargo dev test -q --workspace --all-targets --no-run --message-format=json-render-diagnostics |
+    jq -r --arg name "lvs_$1" 'select(.reason == "compiler-artifact" and .executable != null and .target.name == $name) | .executable' | grep .
 }
 
 # Copies the package's maintainer scripts, filling in what the program reports about itself.
