@@ -9,15 +9,13 @@ use lvs_base::{
         privilege::{AGENT, drop_privileges, raise_open_file_limit},
     },
 };
-use lvs_cli::{Args, CliCommand, CommandFailure, Exit, args::LogArgs};
-use lvs_health::io::script_runner;
+use lvs_cli::{Args, CliCommand, CommandFailure, Exit, LogArgs};
+use lvs_health::script_runner;
 use lvs_model::{
     config::{AgentConfig, LoadError, load_agent},
     guard_addr,
 };
-use lvs_vip::guard::{
-    self, GuardOptions, RunnerCommand, WorkerCommand, io::notify::ServiceManager, report::SdNotify,
-};
+use lvs_vip::guard::{self, GuardOptions, RunnerCommand, SdNotify, ServiceManager, WorkerCommand};
 use lvs_worker::AgentError;
 use std::{ffi::OsString, path::Path, process::ExitCode};
 
