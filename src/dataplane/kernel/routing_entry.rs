@@ -89,7 +89,7 @@ mod tests {
             .map(ToString::to_string)
             .collect();
         let expected = [
-            "route to 10.2.0.0/16 via 10.0.0.9 as 10.0.0.1 on eth0",
+            "route to 10.2.0.0/16 via 10.0.0.9 src 10.0.0.1 on eth0",
             "rule 7 from 10.0.0.1 table 100",
             "rule 7 from 10.0.0.1 to 10.3.0.0/16 table 100",
             "rule 7 from 2001:db8::1 table 100",

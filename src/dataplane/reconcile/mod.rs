@@ -3,7 +3,7 @@
 //! - `desired` computes the desired state. `desired/decide.rs` takes servers in and out of
 //!   rotation, with `weight`, `slow_start` and `reachability`.
 //! - `plan` computes the steps from the observed to the desired state.
-//! - `task` is the loop that executes them, fed by `input_source`.
+//! - `task` is the loop that executes them, fed by an [`InputSource`].
 //! - `io` records which VIPs the agent owns, and withdraws a node.
 
 mod claims;
@@ -14,7 +14,6 @@ mod director_link;
 #[cfg(test)]
 mod fixture;
 mod hashed;
-mod input_source;
 mod io;
 mod local_clients;
 mod own_decisions;
@@ -36,7 +35,6 @@ pub use desired::{
 };
 pub use differences::differences;
 pub use director_link::DirectorLink;
-pub use input_source::InputSource;
 pub use io::{Owned, RestoreError, WithdrawError, restore_kernel, withdraw};
 pub use local_clients::LocalClientsRefused;
 pub use own_decisions::OwnDecisions;
@@ -47,7 +45,7 @@ pub use reachability::{
 pub use return_limit::ReturnLimit;
 pub use short_pools::short_pools;
 pub use slow_start::SlowStart;
-pub use task::{POLL_INTERVAL, run};
+pub use task::{InputSource, POLL_INTERVAL, run};
 pub use unprogrammed::Unprogrammed;
 pub use weight::takes_new;
 

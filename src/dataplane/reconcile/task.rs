@@ -3,8 +3,12 @@
 //! It runs on every input change and every 500 ms, since IPVS sends no change notifications. For
 //! large tables a cheap drift check replaces the full read.
 
+mod input_source;
+
+pub use input_source::InputSource;
+
 use super::{
-    InputSource, Owned, ReconcileInputs, ReconcileReport,
+    Owned, ReconcileInputs, ReconcileReport,
     desired::{Desired, ServiceCache},
     hashed::hashed,
     own_decisions::own_decisions,

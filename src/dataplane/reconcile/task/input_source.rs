@@ -1,7 +1,7 @@
 //! Merges the reconciler's inputs: the replicated state directly, and the slower inputs that the
 //! dispatcher derives from it.
 
-use super::ReconcileInputs;
+use crate::reconcile::ReconcileInputs;
 use lvs_model::{VipName, state::ClusterState};
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tokio::{
