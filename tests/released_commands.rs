@@ -2,7 +2,7 @@
 //! same code and print at least the same JSON.
 
 #[path = "../cluster-tests/tests/releases/fixtures.rs"]
-#[expect(dead_code, reason = "the library's tests use the rest")]
+#[expect(dead_code, reason = "the release tests use the rest")]
 mod fixtures;
 
 use fixtures::{
@@ -62,7 +62,8 @@ impl MockAgent<'_> {
 fn replay(dir: &Path, args: &[&str], mut agent: MockAgent<'_>) -> io::Result<Output> {
     let (socket, config) = (dir.join("agent.sock"), dir.join("agent.toml"));
     let text = format!(
-        "node = 'd1'\nroles = ['director']\naddress = '192.0.2.11'\nsocket = {socket:?}\ndata_dir = {:?}",
+        "node = 'd1'\nroles = ['director']\naddress = '192.0.2.11'\nsocket = {socket:?}\ndata_dir \
+         = {:?}",
         dir.join("none")
     );
     fs::write(&config, text)?;

@@ -1,11 +1,11 @@
 //! Fuzz targets for `lvs-fuzz`: every parser that reads from the network or the disk. They are not
 //! part of the agent.
 
-mod gossip_task;
+mod datagram;
+mod gossip;
 mod guard;
 mod health;
 mod kernel;
-mod link;
 mod raft;
 mod sample;
 mod text;
@@ -62,8 +62,8 @@ impl Target {
 
 pub fn targets() -> Vec<Target> {
     [
-        link::targets(),
-        gossip_task::targets(),
+        datagram::targets(),
+        gossip::targets(),
         guard::targets(),
         health::targets(),
         raft::targets(),

@@ -1,10 +1,7 @@
 //! Random search over fallback mode. With all rules on there is no violation; with any one off
 //! there is.
 
-use cluster_tests::sim::{
-    fallback::World,
-    fallback_rules::{Rules, Violation},
-};
+use cluster_tests::sim::fallback::{Rules, Violation, World};
 
 /// Few enough to be quick.
 const SEEDS: u64 = 300;

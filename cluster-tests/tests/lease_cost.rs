@@ -3,15 +3,9 @@
 
 use lvs_base::clock::BootInstant;
 use lvs_dataplane::kernel::fence::Packets;
-use lvs_model::{
-    LeaseMembership, MembershipId, NodeId, OnQuorumLoss, TimingProfile, VipGroup, VrrpPriority,
-};
+use lvs_model::{LeaseMembership, MembershipId, NodeId, TimingProfile, VipGroup, VrrpPriority};
 use lvs_vip::{
-    guard::{
-        effect::Effect,
-        leases::{LeaseEvent, Leases, Moment},
-        protocol::GroupSpec,
-    },
+    guard::{Effect, LeaseEvent, Leases, Moment, protocol::GroupSpec},
     lease::LeaseMessage,
 };
 use std::{
@@ -165,16 +159,7 @@ fn order(group: usize) -> GroupSpec {
     let addresses =
         (1..=4).map(|n| format!("10.1.{group}.{n}").parse().expect("valid address")).collect();
     let name = format!("g{group}").parse().expect("valid name");
-    let group = VipGroup {
-        name,
-        addresses,
-        interface: "eth0".to_owned(),
-        elsewhere: [].into(),
-        on_quorum_loss: OnQuorumLoss::Fallback,
-        vrrp: None,
-        routing: Default::default(),
-        preference: Default::default(),
-    };
+    let group = VipGroup::new(name, "eth0", addresses);
     GroupSpec {
         group,
         candidates: vec![HOLDER],
@@ -200,7 +185,8 @@ fn renewal_does_not_allocate() {
         let nanos = (ended.tv_sec - begun.tv_sec) * 1_000_000_000 + (ended.tv_nsec - begun.tv_nsec);
         let us = nanos as f64 / 1000.0 / f64::from(RENEWALS * groups);
         println!(
-            "{groups} groups: {allocations} allocations in {RENEWALS} renewals, {us:.2} us for each group, on all three nodes together"
+            "{groups} groups: {allocations} allocations in {RENEWALS} renewals, {us:.2} us for \
+             each group, on all three nodes together"
         );
         assert_eq!(guards.installs, u64::from(groups));
         assert_eq!(allocations, 0, "{groups} groups");

@@ -2,12 +2,12 @@
 //! holders without its rule, and one with it.
 
 use cluster_tests::sim::{
-    Options, TTL, ViolationReport, log::LogRuleToggles, rng::SimRng, rules::one_group, world::World,
+    LogRuleToggles, Options, TTL, ViolationReport, rng::SimRng, rules::one_group, world::World,
 };
 use lvs_model::NodeId;
 use lvs_vip::{
-    guard::leases::LeaseEvent,
-    lease::{LeaseMessage, rule_toggles::RuleToggles},
+    guard::LeaseEvent,
+    lease::{LeaseMessage, RuleToggles},
 };
 use std::collections::BTreeSet;
 

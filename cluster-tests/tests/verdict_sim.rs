@@ -40,7 +40,9 @@ fn search(cluster: fn(u64, VerdictRules) -> Cluster) -> RunStats {
     }
     let RunStats { steps, decisions, changes, right, slowest, pools, slowest_pool } = all;
     println!(
-        "{steps} steps, {decisions} decisions, {changes} verdicts committed (slowest {slowest} ms), {right} verdicts confirmed, {pools} pools checked (slowest recovery {slowest_pool} ms)"
+        "{steps} steps, {decisions} decisions, {changes} verdicts committed (slowest {slowest} \
+         ms), {right} verdicts confirmed, {pools} pools checked (slowest recovery {slowest_pool} \
+         ms)"
     );
     assert!(
         failures.is_empty(),

@@ -379,7 +379,7 @@ mod tests {
         let kind = CheckKind::script("check-mysql".parse().unwrap(), args, true);
         assert_eq!(
             kind.to_string(),
-            r#"script check-mysql --user <redacted> "" -p<redacted> (tells the weight)"#
+            r#"script check-mysql --user <redacted> "" -p<redacted> (dynamic weight)"#
         );
     }
 }

@@ -144,7 +144,8 @@ fn fuzz_one(args: &Args, target: &Target) -> Result<bool> {
     ) {
         Ok(FuzzStats { tried, accepted: taken, outcomes: answers, peak_bytes }) => {
             print_line(&format!(
-                "ok   {:26} {tried:>9} inputs, {taken:>8} accepted, {answers:>4} distinct outcomes, peak {peak_bytes} bytes",
+                "ok   {:26} {tried:>9} inputs, {taken:>8} accepted, {answers:>4} distinct \
+                 outcomes, peak {peak_bytes} bytes",
                 target.name
             ));
             Ok(true)

@@ -3,7 +3,7 @@
 use super::{Target, encoded, round_trip, sample};
 use lvs_base::io::runner_channel::MAX_REPORT_BYTES;
 use lvs_dataplane::kernel::fence::Packets;
-use lvs_health::script::{
+use lvs_health::testing::{
     MAX_RUN_BYTES, RunId, ScriptEnd, ScriptReport, ScriptRequest, ScriptSubject,
 };
 use lvs_model::{
@@ -12,7 +12,7 @@ use lvs_model::{
 };
 use lvs_vip::{
     guard::{
-        clock_rates::ClockStamp,
+        ClockStamp,
         protocol::{AddressDrift, GroupSpec, MAX_FRAME_BYTES, Pkcs8, ToGuard, ToWorker},
     },
     lease::{AdvertState, LeaseMessage, RefusalReason},

@@ -6,8 +6,8 @@ use domain::{
     rdata::A,
 };
 use lvs_health::{
-    io::{dns, http::head::HeadParser, ping},
-    protocols::{self, ProbeParams, conversation::Action},
+    ping,
+    testing::{Action, HeadParser, ProbeParams, dns, protocols},
 };
 use lvs_model::check::{
     dns::DnsCheck,

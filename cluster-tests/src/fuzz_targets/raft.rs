@@ -1,27 +1,7 @@
 //! Fuzz targets for RPCs and for Raft's on-disk records.
 
 use super::{Outcome, Target, encoded, round_trip, sample};
-use lvs_cluster::{
-    members::{
-        CertifyRequest, FetchAuthorityKey, JoinAccepted, JoinRefusal, JoinRequest, NodeIdentity,
-        SignedJoin, request::MAX_JOIN_REQUEST_BYTES,
-    },
-    raft::{
-        AppliedEntry, Proposed, RaftMember, Wire, Wired,
-        io::state_machine,
-        message::{
-            GetVoters, MAX_ENTRY_BYTES, MAX_SNAPSHOT_BYTES, Propose, RaftRequest, RaftResponse,
-            Voters,
-        },
-        packed_command::PackedCommand,
-        record,
-        types::{Entry, TypeConfig, Vote},
-    },
-    rpc::{
-        BootstrapPeer, BulkRequest, HelloRefusal, MAX_FRAME_BYTES, Rpc, RpcRequest, RpcResponse,
-        hello::{Accepted, Hello, MAX_HELLO_BYTES, PROTOCOL_VERSION},
-    },
-};
+use lvs_cluster::{members::{CertifyRequest, FetchAuthorityKey, JoinAccepted, JoinRefusal, JoinRequest, MAX_JOIN_REQUEST_BYTES, NodeIdentity, SignedJoin}, raft::{AppliedEntry, Proposed, RaftMember, testing::{Entry, GetVoters, MAX_ENTRY_BYTES, MAX_SNAPSHOT_BYTES, PackedCommand, Propose, RaftRequest, RaftResponse, TypeConfig, Vote, Voters, Wire, Wired, record, state_machine}}, rpc::{Accepted, BootstrapPeer, BulkRequest, Hello, HelloRefusal, MAX_FRAME_BYTES, MAX_HELLO_BYTES, PROTOCOL_VERSION, Rpc, RpcRequest, RpcResponse}};
 use lvs_model::{
     Fingerprint, NodeId, TimingProfile, TokenId, packed,
     state::{ClusterState, Command, CommandRefusal, Joining},
@@ -178,7 +158,7 @@ fn raft_requests(entries: &[Entry]) -> Vec<RaftRequest> {
             entries: entries.to_vec(),
             leader_commit: Some(log_id::<TypeConfig>(2, 1, 5)),
         };
-        RaftRequest::Append { request, is_backed: true }
+        RaftRequest::Append { request, leader_has_quorum: true }
     };
     vec![append(&[]), append(entries), RaftRequest::Vote(ask()), RaftRequest::PreVote(ask())]
 }

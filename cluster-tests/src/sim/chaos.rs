@@ -2,7 +2,7 @@
 
 use super::{TTL, world::Event, world::World};
 use lvs_model::{Fitness, NodeId};
-use lvs_vip::{guard::leases::LeaseEvent, lease::LeaseTiming};
+use lvs_vip::{guard::LeaseEvent, lease::LeaseTiming};
 use std::{collections::BTreeSet, time::Duration};
 
 /// The range of voter counts. Two directors vote alone while they replace a real server as the

@@ -11,7 +11,7 @@ use super::{
 use lvs_dataplane::kernel::io::address::lifetime;
 use lvs_model::{NodeId, VipName};
 use lvs_vip::{
-    guard::{Placement, effect::Effect, leases::LeaseEvent},
+    guard::{Effect, LeaseEvent, Placement},
     lease::LeaseMessage,
 };
 use std::{

@@ -2,10 +2,7 @@
 //! with drifting clocks, while the agents' network and the VIP's LAN partition independently. The
 //! lease is abstracted: any director that reaches a majority may win it.
 
-use super::{
-    fallback_rules::{Rules, Violation},
-    rng::SimRng,
-};
+use super::rng::SimRng;
 use lvs_base::clock::BootInstant;
 use lvs_model::{Fitness, NodeId};
 use lvs_vip::lease::{
@@ -31,6 +28,48 @@ const SETTLED: Micros = 4_000_000;
 const ANNOUNCED: [Micros; 6] = [0, 30_000, 100_000, 300_000, 1_000_000, 3_000_000];
 
 const FOREVER: BootInstant = BootInstant::from_boot(Duration::MAX);
+
+/// Switching off any one rule must produce a violation.
+#[derive(Clone, Copy, Debug)]
+pub struct Rules {
+    /// A director whose ARP probe is answered does not take the VIP.
+    pub probe: bool,
+    /// A fallback holder yields when ARP shows that another machine has the VIP.
+    pub conflict: bool,
+    /// It yields to a reachable lease holder.
+    pub lease: bool,
+    /// It yields to a better reachable fallback holder.
+    pub better: bool,
+    /// Of several directors probing at once, the better one goes first.
+    pub rank: bool,
+    /// Other directors leave the lease to the fallback holder.
+    pub deference: bool,
+}
+
+impl Rules {
+    pub const ON: Self = Self {
+        probe: true,
+        conflict: true,
+        lease: true,
+        better: true,
+        rank: true,
+        deference: true,
+    };
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Violation {
+    /// Two directors have the VIP on one LAN that has not changed recently.
+    DoubleTakeover,
+    /// Two directors had it for longer than [`BOUND`].
+    LongConflict,
+    /// After convergence, a director without quorum neither holds the VIP nor sees a holder.
+    Unserved,
+    /// After convergence, a fallback holder can reach another holder.
+    NotYielded,
+    /// The lease went to another director although the fallback holder could have won it.
+    Moved,
+}
 
 struct Director {
     fallback: Fallback,

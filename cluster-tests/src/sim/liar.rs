@@ -4,15 +4,13 @@
 
 use super::{
     Nanos, TTL,
-    node::guard_address,
+    node::{LIAR, guard_address},
     world::{Event, World},
 };
 use lvs_model::{LeaseMembership, MembershipId, NodeId};
 use lvs_vip::lease::{LeaseMessage, RefusalReason};
 use std::collections::BTreeSet;
 
-/// The non-voter's ID, which no node has.
-pub const LIAR: NodeId = NodeId(1_000);
 /// Faster than any honest response.
 const DELAY: Nanos = TTL / 30_000;
 /// Per mille of overheard requests that it responds to.

@@ -2,41 +2,13 @@
 //! rules for voter changes (docs/internals/lease.md). Multi-message exchanges take one step here,
 //! but which node has stored what, and when a leader may proceed, follow Raft.
 
-use super::{Nanos, node::guard_address};
+use super::{LogRuleToggles, Nanos, node::guard_address};
 use lvs_model::{LeaseMembership, MembershipId, NodeId};
 use lvs_vip::lease::majority_of_each;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The voter sets of a membership entry: one, or two during joint consensus.
 pub type Sets = Vec<BTreeSet<NodeId>>;
-
-/// One switch per rule for voter changes.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct LogRuleToggles {
-    /// At least 2·ttl_max between changes.
-    pub spacing: bool,
-    /// The spacing counts from the later of the last membership commit and the start of leadership.
-    pub later_of: bool,
-    /// The voter set changes by one voter.
-    pub one_at_a_time: bool,
-    /// A leader proposes only after committing an entry of its own term.
-    pub own_term: bool,
-    /// A joint membership completes only to its new set.
-    pub completes_forward: bool,
-    /// The guard learns of an entry before the node acknowledges it.
-    pub guard_learns_first: bool,
-}
-
-impl LogRuleToggles {
-    pub const ON: Self = Self {
-        spacing: true,
-        later_of: true,
-        one_at_a_time: true,
-        own_term: true,
-        completes_forward: true,
-        guard_learns_first: true,
-    };
-}
 
 /// A membership entry, or the blank entry that starts a term.
 #[derive(Clone, PartialEq, Eq, Debug)]

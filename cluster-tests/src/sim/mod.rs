@@ -8,21 +8,22 @@
 pub mod chaos;
 mod driver;
 pub mod fallback;
-pub mod fallback_rules;
 mod invariant;
 pub mod kernel;
 pub mod liar;
 pub mod log;
 pub mod network;
 pub mod node;
+mod options;
 pub mod rng;
+mod rule_changes;
 pub mod rules;
 pub mod run;
 pub mod verdicts;
 pub mod world;
 
-use log::LogRuleToggles;
-use lvs_vip::lease::rule_toggles::RuleToggles;
+pub use options::{LogRuleToggles, Options};
+
 use std::net::IpAddr;
 
 /// Simulator time since the start.
@@ -30,42 +31,6 @@ pub type Nanos = u64;
 
 /// The lease duration of the `lan` profile.
 pub const TTL: Nanos = 300_000_000;
-
-/// The protocol rules and fault types enabled for a run.
-#[derive(Clone, Copy, Debug)]
-pub struct Options {
-    /// Switches for the rules of the lease state machines.
-    pub product: RuleToggles,
-    /// Switches for the rules on voter changes.
-    pub log: LogRuleToggles,
-    /// Duration of the fault phase, in multiples of [`TTL`].
-    pub chaos_ttls: u64,
-    /// Change the Raft membership.
-    pub changes: bool,
-    /// Make the kernel occasionally refuse to add or remove an address.
-    pub kernel_failures: bool,
-    /// Move addresses between groups and rename groups. Other group changes happen regardless.
-    pub rule_changes: bool,
-    /// Add a non-voter that eavesdrops and sends forged responses.
-    pub liar: bool,
-    /// Make one voter lie about everything except its promises.
-    pub lying_voter: bool,
-}
-
-impl Default for Options {
-    fn default() -> Self {
-        Self {
-            product: RuleToggles::ON,
-            log: LogRuleToggles::ON,
-            chaos_ttls: 80,
-            changes: true,
-            kernel_failures: true,
-            rule_changes: true,
-            liar: true,
-            lying_voter: true,
-        }
-    }
-}
 
 /// A broken safety invariant.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -1,14 +1,13 @@
 //! A simulated node: a drifting clock, a guard that runs the real `Leases`, a worker and a kernel.
 
-use super::{Nanos, Options, TTL, kernel::Kernel, liar::LIAR};
+use super::{Nanos, Options, TTL, kernel::Kernel};
 use lvs_base::clock::BootInstant;
 use lvs_model::{NodeId, TimingProfile, VipName};
-use lvs_vip::guard::{
-    effect::Effect,
-    kernel_queue::KernelQueue,
-    leases::{LeaseEvent, Leases, Moment},
-};
+use lvs_vip::guard::{Effect, KernelQueue, LeaseEvent, Leases, Moment};
 use std::{collections::VecDeque, net::SocketAddr, time::Duration};
+
+/// The lying non-voter's ID, which no node has.
+pub const LIAR: NodeId = NodeId(1_000);
 
 /// A piecewise linear clock: `offset + rate · time`.
 #[derive(Clone, Debug)]

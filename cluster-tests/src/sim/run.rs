@@ -8,7 +8,7 @@ use super::{
     world::{Event, World},
 };
 use lvs_model::{Fitness, NodeId};
-use lvs_vip::{guard::leases::LeaseEvent, lease::LeaseTiming};
+use lvs_vip::{guard::LeaseEvent, lease::LeaseTiming};
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,

@@ -2,16 +2,15 @@
 
 use super::{
     Nanos, Options, TTL, Violation, ViolationReport,
-    liar::LIAR,
     log::{Entry, MembershipLog, Sets, membership_of},
     network::Network,
-    node::{DriftingClock, Node, guard_address},
+    node::{DriftingClock, LIAR, Node, guard_address},
     rng::SimRng,
     rules::Rules,
 };
 use lvs_model::{LeaseMembership, NodeId};
 use lvs_vip::{
-    guard::{leases::LeaseEvent, protocol::GroupSpec},
+    guard::{LeaseEvent, protocol::GroupSpec},
     lease::LeaseMessage,
 };
 use std::{

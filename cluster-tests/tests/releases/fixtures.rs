@@ -47,7 +47,8 @@ pub fn unpack(folder: &Path, to: &Path) {
 
 /// One line of `commands.jsonl`.
 pub struct Recording {
-    /// The command's arguments, exit code and output. They are absent if only a request was recorded.
+    /// The command's arguments, exit code and output. They are absent if only a request was
+    /// recorded.
     #[allow(dead_code, reason = "only tests/released_commands.rs reads it")]
     pub command: Value,
     /// Its traffic with the agent.

@@ -8,17 +8,10 @@ mod raft;
 mod signed;
 
 use data_encoding::HEXLOWER;
-use lvs_cluster::{
-    members::{CertifyRequest, FetchAuthorityKey, JoinRequest, Locate, SignedJoin},
-    raft::message::{FetchState, GetVoters, Propose},
-    rpc::{
-        BulkRequest, Rpc, RpcRequest, RpcResponse,
-        hello::{Accepted, Hello},
-    },
-};
+use lvs_cluster::{members::{CertifyRequest, FetchAuthorityKey, JoinRequest, Locate, SignedJoin}, raft::testing::{FetchState, GetVoters, Propose}, rpc::{Accepted, BulkRequest, Hello, Rpc, RpcRequest, RpcResponse}};
 use lvs_dataplane::kernel::SyncedConnection;
 use lvs_model::{codec, state::Command};
-use lvs_vip::{guard::clock_rates::ClockStamp, lease::LeaseMessage};
+use lvs_vip::{guard::ClockStamp, lease::LeaseMessage};
 use lvs_worker::{Handover, MachineQuery, MoveVip, ZeroCounters};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::Value;
@@ -97,7 +90,7 @@ pub fn record() -> String {
 
 fn topic<Q: Rpc + 'static>(name: &str) -> [Kind; 3] {
     [
-        exact(&format!("{name}-topic"), vec![encode(&Q::TOPIC)]),
+        exact(&format!("{name}-topic"), vec![encode(&Q::METHOD)]),
         generated::<Q>(&format!("{name}-request")),
         generated::<Q::Response>(&format!("{name}-response")),
     ]

@@ -4,24 +4,20 @@ use super::{
     Millis,
     environment::Environment,
     gossip::{GossipView, Message, Observations, Report},
-    pools::Director,
 };
 use lvs_base::clock::{BootInstant, BothClocks};
+use lvs_dataplane::kernel::KernelState;
 use lvs_health::{
-    Alarm, Assignment, Assignments,
-    abstention::{Abstention, AbstentionInputs},
-    assignments,
-    hysteresis::ProbeOutcome,
-    lateness::Lateness,
-    observer::{Observer, ObserverEffect, ObserverEvent, ProbeResult},
-    peer_alarms,
+    Abstention, AbstentionInputs, Alarm, Assignment, Assignments, ProbeOutcome, ProbeResult,
+    assignments, peer_alarms,
+    testing::{Lateness, Observer, ObserverEffect, ObserverEvent},
 };
 use lvs_model::{
     CheckKind, NodeName, Weight,
     state::{ClusterState, Target},
     verdict::{
-        Damping, ObserverCache, ObserverPool, TargetIndex, TargetObservers, is_replaced,
-        max_observers, observers_of_targets, others_suffice,
+        Damping, Leaderless, ObserverCache, ObserverPool, TargetIndex, TargetObservers,
+        is_replaced, max_observers, observers_of_targets, others_suffice,
     },
 };
 use std::{
@@ -54,6 +50,16 @@ struct Probe {
     /// The probe's timeout.
     until: Millis,
     result: ProbeResult,
+}
+
+/// The forwarding state of one director since its agent started.
+#[derive(Default)]
+pub(super) struct Director {
+    pub started: Option<Millis>,
+    pub leaderless: Leaderless,
+    /// The last replicated state that reached it.
+    pub state: Option<Arc<ClusterState>>,
+    pub kernel: KernelState,
 }
 
 /// The agent process, which loses all state when it exits.
@@ -194,7 +200,7 @@ impl Agent {
 
     /// Its results as published to other members.
     pub fn reported(&self) -> Observations {
-        self.vote.told(&self.own).collect()
+        self.vote.apply(&self.own).collect()
     }
 
     fn take_observers(

@@ -4,10 +4,9 @@ use super::{
     Millis, RunStats, VerdictRules, ViolationReport,
     environment::{Environment, Server, Servers},
     gossip::{Arrival, Gossip, Message},
-    invariant::VerdictHistory,
-    leader::Leadership,
+    history::VerdictHistory,
+    leadership::Leadership,
     member::Member,
-    pools::POOLS_EVERY,
 };
 use crate::sim::rng::SimRng;
 use lvs_model::{
@@ -22,6 +21,8 @@ const STEP: Millis = 10;
 pub(super) const START: Millis = 1_000_000;
 /// The interval between invariant checks.
 const CHECK_INTERVAL: Millis = 100;
+/// The pools are computed at this interval.
+const POOLS_EVERY: Millis = 500;
 
 pub struct Cluster {
     pub(super) rules: VerdictRules,
@@ -205,13 +206,15 @@ fn rule_set(port: u16, witnesses: u8, state: &ClusterState) -> RuleSet {
     let server = |(name, last): (&str, u8)| {
         let agentless = state.node_at([10, 0, 0, last].into()).is_none();
         format!(
-            "[[service.server]]\nname = \"{name}\"\naddress = \"10.0.0.{last}\"\nagentless = {agentless}\n"
+            "[[service.server]]\nname = \"{name}\"\naddress = \"10.0.0.{last}\"\nagentless = \
+             {agentless}\n"
         )
     };
     let service = |name: &str, port: u16, check: &str, servers: &[(&str, u8)]| {
         let servers: String = servers.iter().copied().map(server).collect();
         format!(
-            "[[service]]\nname = \"{name}\"\nvip = \"front\"\nport = {port}\n[service.check]\n{check}\nwitnesses = {witnesses}\n{servers}"
+            "[[service]]\nname = \"{name}\"\nvip = \"front\"\nport = {port}\n[service.check]\n\
+             {check}\nwitnesses = {witnesses}\n{servers}"
         )
     };
     let text = [

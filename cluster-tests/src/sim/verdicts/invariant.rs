@@ -33,25 +33,6 @@ const MAX_HOLD_DOWN: Millis = 60_000;
 /// This many verdict changes take at least this long: a minute, less clock drift.
 const CHANGES: (usize, Millis) = (9, 59_000);
 
-/// The times at which each committed verdict changed.
-#[derive(Debug, Default)]
-pub(super) struct VerdictHistory(BTreeMap<Target, Vec<Millis>>);
-
-impl VerdictHistory {
-    pub fn record_change(&mut self, target: &Target, now: Millis) {
-        self.0.entry(target.clone()).or_default().push(now);
-    }
-
-    /// Resets a target's history, because it now refers to another server.
-    pub fn forget(&mut self, target: &Target) {
-        self.0.remove(target);
-    }
-
-    pub fn forget_all(&mut self) {
-        self.0.clear();
-    }
-}
-
 impl Member {
     /// Since when the member has been honest and reachable, if it is.
     fn honest_since(&self) -> Option<Millis> {

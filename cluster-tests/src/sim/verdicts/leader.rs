@@ -1,18 +1,18 @@
 //! The leader's verdict task on top of a simulated Raft. Disabled rules take effect here.
 
 use super::{
-    Cluster, Millis, gossip::GossipView, liar::Behaviour, member::Member, pools::all_in_place,
+    Cluster, Millis, gossip::GossipView, leadership::Leadership, liar::Behaviour, member::Member,
+    pools::all_in_place,
 };
-use lvs_base::clock::BootInstant;
 use lvs_dataplane::reconcile::short_pools;
 use lvs_model::{
     NodeName,
     shared::Shared,
     state::{Command, Target, VerdictChange},
     verdict::{
-        Ballot, ChosenObservers, DynamicWeights, HealthState, LostObservers, ObserverCache,
-        ObserverPool, ObserverReports, TargetObservers, ballots, dynamic_weights,
-        fingerprint_or_zero, observers_of_targets, verdict_changes,
+        Ballot, ChosenObservers, DynamicWeights, HealthState, ObserverPool, ObserverReports,
+        TargetObservers, ballots, dynamic_weights, fingerprint_or_zero, observers_of_targets,
+        verdict_changes,
     },
 };
 use std::{
@@ -22,40 +22,6 @@ use std::{
 
 /// The window of changes that damping considers.
 const DAMPING_WINDOW: Millis = 60_000;
-
-/// The current leader and its state.
-pub(super) struct Leadership {
-    /// The leader's index.
-    pub leader: Option<usize>,
-    /// When it was elected, or the earliest time of the next election.
-    pub since: Millis,
-    /// Each target's observers and since when, excluding those that cannot run the check.
-    pub observers: BTreeMap<Target, BTreeMap<NodeName, Millis>>,
-    known: ObserverCache,
-    lost: LostObservers,
-    /// The pending proposal and its commit time.
-    proposed: Option<(Millis, Vec<VerdictChange>)>,
-    /// The inputs at the last evaluation: gossip changes, live members, revision and verdict
-    /// changes.
-    last_inputs: Option<(u64, BTreeSet<NodeName>, u64, u64)>,
-    /// When a held-back change is due.
-    recheck_at: Option<BootInstant>,
-}
-
-impl Leadership {
-    pub fn new(now: Millis) -> Self {
-        Self {
-            leader: None,
-            since: now,
-            observers: BTreeMap::new(),
-            known: ObserverCache::default(),
-            lost: LostObservers::default(),
-            proposed: None,
-            last_inputs: None,
-            recheck_at: None,
-        }
-    }
-}
 
 /// Liars are never elected: Raft tolerates crashes, not Byzantine faults.
 fn can_lead(member: &Member) -> bool {

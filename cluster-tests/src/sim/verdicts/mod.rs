@@ -9,8 +9,10 @@ mod chaos;
 mod cluster;
 mod environment;
 mod gossip;
+mod history;
 mod invariant;
 mod leader;
+mod leadership;
 mod liar;
 mod member;
 mod pools;
@@ -71,7 +73,8 @@ pub enum Violation {
     TooOften,
     /// The effective weight is outside the range of the server's recent weights.
     WrongWeight,
-    /// A director sends clients to a dead server, the sorry server or nowhere while a server is healthy.
+    /// A director sends clients to a dead server, the sorry server or nowhere while a server is
+    /// healthy.
     DeadServer,
 }
 

@@ -6,13 +6,13 @@
 use super::{Cluster, Millis, Violation, member::Member};
 use lvs_base::clock::BootInstant;
 use lvs_dataplane::{
-    kernel::{IpvsService, KernelState},
+    kernel::IpvsService,
     reconcile::{ReconcileInputs, ServiceCache, SlowStart, VipsReady},
 };
 use lvs_model::{
     NodeName, Service,
     state::ClusterState,
-    verdict::{Leaderless, ObserverPool, local_verdicts, observers_of_targets},
+    verdict::{ObserverPool, local_verdicts, observers_of_targets},
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -22,18 +22,6 @@ use std::{
 
 /// The recovery bound with default check settings (docs/health-checks.md).
 const RECOVERS: Millis = 15_000;
-/// The pools are computed at this interval.
-pub(super) const POOLS_EVERY: Millis = 500;
-
-/// The forwarding state of one director since its agent started.
-#[derive(Default)]
-pub(super) struct Director {
-    started: Option<Millis>,
-    leaderless: Leaderless,
-    /// The last replicated state that reached it.
-    state: Option<Arc<ClusterState>>,
-    kernel: KernelState,
-}
 
 /// Every member reports all VIPs as ready.
 pub(super) fn all_in_place(state: &ClusterState) -> BTreeMap<NodeName, VipsReady> {

@@ -4,15 +4,7 @@
 //! those and the wire types, too.
 
 use super::{Kind, encode, encoded, exact};
-use lvs_cluster::{
-    raft::{
-        RaftMember,
-        message::{RaftRequest, RaftResponse},
-        packed_command::PackedCommand,
-        types::{Entry, LogId, SnapshotMeta, StoredMembership, Vote},
-    },
-    rpc::Rpc,
-};
+use lvs_cluster::{raft::{RaftMember, testing::{Entry, LogId, PackedCommand, RaftRequest, RaftResponse, SnapshotMeta, StoredMembership, Vote}}, rpc::Rpc};
 use lvs_model::state::{Command, Origin};
 use openraft::{
     EntryPayload, Membership,
@@ -25,7 +17,7 @@ use serde_json::{Value, json};
 
 pub fn kinds() -> [Kind; 3] {
     [
-        exact("raft-topic", vec![encode(&RaftRequest::TOPIC)]),
+        exact("raft-topic", vec![encode(&RaftRequest::METHOD)]),
         encoded("raft-request", &requests(), request_content),
         encoded("raft-response", &responses(), response_content),
     ]
@@ -72,15 +64,15 @@ fn requests() -> Vec<RaftRequest> {
     let last_membership = StoredMembership::new(Some(log_id(7)), membership());
     let meta = SnapshotMeta { last_log_id: Some(log_id(8)), last_membership };
     vec![
-        RaftRequest::Append { request: append, is_backed: true },
-        RaftRequest::Append { request: heartbeat, is_backed: false },
+        RaftRequest::Append { request: append, leader_has_quorum: true },
+        RaftRequest::Append { request: heartbeat, leader_has_quorum: false },
         RaftRequest::Vote(VoteRequest {
             vote: Vote::new(302, 1),
             last_log_id: Some(log_id(6)),
             leadership_transfer: true,
         }),
         RaftRequest::PreVote(VoteRequest::new(Vote::new(303, 1), None)),
-        RaftRequest::Snapshot { vote, is_backed: true, meta, data: vec![1, 2, 255] },
+        RaftRequest::Snapshot { vote, leader_has_quorum: true, meta, data: vec![1, 2, 255] },
         RaftRequest::Transfer(TransferLeaderRequest::new(vote, 4, Some(log_id(5)))),
     ]
 }
@@ -132,12 +124,12 @@ fn entry_content(entry: &Entry) -> Value {
 
 fn request_content(request: &RaftRequest) -> Value {
     match request {
-        RaftRequest::Append { request, is_backed } => json!({
+        RaftRequest::Append { request, leader_has_quorum } => json!({
             "vote": vote_content(&request.vote),
             "previous": id_content(request.prev_log_id.as_ref()),
             "entries": request.entries.iter().map(entry_content).collect::<Vec<_>>(),
             "committed": id_content(request.leader_commit.as_ref()),
-            "is_backed": is_backed,
+            "is_backed": leader_has_quorum,
         }),
         RaftRequest::Vote(election) | RaftRequest::PreVote(election) => json!({
             "is_pre_vote": matches!(request, RaftRequest::PreVote(_)),
@@ -145,9 +137,9 @@ fn request_content(request: &RaftRequest) -> Value {
             "last": id_content(election.last_log_id.as_ref()),
             "is_transfer": election.leadership_transfer,
         }),
-        RaftRequest::Snapshot { vote, is_backed, meta, data } => json!({
+        RaftRequest::Snapshot { vote, leader_has_quorum, meta, data } => json!({
             "vote": vote_content(vote),
-            "is_backed": is_backed,
+            "is_backed": leader_has_quorum,
             "last": id_content(meta.last_log_id.as_ref()),
             "membership_id": id_content(meta.last_membership.log_id().as_ref()),
             "membership": membership_content(meta.last_membership.membership()),

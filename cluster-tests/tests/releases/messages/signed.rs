@@ -3,7 +3,7 @@
 use super::{Kind, LIMIT, exact};
 use futures_util::FutureExt;
 use lvs_base::clock::BootInstant;
-use lvs_cluster::gossip::signature::{self, Origin};
+use lvs_cluster::gossip::testing::signature::{self, Origin};
 use lvs_model::{KeyId, NodeId, Secret, state::security::KeyRing};
 use lvs_transport::{
     datagram::{self, DatagramCipher, Opened},

@@ -2,7 +2,6 @@
 
 use crate::fixtures::{list, read};
 use lvs_cluster::members::Backup;
-use std::path::Path;
 
 #[test]
 fn recorded_backups_open_whole() {

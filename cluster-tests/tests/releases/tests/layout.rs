@@ -7,8 +7,8 @@ use lvs_model::{
     levels::{layout_seen, level_of},
 };
 
-/// Recorded bytes cannot show a variant that was appended. Only the renaming of a type or member may
-/// change the snapshot: anything else needs a line in `ADDITIONS`.
+/// Recorded bytes cannot show a variant that was appended. Only the renaming of a type or member
+/// may change the snapshot: anything else needs a line in `ADDITIONS`.
 #[test]
 fn level_1_has_only_the_released_fields_and_variants() {
     let release = releases().into_iter().find(|release| release.ends_with("0badd444")).unwrap();

@@ -69,7 +69,8 @@ async fn conversion_keeps_vote_log_ids_and_the_old_file() {
     for key in ["vote", "committed", "purged"] {
         assert_eq!(new.0[key], old.0[key], "{key}");
     }
-    // A record is 16 bytes of checksum, then the log id: term, leader, and an index of up to three bytes.
+    // A record is 16 bytes of checksum, then the log id: term, leader, and an index of up to three
+    // bytes.
     let log_ids = |entries: &BTreeMap<u64, Vec<u8>>| {
         entries.iter().map(|(index, record)| (*index, record[16..21].to_vec())).collect::<Vec<_>>()
     };
@@ -97,7 +98,8 @@ async fn a_crash_at_any_step_loses_nothing() {
     let done = old_data_dir("log-d1");
     let expected = open(done.path()).await.unwrap();
     let (old, new) = (records(&done.path().join(KEPT)), fs::read(done.path().join(LOG)).unwrap());
-    // The file that was being written, its length by then, and whether the old log had its second name.
+    // The file that was being written, its length by then, and whether the old log had its second
+    // name.
     for (file, length, is_linked) in [
         ("raft.new", 0, false),
         ("raft.new", 5000, false),

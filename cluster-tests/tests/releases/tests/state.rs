@@ -2,14 +2,7 @@
 
 use crate::fixtures::{assert_none, list, losses, releases, text, unpack};
 use lvs_base::io::scratch::Scratch;
-use lvs_cluster::{
-    members::NodeIdentity,
-    raft::{
-        MembershipObserver, MembershipObserverError, StoreError,
-        io::{disk::LogOwner, log_store::LogStore, state_machine::StateMachine},
-        types::{StoredMembership, Vote},
-    },
-};
+use lvs_cluster::{members::NodeIdentity, raft::{MembershipObserver, MembershipObserverError, StoreError, testing::{LogOwner, LogStore, StateMachine, StoredMembership, Vote}}};
 use lvs_dataplane::reconcile::Owned;
 use lvs_events::{EventLog, EventQuery};
 use lvs_model::{
@@ -17,7 +10,7 @@ use lvs_model::{
     config::cluster,
     state::{ClusterState, Target},
 };
-use lvs_transport::io::files;
+use lvs_transport::files;
 use openraft::{
     RaftLogReader,
     storage::{RaftLogStorage, RaftStateMachine},

@@ -86,9 +86,9 @@ fn key_is_promoted_once_live_members_have_it() {
     let added = after(&[key_added()]);
     assert_eq!(next_step(&added, &["a k1,k2 ca1 by1", "b k1 ca1 by1"], 100, true), None);
     assert_eq!(
-        next_step(&added, &["a k1 ca1 by1", "the leader lacks the key"], 100, true),
+        next_step(&added, &["a k1 ca1 by1", "b k1,k2 ca1 by1"], 100, true),
         None,
-        "nor before the leader itself"
+        "the leader lacks the key"
     );
     assert_eq!(
         next_step(&added, &["a k1,k2 ca1 by1", "b"], 100, true),
