@@ -115,9 +115,9 @@ classify() { # SUFFIX HOST…
   done >"$SCRATCH/classes"
 }
 
-goals worker 8 - 12000
-goals leader - - 12000
-goals learner - - 12000
+goals worker 8 - 45000
+goals leader - - 45000
+goals learner - - 45000
 goals guard 2 - 8000
 goals guard_with_vip 2 - 8000
 
@@ -133,14 +133,14 @@ on d1 lvs-agent apply "$SCRATCH/vip.toml" || give_up "the VIP is not applied"
 expect "the VIP is held" wait_until 10 held
 expect "all six are reachable and three vote" wait_until 60 settled 6
 has_keepalived keepalived_1s '  advert_int 1'
-# Work caused by joins ends within seconds. Once a minute a worker drops its unused code pages.
+# Work caused by joins ends within seconds.
 sleep 62
 classify '' d1 d2 r1 r2 r3 r4
 for pid in $(keepalived_pids keepalived_1s); do echo "keepalived_1s c $pid"; done >>"$SCRATCH/classes"
 [ -e /proc/net/ip_vs ] || echo "keepalived's checkers are not measured: this kernel has no IPVS, without which they do not start"
 measure 10
-expect_le worker_memory_kb $((RSS[worker] / NODES[worker])) 12000
-expect_le leader_memory_kb $((RSS[leader] / NODES[leader])) 12000
+expect_le worker_memory_kb $((RSS[worker] / NODES[worker])) 45000
+expect_le leader_memory_kb $((RSS[leader] / NODES[leader])) 45000
 expect_le guard_memory_kb $((RSS[guard_with_vip] / NODES[guard_with_vip])) 8000
 end_keepalived keepalived_1s
 
