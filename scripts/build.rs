@@ -8,12 +8,12 @@ use std::{
 };
 
 fn main() {
-    tell_cargo("rerun-if-changed=scripts/build.rs");
-    tell_cargo("rerun-if-env-changed=LVS_AGENT_COMMIT");
+    emit("rerun-if-changed=scripts/build.rs");
+    emit("rerun-if-env-changed=LVS_AGENT_COMMIT");
     if env::var_os("LVS_AGENT_COMMIT").is_none()
         && let Some(commit) = checked_out_commit()
     {
-        tell_cargo(&format!("rustc-env=LVS_AGENT_COMMIT={commit}"));
+        emit(&format!("rustc-env=LVS_AGENT_COMMIT={commit}"));
     }
 }
 
@@ -31,7 +31,7 @@ fn checked_out_commit() -> Option<String> {
         if let Some(path) =
             git(&["rev-parse", "--git-path", name]).filter(|path| Path::new(path).exists())
         {
-            tell_cargo(&format!("rerun-if-changed={path}"));
+            emit(&format!("rerun-if-changed={path}"));
         }
     }
     Some(commit)
@@ -43,6 +43,6 @@ fn git(args: &[&str]) -> Option<String> {
     Some(String::from_utf8(output.stdout).ok()?.trim().to_owned())
 }
 
-fn tell_cargo(instruction: &str) {
+fn emit(instruction: &str) {
     writeln!(io::stdout(), "cargo::{instruction}").expect("cargo reads the script's output");
 }

@@ -44,7 +44,7 @@ expect_le put_back_per_s $((times * 1000 / (now - begun))) 25
 expect_ge times_put_back "$times" $(((now - begun) / 100 - 1))
 expect "the VIP is there after all of that" holds "$director"
 show_output on r1 lvs-agent events --kind drift
-expect "any node lists the event" grep -q "drift-put-back .*$director: reverted another program's change to the kernel (found nothing): add $VIP to eth0" "$SCRATCH/last-output"
+expect "any node lists the event" grep -q "drift-put-back .*$director: reverted another program's change to the kernel (found nothing): add $VIP on eth0" "$SCRATCH/last-output"
 # `events --follow` exits when its reader closes the pipe, even if no event arrives.
 now_ms begun
 on r1 timeout 30 lvs-agent events --follow --kind drift | head -n 1 >"$SCRATCH/first"

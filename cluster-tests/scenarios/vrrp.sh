@@ -33,7 +33,7 @@ takes agent_stops d2 stop-agent d1
 takes agent_starts d1 start-agent d1
 expect "d1 is master, as r1 sees it" wait_until 5 vrrp_is r1 master
 expect "another virtual router has its address" foreign_router_is_master
-expect "its id is noted" wait_until 5 notes "eth0 also has VRRP id 53, used by 10.0.0.10"
+expect "its id is noted" wait_until 5 notes "VRRP router 10.0.0.10 on eth0 uses id 53, which no VIP group uses"
 expect_eq problems "$(problems d1)" ''
 
 # keepalived has the higher priority. The agent (priority 200) has a skew of 56/256 intervals.

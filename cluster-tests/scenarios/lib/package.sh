@@ -4,7 +4,7 @@
 project=$(readlink -f "$(dirname "${BASH_SOURCE[0]}")/../../..")
 
 # build_package NAME TREE PROGRAM: writes $SCRATCH/NAME.deb with the maintainer scripts, conffiles
-# and files of scripts/debian that TREE's Cargo.toml lists. It has no documentation and no Depends.
+# and other files of TREE's scripts/debian. It has no documentation and no Depends.
 build_package() (
   set -e
   local tree=$2 root=$SCRATCH/$1.root version from to
@@ -12,10 +12,16 @@ build_package() (
   version=$(ROOT=$tree declared_version)
   mkdir -p "$root/DEBIAN" "$root/usr/sbin"
   strip -o "$root/usr/sbin/lvs-agent" "$3"
-  sed -n 's|^ *\["\(scripts/debian/[^"]*\)", "\([^"]*\)".*|\1 \2|p' "$tree/Cargo.toml" | while read -r from to; do
-    install -D -m 644 "$tree/$from" "$root/$to"
-  done
-  sed -n 's/^conf-files = //p' "$tree/Cargo.toml" | jq -r '.[]' >"$root/DEBIAN/conffiles"
+  if [ -e "$tree/scripts/debian/files" ]; then
+    while read -r from to; do install -D -m 644 "$tree/scripts/debian/$from" "$root/$to"; done <"$tree/scripts/debian/files"
+    cp "$tree/scripts/debian/conffiles" "$root/DEBIAN/"
+  else
+    # Version 0.1.0 lists its files in Cargo.toml.
+    sed -n 's|^ *\["\(scripts/debian/[^"]*\)", "\([^"]*\)".*|\1 \2|p' "$tree/Cargo.toml" | while read -r from to; do
+      install -D -m 644 "$tree/$from" "$root/$to"
+    done
+    sed -n 's/^conf-files = //p' "$tree/Cargo.toml" | jq -r '.[]' >"$root/DEBIAN/conffiles"
+  fi
   printf '%s\n' 'Package: lvs-agent' "Version: $version" 'Architecture: all' 'Maintainer: lab <lab@example.org>' 'Description: lab build' >"$root/DEBIAN/control"
   write_maintainer_scripts "$tree/scripts/debian" "$root/usr/sbin/lvs-agent" "$version" "$root/DEBIAN"
   dpkg-deb -Znone --build "$root" "$SCRATCH/$1.deb" >/dev/null

@@ -3,7 +3,10 @@
 use super::{Outcome, Target, sample};
 use chitchat::{ChitchatId, Serializable};
 use lvs_base::clock::BootInstant;
-use lvs_cluster::gossip::testing::{Message, Sender, parts::{self, MAX_MESSAGE_BYTES as MAX_PARTED_BYTES, MAX_PARTS, Reassembler}};
+use lvs_cluster::gossip::testing::{
+    Message, Sender,
+    parts::{self, MAX_MESSAGE_BYTES as MAX_PARTED_BYTES, MAX_PARTS, Reassembler},
+};
 use lvs_model::NodeId;
 use lvs_transport::{
     bulk_message::MAX_BULK_MESSAGE_BYTES,

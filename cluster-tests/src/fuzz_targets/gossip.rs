@@ -10,7 +10,9 @@ use chitchat::{
     transport::{Socket, Transport},
 };
 use lvs_base::clock::BootInstant;
-use lvs_cluster::gossip::testing::{LocalState, Sender, Validator, clear_node_state, craft, signature::Origin};
+use lvs_cluster::gossip::testing::{
+    LocalState, Sender, Validator, clear_node_state, craft, signature::Origin,
+};
 use lvs_model::{NodeId, state::security::PeerKeys};
 use lvs_transport::node_key::NodeKey;
 use std::{

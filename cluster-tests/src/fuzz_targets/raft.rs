@@ -1,7 +1,24 @@
 //! Fuzz targets for RPCs and for Raft's on-disk records.
 
 use super::{Outcome, Target, encoded, round_trip, sample};
-use lvs_cluster::{members::{CertifyRequest, FetchAuthorityKey, JoinAccepted, JoinRefusal, JoinRequest, MAX_JOIN_REQUEST_BYTES, NodeIdentity, SignedJoin}, raft::{AppliedEntry, Proposed, RaftMember, testing::{Entry, GetVoters, MAX_ENTRY_BYTES, MAX_SNAPSHOT_BYTES, PackedCommand, Propose, RaftRequest, RaftResponse, TypeConfig, Vote, Voters, Wire, Wired, record, state_machine}}, rpc::{Accepted, BootstrapPeer, BulkRequest, Hello, HelloRefusal, MAX_FRAME_BYTES, MAX_HELLO_BYTES, PROTOCOL_VERSION, Rpc, RpcRequest, RpcResponse}};
+use lvs_cluster::{
+    members::{
+        CertifyRequest, FetchAuthorityKey, JoinAccepted, JoinRefusal, JoinRequest,
+        MAX_JOIN_REQUEST_BYTES, NodeIdentity, SignedJoin,
+    },
+    raft::{
+        AppliedEntry, Proposed, RaftMember,
+        testing::{
+            Entry, GetVoters, MAX_ENTRY_BYTES, MAX_SNAPSHOT_BYTES, PackedCommand, Propose,
+            RaftRequest, RaftResponse, TypeConfig, Vote, Voters, Wire, Wired, record,
+            state_machine,
+        },
+    },
+    rpc::{
+        Accepted, BootstrapPeer, BulkRequest, Hello, HelloRefusal, MAX_FRAME_BYTES,
+        MAX_HELLO_BYTES, PROTOCOL_VERSION, Rpc, RpcRequest, RpcResponse,
+    },
+};
 use lvs_model::{
     Fingerprint, NodeId, TimingProfile, TokenId, packed,
     state::{ClusterState, Command, CommandRefusal, Joining},

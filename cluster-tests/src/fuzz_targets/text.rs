@@ -2,7 +2,13 @@
 
 use super::{Outcome, Target, rejected, sample};
 use lvs_api::{MAX_REQUEST_BYTES, MAX_RESPONSE_BYTES, Status};
-use lvs_cluster::gossip::{KeyInventory, NodeInfo, NodeState, NodeView, testing::{keys::{self, MAX_VALUE_BYTES}, signature::{self, Origin}}};
+use lvs_cluster::gossip::{
+    KeyInventory, NodeInfo, NodeState, NodeView,
+    testing::{
+        keys::{self, MAX_VALUE_BYTES},
+        signature::{self, Origin},
+    },
+};
 use lvs_model::{
     Access, Degraded, Fingerprint, Fitness, Holding, IpPrefix, KeyId, Lan, Mac, NeighbourReport,
     NodeId, NodeName, NodeNetwork, PublicKey,

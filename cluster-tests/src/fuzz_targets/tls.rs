@@ -2,7 +2,12 @@
 
 use super::{Outcome, Target, rejected, sample};
 use lvs_model::NodeId;
-use lvs_transport::{authority::{self, Authority, NodeSubject}, certificate::{Certificate, MAX_CERTIFICATE_BYTES}, files::pem, node_key::{NodeKey, Purpose, Signature, verify}};
+use lvs_transport::{
+    authority::{self, Authority, NodeSubject},
+    certificate::{Certificate, MAX_CERTIFICATE_BYTES},
+    files::pem,
+    node_key::{NodeKey, Purpose, Signature, verify},
+};
 use std::time::Duration;
 
 /// The size limit for key and certificate files.

@@ -21,7 +21,7 @@ pub enum Lock {
     Rtnl,
     /// Blocks nftables transactions.
     Nftables,
-    /// Blocks both.
+    /// Blocks interface and address requests, and nftables transactions.
     Both,
 }
 

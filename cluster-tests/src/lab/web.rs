@@ -32,7 +32,7 @@ struct Client {
     state: State,
 }
 
-/// What to do with a connection after reading from it.
+/// The next step for a connection after a read.
 #[derive(PartialEq, Eq)]
 enum Next {
     Keep,

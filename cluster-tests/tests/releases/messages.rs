@@ -8,7 +8,11 @@ mod raft;
 mod signed;
 
 use data_encoding::HEXLOWER;
-use lvs_cluster::{members::{CertifyRequest, FetchAuthorityKey, JoinRequest, Locate, SignedJoin}, raft::testing::{FetchState, GetVoters, Propose}, rpc::{Accepted, BulkRequest, Hello, Rpc, RpcRequest, RpcResponse}};
+use lvs_cluster::{
+    members::{CertifyRequest, FetchAuthorityKey, JoinRequest, Locate, SignedJoin},
+    raft::testing::{FetchState, GetVoters, Propose},
+    rpc::{Accepted, BulkRequest, Hello, Rpc, RpcRequest, RpcResponse},
+};
 use lvs_dataplane::kernel::SyncedConnection;
 use lvs_model::{codec, state::Command};
 use lvs_vip::{guard::ClockStamp, lease::LeaseMessage};

@@ -44,7 +44,8 @@ pub enum SettingsError {
     Seconds(Duration),
     /// The version 3 field has 12 bits.
     #[error(
-        "advertisement interval is {0:?}; VRRP version 3 sends multiples of 10ms from 10ms to 40.95s"
+        "advertisement interval is {0:?}; VRRP version 3 sends multiples of 10ms from 10ms to \
+         40.95s"
     )]
     Centiseconds(Duration),
     #[error("preemption delay is {0:?}; the maximum is 1000s")]

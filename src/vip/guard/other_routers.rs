@@ -72,8 +72,8 @@ mod tests {
             ReceivedAdvertisement { decoded: Err(WireError::Checksum), ..from(9, 7, 50) };
         assert!(others.record(malformed, at(1)));
         let (seven, fifty_three) = (
-            "eth0 also has VRRP id 7, used by 10.0.0.9",
-            "eth0 also has VRRP id 53, used by 10.0.0.10",
+            "VRRP router 10.0.0.9 on eth0 uses id 7, which no VIP group uses",
+            "VRRP router 10.0.0.10 on eth0 uses id 53, which no VIP group uses",
         );
         assert_eq!(
             others.notes(at(60)).iter().map(ToString::to_string).collect::<Vec<_>>(),

@@ -45,7 +45,7 @@ pub enum GuardProblem {
         mismatch: String,
         remedy: String,
     },
-    #[error("{interface} also has VRRP id {vrid}, used by {router}")]
+    #[error("VRRP router {router} on {interface} uses id {vrid}, which no VIP group uses")]
     VrrpOtherId { interface: String, vrid: u8, router: IpAddr },
     #[error(
         "the fence is renewed by nftables transactions, so nft and iptables cannot list a large \

@@ -167,7 +167,7 @@ async fn drop_lost_authority(member: &Member, config: &AgentConfig) -> Result<()
         |certificate: &[u8]| matches!(files::authority(&config.data_dir, certificate), Ok(Some(_)));
     let Some(lost) = check.orphaned_upcoming_ca(has_key) else { return Ok(()) };
     change(member, SecurityChange::AuthorityDropped(lost)).await?;
-    tracing::warn!(ca = %lost, "no director has the key of the upcoming CA: replacing it");
+    tracing::warn!(ca = %lost, "abandoned an earlier CA rotation, whose key no director has");
     Ok(())
 }
 

@@ -225,10 +225,8 @@ fn newest_claim_wins_and_two_are_a_problem() {
         assert_eq!((vip.epoch, vip.held_ms), (Some(epoch), Some(NOW_MS - since)));
         assert_eq!(
             world.problems(),
-            [
-                "VIP group front is active on more than one node: d2, d1: check that these \
-                directors can reach each other"
-            ]
+            ["VIP group front is active on more than one node: d2, d1: check that these \
+                directors can reach each other"]
         );
     }
 }

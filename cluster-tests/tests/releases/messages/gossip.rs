@@ -3,7 +3,10 @@
 use super::{Kind, exact};
 use cluster_tests::fuzz_targets;
 use data_encoding::BASE64_NOPAD;
-use lvs_cluster::gossip::{NodeState, testing::{Message, keys, parts}};
+use lvs_cluster::gossip::{
+    NodeState,
+    testing::{Message, keys, parts},
+};
 use lvs_model::verdict::BLOCK_BITS;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;

@@ -4,7 +4,16 @@
 //! those and the wire types, too.
 
 use super::{Kind, encode, encoded, exact};
-use lvs_cluster::{raft::{RaftMember, testing::{Entry, LogId, PackedCommand, RaftRequest, RaftResponse, SnapshotMeta, StoredMembership, Vote}}, rpc::Rpc};
+use lvs_cluster::{
+    raft::{
+        RaftMember,
+        testing::{
+            Entry, LogId, PackedCommand, RaftRequest, RaftResponse, SnapshotMeta, StoredMembership,
+            Vote,
+        },
+    },
+    rpc::Rpc,
+};
 use lvs_model::state::{Command, Origin};
 use openraft::{
     EntryPayload, Membership,

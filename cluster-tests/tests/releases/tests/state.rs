@@ -2,7 +2,13 @@
 
 use crate::fixtures::{assert_none, list, losses, releases, text, unpack};
 use lvs_base::io::scratch::Scratch;
-use lvs_cluster::{members::NodeIdentity, raft::{MembershipObserver, MembershipObserverError, StoreError, testing::{LogOwner, LogStore, StateMachine, StoredMembership, Vote}}};
+use lvs_cluster::{
+    members::NodeIdentity,
+    raft::{
+        MembershipObserver, MembershipObserverError, StoreError,
+        testing::{LogOwner, LogStore, StateMachine, StoredMembership, Vote},
+    },
+};
 use lvs_dataplane::reconcile::Owned;
 use lvs_events::{EventLog, EventQuery};
 use lvs_model::{

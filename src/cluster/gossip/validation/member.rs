@@ -31,7 +31,7 @@ pub(super) struct Member {
     pub usage: Usage,
 }
 
-/// The counters that a node reported about itself.
+/// The gossip generation, heartbeat and state version that a node reported about itself.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Claim {
     pub generation: u64,

@@ -57,7 +57,9 @@ pub fn decode(data: &[u8]) -> io::Result<ClusterState> {
     let level = packed::level_of(data);
     if version != level.format(VERSION) || state.level != level {
         return Err(io::Error::other(format!(
-            "the snapshot has version {version}, which does not match level {level}"
+            "the snapshot is inconsistent: its header has level {level} and format {version}, and \
+             its state has level {}",
+            state.level
         )));
     }
     Ok(state)

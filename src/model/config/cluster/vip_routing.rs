@@ -24,7 +24,7 @@ const MAIN_TABLE_PRIORITY: i64 = 32_766;
 /// Partly validated routes and rules.
 #[derive(Default)]
 pub(super) struct DraftRouting {
-    /// Positioned at their `to` key.
+    /// Errors about a route point to its `to` key in the file.
     pub(super) routes: Vec<Located<VipRoute>>,
     rules: Vec<VipRule>,
 }

@@ -54,7 +54,7 @@ impl Request {
             .chain(self.0[12..].iter().copied())
     }
 
-    pub fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         self.0.len()
     }
 }

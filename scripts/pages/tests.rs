@@ -242,7 +242,7 @@ fn pages_lint_cleanly_and_fit_80_columns() {
             let output = match Program::new(program).args(options).arg(dir.0.join(&file)).output() {
                 Ok(output) => output,
                 Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
-                    report::note(format!("skipped: {program} is not installed"));
+                    eprintln!("skipped: {program} is not installed");
                     break;
                 }
                 Err(error) => panic!("{program}: {error}"),

@@ -1,7 +1,7 @@
 //! `lvs-pages`: generates the package's man pages and shell completions.
 //!
 //! Section 8 comes from the command line's definition and help texts, and section 5 from the
-//! reference pages in docs/.
+//! reference pages in docs/. Markdown that the generator does not support is an error.
 
 mod commands;
 mod completions;
@@ -11,14 +11,12 @@ mod markdown;
 mod page;
 mod source;
 
-use crate::lab::report;
 use anyhow::{Context, Result, bail};
 use clap::{Command, CommandFactory, Parser};
 use page::Stamp;
 use std::{
     fs,
     path::{Path, PathBuf},
-    process::ExitCode,
 };
 use time::{OffsetDateTime, macros::format_description};
 
@@ -32,16 +30,8 @@ struct Args {
     out_dir: PathBuf,
 }
 
-/// Parses the arguments and writes all files.
-pub fn main() -> ExitCode {
-    let args = Args::parse();
-    match run(&args.out_dir) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            report::note(format!("lvs-pages: {error:#}"));
-            ExitCode::FAILURE
-        }
-    }
+fn main() -> Result<()> {
+    run(&Args::parse().out_dir)
 }
 
 fn run(out: &Path) -> Result<()> {
@@ -59,8 +49,9 @@ fn run(out: &Path) -> Result<()> {
 /// Returns the workspace root.
 fn workspace_root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
-        .parent()
-        .expect("the crate is inside the workspace")
+        .ancestors()
+        .nth(2)
+        .expect("the crate is in scripts/pages")
         .to_owned()
 }
 
