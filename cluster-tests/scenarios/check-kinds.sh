@@ -6,7 +6,7 @@
 
 expect "the cluster serves" wait_until 20 serves
 verdicts() { [ "$(status d1 "[.services[0].servers[] | select(.verdict == \"$1\")] | length")" = 3 ]; }
-told() { on d1 lvs-agent explain r1 | grep -qE -- "$1"; }
+explains() { on d1 lvs-agent explain r1 | grep -qE -- "$1"; }
 # kind NAME WORDS GOOD BAD: all servers are up with check GOOD, and down with check BAD for a reason
 # that matches WORDS.
 kind() {
@@ -21,42 +21,42 @@ kind() {
     show_output on d1 lvs-agent apply "$SCRATCH/kind.toml" || return
     expect "$1: all servers are ${which%%:*}" wait_until 15 verdicts "${which%%:*}"
   done
-  expect "$1: the reason is reported" wait_until 5 told "$2"
+  expect "$1: the reason is reported" wait_until 5 explains "$2"
 }
 kind ping 'timeout after 500 ms in ping' 'type = "ping"' 'type = "ping"\nconnect_address = { r1 = "10.0.0.91", r2 = "10.0.0.92", r3 = "10.0.0.93" }'
 kind http 'body' 'type = "http"\npath = "/"\nbody = "r[123]"' 'type = "http"\npath = "/"\nbody = "^nothing like it$"'
 kind steps 'waiting for "\^SSH-"; received' 'type = "tcp"\nsteps = [{ send = "GET / HTTP/1.0\\r\\n\\r\\n" }, { expect = "^HTTP/1" }]' 'type = "tcp"\nsteps = [{ send = "GET / HTTP/1.0\\r\\n\\r\\n" }, { expect = "^SSH-" }]'
 
 # A file check sets state and weight. Changes are noticed without waiting for the interval.
-TOLD=/run/check-kinds
-mkdir -p $TOLD
-echo -1 >$TOLD/all
-kind file "$TOLD/all contains -1" "type = \"file\"\npath = \"$TOLD/{server}\"" "type = \"file\"\npath = \"$TOLD/all\""
-sed -e 's/^interval = .*/interval = "60s"/' -e 's/^scheduler = .*/scheduler = "wrr"/' -e "s|^path = .*|path = \"$TOLD/{server}\"|" "$SCRATCH/kind.toml" >"$SCRATCH/file.toml"
+WEIGHTS=/run/check-kinds
+mkdir -p $WEIGHTS
+echo -1 >$WEIGHTS/all
+kind file "$WEIGHTS/all contains -1" "type = \"file\"\npath = \"$WEIGHTS/{server}\"" "type = \"file\"\npath = \"$WEIGHTS/all\""
+sed -e 's/^interval = .*/interval = "60s"/' -e 's/^scheduler = .*/scheduler = "wrr"/' -e "s|^path = .*|path = \"$WEIGHTS/{server}\"|" "$SCRATCH/kind.toml" >"$SCRATCH/file.toml"
 show_output on d1 lvs-agent apply "$SCRATCH/file.toml"
 expect "file: all servers are up without files" wait_until 15 verdicts up
 expect "file: and in" wait_until 15 both sends_to_all
 weight() { on "$1" ipvsadm -Ln | awk -v server="$(address r1):80" '$1 == "->" && $2 == server { print $4 }'; }
 weighs() { [ "$(weight "$1")" = "$2" ]; }
-# told_at_once NUMBER WEIGHT: writes NUMBER to r1's file. Within a second r1 has WEIGHT on both
+# write_weight NUMBER WEIGHT: writes NUMBER to r1's file. Within a second r1 has WEIGHT on both
 # directors (empty: out of rotation).
-told_at_once() {
-  if [ -n "$1" ]; then echo "$1" >$TOLD/r1; else rm $TOLD/r1; fi
+write_weight() {
+  if [ -n "$1" ]; then echo "$1" >$WEIGHTS/r1; else rm $WEIGHTS/r1; fi
   expect "file: '$1' for r1" wait_until 5 both weighs "$2"
   expect_le "ms until '$1' counts" "$WAITED" 1000
 }
-told_at_once 9 9
-told_at_once -1 ""
-told_at_once 5 5
-told_at_once "" 1
+write_weight 9 9
+write_weight -1 ""
+write_weight 5 5
+write_weight "" 1
 # If the watched directory is replaced, the new one is watched.
-mkdir $TOLD.next
-echo 7 >$TOLD.next/r1
-mv $TOLD $TOLD.former
-mv $TOLD.next $TOLD
+mkdir $WEIGHTS.next
+echo 7 >$WEIGHTS.next/r1
+mv $WEIGHTS $WEIGHTS.former
+mv $WEIGHTS.next $WEIGHTS
 expect "file: '7' for r1 by another directory" wait_until 5 both weighs 7
 expect_le "ms until another directory counts" "$WAITED" 2500
-told_at_once 3 3
+write_weight 3 3
 
 # One server overrides the port and body of a service check that fails everywhere. Then all servers
 # get two checks, of which the second fails.
@@ -106,6 +106,6 @@ end answer-r1
 expect "udp: a server that has ended is out" wait-pool r1 d1 d2 --out --within 20
 now_ms NOW
 expect_le udp.isolated_ms $((NOW - BEGUN)) 100
-expect "udp: the reason is reported" wait_until 5 told 'no process listens on 10\.0\.0\.21:5300'
+expect "udp: the reason is reported" wait_until 5 explains 'no process listens on 10\.0\.0\.21:5300'
 end answer-r2 answer-r3
 no_panic

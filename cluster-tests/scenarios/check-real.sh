@@ -12,7 +12,7 @@ servers_start || give_up "the servers do not start: $SERVER_LOG reports why"
 # extended regular expression).
 for file in now silent slow; do printf '[[vip]]\nname = "web"\naddresses = ["%s"]\ninterface = "eth0"\n' "$VIP" >"$SCRATCH/$file.toml"; done
 PORT=1000
-ask() { # FILE SERVICE TIMEOUT RESULT WORDS PORT CHECK
+add_check() { # FILE SERVICE TIMEOUT RESULT WORDS PORT CHECK
   PORT=$((PORT + 1))
   {
     printf '[[service]]\nname = "%s"\nvip = "web"\nport = %d\n' "$2" $PORT
@@ -24,12 +24,12 @@ ask() { # FILE SERVICE TIMEOUT RESULT WORDS PORT CHECK
 # kind NAME PORT CHECK WORDS OTHER_PORT OTHER_CHECK: CHECK passes on PORT, and OTHER_CHECK fails
 # with WORDS.
 kind() {
-  ask now "$1-up" 10s passed '' "$2" "$3"
-  ask now "$1-closed" 10s failed '^(connection refused|port unreachable)$' 9 "$3"
-  ask now "$1-wrong" 10s failed "$4" "$5" "$6"
-  if [[ $3 == *ca.pem* ]]; then ask now "$1-stranger" 10s failed '^TLS: invalid peer certificate: UnknownIssuer$' "$2" "${3//ca.pem/other.pem}"; fi
-  ask silent "$1-silent" 500ms failed '^timeout after 500 ms' "$2" "$3"
-  ask slow "$1-slow" 10s passed '' "$2" "$3"
+  add_check now "$1-up" 10s passed '' "$2" "$3"
+  add_check now "$1-closed" 10s failed '^(connection refused|port unreachable)$' 9 "$3"
+  add_check now "$1-wrong" 10s failed "$4" "$5" "$6"
+  if [[ $3 == *ca.pem* ]]; then add_check now "$1-stranger" 10s failed '^TLS: invalid peer certificate: UnknownIssuer$' "$2" "${3//ca.pem/other.pem}"; fi
+  add_check silent "$1-silent" 500ms failed '^timeout after 500 ms' "$2" "$3"
+  add_check slow "$1-slow" 10s passed '' "$2" "$3"
 }
 # tls NAME: the check keys that require a certificate for NAME.
 tls() { echo "server_name = \"$1\"\nca = \"$SERVERS/ca.pem\""; }
@@ -79,21 +79,21 @@ kind sip-tcp 5060 'type = "sip"\ntransport = "tcp"' '"SIP/2\.0 503 ' 5061 'type 
 kind nntp 119 'type = "nntp"' '"500 ' 119 "type = \"nntp\"\nuser = \"probe\"\n$LOGIN"
 kind grpc 2379 'type = "grpc"' 'gRPC status 5' 2379 'type = "grpc"\nname = "shop.Cart"'
 
-# told FILE: compares the results of FILE's checks with the expected ones, one row each.
-told() {
+# compare_results FILE: compares the results of FILE's checks with the expected ones, one row each.
+compare_results() {
   local service result ms reason wanted words held
-  declare -A tells=()
+  declare -A results=()
   while IFS=$'\t' read -r service result ms reason; do
-    tells[$service]=$(printf '%-7s %8.1f ms  %s' "$result" "$ms" "$reason")
+    results[$service]=$(printf '%-7s %8.1f ms  %s' "$result" "$ms" "$reason")
   done < <(jq -r '.[] | [.service, .result, .took_ms, .reason] | @tsv' "$SCRATCH/$1.json")
   while IFS=$'\t' read -r service wanted words; do
-    result=${tells[$service]:-nothing}
+    result=${results[$service]:-nothing}
     reason=${result#* ms  }
     if [[ $result == "$wanted "* ]] && grep -qE -- "$words" <<<"$reason"; then held=yes; else held=no; fi
     verdict $held "$(printf '%-14s %-9s %s' "${service%-*}" "${service##*-}" "$result")"
   done <"$SCRATCH/$1.wanted"
 }
-asked() { on d1 lvs-agent check "$SCRATCH/$1.toml" --json >"$SCRATCH/$1.json"; }
+run_checks() { on d1 lvs-agent check "$SCRATCH/$1.toml" --json >"$SCRATCH/$1.json"; }
 
 # Probes of healthy databases leave nothing in their logs.
 lines=$(wc -l <"$SERVERS/postgresql.log") mysql_lines=$(wc -l <"$SERVERS/mysql.log")
@@ -110,19 +110,19 @@ for last in {31..45}; do
   expect "MySQL without a user, from 10.0.0.$last" on d1 lvs-agent check "$SCRATCH/bound.toml" mysql8-up/r1
 done
 
-asked now
-told now
+run_checks now
+compare_results now
 # Hung servers: the kernel accepts connections, but nothing responds.
 signal_servers STOP
-asked silent
-told silent
+run_checks silent
+compare_results silent
 # Slow servers: probes start while they are stopped, and they resume 2 s later.
-start slow asked slow
+start slow run_checks slow
 sleep 2
 signal_servers CONT
 wait "${PIDS[slow]}"
 expect "all checks that wait for slow servers pass" test $? = 0
-told slow
+compare_results slow
 expect_ge "ms that the fastest of them took" "$(jq 'map(.took_ms) | min | floor' "$SCRATCH/slow.json")" 1000
 
 # Exit codes and text output.

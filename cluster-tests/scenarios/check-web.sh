@@ -71,47 +71,47 @@ http {
 CONF
 on r1 nginx -e "$SCRATCH/error.log" -c "$SCRATCH/nginx.conf" || give_up "nginx does not start"
 
-# ask NAME PORT WANTED KEY…: the result and reason match WANTED, an extended regular expression.
-ask() {
-  local told
-  told=$(printf '%s\n' '[[vip]]' 'name = "web"' "addresses = [\"$VIP\"]" 'interface = "eth0"' '[[service]]' 'name = "s"' 'vip = "web"' "port = $2" \
+# check NAME PORT WANTED KEY…: the result and reason match WANTED, an extended regular expression.
+check() {
+  local result
+  result=$(printf '%s\n' '[[vip]]' 'name = "web"' "addresses = [\"$VIP\"]" 'interface = "eth0"' '[[service]]' 'name = "s"' 'vip = "web"' "port = $2" \
     'server = [{ name = "r1", address = "10.0.0.21" }]' '[service.check]' 'timeout = "20s"' "${@:4}" |
     on d1 lvs-agent check --json - | jq -r '.[0] | "\(.result): \(.reason)"')
-  expect "$1: $told" grep -qE -- "$3" <<<"$told"
+  expect "$1: $result" grep -qE -- "$3" <<<"$result"
 }
 HTTP='type = "http"' HTTPS=('type = "http"' 'tls = true') TRUST=('type = "http"' 'tls = true' "ca = \"$SCRATCH/ca.pem\"")
 client() { printf 'certificate = "%s.pem"\nkey = "%s.key"' "$SCRATCH/$1" "$SCRATCH/$1"; }
 
-ask "P-521" 4001 ^passed "${TRUST[@]}" 'host = "p521.test"'
-ask "P-521 by TLS 1.2" 4002 ^passed "${TRUST[@]}" 'host = "p521.test"'
-ask "version 1" 4003 ^passed "${TRUST[@]}" 'host = "old.test:4003"'
-ask "version 1 by TLS 1.2" 4004 ^passed "${TRUST[@]}" 'server_name = "old.test"'
-ask "CA only" 4001 ^passed "${TRUST[@]}" 'verify_name = false'
-ask "SNI by host" 443 ^passed "${TRUST[@]}" 'host = "shop.test"'
-ask "a certificate for the address" 4011 ^passed "${TRUST[@]}" 'host = "shop.test"'
-ask "client certificate of version 1" 4009 ^passed "${HTTPS[@]}" "$(client old)"
-ask "client certificate by P-521" 4009 ^passed "${HTTPS[@]}" "$(client p521)"
+check "P-521" 4001 ^passed "${TRUST[@]}" 'host = "p521.test"'
+check "P-521 by TLS 1.2" 4002 ^passed "${TRUST[@]}" 'host = "p521.test"'
+check "version 1" 4003 ^passed "${TRUST[@]}" 'host = "old.test:4003"'
+check "version 1 by TLS 1.2" 4004 ^passed "${TRUST[@]}" 'server_name = "old.test"'
+check "CA only" 4001 ^passed "${TRUST[@]}" 'verify_name = false'
+check "SNI by host" 443 ^passed "${TRUST[@]}" 'host = "shop.test"'
+check "a certificate for the address" 4011 ^passed "${TRUST[@]}" 'host = "shop.test"'
+check "client certificate of version 1" 4009 ^passed "${HTTPS[@]}" "$(client old)"
+check "client certificate by P-521" 4009 ^passed "${HTTPS[@]}" "$(client p521)"
 for version in v1 v2; do
-  ask "PROXY $version" 4013 ^passed "$HTTP" "proxy_protocol = \"$version\""
-  ask "PROXY $version before TLS" 4012 ^passed "${HTTPS[@]}" "proxy_protocol = \"$version\""
+  check "PROXY $version" 4013 ^passed "$HTTP" "proxy_protocol = \"$version\""
+  check "PROXY $version before TLS" 4012 ^passed "${HTTPS[@]}" "proxy_protocol = \"$version\""
 done
 FOLLOW=("$HTTP" 'host = "shop.test"' 'follow_redirects = true' 'headers = { authorization = "key" }')
-ask "a redirect" 80 '^passed: 200' "${FOLLOW[@]}" 'path = "/moved"' 'body = "^inside$"'
-ask "a redirect to HTTPS" 80 '^passed: 200' "${FOLLOW[@]}" 'path = "/secure"'
-ask "another host gets no credential" 80 '^passed: 200' "${FOLLOW[@]}" 'path = "/away"'
+check "a redirect" 80 '^passed: 200' "${FOLLOW[@]}" 'path = "/moved"' 'body = "^inside$"'
+check "a redirect to HTTPS" 80 '^passed: 200' "${FOLLOW[@]}" 'path = "/secure"'
+check "another host gets no credential" 80 '^passed: 200' "${FOLLOW[@]}" 'path = "/away"'
 expect_eq "lines in nginx's log about these probes" "$(grep -v 'closed keepalive\|\[notice\]' error.log)" ""
 
-ask "a wanted redirect" 80 '^passed: 302' "${FOLLOW[@]}" 'path = "/loop"' 'status = [302]'
-ask "a loop" 80 '^failed: more than 10 redirects' "${FOLLOW[@]}" 'path = "/loop"'
-ask "another machine" 80 '^failed: status 302 redirects to another machine' "${FOLLOW[@]}" 'path = "/machine"'
-ask "no following by default" 80 '^failed: status 302' "$HTTP" 'path = "/moved"'
-ask "no PROXY header" 4013 ^failed "$HTTP"
-ask "a trusted certificate only without SNI" 4010 ^passed "${TRUST[@]}" 'host = "shop.test"'
-ask "another name" 4001 '^failed: .*not valid for name "shop.test"' "${TRUST[@]}" 'host = "shop.test"'
-ask "another common name" 4003 '^failed: .*not valid for name' "${TRUST[@]}" 'server_name = "shop.test"'
-ask "CA only, another CA" 4001 '^failed: .*UnknownIssuer' "${HTTPS[@]}" "ca = \"$SCRATCH/stranger.pem\"" 'verify_name = false'
-ask "issued by no CA" 4005 '^failed: .*UnknownIssuer' "${TRUST[@]}" 'verify_name = false'
-ask "outside its CA's names" 4006 '^failed: TLS' "${TRUST[@]}" 'server_name = "outside.test"'
-ask "a client's certificate" 4007 '^failed: .*InvalidPurpose' "${TRUST[@]}" 'server_name = "client.test"'
-ask "CBC only" 4008 '^failed: TLS: no shared cipher suite: enable .* or use a script' "${HTTPS[@]}"
+check "a wanted redirect" 80 '^passed: 302' "${FOLLOW[@]}" 'path = "/loop"' 'status = [302]'
+check "a loop" 80 '^failed: more than 10 redirects' "${FOLLOW[@]}" 'path = "/loop"'
+check "another machine" 80 '^failed: status 302 redirects to another machine' "${FOLLOW[@]}" 'path = "/machine"'
+check "no following by default" 80 '^failed: status 302' "$HTTP" 'path = "/moved"'
+check "no PROXY header" 4013 ^failed "$HTTP"
+check "a trusted certificate only without SNI" 4010 ^passed "${TRUST[@]}" 'host = "shop.test"'
+check "another name" 4001 '^failed: .*not valid for name "shop.test"' "${TRUST[@]}" 'host = "shop.test"'
+check "another common name" 4003 '^failed: .*not valid for name' "${TRUST[@]}" 'server_name = "shop.test"'
+check "CA only, another CA" 4001 '^failed: .*UnknownIssuer' "${HTTPS[@]}" "ca = \"$SCRATCH/stranger.pem\"" 'verify_name = false'
+check "issued by no CA" 4005 '^failed: .*UnknownIssuer' "${TRUST[@]}" 'verify_name = false'
+check "outside its CA's names" 4006 '^failed: TLS' "${TRUST[@]}" 'server_name = "outside.test"'
+check "a client's certificate" 4007 '^failed: .*InvalidPurpose' "${TRUST[@]}" 'server_name = "client.test"'
+check "CBC only" 4008 '^failed: TLS: no shared cipher suite: enable .* or use a script' "${HTTPS[@]}"
 kill "$(cat nginx.pid)"

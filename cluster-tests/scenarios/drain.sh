@@ -13,13 +13,13 @@ active() { column "$1" "$2" 5; }
 weighs() { [ "$(column "$1" "$2" 4)" = "$3" ]; }
 spread() { local server && for server in r1 r2 r3; do [ "$(active "$(holder)" $server)" = 2 ] || return 1; done; }
 expect "each server has two connections" wait_until 5 spread
-said_of() { status d1 ".services[0].servers[] | select(.name == \"$1\") | \"\(.state) \(.maintenance.state) \(.maintenance.connections)\""; }
-is_said() { [ "$(said_of "$1")" = "$2" ]; }
+state_of() { status d1 ".services[0].servers[] | select(.name == \"$1\") | \"\(.state) \(.maintenance.state) \(.maintenance.connections)\""; }
+state_is() { [ "$(state_of "$1")" = "$2" ]; }
 
 show_output on d1 lvs-agent drain r1 --wait --timeout 1s
 expect_eq "exit status of a drain that takes too long" $? 11
 expect "r1 has weight 0 on both directors" both weighs r1 0
-expect "status shows its connections" is_said r1 "out drained 2"
+expect "status shows its connections" state_is r1 "out drained 2"
 show_output on r2 lvs-agent explain r1
 expect "explain shows them on any node" grep -q "drained since .*, 2 connections" "$SCRATCH/last-output"
 start probe on c probe http "http://$VIP/" --every 20 --for 60
@@ -35,7 +35,7 @@ kill -STOP "$held"
 led_anew() { local now && now=$(leader) && [ -n "$now" ] && [ "$now" != "$former" ]; }
 expect "another node leads than $former" wait_until 8 led_anew
 kill -9 "$held" "$(worker d1)" 2>/dev/null
-expect "r1 is drained still" wait_until 10 is_said r1 "out drained 2"
+expect "r1 is drained still" wait_until 10 state_is r1 "out drained 2"
 expect "both directors give it nothing new" both weighs r1 0
 expect "the drain waits" kill -0 "${PIDS[drain]}"
 

@@ -47,9 +47,9 @@ expect "r3 is back" wait_until 10 sends_to "$director" r3
 expect "the webhook gets the recovery" wait_until 5 is_posted "server-up http/r3"
 power-off "$former"
 expect "$director takes the VIP" wait_until 5 holds "$director"
-told() { on r3 lvs-agent events --json "$@" 2>"$SCRATCH/missing" | jq -r '.kind + " " + .subject'; }
-tells() { told | grep -qx -- "$1"; }
-expect "there is a node-silent event for $former" wait_until 20 tells "node-silent $former"
+listed_events() { on r3 lvs-agent events --json "$@" 2>"$SCRATCH/missing" | jq -r '.kind + " " + .subject'; }
+has_event() { listed_events | grep -qx -- "$1"; }
+expect "there is a node-silent event for $former" wait_until 20 has_event "node-silent $former"
 on "$director" ipvsadm -d -t "$VIP:80" -r 10.0.0.22:80
 expect "the hand edit is restored" wait_until 3 sends_to "$director" r2
 on "$director" lvs-agent drain r2 >/dev/null
@@ -58,7 +58,7 @@ on "$director" lvs-agent enable r2 >/dev/null
 show_output on r3 lvs-agent events
 # The order of node-silent and vip-taken depends on the time of the last lease renewal.
 in_order() { tr '\n' ',' | sed "s/node-silent $former,vip-taken web/vip-taken web,node-silent $former/"; }
-order=$(told --kind server,vip-taken,node-silent,drift | tail -n 7 | in_order)
+order=$(listed_events --kind server,vip-taken,node-silent,drift | tail -n 7 | in_order)
 expect_eq "the events" "$order" \
   "server-down http/r3,server-up http/r3,vip-taken web,node-silent $former,drift-put-back $director,server-maintained r2,server-maintained r2,"
 expect "the unreachable node is named" grep -q "events from $former are missing: unreachable" "$SCRATCH/missing"
@@ -86,12 +86,12 @@ expect "the webhook got each event once, in order" wait_until 10 is_whole
 posted
 expect_eq "events that the script got" "$(cut -d' ' -f1,2,3 $BOARD/scripts | grep -v silent | tr '\n' ',')" \
   "$(posted | grep -v silent | sed 's/^/r1 /' | tr '\n' ',')"
-before=$(told)
+before=$(listed_events)
 # The other nodes fetch its delivery position within 2 s.
 sleep 3
 stop-agent r1
 kill $RECEIVER
-expect "there is a node-silent event for r1" wait_until 20 tells "node-silent r1"
+expect "there is a node-silent event for r1" wait_until 20 has_event "node-silent r1"
 on "$director" lvs-agent weight r2 --reset >/dev/null
 troubled() { problem r2 'cannot notify http://10.0.0.10:8000/…: connection refused'; }
 expect "status names the failing receiver" wait_until 15 troubled
@@ -105,12 +105,12 @@ start-agent r1
 
 stop-agent r3
 start-agent r3
-kept() { diff <(echo "$before") <(told) | grep -c '^<'; }
+kept() { diff <(echo "$before") <(listed_events) | grep -c '^<'; }
 is_kept() { [ "$(kept)" = 0 ]; }
 expect "a restart has lost no event" wait_until 10 is_kept
 power-on "$former"
-expect "there is a node-heard event for $former" wait_until 20 tells "node-heard $former"
-expect "its own earlier events are listed" wait_until 5 tells "leader-elected d1"
+expect "there is a node-heard event for $former" wait_until 20 has_event "node-heard $former"
+expect "its own earlier events are listed" wait_until 5 has_event "leader-elected d1"
 sleep 3
 expect_eq "duplicate events at the webhook" "$(jq -r .id $BOARD/posts | sort | uniq -d | wc -l)" 0
 kill $RECEIVER

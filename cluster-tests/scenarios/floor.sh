@@ -87,8 +87,8 @@ expect "inhibit: r1 stays with weight 0" wait_until 5 inhibited
 start probe on c probe http "http://$VIP/" --every 10 --for 2
 collect probe
 expect_eq "inhibit: failed requests" "$(value failed "$LINE")" 0
-told() { on d1 lvs-agent status --json | grep -q "kept in IPVS with weight 0"; }
-expect "inhibit: status reports it" told
+reports_inhibit() { on d1 lvs-agent status --json | grep -q "kept in IPVS with weight 0"; }
+expect "inhibit: status reports it" reports_inhibit
 start-web r1
 expect "inhibit: r1 has its weight again" wait_until 10 not inhibited
 no_panic

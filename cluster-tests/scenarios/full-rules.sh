@@ -42,7 +42,7 @@ now_ms begun
 on d1 lvs-agent status >"$SCRATCH/status"
 now_ms returned
 expect_le status_ms $((returned - begun)) 5000
-expect "status counts the servers and does not list them" grep -q "$SERVICES with $((SERVICES * SERVERS)) servers" "$SCRATCH/status"
+expect "status counts the servers and does not list them" grep -qE "$SERVICES services, [0-9]+ of $((SERVICES * SERVERS)) servers in rotation" "$SCRATCH/status"
 figure status_lines "$(wc -l <"$SCRATCH/status")"
 expect_eq "servers of one service that is asked for" "$(on d1 lvs-agent status --service s4711 --json | jq '.services[0].servers | length')" "$SERVERS"
 

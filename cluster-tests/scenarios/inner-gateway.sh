@@ -30,8 +30,8 @@ expect "both addresses are on $first" on_one "$first"
 place() { on "$first" ip -o addr show "$1" | grep -q "inet $2/32"; }
 expect "the VIP is on eth1.100" place eth1.100 $OUTER
 expect "the gateway address is on eth0" place eth0 $INNER
-told_where() { on "$second" lvs-agent status | grep -q "$INNER on eth0"; }
-expect "status reports where it is" told_where
+shows_interface() { on "$second" lvs-agent status | grep -q "$INNER on eth0"; }
+expect "status reports where it is" shows_interface
 verified() { on "$first" lvs-agent verify >"$SCRATCH/verified"; }
 expect "verify finds no problem" wait_until 10 verified
 

@@ -26,8 +26,8 @@ for server in $servers; do join_in_time "$server" >"$SCRATCH/join.$server" 2>&1 
 failed=''
 for server in $servers; do wait "${PIDS[$server]}" || { failed+=" $server" && tail -n 2 "$SCRATCH/join.$server"; }; done
 expect_eq "nodes that failed to join" "$failed" ""
-heard() { [ "$(status d1 '[.nodes[] | select(.reachable)] | length')" = 30 ]; }
-expect "all 30 are reachable" wait_until 60 heard
+all_reachable() { [ "$(status d1 '[.nodes[] | select(.reachable)] | length')" = 30 ]; }
+expect "all 30 are reachable" wait_until 60 all_reachable
 now_ms now
 figure all_in_ms $((now - begun))
 figure leader_cpu_ms_while_joining $(($(cpu_ms "$leader") - cpu))

@@ -22,10 +22,10 @@ for _ in $(seq 20); do
   sleep 0.25
 done
 expect_eq "samples in which a director reported a quorum with two of five voters" "$majorities" 0
-told() { on d1 lvs-agent events --json --kind server-left-out,server-taken-in 2>/dev/null | jq -r '.node + " " + .kind + " " + .subject'; }
-tells() { told | grep -qx "$1"; }
-expect "d1 has an event for excluding r1" wait_until 10 tells "d1 server-left-out http/r1"
-expect "d1 has an event for using r4" wait_until 10 tells "d1 server-taken-in http/r4"
+listed_events() { on d1 lvs-agent events --json --kind server-left-out,server-taken-in 2>/dev/null | jq -r '.node + " " + .kind + " " + .subject'; }
+has_event() { listed_events | grep -qx "$1"; }
+expect "d1 has an event for excluding r1" wait_until 10 has_event "d1 server-left-out http/r1"
+expect "d1 has an event for using r4" wait_until 10 has_event "d1 server-taken-in http/r4"
 regain_majority
 out=0
 for _ in $(seq 60); do

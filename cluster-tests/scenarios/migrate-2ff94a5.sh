@@ -14,7 +14,7 @@ state() {
   on d1 lvs-agent token list --json | jq -c '.[] | [.id, .roles, .uses_left, .expires_unix_s]'
   on d1 lvs-agent identity list --json | jq -c '.[] | [.name, .access, .certificate]'
 }
-all_heard() { [ "$(status d1 '.cluster.quorum and all(.nodes[]; .reachable)')" = true ]; }
+all_reachable() { [ "$(status d1 '.cluster.quorum and all(.nodes[]; .reachable)')" = true ]; }
 
 on r3 sysctl -qw net.ipv4.conf.lo.arp_announce=1
 declare -A original
@@ -37,7 +37,7 @@ expect_eq "the sysctls of r2" "$(sysctls r2)" "${original[r2]}"
 expect "the VIP is off lo of r2" not vip_on_lo r2
 
 start-agent "${hosts[@]}"
-expect "all members are back" wait_until 30 all_heard
+expect "all members are back" wait_until 30 all_reachable
 expect "the cluster serves" wait_until 30 serves
 expect "a client is served" wait_until 5 serves_client
 expect_eq "members, keys, tokens and identities" "$(state)" "$before"
@@ -49,7 +49,7 @@ expect "the VIP is off lo of r3" wait_until 5 not vip_on_lo r3
 expect_eq "the sysctls of r3" "$(sysctls r3)" "${original[r3]}"
 expect_eq "logs and sysctl records left on r3" "$(on r3 ls $data | grep -E 'raft|former')" ""
 expect "r3 joins again with a token of the old version" on r3 lvs-agent join 10.0.0.11 --token "$spare_token"
-expect "all members are reachable" wait_until 30 all_heard
+expect "all members are reachable" wait_until 30 all_reachable
 expect "d2 leaves" on d2 lvs-agent leave
 expect_eq "the sysctls of d2" "$(sysctls d2)" "${original[d2]}"
 expect "no agent has panicked" no_panic

@@ -60,8 +60,8 @@ expect "the pipe has the move" wait_until 5 lines_are "$second" 'INSTANCE "web" 
 taken="INSTANCE web BACKUP 100 web ,INSTANCE web MASTER 100 web $(epoch "$second"),"
 expect "the script has run once for each state" wait_until 5 ran_as "$second" "$taken"
 ran "$second"
-told_epoch() { on "$1" lvs-agent events --json --kind vip-taken 2>/dev/null | jq -r 'select(.subject == "web") | .epoch' | tail -n 1; }
-expect_eq "the epoch in the event" "$(told_epoch "$second")" "$(epoch "$second")"
+event_epoch() { on "$1" lvs-agent events --json --kind vip-taken 2>/dev/null | jq -r 'select(.subject == "web") | .epoch' | tail -n 1; }
+expect_eq "the epoch in the event" "$(event_epoch "$second")" "$(epoch "$second")"
 expect "$second has the route and the rule" wait_until 2 is_led "$second"
 expect "$second has the IPv6 route" wait_until 5 leads_six "$second"
 
