@@ -30,7 +30,7 @@ expect_eq "problems of the holder" "$(status "$(holder)" '.problems[]')" ""
 expect_eq "why the holder's kernel has no fence" "$(status "$(holder)" .no_fence)" null
 sed 's/^type = "http"$/type = "ping"/' "$SCRATCH/dr.toml" >"$SCRATCH/ping.toml"
 expect "a server answers a ping by IPv6" show_output on d1 lvs-agent check "$SCRATCH/ping.toml" r1-v6
-expect "the check was a ping" grep -qE '^http/r1-v6 .*passed .* answered$' "$SCRATCH/last-output"
+expect "the check was a ping" grep -qE '^http/r1-v6 .*passed .* responded$' "$SCRATCH/last-output"
 # Only the holder answers neighbour solicitations for the VIP.
 on c ip -6 neigh flush dev eth0
 on c ping -6 -c 1 -W 1 $V6 >/dev/null

@@ -21,6 +21,9 @@ expect_eq arp_macs_max "$(value arp_macs_max "$LINE")" 1
 start probe on c probe http "http://$VIP/" --every 5 --for 3
 collect probe
 expect_eq failed_afterwards "$(value failed "$LINE")" 0
+expect "the log names both directors and the reason" wait_until 10 \
+  grep -q "active director changed vip=web from=$first to=$second why=\"$first is unreachable\"" "$LVS_LAB_LOG/$second.agent.log"
+expect "stats counts the connections" grep -qE "^TCP +$VIP:80 +[1-9]" <(on r1 lvs-agent stats)
 
 start probe on c probe http "http://$VIP/" --every 5 --for 10
 power-on "$first"
