@@ -143,7 +143,7 @@ isolates() { [ "$(kernel_sends "$@")" = no ]; }
 sends_to_all() { local server && for server in "${REAL_SERVERS[@]}"; do sends_to "$1" "$server" || return; done; }
 serves() { [ "$(holder | wc -l)" = 1 ] && both sends_to_all; }
 status() { ask "$1" sudo lvs-agent status --json | jq -r "$2"; }
-hears() { [ "$(status "$1" ".nodes[] | select(.name == \"$2\") | .reachable")" = true ]; }
+sees_reachable() { [ "$(status "$1" ".nodes[] | select(.name == \"$2\") | .reachable")" = true ]; }
 agrees() { [ "$(status "$1" '.vips[0].holder + " " + ([.nodes[].reachable] | all | tostring)')" = "$2 true" ]; }
 vip_epoch() { status "$1" '.vips[0].epoch'; }
 
@@ -173,11 +173,11 @@ in_group() {
 }
 stamped() { local now line && while read -r line; do now_ms now && printf '%s %s\n' "$now" "$line"; done; }
 # Logs when a director's kernel adds, refreshes or removes the VIP.
-tell_addresses() {
+record_addresses() {
   on "$1" stdbuf -oL ip -o monitor address </dev/null 2>/dev/null | stamped |
     sed -un "s|^\([0-9]*\) Deleted.* $VIP/.*|\1 $1 lost|p;s|^\([0-9]*\) .* $VIP/.*|\1 $1 has|p" >>"$SCRATCH/holders"
 }
-watch_addresses() { in_group tell_addresses "$1" && WATCHES+=($!); }
+watch_addresses() { in_group record_addresses "$1" && WATCHES+=($!); }
 watch_holders() { local node && for node in "${DIRECTORS[@]}"; do watch_addresses "$node"; done; }
 # A holding period runs from the first `has` to `lost`, or to the last `has` before 10 s of silence
 # (a power loss).
@@ -188,12 +188,12 @@ most_holders() {
       if ($3 == "has") { if (!($2 in from)) from[$2] = $1; last[$2] = $1 } else if ($2 in from) close_at($2, $1) }
     END { for (node in from) close_at(node, last[node]) }' | sort -n | awk '{ now += $2; if (now > most) most = now } END { print most + 0 }'
 }
-tell_arp() {
+record_arp() {
   local interface
   interface=$(ask client ip -o -4 addr show to 192.168.56.10 | awk '{ print $2; exit }')
   on client sudo stdbuf -oL arping -b -I "$interface" $VIP </dev/null 2>/dev/null | stamped | sed -un 's/^\([0-9]*\) .*\[\(.*\)\].*/\1 \2/p' >>"$SCRATCH/arp"
 }
-watch_arp() { in_group tell_arp && WATCHES+=($!); }
+watch_arp() { in_group record_arp && WATCHES+=($!); }
 # ARP requests are a second apart, so replies within 500 ms belong to the same one.
 most_macs() {
   awk '{ if ($1 - begun > 500) { begun = $1; delete seen; count = 0 } if (!($2 in seen)) { seen[$2]; count++ } if (count > most) most = count } END { print most + 0 }' "$SCRATCH/arp"

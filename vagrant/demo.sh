@@ -106,7 +106,7 @@ start_probe return
 power_on "$director"
 now_ms back
 expect "$director has all servers in rotation" wait_until $((REJOIN_MAX / 1000)) sends_to_all "$director"
-expect "$director is reachable from $partner" wait_until $((REJOIN_MAX / 1000)) hears "$partner" "$director"
+expect "$director is reachable from $partner" wait_until $((REJOIN_MAX / 1000)) sees_reachable "$partner" "$director"
 now_ms now
 rejoin=$((now - back))
 sleep 5

@@ -73,7 +73,7 @@ failover() {
   sleep 2
   expect_eq "$1: events about servers" "$(on d2 lvs-agent events | tail -n +$((seen + 1)) | grep -cE 'r[123]-v[46]')" 0
   for family in 4 6; do for vip in 100 101; do
-    expect_eq "$1: failed requests to $(at $family $VIP)" "$(failures c "http://$(at $family $vip)/")" 0
+    expect_eq "$1: failed requests to $(at $family $vip)" "$(failures c "http://$(at $family $vip)/")" 0
   done; done
 }
 failover lease

@@ -48,8 +48,8 @@ steady 5 "the clock of $second is right again"
 
 # votes WORDS: true if the standby's vote on r1, as seen by the holder, matches WORDS.
 votes() {
-  local said='.services[0].servers[] | select(.name == "r1") | .votes[] | select(.observer == "'$second'") | .state + " " + .reason'
-  status "$first" "$said" | grep -qE -- "$1"
+  local query='.services[0].servers[] | select(.name == "r1") | .votes[] | select(.observer == "'$second'") | .state + " " + .reason'
+  status "$first" "$query" | grep -qE -- "$1"
 }
 expect "$second votes" wait_until 10 votes '^up '
 # has_no_vote WHY: true if the standby last logged that it abstains. Its "up" votes still count.

@@ -3,7 +3,7 @@
 # maintenance, the epoch counts switchovers, and reasons are current.
 . "$(dirname "$0")/lib.sh"
 
-told() { expect "the output contains '$1'" grep -qF -- "$1" "$SCRATCH/last-output"; }
+expect_output() { expect "the output contains '$1'" grep -qF -- "$1" "$SCRATCH/last-output"; }
 server() { status "$1" ".services[0].servers[] | select(.name == \"$2\") | $3"; }
 apply() { sed "$1" "$LVS_LAB_CLUSTER" | show_output on d1 lvs-agent apply -; }
 expect "the cluster serves" wait_until 20 serves
@@ -11,18 +11,18 @@ expect "the cluster serves" wait_until 20 serves
 echo "== Node maintenance"
 show_output on d1 lvs-agent maintenance on r1
 show_output on d1 lvs-agent enable r1
-told "stays drained while its node is in maintenance"
+expect_output "stays drained while its node is in maintenance"
 sleep 1
 expect "r1 gets no connections" not sends_to d1 r1
 show_output on d1 lvs-agent explain r1
-told "lvs-agent maintenance off r1"
+expect_output "lvs-agent maintenance off r1"
 show_output on d1 lvs-agent maintenance off r1
 expect "r1 is back" wait_until 3 serves
 
 echo "== Rename and removal"
 show_output on d1 lvs-agent drain r3 && show_output on d1 lvs-agent weight r2 7
 apply 's/^\( *name = "\)r\([23]\)"/\1web\2"/'
-told "server http/web3 stays drained"
+expect_output "server http/web3 stays drained"
 sleep 3
 expect "the renamed server gets no connections" not sends_to d1 r3
 expect_eq "the weight of web2" "$(server d1 web2 .maintenance.weight)" 7
@@ -33,7 +33,7 @@ sleep 3
 expect "the server that has returned gets no connections" not sends_to d1 r3
 expect_eq "the weight of r2" "$(server r1 r2 .maintenance.weight)" 7
 expect "plan --strict passes" show_output on d1 lvs-agent plan --strict - < <(sed '/^ *weight = /d; s/^\( *\)name = "r2"/&\n\1weight = 3/' "$LVS_LAB_CLUSTER")
-told "the weight override 7 hides the configured weight 3"
+expect_output "the weight override 7 hides the configured weight 3"
 show_output on d1 lvs-agent enable r3
 
 echo "== Epochs"

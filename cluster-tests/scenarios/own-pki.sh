@@ -91,8 +91,8 @@ reload r2
 later() { local now && now=$(expires r2) && [ "$now" -gt "$before" ] 2>/dev/null; }
 expect "r2's certificate of the other CA is taken up at SIGHUP" wait_until 5 later
 sleep 10
-hears_all() { [ "$(unreachable_nodes d1)$(unreachable_nodes d2)" = "" ]; }
-expect "all nodes are reachable with two CAs" wait_until 5 hears_all
+all_reachable() { [ "$(unreachable_nodes d1)$(unreachable_nodes d2)" = "" ]; }
+expect "all nodes are reachable with two CAs" wait_until 5 all_reachable
 expect_eq "guards and workers" "$(pids d1 d2 r1 r2 r3)" "$pids_before"
 undisturbed
 
@@ -112,8 +112,8 @@ expect "no director sends to r3, whose certificate is good" wait_until 5 both no
 refused "rename-roles" "certificate" on d1 lvs-agent node rename-roles r2 --roles witness
 
 # A removed node is barred despite a valid certificate, until an administrator allows it.
-told() { on r3 lvs-agent status --json 2>/dev/null | jq -e '.problems | any(test("node allow r3"))' >"$SCRATCH/problem"; }
-expect "r3's status reports its removal and how to rejoin" wait_until 20 told
+reports_removal() { on r3 lvs-agent status --json 2>/dev/null | jq -e '.problems | any(test("node allow r3"))' >"$SCRATCH/problem"; }
+expect "r3's status reports its removal and how to rejoin" wait_until 20 reports_removal
 expect "r3 leaves" show_output on r3 lvs-agent leave
 refused "r3 with the certificate that it had" "removed.*node allow r3" joins r3
 node ours r3 lvs-real-server && again r3

@@ -14,7 +14,7 @@ build_package new "$project" "$agent"
 declare -A VERSION=()
 for name in old new; do VERSION[$name]=$(dpkg-deb --field "$SCRATCH/$name.deb" Version) || give_up "the $name package was not built"; done
 
-told() { expect "dpkg prints '$1'" grep -qF -- "$1" "$SCRATCH/last-output"; }
+expect_output() { expect "dpkg prints '$1'" grep -qF -- "$1" "$SCRATCH/last-output"; }
 installed() { debian "$1" dpkg-query -W -f '${Version}' lvs-agent; }
 running() { debian "$1" lvs-agent status --json | jq -r '"\(.version) \(.guard_version)"'; }
 in_service() { held && both sends_to r1; }
@@ -48,7 +48,7 @@ echo "== policy-rc.d forbids the restart"
 forbid_all() { inside "$1" sh -c 'printf "#!/bin/sh\nexit 101\n" >/usr/sbin/policy-rc.d && chmod 755 /usr/sbin/policy-rc.d'; }
 forbid_all r1
 expect "r1 takes the new package" install_package r1 new
-told "policy-rc.d forbids restarting"
+expect_output "policy-rc.d forbids restarting"
 expect_eq "worker and guard of r1" "$(running r1)" "${VERSION[old]} ${VERSION[old]}"
 inside r1 rm /usr/sbin/policy-rc.d
 
@@ -72,7 +72,7 @@ echo "== Removal"
 forbid_all d1
 guard=$(property d1 MainPID)
 expect "the package is removed from d1" dpkg_on d1 --remove lvs-agent
-told "policy-rc.d forbids stopping"
+expect_output "policy-rc.d forbids stopping"
 expect_eq "the guard of d1" "$(property d1 MainPID)" "$guard"
 expect "d1 is still in service" sends_to d1 r1
 expect "the package is purged from r1" dpkg_on r1 --purge lvs-agent

@@ -28,9 +28,9 @@ wait_until 20 serves || give_up "the cluster does not serve"
 of() { status r1 ".vips[] | select(.name == \"$1\") | .holder"; }
 has() { [ "$(status r1 "[.vips[] | select(.holder == \"$1\")] | length")" = "$2" ]; }
 are_spread() { has d1 2 && has d2 2; }
-# was_told HOST STATE: true if HOST's script last got STATE for the group without addresses.
-was_told() { grep -q "^INSTANCE cloud $2 100" <<<"$(tail -n 1 "$BOARD/$1")"; }
-claimed_by() { [ "$(of cloud)" = "$1" ] && was_told "$1" MASTER && was_told "$(other "$1")" BACKUP; }
+# was_notified HOST STATE: true if HOST's script last got STATE for the group without addresses.
+was_notified() { grep -q "^INSTANCE cloud $2 100" <<<"$(tail -n 1 "$BOARD/$1")"; }
+claimed_by() { [ "$(of cloud)" = "$1" ] && was_notified "$1" MASTER && was_notified "$(other "$1")" BACKUP; }
 
 expect "web is on the director that it prefers" wait_until 20 holds d2
 expect "each director has two groups" wait_until 20 are_spread
@@ -39,7 +39,7 @@ expect_eq problems "$(problems r1)" ''
 
 power-off d2
 expect "d1 holds all four" wait_until 5 has d1 4
-expect "its script has claimed the address" wait_until 5 was_told d1 MASTER
+expect "its script has claimed the address" wait_until 5 was_notified d1 MASTER
 power-on d2
 expect "d2 is back" wait_until 20 sends_to_all d2
 start probe on c probe http "http://$VIP/" --every 5 --for 40

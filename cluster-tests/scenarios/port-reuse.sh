@@ -7,8 +7,8 @@
 
 director=$(holder)
 URL=http://$VIP/
-# ask PORT: requests $URL from this source port. Sets $SERVER, $TOOK_MS and $STATUS (curl's).
-ask() {
+# request PORT: requests $URL from this source port. Sets $SERVER, $TOOK_MS and $STATUS (curl's).
+request() {
   local answer
   answer=$(on c curl -s --max-time 5 --local-port "$1" -w ' %{time_total}' "$URL")
   STATUS=$?
@@ -33,7 +33,7 @@ ports_of() {
   local port
   PORTS=()
   for ((port = $2; port < $2 + 30 && ${#PORTS[@]} < 3; port++)); do
-    ask $port
+    request $port
     if [ "$STATUS" = 0 ] && [ "$SERVER" = "$1" ]; then PORTS+=("$port"); fi
   done
   [ ${#PORTS[@]} = 3 ] || give_up "$1 answered only ${#PORTS[@]} of 30 requests"
@@ -42,7 +42,7 @@ ports_of() {
 reuse() {
   local port slowest=0 failed=0 same=0
   for port in "${PORTS[@]}"; do
-    ask "$port"
+    request "$port"
     [ "$STATUS" = 0 ] || failed=$((failed + 1))
     if [ "$SERVER" = "$2" ]; then same=$((same + 1)); fi
     if [ "$TOOK_MS" -gt $slowest ]; then slowest=$TOOK_MS; fi
@@ -70,9 +70,9 @@ expect "every server of three services is in" wait_until 20 all_in 9
 
 # Eject the server that persistence has chosen for the client.
 URL=http://$VIP:7/
-ask 42000
+request 42000
 kept=$SERVER
-ask 42001
+request 42001
 expect_eq "the server for a returning client" "$SERVER" "$kept"
 for ((flow = 43000; flow < 43010; flow++)); do if [ "$(by_udp $flow)" = "$kept" ]; then break; fi; done
 expect_eq "the server for the same UDP port" "$(by_udp $flow)" "$kept"

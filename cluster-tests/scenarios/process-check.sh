@@ -9,7 +9,7 @@ begins() { on "$1" sh -c "setsid sleep 100000 >/dev/null 2>&1 </dev/null & echo 
 number() { on "$1" cat $PIDFILE; }
 verdict_on() { status d1 ".services[0].servers[] | select(.name == \"$1\") | .verdict"; }
 is_judged() { [ "$(verdict_on "$1")" = "$2" ]; }
-told() { on d1 lvs-agent explain "$1" | grep -q -- "$2"; }
+explain_shows() { on d1 lvs-agent explain "$1" | grep -q -- "$2"; }
 # rules CHECK: prints a cluster file with this check.
 rules() {
   printf '[[vip]]\nname = "web"\naddresses = ["%s"]\ninterface = "eth0"\n' "$VIP"
@@ -21,7 +21,7 @@ expect "the cluster serves" wait_until 20 serves
 for n in 1 2 3; do begins r$n; done
 rules "pidfile = \"$PIDFILE\"" >"$SCRATCH/process.toml"
 expect "the configuration is applied" show_output on d1 lvs-agent apply "$SCRATCH/process.toml"
-expect "explain names the process" wait_until 5 told r1 "r1 (local): up .*the process of $PIDFILE is running"
+expect "explain names the process" wait_until 5 explain_shows r1 "r1 (local): up .*the process of $PIDFILE is running"
 expect "all servers are in" wait_until 10 serves
 
 # Kill the process at a different point of the check interval each time.
@@ -35,7 +35,7 @@ for victim in r1 r2 r3; do
   now_ms now
   figure "isolated_ms.$victim" $((now - begun))
   if [ $((now - begun)) -gt $worst ]; then worst=$((now - begun)); fi
-  expect "$victim: reason is reported" wait_until 5 told $victim "process $process from $PIDFILE has exited"
+  expect "$victim: reason is reported" wait_until 5 explain_shows $victim "process $process from $PIDFILE has exited"
   if [ $victim = r1 ]; then
     sleep 12
     expect "r1 stays down while the process is missing" is_judged r1 down
@@ -43,7 +43,7 @@ for victim in r1 r2 r3; do
     sleep 3
     expect "stopping the agent does not clear the verdict" is_judged r1 down
     start-agent r1
-    expect "a restarted agent reports it down again" wait_until 10 told r1 "r1 (local): down"
+    expect "a restarted agent reports it down again" wait_until 10 explain_shows r1 "r1 (local): down"
     expect "and r1 is still down" is_judged r1 down
   fi
   begins $victim
@@ -55,11 +55,11 @@ expect_le isolated_ms.max $worst 100
 # Lookup by name, and an invalid configuration.
 rules 'name = "web"' >"$SCRATCH/name.toml"
 expect "a name is applied" show_output on d1 lvs-agent apply "$SCRATCH/name.toml"
-expect "a process is found by its name" wait_until 5 told r2 "r2 (local): up .*web is running"
+expect "a process is found by its name" wait_until 5 explain_shows r2 "r2 (local): up .*web is running"
 rules 'name = "nobody"' >"$SCRATCH/nobody.toml"
 show_output on d1 lvs-agent apply "$SCRATCH/nobody.toml"
 expect "no process by a name is down" wait_until 5 is_judged r2 down
-expect "explain gives the reason" wait_until 5 told r2 "no process named nobody"
+expect "explain gives the reason" wait_until 5 explain_shows r2 "no process named nobody"
 sed '$a agentless = true' "$SCRATCH/name.toml" >"$SCRATCH/agentless.toml"
 refused "a server without an agent" 'agentless.toml:[0-9]+:[0-9]+: a process check needs an agent on the server' on d1 lvs-agent apply "$SCRATCH/agentless.toml"
 no_panic

@@ -89,7 +89,7 @@ each marks
 sleep 0.5
 
 WRONG=""
-asked() { # PROTOCOL WAY FAMILY KIND PORT
+check_spread() { # PROTOCOL WAY FAMILY KIND PORT
   local got at
   at=$(vip_of "$3")
   case $1-$3 in
@@ -103,7 +103,7 @@ asked() { # PROTOCOL WAY FAMILY KIND PORT
   esac
   printf '%-6s %-4s IPv%s %-5s %s\n' "$1" "$2" "$3" "$4" "$got"
 }
-each asked
+each check_spread
 expect_eq "services with an unexpected distribution" "$WRONG" ""
 
 expect_eq "UDP, each datagram by itself" "$(on c perl -MIO::Socket::INET -e '

@@ -108,7 +108,7 @@ expect_eq "nat of IPv6: leftovers after it" "$(diff <(echo "$before") <(routes_o
 cat >"$SCRATCH/bin/ifconfig" <<RECORD
 #!/bin/sh
 if [ \$# = 1 ]; then cat "$SCRATCH/lo0" 2>/dev/null; exit 0; fi
-echo "\$*" >>"$SCRATCH/told"
+echo "\$*" >>"$SCRATCH/ifconfig-calls"
 case "\$*" in *-alias*) : >"$SCRATCH/lo0" ;; *) echo "	inet $VIP netmask 0xffffffff" >"$SCRATCH/lo0" ;; esac
 RECORD
 chmod +x "$SCRATCH/bin/ifconfig"
@@ -118,7 +118,7 @@ expect "freebsd: nothing is in place" not bsd status
 expect "freebsd: start, twice" bsd start && bsd start
 expect "freebsd: status" bsd status
 expect "freebsd: stop, twice" bsd stop && bsd stop
-expect_eq "freebsd: calls of ifconfig" "$(paste -sd ';' "$SCRATCH/told")" "lo0 alias $VIP netmask 255.255.255.255 -arp;lo0 -alias $VIP"
+expect_eq "freebsd: calls of ifconfig" "$(paste -sd ';' "$SCRATCH/ifconfig-calls")" "lo0 alias $VIP netmask 255.255.255.255 -arp;lo0 -alias $VIP"
 
 # FreeBSD's default route for NAT, with a route(8) stub that stores one gateway.
 echo 10.0.0.1 >"$SCRATCH/gateway"

@@ -11,8 +11,8 @@ mark
 expect "r3 is removed" show_output on d1 lvs-agent node remove r3 --yes
 expect "no director sends to r3" wait_until 5 both not_sent
 expect "d2 knows r3 no more" wait_until 5 not knows d2 r3
-told() { on r3 lvs-agent status --json 2>/dev/null | jq -e '.problems | any(test("removed"))' >"$SCRATCH/problem"; }
-expect "r3's status reports its removal" wait_until 20 told
+reports_removal() { on r3 lvs-agent status --json 2>/dev/null | jq -e '.problems | any(test("removed"))' >"$SCRATCH/problem"; }
+expect "r3's status reports its removal" wait_until 20 reports_removal
 on r3 lvs-agent status 2>&1 | tail -n 5
 expect "r3 has logged it" logged removed r3
 figure vip_still_on_lo_of_r3 "$(if vip_on_lo r3; then echo yes; else echo no; fi)"

@@ -11,7 +11,7 @@ watch_members() {
   local from=d1 seen
   while [ ! -e "$SCRATCH/stop" ]; do
     seen=$(on $from lvs-agent status --json) || seen='"reachable":false'
-    if [[ $seen =~ \"reachable\":\ ?false ]]; then echo "somebody, at ${EPOCHREALTIME}, by $from"; else echo; fi >>"$SCRATCH/unheard"
+    if [[ $seen =~ \"reachable\":\ ?false ]]; then echo "somebody, at ${EPOCHREALTIME}, by $from"; else echo; fi >>"$SCRATCH/samples"
     from=$(other $from)
     sleep 1
   done
@@ -29,7 +29,7 @@ rotates() { # NAME JQ-OF-PRESENT JQ-OF-OTHERS CMD…
   expect_eq "$1 on d2 and r3" "$(security d2 "$2") $(security r3 "$2")" "$(security d1 "$2") $(security d1 "$2")"
 }
 
-rm -f "$SCRATCH/stop" && : >"$SCRATCH/unheard"
+rm -f "$SCRATCH/stop" && : >"$SCRATCH/samples"
 everybody=$(pids d1 d2 r1 r2 r3)
 traffic 400
 start members watch_members
@@ -39,8 +39,8 @@ rotates ca .authority .other_authorities ca rotate
 sleep 3
 touch "$SCRATCH/stop"
 collect members
-figure looks_at_members "$(wc -l <"$SCRATCH/unheard")"
-expect_eq "samples with an unreachable node" "$(grep -c . "$SCRATCH/unheard")" 0
+figure looks_at_members "$(wc -l <"$SCRATCH/samples")"
+expect_eq "samples with an unreachable node" "$(grep -c . "$SCRATCH/samples")" 0
 expect_eq "guards and workers" "$(pids d1 d2 r1 r2 r3)" "$everybody"
 
 # After the rotations, `apply` and a restart still work.

@@ -93,7 +93,7 @@ expect "any node explains it" grep -qE 'weight +10 set by its health check, 1 in
 echo 52 >$BOARD/r1.d1
 sleep 3
 expect "one checker that differs changes nothing" both weighs r1 10
-expect "it is reachable" votes r1 d1 '^up weight 50'
+expect "its vote is visible" votes r1 d1 '^up weight 50'
 restart() { stop-agent d2 && start-agent d2; }
 expect "d2's agent is restarted" restart
 expect "it has the script's weight" weighs d2 r1 10
@@ -155,8 +155,8 @@ show_output on d1 lvs-agent status
 expect "status names the checker that cannot run it" grep -qE 'd2 cannot run the check for [0-9a-z ]+: /etc/lvs-agent/checks/check-web does not exist' "$SCRATCH/last-output"
 # If only one checker can run it, that one decides.
 for host in r1 r3; do on $host mv /etc/lvs-agent/checks/check-web /etc/lvs-agent/checks/elsewhere; done
-only_d1_asks() { votes r2 d1 '^up ' && votes r2 d2 '^unable ' && votes r2 r1 '^unable ' && votes r2 r3 '^unable '; }
-expect "only d1 can check r2" wait_until 10 only_d1_asks
+only_d1_checks() { votes r2 d1 '^up ' && votes r2 d2 '^unable ' && votes r2 r1 '^unable ' && votes r2 r3 '^unable '; }
+expect "only d1 can check r2" wait_until 10 only_d1_checks
 show_output on d1 lvs-agent explain r2
 expect "explain reports that the others decide" grep -q 'd2: unable to run the check.*(not counted)' "$SCRATCH/last-output"
 echo fail >$BOARD/r2

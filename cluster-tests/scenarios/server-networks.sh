@@ -47,6 +47,6 @@ on c ip link set eth0 gso_max_segs 1
 SERVICE_ADDRESSES="\"$VIP\", \"$V6\""
 applied container < <(group "$VIP" $V6 && service upload 'port = 8000' 'forward = "tun"' && server r3 && server6 r3)
 for vip in "$VIP" "[$V6]"; do
-  expect_eq "bytes that reach the container at $VIP" "$(head -c 40000 /dev/zero | on c timeout 3 socat -t 3 - "TCP:$vip:8000")" 40000
+  expect_eq "bytes that reach the container at $vip" "$(head -c 40000 /dev/zero | on c timeout 3 socat -t 3 - "TCP:$vip:8000")" 40000
 done
 expect "no agent panicked" no_panic

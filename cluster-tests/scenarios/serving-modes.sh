@@ -74,7 +74,7 @@ as_before() { diff "$SCRATCH/before" <(machine r2) >"$SCRATCH/left"; }
 
 # serves_by NAME KEYS [FAMILY]
 serves_by() {
-  local has_vip=yes heard
+  local has_vip=yes arp_replies
   [ "$1" != nat ] || has_vip=no
   wait_until 5 is_settled
   machine r2 >"$SCRATCH/before"
@@ -111,8 +111,8 @@ serves_by() {
   ip -n r2 link set late0 up && ip -n r2 addr add 10.9.9.2/24 dev late0
   ip -n c link set late0 up && ip -n c addr add 10.9.9.1/24 dev late0
   sleep 1
-  heard=$(on c arping -c 2 -w 1 -I late0 "$VIP" | grep -ci "$(on r2 cat /sys/class/net/late0/address)")
-  expect_eq "$1, a late interface: answers for the VIP there" "$heard" 0
+  arp_replies=$(on c arping -c 2 -w 1 -I late0 "$VIP" | grep -ci "$(on r2 cat /sys/class/net/late0/address)")
+  expect_eq "$1, a late interface: answers for the VIP there" "$arp_replies" 0
   comes_back "$1, a late interface"
   ip -n r2 link del late0
 

@@ -38,11 +38,11 @@ reused() {
 others() {
   local vip
   for vip in "$VIP" "[$V6]"; do
-    expect_eq "$1, $VIP: failed requests by direct routing" "$(value failed "$(on c probe http "http://$vip/" --every 20 --for 0.3)")" 0
+    expect_eq "$1, $vip: failed requests by direct routing" "$(value failed "$(on c probe http "http://$vip/" --every 20 --for 0.3)")" 0
     reused "http://$vip/"
-    expect_le "$1, $VIP: a reused port by direct routing (ms)" "$SLOWEST" 100
+    expect_le "$1, $vip: a reused port by direct routing (ms)" "$SLOWEST" 100
     reused "http://$vip:8080/"
-    expect_le "$1, $VIP: a reused port by plain NAT (ms)" "$SLOWEST" 100
+    expect_le "$1, $vip: a reused port by plain NAT (ms)" "$SLOWEST" 100
   done
   expect_eq "$1: the client that plain NAT shows by IPv4" "$(peer "$VIP" 9000)" a
   expect_eq "$1: and by IPv6" "$(peer "[$V6]" 9000)" 10
@@ -92,7 +92,7 @@ on r2 socat TCP6-LISTEN:9004,fork,reuseaddr SYSTEM:'read -r line; echo $line' >/
 sleep 0.2
 expect_eq "marks: the server sees the director" "$(peer "$VIP" 9003) $(peer "[$V6]" 9003)" "$as_ipv4 $as_ipv6"
 for vip in "$VIP" "[$V6]"; do
-  expect_eq "marks, $VIP: direct routing echoes" "$(echo hello | on c timeout 1 socat - "TCP:$vip:9004")" hello
+  expect_eq "marks, $vip: direct routing echoes" "$(echo hello | on c timeout 1 socat - "TCP:$vip:9004")" hello
 done
 others "beside marks"
 expect "nft lists the tables" show_output on "$active" nft list table ip6 lvs-agent-nat

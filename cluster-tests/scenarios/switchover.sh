@@ -11,7 +11,7 @@ moves() { jq -r ".moves[0] | $1" "$SCRATCH/last-output"; }
 switch() { show_output on "$3" lvs-agent switchover web --to "$2" --json && [ "$(moves '"\(.from) \(.to)"')" = "$1 $2" ]; }
 measured() { # NAME: outage_of has already recorded the outage
   keep "$1.failed" "$(value failed "$LINE")"
-  keep "$1.told_us" "$(moves .outage_us)"
+  keep "$1.reported_us" "$(moves .outage_us)"
 }
 
 wait_healthy
@@ -38,8 +38,8 @@ expect "they do not any longer" show_output on d1 lvs-agent apply "$LVS_LAB_CLUS
 for ((n = 1; n <= TIMES; n++)); do
   director=$(holder)
   successor=$(other "$director")
-  if [ $((n % 2)) = 0 ]; then asked=$director; else asked=$successor; fi
-  outage_of switchover $n 75 3 switch "$director" "$successor" "$asked"
+  if [ $((n % 2)) = 0 ]; then requester=$director; else requester=$successor; fi
+  outage_of switchover $n 75 3 switch "$director" "$successor" "$requester"
   measured switchover
   holds "$successor" || give_up "the VIP is not on $successor"
 done
@@ -48,8 +48,8 @@ sleep 5
 expect "the VIP stays where it was moved" holds "$successor"
 show_output on r1 lvs-agent explain web
 explains() { grep -qE "$1" <(tr -s ' \n' ' ' <"$SCRATCH/last-output"); }
-expect "explain shows the holder and the candidates on any node" explains "VIP group web: active on $successor why lease granted by a majority .* $director can take over"
-expect "and why it has moved" explains "moved from $director to $successor by an administrator on $asked"
+expect "explain shows the holder and the candidates on any node" explains "VIP group web: active on $successor reason lease granted by a majority .* $director can take over"
+expect "and why it has moved" explains "moved from $director to $successor by an administrator on $requester"
 
 refused "an unknown group" "no VIP group is named db: known groups: web" on d1 lvs-agent switchover db
 refused "a real server as the holder" "r1 is not a director" on d1 lvs-agent switchover web --to r1
@@ -64,11 +64,11 @@ in_maintenance() { [ "$(status "$2" ".nodes[] | select(.name == \"$1\") | .maint
 could_hold() { [ "$(status "$1" ".vips[0].could_hold | index(\"$1\") != null")" = true ]; }
 for ((n = 1; n <= TIMES; n++)); do
   director=$(holder)
-  if [ $((n % 2)) = 0 ]; then asked=$director; else asked=$(other "$director"); fi
-  outage_of maintenance $n 75 3 empty "$director" "$asked"
+  if [ $((n % 2)) = 0 ]; then requester=$director; else requester=$(other "$director"); fi
+  outage_of maintenance $n 75 3 empty "$director" "$requester"
   measured maintenance
   holds "$(other "$director")" || give_up "the VIP is not on the other director"
-  [ "$n" = "$TIMES" ] || show_output on "$asked" lvs-agent maintenance off "$director" --wait || give_up "$director is not back"
+  [ "$n" = "$TIMES" ] || show_output on "$requester" lvs-agent maintenance off "$director" --wait || give_up "$director is not back"
 done
 successor=$(other "$director")
 expect "status shows it on another node" in_maintenance "$director" r1
@@ -78,7 +78,7 @@ stop-agent "$director" && start-agent "$director"
 expect "its agent is back" wait_until 20 sees_all "$director"
 expect "it is in maintenance still" in_maintenance "$director" "$director"
 refuses_it() { ! show_output on "$successor" lvs-agent switchover web --to "$director" && grep -q "$director cannot take VIP group web now: in maintenance" "$SCRATCH/last-output"; }
-expect "a switchover to it is refused, and reason is reported" wait_until 5 refuses_it
+expect "a switchover to it is refused, with the reason" wait_until 5 refuses_it
 expect "the VIP is where it was" holds "$successor"
 power-off "$director" && power-on "$director"
 kept_empty() { sees_all "$director" && in_maintenance "$director" "$director"; }
@@ -129,9 +129,9 @@ expect "d1 takes it back" wait_until 45 holds d1
 
 summary switchover 10 10
 summary switchover.failed 0 0
-summary switchover.told_us 10000 10000
+summary switchover.reported_us 10000 10000
 summary maintenance 10 10
 summary maintenance.failed 0 0
-summary maintenance.told_us 10000 10000
+summary maintenance.reported_us 10000 10000
 summary back 10 10
 expect "no agent panicked" no_panic

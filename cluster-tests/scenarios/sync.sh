@@ -59,14 +59,14 @@ mark
 cut "$second"
 sleep 1
 # This connection opens while sync is cut off, and stays idle until the VIP has moved.
-start unheard on c probe tcp "$VIP:80" --every 25000 --for 27
+start missed_sync on c probe tcp "$VIP:80" --every 25000 --for 27
 sleep 5
 heal
 expect "$second resyncs the connections that it missed" wait_until 10 learned "$second"
 expect "$second is fit for the VIP again" wait_until 20 all_fit
 stop-agent "$first"
 expect "the VIP is on $second" wait_until 2 holds "$second"
-collect unheard
+collect missed_sync
 expect_eq "the connection that was opened while $second was cut off" "$(value end "$LINE") $(value echoed "$LINE")" "alive 2"
 
 start-agent "$first"

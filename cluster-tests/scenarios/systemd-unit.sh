@@ -7,11 +7,11 @@
 expect "the cluster serves at first" wait_until 20 serves
 # d1 runs check scripts. This one fails, to report its privileges in the reason.
 setting d1 '[scripts]' 'user = "nobody"'
-on d1 sh -c 'chmod 755 /etc/lvs-agent && mkdir -p /etc/lvs-agent/checks && cat >/etc/lvs-agent/checks/tell && chmod 755 /etc/lvs-agent/checks/tell' <<'TELL'
+on d1 sh -c 'chmod 755 /etc/lvs-agent && mkdir -p /etc/lvs-agent/checks && cat >/etc/lvs-agent/checks/privileges && chmod 755 /etc/lvs-agent/checks/privileges' <<'SCRIPT'
 #!/bin/sh
 echo $(id -u) $(sed -n 's/^\(CapEff\|NoNewPrivs\|Seccomp\):\t//p' /proc/self/status) $(cat /proc/self/oom_score_adj) $(ulimit -l) $(ulimit -r)
 exit 1
-TELL
+SCRIPT
 for host in d1 r1; do
   expect "systemd runs on $host" boot $host lvs-agent.service
   expect "lvs-agent is active on $host" wait_until 30 active $host
@@ -52,13 +52,13 @@ for host in d1 r1; do
   expect_eq "rights on $host" "$rights" "${of_runner}0000000000003400 0000000000003400 1 2 "
 done
 # The other checkers run no scripts, so only d1's own vote is inspected.
-sed -e 's/^type = "http"/type = "script"\nscript = "tell"/' -e '/^path = /d' -e '/^status = /d' "$LVS_LAB_CLUSTER" >"$SCRATCH/scripts.toml"
+sed -e 's/^type = "http"/type = "script"\nscript = "privileges"/' -e '/^path = /d' -e '/^status = /d' "$LVS_LAB_CLUSTER" >"$SCRATCH/scripts.toml"
 applied() { show_output inside d1 /run/lvs/lvs-agent apply - <"$1"; }
 expect "a script check is applied" applied "$SCRATCH/scripts.toml"
-told() { inside d1 /run/lvs/lvs-agent status --json | jq -r '.services[0].servers[0].votes[] | select(.observer == "d1") | .state + " " + .reason'; }
-has_told() { told | grep -q '^down exit 1: '; }
-expect "d1 runs the script" wait_until 20 has_told
-expect_eq "the script's privileges" "$(told | sed 's/^down exit 1: //')" "65534 0000000000000000 1 2 0 8192 0"
+script_vote() { inside d1 /run/lvs/lvs-agent status --json | jq -r '.services[0].servers[0].votes[] | select(.observer == "d1") | .state + " " + .reason'; }
+script_has_run() { script_vote | grep -q '^down exit 1: '; }
+expect "d1 runs the script" wait_until 20 script_has_run
+expect_eq "the script's privileges" "$(script_vote | sed 's/^down exit 1: //')" "65534 0000000000000000 1 2 0 8192 0"
 expect "the web check is applied again" applied "$LVS_LAB_CLUSTER"
 expect "d1 sends to all servers again" wait_until 20 sends_to_all d1
 guard=$(property d1 MainPID)

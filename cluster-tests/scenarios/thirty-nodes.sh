@@ -25,8 +25,8 @@ for server in $servers; do wait "${PIDS[$server]}" || { failed+=" $server" && ta
 now_ms now
 expect_eq "nodes that failed to join" "$failed" ""
 expect_le joins_done_ms $((now - begun)) 10000
-heard() { [ "$(status "$1" '[.nodes[] | select(.reachable)] | length')" = 30 ]; }
-expect "the leader reaches all 30" wait_until 10 heard "$leader"
+reaches_all() { [ "$(status "$1" '[.nodes[] | select(.reachable)] | length')" = 30 ]; }
+expect "the leader reaches all 30" wait_until 10 reaches_all "$leader"
 now_ms now
 expect_le all_in_ms $((now - begun)) 10000
 figure leader_bytes_per_s_while_joining $((($(sent_bytes "$leader") - bytes) * 1000 / (now - begun)))

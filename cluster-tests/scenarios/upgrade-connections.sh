@@ -17,11 +17,11 @@ old=$(holder) && new=$(other "$old")
 on "$new" ln -sfn "$agent.new" /run/lvs-agent/program && stop-agent "$new" && start-agent "$new"
 
 # The old agent announces no move, so a connection may have to retransmit once.
-for asked in "$old" "$new"; do
+for requester in "$old" "$new"; do
   wait_until 30 could_take "$new" && sleep 6 || give_up "$new is not ready"
   opened "$VIP:80"
-  expect "a switchover on $asked succeeds" show_output on "$asked" lvs-agent switchover web --to "$new"
-  survived "asked on $asked" 300
+  expect "a switchover on $requester succeeds" show_output on "$requester" lvs-agent switchover web --to "$new"
+  survived "requested on $requester" 300
   expect "the group moves back to the old build" show_output on "$new" lvs-agent switchover web --to "$old"
 done
 expect "no agent panicked" no_panic

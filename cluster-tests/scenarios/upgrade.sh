@@ -25,13 +25,13 @@ install_on() { inside "$1" sh -c 'cat >/run/lvs/new && chmod 755 /run/lvs/new &&
 # seen JQ: queries r1's status.
 seen() { inside r1 /run/lvs/lvs-agent status --json 2>/dev/null | jq -r "$1"; }
 versions() { seen '[.nodes[].version] | unique | length'; }
-all_heard() { [ "$(seen '[.nodes[] | select(.reachable)] | length')" = 5 ] && serves; }
+all_reachable() { [ "$(seen '[.nodes[] | select(.reachable)] | length')" = 5 ] && serves; }
 
 for host in r1 r2 r3 d1 d2; do
   boot $host lvs-agent.service || give_up "systemd does not run on $host"
   wait_until 30 says $host ' of cluster ' || give_up "the agent of $host is not in the cluster"
 done
-expect "the cluster serves" wait_until 30 all_heard
+expect "the cluster serves" wait_until 30 all_reachable
 expect_eq "versions in the cluster" "$(versions)" 1
 
 is_well() { [ "$(seen '.problems | length')" = 0 ]; }
@@ -46,7 +46,7 @@ upgrade() {
     [ "$host" != r3 ] || expect_eq "versions in the cluster by then" "$(versions)" 2
   done
   expect "the VIP is on the other director" holds "$(other "$director")"
-  expect "the cluster serves after that" wait_until 20 all_heard
+  expect "the cluster serves after that" wait_until 20 all_reachable
   expect_eq "the version of all" "$(seen '[.nodes[].version] | unique | join(" ")')" "$(version "$1")"
   expect "status names no problem" wait_until 20 is_well
   end probe

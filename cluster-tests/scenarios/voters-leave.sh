@@ -10,7 +10,7 @@ voters() { status "$1" '.cluster.voters | join(" ")'; }
 decides_alone() { [ "$(voters "$1")" = "$1" ] && [ "$(status "$1" .cluster.quorum)" = true ] && [ "$(holder)" = "$1" ]; }
 applies() { on "$1" lvs-agent apply "$SCRATCH/vip.toml" >"$SCRATCH/applied" 2>&1 || { cat "$SCRATCH/applied" && false; }; }
 comes_back() { on "$1" lvs-agent join "$(address "$2")" --token "$(token "$2" --roles director,real-server)" >"$SCRATCH/joined" 2>&1 || { cat "$SCRATCH/joined" && false; }; }
-hears_as_many() { [ "$(status "$1" '[.nodes[] | select(.reachable)] | length')" = "$2" ]; }
+reachable_count_is() { [ "$(status "$1" '[.nodes[] | select(.reachable)] | length')" = "$2" ]; }
 
 expect_eq "the voters" "$(voters d1)" d1
 expect "the founder leaves" on d1 lvs-agent leave
@@ -19,7 +19,7 @@ figure founder_left_ms "$WAITED"
 expect "d2 accepts a configuration change" applies d2
 
 expect "d1 comes back" comes_back d1 d2
-expect "it is reachable from d2" wait_until 10 hears_as_many d2 2
+expect "it is reachable from d2" wait_until 10 reachable_count_is d2 2
 expect_eq "the voters" "$(voters d1)" d2
 # The other node removes the sole voter while it runs.
 expect "d1 removes d2" on d1 lvs-agent node remove d2 --yes
@@ -32,7 +32,7 @@ expect "d2 comes back" wait_until 10 comes_back d2 d1
 start-agent r1
 expect "the agent of r1 answers" wait_until 10 answers r1
 expect "r1 comes" on r1 lvs-agent join "$(address d1)" --token "$(token d1)"
-three() { [ "$(status d1 '.cluster.voters | length')" = 3 ] && hears_as_many d1 3; }
+three() { [ "$(status d1 '.cluster.voters | length')" = 3 ] && reachable_count_is d1 3; }
 expect "three vote" wait_until 60 three
 # One may be refused until the other has left, so retry.
 leaves() { wait_until 20 on "$1" lvs-agent leave; }

@@ -34,7 +34,7 @@ answered() { on c curl -sf -m 0.5 -o /dev/null "http://$1/"; }
 method() { # NAME LINE…
   applied "$1" < <(rules "${@:2}")
   expect "$1: no warning about the VRF" not grep -q "warning.*VRF" "$SCRATCH/last-output"
-  for vip in $INNER "[$V6]"; do expect "$1: $VIP is served" wait_until 3 answered "$vip"; done
+  for vip in $INNER "[$V6]"; do expect "$1: $vip is served" wait_until 3 answered "$vip"; done
 }
 method dr
 expect "a program outside the VRF does not reach the server" not on d1 curl -s -m 0.5 http://10.0.1.21/

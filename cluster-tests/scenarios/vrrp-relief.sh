@@ -19,19 +19,19 @@ rules() {
   sed -e "/^interface = /r $SCRATCH/vrrp" -e 's/^interval = .*/interval = "200ms"/; s/^timeout = .*/timeout = "100ms"/' "$(dirname "$0")/../cluster.toml" >"$SCRATCH/cluster.toml"
 }
 both_hold() { [ "$(holder | wc -l)" = 2 ]; }
-# told_are WHO LINES: true if its FIFO has received LINES so far.
-told_are() { [ "$(tr '\n' ',' <"$SCRATCH/told.$1")" = "$2" ]; }
+# notifications_are WHO LINES: true if its FIFO has received LINES so far.
+notifications_are() { [ "$(tr '\n' ',' <"$SCRATCH/notifications.$1")" = "$2" ]; }
 
 setting d1 '[[notify]]' 'fifo = "/run/lvs-agent/moves"'
 rules
 form-cluster --hosts d1,r1,r2,r3 "$SCRATCH/cluster.toml" || give_up "no cluster"
 wait_until 20 holds d1 || give_up "d1 does not become master"
-on d1 cat /run/lvs-agent/moves >"$SCRATCH/told.d1" &
+on d1 cat /run/lvs-agent/moves >"$SCRATCH/notifications.d1" &
 mkfifo "$SCRATCH/moves"
-cat "$SCRATCH/moves" >"$SCRATCH/told.keepalived" &
+cat "$SCRATCH/moves" >"$SCRATCH/notifications.keepalived" &
 GLOBAL_DEFS=("  vrrp_notify_fifo $SCRATCH/moves")
 keepalived_joins 100 '  version 3' '  advert_int 0.2'
-wait_until 5 told_are d1 'INSTANCE "web" MASTER 200,' || give_up "d1 does not write to its pipe: $(cat "$SCRATCH/told.d1")"
+wait_until 5 notifications_are d1 'INSTANCE "web" MASTER 200,' || give_up "d1 does not write to its pipe: $(cat "$SCRATCH/notifications.d1")"
 
 # keepalived takes over after 156/256 of an interval.
 takes switchover d2 show_output on d1 lvs-agent switchover web --force
@@ -41,12 +41,12 @@ expect "d1 takes it back by its priority" wait_until 10 holds d1
 expect_ge back_after_ms "$WAITED" 4000
 
 # keepalived stops receiving d1's advertisements, but d1 still receives keepalived's.
-TOLD='INSTANCE "web" MASTER 200,INSTANCE "web" BACKUP 200,INSTANCE "web" MASTER 200,INSTANCE "web" MASTER_RX_LOWER_PRI 200,'
+NOTIFICATIONS='INSTANCE "web" MASTER 200,INSTANCE "web" BACKUP 200,INSTANCE "web" MASTER 200,INSTANCE "web" MASTER_RX_LOWER_PRI 200,'
 cut --one-way d1 d2
 expect "keepalived becomes MASTER beside d1" wait_until 5 both_hold
-expect "d1 reports MASTER_RX_LOWER_PRI" wait_until 2 told_are d1 "$TOLD"
+expect "d1 reports MASTER_RX_LOWER_PRI" wait_until 2 notifications_are d1 "$NOTIFICATIONS"
 sleep 1
-expect "it reports that only once" told_are d1 "$TOLD"
+expect "it reports that only once" notifications_are d1 "$NOTIFICATIONS"
 heal
 expect "keepalived leaves the VIP to d1" wait_until 5 holds d1
 
@@ -54,7 +54,7 @@ takes goes_blind d2 blind d1 r1 r2 r3
 expect "d1 reports why it has a low priority" wait_until 2 fitness_is d1 "d1 1 reaches 0 of 3 servers of http"
 # The reverse: keepalived reports each advertisement from d1, whose priority is now 1.
 cut --one-way d2 d1
-expect "keepalived uses the same notification" wait_until 5 grep -qx 'INSTANCE "web" MASTER_RX_LOWER_PRI 100' "$SCRATCH/told.keepalived"
+expect "keepalived uses the same notification" wait_until 5 grep -qx 'INSTANCE "web" MASTER_RX_LOWER_PRI 100' "$SCRATCH/notifications.keepalived"
 heal
 expect "d1 leaves the VIP to keepalived" wait_until 5 holds d2
 

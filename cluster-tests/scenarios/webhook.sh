@@ -21,9 +21,9 @@ $SIG{TERM} = sub { kill 'TERM', $server; exit };
 while (1) {
   my @certificate = ('-cert', "$board/$name.pem", '-key', "$board/$name.key");
   $server = open2(my $out, my $in, 'openssl', 's_server', '-quiet', '-accept', 8443, '-naccept', 1, @certificate);
-  my ($length, $asked) = (0, 0);
-  while (my $line = <$out>) { $asked = 1; $length = $1 if $line =~ /^content-length: (\d+)/i; last if $line =~ /^\r?$/; }
-  if ($asked) {
+  my ($length, $has_request) = (0, 0);
+  while (my $line = <$out>) { $has_request = 1; $length = $1 if $line =~ /^content-length: (\d+)/i; last if $line =~ /^\r?$/; }
+  if ($has_request) {
     read $out, my $event, $length;
     open my $posts, '>>', "$board/posts"; print $posts "$event\n"; close $posts;
     print $in "HTTP/1.1 204 No Content\r\n\r\n";
@@ -63,16 +63,16 @@ expect "the cluster serves with a quorum" wait_until 20 serves
 receive_as stranger
 verdict_of() { status d1 ".services[0].servers[] | select(.name == \"$1\") | .verdict"; }
 is_found() { [ "$(verdict_of "$1")" = "$2" ]; }
-told() { on d1 lvs-agent events --json --kind service 2>/dev/null | jq -r '.kind + " " + .subject + ": " + .text'; }
+service_events() { on d1 lvs-agent events --json --kind service 2>/dev/null | jq -r '.kind + " " + .subject + ": " + .text'; }
 crash-web r1
 crash-web r2
 expect "r1 is down" wait_until 5 is_found r1 down
 expect "r2 is down" wait_until 5 is_found r2 down
 sleep 1
-expect_eq "events with one server left, which is one below the quorum" "$(told)" ""
+expect_eq "events with one server left, which is one below the quorum" "$(service_events)" ""
 crash-web r3
-tells() { told | grep -qx "$1"; }
-expect "the loss of the quorum is an event" wait_until 5 tells "service-short http: weight in rotation is 0 of 3, quorum is 2 ± 1"
+has_event() { service_events | grep -qx "$1"; }
+expect "the loss of the quorum is an event" wait_until 5 has_event "service-short http: weight in rotation is 0 of 3, quorum is 2 ± 1"
 expect "each director runs its script" wait_until 10 ran "d1 service-short,d2 service-short,"
 show_output on d1 lvs-agent status
 expect "status names the service" problem d1 "http.*weight in rotation is 0 of 3, quorum is 2"
@@ -94,7 +94,7 @@ start-web r2
 expect "r1 is up" wait_until 10 is_found r1 up
 expect "r2 is up" wait_until 10 is_found r2 up
 sleep 1
-expect_eq "events with two servers, which is the quorum" "$(told | wc -l)" 1
+expect_eq "events with two servers, which is the quorum" "$(service_events | wc -l)" 1
 start-web r3
 expect "the webhook gets service-restored" wait_until 20 has_posted "service-short http,service-restored http,"
 expect "so do the scripts of both directors, once each" wait_until 10 ran "d1 service-restored,d1 service-short,d2 service-restored,d2 service-short,"

@@ -9,7 +9,7 @@ services() { on "$1" ipvsadm -Sn; }
 no_services() { [ -z "$(services "$1")" ]; }
 # is_withdrawn HOST AT: true if AT's status shows HOST as withdrawn.
 is_withdrawn() { [ "$(status "$2" ".nodes[] | select(.name == \"$1\") | .withdrawn")" = true ]; }
-says_how() { problem "$1" '^withdrawn: `systemctl restart lvs-agent`'; }
+reports_withdrawn() { problem "$1" '^withdrawn: `systemctl restart lvs-agent`'; }
 back() { [ "$(status "$1" '[.nodes[] | select(.reachable)] | length')" = 5 ] && [ "$(status "$1" .cluster.quorum)" = true ]; }
 restart() { stop-agent "$1" && start-agent "$1" && wait_until 10 back "$1"; }
 
@@ -33,7 +33,7 @@ expect "the VIP is off lo of r3" not vip_on_lo r3
 expect_eq "r3's sysctls" "$(sysctls r3)" "${BEFORE[r3]}"
 expect "no director sends to r3" not both sends_to r3
 expect "d1 knows it as withdrawn" is_withdrawn r3 d1
-expect "r3 reports how it comes back" says_how r3
+expect "r3 reports how it comes back" reports_withdrawn r3
 expect_eq "r3 is reachable" "$(unreachable_nodes d1)" ""
 expect "once more changes nothing" show_output on r3 lvs-agent withdraw --json
 expect_eq changes "$(jq .changes "$SCRATCH/last-output")" 0
@@ -49,7 +49,7 @@ expect_eq "the voters" "$(status r1 '.cluster.voters | join(" ")')" "$voters"
 expect "r1 knows it as withdrawn" is_withdrawn "$director" r1
 # A worker restart does not put the node back in service.
 kill -9 "$(agent-pids "$director" | sed -n 's/^worker //p')"
-expect "another worker answers" wait_until 10 says_how "$director"
+expect "another worker answers" wait_until 10 reports_withdrawn "$director"
 expect "and is a member" wait_until 10 back "$director"
 sleep 2
 expect "it is withdrawn still" is_withdrawn "$director" r1

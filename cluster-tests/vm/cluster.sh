@@ -15,10 +15,10 @@ part() { [ -z "${VM_PARTS:-}" ] || [[ ",$VM_PARTS," == *",$1,"* ]]; }
 roles() { case $1 in d*) echo director ;; r*) echo real-server ;; esac; }
 partner() { if [ "$1" = d1 ]; then echo d2; else echo d1; fi; }
 all_in() { [ "$(pool "$1")" = "$SERVERS" ]; }
-settled() { local name && for name in $NODES; do hears_all "$name" 4 || return 1; done; held && all_in d1 && all_in d2; }
-settle() { POLL=1 wait_until $((60 * SLOW)) settled || { status d1 . >"$VM_WORK/status.d1"; verdict no "everybody is back: heard $(status d1 '[.nodes[] | select(.reachable) | .name] | join(" ")'), in $(pool d1) and $(pool d2), held by $(holder | tr '\n' ' ')"; }; }
-# asked NAME CMD…: runs CMD under client traffic, and leaves the probe's output in $LINE.
-asked() {
+settled() { local name && for name in $NODES; do reachable_count_is "$name" 4 || return 1; done; held && all_in d1 && all_in d2; }
+settle() { POLL=1 wait_until $((60 * SLOW)) settled || { status d1 . >"$VM_WORK/status.d1"; verdict no "everybody is back: reachable $(status d1 '[.nodes[] | select(.reachable) | .name] | join(" ")'), in $(pool d1) and $(pool d2), held by $(holder | tr '\n' ' ')"; }; }
+# under_traffic NAME CMD…: runs CMD under client traffic, and leaves the probe's output in $LINE.
+under_traffic() {
   local name=$1
   # Run the binary directly, not through a function, so that SIGTERM reaches it.
   start probe "$VM_LAB" probe http "http://$VIP/" --every "$EVERY" --timeout "$PATIENCE" --for 3600 --log "$VM_WORK/probe.$name"
@@ -59,13 +59,13 @@ show_output on r2 lvs-agent status
 expect "export reproduces the configuration" on d2 sh -c 'lvs-agent export >/var/tmp/exported.toml && lvs-agent plan --exit-code /var/tmp/exported.toml'
 expect "a token for later" show_output on d2 lvs-agent token create --roles real-server
 expect "all tokens are revoked" show_output on d2 sh -c 'for id in $(lvs-agent token list --json | jq -r ".[].id"); do lvs-agent token revoke "$id" || exit; done'
-asked at-rest sleep 10
+under_traffic at-rest sleep 10
 expect_eq "failed at rest" "$(value failed "$LINE")" 0
 
 if part reboots; then
   step "Each machine is rebooted in turn, under traffic."
   for name in r1 r2 "$(partner "$(holder)")" "$(holder)"; do
-    asked "reboot-$name" reboot_of "$name"
+    under_traffic "reboot-$name" reboot_of "$name"
     expect_eq "failed while $name was rebooted" "$(value failed "$LINE")" 0
     settle
     figure "back_after_reboot_ms.$name" "$WAITED"
@@ -75,7 +75,7 @@ fi
 if part power-cuts; then
   step "Each machine loses its power, in turn."
   for name in r1 r2 "$(partner "$(holder)")" "$(holder)"; do
-    asked "power-cut-$name" power_cut "$name"
+    under_traffic "power-cut-$name" power_cut "$name"
     expect_le "longest wait after the power cut of $name, ms $MARK" "$(value outage_ms "$LINE")" $((OUTAGE_MAX + PATIENCE * (SLOW > 1)))
     forget "$name"
     before=$(holder)
@@ -90,7 +90,7 @@ fi
 if part networkd; then
   step "systemd-networkd is restarted on the holder and on a real server."
   networkd() { on "$(holder)" systemctl restart systemd-networkd && on r1 systemctl restart systemd-networkd; }
-  asked networkd networkd
+  under_traffic networkd networkd
   settle
 fi
 
@@ -114,7 +114,7 @@ NFT
     for name in $NODES; do on "$name" nft -f /var/tmp/firewall.nft || return 1; done
     sleep $((5 + SLOW))
   }
-  asked firewall firewall
+  under_traffic firewall firewall
   expect_eq "failed behind a firewall" "$(value failed "$LINE")" 0
   settle
   for name in $NODES; do on "$name" nft delete table inet filter; done
@@ -126,7 +126,7 @@ if part upgrade && [ -n "$VM_DEB_NEXT" ]; then
   wanted=$(dpkg-deb -f "$VM_DEB_NEXT" Version)
   for name in r1 r2 "$(partner "$(holder)")" "$(holder)"; do
     copy_to "$name" "$VM_DEB_NEXT"
-    asked "upgrade-$name" upgrade_of "$name"
+    under_traffic "upgrade-$name" upgrade_of "$name"
     sed 's/^/    | /' "$VM_WORK/upgrade.$name" | grep -E 'lvs-agent|restart|wait|worker|guard' | head -n 20
     expect_eq "failed while $name was upgraded" "$(value failed "$LINE")" 0
     expect_eq "the version that runs on $name" "$(status "$name" .version)" "$wanted"
@@ -154,7 +154,7 @@ if part late; then
   power_on r2
   # The login prompt appears once everything that needs no network has started.
   POLL=1 wait_until $((90 * SLOW)) grep -q ' login:' "$VM_WORK/r2.console"
-  expect "r2 is unreachable" hears_all d1 3
+  expect "r2 is unreachable" reachable_count_is d1 3
   kill -CONT "$DNSMASQ"
   up r2
   settle
@@ -178,7 +178,7 @@ fi
 if part purge; then
   step "A real server leaves the cluster and its package is purged, under traffic."
   purge_of() { on "$1" lvs-agent leave >"$VM_WORK/purge.$1" 2>&1 && on "$1" apt-get purge -y -q lvs-agent >>"$VM_WORK/purge.$1" 2>&1; }
-  asked "remove-r1" purge_of r1
+  under_traffic "remove-r1" purge_of r1
   expect_eq "failed while r1 was taken out" "$(value failed "$LINE")" 0
   expect_eq "the VIP on lo of r1" "$(on r1 ip -o addr show dev lo | grep -c "$VIP")" 0
 fi

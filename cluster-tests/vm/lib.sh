@@ -95,7 +95,7 @@ holder() {
   done
 }
 status() { on "$1" lvs-agent status --json 2>/dev/null | jq -r "$2"; }
-hears_all() { [ "$(status "$1" '[.nodes[] | select(.reachable)] | length')" = "$2" ]; }
+reachable_count_is() { [ "$(status "$1" '[.nodes[] | select(.reachable)] | length')" = "$2" ]; }
 pool() { status "$1" '[.services[].servers[] | select(.state == "in") | .name] | sort | join(" ")'; }
 serves() { curl -s -o "$SCRATCH/page" -m $((2 + SLOW / 5)) "http://$VIP/"; }
 
