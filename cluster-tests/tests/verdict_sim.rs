@@ -3,7 +3,7 @@
 //!
 //! `LVS_SIM_SEEDS=N` runs N seeds starting at `LVS_SIM_FIRST`. `LVS_SIM_SEED=S` runs a single seed.
 
-use cluster_tests::sim::verdicts::{Cluster, Millis, RunStats, VerdictRules, Violation};
+use cluster_tests::sim::verdicts::{Cluster, Millis, RunStats, VerdictRules, Violation, run};
 
 /// Takes a few seconds in a debug build.
 const SEEDS: u64 = if cfg!(debug_assertions) { 5 } else { 1_000 };
@@ -25,7 +25,7 @@ fn search(cluster: fn(u64, VerdictRules) -> Cluster) -> RunStats {
     println!("seeds {first}..{}", first + seeds);
     let (mut all, mut failures) = (RunStats::default(), Vec::new());
     for seed in first..first + seeds {
-        match cluster(seed, VerdictRules::ON).run(DURATION) {
+        match run(&mut cluster(seed, VerdictRules::ON), DURATION) {
             Ok(found) => {
                 all.steps += found.steps;
                 all.decisions += found.decisions;
@@ -67,8 +67,9 @@ fn pools_recover_whichever_members_crash() {
 #[expect(clippy::print_stdout, reason = "the figures are what the run is for")]
 fn finds_violation(rules: VerdictRules, wanted: Violation) -> bool {
     let cluster = if wanted == Violation::DeadServer { Cluster::crashing } else { Cluster::new };
-    let violated =
-        |seed| cluster(seed, rules).run(DURATION).err().filter(|violated| violated.kind == wanted);
+    let violated = |seed| {
+        run(&mut cluster(seed, rules), DURATION).err().filter(|violated| violated.kind == wanted)
+    };
     let found = (1..=MAX_SEEDS).find_map(|seed| Some((seed, violated(seed)?)));
     println!("{rules:?}: {found:?}");
     found.is_some()

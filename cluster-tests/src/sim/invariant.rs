@@ -9,7 +9,7 @@
 //! from a refused removal until the retry. Expiry applies only while the group has that address. A
 //! handed-over address must go [`LINGER_TIME`] after the fence closed.
 
-use super::{TTL, Violation, kernel::InstalledAddress, rules::placement, world::World};
+use super::{Nanos, TTL, kernel::InstalledAddress, node::Node, rules::placement};
 use lvs_base::clock::BootInstant;
 use lvs_model::VipName;
 use lvs_vip::guard::LINGER_TIME;
@@ -22,97 +22,69 @@ const SHORTEST_RESERVE: Duration = Duration::from_millis(10);
 /// The largest reserve of the usual lease, reached when removals are slow.
 const LONGEST_RESERVE: Duration = Duration::from_nanos(TTL / 6);
 
-impl World {
-    /// Records the lease expiries of `node` after each step. A conflict can only begin here or when
-    /// an address is added.
-    pub(super) fn record_leases(&mut self, node: usize) {
-        let node_state = &mut self.nodes[node];
-        let Some(guard) = &node_state.guard else { return };
-        let mut renewed = Vec::new();
-        for (address, entry) in
-            node_state.kernel.addresses_mut().filter(|(_, entry)| entry.by == guard.incarnation)
+/// Records the lease expiries of `node` after a step, and returns the renewed addresses. A conflict
+/// can only begin with a renewal or when an address is added.
+pub(super) fn record_leases(node: &mut Node) -> Vec<IpAddr> {
+    let Some(guard) = &node.guard else { return Vec::new() };
+    let mut renewed = Vec::new();
+    for (address, entry) in
+        node.kernel.addresses_mut().filter(|(_, entry)| entry.by == guard.incarnation)
+    {
+        if let Some(until) = guard
+            .leases
+            .lease_on(&entry.group, &placement(*address))
+            .filter(|until| *until > entry.lease_until)
         {
-            if let Some(until) = guard
-                .leases
-                .lease_on(&entry.group, &placement(*address))
-                .filter(|until| *until > entry.lease_until)
-            {
-                entry.lease_until = until;
-                renewed.push(*address);
-            }
-        }
-        renewed.into_iter().for_each(|address| self.check_holders(address));
-    }
-
-    /// Checks mutual exclusion.
-    pub(super) fn check_holders(&mut self, address: IpAddr) {
-        let nodes = self.holders_of(address);
-        if nodes.len() > 1 {
-            self.report_violation(Violation::TwoHolders, nodes, address);
+            entry.lease_until = until;
+            renewed.push(*address);
         }
     }
+    renewed
+}
 
-    /// Checks timely removal, before `node` handles anything else.
-    pub(super) fn check_overdue(&mut self, node: usize) {
-        let (now, node_state) = (self.nodes[node].clock.now(self.now), &self.nodes[node]);
-        let Some(guard) = node_state.guard.as_ref().filter(|guard| !guard.paused) else { return };
-        if guard.in_progress.as_ref().is_some_and(|doing| doing.is_slow) {
-            return;
-        }
-        // A slow kernel also delays the retry.
-        let is_slow = node_state.kernel.per_address_latency > 0;
-        let (reserve, next_try) = if is_slow {
-            (LONGEST_RESERVE, RETRY_DELAY + LONGEST_RESERVE)
-        } else {
-            (SHORTEST_RESERVE, RETRY_DELAY)
-        };
-        let was_hindered = |until: BootInstant| guard.steady_since > until.saturating_sub(reserve);
-        // An address may already belong to its next group when the previous one last refreshes it.
-        let has_another = |address: &IpAddr, group: &VipName| {
-            let held = guard.leases.claims().held;
-            held.iter().any(|(name, places)| {
-                name != group && places.iter().any(|(_, held)| held == address)
-            })
-        };
-        let is_late = |entry: &InstalledAddress| match entry.closed_at {
-            // The guard counts from when it learns that the fence is closed.
-            Some(at) => now >= at + LINGER_TIME + LONGEST_RESERVE && guard.steady_since <= at,
-            None => now >= entry.lease_until && !was_hindered(entry.lease_until),
-        };
-        let left = node_state.kernel.addresses(now).find(|(address, entry)| {
-            let refused = entry.refused_at.is_some_and(|at| now < at + next_try);
-            entry.by == guard.incarnation
-                && is_late(entry)
-                && !refused
-                && !has_another(address, &entry.group)
-        });
-        if let Some((address, _)) = left {
-            let address = *address;
-            self.report_violation(Violation::AddressOutlivedLease, vec![node], address);
-        }
+/// An address of `node` that violates timely removal at simulator time `at`.
+pub(super) fn overdue_address(node: &Node, at: Nanos) -> Option<IpAddr> {
+    let now = node.clock.now(at);
+    let guard = node.guard.as_ref().filter(|guard| !guard.paused)?;
+    if guard.in_progress.as_ref().is_some_and(|doing| doing.is_slow) {
+        return None;
     }
+    // A slow kernel also delays the retry.
+    let is_slow = node.kernel.per_address_latency > 0;
+    let (reserve, next_try) = if is_slow {
+        (LONGEST_RESERVE, RETRY_DELAY + LONGEST_RESERVE)
+    } else {
+        (SHORTEST_RESERVE, RETRY_DELAY)
+    };
+    let was_hindered = |until: BootInstant| guard.steady_since > until.saturating_sub(reserve);
+    // An address may already belong to its next group when the previous one last refreshes it.
+    let has_another = |address: &IpAddr, group: &VipName| {
+        let held = guard.leases.claims().held;
+        held.iter()
+            .any(|(name, places)| name != group && places.iter().any(|(_, held)| held == address))
+    };
+    let is_late = |entry: &InstalledAddress| match entry.closed_at {
+        // The guard counts from when it learns that the fence is closed.
+        Some(at) => now >= at + LINGER_TIME + LONGEST_RESERVE && guard.steady_since <= at,
+        None => now >= entry.lease_until && !was_hindered(entry.lease_until),
+    };
+    let left = node.kernel.addresses(now).find(|(address, entry)| {
+        let refused = entry.refused_at.is_some_and(|at| now < at + next_try);
+        entry.by == guard.incarnation
+            && is_late(entry)
+            && !refused
+            && !has_another(address, &entry.group)
+    });
+    left.map(|(address, _)| *address)
+}
 
-    /// The nodes that have `address` under an unexpired lease.
-    pub fn holders_of(&self, address: IpAddr) -> Vec<usize> {
-        let has = |node: &usize| {
-            let now = self.nodes[*node].clock.now(self.now);
-            self.nodes[*node].kernel.get(&address, now).is_some_and(|entry| entry.is_leased(now))
-        };
-        (0..self.nodes.len()).filter(has).collect()
-    }
-
-    /// The nodes that have any configured address under an unexpired lease.
-    pub fn holders(&self) -> Vec<usize> {
-        let mut nodes: Vec<usize> = self
-            .rules
-            .addresses()
-            .into_iter()
-            .flat_map(|address| self.holders_of(address))
-            .collect();
-        nodes.sort_unstable();
-        nodes.dedup();
-        nodes
-    }
+/// The nodes that have `address` under an unexpired lease. Mutual exclusion allows one.
+pub(super) fn holders_of(nodes: &[Node], address: IpAddr, at: Nanos) -> Vec<usize> {
+    let has = |node: &usize| {
+        let now = nodes[*node].clock.now(at);
+        nodes[*node].kernel.get(&address, now).is_some_and(|entry| entry.is_leased(now))
+    };
+    (0..nodes.len()).filter(has).collect()
 }
 
 #[cfg(test)]

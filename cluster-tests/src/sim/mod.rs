@@ -5,12 +5,11 @@
 //! nanoseconds, and each node reads its own drifting clock. [`fallback`] and [`verdicts`] are
 //! separate simulations of fallback mode and of health verdicts.
 
-pub mod chaos;
-mod driver;
+mod chaos;
 pub mod fallback;
 mod invariant;
 pub mod kernel;
-pub mod liar;
+mod liar;
 pub mod log;
 pub mod network;
 pub mod node;

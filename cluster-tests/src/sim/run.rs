@@ -2,6 +2,7 @@
 
 use super::{
     Nanos, Options, TTL, ViolationReport,
+    chaos::{inject_fault, raft_step},
     network::Network,
     rng::SimRng,
     rules::random_groups,
@@ -111,12 +112,12 @@ fn chaos(world: &mut World) -> Result<(), Failure> {
         world.run_until(next_fault.min(raft));
         check_safety(world)?;
         if world.now >= next_fault {
-            world.inject_fault();
+            inject_fault(world);
             next_fault += world.rng.below(2 * fault_interval) + 1;
         }
         if world.now >= raft {
             if world.options.changes {
-                world.raft_step();
+                raft_step(world);
             }
             raft += world.rng.below(2 * between_raft) + 1;
         }

@@ -1,9 +1,9 @@
-//! The simulated cluster and its main loop.
+//! The simulated cluster: its members, servers and replicated state.
 
 use super::{
-    Millis, RunStats, VerdictRules, ViolationReport,
+    Millis, RunStats, VerdictRules, Violation, ViolationReport,
     environment::{Environment, Server, Servers},
-    gossip::{Arrival, Gossip, Message},
+    gossip::{Gossip, GossipView},
     history::VerdictHistory,
     leadership::Leadership,
     member::Member,
@@ -13,16 +13,19 @@ use lvs_model::{
     NodeName, PublicKey, Role, Roles,
     config::cluster,
     state::{ClusterState, Command, Joining, RuleSet, Target},
+    verdict::{
+        DynamicWeights, HealthState, ObserverPool, ObserverReports, TargetObservers,
+        dynamic_weights, observers_of_targets,
+    },
 };
-use std::{collections::BTreeMap, net::SocketAddr, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::SocketAddr,
+    sync::Arc,
+};
 
-const STEP: Millis = 10;
 /// The start time, offset so that earlier times can be computed.
-pub(super) const START: Millis = 1_000_000;
-/// The interval between invariant checks.
-const CHECK_INTERVAL: Millis = 100;
-/// The pools are computed at this interval.
-const POOLS_EVERY: Millis = 500;
+const START: Millis = 1_000_000;
 
 pub struct Cluster {
     pub(super) rules: VerdictRules,
@@ -97,27 +100,6 @@ impl Cluster {
         cluster
     }
 
-    /// Injects and heals faults for `duration`.
-    ///
-    /// # Errors
-    /// The first violation.
-    pub fn run(&mut self, duration: Millis) -> Result<RunStats, ViolationReport> {
-        let end = self.env.now + duration;
-        let pause = self.env.rng.pick(&[1_000, 4_000, 15_000]).unwrap_or(4_000);
-        let mut next_fault = self.env.now + 2_000;
-        while self.env.now < end {
-            self.step();
-            if let Some(violated) = self.violated.take() {
-                return Err(violated);
-            }
-            if self.env.now >= next_fault {
-                self.inject_fault();
-                next_fault = self.env.now + 1 + self.env.rng.below(2 * pause);
-            }
-        }
-        Ok(self.stats)
-    }
-
     /// Applies the configuration for the current port and witness count.
     pub(super) fn apply_rules(&mut self) {
         let now = self.env.now;
@@ -139,51 +121,69 @@ impl Cluster {
         self.env.states.push((now, self.state.clone()));
     }
 
-    fn step(&mut self) {
-        self.env.now += STEP;
-        self.stats.steps += 1;
-        let now = self.env.now;
-        if let Some((server, next, every, until)) =
-            self.flapping.filter(|(_, next, ..)| *next <= now)
-        {
-            self.flip_server(server);
-            self.flapping = (now < until).then_some((server, next + every, every, until));
-        }
-        for Arrival { to, from, message: word } in self.gossip.arrived(now) {
-            let member = &mut self.members[to];
-            if let Some(agent) = member.agent.as_mut().filter(|_| !member.is_cut_off) {
-                agent.receive(&from, Message { received_at: now, ..word });
-            }
-        }
-        for from in 0..self.members.len() {
-            let update = self.members[from].step(&mut self.env);
-            if let Some(word) = update.filter(|_| !self.members[from].is_cut_off) {
-                self.broadcast(from, &word);
-            }
-        }
-        self.lead();
-        if now.is_multiple_of(CHECK_INTERVAL) {
-            self.check();
-        }
-        if self.crashes_only && now.is_multiple_of(POOLS_EVERY) {
-            self.check_pools();
-        }
-    }
-
-    fn broadcast(&mut self, from: usize, word: &Message) {
-        let name = &self.members[from].name;
-        for to in (0..self.members.len()).filter(|to| *to != from) {
-            let sent = Arrival { to, from: name.clone(), message: word.clone() };
-            self.gossip.send(sent, self.env.now, &mut self.env.rng);
-        }
-    }
-
     /// Flips a server between up and down.
     pub(super) fn flip_server(&mut self, address: SocketAddr) {
         let now = self.env.now;
         if let Some(server) = self.env.servers.get_mut(&address) {
             server.set_up(!server.is_up, now);
         }
+    }
+
+    pub(super) fn member(&self, name: &NodeName) -> Option<&Member> {
+        self.members.iter().find(|member| member.name == *name)
+    }
+
+    pub(super) fn server(&self, target: &Target) -> Option<&Server> {
+        self.env.servers.get(self.endpoints.get(target)?)
+    }
+
+    pub(super) fn observers(&self, reports: &ObserverReports<'_>) -> TargetObservers {
+        let witnesses = ObserverPool::from_reports(&self.state, reports);
+        let known = self.leadership.known.get(&self.state, &witnesses);
+        known.map_or_else(
+            || observers_of_targets(&self.state, &witnesses),
+            |known| TargetObservers::clone(&known),
+        )
+    }
+
+    /// The weights that a director would compute from the leader's gossip view.
+    pub(super) fn weights(&self, gossip: &GossipView) -> DynamicWeights {
+        let reports = gossip.reports(self.env.now);
+        let mut observers = self.observers(&reports);
+        if !self.rules.observers_only {
+            observers
+                .values_mut()
+                .for_each(|chosen| chosen.names.extend(self.state.nodes.keys().cloned()));
+        }
+        if !self.rules.median {
+            for (target, chosen) in &mut observers {
+                let finds_up = |observer: &&NodeName| {
+                    let report = reports.get(*observer).filter(|report| report.live);
+                    let observation = report.and_then(|report| report.observations.get(target));
+                    observation.is_some_and(|observation| observation.state == HealthState::Up)
+                };
+                let one: BTreeSet<NodeName> =
+                    chosen.names.iter().find(finds_up).cloned().into_iter().collect();
+                chosen.names = one.into();
+            }
+        }
+        dynamic_weights(&self.state, &reports, &observers)
+    }
+
+    pub(super) fn report_violation(&mut self, what: Violation, target: &Target) {
+        let behaves = |(observer, _): (&NodeName, &Millis)| {
+            let member = self.member(observer);
+            format!("{observer} {:?}", member.map(|member| (member.behaviour, member.is_up())))
+        };
+        let observers =
+            self.leadership.observers.get(target).into_iter().flatten().map(behaves).collect();
+        let after = self.env.now - START;
+        self.violated.get_or_insert(ViolationReport {
+            kind: what,
+            target: target.clone(),
+            after,
+            observers,
+        });
     }
 }
 

@@ -118,6 +118,12 @@ impl Member {
         self.agent.is_some() && !self.is_cut_off
     }
 
+    /// Since when the member has been honest and reachable, if it is.
+    pub fn honest_since(&self) -> Option<Millis> {
+        (self.behaviour == Behaviour::Honest && self.is_up())
+            .then_some(self.behaviour_since.max(self.up_since))
+    }
+
     fn known_state(&self, env: &Environment) -> Arc<ClusterState> {
         let known = env.states.iter().rev().find(|(since, _)| since + self.lag <= env.now);
         known

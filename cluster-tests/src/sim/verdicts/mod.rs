@@ -16,8 +16,10 @@ mod leadership;
 mod liar;
 mod member;
 mod pools;
+mod run;
 
 pub use cluster::Cluster;
+pub use run::run;
 
 use lvs_model::state::Target;
 

@@ -29,50 +29,49 @@ pub(super) fn all_in_place(state: &ClusterState) -> BTreeMap<NodeName, VipsReady
     state.nodes.keys().map(|node| (node.clone(), ready.clone())).collect()
 }
 
-impl Cluster {
-    /// Lets each director compute its pools, and checks them.
-    pub(super) fn check_pools(&mut self) {
-        let (now, mut wrong) = (self.env.now, Vec::new());
-        let is_led = self.leadership.leader.is_some();
-        let rules_since = self.env.states.last().map_or(0, |(since, _)| *since);
-        for member in self.members.iter_mut().filter(|member| self.state.is_director(&member.name))
-        {
-            let Some((started, pools)) = pools_of(member, &self.state, is_led, now) else {
+/// Lets each director compute its pools, and checks them.
+pub(super) fn check_pools(cluster: &mut Cluster) {
+    let (now, mut wrong) = (cluster.env.now, Vec::new());
+    let is_led = cluster.leadership.leader.is_some();
+    let rules_since = cluster.env.states.last().map_or(0, |(since, _)| *since);
+    for member in
+        cluster.members.iter_mut().filter(|member| cluster.state.is_director(&member.name))
+    {
+        let Some((started, pools)) = pools_of(member, &cluster.state, is_led, now) else {
+            continue;
+        };
+        for service in cluster.state.rules.services.values() {
+            let servers: Vec<_> = endpoints(service)
+                .map(|address| (address, &cluster.env.servers[&address]))
+                .collect();
+            let changed = servers
+                .iter()
+                .map(|(_, server)| server.changed)
+                .chain([started, rules_since])
+                .max()
+                .unwrap_or(0);
+            let healthy: BTreeSet<SocketAddr> =
+                servers.iter().filter(|(_, server)| server.is_up).map(|(at, _)| *at).collect();
+            let pool: BTreeSet<SocketAddr> =
+                pools.iter().copied().filter(|at| at.port() == servers[0].0.port()).collect();
+            // A partitioned director may not have the current configuration.
+            let has_rules = member
+                .agent
+                .as_ref()
+                .and_then(|agent| agent.director.state.as_ref())
+                .is_some_and(|known| known.revision == cluster.state.revision);
+            if healthy.is_empty() || !has_rules {
                 continue;
-            };
-            for service in self.state.rules.services.values() {
-                let servers: Vec<_> = endpoints(service)
-                    .map(|address| (address, &self.env.servers[&address]))
-                    .collect();
-                let changed = servers
-                    .iter()
-                    .map(|(_, server)| server.changed)
-                    .chain([started, rules_since])
-                    .max()
-                    .unwrap_or(0);
-                let healthy: BTreeSet<SocketAddr> =
-                    servers.iter().filter(|(_, server)| server.is_up).map(|(at, _)| *at).collect();
-                let pool: BTreeSet<SocketAddr> =
-                    pools.iter().copied().filter(|at| at.port() == servers[0].0.port()).collect();
-                // A partitioned director may not have the current configuration.
-                let has_rules = member
-                    .agent
-                    .as_ref()
-                    .and_then(|agent| agent.director.state.as_ref())
-                    .is_some_and(|known| known.revision == self.state.revision);
-                if healthy.is_empty() || !has_rules {
-                    continue;
-                }
-                self.stats.pools += 1;
-                if pool.is_empty() || !pool.is_subset(&healthy) {
-                    self.stats.slowest_pool = self.stats.slowest_pool.max(now - changed);
-                    let first = self.endpoints.keys().find(|target| target.service == service.name);
-                    wrong.extend(first.filter(|_| now - changed > RECOVERS).cloned());
-                }
+            }
+            cluster.stats.pools += 1;
+            if pool.is_empty() || !pool.is_subset(&healthy) {
+                cluster.stats.slowest_pool = cluster.stats.slowest_pool.max(now - changed);
+                let first = cluster.endpoints.keys().find(|target| target.service == service.name);
+                wrong.extend(first.filter(|_| now - changed > RECOVERS).cloned());
             }
         }
-        wrong.iter().for_each(|target| self.report_violation(Violation::DeadServer, target));
     }
+    wrong.iter().for_each(|target| cluster.report_violation(Violation::DeadServer, target));
 }
 
 fn endpoints(service: &Service) -> impl Iterator<Item = SocketAddr> {
