@@ -64,8 +64,8 @@ pub fn start(args: &LogArgs, configured: &str) {
     };
 }
 
-/// Replaces each `lvs_agent::COMPONENT` in `filter` with its module, and a bare `lvs_agent` with the
-/// prefix that all crates share.
+/// Replaces each `lvs_agent::COMPONENT` in `filter` with its module, and a bare `lvs_agent` with
+/// the prefix that all crates share.
 fn resolve_components(filter: &str) -> String {
     let resolve = |directive: &str| {
         let rest = directive.trim_start().strip_prefix("lvs_agent")?;

@@ -104,8 +104,8 @@ impl VrrpInstance {
         }
     }
 
-    /// True if `address` is advertised. `is_held_elsewhere` means that it is not on the group's
-    /// main interface.
+    /// True if `address` is advertised. `is_elsewhere` means that it is not on the group's main
+    /// interface.
     pub fn advertises(&self, address: &IpAddr, is_elsewhere: bool) -> bool {
         self.excluded.as_ref().map_or(!is_elsewhere, |excluded| !excluded.contains(address))
     }

@@ -3,11 +3,13 @@
 //! | field | node | remote identity |
 //! |---|---|---|
 //! | subject CN, exactly one | node name | identity name |
-//! | subject OU | `lvs-director`, `lvs-real-server`, `lvs-witness` | `lvs-admin` or `lvs-read-only` |
+//! | subject OU | `lvs-ROLE` for each role | `lvs-admin` or `lvs-read-only` |
 //! | extended key usage | serverAuth and clientAuth | clientAuth |
 //! | SAN DNS (built-in CA only) | `node.lvs-agent` | `identity.lvs-agent` |
 //! | subject O (built-in CA only) | cluster ID | cluster ID |
 //! | subject serialNumber (built-in CA only) | node ID | |
+//!
+//! `ROLE` is `director`, `real-server` or `witness`.
 //!
 //! Several roles may share one OU, separated by spaces (`OU=lvs-director lvs-real-server`), or have
 //! an OU each, or both. Words that do not start with `lvs-` are ignored; an unknown `lvs-` word is

@@ -4,13 +4,13 @@
 //! | key | value |
 //! |---|---|
 //! | `facts` | JSON of `NodeInfo` |
-//! | `obs/SERVICE/SERVER` | `up\|suspect\|down\|unable\|late FINGERPRINT SINCE_UNIX_MS REASON`; `:WEIGHT` follows the first word if the check reported one |
+//! | `obs/SERVICE/SERVER` | `up\|suspect\|down\|unable\|late FINGERPRINT SINCE_UNIX_MS REASON` |
 //! | `why/SERVICE/SERVER` | typed notes of that observation, if any |
 //! | `up`, `up/BLOCK` | bitmap of the servers that are up and have no `obs` entry |
 //! | `place/VIP` | `yes` or `no WHY` |
-//! | `hold/VIP` | `held EPOCH SINCE_UNIX_MS`, `fallback SINCE_UNIX_MS`, `master PRIORITY SINCE_UNIX_MS`, `backup PRIORITY [MASTER]` or `not-held [WHY]` |
+//! | `hold/VIP` | the director's state for the group, see below |
 //! | `fit/VIP` | `FITNESS WHY`, while the director is degraded for the group |
-//! | `off/VIP` | present if an administrator moved the group off this director, which then does not preempt |
+//! | `off/VIP` | an administrator moved the group off this director, which then does not preempt |
 //! | `net` | JSON of [`NodeNetwork`] |
 //! | `vs` | `NAME…`: the IPVS sysctls that exist on a director |
 //! | `lan/INTERFACE` | `MAC NETWORK…` |
@@ -22,6 +22,10 @@
 //! | `informed` | present once a director knows the health of at least one server |
 //! | `bye` | present while the node is stopping |
 //! | `sig` | `COUNTER SIGNATURE`; written last on every change |
+//!
+//! In `obs`, `:WEIGHT` follows the first word if the check reported a weight. `hold` is one of
+//! `held EPOCH SINCE_UNIX_MS`, `fallback SINCE_UNIX_MS`, `master PRIORITY SINCE_UNIX_MS`,
+//! `backup PRIORITY [MASTER]` and `not-held [WHY]`.
 
 mod conditions;
 mod neighbours;

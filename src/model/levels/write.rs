@@ -9,7 +9,8 @@ use serde::{
     },
 };
 
-/// Wraps a value, a serializer or one of its compound states, so that the schema reaches every depth.
+/// Wraps a value, a serializer or one of its compound states, so that the schema reaches every
+/// depth.
 pub struct Writer<'a, T>(pub T, pub &'a Schema);
 
 impl<T: Serialize + ?Sized> Serialize for Writer<'_, &T> {

@@ -51,7 +51,7 @@ impl Cipher {
         )
     }
 
-    /// The ciphers for paired datagrams: from `here` to `there`, and back. Only the two ends know
+    /// The ciphers for paired datagrams: from `local` to `remote`, and back. Only the two ends know
     /// `shared`. The gossip key is mixed in so that a node without a current ring key is rejected.
     pub fn for_pair(
         secret: &Secret,

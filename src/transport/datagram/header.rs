@@ -18,8 +18,10 @@
 //! | form | bits | payload | key |
 //! |---|---|---|---|
 //! | paired | `00` | body | specific to the pair of sessions |
-//! | signed | `01` | body, X25519 session key (32), Ed25519 signature (64) | specific to the sender's session; all members can derive it |
+//! | signed | `01` | body, X25519 session key (32), Ed25519 signature (64) | sender's key |
 //! | notice | `10` | as signed, with an empty body | as signed |
+//!
+//! The sender's key is specific to its session, and all members can derive it.
 
 use super::{
     rejection::Rejected,

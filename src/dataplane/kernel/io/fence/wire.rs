@@ -17,7 +17,8 @@
 //!         meta mark 0x6c760000 @th,64,64 SECRET goto renew
 //!     }
 //!     chain renew {
-//!         @th,32,32 0 update @armed { meta protocol timeout 6s } add @tickets { th sport timeout 20ms } drop
+//!         @th,32,32 0 update @armed { meta protocol timeout 6s }
+//!             add @tickets { th sport timeout 20ms } drop
 //!         th sport != @tickets drop
 //!         @th,32,32 1280 update @renewed { meta protocol timeout 1280ms } drop
 //!         (one such rule for each step)

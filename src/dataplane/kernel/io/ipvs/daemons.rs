@@ -97,7 +97,8 @@ mod tests {
         *,
     };
 
-    /// `ipvsadm --start-daemon backup --mcast-interface eth0 --syncid 7 --sync-maxlen 1400 --mcast-group ff02::81 --mcast-port 9000 --mcast-ttl 3`
+    /// `ipvsadm --start-daemon backup --mcast-interface eth0 --syncid 7 --sync-maxlen 1400
+    /// --mcast-group ff02::81 --mcast-port 9000 --mcast-ttl 3`
     const START: &str = "\
         090100004c0003800800010002000000090002006574683000000000080003000700000006000400780500000600070028230000050008000300000014\
         000600ff020000000000000000000000000081";
