@@ -24,9 +24,9 @@ pub enum AdminError {
     NotInCluster,
     /// This agent is in a cluster already.
     #[error(
-        "this node is already in cluster {0}: run `lvs-agent leave` before joining another. If it \
-         is no longer trusted because the CA was rotated while it was offline, pass `join` a token \
-         (`lvs-agent token create` on a director)"
+        "this node is already in cluster {0}: run `lvs-agent leave` before joining another. If \
+         this node is no longer trusted because the CA was rotated while it was offline, pass \
+         `join` a token (`lvs-agent token create` on a director)"
     )]
     InCluster(String),
     /// This agent is in a cluster, but its member cannot start.

@@ -87,7 +87,7 @@ async fn zero(opts: &IpvsZeroArgs, client: Option<&Client>) -> Result<(), Comman
     };
     let zeroed = client.zero_counters(&ZeroRequest { node: opts.node.clone(), service }).await?;
     let failed = |NodeZeroed { node, error }| {
-        Some(format!("cannot zero the counters on {node}: {}", error?))
+        Some(format!("cannot zero the IPVS counters on {node}: {}", error?))
     };
     let lines: Vec<String> = zeroed.into_iter().filter_map(failed).collect();
     if lines.is_empty() { Ok(()) } else { Err(CommandFailure { exit: Exit::Failed, lines }) }

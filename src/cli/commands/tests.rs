@@ -184,7 +184,7 @@ async fn ipvs_zero_targets_the_named_nodes() {
     let failed = failure(&dir, "ipvs zero -f 8 --node d2").await;
     assert_eq!(
         (failed.exit, &failed.lines[..]),
-        (Exit::Failed, &["cannot zero the counters on d2: no IPVS".to_owned()][..])
+        (Exit::Failed, &["cannot zero the IPVS counters on d2: no IPVS".to_owned()][..])
     );
 }
 

@@ -18,13 +18,13 @@ pub(super) async fn run(client: &Client, command: &UpgradeCommand) -> Result<Exi
             response if args.json => print_json(&response)?,
             FinishResponse { level, changed: true } => {
                 terminal::print(&format!(
-                    "upgrade finished: the cluster is at level {level}, and older versions can no \
-                     longer run in it\n"
+                    "upgrade finished: the cluster is at compatibility level {level}, and older \
+                     versions can no longer run in it\n"
                 ))?;
             }
-            FinishResponse { level, changed: false } => {
-                terminal::print(&format!("the cluster is already at level {level}\n"))?
-            }
+            FinishResponse { level, changed: false } => terminal::print(&format!(
+                "the cluster is already at compatibility level {level}\n"
+            ))?,
         },
     }
     Ok(Exit::Ok)

@@ -132,7 +132,7 @@ impl MemberHandler {
                 Err(RpcResponse::Failed("only directors may move VIPs".to_owned()))
             }
             Method::ZeroCounters => {
-                Err(RpcResponse::Failed("only directors may reset counters".to_owned()))
+                Err(RpcResponse::Failed("only directors may reset IPVS counters".to_owned()))
             }
             Method::Raft | Method::Propose | Method::Voters | Method::State => {
                 Err(RpcResponse::Failed("this node's raft does not handle this request".to_owned()))

@@ -35,8 +35,8 @@ pub enum RecoverError {
     #[error(transparent)]
     Refused(#[from] RecoveryRefusal),
     #[error(
-        "director {name} of this cluster is alive at {addr}: run `lvs-agent recover` there if it \
-         has no quorum, then `lvs-agent join` here with a token"
+        "director {name} of this cluster is alive at {addr}: run `lvs-agent recover` there if the \
+         cluster has no quorum, then `lvs-agent join` here with a token"
     )]
     DirectorAlive { name: NodeName, addr: SocketAddr },
     /// agent.toml and the cluster disagree about who issues certificates, or `[tls]` is unusable.

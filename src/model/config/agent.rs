@@ -351,7 +351,8 @@ pub fn log_filter(text: &str) -> Result<String, String> {
         let level = directive.rsplit('=').next().unwrap_or_default();
         if !is_level(level) {
             return Err(format!(
-                "`{}` is not a log filter: use a level ({}), or module=level, separated by commas",
+                "`{}` is not a log filter: use a log level ({}), or module=level, separated by \
+                 commas",
                 clip(directive),
                 LEVELS.join(", ")
             ));

@@ -132,7 +132,7 @@ impl fmt::Display for Command {
             Command::Security(_) => f.write_str("keys and tokens"),
             Command::NodeLeft(name) => write!(f, "node {name} left"),
             Command::NodeRemoved(name) => write!(f, "node {name} removed"),
-            Command::RaiseLevel(level) => write!(f, "raise level to {level}"),
+            Command::RaiseLevel(level) => write!(f, "raise compatibility level to {level}"),
             Command::ServerExpired(name) => write!(f, "node {name} expired"),
             Command::Maintenance { of, .. } => write!(f, "maintenance of {of}"),
             Command::NodeMaintenance { name, on, .. } => {
@@ -200,9 +200,9 @@ pub enum CommandRefusal {
     /// A node with a different key would replace a member, using a token that does not cover all of
     /// that member's roles.
     #[error(
-        "{name} is already a member ({has}) with a different key: to replace it, run `lvs-agent \
-         token create --roles {has}` on a director and join with that token; otherwise set \
-         another `node` in agent.toml"
+        "{name} is already a member ({has}) with a different key: to replace that member, run \
+         `lvs-agent token create --roles {has}` on a director and join with that token; otherwise \
+         set another `node` in agent.toml"
     )]
     Replaces {
         name: NodeName,

@@ -124,8 +124,8 @@ impl RuleSet {
         let names: Vec<_> = affected.map(|service| &service.name).collect();
         (!names.is_empty()).then(|| {
             format!(
-                "service {}: programs on the active director cannot use it, since the kernel \
-                 gives their connections the VIP as the source",
+                "service {}: programs on the active director cannot use this service, since the \
+                 kernel gives their connections the VIP as the source",
                 join_abbreviated(&names)
             )
         })
@@ -184,7 +184,7 @@ mod tests {
             service(&mut rules).listener = listener;
             assert!(
                 rules.notes()[0]
-                    .starts_with("service http: programs on the active director cannot use it")
+                    .starts_with("service http: programs on the active director cannot use this")
             );
         }
     }

@@ -284,7 +284,7 @@ impl Warning {
             Warning::ObserversLackScripts { service, nodes, decided: false } => write!(
                 f,
                 "service {service}: some server has no checker that can run its check script, so \
-                 its health stays unknown; set [scripts] in agent.toml on {}",
+                 that server's health stays unknown; set [scripts] in agent.toml on {}",
                 join_abbreviated(nodes)
             ),
             Warning::ObserversLackInterface { service, interface, nodes } => write!(

@@ -5,9 +5,11 @@
 //! | `node.key` | this node's Ed25519 key, PKCS#8 PEM |
 //! | `node.crt` | its certificate, followed by the issuing CA's, PEM |
 //! | `trusted.crt` | trusted CAs, PEM |
-//! | `ahead.crt` | CAs adopted through a join token but not yet in the local replicated state, PEM |
-//! | `ca-FINGERPRINT.key` | on directors, a CA's private key, PKCS#8 PEM; named by the first 16 digits of its certificate's SHA-256 |
+//! | `ahead.crt` | CAs adopted through a join token, not yet in the local replicated state, PEM |
+//! | `ca-FINGERPRINT.key` | on directors, a CA's private key, PKCS#8 PEM |
 //! | `session-gossip`, `session-guard` | a number that increases at every start |
+//!
+//! `FINGERPRINT` is the first 16 digits of the SHA-256 of the CA's certificate.
 //!
 //! A private key that other users can access is rejected. All functions block; the files are small
 //! and used only at startup and during rotations.
@@ -45,7 +47,7 @@ pub const CLONE_MARKER: &str = "clone-of";
 const SESSION: &str = "session-";
 const SESSIONS: [&str; 2] = ["gossip", "guard"];
 
-const KEY_HINT: &str = "restore it from a backup; or stop the agent, move it, node.crt, \
+const KEY_HINT: &str = "restore it from a backup; or stop the agent, move that file, node.crt, \
                         identity.json and raft.redb out of the data directory, start the agent, \
                         and run `lvs-agent join SEED --token T` with a token for all of the \
                         node's roles";
@@ -208,8 +210,8 @@ pub fn retain_authorities(data_dir: &Path, kept: &[Fingerprint]) -> Result<(), F
     Ok(())
 }
 
-/// Returns a session number higher than all previous ones and than `unix_ms`. `which` is `gossip`
-/// or `guard`. The number is on disk before this returns, so it is never reused.
+/// Returns a session number higher than all previous ones and than `unix_ms`. `process` is
+/// `gossip` or `guard`. The number is on disk before this returns, so it is never reused.
 ///
 /// # Errors
 /// [`FileError`] if the previous number cannot be read, since a higher one cannot be guaranteed.

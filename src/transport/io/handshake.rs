@@ -140,12 +140,12 @@ fn describe_rejection(why: &CertificateError, leaf: &PeerLeaf) -> String {
 fn describe_alert(alert: AlertDescription) -> String {
     match alert {
         AlertDescription::UnknownCA | AlertDescription::CertificateUnknown => {
-            "the peer rejected our certificate: it does not trust the issuing CA, so it belongs \
-             to another cluster or our certificate is outdated"
+            "the peer rejected our certificate: it does not trust the issuing CA, so the peer \
+             belongs to another cluster or our certificate is outdated"
         }
         AlertDescription::CertificateExpired => {
-            "the peer rejected our certificate: by its clock it has expired or is not valid yet; \
-             compare both clocks"
+            "the peer rejected our certificate: by the peer's clock the certificate has expired \
+             or is not valid yet; compare both clocks"
         }
         AlertDescription::CertificateRevoked => "the peer rejected our certificate as revoked",
         AlertDescription::BadCertificate | AlertDescription::DecryptError => {

@@ -25,7 +25,7 @@ pub enum GuardProblem {
          {interface} although this node is not the active director: {error}"
     )]
     StrayStuck { group: VipName, address: IpAddr, interface: String, error: String },
-    #[error("this node's clock {deviation}, so it leaves VIPs to other directors")]
+    #[error("this node's clock {deviation}, so this node leaves VIPs to other directors")]
     OwnClock { deviation: String },
     #[error("clock of node {node} {deviation}")]
     PeerClock { node: NodeId, deviation: String },

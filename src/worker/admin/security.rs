@@ -48,7 +48,7 @@ fn unix_s() -> u64 {
 /// The issuing CA. Clusters with an external CA have none.
 fn issuing(state: &ClusterState) -> Result<Fingerprint, AdminError> {
     let external_ca = "this cluster uses an external CA ([tls] in agent.toml): issue certificates \
-        there; nodes join with their certificate and need no token";
+        with that CA; nodes join with their certificate and need no token";
     state.security.authorities.issuing.ok_or_else(|| AdminError::Invalid(external_ca.to_owned()))
 }
 

@@ -151,7 +151,7 @@ pub fn override_notes(state: &ClusterState, rules: &RuleSet, unix_s: u64) -> Vec
         {
             notes.push(format!(
                 "server {target}: the weight override {} hides the configured weight {}: \
-                 `lvs-agent weight {target} --reset` removes it",
+                 `lvs-agent weight {target} --reset` removes the override",
                 weight.value.0, server.weight.0
             ));
         }

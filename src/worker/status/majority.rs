@@ -78,7 +78,10 @@ mod tests {
             ),
             "{found}"
         );
-        assert!(found.ends_with(": add one more director or witness"), "{found}");
+        assert!(
+            found.ends_with(": add one more node with the director or witness role"),
+            "{found}"
+        );
     }
 
     #[test]
@@ -105,7 +108,10 @@ mod tests {
             ),
             "{found}"
         );
-        assert!(found.ends_with(": add one more director or witness"), "{found}");
+        assert!(
+            found.ends_with(": add one more node with the director or witness role"),
+            "{found}"
+        );
     }
 
     #[test]
@@ -116,7 +122,7 @@ mod tests {
         )
         .unwrap();
         assert!(
-            found.ends_with(": d6, w7 could vote instead; `lvs-agent node list` shows why not"),
+            found.ends_with(": d6, w7 could vote instead; `lvs-agent node list` gives the reason"),
             "{found}"
         );
     }

@@ -133,8 +133,8 @@ impl Problem for VipProbeProblem {
             }
             Self::Suspected { director, vip, .. } => {
                 format!(
-                    "repair it, then test it with `lvs-agent switchover {vip} --to {director}`, \
-                     or run `lvs-agent restart` there"
+                    "repair {director}, then test it with `lvs-agent switchover {vip} --to \
+                     {director}`, or run `lvs-agent restart` there"
                 )
             }
         }

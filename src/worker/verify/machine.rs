@@ -84,7 +84,7 @@ pub fn evaluate(machine: &Machine<'_>) -> (usize, Vec<Finding>) {
             findings.push(Finding::new(
                 me,
                 format!(
-                    "active for VIP group {}, but {vip} is on none of its interfaces",
+                    "active for VIP group {}, but {vip} is on none of this node's interfaces",
                     group.name
                 ),
                 log(),
@@ -111,7 +111,9 @@ fn misplaced(me: &NodeName, found: &InstalledAddress, holds: bool) -> Option<Fin
     (interface != LOOPBACK && !holds && valid_lft.is_none()).then(|| {
         Finding::new(
             me,
-            format!("{address} is on {interface}, but this node is not its active director"),
+            format!(
+                "{address} is on {interface}, but this node is not the active director for that VIP"
+            ),
             format!("{remove}, and find out what added it"),
         )
     })
@@ -169,11 +171,12 @@ mod tests {
         assert_eq!(found(true, &[on("eth0", 32)], &report, now), [""; 0]);
         assert_eq!(found(false, &[on("lo", 32)], &report, now), [""; 0]);
         assert!(
-            found(true, &[on("lo", 32)], &report, now)[0].ends_with("is on none of its interfaces")
+            found(true, &[on("lo", 32)], &report, now)[0]
+                .ends_with("is on none of this node's interfaces")
         );
         assert_eq!(
             found(false, &[on("eth0", 32)], &report, now),
-            ["192.0.2.100 is on eth0, but this node is not its active director"]
+            ["192.0.2.100 is on eth0, but this node is not the active director for that VIP"]
         );
         let handed_over = InstalledAddress { valid_lft: Some(3), ..on("eth0", 32) };
         assert_eq!(found(false, &[handed_over], &report, now), [""; 0]);

@@ -59,7 +59,7 @@ impl fmt::Display for Unprobed {
         f.write_str(match self {
             Self::Disabled => "it has vip_probe = false",
             Self::TooMany => "the cluster has too many services",
-            Self::NoHolder => "no single member holds its VIP",
+            Self::NoHolder => "its VIP is active on no member, or on several",
             Self::NoProber => {
                 "no member besides the active director and its own servers can probe it"
             }

@@ -138,8 +138,9 @@ pub(super) fn check_compatible(
     let (ours, theirs) = (&this.version, &agent.version);
     if let Some(level) = agent.level.filter(|level| *level > this.max_level) {
         return Err(format!(
-            "the cluster is at level {level}, but this binary (lvs-agent {ours}) supports only \
-             levels up to {}: the upgrade was finished, so reinstall {theirs} or later",
+            "the cluster is at compatibility level {level}, but this binary (lvs-agent {ours}) \
+             supports only levels up to {}: the upgrade was finished, so reinstall {theirs} or \
+             later",
             this.max_level
         ));
     }
@@ -231,7 +232,7 @@ pub(super) fn rollback_advice(agent: &Version, last: &str, seconds: u32) -> Stri
         "the new worker (lvs-agent {this}) was not ready within {seconds} s: {last}. The guard \
          still runs {previous}. It keeps its VIPs for 10 s without a working worker, then other \
          directors take over. See `journalctl -u lvs-agent`. To roll back, reinstall {previous}; \
-         the guard starts it automatically"
+         the guard starts that version's worker automatically"
     )
 }
 

@@ -203,7 +203,7 @@ fn exclude_path_faults(input: &DesiredInput<'_>, service: &Service, decisions: &
         if keeps_all {
             decision.add_remark(format_args!(
                 "only this director cannot reach it ({reason}) or most of the pool: \
-                 keeping it in and failing the VIP over"
+                 keeping the server in and failing the VIP over"
             ));
         } else if input.in_grace.contains(&decision.target) {
             let grace = DurationText(service.when_down.path_faults.grace);

@@ -265,7 +265,7 @@ fn mostly_unreachable_pool_is_kept_whole() {
     assert_eq!(
         reason(&wanted, "r1"),
         "up, VIP ready; only this director cannot reach it (connection refused) or \
-         most of the pool: keeping it in and failing the VIP over"
+         most of the pool: keeping the server in and failing the VIP over"
     );
     assert_eq!(reason(&wanted, "r3"), "up, VIP ready");
     // A server that is down by verdict is still taken out.

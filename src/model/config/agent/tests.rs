@@ -134,7 +134,7 @@ colour = true
             "agent.toml:6:12: `data_dir`: `var/lib` is not an absolute path: it must start with \
              `/`",
             "agent.toml:7:10: `timing`: `man` is not a timing profile: use fast, lan or wan",
-            "agent.toml:8:7: `log`: `inof` is not a log filter: use a level (off, error, warn, \
+            "agent.toml:8:7: `log`: `inof` is not a log filter: use a log level (off, error, warn, \
              info, debug, trace), or module=level, separated by commas",
             "agent.toml:9:1: agent.toml has no key `colour`: expected one of node, roles, \
              address, interface, seeds, data_dir, socket, timing, log, zone, tls, scripts, api, \

@@ -50,7 +50,8 @@ pub(super) fn read(mut table: Table<'_>, problems: &mut ProblemCollector<'_>) ->
     let vrrp = table.table("vrrp", "[vip.vrrp]", problems).map(|table| vrrp::read(table, problems));
     let at = table.at;
     if vrrp.is_some() && table.has("on_quorum_loss") {
-        problems.add(at, "`on_quorum_loss` is for leased groups: VRRP does not use the quorum");
+        problems
+            .add(at, "`on_quorum_loss` is for leased groups: VRRP does not use the Raft quorum");
     }
     let preference = preference::read(&mut table, vrrp.is_some(), problems);
     let (mut all, mut elsewhere) = (Vec::new(), BTreeMap::new());

@@ -38,7 +38,9 @@ pub enum SecurityRefusal {
     AuthorityInUse(Fingerprint),
     #[error("a rotation is in progress: wait for it to finish (`lvs-agent status`)")]
     Rotating,
-    #[error("this cluster uses an external CA ([tls] in agent.toml): rotate it there")]
+    #[error(
+        "this cluster uses an external CA ([tls] in agent.toml): rotate that CA with its own tools"
+    )]
     NotOurs,
     #[error("no remote identity is named {0}")]
     NoSuchIdentity(IdentityName),

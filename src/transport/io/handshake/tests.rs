@@ -227,11 +227,15 @@ async fn validity_errors_name_both_times() {
     let early = cluster.node_at("new", now() + 3 * DAY);
     let good = cluster.node("d1");
     for (wrong, ours, theirs) in [
-        (&expired, "has expired: valid until ", "by its clock it has expired or is not valid yet"),
+        (
+            &expired,
+            "has expired: valid until ",
+            "by the peer's clock the certificate has expired or is not valid yet",
+        ),
         (
             &early,
             "is not valid yet: valid from ",
-            "by its clock it has expired or is not valid yet",
+            "by the peer's clock the certificate has expired or is not valid yet",
         ),
     ] {
         let (accepted, connected) = handshake(wrong, &good).await;

@@ -171,8 +171,8 @@ impl Problem for LocalProblem {
                  the cluster no longer exists, run `lvs-agent leave --force` here"
             ),
             Self::InterfaceMissing { .. } => {
-                "check `ip link`; if it has another name on that node, map it under [interfaces] \
-                 in agent.toml"
+                "check `ip link`; if the interface has another name on that node, map it under \
+                 [interfaces] in agent.toml"
                     .to_owned()
             }
             Self::InterfaceUnused { unmapped, .. } => {

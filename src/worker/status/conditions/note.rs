@@ -23,7 +23,7 @@ pub enum Note {
     ServersOutOfService { named: Vec<String>, more: usize },
     #[error("VIP group {group} is on {holder}, but prefers {}", preferred.join(", "))]
     VipNotOnPreferred { group: VipName, holder: NodeName, preferred: Vec<String> },
-    #[error("every node supports level {0}")]
+    #[error("every node supports compatibility level {0}")]
     UpgradeUnfinished(Level),
 }
 
@@ -57,15 +57,15 @@ impl Problem for Note {
         match self {
             Self::RealServersDecide { lacking: 0, idle, .. } => {
                 format!(
-                    "{} could vote instead; `lvs-agent node list` shows why not",
+                    "{} could vote instead; `lvs-agent node list` gives the reason",
                     idle.join(", ")
                 )
             }
             Self::RealServersDecide { lacking: 1, .. } => {
-                "add one more director or witness".to_owned()
+                "add one more node with the director or witness role".to_owned()
             }
             Self::RealServersDecide { lacking, .. } => {
-                format!("add {lacking} more directors or witnesses")
+                format!("add {lacking} more nodes with the director or witness role")
             }
             Self::NodesInMaintenance(_) => {
                 "end it with `lvs-agent maintenance off NODE`".to_owned()
@@ -73,7 +73,7 @@ impl Problem for Note {
             Self::ServersOutOfService { .. } => "restore with `lvs-agent enable SERVER`".to_owned(),
             Self::VipNotOnPreferred { group, .. } => format!("see `lvs-agent explain {group}`"),
             Self::UpgradeUnfinished(_) => {
-                "`lvs-agent upgrade finish` enables its features and prevents a downgrade"
+                "`lvs-agent upgrade finish` enables that level's features and prevents a downgrade"
                     .to_owned()
             }
         }
