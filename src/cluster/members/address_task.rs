@@ -4,7 +4,7 @@ use super::{
     clone_check::{CloneError, refuse_running_clone, remember_address},
     join::{JoinSettings, join},
     join_settings::{gossip_seeds, join_settings},
-    locate::Locator,
+    locate::{Locator, parking_ip},
 };
 use crate::raft::RaftNode;
 use lvs_base::{
@@ -17,13 +17,7 @@ use lvs_model::{
     config::AgentConfig,
     state::{Command, Joining},
 };
-use std::{
-    collections::BTreeSet,
-    future::pending,
-    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeSet, future::pending, net::SocketAddr, sync::Arc, time::Duration};
 use tokio::{
     sync::Notify,
     time::{Instant, sleep, timeout},
@@ -163,7 +157,7 @@ impl AddressUpdate {
     }
 
     /// Members that have swapped addresses would deadlock. Each frees its old address by first
-    /// moving to a reserved one (RFC 2544, RFC 6666).
+    /// moving to a reserved one.
     fn parking_address(&self) -> Option<SocketAddr> {
         let (own, id) = (self.config.address, self.raft.id());
         self.raft
@@ -171,14 +165,7 @@ impl AddressUpdate {
             .borrow()
             .node_at(own.ip())
             .filter(|owner| owner.id != id && !own.ip().is_loopback())?;
-        let [.., high, low] = id.0.to_be_bytes();
-        let ip = match own.ip() {
-            IpAddr::V4(_) => Ipv4Addr::new(198, 19, high, low).into(),
-            IpAddr::V6(_) => {
-                Ipv6Addr::new(0x100, 0, 0, 0, 0, 0, 0, u16::from_be_bytes([high, low])).into()
-            }
-        };
-        Some(SocketAddr::new(ip, own.port()))
+        Some(SocketAddr::new(parking_ip(id, own.ip()), own.port()))
     }
 
     /// Proposes the change if a leader is reachable, and otherwise asks any member to forward it.

@@ -9,7 +9,11 @@ use crate::{
 };
 use futures_util::future::join_all;
 use lvs_model::{NodeId, config::AgentConfig};
-use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
+use std::{
+    collections::BTreeSet,
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+    time::Duration,
+};
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 /// Addresses called per round by a member that has moved. Others call two.
@@ -38,12 +42,26 @@ fn recorded(raft: &RaftNode, id: NodeId) -> Option<SocketAddr> {
     raft.state().borrow().node_by_id(id).map(|record| record.addr)
 }
 
+/// The reserved address (RFC 2544, RFC 6666) that a member registers while another member still has
+/// its new one. It has the family of `like`.
+pub(super) fn parking_ip(id: NodeId, like: IpAddr) -> IpAddr {
+    let [.., high, low] = id.0.to_be_bytes();
+    match like {
+        IpAddr::V4(_) => Ipv4Addr::new(198, 19, high, low).into(),
+        IpAddr::V6(_) => {
+            Ipv6Addr::new(0x100, 0, 0, 0, 0, 0, 0, u16::from_be_bytes([high, low])).into()
+        }
+    }
+}
+
 /// Records a member's announced address. With a quorum, a move must go through the leader, which
 /// rejects it while the member is reachable at its old address, so only an existing override is
-/// renewed.
+/// renewed. A parked member is the exception: it has no address to protect, and may be the leader.
 fn accept_address(raft: &RaftNode, id: NodeId, addr: SocketAddr) {
     let is_known = raft.directory().moved().get(&id) == Some(&addr);
-    let is_new = raft.directory().address_of(id) != Some(addr) && !raft.view().borrow().quorum;
+    let is_parked = recorded(raft, id).is_some_and(|at| at.ip() == parking_ip(id, at.ip()));
+    let is_new = raft.directory().address_of(id) != Some(addr)
+        && (is_parked || !raft.view().borrow().quorum);
     if id != raft.id() && is_plausible(addr) && (is_known || is_new) {
         raft.directory().note_move(id, addr);
     }
