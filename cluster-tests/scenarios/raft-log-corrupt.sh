@@ -5,6 +5,7 @@
 
 log=/var/lib/lvs-agent/raft.redb
 back() { [ "$(status "$1" '[.nodes[] | select(.reachable)] | length')" = 5 ]; }
+three_voters() { [ "$(status "$1" '[.nodes[] | select(.reachable and .voter)] | length')" = 3 ]; }
 decided() { back "$1" || grep -qs $log "$LVS_LAB_LOG/$1.agent.log"; }
 start probe on c probe http "http://$VIP/" --every 10 --for 20
 start watch watch-holders --for 20
@@ -33,6 +34,8 @@ for damage in truncated overwritten; do
     seed=$(if [ "$node" = d1 ]; then echo d2; else echo d1; fi)
     expect "$node joins again, without a token" wait_until 10 on "$node" lvs-agent join "$(address $seed)"
     expect "$node is back without its log" wait_until 20 back "$node"
+    # It joins under a new ID. Until that replaces the old one as a voter, no other voter may fail.
+    expect "three reachable nodes vote again" wait_until 10 three_voters "$seed"
   fi
 done
 collect probe

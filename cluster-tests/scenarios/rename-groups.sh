@@ -60,10 +60,11 @@ undisturbed_by split 10 0 www=$VIP shop=$OTHER
 undisturbed_by merge 10 0 shop=$VIP,$OTHER
 undisturbed_by move_to_another_group 10 0 shop=$VIP www=$OTHER
 
-# Merge two groups that are on different directors.
-for ((n = 1; n <= 12; n++)); do
+# Merge two groups that are on different directors. A group's position in name order decides which
+# director requests it first, so try a name on each side of "shop".
+for name in blog wiki; do
   applied shop=$VIP
-  applied shop=$VIP "s$n=$OTHER"
+  applied shop=$VIP "$name=$OTHER"
   wait_until 10 has_host $OTHER || give_up "no director has $OTHER"
   [ "$(on_host $OTHER)" = "$(on_host $VIP)" ] || break
 done

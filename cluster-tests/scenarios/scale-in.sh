@@ -7,7 +7,7 @@
 
 for server in r1 r2 r3; do power-off $server; done
 expect "the directors change the configuration" apply_weight d1 2
-refused "a list with a mistyped name" "no node is named r9" on d1 lvs-agent node remove r1 r9 --yes
+refused "a list with a mistyped name" "no node named r9" on d1 lvs-agent node remove r1 r9 --yes
 expect_eq "the members after it" "$(members d1)" "d1 d2 r1 r2 r3"
 expect "two nodes are removed at once" show_output on d1 lvs-agent node remove r2 r3 --yes
 { cat "$CLUSTER_FILE" && printf '[nodes]\nremove_servers_after = "1m"\n'; } >"$SCRATCH/expiry.toml"
