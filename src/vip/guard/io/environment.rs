@@ -9,7 +9,7 @@ use std::{env, process::Command};
 
 /// Holds the guard's [`GUARD_CHANNEL`].
 const CHANNEL: &str = "LVS_AGENT_GUARD_CHANNEL";
-/// Holds the guard's [`build::version`].
+/// Holds the guard's [`build_info::version`].
 const GUARD_VERSION: &str = "LVS_AGENT_GUARD_VERSION";
 /// Set if an operator has withdrawn this node since the guard started.
 const WITHDRAWN: &str = "LVS_AGENT_WITHDRAWN";
