@@ -301,8 +301,8 @@ async fn refresh_reports_a_removed_address() {
     let over = LeaseLifetime { until: BootClock.now(), ..lease };
     assert!(addresses.install_for("lo", vip(), over).await.is_err());
     assert_eq!(
-        run("nothing is added after the lease has expired"),
+        run("ip -o address show dev lo to 192.0.2.100/32"),
         "",
-        "nothing is put on when the lease is over"
+        "nothing is added after the lease has expired"
     );
 }
