@@ -43,7 +43,7 @@ const COMPONENTS: [(&str, &str); 27] = [
     ("vrrp", "lvs_vip::vrrp"),
 ];
 
-/// Starts logging with the filter from `--log` or `LVS_AGENT_LOG`, or else the `configured` one.
+/// Starts logging, with the filter from `--log` or `LVS_AGENT_LOG`, or else the `configured` one.
 pub fn start(args: &LogArgs, configured: &str) {
     let wanted = resolve_components(args.log.as_deref().unwrap_or(configured));
     let filter = EnvFilter::try_new(format!("{QUIET},{wanted}"))
