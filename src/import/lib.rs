@@ -1,0 +1,1 @@
+//! Importers for the configuration files of other LVS tools.

@@ -1,0 +1,1 @@
+//! The read-only HTTP listener: metrics, liveness and the web page.
