@@ -3,12 +3,14 @@
 #[cfg(any(test, feature = "testing"))]
 pub mod sample;
 mod services;
+mod traffic;
 mod vrrp;
 
 pub use services::{
     LocalView, ObservationStatus, PoolCounts, Rotation, ServerStatus, ServiceStatus, VerdictStatus,
     VipProbeState, VipProbeStatus, VoteStatus,
 };
+pub use traffic::{DirectorTraffic, Traffic};
 pub use vrrp::{VrrpRouterStatus, VrrpState, VrrpStatus};
 
 use super::error::AdminError;
@@ -47,6 +49,9 @@ pub struct Status {
     /// Totals, including services that are not listed. Zeros from older agents.
     #[serde(default)]
     pub counts: PoolCounts,
+    /// The traffic of each active director. Empty from older agents.
+    #[serde(default)]
+    pub traffic: Vec<DirectorTraffic>,
     /// IPVS services in this node's kernel that the cluster does not manage, one line each.
     pub foreign: Vec<String>,
     /// The severity of the worst condition.
@@ -89,6 +94,7 @@ impl Status {
             vips: Vec::new(),
             services: Vec::new(),
             counts: PoolCounts::default(),
+            traffic: Vec::new(),
             foreign: Vec::new(),
             health: Health::Unknown,
             conditions: Vec::new(),
@@ -318,6 +324,9 @@ pub struct VipStatus {
     /// Directors with reduced fitness for this group.
     #[serde(default)]
     pub less_fit: Vec<DegradedDirector>,
+    /// The traffic of its services on each active director that responded.
+    #[serde(default)]
+    pub traffic: BTreeMap<NodeName, Traffic>,
     /// Real servers that have the VIP on `lo`, with ARP suppressed.
     pub in_place: Vec<NodeName>,
     /// Real servers that should have the VIP on `lo` but do not.

@@ -80,6 +80,7 @@ fn server(text: &str, last: u8, votes: Vec<VoteStatus>) -> ServerStatus {
         agentless: false,
         maintenance: None,
         slow_start: None,
+        traffic: None,
         local: Some(LocalView { state: ObservationStatus::Up, reason: "200 in 1 ms".to_owned() }),
         votes,
     }
@@ -179,6 +180,7 @@ pub fn status() -> Status {
                 fitness: 333,
                 why: "reaches 1 of 3 servers of http".to_owned(),
             }],
+            traffic: [].into(),
             in_place: vec![name("r1"), name("r2")],
             missing: vec![MissingVip {
                 node: name("r3"),
@@ -199,9 +201,11 @@ pub fn status() -> Status {
             check: Some(
                 "http GET / expects 200-299 every 1s, timeout 500ms, fall 2, rise 2".to_owned(),
             ),
+            traffic: None,
             servers: vec![r1, r2, r3],
         }],
         counts: PoolCounts { services: 1, servers: 3, servers_in: 1 },
+        traffic: Vec::new(),
         foreign: vec!["tcp 192.0.2.9:443 wrr".to_owned()],
         health: Health::Warning,
         conditions: vec![

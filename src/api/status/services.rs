@@ -1,5 +1,6 @@
 //! Services and servers in the response of `GET /v1/status`.
 
+use super::traffic::Traffic;
 use crate::endpoints::servers::MaintenanceStatus;
 use lvs_model::{NodeName, Protocol, Scheduler, ServerName, ServiceName, VipName};
 use serde::{Deserialize, Serialize};
@@ -36,6 +37,9 @@ pub struct ServiceStatus {
     /// A one-line summary of the health check. If `None`, servers without their own check count as
     /// healthy.
     pub check: Option<String>,
+    /// Summed over the active directors. `None` if none of them responded.
+    #[serde(default)]
+    pub traffic: Option<Traffic>,
     /// Its servers, by name.
     pub servers: Vec<ServerStatus>,
     /// The result of probing it through its VIP. `None` from agents that do not probe.
@@ -143,6 +147,9 @@ pub struct ServerStatus {
     pub slow_start: Option<u8>,
     /// The responding node's own observation, if it forwards to the server.
     pub local: Option<LocalView>,
+    /// Summed over the active directors. `None` if none of them responded.
+    #[serde(default)]
+    pub traffic: Option<Traffic>,
     /// The vote of each observer.
     pub votes: Vec<VoteStatus>,
 }

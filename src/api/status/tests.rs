@@ -9,7 +9,7 @@ fn json_field_names_are_stable() {
     assert_eq!(
         keys(&json),
         "cluster conditions counts foreign guard_version health no_fence nodes not_started notes \
-         problems self services version vips"
+         problems self services traffic version vips"
     );
     assert_eq!(keys(&json["cluster"]), "id leader level quorum revision security term voters");
     assert_eq!(
@@ -24,17 +24,17 @@ fn json_field_names_are_stable() {
     assert_eq!(
         keys(&json["vips"][0]),
         "addresses cannot_hold could_hold elsewhere epoch held_ms holder holders in_place \
-         interface less_fit missing mode moved_off name vrrp why_unheld"
+         interface less_fit missing mode moved_off name traffic vrrp why_unheld"
     );
     assert_eq!(
         keys(&json["services"][0]),
-        "check forward listens name persistence port protocol scheduler servers vip vip_probe"
+        "check forward listens name persistence port protocol scheduler servers traffic vip vip_probe"
     );
     let server = &json["services"][0]["servers"][1];
     assert_eq!(
         keys(server),
         "address agentless check_weight in_place local maintenance name own_check own_weight \
-         slow_start state steady_ms verdict verdict_age_ms votes weight why"
+         slow_start state steady_ms traffic verdict verdict_age_ms votes weight why"
     );
     assert_eq!(keys(&server["votes"][0]), "age_ms fresh observer own reason replaced state");
     assert_eq!(server["state"], "out");

@@ -3,10 +3,10 @@
 use super::desired::{dest_key, service_keys};
 use crate::kernel::{
     ServiceKey,
-    listing::{ListedDest, ListedService, Listing},
+    listing::{ListedDest, ListedService, Listing, sort_key},
 };
 use lvs_model::{
-    Protocol,
+    Protocol, RealServer, Service,
     state::{ClusterState, Target},
 };
 use std::collections::BTreeMap;
@@ -23,33 +23,46 @@ pub struct ServerConnections {
 }
 
 /// Counts connections for each target that exists. `tables` has one listing per director.
-pub fn connections<'a>(
+pub fn connections(
     state: &ClusterState,
     targets: &[Target],
-    tables: &'a [Listing],
+    tables: &[Listing],
 ) -> BTreeMap<Target, ServerConnections> {
-    let by_key = |table: &'a Listing| -> BTreeMap<ServiceKey, &'a ListedService> {
-        table.services.iter().map(|service| (service.key, service)).collect()
-    };
-    let tables: Vec<_> = tables.iter().map(by_key).collect();
     let count = |target: &Target| {
         let service = state.rules.services.get(&target.service)?;
         let server = service.servers.get(&target.server)?;
         let mut sum = ServerConnections::default();
         for key in service_keys(state, service) {
-            let wanted = dest_key(server, &key);
-            let listed = tables.iter().filter_map(|table| table.get(&key));
-            let dests: Vec<&ListedDest> = listed
-                .flat_map(|service| &service.dests)
-                .filter(|dest| dest.key == wanted)
-                .collect();
-            sum.open += combine(state, dests.iter().map(|dest| open(&key, dest)));
+            let listed = tables.iter().filter_map(|table| listed_service(table, &key));
+            let dests: Vec<&ListedDest> =
+                listed.filter_map(|service| listed_dest(service, server)).collect();
+            sum.open += combine(state, dests.iter().map(|dest| open_connections(&key, dest)));
             sum.persistent += combine(state, dests.iter().map(|dest| u64::from(dest.persistent)));
             sum.takes_new |= dests.iter().any(|dest| dest.dest.weight > 0);
         }
         Some((target.clone(), sum))
     };
     targets.iter().filter_map(count).collect()
+}
+
+/// The entries of `table` for a service: one for each of its addresses and ports.
+pub fn listed_services<'a>(
+    state: &ClusterState,
+    service: &Service,
+    table: &'a Listing,
+) -> Vec<&'a ListedService> {
+    service_keys(state, service).iter().filter_map(|key| listed_service(table, key)).collect()
+}
+
+fn listed_service<'a>(table: &'a Listing, key: &ServiceKey) -> Option<&'a ListedService> {
+    let found = table.services.binary_search_by_key(&sort_key(key), |of| sort_key(&of.key));
+    table.services.get(found.ok()?)
+}
+
+/// The entry of `service` for a real server.
+pub fn listed_dest<'a>(service: &'a ListedService, server: &RealServer) -> Option<&'a ListedDest> {
+    let found = service.dests.binary_search_by_key(&dest_key(server, &service.key), |of| of.key);
+    service.dests.get(found.ok()?)
 }
 
 /// Combines the directors' counts. With connection sync each director has all connections, so take
@@ -61,7 +74,7 @@ fn combine(state: &ClusterState, each: impl Iterator<Item = u64>) -> u64 {
 /// The connections to a destination that may be in use. IPVS counts every UDP flow as inactive
 /// (`ip_vs_bind_dest` in `net/netfilter/ipvs/ip_vs_conn.c`). A mark service may carry UDP too, and
 /// waiting two minutes for a closed TCP connection is better than cutting a flow.
-fn open(key: &ServiceKey, dest: &ListedDest) -> u64 {
+pub fn open_connections(key: &ServiceKey, dest: &ListedDest) -> u64 {
     let inactive = match key {
         ServiceKey::Address { protocol: Protocol::Tcp | Protocol::Sctp, .. } => 0,
         ServiceKey::Address { protocol: Protocol::Udp, .. } | ServiceKey::Mark { .. } => {

@@ -29,7 +29,9 @@ mod task;
 mod unprogrammed;
 mod weight;
 
-pub use connections::{ServerConnections, connections};
+pub use connections::{
+    ServerConnections, connections, listed_dest, listed_services, open_connections,
+};
 pub use desired::{
     Decision, Decisions, Desired, OutReason, PredictedDecisions, Presence, ServiceCache, VipsReady,
 };

@@ -54,10 +54,7 @@ use std::{
     net::SocketAddr,
     sync::{Arc, Mutex, PoisonError},
 };
-use tokio::{
-    sync::{mpsc, oneshot, watch},
-    task::spawn_blocking,
-};
+use tokio::sync::{mpsc, oneshot, watch};
 use vip_conflicts::vip_conflicts;
 use zeroize::Zeroizing;
 
@@ -122,14 +119,10 @@ fn apply_outcome(committed: Committed) -> ApplyOutcome {
 impl RulesAdmin for Agent {
     async fn status(&self, service: Option<ServiceName>) -> Status {
         let mut status = match self.member() {
-            // With 250,000 servers this takes long enough to stall other tasks.
-            Ok(member) => match spawn_blocking(move || member.status(service.as_ref())).await {
-                Ok(status) => status,
-                Err(panicked) => Status::without_member(
-                    self.config.node.clone(),
-                    &AdminError::Internal(panicked.to_string()),
-                ),
-            },
+            Ok(member) => member.status_with_traffic(service).await.unwrap_or_else(|panicked| {
+                let why = AdminError::Internal(panicked.to_string());
+                Status::without_member(self.config.node.clone(), &why)
+            }),
             Err(why) => Status::without_member(self.config.node.clone(), &why),
         };
         let (guard, program) =

@@ -19,10 +19,11 @@ use crate::{
         local_vips_task::{MoveVip, VipMoved},
     },
     event_log::history_task::history,
-    machine::{Machine, counters_task::ZeroCounters},
+    machine::{Machine, counters_task::ZeroCounters, table_cache_task::TableCache},
     status::{
         self, StatusInput,
         conditions::{self, StartTimes, node::LocalProblem, start_times},
+        traffic::{self, TableResult},
     },
     verify::{MachineQuery, MachineResponse},
 };
@@ -55,10 +56,19 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     net::UdpSocket,
     sync::{Arc, PoisonError},
+    time::Duration,
 };
-use tokio::sync::{Mutex, watch};
+use tokio::{
+    sync::{Mutex, watch},
+    task::{JoinError, spawn_blocking},
+};
 use tokio_util::sync::CancellationToken;
 use zeroize::Zeroizing;
+
+/// How long a status waits for a director's IPVS table, besides the time per server.
+const TABLE_WAIT: Duration = Duration::from_millis(250);
+const TABLE_WAIT_PER_SERVER: Duration = Duration::from_micros(50);
+const MAX_TABLE_WAIT: Duration = Duration::from_secs(2);
 
 /// The lifecycle stage of this node's member.
 #[derive(Clone)]
@@ -95,6 +105,7 @@ pub struct Member {
     hook_errors: watch::Receiver<NotifyErrors>,
     key_files: Arc<Mutex<()>>,
     machine: Machine,
+    tables: TableCache,
     start_times: std::sync::Mutex<Arc<StartTimes>>,
 }
 
@@ -221,6 +232,40 @@ impl Member {
     /// The full status, optionally limited to one service.
     pub fn status(&self, service: Option<&ServiceName>) -> Status {
         self.build_status(service, status::status)
+    }
+
+    /// Like [`Self::status`], with the traffic of the active directors.
+    pub async fn status_with_traffic(
+        self: Arc<Self>,
+        service: Option<ServiceName>,
+    ) -> Result<Status, JoinError> {
+        // With 250,000 servers these steps take long enough to stall other tasks.
+        let member = self.clone();
+        let mut status = spawn_blocking(move || member.status(service.as_ref())).await?;
+        let state = self.state();
+        let tables = self.tables(&traffic::active_directors(&status, &state)).await;
+        spawn_blocking(move || {
+            traffic::add_active(&mut status, &state, &tables, BootClock.now());
+            status
+        })
+        .await
+    }
+
+    /// The recent IPVS tables of these members.
+    pub async fn tables(&self, nodes: &BTreeSet<NodeName>) -> BTreeMap<NodeName, TableResult> {
+        let servers =
+            self.state().rules.services.values().map(|of| of.servers.len()).sum::<usize>();
+        let wait = TABLE_WAIT + TABLE_WAIT_PER_SERVER * u32::try_from(servers).unwrap_or(u32::MAX);
+        let read = |node: &NodeName| {
+            let (machine, raft) = (self.machine.clone(), self.raft().clone());
+            let nodes = self.node_or_all(Some(node.clone()), true).unwrap_or_default();
+            async move {
+                let answer = machine.query(&raft, nodes, MachineQuery::Ipvs).await.pop();
+                let (_, answer) = answer.ok_or_else(|| "it is not a member".to_owned())?;
+                answer.and_then(MachineResponse::ipvs).map(Option::unwrap_or_default)
+            }
+        };
+        self.tables.get(nodes, wait.min(MAX_TABLE_WAIT), read).await
     }
 
     /// The conditions of [`Self::status`], at a fraction of its cost.
@@ -369,6 +414,7 @@ impl Member {
             hook_errors: channels.hook_errors.1.clone(),
             key_files: Arc::default(),
             machine: channels.machine(&config, &raft),
+            tables: TableCache::default(),
             start_times: Default::default(),
         });
         let parts = Parts {

@@ -9,6 +9,7 @@ mod security;
 mod server_warnings;
 mod services;
 pub(crate) mod switchover;
+pub(crate) mod traffic;
 mod unheld;
 pub(crate) mod upgrade;
 mod vip_probe;
@@ -179,6 +180,7 @@ fn vip_status(input: &StatusInput<'_>, group: &VipGroup) -> VipStatus {
         could_hold: Some(could_hold),
         moved_off: moved_off.map(|(name, _)| name.clone()).collect(),
         less_fit: degraded::directors(input, group),
+        traffic: BTreeMap::new(),
         in_place,
         missing,
         vrrp,

@@ -155,6 +155,7 @@ fn service_status(
         forward: methods.iter().map(ToString::to_string).collect(),
         check: describe_checks(service.common_checks()),
         vip_probe: None,
+        traffic: None,
         servers: servers
             .into_iter()
             .map(|summaries| server_status(input, votes, service, summaries))
@@ -215,6 +216,7 @@ fn server_status(
             .get(target)
             .map(|set| MaintenanceStatus { node, ..(*set).into() }),
         slow_start: decision.slow_start,
+        traffic: None,
         local: input.own.get(target).map(|result| LocalView {
             state: seen(result.state),
             reason: result.reason.to_string(),

@@ -23,6 +23,7 @@ mod relocation;
 mod server_warnings;
 mod services;
 mod switchover;
+mod traffic;
 mod unheld;
 mod withdrawn;
 
