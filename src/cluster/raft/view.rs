@@ -18,7 +18,8 @@ pub struct RaftView {
     pub quorum: bool,
     /// Last applied log index.
     pub applied: u64,
-    /// The state has been restored up to the last stored commit index, so it is safe to act on.
+    /// The state has been restored up to the last stored commit index, and at least up to this
+    /// node's admission, so it is safe to act on.
     pub loaded: bool,
     /// Set permanently once this node is no longer a member, with the reason and the next step.
     pub refused: Option<String>,

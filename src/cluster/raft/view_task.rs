@@ -119,19 +119,24 @@ fn view_of(node: &RaftNode, state: &ClusterState, applied: u64) -> RaftView {
         learners: membership.learner_ids().map(NodeId).collect(),
         quorum: has_quorum(&metrics, node.leader_contact(), node.timing()),
         applied,
-        // openraft starts with all committed entries applied; a node that has just joined has none
-        // yet.
-        loaded: state.cluster_id == node.cluster_id(),
+        // openraft starts with all committed entries applied. A node that has just joined replays
+        // the log, and must not act on the configurations from before its admission.
+        loaded: has_admitted(state, node.cluster_id(), node.id()),
         refused: refused(node, state),
         untrusted: node.peers().untrusted(),
     }
+}
+
+/// Returns true if `state` includes the admission of a node, which may have been removed since.
+fn has_admitted(state: &ClusterState, cluster_id: &str, id: NodeId) -> bool {
+    state.cluster_id == cluster_id && state.next_node >= id.0
 }
 
 /// Describes this node's removal, as reported by members or found in its own state.
 fn refused(node: &RaftNode, state: &ClusterState) -> Option<String> {
     let (removed, id) = (node.peers().removed(), node.id());
     let reported = removed.borrow().clone();
-    let was_member = state.cluster_id == node.cluster_id() && state.next_node >= id.0;
+    let was_member = has_admitted(state, node.cluster_id(), id);
     let seen = (was_member && state.node_by_id(id).is_none()).then(|| {
         let barred = Some(node.name().clone()).filter(|name| state.security.barred.contains(name));
         HelloRefusal::Removed { id, barred }
