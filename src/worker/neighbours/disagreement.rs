@@ -101,6 +101,13 @@ pub fn disagreements(state: &ClusterState, view: &ClusterView) -> Vec<Disagreeme
     named.collect()
 }
 
+/// Returns true if a machine other than the holder answers for one of the group's addresses.
+pub fn has_address_conflict(state: &ClusterState, view: &ClusterView, group: &VipName) -> bool {
+    disagreements(state, view).iter().any(|found| {
+        found.group == *group && matches!(found.kind, DisagreementKind::OtherHost { .. })
+    })
+}
+
 /// Classifies the replying MACs other than the holder's own and the group's virtual MAC.
 fn mistaken(
     view: &ClusterView,

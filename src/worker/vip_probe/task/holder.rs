@@ -1,12 +1,12 @@
 //! A director's reaction to failing probes: it gathers evidence, and gives the VIP up.
 
 use super::inputs::{CachedRosters, ProbeInputs};
-use crate::vip_probe::{
+use crate::{neighbours::disagreement::has_address_conflict, vip_probe::{
     clients::{ClientWatch, Filter, SAMPLE},
     outcome::{Doubt, Outcome, Outcomes},
     roster::Rosters,
     suspicion::{Situation, Suspicions},
-};
+}};
 use lvs_base::{
     clock::{BootClock, Clock},
     debounce::debounce_interval,
@@ -141,6 +141,9 @@ impl Director {
             evidence.insert(service.name.clone(), found);
             if let Outcome::Failing(confirmed) = outcomes.with_evidence(service, Some(found))
                 && confirmed.failure.layer != Some(Layer::Servers)
+                // A probe that reaches another machine says nothing about this director, and the
+                // conflict would follow the VIP to the next one.
+                && (probes_arrive || !has_address_conflict(state, view, &service.vip))
             {
                 failing
                     .entry(&service.vip)
