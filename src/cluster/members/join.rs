@@ -22,12 +22,17 @@ use lvs_transport::{
     tls::{Credentials, TlsError, Trust},
     token::JoinToken,
 };
-use std::{collections::VecDeque, fmt, io, net::SocketAddr, path::PathBuf, time::Duration};
+use std::{
+    collections::VecDeque, fmt, io, net::SocketAddr, ops::Range, path::PathBuf, time::Duration,
+};
+use tokio::time::{Instant, sleep};
 
 /// Timeout per seed. Longer than the seed's own wait for a leader.
 const SEED_TIMEOUT: Duration = Duration::from_secs(12);
 /// Maximum number of redirects to the leader.
 const MAX_REDIRECTS: usize = 3;
+/// Range of the pause before a retry. It is random, so that nodes that start together spread out.
+const RETRY_PAUSE: Range<Duration> = Duration::from_millis(500)..Duration::from_secs(3);
 
 /// Settings for joining, or for a member that reports a new address or zone.
 pub struct JoinSettings {
@@ -61,6 +66,8 @@ pub enum JoinError {
     Unreachable {
         /// Each seed with its error.
         tried: Vec<(SocketAddr, String)>,
+        /// A seed may only be overloaded.
+        is_transient: bool,
     },
     /// Some seeds responded but cannot admit nodes now.
     #[error(
@@ -71,6 +78,8 @@ pub enum JoinError {
     Unavailable {
         /// Each seed with its error.
         tried: Vec<(SocketAddr, String)>,
+        /// False if the seeds have only rate-limited this node.
+        is_transient: bool,
     },
     /// The seeds are not in the token's cluster, or have replaced the CA that this node trusts.
     #[error(
@@ -117,6 +126,19 @@ pub enum JoinError {
     /// The local CA key cannot sign.
     #[error(transparent)]
     Authority(#[from] AuthorityError),
+}
+
+impl JoinError {
+    /// Returns true if a busy cluster can cause this error. Failures under load count towards the
+    /// seeds' rate limit, so a retry also waits that out.
+    fn is_transient(&self, is_retry: bool) -> bool {
+        match self {
+            Self::Unreachable { is_transient, .. } => *is_transient,
+            Self::Unavailable { is_transient, .. } => *is_transient || is_retry,
+            Self::NoCertificate { why } => matches!(why, CertifyError::AllFailed(_)),
+            _ => false,
+        }
+    }
 }
 
 /// Printed when no seed is reachable.
@@ -172,6 +194,37 @@ fn untrusted_hint(with_token: bool) -> &'static str {
 /// # Errors
 /// No seed responds, or one refuses.
 pub async fn join(seeds: &[SocketAddr], settings: JoinSettings) -> Result<NodeIdentity, JoinError> {
+    join_once(seeds, &settings).await
+}
+
+/// Like [`join`], but repeats attempts that fail as they would in a busy cluster. No attempt starts
+/// after `retry_for`.
+///
+/// # Errors
+/// The error of the last attempt.
+pub async fn join_with_retries(
+    seeds: &[SocketAddr],
+    settings: JoinSettings,
+    retry_for: Duration,
+) -> Result<NodeIdentity, JoinError> {
+    let (deadline, mut is_retry) = (Instant::now() + retry_for, false);
+    loop {
+        let pause = rand::random_range(RETRY_PAUSE);
+        match join_once(seeds, &settings).await {
+            Err(error) if error.is_transient(is_retry) && Instant::now() + pause < deadline => {
+                tracing::warn!(%error, "join failed, retrying");
+            }
+            result => return result,
+        }
+        is_retry = true;
+        sleep(pause).await;
+    }
+}
+
+async fn join_once(
+    seeds: &[SocketAddr],
+    settings: &JoinSettings,
+) -> Result<NodeIdentity, JoinError> {
     if seeds.is_empty() {
         return Err(JoinError::NoSeed);
     }
@@ -181,7 +234,7 @@ pub async fn join(seeds: &[SocketAddr], settings: JoinSettings) -> Result<NodeId
         .map_err(|source| JoinError::DataDir { data_dir: data_dir.to_owned(), source })?;
     let key = files::node_key(data_dir)?;
     let attempt = JoinAttempt {
-        settings: &settings,
+        settings,
         before: before.as_ref(),
         key: &key,
         trusted: files::trusted(data_dir)?,
@@ -299,8 +352,8 @@ impl JoinAttempt<'_> {
     ) -> Result<(SocketAddr, JoinAccepted), JoinError> {
         let peers = Peers::for_non_member(self.credentials()?);
         let mut seeds: VecDeque<SocketAddr> = seeds.iter().copied().collect();
-        let (mut tried, mut redirects, mut untrusted, mut any_responded) =
-            (Vec::new(), 0, 0, false);
+        let (mut tried, mut redirects, mut untrusted) = (Vec::new(), 0, 0);
+        let (mut any_responded, mut is_transient) = (false, false);
         while let Some(seed) = seeds.pop_front() {
             let response = peers
                 .call_with_authorities(seed, |presented| self.request(presented), SEED_TIMEOUT)
@@ -315,6 +368,7 @@ impl JoinAttempt<'_> {
                 // Another member may have a newer state.
                 Ok(Err(refusal)) if refusal.is_transient() => {
                     any_responded = true;
+                    is_transient |= !matches!(refusal, JoinRefusal::TooOften { .. });
                     refusal.to_string()
                 }
                 Ok(Err(refusal)) => return Err(JoinError::Refused { seed, refusal }),
@@ -324,6 +378,10 @@ impl JoinAttempt<'_> {
                     ..
                 }) => {
                     return Err(JoinError::WrongVersion { seed, refusal });
+                }
+                Err(error) if error.suggests_overload() => {
+                    is_transient = true;
+                    error.reason()
                 }
                 Err(error) => {
                     untrusted += usize::from(matches!(error, CallError::Tls { .. }));
@@ -336,9 +394,9 @@ impl JoinAttempt<'_> {
             return Err(JoinError::Untrusted { with_token: self.settings.token.is_some(), tried });
         }
         Err(if any_responded {
-            JoinError::Unavailable { tried }
+            JoinError::Unavailable { tried, is_transient }
         } else {
-            JoinError::Unreachable { tried }
+            JoinError::Unreachable { tried, is_transient }
         })
     }
 

@@ -276,7 +276,9 @@ async fn join(
         "; on the first machine of a new cluster run `lvs-agent init` instead",
     )?;
     let settings = join_settings(config, token).map_err(AdminError::Invalid)?;
-    match timeout(JOIN_DEADLINE, members::join(&seeds, settings)).await {
+    // The last attempt needs time to finish, so that its error is reported.
+    let joined = members::join_with_retries(&seeds, settings, JOIN_DEADLINE * 2 / 3);
+    match timeout(JOIN_DEADLINE, joined).await {
         Ok(joined) => joined.map_err(join_error),
         Err(_) => Err(join_timeout()),
     }
@@ -328,7 +330,7 @@ pub fn join_timeout() -> AdminError {
 
 fn join_error(error: JoinError) -> AdminError {
     match error {
-        JoinError::Unreachable { tried } => {
+        JoinError::Unreachable { tried, .. } => {
             let each = tried.iter().map(|(seed, why)| format!("{seed}: {why}"));
             AdminError::NoSeed(each.chain([UNREACHABLE_HINT.to_owned()]).collect())
         }

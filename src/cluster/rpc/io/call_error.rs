@@ -100,6 +100,24 @@ impl CallError {
         }
     }
 
+    /// True if an overloaded peer fails in this way: it is slow, or sheds connections.
+    pub fn suggests_overload(&self) -> bool {
+        match self {
+            CallError::Connect { source, .. } => source.kind() == io::ErrorKind::TimedOut,
+            // rustls reports certificate and protocol errors as invalid data.
+            CallError::Tls { source, .. } => source.kind() != io::ErrorKind::InvalidData,
+            CallError::Broken { .. }
+            | CallError::Closed { .. }
+            | CallError::Timeout { .. }
+            | CallError::Connecting { .. } => true,
+            CallError::WrongNode { .. }
+            | CallError::Refused { .. }
+            | CallError::Failed { .. }
+            | CallError::BadResponse { .. }
+            | CallError::TooLong { .. } => false,
+        }
+    }
+
     /// True if the request was certainly not received.
     pub fn is_undelivered(&self) -> bool {
         match self {

@@ -269,3 +269,28 @@ async fn join_resumes_after_certificate_failure() {
     cluster.wait_for_revision(1).await;
     cluster.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn join_is_retried_while_the_seed_sheds_connections() {
+    let cluster = Cluster::with_nodes(1).await;
+    let (seed, relay) = (cluster.members[0].addr, address());
+    let listener = TcpListener::bind(relay).await.unwrap();
+    let relaying = tokio::spawn(async move {
+        for _ in 0..2 {
+            drop(listener.accept().await.unwrap());
+        }
+        let (mut inbound, _) = listener.accept().await.unwrap();
+        let mut outbound = tokio::net::TcpStream::connect(seed).await.unwrap();
+        let _ = tokio::io::copy_bidirectional(&mut inbound, &mut outbound).await;
+    });
+    let newcomer = Member::new("n2");
+    let settings = || newcomer.settings(Some(&cluster.token));
+
+    let error = join(&[relay], settings()).await.unwrap_err();
+    assert!(matches!(error, JoinError::Unreachable { is_transient: true, .. }), "{error}");
+    let identity = crate::members::join_with_retries(&[relay], settings(), TIMEOUT).await.unwrap();
+    assert_eq!(identity.node_id, NodeId(2));
+
+    relaying.abort();
+    cluster.stop().await;
+}
