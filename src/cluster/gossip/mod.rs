@@ -9,6 +9,7 @@
 //! - `keys` encodes a state, `signature` signs it, and `verified_states` keeps the valid ones.
 //! - `wire` parses each incoming message and `validation` filters it before chitchat sees it.
 //! - `io` is the encrypted transport, with `parts` for long messages and `pace` for idle traffic.
+//! - `rate` limits the traffic of large clusters.
 
 mod invalid;
 mod io;
@@ -19,6 +20,7 @@ mod oversized;
 mod pace;
 mod parts;
 mod peer_key;
+mod rate;
 mod settings;
 mod signature;
 mod task;

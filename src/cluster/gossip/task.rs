@@ -9,6 +9,7 @@ use super::{
     local_state::LocalState,
     oversized::Oversized,
     peer_key::PeerKey,
+    rate::{LivenessGrace, exchange_gap},
     settings::GossipSettings,
     signature::Origin,
     tuning::{config, incarnation_retention, own_id},
@@ -195,6 +196,7 @@ struct Gossip {
     states: VerifiedStates,
     target_indexes: TargetIndexes,
     oversized: Oversized,
+    liveness_grace: LivenessGrace,
     local: LocalState,
     /// Peer incarnations in the last view and their liveness. `None` forces a rebuild.
     last_view_inputs: Option<BTreeMap<ChitchatId, bool>>,
@@ -224,6 +226,7 @@ impl Gossip {
         validation.update(&peer_keys);
         let transport = GossipTransport::new(cipher.clone(), validation, settings.interval)
             .with_bulk_queues(*generation, bulk_queues);
+        transport.exchange_limit().set_gap(exchange_gap(&peer_keys, settings.interval));
         let handle =
             spawn_chitchat(config(&settings), Vec::new(), &transport).await.map_err(|error| {
                 GossipError::Start { listen: settings.listen, source: error.into() }
@@ -236,7 +239,7 @@ impl Gossip {
             local,
             last_view_inputs,
             peers,
-            notify,
+            pushes,
             seed_contacts,
         ) = Default::default();
         Ok(Self {
@@ -253,7 +256,8 @@ impl Gossip {
             local,
             last_view_inputs,
             peers,
-            pushes: notify,
+            liveness_grace: LivenessGrace::default(),
+            pushes,
             seed_contacts,
         })
     }
@@ -262,6 +266,7 @@ impl Gossip {
     fn update_peer_keys(&mut self, peer_keys: Arc<PeerKeys>) {
         self.cipher.update(&peer_keys.keyring, &peer_keys.members);
         self.transport.validator().update(&peer_keys);
+        self.transport.exchange_limit().set_gap(exchange_gap(&peer_keys, self.settings.interval));
         let before = std::mem::replace(&mut self.peer_keys, peer_keys);
         let (now, me) = (&self.peer_keys, &self.settings.node);
         let stays = |node: &NodeName| match (
@@ -307,9 +312,15 @@ impl Gossip {
     fn push_to_peers(&mut self) {
         self.pushes = self.pushes.wrapping_add(1);
         for peer in push_targets(&self.peers, self.pushes) {
-            // Fails only if chitchat has exited, which the termination watcher reports.
-            let _ = self.handle.gossip(peer);
+            self.exchange_now(peer);
         }
+    }
+
+    /// Starts an exchange outside chitchat's rounds and the rate limit.
+    fn exchange_now(&self, peer: SocketAddr) {
+        self.transport.exchange_limit().expedite(peer);
+        // Fails only if chitchat has exited, which the termination watcher reports.
+        let _ = self.handle.gossip(peer);
     }
 
     /// Contacts the next seed that is a member but not live.
@@ -323,13 +334,15 @@ impl Gossip {
             return;
         }
         self.seed_contacts = self.seed_contacts.wrapping_add(1);
-        let _ = self.handle.gossip(unreachable[self.seed_contacts % unreachable.len()]);
+        self.exchange_now(unreachable[self.seed_contacts % unreachable.len()]);
     }
 
     /// Rebuilds the view if an input changed, and sends it if it differs.
     async fn refresh(&mut self) {
         let shared = self.handle.chitchat();
-        let (known, changed) = self.read_changed(&*shared.lock().await);
+        let (mut known, changed) = self.read_changed(&*shared.lock().await);
+        let gap = exchange_gap(&self.peer_keys, self.settings.interval);
+        self.liveness_grace.apply(&mut known, gap, BootClock.now());
         if !changed && self.last_view_inputs.as_ref() == Some(&known) {
             return;
         }
@@ -364,8 +377,8 @@ impl Gossip {
 
     /// The largest number of observations published by any node.
     fn max_observations(&self) -> usize {
-        let notify = |node: &NodeView| node.observations.len() + node.up_bitmap.count();
-        self.view.borrow().nodes.values().map(notify).max().unwrap_or_default()
+        let count = |node: &NodeView| node.observations.len() + node.up_bitmap.count();
+        self.view.borrow().nodes.values().map(count).max().unwrap_or_default()
     }
 
     /// Verifies changed node states and drops vanished ones. Returns all peer incarnations with
@@ -378,10 +391,9 @@ impl Gossip {
         for (id, state) in
             states.iter().filter(|(id, _)| *id.node_id != *self.settings.node.as_str())
         {
-            let key_events =
-                self.states.poll(&self.settings.cluster_id, &self.peer_keys, id, state);
-            changed |= key_events != StateChange::Unchanged;
-            if let StateChange::First(Some(key)) = key_events {
+            let change = self.states.poll(&self.settings.cluster_id, &self.peer_keys, id, state);
+            changed |= change != StateChange::Unchanged;
+            if let StateChange::First(Some(key)) = change {
                 tracing::warn!(
                     node = %id.node_id,
                     key,

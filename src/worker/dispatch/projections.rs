@@ -3,7 +3,7 @@
 use lvs_cluster::gossip::ClusterView;
 use lvs_dataplane::reconcile::{DirectorLink, VipsReady};
 use lvs_model::{
-    NodeId, NodeName, PublicKey, Role, Roles, VipName, guard_addr,
+    Level, NodeId, NodeName, PublicKey, Role, Roles, VipName, guard_addr,
     state::{ClusterState, security::PeerKeys},
 };
 use std::{
@@ -14,6 +14,8 @@ use std::{
 /// Maximum gossip entries per VIP group: VIP readiness, holding, fitness, and whether it was moved
 /// away.
 const ENTRIES_PER_GROUP: usize = 4;
+/// Older builds would mistake the slower heartbeats of a large cluster for failures.
+const GOSSIP_RATE_LEVEL: Level = Level(3);
 
 /// The peers that may gossip, and their keys.
 pub fn peer_keys(state: &ClusterState) -> PeerKeys {
@@ -25,6 +27,7 @@ pub fn peer_keys(state: &ClusterState) -> PeerKeys {
         members: members.collect(),
         names: names.collect(),
         entries: max_entries(state),
+        limits_gossip_rate: state.level >= GOSSIP_RATE_LEVEL,
     }
 }
 

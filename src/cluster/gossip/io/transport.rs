@@ -7,6 +7,7 @@ use crate::gossip::{
     invalid::{Invalid, InvalidCounts},
     pace::Pacer,
     parts::{self, Reassembler},
+    rate::ExchangeLimit,
     validation::{Sender, Validated, Validator},
 };
 use chitchat::{
@@ -55,6 +56,7 @@ pub struct GossipTransport {
     validator: Arc<Mutex<Validator>>,
     /// Time between gossip rounds.
     interval: Duration,
+    exchange_limit: Arc<Mutex<ExchangeLimit>>,
     overtaken: Arc<Notify>,
     losses: Arc<LossCounters>,
     bulk: Arc<BulkPath>,
@@ -78,6 +80,7 @@ impl GossipTransport {
             cipher,
             validator: Arc::new(Mutex::new(validator)),
             interval,
+            exchange_limit: Arc::default(),
             overtaken,
             losses,
             bulk: post,
@@ -98,6 +101,10 @@ impl GossipTransport {
     /// Locks the validator. Do not hold it across an await: it blocks receiving.
     pub fn validator(&self) -> MutexGuard<'_, Validator> {
         self.validator.lock().expect("the lock is not poisoned")
+    }
+
+    pub fn exchange_limit(&self) -> MutexGuard<'_, ExchangeLimit> {
+        self.exchange_limit.lock().expect("the lock is not poisoned")
     }
 
     /// Resolves when a peer reports a higher version or heartbeat for this node than the node
@@ -353,10 +360,16 @@ fn log_refused(cipher: &DatagramCipher, why: Rejected, from: SocketAddr, now: Bo
 impl Socket for GossipSocket {
     /// Never fails: one unreachable peer must not stop gossip with the others.
     async fn send(&mut self, to: SocketAddr, message: ChitchatMessage) -> anyhow::Result<()> {
+        let (interval, now) = (self.transport.interval, BootClock.now());
+        if matches!(message, ChitchatMessage::Syn { .. })
+            && !self.transport.exchange_limit().admit(to, interval, now)
+        {
+            return Ok(());
+        }
         let mut body = std::mem::take(&mut self.body);
         body.clear();
         message.serialize(&mut body);
-        if !self.pace.is_needed(to, &body, BootClock.now()) {
+        if !self.pace.is_needed(to, &body, now) {
             self.body = body;
         } else if self.send_by_datagrams(to, &body) == SendOutcome::TooLarge {
             self.send_bulk(to, body);
