@@ -18,8 +18,9 @@ pub enum Role {
 /// Environment variable with the number of real servers.
 pub const REAL_SERVERS: &str = "LVS_LAB_REAL_SERVERS";
 pub const REAL_SERVERS_DEFAULT: u8 = 3;
-/// One more would collide with the VIP's address.
-pub const REAL_SERVERS_MAX: u8 = 79;
+pub const REAL_SERVERS_MAX: u8 = 200;
+/// Servers with a higher number skip the addresses .100 to .109, which are kept for VIPs.
+const LAST_BELOW_VIPS: u8 = 79;
 
 /// One host of the lab.
 #[derive(Debug, PartialEq, Eq)]
@@ -41,10 +42,9 @@ fn table(real_servers: u8) -> Vec<Entry> {
         entry("d1", 11, Role::Director),
         entry("d2", 12, Role::Director),
     ];
-    table.extend(
-        (1..=real_servers.min(REAL_SERVERS_MAX))
-            .map(|n| entry(&format!("r{n}"), 20 + n, Role::RealServer)),
-    );
+    table.extend((1..=real_servers.min(REAL_SERVERS_MAX)).map(|n| {
+        entry(&format!("r{n}"), n + if n <= LAST_BELOW_VIPS { 20 } else { 30 }, Role::RealServer)
+    }));
     table
 }
 
@@ -172,7 +172,8 @@ mod tests {
     #[test]
     fn no_real_server_collides_with_the_vip() {
         let full_table = table(u8::MAX);
-        assert_eq!((full_table.len(), full_table[81].octet), (82, 99));
+        let octets = [81, 82, 202].map(|index| full_table[index].octet);
+        assert_eq!((full_table.len(), octets), (203, [99, 110, 230]));
         assert!(full_table.iter().all(|entry| entry.octet != VIP.octets()[3]));
     }
 }

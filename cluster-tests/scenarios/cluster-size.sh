@@ -1,0 +1,129 @@
+#!/bin/bash
+# Grows a cluster to 10, 30, 80 and 150 agents, and prints for each size the time to join, the CPU
+# time, traffic and memory per node, and the times to isolate a server and to fail over. Every join
+# must succeed at the first call, although the agents saturate a small machine.
+# lab: --figures --kernel none --time real --cluster none --real-servers 148 --memory 8192 --timeout 1500 -- 150 agents run in real time on the host kernel, because virtual time does not count CPU time
+. "$(dirname "$0")/lib.sh"
+
+# Run it with `--kernel FILE --time virtual` for times that do not depend on the machine's load.
+SIZES=${LVS_SIZES:-10 30 80 150}
+SETTLE_S=8 MEASURE_S=$([ "$LVS_LAB_TIME" = virtual ] && echo 3 || echo 15)
+
+# apply_pool COUNT: one HTTP service with the first COUNT real servers.
+apply_pool() {
+  local server
+  {
+    sed '/^\[\[service.server\]\]/,$d' "$LVS_LAB_CLUSTER"
+    for server in $(seq -f 'r%.0f' "$1"); do printf '[[service.server]]\nname = "%s"\naddress = "%s"\n' "$server" "$(address "$server")"; done
+  } >"$SCRATCH/pool.toml"
+  on d1 lvs-agent apply "$SCRATCH/pool.toml" >"$SCRATCH/applied" 2>&1 || { cat "$SCRATCH/applied" && give_up "the pool is not applied"; }
+}
+reachable() { [ "$(status d1 '[.nodes[] | select(.reachable)] | length')" = "$1" ]; }
+healthy() { [ "$(status d1 '[.services[0].servers[] | select(.verdict == "up")] | length')" = "$1" ]; }
+
+# grow SIZE HOST…: all hosts join at once.
+grow() {
+  local size=$1 host token begun now failed=''
+  shift
+  token=$(token d1 --uses $#)
+  start-agent "$@"
+  for host in "$@"; do wait_until 60 answers "$host" || give_up "the agent of $host does not answer"; done
+  now_ms begun
+  for host in "$@"; do on "$host" lvs-agent join 10.0.0.11 --token "$token" >"$SCRATCH/join.$host" 2>&1 & PIDS[$host]=$!; done
+  for host in "$@"; do wait "${PIDS[$host]}" || { failed+=" $host" && tail -n 2 "$SCRATCH/join.$host"; }; done
+  expect_eq "failed joins on the way to $size" "$failed" ""
+  POLL=0.5 expect "d1 reaches all $size" wait_until 120 reachable "$size"
+  now_ms now
+  figure "join_ms.$size" "$((now - begun)) for $# nodes at once"
+}
+
+# usage HOST…: prints the hosts' total CPU time in microseconds, and the bytes that they have sent.
+usage() {
+  local host pid threads=() ports=()
+  for host in "$@"; do
+    for pid in ${AGENT_PIDS[$host]}; do threads+=(/proc/"$pid"/task/*/schedstat); done
+    ports+=("/sys/class/net/$host-0/statistics/rx_bytes")
+  done
+  echo "$(cat "${threads[@]}" 2>/dev/null | awk '{ ns += $1 } END { printf "%.0f", ns / 1000 }') $(awk '{ n += $1 } END { printf "%.0f", n }' "${ports[@]}")"
+}
+# rss_kb HOST…: the workers' resident memory plus the guards' own, since they share the executable.
+rss_kb() {
+  pids "$@" | while read -r _ process pid; do
+    awk -v field="$([ "$process" = worker ] && echo VmRSS: || echo RssAnon:)" '$1 == field { print $2 }' "/proc/$pid/status"
+  done | awk '{ n += $1 } END { print n }'
+}
+# at_rest SIZE: the mean cost of the directors, and of five real servers that do not vote.
+declare -A AGENT_PIDS=()
+at_rest() {
+  local size=$1 class host begun now cpu bytes cpu_before bytes_before count
+  declare -A hosts=([director]="d1 d2") before=()
+  hosts[real_server]=$(status d1 '[.nodes[] | select((.voter | not) and (.name | startswith("r"))) | .name][:5] | join(" ")')
+  for host in ${hosts[*]}; do AGENT_PIDS[$host]=$(agent-pids "$host" | cut -d ' ' -f 2); done
+  sleep $SETTLE_S
+  mark
+  now_ms begun
+  # shellcheck disable=SC2086
+  for class in director real_server; do before[$class]=$(usage ${hosts[$class]}); done
+  sleep "$MEASURE_S"
+  now_ms now
+  for class in director real_server; do
+    read -r cpu_before bytes_before <<<"${before[$class]}"
+    # shellcheck disable=SC2086
+    read -r cpu bytes < <(usage ${hosts[$class]})
+    count=$(wc -w <<<"${hosts[$class]}")
+    [ "$LVS_LAB_TIME" = virtual ] || figure "${class}_cpu_ms_per_s.$size" "$(awk "BEGIN { printf \"%.1f\", $((cpu - cpu_before)) / $((now - begun)) / $count }")"
+    figure "${class}_sent_kbit_per_s.$size" $(((bytes - bytes_before) * 8 / (now - begun) / count))
+  done
+  for class in director real_server; do
+    # shellcheck disable=SC2086
+    figure "${class}_memory_kb.$size" $(($(rss_kb ${hosts[$class]}) / $(wc -w <<<"${hosts[$class]}")))
+  done
+  # shellcheck disable=SC2086
+  expect "no node of $size is reported unreachable at rest" not logged "node is unreachable" ${hosts[*]}
+}
+
+# Without IPVS, isolation is timed until the leader's verdict.
+is_isolated() {
+  if [ -e /proc/net/ip_vs ]; then not sends_to d1 "$1" && not sends_to d2 "$1"; else logged "health state change service=http server=$1 to=Down" "$LEADER" >/dev/null; fi
+}
+isolation() {
+  local server times=()
+  LEADER=$(status d1 .cluster.leader)
+  for server in r6 r7 r8; do
+    mark
+    crash-web $server
+    POLL=0.02 expect "$server of $1 is isolated" wait_until 10 is_isolated $server
+    times+=("$WAITED")
+    start-web $server
+  done
+  figure "isolation_ms.$1" "${times[*]}"
+}
+
+has_vip() { on "$1" ip -o address show dev eth0 | grep -qF " $VIP/"; }
+failover() {
+  local first
+  # Without IPVS, a director can hold only a VIP without services.
+  if [ ! -e /proc/net/ip_vs ]; then vips_alone >"$SCRATCH/vip.toml" && on d1 lvs-agent apply --prune "$SCRATCH/vip.toml" >/dev/null 2>&1 && sleep 3; fi
+  wait_until 30 held || give_up "no director holds the VIP"
+  first=$(holder)
+  cut "$first"
+  POLL=0.01 expect "the VIP fails over among $1" wait_until 10 has_vip "$(other "$first")"
+  figure "failover_ms.$1" "$WAITED"
+  heal
+  POLL=0.5 expect "all $1 are reachable again" wait_until 60 reachable "$1"
+}
+
+vips_alone >"$SCRATCH/vip.toml"
+form-cluster --hosts d1,d2 "$SCRATCH/vip.toml" || give_up "no cluster of two directors"
+servers=0
+for size in $SIZES; do
+  # shellcheck disable=SC2046
+  grow "$size" $(seq -f 'r%.0f' $((servers + 1)) $((size - 2)))
+  servers=$((size - 2))
+  apply_pool $servers
+  POLL=0.5 expect "all $servers servers are up" wait_until 60 healthy $servers
+  at_rest "$size"
+  isolation "$size"
+  failover "$size"
+done
+expect "no agent panicked" no_panic
