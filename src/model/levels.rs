@@ -38,6 +38,7 @@ const ADDITIONS: &[Addition] = &[
     added(2, &["Command"], "ServerExpired", "[nodes] remove_servers_after"),
     added(2, &["RuleSet", "RulesEdit"], "remove_servers_after", "[nodes] remove_servers_after"),
     added(3, &["ClusterState"], "removed_servers", "overrides of removed servers"),
+    added(3, &["VipGroup"], "mode", "[[vip]] mode"),
     added(3, &["Service"], "no_vip_probe", "[[service]] vip_probe"),
     added(3, &["Check"], "outlasts_interval", "[service.check] timeout or retry above interval"),
     added(3, &["ProbeSource"], "proxy_protocol", "[service.check] proxy_protocol"),

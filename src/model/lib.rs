@@ -2,6 +2,7 @@
 //!
 //! - The crate root exports the value types: names, nodes, VIP groups, services, events and
 //!   conditions. Values are validated once, when they are parsed.
+//! - [`bgp`] has the settings and states of groups that are announced by BGP.
 //! - [`check`] defines the health check types.
 //! - [`config`] parses agent.toml and the cluster file, and writes the latter.
 //! - [`state`] is the state that Raft replicates, and the commands that change it.
@@ -11,6 +12,7 @@
 //! - [`vrrp_router`] derives the settings of a VRRP virtual router from a VIP group.
 
 pub mod address_set;
+pub mod bgp;
 pub mod check;
 pub mod codec;
 mod condition;
@@ -84,7 +86,8 @@ pub use server::{RealServer, Thresholds, Weight};
 pub use service::Service;
 pub use track::{FileExpectation, Track, TrackKind};
 pub use vip::{
-    HoldBlockers, Holding, OnQuorumLoss, Ownership, TimingProfile, VipGroup, describe_address,
+    GroupMode, HoldBlockers, Holding, OnQuorumLoss, Ownership, TimingProfile, VipGroup,
+    describe_address,
 };
 pub use vip_probe::{
     Caveat, Clients, GroupProbes, HolderEvidence, Layer, ProbeFailure, ProbeObstacle, Suspicion,

@@ -93,10 +93,10 @@ impl Scheduler {
     /// that weight is 0 (`ip_vs_sh_reassign`, `ip_vs_mh_get` and `ip_vs_dh_schedule` in the
     /// kernel).
     pub const fn rejects_clients_at_weight_zero(&self, flags: SchedulerFlags) -> bool {
-        /// `IP_VS_SVC_F_SCHED_SH_FALLBACK`, `IP_VS_SVC_F_SCHED_MH_FALLBACK`
-        const FALLBACK: u8 = 1;
         match self {
-            Scheduler::Sh | Scheduler::Mh => flags.bits() & FALLBACK == 0,
+            Scheduler::Sh | Scheduler::Mh => {
+                flags.bits() & SchedulerFlags::HASH_FALLBACK.bits() == 0
+            }
             Scheduler::Dh => true,
             Scheduler::Rr
             | Scheduler::Wrr
@@ -176,6 +176,15 @@ pub struct SchedulerFlags(u8);
 const HASH_FLAG_NAMES: [&str; 2] = ["fallback", "port"];
 
 impl SchedulerFlags {
+    /// `sh-fallback` or `mh-fallback`.
+    pub const HASH_FALLBACK: Self = Self(1);
+    /// `sh-port` or `mh-port`.
+    pub const HASH_PORT: Self = Self(2);
+
+    pub const fn hashes_port(self) -> bool {
+        self.0 & Self::HASH_PORT.0 != 0
+    }
+
     /// Keeps the lowest three bits.
     pub const fn new(bits: u8) -> Self {
         Self(bits & 7)

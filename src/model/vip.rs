@@ -1,6 +1,7 @@
 //! VIP groups, timing profiles, and the ownership state that the guard reports.
 
 use super::{
+    level::is_default,
     mac::Mac,
     name::VipName,
     preference::Preference,
@@ -16,14 +17,14 @@ use std::{
     time::Duration,
 };
 
-/// Virtual IP addresses that one director holds together.
+/// Virtual IP addresses that directors serve together.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct VipGroup {
     pub name: VipName,
     /// May be empty: the group then has a holder but no kernel state, and only triggers notify
     /// scripts.
     pub addresses: BTreeSet<IpAddr>,
-    /// The default interface for the addresses; empty if there are none.
+    /// The default interface for the addresses; empty if there are none, and for a BGP group.
     pub interface: String,
     /// Addresses that go on a different interface.
     #[serde(default)]
@@ -39,6 +40,8 @@ pub struct VipGroup {
     /// Placement of a leased group.
     #[serde(default)]
     pub preference: Preference,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub mode: GroupMode,
 }
 
 impl VipGroup {
@@ -53,6 +56,7 @@ impl VipGroup {
             vrrp: None,
             routing: VipRouting::default(),
             preference: Preference::default(),
+            mode: GroupMode::default(),
         }
     }
 
@@ -60,9 +64,10 @@ impl VipGroup {
         self.elsewhere.get(&address).unwrap_or(&self.interface)
     }
 
-    /// Each address with its interface.
+    /// Each address with its interface. A BGP group has no address on any LAN.
     pub fn placements(&self) -> impl Iterator<Item = (&str, IpAddr)> {
-        self.addresses.iter().map(|address| (self.interface_of(*address), *address))
+        let on_lan = self.addresses.iter().filter(|_| !self.mode.uses_bgp());
+        on_lan.map(|address| (self.interface_of(*address), *address))
     }
 
     pub fn addresses_on(&self, interface: &str) -> impl Iterator<Item = IpAddr> {
@@ -117,11 +122,13 @@ impl fmt::Display for VipGroup {
             vrrp,
             routing,
             preference,
+            mode,
         } = self;
         let addresses: Vec<String> =
             addresses.iter().map(|address| describe_address(address, elsewhere)).collect();
         match addresses.as_slice() {
             [] => f.write_str("no address")?,
+            addresses if mode.uses_bgp() => write!(f, "{}, {mode}", addresses.join(", "))?,
             addresses => write!(f, "{} on {interface}", addresses.join(", "))?,
         }
         if *on_quorum_loss == OnQuorumLoss::Release {
@@ -139,6 +146,37 @@ pub fn describe_address(address: &IpAddr, elsewhere: &BTreeMap<IpAddr, String>) 
     match elsewhere.get(address) {
         Some(interface) => format!("{address} on {interface}"),
         None => address.to_string(),
+    }
+}
+
+/// The way in which a group's traffic finds its directors.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum GroupMode {
+    /// One director answers ARP and neighbour discovery for the addresses.
+    #[default]
+    Failover,
+    /// Every eligible director announces the addresses by BGP.
+    Anycast,
+    /// The lease holder announces the addresses by BGP.
+    Routed,
+}
+
+impl GroupMode {
+    pub const ALL: &[Self] = &[Self::Failover, Self::Anycast, Self::Routed];
+
+    pub const fn uses_bgp(self) -> bool {
+        matches!(self, Self::Anycast | Self::Routed)
+    }
+}
+
+impl fmt::Display for GroupMode {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(match self {
+            Self::Failover => "failover",
+            Self::Anycast => "anycast",
+            Self::Routed => "routed",
+        })
     }
 }
 

@@ -1,5 +1,6 @@
 //! Parses `agent.toml`, the node's local configuration.
 
+mod bgp;
 mod notify;
 mod track;
 
@@ -8,7 +9,9 @@ use super::{
     problem::{ProblemCollector, Problems},
     value,
 };
-use crate::{MoveTarget, NodeName, NotifyTarget, Roles, TimingProfile, Track, ZoneName};
+use crate::{
+    MoveTarget, NodeName, NotifyTarget, Roles, TimingProfile, Track, ZoneName, bgp::BgpConfig,
+};
 use lvs_base::text::Format;
 use std::{
     collections::BTreeMap,
@@ -60,6 +63,8 @@ pub struct AgentConfig {
     /// If `None`, this node runs no scripts.
     pub scripts: Option<ScriptsConfig>,
     pub tracks: Vec<Track>,
+    /// The sessions of this director's routing daemon, for anycast and routed groups.
+    pub bgp: Option<BgpConfig>,
     /// The `[[notify]]` tables that receive cluster events.
     pub notify: Vec<NotifyTarget>,
     /// The `[[notify]]` tables that receive this node's VIP state changes.
@@ -171,6 +176,7 @@ fn read(
     let timing = table.optional("timing", parsed::<TimingProfile>, problems);
     let log = table.optional("log", text(log_filter), problems);
     let zone = table.optional("zone", text(value::zone), problems);
+    let bgp = bgp::read(&mut table, problems);
     let tls = tls(&mut table, problems);
     let scripts = scripts(&mut table, problems);
     let api_listen = api_listen(&mut table, problems);
@@ -190,6 +196,7 @@ fn read(
         socket: socket.map_or_else(|| DEFAULT_SOCKET.into(), inner),
         timing: timing.map_or_else(TimingProfile::default, inner),
         zone: zone.map(inner),
+        bgp,
         tls,
         scripts,
         tracks,

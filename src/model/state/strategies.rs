@@ -102,6 +102,7 @@ prop_compose! {
             vrrp,
             routing,
             preference,
+            mode: Default::default(),
         }
     }
 }

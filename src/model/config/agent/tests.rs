@@ -12,6 +12,7 @@ fn two_lines_are_enough() {
     let config = parse("roles = [\"director\"]\naddress = \"10.0.0.11\"\n").unwrap();
     let expected = AgentConfig {
         zone: None,
+        bgp: None,
         tls: None,
         scripts: None,
         tracks: Vec::new(),

@@ -28,7 +28,7 @@ use super::{
     document::{Parser, Part, Table, other_format},
     problem::{ProblemCollector, Problems},
 };
-use crate::{IpvsSettings, Rebalance, Service, VipGroup, state::RuleSet};
+use crate::{GroupMode, IpvsSettings, Rebalance, Service, VipGroup, VipName, state::RuleSet};
 use hints::MISPLACED_TABLE_HINTS;
 pub use limits::{
     MAX_CHECKED, MAX_DESTINATIONS, MAX_FILE_BYTES, MAX_IPVS_SERVICES, MAX_SERVERS, MAX_SERVICES,
@@ -86,6 +86,7 @@ impl Draft {
             });
         }
         draft.unify_case();
+        draft.hash_anycast_services();
         draft
     }
 
@@ -136,6 +137,22 @@ impl Draft {
                 .entry(sync.as_str().to_ascii_lowercase())
                 .or_insert_with(|| sync.clone())
                 .clone();
+        }
+    }
+
+    /// The groups that are announced by BGP.
+    fn bgp_modes(&self) -> BTreeMap<VipName, GroupMode> {
+        let groups = self.vips.iter().filter(|vip| vip.mode.uses_bgp());
+        groups.filter_map(|vip| Some((vip.name.as_ref()?.value.clone(), vip.mode))).collect()
+    }
+
+    fn hash_anycast_services(&mut self) {
+        let modes = self.bgp_modes();
+        for service in &mut self.services {
+            let mode = service.vip.as_ref().and_then(|vip| modes.get(&vip.value));
+            if mode == Some(&GroupMode::Anycast) {
+                service.default_to_hashing();
+            }
         }
     }
 

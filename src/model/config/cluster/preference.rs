@@ -36,8 +36,7 @@ pub(super) fn read(
                 problems.add(at, why);
             }
         }
-        let only = directors("only", table, problems).into_iter().map(|node| node.value).collect();
-        return Preference { only, ..Preference::default() };
+        return read_only(table, problems);
     }
     let (prefer, only) = (directors("prefer", table, problems), directors("only", table, problems));
     let preempt = table.optional("preempt", boolean, problems);
@@ -63,6 +62,12 @@ pub(super) fn read(
         only,
         preempt_after: preempts.then(|| delay.map_or(DEFAULT_PREEMPT_DELAY, |delay| delay.value)),
     }
+}
+
+/// Reads `only`, for a group without a lease.
+pub(super) fn read_only(table: &mut Table<'_>, problems: &mut ProblemCollector<'_>) -> Preference {
+    let only = directors("only", table, problems).into_iter().map(|node| node.value).collect();
+    Preference { only, ..Preference::default() }
 }
 
 pub(super) fn read_rebalance(

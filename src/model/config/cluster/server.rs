@@ -29,7 +29,7 @@ pub(super) struct DraftServer {
     pub(super) port: Option<Located<u16>>,
     pub(super) forward: Option<ForwardMethod>,
     pub(super) weight: Weight,
-    thresholds: Thresholds,
+    pub(super) thresholds: Thresholds,
     pub(super) agentless: bool,
     /// The server's own checks; `None` for an invalid one.
     pub(super) checks: Vec<Located<Option<Check>>>,

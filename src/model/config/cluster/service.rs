@@ -30,6 +30,8 @@ pub(super) struct DraftService {
     pub(super) listener: Option<Located<Listener>>,
     pub(super) scheduler: Option<Scheduler>,
     pub(super) scheduler_flags: SchedulerFlags,
+    /// False if the scheduler is the default.
+    names_scheduler: bool,
     /// `Some(None)` if the table is invalid.
     pub(super) persistence: Option<Option<Persistence>>,
     pub(super) one_packet: Option<Located<bool>>,
@@ -57,6 +59,7 @@ pub(super) fn read(
     let listener = listener::read(&mut table, problems);
     let scheduler = table.with_default("scheduler", parsed, Scheduler::Wlc, problems);
     let flags = table.list("scheduler_flags", text(|flag| Ok(flag.to_owned())), problems);
+    let names_scheduler = table.has("scheduler");
     let one_packet = table.optional("one_packet", boolean, problems);
     let vip_probe = table.optional("vip_probe", boolean, problems);
     let forward = forward::read(&mut table, Some(ForwardMethod::Dr), problems);
@@ -114,6 +117,7 @@ pub(super) fn read(
         listener,
         scheduler,
         scheduler_flags,
+        names_scheduler,
         persistence,
         one_packet,
         checks: check::read(checks, CheckScope::All, problems),
@@ -124,6 +128,18 @@ pub(super) fn read(
 }
 
 impl DraftService {
+    /// Applies the default scheduler of anycast groups. A persistent client must reach one server
+    /// from all of its ports.
+    pub(super) fn default_to_hashing(&mut self) {
+        if !self.names_scheduler {
+            self.scheduler = Some(Scheduler::Mh);
+            self.scheduler_flags = match self.persistence {
+                Some(_) => SchedulerFlags::HASH_FALLBACK,
+                None => SchedulerFlags::HASH_FALLBACK | SchedulerFlags::HASH_PORT,
+            };
+        }
+    }
+
     pub(super) fn into_service(self) -> Option<Service> {
         let listener = self.listener?.value;
         let own_port = listener.first_port().filter(|_| listener.count() == 1);

@@ -7,6 +7,7 @@ use crate::{
 };
 use std::time::Duration;
 
+mod bgp;
 mod checks;
 mod connection_sync;
 mod export;

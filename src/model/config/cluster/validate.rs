@@ -20,6 +20,7 @@ use std::{
     net::IpAddr,
 };
 
+mod bgp;
 mod return_path;
 mod service;
 mod vrrp;
@@ -59,6 +60,7 @@ pub(super) fn check(draft: &Draft, problems: &mut ProblemCollector<'_>) {
     }
     service::gre_checksums(&draft.services, problems);
     return_path::check(draft, &groups, problems);
+    bgp::check(draft, problems);
     vrrp::check(&draft.vips, problems);
 }
 

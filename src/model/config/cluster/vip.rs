@@ -7,7 +7,7 @@ use super::{
     vrrp::{self, DraftVrrp},
 };
 use crate::{
-    OnQuorumLoss, Preference, VipGroup, VipName, VrrpInstance,
+    GroupMode, OnQuorumLoss, Preference, VipGroup, VipName, VrrpInstance,
     config::{
         document::{Decoded, Located, Table, clip, parsed, text, valid_or_absent},
         problem::ProblemCollector,
@@ -31,10 +31,17 @@ pub(super) struct DraftVip {
     pub(super) preference: Preference,
     pub(super) vrrp: Option<DraftVrrp>,
     pub(super) routing: DraftRouting,
+    pub(super) mode: GroupMode,
 }
 
 pub(super) fn read(mut table: Table<'_>, problems: &mut ProblemCollector<'_>) -> DraftVip {
     let name = table.required("name", parsed, problems);
+    // An invalid mode gets the rules of one that demands no further keys.
+    let mode = table.with_default("mode", text(mode), GroupMode::default(), problems);
+    let mode = mode.unwrap_or(GroupMode::Routed);
+    if mode.uses_bgp() {
+        return announced(table, name, mode, problems);
+    }
     let addresses =
         table.required_list("addresses", text(value::addresses_with_interface), problems);
     if addresses.as_ref().is_some_and(|list| list.is_empty) {
@@ -79,6 +86,53 @@ pub(super) fn read(mut table: Table<'_>, problems: &mut ProblemCollector<'_>) ->
         preference,
         vrrp,
         routing,
+        mode,
+    }
+}
+
+/// A group that is announced by BGP.
+fn announced(
+    mut table: Table<'_>,
+    name: Option<Located<VipName>>,
+    mode: GroupMode,
+    problems: &mut ProblemCollector<'_>,
+) -> DraftVip {
+    let of_lease: &[&'static str] = match mode {
+        GroupMode::Anycast => &["on_quorum_loss", "prefer", "preempt", "preempt_delay"],
+        _ => &[],
+    };
+    for key in ["vrrp", "route", "rule"].iter().chain(of_lease) {
+        if let Some(at) = table.unread(key) {
+            problems.add(at, format!("`{key}` has no effect with mode = \"{mode}\": remove it"));
+        }
+    }
+    let list = table.required_list("addresses", text(value::host_addresses), problems);
+    if let Some(empty) = list.as_ref().filter(|list| list.is_empty) {
+        problems.add(empty.at, format!("`addresses`: mode = \"{mode}\" needs at least one"));
+    }
+    let ranges = list.map(|list| list.items).unwrap_or_default();
+    ranges.iter().for_each(|range| value::spend_range(range.at, &range.value, problems));
+    // Ignored, so that changing a group's mode is a change of one line.
+    table.optional("interface", text(value::interface), problems);
+    let (on_quorum_loss, preference) = if mode == GroupMode::Anycast {
+        (None, preference::read_only(&mut table, problems))
+    } else {
+        let policy = table.optional("on_quorum_loss", text(on_quorum_loss), problems);
+        (policy, preference::read(&mut table, false, problems))
+    };
+    let at = table.at;
+    table.finish_with_hints(&MISPLACED_TABLE_HINTS, problems);
+    DraftVip {
+        at,
+        name,
+        addresses: ranges.into_iter().flat_map(Located::each).collect(),
+        elsewhere: BTreeMap::new(),
+        interface: Some(String::new()),
+        on_quorum_loss: on_quorum_loss.map(|policy| policy.value).unwrap_or_default(),
+        preference,
+        vrrp: None,
+        routing: DraftRouting::default(),
+        mode,
     }
 }
 
@@ -112,13 +166,14 @@ fn without_address(
         preference,
         vrrp: None,
         routing: DraftRouting::default(),
+        mode: GroupMode::default(),
     }
 }
 
 impl DraftVip {
-    /// Only a group without addresses has an empty interface name.
+    /// Only BGP groups and groups without addresses have an empty interface name.
     pub(super) fn has_no_address(&self) -> bool {
-        self.interface.as_deref() == Some("")
+        self.interface.as_deref() == Some("") && !self.mode.uses_bgp()
     }
 
     /// The addresses that `instance` advertises, apart from the link-local one.
@@ -139,8 +194,16 @@ impl DraftVip {
             vrrp: valid_or_absent(self.vrrp.map(|vrrp| vrrp.value))?,
             routing: self.routing.into_routing(),
             preference: self.preference,
+            mode: self.mode,
         })
     }
+}
+
+fn mode(text: &str) -> Decoded<GroupMode> {
+    GroupMode::ALL.iter().copied().find(|mode| mode.to_string() == text).ok_or_else(|| {
+        let known: Vec<String> = GroupMode::ALL.iter().map(ToString::to_string).collect();
+        format!("`{}` is not a mode: use one of {}", clip(text), known.join(", "))
+    })
 }
 
 fn on_quorum_loss(text: &str) -> Decoded<OnQuorumLoss> {
@@ -161,8 +224,11 @@ pub(super) fn write(out: &mut String, vip: &VipGroup) -> fmt::Result {
     let addresses: Vec<String> = vip.addresses.iter().map(place).collect();
     writeln!(out, "[[vip]]")?;
     writeln!(out, "name = {}", quoted(vip.name.as_str()))?;
+    if vip.mode != GroupMode::default() {
+        writeln!(out, "mode = {}", quoted(&vip.mode.to_string()))?;
+    }
     writeln!(out, "addresses = [{}]", addresses.join(", "))?;
-    if !vip.addresses.is_empty() {
+    if !vip.addresses.is_empty() && !vip.mode.uses_bgp() {
         writeln!(out, "interface = {}", quoted(&vip.interface))?;
     }
     if vip.on_quorum_loss != OnQuorumLoss::default() && !vip.addresses.is_empty() {

@@ -79,7 +79,7 @@ fn sorry_server(service: &DraftService) -> Option<&RealServer> {
 
 /// Each server's position, address and forwarding method. The sorry server gets its service's
 /// position.
-fn addresses_of_servers(
+pub(super) fn addresses_of_servers(
     service: &DraftService,
 ) -> impl Iterator<Item = (usize, IpAddr, ForwardMethod)> {
     let pool = service.servers.iter().filter_map(|server| {
