@@ -1,7 +1,6 @@
 //! The entry point: dispatches to the guard, the worker, the script runner or a CLI command.
 
 use anyhow::Context;
-use clap::Parser;
 use lvs_base::{
     errors::with_sources,
     io::{
@@ -21,9 +20,9 @@ use std::{ffi::OsString, path::Path, process::ExitCode};
 
 fn main() -> ExitCode {
     lvs_base::build_info::set_commit(option_env!("LVS_AGENT_COMMIT").unwrap_or_default());
-    let args = match Args::try_parse() {
+    let args = match lvs_cli::parse_args() {
         Ok(args) => args,
-        Err(error) => return lvs_cli::usage_error(&error),
+        Err(code) => return code,
     };
     match &args.command {
         CliCommand::Run(log) => run_process(&args, log, |config| {

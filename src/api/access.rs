@@ -37,8 +37,10 @@ pub trait Authoriser: Send + Sync + 'static {
 /// The listener and peer that a request came from.
 #[derive(Clone)]
 pub(super) enum RequestOrigin {
-    /// The local socket, which only root and the agent's user can open.
+    /// Root or the agent's user, on the local socket.
     Local,
+    /// A member of `socket_group`, on the local socket.
+    LocalReader { uid: u32 },
     /// The remote API.
     Remote {
         source: SocketAddr,
@@ -52,6 +54,7 @@ pub(super) enum RequestOrigin {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Requester {
     Local,
+    LocalReader { uid: u32 },
     Remote { source: SocketAddr, caller: RemoteAdmin },
 }
 
@@ -89,8 +92,12 @@ pub(super) async fn authenticate(
 }
 
 fn identify(peer: &RequestOrigin) -> Result<Requester, FailureResponse> {
-    let RequestOrigin::Remote { source, certificate, authoriser } = peer else {
-        return Ok(Requester::Local);
+    let (source, certificate, authoriser) = match peer {
+        RequestOrigin::Local => return Ok(Requester::Local),
+        RequestOrigin::LocalReader { uid } => return Ok(Requester::LocalReader { uid: *uid }),
+        RequestOrigin::Remote { source, certificate, authoriser } => {
+            (source, certificate, authoriser)
+        }
     };
     let Some(certificate) = certificate else {
         tracing::debug!(%source, "refused a remote request without a certificate");
@@ -172,8 +179,16 @@ async fn buffer_body(request: Request, required: RouteAccess) -> Result<Request,
 }
 
 fn check_access(requester: &Requester, required: RouteAccess) -> Result<(), String> {
-    let Requester::Remote { caller: RemoteAdmin { name, access }, .. } = requester else {
-        return Ok(());
+    let RemoteAdmin { name, access } = match requester {
+        Requester::Local => return Ok(()),
+        Requester::LocalReader { .. } if required == RouteAccess::Read => return Ok(()),
+        Requester::LocalReader { uid } => {
+            return Err(format!(
+                "user {uid} has read-only access (status, explain, events, plan, export, …): run \
+                 this as root"
+            ));
+        }
+        Requester::Remote { caller, .. } => caller,
     };
     match (required, access) {
         (RouteAccess::LocalOnly, _) => {
@@ -200,6 +215,7 @@ impl std::fmt::Display for Requester {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Requester::Local => f.write_str("local"),
+            Requester::LocalReader { uid } => write!(f, "local user {uid}"),
             Requester::Remote { source, caller } => write!(f, "{} at {source}", caller.name),
         }
     }
@@ -220,6 +236,7 @@ mod tests {
                 .map(|required| check_access(requester, required).is_ok())
         };
         assert_eq!(allowed(&Requester::Local), [true; 4]);
+        assert_eq!(allowed(&Requester::LocalReader { uid: 1000 }), [true, false, false, false]);
         assert_eq!(allowed(&remote(Access::Admin)), [true, true, true, false]);
         assert_eq!(allowed(&remote(Access::ReadOnly)), [true, false, false, false]);
     }

@@ -1,13 +1,14 @@
 //! Errors of admin operations.
 
 use lvs_model::state::CommandRefusal;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// HTTP status of a request that must be repeated with `confirmed`.
 pub const UNCONFIRMED: u16 = 428;
 
 /// The body of every error response.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct ErrorBody {
     /// A one-line summary.
     pub error: String,

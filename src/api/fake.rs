@@ -184,10 +184,12 @@ impl ServersAdmin for Fake {
             return Err(CommandRefusal::NoSuchServer(of).into());
         }
         let mut overrides = self.maintenance.lock().unwrap();
+        let before = overrides.clone();
         servers
             .iter()
             .for_each(|server| overrides.entry(server.clone()).or_default().change(change, 0));
         Ok(MaintenanceResponse {
+            changed: *overrides != before,
             servers,
             warnings: Vec::new(),
             log_index: 0,
@@ -251,7 +253,13 @@ impl MembersAdmin for Fake {
 
     async fn withdraw(&self) -> Result<WithdrawResponse, AdminError> {
         let node = if self.outside { "d9" } else { "d1" }.parse().unwrap();
-        Ok(WithdrawResponse { node, withdrawn: !self.outside, changes: 3, warnings: Vec::new() })
+        Ok(WithdrawResponse {
+            changed: true,
+            node,
+            withdrawn: !self.outside,
+            changes: 3,
+            warnings: Vec::new(),
+        })
     }
 
     /// Does nothing: the fake has no guard.
@@ -459,6 +467,7 @@ impl VipsAdmin for Fake {
         let at = self.member(&node)?;
         self.status.lock().unwrap().nodes[at].maintenance_since_unix_s = on.then_some(0);
         Ok(NodeMaintenanceResponse {
+            changed: true,
             node,
             on,
             moves: Vec::new(),

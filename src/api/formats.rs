@@ -4,13 +4,14 @@ use lvs_cluster::{raft, rpc::PROTOCOL_VERSION};
 use lvs_model::Level;
 use lvs_transport::datagram;
 use lvs_vip::guard::protocol::GUARD_CHANNEL;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// The version of each format.
 ///
 /// Never add or reorder a field. The `preinst` script of version 0.1.0 compares this struct's JSON
 /// as text, which allows a downgrade exactly while the cluster is at level 1.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Formats {
     /// Connections between nodes.
     pub peers: u16,

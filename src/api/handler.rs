@@ -1,7 +1,6 @@
 //! State, timeouts and input validation shared by the request handlers.
 
 use crate::{
-    access::RouteAccess,
     error::AdminError,
     failure::FailureResponse,
     limits::{CHANGE_DEADLINE, READ_DEADLINE},
@@ -14,11 +13,11 @@ use axum::{
     },
     http::StatusCode,
     response::{IntoResponse, Response},
-    routing::MethodRouter,
 };
 use lvs_model::Roles;
+use schemars::JsonSchema;
 use serde::Serialize;
-use std::{future::Future, ops::RangeInclusive, sync::Arc, time::Duration};
+use std::{future::Future, marker::PhantomData, ops::RangeInclusive, sync::Arc, time::Duration};
 use tokio::{sync::Semaphore, time::timeout};
 
 /// Lets one listener run only one change at a time. Clones share the lock.
@@ -30,9 +29,6 @@ impl Default for ChangeLock {
         Self(Arc::new(Semaphore::new(1)))
     }
 }
-
-/// The access that a route requires, its path, and its method and handler.
-pub(crate) type Route<A> = (RouteAccess, &'static str, MethodRouter<Api<A>>);
 
 /// The state of a handler: the agent, as the trait `A` of the handler's topic.
 pub(crate) struct Api<A: ?Sized> {
@@ -84,7 +80,7 @@ impl<A: ?Sized> Api<A> {
         deadline: Duration,
         work: impl FnOnce(Arc<A>) -> F,
     ) -> EmptyResponse {
-        self.change(deadline, work(self.admin.clone())).await.map(|()| Json(serde_json::json!({})))
+        self.change(deadline, work(self.admin.clone())).await.map(|()| Json(Empty {}))
     }
 }
 
@@ -94,8 +90,20 @@ pub(crate) type PathName<T> = Result<Path<T>, PathRejection>;
 
 pub(crate) type UrlQuery<T> = Result<Query<T>, QueryRejection>;
 
-/// `{}`.
-pub(crate) type EmptyResponse = Result<Json<serde_json::Value>, FailureResponse>;
+/// An empty object: the change was made.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct Empty {}
+
+pub(crate) type EmptyResponse = Result<Json<Empty>, FailureResponse>;
+
+/// A `T` that [`json_response`] has already serialised.
+pub(crate) struct LargeJson<T>(Response, PhantomData<fn() -> T>);
+
+impl<T> IntoResponse for LargeJson<T> {
+    fn into_response(self) -> Response {
+        self.0
+    }
+}
 
 /// Runs a read of the agent's own state.
 pub(crate) async fn read<T>(
@@ -120,8 +128,8 @@ pub(crate) async fn slow_read<T>(
 /// Serialises a response on a blocking thread: it may list 250,000 changes.
 pub(crate) async fn json_response<T: Serialize + Send + 'static>(
     response: T,
-) -> Result<Response, FailureResponse> {
-    run_blocking(move || Json(response).into_response()).await
+) -> Result<LargeJson<T>, FailureResponse> {
+    run_blocking(move || LargeJson(Json(response).into_response(), PhantomData)).await
 }
 
 pub(crate) async fn run_blocking<T: Send + 'static>(

@@ -1,28 +1,34 @@
-//! The admin API: HTTP/JSON on a root-only unix socket and, if `[api] listen` is set, over mutual
+//! The admin API: HTTP/JSON on a unix socket and, if `[api] listen` is set, over mutual
 //! TLS. The worker implements [`Admin`], and the CLI uses [`Client`].
 //!
 //! - `endpoints`: one file per topic, with its trait, routes, bodies and handlers.
 //! - `status`, `verification`: the responses of `status` and `verify`.
+//! - `explain`, `describe`: the sentences of `explain`, and phrases that other views share.
+//! - `route`, `openapi`: entries of the route table, and the document generated from it.
 //! - `server`, `socket`: the local listener. `remote`, `connection_limit`: the TLS listener.
 //! - `access`: authentication and authorisation.
 //! - `handler`, `failure`, `error`, `limits`: timeouts, validation and error responses.
 //! - `client`: one method per endpoint.
 //! - `formats`: the protocol and storage versions of this build.
 //!
-//! docs/automation.md lists the routes and error statuses for users.
+//! docs/api.md describes the API for users.
 
 mod access;
 mod client;
 mod connection_limit;
+pub mod describe;
 mod endpoints;
 mod error;
+pub mod explain;
 mod failure;
 #[cfg(any(test, feature = "testing"))]
 pub mod fake;
 mod formats;
 mod handler;
 mod limits;
+mod openapi;
 mod remote;
+mod route;
 mod server;
 mod socket;
 pub mod status;
@@ -32,12 +38,13 @@ pub use access::{Authoriser, RemoteAdmin};
 pub use client::{Client, ClientError, RemoteAgent};
 // The public items of a topic are exactly its trait and its request and response bodies.
 pub use endpoints::{
-    Admin, config::*, lifecycle::*, machines::*, members::*, security::*, servers::*, vips::*,
+    Admin, config::*, lifecycle::*, machines::*, members::*, openapi_document, security::*,
+    servers::*, vips::*,
 };
 pub use error::{AdminError, ErrorBody, UNCONFIRMED};
 pub use formats::Formats;
 pub use limits::{CHANGE_DEADLINE, JOIN_DEADLINE, MAX_REQUEST_BYTES, MAX_RESPONSE_BYTES};
 pub use remote::serve_remote;
 pub use server::serve;
-pub use socket::{AdminListener, BindError};
+pub use socket::{AdminListener, BindError, GroupError};
 pub use status::Status;

@@ -24,6 +24,8 @@ use tokio_util::sync::CancellationToken;
 /// Maximum concurrent connections. Only operators and scripts use this socket, and each connection
 /// may carry a body of several megabytes.
 const MAX_CONNECTIONS: usize = 32;
+/// Read-only users have their own limit, so that stuck monitoring cannot lock root out.
+const MAX_READERS: usize = 32;
 /// A connection carries one request. The slowest waits for another change, transfers its body and
 /// then moves every VIP group.
 pub(super) const CONNECTION_DEADLINE: Duration = switchover_deadline(MAX_VIPS)
@@ -38,7 +40,8 @@ pub(super) const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 /// Serves until `shutdown`, then gives running requests half a second to finish and removes the
 /// socket. Changes in progress continue in their own tasks.
 pub async fn serve(listener: AdminListener, admin: Arc<dyn Admin>, shutdown: CancellationToken) {
-    let routes = for_peer(router(&admin), RequestOrigin::Local);
+    let routes = router(&admin);
+    let reader_limit = Arc::new(Semaphore::new(MAX_READERS));
     let connection_limit = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     let mut connections = JoinSet::new();
     loop {
@@ -57,8 +60,18 @@ pub async fn serve(listener: AdminListener, admin: Arc<dyn Admin>, shutdown: Can
         };
         while connections.try_join_next().is_some() {}
         match accepted {
-            Ok(stream) => {
-                let routes = routes.clone();
+            Ok((stream, origin)) => {
+                let permit = match origin {
+                    RequestOrigin::LocalReader { .. } => {
+                        reader_limit.clone().try_acquire_owned().ok()
+                    }
+                    RequestOrigin::Local | RequestOrigin::Remote { .. } => Some(permit),
+                };
+                let Some(permit) = permit else {
+                    tracing::debug!("closed a read-only admin connection: there are too many");
+                    continue;
+                };
+                let routes = for_peer(routes.clone(), origin);
                 connections.spawn(async move {
                     serve_connection(stream, routes).await;
                     drop(permit);

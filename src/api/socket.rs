@@ -1,12 +1,20 @@
-//! The admin unix socket. Only root and the agent's user may connect. An existing socket is
-//! replaced only if it is stale.
+//! The admin unix socket. Root and the agent's user have full access, and one group may have
+//! read-only access. An existing socket is replaced only if it is stale.
 
+mod group;
+
+pub use group::GroupError;
+
+use crate::access::RequestOrigin;
 use std::{
     io,
     os::unix::fs::{DirBuilderExt, FileTypeExt, PermissionsExt},
     path::{Path, PathBuf},
 };
-use tokio::net::{UnixListener, UnixStream};
+use tokio::net::{UnixListener, UnixSocket, UnixStream};
+
+/// The length of the queue of connections that have not been accepted yet.
+const BACKLOG: u32 = 1024;
 
 /// The agent cannot listen on its socket.
 #[derive(Debug, thiserror::Error)]
@@ -31,6 +39,8 @@ pub enum BindError {
 pub struct AdminListener {
     inner: UnixListener,
     path: PathBuf,
+    /// True if the file's ACL lets a group connect.
+    has_readers: bool,
 }
 
 impl AdminListener {
@@ -40,26 +50,44 @@ impl AdminListener {
     /// See [`BindError`].
     pub fn bind(path: &Path) -> Result<Self, BindError> {
         let failed = |source| BindError::Io { path: path.to_owned(), source };
-        if let Some(directory) = path.parent() {
+        if let Some(directory) = path.parent().filter(|parent| !parent.join(".").exists()) {
             std::fs::DirBuilder::new()
                 .recursive(true)
                 .mode(0o755)
                 .create(directory)
                 .map_err(failed)?;
+            // The umask may have closed it to the group.
+            set_mode(directory, 0o755).map_err(failed)?;
         }
         remove_stale(path)?;
-        let inner = UnixListener::bind(path).map_err(failed)?;
-        // Between bind and chmod, the peer credential check in `accept` keeps other users out.
-        std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o600)).map_err(failed)?;
-        Ok(Self { inner, path: path.to_owned() })
+        let socket = UnixSocket::new_stream().map_err(failed)?;
+        socket.bind(path).map_err(failed)?;
+        // Listen last, so that nobody can connect while the mode still depends on the umask.
+        set_mode(path, 0o600).map_err(failed)?;
+        let inner = socket.listen(BACKLOG).map_err(failed)?;
+        Ok(Self { inner, path: path.to_owned(), has_readers: false })
+    }
+
+    /// Gives read-only access to the members of a group, which is given by name or ID.
+    ///
+    /// # Errors
+    /// See [`GroupError`]. The socket then stays closed to other users.
+    pub fn admit_group(&mut self, name: &str) -> Result<(), GroupError> {
+        group::admit(&self.path, name)?;
+        self.has_readers = true;
+        Ok(())
     }
 
     /// Accepts the next connection from an allowed user. Cancel-safe.
-    pub(super) async fn accept(&self) -> io::Result<UnixStream> {
+    pub(super) async fn accept(&self) -> io::Result<(UnixStream, RequestOrigin)> {
         loop {
             let (stream, _) = self.inner.accept().await?;
             match stream.peer_cred() {
-                Ok(peer) if is_allowed(peer.uid()) => return Ok(stream),
+                Ok(peer) if is_admin(peer.uid()) => return Ok((stream, RequestOrigin::Local)),
+                // The kernel has checked the group when the peer connected.
+                Ok(peer) if self.has_readers => {
+                    return Ok((stream, RequestOrigin::LocalReader { uid: peer.uid() }));
+                }
                 Ok(peer) => tracing::warn!(
                     uid = peer.uid(),
                     "refused an admin connection from another user"
@@ -79,7 +107,11 @@ impl Drop for AdminListener {
     }
 }
 
-fn is_allowed(uid: u32) -> bool {
+fn set_mode(path: &Path, mode: u32) -> io::Result<()> {
+    std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode))
+}
+
+fn is_admin(uid: u32) -> bool {
     uid == 0 || uid == rustix::process::geteuid().as_raw()
 }
 

@@ -19,9 +19,10 @@ use lvs_base::{
     clock::{BootClock, Clock, unix_ms},
 };
 use lvs_model::{
-    Condition, Fingerprint, KeyId, Level, NodeName, Problem, Roles, Severity, Subject, VipName,
-    ZoneName,
+    Condition, Fingerprint, KeyId, Level, NodeName, Problem, Roles, Scope, Severity, Subject,
+    VipName, ZoneName,
 };
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::{
     collections::BTreeMap,
@@ -30,7 +31,7 @@ use std::{
 };
 
 /// One agent's view of the cluster.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Status {
     /// The cluster; `None` while this node is in none.
     pub cluster: Option<ClusterStatus>,
@@ -110,6 +111,12 @@ impl Status {
         .with_no_member(reason)
     }
 
+    /// Returns all listed servers, each with its service.
+    pub fn servers(&self) -> impl Iterator<Item = (&ServiceStatus, &ServerStatus)> {
+        let services = self.services.iter();
+        services.flat_map(|service| service.servers.iter().map(move |server| (service, server)))
+    }
+
     /// Adds a problem of the responding node that began at `since_unix_ms`.
     pub fn add(&mut self, problem: &dyn Problem, since_unix_ms: u64) {
         let condition = Condition::local(problem, &self.this, since_unix_ms);
@@ -136,7 +143,7 @@ impl Status {
 }
 
 /// The severity of the worst condition.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Health {
     /// No warnings and no critical conditions.
@@ -206,7 +213,7 @@ impl Problem for NoMember<'_> {
 }
 
 /// The cluster as a whole.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct ClusterStatus {
     pub id: String,
     /// The configuration revision that this node has applied.
@@ -224,7 +231,7 @@ pub struct ClusterStatus {
 }
 
 /// Keys and CAs, without secrets.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct SecurityStatus {
     /// The signing CA. `None` with an external CA.
     pub authority: Option<Fingerprint>,
@@ -241,7 +248,7 @@ pub struct SecurityStatus {
 }
 
 /// One member.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct NodeStatus {
     pub name: NodeName,
     /// The address for gossip and Raft.
@@ -277,8 +284,16 @@ pub struct NodeStatus {
     pub state_hash: Option<String>,
 }
 
+impl NodeStatus {
+    /// Returns true if `condition` is about this node, or its cause is on this node.
+    pub fn is_subject_of(&self, condition: &Condition) -> bool {
+        condition.node.as_ref() == Some(&self.name)
+            || (condition.scope == Scope::Node && condition.subject == self.name.as_str())
+    }
+}
+
 /// The mechanism that elects a group's active director.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum VipMode {
     /// A lease granted by a majority of the voters.
@@ -290,7 +305,7 @@ pub enum VipMode {
 }
 
 /// One VIP group.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct VipStatus {
     pub name: VipName,
     pub addresses: Vec<IpAddr>,
@@ -337,7 +352,7 @@ pub struct VipStatus {
 }
 
 /// A director with reduced fitness for a VIP group.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct DegradedDirector {
     pub node: NodeName,
     /// Fitness out of 1000. 1 means last resort; 0 means never.
@@ -347,7 +362,7 @@ pub struct DegradedDirector {
 }
 
 /// A real server that lacks a VIP it should have.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct MissingVip {
     pub node: NodeName,
     pub why: String,

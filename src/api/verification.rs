@@ -1,11 +1,12 @@
 //! The result of `lvs-agent verify`.
 
 use lvs_model::{NodeName, ServiceName};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A problem that `verify` has found.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Finding {
     /// The affected machine: a node, or a server without an agent.
     pub on: String,
@@ -33,7 +34,7 @@ pub struct Examined {
 }
 
 /// The combined results of all nodes.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Verification {
     /// The nodes that responded, with the number of checks that each ran.
     pub looked: BTreeMap<NodeName, usize>,
@@ -47,7 +48,7 @@ pub struct Verification {
 }
 
 /// A finding, with the nodes that reported it.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Problem {
     #[serde(flatten)]
     pub finding: Finding,

@@ -33,7 +33,7 @@ pub use security::{
     CaCommand, IdentityCommand, IdentityCreateArgs, KeysCommand, NodeCommand, NodeRemoveArgs,
     RotateArgs, TokenCommand, TokenCreateArgs,
 };
-pub use servers::{CheckArgs, DrainArgs, ExplainArgs, ServersArgs, WeightArgs};
+pub use servers::{CheckArgs, DrainArgs, ExplainArgs, ObjectKind, ServersArgs, WeightArgs};
 pub use status::{StatusArgs, VerifyArgs, VersionArgs};
 
 use clap::{Args as ClapArgs, Parser, Subcommand, ValueEnum};
@@ -72,6 +72,10 @@ pub struct Args {
         help_heading = GLOBAL_OPTIONS
     )]
     pub socket: Option<PathBuf>,
+    /// Print results, warnings and errors as JSON.
+    // Each command declares the option again, with its own help. clap shares the value by its ID.
+    #[arg(long, global = true, help_heading = GLOBAL_OPTIONS)]
+    pub json: bool,
     #[command(flatten)]
     pub remote: RemoteArgs,
     #[command(subcommand)]
@@ -168,7 +172,7 @@ pub enum CliCommand {
     /// Test the notification receivers in agent.toml.
     #[command(subcommand, after_help = notify::NOTIFY_HELP)]
     Notify(NotifyCommand),
-    /// Explain the state of a real server or VIP group.
+    /// Explain the state of a real server, VIP group, service or node.
     #[command(after_help = servers::EXPLAIN_HELP)]
     Explain(ExplainArgs),
     /// Stop sending new connections to a real server.
@@ -259,6 +263,15 @@ pub struct LogArgs {
         value_name = "FORMAT"
     )]
     pub log_format: LogFormat,
+    /// Log as JSON, like `--log-format json`.
+    #[arg(long)]
+    pub json: bool,
+}
+
+impl LogArgs {
+    pub fn format(&self) -> LogFormat {
+        if self.json { LogFormat::Json } else { self.log_format }
+    }
 }
 
 impl Args {
@@ -277,7 +290,7 @@ impl Args {
         if let Some(filter) = &log.log {
             argv.extend(["--log".into(), filter.into()]);
         }
-        if log.log_format == LogFormat::Json {
+        if log.format() == LogFormat::Json {
             argv.extend(["--log-format".into(), "json".into()]);
         }
         argv

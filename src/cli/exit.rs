@@ -27,6 +27,23 @@ pub enum Exit {
     ConnectionsRemain = 11,
 }
 
+impl Exit {
+    /// The name of the exit code in a JSON error.
+    pub const fn code(self) -> &'static str {
+        match self {
+            Exit::Ok => "ok",
+            Exit::Failed => "failed",
+            Exit::Invalid => "invalid",
+            Exit::NotReachable => "not_reachable",
+            Exit::NoQuorum => "no_quorum",
+            Exit::Refused => "refused",
+            Exit::NotStarted => "not_started",
+            Exit::Changes => "changes",
+            Exit::ConnectionsRemain => "connections_remain",
+        }
+    }
+}
+
 impl From<Exit> for ExitCode {
     fn from(exit: Exit) -> Self {
         ExitCode::from(exit as u8)
@@ -45,6 +62,28 @@ impl CommandFailure {
     /// Creates a failure with a one-line message.
     pub fn new(exit: Exit, line: impl Into<String>) -> Self {
         Self { exit, lines: vec![line.into()] }
+    }
+
+    /// Returns the failure in the form of the API's error body, plus the exit code.
+    pub(crate) fn to_json(&self) -> serde_json::Value {
+        serde_json::json!({
+            "error": self.lines.first().map_or("", String::as_str),
+            "details": self.lines.get(1..).unwrap_or_default(),
+            "code": self.exit.code(),
+            "exit_code": self.exit as u8,
+        })
+    }
+}
+
+impl From<&clap::Error> for CommandFailure {
+    fn from(error: &clap::Error) -> Self {
+        if error.kind() == clap::error::ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand {
+            return Self::new(Exit::Invalid, "a subcommand is required: see --help");
+        }
+        let text = error.to_string();
+        let paragraphs = text.trim_start_matches("error: ").split("\n\n");
+        let lines = paragraphs.map(|text| text.split_whitespace().collect::<Vec<_>>().join(" "));
+        Self { exit: Exit::Invalid, lines: lines.collect() }
     }
 }
 

@@ -22,12 +22,28 @@ pub use commands::run;
 pub use exit::{CommandFailure, Exit};
 
 use lvs_base::text::characters::is_unsafe;
+use std::process::ExitCode;
 
-/// Prints the help or a usage error, and returns the exit code.
-pub fn usage_error(error: &clap::Error) -> std::process::ExitCode {
+/// Parses the command line, and selects the format of errors and warnings.
+///
+/// # Errors
+/// The exit code, after printing the help or a usage error.
+pub fn parse_args() -> Result<Args, ExitCode> {
+    let args = <Args as clap::Parser>::try_parse().map_err(|error| usage_error(&error))?;
+    terminal::use_json(args.json);
+    Ok(args)
+}
+
+fn usage_error(error: &clap::Error) -> ExitCode {
+    // clap stops at the first error, which may precede the option.
+    let is_json = std::env::args_os().take_while(|arg| arg != "--").any(|arg| arg == "--json");
     let parsed = <Args as clap::CommandFactory>::command().ignore_errors(true).try_get_matches();
     if error.use_stderr() && parsed.is_ok_and(|parsed| parsed.subcommand_name() == Some("health")) {
-        return commands::health::usage_error(error);
+        return commands::health::usage_error(error, is_json);
+    }
+    if error.use_stderr() && is_json {
+        terminal::use_json(true);
+        return fail(&error.into());
     }
     // clap echoes arguments unescaped, including terminal control characters.
     if error.use_stderr()
@@ -40,7 +56,7 @@ pub fn usage_error(error: &clap::Error) -> std::process::ExitCode {
 }
 
 /// Prints a failure on stderr and returns its exit code.
-pub fn fail(failure: &CommandFailure) -> std::process::ExitCode {
+pub fn fail(failure: &CommandFailure) -> ExitCode {
     terminal::print_failure(failure);
     failure.exit.into()
 }

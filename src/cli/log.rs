@@ -54,7 +54,7 @@ pub fn start(args: &LogArgs, configured: &str) {
         .with_writer(move || Escaping { colours })
         .with_ansi(colours);
     // Fails only if a subscriber is already installed, which is harmless.
-    let _ = match args.log_format {
+    let _ = match args.format() {
         LogFormat::Json => builder.json().flatten_event(true).try_init(),
         // The journal adds its own timestamps.
         LogFormat::Text if std::env::var_os("JOURNAL_STREAM").is_some() => {

@@ -8,11 +8,19 @@ use std::{
     borrow::Cow,
     io::{self, BufRead, IsTerminal, Read, Write, stderr, stdin, stdout},
     os::fd::AsFd,
+    sync::atomic::{AtomicBool, Ordering},
 };
 use tokio::{
     io::{Interest, unix::AsyncFd},
     time::Instant,
 };
+
+static IS_JSON: AtomicBool = AtomicBool::new(false);
+
+/// Makes this process print its warnings and errors as JSON, one object per line.
+pub(super) fn use_json(is_json: bool) {
+    IS_JSON.store(is_json, Ordering::Relaxed);
+}
 
 /// Returns true if `stream` is a terminal and `NO_COLOR` is unset or empty (no-color.org).
 pub(super) fn colours(stream: &impl IsTerminal) -> bool {
@@ -88,13 +96,30 @@ pub(super) async fn stdout_closed() {
 
 /// Prints a warning on stderr.
 pub(super) fn warn(lines: &str) {
+    match IS_JSON.load(Ordering::Relaxed) {
+        true => write_err(&warnings_as_json(lines)),
+        false => write_err(lines),
+    }
+}
+
+/// Converts text with any number of warnings to one line of JSON for each.
+fn warnings_as_json(lines: &str) -> String {
+    let text = format!("\n{lines}");
+    let warnings = text.split("\nwarning: ").map(str::trim).filter(|warning| !warning.is_empty());
+    warnings.map(|warning| serde_json::json!({ "warning": warning }).to_string() + "\n").collect()
+}
+
+fn write_err(lines: &str) {
     // If stderr is closed, there is nowhere left to report it.
     let _ = stderr().lock().write_all(printable(lines, false).as_bytes());
 }
 
 /// Prints a command's failure on stderr.
 pub(super) fn print_failure(failure: &CommandFailure) {
-    warn(&format!("lvs-agent: {}\n", failure.lines.join("\n")));
+    match IS_JSON.load(Ordering::Relaxed) {
+        true => write_err(&format!("{}\n", failure.to_json())),
+        false => write_err(&format!("lvs-agent: {}\n", failure.lines.join("\n"))),
+    }
 }
 
 /// Prompts for confirmation. Without a terminal, fails with a message that ends in `hint`.
@@ -142,7 +167,7 @@ impl Progress {
     /// Prints a step even if it repeats the previous one.
     pub(super) fn repeat(&self, message: &str) {
         if self.shown {
-            warn(&format!("[{:6.1} s] {message}\n", self.started.elapsed().as_secs_f64()));
+            write_err(&format!("[{:6.1} s] {message}\n", self.started.elapsed().as_secs_f64()));
         }
     }
 }
@@ -159,6 +184,15 @@ mod tests {
             "\x1b[31m正常\x1b[0m\t\\u001B[2J\\u001B[8m\\u000D\\u009B\\u202E\n"
         );
         assert!(!printable(text, false).contains('\x1b'));
+    }
+
+    #[test]
+    fn each_warning_becomes_one_json_line() {
+        assert_eq!(
+            warnings_as_json("warning: a:\n  b\nwarning: \"c\"\n"),
+            "{\"warning\":\"a:\\n  b\"}\n{\"warning\":\"\\\"c\\\"\"}\n"
+        );
+        assert_eq!(warnings_as_json(""), "");
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! Merges the event records of several nodes. Pure.
 
 use lvs_model::{Event, EventKind, NodeName};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -12,14 +13,14 @@ pub const MERGE_WINDOW_MS: u64 = 5000;
 type NodeEvents = (NodeName, Result<Vec<Event>, String>);
 
 /// A node whose events are missing.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct MissingNode {
     pub node: NodeName,
     pub why: String,
 }
 
 /// The merged events of all nodes that responded.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct EventHistory {
     /// In time order.
     pub events: Vec<Event>,

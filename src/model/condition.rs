@@ -1,6 +1,7 @@
 //! Conditions: the problems and notes that `status`, `health` and events report.
 
 use super::name::{NodeName, ServerName, ServiceName, VipName};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::{fmt, time::Duration};
 
@@ -49,7 +50,9 @@ pub trait Problem: fmt::Display {
 }
 
 /// The urgency of a condition, in rising order.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "lowercase")]
 pub enum Severity {
     /// No action is needed.
@@ -84,7 +87,9 @@ pub enum Subject {
 }
 
 /// The kind of a [`Subject`].
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "lowercase")]
 pub enum Scope {
     Node,
@@ -98,7 +103,7 @@ pub enum Scope {
 }
 
 /// A rendered [`Problem`], as gossip and the API carry it. Codes of later releases pass through.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Condition {
     /// See [`Problem::code`].
     pub code: String,

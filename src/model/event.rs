@@ -1,6 +1,7 @@
 //! Cluster events, as shown by `lvs-agent events` and sent to notification receivers.
 
 use super::name::NodeName;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeSet, fmt, str::FromStr};
 
@@ -11,6 +12,7 @@ macro_rules! kinds {
     ($($(#[$doc:meta])* $kind:ident = $text:literal,)*) => {
         /// The kind of an event. The part of its name before `-` is its family.
         #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
+        #[derive(JsonSchema)]
         #[serde(rename_all = "kebab-case")]
         pub enum EventKind {
             $($(#[$doc])* $kind,)*
@@ -100,7 +102,8 @@ impl EventKind {
         self.family() == "server"
     }
 
-    fn family(self) -> &'static str {
+    /// The part of its name before `-`.
+    pub fn family(self) -> &'static str {
         self.text().split('-').next().unwrap_or_default()
     }
 }
@@ -111,7 +114,7 @@ impl fmt::Display for EventKind {
     }
 }
 
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Event {
     /// Unique, and identical on every node that reports the event.
     pub id: String,

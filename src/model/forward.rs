@@ -1,5 +1,6 @@
 //! IPVS forwarding methods.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::{fmt, net::IpAddr};
 
@@ -70,7 +71,9 @@ impl fmt::Display for ForwardMethod {
 }
 
 /// The tunnel encapsulation (`ipvsadm --tun-type`).
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize, JsonSchema,
+)]
 pub enum Tunnel {
     /// IP in IP (RFC 2003, RFC 2473), the kernel's default.
     Ipip,
@@ -135,7 +138,18 @@ impl fmt::Display for Tunnel {
 
 /// The checksum of a tunnel's header.
 #[derive(
-    Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize,
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    Debug,
+    Default,
+    Serialize,
+    Deserialize,
+    JsonSchema,
 )]
 pub enum TunnelChecksum {
     /// `ipvsadm --tun-nocsum`

@@ -1,5 +1,6 @@
 //! Keys, fingerprints and their IDs as plain values, without any cryptography.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::{fmt, str::FromStr};
 use subtle::ConstantTimeEq;
@@ -29,6 +30,7 @@ macro_rules! hex_bytes {
     ($(#[$doc:meta])* $type:ident, $bytes:literal, $shown:literal) => {
         $(#[$doc])*
         #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+        #[derive(JsonSchema)]
         #[serde(try_from = "String", into = "String")]
         pub struct $type(pub [u8; $bytes]);
 
@@ -81,7 +83,9 @@ hex_bytes!(
 );
 
 /// Identifies a gossip key in the header of every datagram encrypted with it. Never 0.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(transparent)]
 pub struct KeyId(pub u16);
 
@@ -129,7 +133,9 @@ impl fmt::Debug for Secret {
 }
 
 /// The permissions of a remote identity.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "kebab-case")]
 pub enum Access {
     ReadOnly,

@@ -1,5 +1,6 @@
 //! The compatibility level of a cluster.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -7,7 +8,9 @@ use std::fmt;
 ///
 /// A build supports every level up to [`Level::MAX`] and writes only what the cluster's level
 /// allows, so builds can be mixed. `lvs-agent upgrade finish` raises the level; nothing lowers it.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize, JsonSchema,
+)]
 pub struct Level(pub u16);
 
 impl Level {

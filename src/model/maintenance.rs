@@ -4,11 +4,12 @@ use super::{
     name::{self, BadName, ServerName, ServiceName},
     server::Weight,
 };
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize, Serializer};
 use std::{fmt, net::IpAddr, str::FromStr};
 
 /// How a server is kept from receiving new connections.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum Halt {
     /// Weight 0: existing connections continue.
@@ -42,7 +43,7 @@ pub struct Maintenance {
     pub weight: Option<Since<Weight>>,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum MaintenanceChange {
     Drain,
@@ -79,8 +80,9 @@ fn set_if_changed<T: PartialEq>(current: &mut Option<Since<T>>, value: T, unix_s
 }
 
 /// Selects real servers: `r1` or `10.0.0.21` in every service, `http/r1` in one.
-#[derive(Clone, PartialEq, Eq, Debug, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Deserialize, JsonSchema)]
 #[serde(try_from = "String")]
+#[schemars(into = "String")]
 pub struct ServerSelector {
     /// `None` selects all services.
     pub service: Option<ServiceName>,

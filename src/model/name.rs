@@ -7,6 +7,7 @@
 //! written for keepalived expect `VI_1`. Equality is exact; `matches` is for user lookups.
 
 use arcstr::ArcStr;
+use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use std::{fmt, marker::PhantomData, str::FromStr};
 
@@ -80,8 +81,8 @@ impl<N: FromStr<Err = BadName>> de::Visitor<'_> for NameVisitor<N> {
 macro_rules! name {
     ($(#[$doc:meta])* $type:ident, $case:ident) => {
         $(#[$doc])*
-        #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-        pub struct $type(ArcStr);
+        #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, JsonSchema)]
+        pub struct $type(#[schemars(with = "String")] ArcStr);
 
         impl $type {
             pub fn as_str(&self) -> &str {

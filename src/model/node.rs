@@ -4,6 +4,7 @@ use super::{
     key::PublicKey,
     name::{NodeName, ZoneName},
 };
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeSet, fmt, net::SocketAddr, str::FromStr};
 
@@ -25,7 +26,9 @@ impl fmt::Debug for NodeId {
 }
 
 /// A node's function in the cluster. A node may have several roles.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(rename_all = "kebab-case")]
 pub enum Role {
     /// Forwards with IPVS and may hold VIPs.
@@ -62,7 +65,7 @@ impl FromStr for Role {
 }
 
 /// The set of roles of one node, never empty.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(try_from = "BTreeSet<Role>", into = "BTreeSet<Role>")]
 pub struct Roles(BTreeSet<Role>);
 

@@ -1,5 +1,6 @@
 //! IPVS schedulers, their flags, and persistence, in ipvsadm(8)'s terms.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::{fmt, str::FromStr, sync::Arc, time::Duration};
 
@@ -9,7 +10,9 @@ const MAX_MODULE_NAME: usize = 15;
 
 /// An IPVS scheduler (`net/netfilter/ipvs/ip_vs_*.c`). Unknown schedulers must be written as their
 /// module name, `ip_vs_NAME`, so that typos are caught.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
+#[derive(
+    Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(try_from = "String", into = "String")]
 #[expect(missing_docs, reason = "the variants are the kernel's own names, described in ipvsadm(8)")]
 pub enum Scheduler {

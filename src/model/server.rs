@@ -5,6 +5,7 @@ use super::{
     forward::ForwardMethod,
     name::{NodeName, ServerName},
 };
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::{
     fmt,
@@ -12,7 +13,9 @@ use std::{
 };
 
 /// A real server's weight, 0 to 65535 as in ipvsadm(8). 0 means: no new connections (quiesced).
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize, JsonSchema,
+)]
 #[serde(transparent)]
 pub struct Weight(pub u16);
 

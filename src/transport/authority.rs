@@ -9,7 +9,7 @@
 
 use super::{
     certificate::{self, Certificate, IDENTITY_SAN, NODE_SAN, access_ou, roles_ou},
-    node_key::NodeKey,
+    node_key::{NodeKey, generate_portable_key},
 };
 use lvs_model::{Access, Fingerprint, IdentityName, NodeId, NodeName, PublicKey, Roles};
 use rcgen::{
@@ -155,15 +155,14 @@ impl Authority {
         lifetime: Duration,
         now: Duration,
     ) -> Result<(Certificate, Zeroizing<Vec<u8>>), AuthorityError> {
-        let key = NodeKey::generate();
+        let (public, key) = generate_portable_key();
         let mut params = params(now, lifetime);
         params.distinguished_name.push(DnType::CommonName, name.as_str());
         params.distinguished_name.push(DnType::OrganizationalUnitName, access_ou(access));
         params.distinguished_name.push(DnType::OrganizationName, cluster_id);
         params.subject_alt_names = vec![dns(IDENTITY_SAN)];
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
-        let certificate = self.sign_leaf(params, key.public())?;
-        Ok((certificate, Zeroizing::new(key.pkcs8().to_vec())))
+        Ok((self.sign_leaf(params, public)?, key))
     }
 
     fn sign_leaf(

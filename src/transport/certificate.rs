@@ -36,7 +36,7 @@ use x509_parser::{
 pub const MAX_CERTIFICATE_BYTES: usize = 16 << 10;
 const MAX_CLUSTER_ID_BYTES: usize = 64;
 /// The SAN that marks a node certificate issued by the built-in CA.
-pub(super) const NODE_SAN: &str = "node.lvs-agent";
+pub const NODE_SAN: &str = "node.lvs-agent";
 /// The SAN that marks a remote identity's certificate issued by the built-in CA.
 pub(super) const IDENTITY_SAN: &str = "identity.lvs-agent";
 /// Prefix of the OU words that the agent interprets.

@@ -3,7 +3,7 @@
 
 use lvs_model::PublicKey;
 use ring::{
-    rand::SystemRandom,
+    rand::{SecureRandom, SystemRandom},
     signature::{ED25519, Ed25519KeyPair, KeyPair, UnparsedPublicKey},
 };
 use serde::{Deserialize, Serialize};
@@ -89,6 +89,17 @@ impl fmt::Debug for NodeKey {
     }
 }
 
+/// Generates a key for other programs, as PKCS#8 v1. OpenSSL 3.0 cannot read the v2 that *ring*
+/// writes.
+pub(super) fn generate_portable_key() -> (PublicKey, Zeroizing<Vec<u8>>) {
+    /// The DER that precedes the 32-byte seed (RFC 8410 §7).
+    const HEADER: &[u8] = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";
+    let mut pkcs8 = Zeroizing::new([HEADER, &[0; 32]].concat());
+    SystemRandom::new().fill(&mut pkcs8[HEADER.len()..]).expect("the system RNG works");
+    let pair = Ed25519KeyPair::from_pkcs8_maybe_unchecked(&pkcs8).expect("any seed is valid");
+    (public_of(&pair), pkcs8)
+}
+
 pub(super) fn public_of(pair: &Ed25519KeyPair) -> PublicKey {
     PublicKey(pair.public_key().as_ref().try_into().expect("an Ed25519 public key is 32 bytes"))
 }
@@ -168,6 +179,16 @@ mod tests {
             &again.sign(Purpose::Join, b"let me in")
         ));
         assert!(!format!("{key:?}").contains("pkcs8"));
+    }
+
+    #[test]
+    fn portable_key_has_the_form_that_openssl_writes() {
+        use rustls::pki_types::{PrivatePkcs8KeyDer, pem::PemObject};
+        let pem = include_bytes!("testdata/ed25519.key");
+        let theirs = PrivatePkcs8KeyDer::from_pem_slice(pem).unwrap();
+        let ((public, ours), theirs) = (generate_portable_key(), theirs.secret_pkcs8_der());
+        assert_eq!((ours.len(), &ours[..16]), (theirs.len(), &theirs[..16]));
+        assert_ne!(public, generate_portable_key().0);
     }
 
     #[test]

@@ -16,8 +16,9 @@ pub enum ClientError {
         #[source]
         source: io::Error,
     },
-    /// Only root may use the socket.
-    #[error("permission denied on the agent's socket {}: run this as root", .0.display())]
+    /// Only root and the members of `socket_group` may use the socket.
+    #[error("permission denied on the agent's socket {}: run this as root, or for read-only access \
+         join the group that `socket_group` names in agent.toml", .0.display())]
     PermissionDenied(PathBuf),
     /// The remote agent cannot be reached.
     #[error("cannot reach the agent at {server}: is `[api] listen` set in its agent.toml?")]

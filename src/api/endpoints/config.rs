@@ -1,19 +1,21 @@
 //! Endpoints for the status and the cluster configuration.
 
 use crate::{
-    access::{Requester, RouteAccess},
+    access::{
+        Requester,
+        RouteAccess::{Change, Read},
+    },
     error::AdminError,
     failure::FailureResponse,
-    handler::{Api, JsonBody, Route, UrlQuery, json_response, read, run_blocking},
+    handler::{Api, JsonBody, LargeJson, UrlQuery, json_response, read, run_blocking},
     limits::CHANGE_DEADLINE,
+    route::Route,
     status::Status,
 };
 use async_trait::async_trait;
 use axum::{
     Extension, Json,
     extract::{Query, State},
-    response::Response,
-    routing::{get, post},
 };
 use lvs_model::{
     ServiceName,
@@ -21,6 +23,7 @@ use lvs_model::{
     shared::Shared,
     state::{Difference, RuleSet, Warning, diff, removals},
 };
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// Cluster configuration and status.
@@ -57,10 +60,10 @@ pub trait RulesAdmin: Send + Sync + 'static {
 
 pub(crate) fn routes() -> Vec<Route<dyn RulesAdmin>> {
     vec![
-        (RouteAccess::Read, "/v1/status", get(status)),
-        (RouteAccess::Read, "/v1/export", get(export_rules)),
-        (RouteAccess::Read, "/v1/plan", post(plan)),
-        (RouteAccess::Change, "/v1/apply", post(apply)),
+        Route::get(Read, "/v1/status", status, "Get the status of the cluster"),
+        Route::get(Read, "/v1/export", export_rules, "Export the configuration"),
+        Route::post(Read, "/v1/plan", plan, "Compare a file with the configuration"),
+        Route::post(Change, "/v1/apply", apply, "Replace the configuration"),
     ]
 }
 
@@ -68,7 +71,7 @@ pub(crate) fn routes() -> Vec<Route<dyn RulesAdmin>> {
 pub const OMITTED_PREFIX: &str = "# not in this file: ";
 
 /// Query parameter that limits `status` to one service. Without it, as many are listed as fit.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ServiceQuery {
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -76,7 +79,7 @@ pub struct ServiceQuery {
 }
 
 /// Request to compare a cluster file with the current configuration.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PlanRequest {
     /// Used in error messages.
@@ -88,7 +91,7 @@ pub struct PlanRequest {
 }
 
 /// The changes that applying a cluster file would make.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct PlanResponse {
     /// The revision that the file was compared with. `apply` accepts it as `base_revision`.
     pub revision: u64,
@@ -104,7 +107,7 @@ pub struct PlanResponse {
 }
 
 /// Request to replace the cluster configuration.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ApplyRequest {
     /// Used in error messages.
@@ -122,7 +125,7 @@ pub struct ApplyRequest {
 }
 
 /// The result of an `apply`.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct ApplyResponse {
     /// The configuration revision after the apply.
     pub revision: u64,
@@ -193,7 +196,7 @@ async fn export_rules(
 async fn plan(
     State(api): State<Api<dyn RulesAdmin>>,
     body: JsonBody<PlanRequest>,
-) -> Result<Response, FailureResponse> {
+) -> Result<LargeJson<PlanResponse>, FailureResponse> {
     let Json(request) = body?;
     let (revision, rules) = read(api.admin.rules()).await?;
     let (wanted, changes, removals) =
@@ -206,7 +209,7 @@ async fn plan(
 async fn apply(
     State(api): State<Api<dyn RulesAdmin>>,
     body: JsonBody<ApplyRequest>,
-) -> Result<Response, FailureResponse> {
+) -> Result<LargeJson<ApplyResponse>, FailureResponse> {
     let Json(request) = body?;
     let (_, before) = read(api.admin.rules()).await?;
     let (wanted, changes, removals) =

@@ -1,23 +1,21 @@
 //! Endpoints for versions, upgrade, backup and recovery.
 
 use crate::{
-    access::RouteAccess,
+    access::RouteAccess::{Change, LocalOnly, Read},
     error::AdminError,
     failure::FailureResponse,
     formats::Formats,
-    handler::{Api, JsonBody, Route, read, run_blocking, slow_read},
+    handler::{Api, JsonBody, LargeJson, json_response, read, run_blocking, slow_read},
     limits::CHANGE_DEADLINE,
+    route::Route,
 };
 use async_trait::async_trait;
-use axum::{
-    Json,
-    extract::State,
-    routing::{get, post},
-};
+use axum::{Json, extract::State};
 use data_encoding::BASE64;
 use lvs_base::build_info;
 use lvs_cluster::members::Backup;
 use lvs_model::{Level, NodeName};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
@@ -42,16 +40,17 @@ pub trait LifecycleAdmin: Send + Sync + 'static {
 
 pub(crate) fn routes() -> Vec<Route<dyn LifecycleAdmin>> {
     vec![
-        (RouteAccess::Read, "/v1/version", get(version)),
-        (RouteAccess::Read, "/v1/upgrade", get(upgrade_status)),
-        (RouteAccess::Change, "/v1/upgrade/finish", post(finish_upgrade)),
-        (RouteAccess::LocalOnly, "/v1/backup", get(backup)),
-        (RouteAccess::LocalOnly, "/v1/recover", post(recover)),
+        Route::get(Read, "/v1/version", version, "Get the version of the agent"),
+        Route::get(Read, "/v1/openapi.json", describe_api, "Get this OpenAPI document"),
+        Route::get(Read, "/v1/upgrade", upgrade_status, "Get the upgrade progress"),
+        Route::post(Change, "/v1/upgrade/finish", finish_upgrade, "Finish the upgrade"),
+        Route::get(LocalOnly, "/v1/backup", backup, "Back up the state and keys"),
+        Route::post(LocalOnly, "/v1/recover", recover, "Recover from a lost quorum"),
     ]
 }
 
 /// The version of the program.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Version {
     pub version: String,
     /// The formats in use, which depend on `level`. `None` from older agents.
@@ -90,7 +89,7 @@ impl Version {
 }
 
 /// The cluster's level and the level that each member supports.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct UpgradeStatus {
     /// The current level.
     pub level: Level,
@@ -108,7 +107,7 @@ impl UpgradeStatus {
 }
 
 /// One member's build. The optional fields are `None` until its gossip has been received.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct NodeVersion {
     pub name: NodeName,
     pub reachable: bool,
@@ -123,7 +122,7 @@ pub struct NodeVersion {
 }
 
 /// The result of `upgrade finish`.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct FinishResponse {
     /// The level after the request.
     pub level: Level,
@@ -132,9 +131,10 @@ pub struct FinishResponse {
 }
 
 /// A backup. It holds private keys, so it has no `Debug`.
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize, JsonSchema)]
 pub struct BackupResponse {
     /// The file, in base64.
+    #[schemars(with = "String")]
     backup: Zeroizing<String>,
     /// True if the director was in contact with a leader that had quorum, so the backup is current.
     pub quorum: bool,
@@ -152,11 +152,12 @@ impl BackupResponse {
 }
 
 /// Request to recover the cluster on this node.
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RecoverRequest {
     /// A backup file in base64; without it, this node's own replica is used.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<String>")]
     backup: Option<Zeroizing<String>>,
     /// The operator confirms that the lost voters are shut down. Without it the response is 428.
     #[serde(default)]
@@ -176,7 +177,7 @@ impl RecoverRequest {
 }
 
 /// Confirms that the recovered cluster has been written to this node's disk.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct RecoverResponse {
     /// Unchanged by the recovery.
     pub cluster_id: String,
@@ -196,6 +197,10 @@ fn from_base64(text: &str) -> Option<Zeroizing<Vec<u8>>> {
 
 async fn version(State(api): State<Api<dyn LifecycleAdmin>>) -> Json<Version> {
     Json(Version::running_at(api.admin.level()))
+}
+
+async fn describe_api() -> Result<LargeJson<serde_json::Value>, FailureResponse> {
+    json_response(run_blocking(super::openapi_document).await?).await
 }
 
 async fn upgrade_status(

@@ -1,22 +1,23 @@
 //! Endpoints that query other nodes: `verify`, IPVS tables and the event history.
 
 use crate::{
-    access::RouteAccess,
+    access::RouteAccess::{Change, Read},
     error::AdminError,
     failure::FailureResponse,
-    handler::{Api, JsonBody, Route, UrlQuery, slow_read},
+    handler::{Api, JsonBody, UrlQuery, slow_read},
     limits::CHANGE_DEADLINE,
+    route::Route,
     verification::Verification,
 };
 use async_trait::async_trait;
 use axum::{
     Json,
     extract::{Query, State},
-    routing::{get, post},
 };
 use lvs_dataplane::kernel::{IpvsState, Listing, ServiceKey, WantedConnections};
 use lvs_events::EventHistory;
 use lvs_model::{NodeName, Protocol};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 
@@ -45,16 +46,16 @@ pub trait MachinesAdmin: Send + Sync + 'static {
 
 pub(crate) fn routes() -> Vec<Route<dyn MachinesAdmin>> {
     vec![
-        (RouteAccess::Read, "/v1/verify", get(verify)),
-        (RouteAccess::Read, "/v1/events", get(events)),
-        (RouteAccess::Read, "/v1/ipvs", get(ipvs)),
-        (RouteAccess::Read, "/v1/ipvs/state", get(ipvs_state)),
-        (RouteAccess::Change, "/v1/ipvs/zero", post(zero_counters)),
+        Route::get(Read, "/v1/verify", verify, "Verify the network setup"),
+        Route::get(Read, "/v1/events", events, "List the events"),
+        Route::get(Read, "/v1/ipvs", ipvs, "List the IPVS tables"),
+        Route::get(Read, "/v1/ipvs/state", ipvs_state, "List connections, timeouts and daemons"),
+        Route::post(Change, "/v1/ipvs/zero", zero_counters, "Zero the IPVS counters"),
     ]
 }
 
 /// Query parameter that selects one node, or all if absent.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NodeQuery {
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -62,7 +63,7 @@ pub struct NodeQuery {
 }
 
 /// Query parameter of `GET /v1/events`.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct EventsQuery {
     /// 0 returns all retained events.
@@ -71,7 +72,7 @@ pub struct EventsQuery {
 }
 
 /// Query parameters of `GET /v1/ipvs/state`.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct IpvsStateQuery {
     /// `None` selects all directors.
@@ -102,7 +103,7 @@ impl IpvsStateQuery {
 }
 
 /// Request to zero the IPVS counters.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ZeroRequest {
     /// `None` selects all directors.
@@ -114,14 +115,14 @@ pub struct ZeroRequest {
 }
 
 /// The result of zeroing the counters on one node.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct NodeZeroed {
     pub node: NodeName,
     pub error: Option<String>,
 }
 
 /// One node's IPVS table.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct NodeTable {
     pub node: NodeName,
     /// `None` if IPVS is not loaded or the node did not respond.
@@ -131,7 +132,7 @@ pub struct NodeTable {
 }
 
 /// One node's IPVS timeouts, sync daemons and connections.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct NodeIpvs {
     pub node: NodeName,
     /// Empty if the node did not respond.

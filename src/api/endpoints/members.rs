@@ -2,19 +2,20 @@
 
 use super::security::CreatedToken;
 use crate::{
-    access::RouteAccess,
+    access::RouteAccess::{Change, LocalOnly},
     error::AdminError,
     failure::FailureResponse,
-    handler::{Api, EmptyResponse, JsonBody, PathName, Route, require_range, require_roles},
+    handler::{Api, EmptyResponse, JsonBody, PathName, require_range, require_roles},
     limits::{CHANGE_DEADLINE, JOIN_DEADLINE},
+    route::Route,
 };
 use async_trait::async_trait;
 use axum::{
     Json,
     extract::{Path, State},
-    routing::{delete, post, put},
 };
 use lvs_model::{Level, NodeName, Roles};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::{fmt, net::SocketAddr};
 use zeroize::Zeroizing;
@@ -59,19 +60,19 @@ pub trait MembersAdmin: Send + Sync + 'static {
 
 pub(crate) fn routes() -> Vec<Route<dyn MembersAdmin>> {
     vec![
-        (RouteAccess::LocalOnly, "/v1/init", post(init)),
-        (RouteAccess::LocalOnly, "/v1/join", post(join)),
-        (RouteAccess::LocalOnly, "/v1/leave", post(leave)),
-        (RouteAccess::LocalOnly, "/v1/withdraw", post(withdraw)),
-        (RouteAccess::LocalOnly, "/v1/restart-worker", post(restart_worker)),
-        (RouteAccess::Change, "/v1/nodes/{name}", delete(remove_node)),
-        (RouteAccess::Change, "/v1/nodes/{name}/allow", post(allow_node)),
-        (RouteAccess::Change, "/v1/nodes/{name}/roles", put(set_roles)),
+        Route::post(LocalOnly, "/v1/init", init, "Create a cluster"),
+        Route::post(LocalOnly, "/v1/join", join, "Join a cluster"),
+        Route::post(LocalOnly, "/v1/leave", leave, "Leave the cluster"),
+        Route::post(LocalOnly, "/v1/withdraw", withdraw, "Take this node out of service"),
+        Route::post(LocalOnly, "/v1/restart-worker", restart_worker, "Restart the worker"),
+        Route::delete(Change, "/v1/nodes/{name}", remove_node, "Remove a node"),
+        Route::post(Change, "/v1/nodes/{name}/allow", allow_node, "Readmit a removed node"),
+        Route::put(Change, "/v1/nodes/{name}/roles", set_roles, "Set a node's roles"),
     ]
 }
 
 /// Request to create a cluster. The node's name, roles and timing come from agent.toml.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct InitRequest {
     /// The initial level. Defaults to the highest that this build supports.
@@ -80,7 +81,7 @@ pub struct InitRequest {
 }
 
 /// The result of `init`.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct InitResponse {
     #[serde(flatten)]
     pub membership: JoinClusterResponse,
@@ -91,13 +92,14 @@ pub struct InitResponse {
 }
 
 /// Request to join a cluster. `Debug` omits the token.
-#[derive(Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct JoinClusterRequest {
     /// Members to contact. If empty, the seeds in agent.toml are used.
     #[serde(default)]
     pub seeds: Vec<SocketAddr>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<String>")]
     pub token: Option<Zeroizing<String>>,
 }
 
@@ -113,14 +115,14 @@ impl fmt::Debug for JoinClusterRequest {
 }
 
 /// The result of `join`.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct JoinClusterResponse {
     pub cluster_id: String,
     pub node: NodeName,
 }
 
 /// Request to leave the cluster. Older clients send `null`.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct LeaveRequest {
     /// Remove the local data without notifying other nodes. The cluster still lists this node.
@@ -133,8 +135,11 @@ pub struct LeaveRequest {
 }
 
 /// The result of `withdraw`.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct WithdrawResponse {
+    /// False if the node was already withdrawn, or there was nothing to revert.
+    #[serde(default = "super::assume_changed")]
+    pub changed: bool,
     pub node: NodeName,
     /// True if the node is out of service until its agent restarts. False if it is in no cluster.
     pub withdrawn: bool,
@@ -145,7 +150,7 @@ pub struct WithdrawResponse {
 }
 
 /// Request to change a node's roles.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RolesRequest {
     /// The complete new set.

@@ -14,8 +14,10 @@ pub(crate) mod vips;
 use crate::{
     access::{RequestOrigin, authenticate, authorise},
     failure::FailureResponse,
-    handler::{Api, ChangeLock, Route},
+    handler::{Api, ChangeLock},
     limits::MAX_REQUEST_BYTES,
+    openapi::{self, Operation},
+    route::Route,
 };
 use axum::{Router, extract::DefaultBodyLimit, http::StatusCode, middleware::from_fn_with_state};
 use config::RulesAdmin;
@@ -55,17 +57,31 @@ impl<
 {
 }
 
+/// The route table.
+fn topics() -> Vec<Topic> {
+    vec![
+        Topic::new("configuration", config::routes(), |admin| admin),
+        Topic::new("servers", servers::routes(), |admin| admin),
+        Topic::new("vips", vips::routes(), |admin| admin),
+        Topic::new("members", members::routes(), |admin| admin),
+        Topic::new("security", security::routes(), |admin| admin),
+        Topic::new("machines", machines::routes(), |admin| admin),
+        Topic::new("lifecycle", lifecycle::routes(), |admin| admin),
+    ]
+}
+
+/// Returns the OpenAPI document of all routes.
+pub fn openapi_document() -> serde_json::Value {
+    let topics = topics();
+    openapi::document(topics.iter().map(|topic| (topic.name, topic.operations.as_slice())))
+}
+
 /// Returns all routes, without the authentication layer that [`for_peer`] adds.
 pub(crate) fn router(admin: &Arc<dyn Admin>) -> Router {
     let lock = ChangeLock::default();
-    Router::new()
-        .merge(mount::<dyn RulesAdmin>(config::routes(), admin.clone(), &lock))
-        .merge(mount::<dyn ServersAdmin>(servers::routes(), admin.clone(), &lock))
-        .merge(mount::<dyn VipsAdmin>(vips::routes(), admin.clone(), &lock))
-        .merge(mount::<dyn MembersAdmin>(members::routes(), admin.clone(), &lock))
-        .merge(mount::<dyn SecurityAdmin>(security::routes(), admin.clone(), &lock))
-        .merge(mount::<dyn MachinesAdmin>(machines::routes(), admin.clone(), &lock))
-        .merge(mount::<dyn LifecycleAdmin>(lifecycle::routes(), admin.clone(), &lock))
+    topics()
+        .into_iter()
+        .fold(Router::new(), |all, topic| all.merge((topic.mount)(admin.clone(), &lock)))
         .fallback(async || FailureResponse::new(StatusCode::NOT_FOUND, "no such route"))
         .method_not_allowed_fallback(async || {
             FailureResponse::new(StatusCode::METHOD_NOT_ALLOWED, "method not allowed")
@@ -78,15 +94,36 @@ pub(crate) fn for_peer(routes: Router, peer: RequestOrigin) -> Router {
     routes.layer(from_fn_with_state(peer, authenticate))
 }
 
-/// Puts each route of a topic behind its access check.
-fn mount<A: ?Sized + Send + Sync + 'static>(
-    routes: Vec<Route<A>>,
-    admin: Arc<A>,
-    lock: &ChangeLock,
-) -> Router {
-    let mut router = Router::new();
-    for (access, path, handler) in routes {
-        router = router.route(path, handler.route_layer(from_fn_with_state(access, authorise)));
+/// The default of `changed` in the responses of older agents, which do not report it.
+const fn assume_changed() -> bool {
+    true
+}
+
+/// The routes of one file of this module.
+struct Topic {
+    name: &'static str,
+    operations: Vec<Operation>,
+    mount: Box<Mount>,
+}
+
+/// Binds a topic's routes to the agent.
+type Mount = dyn FnOnce(Arc<dyn Admin>, &ChangeLock) -> Router;
+
+impl Topic {
+    /// Puts each route behind its access check. `upcast` converts the agent to the topic's trait.
+    fn new<A: ?Sized + Send + Sync + 'static>(
+        name: &'static str,
+        routes: Vec<Route<A>>,
+        upcast: fn(Arc<dyn Admin>) -> Arc<A>,
+    ) -> Self {
+        let (mut router, mut operations) = (Router::new(), Vec::new());
+        for Route { operation, handler } in routes {
+            let check = from_fn_with_state(operation.access, authorise);
+            router = router.route(operation.path, handler.route_layer(check));
+            operations.push(operation);
+        }
+        let mount =
+            move |admin, lock: &ChangeLock| router.with_state(Api::new(upcast(admin), lock));
+        Self { name, operations, mount: Box::new(mount) }
     }
-    router.with_state(Api::new(admin, lock))
 }

@@ -1,19 +1,20 @@
 //! Endpoints for join tokens, remote identities and key rotation.
 
 use crate::{
-    access::RouteAccess,
+    access::RouteAccess::{Change, Secrets},
     error::AdminError,
     failure::FailureResponse,
-    handler::{Api, EmptyResponse, JsonBody, PathName, Route, read, require_range, require_roles},
+    handler::{Api, EmptyResponse, JsonBody, PathName, read, require_range, require_roles},
     limits::CHANGE_DEADLINE,
+    route::Route,
 };
 use async_trait::async_trait;
 use axum::{
     Json,
     extract::{Path, State},
-    routing::{delete, get, post},
 };
 use lvs_model::{Access, Fingerprint, IdentityName, NodeName, Roles, TokenId};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::{fmt, ops::RangeInclusive};
 use zeroize::Zeroizing;
@@ -49,14 +50,14 @@ pub trait SecurityAdmin: Send + Sync + 'static {
 
 pub(crate) fn routes() -> Vec<Route<dyn SecurityAdmin>> {
     vec![
-        (RouteAccess::Secrets, "/v1/tokens", get(tokens)),
-        (RouteAccess::Change, "/v1/tokens", post(create_token)),
-        (RouteAccess::Change, "/v1/tokens/{id}", delete(revoke_token)),
-        (RouteAccess::Secrets, "/v1/identities", get(identities)),
-        (RouteAccess::Change, "/v1/identities", post(create_identity)),
-        (RouteAccess::Change, "/v1/identities/{name}", delete(revoke_identity)),
-        (RouteAccess::Change, "/v1/keys/rotate", post(rotate_keys)),
-        (RouteAccess::Change, "/v1/ca/rotate", post(rotate_authority)),
+        Route::get(Secrets, "/v1/tokens", tokens, "List the join tokens"),
+        Route::post(Change, "/v1/tokens", create_token, "Create a join token"),
+        Route::delete(Change, "/v1/tokens/{id}", revoke_token, "Revoke a join token"),
+        Route::get(Secrets, "/v1/identities", identities, "List the remote identities"),
+        Route::post(Change, "/v1/identities", create_identity, "Create a remote identity"),
+        Route::delete(Change, "/v1/identities/{name}", revoke_identity, "Revoke an identity"),
+        Route::post(Change, "/v1/keys/rotate", rotate_keys, "Rotate the gossip key"),
+        Route::post(Change, "/v1/ca/rotate", rotate_authority, "Rotate the CA"),
     ]
 }
 
@@ -70,7 +71,7 @@ pub const TOKEN_USES: RangeInclusive<u32> = 1..=1000;
 pub const IDENTITY_TTL_S: RangeInclusive<u64> = 60..=365 * 86_400;
 
 /// Request to create a join token.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TokenRequest {
     pub ttl_s: u64,
@@ -81,8 +82,9 @@ pub struct TokenRequest {
 }
 
 /// A new join token. This is the only place where its secret is returned. `Debug` omits it.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CreatedToken {
+    #[schemars(with = "String")]
     pub token: Zeroizing<String>,
     #[serde(flatten)]
     pub status: TokenStatus,
@@ -95,7 +97,7 @@ impl fmt::Debug for CreatedToken {
 }
 
 /// A join token without its secret.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct TokenStatus {
     pub id: TokenId,
     /// Roles that joining nodes may have.
@@ -107,7 +109,7 @@ pub struct TokenStatus {
 }
 
 /// Request to create a client certificate for the remote API.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct IdentityRequest {
     pub name: IdentityName,
@@ -117,9 +119,10 @@ pub struct IdentityRequest {
 
 /// A new client certificate. This is the only place where its private key is returned. `Debug`
 /// omits it.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CreatedIdentity {
     /// PEM: private key, certificate, and the CAs to trust.
+    #[schemars(with = "String")]
     pub bundle: Zeroizing<String>,
     #[serde(flatten)]
     pub status: IdentityStatus,
@@ -132,7 +135,7 @@ impl fmt::Debug for CreatedIdentity {
 }
 
 /// An identity that may use the remote API.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct IdentityStatus {
     pub name: IdentityName,
     pub access: Access,

@@ -1,22 +1,20 @@
 //! Endpoints that drain, disable, enable and reweight real servers.
 
 use crate::{
-    access::RouteAccess,
+    access::RouteAccess::{Change, Read},
     error::AdminError,
     failure::FailureResponse,
-    handler::{Api, JsonBody, Route, slow_read},
+    handler::{Api, JsonBody, slow_read},
     limits::CHANGE_DEADLINE,
+    route::Route,
 };
 use async_trait::async_trait;
-use axum::{
-    Json,
-    extract::State,
-    routing::{get, post},
-};
+use axum::{Json, extract::State};
 use lvs_model::{
     Halt, Maintenance, MaintenanceChange, NodeName, ServerName, ServerSelector, ServiceName,
     state::Target,
 };
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// Overrides for individual real servers.
@@ -34,13 +32,13 @@ pub trait ServersAdmin: Send + Sync + 'static {
 
 pub(crate) fn routes() -> Vec<Route<dyn ServersAdmin>> {
     vec![
-        (RouteAccess::Read, "/v1/maintenance", get(list_maintenance)),
-        (RouteAccess::Change, "/v1/maintenance", post(maintain)),
+        Route::get(Read, "/v1/maintenance", list_maintenance, "List the server overrides"),
+        Route::post(Change, "/v1/maintenance", maintain, "Drain, enable or reweight servers"),
     ]
 }
 
 /// Request to drain, disable, enable or reweight servers.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct MaintenanceRequest {
     /// `r1` or `10.0.0.21` in every service that has it, `http/r1` in one.
@@ -50,8 +48,11 @@ pub struct MaintenanceRequest {
 }
 
 /// Confirms that the change is committed.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct MaintenanceResponse {
+    /// False if all the servers were already in this state.
+    #[serde(default = "super::assume_changed")]
+    pub changed: bool,
     /// The affected servers.
     pub servers: Vec<ServerOfService>,
     /// Effects that clients will notice, one line each.
@@ -65,7 +66,7 @@ pub struct MaintenanceResponse {
 }
 
 /// One real server of one service.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct ServerOfService {
     pub service: ServiceName,
     pub server: ServerName,
@@ -78,7 +79,7 @@ impl From<Target> for ServerOfService {
 }
 
 /// A server's overrides, as shown in `status`.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct MaintenanceStatus {
     /// `drained` or `disabled`. `None` if only the weight is overridden.
     pub state: Option<Halt>,
@@ -110,7 +111,7 @@ impl From<Maintenance> for MaintenanceStatus {
 }
 
 /// All servers with overrides, and their connection counts.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct MaintenanceList {
     /// Sorted by service and server.
     pub servers: Vec<MaintainedServer>,
@@ -124,7 +125,7 @@ pub struct MaintenanceList {
 }
 
 /// A server with overrides.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct MaintainedServer {
     #[serde(flatten)]
     pub of: ServerOfService,

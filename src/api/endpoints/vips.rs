@@ -2,19 +2,20 @@
 
 use super::{config::RulesAdmin, servers::ServerOfService};
 use crate::{
-    access::RouteAccess,
+    access::RouteAccess::{Change, Read},
     error::AdminError,
     failure::FailureResponse,
-    handler::{Api, JsonBody, Route, UrlQuery, slow_read},
+    handler::{Api, JsonBody, UrlQuery, slow_read},
     limits::switchover_deadline,
+    route::Route,
 };
 use async_trait::async_trait;
 use axum::{
     Json,
     extract::{Query, State},
-    routing::{get, post},
 };
 use lvs_model::{NodeName, VipName};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::{net::IpAddr, time::Duration};
 
@@ -41,14 +42,14 @@ pub trait VipsAdmin: RulesAdmin {
 
 pub(crate) fn routes() -> Vec<Route<dyn VipsAdmin>> {
     vec![
-        (RouteAccess::Read, "/v1/next-holder", get(next_holder)),
-        (RouteAccess::Change, "/v1/switchover", post(switch_over)),
-        (RouteAccess::Change, "/v1/node-maintenance", post(maintain_node)),
+        Route::get(Read, "/v1/next-holder", next_holder, "Get a VIP group's next director"),
+        Route::post(Change, "/v1/switchover", switch_over, "Move VIP groups"),
+        Route::post(Change, "/v1/node-maintenance", maintain_node, "Start or end maintenance"),
     ]
 }
 
 /// Request to move VIP groups to another director.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SwitchoverRequest {
     /// `None` selects all groups active on the node that receives the request.
@@ -64,14 +65,14 @@ pub struct SwitchoverRequest {
 }
 
 /// The result of a switchover.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct SwitchoverResponse {
     /// In the order in which they happened.
     pub moves: Vec<MovedGroup>,
 }
 
 /// A VIP group that moved.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct MovedGroup {
     pub group: VipName,
     /// The previous active director.
@@ -93,7 +94,7 @@ pub struct MovedGroup {
 }
 
 /// Counts of a VIP group's TCP and SCTP connections at the time of a move.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct MovedConnections {
     /// The number of open connections on the previous director.
     pub open: u64,
@@ -105,14 +106,14 @@ pub struct MovedConnections {
 }
 
 /// Query parameter of `GET /v1/next-holder`.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct GroupQuery {
     pub group: VipName,
 }
 
 /// The director that would take over a VIP group, and the effect on connections.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct NextHolder {
     pub node: NodeName,
     /// The connections, if the group moved now.
@@ -121,7 +122,7 @@ pub struct NextHolder {
 }
 
 /// Request to start or end the maintenance of a node.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NodeMaintenanceRequest {
     /// `None` selects the node that receives the request.
@@ -134,8 +135,11 @@ pub struct NodeMaintenanceRequest {
 }
 
 /// The result of starting or ending node maintenance.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct NodeMaintenanceResponse {
+    /// False if the node was already in this state.
+    #[serde(default = "super::assume_changed")]
+    pub changed: bool,
     pub node: NodeName,
     pub on: bool,
     /// The VIP groups that were moved away.

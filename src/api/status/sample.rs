@@ -67,6 +67,7 @@ fn server(text: &str, last: u8, votes: Vec<VoteStatus>) -> ServerStatus {
     ServerStatus {
         name: name(text),
         address: (Ipv4Addr::new(10, 0, 0, last), 80).into(),
+        node: Some(name(text)),
         weight: 1,
         check_weight: None,
         own_weight: None,

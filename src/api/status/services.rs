@@ -1,13 +1,16 @@
 //! Services and servers in the response of `GET /v1/status`.
 
-use super::traffic::Traffic;
+use super::{NodeStatus, traffic::Traffic};
 use crate::endpoints::servers::MaintenanceStatus;
-use lvs_model::{NodeName, Protocol, Scheduler, ServerName, ServiceName, VipName};
+use lvs_model::{
+    Condition, NodeName, Protocol, Scheduler, Scope, ServerName, ServiceName, VipName,
+};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 
 /// Service and server totals of the cluster configuration.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct PoolCounts {
     pub services: usize,
     pub servers: usize,
@@ -16,7 +19,7 @@ pub struct PoolCounts {
 }
 
 /// One service.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct ServiceStatus {
     pub name: ServiceName,
     /// The VIP group it is served on.
@@ -48,7 +51,7 @@ pub struct ServiceStatus {
 }
 
 /// The result of probing a service through its VIP.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct VipProbeStatus {
     pub state: VipProbeState,
     /// The members that probe it.
@@ -58,7 +61,7 @@ pub struct VipProbeStatus {
 }
 
 /// See [`VipProbeStatus`].
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum VipProbeState {
     Passing,
@@ -74,7 +77,7 @@ pub enum VipProbeState {
 }
 
 /// Whether a server is in rotation, that is, receives new connections.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum Rotation {
     In,
@@ -82,7 +85,7 @@ pub enum Rotation {
 }
 
 /// The committed health state of a server.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum VerdictStatus {
     Up,
@@ -94,7 +97,7 @@ pub enum VerdictStatus {
 }
 
 /// One observer's health check result for a server.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum ObservationStatus {
     Up,
@@ -108,11 +111,14 @@ pub enum ObservationStatus {
 }
 
 /// One server of a service.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct ServerStatus {
     /// Its name within the service.
     pub name: ServerName,
     pub address: SocketAddr,
+    /// The member that runs it, if any. `None` from older agents.
+    #[serde(default)]
+    pub node: Option<NodeName>,
     /// As configured.
     pub weight: u16,
     /// The weight reported by its health check (`dynamic_weight`), if any.
@@ -155,7 +161,7 @@ pub struct ServerStatus {
 }
 
 /// A director's own observation of a server.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct LocalView {
     pub state: ObservationStatus,
     /// The result of the last probe.
@@ -163,7 +169,7 @@ pub struct LocalView {
 }
 
 /// One observer's vote.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct VoteStatus {
     pub observer: NodeName,
     pub state: ObservationStatus,
@@ -182,7 +188,30 @@ pub struct VoteStatus {
     pub own: bool,
 }
 
+impl ServiceStatus {
+    /// Returns the number of its servers in rotation.
+    pub fn servers_in(&self) -> usize {
+        self.servers.iter().filter(|server| server.state == Rotation::In).count()
+    }
+
+    /// Returns true if `condition` is about this service, one of its servers or its VIP group.
+    pub fn is_subject_of(&self, condition: &Condition) -> bool {
+        match condition.scope {
+            Scope::Service | Scope::Server => {
+                condition.subject.split('/').next() == Some(self.name.as_str())
+            }
+            Scope::Vip => condition.subject == self.vip.as_str(),
+            Scope::Cluster | Scope::Node => false,
+        }
+    }
+}
+
 impl ServerStatus {
+    /// Returns true if the server runs on `node`. Older agents report only its address.
+    pub fn runs_on(&self, node: &NodeStatus) -> bool {
+        self.node.as_ref().map_or(self.address.ip() == node.address.ip(), |name| *name == node.name)
+    }
+
     /// Returns true if any remote observer's vote counts.
     pub fn has_deciding_observers(&self) -> bool {
         self.votes.iter().any(|vote| !vote.own && !vote.replaced)

@@ -2,6 +2,7 @@
 
 use lvs_dataplane::kernel::Counters;
 use lvs_model::NodeName;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::{
     iter::Sum,
@@ -13,7 +14,7 @@ use std::{
 ///
 /// Totals are the kernel's, so they restart on another director and when a server returns to the
 /// table. The kernel averages rates over about 8 s.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Traffic {
     /// Connections that may be in use: established ones, and all UDP flows.
@@ -36,7 +37,7 @@ pub struct Traffic {
 }
 
 /// The traffic of one active director.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct DirectorTraffic {
     pub node: NodeName,
     /// The sum over the VIP groups that it holds. `None` if `error` is set.

@@ -1,11 +1,12 @@
 //! The status of VIP groups that use VRRP.
 
 use lvs_model::{NodeName, SyncName};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 
 /// The virtual router of a VIP group.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct VrrpStatus {
     pub vrid: u8,
     /// 2 or 3.
@@ -19,7 +20,7 @@ pub struct VrrpStatus {
 }
 
 /// A director as a VRRP router.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct VrrpRouterStatus {
     pub node: NodeName,
     pub state: VrrpState,
@@ -27,7 +28,7 @@ pub struct VrrpRouterStatus {
     pub priority: u8,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum VrrpState {
     Master,

@@ -12,6 +12,9 @@ pub struct ValidateArgs {
     /// Allow a cluster file without any `[[vip]]`, and do not warn about services without servers.
     #[arg(long)]
     pub prune: bool,
+    /// Print JSON: a summary of the file, and its warnings.
+    #[arg(long)]
+    pub json: bool,
 }
 
 /// Arguments of `plan`.
@@ -20,8 +23,8 @@ pub struct PlanArgs {
     /// The cluster file; `-` for stdin.
     #[arg(value_name = "FILE")]
     pub file: PathBuf,
-    /// Print JSON: the base revision, changes and warnings.
-    #[arg(long, conflicts_with = "offline")]
+    /// Print JSON: the base revision, changes and warnings. With --offline, as for `validate`.
+    #[arg(long)]
     pub json: bool,
     /// Exit with 10 if there are changes.
     #[arg(long, conflicts_with = "offline")]
@@ -65,6 +68,9 @@ pub struct ExportArgs {
     /// Write to this file instead of stdout.
     #[arg(long, short, value_name = "FILE")]
     pub output: Option<PathBuf>,
+    /// Print JSON, with the file in `text`.
+    #[arg(long)]
+    pub json: bool,
 }
 
 pub(super) const VALIDATE_HELP: &str = "\

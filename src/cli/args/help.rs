@@ -20,7 +20,7 @@ Exit codes:
 Files:
   /etc/lvs-agent/agent.toml   this node's configuration
   /var/lib/lvs-agent          its state and keys
-  /run/lvs-agent/agent.sock   the admin socket (root only)
+  /run/lvs-agent/agent.sock   the admin socket (root, or `socket_group` read-only)
 
 First steps:
   lvs-agent configure --roles director         on every node, with that node's roles

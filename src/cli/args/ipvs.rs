@@ -76,6 +76,9 @@ pub struct IpvsZeroArgs {
     /// Zero the counters on all directors.
     #[arg(long, conflicts_with = "node")]
     pub all: bool,
+    /// Print JSON.
+    #[arg(long)]
+    pub json: bool,
 }
 
 /// Arguments of `ipvs save`.
@@ -84,6 +87,9 @@ pub struct IpvsSaveArgs {
     /// Save the table of this node.
     #[arg(long, value_name = "NAME")]
     pub node: Option<NodeName>,
+    /// Print JSON, with the rules in `text`.
+    #[arg(long)]
+    pub json: bool,
 }
 
 /// Arguments of `ipvs list`.
@@ -139,6 +145,9 @@ pub struct IpvsListArgs {
     /// Print ports as numbers. Addresses are always numeric.
     #[arg(long, short)]
     pub numeric: bool,
+    /// Print JSON. A table then has all its columns, with exact numbers.
+    #[arg(long)]
+    pub json: bool,
 }
 
 /// Arguments of `ipvs restore`.
@@ -156,6 +165,9 @@ pub struct IpvsRestoreArgs {
     /// Write to this file instead of stdout.
     #[arg(long, short, value_name = "FILE")]
     pub output: Option<PathBuf>,
+    /// Print JSON, with the cluster file in `text`.
+    #[arg(long)]
+    pub json: bool,
 }
 
 /// Arguments of `stats`.
@@ -172,6 +184,9 @@ pub struct StatsArgs {
     /// Print exact numbers, without K, M or G.
     #[arg(long)]
     pub exact: bool,
+    /// Print JSON, with both totals and rates.
+    #[arg(long)]
+    pub json: bool,
 }
 
 impl StatsArgs {
@@ -185,6 +200,7 @@ impl StatsArgs {
             all: self.node.is_none(),
             exact: self.exact,
             numeric: true,
+            json: self.json,
             ..IpvsListArgs::default()
         })
     }

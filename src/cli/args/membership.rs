@@ -10,6 +10,9 @@ pub struct InitArgs {
     /// Print JSON: the cluster, seed address and join token.
     #[arg(long)]
     pub json: bool,
+    /// Succeed without changes if this node is already in a cluster.
+    #[arg(long)]
+    pub if_needed: bool,
     /// Start at this compatibility level, so that older versions can join [default: the highest].
     #[arg(
         long,
@@ -31,6 +34,9 @@ pub struct JoinArgs {
     /// Read the join token from this file (`-` for stdin). Overrides --token.
     #[arg(long, value_name = "FILE")]
     pub token_file: Option<PathBuf>,
+    /// Succeed without changes if this node is already in the cluster of the seeds.
+    #[arg(long)]
+    pub if_needed: bool,
     /// Print JSON: the cluster, node and configuration revision.
     #[arg(long)]
     pub json: bool,

@@ -37,6 +37,9 @@ pub struct RealserverScriptArgs {
     /// first --vip].
     #[arg(long, value_name = "ADDRESS")]
     pub gateway: Option<IpAddr>,
+    /// Print JSON, with the script in `text`.
+    #[arg(long)]
+    pub json: bool,
 }
 
 pub(super) const REALSERVER_SCRIPT_HELP: &str = "\

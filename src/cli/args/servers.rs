@@ -1,20 +1,32 @@
 //! Arguments and help of `explain`, `check`, `drain`, `disable`, `enable` and `weight`.
 
 use super::parse::timeout;
-use clap::Args as ClapArgs;
+use clap::{Args as ClapArgs, ValueEnum};
 use lvs_model::{ServerSelector, ServiceName};
 use std::{path::PathBuf, time::Duration};
 
 /// Arguments of `explain`.
 #[derive(Clone, PartialEq, Eq, Debug, ClapArgs)]
 pub struct ExplainArgs {
-    /// A server (name or address in all services, or SERVICE/SERVER in one), or a VIP group (name
-    /// or address).
-    #[arg(value_name = "SERVER|VIP")]
+    /// A server (name or address in all services, or SERVICE/SERVER in one), a VIP group (name
+    /// or address), a service or a node.
+    #[arg(value_name = "NAME")]
     pub what: ServerSelector,
+    /// Explain only this kind of object, if several have the name.
+    #[arg(long, value_enum, ignore_case = true, value_name = "KIND")]
+    pub only: Option<ObjectKind>,
     /// Print a JSON array.
     #[arg(long)]
     pub json: bool,
+}
+
+/// The kinds of object that `explain` knows.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
+pub enum ObjectKind {
+    Server,
+    Vip,
+    Service,
+    Node,
 }
 
 /// Arguments of `check`.
@@ -88,12 +100,15 @@ pub struct WeightArgs {
 }
 
 pub(super) const EXPLAIN_HELP: &str = "\
-Explains why a real server is in or out of rotation, or why a VIP group is on its current director.
+Explains why a real server is in or out of rotation, why a VIP group is on its current director, \
+whether a service is served, or what a node does.
 
 Examples:
   lvs-agent explain r1
   lvs-agent explain web     # a VIP group
   lvs-agent explain http/r1
+  lvs-agent explain http    # a service
+  lvs-agent explain r1 --only node
   lvs-agent explain 10.0.0.21 --json | jq -r '.[].why'
 
 For a server, it shows the weight, health state, health check, each checker's result and its age, \
@@ -101,7 +116,10 @@ the conditions for returning to rotation, and the last ten state changes.
 
 For a VIP group, it shows the active director, how and when it took over, which other directors \
 could take over, how many connections the next one has synced, and the latest moves with their \
-reasons. History comes from all reachable members; unreachable ones are named on stderr.";
+reasons. History comes from all reachable members; unreachable ones are named on stderr.
+
+For a service or a node, it shows the settings, traffic, servers, problems and latest events. If a \
+server or VIP group has the same name, --json lists the service or node only with --only.";
 
 pub(super) const CHECK_HELP: &str = "\
 Runs each health check in a cluster file once, from this machine, and shows its result and \

@@ -2,13 +2,16 @@
 
 use super::parse::seconds;
 use clap::Args as ClapArgs;
-use lvs_model::{NodeName, ServiceName};
+use lvs_model::{NodeName, ServerSelector, ServiceName};
 use std::time::Duration;
 
 /// Arguments of `status`.
 #[derive(Clone, PartialEq, Eq, Debug, ClapArgs)]
 pub struct StatusArgs {
-    /// Show only this service, with all its servers. By default, a large cluster shows only
+    /// Show only what concerns this service, node, VIP group or server.
+    #[arg(value_name = "NAME", conflicts_with = "service")]
+    pub name: Option<ServerSelector>,
+    /// List only this service, with all its servers. By default, a large cluster shows only
     /// services with a server out of rotation.
     #[arg(long, value_name = "NAME")]
     pub service: Option<ServiceName>,
@@ -52,12 +55,14 @@ pub struct VersionArgs {
 }
 
 pub(super) const STATUS_HELP: &str = "\
-Shows the cluster as this node sees it: members, active directors, services, servers, health check \
-votes, Raft voters and keys. Works on any node, with or without quorum. The first line summarises \
-the cluster's health. For a matching exit code, use `lvs-agent health`.
+Shows the cluster as this node sees it: members, active directors, services, servers, traffic, \
+health check votes, Raft voters and keys. Works on any node, with or without quorum. The first line \
+summarises the cluster's health. For a matching exit code, use `lvs-agent health`.
 
 Examples:
   lvs-agent status
+  lvs-agent status http     # a service
+  lvs-agent status d1       # a node
   lvs-agent status --watch
   lvs-agent status --watch 0.5
   lvs-agent status --json | jq -r '.vips[] | .name + \" \" + .holder'

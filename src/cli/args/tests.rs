@@ -50,6 +50,49 @@ fn check_help(definition: &mut clap::Command, path: &str) {
     }
 }
 
+/// Returns the commands that do not declare `--json`. The global option does not count: a command
+/// that only inherits it would accept it and print text.
+fn without_json(command: &clap::Command, path: &str) -> Vec<String> {
+    if command.has_subcommands() {
+        let below = |sub: &clap::Command| without_json(sub, &format!("{path} {}", sub.get_name()));
+        return command.get_subcommands().flat_map(below).collect();
+    }
+    let is_json = |arg: &clap::Arg| arg.get_id() == "json" && arg.get_long() == Some("json");
+    if command.get_arguments().any(is_json) { Vec::new() } else { vec![path.to_owned()] }
+}
+
+#[test]
+fn every_command_has_json() {
+    assert_eq!(without_json(&Args::command(), "lvs-agent"), [""; 0]);
+    let lacking = Args::command().subcommand(clap::Command::new("new"));
+    assert_eq!(without_json(&lacking, "lvs-agent"), ["lvs-agent new"]);
+}
+
+#[test]
+fn json_may_precede_or_follow_the_command() {
+    for (line, is_json) in [
+        ("lvs-agent ipvs list", false),
+        ("lvs-agent --json ipvs list", true),
+        ("lvs-agent ipvs --json list", true),
+        ("lvs-agent ipvs list --json", true),
+    ] {
+        let args = Args::try_parse_from(line.split(' ')).unwrap();
+        let CliCommand::Ipvs(IpvsCommand::List(list)) = &args.command else { panic!("{line}") };
+        assert_eq!((args.json, list.json), (is_json, is_json), "{line}");
+    }
+    assert!(command("lvs-agent plan --offline --json c.toml").is_ok());
+}
+
+#[test]
+fn usage_error_converts_to_json() {
+    let json =
+        crate::CommandFailure::from(&command("lvs-agent plan --json").unwrap_err()).to_json();
+    let error = json["error"].as_str().unwrap();
+    assert!(error.starts_with("the following required arguments were not provided: <"), "{json}");
+    assert!(json["code"] == "invalid" && json["exit_code"] == 2, "{json}");
+    assert!(json["details"][0].as_str().unwrap().starts_with("Usage: lvs-agent plan"), "{json}");
+}
+
 #[test]
 fn alternative_names_are_equivalent() {
     let parse = |line: &str| command(&format!("lvs-agent {line}")).unwrap();

@@ -1,6 +1,6 @@
 //! `lvs-agent backup`: writes the cluster's state and keys to a file.
 
-use super::{print_json, upgrade::too_old};
+use super::{print_change, upgrade::too_old};
 use crate::{CommandFailure, Exit, args::BackupArgs, terminal};
 use lvs_api::Client;
 use lvs_base::{errors::with_sources, io::durable};
@@ -37,12 +37,15 @@ pub(super) async fn run(client: &Client, args: &BackupArgs) -> Result<Exit, Comm
     let (name, cluster_id, revision) =
         (args.file.display().to_string(), &state.cluster_id, state.revision);
     if args.json {
-        print_json(&serde_json::json!({
-            "file": name,
-            "cluster_id": cluster_id,
-            "revision": revision,
-            "bytes": file.len(),
-        }))?;
+        print_change(
+            &serde_json::json!({
+                "file": name,
+                "cluster_id": cluster_id,
+                "revision": revision,
+                "bytes": file.len(),
+            }),
+            true,
+        )?;
     } else {
         terminal::print(&format!(
             "wrote {name}: cluster {cluster_id} at revision {revision}, {} nodes. Keep it secret: \

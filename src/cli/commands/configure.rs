@@ -5,7 +5,7 @@ mod modules;
 mod service;
 mod table_size;
 
-use super::{print_json, require_local};
+use super::{print_change, require_local};
 use crate::{
     Args, CommandFailure, Exit,
     args::ConfigureArgs,
@@ -229,7 +229,9 @@ fn dry_run_report(
 
 fn report(opts: &ConfigureArgs, done: &Configured) -> Result<Exit, CommandFailure> {
     if opts.json {
-        print_json(done)?;
+        let has_started =
+            matches!(done.service, ServiceOutcome::Started | ServiceOutcome::Restarted);
+        print_change(done, done.written || has_started)?;
     } else {
         terminal::print(&render::configured(done))?;
         terminal::warn(&render::warning_lines(&done.warnings));

@@ -1,19 +1,23 @@
-//! `lvs-agent explain`: explains the state of a real server or VIP group.
+//! `lvs-agent explain`: explains the state of a real server, VIP group, service or node.
 
-use super::{palette, print_json, require_member, status::status_with_connections};
+use super::{
+    lookup::{Found, status_for},
+    palette, print_json,
+};
 use crate::{CommandFailure, Exit, args::ExplainArgs, render, terminal};
 use lvs_api::{
     Client, NextHolder,
-    status::{ServerStatus, ServiceStatus, Status, VipStatus},
+    explain::{self, Explanation},
+    status::{NodeStatus, ServerStatus, ServiceStatus, Status, VipStatus},
 };
 use lvs_base::clock::{BootClock, Clock, unix_ms};
 use lvs_events::EventHistory;
 use lvs_model::{Event, EventKind, Scope, ServerSelector, ServiceName, Severity, VipName};
 use serde::Serialize;
-use std::{net::IpAddr, time::Duration};
+use std::time::Duration;
 use tokio::time::timeout;
 
-/// Number of recent changes shown for a server.
+/// Number of recent changes shown for a server, service or node.
 const MAX_CHANGES: usize = 10;
 /// Number of recent events shown for a VIP group. One switchover produces three: the request, the
 /// release and the takeover.
@@ -24,72 +28,137 @@ const HISTORY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// One element of the `--json` output.
 #[derive(Debug, Serialize)]
-#[serde(untagged)]
-enum Explained<'a> {
+struct Explained<'a> {
+    #[serde(flatten)]
+    object: Object<'a>,
+    explanation: Explanation,
+}
+
+/// An object with its events. These are newest first, and null if the history timed out.
+#[derive(Debug, Serialize)]
+#[serde(tag = "kind", rename_all = "lowercase")]
+enum Object<'a> {
     /// One server of a service.
     Server {
         service: &'a ServiceName,
         check: &'a Option<String>,
-        /// Newest first. Null if the history timed out.
         changes: Option<Vec<&'a Event>>,
         #[serde(flatten)]
         server: &'a ServerStatus,
     },
-    /// A VIP group.
     Vip {
         #[serde(flatten)]
         vip: &'a VipStatus,
         notes: Vec<&'a str>,
         /// Null if no director can take over, or if counting connections timed out.
         next_holder: Option<&'a NextHolder>,
-        /// Newest first. Null if the history timed out.
         moves: Option<Vec<&'a Event>>,
+    },
+    Service {
+        #[serde(flatten)]
+        service: &'a ServiceStatus,
+        changes: Option<Vec<&'a Event>>,
+    },
+    Node {
+        #[serde(flatten)]
+        node: &'a NodeStatus,
+        changes: Option<Vec<&'a Event>>,
     },
 }
 
 pub(super) async fn run(client: &Client, args: &ExplainArgs) -> Result<Exit, CommandFailure> {
-    let selector = &args.what;
-    let status = require_member(status_with_connections(client, selector.service.as_ref()).await?)?;
-    let (servers, vip) = (matching(&status, selector), group(&status, selector));
-    if servers.is_empty() && vip.is_none() {
-        return Err(CommandFailure::new(Exit::Invalid, not_found(&status, selector)));
+    let status = status_for(client, &args.what).await?;
+    let mut found = Found::in_status(&status, &args.what, args.only)
+        .map_err(|line| CommandFailure::new(Exit::Invalid, line))?;
+    // A server usually has its node's name, and scripts read every element as a server.
+    if args.json && (!found.servers.is_empty() || found.vip.is_some()) {
+        (found.service, found.node) = (None, None);
     }
-    let (history, next) = tokio::join!(history(client, vip.is_some()), next_holder(client, vip));
-    let server_events = history.as_ref().map(server_events);
-    let listed_events = |(service, server)| {
-        (service, server, server_events.as_ref().map(|events| changes(events, service, server)))
-    };
-    let servers: Vec<_> = servers.into_iter().map(listed_events).collect();
-    let vip = vip.map(|vip| {
-        (vip, notes(&status, &vip.name), history.as_ref().map(|history| moves(history, &vip.name)))
-    });
+    let (history, next) =
+        tokio::join!(history(client, found.vip.is_some()), next_holder(client, found.vip));
+    let all = explain_all(&status, &found, history.as_ref(), next.as_ref());
     if args.json {
-        let servers = servers.into_iter().map(|(service, server, changes)| Explained::Server {
-            service: &service.name,
-            check: &service.check,
-            changes,
-            server,
-        });
-        let vip = vip.map(|(vip, notes, moves)| Explained::Vip {
-            vip,
-            notes,
-            next_holder: next.as_ref(),
-            moves,
-        });
-        print_json(&servers.chain(vip).collect::<Vec<_>>())?;
+        print_json(&all)?;
         return Ok(Exit::Ok);
     }
     let now = unix_ms(BootClock.unix_now());
-    let servers = servers.iter().map(|(service, server, changes)| {
-        render::explanation(service, server, palette())
-            + &render::changes("changed", changes.as_deref(), now)
-    });
-    let vip = vip.iter().map(|(vip, notes, moves)| {
-        render::vip_explanation(vip, next.as_ref(), notes, palette())
-            + &render::changes("moved", moves.as_deref(), now)
-    });
-    terminal::print(&servers.chain(vip).collect::<Vec<_>>().join("\n"))?;
+    let text = |Explained { object, explanation }: &Explained<'_>| {
+        let (label, events) = match object {
+            Object::Vip { moves, .. } => ("moved", moves),
+            Object::Server { changes, .. } => ("changed", changes),
+            Object::Service { changes, .. } | Object::Node { changes, .. } => ("events", changes),
+        };
+        let names_subjects = matches!(object, Object::Service { .. } | Object::Node { .. });
+        render::explanation(explanation, palette())
+            + &render::changes(label, events.as_deref(), names_subjects, now)
+    };
+    terminal::print(&all.iter().map(text).collect::<Vec<_>>().join("\n"))?;
     Ok(Exit::Ok)
+}
+
+fn explain_all<'a>(
+    status: &'a Status,
+    found: &Found<'a>,
+    history: Option<&'a EventHistory>,
+    next: Option<&'a NextHolder>,
+) -> Vec<Explained<'a>> {
+    let server_events = history.map(server_events);
+    let servers = found.servers.iter().map(|&(service, server)| Explained {
+        object: Object::Server {
+            service: &service.name,
+            check: &service.check,
+            changes: server_events.as_ref().map(|events| changes(events, service, server)),
+            server,
+        },
+        explanation: explain::server(service, server),
+    });
+    let vip = found.vip.map(|vip| Explained {
+        object: Object::Vip {
+            vip,
+            notes: notes(status, &vip.name),
+            next_holder: next,
+            moves: history.map(|history| moves(history, &vip.name)),
+        },
+        explanation: explain::vip(status, vip, next),
+    });
+    let service = found.service.map(|service| Explained {
+        object: Object::Service {
+            service,
+            changes: history.map(|history| latest(history, |event| is_of_service(event, service))),
+        },
+        explanation: explain::service(status, service),
+    });
+    let node = found.node.map(|node| Explained {
+        object: Object::Node {
+            node,
+            changes: history.map(|history| latest(history, |event| is_of_node(event, node))),
+        },
+        explanation: explain::node(status, node),
+    });
+    servers.chain(vip).chain(service).chain(node).collect()
+}
+
+/// Returns the latest selected events, newest first.
+fn latest(history: &EventHistory, is_selected: impl Fn(&Event) -> bool) -> Vec<&Event> {
+    history.events.iter().rev().filter(|event| is_selected(event)).take(MAX_CHANGES).collect()
+}
+
+fn is_of_service(event: &Event, service: &ServiceStatus) -> bool {
+    if !event.kind.is_server_event() {
+        return event.kind.family() == "service" && event.subject == service.name.as_str();
+    }
+    event.subject.parse::<ServerSelector>().is_ok_and(|named| {
+        let mut servers = service.servers.iter();
+        servers.any(|server| named.matches(&service.name, &server.name, server.address.ip()))
+    })
+}
+
+fn is_of_node(event: &Event, node: &NodeStatus) -> bool {
+    match event.kind.family() {
+        "node" | "leader" => event.subject == node.name.as_str(),
+        "vip" | "drift" => event.node == node.name,
+        _ => false,
+    }
 }
 
 /// Fetches the event history. Warns about missing members only for a VIP group, since every member
@@ -129,30 +198,6 @@ fn notes<'a>(status: &'a Status, vip: &VipName) -> Vec<&'a str> {
     notes.filter(|note| note.subject == vip.as_str()).map(|note| note.message.as_str()).collect()
 }
 
-/// Finds the VIP group with this name or address, unless the selector names a service.
-fn group<'a>(status: &'a Status, selector: &ServerSelector) -> Option<&'a VipStatus> {
-    let (text, address) = (selector.server(), selector.server().parse::<IpAddr>().ok());
-    let is_match = |vip: &&VipStatus| {
-        vip.name.as_str().eq_ignore_ascii_case(text)
-            || address.is_some_and(|address| vip.addresses.contains(&address))
-    };
-    status.vips.iter().filter(|_| selector.service.is_none()).find(is_match)
-}
-
-fn matching<'a>(
-    status: &'a Status,
-    selector: &ServerSelector,
-) -> Vec<(&'a ServiceStatus, &'a ServerStatus)> {
-    let all = status
-        .services
-        .iter()
-        .flat_map(|service| service.servers.iter().map(move |server| (service, server)));
-    all.filter(|(service, server)| {
-        selector.matches(&service.name, &server.name, server.address.ip())
-    })
-    .collect()
-}
-
 /// Returns all events about servers, newest first, each with the selector of its subject.
 fn server_events(history: &EventHistory) -> Vec<(ServerSelector, &Event)> {
     let changes = history.events.iter().rev().filter(|event| event.kind.is_server_event());
@@ -171,51 +216,31 @@ fn changes<'a>(
     matches.map(|(_, event)| *event).take(MAX_CHANGES).collect()
 }
 
-fn not_found(status: &Status, selector: &ServerSelector) -> String {
-    let listed: usize = status.services.iter().map(|service| service.servers.len()).sum();
-    let server = selector.server();
-    match &selector.service {
-        Some(service) => format!(
-            "service {service} has no server {server}: see `lvs-agent status --service {service}`"
-        ),
-        None if listed < status.counts.servers => {
-            format!(
-                "no server {server} is out of rotation, and the cluster is too large to list the \
-                 others: use SERVICE/{server}"
-            )
-        }
-        None => format!("no server or VIP group named {server}: see `lvs-agent status`"),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use lvs_api::status::sample;
 
     #[test]
-    fn selector_matches_name_address_and_service() {
+    fn service_and_node_get_their_own_events() {
         let status = sample::status();
-        let found = |selector: &str| {
-            matching(&status, &selector.parse().unwrap())
-                .into_iter()
-                .map(|(_, server)| server.name.to_string())
-        };
-        for selector in ["r1", "10.0.0.21", "http/r1"] {
-            assert_eq!(found(selector).collect::<Vec<_>>(), ["r1"]);
+        let (service, d1) = (&status.services[0], &status.nodes[0]);
+        for (kind, subject, expected) in [
+            (EventKind::ServerDown, "http/r1", (true, false)),
+            (EventKind::ServerMaintained, "r2", (true, false)),
+            (EventKind::ServerDown, "mail/r1", (false, false)),
+            (EventKind::ServiceShort, "http", (true, false)),
+            (EventKind::VipTaken, "http", (false, true)),
+            (EventKind::NodeJoined, "d1", (false, true)),
+            (EventKind::NodeSilent, "d2", (false, false)),
+        ] {
+            let event = Event::new(String::new(), 0, &d1.name, kind, subject, "text");
+            assert_eq!(
+                (is_of_service(&event, service), is_of_node(&event, d1)),
+                expected,
+                "{event:?}"
+            );
         }
-        assert_eq!(found("another/r1").count(), 0);
-        let group = |selector: &str| {
-            group(&status, &selector.parse().unwrap()).map(|vip| vip.name.to_string())
-        };
-        assert_eq!(
-            ["web", "10.0.0.100", "http/web", "r1"].map(group),
-            [Some("web".to_owned()), Some("web".to_owned()), None, None]
-        );
-        assert!(
-            not_found(&status, &"r9".parse().unwrap())
-                .starts_with("no server or VIP group named r9")
-        );
     }
 
     #[test]
@@ -237,7 +262,7 @@ mod tests {
     #[test]
     fn changes_match_any_selector_of_the_server() {
         let (status, node) = (sample::status(), "d1".parse().unwrap());
-        let (service, server) = matching(&status, &"r1".parse().unwrap())[0];
+        let (service, server) = status.servers().next().unwrap();
         let event = |(at, (kind, subject)): (u64, (EventKind, &str))| {
             Event::new(at.to_string(), at, &node, kind, subject, "text")
         };

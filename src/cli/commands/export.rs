@@ -1,22 +1,13 @@
 //! `lvs-agent export`: prints the cluster configuration as a cluster file.
 
+use super::output_private_text;
 use crate::{CommandFailure, Exit, args::ExportArgs, terminal};
 use lvs_api::{Client, OMITTED_PREFIX};
-use std::{
-    fs::OpenOptions,
-    io::{self, Write},
-    os::unix::fs::OpenOptionsExt,
-    path::Path,
-};
 
 pub(super) async fn run(client: &Client, args: &ExportArgs) -> Result<Exit, CommandFailure> {
     let text = client.export().await?;
-    match &args.output {
-        None => terminal::print(&text)?,
-        Some(path) => write(path, &text).map_err(|error| {
-            CommandFailure::new(Exit::Failed, format!("cannot write {}: {error}", path.display()))
-        })?,
-    }
+    // The file may contain VRRP keys.
+    output_private_text(&text, args.output.as_deref(), args.json)?;
     warn_about_overrides(&text);
     Ok(Exit::Ok)
 }
@@ -42,16 +33,4 @@ fn warn_about_overrides(text: &str) {
         "warning: a cluster file does not include drains or overrides; `lvs-agent backup` saves \
          these too:\n{lines}{more}"
     ));
-}
-
-/// Creates the file with mode 0600, since it may contain VRRP keys. An existing file keeps its
-/// mode.
-fn write(path: &Path, text: &str) -> io::Result<()> {
-    OpenOptions::new()
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .mode(0o600)
-        .open(path)?
-        .write_all(text.as_bytes())
 }

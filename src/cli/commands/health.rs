@@ -22,27 +22,12 @@ pub(super) async fn run(args: &Args, opts: &HealthArgs) -> ExitCode {
         Ok(status) => Report::from_status(status, opts.service.as_ref()),
         Err(failure) => Report::unknown(failure.lines.join("; ")),
     };
-    let printed = match opts.json {
-        true => print_json(&report),
-        false => terminal::print(&render::plugin_line(
-            report.health,
-            &report.summary,
-            &report.conditions,
-        )),
-    };
-    exit_code(printed.map_or(Health::Unknown, |()| report.health))
+    report.print(opts.json)
 }
 
 /// Reports wrong arguments as unknown: their usual exit code, 2, would mean critical.
-pub(crate) fn usage_error(error: &clap::Error) -> ExitCode {
-    let text = error.to_string();
-    // The exit code says the same if the line cannot be printed.
-    let _ = terminal::print(&render::plugin_line(
-        Health::Unknown,
-        text.lines().next().unwrap_or_default(),
-        &[],
-    ));
-    exit_code(Health::Unknown)
+pub(crate) fn usage_error(error: &clap::Error, is_json: bool) -> ExitCode {
+    Report::unknown(error.to_string().lines().next().unwrap_or_default().to_owned()).print(is_json)
 }
 
 fn exit_code(health: Health) -> ExitCode {
@@ -67,6 +52,16 @@ async fn status(args: &Args, opts: &HealthArgs) -> Result<Status, CommandFailure
 }
 
 impl Report {
+    fn print(&self, is_json: bool) -> ExitCode {
+        let printed = match is_json {
+            true => print_json(self),
+            false => {
+                terminal::print(&render::plugin_line(self.health, &self.summary, &self.conditions))
+            }
+        };
+        exit_code(printed.map_or(Health::Unknown, |()| self.health))
+    }
+
     fn unknown(summary: String) -> Self {
         Self { health: Health::Unknown, summary, conditions: Vec::new() }
     }
@@ -74,18 +69,14 @@ impl Report {
     fn from_status(mut status: Status, service: Option<&ServiceName>) -> Self {
         if let Some(name) = service.filter(|_| status.health != Health::Unknown) {
             let listed = status.services.iter().find(|listed| listed.name.matches(name));
-            let Some((name, vip)) = listed.map(|listed| (listed.name.clone(), listed.vip.clone()))
-            else {
+            let Some(listed) = listed else {
                 return Self::unknown(format!(
                     "no service named {name}: `lvs-agent status` lists all services"
                 ));
             };
-            status.conditions.retain(|condition| match condition.scope {
-                Scope::Service | Scope::Server => {
-                    condition.subject.split('/').next() == Some(name.as_str())
-                }
-                Scope::Vip => condition.subject == vip.as_str(),
-                Scope::Cluster | Scope::Node => true,
+            status.conditions.retain(|condition| {
+                matches!(condition.scope, Scope::Cluster | Scope::Node)
+                    || listed.is_subject_of(condition)
             });
             status.health = Health::from_conditions(&status.conditions);
         }

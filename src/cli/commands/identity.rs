@@ -1,6 +1,6 @@
 //! `lvs-agent identity`: manages client certificates for the remote API.
 
-use super::{palette, print_json, print_table};
+use super::{palette, print_change, print_json, print_table};
 use crate::{
     CommandFailure, Exit,
     args::{IdentityCommand, IdentityCreateArgs},
@@ -33,7 +33,7 @@ pub(super) async fn run(
             let name = &args.name;
             client.revoke_identity(name).await?;
             if args.json {
-                print_json(&serde_json::json!({ "revoked": name }))?;
+                print_change(&serde_json::json!({ "revoked": name }), true)?;
             } else {
                 terminal::print(&format!("revoked the certificate of {name}\n"))?;
             }
@@ -63,13 +63,16 @@ async fn create(client: &Client, args: &IdentityCreateArgs) -> Result<(), Comman
         let file = path.display().to_string();
         let (name, access) = (&status.name, status.access);
         let (certificate, end) = (status.certificate, status.expires_unix_s);
-        return print_json(&serde_json::json!({
-            "name": name,
-            "access": access,
-            "certificate": certificate,
-            "expires_unix_s": end,
-            "file": file,
-        }));
+        return print_change(
+            &serde_json::json!({
+                "name": name,
+                "access": access,
+                "certificate": certificate,
+                "expires_unix_s": end,
+                "file": file,
+            }),
+            true,
+        );
     }
     terminal::print(&render::identity(&status, &path.display().to_string()))
 }

@@ -1,23 +1,27 @@
 //! `lvs-agent ipvs`: reads the local kernel directly, so it also works without an agent.
 
-use super::input_file;
+use super::{input_file, output::to_json, output_text, print_change, print_json};
 use crate::{
     CommandFailure, Exit,
     args::{IpvsCommand, IpvsListArgs, IpvsRestoreArgs, IpvsServiceArgs, IpvsZeroArgs},
     import::ipvsadm::{self, ImportOptions, Resolver},
-    render::ipvs::{self, Columns, Style},
+    render::{
+        ipvs::{self, Columns, Style},
+        ipvs_json,
+    },
     terminal,
 };
 use lvs_api::{Client, NodeIpvs, NodeTable, NodeZeroed, ZeroRequest};
 use lvs_base::{errors::with_sources, io::port_names::PortNames, text::decode};
 use lvs_dataplane::kernel::{
-    DataPlaneError, Listing, ServiceKey, WantedConnections,
+    DataPlaneError, IpvsState, Listing, ServiceKey, WantedConnections,
     io::{Ipvs, connections},
 };
 use lvs_model::{
     NodeName,
     config::{cluster, value::MAX_ADDRESSES},
 };
+use serde_json::json;
 use std::{
     cell::RefCell,
     collections::BTreeMap,
@@ -45,9 +49,15 @@ pub(super) async fn run(
     match command {
         IpvsCommand::List(opts) => list(opts, source(opts.node.as_ref())).await?,
         IpvsCommand::Save(opts) => {
-            terminal::print(&ipvs::saved(&table(source(opts.node.as_ref())).await?))?
+            let text = ipvs::saved(&table(source(opts.node.as_ref())).await?);
+            output_text(&text, None, opts.json)?
         }
-        IpvsCommand::Zero(opts) => zero(opts, client).await?,
+        IpvsCommand::Zero(opts) => {
+            zero(opts, client).await?;
+            if opts.json {
+                print_change(&json!({}), true)?;
+            }
+        }
         IpvsCommand::Restore(opts) => restore(opts)?,
     }
     Ok(Exit::Ok)
@@ -101,6 +111,9 @@ async fn list(opts: &IpvsListArgs, source: Source<'_>) -> Result<(), CommandFail
     {
         return list_remote_state(opts, wanted, (client, node), &names).await;
     }
+    if opts.json && (opts.conn || opts.timeouts || opts.daemon) {
+        return print_local_state(opts, wanted).await;
+    }
     if opts.conn {
         terminal::print(&ipvs::connections_title(opts.persistent_conn))?;
         return connections(|connection| match wanted.matches(&connection) {
@@ -126,18 +139,25 @@ async fn list(opts: &IpvsListArgs, source: Source<'_>) -> Result<(), CommandFail
         .into_iter()
         .find(|(wanted, _)| *wanted)
         .map_or(Columns::Plain, |(_, columns)| columns);
-    let listing = table(source).await?;
+    let mut listing = table(source).await?;
     if listing.counters_frozen && (opts.stats || opts.rate) {
         terminal::warn(FROZEN_COUNTERS);
     }
+    if let Some(service) = service {
+        listing.services.retain(|listed| listed.key == service);
+        if listing.services.is_empty() {
+            let line = format!(
+                "IPVS has no service {service}: `lvs-agent ipvs list -n` lists all services"
+            );
+            return Err(CommandFailure::new(Exit::Failed, line));
+        }
+    }
     let style = Style { columns, exact: opts.exact, names };
-    let Some(service) = service else { return terminal::print(&ipvs::listing(&listing, &style)) };
-    let listed = listing.services.iter().find(|listed| listed.key == service).ok_or_else(|| {
-        let line =
-            format!("IPVS has no service {service}: `lvs-agent ipvs list -n` lists all services");
-        CommandFailure::new(Exit::Failed, line)
-    })?;
-    terminal::print(&ipvs::one_service(listed, &style))
+    match listing.services.as_slice() {
+        _ if opts.json => print_json(&ipvs_json::listing(&listing)),
+        [only] if service.is_some() => terminal::print(&ipvs::one_service(only, &style)),
+        _ => terminal::print(&ipvs::listing(&listing, &style)),
+    }
 }
 
 /// Prints other nodes' connections, timeouts or sync daemons, with a heading per node if there are
@@ -148,9 +168,16 @@ async fn list_remote_state(
     (client, node): (&Client, Option<&NodeName>),
     names: &PortNames,
 ) -> Result<(), CommandFailure> {
+    let mut nodes = Vec::new();
     for NodeIpvs { node: name, state, error } in client.ipvs_state(node.cloned(), wanted).await? {
         if let Some(warning) = node_warning(&name, error, node.is_some())? {
             terminal::warn(&warning);
+            continue;
+        }
+        if opts.json {
+            let mut shown = ipvs_json::state(&state, opts);
+            shown["node"] = json!(name);
+            nodes.push(shown);
             continue;
         }
         if node.is_none() {
@@ -182,7 +209,36 @@ async fn list_remote_state(
             ));
         }
     }
-    Ok(())
+    match nodes.as_slice() {
+        _ if !opts.json => Ok(()),
+        [only] if node.is_some() => print_json(only),
+        all => print_json(&json!({ "nodes": all })),
+    }
+}
+
+/// Prints the local connections, timeouts or sync daemons as JSON.
+async fn print_local_state(
+    opts: &IpvsListArgs,
+    wanted: WantedConnections,
+) -> Result<(), CommandFailure> {
+    if !opts.conn {
+        let timeouts = Some(Ipvs::default().timeouts().await?.ok_or_else(not_loaded)?);
+        let daemons = Ipvs::default().daemons().await?;
+        let state = IpvsState { timeouts, daemons, ..IpvsState::default() };
+        return print_json(&ipvs_json::state(&state, opts));
+    }
+    // There may be millions, so they are printed as they are read. An error in opening the table
+    // comes before any output.
+    const START: &str = r#"{"has_more":false,"connections":["#;
+    let mut is_first = true;
+    connections(|connection| {
+        if !wanted.matches(&connection) {
+            return Ok(());
+        }
+        let before = if std::mem::take(&mut is_first) { START } else { "," };
+        terminal::print(&format!("{before}{}", to_json(&ipvs_json::connection(&connection))?))
+    })?;
+    terminal::print(&format!("{}]}}\n", if is_first { START } else { "" }))
 }
 
 /// Turns a node's error into a warning, or into a failure if it is the only node queried.
@@ -249,12 +305,7 @@ fn restore(opts: &IpvsRestoreArgs) -> Result<(), CommandFailure> {
     // Report rules that IPVS allows but a cluster file does not, rather than leave that to `apply`.
     cluster::parse("the cluster file", &text)?;
     terminal::warn(&warnings);
-    match &opts.output {
-        None => terminal::print(&text),
-        Some(path) => std::fs::write(path, text).map_err(|error| {
-            CommandFailure::new(Exit::Failed, format!("cannot write {}: {error}", path.display()))
-        }),
-    }
+    output_text(&text, opts.output.as_deref(), opts.json)
 }
 
 /// Resolves a host name. Returns no addresses on failure.

@@ -1,6 +1,6 @@
 //! `lvs-agent join`: joins a cluster and waits until this node has the configuration.
 
-use super::print_json;
+use super::print_change;
 use crate::{
     CommandFailure, Exit,
     args::JoinArgs,
@@ -9,7 +9,7 @@ use crate::{
 use lvs_api::{Client, ClientError, JoinClusterRequest, JoinClusterResponse, Status};
 use lvs_model::config::read_text;
 use lvs_transport::token::{BadToken, JoinToken};
-use std::{fs::File, io::stdin, path::Path, time::Duration};
+use std::{fs::File, io::stdin, net::SocketAddr, path::Path, time::Duration};
 use tokio::time::{Instant, interval, sleep};
 use zeroize::Zeroizing;
 
@@ -25,21 +25,48 @@ pub(super) async fn run(client: &Client, args: &JoinArgs) -> Result<Exit, Comman
     let targets =
         if seeds.is_empty() { "the seeds in agent.toml".to_owned() } else { seeds.join(", ") };
     progress.step(&format!("contacting {targets}"));
-    let joined = send_join(client, &request, &mut progress).await?;
+    let existing =
+        if args.if_needed { membership(&client.status().await?, &args.seeds)? } else { None };
+    let changed = existing.is_none();
+    let joined = match existing {
+        Some(existing) => existing,
+        None => send_join(client, &request, &mut progress).await?,
+    };
     progress.step(&format!("admitted to cluster {} as {}", joined.cluster_id, joined.node));
     let revision =
         wait_for_rules(client, Duration::from_secs(args.timeout.into()), &mut progress).await?;
     let JoinClusterResponse { cluster_id, node } = joined;
     if args.json {
-        print_json(
+        print_change(
             &serde_json::json!({ "cluster_id": cluster_id, "node": node, "revision": revision }),
+            changed,
         )?;
     } else {
+        let verb = if changed { "joined" } else { "is already in" };
         terminal::print(&format!(
-            "{node} joined cluster {cluster_id} (configuration revision {revision})\n"
+            "{node} {verb} cluster {cluster_id} (configuration revision {revision})\n"
         ))?;
     }
     Ok(Exit::Ok)
+}
+
+/// Returns the node's membership, if it has one. Fails if that is not the cluster of `seeds`.
+fn membership(
+    status: &Status,
+    seeds: &[SocketAddr],
+) -> Result<Option<JoinClusterResponse>, CommandFailure> {
+    let Some(cluster) = &status.cluster else { return Ok(None) };
+    let is_member = |seed: &SocketAddr| status.nodes.iter().any(|node| node.address == *seed);
+    // A node that has just joined may not know any member yet.
+    if !seeds.is_empty() && !status.nodes.is_empty() && !seeds.iter().any(is_member) {
+        let line = format!(
+            "this node is in cluster {}, which has none of the seeds as a member: check the seeds, \
+             or run `lvs-agent leave` first",
+            cluster.id
+        );
+        return Err(CommandFailure::new(Exit::Refused, line));
+    }
+    Ok(Some(JoinClusterResponse { cluster_id: cluster.id.clone(), node: status.this.clone() }))
 }
 
 /// Reads the join token, if any. A malformed token is rejected before any seed is contacted.
@@ -153,6 +180,18 @@ impl std::fmt::Display for JoinProgress {
 mod tests {
     use super::*;
     use lvs_api::status::sample;
+
+    #[test]
+    fn member_of_another_cluster_is_refused() {
+        let is_member = |status: &Status, seed: &str| {
+            let found = membership(status, &[seed.parse().unwrap()]);
+            found.map(|found| found.is_some()).map_err(|failure| failure.exit)
+        };
+        let (member, outside) = (sample::status(), Status::not_in_cluster("d9".parse().unwrap()));
+        assert_eq!(is_member(&member, "10.0.0.12:7400"), Ok(true));
+        assert_eq!(is_member(&member, "10.9.0.12:7400"), Err(Exit::Refused));
+        assert_eq!(is_member(&outside, "10.0.0.12:7400"), Ok(false));
+    }
 
     #[test]
     fn join_is_done_once_the_configuration_is_applied() {

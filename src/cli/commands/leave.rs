@@ -1,6 +1,6 @@
 //! `lvs-agent leave`: removes this node from its cluster.
 
-use super::{member_status, print_json};
+use super::{member_status, print_change};
 use crate::{
     CommandFailure, Exit,
     args::LeaveArgs,
@@ -31,7 +31,10 @@ pub(super) async fn run(client: &Client, args: &LeaveArgs) -> Result<Exit, Comma
         result => result?,
     }
     if json {
-        print_json(&serde_json::json!({ "node": node, "cluster_id": id, "others_told": !force }))?;
+        print_change(
+            &serde_json::json!({ "node": node, "cluster_id": id, "others_told": !force }),
+            true,
+        )?;
     } else if force {
         let id = id.unwrap_or_default();
         terminal::print(&format!(

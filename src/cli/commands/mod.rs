@@ -13,9 +13,11 @@ mod init;
 mod ipvs;
 mod join;
 mod leave;
+mod lookup;
 mod maintenance;
 mod node;
 mod notify;
+mod output;
 mod plan;
 mod recover;
 mod remote;
@@ -48,6 +50,7 @@ use lvs_model::config::{
     cluster::MAX_FILE_BYTES,
     decode_file, load_agent, read_bytes,
 };
+use output::{output_private_text, output_text, print_change, print_json};
 use std::{
     fs::File,
     io::{self, stdout},
@@ -171,9 +174,8 @@ fn realserver_script(opts: &RealserverScriptArgs) -> Result<Exit, CommandFailure
         tunnel: opts.tunnel,
         tunnel_port: opts.tunnel_port,
     };
-    terminal::print(
-        &script(&wanted).map_err(|reason| CommandFailure::new(Exit::Invalid, reason))?,
-    )?;
+    let text = script(&wanted).map_err(|reason| CommandFailure::new(Exit::Invalid, reason))?;
+    output_text(&text, None, opts.json)?;
     Ok(Exit::Ok)
 }
 
@@ -254,13 +256,6 @@ fn input_file(path: &Path) -> Result<(String, Vec<u8>), CommandFailure> {
             format!("cannot read {name}: {}", with_sources(&error)),
         )),
     }
-}
-
-/// Prints `value` as JSON on one line.
-fn print_json(value: &impl serde::Serialize) -> Result<(), CommandFailure> {
-    let text = serde_json::to_string(value)
-        .map_err(|error| CommandFailure::new(Exit::Failed, error.to_string()))?;
-    terminal::print(&format!("{text}\n"))
 }
 
 /// Prints a table, or a placeholder if it is empty.

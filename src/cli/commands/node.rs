@@ -1,6 +1,6 @@
 //! `lvs-agent node`: lists and manages members.
 
-use super::{member_status, palette, print_json, print_table};
+use super::{member_status, palette, print_change, print_json, print_table};
 use crate::{
     CommandFailure, Exit,
     args::{NodeCommand, NodeRemoveArgs},
@@ -28,16 +28,18 @@ pub(super) async fn run(client: &Client, command: &NodeCommand) -> Result<Exit, 
             let name = &args.name;
             client.allow_node(name).await?;
             if args.json {
-                print_json(&serde_json::json!({ "allowed": name }))?;
+                print_change(&serde_json::json!({ "allowed": name }), true)?;
             } else {
                 terminal::print(&format!("{name} may rejoin: run `lvs-agent join SEED` on it\n"))?;
             }
         }
         NodeCommand::SetRoles(args) => {
             let (name, roles) = (&args.name, &args.roles);
+            let nodes = member_status(client).await?.nodes;
+            let changed = !nodes.iter().any(|node| node.name == *name && node.roles == *roles);
             client.set_roles(name, roles).await?;
             if args.json {
-                print_json(&serde_json::json!({ "name": name, "roles": roles }))?;
+                print_change(&serde_json::json!({ "name": name, "roles": roles }), changed)?;
             } else {
                 terminal::print(&format!(
                     "{name} now has the roles {roles}; set the same `roles` in its agent.toml\n"
@@ -50,7 +52,8 @@ pub(super) async fn run(client: &Client, command: &NodeCommand) -> Result<Exit, 
 
 async fn remove(client: &Client, args: &NodeRemoveArgs) -> Result<(), CommandFailure> {
     let status = member_status(client).await?;
-    let external_ca = status.cluster.is_some_and(|cluster| cluster.security.authority.is_none());
+    let security = status.cluster.map(|cluster| cluster.security).unwrap_or_default();
+    let external_ca = security.authority.is_none();
     let member = |name: &NodeName| status.nodes.iter().find(|node| node.name == *name);
     let mut names: Vec<&NodeName> = args.names.iter().collect();
     // Remove unreachable voters first: each removal lowers the quorum that the next one needs.
@@ -90,7 +93,7 @@ async fn remove(client: &Client, args: &NodeRemoveArgs) -> Result<(), CommandFai
             format!("its certificate is refused until you run `lvs-agent node allow {name}`\n");
         let bar = if external_ca { bar } else { String::new() };
         if args.json {
-            print_json(&serde_json::json!({ "removed": name }))?;
+            print_change(&serde_json::json!({ "removed": name }), !security.barred.contains(name))?;
         } else if member(name).is_none() {
             terminal::print(&format!("{name} was not a member: {bar}"))?;
         } else {

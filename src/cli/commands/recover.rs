@@ -1,6 +1,6 @@
 //! `lvs-agent recover`: rebuilds a cluster that has lost quorum.
 
-use super::{print_json, upgrade::too_old};
+use super::{print_change, upgrade::too_old};
 use crate::{
     CommandFailure, Exit,
     args::RecoverArgs,
@@ -50,12 +50,15 @@ pub(super) async fn run(client: &Client, args: &RecoverArgs) -> Result<Exit, Com
     let missing = missing_nodes(client).await?;
     if args.json {
         let (cluster_id, node, revision) = (response.cluster_id, response.node, response.revision);
-        print_json(&serde_json::json!({
-            "cluster_id": cluster_id,
-            "node": node,
-            "revision": revision,
-            "unreachable": missing,
-        }))?;
+        print_change(
+            &serde_json::json!({
+                "cluster_id": cluster_id,
+                "node": node,
+                "revision": revision,
+                "unreachable": missing,
+            }),
+            true,
+        )?;
     } else {
         terminal::print(&render::recovered(&response, &missing))?;
     }

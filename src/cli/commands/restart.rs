@@ -4,7 +4,7 @@
 mod decide;
 mod service;
 
-use super::print_json;
+use super::print_change;
 use crate::{
     CommandFailure, Exit,
     args::RestartArgs,
@@ -258,10 +258,13 @@ impl Restart<'_> {
                     "ms": u64::try_from(took.as_millis()).unwrap_or(u64::MAX),
                 })
             });
-            return print_json(&serde_json::json!({
-                "node": node, "former_version": previous, "version": now, "guard_version": guard,
-                "restarted": if all { "all" } else { "worker" }, "steps": steps.collect::<Vec<_>>(),
-            }));
+            return print_change(
+                &serde_json::json!({
+                    "node": node, "former_version": previous, "version": now, "guard_version": guard,
+                    "restarted": if all { "all" } else { "worker" }, "steps": steps.collect::<Vec<_>>(),
+                }),
+                true,
+            );
         }
         let mut text = if all {
             format!("{node} now runs lvs-agent {now} in guard and worker (was {previous})\n")

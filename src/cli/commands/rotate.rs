@@ -1,6 +1,6 @@
 //! `lvs-agent keys rotate` and `ca rotate`: start a rotation and show its progress.
 
-use super::{member_status, print_json};
+use super::{member_status, print_change};
 use crate::{
     CommandFailure, Exit,
     args::RotateArgs,
@@ -38,7 +38,7 @@ pub(super) async fn run(
     let after =
         if args.no_wait { None } else { Some(watch(client, subject, &before, args).await?) };
     if args.json {
-        print_json(&after.unwrap_or(security(client).await?))?;
+        print_change(&after.unwrap_or(security(client).await?), true)?;
         return Ok(Exit::Ok);
     }
     let name = subject.name();

@@ -1,6 +1,8 @@
 //! `lvs-agent status`: shows the cluster, once or continuously.
 
-use super::{palette, print_json};
+mod narrow;
+
+use super::{lookup::status_for, palette, print_json};
 use crate::{CommandFailure, Exit, args::StatusArgs, render, terminal};
 use lvs_api::{Client, ClientError, MaintenanceStatus, ServerOfService, Status};
 use lvs_model::{Halt, ServiceName};
@@ -56,8 +58,16 @@ pub(super) async fn status_with_connections(
     Ok(status)
 }
 
+async fn fetch(client: &Client, args: &StatusArgs) -> Result<Status, CommandFailure> {
+    match &args.name {
+        Some(name) => narrow::narrow(&status_for(client, name).await?, name)
+            .map_err(|line| CommandFailure::new(Exit::Invalid, line)),
+        None => Ok(status_with_connections(client, args.service.as_ref()).await?),
+    }
+}
+
 async fn once(client: &Client, args: &StatusArgs) -> Result<Exit, CommandFailure> {
-    let status = status_with_connections(client, args.service.as_ref()).await?;
+    let status = fetch(client, args).await?;
     if args.json {
         print_json(&status)?;
     } else {
@@ -80,7 +90,7 @@ async fn follow_json(
     interval: Duration,
 ) -> Result<Exit, CommandFailure> {
     loop {
-        print_json(&status_with_connections(client, args.service.as_ref()).await?)?;
+        print_json(&fetch(client, args).await?)?;
         sleep(interval).await;
     }
 }
@@ -96,9 +106,9 @@ async fn follow(
         terminal::clear()?;
     }
     loop {
-        let text = match status_with_connections(client, args.service.as_ref()).await {
+        let text = match fetch(client, args).await {
             Ok(status) => render_text(&status, args),
-            Err(error) => format!("{}\n", CommandFailure::from(error).lines.join("\n")),
+            Err(error) => format!("{}\n", error.lines.join("\n")),
         };
         if in_place {
             terminal::redraw(&text)?;

@@ -1,13 +1,13 @@
 //! `lvs-agent switchover`: moves VIP groups to another director.
 
-use super::print_json;
+use super::print_change;
 use crate::{
     CommandFailure, Exit,
     args::SwitchoverArgs,
     render,
     terminal::{self, Progress},
 };
-use lvs_api::{Client, ClientError, SwitchoverRequest};
+use lvs_api::{Client, ClientError, MovedGroup, SwitchoverRequest};
 use lvs_model::NodeName;
 use std::{pin::pin, time::Duration};
 use tokio::time::{Instant, sleep};
@@ -47,7 +47,8 @@ pub(super) async fn run(client: &Client, args: &SwitchoverArgs) -> Result<Exit, 
         }
     };
     if args.json {
-        print_json(&response)?
+        let has_moved = |moved: &MovedGroup| moved.to.as_ref() != Some(&moved.from);
+        print_change(&response, response.moves.iter().any(has_moved))?
     } else {
         terminal::print(&render::moves(&response.moves))?
     }

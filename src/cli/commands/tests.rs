@@ -67,6 +67,8 @@ async fn commands_exit_as_documented() {
         "an export has no changes"
     );
     assert_eq!(exit(&dir, "init").await, Exit::Refused);
+    assert_eq!(exit(&dir, "init --if-needed").await, Exit::Ok);
+    assert_eq!(exit(&dir, "join --if-needed 10.0.0.12").await, Exit::Ok);
     assert_eq!(exit(&dir, "join").await, Exit::NoQuorum);
     assert_eq!(exit(&dir, "leave").await, Exit::NoQuorum);
     assert_eq!(exit(&dir, "leave --force").await, Exit::Ok, "no other node is contacted");

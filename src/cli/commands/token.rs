@@ -1,6 +1,6 @@
 //! `lvs-agent token`: manages join tokens.
 
-use super::{palette, print_json, print_table};
+use super::{palette, print_change, print_json, print_table};
 use crate::{
     CommandFailure, Exit,
     args::{TokenCommand, TokenCreateArgs},
@@ -27,7 +27,7 @@ pub(super) async fn run(client: &Client, command: &TokenCommand) -> Result<Exit,
         TokenCommand::Revoke(args) => {
             client.revoke_token(args.id).await?;
             if args.json {
-                print_json(&serde_json::json!({ "revoked": args.id }))?;
+                print_change(&serde_json::json!({ "revoked": args.id }), true)?;
             } else {
                 terminal::print(&format!("revoked token {}\n", args.id))?;
             }
@@ -42,7 +42,7 @@ async fn create(client: &Client, args: &TokenCreateArgs) -> Result<(), CommandFa
         .create_token(&TokenRequest { ttl_s: ttl.as_secs(), uses: *uses, roles: roles.clone() })
         .await?;
     if *json {
-        return print_json(&created);
+        return print_change(&created, true);
     }
     // The token exists now, so print it even if the member list is unavailable.
     let seeds = client.status().await.map(|status| seeds(&status)).unwrap_or_default();

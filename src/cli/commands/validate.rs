@@ -1,6 +1,6 @@
 //! `lvs-agent validate` and `plan --offline`: check a file without an agent.
 
-use super::{cluster_file, input_file};
+use super::{cluster_file, input_file, print_json};
 use crate::{
     Args, CommandFailure, Exit,
     args::{PlanArgs, ValidateArgs},
@@ -16,20 +16,22 @@ use std::path::Path;
 pub(super) fn run(args: &Args, opts: &ValidateArgs) -> Result<Exit, CommandFailure> {
     let Some(path) = &opts.file else {
         let path = args.config_path();
-        return report_agent_file(&path.display().to_string(), &load_agent(&path)?);
+        return report_agent_file(&path.display().to_string(), &load_agent(&path)?, opts.json);
     };
     let (name, bytes) = input_file(path)?;
     let format = detect_format(&name, &decode(bytes.clone()).content);
     let text = decode_file(&name, bytes, format)?;
     match format {
-        Format::AgentFile => report_agent_file(&name, &parse_agent(Path::new(&name), &text)?),
-        _ => validate_cluster_file(&name, &text, opts.prune),
+        Format::AgentFile => {
+            report_agent_file(&name, &parse_agent(Path::new(&name), &text)?, opts.json)
+        }
+        _ => validate_cluster_file(&name, &text, opts.prune, opts.json),
     }
 }
 
 pub(super) fn plan_offline(args: &PlanArgs) -> Result<Exit, CommandFailure> {
     let (name, text) = cluster_file(&args.file)?;
-    validate_cluster_file(&name, &text, args.prune)
+    validate_cluster_file(&name, &text, args.prune, args.json)
 }
 
 /// Tells the two kinds of file apart by their keys, or by name if those are inconclusive.
@@ -41,22 +43,54 @@ fn detect_format(name: &str, text: &str) -> Format {
     }
 }
 
-fn report_agent_file(name: &str, config: &AgentConfig) -> Result<Exit, CommandFailure> {
+fn report_agent_file(
+    name: &str,
+    config: &AgentConfig,
+    is_json: bool,
+) -> Result<Exit, CommandFailure> {
     let AgentConfig { node, roles, address, .. } = config;
+    if is_json {
+        print_json(&serde_json::json!({
+            "file": name,
+            "valid": true,
+            "kind": "agent",
+            "node": node,
+            "roles": roles,
+            "address": address,
+        }))?;
+        return Ok(Exit::Ok);
+    }
     terminal::print(&format!("{name} is valid: node {node} ({roles}) at {address}\n"))?;
     Ok(Exit::Ok)
 }
 
-fn validate_cluster_file(file_name: &str, text: &str, prune: bool) -> Result<Exit, CommandFailure> {
+fn validate_cluster_file(
+    file_name: &str,
+    text: &str,
+    prune: bool,
+    is_json: bool,
+) -> Result<Exit, CommandFailure> {
     let rules = cluster::parse_to_apply(file_name, text, prune)?;
+    let mut warnings = if prune { Vec::new() } else { removals(&RuleSet::default(), &rules) };
+    warnings.extend(mysql_port::bare_checks(&rules));
+    if is_json {
+        print_json(&serde_json::json!({
+            "file": file_name,
+            "valid": true,
+            "kind": "cluster",
+            "vips": rules.vips.len(),
+            "services": rules.services.len(),
+            "servers": rules.targets().count(),
+            "warnings": warnings,
+        }))?;
+        return Ok(Exit::Ok);
+    }
     let parts = [
         plural(rules.vips.len(), "VIP group"),
         plural(rules.services.len(), "service"),
         plural(rules.targets().count(), "server"),
     ];
     terminal::print(&format!("{file_name} is valid: {}\n", parts.join(", ")))?;
-    let mut warnings = if prune { Vec::new() } else { removals(&RuleSet::default(), &rules) };
-    warnings.extend(mysql_port::bare_checks(&rules));
     terminal::warn(&render::warnings(&warnings, file_name, text));
     Ok(Exit::Ok)
 }

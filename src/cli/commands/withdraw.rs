@@ -55,6 +55,7 @@ pub(super) async fn run(
         let warnings = agent.as_ref().map(|agent| &agent.warnings[..]).unwrap_or_default();
         let running = agent.is_some();
         print_json(&serde_json::json!({
+            "changed": agent.as_ref().map_or(changes > 0, |agent| agent.changed),
             "node": node,
             "withdrawn": withdrawn,
             "agent_runs": running,
@@ -167,6 +168,7 @@ mod tests {
     #[test]
     fn summary_describes_each_outcome() {
         let agent = |withdrawn| WithdrawResponse {
+            changed: withdrawn,
             node: "r1".parse().unwrap(),
             withdrawn,
             changes: 0,

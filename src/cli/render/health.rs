@@ -10,7 +10,7 @@ use lvs_model::{Condition, Severity};
 
 const INDENT: usize = 2;
 
-fn label(health: Health) -> (&'static str, Tone) {
+pub(super) fn label(health: Health) -> (&'static str, Tone) {
     match health {
         Health::Ok => ("OK", Tone::Good),
         Health::Warning => ("WARNING", Tone::Warn),

@@ -284,13 +284,13 @@ fn cut(text: String, address: IpAddr, width: usize) -> String {
     if address.is_ipv4() { text.chars().take(width).collect() } else { text }
 }
 
-fn flags_of(options: &ServiceOptions) -> String {
+pub(super) fn flags_of(options: &ServiceOptions) -> String {
     let scheduler = Scheduler::from_kernel_name(&options.scheduler).unwrap_or(Scheduler::Wlc);
     options.scheduler_flags().to_names(&scheduler).join(",")
 }
 
 /// Returns a persistent service's netmask, unless it is a host mask.
-fn mask_of(options: &ServiceOptions, family: Family) -> Option<String> {
+pub(super) fn mask_of(options: &ServiceOptions, family: Family) -> Option<String> {
     match family {
         Family::V4 if options.netmask == u32::MAX => None,
         Family::V4 => Some(Ipv4Addr::from_bits(u32::from_be(options.netmask)).to_string()),

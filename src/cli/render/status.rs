@@ -4,13 +4,14 @@ use super::{
     WIDTH,
     grid::{Cell, Grid, Row, note_lines},
     health::{first_line, info_lines, problem_lines},
-    maintenance::{halted, slow_start, weight, weight_override},
     text::{Palette, Tone, age, clean, columns, for_duration, wrap},
 };
-use lvs_api::status::{
-    ClusterStatus, NodeStatus, ObservationStatus, PoolCounts, Rotation, SecurityStatus,
-    ServerStatus, ServiceStatus, Status, VerdictStatus, VipMode, VipStatus, VoteStatus, VrrpState,
-    VrrpStatus,
+use lvs_api::{
+    describe::{halted, joined, slow_start, virtual_router, weight, weight_override},
+    status::{
+        ClusterStatus, NodeStatus, ObservationStatus, PoolCounts, Rotation, SecurityStatus,
+        ServerStatus, ServiceStatus, Status, VerdictStatus, VipMode, VipStatus, VoteStatus,
+    },
 };
 use lvs_model::{NodeName, describe_address};
 
@@ -120,10 +121,6 @@ fn keys(security: &SecurityStatus) -> Option<String> {
         None => "external CA".to_owned(),
     };
     Some(format!("gossip key {key}{}, {authority}", others(joined(other_keys))))
-}
-
-fn joined<T: ToString>(items: &[T]) -> String {
-    items.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
 }
 
 fn nodes(status: &Status, palette: Palette) -> Vec<String> {
@@ -248,23 +245,6 @@ fn vip_notes(vip: &VipStatus) -> Vec<Cell> {
         )
     }));
     notes
-}
-
-/// Describes a virtual router and the state of each participant.
-pub(super) fn virtual_router(vrrp: &VrrpStatus) -> String {
-    let VrrpStatus { vrid, version, sync, routers, other_master } = vrrp;
-    let state = |state| match state {
-        VrrpState::Master => "MASTER",
-        VrrpState::Backup => "BACKUP",
-    };
-    let routers = routers.iter().map(|router| {
-        format!("{} {} with priority {}", router.node, state(router.state), router.priority)
-    });
-    let other = other_master.map(|address| format!("{address} MASTER (not a cluster member)"));
-    let all: Vec<String> = other.into_iter().chain(routers).collect();
-    let all = if all.is_empty() { "no participants".to_owned() } else { all.join(", ") };
-    let together = sync.as_ref().map_or_else(String::new, |sync| format!(", sync group {sync}"));
-    format!("VRRP version {version}, id {vrid}{together}: {all}")
 }
 
 /// Renders all services of a small cluster. For a large one, renders the requested service or those

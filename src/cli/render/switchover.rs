@@ -1,7 +1,6 @@
 //! Renders the result of a switchover.
 
-use lvs_api::{MovedConnections, MovedGroup};
-use lvs_model::NodeName;
+use lvs_api::{MovedGroup, describe::connection_summary};
 
 /// Renders one line per moved group.
 pub(crate) fn moves(moves: &[MovedGroup]) -> String {
@@ -39,25 +38,6 @@ fn moved(
     format!("moved {group} from {from} to {to}: {outage}; {connection_summary}{confirmed}\n")
 }
 
-/// Renders `818 of 820 open connections synced to d2, and 3 still in handshake`, or `None` if there
-/// are no connections.
-pub(super) fn connection_summary(
-    MovedConnections { open, known, opening }: MovedConnections,
-    to: &NodeName,
-) -> Option<String> {
-    let opened = match known {
-        _ if open == 0 => None,
-        Some(known) => Some(format!("{known} of {open} open connections synced to {to}")),
-        None => Some(format!(
-            "{open} open connections: a planned move keeps them, a failover resets them unless \
-             [ipvs.sync] is set"
-        )),
-    };
-    let opening = (opening > 0).then(|| format!("{opening} still in handshake"));
-    let text = opened.into_iter().chain(opening).collect::<Vec<_>>().join(", and ");
-    Some(text).filter(|text| !text.is_empty())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -90,26 +70,6 @@ mod tests {
              web is already on d2\n\
              moved web from d1 to 10.0.0.9 (not a cluster member): ARP gap 2.4 ms, measured on d1; \
              confirmed by d1\n"
-        );
-    }
-
-    #[test]
-    fn connection_counts_are_described() {
-        let text = |open, known, opening| {
-            connection_summary(MovedConnections { open, known, opening }, &"d2".parse().unwrap())
-        };
-        assert_eq!(
-            text(820, Some(818), 3).as_deref(),
-            Some("818 of 820 open connections synced to d2, and 3 still in handshake")
-        );
-        assert!(
-            text(820, None, 0)
-                .unwrap()
-                .starts_with("820 open connections: a planned move keeps them, a failover")
-        );
-        assert_eq!(
-            [text(0, None, 0), text(0, Some(0), 2)],
-            [None, Some("2 still in handshake".to_owned())]
         );
     }
 }

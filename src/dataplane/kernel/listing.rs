@@ -6,6 +6,7 @@ use super::{
     sync_daemon::SyncDaemon,
 };
 use lvs_model::Protocol;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, btree_map::Entry},
@@ -14,7 +15,7 @@ use std::{
 };
 
 /// A snapshot of the IPVS tables with their counters.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Listing {
     /// `NVERSION`: major, minor, patch in a byte each.
     pub version: u32,
@@ -40,7 +41,7 @@ pub fn sort_key(key: &ServiceKey) -> (u32, Family, Option<(Protocol, IpAddr, u16
 }
 
 /// A service with its counters.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct ListedService {
     pub key: ServiceKey,
     pub options: ServiceOptions,
@@ -51,7 +52,7 @@ pub struct ListedService {
 }
 
 /// A destination with its counters.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct ListedDest {
     pub key: DestKey,
     pub dest: Dest,
@@ -67,7 +68,7 @@ pub struct ListedDest {
 
 /// `IPVS_STATS_ATTR_*`: totals and per-second rates, from clients (in) and to them (out). The
 /// kernel updates both every 2 s (`net/netfilter/ipvs/ip_vs_est.c`).
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[expect(
     missing_docs,
     reason = "the names say it: connections, packets and bytes from clients (in) and to them (out)"
@@ -143,7 +144,7 @@ impl ListedService {
 }
 
 /// Idle timeouts of connection table entries, in seconds (`ipvsadm --set`).
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 #[expect(missing_docs, reason = "the kernel's own names")]
 pub struct Timeouts {
     pub tcp: u32,
@@ -152,7 +153,7 @@ pub struct Timeouts {
 }
 
 /// IPVS state other than services, as returned to a remote caller.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct IpvsState {
     /// `None` if IPVS is not loaded.
     pub timeouts: Option<Timeouts>,
@@ -193,7 +194,7 @@ impl WantedConnections {
 }
 
 /// A line of `/proc/net/ip_vs_conn`.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Connection {
     /// `TCP`, `UDP`, `SCTP`, or `IP` for a persistence template.
     pub protocol: String,

@@ -10,6 +10,7 @@ use lvs_model::{
     ForwardMethod, Persistence, PersistenceEngine, Protocol, Scheduler, SchedulerFlags, Thresholds,
     Tunnel, TunnelChecksum, Weight, is_same_network, shared::Shared,
 };
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -19,7 +20,9 @@ use std::{
 };
 
 /// Identifies an IPVS virtual service.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize, JsonSchema,
+)]
 pub enum ServiceKey {
     /// Matches a protocol, address and port.
     Address {
@@ -75,7 +78,9 @@ impl fmt::Display for ServiceKey {
 }
 
 /// Identifies a destination within its service.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize, JsonSchema,
+)]
 pub struct DestKey {
     pub address: IpAddr,
     pub port: u16,
@@ -88,7 +93,7 @@ impl fmt::Display for DestKey {
 }
 
 /// The properties of a service that can be edited without touching its destinations.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct ServiceOptions {
     /// The kernel's name for the scheduler, possibly one unknown to the agent.
     pub scheduler: String,
@@ -199,7 +204,9 @@ impl fmt::Display for ServiceOptions {
 }
 
 /// A destination's forwarding method (`IP_VS_CONN_F_FWD_MASK`). The agent never sets some of these.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize, JsonSchema,
+)]
 pub enum Forward {
     /// NAT (`ipvsadm -m`).
     Masquerade,
@@ -298,7 +305,9 @@ impl fmt::Display for Forward {
 }
 
 /// A destination's properties.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize, JsonSchema,
+)]
 pub struct Dest {
     /// 0 means no new connections.
     pub weight: u32,

@@ -1,6 +1,7 @@
 //! An IPVS connection sync daemon, and its text form as a setting value. No I/O.
 
 use lvs_model::ConnectionSync;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::{
     fmt,
@@ -17,7 +18,7 @@ pub const OUTDATED: &str = " (outdated)";
 const PRIVATE_GROUP: IpAddr = IpAddr::V4(Ipv4Addr::new(239, 255, 76, 86));
 
 /// The options of a sync daemon (`ipvsadm --start-daemon`).
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct SyncDaemon {
     /// A master sends connections, and a backup receives them.
     pub is_master: bool,

@@ -54,6 +54,8 @@ pub struct AgentConfig {
     pub data_dir: PathBuf,
     /// The admin API's Unix socket.
     pub socket: PathBuf,
+    /// The name or ID of the group whose members may use the socket read-only.
+    pub socket_group: Option<String>,
     /// Used only by `init`. Joining nodes adopt the cluster's profile.
     pub timing: TimingProfile,
     /// The failure domain, such as a rack or power feed. Voters are spread across zones.
@@ -173,6 +175,7 @@ fn read(
         member_name(&data_dir).or_else(|| name_from_hostname(&table, hostname, problems))
     };
     let socket = table.optional("socket", text(socket_path), problems);
+    let socket_group = table.optional("socket_group", group, problems);
     let timing = table.optional("timing", parsed::<TimingProfile>, problems);
     let log = table.optional("log", text(log_filter), problems);
     let zone = table.optional("zone", text(value::zone), problems);
@@ -194,6 +197,7 @@ fn read(
         seeds,
         data_dir,
         socket: socket.map_or_else(|| DEFAULT_SOCKET.into(), inner),
+        socket_group: socket_group.map(inner),
         timing: timing.map_or_else(TimingProfile::default, inner),
         zone: zone.map(inner),
         bgp,
@@ -302,14 +306,25 @@ fn script_user(value: &DeValue<'_>) -> Decoded<ScriptUser> {
     }
     text(|name| match name {
         "root" | "0" => Err(ROOT.to_owned()),
-        name if name.is_empty()
-            || name.len() > MAX_USER_BYTES
-            || !name.chars().all(|c| c.is_ascii_graphic() && !matches!(c, ':' | '/')) =>
-        {
-            Err(format!("`{}` is not a valid user name", clip(name)))
-        }
+        name if !is_account_name(name) => Err(format!("`{}` is not a valid user name", clip(name))),
         name => Ok(ScriptUser::Name(name.to_owned())),
     })(value)
+}
+
+/// A group name or ID. Its existence is checked when the agent starts.
+fn group(value: &DeValue<'_>) -> Decoded<String> {
+    if let DeValue::Integer(_) = value {
+        return integer(0..=i64::from(u32::MAX - 1))(value).map(|id: u32| id.to_string());
+    }
+    text(|name| match is_account_name(name) {
+        true => Ok(name.to_owned()),
+        false => Err(format!("`{}` is not a valid group name", clip(name))),
+    })(value)
+}
+
+fn is_account_name(name: &str) -> bool {
+    (1..=MAX_USER_BYTES).contains(&name.len())
+        && name.chars().all(|c| c.is_ascii_graphic() && !matches!(c, ':' | '/'))
 }
 
 fn api_listen(table: &mut Table<'_>, problems: &mut ProblemCollector<'_>) -> Option<SocketAddr> {

@@ -4,11 +4,12 @@ use super::rule_set::RuleSet;
 use crate::{
     DurationText, IpvsSettings, IpvsValues, NodeName, RealServer, ServerName, ServiceName, VipGroup,
 };
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, fmt};
 
 /// One line of a plan.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(tag = "change", rename_all = "kebab-case")]
 pub enum Difference {
     /// Only in the new configuration.

@@ -1,6 +1,7 @@
 //! Warnings from `plan` and `apply` about valid settings that are probably mistakes.
 
 use crate::{NodeName, Roles, ServerName, ServiceName, VipName, network::MODULE_PACKAGES};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::{fmt, net::IpAddr};
 
@@ -8,7 +9,7 @@ use std::{fmt, net::IpAddr};
 const MAX_LISTED: usize = 8;
 
 /// A problem that an operator should review before applying a configuration.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(tag = "warning", rename_all = "kebab-case")]
 pub enum Warning {
     /// No member has a server's address, and the server is not marked as agentless.
@@ -138,7 +139,7 @@ pub enum Warning {
 }
 
 /// A director that lacks a group's interface.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct MissingInterface {
     pub node: NodeName,
     pub interface: String,

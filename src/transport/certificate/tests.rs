@@ -48,7 +48,8 @@ fn remote_identities_round_trip() {
             ca.issue_identity("c1", &name, access, Duration::from_secs(60), NOW).unwrap();
         assert_eq!(certificate.subject, Subject::Identity { name, access });
         assert_eq!(certificate.cluster_id.as_deref(), Some("c1"));
-        assert_eq!(certificate.key, Some(NodeKey::from_pkcs8(&key).unwrap().public()));
+        let pair = ring::signature::Ed25519KeyPair::from_pkcs8_maybe_unchecked(&key).unwrap();
+        assert_eq!(certificate.key, Some(crate::node_key::public_of(&pair)));
         assert_eq!(certificate.not_after_unix_s, NOW.as_secs() + 60);
     }
 }

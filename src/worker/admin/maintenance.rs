@@ -20,6 +20,7 @@ pub async fn change(
 ) -> Result<MaintenanceResponse, AdminError> {
     let MaintenanceRequest { server: of, change } = request;
     let at_unix_s = BootClock.unix_now().as_secs();
+    let before = member.state();
     let committed =
         member.change(Command::Maintenance { of: of.clone(), change, at_unix_s }).await?;
     tracing::info!(real_server = %of, ?change, "administrator changed server maintenance");
@@ -33,7 +34,12 @@ pub async fn change(
         .cloned()
         .map(Into::into)
         .collect();
+    let changed = servers.iter().any(|target| {
+        before.maintenance.get(target) != state.maintenance.get(target)
+            || before.drained_by_node(target) != state.drained_by_node(target)
+    });
     Ok(MaintenanceResponse {
+        changed,
         servers: servers.into_iter().map(Into::into).collect(),
         warnings,
         log_index: committed.index,

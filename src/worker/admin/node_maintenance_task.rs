@@ -61,12 +61,22 @@ pub async fn change(
             .cloned()
             .collect()
     };
+    let changed = !moves.is_empty()
+        || before.nodes_in_maintenance.get(&node) != state.nodes_in_maintenance.get(&node);
     let mut warnings = consequences(&state, &member.report().decisions, &servers);
     if on {
         warnings.extend(still_holding(member, &node).await);
     }
     let servers = servers.into_iter().map(Into::into).collect();
-    Ok(NodeMaintenanceResponse { node, on, moves, servers, warnings, log_index: committed.index })
+    Ok(NodeMaintenanceResponse {
+        changed,
+        node,
+        on,
+        moves,
+        servers,
+        warnings,
+        log_index: committed.index,
+    })
 }
 
 /// Moves all groups off the node. With `force`, groups that cannot be moved fail over once the node

@@ -74,7 +74,11 @@ pub enum AgentError {
 pub async fn run(config: AgentConfig, reread: Reread) -> Result<(), AgentError> {
     let guard_version = guard_version()?;
     // Bind first: once the guard receives a message from this worker, it reports the node as ready.
-    let listener = lvs_api::AdminListener::bind(&config.socket)?;
+    let mut listener = lvs_api::AdminListener::bind(&config.socket)?;
+    // A mistake in a setting for monitoring must not keep a director down.
+    if let Some(Err(error)) = config.socket_group.as_ref().map(|name| listener.admit_group(name)) {
+        tracing::error!(%error, "`socket_group` has no effect, so only root can use the socket");
+    }
     let tasks = Tasks::default();
     let guard = GuardChannel::from_inherited(&tasks)?;
     let stop = guard.stop.clone();

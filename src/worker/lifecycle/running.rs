@@ -231,7 +231,13 @@ impl Running {
             tokio::time::sleep(DRAIN_TIME).await;
         }
         let changes = self.reconciler.stop_and_restore(&self.config).await?;
-        Ok(WithdrawResponse { node, withdrawn: true, changes, warnings })
+        Ok(WithdrawResponse {
+            changed: is_first || changes > 0,
+            node,
+            withdrawn: true,
+            changes,
+            warnings,
+        })
     }
 
     /// Leaves the cluster through Raft, or with `force` without notifying it, and releases the

@@ -22,6 +22,7 @@ pub async fn restore_kernel(config: &AgentConfig) -> Result<usize, AdminError> {
 pub async fn outside(config: &AgentConfig) -> Result<WithdrawResponse, AdminError> {
     let changes = restore_kernel(config).await?;
     Ok(WithdrawResponse {
+        changed: changes > 0,
         node: config.node.clone(),
         withdrawn: false,
         changes,
@@ -36,11 +37,12 @@ pub async fn not_started(
     guard: &GuardHandle,
     withdrawn: &watch::Sender<bool>,
 ) -> Result<WithdrawResponse, AdminError> {
-    withdrawn.send_replace(true);
+    let is_first = !withdrawn.send_replace(true);
     tracing::info!(node = %config.node, "withdrawn before the member started");
     guard.withdraw().await.map_err(|gone| AdminError::Internal(gone.to_string()))?;
     let changes = restore_kernel(config).await?;
     Ok(WithdrawResponse {
+        changed: is_first || changes > 0,
         node: config.node.clone(),
         withdrawn: true,
         changes,

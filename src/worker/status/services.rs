@@ -199,6 +199,7 @@ fn server_status(
     ServerStatus {
         name: server.name.clone(),
         address: service.endpoint(server),
+        node: input.state.node_of(server).map(|node| node.name.clone()),
         weight: server.weight.0,
         check_weight: other(reported.by_checks),
         own_weight: other(reported.by_own_agent).filter(|weight| *weight < server.weight.0),

@@ -27,6 +27,7 @@ fn two_lines_are_enough() {
         seeds: Vec::new(),
         data_dir: "/var/lib/lvs-agent".into(),
         socket: "/run/lvs-agent/agent.sock".into(),
+        socket_group: None,
         timing: TimingProfile::Lan,
         log: "info".to_owned(),
     };

@@ -1,12 +1,12 @@
-//! Renders a server's overrides and effective weight.
+//! Describes a server's overrides and effective weight.
 
-use super::text::date;
-use lvs_api::{MaintenanceStatus, status::ServerStatus};
+use super::date;
+use crate::{MaintenanceStatus, status::ServerStatus};
 use lvs_model::Halt;
 
 /// Renders `drained since 2026-12-20 09:30 UTC, 3 connections`, or `None` if the server is in
 /// service.
-pub(super) fn halted(maintenance: &MaintenanceStatus) -> Option<String> {
+pub fn halted(maintenance: &MaintenanceStatus) -> Option<String> {
     let state = maintenance.state?;
     let since =
         maintenance.since_unix_s.map(|since| format!(" since {}", date(since))).unwrap_or_default();
@@ -21,7 +21,7 @@ pub(super) fn halted(maintenance: &MaintenanceStatus) -> Option<String> {
 
 /// Renders `5 set manually since 2026-12-20 09:30 UTC, 1 in the cluster file`, or `None` if the
 /// server has its configured weight.
-pub(super) fn weight_override(server: &ServerStatus) -> Option<String> {
+pub fn weight_override(server: &ServerStatus) -> Option<String> {
     let manual = server.maintenance.as_ref().and_then(|maintenance| {
         let since = maintenance
             .weight_since_unix_s
@@ -40,14 +40,14 @@ pub(super) fn weight_override(server: &ServerStatus) -> Option<String> {
 }
 
 /// Returns the effective weight, ignoring slow start.
-pub(super) fn weight(server: &ServerStatus) -> u16 {
+pub fn weight(server: &ServerStatus) -> u16 {
     let manual = server.maintenance.as_ref().and_then(|maintenance| maintenance.weight);
     let weight = manual.or(server.check_weight).unwrap_or(server.weight);
     server.own_weight.map_or(weight, |own| own.min(weight))
 }
 
 /// Describes a slow start in progress.
-pub(super) fn slow_start(server: &ServerStatus) -> Option<String> {
+pub fn slow_start(server: &ServerStatus) -> Option<String> {
     server.slow_start.map(|percent| format!("slow start: currently {percent}% of its weight"))
 }
 
@@ -75,7 +75,7 @@ mod tests {
                 None
             ]
         );
-        let mut server = lvs_api::status::sample::status().services.remove(0).servers.remove(0);
+        let mut server = crate::status::sample::status().services.remove(0).servers.remove(0);
         assert_eq!((weight_override(&server), weight(&server)), (None, 1));
         server.check_weight = Some(9);
         assert_eq!(

@@ -1,0 +1,68 @@
+//! Describes the routers and connections of a VIP group.
+
+use crate::{
+    MovedConnections,
+    status::{VrrpState, VrrpStatus},
+};
+use lvs_model::NodeName;
+
+/// Describes a virtual router and the state of each participant.
+pub fn virtual_router(vrrp: &VrrpStatus) -> String {
+    let VrrpStatus { vrid, version, sync, routers, other_master } = vrrp;
+    let state = |state| match state {
+        VrrpState::Master => "MASTER",
+        VrrpState::Backup => "BACKUP",
+    };
+    let routers = routers.iter().map(|router| {
+        format!("{} {} with priority {}", router.node, state(router.state), router.priority)
+    });
+    let other = other_master.map(|address| format!("{address} MASTER (not a cluster member)"));
+    let all: Vec<String> = other.into_iter().chain(routers).collect();
+    let all = if all.is_empty() { "no participants".to_owned() } else { all.join(", ") };
+    let together = sync.as_ref().map_or_else(String::new, |sync| format!(", sync group {sync}"));
+    format!("VRRP version {version}, id {vrid}{together}: {all}")
+}
+
+/// Renders `818 of 820 open connections synced to d2, and 3 still in handshake`, or `None` if there
+/// are no connections.
+pub fn connection_summary(
+    MovedConnections { open, known, opening }: MovedConnections,
+    to: &NodeName,
+) -> Option<String> {
+    let opened = match known {
+        _ if open == 0 => None,
+        Some(known) => Some(format!("{known} of {open} open connections synced to {to}")),
+        None => Some(format!(
+            "{open} open connections: a planned move keeps them, a failover resets them unless \
+             [ipvs.sync] is set"
+        )),
+    };
+    let opening = (opening > 0).then(|| format!("{opening} still in handshake"));
+    let text = opened.into_iter().chain(opening).collect::<Vec<_>>().join(", and ");
+    Some(text).filter(|text| !text.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn connection_counts_are_described() {
+        let text = |open, known, opening| {
+            connection_summary(MovedConnections { open, known, opening }, &"d2".parse().unwrap())
+        };
+        assert_eq!(
+            text(820, Some(818), 3).as_deref(),
+            Some("818 of 820 open connections synced to d2, and 3 still in handshake")
+        );
+        assert!(
+            text(820, None, 0)
+                .unwrap()
+                .starts_with("820 open connections: a planned move keeps them, a failover")
+        );
+        assert_eq!(
+            [text(0, None, 0), text(0, Some(0), 2)],
+            [None, Some("2 still in handshake".to_owned())]
+        );
+    }
+}

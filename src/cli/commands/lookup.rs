@@ -1,0 +1,156 @@
+//! Finds the objects that a name on the command line refers to, for `status` and `explain`.
+
+use super::{require_member, status::status_with_connections};
+use crate::{CommandFailure, args::ObjectKind};
+use lvs_api::{
+    Client, ClientError,
+    status::{NodeStatus, ServerStatus, ServiceStatus, Status, VipStatus},
+};
+use lvs_model::{ServerSelector, ServiceName};
+use std::net::IpAddr;
+
+/// The HTTP status for an unknown service.
+const REFUSED: u16 = 409;
+
+/// Fetches a member's status that lists the service with this name, if there is one.
+pub(super) async fn status_for(
+    client: &Client,
+    selector: &ServerSelector,
+) -> Result<Status, CommandFailure> {
+    let mut status =
+        require_member(status_with_connections(client, selector.service.as_ref()).await?)?;
+    // A very large cluster lists only some services.
+    let is_unlisted = |name: &ServiceName| {
+        selector.service.is_none()
+            && status.services.len() < status.counts.services
+            && !status.services.iter().any(|service| service.name.matches(name))
+    };
+    if let Some(name) = selector.server().parse().ok().filter(is_unlisted) {
+        match status_with_connections(client, Some(&name)).await {
+            Ok(one) => status.services.extend(one.services),
+            Err(ClientError::Refused { code: REFUSED, .. }) => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(status)
+}
+
+/// Everything that has one name or address.
+pub(super) struct Found<'a> {
+    pub servers: Vec<(&'a ServiceStatus, &'a ServerStatus)>,
+    pub vip: Option<&'a VipStatus>,
+    pub service: Option<&'a ServiceStatus>,
+    pub node: Option<&'a NodeStatus>,
+}
+
+impl<'a> Found<'a> {
+    /// Looks for objects of the kind `only`, or of every kind.
+    ///
+    /// # Errors
+    /// A message, if nothing matches.
+    pub fn in_status(
+        status: &'a Status,
+        selector: &ServerSelector,
+        only: Option<ObjectKind>,
+    ) -> Result<Self, String> {
+        // SERVICE/SERVER can only be a server.
+        let wants = |kind| {
+            only.is_none_or(|only| only == kind)
+                && (kind == ObjectKind::Server || selector.service.is_none())
+        };
+        let is_name = |name: &str| name.eq_ignore_ascii_case(selector.server());
+        let is_address = |address: &IpAddr| selector.server().parse() == Ok(*address);
+        let servers = status.servers().filter(|(service, server)| {
+            wants(ObjectKind::Server)
+                && selector.matches(&service.name, &server.name, server.address.ip())
+        });
+        let found = Self {
+            servers: servers.collect(),
+            vip: status.vips.iter().find(|vip| {
+                wants(ObjectKind::Vip)
+                    && (is_name(vip.name.as_str()) || vip.addresses.iter().any(is_address))
+            }),
+            service: status
+                .services
+                .iter()
+                .find(|service| wants(ObjectKind::Service) && is_name(service.name.as_str())),
+            node: status.nodes.iter().find(|node| {
+                wants(ObjectKind::Node)
+                    && (is_name(node.name.as_str()) || is_address(&node.address.ip()))
+            }),
+        };
+        match found {
+            Self { ref servers, vip: None, service: None, node: None } if servers.is_empty() => {
+                Err(not_found(status, selector, only))
+            }
+            _ => Ok(found),
+        }
+    }
+}
+
+fn not_found(status: &Status, selector: &ServerSelector, only: Option<ObjectKind>) -> String {
+    let name = selector.server();
+    let kind = match only {
+        None => "server, VIP group, service or node",
+        Some(ObjectKind::Server) => "server",
+        Some(ObjectKind::Vip) => "VIP group",
+        Some(ObjectKind::Service) => "service",
+        Some(ObjectKind::Node) => "node",
+    };
+    match (&selector.service, only) {
+        (Some(service), None | Some(ObjectKind::Server)) => format!(
+            "service {service} has no server {name}: see `lvs-agent status --service {service}`"
+        ),
+        (None, None | Some(ObjectKind::Server))
+            if status.servers().count() < status.counts.servers =>
+        {
+            format!(
+                "no server {name} is out of rotation, and the cluster is too large to list the \
+                 others: use SERVICE/{name}"
+            )
+        }
+        _ => format!("no {kind} named {selector}: see `lvs-agent status`"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use lvs_api::status::sample;
+
+    #[test]
+    fn name_or_address_finds_every_kind_of_object() {
+        let status = sample::status();
+        let find = |name: &str, only| {
+            let found = Found::in_status(&status, &name.parse().unwrap(), only)?;
+            let servers = found.servers.iter().map(|(_, server)| format!("server {}", server.name));
+            let others = [
+                found.vip.map(|vip| format!("vip {}", vip.name)),
+                found.service.map(|service| format!("service {}", service.name)),
+                found.node.map(|node| format!("node {}", node.name)),
+            ];
+            Ok::<_, String>(
+                servers.chain(others.into_iter().flatten()).collect::<Vec<_>>().join(", "),
+            )
+        };
+        for (name, only, expected) in [
+            ("r1", None, "server r1, node r1"),
+            ("10.0.0.21", None, "server r1, node r1"),
+            ("http/r1", None, "server r1"),
+            ("R1", Some(ObjectKind::Node), "node r1"),
+            ("web", None, "vip web"),
+            ("10.0.0.100", None, "vip web"),
+            ("HTTP", None, "service http"),
+        ] {
+            assert_eq!(find(name, only).as_deref(), Ok(expected));
+        }
+        for (name, only, expected) in [
+            ("r9", None, "no server, VIP group, service or node named r9"),
+            ("http/web", None, "service http has no server web"),
+            ("another/r1", None, "service another has no server r1"),
+            ("d1", Some(ObjectKind::Service), "no service named d1"),
+        ] {
+            assert!(find(name, only).unwrap_err().starts_with(expected), "{name}");
+        }
+    }
+}

@@ -1,0 +1,132 @@
+//! Narrows the status to what concerns one name.
+
+use crate::commands::lookup::Found;
+use lvs_api::status::{
+    Health, NodeStatus, PoolCounts, ServerStatus, ServiceStatus, Status, VipStatus,
+};
+use lvs_model::{Condition, Scope, ServerSelector, Severity};
+
+/// Keeps the named objects and those that carry their traffic. The totals, conditions and health
+/// then describe that part, and the cluster as a whole.
+///
+/// # Errors
+/// A message, if nothing has the name.
+pub(super) fn narrow(status: &Status, name: &ServerSelector) -> Result<Status, String> {
+    let found = Found::in_status(status, name, None)?;
+    let services: Vec<ServiceStatus> =
+        status.services.iter().filter_map(|service| part_of(service, status, &found)).collect();
+    let is_kept = |vip: &&VipStatus| {
+        found.vip.is_some_and(|named| named.name == vip.name)
+            || found.node.is_some_and(|node| is_director_of(node, vip))
+            || services.iter().any(|service| service.vip == vip.name)
+    };
+    let vips: Vec<VipStatus> = status.vips.iter().filter(is_kept).cloned().collect();
+    let servers = || services.iter().flat_map(|service| &service.servers);
+    let is_kept = |node: &&NodeStatus| match found.node {
+        Some(named) => named.name == node.name,
+        None => {
+            vips.iter().any(|vip| is_director_of(node, vip))
+                || servers().any(|server| server.runs_on(node))
+        }
+    };
+    let mut narrowed = Status {
+        nodes: status.nodes.iter().filter(is_kept).cloned().collect(),
+        counts: PoolCounts {
+            services: services.len(),
+            servers: servers().count(),
+            servers_in: services.iter().map(ServiceStatus::servers_in).sum(),
+        },
+        vips,
+        services,
+        foreign: Vec::new(),
+        ..status.clone()
+    };
+    // An older agent reports only lines, which cannot be attributed.
+    if status.health != Health::Unknown {
+        keep_own_conditions(&mut narrowed, found.node);
+    }
+    Ok(narrowed)
+}
+
+/// Returns the service with the servers that concern the name, if there are any.
+fn part_of(service: &ServiceStatus, status: &Status, found: &Found<'_>) -> Option<ServiceStatus> {
+    let holders = status.vips.iter().find(|vip| vip.name == service.vip).map(|vip| &vip.holders);
+    if found.service.is_some_and(|named| named.name == service.name)
+        || found.vip.is_some_and(|named| named.name == service.vip)
+        || found.node.zip(holders).is_some_and(|(node, holders)| holders.contains(&node.name))
+    {
+        return Some(service.clone());
+    }
+    let is_kept = |server: &&ServerStatus| {
+        found.node.is_some_and(|node| server.runs_on(node))
+            || found
+                .servers
+                .iter()
+                .any(|(of, one)| of.name == service.name && one.name == server.name)
+    };
+    let servers: Vec<ServerStatus> = service.servers.iter().filter(is_kept).cloned().collect();
+    (!servers.is_empty()).then(|| ServiceStatus { servers, ..service.clone() })
+}
+
+fn is_director_of(node: &NodeStatus, vip: &VipStatus) -> bool {
+    let standby = vip.could_hold.iter().flatten().chain(vip.cannot_hold.keys());
+    vip.holders.iter().chain(standby).any(|director| *director == node.name)
+}
+
+fn keep_own_conditions(status: &mut Status, named: Option<&NodeStatus>) {
+    let is_kept = |condition: &Condition| {
+        let subject = condition.subject.as_str();
+        named.is_some_and(|node| node.is_subject_of(condition))
+            || match condition.scope {
+                Scope::Cluster => true,
+                Scope::Node => status.nodes.iter().any(|node| node.name.as_str() == subject),
+                Scope::Vip => status.vips.iter().any(|vip| vip.name.as_str() == subject),
+                Scope::Service => status.services.iter().any(|one| one.name.as_str() == subject),
+                Scope::Server => status.servers().any(|(service, server)| {
+                    subject.split_once('/') == Some((service.name.as_str(), server.name.as_str()))
+                }),
+            }
+    };
+    let (kept, dropped): (Vec<Condition>, Vec<Condition>) =
+        status.conditions.iter().cloned().partition(is_kept);
+    for condition in dropped {
+        let is_note = condition.severity == Severity::Info;
+        let lines = if is_note { &mut status.notes } else { &mut status.problems };
+        let text = condition.to_string();
+        lines.retain(|line| *line != text);
+    }
+    status.health = Health::from_conditions(&kept);
+    status.conditions = kept;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use lvs_api::{describe::joined, status::sample};
+
+    #[test]
+    fn name_keeps_what_carries_its_traffic() {
+        let mut status = sample::status();
+        let mut mail = status.services[0].clone();
+        mail.name = "mail".parse().unwrap();
+        mail.servers.truncate(1);
+        status.services.push(mail);
+        let shown = |name: &str| {
+            let status = narrow(&status, &name.parse().unwrap()).unwrap();
+            let nodes: Vec<_> = status.nodes.iter().map(|node| &node.name).collect();
+            let servers: Vec<String> = status
+                .servers()
+                .map(|(of, server)| format!("{}/{}", of.name, server.name))
+                .collect();
+            assert_eq!((status.counts.servers, status.vips.len()), (servers.len(), 1));
+            format!("{:?}; {}; {}", status.health, joined(&nodes), joined(&servers))
+        };
+        assert_eq!(shown("mail"), "Ok; d1, d2, r1; mail/r1");
+        assert_eq!(shown("http"), "Warning; d1, d2, r1, r2, r3; http/r1, http/r2, http/r3");
+        assert_eq!(shown("r1"), "Ok; r1; http/r1, mail/r1");
+        assert_eq!(shown("r3"), "Warning; r3; http/r3");
+        assert_eq!(shown("http/r2"), "Ok; d1, d2, r2; http/r2");
+        assert_eq!(shown("d1"), "Ok; d1; http/r1, http/r2, http/r3, mail/r1");
+        assert_eq!(shown("d2"), "Ok; d2; ");
+    }
+}
