@@ -493,6 +493,7 @@ impl EventLoop {
                 self.other_routers = OtherRouters::default();
                 self.lease_event(LeaseEvent::Groups(specs));
             }
+            ToGuard::Adopt(groups) => self.lease_event(LeaseEvent::Adopt(groups)),
             ToGuard::Announce(groups) => self.announce_again(&groups),
             ToGuard::NotStarted(why) => self.not_started = why,
             ToGuard::Ready(ready) => self.lease_event(LeaseEvent::Ready(ready)),

@@ -1,11 +1,12 @@
 //! One VIP group on this node: its holder, fallback or virtual router, its installed addresses and
 //! its announcements.
 
+mod transition;
 mod virtual_router;
 
 pub use virtual_router::{Participation, ReceivedAdvertisement, VrrpEvent};
 
-use self::virtual_router::VirtualRouter;
+use self::{transition::Transition, virtual_router::VirtualRouter};
 use super::{
     arp::AnnounceSchedule,
     effect::{Effect, HeldBy},
@@ -95,6 +96,7 @@ pub struct GroupState {
     removing: Option<Removing>,
     /// A reason why this node cannot hold the group, more specific than the holder's own.
     blocker: Option<&'static str>,
+    transition: Option<Transition>,
 }
 
 #[derive(Clone, Debug)]
@@ -177,6 +179,7 @@ impl GroupState {
             held: None,
             removing: None,
             blocker: None,
+            transition: None,
         }
     }
 
@@ -199,6 +202,7 @@ impl GroupState {
     /// Applies a changed configuration. Dropped addresses are removed at the next tick, which
     /// becomes due. New ones are added once a majority grants them.
     pub fn set_spec(&mut self, spec: GroupSpec) {
+        self.take_awaited_lease();
         if self.spec.group != spec.group {
             self.install_error = None;
             self.needs_install |=
@@ -241,7 +245,8 @@ impl GroupState {
         let is_idle = self.held.is_none()
             && self.installing.is_none()
             && self.removing.is_none()
-            && self.placed.is_empty();
+            && self.placed.is_empty()
+            && !self.is_adopting();
         if is_idle { BTreeSet::new() } else { self.places() }
     }
 
@@ -288,6 +293,7 @@ impl GroupState {
             self.holder.deadline(),
             self.fallback.deadline(),
             self.vrrp_deadline(),
+            self.transition.as_ref().map(Transition::deadline),
             retry,
             install,
             announcement,
@@ -318,6 +324,8 @@ impl GroupState {
 
     /// Translates a holder effect into a message or a kernel effect.
     pub fn translate(&mut self, effect: HolderEffect) -> Option<GroupEffect> {
+        let is_won = matches!(effect, HolderEffect::Install { fresh: true, .. }) && self.holds();
+        let ends_vrrp = is_won && self.end_vrrp();
         match effect {
             HolderEffect::Send { to, message } => Some(GroupEffect::Send(to, message)),
             HolderEffect::Extend { until, .. } if self.is_settled_until(until) => None,
@@ -331,6 +339,11 @@ impl GroupState {
             }
             HolderEffect::Install { until, .. } if self.is_lingering() => {
                 self.restart_after_linger(until)
+            }
+            // Installed as new, because addresses may move off a virtual MAC link.
+            HolderEffect::Install { until, epoch, .. } if ends_vrrp => {
+                self.upgrade_to_lease(epoch);
+                Some(GroupEffect::Effect(self.install_effect(until, true, epoch)))
             }
             HolderEffect::Install { until, fresh: true, epoch } if self.upgrade_to_lease(epoch) => {
                 Some(GroupEffect::Effect(self.install_and_announce(until, epoch)))
@@ -799,7 +812,7 @@ impl GroupState {
         }
     }
 
-    /// Converts a fallback hold into the lease just won. Returns false if there was none.
+    /// Converts a fallback or VRRP hold into the lease just won. Returns false if there was none.
     fn upgrade_to_lease(&mut self, epoch: u64) -> bool {
         match &mut self.held {
             Some(held @ Held { by_lease: false, .. }) => {
@@ -819,6 +832,7 @@ impl GroupState {
         let eligible = self
             .holder
             .fallback_fitness(now)
+            .filter(|_| !self.awaits_lease())
             .filter(|_| self.spec.group.on_quorum_loss == OnQuorumLoss::Fallback);
         let (unanswered_since, was_answered) =
             (self.holder.unanswered_since(), self.holder.has_been_answered());
@@ -875,9 +889,15 @@ impl GroupState {
         unix: Duration,
     ) -> Vec<GroupEffect> {
         let Some(mut virtual_router) = self.virtual_router.take() else { return Vec::new() };
+        virtual_router.starts_as_master = self.is_adopting();
         // The holder's startup removal must finish first.
+        let is_free = self.holder.state() == HolderState::Idle
+            || (self.awaits_lease() && self.holder.state() == HolderState::Requesting);
+        // The interface monitor finds no source for a group that is configured with a lease.
+        let last_source = self.awaits_lease().then(|| virtual_router.source());
         let participation = Participation {
-            eligible: participation.eligible.filter(|_| self.holder.state() == HolderState::Idle),
+            eligible: participation.eligible.filter(|_| is_free),
+            source: participation.source.or(last_source),
             ..participation
         };
         let mut actions = Vec::new();

@@ -87,6 +87,10 @@ pub struct Leases {
     /// Groups whose addresses this node just removed on behalf of another group. Their candidates
     /// get a `HandOver`.
     freed_groups: BTreeSet<VipName>,
+    /// See [`LeaseEvent::Adopt`].
+    to_adopt: BTreeSet<VipName>,
+    /// Groups that are being adopted, or are moving from VRRP to a lease.
+    in_transition: BTreeSet<VipName>,
     /// Cached result of [`Leases::deadline`].
     deadline: Option<BootInstant>,
     /// The earliest expiry of all holds, as last sent to the driver.
@@ -166,6 +170,8 @@ impl Leases {
             groups_changed: false,
             transfer_until: None,
             freed_groups: BTreeSet::new(),
+            to_adopt: BTreeSet::new(),
+            in_transition: BTreeSet::new(),
             deadline: None,
             first_expiry: None,
             in_fallback: false,
@@ -187,6 +193,7 @@ impl Leases {
         std::mem::swap(&mut step.effects, effects);
         self.handle(event, &mut step);
         self.drain_queue(&mut step);
+        self.advance_transitions(&mut step);
         self.groups_changed |= self.transfer_until.is_some();
         while std::mem::take(&mut self.groups_changed) {
             self.reconcile_groups(&mut step);
@@ -212,6 +219,7 @@ impl Leases {
             }
             LeaseEvent::Members(members) => self.peers.set_members(members),
             LeaseEvent::Groups(specs) => self.set_groups(specs, step),
+            LeaseEvent::Adopt(groups) => self.to_adopt = groups,
             LeaseEvent::Ready(ready) => {
                 self.ready = ready;
                 self.broadcast_readiness(step);
@@ -284,6 +292,10 @@ impl Leases {
             return;
         }
         self.peers.learn(from, source, &message);
+        if let LeaseMessage::HandOver { group, .. } | LeaseMessage::Advert { group, .. } = &message
+        {
+            self.groups.get_mut(group).into_iter().for_each(GroupState::stop_deferring);
+        }
         step.queue.push_back(route(from, message));
     }
 
@@ -540,7 +552,8 @@ impl Leases {
 
     fn set_groups(&mut self, specs: Vec<GroupSpec>, step: &mut Step) {
         self.groups_changed = true;
-        self.transfer_until = Some(step.at.now + transition_time(self.timing.ttl));
+        let transition_ends = step.at.now + transition_time(self.timing.ttl);
+        self.transfer_until = Some(transition_ends);
         // Grant no lease for a VRRP group, even to a node with an outdated configuration.
         let by_lease = |spec: &GroupSpec| {
             if spec.group.vrrp.is_some() { Vec::new() } else { spec.candidates.clone() }
@@ -550,7 +563,7 @@ impl Leases {
         step.queue.push_back(Work::Voter(VoterEvent::Candidates(candidates)));
         self.specs = specs.into_iter().map(|spec| (spec.group.name.clone(), spec)).collect();
         for (name, state) in &mut self.groups {
-            // A group is retired and recreated if it switches between lease and VRRP, gains its
+            // A group is retired and recreated if it switches from a lease to VRRP, gains its
             // first address, loses its last, or changes its MAC.
             if let Some(spec) = self.specs.get(name).filter(|spec| state.is_compatible(spec)) {
                 state.set_spec(spec.clone());
@@ -562,6 +575,19 @@ impl Leases {
                     name.clone(),
                     HolderEvent::Candidates(spec.candidates.clone()),
                 ));
+            } else if let Some(spec) = self
+                .specs
+                .get(name)
+                .filter(|spec| spec.candidates.contains(&self.me) && state.can_move_to_lease(spec))
+            {
+                state.move_to_lease(spec.clone(), transition_ends);
+                self.in_transition.insert(name.clone());
+                let addresses = &state.requested_addresses() | &spec.group.addresses;
+                let events = [
+                    HolderEvent::Addresses(addresses),
+                    HolderEvent::Candidates(spec.candidates.clone()),
+                ];
+                step.queue.extend(events.map(|event| Work::Holder(name.clone(), event)));
             } else {
                 state.mark_leaving();
             }
@@ -576,6 +602,9 @@ impl Leases {
             self.specs.values().filter(|spec| self.lacks(&spec.group.name)).cloned().collect();
         for spec in missing {
             self.add_group(spec, step);
+        }
+        if !self.specs.is_empty() {
+            self.to_adopt.clear();
         }
         self.drain_queue(step);
         self.settle_transfers(step);
@@ -620,10 +649,34 @@ impl Leases {
         send(HolderEvent::Candidates(spec.candidates.clone()));
         send(HolderEvent::Addresses(spec.group.addresses.clone()));
         send(HolderEvent::Fitness(self.fitness_for(&name)));
+        let mut state = GroupState::new(spec, holder, Fallback::new(self.me, self.timing));
+        if self.to_adopt.contains(&name) && state.uses_vrrp() {
+            state.adopt(step.at.now);
+            self.in_transition.insert(name.clone());
+        }
+        self.groups.insert(name.clone(), state);
         send(self.readiness(&name));
-        self.groups
-            .insert(name, GroupState::new(spec, holder, Fallback::new(self.me, self.timing)));
         self.update_blockers();
+    }
+
+    /// Advances each group in transition, and tells its holder whether to request the lease.
+    fn advance_transitions(&mut self, step: &mut Step) {
+        for group in std::mem::take(&mut self.in_transition) {
+            let Some(state) = self.groups.get_mut(&group) else { continue };
+            let from = step.effects.len();
+            for action in state.advance_transition(self.ready, step.at.now, step.at.unix) {
+                step.apply(self.me, &self.peers, action);
+            }
+            if state.is_in_transition() {
+                self.in_transition.insert(group.clone());
+            } else {
+                let addresses = HolderEvent::Addresses(state.requested_addresses());
+                step.queue.push_back(Work::Holder(group.clone(), addresses));
+            }
+            self.review_effects(from, step);
+            step.queue.push_back(Work::Holder(group.clone(), self.readiness(&group)));
+        }
+        self.drain_queue(step);
     }
 
     // --- Readiness and fitness ---
@@ -660,17 +713,17 @@ impl Leases {
         }
     }
 
-    /// A VRRP group never requests a lease.
+    /// A VRRP group requests a lease only to replace VRRP with it.
     fn readiness(&self, group: &VipName) -> HolderEvent {
-        let uses_vrrp = self.groups.get(group).is_some_and(GroupState::uses_vrrp);
-        HolderEvent::Ready(!uses_vrrp && self.is_ready(group))
+        let requests = self.groups.get(group).is_some_and(GroupState::requests_lease);
+        HolderEvent::Ready(requests && self.is_ready(group))
     }
 
     /// This node is ready for a group if the kernel has the configuration, the interface is usable,
     /// the clock is good, and no installation has timed out.
     fn is_ready(&self, group: &VipName) -> bool {
         let is_given_up = self.groups.get(group).is_some_and(GroupState::is_given_up);
-        self.ready
+        (self.ready || self.groups.get(group).is_some_and(GroupState::is_adopting))
             && !self.blocked_links.contains_key(group)
             && self.clock.may_hold()
             && !is_given_up
@@ -883,10 +936,13 @@ impl Leases {
             HolderEvent::Addresses(state.requested_addresses()),
         ));
         let gone: BTreeSet<IpAddr> = gone.iter().map(|(_, address)| *address).collect();
-        let others = self
-            .specs
-            .iter()
-            .filter(|(name, spec)| *name != group && !spec.group.addresses.is_disjoint(&gone));
+        // A VRRP group may have been replaced by a leased one of the same name.
+        let is_other = |name: &VipName, spec: &GroupSpec| {
+            name != group || (state.uses_vrrp() && spec.group.vrrp.is_none())
+        };
+        let others = self.specs.iter().filter(|(name, spec)| {
+            is_other(name, spec) && !spec.group.addresses.is_disjoint(&gone)
+        });
         self.freed_groups.extend(others.map(|(name, _)| name.clone()));
     }
 
@@ -981,10 +1037,10 @@ impl Leases {
 
     /// Blockers for VRRP groups without a source address.
     fn sourceless_routers(&self) -> impl Iterator<Item = (VipName, String)> {
-        let sourceless = self
-            .groups
-            .iter()
-            .filter(|(group, state)| state.uses_vrrp() && !self.vrrp_sources.contains_key(*group));
+        let sourceless =
+            self.groups.iter().filter(|(_, state)| !state.awaits_lease()).filter(
+                |(group, state)| state.uses_vrrp() && !self.vrrp_sources.contains_key(*group),
+            );
         sourceless.map(|(group, _)| {
             (group.clone(), "its interface has no source address for VRRP".to_owned())
         })

@@ -45,6 +45,7 @@ pub use self::{
         notify::ServiceManager,
         runner::{self, RunnerCommand},
         sweep::{SweepError, sweep_leftovers},
+        takeover_file::TakeoverStage,
         worker::WorkerCommand,
     },
     options::GuardOptions,

@@ -107,6 +107,9 @@ pub enum ToGuard {
     Withdraw,
     /// Response to [`ToWorker::AboutToStop`]: the other directors have copied the connections.
     MayStop,
+    /// keepalived was MASTER of these groups on this machine until now. Sent before the first
+    /// [`ToGuard::Groups`], so that their addresses stay in place.
+    Adopt(BTreeSet<VipName>),
 }
 
 /// From guard to worker.

@@ -199,6 +199,12 @@ impl Holder {
         self.timing = timing;
     }
 
+    /// Leaves the VIP in place at startup. Only for a VRRP group, whose addresses no promise
+    /// covers. Call before the first event.
+    pub fn skip_startup_removal(&mut self) {
+        self.phase = HolderPhase::Idle;
+    }
+
     /// Sets how long before lease expiry the removal starts.
     pub fn set_removal_reserve(&mut self, reserve: Duration) {
         self.timing.removal = reserve;

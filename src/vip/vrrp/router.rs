@@ -42,7 +42,7 @@ enum Phase {
 ///    │                   ▲                                    │ ▲ ╰───╯ every interval
 ///    │                   ╰── better Master, pause, failure, ──╯ │
 ///    │                       StepBack or GiveWay                │
-///    ╰────────────────────── Startup as owner ──────────────────╯
+///    ╰────────── Startup as owner, or StartAsMaster ────────────╯
 /// ```
 ///
 /// `Shutdown` leads to `Down` from any state.
@@ -81,6 +81,10 @@ impl Router {
         let mut effects = self.detect_pause(now);
         effects.extend(match event {
             RouterEvent::Startup { preempt_now } => self.start(preempt_now, now),
+            RouterEvent::StartAsMaster if self.state() == RouterState::Down => {
+                self.advertise(now + self.settings.interval, now)
+            }
+            RouterEvent::StartAsMaster => vec![],
             RouterEvent::Shutdown => self.resign("virtual router was shut down", Phase::Down),
             RouterEvent::Received { advertisement, source } => {
                 self.receive(&advertisement, source, now)

@@ -27,14 +27,15 @@ use lvs_cluster::{gossip::ClusterView, raft::RaftView};
 use lvs_dataplane::reconcile::{ReconcileInputs, ReconcileReport, VipsReady};
 use lvs_health::TrackStates;
 use lvs_model::{
-    DegradedGroups, HoldBlockers, NodeName, Ownership, Role, Roles, TimingProfile, VipProbeReport,
+    DegradedGroups, HoldBlockers, NodeName, Ownership, Role, Roles, TimingProfile, VipName,
+    VipProbeReport,
     config::AgentConfig,
     state::{ClusterState, Target},
     verdict::{
         DynamicWeights, LocalVerdicts, Observation, ObserverPool, ObserverReports, local_verdicts,
     },
 };
-use lvs_vip::guard::{GuardGone, GuardHandle, protocol::GroupSpec};
+use lvs_vip::guard::{GuardGone, GuardHandle, TakeoverStage, protocol::GroupSpec};
 use std::{
     collections::{BTreeMap, BTreeSet},
     future::pending,
@@ -43,12 +44,17 @@ use std::{
 };
 use tokio::{
     sync::watch::{self, error::RecvError},
-    time::{Interval, MissedTickBehavior, interval},
+    time::{Interval, MissedTickBehavior, interval, sleep},
 };
 use tokio_util::sync::CancellationToken;
 
 /// Poll interval for the presence of the VIP groups' interfaces.
 const INTERFACE_POLL: Duration = Duration::from_millis(500);
+/// Poll interval for the end of a takeover. Once keepalived is stopped, no router advertises.
+const TAKEOVER_POLL: Duration = Duration::from_millis(10);
+/// The reason why a director holds nothing while it waits for that.
+const TAKEOVER_UNFINISHED: &str = "keepalived still manages this machine: let `lvs-agent \
+    takeover` finish, or run `lvs-agent takeover --undo`";
 
 /// The part of this node's gossiped state that concerns VIPs. It changes as a whole, because other
 /// nodes take a group in `holding` without a blocker as an offer to hold it.
@@ -212,6 +218,8 @@ pub struct DirectorTask {
     takeovers: Takeovers,
     groups: LocalGroups,
     cache: Cache,
+    /// keepalived still manages the kernel, so the reconciler and the guard get no configuration.
+    is_beside_keepalived: bool,
 }
 
 impl DirectorTask {
@@ -225,7 +233,19 @@ impl DirectorTask {
     ) -> Self {
         let (guard, policy) = (GuardFeed::new(guard), Policy::new(timing, BootClock.now()));
         let (takeovers, groups, cache) = Default::default();
-        Self { config, inputs, outputs, guard, observers, policy, takeovers, groups, cache }
+        let is_beside_keepalived = TakeoverStage::read(&config.data_dir).is_some();
+        Self {
+            config,
+            inputs,
+            outputs,
+            guard,
+            observers,
+            policy,
+            takeovers,
+            groups,
+            cache,
+            is_beside_keepalived,
+        }
     }
 
     /// Runs until `shutdown`, or until the sender of an input is dropped.
@@ -238,6 +258,9 @@ impl DirectorTask {
                 () = shutdown.cancelled() => return Ok(()),
                 changed = self.inputs.changed() => if changed.is_err() { return Ok(()) },
                 () = earliest([self.policy.deadline(), self.takeovers.deadline()]) => {}
+                groups = adopted_groups(&self.config), if self.is_beside_keepalived => {
+                    self.adopt(groups)?;
+                }
                 () = self.groups.interfaces_changed(&self.config, &mut poll) => {
                     let state = self.inputs.state.borrow().clone();
                     self.groups.refresh(state, &self.config);
@@ -246,9 +269,20 @@ impl DirectorTask {
         }
     }
 
+    fn adopt(&mut self, groups: BTreeSet<VipName>) -> Result<(), GuardGone> {
+        tracing::info!(master_of = ?groups, "taking over from keepalived");
+        self.guard.adopt(groups)?;
+        self.is_beside_keepalived = false;
+        if let Err(error) = TakeoverStage::remove(&self.config.data_dir) {
+            tracing::error!(%error, "cannot delete the file `takeover` in the data directory");
+        }
+        Ok(())
+    }
+
     /// Updates all outputs. The reconciler comes first, since it affects traffic.
     async fn update(&mut self) -> Result<(), GuardGone> {
-        let current = self.inputs.snapshot();
+        let mut current = self.inputs.snapshot();
+        current.is_loaded &= !self.is_beside_keepalived;
         let reports = current.view.observer_reports();
         self.refresh_cache(&current, &reports).await;
         let decisions = self.decide(&current, &reports);
@@ -343,6 +377,7 @@ impl DirectorTask {
         let (me, roles) = (&self.config.node, current.roles(&self.config));
         let groups = if roles.has(Role::Director) { self.groups.specs.as_slice() } else { &[] };
         let not_ready = in_maintenance(&current.state, me)
+            .or_else(|| self.is_beside_keepalived.then(|| TAKEOVER_UNFINISHED.to_owned()))
             .or_else(|| not_ready_reason(decisions.ready, &current.report));
         let missing = &self.groups.missing_interfaces;
         VipReport {
@@ -365,6 +400,17 @@ impl DirectorTask {
         let takeovers = self.takeovers.step(to, &current.ownership, &current.view, BootClock.now());
         for Takeover { group: vip, from, reason: why } in takeovers {
             tracing::info!(%vip, %from, %to, why, "active director changed");
+        }
+    }
+}
+
+/// Waits until `lvs-agent takeover` has stopped keepalived. Cancel-safe.
+async fn adopted_groups(config: &AgentConfig) -> BTreeSet<VipName> {
+    loop {
+        match TakeoverStage::read(&config.data_dir) {
+            Some(TakeoverStage::Wait) => sleep(TAKEOVER_POLL).await,
+            Some(TakeoverStage::Adopt(groups)) => return groups,
+            None => return BTreeSet::new(),
         }
     }
 }

@@ -4,7 +4,10 @@ use crate::director::groups::apply_tracks;
 use lvs_health::TrackStates;
 use lvs_model::{DegradedGroups, Fitness, Ownership, Track, VipName};
 use lvs_vip::guard::{GuardGone, GuardHandle, protocol::GroupSpec};
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 /// The guard, with the values last sent to it.
 pub struct GuardFeed {
@@ -19,6 +22,11 @@ pub struct GuardFeed {
 impl GuardFeed {
     pub fn new(guard: GuardHandle) -> Self {
         Self { guard, groups: None, groups_inputs: None, fitness: None, ready: None }
+    }
+
+    /// See [`GuardHandle::adopt`].
+    pub fn adopt(&self, groups: BTreeSet<VipName>) -> Result<(), GuardGone> {
+        self.guard.adopt(groups)
     }
 
     /// Sends the groups, with this node's tracks applied to their VRRP priorities.

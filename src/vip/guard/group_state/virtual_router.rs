@@ -95,6 +95,8 @@ pub struct VirtualRouter {
     pub until: Option<BootInstant>,
     /// Advertise priority 0 once the addresses are removed.
     pub resign_pending: bool,
+    /// Skip the Backup state, because keepalived on this machine has just been Master.
+    pub starts_as_master: bool,
     /// As Backup: the current Master.
     master: Option<IpAddr>,
     mismatches: BTreeMap<IpAddr, Mismatch>,
@@ -162,6 +164,7 @@ impl VirtualRouter {
             priority: 0,
             until: None,
             resign_pending: false,
+            starts_as_master: false,
             master: None,
             mismatches: BTreeMap::new(),
             all_ready: Self::initial_ready_at(instance),
@@ -224,7 +227,9 @@ impl VirtualRouter {
             }
             VrrpEvent::StepBack => {
                 self.step_back_queued = false;
-                events.push(RouterEvent::StepBack);
+                // Adopted groups start one after another, so the rest may have caught up.
+                let is_alone = self.all_ready.is_none_or(|at| now < at);
+                events.extend(is_alone.then_some(RouterEvent::StepBack));
                 None
             }
             VrrpEvent::GiveWay => {
@@ -293,6 +298,10 @@ impl VirtualRouter {
 
     pub fn router(&self) -> &Router {
         &self.router
+    }
+
+    pub fn source(&self) -> IpAddr {
+        self.source
     }
 
     pub fn is_ipv4(&self) -> bool {
@@ -382,7 +391,8 @@ impl VirtualRouter {
             return vec![RouterEvent::Shutdown];
         };
         (self.source, self.priority) = (source, spec.priority.effective(fitness));
-        if !participation.can_receive && self.router.state() != RouterState::Master {
+        let is_master = self.starts_as_master || self.router.state() == RouterState::Master;
+        if !participation.can_receive && !is_master {
             // Without receiving, it would declare every Master down.
             self.listen_retry_at = Some(now + LISTEN_RETRY);
             return vec![RouterEvent::Shutdown];
@@ -390,7 +400,11 @@ impl VirtualRouter {
         vec![
             RouterEvent::SetSource(source),
             RouterEvent::SetPriority(self.priority),
-            RouterEvent::Startup { preempt_now: false },
+            if self.starts_as_master {
+                RouterEvent::StartAsMaster
+            } else {
+                RouterEvent::Startup { preempt_now: false }
+            },
         ]
     }
 

@@ -193,6 +193,11 @@ impl GuardHandle {
         self.call(expected, ToGuard::Membership(membership), RESPONSE_TIMEOUT).await
     }
 
+    /// Makes the guard start these groups as VRRP MASTER. Call before [`Self::groups`].
+    pub fn adopt(&self, groups: BTreeSet<VipName>) -> Result<(), GuardGone> {
+        self.send(ToGuard::Adopt(groups))
+    }
+
     /// Sends all VIP groups with their candidates.
     pub fn groups(&self, groups: Vec<GroupSpec>) -> Result<(), GuardGone> {
         self.send(ToGuard::Groups(groups))

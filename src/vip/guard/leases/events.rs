@@ -33,6 +33,8 @@ pub enum LeaseEvent {
     Members(BTreeMap<NodeId, SocketAddr>),
     /// All VIP groups, from the worker.
     Groups(Vec<GroupSpec>),
+    /// VRRP groups in the next `Groups` whose addresses keepalived has left on this machine.
+    Adopt(BTreeSet<VipName>),
     /// True if the kernel has the cluster configuration, from the worker.
     Ready(bool),
     /// This node's fitness per group, from the worker. Groups that are not listed are fully fit.

@@ -22,6 +22,8 @@ pub enum RouterEvent {
         /// Skip the preemption delay if the first Master seen has a lower priority.
         preempt_now: bool,
     },
+    /// Start participating as Master, in place of another program on this machine.
+    StartAsMaster,
     /// Stop participating: the agent is stopping, the interface is down, or a track failed.
     Shutdown,
     /// An advertisement was received and decoded.

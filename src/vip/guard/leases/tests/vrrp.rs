@@ -12,6 +12,7 @@ use lvs_model::{
 use std::net::IpAddr;
 
 mod sync_group;
+mod transition;
 
 fn source(node: NodeId) -> IpAddr {
     address(node).ip()
