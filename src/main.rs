@@ -1,4 +1,4 @@
-//! The entry point: dispatches to the guard, the worker, the script runner or a CLI command.
+//! The entry point: dispatches to the guard, the worker, a runner or a CLI command.
 
 use anyhow::Context;
 use lvs_base::{
@@ -11,6 +11,7 @@ use lvs_base::{
 use lvs_cli::{Args, CliCommand, CommandFailure, Exit, LogArgs};
 use lvs_health::script_runner;
 use lvs_model::{
+    Resource,
     config::{AgentConfig, LoadError, load_agent},
     guard_addr,
 };
@@ -30,8 +31,11 @@ fn main() -> ExitCode {
         }),
         CliCommand::Worker(log) => run_process(&args, log, |config| start_worker(config, &args)),
         CliCommand::ScriptRunner(log) => {
-            run_process(&args, log, |config| Ok(script_runner::run(config.scripts.as_ref())?))
+            run_process(&args, log, |config| Ok(script_runner::run(&config)?))
         }
+        CliCommand::RootRunner(log) => run_process(&args, log, |config| {
+            Ok(script_runner::run_as_root(&config, &args.config_path())?)
+        }),
         _ => lvs_cli::run(&args),
     }
 }
@@ -46,10 +50,13 @@ fn start_guard(
     std::fs::create_dir_all(&config.data_dir).with_context(|| {
         format!("cannot create the data directory {}", config.data_dir.display())
     })?;
-    let runner = RunnerCommand { program: program.clone(), args: arguments("script-runner") };
-    let worker = WorkerCommand { program, args: arguments("worker"), runner: None };
-    let runner = config.scripts.map(|_| runner);
-    Ok(guard::run(GuardOptions { listen, data_dir: config.data_dir, worker, runner })?)
+    let command = |process| RunnerCommand { program: program.clone(), args: arguments(process) };
+    let runner = config.needs_script_runner().then(|| command("script-runner"));
+    let root_runner = config.needs_root_runner().then(|| command("root-runner"));
+    let unit_stop_time = config.resources.iter().map(Resource::stop_time).max().unwrap_or_default();
+    let worker = WorkerCommand { program, args: arguments("worker"), runners: Vec::new() };
+    let data_dir = config.data_dir;
+    Ok(guard::run(GuardOptions { listen, data_dir, worker, runner, root_runner, unit_stop_time })?)
 }
 
 /// Runs the worker process.

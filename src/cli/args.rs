@@ -124,6 +124,9 @@ pub enum CliCommand {
     /// Internal: the script runner, started by the guard if agent.toml has `[scripts]`.
     #[command(hide = true)]
     ScriptRunner(LogArgs),
+    /// Internal: runs the commands that agent.toml gives to root.
+    #[command(hide = true)]
+    RootRunner(LogArgs),
     /// Write agent.toml and start the service.
     #[command(after_help = configure::CONFIGURE_HELP)]
     Configure(ConfigureArgs),

@@ -10,14 +10,17 @@
 //! - `delivery`: queues, formats and sends events and alerts.
 //! - `moves`, `moves_task`: report this director's VIP states to scripts and FIFOs, as keepalived
 //!   does.
+//! - `pools`, `hooks_task`: do the same for services and servers, and run `[[hook]]` commands.
 
 mod alarms;
 pub mod delivery;
+mod hooks_task;
 mod io;
 mod merge;
 mod moves;
 mod moves_task;
 mod notifier;
+mod pools;
 mod record;
 mod seen;
 
@@ -26,5 +29,6 @@ pub use io::record_file::{EventLog, delete_event_log};
 pub use merge::{EventHistory, MissingNode};
 pub use moves_task::{MoveNotifier, MoveSources, NotifyErrors, run as notify_moves};
 pub use notifier::{Notifier, ProgressByReceiver};
+pub use pools::PoolStates;
 pub use record::EventQuery;
 pub use seen::SeenEvents;

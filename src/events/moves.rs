@@ -2,7 +2,7 @@
 //! next. Pure.
 
 use lvs_model::{
-    GroupMove, HoldBlockers, Holding, MoveState, MoveSubject, Ownership, SyncName, VipGroup,
+    GroupMove, HoldBlockers, Holding, HookSubject, MoveState, MoveSubject, Ownership, SyncName, VipGroup,
     VipName,
 };
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,6 +35,7 @@ pub struct MoveStates {
     /// True once the guard has reported its state, or never will.
     is_known: bool,
     is_last: bool,
+    has_stopped: bool,
 }
 
 impl MoveStates {
@@ -99,7 +100,7 @@ impl MoveStates {
     /// Ends updates because the worker is stopping. `permanent` means that the agent is stopping or
     /// the node has left, so all groups are released.
     pub fn end(&mut self, permanent: bool) {
-        self.is_last = true;
+        (self.is_last, self.has_stopped) = (true, permanent);
         if permanent {
             self.is_known = true;
             self.sync_groups = Some(BTreeMap::new());
@@ -110,6 +111,21 @@ impl MoveStates {
     /// Returns true if there will be no more changes.
     pub fn is_last(&self) -> bool {
         self.is_last
+    }
+
+    /// Returns true if the whole agent is stopping, or the node has left.
+    pub fn has_stopped(&self) -> bool {
+        self.has_stopped
+    }
+
+    /// The part that concerns a hook.
+    pub fn only(&self, subject: &HookSubject) -> Self {
+        let groups = self.groups.iter().filter(|(moved, _)| subject.matches(moved));
+        Self {
+            groups: groups.map(|(moved, state)| (moved.clone(), state.clone())).collect(),
+            sync_groups: self.sync_groups.clone(),
+            ..*self
+        }
     }
 
     /// Returns the next change for a receiver that was `last_sent` these states. `vips` filters the

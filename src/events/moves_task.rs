@@ -1,15 +1,16 @@
-//! Sends this node's VIP state changes to its `move_script` and `fifo` receivers. Each receiver
-//! gets changes in order, and none can delay another or a failover.
+//! Sends this node's VIP state changes to its `move_script` and `fifo` receivers and its hooks.
+//! Each gets changes in order, and none can delay another or a failover.
 
 use super::{
     io::fifo::Fifo,
     moves::{LastSent, MoveStates, record_sent},
+    pools::PoolStates,
 };
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use lvs_base::{errors::with_sources, io::durable};
 use lvs_health::ScriptRunner;
 use lvs_model::{
-    GroupMove, HoldBlockers, MoveReceiver, MoveState, MoveSubject, MoveTarget, Ownership,
+    FifoLines, GroupMove, HoldBlockers, Hook, MoveReceiver, MoveState, MoveSubject, MoveTarget, Ownership,
     ScriptName, VipName, state::ClusterState,
 };
 use std::{
@@ -50,6 +51,10 @@ pub struct MoveSources {
     pub state: watch::Receiver<Arc<ClusterState>>,
     /// Whether the node is out of service.
     pub withdrawn: watch::Receiver<bool>,
+    /// The states of services and servers. Empty unless a hook or FIFO needs them.
+    pub pools: watch::Receiver<Arc<PoolStates>>,
+    /// Fires before a stopping guard releases its VIPs.
+    pub about_to_stop: CancellationToken,
     /// Fires when the agent stops or the node leaves its cluster, before the worker's tasks are
     /// cancelled.
     pub ending: CancellationToken,
@@ -67,15 +72,16 @@ pub struct MoveNotifier {
 /// Sends changes until `shutdown`, then briefly sends the final ones.
 pub async fn run(
     targets: Vec<MoveTarget>,
+    hooks: Vec<Hook>,
     sources: MoveSources,
     notifier: MoveNotifier,
     shutdown: CancellationToken,
 ) {
-    if targets.is_empty() {
+    if targets.is_empty() && hooks.is_empty() {
         return shutdown.cancelled().await;
     }
     let (states, seen) = watch::channel(MoveStates::default());
-    let ending = sources.ending.clone();
+    let (ending, pools) = (sources.ending.clone(), sources.pools.clone());
     let watching = async {
         // Cancel-safe: nothing is sent afterwards.
         tokio::select! {
@@ -90,26 +96,27 @@ pub async fn run(
             sleep(SHUTDOWN_GRACE).await;
         }
     };
-    let (notifier, seen) = (&notifier, &seen);
+    let (notifier, seen, pools) = (&notifier, &seen, &pools);
+    let hooks = hooks.iter().map(|hook| notifier.follow_hook(hook, seen.clone(), pools.clone()));
     let sending = targets.iter().map(|MoveTarget { receiver, vips }| async move {
         match receiver {
             MoveReceiver::Script(script, limit) => {
                 notifier.notify_script((script, *limit), vips, seen.clone()).await
             }
-            MoveReceiver::Fifo(path) => notifier.notify_fifo(path, vips, seen.clone()).await,
+            MoveReceiver::Fifo(path, lines) => notifier.notify_fifo((path, *lines), vips, seen.clone(), pools.clone()).await,
         }
     });
     // A running script finishes by itself. Its outcome is unknown, so the state is resent after a
     // restart.
     tokio::select! {
         () = watching => {}
-        _ = join_all(sending) => {}
+        _ = join(join_all(sending), join_all(hooks)) => {}
     }
 }
 
 /// Updates `states` from the guard's reports, starting with the first.
 async fn watch_guard(sources: MoveSources, states: &watch::Sender<MoveStates>) {
-    let MoveSources { mut ownership, obstacles, mut state, mut withdrawn, .. } = sources;
+    let MoveSources { mut ownership, obstacles, mut state, mut withdrawn, about_to_stop, .. } = sources;
     let mut has_report = false;
     loop {
         // Watches keep unseen values, so all arms are cancel-safe.
@@ -122,9 +129,9 @@ async fn watch_guard(sources: MoveSources, states: &watch::Sender<MoveStates>) {
             // The guard is gone, so the worker is about to stop.
             return std::future::pending().await;
         }
-        let is_withdrawn = *withdrawn.borrow();
+        let is_leaving = *withdrawn.borrow() || about_to_stop.is_cancelled();
         let mut held = ownership.borrow_and_update().clone();
-        if is_withdrawn {
+        if is_leaving {
             // The guard takes a moment to release the VIPs. Report them as held until then.
             held.retain(|_, holding| holding.is_held());
         }
@@ -169,18 +176,25 @@ impl Retries {
     }
 
     /// Returns the state to save for the next worker. The outcome of a failed or `in_flight` change
-    /// is unknown, so it is saved as a value that matches no real state, which makes the next
-    /// worker resend the current one.
+    /// is unknown.
     fn to_save(&self, last_sent: &LastSent, in_flight: Option<&GroupMove>) -> LastSent {
-        let mut to_save = last_sent.clone();
-        let unsure = self.0.values().map(|failed| &failed.change).chain(in_flight);
-        to_save.extend(unsure.map(|change| {
-            let unknown =
-                GroupMove { state: MoveState::Backup, since_unix_ms: u64::MAX, ..change.clone() };
-            (change.subject.clone(), unknown)
-        }));
-        to_save
+        with_unknown(last_sent, self.0.values().map(|failed| &failed.change).chain(in_flight))
     }
+}
+
+/// Records these changes as values that match no real state, which makes the next worker resend the
+/// current one.
+pub(super) fn with_unknown<'a>(
+    last_sent: &LastSent,
+    unsure: impl IntoIterator<Item = &'a GroupMove>,
+) -> LastSent {
+    let mut to_save = last_sent.clone();
+    to_save.extend(unsure.into_iter().map(|change| {
+        let unknown =
+            GroupMove { state: MoveState::Backup, since_unix_ms: u64::MAX, ..change.clone() };
+        (change.subject.clone(), unknown)
+    }));
+    to_save
 }
 
 impl MoveNotifier {
@@ -237,9 +251,10 @@ impl MoveNotifier {
 
     async fn notify_fifo(
         &self,
-        path: &Path,
+        (path, lines): (&Path, FifoLines),
         vips: &BTreeSet<VipName>,
         mut states: watch::Receiver<MoveStates>,
+        mut pools: watch::Receiver<Arc<PoolStates>>,
     ) {
         let name = path.display().to_string();
         loop {
@@ -263,22 +278,29 @@ impl MoveNotifier {
                 continue;
             };
             // A new reader gets the current state of every group.
-            let mut last_sent = LastSent::new();
+            let (mut last_sent, mut pools_sent) = (LastSent::new(), Arc::default());
             loop {
                 let (next, is_last) = {
                     let states = states.borrow_and_update();
-                    (states.next(&last_sent, vips), states.is_last())
+                    (states.next(&last_sent, vips).filter(|_| lines.vrrp), states.is_last())
                 };
+                let pools_now = pools.borrow_and_update().clone();
                 let is_open = match next {
                     Some(next) => {
                         let written = fifo.write(&next.to_string()).await.is_ok();
                         record_sent(&mut last_sent, next);
                         written
                     }
+                    None if lines.lvs && !Arc::ptr_eq(&pools_now, &pools_sent) => {
+                        let before = std::mem::replace(&mut pools_sent, pools_now);
+                        let lines: Vec<String> = pools_sent.lines_since(&before, vips).collect();
+                        fifo.write_all(&lines).await.is_ok()
+                    }
                     None if is_last => return,
-                    // Both arms are cancel-safe.
+                    // All arms are cancel-safe.
                     None => tokio::select! {
                         changed = states.changed() => changed.is_ok(),
+                        Ok(()) = pools.changed(), if lines.lvs => true,
                         () = fifo.closed() => false,
                     },
                 };
@@ -290,7 +312,7 @@ impl MoveNotifier {
     }
 
     /// Sets or clears a receiver's error, and logs any change.
-    fn set_error(&self, receiver: &str, problem: Option<String>) {
+    pub(super) fn set_error(&self, receiver: &str, problem: Option<String>) {
         self.errors.send_if_modified(|errors| {
             let before = match &problem {
                 Some(problem) => errors.insert(receiver.to_owned(), problem.clone()),
@@ -308,7 +330,7 @@ impl MoveNotifier {
     }
 }
 
-fn load(file: &Path) -> LastSent {
+pub(super) fn load(file: &Path) -> LastSent {
     let read = durable::read(file, MAX_FILE_BYTES).unwrap_or_else(|error| {
         tracing::warn!(
             error = %with_sources(&error),
@@ -321,7 +343,7 @@ fn load(file: &Path) -> LastSent {
     last_sent.into_iter().map(|change| (change.subject.clone(), change)).collect()
 }
 
-async fn save(file: &Path, last_sent: LastSent) {
+pub(super) async fn save(file: &Path, last_sent: LastSent) {
     let last_sent: Vec<GroupMove> = last_sent.into_values().collect();
     let (path, text) =
         (file.to_owned(), serde_json::to_vec(&last_sent).expect("a move is always serialisable"));

@@ -7,7 +7,7 @@
 //! | [`path_probe`] | tests that a server also responds on the VIP, or its NAT return path |
 //! | `local` | a real server's reports on itself: sockets, processes, override files |
 //! | `tracks` | local conditions that lower a director's fitness |
-//! | [`script_runner`] | runs scripts as an unprivileged user, in a separate process |
+//! | [`script_runner`] | runs scripts and command lines, in separate processes |
 //! | `result`, `hysteresis` | probe results, and `fall` and `rise` |
 //!
 //! A failed probe removes a server in four steps. The server's `Observer` publishes "down" after
@@ -50,7 +50,7 @@ pub mod testing {
             protocols::{self, ProbeParams, conversation::Action},
         },
         script_runner::messages::{
-            MAX_RUN_BYTES, RunId, ScriptEnd, ScriptReport, ScriptRequest, ScriptSubject,
+            MAX_RUN_BYTES, Program, RunId, ScriptEnd, ScriptReport, ScriptRequest, ScriptSubject,
         },
     };
 }

@@ -111,14 +111,29 @@ pub enum MoveReceiver {
     /// Runs a local script with this timeout.
     Script(ScriptName, Duration),
     /// Writes a line to a named pipe.
-    Fifo(PathBuf),
+    Fifo(PathBuf, FifoLines),
+}
+
+/// The lines that a FIFO gets.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct FifoLines {
+    /// `INSTANCE` and `GROUP`, as in keepalived's `vrrp_notify_fifo`.
+    pub vrrp: bool,
+    /// `VS` and `RS`, as in its `lvs_notify_fifo`.
+    pub lvs: bool,
+}
+
+impl Default for FifoLines {
+    fn default() -> Self {
+        Self { vrrp: true, lvs: false }
+    }
 }
 
 impl fmt::Display for MoveReceiver {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             MoveReceiver::Script(script, _) => write!(f, "script {script}"),
-            MoveReceiver::Fifo(path) => write!(f, "{}", path.display()),
+            MoveReceiver::Fifo(path, _) => write!(f, "{}", path.display()),
         }
     }
 }

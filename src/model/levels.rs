@@ -48,6 +48,10 @@ const ADDITIONS: &[Addition] = &[
     added(3, &["HttpRequest"], "send_file", "[service.check] send from a file"),
     added(3, &["Step"], "SendFile", "[service.check] send from a file"),
     added(3, &["CheckKind::Script"], "arg_files", "[service.check] args from files"),
+    added(3, &["VipGroup"], "address_options", "[[vip]] addresses with a prefix length or label"),
+    added(3, &["VrrpInstance"], "dont_track_primary", "[vip.vrrp] track_primary"),
+    added(3, &["VrrpInstance"], "virtual_mac_name", "[vip.vrrp] virtual_mac_name"),
+    added(3, &["VrrpInstance"], "advertises_nothing", "[vip.vrrp] without an address"),
 ];
 
 /// Older builds cannot decode a name with capital letters, wherever it occurs.

@@ -11,6 +11,7 @@
 //!   compatibility level.
 //! - [`vrrp_router`] derives the settings of a VRRP virtual router from a VIP group.
 
+mod address_options;
 pub mod address_set;
 pub mod bgp;
 pub mod check;
@@ -22,6 +23,7 @@ mod event;
 mod fitness;
 mod forward;
 mod group_move;
+mod hook;
 pub mod ipvs;
 mod key;
 mod lease_membership;
@@ -39,10 +41,12 @@ pub mod packed;
 mod pool;
 mod preference;
 mod prefix;
+mod resource;
 mod scheduler;
 mod server;
 mod service;
 pub mod shared;
+mod shell_command;
 pub mod state;
 mod track;
 pub mod verdict;
@@ -53,13 +57,15 @@ mod vrrp;
 mod vrrp_hmac;
 pub mod vrrp_router;
 
+pub use address_options::AddressOptions;
 pub use check::{Check, CheckKind, ProbeAddress, ProbeSource, http::StatusRange};
 pub use condition::{Condition, ConditionKey, Problem, Scope, Severity, Subject};
 pub use duration::DurationText;
 pub use event::{Event, EventKind, KindSelector};
 pub use fitness::{Degraded, DegradedGroups, Fitness};
 pub use forward::{ForwardMethod, Tunnel, TunnelChecksum};
-pub use group_move::{GroupMove, MoveReceiver, MoveState, MoveSubject, MoveTarget};
+pub use group_move::{FifoLines, GroupMove, MoveReceiver, MoveState, MoveSubject, MoveTarget};
+pub use hook::{Hook, HookSubject, MAX_HOOKS, Trigger};
 pub use ipvs::{ConnectionSync, IpvsSettings, IpvsValues};
 pub use key::{Access, Fingerprint, KeyId, PublicKey, Secret, TokenId};
 pub use lease_membership::{LeaseMembership, MembershipId};
@@ -81,9 +87,11 @@ pub use notify::{
 pub use pool::{Floor, PathFaults, PoolQuorum, WhenDown};
 pub use preference::{Preference, Rebalance};
 pub use prefix::{IpPrefix, host_prefix, is_same_network};
+pub use resource::{Resource, SHARED_DISK, UnitName};
 pub use scheduler::{Persistence, PersistenceEngine, Scheduler, SchedulerFlags};
 pub use server::{RealServer, Thresholds, Weight};
 pub use service::Service;
+pub use shell_command::{CommandId, RunAs, ShellCommand};
 pub use track::{FileExpectation, Track, TrackKind};
 pub use vip::{
     GroupMode, HoldBlockers, Holding, OnQuorumLoss, Ownership, TimingProfile, VipGroup,

@@ -3,8 +3,9 @@
 use super::{
     check::process::ProcessCheck,
     name::{ScriptName, TrackName, VipName},
+    shell_command::ShellCommand,
 };
-use std::{collections::BTreeSet, path::PathBuf, time::Duration};
+use std::{collections::BTreeSet, net::IpAddr, path::PathBuf, time::Duration};
 
 /// A `[[track]]` table of agent.toml.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -54,6 +55,10 @@ pub enum TrackKind {
     Interface(String),
     /// A local process that must be running.
     Process(ProcessCheck),
+    /// A command line that must exit with 0.
+    Command(ShellCommand),
+    /// Hosts of which at least one must answer an ICMP echo request.
+    Ping(Vec<IpAddr>),
 }
 
 /// The healthy state of a tracked file.

@@ -1,6 +1,7 @@
 //! VIP groups, timing profiles, and the ownership state that the guard reports.
 
 use super::{
+    address_options::AddressOptions,
     level::is_default,
     mac::Mac,
     name::VipName,
@@ -24,7 +25,7 @@ pub struct VipGroup {
     /// May be empty: the group then has a holder but no kernel state, and only triggers notify
     /// scripts.
     pub addresses: BTreeSet<IpAddr>,
-    /// The default interface for the addresses; empty if there are none, and for a BGP group.
+    /// The default interface for the addresses and for VRRP; empty if neither needs one.
     pub interface: String,
     /// Addresses that go on a different interface.
     #[serde(default)]
@@ -42,6 +43,9 @@ pub struct VipGroup {
     pub preference: Preference,
     #[serde(default, skip_serializing_if = "is_default")]
     pub mode: GroupMode,
+    /// Options of the addresses that are not plain host addresses.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub address_options: BTreeMap<IpAddr, AddressOptions>,
 }
 
 impl VipGroup {
@@ -57,16 +61,22 @@ impl VipGroup {
             routing: VipRouting::default(),
             preference: Preference::default(),
             mode: GroupMode::default(),
+            address_options: BTreeMap::new(),
         }
+    }
+
+    /// True if something else manages the addresses.
+    pub fn is_external(&self) -> bool {
+        self.mode == GroupMode::External
     }
 
     pub fn interface_of(&self, address: IpAddr) -> &str {
         self.elsewhere.get(&address).unwrap_or(&self.interface)
     }
 
-    /// Each address with its interface. A BGP group has no address on any LAN.
+    /// Each address with its interface. The agent puts those of other modes on no LAN.
     pub fn placements(&self) -> impl Iterator<Item = (&str, IpAddr)> {
-        let on_lan = self.addresses.iter().filter(|_| !self.mode.uses_bgp());
+        let on_lan = self.addresses.iter().filter(|_| self.mode == GroupMode::Failover);
         on_lan.map(|address| (self.interface_of(*address), *address))
     }
 
@@ -75,7 +85,10 @@ impl VipGroup {
     }
 
     pub fn interfaces(&self) -> BTreeSet<&str> {
-        self.placements().map(|(interface, _)| interface).collect()
+        // VRRP needs its interface even if no address is on it.
+        let for_vrrp = self.vrrp.as_ref().filter(|instance| instance.advertises_nothing);
+        let for_vrrp = for_vrrp.map(|_| self.interface.as_str());
+        self.placements().map(|(interface, _)| interface).chain(for_vrrp).collect()
     }
 
     /// The virtual MAC for addresses of the advertised family on the group's default interface;
@@ -123,12 +136,19 @@ impl fmt::Display for VipGroup {
             routing,
             preference,
             mode,
+            address_options,
         } = self;
-        let addresses: Vec<String> =
-            addresses.iter().map(|address| describe_address(address, elsewhere)).collect();
+        let describe = |address: &IpAddr| {
+            let options = address_options.get(address).cloned().unwrap_or_default();
+            let on = elsewhere.get(address).map(|on| format!(" on {on}")).unwrap_or_default();
+            format!("{address}{options}{on}")
+        };
+        let addresses: Vec<String> = addresses.iter().map(describe).collect();
         match addresses.as_slice() {
+            [] if vrrp.is_some() => write!(f, "no address on {interface}")?,
+            [] if *mode == GroupMode::External => write!(f, "no address, {mode}")?,
             [] => f.write_str("no address")?,
-            addresses if mode.uses_bgp() => write!(f, "{}, {mode}", addresses.join(", "))?,
+            addresses if *mode != GroupMode::Failover => write!(f, "{}, {mode}", addresses.join(", "))?,
             addresses => write!(f, "{} on {interface}", addresses.join(", "))?,
         }
         if *on_quorum_loss == OnQuorumLoss::Release {
@@ -160,10 +180,12 @@ pub enum GroupMode {
     Anycast,
     /// The lease holder announces the addresses by BGP.
     Routed,
+    /// Something else manages the addresses. Every director has the services, and none is elected.
+    External,
 }
 
 impl GroupMode {
-    pub const ALL: &[Self] = &[Self::Failover, Self::Anycast, Self::Routed];
+    pub const ALL: &[Self] = &[Self::Failover, Self::Anycast, Self::Routed, Self::External];
 
     pub const fn uses_bgp(self) -> bool {
         matches!(self, Self::Anycast | Self::Routed)
@@ -176,6 +198,7 @@ impl fmt::Display for GroupMode {
             Self::Failover => "failover",
             Self::Anycast => "anycast",
             Self::Routed => "routed",
+            Self::External => "external",
         })
     }
 }

@@ -3,6 +3,7 @@
 use super::{
     duration::DurationText,
     fitness::Fitness,
+    level::is_default,
     mac::Mac,
     name::{NodeName, SyncName},
     vrrp_hmac::VrrpHmac,
@@ -58,6 +59,17 @@ pub struct VrrpInstance {
     pub virtual_mac: bool,
     /// Signing of advertisements.
     pub hmac: Option<VrrpHmac>,
+    /// Losing the carrier of the VRRP interface is no fault (`dont_track_primary` in
+    /// keepalived.conf(5)).
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub dont_track_primary: bool,
+    /// The name of the link with the virtual MAC address, instead of a generated one.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub virtual_mac_name: Option<String>,
+    /// None of the group's addresses is advertised. Stored so that the codec keeps such a group
+    /// from builds that cannot run it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub advertises_nothing: bool,
 }
 
 /// The VRRP version with its version-specific settings.
@@ -101,6 +113,9 @@ impl VrrpInstance {
             accept: true,
             virtual_mac: false,
             hmac: None,
+            dont_track_primary: false,
+            virtual_mac_name: None,
+            advertises_nothing: false,
         }
     }
 
@@ -190,6 +205,9 @@ impl fmt::Display for VrrpInstance {
             accept,
             virtual_mac,
             hmac,
+            dont_track_primary,
+            virtual_mac_name,
+            advertises_nothing: _,
         } = self;
         write!(f, "VRRP {vrid} {protocol} every {}", DurationText(*interval))?;
         priorities.iter().try_for_each(|(node, priority)| write!(f, ", {node} {priority}"))?;
@@ -211,6 +229,10 @@ impl fmt::Display for VrrpInstance {
         }
         if *virtual_mac {
             f.write_str(", virtual MAC")?;
+        }
+        virtual_mac_name.iter().try_for_each(|name| write!(f, " on {name}"))?;
+        if *dont_track_primary {
+            f.write_str(", interface not tracked")?;
         }
         hmac.iter().try_for_each(|hmac| write!(f, ", {hmac}"))
     }

@@ -27,7 +27,11 @@ keepalived_start() {
       '  virtual_router_id 51' "  priority $priority" "${KEEPALIVED[@]}" "  virtual_ipaddress { $VIP/32 }" '}'
     echo "${more//@priority/$priority}"
     virtual_server "$VIP" "$(address r1)" "$(address r2)" "$(address r3)"
-  } >"$SCRATCH/keepalived.$1.conf"
+  } | keepalived_run "$1"
+}
+# keepalived_run HOST: starts keepalived with the configuration on standard input.
+keepalived_run() {
+  cat >"$SCRATCH/keepalived.$1.conf"
   on "$1" keepalived -n -l -D -f "$SCRATCH/keepalived.$1.conf" -p "$SCRATCH/keepalived.$1.pid" -r "$SCRATCH/keepalived.$1.vrrp" \
     -c "$SCRATCH/keepalived.$1.check" >>"$LVS_LAB_LOG/keepalived.$1.log" 2>&1 &
   disown

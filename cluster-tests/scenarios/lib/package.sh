@@ -42,8 +42,8 @@ printf '%s\n' 'Package: base' 'Version: 1' 'Architecture: all' 'Maintainer: lab'
 dpkg-deb -Znone --build /tmp/base /tmp/base.deb >/dev/null
 PATH=/usr/sbin:/usr/bin:/sbin:/bin dpkg --log=/dev/null --install /tmp/base.deb >/dev/null
 cd /run/systemd/system
-rm lvs-agent.service
-sed -i /^ExecStart=/d lvs-agent.service.d/lab.conf
+rm lvs-agent.service lvs-agent-root.socket lvs-agent-root@.service
+sed -i /^ExecStart=/d lvs-agent.service.d/lab.conf lvs-agent-root@.service.d/lab.conf
 mkdir lvs-agent-withdraw.service.d
 printf '[Unit]\nDefaultDependencies=no\n' >lvs-agent-withdraw.service.d/lab.conf
 SETUP

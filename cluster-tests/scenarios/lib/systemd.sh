@@ -11,11 +11,11 @@ init=/lib/systemd/systemd
 cat >"$SCRATCH/boot" <<BOOT
 #!/bin/bash
 mount -t proc proc /proc
-mkdir -p /mnt "$SCRATCH/kept" && cp "$agent" "$(readlink -f "$unit")" "$SCRATCH/kept"
+mkdir -p /mnt "$SCRATCH/kept" && cp "$agent" "$(readlink -f "$unit")" "$(readlink -f "${unit%.service}")"-root* "$SCRATCH/kept"
 mount --bind "$SCRATCH/kept" /mnt
 mount -t tmpfs run /run && mount -t tmpfs tmp /tmp
-mkdir -p /run/systemd/system/lvs-agent.service.d /run/lvs
-cp /mnt/lvs-agent /run/lvs/ && cp /mnt/lvs-agent.service /run/systemd/system/
+mkdir -p /run/systemd/system/lvs-agent{,-root@}.service.d /run/systemd/system/lvs-agent-root.socket.d /run/lvs
+cp /mnt/lvs-agent /run/lvs/ && cp /mnt/lvs-agent.service /mnt/lvs-agent-root* /run/systemd/system/
 umount /mnt
 mount -t cgroup2 cgroup /sys/fs/cgroup
 cat >/run/systemd/system/lvs-agent.service.d/lab.conf <<CONF
@@ -27,6 +27,8 @@ ExecStart=/run/lvs/lvs-agent run
 StandardOutput=append:/run/lvs/log
 StandardError=inherit
 CONF
+sed 's/ run$/ root-runner/' /run/systemd/system/lvs-agent.service.d/lab.conf >/run/systemd/system/lvs-agent-root@.service.d/lab.conf
+printf '[Unit]\nDefaultDependencies=no\n' >/run/systemd/system/lvs-agent-root.socket.d/lab.conf
 printf '[Unit]\nDefaultDependencies=no\n%s\n' "\${1:+Wants=\$1}" >/run/systemd/system/lab.target
 printf '[Unit]\nDefaultDependencies=no\n' >/run/systemd/system/network-online.target
 container=lab exec $init --system --unit=lab.target --log-target=console --show-status=no

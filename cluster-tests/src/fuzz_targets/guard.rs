@@ -4,7 +4,7 @@ use super::{Target, encoded, round_trip, sample};
 use lvs_base::io::runner_channel::MAX_REPORT_BYTES;
 use lvs_dataplane::kernel::fence::Packets;
 use lvs_health::testing::{
-    MAX_RUN_BYTES, RunId, ScriptEnd, ScriptReport, ScriptRequest, ScriptSubject,
+    MAX_RUN_BYTES, Program, RunId, ScriptEnd, ScriptReport, ScriptRequest, ScriptSubject,
 };
 use lvs_model::{
     Fitness, GroupMove, Holding, MoveState, MoveSubject, NodeId, ScriptName, TimingProfile,
@@ -63,7 +63,7 @@ fn script_requests() -> Vec<Vec<u8>> {
         .map(|subject| {
             encoded(&ScriptRequest {
                 id,
-                script: script.clone(),
+                program: Program::Script(script.clone()),
                 args: args.clone(),
                 timeout,
                 subject,

@@ -12,6 +12,8 @@ use std::{
 /// The environment variable with the worker's descriptor of the runner socket. If it is unset, this
 /// node runs no scripts.
 pub const RUNNER_FD: &str = "LVS_AGENT_RUNNER_FD";
+/// The same for the root runner.
+pub const ROOT_RUNNER_FD: &str = "LVS_AGENT_ROOT_RUNNER_FD";
 
 pub const MAX_REPORT_BYTES: usize = 4 << 10;
 

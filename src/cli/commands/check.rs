@@ -15,8 +15,8 @@ use lvs_base::{
 };
 use lvs_health::{ProbeOutcome, ScriptRunner, probe};
 use lvs_model::{
-    Check, CheckKind, ServerName, ServerSelector, ServiceName,
-    config::cluster,
+    Check, CheckKind, RunAs, ServerName, ServerSelector, ServiceName,
+    config::{cluster, load_agent},
     state::{RuleSet, Target},
     verdict::check_address,
 };
@@ -100,16 +100,25 @@ fn select_checks<'a>(rules: &'a RuleSet, selector: Option<&ServerSelector>) -> V
     select_checks.collect()
 }
 
-/// Starts a script runner process, as the agent does. If that fails, warns and returns a disabled
+/// Starts the runner processes, as the agent does. If that fails, warns and returns a disabled
 /// runner so that the other checks still run.
 pub(super) fn script_runner(args: &Args, tasks: &Tasks, stop: &CancellationToken) -> ScriptRunner {
     let log = LogArgs { log: Some("warn".to_owned()), ..LogArgs::default() };
     let started = || -> Result<ScriptRunner, String> {
         let program = std::env::current_exe()
             .map_err(|error| format!("cannot find the path of this program: {error}"))?;
-        let command = RunnerCommand { program, args: args.for_child("script-runner", &log) };
-        let socket = runner::start(&command).map_err(|error| with_sources(&error))?;
-        ScriptRunner::serve(socket, tasks, stop)
+        let config = load_agent(&args.config_path()).map_err(|error| with_sources(&error))?;
+        let start = |process| {
+            let command =
+                RunnerCommand { program: program.clone(), args: args.for_child(process, &log) };
+            runner::start(&command).map_err(|error| with_sources(&error))
+        };
+        let as_root = config.commands.values().any(|command| command.user == RunAs::Root);
+        let root = as_root.then(|| start("root-runner")).transpose()?;
+        // Without any runner, this one explains what agent.toml lacks.
+        let is_needed = config.needs_script_runner() || !as_root;
+        let unprivileged = is_needed.then(|| start("script-runner")).transpose()?;
+        ScriptRunner::serve(unprivileged, root, &config.commands, tasks, stop)
             .map_err(|error| format!("cannot connect to the script runner: {error}"))
     };
     started().unwrap_or_else(|why| {

@@ -76,6 +76,7 @@ async fn dispatch(args: &Args) -> Result<Exit, CommandFailure> {
         CliCommand::Run(_)
         | CliCommand::Worker(_)
         | CliCommand::ScriptRunner(_)
+        | CliCommand::RootRunner(_)
         | CliCommand::Health(_) => Err(CommandFailure::new(
             Exit::Failed,
             "internal error: this command is not handled here",

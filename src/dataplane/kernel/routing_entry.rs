@@ -1,7 +1,10 @@
 //! Expands a VIP group's routes and policy rules into kernel entries, one per address. No I/O.
 
-use lvs_model::{VipGroup, VipRoute, VipRule};
+use lvs_model::{IpPrefix, VipGroup, VipRoute, VipRule};
 use std::{collections::BTreeSet, fmt, net::IpAddr};
+
+/// The lowest metric of the route to an IPv6 VIP's network. The host's own routes have 256 or 1024.
+const NETWORK_METRIC: u32 = 2048;
 
 /// A route or rule that is added and removed with a VIP.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -41,7 +44,19 @@ impl RoutingEntry {
                 .filter(fits)
                 .map(move |rule| Self::Rule { from, rule: rule.clone() })
         });
-        routes.chain(rules).collect()
+        let networks = group.address_options.keys().filter(|address| is_present(**address));
+        let networks = networks.filter_map(|address| Self::to_network(group, *address));
+        routes.chain(networks).chain(rules).collect()
+    }
+
+    /// The route to the network of an IPv6 VIP with a prefix length. For IPv4 the kernel adds it.
+    fn to_network(group: &VipGroup, source: IpAddr) -> Option<Self> {
+        let IpAddr::V6(address) = source else { return None };
+        let to = IpPrefix::new(source, group.address_options.get(&source)?.prefix?)?;
+        // The kernel would merge the routes of two VIPs if their metrics were equal.
+        let metric = Some(NETWORK_METRIC + u32::from(address.segments()[7]));
+        let route = VipRoute { to, via: None, interface: None, source, metric };
+        Some(Self::Route { interface: group.interface_of(source).to_owned(), route })
     }
 }
 
@@ -62,6 +77,18 @@ impl fmt::Display for RoutingEntry {
 mod tests {
     use super::*;
     use lvs_model::{VipRouting, state::fixture::vip};
+
+    #[test]
+    fn ipv6_prefix_gets_a_route() {
+        let mut group = vip("web", 1);
+        for (address, prefix) in [("10.0.0.1", 24), ("2001:db8::1", 64)] {
+            let options = lvs_model::AddressOptions { prefix: Some(prefix), ..Default::default() };
+            group.address_options.insert(address.parse().unwrap(), options);
+        }
+        let shown: Vec<String> =
+            RoutingEntry::for_group(&group, |_| true).iter().map(ToString::to_string).collect();
+        assert_eq!(shown, ["route to 2001:db8::/64 src 2001:db8::1 metric 2049 on eth0"]);
+    }
 
     #[test]
     fn only_present_addresses_get_entries() {

@@ -163,6 +163,12 @@ pub fn virtual_mac_parent(interface: &str) -> [Setting; 2] {
     [Setting { also: AlsoAccepts::Values(&["2", "8"]), ..silent }, announce]
 }
 
+/// For a director with IPv4 VIPs that have a prefix length. Removing the first address of a network
+/// would otherwise remove the others, which may be the host's own or another group's.
+pub fn promote_secondaries() -> Setting {
+    Setting::on_demand("net/ipv4/conf/all/promote_secondaries".to_owned(), "1")
+}
+
 /// Makes IPVS reschedule a client whose connection entry points to a removed destination or has
 /// finished (`ip_vs_in()` in `net/netfilter/ipvs/ip_vs_core.c`). By default it drops the packets or
 /// sends them to the same server, for the two minutes that a finished direct-routing connection

@@ -10,7 +10,7 @@ use crate::kernel::{
     ServiceOptions,
     settings::{
         ARP_SILENCE, IPVS_SYSCTLS, RESCHEDULING, Setting, configured, connection_sync,
-        forwarding::nat_forwarding, ipvs_only, virtual_mac_parent,
+        forwarding::nat_forwarding, ipvs_only, promote_secondaries, virtual_mac_parent,
     },
 };
 use lvs_base::clock::BootInstant;
@@ -115,6 +115,10 @@ fn desired<'a>(input: &DesiredInput<'_>, parts: impl Iterator<Item = &'a Service
         desired.decisions.push(decisions);
     }
     if is_director {
+        let mut options = input.state.rules.vips.values().flat_map(|group| &group.address_options);
+        if options.any(|(address, options)| address.is_ipv4() && options.prefix.is_some()) {
+            desired.settings.push(promote_secondaries());
+        }
         desired.settings.extend(ipvs_only(&ipvs_only_vips(input)));
         desired.settings.extend(
             input.virtual_mac_parents.iter().flat_map(|interface| virtual_mac_parent(interface)),
@@ -289,6 +293,10 @@ pub(super) fn options(service: &Service, family: Family) -> ServiceOptions {
 pub(super) fn service_keys(state: &ClusterState, service: &Service) -> BTreeSet<ServiceKey> {
     let addresses = state.rules.addresses_of(service);
     match &service.listener {
+        // Without a VIP, the servers determine the families.
+        Listener::Mark(mark) if addresses.is_empty() => with_sorry_server(service)
+            .map(|server| ServiceKey::Mark { mark: *mark, family: Family::of(&server.address) })
+            .collect(),
         Listener::Mark(mark) => addresses
             .iter()
             .map(|address| ServiceKey::Mark { mark: *mark, family: Family::of(address) })

@@ -51,6 +51,17 @@ impl Fifo {
         }
     }
 
+    /// Writes the lines in order.
+    ///
+    /// # Errors
+    /// The reader has closed the pipe.
+    pub async fn write_all(&self, lines: &[String]) -> io::Result<()> {
+        for line in lines {
+            self.write(line).await?;
+        }
+        Ok(())
+    }
+
     /// Completes when the reader closes the pipe. Cancel-safe.
     pub async fn closed(&self) {
         // Treat a runtime error as a closed pipe.

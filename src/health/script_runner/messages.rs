@@ -3,7 +3,8 @@
 
 use crate::result::ProbeOutcome;
 use lvs_model::{
-    Event, GroupMove, MoveSubject, ScriptName, ServerName, ServiceName, TrackName, Weight,
+    CommandId, Event, GroupMove, MoveSubject, ScriptName, ServerName, ServiceName, TrackName,
+    Weight,
     check::{MAX_ARGS, is_script_arg},
     verdict::{Cause, Reason},
 };
@@ -20,6 +21,9 @@ pub const MAX_LINE_CHARS: usize = 120;
 /// The reason given when agent.toml has no `[scripts]`.
 pub const SCRIPTS_DISABLED: &str =
     "script checks are disabled on this node: add [scripts] to agent.toml";
+/// The reason given when the cluster file passes arguments to a `[[command]]`.
+pub const COMMAND_WITH_ARGS: &str =
+    "this script is a [[command]] of agent.toml, which takes no `args`: remove them from the check";
 /// The reason given after the runner has exited. The guard cannot restart it, having dropped the
 /// necessary privileges.
 pub const RUNNER_EXITED: &str = "the script runner has exited: restart the agent";
@@ -38,10 +42,19 @@ pub struct RunId {
 pub struct ScriptRequest {
     /// Echoed in the report.
     pub id: RunId,
-    pub script: ScriptName,
+    pub program: Program,
     pub args: Vec<String>,
     pub timeout: Duration,
     pub subject: ScriptSubject,
+}
+
+/// What to run. Neither form lets the worker supply code.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum Program {
+    /// A file in the script directory.
+    Script(ScriptName),
+    /// A command line of agent.toml.
+    Command(CommandId),
 }
 
 /// The purpose of a run, which determines the script's environment.
@@ -62,9 +75,25 @@ pub enum ScriptSubject {
     Event(Event),
     /// A state change of a VIP group or sync group on this node.
     Move(GroupMove),
+    /// A hook for such a change.
+    MoveHook(GroupMove),
+    /// A hook for a service, or for one of its servers.
+    PoolHook { service: ServiceName, server: Option<ServerName> },
+    /// Starting or stopping a unit of a `[[resource]]`.
+    Unit,
 }
 
 impl ScriptSubject {
+    /// True if the run changes the machine, so that it may outlast the agent and leave daemons.
+    pub fn is_action(&self) -> bool {
+        matches!(self, Self::MoveHook(_) | Self::PoolHook { .. } | Self::Unit)
+    }
+
+    /// The positional parameters of a command line.
+    pub fn command_args(&self) -> Vec<String> {
+        if let Self::MoveHook(moved) = self { moved.args().into() } else { Vec::new() }
+    }
+
     /// The script's environment variables.
     pub fn variables(&self) -> Vec<(&'static str, String)> {
         match self {
@@ -87,11 +116,16 @@ impl ScriptSubject {
                 ];
                 always.into_iter().chain(epoch).collect()
             }
-            ScriptSubject::Move(GroupMove { subject: MoveSubject::Sync(_), .. }) => vec![],
-            ScriptSubject::Move(GroupMove { subject: MoveSubject::Vip(vip), epoch, .. }) => {
-                let epoch = epoch.map(|epoch| ("LVS_VIP_EPOCH", epoch.to_string()));
+            ScriptSubject::Move(moved) | ScriptSubject::MoveHook(moved) => {
+                let MoveSubject::Vip(vip) = &moved.subject else { return Vec::new() };
+                let epoch = moved.epoch.map(|epoch| ("LVS_VIP_EPOCH", epoch.to_string()));
                 [("LVS_VIP", vip.to_string())].into_iter().chain(epoch).collect()
             }
+            ScriptSubject::PoolHook { service, server } => {
+                let server = server.as_ref().map(|server| ("LVS_SERVER", server.to_string()));
+                [("LVS_SERVICE", service.to_string())].into_iter().chain(server).collect()
+            }
+            ScriptSubject::Unit => Vec::new(),
         }
     }
 }
@@ -100,7 +134,11 @@ impl ScriptRequest {
     /// Returns true if the request is within the limits of a cluster file. The runner validates
     /// this itself because it has privileges that the worker lacks.
     pub fn is_valid(&self) -> bool {
-        self.args.len() <= MAX_ARGS
+        let max_args = match self.program {
+            Program::Script(_) => MAX_ARGS,
+            Program::Command(_) => 0,
+        };
+        self.args.len() <= max_args
             && self.args.iter().all(|arg| is_script_arg(arg))
             && self.timeout <= MAX_TIMEOUT
     }
@@ -272,7 +310,7 @@ mod tests {
     fn request(args: Vec<String>, timeout: Duration) -> ScriptRequest {
         ScriptRequest {
             id: RunId { life: u64::MAX, number: u64::MAX },
-            script: "x".repeat(63).parse().unwrap(),
+            program: Program::Script("x".repeat(63).parse().unwrap()),
             args,
             timeout,
             subject: ScriptSubject::Server {

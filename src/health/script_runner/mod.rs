@@ -1,10 +1,10 @@
-//! Runs check, track and notify scripts as an unprivileged user.
+//! Runs the scripts and command lines of checks, tracks, notifications and hooks.
 //!
 //! The worker's `io::client` sends `messages` over a socket to `io::server`, which is a separate
-//! process. `slots` limits the scripts that run at a time.
+//! process: one for unprivileged users and one for root. `slots` limits the scripts that run at a time.
 
 pub(crate) mod io;
 pub(crate) mod messages;
 mod slots;
 
-pub use io::server::{RunnerError, run};
+pub use io::server::{RunnerError, run, run_as_root};

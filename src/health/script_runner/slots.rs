@@ -1,7 +1,7 @@
 //! Limits concurrent scripts, so that one service's scripts cannot starve another's.
 
 use super::messages::ScriptSubject;
-use lvs_model::{ServiceName, TrackName};
+use lvs_model::{MAX_HOOKS, ServiceName, TrackName};
 use std::collections::BTreeMap;
 
 pub(super) const MAX_PER_OWNER: usize = 64;
@@ -11,6 +11,8 @@ const RESERVED: usize = 8;
 /// Maximum scripts of all services together, so that a cluster file cannot flood a node with
 /// processes.
 const MAX_SERVICE_SCRIPTS: usize = 2048;
+/// More than agent.toml can cause, since a skipped action is not repeated.
+const MAX_ACTIONS: usize = 4 * MAX_HOOKS;
 
 /// The unit to which slots are charged.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -19,6 +21,8 @@ pub(super) enum Owner {
     Track(TrackName),
     Events,
     Moves,
+    /// Hooks and units.
+    Actions,
 }
 
 impl From<&ScriptSubject> for Owner {
@@ -28,6 +32,9 @@ impl From<&ScriptSubject> for Owner {
             ScriptSubject::Track(track) => Self::Track(track.clone()),
             ScriptSubject::Event(_) => Self::Events,
             ScriptSubject::Move(_) => Self::Moves,
+            ScriptSubject::MoveHook(_) | ScriptSubject::PoolHook { .. } | ScriptSubject::Unit => {
+                Self::Actions
+            }
         }
     }
 }
@@ -46,6 +53,7 @@ impl Slots {
             Owner::Service(_) if self.total >= MAX_SERVICE_SCRIPTS => 0,
             Owner::Service(_) if self.total >= SHARED => RESERVED,
             Owner::Service(_) | Owner::Track(_) | Owner::Events | Owner::Moves => MAX_PER_OWNER,
+            Owner::Actions => MAX_ACTIONS,
         };
         let is_free = self.running.get(owner).copied().unwrap_or_default() < limit;
         if is_free {

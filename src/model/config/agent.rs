@@ -1,6 +1,8 @@
 //! Parses `agent.toml`, the node's local configuration.
 
 mod bgp;
+mod command;
+mod hook;
 mod notify;
 mod track;
 
@@ -10,8 +12,10 @@ use super::{
     value,
 };
 use crate::{
-    MoveTarget, NodeName, NotifyTarget, Roles, TimingProfile, Track, ZoneName, bgp::BgpConfig,
+    Hook, MoveTarget, NodeName, NotifyTarget, Resource, Roles, RunAs, ScriptName, ShellCommand,
+    TimingProfile, Track, TrackKind, ZoneName, bgp::BgpConfig,
 };
+use command::DefaultUser;
 use lvs_base::text::Format;
 use std::{
     collections::BTreeMap,
@@ -64,6 +68,10 @@ pub struct AgentConfig {
     pub tls: Option<TlsConfig>,
     /// If `None`, this node runs no scripts.
     pub scripts: Option<ScriptsConfig>,
+    /// The `[[command]]` tables: command lines that script checks may refer to by name.
+    pub commands: BTreeMap<ScriptName, ShellCommand>,
+    pub hooks: Vec<Hook>,
+    pub resources: Vec<Resource>,
     pub tracks: Vec<Track>,
     /// The sessions of this director's routing daemon, for anycast and routed groups.
     pub bgp: Option<BgpConfig>,
@@ -119,6 +127,32 @@ impl AgentConfig {
     /// All problems in the file.
     pub fn parse(file: &str, text: &str, hostname: &str) -> Result<Self, Problems> {
         Self::parse_on_node(file, text, hostname, &|_| None)
+    }
+
+    /// Every command line that this node may run.
+    pub fn shell_commands(&self) -> impl Iterator<Item = ShellCommand> {
+        let of_tracks = self.tracks.iter().filter_map(|track| match &track.kind {
+            TrackKind::Command(command) => Some(command),
+            TrackKind::Script { .. }
+            | TrackKind::File { .. }
+            | TrackKind::Interface(_)
+            | TrackKind::Process(_)
+            | TrackKind::Ping(_) => None,
+        });
+        let of_hooks = self.hooks.iter().flat_map(|hook| hook.commands.values());
+        let units = self.resources.iter().flat_map(|resource| &resource.units);
+        let of_units = units.flat_map(|unit| [unit.start(), unit.stop()]);
+        self.commands.values().chain(of_tracks).chain(of_hooks).cloned().chain(of_units)
+    }
+
+    /// True if scripts or commands run as an unprivileged user.
+    pub fn needs_script_runner(&self) -> bool {
+        self.scripts.is_some() || self.shell_commands().any(|command| command.user != RunAs::Root)
+    }
+
+    /// True if commands run as root.
+    pub fn needs_root_runner(&self) -> bool {
+        self.shell_commands().any(|command| command.user == RunAs::Root)
     }
 
     /// Like [`Self::parse`], for a node that may be in a cluster. Where the file sets no `node`,
@@ -184,7 +218,15 @@ fn read(
     let scripts = scripts(&mut table, problems);
     let api_listen = api_listen(&mut table, problems);
     let runs_scripts = table.has("scripts");
-    let tracks = track::read(&mut table, runs_scripts, problems);
+    let default_user = match &scripts {
+        Some(scripts) => DefaultUser::Scripts(&scripts.user),
+        None if runs_scripts => DefaultUser::Invalid,
+        None => DefaultUser::Missing,
+    };
+    let commands = command::read(&mut table, default_user, problems);
+    let hooks = hook::hooks(&mut table, default_user, problems);
+    let resources = hook::resources(&mut table, problems);
+    let tracks = track::read(&mut table, default_user, problems);
     let (notify, moves) = notify::read(&mut table, runs_scripts, problems);
     let interfaces = interfaces(&mut table, problems);
     table.finish(problems);
@@ -203,6 +245,9 @@ fn read(
         bgp,
         tls,
         scripts,
+        commands,
+        hooks,
+        resources,
         tracks,
         notify,
         moves,

@@ -163,9 +163,6 @@ pub fn ip_address(text: &str) -> Result<IpAddr, String> {
 }
 
 /// Parses a routable unicast address.
-///
-/// A VIP with a prefix length is rejected: its connected route would come and go with the VIP, and
-/// removing it could remove other addresses of that network (`promote_secondaries`).
 pub(super) fn host_address(text: &str) -> Decoded<IpAddr> {
     let ip = ip_address(text)?;
     let is_reserved = match ip {
@@ -217,17 +214,6 @@ pub(super) fn host_addresses(text: &str) -> Decoded<Vec<IpAddr>> {
 pub(super) fn spend_range(at: usize, addresses: &[IpAddr], problems: &mut ProblemCollector<'_>) {
     const ADDRESS_BYTES: usize = 128;
     problems.spend(at, addresses.len() * ADDRESS_BYTES);
-}
-
-/// Parses an address or range with an optional interface, in `ip address` syntax: `10.1.0.1 dev
-/// eth1`.
-pub(super) fn addresses_with_interface(text: &str) -> Decoded<(Vec<IpAddr>, Option<String>)> {
-    match text.split_once(" dev ") {
-        Some((addresses, on)) => {
-            Ok((host_addresses(addresses.trim())?, Some(interface(on.trim())?)))
-        }
-        None => Ok((host_addresses(text)?, None)),
-    }
 }
 
 /// Parses a process name as the kernel stores it.

@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     Halt, Level, Listener, Maintenance, MaintenanceChange, NodeId, NodeName, NodeRecord,
-    PoolQuorum, RealServer, Role, Roles, ServerSelector, Service, ServiceName, TimingProfile,
+    PoolQuorum, RealServer, Role, Roles, ServerSelector, Service, ServiceName, TimingProfile, VipGroup,
     level::is_default, shared::Shared,
 };
 use serde::{Deserialize, Serialize};
@@ -234,7 +234,8 @@ impl ClusterState {
                 owner: owner.name.clone(),
             });
         }
-        if self.rules.vips.values().any(|group| group.addresses.contains(&ip)) {
+        let is_vip = |group: &VipGroup| !group.is_external() && group.addresses.contains(&ip);
+        if self.rules.vips.values().any(is_vip) {
             return Err(CommandRefusal::VipIsNode { address: ip, node: name.clone() });
         }
         if self.nodes.len() >= MAX_MEMBERS && !self.nodes.contains_key(name) {
@@ -343,8 +344,8 @@ impl ClusterState {
         }
         let mut rules = self.rules.clone();
         edit.apply_to(&mut rules);
-        let vips: BTreeSet<IpAddr> =
-            rules.vips.values().flat_map(|group| &group.addresses).copied().collect();
+        let managed = rules.vips.values().filter(|group| !group.is_external());
+        let vips: BTreeSet<IpAddr> = managed.flat_map(|group| &group.addresses).copied().collect();
         if let Some(node) = self.nodes.values().find(|node| vips.contains(&node.addr.ip())) {
             return Err(CommandRefusal::VipIsNode {
                 address: node.addr.ip(),

@@ -94,15 +94,12 @@ prop_compose! {
             VipRouting { rules, ..VipRouting::default() },
         );
         VipGroup {
-            name,
-            addresses,
-            interface,
             elsewhere,
             on_quorum_loss,
             vrrp,
             routing,
             preference,
-            mode: Default::default(),
+            ..VipGroup::new(name, interface, addresses)
         }
     }
 }

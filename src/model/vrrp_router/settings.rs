@@ -2,7 +2,7 @@
 
 use crate::vrrp_router::{Advertisement, OWNER, VrrpVersion};
 use std::{
-    net::{IpAddr, Ipv6Addr},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr},
     time::Duration,
 };
 
@@ -64,8 +64,9 @@ pub enum SettingsError {
 impl RouterSettings {
     /// Creates settings with priority 100, an interval of 1 s and immediate preemption.
     ///
-    /// `vrid` is 1 to 255. There must be 1 to 255 `addresses` (IPv6: 1 to 89) of one family. RFC
-    /// 9568 §5.2.9 requires a link-local address first for IPv6; like keepalived, this does not.
+    /// `vrid` is 1 to 255. There may be up to 255 `addresses` (IPv6: 89) of one family. RFC 9568
+    /// §5.2.5 and §5.2.9 require at least one, and a link-local one first for IPv6; like
+    /// keepalived, this does not.
     pub fn new(
         version: VrrpVersion,
         vrid: u8,
@@ -73,11 +74,10 @@ impl RouterSettings {
     ) -> Result<Self, SettingsError> {
         let limit =
             |first: &IpAddr| if first.is_ipv4() { MAX_ADDRESSES } else { MAX_IPV6_ADDRESSES };
-        let Some(first) =
-            addresses.first().copied().filter(|first| addresses.len() <= limit(first))
-        else {
+        let first = addresses.first().copied().unwrap_or(Ipv4Addr::UNSPECIFIED.into());
+        if addresses.len() > limit(&first) {
             return Err(SettingsError::AddressCount(addresses.len()));
-        };
+        }
         if let Some(other) =
             addresses.iter().copied().find(|address| address.is_ipv4() != first.is_ipv4())
         {
@@ -141,6 +141,11 @@ impl RouterSettings {
 
     pub fn addresses(&self) -> &[IpAddr] {
         &self.addresses
+    }
+
+    /// A router without addresses uses IPv4.
+    pub fn is_ipv4(&self) -> bool {
+        self.addresses.first().is_none_or(IpAddr::is_ipv4)
     }
 
     /// Returns true for the address owner (RFC 9568 §5.2.4).

@@ -7,7 +7,7 @@ use crate::{
 };
 use lvs_base::clock::BootInstant;
 use lvs_dataplane::kernel::{RoutingEntry, fence::Packets};
-use lvs_model::{VipName, vrrp_router::Advertisement};
+use lvs_model::{AddressOptions, VipName, vrrp_router::Advertisement};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::{IpAddr, SocketAddr},
@@ -34,6 +34,8 @@ pub enum Effect {
     Install {
         group: VipName,
         places: BTreeSet<Placement>,
+        /// The options of those that are not plain host addresses.
+        options: BTreeMap<IpAddr, AddressOptions>,
         /// The virtual MAC link for the addresses on the group's interface, if any.
         link: Option<VirtualLink>,
         /// Addresses that should already be present. A missing one was removed by another program.

@@ -45,6 +45,8 @@ use tokio::signal::unix::Signal;
 /// Time limit for releasing VIPs at shutdown, which normally takes one removal and a few datagrams.
 /// If the kernel refuses, the addresses expire by their lifetime.
 const RETIRE_LIMIT: Duration = Duration::from_secs(1);
+/// Covers all other steps of a shutdown, like the unit's `TimeoutStopSec`.
+const STOP_WITHOUT_UNITS: Duration = Duration::from_secs(15);
 
 /// The running guard. It feeds I/O into the pure state machines and their effects to the executor.
 ///
@@ -316,9 +318,13 @@ impl EventLoop {
     fn begin_stopping(&mut self) {
         tracing::info!("guard shutting down");
         self.manager.stopping();
+        let units = self.options.unit_stop_time;
+        if !units.is_zero() {
+            self.manager.extend_timeout(units + STOP_WITHOUT_UNITS);
+        }
         self.stopping = Some(Stopping {
             is_preparing: true,
-            retired_by: BootClock.now() + PREPARE_STOP,
+            retired_by: BootClock.now() + PREPARE_STOP + units,
             worker_stopping: false,
         });
         let holds = self

@@ -205,8 +205,9 @@ impl GroupState {
         self.take_awaited_lease();
         if self.spec.group != spec.group {
             self.install_error = None;
-            self.needs_install |=
-                self.held.is_some() && self.spec.group.routing != spec.group.routing;
+            let (before, now) = (&self.spec.group, &spec.group);
+            self.needs_install |= self.held.is_some()
+                && (before.routing != now.routing || before.address_options != now.address_options);
         }
         self.fallback.set_candidates(spec.candidates.clone());
         self.virtual_router.iter_mut().for_each(|router| router.set_spec(&spec));
@@ -446,6 +447,7 @@ impl GroupState {
         Effect::Install {
             group: self.name(),
             places,
+            options: self.spec.group.address_options.clone(),
             link: VirtualLink::for_group(&self.spec.group),
             kept,
             stale,
@@ -713,7 +715,8 @@ impl GroupState {
         let (before, now) = (&self.spec.group, &spec.group);
         let same_kind = before.vrrp.is_some() == now.vrrp.is_some()
             && before.addresses.is_empty() == now.addresses.is_empty();
-        same_kind && before.virtual_mac() == now.virtual_mac()
+        let link = |group| VirtualLink::for_group(group).map(|link| (link.mac, link.name));
+        same_kind && link(before) == link(now)
     }
 
     /// Marks the group as deleted, or as changed too much to continue.

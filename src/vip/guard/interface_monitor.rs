@@ -3,7 +3,7 @@
 
 use super::{
     links::{Links, Unusable},
-    placement::Placement,
+    placement::{Placement, VirtualLink},
     problem::GuardProblem,
     protocol::GroupSpec,
     unexpected_addresses::{UnexpectedAddress, UnexpectedAddresses},
@@ -52,6 +52,8 @@ struct VrrpBinding {
     interface: String,
     is_ipv4: bool,
     peers: BTreeSet<IpAddr>,
+    /// False with `track_primary = false`.
+    needs_carrier: bool,
 }
 
 /// A model of this machine's interfaces and addresses.
@@ -66,6 +68,8 @@ pub struct InterfaceMonitor {
     addresses: BTreeSet<(u32, IpAddr, u8)>,
     /// The guard's virtual MAC links by index, each with its name and parent index.
     virtual_links: BTreeMap<u32, (String, u32)>,
+    /// The configured names of virtual MAC links, each with its parent interface.
+    link_names: BTreeMap<String, String>,
     /// Interfaces without ARP.
     without_arp: BTreeSet<u32>,
     /// Something changed since the last assessment.
@@ -98,6 +102,7 @@ impl InterfaceMonitor {
             links: Links::default(),
             addresses: BTreeSet::new(),
             virtual_links: BTreeMap::new(),
+            link_names: BTreeMap::new(),
             without_arp: BTreeSet::new(),
             changed: true,
             links_changed: true,
@@ -154,6 +159,7 @@ impl InterfaceMonitor {
                 } else if self.links.set(index, (name, other_names), state, watched, now) {
                     self.flapped.insert(index);
                 }
+                self.find_named_links();
             }
             Change::LinkGone { index } => {
                 (self.changed, self.links_changed) = (true, true);
@@ -171,6 +177,13 @@ impl InterfaceMonitor {
         }
     }
 
+    fn find_named_links(&mut self) {
+        let found = self.link_names.iter().filter_map(|(name, over)| {
+            Some((self.links.index(name)?, (name.clone(), self.links.index(over)?)))
+        });
+        self.virtual_links.extend(found);
+    }
+
     pub fn set_groups(&mut self, specs: &[GroupSpec], me: NodeId) {
         (self.changed, self.links_changed) = (true, true);
         let addresses = |spec: &GroupSpec| {
@@ -186,6 +199,9 @@ impl InterfaceMonitor {
             .filter(|spec| spec.is_silent)
             .map(|spec| spec.group.name.clone())
             .collect();
+        let links = specs.iter().filter_map(|spec| VirtualLink::for_group(&spec.group));
+        self.link_names = links.filter_map(|link| Some((link.name?, link.over))).collect();
+        self.find_named_links();
         self.vrrp_bindings = specs.iter().filter_map(Self::vrrp_binding).collect();
         let eligible = specs.iter().filter(|spec| spec.candidates.contains(&me));
         let interfaces =
@@ -209,7 +225,8 @@ impl InterfaceMonitor {
             let was = claims.held.contains_key(group) && !before.contains_key(group);
             let mut each = interfaces.iter();
             let why = each.find_map(|interface| {
-                Some((interface.clone(), self.links.usable(interface, was, now).err()?))
+                let why = self.links.usable(interface, was, now).err()?;
+                (!self.tolerates(group, interface, why)).then(|| (interface.clone(), why))
             })?;
             Some((group.clone(), why))
         };
@@ -224,6 +241,14 @@ impl InterfaceMonitor {
             to_restore,
             unexpected: self.unexpected.update(&found, now),
         }
+    }
+
+    /// Returns true if a VRRP group ignores this fault of its own interface. Nothing can be sent on
+    /// one that is absent or set down.
+    fn tolerates(&self, group: &VipName, interface: &str, why: Unusable) -> bool {
+        let binding = self.vrrp_bindings.get(group).filter(|binding| binding.interface == interface);
+        binding.is_some_and(|binding| !binding.needs_carrier)
+            && !matches!(why, Unusable::Absent | Unusable::Down(LinkState::SetDown))
     }
 
     /// Held groups with a missing address, or whose link flapped briefly, so that neighbours and
@@ -261,7 +286,7 @@ impl InterfaceMonitor {
 
     /// Returns true if the VIP is on the interface or on one of its virtual links.
     fn has(&self, interface: u32, vip: IpAddr) -> bool {
-        let is_on = |index: u32| self.addresses.contains(&(index, vip, host_prefix(&vip)));
+        let is_on = |index: u32| self.addresses.range((index, vip, 0)..=(index, vip, u8::MAX)).next().is_some();
         is_on(interface)
             || self.virtual_links.iter().any(|(link, (_, over))| *over == interface && is_on(*link))
     }
@@ -337,12 +362,14 @@ impl InterfaceMonitor {
 
     /// Returns `None` for a leased group.
     fn vrrp_binding(spec: &GroupSpec) -> Option<(VipName, VrrpBinding)> {
-        let peers = spec.group.vrrp.as_ref()?.peers.clone();
-        let is_ipv4 = advertised(&spec.group).first()?.is_ipv4();
-        Some((
-            spec.group.name.clone(),
-            VrrpBinding { interface: spec.group.interface.clone(), is_ipv4, peers },
-        ))
+        let instance = spec.group.vrrp.as_ref()?;
+        let binding = VrrpBinding {
+            interface: spec.group.interface.clone(),
+            is_ipv4: advertised(&spec.group).first().is_none_or(IpAddr::is_ipv4),
+            peers: instance.peers.clone(),
+            needs_carrier: !instance.dont_track_primary,
+        };
+        Some((spec.group.name.clone(), binding))
     }
 
     /// Chooses a non-VIP address on each VRRP group's interface. Prefers one listed in `peers`,
@@ -355,7 +382,7 @@ impl InterfaceMonitor {
             .collect()
     }
 
-    fn source_on(&self, VrrpBinding { interface, is_ipv4, peers }: &VrrpBinding) -> Option<IpAddr> {
+    fn source_on(&self, VrrpBinding { interface, is_ipv4, peers, .. }: &VrrpBinding) -> Option<IpAddr> {
         let index = self.links.index(interface)?;
         let fits = |address: &IpAddr| match address {
             IpAddr::V4(_) => *is_ipv4,

@@ -72,7 +72,10 @@ use self::{
         vip_file::{self, VipFile},
     },
 };
-use lvs_base::io::privilege::{AGENT, drop_privileges};
+use lvs_base::io::{
+    privilege::{AGENT, drop_privileges},
+    runner_channel::{ROOT_RUNNER_FD, RUNNER_FD},
+};
 use lvs_dataplane::kernel::io::load_modules;
 use std::sync::Arc;
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -84,7 +87,10 @@ pub fn run(mut options: GuardOptions) -> Result<(), GuardError> {
     // Start the runner while its privileges can still be granted, and before this process becomes
     // real-time.
     if let Some(command) = &options.runner {
-        options.worker.runner = Some(Arc::new(runner::start(command)?));
+        options.worker.runners.push((RUNNER_FD, Arc::new(runner::start(command)?)));
+    }
+    if let Some(command) = &options.root_runner {
+        options.worker.runners.push((ROOT_RUNNER_FD, Arc::new(runner::start_root(command)?)));
     }
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()

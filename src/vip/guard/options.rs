@@ -1,7 +1,7 @@
 //! Startup options of the guard.
 
 use super::io::{runner::RunnerCommand, worker::WorkerCommand};
-use std::{net::SocketAddr, path::PathBuf};
+use std::{net::SocketAddr, path::PathBuf, time::Duration};
 
 /// Startup options of the guard. The node's identity comes later, from the worker.
 #[derive(Clone, Debug)]
@@ -12,4 +12,8 @@ pub struct GuardOptions {
     pub worker: WorkerCommand,
     /// `None` if this node runs no scripts.
     pub runner: Option<RunnerCommand>,
+    /// `None` if it runs no commands as root.
+    pub root_runner: Option<RunnerCommand>,
+    /// The longest time that the worker may need to stop the units of `[[resource]]`.
+    pub unit_stop_time: Duration,
 }

@@ -13,6 +13,8 @@ pub struct VirtualLink {
     /// The parent interface.
     pub over: String,
     pub mac: Mac,
+    /// The configured name, if any.
+    pub name: Option<String>,
     /// The link carries only one address family.
     is_ipv4: bool,
 }
@@ -20,8 +22,9 @@ pub struct VirtualLink {
 impl VirtualLink {
     /// Returns `None` if the group has no virtual MAC.
     pub fn for_group(group: &VipGroup) -> Option<Self> {
-        let (mac, of_ipv4) = (group.virtual_mac()?, group.vrrp.as_ref()?.mac(true));
-        Some(Self { over: group.interface.clone(), mac, is_ipv4: mac == of_ipv4 })
+        let (mac, instance) = (group.virtual_mac()?, group.vrrp.as_ref()?);
+        let (over, name) = (group.interface.clone(), instance.virtual_mac_name.clone());
+        Some(Self { over, mac, name, is_ipv4: mac == instance.mac(true) })
     }
 
     /// Returns true if this placement belongs on the link.

@@ -51,8 +51,6 @@ pub enum WireError {
     Type(u8),
     #[error("VRRP advertisement has virtual router id 0")]
     Vrid,
-    #[error("VRRP advertisement has no address")]
-    NoAddress,
     /// Neither none nor a simple text password (version 2).
     #[error("VRRP authentication type {0} is not supported")]
     Authentication(u8),
@@ -78,7 +76,8 @@ pub fn vrid(payload: &[u8]) -> u8 {
 }
 
 /// Decodes the payload of an IP packet, ignoring trailing bytes. For IPv6 any address may come
-/// first: keepalived sends a link-local one (RFC 9568 §5.2.9) only if configured.
+/// first: keepalived sends a link-local one (RFC 9568 §5.2.9) only if configured. It
+/// also sends no address at all for an instance that has none.
 pub fn decode(
     payload: &[u8],
     source: IpAddr,
@@ -121,11 +120,12 @@ pub fn decode(
         .chunks_exact(address_bytes(source))
         .filter_map(address)
         .collect();
-    match addresses.first() {
-        None => Err(WireError::NoAddress),
-        Some(_) if vrid == 0 => Err(WireError::Vrid),
-        Some(_) if interval.is_zero() => Err(WireError::Interval),
-        Some(_) => Ok(Advertisement { version, vrid, priority, interval, addresses }),
+    if vrid == 0 {
+        Err(WireError::Vrid)
+    } else if interval.is_zero() {
+        Err(WireError::Interval)
+    } else {
+        Ok(Advertisement { version, vrid, priority, interval, addresses })
     }
 }
 

@@ -1,5 +1,6 @@
 //! Hands over a VIP group that this node holds, at a director's request.
 
+use super::resources_task::Resources;
 use lvs_cluster::rpc::{Method, Rpc};
 use lvs_model::{Holding, NodeId, Ownership, TimingProfile, VipGroup, VipName};
 use lvs_vip::{guard::GuardHandle, lease::OFFERS_WITHIN_TTLS};
@@ -45,6 +46,7 @@ pub struct OwnVips {
     pub switched_over: watch::Receiver<Option<(VipName, Duration)>>,
     /// The groups that an administrator moved away from this director.
     pub moved_off: watch::Sender<BTreeSet<VipName>>,
+    pub resources: Resources,
 }
 
 impl OwnVips {
@@ -64,6 +66,7 @@ impl OwnVips {
             return Err(format!("it is no longer active for VIP group {group}"));
         }
         let is_by_vrrp = matches!(ownership.borrow().get(&group), Some(Holding::Master { .. }));
+        let _units_stopped = self.resources.pause(Some(&group)).await;
         self.guard.switch_over(group.clone(), to).map_err(|gone| gone.to_string())?;
         let offer_timeout = timing.ttl() * (OFFERS_WITHIN_TTLS + 1);
         match timeout(offer_timeout, ownership.wait_for(|ownership| !holds(ownership))).await {

@@ -4,6 +4,7 @@
 //!   the VIP groups for the guard. None of them waits or reads a clock.
 //! - `relocation_task` and `local_vips_task` move groups on purpose; `takeover` explains each move.
 //! - `handover`, `connection_resync_task` and `sync_flow_task` keep connection tables in step.
+//! - `resources_task` runs systemd units on the active director, and `resources` has their state.
 
 pub mod connection_resync_task;
 mod fitness;
@@ -16,6 +17,8 @@ pub mod policy;
 pub mod readiness;
 pub mod relocation_task;
 mod sync_flow;
+pub mod resources;
+pub mod resources_task;
 pub mod sync_flow_task;
 pub mod sync_restarts;
 pub mod takeover;

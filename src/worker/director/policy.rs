@@ -4,6 +4,7 @@ use super::{
     fitness::{Evidence, FitnessTracker},
     path_grace::PathGrace,
     readiness::{Readiness, has_informed_director},
+    resources::{UnitStates, is_given_up},
     sync_restarts::{FirstSyncRound, SyncRestarts},
 };
 use crate::replication::replica_task::Replica;
@@ -47,6 +48,7 @@ pub struct PolicyInputs<'a> {
     pub report: &'a ReconcileReport,
     pub ownership: &'a Ownership,
     pub tracks: &'a TrackStates,
+    pub units: &'a UnitStates,
     /// The sync restarts up to which other directors' connections have been copied.
     pub resynced: &'a SyncRestarts,
     pub vip_probes: &'a VipProbeReport,
@@ -59,6 +61,8 @@ pub struct Decisions {
     pub ready: Option<bool>,
     /// The groups for which this director has reduced fitness; `None` until known.
     pub degraded: Option<DegradedGroups>,
+    /// Those of them that the guard gives up once it knows, so that their units must stop.
+    pub yielding: BTreeSet<VipName>,
     /// Pools whose unreachable servers stay in rotation while a fitter director takes over.
     pub kept_whole: BTreeSet<ServiceName>,
     /// Unreachable servers that stay in rotation for `path_fault_grace`.
@@ -92,10 +96,16 @@ impl Policy {
         let use_local_verdicts = self.step_leaderless(inputs, now);
         self.first_sync_round.step(report.sync_starts, now);
         let (degraded, kept_whole) = self.step_fitness(inputs, now);
+        let yielding = degraded.iter().flatten().filter(|(vip, entry)| {
+            let has_fitter = || has_fitter_director(state, view, &config.node, vip, entry.fitness);
+            !config.resources.is_empty() && is_given_up(&state.rules, vip, entry.fitness, has_fitter)
+        });
+        let yielding = yielding.map(|(vip, _)| vip.clone()).collect();
         let others_have_results = has_informed_director(state, view, &config.node);
         Decisions {
             ready: self.readiness.step(report, others_have_results, now),
             degraded,
+            yielding,
             kept_whole,
             in_grace: self.path_grace.servers(),
             use_local_verdicts,
@@ -186,6 +196,7 @@ fn penalties(inputs: &PolicyInputs<'_>, is_first_sync_round: bool) -> Vec<Penalt
         penalties.push((vip.clone(), suspicion.fitness(), reason));
     }
     penalties.extend(fitness_by_group(&inputs.config.tracks, inputs.tracks, groups.values()));
+    penalties.extend(inputs.units.penalties(&inputs.state.rules));
     for vip in unsynced_groups(inputs, is_first_sync_round) {
         penalties.push((vip, UNSYNCED, "open connections are not synced yet".to_owned()));
     }

@@ -14,6 +14,7 @@ use crate::{
         interfaces,
         policy::{Decisions, Policy, PolicyInputs},
         readiness::not_ready_reason,
+        resources::UnitStates,
         sync_restarts::SyncRestarts,
         takeover::{Takeover, Takeovers},
     },
@@ -81,6 +82,7 @@ pub struct DirectorInputs {
     /// The groups that the guard has failed to take.
     pub blockers: watch::Receiver<HoldBlockers>,
     pub tracks: watch::Receiver<Arc<TrackStates>>,
+    pub units: watch::Receiver<UnitStates>,
     /// The sync restarts up to which other directors' connections have been copied.
     pub resynced: watch::Receiver<SyncRestarts>,
     pub vip_probes: watch::Receiver<VipProbeReport>,
@@ -102,6 +104,7 @@ impl DirectorInputs {
             ownership: self.ownership.borrow_and_update().clone(),
             blockers: self.blockers.borrow_and_update().clone(),
             tracks: self.tracks.borrow_and_update().clone(),
+            units: self.units.borrow_and_update().clone(),
         }
     }
 
@@ -124,6 +127,7 @@ impl DirectorInputs {
             changed = self.ownership.changed() => changed,
             changed = self.blockers.changed() => changed,
             changed = self.tracks.changed() => changed,
+            changed = self.units.changed() => changed,
             changed = self.resynced.changed() => changed,
             changed = self.vip_probes.changed() => changed,
         }
@@ -143,6 +147,7 @@ struct Snapshot {
     ownership: Ownership,
     blockers: HoldBlockers,
     tracks: Arc<TrackStates>,
+    units: UnitStates,
 }
 
 impl Snapshot {
@@ -155,6 +160,8 @@ pub struct DirectorOutputs {
     pub reconcile: watch::Sender<ReconcileInputs>,
     /// `None` before the first pass.
     pub vip_report: watch::Sender<Option<VipReport>>,
+    /// See [`Decisions::yielding`].
+    pub yielding: watch::Sender<BTreeSet<VipName>>,
 }
 
 /// Cached projections, valid until the state or the view changes.
@@ -297,7 +304,10 @@ impl DirectorTask {
             // Sent before the reconciler runs, since a VIP must be removed before its services.
             let (groups, tracks) = (&self.groups.specs, &self.config.tracks);
             self.guard.send_groups(groups, tracks, &current.tracks, &current.ownership)?;
-            self.guard.send_fitness_and_readiness(decisions.degraded.as_ref(), decisions.ready)?;
+            let degraded = decisions.degraded.as_ref();
+            let degraded = degraded.map(|all| current.units.for_guard(all, &current.state.rules));
+            self.guard.send_fitness_and_readiness(degraded.as_ref(), decisions.ready)?;
+            send_if_changed(&self.outputs.yielding, decisions.yielding.clone());
         }
         self.log_takeovers(&current);
         Ok(())
@@ -330,6 +340,7 @@ impl DirectorTask {
             report: &current.report,
             ownership: &current.ownership,
             tracks: &current.tracks,
+            units: &current.units,
             resynced: &self.inputs.resynced.borrow_and_update(),
             vip_probes: &self.inputs.vip_probes.borrow_and_update(),
         };

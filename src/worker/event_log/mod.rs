@@ -3,6 +3,7 @@
 pub mod history_task;
 pub mod notify_task;
 mod observer;
+pub mod pools_task;
 mod task;
 
 pub use task::{EventSources, run};

@@ -156,6 +156,7 @@ impl Channels {
                 ownership: guard.ownership.clone(),
                 switched_over: guard.switched_over.clone(),
                 moved_off: watch::Sender::new(BTreeSet::new()),
+                resources: Default::default(),
             },
             events: EventLog::open(&config.data_dir, raft.cluster_id()),
             vip_probes: watch::channel(VipProbeReport::default()),

@@ -17,6 +17,7 @@ use crate::{
         handover::Handovers,
         interfaces::interface_problems,
         local_vips_task::{MoveVip, VipMoved},
+        resources::without_subject,
     },
     event_log::history_task::history,
     machine::{Machine, counters_task::ZeroCounters, table_cache_task::TableCache},
@@ -330,7 +331,9 @@ impl Member {
             "renewal",
             self.renewal_errors.borrow().iter().cloned().map(LocalProblem::RenewalFailed),
         );
-        let moves = self.hook_errors.borrow().clone();
+        let mut moves = self.hook_errors.borrow().clone();
+        let unused = without_subject(&self.config, &self.state().rules).into_iter();
+        moves.extend(unused.map(|table| (table, "matches nothing in the cluster file".to_owned())));
         let moves =
             moves.into_iter().map(|(receiver, error)| LocalProblem::HookFailed { receiver, error });
         board.set("moves", moves);
@@ -396,7 +399,7 @@ impl Member {
             kernel: kernel::capabilities().await,
             key_inventory: KeyInventory::default(),
             withdrawn: *withdrawn.borrow(),
-            lacks_scripts: config.scripts.is_none(),
+            lacks_scripts: config.scripts.is_none() && config.commands.is_empty(),
             build,
             replica: Default::default(),
         };

@@ -82,7 +82,7 @@ pub async fn run(config: AgentConfig, reread: Reread) -> Result<(), AgentError> 
     let tasks = Tasks::default();
     let guard = GuardChannel::from_inherited(&tasks)?;
     let stop = guard.stop.clone();
-    let scripts = ScriptRunner::from_inherited(&tasks, &stop)?;
+    let scripts = ScriptRunner::from_inherited(&config, &tasks, &stop)?;
     stop_on_signals(&tasks, stop.clone())?;
     reload_on_signals(&tasks, guard.reload.clone(), stop.clone())?;
     let config = Arc::new(config);

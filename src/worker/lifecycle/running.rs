@@ -10,6 +10,7 @@ use crate::{
     admin::errors::{proposal_error, refusal_from},
     director::{
         handover::{self, Handovers},
+        resources_task::Resources,
         withdrawal::last_director_warning,
     },
 };
@@ -90,6 +91,7 @@ pub struct Running {
     /// Logs with which the replica task wants this node's log replaced.
     pub(super) replacements: mpsc::Receiver<Replacement>,
     pub(super) handovers: Handovers,
+    pub(super) resources: Resources,
     /// Cancelled when the whole agent stops, not only this worker.
     pub(super) ending: CancellationToken,
     pub(super) shutdown: CancellationToken,
@@ -218,6 +220,7 @@ impl Running {
     async fn withdraw(&mut self) -> Result<WithdrawResponse, AdminError> {
         let node = self.config.node.clone();
         tracing::info!(%node, "withdrawn by an administrator");
+        let _units_stopped = self.resources.pause(None).await;
         self.handovers.prepare_successors(&node).await;
         let is_first = !self.withdrawn.send_replace(true);
         let state = self.cluster.raft().state().borrow().clone();
@@ -251,6 +254,7 @@ impl Running {
         if !removed && !force {
             self.check_may_leave(alone, confirmed)?;
         }
+        let _units_stopped = self.resources.pause(None).await;
         if !alone && !force {
             self.handovers.prepare_successors(&self.config.node).await;
             let gone = if removed {

@@ -7,7 +7,7 @@ use super::{
 use crate::{
     director::{
         connection_resync_task::ConnectionResync, handover, relocation_task::Relocation,
-        sync_flow_task,
+        resources_task::ResourcesTask, sync_flow_task,
     },
     dispatch::{
         checks_task::{ChecksInputs, ChecksOutputs, ChecksTask},
@@ -137,6 +137,7 @@ impl Parts {
             renew_now,
             replacements,
             handovers: channels.handovers,
+            resources: channels.vips.resources,
             ending,
             shutdown,
         }
@@ -176,19 +177,29 @@ impl Parts {
             conditions: channels.all_conditions.1.clone(),
         };
         self.run("notifications", |stop| notifications.run(self.tasks.clone(), stop));
-        let targets =
-            if config.roles.has(Role::Director) { config.moves.clone() } else { Vec::new() };
+        let (targets, hooks) = if config.roles.has(Role::Director) {
+            (config.moves.clone(), config.hooks.clone())
+        } else {
+            Default::default()
+        };
+        let (pools_out, pools) = watch::channel(Arc::default());
+        self.run("pool states", |stop| {
+            let report = channels.report.1.clone();
+            event_log::pools_task::run(config.clone(), raft.state(), report, pools_out, stop)
+        });
         let sources = MoveSources {
             ownership: channels.ownership.clone(),
             obstacles: channels.blockers.clone(),
             state: raft.state(),
             withdrawn: channels.withdrawn.clone(),
+            pools,
+            about_to_stop: channels.about_to_stop.clone(),
             ending: channels.ending.clone(),
         };
         let (scripts, directory, errors) =
             (scripts.clone(), runtime_dir(config), channels.hook_errors.0.clone());
-        let hooks = MoveNotifier { scripts, directory, errors };
-        self.run("vip hooks", |stop| lvs_events::notify_moves(targets, sources, hooks, stop));
+        let notifier = MoveNotifier { scripts, directory, errors };
+        self.run("vip hooks", |stop| lvs_events::notify_moves(targets, hooks, sources, notifier, stop));
     }
 
     /// Starts the machine RPCs, handovers, relocation and the director's monitors.
@@ -210,11 +221,19 @@ impl Parts {
         self.run("preparing to stop", |stop| {
             handover::before_stop(
                 handovers,
+                channels.vips.resources.clone(),
                 channels.about_to_stop.clone(),
                 self.guard.clone(),
                 stop,
             )
         });
+        let resources = ResourcesTask {
+            resources: channels.vips.resources.clone(),
+            ownership: channels.ownership.clone(),
+            scripts: self.scripts.clone(),
+            errors: channels.hook_errors.0.clone(),
+        };
+        self.run("resources", |stop| resources.run(self.config.resources.clone(), stop));
         self.run("sync flow", |stop| sync_flow_task::run(machine.clone(), stop));
         self.run("stalled connections", |stop| stall_task::run(machine.clone(), stop));
         self.run("mark rules", |stop| mark_task::run(machine.clone(), stop));
@@ -340,12 +359,14 @@ impl Parts {
             ownership: channels.ownership.clone(),
             blockers: channels.blockers.clone(),
             tracks: channels.tracks.1.clone(),
+            units: channels.vips.resources.states.subscribe(),
             resynced: channels.resynced.1.clone(),
             vip_probes: channels.vip_probes.1.clone(),
         };
         let outputs = DirectorOutputs {
             reconcile: channels.reconcile.0.clone(),
             vip_report: channels.vip_report.0.clone(),
+            yielding: channels.vips.resources.yielding.clone(),
         };
         let (timing, guard) = (self.identity.timing, self.guard.clone());
         let director =

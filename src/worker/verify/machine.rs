@@ -97,7 +97,7 @@ pub fn evaluate(machine: &Machine<'_>) -> (usize, Vec<Finding>) {
 fn misplaced(me: &NodeName, found: &InstalledAddress, holds: bool) -> Option<Finding> {
     let InstalledAddress { interface, address, prefix, valid_lft, .. } = found;
     let remove = format!("`ip address delete {address}/{prefix} dev {interface}` on {me}");
-    if !found.is_host() {
+    if !found.is_host() && (interface == LOOPBACK || !found.is_agents()) {
         let what = format!(
             "{address} is on {interface} as /{prefix}, which makes that whole network local"
         );

@@ -3,7 +3,7 @@
 
 use futures_util::StreamExt as _;
 use lvs_base::clock::{BootClock, BootInstant, Clock};
-use lvs_model::{Mac, host_prefix, is_same_network};
+use lvs_model::{AddressOptions, Mac, host_prefix, is_same_network};
 use rtnetlink::{
     Handle,
     packet_core::{
@@ -18,6 +18,7 @@ use rtnetlink::{
     },
 };
 use std::{
+    collections::BTreeMap,
     io,
     net::{IpAddr, UdpSocket},
     os::unix::net::UnixDatagram,
@@ -46,6 +47,8 @@ const MAX_PREFIXES: usize = 33;
 /// The responses to this many requests easily fit the default receive buffer of 212,992 bytes
 /// (`net.core.rmem_default`).
 const MAX_IN_FLIGHT: usize = 32;
+/// A VIP's lifetime is a few seconds, and that of an address from DHCP is far longer.
+const MAX_VIP_LIFETIME_S: u32 = 30;
 /// The kernel's value for an infinite lifetime.
 const FOREVER: u32 = u32::MAX;
 
@@ -79,6 +82,12 @@ impl InstalledAddress {
         self.prefix == host_prefix(&self.address)
     }
 
+    /// Returns true for a VIP that a guard added. Before Linux 5.18 only its lifetime shows that.
+    pub fn is_agents(&self) -> bool {
+        let is_leased = |seconds| self.is_host() || seconds <= MAX_VIP_LIFETIME_S;
+        self.proto == Some(MARK) || self.valid_lft.is_some_and(is_leased)
+    }
+
     /// Returns true if `other` is in this address's subnet.
     pub fn is_in_network(&self, other: IpAddr) -> bool {
         is_same_network(self.address, other, self.prefix)
@@ -109,25 +118,32 @@ impl Addresses {
         address: IpAddr,
         valid_lft: Option<Duration>,
     ) -> Result<(), AddressError> {
-        self.add((interface, interface_index(interface)?), address, valid_lft, None, NLM_F_REPLACE)
-            .await
+        self.install_with(interface, address, &AddressOptions::default(), valid_lft).await
     }
 
-    /// Like `install`, but bounded by a lease.
+    /// Like `install`, with a prefix length, label or broadcast address. An address that is present
+    /// with the same prefix length keeps its label and broadcast address.
+    pub async fn install_with(
+        &self,
+        interface: &str,
+        address: IpAddr,
+        options: &AddressOptions,
+        valid_lft: Option<Duration>,
+    ) -> Result<(), AddressError> {
+        let on = (interface, interface_index(interface)?);
+        self.add(on, (address, options), valid_lft, None, NLM_F_REPLACE).await
+    }
+
+    /// Like `install_with`, but bounded by a lease.
     pub async fn install_for(
         &self,
         interface: &str,
         address: IpAddr,
+        options: &AddressOptions,
         lease: LeaseLifetime,
     ) -> Result<(), AddressError> {
-        self.add(
-            (interface, interface_index(interface)?),
-            address,
-            Some(lease.valid_lft),
-            Some(lease.until),
-            NLM_F_REPLACE,
-        )
-        .await
+        let on = (interface, interface_index(interface)?);
+        self.add(on, (address, options), Some(lease.valid_lft), Some(lease.until), NLM_F_REPLACE).await
     }
 
     /// Refreshes a leased address, adding it if it is missing. Returns true if it was present.
@@ -135,12 +151,13 @@ impl Addresses {
         &self,
         interface: &str,
         address: IpAddr,
+        options: &AddressOptions,
         lease: LeaseLifetime,
     ) -> Result<bool, AddressError> {
         // The kernel adds a missing address regardless of the flags. Only `NLM_F_EXCL`
         // distinguishes the two cases (`inet_rtm_newaddr` in net/ipv4/devinet.c).
         let on = (interface, interface_index(interface)?);
-        let add = |flag| self.add(on, address, Some(lease.valid_lft), Some(lease.until), flag);
+        let add = |flag| self.add(on, (address, options), Some(lease.valid_lft), Some(lease.until), flag);
         match add(NLM_F_EXCL).await {
             Ok(()) => Ok(false),
             Err(AddressError::Kernel { source, .. })
@@ -155,12 +172,16 @@ impl Addresses {
     async fn add(
         &self,
         (interface, index): (&str, u32),
-        address: IpAddr,
+        (address, options): (IpAddr, &AddressOptions),
         valid_lft: Option<Duration>,
         until: Option<BootInstant>,
         flag: u16,
     ) -> Result<(), AddressError> {
         let mut message = host_address(index, address);
+        let AddressOptions { prefix, label, broadcast } = options;
+        message.header.prefix_len = prefix.unwrap_or(message.header.prefix_len);
+        message.attributes.extend(label.clone().map(AddressAttribute::Label));
+        message.attributes.extend(broadcast.map(AddressAttribute::Broadcast));
         let lifetime = valid_lft.map_or(FOREVER, whole_seconds);
         let mut cache = CacheInfo::default();
         cache.ifa_valid = lifetime;
@@ -173,7 +194,11 @@ impl Addresses {
         message.attributes.push(AddressAttribute::Protocol(AddressProtocol::Other(MARK)));
         if address.is_ipv6() {
             // The lease rules out duplicates, and duplicate address detection takes a second.
-            message.attributes.push(AddressAttribute::Flags(AddressFlags::Nodad));
+            let mut flags = AddressFlags::Nodad;
+            // A refresh would put the VIP's lifetime on the host's own route to that network
+            // (`modify_prefix_route` in net/ipv6/addrconf.c). The guard adds a separate route.
+            flags.set(AddressFlags::Noprefixroute, prefix.is_some() && valid_lft.is_some());
+            message.attributes.push(AddressAttribute::Flags(flags));
         }
         let request = RouteNetlinkMessage::NewAddress(message);
         let done = self.request_until(request, NLM_F_CREATE | flag, until).await.map(|_| ());
@@ -188,8 +213,20 @@ impl Addresses {
     /// Removes `address` from `interface`. Succeeds if either is already gone.
     ///
     /// An IPv4 address is removed for every prefix length: a VIP that another tool left as a /24
-    /// would still respond.
+    /// would still respond. An IPv6 address is removed only as a /128.
     pub async fn remove(&self, interface: &str, address: IpAddr) -> Result<(), AddressError> {
+        self.remove_as(interface, address, host_prefix(&address)).await
+    }
+
+    /// Like `remove`, but looks up the prefix length of an IPv6 address.
+    pub async fn remove_any(&self, interface: &str, address: IpAddr) -> Result<(), AddressError> {
+        let listed = if address.is_ipv6() { self.list().await? } else { Vec::new() };
+        let found = listed.iter().find(|found| found.address == address && found.interface == interface);
+        self.remove_as(interface, address, found.map_or(host_prefix(&address), |found| found.prefix)).await
+    }
+
+    /// The kernel compares `prefix` only for IPv6.
+    async fn remove_as(&self, interface: &str, address: IpAddr, prefix: u8) -> Result<(), AddressError> {
         let index = match interface_index(interface) {
             Ok(index) => index,
             Err(AddressError::NoInterface { .. }) => return Ok(()),
@@ -198,6 +235,7 @@ impl Addresses {
         for _ in 0..MAX_PREFIXES {
             let mut message = host_address(index, address);
             if address.is_ipv6() {
+                message.header.prefix_len = prefix;
                 message.attributes.push(AddressAttribute::Address(address));
             }
             match self.request(RouteNetlinkMessage::DelAddress(message), 0).await {
@@ -237,7 +275,7 @@ impl Addresses {
         let mut ours = self.list().await?;
         ours.retain(|found| found.proto == Some(MARK) && found.interface != LOOPBACK);
         for found in &ours {
-            self.remove(&found.interface, found.address).await?;
+            self.remove_as(&found.interface, found.address, found.prefix).await?;
         }
         Ok(ours)
     }
@@ -286,10 +324,13 @@ impl Addresses {
         &self,
         kept: impl IntoIterator<Item = (&'a str, IpAddr)>,
         new: impl IntoIterator<Item = (&'a str, IpAddr)>,
+        options: &BTreeMap<IpAddr, AddressOptions>,
         lease: LeaseLifetime,
     ) -> (Vec<(&'a str, IpAddr)>, Result<(), AddressError>) {
+        let plain = &AddressOptions::default();
+        let options_of = |address| options.get(&address).unwrap_or(plain);
         let refreshes = kept.into_iter().map(|(interface, address)| async move {
-            let was_present = self.refresh_for(interface, address, lease).await?;
+            let was_present = self.refresh_for(interface, address, options_of(address), lease).await?;
             Ok((!was_present).then_some((interface, address)))
         });
         let results: Vec<_> =
@@ -302,20 +343,21 @@ impl Addresses {
             }
         }
         for (interface, address) in new {
-            if let Err(error) = self.install_for(interface, address, lease).await {
+            if let Err(error) = self.install_for(interface, address, options_of(address), lease).await {
                 failed = Err(error);
             }
         }
         (missing, failed)
     }
 
-    /// Removes the addresses concurrently. Tries all of them and returns the first error.
+    /// Removes the addresses concurrently, each with its prefix length. Tries all of them and
+    /// returns the first error.
     pub async fn remove_all(
         &self,
-        places: impl IntoIterator<Item = (&str, IpAddr)>,
+        places: impl IntoIterator<Item = (&str, IpAddr, u8)>,
     ) -> Result<(), AddressError> {
         let removals =
-            places.into_iter().map(|(interface, address)| self.remove(interface, address));
+            places.into_iter().map(|(interface, address, prefix)| self.remove_as(interface, address, prefix));
         let results: Vec<_> =
             futures_util::stream::iter(removals).buffer_unordered(MAX_IN_FLIGHT).collect().await;
         results.into_iter().collect()

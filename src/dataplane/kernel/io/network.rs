@@ -1,7 +1,7 @@
 //! Reads the interfaces and addresses that this node publishes by gossip.
 
 use super::{
-    address::{AddressError, Addresses, InstalledAddress, LOOPBACK, MARK},
+    address::{AddressError, Addresses, InstalledAddress, LOOPBACK},
     tunnels::is_without_arp,
     virtual_links::parent_index,
     vrf::vrf_tables,
@@ -76,11 +76,9 @@ pub fn is_own(found: &InstalledAddress) -> bool {
     found.interface != LOOPBACK && is_permanent(found)
 }
 
-/// Returns true for a global address that is not one of the agent's VIPs. A VIP on a director has
-/// the agent's mark or, on kernels without marks, is a host address with a lifetime.
+/// Returns true for a global address that is not one of the agent's VIPs.
 fn is_permanent(found: &InstalledAddress) -> bool {
-    let leased = found.is_host() && found.valid_lft.is_some();
-    found.proto != Some(MARK) && !leased && is_global(found.address)
+    !found.is_agents() && is_global(found.address)
 }
 
 /// Returns true for a host address on an interface without ARP, which no neighbour can resolve. A
@@ -96,6 +94,7 @@ fn is_global(address: IpAddr) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::kernel::io::address::MARK;
 
     #[test]
     fn parses_interface_names() {

@@ -4,7 +4,7 @@
 //! once. It reports none of this, so the agent records it in a file when it starts a daemon.
 
 use super::{
-    address::{Addresses, InstalledAddress, MARK, interface_index},
+    address::{Addresses, InstalledAddress, interface_index},
     ipvs::Ipvs,
 };
 use crate::kernel::{DataPlaneError, SyncDaemon};
@@ -118,15 +118,13 @@ fn sources(listed: &[InstalledAddress], index: u32, is_ipv4: bool) -> Vec<IpAddr
     if is_ipv4 {
         return here.take(1).map(|found| found.address).collect();
     }
-    let is_vip = |found: &InstalledAddress| {
-        found.proto == Some(MARK) || (found.is_host() && found.valid_lft.is_some())
-    };
-    here.filter(|found| !is_vip(found)).map(|found| found.address).collect()
+    here.filter(|found| !found.is_agents()).map(|found| found.address).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::kernel::io::address::MARK;
 
     #[test]
     fn sources_exclude_vips_and_other_interfaces() {

@@ -278,18 +278,18 @@ async fn refresh_reports_a_removed_address() {
     let lifetime = Duration::from_secs(60);
     let lease = LeaseLifetime { valid_lft: lifetime, until: BootClock.now() + lifetime };
     addresses.install("lo", vip(), Some(lifetime)).await.unwrap();
-    assert!(addresses.refresh_for("lo", vip(), lease).await.unwrap());
+    assert!(addresses.refresh_for("lo", vip(), &Default::default(), lease).await.unwrap());
     run("ip address del 192.0.2.100/32 dev lo");
-    assert!(!addresses.refresh_for("lo", vip(), lease).await.unwrap());
+    assert!(!addresses.refresh_for("lo", vip(), &Default::default(), lease).await.unwrap());
     let longer = LeaseLifetime { valid_lft: 2 * lifetime, ..lease };
-    assert!(addresses.refresh_for("lo", vip(), longer).await.unwrap());
+    assert!(addresses.refresh_for("lo", vip(), &Default::default(), longer).await.unwrap());
     let listed = run("ip -o address show dev lo to 192.0.2.100/32");
     assert!(listed.contains("valid_lft 120sec"), "{listed}");
     let other: IpAddr = "192.0.2.101".parse().unwrap();
-    let (missing, put) = addresses.install_all_for([("lo", vip()), ("lo", other)], [], lease).await;
+    let (missing, put) = addresses.install_all_for([("lo", vip()), ("lo", other)], [], &Default::default(), lease).await;
     assert!(put.is_ok() && missing == [("lo", other)], "{missing:?} {put:?}");
     let (missing, put) = addresses
-        .install_all_for([("lo", vip())], [("lo", other), ("no-such-if", other)], lease)
+        .install_all_for([("lo", vip())], [("lo", other), ("no-such-if", other)], &Default::default(), lease)
         .await;
     assert!(
         matches!(put, Err(AddressError::NoInterface { .. })) && missing.is_empty(),
@@ -299,7 +299,7 @@ async fn refresh_reports_a_removed_address() {
     addresses.remove("lo", other).await.unwrap();
     addresses.remove("lo", vip()).await.unwrap();
     let over = LeaseLifetime { until: BootClock.now(), ..lease };
-    assert!(addresses.install_for("lo", vip(), over).await.is_err());
+    assert!(addresses.install_for("lo", vip(), &Default::default(), over).await.is_err());
     assert_eq!(
         run("ip -o address show dev lo to 192.0.2.100/32"),
         "",

@@ -20,6 +20,7 @@ use std::{fs, io};
 
 /// Link name prefixes for IPv4 and IPv6.
 const PREFIXES: [&str; 2] = ["vip4-", "vip6-"];
+const ALIAS: &str = "lvs-agent virtual MAC";
 const LINKS: &str = "/sys/class/net";
 /// The prefix of virtual router MAC addresses, as sysfs prints it.
 const VIRTUAL_MAC_PREFIX: &str = "00:00:5e:00:0";
@@ -58,8 +59,8 @@ pub fn virtual_link(interface: &str, mac: Mac) -> Result<String, AddressError> {
     interface_index(interface).map(|index| link_name(mac, index))
 }
 
-/// Creates or repairs the link on `interface`, and returns its name. On error the link does not
-/// exist.
+/// Creates or repairs the link `name` on `interface`. On error the link does not exist. A link of
+/// that name with another MAC address is left alone.
 ///
 /// The link is in bridge mode. In private mode it would consume all multicast that other hosts
 /// send from the same MAC address, so the parent would miss the advertisements of a keepalived
@@ -68,15 +69,15 @@ pub async fn create_virtual_link(
     netlink: &Addresses,
     interface: &str,
     mac: Mac,
-) -> Result<String, AddressError> {
+    name: &str,
+) -> Result<(), AddressError> {
     let refused =
         |source| AddressError::VirtualLink { interface: interface.to_owned(), mac, source };
     let index = interface_index(interface)?;
-    let name = link_name(mac, index);
     let bridged = InfoData::MacVlan(vec![InfoMacVlan::Mode(MacVlanMode::Bridge)]);
     let mut message = LinkMessage::default();
     message.attributes = vec![
-        LinkAttribute::IfName(name.clone()),
+        LinkAttribute::IfName(name.to_owned()),
         LinkAttribute::Link(index),
         LinkAttribute::Address(mac.0.to_vec()),
         LinkAttribute::LinkInfo(vec![LinkInfo::Kind(InfoKind::MacVlan), LinkInfo::Data(bridged)]),
@@ -87,21 +88,27 @@ pub async fn create_virtual_link(
         .extend(vrf_of(netlink, interface).await.map(|vrf| LinkAttribute::Controller(vrf.index)));
     match netlink.request(RouteNetlinkMessage::NewLink(message), NLM_F_CREATE | NLM_F_EXCL).await {
         Err(error) if error.raw_os_error() != Some(libc::EEXIST) => return Err(refused(error)),
+        Err(error) if attribute(name, "address") != mac.to_string() => return Err(refused(error)),
         Ok(_) | Err(_) => {}
     }
+    // The alias marks a link with a configured name for the next run's sweep.
+    let mut alias = LinkMessage::default();
+    alias.header.index = interface_index(name)?;
+    alias.attributes.push(LinkAttribute::IfAlias(ALIAS.to_owned()));
+    let marked = netlink.request(RouteNetlinkMessage::SetLink(alias), 0).await;
     // Set the sysctls while the link is still down and silent.
-    let is_up = match prepare(&name, mac) {
-        Ok(()) => set_link(netlink, &name, true).await,
+    let is_up = match marked.and_then(|_| prepare(name, mac)) {
+        Ok(()) => set_link(netlink, name, true).await,
         Err(error) => Err(refused(error)),
     };
     if let Err(error) = is_up {
-        delete_virtual_link(netlink, &name).await.ok();
+        delete_virtual_link(netlink, name).await.ok();
         return Err(match error {
             AddressError::Link { source, .. } => refused(source),
             other => other,
         });
     }
-    Ok(name)
+    Ok(())
 }
 
 /// Deletes a link and its addresses. Succeeds if it is already gone.
@@ -126,16 +133,20 @@ pub async fn delete_stale_virtual_links(netlink: &Addresses) -> Result<(), Addre
         .flatten()
         .flatten()
         .filter_map(|link| link.file_name().into_string().ok());
-    let has_virtual_mac = |name: &String| {
-        fs::read_to_string(format!("{LINKS}/{name}/address"))
-            .is_ok_and(|mac| mac.starts_with(VIRTUAL_MAC_PREFIX))
+    let is_ours = |name: &String| {
+        (parent_index(name).is_some() || attribute(name, "ifalias") == ALIAS)
+            && attribute(name, "address").starts_with(VIRTUAL_MAC_PREFIX)
     };
-    let stale: Vec<String> =
-        links.filter(|name| parent_index(name).is_some() && has_virtual_mac(name)).collect();
+    let stale: Vec<String> = links.filter(is_ours).collect();
     for name in stale {
         delete_virtual_link(netlink, &name).await?;
     }
     Ok(())
+}
+
+/// Reads a link's attribute from sysfs. Empty if it cannot be read.
+fn attribute(link: &str, name: &str) -> String {
+    fs::read_to_string(format!("{LINKS}/{link}/{name}")).unwrap_or_default().trim_end().to_owned()
 }
 
 fn prepare(name: &str, mac: Mac) -> io::Result<()> {
@@ -172,7 +183,7 @@ mod tests {
     async fn missing_link_deletes_fine_and_missing_parent_fails() {
         let addresses = Addresses::open().unwrap();
         delete_virtual_link(&addresses, "vip4-51-ffffff").await.unwrap();
-        let refused = create_virtual_link(&addresses, "no-such-if", Mac([0, 0, 0x5e, 0, 1, 51]))
+        let refused = create_virtual_link(&addresses, "no-such-if", Mac([0, 0, 0x5e, 0, 1, 51]), "v")
             .await
             .unwrap_err();
         assert!(refused.to_string().contains("`no-such-if`"), "{refused}");

@@ -1,9 +1,13 @@
 //! The ping check: an ICMP echo request (RFC 792, RFC 4443).
 
-use super::{context::ProbeContext, deadline::ProbeError};
+use super::{
+    context::ProbeContext,
+    deadline::{ProbeDeadline, ProbeError},
+};
+use lvs_model::ProbeSource;
 use socket2::{Protocol, Socket, Type};
-use std::{io::Read, net::IpAddr};
-use tokio::io::unix::AsyncFd;
+use std::{io::Read, net::IpAddr, time::Duration};
+use tokio::{io::unix::AsyncFd, time::Instant};
 
 /// Type, code, checksum, identifier, sequence number, and eight bytes of data.
 pub const ECHO_BYTES: usize = 16;
@@ -23,6 +27,14 @@ pub(super) async fn probe(context: ProbeContext<'_>) -> Result<String, ProbeErro
     socket.get_ref().send(&request).map_err(system)?;
     context.deadline.run("ping", wait_for_reply(&socket, context.address.ip(), &request)).await?;
     Ok("responded".to_owned())
+}
+
+/// Pings a host once, outside a health check. Returns the reason if it does not respond.
+pub(crate) async fn echo(host: IpAddr, limit: Duration) -> Result<(), String> {
+    let deadline = ProbeDeadline { total: limit, until: Instant::now() + limit };
+    let context =
+        ProbeContext { address: (host, 0).into(), source: &ProbeSource::default(), deadline };
+    probe(context).await.map(drop).map_err(|error| error.reason.to_string())
 }
 
 async fn wait_for_reply(

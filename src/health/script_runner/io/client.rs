@@ -5,20 +5,22 @@ use super::socket::{PacketError, PacketSocket};
 use crate::{
     result::ProbeOutcome,
     script_runner::messages::{
-        MAX_RUN_BYTES, RUNNER_EXITED, RunId, SCRIPTS_DISABLED, ScriptEnd, ScriptReport,
-        ScriptRequest, ScriptSubject, evaluate_exit,
+        COMMAND_WITH_ARGS, MAX_RUN_BYTES, Program, RUNNER_EXITED, RunId, SCRIPTS_DISABLED,
+        ScriptEnd, ScriptReport, ScriptRequest, ScriptSubject, evaluate_exit,
     },
 };
 use lvs_base::{
     io::{
         inherit::{self, NotInherited},
-        runner_channel::{MAX_REPORT_BYTES, RUNNER_FD, is_packet_socket},
+        runner_channel::{MAX_REPORT_BYTES, ROOT_RUNNER_FD, RUNNER_FD, is_packet_socket},
     },
     tasks::Tasks,
 };
-use lvs_model::{Event, GroupMove, ScriptName};
+use lvs_model::{
+    Event, GroupMove, RunAs, ScriptName, ServerName, ServiceName, ShellCommand, config::AgentConfig,
+};
 use std::{
-    collections::{BTreeSet, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap},
     io,
     os::fd::OwnedFd,
     sync::{Arc, Mutex},
@@ -39,9 +41,14 @@ pub enum RunnerChannelError {
     Socket(#[source] io::Error),
 }
 
-/// The connection to the script runner. Clones share it.
-#[derive(Clone, Debug)]
-pub struct ScriptRunner(Option<Arc<RunnerSocket>>);
+/// The connections to the script runner and the root runner. Clones share them.
+#[derive(Clone, Debug, Default)]
+pub struct ScriptRunner {
+    unprivileged: Option<Arc<RunnerSocket>>,
+    root: Option<Arc<RunnerSocket>>,
+    /// The only commands that a check, and so the cluster file, can name.
+    checks: Arc<BTreeMap<ScriptName, ShellCommand>>,
+}
 
 #[derive(Debug)]
 struct RunnerSocket {
@@ -62,48 +69,98 @@ enum PendingReports {
 
 impl ScriptRunner {
     /// A client for a node that runs no scripts.
-    pub const fn off() -> Self {
-        Self(None)
+    pub fn off() -> Self {
+        Self::default()
     }
 
-    /// Connects over the inherited socket, if there is one. Call this once, before anything else
+    /// Connects over the inherited sockets, if there are any. Call this once, before anything else
     /// opens files.
     ///
     /// # Errors
-    /// The inherited descriptor is unusable.
+    /// An inherited descriptor is unusable.
     pub fn from_inherited(
+        config: &AgentConfig,
         tasks: &Tasks,
         stop: &CancellationToken,
     ) -> Result<Self, RunnerChannelError> {
-        match inherit::take(RUNNER_FD) {
-            Err(NotInherited::Unset) => Ok(Self::off()),
-            Err(NotInherited::NotOpen) => Err(RunnerChannelError::NotASocket),
-            Ok(fd) if is_packet_socket(&fd) => {
-                Self::serve(fd, tasks, stop).map_err(RunnerChannelError::Socket)
-            }
-            Ok(_) => Err(RunnerChannelError::NotASocket),
-        }
+        let take = |variable| match inherit::take(variable) {
+            Err(NotInherited::Unset) => Ok(None),
+            Ok(fd) if is_packet_socket(&fd) => Ok(Some(fd)),
+            Ok(_) | Err(NotInherited::NotOpen) => Err(RunnerChannelError::NotASocket),
+        };
+        Self::serve(take(RUNNER_FD)?, take(ROOT_RUNNER_FD)?, &config.commands, tasks, stop)
+            .map_err(RunnerChannelError::Socket)
     }
 
-    /// Connects over one end of a socket pair.
+    /// Connects over the sockets of the runners that exist.
     ///
     /// # Errors
-    /// The socket cannot be registered with the runtime.
-    pub fn serve(fd: OwnedFd, tasks: &Tasks, stop: &CancellationToken) -> io::Result<Self> {
-        let waiting = Mutex::new(PendingReports::For { next: 0, reports: HashMap::new() });
-        let line = Arc::new(RunnerSocket {
-            packets: PacketSocket::new(fd)?,
-            worker_id: rand::random(),
-            waiting,
-        });
-        let (reader, stopped) = (line.clone(), stop.clone());
-        tasks.spawn("script reports", stop, async move {
-            read_reports(reader).await;
-            // The runner is gone, and restarting the worker would not bring it back. Script checks
-            // report "unable" from now on.
-            stopped.cancelled().await;
-        });
-        Ok(Self(Some(line)))
+    /// A socket cannot be registered with the runtime.
+    pub fn serve(
+        unprivileged: Option<OwnedFd>,
+        root: Option<OwnedFd>,
+        checks: &BTreeMap<ScriptName, ShellCommand>,
+        tasks: &Tasks,
+        stop: &CancellationToken,
+    ) -> io::Result<Self> {
+        let connect =
+            |fd: Option<OwnedFd>| fd.map(|fd| RunnerSocket::connect(fd, tasks, stop)).transpose();
+        Ok(Self {
+            unprivileged: connect(unprivileged)?,
+            root: connect(root)?,
+            checks: Arc::new(checks.clone()),
+        })
+    }
+
+    /// Runs a hook's command for this node's new state in a VIP group.
+    ///
+    /// # Errors
+    /// The command could not be run or failed.
+    pub async fn run_move_hook(
+        &self,
+        command: &ShellCommand,
+        what: &GroupMove,
+        limit: Duration,
+    ) -> Result<(), String> {
+        self.run_action(ScriptSubject::MoveHook(what.clone()), command, limit).await
+    }
+
+    /// Runs a hook's command for a service or one of its servers.
+    ///
+    /// # Errors
+    /// The command could not be run or failed.
+    pub async fn run_pool_hook(
+        &self,
+        command: &ShellCommand,
+        service: &ServiceName,
+        server: Option<&ServerName>,
+        limit: Duration,
+    ) -> Result<(), String> {
+        let subject = ScriptSubject::PoolHook { service: service.clone(), server: server.cloned() };
+        self.run_action(subject, command, limit).await
+    }
+
+    /// Runs the command that starts or stops a unit.
+    ///
+    /// # Errors
+    /// The command could not be run or failed.
+    pub async fn control_unit(
+        &self,
+        command: &ShellCommand,
+        limit: Duration,
+    ) -> Result<(), String> {
+        self.run_action(ScriptSubject::Unit, command, limit).await
+    }
+
+    async fn run_action(
+        &self,
+        subject: ScriptSubject,
+        command: &ShellCommand,
+        limit: Duration,
+    ) -> Result<(), String> {
+        let (ended, line) = self.run_command(subject, command, limit).await;
+        let (outcome, reason) = evaluate_exit(ended, &line, limit);
+        if outcome == ProbeOutcome::Passed { Ok(()) } else { Err(reason.to_string()) }
     }
 
     /// Runs a notify script for an event. Returns shortly after `limit` at the latest.
@@ -166,17 +223,70 @@ impl ScriptRunner {
         args: &[String],
         limit: Duration,
     ) -> (ScriptEnd, String) {
-        let Some(line) = &self.0 else {
+        let Some(socket) = &self.unprivileged else {
             return (ScriptEnd::Unable(SCRIPTS_DISABLED.to_owned()), String::new());
         };
-        let (script, args) = (script.clone(), args.to_vec());
-        let request = |id| ScriptRequest { id, script, args, timeout: limit, subject };
-        let ScriptReport { ended, line, .. } = line.run(request, limit).await;
+        let (program, args) = (Program::Script(script.clone()), args.to_vec());
+        let request = |id| ScriptRequest { id, program, args, timeout: limit, subject };
+        let ScriptReport { ended, line, .. } = socket.run(request, limit).await;
+        (ended, line)
+    }
+
+    /// Like [`Self::run`], but a `[[command]]` of that name takes precedence over a file.
+    pub(crate) async fn run_check(
+        &self,
+        subject: ScriptSubject,
+        script: &ScriptName,
+        args: &[String],
+        limit: Duration,
+    ) -> (ScriptEnd, String) {
+        match self.checks.get(script) {
+            Some(command) if args.is_empty() => self.run_command(subject, command, limit).await,
+            Some(_) => (ScriptEnd::Unable(COMMAND_WITH_ARGS.to_owned()), String::new()),
+            None => self.run(subject, script, args, limit).await,
+        }
+    }
+
+    /// Like [`Self::run`], for a command line of agent.toml.
+    pub(crate) async fn run_command(
+        &self,
+        subject: ScriptSubject,
+        command: &ShellCommand,
+        limit: Duration,
+    ) -> (ScriptEnd, String) {
+        let socket = match command.user {
+            RunAs::Root => &self.root,
+            RunAs::User(_) => &self.unprivileged,
+        };
+        let Some(socket) = socket else {
+            let why = format!(
+                "no runner for commands of {} was started: restart the agent",
+                command.user
+            );
+            return (ScriptEnd::Unable(why), String::new());
+        };
+        let program = Program::Command(command.id());
+        let request = |id| ScriptRequest { id, program, args: Vec::new(), timeout: limit, subject };
+        let ScriptReport { ended, line, .. } = socket.run(request, limit).await;
         (ended, line)
     }
 }
 
 impl RunnerSocket {
+    fn connect(fd: OwnedFd, tasks: &Tasks, stop: &CancellationToken) -> io::Result<Arc<Self>> {
+        let waiting = Mutex::new(PendingReports::For { next: 0, reports: HashMap::new() });
+        let socket =
+            Arc::new(Self { packets: PacketSocket::new(fd)?, worker_id: rand::random(), waiting });
+        let (reader, stopped) = (socket.clone(), stop.clone());
+        tasks.spawn("script reports", stop, async move {
+            read_reports(reader).await;
+            // The runner is gone, and restarting the worker would not bring it back. Script checks
+            // report "unable" from now on.
+            stopped.cancelled().await;
+        });
+        Ok(socket)
+    }
+
     async fn run(
         &self,
         request: impl FnOnce(RunId) -> ScriptRequest,
@@ -294,7 +404,14 @@ mod tests {
     fn runner() -> (ScriptRunner, PacketSocket) {
         let (worker, runner) = runner_channel::pair().unwrap();
         (
-            ScriptRunner::serve(worker, &Tasks::default(), &CancellationToken::new()).unwrap(),
+            ScriptRunner::serve(
+                Some(worker),
+                None,
+                &BTreeMap::new(),
+                &Tasks::default(),
+                &CancellationToken::new(),
+            )
+            .unwrap(),
             PacketSocket::new(runner).unwrap(),
         )
     }
@@ -334,7 +451,7 @@ mod tests {
         let a = request(&runner).await;
         let second = spawn_probe(&scripts, "b");
         let b = request(&runner).await;
-        assert_eq!((a.script.as_str(), a.subject), ("a", subject()));
+        assert_eq!((a.program, a.subject), (Program::Script("a".parse().unwrap()), subject()));
         report(&runner, RunId { life: a.id.life.wrapping_add(1), ..a.id }, 9, "a former worker's")
             .await;
         report(&runner, b.id, 0, "").await;
@@ -360,10 +477,20 @@ mod tests {
             spawn_probe(&scripts, "a").await.unwrap(),
             unable("the script runner is not responding: restart the agent")
         );
-        let Some(line) = &scripts.0 else { panic!("the client is connected") };
+        let Some(line) = &scripts.unprivileged else { panic!("the client is connected") };
         assert!(
             matches!(&*line.waiting.lock().unwrap(), PendingReports::For { reports, .. } if reports.is_empty())
         );
+    }
+
+    #[tokio::test]
+    async fn check_cannot_pass_arguments_to_a_command() {
+        let name: ScriptName = "dig".parse().unwrap();
+        let command = ShellCommand { line: "eval \"$1\"".to_owned(), user: RunAs::Root };
+        let checks = Arc::new([(name.clone(), command)].into());
+        let scripts = ScriptRunner { checks, ..ScriptRunner::off() };
+        let (ended, _) = scripts.run_check(subject(), &name, &["id".to_owned()], GRACE).await;
+        assert_eq!(ended, ScriptEnd::Unable(COMMAND_WITH_ARGS.to_owned()));
     }
 
     #[tokio::test]

@@ -1,10 +1,11 @@
-//! The script runner process, which runs this node's scripts as an unprivileged user on the
-//! worker's request.
+//! The runner processes, which run this node's scripts and command lines on the worker's request.
 //!
-//! It is a separate process because only it needs the capabilities to switch users and to kill that
-//! user's processes. It has one socket to the worker, no network access and no keys.
+//! The script runner is separate because only it needs the capabilities to switch users and to kill
+//! their processes. It has one socket to the worker, no network access and no keys. The root runner
+//! keeps all privileges, and exists only if agent.toml has commands for root.
 
 mod account;
+mod catalog;
 mod child;
 mod descendants;
 mod directory;
@@ -13,13 +14,13 @@ mod tests;
 
 use super::socket::{PacketError, PacketSocket};
 use crate::script_runner::messages::{
-    MAX_RUN_BYTES, ScriptEnd, ScriptReport, ScriptRequest, ScriptSubject,
+    MAX_RUN_BYTES, Program, RunId, ScriptEnd, ScriptReport, ScriptRequest, ScriptSubject,
 };
 use crate::script_runner::slots::{Owner, Slots};
-use account::{Account, AccountError};
+use account::AccountError;
+use catalog::Catalog;
 use child::Script;
-use directory::ScriptDirectory;
-use futures_util::FutureExt;
+use futures_util::{FutureExt, future::join_all};
 use lvs_base::{
     errors::with_sources,
     io::{
@@ -28,8 +29,14 @@ use lvs_base::{
         runner_channel::{MAX_REPORT_BYTES, RunnerReady, is_packet_socket},
     },
 };
-use lvs_model::config::ScriptsConfig;
-use std::{collections::BTreeSet, io, sync::Arc, time::Duration};
+use lvs_model::{CommandId, Resource, config::AgentConfig};
+use std::{
+    collections::BTreeSet,
+    io,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
 use tokio::{
     signal::unix::{SignalKind, signal},
     task::{JoinError, JoinSet},
@@ -50,6 +57,15 @@ pub enum RunnerError {
     NoGuard,
     #[error("agent.toml has no [scripts] section")]
     NotConfigured,
+    #[error(
+        "{0} has no commands for root: if the agent reads another file, set LVS_AGENT_CONFIG in \
+         lvs-agent-root@.service too"
+    )]
+    NoRootCommands(PathBuf),
+    #[error("agent.toml has commands for root, so only root may be able to change it, but {0}")]
+    Untrusted(String),
+    #[error("agent.toml has commands for root: run this as root")]
+    NotRoot,
     #[error(transparent)]
     Account(#[from] AccountError),
     #[error(
@@ -73,7 +89,24 @@ pub enum RunnerError {
 ///
 /// # Errors
 /// Setup failed. The error has also been sent to the guard.
-pub fn run(config: Option<&ScriptsConfig>) -> Result<(), RunnerError> {
+pub fn run(config: &AgentConfig) -> Result<(), RunnerError> {
+    serve_stdin(|| prepare(config))
+}
+
+/// Like [`run`], for the commands that `config`, read from `file`, gives to root.
+///
+/// # Errors
+/// Setup failed. The error has also been sent to the guard.
+pub fn run_as_root(config: &AgentConfig, file: &Path) -> Result<(), RunnerError> {
+    serve_stdin(|| {
+        if !rustix::process::geteuid().is_root() {
+            return Err(RunnerError::NotRoot);
+        }
+        Catalog::root(config, file)
+    })
+}
+
+fn serve_stdin(prepare: impl FnOnce() -> Result<Catalog, RunnerError>) -> Result<(), RunnerError> {
     let socket = rustix::io::fcntl_dupfd_cloexec(io::stdin(), 3)
         .map_err(|errno| RunnerError::Runtime(errno.into()))?;
     if !is_packet_socket(&socket) {
@@ -84,7 +117,7 @@ pub fn run(config: Option<&ScriptsConfig>) -> Result<(), RunnerError> {
         .enable_all()
         .build()
         .map_err(RunnerError::Runtime)?;
-    let prepared = prepare(config);
+    let prepared = prepare();
     runtime.block_on(async {
         let mut terminate = signal(SignalKind::terminate()).map_err(RunnerError::Runtime)?;
         let packets = PacketSocket::new(socket).map_err(RunnerError::Runtime)?;
@@ -95,35 +128,42 @@ pub fn run(config: Option<&ScriptsConfig>) -> Result<(), RunnerError> {
             .send(&greeting, MAX_REPORT_BYTES)
             .await
             .map_err(|error| RunnerError::Runtime(io::Error::other(error)))?;
-        let (user, directory) = prepared?;
-        tracing::info!(user = user.name, directory = %directory, "script runner started");
-        let runner = Runner::new(packets, user, directory);
+        let catalog = prepared?;
+        let (user, directory) = catalog
+            .scripts
+            .as_ref()
+            .map(|(user, directory)| (&user.name, directory.to_string()))
+            .unzip();
+        tracing::info!(user, directory, commands = catalog.commands.len(), "script runner started");
+        let mut runner = Runner::new(packets, catalog);
         tokio::select! {
             () = runner.serve() => {}
             // Sent when the guard exits.
             _ = terminate.recv() => {}
         }
+        runner.finish().await;
         Ok(())
     })
-    // Dropping the runtime kills the running scripts.
 }
 
-/// Looks up the user, then drops all privileges that the runner does not need.
-fn prepare(config: Option<&ScriptsConfig>) -> Result<(Account, ScriptDirectory), RunnerError> {
-    let config = config.ok_or(RunnerError::NotConfigured)?;
-    let user = Account::look_up(&config.user)?;
+/// Looks up the users, then drops all privileges that the runner does not need.
+fn prepare(config: &AgentConfig) -> Result<Catalog, RunnerError> {
+    let catalog = Catalog::unprivileged(config)?;
     if let Some((capability, without)) = missing(&SCRIPT_RUNNER)? {
         return Err(RunnerError::Missing { capability, without });
     }
     lower_limits();
     drop_privileges(&SCRIPT_RUNNER, &[])?;
-    Ok((user, ScriptDirectory::new(&config.directory)))
+    Ok(catalog)
 }
 
 struct Runner {
     packets: Arc<PacketSocket>,
-    user: Arc<Account>,
-    directory: Arc<ScriptDirectory>,
+    catalog: Arc<Catalog>,
+    /// The start commands of the units that have not been stopped since.
+    started_units: BTreeSet<CommandId>,
+    /// Cancelled when the agent is gone.
+    ending: CancellationToken,
     /// Each task ends within its timeout, unless the script is stuck in the kernel.
     running: JoinSet<Owner>,
     slots: Slots,
@@ -134,11 +174,12 @@ struct Runner {
 }
 
 impl Runner {
-    fn new(packets: PacketSocket, user: Account, directory: ScriptDirectory) -> Self {
+    fn new(packets: PacketSocket, catalog: Catalog) -> Self {
         Self {
             packets: packets.into(),
-            user: user.into(),
-            directory: directory.into(),
+            catalog: catalog.into(),
+            started_units: BTreeSet::new(),
+            ending: CancellationToken::new(),
             running: JoinSet::new(),
             slots: Slots::default(),
             full: BTreeSet::new(),
@@ -147,7 +188,7 @@ impl Runner {
     }
 
     /// Serves requests until the other end is closed.
-    async fn serve(mut self) {
+    async fn serve(&mut self) {
         loop {
             // Both arms are cancel-safe.
             tokio::select! {
@@ -200,12 +241,59 @@ impl Runner {
                 .now_or_never();
             return;
         }
-        let (user, directory, replaced) =
-            (self.user.clone(), self.directory.clone(), self.worker.1.clone());
+        self.follow_units(&request);
+        let (catalog, replaced, ending) =
+            (self.catalog.clone(), self.worker.1.clone(), self.ending.clone());
         self.running.spawn(async move {
-            run_one(&packets, &user, &directory, request, &replaced).await;
+            let is_action = request.subject.is_action();
+            // Dropping the run kills its script.
+            tokio::select! {
+                () = run_one(&packets, &catalog, request, &replaced) => {}
+                () = ending.cancelled(), if !is_action => {}
+            }
             owner
         });
+    }
+
+    fn follow_units(&mut self, request: &ScriptRequest) {
+        let (Program::Command(id), ScriptSubject::Unit) = (&request.program, &request.subject)
+        else {
+            return;
+        };
+        for unit in self.catalog.resources.iter().flat_map(|resource| &resource.units) {
+            let start = unit.start().id();
+            if *id == start {
+                self.started_units.insert(start);
+            } else if *id == unit.stop().id() {
+                self.started_units.remove(&start);
+            }
+        }
+    }
+
+    /// Ends checks and tracks, and lets hooks finish. Units that still run are stopped: the agent
+    /// was killed, so their VIPs are moving to another director.
+    async fn finish(mut self) {
+        self.ending.cancel();
+        join_all(self.catalog.resources.iter().map(|resource| self.stop_units(resource))).await;
+        while self.running.join_next().await.is_some() {}
+    }
+
+    async fn stop_units(&self, resource: &Resource) {
+        let units = resource.units.iter().rev();
+        for unit in units.filter(|unit| self.started_units.contains(&unit.start().id())) {
+            let request = ScriptRequest {
+                id: RunId { life: 0, number: 0 },
+                program: Program::Command(unit.stop().id()),
+                args: Vec::new(),
+                timeout: resource.timeout,
+                subject: ScriptSubject::Unit,
+            };
+            let ended = match start(&self.catalog, &request) {
+                Ok(mut script) => script.wait(request.timeout).await.0,
+                Err(ended) => ended,
+            };
+            tracing::warn!(%unit, ?ended, "the agent is gone; stopped its unit");
+        }
     }
 
     fn release(&mut self, ended: Result<Owner, JoinError>) {
@@ -221,16 +309,15 @@ impl Runner {
 /// Runs one script. `replaced` is cancelled when a new worker sends its first request.
 async fn run_one(
     packets: &PacketSocket,
-    user: &Account,
-    directory: &ScriptDirectory,
+    catalog: &Catalog,
     request: ScriptRequest,
     replaced: &CancellationToken,
 ) {
     let id = request.id;
     // A dead worker's VIP notify script must not finish after its successor's, since the last one
     // to run wins.
-    let is_move = matches!(request.subject, ScriptSubject::Move(_));
-    match start(user, directory, &request) {
+    let is_move = matches!(request.subject, ScriptSubject::Move(_) | ScriptSubject::MoveHook(_));
+    match start(catalog, &request) {
         Err(ended) => send_report(packets, ScriptReport { id, ended, line: String::new() }).await,
         Ok(mut script) => {
             // Both arms are cancel-safe: `Script` keeps the output read so far.
@@ -239,7 +326,7 @@ async fn run_one(
                 () = replaced.cancelled(), if is_move => script.wait(Duration::ZERO).await,
             };
             tracing::debug!(
-                script = %request.script,
+                program = ?request.program,
                 subject = ?request.subject,
                 ?ended,
                 "script ended"
@@ -250,16 +337,11 @@ async fn run_one(
     }
 }
 
-fn start(
-    user: &Account,
-    directory: &ScriptDirectory,
-    request: &ScriptRequest,
-) -> Result<Script, ScriptEnd> {
+fn start(catalog: &Catalog, request: &ScriptRequest) -> Result<Script, ScriptEnd> {
     if !request.is_valid() {
         return Err(ScriptEnd::Unable("invalid script request".to_owned()));
     }
-    let file = directory.find(&request.script, user).map_err(ScriptEnd::Unable)?;
-    Script::start(&file, request, user)
+    Script::start(catalog.find(request).map_err(ScriptEnd::Unable)?, &request.subject)
 }
 
 async fn send_report(packets: &PacketSocket, report: ScriptReport) {
@@ -272,6 +354,8 @@ async fn send_report(packets: &PacketSocket, report: ScriptReport) {
 
 /// Serves requests without dropping privileges, for tests.
 #[cfg(test)]
-async fn serve(socket: std::os::fd::OwnedFd, user: Account, directory: ScriptDirectory) {
-    Runner::new(PacketSocket::new(socket).expect("a socket"), user, directory).serve().await;
+async fn serve(socket: std::os::fd::OwnedFd, catalog: Catalog) {
+    let mut runner = Runner::new(PacketSocket::new(socket).expect("a socket"), catalog);
+    runner.serve().await;
+    runner.finish().await;
 }

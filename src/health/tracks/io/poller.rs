@@ -1,20 +1,25 @@
-//! Polls the subject of a track: a file, an interface, a process or a script.
+//! Polls the subject of a track: a file, an interface, a process, a host, a script or a command.
 
 use crate::{
     local::{
         io::process_table::{Process, WatchedProcess, find},
         processes::ProcessState,
     },
+    probes::io::ping::echo,
     result::ProbeOutcome,
-    script_runner::{io::client::ScriptRunner, messages::ScriptSubject},
+    script_runner::{
+        io::client::ScriptRunner,
+        messages::{ScriptEnd, ScriptSubject, evaluate_exit},
+    },
     tracks::tracker::TrackResult,
 };
-use futures_util::FutureExt;
+use futures_util::{FutureExt, StreamExt, stream::FuturesUnordered};
 use lvs_base::io::plain_file;
 use lvs_dataplane::kernel::io::address::Addresses;
 use lvs_model::{FileExpectation, Track, TrackKind, check::process::ProcessCheck};
 use std::{
     io::{self, ErrorKind, Read},
+    net::IpAddr,
     path::Path,
     time::Duration,
 };
@@ -47,13 +52,19 @@ impl TrackPoller {
         match &track.kind {
             TrackKind::Script { script, args } => {
                 let subject = ScriptSubject::Track(track.name.clone());
-                match self.scripts.run_and_evaluate(subject, script, args, track.timeout).await {
-                    (ProbeOutcome::Passed, _) => TrackResult::Passed,
-                    (ProbeOutcome::Skipped, _) => TrackResult::Skipped,
-                    // A script that cannot be run counts as failed.
-                    (ProbeOutcome::Failed | ProbeOutcome::Unable, why) => TrackResult::Failed(why),
-                }
+                evaluate(
+                    self.scripts.run(subject, script, args, track.timeout).await,
+                    track.timeout,
+                )
             }
+            TrackKind::Command(command) => {
+                let subject = ScriptSubject::Track(track.name.clone());
+                evaluate(
+                    self.scripts.run_command(subject, command, track.timeout).await,
+                    track.timeout,
+                )
+            }
+            TrackKind::Ping(hosts) => ping_any(hosts, track.timeout).await,
             TrackKind::File { path, expects } => {
                 let (path, expects) = (path.clone(), *expects);
                 let reading = self
@@ -125,6 +136,30 @@ impl TrackPoller {
             Err(error) => TrackResult::Failed(error.to_string()),
         }
     }
+}
+
+fn evaluate((ended, line): (ScriptEnd, String), limit: Duration) -> TrackResult {
+    match evaluate_exit(ended, &line, limit) {
+        (ProbeOutcome::Passed, _) => TrackResult::Passed,
+        (ProbeOutcome::Skipped, _) => TrackResult::Skipped,
+        // A script that cannot be run counts as failed.
+        (ProbeOutcome::Failed | ProbeOutcome::Unable, why) => TrackResult::Failed(why.to_string()),
+    }
+}
+
+/// Pings the hosts concurrently, and passes on the first reply.
+async fn ping_any(hosts: &[IpAddr], limit: Duration) -> TrackResult {
+    let mut pings: FuturesUnordered<_> =
+        hosts.iter().map(|host| echo(*host, limit).map(move |result| (host, result))).collect();
+    let mut failures = Vec::new();
+    while let Some((host, result)) = pings.next().await {
+        match result {
+            Ok(()) => return TrackResult::Passed,
+            Err(why) => failures.push(format!("{host}: {why}")),
+        }
+    }
+    failures.sort();
+    TrackResult::Failed(failures.join("; "))
 }
 
 fn timed_out(limit: Duration) -> TrackResult {
@@ -249,6 +284,16 @@ mod tests {
         };
         timeout(Duration::from_secs(20), noticed).await.unwrap();
         std::fs::remove_file(&path).unwrap();
+    }
+
+    #[tokio::test]
+    async fn ping_passes_if_any_host_responds() {
+        // Raw sockets need CAP_NET_RAW, which the test run may lack.
+        let hosts = ["::1", "127.0.0.1"].map(|host| host.parse().unwrap());
+        match poll(TrackKind::Ping(hosts.into())).await {
+            TrackResult::Failed(why) => assert!(why.contains("not permitted"), "{why}"),
+            result => assert_eq!(result, TrackResult::Passed),
+        }
     }
 
     #[tokio::test]

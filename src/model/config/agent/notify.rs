@@ -4,9 +4,9 @@ mod email;
 
 use super::{absolute_path, inner};
 use crate::{
-    KindSelector, MoveReceiver, MoveTarget, ScriptName, VipName,
+    FifoLines, KindSelector, MoveReceiver, MoveTarget, ScriptName, VipName,
     config::{
-        document::{Table, boolean, parsed, text},
+        document::{Decoded, Table, boolean, clip, parsed, text},
         problem::ProblemCollector,
         value,
     },
@@ -111,9 +111,10 @@ fn read_target(
 
 fn moves(mut table: Table<'_>, problems: &mut ProblemCollector<'_>) -> Option<MoveTarget> {
     let receiver = if table.has("fifo") {
+        let lines = fifo_lines(&mut table, problems);
         table
             .optional("fifo", text(absolute_path), problems)
-            .map(|path| MoveReceiver::Fifo(path.value))
+            .map(|path| MoveReceiver::Fifo(path.value, lines))
     } else {
         let script = table.optional("move_script", parsed::<ScriptName>, problems);
         let timeout = table.with_default(
@@ -128,6 +129,21 @@ fn moves(mut table: Table<'_>, problems: &mut ProblemCollector<'_>) -> Option<Mo
     table.finish(problems);
     let vips = vips.map(|vips| vips.items.into_iter().map(inner).collect()).unwrap_or_default();
     Some(MoveTarget { receiver: receiver?, vips })
+}
+
+fn fifo_lines(table: &mut Table<'_>, problems: &mut ProblemCollector<'_>) -> FifoLines {
+    let kind = |text: &str| -> Decoded<&'static str> {
+        let known = ["vrrp", "lvs"].into_iter().find(|kind| *kind == text);
+        known.ok_or_else(|| format!("`{}` is not a kind of line: use vrrp or lvs", clip(text)))
+    };
+    let Some(kinds) = table.list("lines", text(kind), problems) else {
+        return FifoLines::default();
+    };
+    if kinds.is_empty {
+        problems.add(kinds.at, "`lines`: name vrrp, lvs or both");
+    }
+    let has = |kind| kinds.items.iter().any(|item| item.value == kind);
+    FifoLines { vrrp: has("vrrp"), lvs: has("lvs") }
 }
 
 fn events(

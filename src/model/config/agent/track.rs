@@ -1,8 +1,12 @@
 //! Parses the `[[track]]` tables.
 
-use super::{absolute_path, inner};
+use super::{
+    absolute_path,
+    command::{self, DefaultUser},
+    inner,
+};
 use crate::{
-    DurationText, FileExpectation, ScriptName, Track, TrackKind, TrackName, VipName,
+    FileExpectation, RunAs, ScriptName, ShellCommand, Track, TrackKind, TrackName, VipName,
     check::{MAX_ARG_BYTES, MAX_ARGS, is_script_arg, process::ProcessCheck},
     config::{
         document::{Decoded, Located, Table, boolean, clip, integer, parsed, text},
@@ -10,13 +14,14 @@ use crate::{
         value,
     },
 };
-use std::{collections::BTreeSet, ops::RangeInclusive, path::PathBuf, time::Duration};
+use std::{collections::BTreeSet, net::IpAddr, ops::RangeInclusive, path::PathBuf, time::Duration};
 
 /// Maximum tracks per node. Each may occupy a script process or a thread.
 const MAX_TRACKS: usize = 32;
 const INTERVALS: RangeInclusive<Duration> = Duration::from_millis(100)..=Duration::from_secs(3600);
 const TIMEOUTS: RangeInclusive<Duration> = Duration::from_millis(10)..=Duration::from_secs(3600);
-const COUNTS: RangeInclusive<i64> = 1..=10;
+const COUNTS: RangeInclusive<i64> = 1..=255;
+const MAX_PING_ADDRESSES: usize = 16;
 const WEIGHTS: RangeInclusive<i64> = -999..=999;
 const DEFAULT_INTERVAL: Duration = Duration::from_secs(1);
 const DEFAULT_TIMEOUT: Duration = Duration::from_millis(500);
@@ -27,6 +32,8 @@ enum TrackType {
     File,
     Interface,
     Process,
+    Command,
+    Ping,
 }
 
 /// The keys that are specific to one track type.
@@ -38,14 +45,16 @@ struct KindKeys {
     interface: Option<Located<String>>,
     process: Option<Located<String>>,
     pidfile: Option<Located<String>>,
+    command: Option<Located<String>>,
+    user: Option<RunAs>,
+    addresses: Vec<IpAddr>,
     /// The keys that are present, valid or not.
     given: Vec<(&'static str, TrackType)>,
 }
 
-/// `runs_scripts` is true if the file has a `[scripts]` table.
 pub(super) fn read(
     table: &mut Table<'_>,
-    runs_scripts: bool,
+    default_user: DefaultUser<'_>,
     problems: &mut ProblemCollector<'_>,
 ) -> Vec<Track> {
     let (mut tracks, mut names) = (Vec::new(), BTreeSet::new());
@@ -54,7 +63,7 @@ pub(super) fn read(
         if number == MAX_TRACKS {
             problems.add(at, format!("[[track]]: at most {MAX_TRACKS}"));
         }
-        let Some(track) = one(table, runs_scripts, problems) else { continue };
+        let Some(track) = one(table, default_user, problems) else { continue };
         if !names.insert(track.name.clone()) {
             problems
                 .add(at, format!("[[track]] `{}` appears twice: names must be unique", track.name));
@@ -66,13 +75,13 @@ pub(super) fn read(
 
 fn one(
     mut table: Table<'_>,
-    runs_scripts: bool,
+    default_user: DefaultUser<'_>,
     problems: &mut ProblemCollector<'_>,
 ) -> Option<Track> {
     let at = table.at;
     let name = table.required("name", parsed::<TrackName>, problems);
     let kind = table.required("type", text(kind), problems);
-    let keys = KindKeys::read(&mut table, problems);
+    let keys = KindKeys::read(&mut table, default_user, problems);
     let interval = table.with_default(
         "interval",
         text(value::duration(INTERVALS)),
@@ -86,14 +95,8 @@ fn one(
     let weight = weight(&mut table, problems)?;
     let vips = table.list("vips", parsed::<VipName>, problems);
     table.finish(problems);
+    let runs_scripts = !matches!(default_user, DefaultUser::Missing);
     let (interval, kind) = (interval?, keys.kind(kind?.value, at, runs_scripts, problems));
-    if let Some(timeout) = timeout.filter(|timeout| timeout.value > interval) {
-        let (long, interval) = (DurationText(timeout.value), DurationText(interval));
-        problems.add(
-            timeout.at,
-            format!("`timeout`: {long} is longer than the interval of {interval}"),
-        );
-    }
     Some(Track {
         name: name?.value,
         kind: kind?,
@@ -126,8 +129,12 @@ fn weight(table: &mut Table<'_>, problems: &mut ProblemCollector<'_>) -> Option<
 }
 
 impl KindKeys {
-    fn read(table: &mut Table<'_>, problems: &mut ProblemCollector<'_>) -> Self {
-        const TYPE_OF_KEY: [(&str, TrackType); 7] = [
+    fn read(
+        table: &mut Table<'_>,
+        default_user: DefaultUser<'_>,
+        problems: &mut ProblemCollector<'_>,
+    ) -> Self {
+        const TYPE_OF_KEY: [(&str, TrackType); 10] = [
             ("script", TrackType::Script),
             ("args", TrackType::Script),
             ("path", TrackType::File),
@@ -135,12 +142,22 @@ impl KindKeys {
             ("interface", TrackType::Interface),
             ("process", TrackType::Process),
             ("pidfile", TrackType::Process),
+            ("command", TrackType::Command),
+            ("user", TrackType::Command),
+            ("addresses", TrackType::Ping),
         ];
         let given = TYPE_OF_KEY.into_iter().filter(|(key, _)| table.has(key)).collect();
         let args = table.list("args", text(arg), problems);
         if let Some(args) = args.as_ref().filter(|args| args.items.len() > MAX_ARGS) {
             problems.add(args.at, format!("`args`: at most {MAX_ARGS}"));
         }
+        let addresses = table.list("addresses", text(value::host_address), problems);
+        if let Some(list) = &addresses
+            && (list.is_empty || list.items.len() > MAX_PING_ADDRESSES)
+        {
+            problems.add(list.at, format!("`addresses`: name 1 to {MAX_PING_ADDRESSES} hosts"));
+        }
+        let has_user = table.has("command") || table.has("user");
         Self {
             script: table.optional("script", parsed::<ScriptName>, problems),
             args: args.map(|args| args.items.into_iter().map(inner).collect()).unwrap_or_default(),
@@ -149,6 +166,9 @@ impl KindKeys {
             interface: table.optional("interface", text(value::interface), problems),
             process: table.optional("process", text(value::process_name), problems),
             pidfile: table.optional("pidfile", text(pidfile), problems),
+            command: table.optional("command", text(command::line), problems),
+            user: has_user.then(|| command::user(table, default_user, problems)).flatten(),
+            addresses: addresses.into_iter().flat_map(|list| list.items).map(inner).collect(),
             given,
         }
     }
@@ -206,6 +226,11 @@ impl KindKeys {
                     .or(self.pidfile.map(|path| ProcessCheck::Pidfile(path.value)))
                     .map(TrackKind::Process)
             }
+            TrackType::Command => Some(TrackKind::Command(ShellCommand {
+                line: self.command?.value,
+                user: self.user?,
+            })),
+            TrackType::Ping => Some(TrackKind::Ping(self.addresses)),
         }
     }
 }
@@ -217,6 +242,8 @@ impl TrackType {
             TrackType::File => "file",
             TrackType::Interface => "interface",
             TrackType::Process => "process",
+            TrackType::Command => "command",
+            TrackType::Ping => "ping",
         }
     }
 
@@ -227,17 +254,29 @@ impl TrackType {
             TrackType::File => &["path"],
             TrackType::Interface => &["interface"],
             TrackType::Process => &["process", "pidfile"],
+            TrackType::Command => &["command"],
+            TrackType::Ping => &["addresses"],
         }
     }
 }
 
 fn kind(text: &str) -> Decoded<TrackType> {
-    [TrackType::Script, TrackType::File, TrackType::Interface, TrackType::Process]
-        .into_iter()
-        .find(|track_type| track_type.name() == text)
-        .ok_or_else(|| {
-            format!("`{}` is not a track type: use script, file, interface or process", clip(text))
-        })
+    [
+        TrackType::Script,
+        TrackType::File,
+        TrackType::Interface,
+        TrackType::Process,
+        TrackType::Command,
+        TrackType::Ping,
+    ]
+    .into_iter()
+    .find(|track_type| track_type.name() == text)
+    .ok_or_else(|| {
+        format!(
+            "`{}` is not a track type: use script, command, file, interface, ping or process",
+            clip(text)
+        )
+    })
 }
 
 fn pidfile(text: &str) -> Decoded<String> {
@@ -344,7 +383,8 @@ mod tests {
             ("name = \"a\"", "a:4:1: [[track]] needs `type`"),
             (
                 "name = \"a\"\ntype = \"proc\"",
-                "a:6:8: `type`: `proc` is not a track type: use script, file, interface or process",
+                "a:6:8: `type`: `proc` is not a track type: use script, command, file, interface, \
+                 ping or process",
             ),
             ("name = \"a\"\ntype = \"file\"", "a:4:1: [[track]] of type \"file\" needs `path`"),
             (
@@ -374,8 +414,8 @@ mod tests {
                 "a:8:10: `weight`: -1000 is out of range: use -999 to 999",
             ),
             (
-                "name = \"a\"\ntype = \"file\"\npath = \"/x\"\ntimeout = \"2s\"",
-                "a:8:11: `timeout`: 2s is longer than the interval of 1s",
+                "name = \"a\"\ntype = \"file\"\npath = \"/x\"\nfall = 256",
+                "a:8:8: `fall`: 256 is out of range: use 1 to 255",
             ),
             (
                 "name = \"a\"\ntype = \"interface\"\ninterface = \"eth0\"\nfal = 1",

@@ -35,7 +35,7 @@ const DEFAULT_COUNT: u8 = 2;
 
 const INTERVALS: RangeInclusive<Duration> = Duration::from_millis(100)..=Duration::from_secs(3600);
 const TIMEOUTS: RangeInclusive<Duration> = Duration::from_millis(10)..=Duration::from_secs(3600);
-const COUNTS: RangeInclusive<i64> = 1..=10;
+const COUNTS: RangeInclusive<i64> = 1..=255;
 /// Each observer probes less often as their number grows.
 const WITNESSES: RangeInclusive<i64> = 0..=20;
 

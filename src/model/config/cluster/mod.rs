@@ -20,6 +20,7 @@ mod service;
 mod source_map;
 mod validate;
 mod vip;
+mod vip_address;
 mod vip_routing;
 mod vrrp;
 mod vrrp_hmac;

@@ -156,7 +156,7 @@ fn all_invalid_values_are_reported() {
     let text = r#"
 [[vip]]
 name = "w b"
-addresses = ["10.0.0.100/24", "fe80::1", "224.0.0.1"]
+addresses = ["10.0.0.100/42", "fe80::1", "224.0.0.1"]
 interface = "lo"
 
 [[vip]]
@@ -181,7 +181,7 @@ forward = "fullnat"
   interval = "50ms"
   timeout = "2"
   fall = 0
-  rise = 11
+  rise = 256
   retries = 3
 
   [[service.server]]

@@ -6,7 +6,7 @@ use super::{
     service::DraftService,
 };
 use crate::{
-    Listener, Protocol, VipName, VipRoute,
+    GroupMode, Listener, Protocol, VipName, VipRoute,
     address_set::{self, MAX_ADDRESS_SET_BYTES},
     config::{
         document::{Located, closest},
@@ -48,7 +48,9 @@ pub(super) fn check(draft: &Draft, problems: &mut ProblemCollector<'_>) {
             .extend(vip.addresses.iter().map(|address| address.value));
     }
     listeners(draft, &groups, problems);
-    let vips: BTreeSet<IpAddr> = groups.values().flatten().copied().collect();
+    // An external address stays where it is, so servers may listen on it too.
+    let managed = draft.vips.iter().filter(|vip| vip.mode != GroupMode::External);
+    let vips: BTreeSet<IpAddr> = managed.flat_map(|vip| &vip.addresses).map(|vip| vip.value).collect();
     for service in &draft.services {
         chosen_addresses(service, &groups, problems);
         server_addresses(service, &vips, problems);
@@ -169,21 +171,22 @@ fn vip_references(draft: &Draft, problems: &mut ProblemCollector<'_>) {
     }
 }
 
-/// A service needs a group that has addresses.
+/// A service needs a group that has addresses, unless it matches a mark on external ones.
 fn addressless_groups(draft: &Draft, problems: &mut ProblemCollector<'_>) {
-    let without =
-        draft.vips.iter().filter(|vip| vip.has_no_address()).filter_map(|vip| vip.name.as_ref());
-    let without: BTreeSet<&VipName> = without.map(|name| &name.value).collect();
-    for vip in draft
-        .services
-        .iter()
-        .filter_map(|service| service.vip.as_ref())
-        .filter(|vip| without.contains(&vip.value))
-    {
-        problems.add(
-            vip.at,
-            format!("VIP group `{}` has no address, so it cannot have services", vip.value),
-        );
+    let without = draft.vips.iter().filter(|vip| vip.has_no_address());
+    let without: BTreeMap<&VipName, GroupMode> =
+        without.filter_map(|vip| Some((&vip.name.as_ref()?.value, vip.mode))).collect();
+    for service in &draft.services {
+        let Some(vip) = &service.vip else { continue };
+        let has_ports =
+            service.listener.as_ref().is_some_and(|listener| matches!(listener.value, Listener::Ports(..)));
+        let consequence = match without.get(&vip.value) {
+            None => continue,
+            Some(GroupMode::External) if !has_ports => continue,
+            Some(GroupMode::External) => "its services need `mark` instead of `port`",
+            Some(_) => "it cannot have services",
+        };
+        problems.add(vip.at, format!("VIP group `{}` has no address, so {consequence}", vip.value));
     }
 }
 
@@ -249,7 +252,14 @@ fn listeners(draft: &Draft, groups: &Groups<'_>, problems: &mut ProblemCollector
     let (mut count, mut destination_count) = (0, 0);
     for service in &draft.services {
         let Some(listener) = &service.listener else { continue };
-        let addresses = addresses_of(service, groups);
+        let mut addresses = addresses_of(service, groups);
+        if addresses.is_empty() && matches!(listener.value, Listener::Mark(_)) {
+            // Without a VIP, there is one IPVS service for each family of servers.
+            let servers = service.servers.iter().filter_map(|server| server.address.as_ref());
+            let by_family: BTreeMap<bool, IpAddr> =
+                servers.map(|address| (address.value.is_ipv4(), address.value)).collect();
+            addresses.extend(by_family.into_values());
+        }
         if count <= MAX_IPVS_SERVICES
             && count + listener.value.count() * addresses.len() > MAX_IPVS_SERVICES
         {

@@ -3,16 +3,18 @@
 use super::{
     hints::MISPLACED_TABLE_HINTS,
     preference,
+    vip_address::{self, VipAddresses},
     vip_routing::{self, DraftRouting},
     vrrp::{self, DraftVrrp},
 };
 use crate::{
-    GroupMode, OnQuorumLoss, Preference, VipGroup, VipName, VrrpInstance,
+    AddressOptions, GroupMode, OnQuorumLoss, Preference, VipGroup, VipName, VrrpInstance,
     config::{
         document::{Decoded, Located, Table, clip, parsed, text, valid_or_absent},
         problem::ProblemCollector,
         value::{self, quoted},
     },
+    is_default,
 };
 use std::{
     collections::BTreeMap,
@@ -25,7 +27,9 @@ pub(super) struct DraftVip {
     pub(super) at: usize,
     pub(super) name: Option<Located<VipName>>,
     pub(super) addresses: Vec<Located<IpAddr>>,
+    is_addressless: bool,
     elsewhere: BTreeMap<IpAddr, String>,
+    address_options: BTreeMap<IpAddr, AddressOptions>,
     pub(super) interface: Option<String>,
     on_quorum_loss: OnQuorumLoss,
     pub(super) preference: Preference,
@@ -42,9 +46,12 @@ pub(super) fn read(mut table: Table<'_>, problems: &mut ProblemCollector<'_>) ->
     if mode.uses_bgp() {
         return announced(table, name, mode, problems);
     }
-    let addresses =
-        table.required_list("addresses", text(value::addresses_with_interface), problems);
-    if addresses.as_ref().is_some_and(|list| list.is_empty) {
+    if mode == GroupMode::External {
+        return external(table, name, problems);
+    }
+    let addresses = table.required_list("addresses", text(vip_address::parse), problems);
+    let is_addressless = addresses.as_ref().is_some_and(|list| list.is_empty);
+    if is_addressless && !table.has("vrrp") {
         return without_address(table, name, problems);
     }
     let interface = table.required("interface", text(value::interface), problems);
@@ -62,9 +69,14 @@ pub(super) fn read(mut table: Table<'_>, problems: &mut ProblemCollector<'_>) ->
     }
     let preference = preference::read(&mut table, vrrp.is_some(), problems);
     let (mut all, mut elsewhere) = (Vec::new(), BTreeMap::new());
+    let mut address_options = BTreeMap::new();
     if let Some(list) = addresses {
-        for Located { value: (found, on), at } in list.items {
+        for Located { value, at } in list.items {
+            let VipAddresses { addresses: found, interface: on, options } = value;
             value::spend_range(at, &found, problems);
+            if !is_default(&options) {
+                address_options.extend(found.iter().map(|address| (*address, options.clone())));
+            }
             elsewhere.extend(
                 on.into_iter()
                     .flat_map(|on| found.iter().map(move |address| (*address, on.clone()))),
@@ -80,7 +92,9 @@ pub(super) fn read(mut table: Table<'_>, problems: &mut ProblemCollector<'_>) ->
         at,
         name,
         addresses: all,
+        is_addressless,
         elsewhere,
+        address_options,
         interface: interface.map(|found| found.value),
         on_quorum_loss: on_quorum_loss.unwrap_or_default(),
         preference,
@@ -126,6 +140,8 @@ fn announced(
         at,
         name,
         addresses: ranges.into_iter().flat_map(Located::each).collect(),
+        is_addressless: false,
+        address_options: BTreeMap::new(),
         elsewhere: BTreeMap::new(),
         interface: Some(String::new()),
         on_quorum_loss: on_quorum_loss.map(|policy| policy.value).unwrap_or_default(),
@@ -136,13 +152,49 @@ fn announced(
     }
 }
 
+/// A group whose addresses something else manages.
+fn external(
+    mut table: Table<'_>,
+    name: Option<Located<VipName>>,
+    problems: &mut ProblemCollector<'_>,
+) -> DraftVip {
+    let of_failover = ["on_quorum_loss", "prefer", "only", "preempt", "preempt_delay", "vrrp", "route", "rule"];
+    for key in of_failover {
+        if let Some(at) = table.unread(key) {
+            problems.add(at, format!("`{key}` has no effect with mode = \"external\": remove it"));
+        }
+    }
+    let list = table.required_list("addresses", text(value::host_addresses), problems);
+    let is_addressless = list.as_ref().is_some_and(|list| list.is_empty);
+    let ranges = list.map(|list| list.items).unwrap_or_default();
+    ranges.iter().for_each(|range| value::spend_range(range.at, &range.value, problems));
+    // Ignored, as for a BGP group.
+    table.optional("interface", text(value::interface), problems);
+    let at = table.at;
+    table.finish_with_hints(&MISPLACED_TABLE_HINTS, problems);
+    DraftVip {
+        at,
+        name,
+        addresses: ranges.into_iter().flat_map(Located::each).collect(),
+        is_addressless,
+        elsewhere: BTreeMap::new(),
+        address_options: BTreeMap::new(),
+        interface: Some(String::new()),
+        on_quorum_loss: OnQuorumLoss::default(),
+        preference: Preference::default(),
+        vrrp: None,
+        routing: DraftRouting::default(),
+        mode: GroupMode::External,
+    }
+}
+
 /// A group without addresses has a holder but no kernel state.
 fn without_address(
     mut table: Table<'_>,
     name: Option<Located<VipName>>,
     problems: &mut ProblemCollector<'_>,
 ) -> DraftVip {
-    for key in ["interface", "on_quorum_loss", "vrrp", "route", "rule"] {
+    for key in ["interface", "on_quorum_loss", "route", "rule"] {
         if let Some(at) = table.unread(key) {
             problems.add(
                 at,
@@ -159,7 +211,9 @@ fn without_address(
         at,
         name,
         addresses: Vec::new(),
+        is_addressless: true,
         elsewhere: BTreeMap::new(),
+        address_options: BTreeMap::new(),
         interface: Some(String::new()),
         // Without an address, fallback mode could not detect another holder.
         on_quorum_loss: OnQuorumLoss::Release,
@@ -171,9 +225,13 @@ fn without_address(
 }
 
 impl DraftVip {
-    /// Only BGP groups and groups without addresses have an empty interface name.
+    /// True if the list of addresses was written empty.
     pub(super) fn has_no_address(&self) -> bool {
-        self.interface.as_deref() == Some("") && !self.mode.uses_bgp()
+        self.is_addressless
+    }
+
+    pub(super) fn uses_interface(&self, name: &str) -> bool {
+        self.interface.iter().chain(self.elsewhere.values()).any(|interface| interface == name)
     }
 
     /// The addresses that `instance` advertises, apart from the link-local one.
@@ -184,6 +242,10 @@ impl DraftVip {
     }
 
     pub(super) fn into_group(self) -> Option<VipGroup> {
+        let mut vrrp = valid_or_absent(self.vrrp.clone().map(|vrrp| vrrp.value))?;
+        if let Some(instance) = &mut vrrp {
+            instance.advertises_nothing = self.advertised(instance).is_empty();
+        }
         let addresses = self.addresses.into_iter().map(|address| address.value).collect();
         Some(VipGroup {
             name: self.name?.value,
@@ -191,10 +253,11 @@ impl DraftVip {
             interface: self.interface?,
             elsewhere: self.elsewhere,
             on_quorum_loss: self.on_quorum_loss,
-            vrrp: valid_or_absent(self.vrrp.map(|vrrp| vrrp.value))?,
+            vrrp,
             routing: self.routing.into_routing(),
             preference: self.preference,
             mode: self.mode,
+            address_options: self.address_options,
         })
     }
 }
@@ -217,9 +280,10 @@ fn on_quorum_loss(text: &str) -> Decoded<OnQuorumLoss> {
 }
 
 pub(super) fn write(out: &mut String, vip: &VipGroup) -> fmt::Result {
-    let place = |address: &IpAddr| match vip.elsewhere.get(address) {
-        Some(interface) => quoted(&format!("{address} dev {interface}")),
-        None => quoted(&address.to_string()),
+    let place = |address: &IpAddr| {
+        let options = vip.address_options.get(address).cloned().unwrap_or_default();
+        let on = vip.elsewhere.get(address).map(|on| format!(" dev {on}")).unwrap_or_default();
+        quoted(&format!("{address}{options}{on}"))
     };
     let addresses: Vec<String> = vip.addresses.iter().map(place).collect();
     writeln!(out, "[[vip]]")?;
@@ -228,7 +292,7 @@ pub(super) fn write(out: &mut String, vip: &VipGroup) -> fmt::Result {
         writeln!(out, "mode = {}", quoted(&vip.mode.to_string()))?;
     }
     writeln!(out, "addresses = [{}]", addresses.join(", "))?;
-    if !vip.addresses.is_empty() && !vip.mode.uses_bgp() {
+    if !vip.interface.is_empty() {
         writeln!(out, "interface = {}", quoted(&vip.interface))?;
     }
     if vip.on_quorum_loss != OnQuorumLoss::default() && !vip.addresses.is_empty() {

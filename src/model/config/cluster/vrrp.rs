@@ -51,6 +51,11 @@ pub(super) fn read(mut table: Table<'_>, problems: &mut ProblemCollector<'_>) ->
         .for_each(|range| value::spend_range(range.at, &range.value, problems));
     let accept = table.with_default("accept", boolean, true, problems);
     let virtual_mac = table.with_default("virtual_mac", boolean, false, problems);
+    let virtual_mac_name = table.optional("virtual_mac_name", text(value::interface), problems);
+    if let Some(name) = virtual_mac_name.as_ref().filter(|_| virtual_mac == Some(false)) {
+        problems.add(name.at, "`virtual_mac_name` needs `virtual_mac = true`");
+    }
+    let track_primary = table.with_default("track_primary", boolean, true, problems);
     let hmac = table.table("auth_hmac", "[vip.vrrp.auth_hmac]", problems);
     if let (Some(table), Some(VrrpProtocol::V2 { password: Some(_) })) = (&hmac, &protocol) {
         problems.add(table.at, "[vip.vrrp.auth_hmac] replaces `password`: remove one of them");
@@ -74,6 +79,10 @@ pub(super) fn read(mut table: Table<'_>, problems: &mut ProblemCollector<'_>) ->
             accept: accept?,
             virtual_mac: virtual_mac?,
             hmac: valid_or_absent(hmac)?,
+            dont_track_primary: !track_primary?,
+            virtual_mac_name: virtual_mac_name.map(|name| name.value),
+            // Depends on the group's addresses, so the group sets it.
+            advertises_nothing: false,
         })
     };
     Located { value: instance(), at }
@@ -171,6 +180,9 @@ pub(super) fn write(out: &mut String, instance: &VrrpInstance) -> fmt::Result {
         accept,
         virtual_mac,
         hmac,
+        dont_track_primary,
+        virtual_mac_name,
+        advertises_nothing: _,
     } = instance;
     writeln!(out, "\n  [vip.vrrp]\n  vrid = {vrid}")?;
     match protocol {
@@ -217,6 +229,12 @@ pub(super) fn write(out: &mut String, instance: &VrrpInstance) -> fmt::Result {
     }
     if *virtual_mac {
         writeln!(out, "  virtual_mac = true")?;
+    }
+    virtual_mac_name
+        .iter()
+        .try_for_each(|name| writeln!(out, "  virtual_mac_name = {}", quoted(name)))?;
+    if *dont_track_primary {
+        writeln!(out, "  track_primary = false")?;
     }
     hmac.iter().try_for_each(|hmac| vrrp_hmac::write(out, hmac, *interval))
 }

@@ -163,7 +163,7 @@ fn mistakes_get_their_cause_and_line() {
         ("floor = 1", "; floor = 1", "comments start with `#`"),
         (r#""198.51.100.31""#, "198.51.100.31", "put the address in quotes"),
         (".31\"", ".31:80\"", "`address` already has port 80"),
-        (".5\"]", ".5/24\"]", "omit the prefix length"),
+        (".5\"]", ".5/33\"]", "the prefix length must be 1 to 32"),
         (r#"["198.51.100.1"]"#, r#""198.51.100.1, 198.51.100.3""#, "each value quoted separately"),
         ("# The shop.", "ops@edge2:~$ cat shop.toml", "shell prompt"),
         ("name = \"shop\"", "name = \"\\u001b[2J\"", "`\\u001B[2J` is not a name"),

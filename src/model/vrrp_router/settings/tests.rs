@@ -52,7 +52,7 @@ fn vrid_and_priority_start_at_1() {
 #[test]
 fn address_count_and_family_are_checked() {
     let build = |version, addresses| RouterSettings::new(version, 1, addresses).map(|_| ());
-    assert_eq!(build(V3, vec![]), Err(SettingsError::AddressCount(0)));
+    assert_eq!(build(V3, vec![]), Ok(()));
     assert_eq!(build(V3, vec![IpAddr::from([10, 9, 0, 100]); 255]), Ok(()));
     assert_eq!(
         build(V3, vec![IpAddr::from([10, 9, 0, 100]); 256]),

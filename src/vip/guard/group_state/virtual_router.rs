@@ -152,7 +152,7 @@ impl VirtualRouter {
         let instance = spec.group.vrrp.as_ref()?;
         let settings = settings_of(instance, spec)?;
         // The real source is set before startup.
-        let source = if settings.addresses()[0].is_ipv4() {
+        let source = if settings.is_ipv4() {
             Ipv4Addr::UNSPECIFIED.into()
         } else {
             Ipv6Addr::UNSPECIFIED.into()
@@ -383,7 +383,7 @@ impl VirtualRouter {
         now: BootInstant,
     ) -> Vec<RouterEvent> {
         self.listen_retry_at = None;
-        let is_ipv4 = self.router.settings().addresses()[0].is_ipv4();
+        let is_ipv4 = self.router.settings().is_ipv4();
         let (Some(source), Some(fitness)) = (
             participation.source.filter(|source| source.is_ipv4() == is_ipv4),
             participation.eligible,
@@ -551,7 +551,6 @@ fn describe_wire_error(why: WireError) -> &'static str {
         WireError::Version(_) => "uses an unsupported VRRP version",
         WireError::Authentication(_) => "uses an unsupported authentication type",
         WireError::Checksum => "sends wrong checksums",
-        WireError::NoAddress => "advertises no address",
         WireError::Interval => "advertises an interval of 0",
         WireError::Type(_) | WireError::Vrid | WireError::Families => {
             "sends invalid advertisements"

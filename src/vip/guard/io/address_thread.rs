@@ -28,8 +28,8 @@ use lvs_dataplane::kernel::io::{
     address::{AddressError, Addresses, LeaseLifetime, lifetime},
     changes,
 };
-use lvs_model::VipName;
-use std::{collections::BTreeSet, mem::take, net::IpAddr, time::Duration};
+use lvs_model::{AddressOptions, VipName, host_prefix};
+use std::{collections::{BTreeMap, BTreeSet}, mem::take, net::IpAddr, time::Duration};
 use tokio::{runtime::Runtime, sync::oneshot};
 
 /// A request to the address thread.
@@ -67,6 +67,7 @@ pub fn start_addresses(
     let mut worker = AddressWorker {
         addresses,
         links: VirtualLinks::default(),
+        options: BTreeMap::new(),
         routing: Routing::default(),
         failing: LogThrottles::default(),
         drifts: Vec::new(),
@@ -102,6 +103,8 @@ enum Operation {
 struct AddressWorker {
     addresses: Addresses,
     links: VirtualLinks,
+    /// The options of installed VIPs that are not plain host addresses.
+    options: BTreeMap<Placement, AddressOptions>,
     routing: Routing,
     /// Throttles repeated failures in the log.
     failing: LogThrottles<(VipName, Operation)>,
@@ -139,6 +142,7 @@ impl AddressWorker {
                     Effect::Install {
                         group,
                         places,
+                        options,
                         link,
                         kept,
                         stale,
@@ -155,7 +159,7 @@ impl AddressWorker {
                 let event = self
                     .install(
                         group,
-                        (&places, link.as_ref()),
+                        (&places, &options, link.as_ref()),
                         &kept,
                         &stale,
                         (until, extra_lifetime),
@@ -223,13 +227,13 @@ impl AddressWorker {
         UnexpectedAddress { interface, address, .. }: &UnexpectedAddress,
     ) -> Result<(), AddressError> {
         let _secondaries = PromoteSecondaries::enable(interface)?;
-        self.addresses.remove(interface, *address).await
+        self.addresses.remove_any(interface, *address).await
     }
 
     async fn install(
         &mut self,
         group: VipName,
-        (places, link): (&BTreeSet<Placement>, Option<&VirtualLink>),
+        (places, options, link): (&BTreeSet<Placement>, &BTreeMap<IpAddr, AddressOptions>, Option<&VirtualLink>),
         kept: &BTreeSet<Placement>,
         stale: &BTreeSet<Placement>,
         (until, extra_lifetime): (BootInstant, Duration),
@@ -242,12 +246,24 @@ impl AddressWorker {
         }
         let valid_lft = remaining + extra_lifetime;
         let lease = LeaseLifetime { valid_lft, until };
-        let (kept, new): (Vec<_>, Vec<_>) = places.iter().partition(|place| kept.contains(place));
-        let (missing, added) = match self.links.prepare(places, link, &self.addresses).await {
+        // The kernel cannot change the options of an address, so it is removed and added again.
+        let is_changed = |place: &&Placement| {
+            (kept.contains(place) || self.options.contains_key(*place))
+                && self.options.get(*place) != options.get(&place.1)
+        };
+        let changed: BTreeSet<Placement> = places.iter().filter(is_changed).cloned().collect();
+        let (kept, new): (Vec<_>, Vec<_>) =
+            places.iter().partition(|place| kept.contains(place) && !changed.contains(place));
+        let prepared = match self.remove_all(&changed).await {
+            Ok(()) => self.links.prepare(places, link, &self.addresses).await,
+            Err(error) => Err(error),
+        };
+        let (missing, added) = match prepared {
             Ok(()) => {
-                self.addresses
-                    .install_all_for(self.links.places(kept), self.links.places(new), lease)
-                    .await
+                let with_options = |place: &Placement| Some((place.clone(), options.get(&place.1)?.clone()));
+                self.options.extend(places.iter().filter_map(with_options));
+                let (kept, new) = (self.links.places(kept), self.links.places(new));
+                self.addresses.install_all_for(kept, new, options, lease).await
             }
             Err(error) => (Vec::new(), Err(error)),
         };
@@ -370,7 +386,12 @@ impl AddressWorker {
 
     /// Tries every address, even after an error.
     async fn remove_all(&mut self, places: &BTreeSet<Placement>) -> Result<(), AddressError> {
-        self.addresses.remove_all(self.links.places(places)).await?;
+        let with_prefix = self.links.places(places).zip(places).map(|((device, address), place)| {
+            let prefix = self.options.get(place).and_then(|options| options.prefix);
+            (device, address, prefix.unwrap_or(host_prefix(&address)))
+        });
+        self.addresses.remove_all(with_prefix).await?;
+        self.options.retain(|place, _| !places.contains(place));
         self.links.forget(places);
         Ok(())
     }

@@ -61,6 +61,11 @@ impl ServiceManager {
         self.send(&format!("{}\n", NotifyState::Stopping));
     }
 
+    /// Asks for this much time to stop, if the unit's `TimeoutStopSec` leaves less.
+    pub fn extend_timeout(&self, needed: Duration) {
+        self.send(&format!("EXTEND_TIMEOUT_USEC={}\n", needed.as_micros()));
+    }
+
     fn send(&self, text: &str) {
         let Some((socket, to)) = &self.connection else { return };
         if text.is_empty() {

@@ -1,17 +1,21 @@
-//! Starts the script runner, once, before the guard drops the privileges that the runner needs.
+//! Starts the script runner and the root runner, once, before the guard drops the privileges that
+//! they need.
 
 use crate::guard::io::child;
 use lvs_base::io::runner_channel::{self, MAX_REPORT_BYTES, RunnerReady};
 use lvs_model::codec;
 use rustix::{
     net::{
-        RecvFlags, recv,
+        AddressFamily, RecvFlags, SocketAddrUnix, SocketFlags, SocketType, connect, recv,
+        socket_with,
         sockopt::{Timeout, set_socket_timeout},
     },
     process::Signal,
 };
 use std::{ffi::OsString, io, os::fd::OwnedFd, path::PathBuf, process::Command, time::Duration};
 
+/// The variable in which the systemd unit names the socket of lvs-agent-root.socket.
+const ROOT_SOCKET: &str = "LVS_AGENT_ROOT_SOCKET";
 /// The runner reads two files before it reports readiness.
 const READY_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -27,7 +31,7 @@ pub enum RunnerStartError {
     #[error("cannot start the script runner")]
     Spawn(#[source] io::Error),
     /// The runner reported that it cannot work.
-    #[error("cannot run script checks: {0}")]
+    #[error("cannot run scripts or commands: {0}")]
     Refused(String),
     /// The runner exited or hung before reporting readiness.
     #[error(
@@ -35,6 +39,10 @@ pub enum RunnerStartError {
          run without it"
     )]
     Silent,
+    #[error(
+        "cannot connect to {0} to run commands as root: see `systemctl status lvs-agent-root.socket`"
+    )]
+    Connect(PathBuf, #[source] io::Error),
 }
 
 /// Starts the runner and waits until it is ready. Returns the worker's end of its socket.
@@ -55,6 +63,26 @@ pub fn start(command: &RunnerCommand) -> Result<OwnedFd, RunnerStartError> {
     runner.spawn().map_err(RunnerStartError::Spawn)?;
     // The command holds the runner's end, which would hide its closing.
     drop(runner);
+    wait_until_ready(&ours)?;
+    Ok(ours)
+}
+
+/// Like [`start`], for the root runner. A child would inherit the unit's sandbox, so under the unit
+/// systemd starts the runner, which then exits when the connection closes.
+///
+/// # Errors
+/// Fails if the runner cannot be reached or does not become ready.
+pub fn start_root(command: &RunnerCommand) -> Result<OwnedFd, RunnerStartError> {
+    let Some(path) = std::env::var_os(ROOT_SOCKET).map(PathBuf::from) else {
+        return start(command);
+    };
+    let connected = || -> io::Result<OwnedFd> {
+        let ours =
+            socket_with(AddressFamily::UNIX, SocketType::SEQPACKET, SocketFlags::CLOEXEC, None)?;
+        connect(&ours, &SocketAddrUnix::new(&path)?)?;
+        Ok(ours)
+    };
+    let ours = connected().map_err(|error| RunnerStartError::Connect(path.clone(), error))?;
     wait_until_ready(&ours)?;
     Ok(ours)
 }

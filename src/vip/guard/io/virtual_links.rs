@@ -68,12 +68,12 @@ impl VirtualLinks {
     /// Creates the link if needed. It may have been deleted, or its parent interface replaced.
     async fn ensure_link(
         &mut self,
-        VirtualLink { over, mac, .. }: &VirtualLink,
+        VirtualLink { over, mac, name, .. }: &VirtualLink,
         addresses: &Addresses,
     ) -> Result<String, AddressError> {
-        let name = virtual_link(over, *mac)?;
+        let name = name.clone().map_or_else(|| virtual_link(over, *mac), Ok)?;
         if !self.created.contains(&name) || interface_index(&name).is_err() {
-            create_virtual_link(addresses, over, *mac).await?;
+            create_virtual_link(addresses, over, *mac, &name).await?;
             self.created.insert(name.clone());
         }
         Ok(name)

@@ -4,7 +4,7 @@ use crate::guard::{
     io::{channel::GUARD_FD, child, environment},
     protocol::{MAX_FRAME_BYTES, ToGuard, ToWorker},
 };
-use lvs_base::io::runner_channel::RUNNER_FD;
+use lvs_base::io::runner_channel::{ROOT_RUNNER_FD, RUNNER_FD};
 use lvs_transport::frame::{self, FrameError};
 use rustix::process::Signal;
 use std::{
@@ -39,8 +39,8 @@ pub struct WorkerCommand {
     pub program: PathBuf,
     /// The socket's descriptor is passed separately, in [`GUARD_FD`].
     pub args: Vec<OsString>,
-    /// The script runner's socket, if any. Every worker inherits it through [`RUNNER_FD`].
-    pub runner: Option<Arc<OwnedFd>>,
+    /// The runners' sockets. Every worker inherits each through the variable named with it.
+    pub runners: Vec<(&'static str, Arc<OwnedFd>)>,
 }
 
 /// An event of the worker process.
@@ -133,13 +133,14 @@ fn spawn(command: &WorkerCommand, theirs: &StdUnixStream, withdrawn: bool) -> io
         .args(&command.args)
         .env(GUARD_FD, fd.to_string())
         .env_remove(RUNNER_FD)
+        .env_remove(ROOT_RUNNER_FD)
         .stdin(Stdio::null());
     let mut kept = vec![fd];
-    if let Some(runner) = &command.runner {
-        std_command.env(RUNNER_FD, runner.as_raw_fd().to_string());
+    for (variable, runner) in &command.runners {
+        std_command.env(variable, runner.as_raw_fd().to_string());
         kept.push(runner.as_raw_fd());
     }
-    // SAFETY: `theirs` is dropped only after the exec, and the runner's socket lives as long as
+    // SAFETY: `theirs` is dropped only after the exec, and the runners' sockets live as long as
     // `command`.
     unsafe { child::tie_to_guard(&mut std_command, Signal::KILL, kept) };
     environment::set_for_child(&mut std_command, withdrawn);

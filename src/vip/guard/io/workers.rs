@@ -94,7 +94,8 @@ mod tests {
     use super::*;
 
     async fn spawn_first(program: &str) -> (Workers, WorkerActivity) {
-        let command = WorkerCommand { program: program.into(), args: Vec::new(), runner: None };
+        let command =
+            WorkerCommand { program: program.into(), args: Vec::new(), runners: Vec::new() };
         let mut workers = Workers::new(command).unwrap();
         workers.start(false);
         assert!(workers.running().is_none());

@@ -159,7 +159,7 @@ fn each_invalid_field_has_its_own_error() {
     assert_eq!(decode_v4(&changed(v3, 0, 0x41)), Err(WireError::Version(4)));
     assert_eq!(decode_v4(&changed(v3, 0, 0x32)), Err(WireError::Type(2)));
     assert_eq!(decode_v4(&changed(v3, 1, 0)), Err(WireError::Vrid));
-    assert_eq!(decode_v4(&changed("3133960000640000", 3, 0)), Err(WireError::NoAddress));
+    assert!(decode_v4(&changed("3133960000640000", 3, 0)).unwrap().addresses.is_empty());
     assert_eq!(decode_v4(&changed(v3, 5, 0)), Err(WireError::Interval));
     assert_eq!(decode_v4(&changed(V2_PLAIN, 4, 2)), Err(WireError::Authentication(2)));
     assert_eq!(

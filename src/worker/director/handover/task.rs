@@ -7,7 +7,7 @@ use super::{
     groups::Forwarded,
     transits::{Groups, Transits},
 };
-use crate::monitors::condition_board::ConditionBoard;
+use crate::{director::resources_task::Resources, monitors::condition_board::ConditionBoard};
 use lvs_base::{
     clock::{BootClock, Clock},
     errors::with_sources,
@@ -84,20 +84,24 @@ pub async fn run(
     }
 }
 
-/// Makes the other directors copy the connections before a stopping guard releases its VIPs.
+/// Stops the units and makes the other directors copy the connections, before a stopping guard
+/// releases its VIPs.
 pub async fn before_stop(
     handovers: Handovers,
+    resources: Resources,
     about_to_stop: CancellationToken,
     guard: GuardHandle,
     shutdown: CancellationToken,
 ) {
     let prepare = async {
         about_to_stop.cancelled().await;
+        let units_stopped = resources.pause(None).await;
         handovers.prepare_successors(&handovers.me).await;
         // If the guard is gone, it is not waiting for this.
         let _ = guard.may_stop();
+        units_stopped
     };
-    shutdown.run_until_cancelled(prepare).await;
+    let _units_stopped = shutdown.run_until_cancelled(prepare).await;
     shutdown.cancelled().await;
 }
 

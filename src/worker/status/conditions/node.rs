@@ -181,7 +181,7 @@ impl Problem for LocalProblem {
             Self::RenewalFailed(_) | Self::KernelRefuses { .. } => {
                 "the agent retries; see `journalctl -u lvs-agent`".to_owned()
             }
-            Self::HookFailed { .. } => "see [[notify]] in agent.toml of this node".to_owned(),
+            Self::HookFailed { .. } => "see [[notify]], [[hook]] and [[resource]] in agent.toml of this node".to_owned(),
             Self::OldGuard { .. } => "run `lvs-agent restart` here".to_owned(),
             Self::Withdrawn => {
                 "`systemctl restart lvs-agent` (or a reboot) puts it back in service".to_owned()

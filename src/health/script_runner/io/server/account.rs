@@ -23,17 +23,17 @@ pub struct Account {
 #[derive(Debug, thiserror::Error)]
 pub enum AccountError {
     #[error(
-        "agent.toml, [scripts] user: {0} is not in {PASSWD}: create it with `useradd --system \
+        "agent.toml, `user`: {0} is not in {PASSWD}: create it with `useradd --system \
          --shell /usr/sbin/nologin NAME`, or name another user"
     )]
     Unknown(String),
     /// The user is root, or has root's group, which owns too much.
     #[error(
-        "agent.toml, [scripts] user: {0} is user or group 0: give scripts a user of their own \
+        "agent.toml, `user`: {0} is user or group 0: give scripts a user of their own \
          (useradd --system --shell /usr/sbin/nologin lvs-check)"
     )]
     Root(String),
-    #[error("agent.toml, [scripts] user: cannot read {PASSWD}")]
+    #[error("agent.toml, `user`: cannot read {PASSWD}")]
     LookUp(#[source] io::Error),
 }
 

@@ -2,7 +2,7 @@
 //! first line and kills its process group.
 
 use super::{account::Account, descendants::kill_tree};
-use crate::script_runner::messages::{FirstLine, ScriptEnd, ScriptRequest};
+use crate::script_runner::messages::{FirstLine, ScriptEnd, ScriptSubject};
 use rustix::{
     fs::{Mode, OFlags, open},
     process::{Pid, PidfdFlags, Signal, kill_process_group, pidfd_open},
@@ -15,7 +15,7 @@ use std::{
         fd::OwnedFd,
         unix::process::{CommandExt, ExitStatusExt},
     },
-    path::Path,
+    path::{Path, PathBuf},
     process::{Child, Command, Stdio},
     time::Duration,
 };
@@ -33,6 +33,15 @@ const CHUNK_BYTES: usize = 4 << 10;
 /// Maximum bytes drained from the pipe after the script has exited: the default pipe capacity.
 const DRAIN_BYTES: usize = 64 << 10;
 
+/// A program to start.
+#[derive(Debug)]
+pub struct Launch<'a> {
+    pub file: PathBuf,
+    pub args: Vec<String>,
+    /// `None` keeps the runner's own user, root.
+    pub user: Option<&'a Account>,
+}
+
 /// A running script. Dropping it kills its process group.
 #[derive(Debug)]
 pub struct Script {
@@ -40,6 +49,8 @@ pub struct Script {
     pidfd: AsyncFd<OwnedFd>,
     output: Option<pipe::Receiver>,
     line: FirstLine,
+    /// Its other processes survive if it exits in time, since it may have started a daemon.
+    is_action: bool,
 }
 
 /// A session and process group leader. It is reaped only after the group has been killed, so that
@@ -80,29 +91,27 @@ impl Drop for ProcessGroup {
 }
 
 impl Script {
-    /// Starts `file` as `user`. Call this on the runner's main thread, whose exit kills the script.
+    /// Starts a program. Call this on the runner's main thread, whose exit kills the script.
     ///
     /// # Errors
     /// The script could not be started.
-    pub fn start(file: &Path, request: &ScriptRequest, user: &Account) -> Result<Self, ScriptEnd> {
+    pub fn start(launch: Launch<'_>, subject: &ScriptSubject) -> Result<Self, ScriptEnd> {
+        let Launch { file, args, user } = launch;
         let (output, write_end) = io::pipe().map_err(resource_error("a pipe"))?;
         let output =
             pipe::Receiver::from_owned_fd(output.into()).map_err(resource_error("a pipe"))?;
-        let mut command = Command::new(file);
+        let mut command = Command::new(&file);
         let errors = write_end.try_clone().map_err(resource_error("a pipe"))?;
-        command
-            .args(&request.args)
-            .stdin(Stdio::null())
-            .stdout(write_end)
-            .stderr(errors)
-            .current_dir("/");
+        command.args(args).stdin(Stdio::null()).stdout(write_end).stderr(errors).current_dir("/");
         command.env_clear().env("PATH", PATH);
-        command.envs(request.subject.variables());
+        command.envs(subject.variables());
         let (runner, oom_protected, user_ids) =
-            (rustix::process::getpid(), is_oom_protected(), (user.uid, user.gid));
+            (rustix::process::getpid(), is_oom_protected(), user.map(|user| (user.uid, user.gid)));
         // SAFETY: only system calls run between fork and exec, on values created before the fork.
         unsafe { command.pre_exec(move || become_user(runner, oom_protected, user_ids)) };
-        let leader = command.spawn().map_err(|error| cannot_run(file, user, &error))?;
+        let leader = command
+            .spawn()
+            .map_err(|error| cannot_run(&file, user.map_or("root", |user| &user.name), &error))?;
         // `command` holds the write end of the pipe, which would prevent EOF.
         drop(command);
         let pgid = Pid::from_child(&leader);
@@ -112,9 +121,13 @@ impl Script {
         match ended
             .and_then(|fd| Ok(unsafe { AsyncFd::register_with_interest(fd, Interest::READABLE) }?))
         {
-            Ok(ended) => {
-                Ok(Self { group, pidfd: ended, output: Some(output), line: FirstLine::default() })
-            }
+            Ok(ended) => Ok(Self {
+                group,
+                pidfd: ended,
+                output: Some(output),
+                line: FirstLine::default(),
+                is_action: subject.is_action(),
+            }),
             Err(error) => Err(group.abort(error)),
         }
     }
@@ -146,9 +159,16 @@ impl Script {
         if !in_time {
             kill_tree(self.group.pgid).await;
         }
-        // Also kills processes left behind by a script that exited normally.
-        self.group.kill();
+        let leaves_daemons = in_time && self.is_action;
+        if !leaves_daemons {
+            // Also kills processes left behind by a script that exited normally.
+            self.group.kill();
+        }
         self.drain_output();
+        if let Some(mut output) = self.output.take().filter(|_| leaves_daemons) {
+            // Closing the pipe would kill a daemon that still writes to it.
+            tokio::spawn(async move { tokio::io::copy(&mut output, &mut tokio::io::sink()).await });
+        }
         let ended = if in_time { self.reap() } else { ScriptEnd::TimedOut };
         (ended, self.line.text())
     }
@@ -164,7 +184,7 @@ impl Script {
 
     /// Drains the pipe without blocking: another process may hold it open forever.
     fn drain_output(&mut self) {
-        let Some(output) = self.output.take() else { return };
+        let Some(output) = &self.output else { return };
         let mut chunk = [0; CHUNK_BYTES];
         for _ in 0..DRAIN_BYTES / CHUNK_BYTES {
             match output.try_read(&mut chunk) {
@@ -174,7 +194,7 @@ impl Script {
         }
     }
 
-    /// Call only after the process has exited and its group has been killed.
+    /// Call only after the process has exited. Its group cannot be killed afterwards.
     fn reap(&mut self) -> ScriptEnd {
         self.group.reaped = true;
         match self.group.leader.wait() {
@@ -191,7 +211,7 @@ impl Script {
 fn become_user(
     runner: Pid,
     oom_protected: bool,
-    (uid, gid): (rustix::process::Uid, rustix::process::Gid),
+    user_ids: Option<(rustix::process::Uid, rustix::process::Gid)>,
 ) -> io::Result<()> {
     rustix::process::setsid()?;
     // Any PID enables it. It persists across exec.
@@ -201,9 +221,11 @@ fn become_user(
         let _ = open(OOM_SCORE, OFlags::WRONLY | OFlags::CLOEXEC, Mode::empty())
             .and_then(|file| rustix::io::write(file, b"0"));
     }
-    set_thread_groups(&[])?;
-    set_thread_res_gid(gid, gid, gid)?;
-    set_thread_res_uid(uid, uid, uid)?;
+    if let Some((uid, gid)) = user_ids {
+        set_thread_groups(&[])?;
+        set_thread_res_gid(gid, gid, gid)?;
+        set_thread_res_uid(uid, uid, uid)?;
+    }
     // Must follow the change of user, which clears it.
     rustix::process::set_parent_process_death_signal(Some(Signal::KILL))?;
     if rustix::process::getppid() != Some(runner) {
@@ -237,7 +259,7 @@ fn resource_error(what: &'static str) -> impl Fn(io::Error) -> ScriptEnd {
     }
 }
 
-fn cannot_run(file: &Path, user: &Account, error: &io::Error) -> ScriptEnd {
+fn cannot_run(file: &Path, user: &str, error: &io::Error) -> ScriptEnd {
     let file = file.display();
     match error.raw_os_error() {
         _ if is_transient(error) => ScriptEnd::NotNow(format!("cannot start {file}: {error}")),
@@ -245,12 +267,9 @@ fn cannot_run(file: &Path, user: &Account, error: &io::Error) -> ScriptEnd {
             ScriptEnd::Unable(format!("the interpreter in the #! line of {file} does not exist"))
         }
         Some(libc::EACCES) => ScriptEnd::Unable(format!(
-            "{file} cannot be run by {}: give that user access to it, its interpreter and their \
-             directories",
-            user.name
+            "{file} cannot be run by {user}: give that user access to it, its interpreter and their \
+             directories"
         )),
-        Some(_) | None => {
-            ScriptEnd::Unable(format!("cannot start {file} as {}: {error}", user.name))
-        }
+        Some(_) | None => ScriptEnd::Unable(format!("cannot start {file} as {user}: {error}")),
     }
 }

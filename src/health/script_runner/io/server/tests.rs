@@ -31,7 +31,13 @@ fn harness(scripts: &[(&str, &str)]) -> Option<Harness> {
     let scratch = Scratch::new();
     scripts.iter().for_each(|(name, text)| scratch.write(name, &format!("#!/bin/sh\n{text}\n")));
     let (worker, runner) = runner_channel::pair().unwrap();
-    let runner = tokio::spawn(serve(runner, checker(), scratch.directory()));
+    let command = (BACKGROUND.to_owned(), None);
+    let catalog = Catalog {
+        scripts: Some((checker(), scratch.directory())),
+        commands: [(background().id(), command)].into(),
+        resources: Vec::new(),
+    };
+    let runner = tokio::spawn(serve(runner, catalog));
     Some(Harness {
         scratch,
         worker: PacketSocket::new(worker).unwrap(),
@@ -61,7 +67,8 @@ impl Harness {
         self.requests += 1;
         let id = RunId { life: self.worker_id, number: self.requests };
         let args = args.iter().map(|arg| (*arg).to_owned()).collect();
-        let request = ScriptRequest { id, script: script.parse().unwrap(), args, timeout, subject };
+        let program = Program::Script(script.parse().unwrap());
+        let request = ScriptRequest { id, program, args, timeout, subject };
         self.worker.send(&request, MAX_RUN_BYTES).await.unwrap();
         id
     }
@@ -330,4 +337,35 @@ async fn new_worker_kills_old_vip_notify_scripts() {
     );
     wait_until("the process to exit", || !is_running("move")).await;
     assert!(is_running("check"));
+}
+
+const BACKGROUND: &str = "sleep 20 & echo $! $(id -u)";
+
+fn background() -> lvs_model::ShellCommand {
+    lvs_model::ShellCommand { line: BACKGROUND.to_owned(), user: lvs_model::RunAs::Root }
+}
+
+#[tokio::test]
+async fn only_hooks_leave_daemons_and_commands_take_no_args() {
+    let Some(harness) = harness(&[]) else { return };
+    let run = async |subject, args: &[&str]| {
+        let request = ScriptRequest {
+            id: RunId { life: 1, number: 1 },
+            program: Program::Command(background().id()),
+            args: args.iter().map(|arg| (*arg).to_owned()).collect(),
+            timeout: Duration::from_secs(20),
+            subject,
+        };
+        harness.worker.send(&request, MAX_RUN_BYTES).await.unwrap();
+        harness.report().await
+    };
+    let hook = || ScriptSubject::PoolHook { service: "sql".parse().unwrap(), server: None };
+    let of_hook = run(hook(), &[]).await.line;
+    let of_track = run(ScriptSubject::Track("t".parse().unwrap()), &[]).await.line;
+    let [daemon, leftover] = [&of_hook, &of_track].map(|line| line.strip_suffix(" 0").unwrap());
+    wait_until("the track's process to end", || !is_alive(leftover)).await;
+    assert!(is_alive(daemon));
+    let daemon = rustix::process::Pid::from_raw(daemon.parse().unwrap()).unwrap();
+    rustix::process::kill_process(daemon, rustix::process::Signal::KILL).unwrap();
+    assert!(matches!(run(hook(), &["x"]).await.ended, ScriptEnd::Unable(_)));
 }

@@ -101,7 +101,10 @@ fn move_receivers_are_read() {
          fifo = \"/run/moves\"\n[[notify]]\nmove_script = \"claim\"\nvips = [\"web\"]\ntimeout = \
          \"30s\"\n";
     let config = AgentConfig::parse("a", text, "d1").unwrap();
-    let fifo = MoveTarget { receiver: MoveReceiver::Fifo("/run/moves".into()), vips: [].into() };
+    let fifo = MoveTarget {
+        receiver: MoveReceiver::Fifo("/run/moves".into(), FifoLines::default()),
+        vips: [].into(),
+    };
     let receiver = MoveReceiver::Script("claim".parse().unwrap(), Duration::from_secs(30));
     assert_eq!(
         config.moves,

@@ -22,7 +22,6 @@ fn keys_that_need_an_address_are_rejected() {
     for (key, lines) in [
         ("interface", "interface = \"eth0\""),
         ("on_quorum_loss", "on_quorum_loss = \"fallback\""),
-        ("vrrp", "[vip.vrrp]\nvrid = 1"),
         ("rule", "[[vip.rule]]\ntable = 7"),
     ] {
         let errors = problems(&format!("{CLOUD}{lines}\n"));
@@ -40,5 +39,42 @@ fn keys_that_need_an_address_are_rejected() {
         problems("[[vip]]\nname = \"cloud\"\n")
             .iter()
             .any(|line| line.ends_with("[[vip]] needs `addresses`"))
+    );
+}
+
+#[test]
+fn vrrp_needs_no_address_but_an_interface() {
+    let text = format!(
+        "{CLOUD}interface = \"eth0\"\n\n  [vip.vrrp]\n  vrid = 1\n  track_primary = false\n"
+    );
+    let rules = parse("f", &text).unwrap();
+    assert_eq!(to_toml(&rules), text);
+    let group = rules.vips.values().next().unwrap();
+    let instance = group.vrrp.as_ref().unwrap();
+    assert!(instance.advertises_nothing && instance.dont_track_primary);
+    assert_eq!(group.interfaces(), ["eth0"].into());
+    assert_eq!(
+        problems(&format!("{CLOUD}[vip.vrrp]\nvrid = 1\n")),
+        ["c.toml:1:1: [[vip]] needs `interface`"]
+    );
+}
+
+#[test]
+fn external_group_takes_marks_and_servers_at_its_address() {
+    let file = |addresses: &str, listener: &str| {
+        format!(
+            "[[vip]]\nname = 'e'\nmode = 'external'\naddresses = [{addresses}]\n[[service]]\n\
+             name = 's'\nvip = 'e'\n{listener}\nforward = 'nat'\n\
+             server = [{{ name = 'a', address = '10.0.0.11:81', agentless = true }}]\n"
+        )
+    };
+    for text in [file("'10.0.0.11'", "port = 80"), file("", "mark = 1")] {
+        let rules = parse("f", &text).unwrap();
+        assert!(rules.vips.values().all(|group| group.is_external() && group.interfaces().is_empty()));
+        assert_eq!(parse("f", &to_toml(&rules)).unwrap(), rules);
+    }
+    assert_eq!(
+        problems(&file("", "port = 80")),
+        ["c.toml:7:7: VIP group `e` has no address, so its services need `mark` instead of `port`"]
     );
 }

@@ -273,9 +273,13 @@ fn invalid_vrrp_settings_are_rejected() {
         ),
         (
             one,
-            "vrid = 1\nexcluded = [\"10.0.0.100\"]",
-            "VRRP needs an address to advertise: one on the group's own `interface`, or one on \
-             another interface with `excluded = []`",
+            "vrid = 1\nexcluded = [\"10.0.0.100\"]\nvirtual_mac = true",
+            "`virtual_mac` needs an advertised address: remove it",
+        ),
+        (
+            one,
+            "vrid = 1\nvirtual_mac_name = \"v\"",
+            "`virtual_mac_name` needs `virtual_mac = true`",
         ),
     ] {
         assert_eq!(messages(addresses, lines), [expected], "{lines}");
@@ -342,4 +346,14 @@ fn duplicate_vrid_and_lease_keys_are_rejected() {
         "{:?}",
         problems(&lease)
     );
+}
+
+#[test]
+fn address_options_and_link_name_round_trip() {
+    let text = "[[vip]]\nname = \"a\"\naddresses = [\"10.0.0.1/24 brd 10.0.0.255 label eth1:0 dev \
+         eth1\", \"10.0.0.2/16\", \"10.0.0.3\"]\ninterface = \"eth0\"\n\n  [vip.vrrp]\n  vrid = 1\n  \
+         virtual_mac = true\n  virtual_mac_name = \"vrrp.1\"\n";
+    let rules = parse("f", text).unwrap();
+    assert_eq!(to_toml(&rules), text);
+    assert_eq!(rules.vips.values().next().unwrap().address_options.len(), 2);
 }

@@ -11,7 +11,7 @@ const NONE_ADVERTISED: &str = "VRRP needs an address to advertise: one on the gr
      `interface`, or one on another interface with `excluded = []`";
 
 pub(super) fn check(vips: &[DraftVip], problems: &mut ProblemCollector<'_>) {
-    let mut seen = BTreeMap::new();
+    let (mut seen, mut link_names) = (BTreeMap::new(), BTreeMap::new());
     for vip in vips {
         let Some(Located { value: Some(instance), at }) = &vip.vrrp else { continue };
         let is_in_group =
@@ -32,27 +32,45 @@ pub(super) fn check(vips: &[DraftVip], problems: &mut ProblemCollector<'_>) {
             );
         }
         let advertised = vip.advertised(instance);
-        let Some(first) = advertised.first().copied() else {
-            // A missing address list has already been reported.
+        // Advertising nothing must be deliberate. Invalid addresses have been reported already.
+        if advertised.is_empty() && !vip.has_no_address() && instance.excluded.is_none() {
             if !vip.addresses.is_empty() {
                 problems.add(*at, NONE_ADVERTISED);
             }
             continue;
-        };
+        }
+        if advertised.is_empty() && instance.virtual_mac {
+            problems.add(*at, "`virtual_mac` needs an advertised address: remove it");
+        }
+        let first = advertised.first().copied().or(instance.link_local.map(IpAddr::V6));
+        let is_ipv4 = first.is_none_or(|first| first.is_ipv4());
         let addresses = instance.link_local.map(IpAddr::V6).into_iter().chain(advertised).collect();
         if let Err(why) = router_settings(instance, addresses) {
             problems.add(*at, describe_error(why));
-        } else if let Some(peer) =
-            instance.peers.iter().find(|peer| peer.is_ipv4() != first.is_ipv4())
-        {
-            problems.add(
-                *at,
-                format!(
+        } else if let Some(peer) = instance.peers.iter().find(|peer| peer.is_ipv4() != is_ipv4) {
+            let message = match first {
+                Some(first) => format!(
                     "`peers`: {peer} is not in the same address family as the advertised {first}"
                 ),
+                None => format!("`peers`: {peer} is IPv6, which needs `link_local` or an address"),
+            };
+            problems.add(*at, message);
+        }
+        if let Some(name) = &instance.virtual_mac_name
+            && let Some(other) = link_names.insert(name, *at)
+        {
+            let line = problems.line_of(other);
+            problems.add(
+                *at,
+                format!("another VIP group already has a link named {name} (line {line})"),
             );
         }
-        let id = (vip.interface.as_deref(), instance.vrid, first.is_ipv4());
+        if let Some(name) = &instance.virtual_mac_name
+            && vips.iter().any(|other| other.uses_interface(name))
+        {
+            problems.add(*at, format!("`virtual_mac_name`: {name} is an interface of a VIP group: choose a new name"));
+        }
+        let id = (vip.interface.as_deref(), instance.vrid, is_ipv4);
         if let Some(line) = seen.insert(id, *at).map(|other| problems.line_of(other)) {
             problems.add(
                 *at,

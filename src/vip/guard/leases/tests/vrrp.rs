@@ -413,12 +413,12 @@ fn mismatched_routers_are_reported() {
 fn malformed_advertisements_are_reported_for_a_minute() {
     let mut world = world();
     run(&mut world, 3300);
-    let advert = ReceivedAdvertisement { decoded: Err(WireError::NoAddress), ..foreign_advert(90) };
+    let advert = ReceivedAdvertisement { decoded: Err(WireError::Interval), ..foreign_advert(90) };
     world.event(D1, LeaseEvent::VrrpReceived(ReceivedAdvertisement { vrid: 52, ..advert.clone() }));
     assert_eq!(world.node(D1).leases.vrrp_mismatches().count(), 0, "a different virtual router");
     world.event(D1, LeaseEvent::VrrpReceived(advert));
-    let expected = "VRRP router 10.0.0.9 on eth0 uses id 51 of VIP group web and advertises no \
-         address: change one of the ids, or use the same settings on both";
+    let expected = "VRRP router 10.0.0.9 on eth0 uses id 51 of VIP group web and advertises an \
+         interval of 0: change one of the ids, or use the same settings on both";
     assert_eq!(
         world.node(D1).leases.vrrp_mismatches().map(|problem| problem.line()).collect::<Vec<_>>(),
         [expected]

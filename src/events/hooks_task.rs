@@ -1,0 +1,157 @@
+//! Runs the commands of `[[hook]]` tables. As in keepalived, a failed command is not retried.
+
+use super::{
+    moves::{MoveStates, record_sent},
+    moves_task::{MoveNotifier, load, save, with_unknown},
+    pools::PoolStates,
+};
+use futures_util::future::join_all;
+use lvs_base::{errors::with_sources, io::durable, tasks::blocking};
+use lvs_model::{GroupMove, Hook, HookSubject, MoveState, ServerName, ServiceName, Trigger};
+use std::{collections::BTreeSet, path::PathBuf, sync::Arc};
+use tokio::sync::watch;
+
+/// The content of a pool hook's state file.
+const UP: &[u8] = b"up";
+const DOWN: &[u8] = b"down";
+
+impl MoveNotifier {
+    /// Follows one hook until there are no more changes.
+    pub(super) async fn follow_hook(
+        &self,
+        hook: &Hook,
+        mut moves: watch::Receiver<MoveStates>,
+        pools: watch::Receiver<Arc<PoolStates>>,
+    ) {
+        let (service, server) = match &hook.subject {
+            HookSubject::Vip(_) | HookSubject::Sync(_) => return self.follow_group(hook, moves).await,
+            HookSubject::Service(service) => (service, None),
+            HookSubject::Server(service, server) => (service, Some(server)),
+        };
+        // Both arms are cancel-safe: a command that has started finishes in the runner.
+        tokio::select! {
+            () = self.follow_pool(hook, service, server, pools) => {}
+            () = agent_stops(&mut moves) => {}
+        }
+        // The next agent starts afresh.
+        self.save_pool_state(hook, None).await;
+    }
+
+    async fn follow_group(&self, hook: &Hook, mut states: watch::Receiver<MoveStates>) {
+        let file = self.state_file(hook, "json");
+        let mut last_sent = load(&file);
+        loop {
+            let own = states.borrow_and_update().only(&hook.subject);
+            let Some(change) = own.next(&last_sent, &BTreeSet::new()) else {
+                if own.is_last() || states.changed().await.is_err() {
+                    return;
+                }
+                continue;
+            };
+            save(&file, with_unknown(&last_sent, [&change])).await;
+            let is_stop = change.state == MoveState::Stop;
+            record_sent(&mut last_sent, change.clone());
+            if is_stop {
+                // Saved first, since the worker may exit before the commands do.
+                save(&file, last_sent.clone()).await;
+                self.run_for_move(hook, &change).await;
+                continue;
+            }
+            // A slow command must not keep `on_stop` from running. It finishes in the runner.
+            tokio::select! {
+                () = self.run_for_move(hook, &change) => {}
+                () = agent_stops(&mut states) => {}
+            }
+            save(&file, last_sent.clone()).await;
+        }
+    }
+
+    /// The commands for STOP run concurrently, because the agent does not wait for the first.
+    async fn run_for_move(&self, hook: &Hook, change: &GroupMove) {
+        let triggers = Trigger::of_state(change.state).iter();
+        let runs = triggers.filter_map(|trigger| {
+            let command = hook.commands.get(trigger)?;
+            Some(async move {
+                log_start(hook, *trigger);
+                (*trigger, self.scripts.run_move_hook(command, change, hook.timeout).await)
+            })
+        });
+        let mut results = Vec::new();
+        let runs: Vec<_> = runs.collect();
+        if change.state == MoveState::Stop {
+            results = join_all(runs).await;
+        } else {
+            for run in runs {
+                results.push(run.await);
+            }
+        }
+        self.report(hook, results);
+    }
+
+    /// Never returns. A server is taken to be up at first, as in keepalived, whereas the first
+    /// state of a service runs its command.
+    async fn follow_pool(
+        &self,
+        hook: &Hook,
+        service: &ServiceName,
+        server: Option<&ServerName>,
+        mut pools: watch::Receiver<Arc<PoolStates>>,
+    ) {
+        let saved = durable::read(&self.state_file(hook, "state"), DOWN.len() as u64).ok().flatten();
+        let mut was_up = saved.map(|state| state == UP).or(server.map(|_| true));
+        loop {
+            let state = pools.borrow_and_update().of(&hook.subject);
+            if let Some(is_up) = state.filter(|_| state != was_up) {
+                was_up = state;
+                self.save_pool_state(hook, state).await;
+                let trigger = if is_up { Trigger::Up } else { Trigger::Down };
+                if let Some(command) = hook.commands.get(&trigger) {
+                    log_start(hook, trigger);
+                    let result = self.scripts.run_pool_hook(command, service, server, hook.timeout).await;
+                    self.report(hook, vec![(trigger, result)]);
+                }
+            }
+            if pools.changed().await.is_err() {
+                return std::future::pending().await;
+            }
+        }
+    }
+
+    async fn save_pool_state(&self, hook: &Hook, is_up: Option<bool>) {
+        let path = self.state_file(hook, "state");
+        let saved = blocking(move || match is_up {
+            Some(is_up) => durable::write(&path, if is_up { UP } else { DOWN }),
+            None => durable::remove(&path),
+        });
+        if let Err(error) = saved.await {
+            tracing::warn!(error = %with_sources(&error), "cannot save the state of a hook");
+        }
+    }
+
+    /// Records the state last acted on, so that a new worker does not repeat the command.
+    fn state_file(&self, hook: &Hook, extension: &str) -> PathBuf {
+        self.directory.join(format!("hook-{}.{extension}", hook.number))
+    }
+
+    /// A failure stays in `status` until the hook next runs without one.
+    fn report(&self, hook: &Hook, results: Vec<(Trigger, Result<(), String>)>) {
+        if results.is_empty() {
+            return;
+        }
+        let failure = results
+            .into_iter()
+            .find_map(|(trigger, result)| Some(format!("failed in `{}`: {}", trigger.key(), result.err()?)));
+        self.set_error(&hook.to_string(), failure);
+    }
+}
+
+fn log_start(hook: &Hook, trigger: Trigger) {
+    tracing::info!(hook = hook.number, subject = %hook.subject, key = trigger.key(), "running a hook");
+}
+
+/// Completes when the whole agent stops, not only this worker. Cancel-safe.
+async fn agent_stops(states: &mut watch::Receiver<MoveStates>) {
+    if states.wait_for(MoveStates::has_stopped).await.is_err() {
+        std::future::pending().await
+    }
+}

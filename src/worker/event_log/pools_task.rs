@@ -1,0 +1,128 @@
+//! Derives whether each service and server is up on this director, for hooks and FIFOs.
+
+use lvs_base::debounce::debounce_interval;
+use lvs_dataplane::reconcile::{Decision, Decisions, OutReason, Presence, ReconcileReport};
+use lvs_events::PoolStates;
+use lvs_model::{
+    HookSubject, MoveReceiver, PoolQuorum, Service,
+    config::AgentConfig,
+    state::{ClusterState, Verdict},
+};
+use std::sync::Arc;
+use tokio::{sync::watch, time::sleep};
+use tokio_util::sync::CancellationToken;
+
+/// keepalived's default.
+const DEFAULT_QUORUM: PoolQuorum = PoolQuorum { weight: 1, hysteresis: 0 };
+
+/// Runs until `shutdown`. Does nothing unless `config` has a use for the result.
+pub async fn run(
+    config: Arc<AgentConfig>,
+    mut state: watch::Receiver<Arc<ClusterState>>,
+    mut report: watch::Receiver<ReconcileReport>,
+    out: watch::Sender<Arc<PoolStates>>,
+    shutdown: CancellationToken,
+) {
+    let mut hooks = config.hooks.iter().map(|hook| &hook.subject);
+    let mut receivers = config.moves.iter().map(|target| &target.receiver);
+    let is_needed = hooks.any(|hook| matches!(hook, HookSubject::Service(_) | HookSubject::Server(..)))
+        || receivers.any(|receiver| matches!(receiver, MoveReceiver::Fifo(_, lines) if lines.lvs));
+    let follow = async {
+        loop {
+            let cluster = state.borrow_and_update().clone();
+            let now = pool_states(cluster, &report.borrow_and_update().decisions, &out.borrow());
+            let pause = debounce_interval(now.servers.len());
+            out.send_replace(Arc::new(now));
+            sleep(pause).await;
+            // Both arms are cancel-safe.
+            tokio::select! {
+                Ok(()) = state.changed() => {}
+                Ok(()) = report.changed() => {}
+                else => return,
+            }
+        }
+    };
+    if is_needed {
+        shutdown.run_until_cancelled(follow).await;
+    }
+    shutdown.cancelled().await;
+}
+
+fn pool_states(cluster: Arc<ClusterState>, decisions: &Decisions, before: &PoolStates) -> PoolStates {
+    let mut now = PoolStates { cluster: cluster.clone(), ..PoolStates::default() };
+    for service in cluster.rules.services.values() {
+        let (mut weight, mut known) = (0, 0);
+        for decision in decisions.for_service(&service.name) {
+            let Some(server) = service.servers.get(&decision.target.server) else { continue };
+            let was_up = before.servers.get(&decision.target).copied();
+            let Some(is_up) = is_up(&cluster, decision).or(was_up) else { continue };
+            now.servers.insert(decision.target.clone(), is_up);
+            known += 1;
+            if is_up {
+                weight += u64::from(decision.presence.weight().unwrap_or(server.weight).0);
+            }
+        }
+        let was_up = before.services.get(&service.name).copied();
+        let is_up = has_quorum(service, weight, was_up);
+        // Servers without a result yet may still bring the quorum.
+        let is_up = if is_up || known == service.servers.len() { Some(is_up) } else { was_up };
+        now.services.extend(is_up.map(|is_up| (service.name.clone(), is_up)));
+    }
+    now
+}
+
+/// Returns `None` while the state is unknown. A failed server that `floor` keeps is down.
+fn is_up(cluster: &ClusterState, decision: &Decision) -> Option<bool> {
+    match &decision.presence {
+        Presence::In { .. } | Presence::Out(OutReason::QuorumLost(_)) => Some(true),
+        Presence::FailOpen { .. }
+        | Presence::Out(OutReason::Down(_) | OutReason::PathFault(_) | OutReason::Disabled) => Some(false),
+        // A server's agent reports these for a moment whenever a service is new.
+        Presence::Kept { .. }
+        | Presence::Out(
+            OutReason::NoVerdict | OutReason::NoReport(_) | OutReason::VipNotReady(_) | OutReason::NoAgent,
+        ) => None,
+        Presence::Out(OutReason::NotHolder) => {
+            let (service, server) = cluster.rules.server(&decision.target)?;
+            if !service.is_checked(server) {
+                return Some(true);
+            }
+            cluster.verdicts.get(&decision.target).map(|(verdict, _)| *verdict == Verdict::Up)
+        }
+    }
+}
+
+fn has_quorum(service: &Service, weight: u64, was_up: Option<bool>) -> bool {
+    let total = service.servers.values().map(|server| u64::from(server.weight.0)).sum();
+    let quorum = service.when_down.quorum.unwrap_or(DEFAULT_QUORUM);
+    !quorum.is_lost(was_up != Some(true), weight, total)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use lvs_model::{Weight, state::fixture::cluster};
+
+    #[test]
+    fn service_is_down_only_once_every_server_is_known() {
+        let cluster = Arc::new(cluster());
+        let step = |first: Presence, others: Presence, before: &PoolStates| {
+            let decisions = cluster.rules.targets().enumerate().map(|(at, (target, ..))| Decision {
+                target,
+                presence: if at == 0 { first.clone() } else { others.clone() },
+                reason: Default::default(),
+                remarks: Default::default(),
+                slow_start: None,
+            });
+            pool_states(cluster.clone(), &decisions.collect(), before)
+        };
+        let service = |states: &PoolStates| states.services.values().next().copied();
+        let (weight, down) = (Weight(1), Presence::Out(OutReason::Down(String::new())));
+        let starting = step(down.clone(), Presence::Out(OutReason::NoVerdict), &PoolStates::default());
+        assert_eq!((service(&starting), starting.servers.len()), (None, 1));
+        let serving = step(down.clone(), Presence::In { weight }, &starting);
+        assert_eq!(service(&serving), Some(true));
+        assert_eq!(service(&step(down.clone(), Presence::Kept { weight }, &serving)), Some(true));
+        assert_eq!(service(&step(Presence::FailOpen { weight }, down, &serving)), Some(false));
+    }
+}
