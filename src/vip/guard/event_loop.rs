@@ -494,10 +494,16 @@ impl EventLoop {
             }
             ToGuard::Groups(specs) => {
                 self.worker_event(WorkerEvent::Configured);
-                self.monitor_groups(&specs);
                 // A foreign VRID may now belong to a group.
                 self.other_routers = OtherRouters::default();
-                self.lease_event(LeaseEvent::Groups(specs));
+                if self.leases.as_ref().is_some_and(|leases| leases.starts_transition(&specs)) {
+                    // The monitor would remove an adopted address, or a MASTER's source.
+                    self.lease_event(LeaseEvent::Groups(specs.clone()));
+                    self.monitor_groups(&specs);
+                } else {
+                    self.monitor_groups(&specs);
+                    self.lease_event(LeaseEvent::Groups(specs));
+                }
             }
             ToGuard::Adopt(groups) => self.lease_event(LeaseEvent::Adopt(groups)),
             ToGuard::Announce(groups) => self.announce_again(&groups),

@@ -659,6 +659,15 @@ impl Leases {
         self.update_blockers();
     }
 
+    /// Returns true if `specs` would make this node adopt a group, or move one from VRRP to a lease.
+    pub fn starts_transition(&self, specs: &[GroupSpec]) -> bool {
+        specs.iter().any(|spec| {
+            let state = self.groups.get(&spec.group.name);
+            self.to_adopt.contains(&spec.group.name)
+                || state.is_some_and(|state| state.can_move_to_lease(spec))
+        })
+    }
+
     /// Advances each group in transition, and tells its holder whether to request the lease.
     fn advance_transitions(&mut self, step: &mut Step) {
         for group in std::mem::take(&mut self.in_transition) {
