@@ -2,6 +2,7 @@
 //! group of commands.
 
 mod configure;
+mod doctor;
 mod events;
 mod files;
 mod health;
@@ -18,6 +19,7 @@ mod servers;
 mod status;
 
 pub use configure::ConfigureArgs;
+pub use doctor::DoctorArgs;
 pub use events::EventsArgs;
 pub use files::{ApplyArgs, ExportArgs, PlanArgs, ValidateArgs};
 pub use health::HealthArgs;
@@ -25,7 +27,7 @@ pub use ipvs::{
     IpvsCommand, IpvsListArgs, IpvsRestoreArgs, IpvsServiceArgs, IpvsZeroArgs, StatsArgs,
 };
 pub use lifecycle::{BackupArgs, RecoverArgs, UpgradeCommand};
-pub use membership::{InitArgs, JoinArgs, LeaveArgs, RestartArgs};
+pub use membership::{InitArgs, JoinArgs, LeaveArgs, RestartArgs, TokenText};
 pub use moves::{MaintenanceArgs, MaintenanceSwitch, SwitchoverArgs, WithdrawArgs};
 pub use notify::{NotifyCommand, NotifyTestArgs};
 pub use realserver::RealserverScriptArgs;
@@ -127,6 +129,9 @@ pub enum CliCommand {
     /// Internal: runs the commands that agent.toml gives to root.
     #[command(hide = true)]
     RootRunner(LogArgs),
+    /// Check whether this machine can run the agent.
+    #[command(after_help = doctor::DOCTOR_HELP)]
+    Doctor(DoctorArgs),
     /// Write agent.toml and start the service.
     #[command(after_help = configure::CONFIGURE_HELP)]
     Configure(ConfigureArgs),

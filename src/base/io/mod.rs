@@ -1,5 +1,6 @@
 //! Utilities for files, process memory and privileges.
 
+pub mod clock_sync;
 pub mod durable;
 pub mod inherit;
 pub mod memory;

@@ -5,7 +5,7 @@ mod modules;
 mod service;
 mod table_size;
 
-use super::{print_change, require_local};
+use super::{print_change, require_local, systemctl};
 use crate::{
     Args, CommandFailure, Exit,
     args::ConfigureArgs,
@@ -22,7 +22,7 @@ use lvs_dataplane::kernel::{
     own_address::{ChosenAddress, NoAddress, WantedAddress, choose},
 };
 use lvs_model::{
-    Role,
+    Role, Roles,
     config::{
         AgentConfig,
         agent::{DEFAULT_DATA_DIR, DEFAULT_FILE},
@@ -77,11 +77,8 @@ pub(super) async fn run(args: &Args, opts: &ConfigureArgs) -> Result<Exit, Comma
     if !opts.no_service {
         let client = Client::new(args.socket.clone().unwrap_or(config.socket));
         let is_default_path = path == Path::new(DEFAULT_FILE);
-        if is_default_path && opts.roles.has(Role::Director) {
-            done.warnings.extend(table_size::configure());
-        }
-        if is_default_path && service::has_systemd() {
-            done.warnings.extend(modules::load(&opts.roles));
+        if is_default_path {
+            done.warnings.extend(prepare_kernel(&opts.roles));
         }
         match service::start(&client, is_default_path, done.written, &mut Progress::begin()).await {
             Ok((outcome, not_started)) => (done.service, reason) = (outcome, not_started),
@@ -108,6 +105,13 @@ pub(super) async fn run(args: &Args, opts: &ConfigureArgs) -> Result<Exit, Comma
         )),
         None => Ok(Exit::Ok),
     }
+}
+
+/// Sizes the connection table, and has the kernel modules loaded at boot. Returns warnings.
+pub(super) fn prepare_kernel(roles: &Roles) -> Vec<String> {
+    let table = roles.has(Role::Director).then(table_size::configure).flatten();
+    let modules = systemctl::has_systemd().then(|| modules::load(roles)).flatten();
+    table.into_iter().chain(modules).collect()
 }
 
 /// Chooses this node's address from the machine's current interfaces.

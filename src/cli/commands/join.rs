@@ -3,7 +3,7 @@
 use super::print_change;
 use crate::{
     CommandFailure, Exit,
-    args::JoinArgs,
+    args::{JoinArgs, TokenText},
     terminal::{self, Progress},
 };
 use lvs_api::{Client, ClientError, JoinClusterRequest, JoinClusterResponse, Status};
@@ -19,7 +19,8 @@ const POLL: Duration = Duration::from_millis(250);
 const MAX_TOKEN_FILE_BYTES: u64 = 4096;
 
 pub(super) async fn run(client: &Client, args: &JoinArgs) -> Result<Exit, CommandFailure> {
-    let request = JoinClusterRequest { seeds: args.seeds.clone(), token: token(args)? };
+    let token = read_token(args.token_file.as_deref(), args.token.as_ref())?;
+    let request = JoinClusterRequest { seeds: args.seeds.clone(), token };
     let mut progress = Progress::begin();
     let seeds: Vec<String> = args.seeds.iter().map(ToString::to_string).collect();
     let targets =
@@ -70,9 +71,12 @@ fn membership(
 }
 
 /// Reads the join token, if any. A malformed token is rejected before any seed is contacted.
-fn token(args: &JoinArgs) -> Result<Option<Zeroizing<String>>, CommandFailure> {
+pub(super) fn read_token(
+    file: Option<&Path>,
+    given: Option<&TokenText>,
+) -> Result<Option<Zeroizing<String>>, CommandFailure> {
     let invalid = |line: String| CommandFailure::new(Exit::Invalid, line);
-    let text = match (&args.token_file, &args.token) {
+    let text = match (file, given) {
         (None, None) => return Ok(None),
         (None, Some(token)) => Zeroizing::new(token.0.clone()),
         (Some(path), _) => {

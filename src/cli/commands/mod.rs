@@ -4,6 +4,7 @@ mod apply;
 mod backup;
 mod check;
 mod configure;
+mod doctor;
 mod events;
 mod explain;
 mod export;
@@ -19,6 +20,7 @@ mod node;
 mod notify;
 mod output;
 mod plan;
+mod processes;
 mod recover;
 mod remote;
 mod restart;
@@ -83,6 +85,7 @@ async fn dispatch(args: &Args) -> Result<Exit, CommandFailure> {
         )),
         CliCommand::Plan(plan) if plan.offline => validate::plan_offline(plan),
         CliCommand::Validate(opts) => validate::run(args, opts),
+        CliCommand::Doctor(opts) => doctor::run(args, opts).await,
         CliCommand::Configure(opts) => configure::run(args, opts).await,
         CliCommand::RealserverScript(opts) => realserver_script(opts),
         CliCommand::Check(opts) => {

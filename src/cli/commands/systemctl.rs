@@ -2,6 +2,7 @@
 
 use lvs_base::errors::with_sources;
 use std::{
+    path::Path,
     process::{Output, Stdio},
     time::Duration,
 };
@@ -9,6 +10,13 @@ use tokio::{process::Command, time::timeout};
 
 /// The agent's unit.
 pub(super) const UNIT: &str = "lvs-agent.service";
+/// Exists if systemd is the init system (sd_booted(3)).
+const BOOTED: &str = "/run/systemd/system";
+
+/// Returns true if systemd is the init system.
+pub(super) fn has_systemd() -> bool {
+    Path::new(BOOTED).is_dir()
+}
 
 /// Runs systemctl and returns its stdout.
 ///

@@ -37,7 +37,7 @@ pub use desired::{
 };
 pub use differences::differences;
 pub use director_link::DirectorLink;
-pub use io::{Owned, RestoreError, WithdrawError, restore_kernel, withdraw};
+pub use io::{Owned, RestoreError, WithdrawError, hand_back, restore_kernel, withdraw};
 pub use local_clients::LocalClientsRefused;
 pub use own_decisions::OwnDecisions;
 pub use plan::{foreign_services, plan};

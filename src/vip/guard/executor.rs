@@ -61,8 +61,8 @@ const MAX_REFRESHES_PER_SECOND: u32 = 16;
 
 /// Work to finish before anything is sent.
 struct Startup {
-    /// Addresses that a previous run may have left.
-    recorded: Placed,
+    /// Addresses that a previous run may have left. `None` skips the sweep.
+    recorded: Option<Placed>,
     /// Time of the next poll for the node's address. `None` until it is first found missing.
     next: Option<BootInstant>,
 }
@@ -98,7 +98,7 @@ pub(super) struct Executor {
 
 impl Executor {
     /// Starts the threads, which inherit the calling thread's capabilities and priority.
-    pub(super) fn start(socket: LeaseSocket, recorded: Placed) -> Result<Self, GuardError> {
+    pub(super) fn start(socket: LeaseSocket, recorded: Option<Placed>) -> Result<Self, GuardError> {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()
@@ -152,10 +152,12 @@ impl Executor {
             bound => bound.map_err(|source| GuardError::Listen { listen, source })?,
         }
         let recorded = startup.recorded.clone();
-        let has_recorded = !recorded.is_empty();
-        self.wait_for(|answer| Request::Sweep(recorded, answer))
-            .await?
-            .map_err(GuardError::Sweep)?;
+        let has_recorded = recorded.as_ref().is_some_and(|recorded| !recorded.is_empty());
+        if let Some(recorded) = recorded {
+            self.wait_for(|answer| Request::Sweep(recorded, answer))
+                .await?
+                .map_err(GuardError::Sweep)?;
+        }
         if has_recorded {
             // Blocking is harmless here: there are no leases or votes yet.
             fence::remove_stale_fence();

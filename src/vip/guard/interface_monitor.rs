@@ -246,7 +246,8 @@ impl InterfaceMonitor {
     /// Returns true if a VRRP group ignores this fault of its own interface. Nothing can be sent on
     /// one that is absent or set down.
     fn tolerates(&self, group: &VipName, interface: &str, why: Unusable) -> bool {
-        let binding = self.vrrp_bindings.get(group).filter(|binding| binding.interface == interface);
+        let binding =
+            self.vrrp_bindings.get(group).filter(|binding| binding.interface == interface);
         binding.is_some_and(|binding| !binding.needs_carrier)
             && !matches!(why, Unusable::Absent | Unusable::Down(LinkState::SetDown))
     }
@@ -286,7 +287,9 @@ impl InterfaceMonitor {
 
     /// Returns true if the VIP is on the interface or on one of its virtual links.
     fn has(&self, interface: u32, vip: IpAddr) -> bool {
-        let is_on = |index: u32| self.addresses.range((index, vip, 0)..=(index, vip, u8::MAX)).next().is_some();
+        let is_on = |index: u32| {
+            self.addresses.range((index, vip, 0)..=(index, vip, u8::MAX)).next().is_some()
+        };
         is_on(interface)
             || self.virtual_links.iter().any(|(link, (_, over))| *over == interface && is_on(*link))
     }
@@ -382,7 +385,10 @@ impl InterfaceMonitor {
             .collect()
     }
 
-    fn source_on(&self, VrrpBinding { interface, is_ipv4, peers, .. }: &VrrpBinding) -> Option<IpAddr> {
+    fn source_on(
+        &self,
+        VrrpBinding { interface, is_ipv4, peers, .. }: &VrrpBinding,
+    ) -> Option<IpAddr> {
         let index = self.links.index(interface)?;
         let fits = |address: &IpAddr| match address {
             IpAddr::V4(_) => *is_ipv4,

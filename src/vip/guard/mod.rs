@@ -44,7 +44,7 @@ pub use self::{
         lock::{DataDirLock, LockError, lock_holder},
         notify::ServiceManager,
         runner::{self, RunnerCommand},
-        sweep::{SweepError, sweep_leftovers},
+        sweep::{SweepError, disown_vips, sweep_leftovers},
         takeover_file::TakeoverStage,
         worker::WorkerCommand,
     },
@@ -114,7 +114,9 @@ async fn guard(options: GuardOptions) -> Result<(), GuardError> {
     let socket = LeaseSocket::new(options.listen);
     let recorded = vip_file::read(&options.data_dir)
         .map_err(|source| GuardError::VipFile { path: VipFile::path(&options.data_dir), source })?;
-    let mut executor = Executor::start(socket, recorded.clone())?;
+    // Beside keepalived, even an address with the agent's mark is no leftover.
+    let leftovers = TakeoverStage::read(&options.data_dir).is_none().then(|| recorded.clone());
+    let mut executor = Executor::start(socket, leftovers)?;
     // The file writer thread and the worker must not be real-time.
     privilege::stop_inheriting_priority();
     let vip_file = VipFile::open(&options.data_dir, recorded).map_err(GuardError::Runtime)?;

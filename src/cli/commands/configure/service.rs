@@ -1,14 +1,12 @@
 //! Enables and starts lvs-agent.service, then waits for the agent to respond.
 
-use super::super::systemctl::{self, UNIT, property};
+use super::super::systemctl::{self, UNIT, has_systemd, property};
 use crate::{CommandFailure, Exit, render::ServiceOutcome, terminal::Progress};
 use lvs_api::{Client, ClientError};
 use lvs_base::errors::with_sources;
-use std::{path::Path, time::Duration};
+use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// Exists if systemd is the init system (sd_booted(3)).
-const BOOTED: &str = "/run/systemd/system";
 /// systemctl blocks until the unit is ready. The unit allows 15 s to stop and 30 s to start.
 const SYSTEMCTL_LIMIT: Duration = Duration::from_secs(60);
 /// The worker, which serves the API, starts shortly after the guard, which is the service.
@@ -61,11 +59,6 @@ pub(super) async fn start(
     }
     progress.step("waiting for the agent to respond");
     Ok((outcome, wait_for_agent(client).await?))
-}
-
-/// Returns true if systemd is the init system.
-pub(super) fn has_systemd() -> bool {
-    Path::new(BOOTED).is_dir()
 }
 
 /// The unit's `LoadState` and `ActiveState`.

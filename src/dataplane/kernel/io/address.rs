@@ -143,7 +143,8 @@ impl Addresses {
         lease: LeaseLifetime,
     ) -> Result<(), AddressError> {
         let on = (interface, interface_index(interface)?);
-        self.add(on, (address, options), Some(lease.valid_lft), Some(lease.until), NLM_F_REPLACE).await
+        self.add(on, (address, options), Some(lease.valid_lft), Some(lease.until), NLM_F_REPLACE)
+            .await
     }
 
     /// Refreshes a leased address, adding it if it is missing. Returns true if it was present.
@@ -157,7 +158,8 @@ impl Addresses {
         // The kernel adds a missing address regardless of the flags. Only `NLM_F_EXCL`
         // distinguishes the two cases (`inet_rtm_newaddr` in net/ipv4/devinet.c).
         let on = (interface, interface_index(interface)?);
-        let add = |flag| self.add(on, (address, options), Some(lease.valid_lft), Some(lease.until), flag);
+        let add =
+            |flag| self.add(on, (address, options), Some(lease.valid_lft), Some(lease.until), flag);
         match add(NLM_F_EXCL).await {
             Ok(()) => Ok(false),
             Err(AddressError::Kernel { source, .. })
@@ -221,12 +223,23 @@ impl Addresses {
     /// Like `remove`, but looks up the prefix length of an IPv6 address.
     pub async fn remove_any(&self, interface: &str, address: IpAddr) -> Result<(), AddressError> {
         let listed = if address.is_ipv6() { self.list().await? } else { Vec::new() };
-        let found = listed.iter().find(|found| found.address == address && found.interface == interface);
-        self.remove_as(interface, address, found.map_or(host_prefix(&address), |found| found.prefix)).await
+        let found =
+            listed.iter().find(|found| found.address == address && found.interface == interface);
+        self.remove_as(
+            interface,
+            address,
+            found.map_or(host_prefix(&address), |found| found.prefix),
+        )
+        .await
     }
 
     /// The kernel compares `prefix` only for IPv6.
-    async fn remove_as(&self, interface: &str, address: IpAddr, prefix: u8) -> Result<(), AddressError> {
+    async fn remove_as(
+        &self,
+        interface: &str,
+        address: IpAddr,
+        prefix: u8,
+    ) -> Result<(), AddressError> {
         let index = match interface_index(interface) {
             Ok(index) => index,
             Err(AddressError::NoInterface { .. }) => return Ok(()),
@@ -330,7 +343,8 @@ impl Addresses {
         let plain = &AddressOptions::default();
         let options_of = |address| options.get(&address).unwrap_or(plain);
         let refreshes = kept.into_iter().map(|(interface, address)| async move {
-            let was_present = self.refresh_for(interface, address, options_of(address), lease).await?;
+            let was_present =
+                self.refresh_for(interface, address, options_of(address), lease).await?;
             Ok((!was_present).then_some((interface, address)))
         });
         let results: Vec<_> =
@@ -343,7 +357,9 @@ impl Addresses {
             }
         }
         for (interface, address) in new {
-            if let Err(error) = self.install_for(interface, address, options_of(address), lease).await {
+            if let Err(error) =
+                self.install_for(interface, address, options_of(address), lease).await
+            {
                 failed = Err(error);
             }
         }
@@ -356,8 +372,9 @@ impl Addresses {
         &self,
         places: impl IntoIterator<Item = (&str, IpAddr, u8)>,
     ) -> Result<(), AddressError> {
-        let removals =
-            places.into_iter().map(|(interface, address, prefix)| self.remove_as(interface, address, prefix));
+        let removals = places
+            .into_iter()
+            .map(|(interface, address, prefix)| self.remove_as(interface, address, prefix));
         let results: Vec<_> =
             futures_util::stream::iter(removals).buffer_unordered(MAX_IN_FLIGHT).collect().await;
         results.into_iter().collect()

@@ -5,6 +5,7 @@
 //! - `address` is the rtnetlink client. `reply_routes`, `routing_entries`, `tunnels`,
 //!   `virtual_links` and `vrf` use it for routes, rules and links, and `changes` follows events.
 //! - `nft` writes the agent's nftables tables, and `fence` the ones that enforce leases.
+//! - `takeover` passes a running director between keepalived and the agent.
 //! - `settings` sets and restores sysctls and other settings.
 
 pub mod address;
@@ -28,6 +29,7 @@ mod settings;
 mod sync_beacon;
 mod sync_binding;
 pub mod table_size;
+pub mod takeover;
 #[cfg(test)]
 pub(crate) mod tests;
 mod tunnels;
@@ -45,7 +47,7 @@ pub use linux::{Linux, capabilities};
 pub use modules::Modules;
 pub use network::{is_own, is_unresolvable, node_network};
 pub use nft::{
-    Firewall,
+    Admission, Firewall, PortRules,
     handover::{HandoverRules, HandoverTable},
     probe_bypass,
 };

@@ -80,7 +80,7 @@ pub fn neighbour_socket(interface: &str) -> io::Result<(PacketSocket, SockAddr, 
 }
 
 /// A BPF filter that accepts frames with these bytes at these offsets (networking/filter.rst).
-fn byte_filter(bytes: &[(u32, u8)]) -> Vec<SockFilter> {
+pub(super) fn byte_filter(bytes: &[(u32, u8)]) -> Vec<SockFilter> {
     let (load, equals, end) = (0x30, 0x15, 0x06); // BPF_LD | BPF_B | BPF_ABS, BPF_JMP | BPF_JEQ, BPF_RET
     let test = |(at, byte): &(u32, u8)| {
         [

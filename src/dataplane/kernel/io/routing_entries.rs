@@ -65,6 +65,15 @@ pub async fn remove_routing_entry(
 
 /// Removes the routes and rules left by a previous run.
 pub async fn remove_stale_routing_entries(netlink: &Addresses) -> Result<(), AddressError> {
+    remove_routing_entries(netlink, is_vip_rule, is_vip_route).await
+}
+
+/// Removes the matching rules and routes of both families.
+pub(super) async fn remove_routing_entries(
+    netlink: &Addresses,
+    is_stale_rule: impl Fn(&RuleMessage) -> bool,
+    is_stale_route: impl Fn(&RouteMessage) -> bool,
+) -> Result<(), AddressError> {
     for family in [AddressFamily::Inet, AddressFamily::Inet6] {
         let (mut rules, mut routes) = (RuleMessage::default(), RouteMessage::default());
         rules.header.family = family;
@@ -73,10 +82,10 @@ pub async fn remove_stale_routing_entries(netlink: &Addresses) -> Result<(), Add
         let routes = dump(netlink, RouteNetlinkMessage::GetRoute(routes)).await?;
         for message in rules.into_iter().chain(routes) {
             let request = match message {
-                RouteNetlinkMessage::NewRule(rule) if is_vip_rule(&rule) => {
+                RouteNetlinkMessage::NewRule(rule) if is_stale_rule(&rule) => {
                     RouteNetlinkMessage::DelRule(rule)
                 }
-                RouteNetlinkMessage::NewRoute(route) if is_vip_route(&route) => {
+                RouteNetlinkMessage::NewRoute(route) if is_stale_route(&route) => {
                     RouteNetlinkMessage::DelRoute(route)
                 }
                 _ => continue,

@@ -286,10 +286,17 @@ async fn refresh_reports_a_removed_address() {
     let listed = run("ip -o address show dev lo to 192.0.2.100/32");
     assert!(listed.contains("valid_lft 120sec"), "{listed}");
     let other: IpAddr = "192.0.2.101".parse().unwrap();
-    let (missing, put) = addresses.install_all_for([("lo", vip()), ("lo", other)], [], &Default::default(), lease).await;
+    let (missing, put) = addresses
+        .install_all_for([("lo", vip()), ("lo", other)], [], &Default::default(), lease)
+        .await;
     assert!(put.is_ok() && missing == [("lo", other)], "{missing:?} {put:?}");
     let (missing, put) = addresses
-        .install_all_for([("lo", vip())], [("lo", other), ("no-such-if", other)], &Default::default(), lease)
+        .install_all_for(
+            [("lo", vip())],
+            [("lo", other), ("no-such-if", other)],
+            &Default::default(),
+            lease,
+        )
         .await;
     assert!(
         matches!(put, Err(AddressError::NoInterface { .. })) && missing.is_empty(),

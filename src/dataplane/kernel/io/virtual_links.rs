@@ -183,9 +183,10 @@ mod tests {
     async fn missing_link_deletes_fine_and_missing_parent_fails() {
         let addresses = Addresses::open().unwrap();
         delete_virtual_link(&addresses, "vip4-51-ffffff").await.unwrap();
-        let refused = create_virtual_link(&addresses, "no-such-if", Mac([0, 0, 0x5e, 0, 1, 51]), "v")
-            .await
-            .unwrap_err();
+        let refused =
+            create_virtual_link(&addresses, "no-such-if", Mac([0, 0, 0x5e, 0, 1, 51]), "v")
+                .await
+                .unwrap_err();
         assert!(refused.to_string().contains("`no-such-if`"), "{refused}");
     }
 }

@@ -29,7 +29,12 @@ use lvs_dataplane::kernel::io::{
     changes,
 };
 use lvs_model::{AddressOptions, VipName, host_prefix};
-use std::{collections::{BTreeMap, BTreeSet}, mem::take, net::IpAddr, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    mem::take,
+    net::IpAddr,
+    time::Duration,
+};
 use tokio::{runtime::Runtime, sync::oneshot};
 
 /// A request to the address thread.
@@ -233,7 +238,11 @@ impl AddressWorker {
     async fn install(
         &mut self,
         group: VipName,
-        (places, options, link): (&BTreeSet<Placement>, &BTreeMap<IpAddr, AddressOptions>, Option<&VirtualLink>),
+        (places, options, link): (
+            &BTreeSet<Placement>,
+            &BTreeMap<IpAddr, AddressOptions>,
+            Option<&VirtualLink>,
+        ),
         kept: &BTreeSet<Placement>,
         stale: &BTreeSet<Placement>,
         (until, extra_lifetime): (BootInstant, Duration),
@@ -260,7 +269,8 @@ impl AddressWorker {
         };
         let (missing, added) = match prepared {
             Ok(()) => {
-                let with_options = |place: &Placement| Some((place.clone(), options.get(&place.1)?.clone()));
+                let with_options =
+                    |place: &Placement| Some((place.clone(), options.get(&place.1)?.clone()));
                 self.options.extend(places.iter().filter_map(with_options));
                 let (kept, new) = (self.links.places(kept), self.links.places(new));
                 self.addresses.install_all_for(kept, new, options, lease).await
@@ -386,10 +396,11 @@ impl AddressWorker {
 
     /// Tries every address, even after an error.
     async fn remove_all(&mut self, places: &BTreeSet<Placement>) -> Result<(), AddressError> {
-        let with_prefix = self.links.places(places).zip(places).map(|((device, address), place)| {
-            let prefix = self.options.get(place).and_then(|options| options.prefix);
-            (device, address, prefix.unwrap_or(host_prefix(&address)))
-        });
+        let with_prefix =
+            self.links.places(places).zip(places).map(|((device, address), place)| {
+                let prefix = self.options.get(place).and_then(|options| options.prefix);
+                (device, address, prefix.unwrap_or(host_prefix(&address)))
+            });
         self.addresses.remove_all(with_prefix).await?;
         self.options.retain(|place, _| !places.contains(place));
         self.links.forget(places);

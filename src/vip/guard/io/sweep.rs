@@ -54,3 +54,12 @@ pub async fn sweep_leftovers(data_dir: &Path) -> Result<usize, SweepError> {
     }
     Ok(swept)
 }
+
+/// Leaves the VIPs of a killed guard to another program: removes the fence, and clears the record.
+///
+/// # Errors
+/// Fails if the record remains. Safe to retry.
+pub fn disown_vips(data_dir: &Path) -> Result<(), SweepError> {
+    fence::remove_stale_fence();
+    vip_file::clear(data_dir).map_err(SweepError::File)
+}

@@ -3,6 +3,10 @@
 //! Rules created by iptables-nft are in nftables too, with their matches and targets as opaque
 //! structures. Rules of iptables-legacy are not, so only the names of its tables are read.
 
+mod ports;
+
+pub use ports::{Admission, PortRules};
+
 use super::{NftError, Socket};
 use crate::kernel::{
     DataPlaneError,

@@ -14,5 +14,5 @@ mod socket;
 pub(crate) mod source_nat;
 
 pub use batch::Batch;
-pub use firewall::Firewall;
+pub use firewall::{Admission, Firewall, PortRules};
 pub use socket::{NftError, Socket};

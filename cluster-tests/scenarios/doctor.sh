@@ -1,0 +1,49 @@
+#!/bin/bash
+# `doctor` passes a clean machine, finds a blocked or busy port, a dead interface and other programs
+# that use IPVS or VRRP, and the commands in its fixes work.
+# lab: --cluster none --packages nft:nftables,iptables-nft:iptables,socat:socat
+. "$(dirname "$0")/lib.sh"
+. "$(dirname "$0")/lib/keepalived.sh"
+
+# found TOPIC FIELD [OPTION…]: prints that field of each problem of the topic on d1.
+found() { on d1 lvs-agent doctor --json "${@:3}" | jq -r ".findings[] | select(.topic == \"$1\" and .severity != \"ok\") | .$2"; }
+finds() { found "$1" what "${@:3}" | tee /dev/stderr | grep -qE -- "$2"; }
+run_fixes() { found "$1" fix | grep -oE '`(nft|ip) [^`]*`' | tr -d '`' | on d1 sh; }
+
+on d1 rm /etc/lvs-agent/agent.toml
+expect "a clean machine passes" show_output on d1 lvs-agent doctor
+expect_eq topics "$(on d1 lvs-agent doctor --json | jq -r '[.findings[].topic] | join(" ")')" "kernel modules connection-table interfaces clock firewall ports programs"
+for topic in kernel interfaces firewall ports programs; do expect_eq "problems with $topic" "$(found $topic what)" ""; done
+expect "the kernel's default table size is too small" finds connection-table "4096 buckets"
+
+on d1 nft 'add table inet filter; add chain inet filter input { type filter hook input priority 0; policy drop; }; add rule inet filter input udp dport 7400-7401 accept'
+expect_eq "with a drop policy" "$(found firewall what | grep -oE 'TCP port 7400|UDP port|VRRP' | xargs)" "TCP port 7400 VRRP"
+run_fixes firewall
+expect_eq "after its fixes" "$(found firewall what)" ""
+on d1 nft flush ruleset
+on d1 iptables-nft -A INPUT -p udp --dport 7401 -j REJECT
+expect "an iptables rule is found" finds firewall "has a rule that drops UDP port 7401"
+on d1 sh -c 'iptables-nft -F && iptables-nft -A INPUT -p tcp --dport 7400 -j ACCEPT && iptables-nft -A INPUT -j REJECT'
+expect_eq "with a final reject" "$(found firewall what | grep -oE '(TCP|UDP) port 740.|VRRP' | xargs)" "UDP port 7400 UDP port 7401 VRRP"
+on d1 nft flush ruleset
+
+start squatter on d1 socat -u UDP-RECV:7401 /dev/null
+start router on d1 socat -u IP4-RECV:112 /dev/null
+sleep 0.2
+refused "a busy port" "UDP port 7401 is in use" on d1 lvs-agent doctor
+expect_eq "problems with other ports" "$(found ports what --address 10.0.0.11:7500)" ""
+expect "an unknown VRRP program is found" finds programs "socat .* uses VRRP"
+end squatter router
+
+on d1 ip link add eth1 type veth peer name eth2
+expect "an interface that is down is found" finds interfaces "eth1 is down" --interface eth1
+refused "an address of another machine" "not an address of this machine" on d1 lvs-agent doctor --address 10.0.0.12
+
+on d1 ipvsadm -A -t 10.0.0.99:80
+expect "a foreign IPVS service is found" finds programs "IPVS already has services"
+KEEPALIVED=()
+keepalived_start d2 && sleep 1
+expect "keepalived on another host is not reported" not finds programs keepalived
+keepalived_start d1 && sleep 1
+expect "keepalived is found" finds programs "keepalived is running"
+expect_eq "problems without a fix" "$(on d1 lvs-agent doctor --json | jq '[.findings[] | select(.severity != "ok" and .fix == null)] | length')" 0

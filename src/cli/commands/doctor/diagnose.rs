@@ -1,0 +1,292 @@
+//! Turns the facts about a machine into findings. No I/O.
+
+use super::{
+    super::processes::Process,
+    facts::{Facts, IpvsSupport, Port},
+};
+use crate::render::{Finding, Grade, Topic};
+use lvs_dataplane::kernel::{
+    io::{Admission, changes::LinkState},
+    table_size::TableProblem,
+};
+use lvs_model::{Problem, Role};
+use std::collections::BTreeMap;
+
+const OLDEST_KERNEL: (u32, u32) = (5, 10);
+/// The first kernel with owned nftables tables, which planned moves use.
+const HANDOVER_KERNEL: (u32, u32) = (5, 12);
+const MIN_MTU: u32 = 1280;
+/// 1 January 2025, before any release. An earlier clock was never set.
+const EARLIEST_UNIX_S: u64 = 1_735_689_600;
+const VRRP: u8 = 112;
+
+const STOP_IT: &str = "stop and disable it, or keep its addresses out of the cluster file";
+/// Programs that manage IPVS or floating addresses, by process name, each with a fix.
+const RIVALS: [(&str, &str); 9] = [
+    ("keepalived", "run `lvs-agent takeover`, which replaces it without an outage"),
+    ("ldirectord", "convert its file with `lvs-agent import ldirectord`, then stop and disable it"),
+    ("heartbeat", "convert its files with `lvs-agent import heartbeat`, then stop and disable it"),
+    ("pacemakerd", "remove its IPaddr2 and ldirectord resources for the cluster's VIPs"),
+    ("kube-proxy", "if it runs in IPVS mode, add the VIPs to its `--ipvs-exclude-cidrs`"),
+    ("seesaw_engine", STOP_IT),
+    ("lvsd", STOP_IT),
+    ("ucarp", STOP_IT),
+    ("vrrpd", STOP_IT),
+];
+
+/// A problem's severity, description and fix.
+type Fault = (Grade, String, String);
+
+fn error(what: impl Into<String>, fix: impl Into<String>) -> Fault {
+    (Grade::Error, what.into(), fix.into())
+}
+
+fn warning(what: impl Into<String>, fix: impl Into<String>) -> Fault {
+    (Grade::Warning, what.into(), fix.into())
+}
+
+/// Returns the problems of each topic, or one finding that says why it has none.
+pub(in crate::commands) fn diagnose(facts: &Facts) -> Vec<Finding> {
+    let is_director = facts.intent.roles.has(Role::Director);
+    let topics = [
+        Some((Topic::Kernel, kernel(facts))),
+        is_director.then(|| (Topic::Modules, modules(facts))),
+        is_director.then(|| (Topic::ConnectionTable, connection_table(facts))),
+        Some((Topic::Interfaces, interfaces(facts))),
+        Some((Topic::Clock, clock(facts))),
+        Some((Topic::Firewall, firewall(facts, is_director))),
+        Some((Topic::Ports, ports(facts))),
+        Some((Topic::Programs, programs(facts))),
+    ];
+    let mut findings = Vec::new();
+    for (topic, (summary, faults)) in topics.into_iter().flatten() {
+        if faults.is_empty() {
+            findings.push(Finding { topic, severity: Grade::Ok, what: summary, fix: None });
+        }
+        let finding = |(severity, what, fix)| Finding { topic, severity, what, fix: Some(fix) };
+        findings.extend(faults.into_iter().map(finding));
+    }
+    findings
+}
+
+fn kernel(facts: &Facts) -> (String, Vec<Fault>) {
+    let name = format!("Linux {}", facts.kernel);
+    let mut numbers = facts.kernel.split(|c: char| !c.is_ascii_digit()).map(str::parse::<u32>);
+    let version = numbers.next().and_then(Result::ok).zip(numbers.next().and_then(Result::ok));
+    let mut faults = Vec::new();
+    if version.is_some_and(|version| version < OLDEST_KERNEL) {
+        faults.push(error(format!("{name} is too old"), "install Linux 5.10 or later"));
+    } else if version.is_some_and(|version| version < HANDOVER_KERNEL) {
+        let what = format!("{name} may reset connections that open during a planned move");
+        faults.push(warning(what, "install Linux 5.12 or later"));
+    }
+    if !facts.is_root {
+        let what = "without root, the firewall, IPVS and other users' sockets cannot be read";
+        faults.push(warning(what, "run `lvs-agent doctor` as root"));
+    }
+    (name, faults)
+}
+
+fn modules(facts: &Facts) -> (String, Vec<Fault>) {
+    const FIX: &str = "install all modules of the running kernel (linux-modules-extra on Ubuntu), \
+        or reboot into the installed kernel";
+    let missing: Vec<&str> = facts.missing_modules.iter().map(String::as_str).collect();
+    let fault = if facts.ipvs == IpvsSupport::Missing {
+        Some(error("the kernel has no IPVS, and `modprobe ip_vs` cannot load it", FIX))
+    } else {
+        let what = format!("services cannot use these missing modules: {}", missing.join(", "));
+        (!missing.is_empty()).then(|| warning(what, FIX))
+    };
+    let state = if facts.ipvs == IpvsSupport::Loaded { "is loaded" } else { "can be loaded" };
+    (format!("ip_vs {state}"), fault.into_iter().collect())
+}
+
+fn connection_table(facts: &Facts) -> (String, Vec<Fault>) {
+    let wanted = 1_u64 << facts.wanted_bits;
+    let mut faults = Vec::new();
+    let summary = match facts.table {
+        None => format!("not allocated yet; `lvs-agent configure` asks for {wanted} buckets"),
+        Some(table) => {
+            let buckets = 1_u64 << table.bits;
+            if buckets < wanted {
+                let what = format!(
+                    "IPVS has {buckets} buckets, so it slows down from about {} connections; \
+                     {wanted} suit this machine",
+                    4 * buckets
+                );
+                let problem =
+                    TableProblem::IpvsOverloaded { table, better_bits: facts.wanted_bits };
+                faults.push(warning(what, problem.fix()));
+            }
+            format!("{buckets} buckets")
+        }
+    };
+    let conntrack = facts.conntrack;
+    let full =
+        conntrack.and_then(|(used, limit)| TableProblem::check_conntrack(used, limit, false));
+    faults.extend(full.map(|problem| warning(problem.to_string(), problem.fix())));
+    (summary, faults)
+}
+
+fn interfaces(facts: &Facts) -> (String, Vec<Fault>) {
+    const CHOOSE: &str = "pass a permanent address of this machine as `--address`, here and to \
+        `lvs-agent configure`";
+    let (mut names, mut faults) = (facts.intent.interfaces.clone(), Vec::new());
+    let mut summary = String::new();
+    match &facts.address {
+        Err(reason) => faults.push(error(reason, CHOOSE)),
+        Ok(chosen) => match &chosen.interface {
+            None => {
+                let what = format!("{} is not an address of this machine", chosen.address);
+                faults.push(error(what, CHOOSE));
+            }
+            Some(interface) => {
+                summary = format!("address {} on {interface}", chosen.address);
+                names.insert(interface.clone());
+                faults.extend(chosen.warnings.iter().map(|what| warning(what, CHOOSE)));
+                faults.extend(facts.mtu.filter(|mtu| *mtu < MIN_MTU).map(|mtu| {
+                    error(
+                        format!("{interface} has an MTU of {mtu}, and agents need {MIN_MTU}"),
+                        format!("run `ip link set {interface} mtu 1500`, or use another interface"),
+                    )
+                }));
+            }
+        },
+    }
+    faults.extend(names.iter().filter_map(|name| link_fault(name, &facts.links)));
+    (summary, faults)
+}
+
+fn link_fault(name: &str, links: &BTreeMap<String, LinkState>) -> Option<Fault> {
+    Some(match links.get(name) {
+        Some(LinkState::Up) => return None,
+        Some(LinkState::SetDown) => {
+            error(format!("{name} is down"), format!("run `ip link set {name} up`"))
+        }
+        Some(LinkState::NoCarrier | LinkState::NotOperational) => {
+            error(format!("{name} has no link"), "check its cable and its switch port")
+        }
+        None => error(
+            format!("interface {name} does not exist"),
+            "create it, or use a name that `ip link` lists",
+        ),
+    })
+}
+
+fn clock(facts: &Facts) -> (String, Vec<Fault>) {
+    const FIX: &str = "run `timedatectl set-ntp true`, or install chrony";
+    let fault = if facts.unix_s < EARLIEST_UNIX_S {
+        Some(error("the clock is years behind, so certificates and tokens are not yet valid", FIX))
+    } else {
+        let what = "the clock is not synchronised; certificates and join tokens depend on it";
+        (facts.is_clock_synchronised == Some(false)).then(|| warning(what, FIX))
+    };
+    let summary = if facts.is_clock_synchronised.is_some() { "synchronised" } else { "set" };
+    (summary.to_owned(), fault.into_iter().collect())
+}
+
+fn firewall(facts: &Facts, is_director: bool) -> (String, Vec<Fault>) {
+    let (firewall, rules) = match &facts.firewall {
+        Ok(read) => read,
+        Err(_) if !facts.is_root => return ("not checked".to_owned(), Vec::new()),
+        Err(reason) => {
+            let what = format!("the kernel fence needs nftables, which is unavailable: {reason}");
+            return (String::new(), vec![warning(what, "run `modprobe nf_tables`")]);
+        }
+    };
+    let ports = facts.intent.ports().map(|port| {
+        let (protocol, name) = if port.is_tcp { (6, "tcp") } else { (17, "udp") };
+        let selector = format!("{name} dport {}", port.number);
+        (describe(port), selector, rules.admission(protocol, Some(port.number)))
+    });
+    let vrrp = is_director.then(|| {
+        let traffic = "VRRP, which only groups with [vip.vrrp] use".to_owned();
+        (traffic, format!("meta l4proto {VRRP}"), rules.admission(VRRP, None))
+    });
+    let mut faults = Vec::new();
+    for (traffic, selector, admission) in ports.into_iter().chain(vrrp) {
+        let (chain, problem) = match admission {
+            Admission::Open => continue,
+            Admission::Dropped(chain) => (chain, "has a rule that drops"),
+            Admission::NotAccepted(chain) => (chain, "drops by default, and no rule names"),
+        };
+        faults.push(warning(
+            format!("chain `{chain}` {problem} {traffic}"),
+            format!(
+                "allow it from the other nodes in your firewall's configuration; until its next \
+                 reload: `nft insert rule {chain} {selector} accept`"
+            ),
+        ));
+    }
+    faults.extend(firewall.invalid_drops.iter().filter(|_| is_director).map(|chain| {
+        warning(
+            format!("chain `{chain}` drops `invalid` packets, as direct routing produces them"),
+            "accept the service ports in any conntrack state before that rule",
+        )
+    }));
+    faults.extend(firewall.forward_drops.iter().filter(|_| is_director).map(|chain| {
+        warning(
+            format!("chain `{chain}` drops forwarded packets, such as responses of NAT servers"),
+            "if a service uses NAT, accept its servers' responses there",
+        )
+    }));
+    if firewall.legacy_tables.contains("filter") {
+        faults.push(warning(
+            "iptables-legacy is in use, and its rules were not read",
+            "check that `iptables-legacy -S` allows the agent's ports",
+        ));
+    }
+    ("no rule blocks the agent's ports".to_owned(), faults)
+}
+
+fn describe(port: Port) -> String {
+    format!("{} port {}", if port.is_tcp { "TCP" } else { "UDP" }, port.number)
+}
+
+fn ports(facts: &Facts) -> (String, Vec<Fault>) {
+    let [first, _, last] = facts.intent.ports().map(|port| port.number);
+    if facts.is_agent_running {
+        return (format!("{first} and {last} belong to the running agent"), Vec::new());
+    }
+    let fault = |port: &Port| {
+        error(
+            format!("{} is in use", describe(*port)),
+            format!(
+                "stop the program that `ss -lntup sport = :{}` shows, or choose another port with \
+                 `--address ADDRESS:PORT`",
+                port.number
+            ),
+        )
+    };
+    (format!("{first} and {last} are free"), facts.busy_ports.iter().map(fault).collect())
+}
+
+fn programs(facts: &Facts) -> (String, Vec<Fault>) {
+    let runs = |name: &str| facts.processes.iter().find(|process| process.name == name);
+    let running = RIVALS.iter().filter_map(|(name, fix)| {
+        Some(warning(format!("{name} is running (process {})", runs(name)?.pid), *fix))
+    });
+    let mut faults: Vec<Fault> = running.collect();
+    if faults.is_empty() && facts.ipvs_services > 0 && !facts.is_agent_running {
+        faults.push(warning(
+            format!("IPVS already has services ({}) from another program", facts.ipvs_services),
+            "convert them with `ipvsadm -Sn | lvs-agent import ipvsadm -`; the agent leaves \
+             services on other addresses alone",
+        ));
+    }
+    let is_unknown_router = |process: &&Process| {
+        facts.vrrp_pids.contains(&process.pid)
+            && process.name != "lvs-agent"
+            && !RIVALS.iter().any(|(name, _)| *name == process.name)
+    };
+    faults.extend(facts.processes.iter().filter(is_unknown_router).map(|process| {
+        warning(format!("{} (process {}) uses VRRP", process.name, process.pid), STOP_IT)
+    }));
+    faults.extend(facts.enabled_units.iter().filter(|unit| runs(unit).is_none()).map(|unit| {
+        warning(format!("{unit}.service starts at boot"), format!("run `systemctl disable {unit}`"))
+    }));
+    ("no other program uses IPVS or VRRP".to_owned(), faults)
+}
+
+#[cfg(test)]
+mod tests;

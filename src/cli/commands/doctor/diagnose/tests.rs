@@ -1,0 +1,118 @@
+//! Tests of the findings for each kind of machine.
+
+use super::{super::facts::Intent, *};
+use lvs_dataplane::kernel::{
+    io::Firewall,
+    own_address::{AddressSource, ChosenAddress},
+    table_size::LoadedTable,
+};
+use lvs_model::Roles;
+
+fn healthy() -> Facts {
+    Facts {
+        intent: Intent {
+            roles: Roles::new([Role::Director]).unwrap(),
+            address: None,
+            interfaces: [].into(),
+            data_dir: "/var/lib/lvs-agent".into(),
+        },
+        is_root: true,
+        kernel: "6.1.0-18-amd64".to_owned(),
+        ipvs: IpvsSupport::Loaded,
+        missing_modules: [].into(),
+        table: Some(LoadedTable { bits: 20, built_in: false }),
+        wanted_bits: 20,
+        conntrack: Some((10, 1000)),
+        address: Ok(ChosenAddress {
+            address: [192, 0, 2, 11].into(),
+            interface: Some("eth0".to_owned()),
+            origin: AddressSource::DefaultRoute,
+            warnings: Vec::new(),
+        }),
+        mtu: Some(1500),
+        links: [("eth0".to_owned(), LinkState::Up)].into(),
+        unix_s: 1_800_000_000,
+        is_clock_synchronised: Some(true),
+        firewall: Ok(Default::default()),
+        busy_ports: Vec::new(),
+        is_agent_running: false,
+        processes: Vec::new(),
+        vrrp_pids: [].into(),
+        ipvs_services: 0,
+        enabled_units: Vec::new(),
+    }
+}
+
+fn process(name: &str) -> Vec<Process> {
+    vec![Process { pid: 7, parent: 1, name: name.to_owned(), is_stopped: false }]
+}
+
+#[test]
+fn healthy_machine_passes_every_topic() {
+    let grades: Vec<Grade> = diagnose(&healthy()).iter().map(|found| found.severity).collect();
+    assert_eq!(grades, [Grade::Ok; 8]);
+}
+
+#[test]
+fn each_fault_gives_one_finding_with_a_fix() {
+    use Grade::{Error, Warning};
+    type Case = (fn(&mut Facts), Grade, &'static str);
+    let cases: [Case; 20] = [
+        (|facts| facts.kernel = "4.19.0".to_owned(), Error, "too old"),
+        (|facts| facts.kernel = "5.10.0-9".to_owned(), Warning, "planned move"),
+        (|facts| facts.is_root = false, Warning, "without root"),
+        (|facts| facts.ipvs = IpvsSupport::Missing, Error, "no IPVS"),
+        (|facts| facts.missing_modules = ["ip_vs_mh".to_owned()].into(), Warning, "ip_vs_mh"),
+        (|facts| facts.table = Some(LoadedTable { bits: 12, built_in: true }), Warning, "4096"),
+        (|facts| facts.conntrack = Some((900, 1000)), Warning, "conntrack"),
+        (|facts| facts.address = Err("no address".to_owned()), Error, "no address"),
+        (|facts| facts.mtu = Some(1000), Error, "MTU of 1000"),
+        (|facts| facts.intent.interfaces = ["eth9".to_owned()].into(), Error, "eth9 does not"),
+        (|facts| facts.links = [("eth0".to_owned(), LinkState::SetDown)].into(), Error, "is down"),
+        (|facts| facts.unix_s = 60, Error, "years behind"),
+        (|facts| facts.is_clock_synchronised = Some(false), Warning, "not synchronised"),
+        (|facts| facts.firewall = Err("refused".to_owned()), Warning, "nftables"),
+        (
+            |facts| {
+                let invalid_drops = ["inet filter input".to_owned()].into();
+                let firewall = Firewall { invalid_drops, ..Default::default() };
+                facts.firewall = Ok((firewall, Default::default()));
+            },
+            Warning,
+            "`invalid`",
+        ),
+        (|facts| facts.busy_ports = facts.intent.ports()[2..].to_vec(), Error, "UDP port 7401"),
+        (|facts| facts.processes = process("keepalived"), Warning, "keepalived is running"),
+        (
+            |facts| (facts.processes, facts.vrrp_pids) = (process("holod"), [7].into()),
+            Warning,
+            "holod (process 7) uses VRRP",
+        ),
+        (|facts| facts.ipvs_services = 2, Warning, "services (2)"),
+        (|facts| facts.enabled_units = vec!["ldirectord"], Warning, "starts at boot"),
+    ];
+    for (change, severity, text) in cases {
+        let mut facts = healthy();
+        change(&mut facts);
+        let mut found = diagnose(&facts);
+        found.retain(|finding| finding.severity != Grade::Ok);
+        let [finding] = found.as_slice() else { panic!("{text}: {found:?}") };
+        assert!(finding.what.contains(text) && finding.fix.is_some(), "{finding:?}");
+        assert_eq!(finding.severity, severity, "{text}");
+    }
+}
+
+#[test]
+fn running_agent_and_real_server_raise_no_alarm() {
+    let mut facts = Facts {
+        is_agent_running: true,
+        ipvs: IpvsSupport::Missing,
+        ipvs_services: 3,
+        processes: process("lvs-agent"),
+        vrrp_pids: [7].into(),
+        ..healthy()
+    };
+    facts.busy_ports = facts.intent.ports().to_vec();
+    facts.intent.roles = Roles::new([Role::RealServer]).unwrap();
+    assert!(diagnose(&facts).iter().all(|finding| finding.severity == Grade::Ok));
+}

@@ -1,0 +1,226 @@
+//! Reads what `doctor` needs to know about this machine. Changes nothing.
+
+use super::super::{
+    processes::{self, Process},
+    systemctl,
+};
+use crate::{CommandFailure, Exit};
+use lvs_base::{
+    clock::{BootClock, Clock},
+    errors::with_sources,
+    io::clock_sync,
+};
+use lvs_dataplane::kernel::{
+    io::{
+        Firewall, Ipvs, Modules, PortRules,
+        address::Addresses,
+        changes::{self, Change, LinkState},
+        host_network, table_size,
+    },
+    own_address::{ChosenAddress, WantedAddress, choose},
+    table_size::LoadedTable,
+};
+use lvs_model::{Roles, config::value::DEFAULT_PORT};
+use lvs_vip::{guard, vrrp};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs, io,
+    net::{SocketAddr, TcpListener, UdpSocket},
+    path::{Path, PathBuf},
+    process::{Command, Stdio},
+    time::Duration,
+};
+
+/// Services that would program IPVS or addresses at the next boot.
+const RIVAL_UNITS: [&str; 5] = ["keepalived", "ldirectord", "heartbeat", "pacemaker", "ipvsadm"];
+const SYSTEMCTL_LIMIT: Duration = Duration::from_secs(10);
+
+/// The planned use of the machine.
+#[derive(Clone, Debug)]
+pub(in crate::commands) struct Intent {
+    pub(in crate::commands) roles: Roles,
+    pub(in crate::commands) address: Option<SocketAddr>,
+    /// The interfaces for VIPs.
+    pub(in crate::commands) interfaces: BTreeSet<String>,
+    pub(in crate::commands) data_dir: PathBuf,
+}
+
+/// A port that the agent listens on.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Port {
+    pub(super) is_tcp: bool,
+    pub(super) number: u16,
+}
+
+/// Whether the kernel has IPVS.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum IpvsSupport {
+    Loaded,
+    Loadable,
+    Missing,
+}
+
+#[derive(Clone, Debug)]
+pub(in crate::commands) struct Facts {
+    pub(super) intent: Intent,
+    pub(super) is_root: bool,
+    /// As `uname -r` prints it.
+    pub(super) kernel: String,
+    pub(super) ipvs: IpvsSupport,
+    pub(super) missing_modules: BTreeSet<String>,
+    pub(super) table: Option<LoadedTable>,
+    /// The connection table size that suits this machine's memory.
+    pub(super) wanted_bits: u32,
+    /// The number of conntrack entries, and their limit.
+    pub(super) conntrack: Option<(u64, u64)>,
+    pub(super) address: Result<ChosenAddress, String>,
+    pub(super) mtu: Option<u32>,
+    /// By name and alternative name.
+    pub(super) links: BTreeMap<String, LinkState>,
+    pub(super) unix_s: u64,
+    pub(super) is_clock_synchronised: Option<bool>,
+    pub(super) firewall: Result<(Firewall, PortRules), String>,
+    pub(super) busy_ports: Vec<Port>,
+    pub(super) is_agent_running: bool,
+    pub(super) processes: Vec<Process>,
+    /// The processes that have a VRRP socket.
+    pub(super) vrrp_pids: BTreeSet<u32>,
+    pub(super) ipvs_services: usize,
+    pub(super) enabled_units: Vec<&'static str>,
+}
+
+impl Intent {
+    pub(super) fn ports(&self) -> [Port; 3] {
+        let number = self.address.map_or(DEFAULT_PORT, |address| address.port());
+        [(true, number), (false, number), (false, number.saturating_add(1))]
+            .map(|(is_tcp, number)| Port { is_tcp, number })
+    }
+}
+
+impl Facts {
+    pub(in crate::commands) async fn gather(intent: Intent) -> Result<Self, CommandFailure> {
+        let failed = |error| CommandFailure::new(Exit::Failed, with_sources(&error));
+        let netlink = Addresses::open().map_err(failed)?;
+        let wanted = WantedAddress {
+            address: intent.address.map(|address| address.ip()),
+            ..WantedAddress::default()
+        };
+        let address = choose(&host_network(&netlink).await.map_err(failed)?, &wanted);
+        let own = address.as_ref().ok().map(|chosen| chosen.address);
+        let mtu = match own {
+            Some(own) => netlink.mtu_at(own).await.map_err(failed)?,
+            None => None,
+        };
+        let is_busy = |port: &Port| own.is_some_and(|own| port.is_busy((own, port.number).into()));
+        let firewall = Firewall::read().and_then(|summary| Ok((summary, PortRules::read()?)));
+        let processes = processes::list();
+        let services = Ipvs::default().list_services().await.ok().flatten();
+        Ok(Self {
+            is_root: rustix::process::geteuid().is_root(),
+            kernel: rustix::system::uname().release().to_string_lossy().into_owned(),
+            ipvs: ipvs_support(),
+            missing_modules: Modules::default().missing().clone(),
+            table: table_size::loaded(),
+            wanted_bits: table_size::machine_bits(),
+            conntrack: table_size::conntrack(),
+            address: address.map_err(|none| none.reason),
+            mtu,
+            links: links()?,
+            unix_s: BootClock.unix_now().as_secs(),
+            is_clock_synchronised: clock_sync::is_synchronised(),
+            firewall: firewall.map_err(|error| with_sources(&error)),
+            busy_ports: intent.ports().into_iter().filter(is_busy).collect(),
+            is_agent_running: guard::lock_holder(&intent.data_dir).is_some(),
+            vrrp_pids: vrrp_pids(&processes),
+            processes,
+            ipvs_services: services.map_or(0, |services| services.len()),
+            enabled_units: enabled_units().await,
+            intent,
+        })
+    }
+}
+
+impl Port {
+    fn is_busy(self, address: SocketAddr) -> bool {
+        let error = if self.is_tcp {
+            TcpListener::bind(address).err()
+        } else {
+            UdpSocket::bind(address).err()
+        };
+        error.is_some_and(|error| error.kind() == io::ErrorKind::AddrInUse)
+    }
+}
+
+fn ipvs_support() -> IpvsSupport {
+    let can_load = |modprobe: &&str| {
+        let mut command = Command::new(modprobe);
+        command.args(["--dry-run", "ip_vs"]).stdin(Stdio::null());
+        command.output().is_ok_and(|output| output.status.success())
+    };
+    if Path::new("/proc/net/ip_vs").exists() {
+        IpvsSupport::Loaded
+    } else if ["/sbin/modprobe", "modprobe"].iter().any(can_load) {
+        IpvsSupport::Loadable
+    } else {
+        IpvsSupport::Missing
+    }
+}
+
+fn links() -> Result<BTreeMap<String, LinkState>, CommandFailure> {
+    let mut links = BTreeMap::new();
+    for change in changes::list()? {
+        if let Change::Link { name, alt_names, state, .. } = change {
+            links.extend(alt_names.into_iter().chain([name]).map(|name| (name, state)));
+        }
+    }
+    Ok(links)
+}
+
+fn vrrp_pids(processes: &[Process]) -> BTreeSet<u32> {
+    let tables = ["/proc/net/raw", "/proc/net/raw6"].map(fs::read_to_string);
+    let sockets: BTreeSet<PathBuf> =
+        tables.iter().flatten().flat_map(|table| vrrp_sockets(table)).collect();
+    let has_one = |process: &&Process| {
+        let files = fs::read_dir(format!("/proc/{}/fd", process.pid)).into_iter().flatten();
+        files.flatten().flat_map(|file| fs::read_link(file.path())).any(|to| sockets.contains(&to))
+    };
+    processes
+        .iter()
+        .filter(|_| !sockets.is_empty())
+        .filter(has_one)
+        .map(|found| found.pid)
+        .collect()
+}
+
+/// Finds VRRP sockets in /proc/net/raw, where the local port is the IP protocol. Returns them as
+/// /proc/PID/fd names them.
+fn vrrp_sockets(table: &str) -> impl Iterator<Item = PathBuf> {
+    table.lines().filter_map(|line| {
+        let fields: Vec<&str> = line.split_whitespace().collect();
+        let protocol = i64::from_str_radix(fields.get(1)?.rsplit_once(':')?.1, 16).ok()?;
+        let inode = fields.get(9).filter(|_| protocol == i64::from(vrrp::PROTOCOL))?;
+        Some(format!("socket:[{inode}]").into())
+    })
+}
+
+async fn enabled_units() -> Vec<&'static str> {
+    let mut enabled = Vec::new();
+    for unit in RIVAL_UNITS.into_iter().filter(|_| systemctl::has_systemd()) {
+        let output = systemctl::run(&["is-enabled", unit], SYSTEMCTL_LIMIT).await;
+        enabled.extend(output.is_ok_and(|out| out.stdout.starts_with(b"enabled")).then_some(unit));
+    }
+    enabled
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_raw_sockets_of_protocol_112_count() {
+        let table = "sl local_address rem_address st tx_queue rx_queue tr tm->when retrnsmt uid\n\
+            112: 00000000:0070 00000000:0000 07 0:0 00:0 0 0 0 4711 2\n\
+            1: 00000000:0001 00000000:0000 07 0:0 00:0 0 0 0 4712 2\n";
+        assert_eq!(vrrp_sockets(table).collect::<Vec<_>>(), [PathBuf::from("socket:[4711]")]);
+    }
+}

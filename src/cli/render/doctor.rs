@@ -1,0 +1,65 @@
+//! Renders the findings of `doctor`.
+
+use super::text::{Palette, Tone, clean};
+use serde::Serialize;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Topic {
+    Kernel,
+    Modules,
+    ConnectionTable,
+    Interfaces,
+    Clock,
+    Firewall,
+    Ports,
+    Programs,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Grade {
+    Ok,
+    Warning,
+    /// The agent cannot work.
+    Error,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub(crate) struct Finding {
+    pub(crate) topic: Topic,
+    pub(crate) severity: Grade,
+    pub(crate) what: String,
+    /// Set for every warning and error.
+    pub(crate) fix: Option<String>,
+}
+
+/// Renders all findings and a summary.
+pub(crate) fn diagnosis(findings: &[Finding], palette: Palette) -> String {
+    let count = |grade| findings.iter().filter(|finding| finding.severity == grade).count();
+    let plural = |count: usize| if count == 1 { "" } else { "s" };
+    let (errors, warnings) = (count(Grade::Error), count(Grade::Warning));
+    let lines: String = findings.iter().map(|one| finding(one, palette)).collect();
+    format!("{lines}{errors} error{}, {warnings} warning{}\n", plural(errors), plural(warnings))
+}
+
+pub(super) fn finding(finding: &Finding, palette: Palette) -> String {
+    let (tone, grade) = match finding.severity {
+        Grade::Ok => (Tone::Good, "ok     "),
+        Grade::Warning => (Tone::Warn, "warning"),
+        Grade::Error => (Tone::Bad, "error  "),
+    };
+    let topic = match finding.topic {
+        Topic::Kernel => "kernel",
+        Topic::Modules => "modules",
+        Topic::ConnectionTable => "connection table",
+        Topic::Interfaces => "interfaces",
+        Topic::Clock => "clock",
+        Topic::Firewall => "firewall",
+        Topic::Ports => "ports",
+        Topic::Programs => "other programs",
+    };
+    let fix = finding.fix.as_ref().map(|fix| format!("         fix: {}\n", clean(fix)));
+    let (grade, what) = (palette.paint(tone, grade), clean(&finding.what));
+    format!("{grade}  {topic}: {what}\n{}", fix.unwrap_or_default())
+}
