@@ -15,7 +15,7 @@ use clap::{CommandFactory, Parser, Subcommand};
 use rustix::process::Signal;
 use std::{
     ffi::OsString,
-    net::{IpAddr, Ipv4Addr},
+    net::{IpAddr, Ipv4Addr, SocketAddr},
     path::PathBuf,
     time::Duration,
 };
@@ -229,6 +229,12 @@ pub enum LabCommand {
         #[arg(required = true)]
         ports: Vec<u16>,
     },
+    /// Pass the connections that `lvs-lab relay-listen` accepts outside the lab on to ADDRESS
+    #[command(after_help = "Example:\n  on d1 relay 127.0.0.1:7480 $LVS_LAB_EXCHANGE/d1 &")]
+    Relay { address: SocketAddr, folder: PathBuf },
+    /// Accept connections outside the lab, for `relay`
+    #[command(hide = true)]
+    RelayListen { address: SocketAddr, folder: PathBuf },
     #[command(hide = true)]
     HostRun(HostRun),
     #[command(hide = true)]

@@ -10,7 +10,7 @@ use super::{
     init,
     job::Job,
     namespaces::{self, HostNamespaces},
-    pauses, pool, power, probe, report, skew, stall, supervise, wall_clock, watch, web,
+    pauses, pool, power, probe, relay, report, skew, stall, supervise, wall_clock, watch, web,
 };
 use anyhow::{Context, Result, bail};
 use clap::Parser;
@@ -86,6 +86,8 @@ fn dispatch(command: LabCommand) -> Result<i32> {
             report::line(probe::generation::run()?.to_string())
         }
         LabCommand::Attack(attack) => attack::args::run(attack)?,
+        LabCommand::Relay { address, folder } => relay::connect(address, &folder)?,
+        LabCommand::RelayListen { address, folder } => relay::listen(address, &folder)?,
         LabCommand::HostRun(args) => return host_run(args),
         LabCommand::Keeper { folder, kernel, memory_mb } => {
             return supervise::keep(&folder, kernel.as_deref(), memory_mb.unwrap_or(1024));
@@ -174,6 +176,8 @@ fn run_on_switch(command: LabCommand) -> Result<i32> {
         | LabCommand::Probe(_)
         | LabCommand::Attack(_)
         | LabCommand::Web { .. }
+        | LabCommand::Relay { .. }
+        | LabCommand::RelayListen { .. }
         | LabCommand::HostRun(_)
         | LabCommand::Keeper { .. } => {}
     }

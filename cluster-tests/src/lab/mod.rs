@@ -16,6 +16,7 @@
 //!   [`traced`]. [`attack`] sends hostile traffic.
 //! - Observation: [`probe`], [`holders`], [`watch`], [`pool`], [`arp`], and [`pauses`] for pauses
 //!   of the whole machine.
+//! - Access from outside: [`relay`].
 //!
 //! Nothing here may busy-wait: virtual time advances only while every process sleeps.
 
@@ -45,6 +46,7 @@ pub mod power;
 pub mod probe;
 pub mod processor;
 pub mod procs;
+pub mod relay;
 pub mod report;
 pub mod run;
 pub mod script;
