@@ -133,6 +133,13 @@ fast_tests() { static_cargo lab test -q -p cluster-tests; }
 # description FILE: prints a script's opening comment as one line, up to its "# lab:" line.
 description() { awk 'NR == 1 { next } !/^# / || /^# lab:/ { exit } { printf "%s%s", (NR > 2 ? " " : ""), substr($0, 3) }' "$1"; }
 
+# web_tools: installs the npm packages that check and test the web page. The agent needs none.
+web_tools() {
+  local folder=$ROOT/cluster-tests/web
+  [ "$folder/node_modules/.package-lock.json" -nt "$folder/package-lock.json" ] ||
+    quietly "installing the web page's test tools" npm --prefix "$folder" ci --ignore-scripts --no-audit --no-fund
+}
+
 # wishes NAME: sets WISHES to the options in a scenario's "# lab:" line. Text after " -- " is a
 # comment.
 wishes() {

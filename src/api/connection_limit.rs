@@ -7,19 +7,20 @@ use lvs_base::{
 use std::{net::IpAddr, sync::Arc};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-pub(super) struct ConnectionLimit {
+/// The free connection slots of a listener.
+pub struct ConnectionLimit {
     free: Arc<Semaphore>,
     by_source: PerSource<IpAddr>,
 }
 
 /// One connection's slot, released on drop.
-pub(super) struct ConnectionSlot {
+pub struct ConnectionSlot {
     _permit: OwnedSemaphorePermit,
     _share: SourcePermit<IpAddr>,
 }
 
 impl ConnectionLimit {
-    pub(super) fn new(max_total: usize, max_per_source: usize) -> Self {
+    pub fn new(max_total: usize, max_per_source: usize) -> Self {
         Self {
             free: Arc::new(Semaphore::new(max_total)),
             by_source: PerSource::new(max_per_source),
@@ -27,16 +28,12 @@ impl ConnectionLimit {
     }
 
     /// Waits until the total limit allows another connection. Cancel-safe.
-    pub(super) async fn wait(&self) -> OwnedSemaphorePermit {
+    pub async fn wait(&self) -> OwnedSemaphorePermit {
         self.free.clone().acquire_owned().await.expect("the semaphore is never closed")
     }
 
     /// Takes a slot for `source`. Returns `None` if that address is at its limit.
-    pub(super) fn take(
-        &self,
-        permit: OwnedSemaphorePermit,
-        source: IpAddr,
-    ) -> Option<ConnectionSlot> {
+    pub fn take(&self, permit: OwnedSemaphorePermit, source: IpAddr) -> Option<ConnectionSlot> {
         Some(ConnectionSlot { _share: self.by_source.try_acquire(host(source))?, _permit: permit })
     }
 }

@@ -2,11 +2,13 @@
 //!
 //! The text is plain and unwrapped. It may quote a server's response, so a view must escape it.
 
+mod events;
 mod node;
 mod server;
 mod service;
 mod vip;
 
+pub use events::{is_of_node, is_of_service, is_of_vip};
 pub use node::node;
 pub use server::server;
 pub use service::service;

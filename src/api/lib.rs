@@ -36,6 +36,7 @@ pub mod verification;
 
 pub use access::{Authoriser, RemoteAdmin};
 pub use client::{Client, ClientError, RemoteAgent};
+pub use connection_limit::ConnectionLimit;
 // The public items of a topic are exactly its trait and its request and response bodies.
 pub use endpoints::{
     Admin, config::*, lifecycle::*, machines::*, members::*, openapi_document, security::*,

@@ -25,7 +25,7 @@ mod record;
 mod seen;
 
 pub use alarms::Alarms;
-pub use io::record_file::{EventLog, delete_event_log};
+pub use io::record_file::{EventCounts, EventLog, delete_event_log};
 pub use merge::{EventHistory, MissingNode};
 pub use moves_task::{MoveNotifier, MoveSources, NotifyErrors, run as notify_moves};
 pub use notifier::{Notifier, ProgressByReceiver};

@@ -26,7 +26,7 @@ mod tracks;
 pub use local::{LocalNode, SelfReports, watch_listeners, watch_overrides, watch_processes};
 pub use observer::{
     Abstention, AbstentionInputs, Alarm, Assignment, Assignments, HealthInputs, NetworkProber,
-    assignments, peer_alarms, run,
+    PROBE_BUCKETS_S, ProbeCounts, ProbeStats, ServiceProbes, assignments, peer_alarms, run,
 };
 pub use probes::io::{
     ping,

@@ -13,6 +13,8 @@ step() { local now && now_ms now && printf '\n[%3d.%d s] %s\n' $(((now - BEGIN) 
 run() { printf '    $ %s\n' "$*" && "$@" 2>&1 | sed 's/^/    /' && return "${PIPESTATUS[0]}"; }
 
 step "Six hosts are up: client c, directors d1 and d2, real servers r1, r2 and r3. The VIP $VIP is not served yet."
+# With --keep, relay.sh passes a browser's connections into the lab. r3 survives the whole story.
+[ -z "${LVS_LAB_EXCHANGE:-}" ] || setting r3 '[http]' 'listen = "127.0.0.1:7480"'
 step "Forming the cluster: init on d1, join on the other nodes, then apply the cluster file."
 run form-cluster "$(dirname "$0")/../../cluster.toml" || give_up "the cluster could not be formed"
 run on d1 lvs-agent status || give_up "no status"
@@ -79,6 +81,15 @@ row "web crash: failed requests (one every $((2 * EVERY)) ms)" "$failed_isolatio
 row "max. directors with the VIP (sampled every $EVERY ms)" "$holders_max" 1
 row "max. MACs answering ARP for the VIP" "$arp_macs_max" 1
 row "all checks passed" "$ok" true
+if [ -n "${LVS_LAB_EXCHANGE:-}" ]; then
+  setsid on r3 relay 127.0.0.1:7480 "$LVS_LAB_EXCHANGE" </dev/null >/dev/null 2>&1 &
+  step "The cluster keeps running until you leave the shell."
+  row() { printf '    %-18s %s\n' "$@"; }
+  row "web page" "open http://$(cat "$LVS_LAB_EXCHANGE/address")/ in a browser on this machine"
+  row "terminal view" "on d1 lvs-agent top"
+  row "send traffic" "on c probe http http://$VIP/ --every 50 --for 600 &"
+  row "break something" "power-off \$(holder), or crash-web r1"
+fi
 if [ "$JSON" = --json ]; then
   # A missing figure becomes null.
   number() { if [[ $1 =~ ^[0-9]+$ ]]; then echo "$1"; else echo null; fi; }

@@ -13,12 +13,12 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Lists every file below `folder`, except build results and git's own.
+/// Lists every file below `folder`, except build results, npm's packages and git's own.
 fn files_below(folder: &Path) -> Vec<PathBuf> {
     let mut files = Vec::new();
     for entry in fs::read_dir(folder).expect("a readable folder").flatten() {
         let path = entry.path();
-        if [".git", "target"].iter().any(|skipped| entry.file_name() == *skipped) {
+        if [".git", "target", "node_modules"].iter().any(|skipped| entry.file_name() == *skipped) {
             continue;
         }
         if path.is_dir() { files.extend(files_below(&path)) } else { files.push(path) }

@@ -12,7 +12,7 @@ use lvs_api::{
 };
 use lvs_base::clock::{BootClock, Clock, unix_ms};
 use lvs_events::EventHistory;
-use lvs_model::{Event, EventKind, Scope, ServerSelector, ServiceName, Severity, VipName};
+use lvs_model::{Event, Scope, ServerSelector, ServiceName, Severity, VipName};
 use serde::Serialize;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -124,14 +124,16 @@ fn explain_all<'a>(
     let service = found.service.map(|service| Explained {
         object: Object::Service {
             service,
-            changes: history.map(|history| latest(history, |event| is_of_service(event, service))),
+            changes: history
+                .map(|history| latest(history, |event| explain::is_of_service(event, service))),
         },
         explanation: explain::service(status, service),
     });
     let node = found.node.map(|node| Explained {
         object: Object::Node {
             node,
-            changes: history.map(|history| latest(history, |event| is_of_node(event, node))),
+            changes: history
+                .map(|history| latest(history, |event| explain::is_of_node(event, node))),
         },
         explanation: explain::node(status, node),
     });
@@ -141,24 +143,6 @@ fn explain_all<'a>(
 /// Returns the latest selected events, newest first.
 fn latest(history: &EventHistory, is_selected: impl Fn(&Event) -> bool) -> Vec<&Event> {
     history.events.iter().rev().filter(|event| is_selected(event)).take(MAX_CHANGES).collect()
-}
-
-fn is_of_service(event: &Event, service: &ServiceStatus) -> bool {
-    if !event.kind.is_server_event() {
-        return event.kind.family() == "service" && event.subject == service.name.as_str();
-    }
-    event.subject.parse::<ServerSelector>().is_ok_and(|named| {
-        let mut servers = service.servers.iter();
-        servers.any(|server| named.matches(&service.name, &server.name, server.address.ip()))
-    })
-}
-
-fn is_of_node(event: &Event, node: &NodeStatus) -> bool {
-    match event.kind.family() {
-        "node" | "leader" => event.subject == node.name.as_str(),
-        "vip" | "drift" => event.node == node.name,
-        _ => false,
-    }
 }
 
 /// Fetches the event history. Warns about missing members only for a VIP group, since every member
@@ -179,13 +163,7 @@ async fn next_holder(client: &Client, vip: Option<&VipStatus>) -> Option<NextHol
 
 /// Returns the latest moves of a VIP group, newest first.
 fn moves<'a>(history: &'a EventHistory, vip: &VipName) -> Vec<&'a Event> {
-    let is_move =
-        |kind| matches!(kind, EventKind::VipTaken | EventKind::VipReleased | EventKind::VipMoved);
-    let vip_events = history
-        .events
-        .iter()
-        .rev()
-        .filter(|event| is_move(event.kind) && event.subject == vip.as_str());
+    let vip_events = history.events.iter().rev().filter(|event| explain::is_of_vip(event, vip));
     vip_events.take(MAX_MOVES).collect()
 }
 
@@ -220,6 +198,7 @@ fn changes<'a>(
 mod tests {
     use super::*;
     use lvs_api::status::sample;
+    use lvs_model::EventKind;
 
     #[test]
     fn service_and_node_get_their_own_events() {
@@ -236,7 +215,7 @@ mod tests {
         ] {
             let event = Event::new(String::new(), 0, &d1.name, kind, subject, "text");
             assert_eq!(
-                (is_of_service(&event, service), is_of_node(&event, d1)),
+                (explain::is_of_service(&event, service), explain::is_of_node(&event, d1)),
                 expected,
                 "{event:?}"
             );

@@ -30,6 +30,7 @@ mod verified_states;
 mod view;
 mod wire;
 
+pub use io::transport::LossCounters;
 pub use node_info::{BuildInfo, ReplicaInfo};
 pub use settings::GossipSettings;
 pub use task::{GossipError, GossipInputs, run};

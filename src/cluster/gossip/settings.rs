@@ -1,5 +1,6 @@
 //! This node's identity and timing in gossip.
 
+use super::io::transport::LossCounters;
 use lvs_model::{NodeId, NodeName};
 use lvs_transport::node_key::NodeKey;
 use std::{net::SocketAddr, sync::Arc, time::Duration};
@@ -18,4 +19,6 @@ pub struct GossipSettings {
     pub generation: u64,
     /// Signs datagrams and the node state.
     pub key: Arc<NodeKey>,
+    /// Receives the counts of lost messages.
+    pub losses: Arc<LossCounters>,
 }

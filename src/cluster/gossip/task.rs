@@ -225,6 +225,7 @@ impl Gossip {
         );
         validation.update(&peer_keys);
         let transport = GossipTransport::new(cipher.clone(), validation, settings.interval)
+            .with_losses(settings.losses.clone())
             .with_bulk_queues(*generation, bulk_queues);
         transport.exchange_limit().set_gap(exchange_gap(&peer_keys, settings.interval));
         let handle =

@@ -11,8 +11,9 @@ use lvs_base::{
     io::durable,
     repeats::LogThrottles,
 };
-use lvs_model::Event;
+use lvs_model::{Event, EventKind};
 use std::{
+    collections::BTreeMap,
     fs::{self, File, OpenOptions},
     io::{self, Write},
     os::unix::fs::OpenOptionsExt,
@@ -47,6 +48,15 @@ struct State {
     /// The newer half, open for writing.
     file: Option<File>,
     failing: LogThrottles<()>,
+    counts: EventCounts,
+}
+
+/// The number of events recorded since the log was opened.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct EventCounts {
+    pub by_kind: BTreeMap<EventKind, u64>,
+    /// This node's takeovers, by VIP group.
+    pub takeovers: BTreeMap<String, u64>,
 }
 
 impl EventLog {
@@ -67,8 +77,13 @@ impl EventLog {
     /// Records an event unless it is a duplicate.
     pub fn add(&self, event: Event) {
         let mut state = self.state();
-        let State { record, file, failing } = &mut *state;
+        let State { record, file, failing, counts } = &mut *state;
+        let (kind, subject) = (event.kind, event.subject.clone());
         let Some(operation) = record.add(event) else { return };
+        *counts.by_kind.entry(kind).or_default() += 1;
+        if kind == EventKind::VipTaken {
+            *counts.takeovers.entry(subject).or_default() += 1;
+        }
         if let Err(error) = self.write(file, &operation) {
             // Reopen the file for the next event.
             *file = None;
@@ -89,6 +104,10 @@ impl EventLog {
     /// Returns the matching events in time order.
     pub fn since(&self, query: EventQuery) -> Vec<Event> {
         self.state().record.since(query)
+    }
+
+    pub fn counts(&self) -> EventCounts {
+        self.state().counts.clone()
     }
 
     /// Returns a watch that changes whenever an event is added.
@@ -166,7 +185,6 @@ pub fn delete_event_log(data_dir: &Path) -> Result<(), durable::FileIoError> {
 mod tests {
     use super::*;
     use lvs_base::io::scratch::Scratch;
-    use lvs_model::EventKind;
 
     const ALL: EventQuery = EventQuery { since_unix_ms: 0, most: u32::MAX };
 

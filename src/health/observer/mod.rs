@@ -3,7 +3,7 @@
 //! `assign` derives the targets, and `task` runs one `state_machine` for each of their checks at
 //! the times that `schedule` gives. `sharing` merges identical probes, `in_path` adds the check of
 //! the VIP, and `combine` merges a server's checks. `lateness` and `abstention` withhold votes
-//! that this node cannot trust.
+//! that this node cannot trust. `stats` counts the results.
 
 mod abstention;
 mod assign;
@@ -17,9 +17,11 @@ pub(crate) mod lateness;
 mod schedule;
 mod sharing;
 pub(crate) mod state_machine;
+mod stats;
 mod task;
 
 pub use abstention::{Abstention, AbstentionInputs};
 pub use assign::{Alarm, Assignment, Assignments, HealthInputs, assignments, peer_alarms};
 pub use io::prober::NetworkProber;
+pub use stats::{PROBE_BUCKETS_S, ProbeCounts, ProbeStats, ServiceProbes};
 pub use task::run;

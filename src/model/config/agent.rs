@@ -3,8 +3,11 @@
 mod bgp;
 mod command;
 mod hook;
+mod http;
 mod notify;
 mod track;
+
+pub use http::{HttpConfig, HttpLogin, HttpTls};
 
 use super::{
     document::{Decoded, Located, Parser, Part, Table, clip, integer, other_format, parsed, text},
@@ -81,6 +84,8 @@ pub struct AgentConfig {
     pub moves: Vec<MoveTarget>,
     /// The address of the remote API (TCP with mutual TLS). Disabled by default.
     pub api_listen: Option<SocketAddr>,
+    /// The read-only listener for metrics and the web page. Disabled by default.
+    pub http: Option<HttpConfig>,
     /// A level, or an `EnvFilter` string such as `level,target=level`.
     pub log: String,
 }
@@ -217,6 +222,7 @@ fn read(
     let tls = tls(&mut table, problems);
     let scripts = scripts(&mut table, problems);
     let api_listen = api_listen(&mut table, problems);
+    let http = http::read(&mut table, problems);
     let runs_scripts = table.has("scripts");
     let default_user = match &scripts {
         Some(scripts) => DefaultUser::Scripts(&scripts.user),
@@ -252,6 +258,7 @@ fn read(
         notify,
         moves,
         api_listen,
+        http,
         log: log.map_or_else(|| DEFAULT_LOG.to_owned(), inner),
     })
 }

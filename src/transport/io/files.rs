@@ -17,8 +17,10 @@
 mod external;
 pub mod pem;
 mod store;
+mod web;
 
 pub use external::{ChainAndKey, external, external_authorities};
+pub use web::WebCertificate;
 
 use crate::{authority::Authority, node_key::NodeKey};
 use lvs_base::io::durable::{self, FileIoError};

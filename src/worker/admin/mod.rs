@@ -4,6 +4,7 @@
 pub mod authorisation;
 pub mod errors;
 mod maintenance;
+mod monitor;
 mod node_maintenance_task;
 pub mod remote_task;
 mod security;
@@ -77,6 +78,8 @@ pub struct WorkerState {
     pub withdrawn: watch::Receiver<bool>,
     /// The reason why the kernel cannot fence VIPs at lease expiry, if any.
     pub no_fence: watch::Receiver<Option<String>>,
+    /// The reason why the `[http]` listener does not work, if any.
+    pub http_problem: watch::Receiver<Option<String>>,
 }
 
 impl Agent {
@@ -100,6 +103,42 @@ impl Agent {
         Ok(member)
     }
 
+    async fn status_with_traffic(
+        &self,
+        build: impl FnOnce(&Member) -> Status + Send + 'static,
+    ) -> Status {
+        let mut status = match self.member() {
+            Ok(member) => member.status_with_traffic(build).await.unwrap_or_else(|panicked| {
+                let why = AdminError::Internal(panicked.to_string());
+                Status::without_member(self.config.node.clone(), &why)
+            }),
+            Err(why) => Status::without_member(self.config.node.clone(), &why),
+        };
+        self.add_own_state(&mut status);
+        status
+    }
+
+    /// Adds the facts that belong to the worker rather than to its member.
+    fn add_own_state(&self, status: &mut Status) {
+        let (guard, program) =
+            (self.worker.guard_version.clone(), build_info::version().to_owned());
+        let old_guard = (guard != program).then_some(LocalProblem::OldGuard { guard, program });
+        let http = self.worker.http_problem.borrow().clone().map(LocalProblem::HttpFailed);
+        for problem in old_guard
+            .into_iter()
+            .chain(http)
+            .chain(self.worker.withdrawn.borrow().then_some(LocalProblem::Withdrawn))
+        {
+            let mut first_seen = self.first_seen.lock().unwrap_or_else(PoisonError::into_inner);
+            status.add(
+                &problem,
+                *first_seen.entry(problem.code()).or_insert_with(|| unix_ms(BootClock.unix_now())),
+            );
+        }
+        status.guard_version = Some(self.worker.guard_version.clone());
+        status.no_fence.clone_from(&self.worker.no_fence.borrow());
+    }
+
     async fn send_request<T>(
         &self,
         make: impl FnOnce(oneshot::Sender<Result<T, AdminError>>) -> WorkerRequest,
@@ -118,29 +157,7 @@ fn apply_outcome(committed: Committed) -> ApplyOutcome {
 #[async_trait]
 impl RulesAdmin for Agent {
     async fn status(&self, service: Option<ServiceName>) -> Status {
-        let mut status = match self.member() {
-            Ok(member) => member.status_with_traffic(service).await.unwrap_or_else(|panicked| {
-                let why = AdminError::Internal(panicked.to_string());
-                Status::without_member(self.config.node.clone(), &why)
-            }),
-            Err(why) => Status::without_member(self.config.node.clone(), &why),
-        };
-        let (guard, program) =
-            (self.worker.guard_version.clone(), build_info::version().to_owned());
-        let old_guard = (guard != program).then_some(LocalProblem::OldGuard { guard, program });
-        for problem in old_guard
-            .into_iter()
-            .chain(self.worker.withdrawn.borrow().then_some(LocalProblem::Withdrawn))
-        {
-            let mut first_seen = self.first_seen.lock().unwrap_or_else(PoisonError::into_inner);
-            status.add(
-                &problem,
-                *first_seen.entry(problem.code()).or_insert_with(|| unix_ms(BootClock.unix_now())),
-            );
-        }
-        status.guard_version = Some(self.worker.guard_version.clone());
-        status.no_fence.clone_from(&self.worker.no_fence.borrow());
-        status
+        self.status_with_traffic(move |member| member.status(service.as_ref())).await
     }
 
     async fn notes(&self) -> Vec<String> {

@@ -9,12 +9,12 @@ use crate::{
     vip_probe::VipProber,
 };
 use lvs_cluster::{
-    gossip::{ClusterView, KeyInventory, NodeInfo, NodeState},
+    gossip::{ClusterView, KeyInventory, LossCounters, NodeInfo, NodeState},
     raft::{MembershipObserver, MembershipObserverError, RaftNode},
 };
 use lvs_dataplane::reconcile::{ReconcileInputs, ReconcileReport};
 use lvs_events::{EventLog, NotifyErrors, ProgressByReceiver};
-use lvs_health::{HealthInputs, SelfReports, TrackStates};
+use lvs_health::{HealthInputs, ProbeStats, SelfReports, TrackStates};
 use lvs_model::{
     Condition, HoldBlockers, LeaseMembership, Ownership, VipProbeReport,
     config::AgentConfig,
@@ -38,6 +38,8 @@ pub struct Channels {
     pub observations: Watch<Arc<BTreeMap<Target, Observation>>>,
     pub self_reports: Watch<SelfReports>,
     pub runs_late: Watch<bool>,
+    pub probe_stats: ProbeStats,
+    pub gossip_losses: Arc<LossCounters>,
     pub report: Watch<ReconcileReport>,
     pub tracks: Watch<Arc<TrackStates>>,
     /// The sync restarts up to which other directors' connections have been copied.
@@ -158,6 +160,8 @@ impl Channels {
                 moved_off: watch::Sender::new(BTreeSet::new()),
                 resources: Default::default(),
             },
+            probe_stats: ProbeStats::default(),
+            gossip_losses: Arc::default(),
             events: EventLog::open(&config.data_dir, raft.cluster_id()),
             vip_probes: watch::channel(VipProbeReport::default()),
             vip_prober: VipProber::default(),

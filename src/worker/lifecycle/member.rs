@@ -35,7 +35,7 @@ use lvs_base::{
     tasks::Tasks,
 };
 use lvs_cluster::{
-    gossip::{BuildInfo, ClusterView, KeyInventory, NodeInfo},
+    gossip::{BuildInfo, ClusterView, KeyInventory, LossCounters, NodeInfo},
     members::{ClusterMember, MemberSettings, NodeIdentity, refuse_clone, renewal_task},
     raft::{Committed, RaftNode, RaftView},
 };
@@ -44,19 +44,20 @@ use lvs_dataplane::{
     reconcile::{Owned, ReconcileReport},
 };
 use lvs_events::{EventHistory, NotifyErrors};
-use lvs_health::ScriptRunner;
+use lvs_health::{ProbeStats, ScriptRunner};
 use lvs_model::{
     Condition, NodeId, NodeName, Role, ServiceName,
     config::AgentConfig,
     state::{ClusterState, Command, Target},
     verdict::Observation,
 };
+use lvs_monitor::{GossipLosses, Readings, TableLoad};
 use lvs_transport::files;
 use lvs_vip::guard::{GuardChannel, GuardProblem};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::UdpSocket,
-    sync::{Arc, PoisonError},
+    sync::{Arc, PoisonError, atomic::Ordering},
     time::Duration,
 };
 use tokio::{
@@ -107,6 +108,9 @@ pub struct Member {
     key_files: Arc<Mutex<()>>,
     machine: Machine,
     tables: TableCache,
+    probe_stats: ProbeStats,
+    gossip_losses: Arc<LossCounters>,
+    started_unix_s: u64,
     start_times: std::sync::Mutex<Arc<StartTimes>>,
 }
 
@@ -235,14 +239,39 @@ impl Member {
         self.build_status(service, status::status)
     }
 
-    /// Like [`Self::status`], with the traffic of the active directors.
+    /// The status with every service, however large the cluster is.
+    pub fn complete_status(&self) -> Status {
+        self.build_status(None, status::complete)
+    }
+
+    /// This node's counters, except those of IPVS.
+    pub fn readings(&self) -> Readings {
+        let checked = self.observations.borrow().clone();
+        self.probe_stats.retain(checked.keys());
+        let LossCounters { unsent, invalid, .. } = &*self.gossip_losses;
+        Readings {
+            started_unix_s: self.started_unix_s,
+            applied_index: self.applied(),
+            probes: self.probe_stats.counts(),
+            events: self.machine.events.counts(),
+            gossip: GossipLosses {
+                unsent: unsent.load(Ordering::Relaxed),
+                invalid: invalid.load(Ordering::Relaxed),
+            },
+            ipvs: None,
+            conntrack: kernel::table_size::conntrack()
+                .map(|(entries, size)| TableLoad { entries, size }),
+        }
+    }
+
+    /// The status that `build` returns, with the traffic of the active directors.
     pub async fn status_with_traffic(
         self: Arc<Self>,
-        service: Option<ServiceName>,
+        build: impl FnOnce(&Self) -> Status + Send + 'static,
     ) -> Result<Status, JoinError> {
         // With 250,000 servers these steps take long enough to stall other tasks.
         let member = self.clone();
-        let mut status = spawn_blocking(move || member.status(service.as_ref())).await?;
+        let mut status = spawn_blocking(move || build(&member)).await?;
         let state = self.state();
         let tables = self.tables(&traffic::active_directors(&status, &state)).await;
         spawn_blocking(move || {
@@ -418,6 +447,9 @@ impl Member {
             key_files: Arc::default(),
             machine: channels.machine(&config, &raft),
             tables: TableCache::default(),
+            probe_stats: channels.probe_stats.clone(),
+            gossip_losses: channels.gossip_losses.clone(),
+            started_unix_s: unix_ms / 1000,
             start_times: Default::default(),
         });
         let parts = Parts {

@@ -91,11 +91,25 @@ pub async fn run(config: AgentConfig, reread: Reread) -> Result<(), AgentError> 
     let (requests_tx, requests_rx) = mpsc::channel(REQUEST_QUEUE);
     let no_fence = guard.no_fence.clone();
     let build = build_info(&guard_version);
-    let worker_state =
-        WorkerState { guard_version, stage: stage_rx.clone(), withdrawn: withdrawn_rx, no_fence };
+    let (report_http, http_problem) = watch::channel(None);
+    let worker_state = WorkerState {
+        guard_version,
+        stage: stage_rx.clone(),
+        withdrawn: withdrawn_rx,
+        no_fence,
+        http_problem,
+    };
     let agent = Arc::new(Agent::new(config.clone(), worker_state, requests_tx));
     let serving =
         tasks.spawn("admin api", &stop, lvs_api::serve(listener, agent.clone(), stop.clone()));
+    if let Some(http) = config.http.clone() {
+        let (node, source) = (config.node.clone(), agent.clone());
+        tasks.spawn(
+            "http",
+            &stop,
+            lvs_monitor::serve(http, node, source, report_http, stop.clone()),
+        );
+    }
     let remote = RemoteApi {
         admin: agent,
         authoriser: Arc::new(authorisation::ClusterAuthoriser::new(stage_rx)),

@@ -253,6 +253,7 @@ impl Parts {
             listen: self.config.address,
             interval: self.identity.timing.gossip_interval(),
             generation,
+            losses: channels.gossip_losses.clone(),
         };
         let (bulk_queues, sent) = BulkQueues::new(self.cluster.bulk_inbox());
         let inputs = GossipInputs {
@@ -275,7 +276,8 @@ impl Parts {
         self.run("tracks", |stop| watch_tracks(tracks, scripts.clone(), found, stop));
         let (path_prober, path_probes) = PathProber::new();
         self.run("path probes", |stop| path_probe::run(path_probes, stop));
-        let prober = NetworkProber { scripts: scripts.clone(), path_prober };
+        let stats = config.http.is_some().then(|| channels.probe_stats.clone());
+        let prober = NetworkProber { scripts: scripts.clone(), path_prober, stats };
         let (inputs, own, runs_late) = (
             channels.health.1.clone(),
             channels.observations.0.clone(),

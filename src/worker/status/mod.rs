@@ -56,6 +56,11 @@ pub fn status(input: &StatusInput<'_>) -> Status {
     with_services(input, services::list(input, services::LISTED_SERVERS))
 }
 
+/// The status with every service, however many servers there are.
+pub fn complete(input: &StatusInput<'_>) -> Status {
+    with_services(input, services::list(input, usize::MAX))
+}
+
 /// The status without its list of services.
 pub fn summary(input: &StatusInput<'_>) -> Status {
     with_services(input, services::list(input, 0))

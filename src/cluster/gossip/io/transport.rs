@@ -87,6 +87,12 @@ impl GossipTransport {
         }
     }
 
+    /// Counts lost messages in `losses`.
+    #[must_use]
+    pub fn with_losses(self, losses: Arc<LossCounters>) -> Self {
+        Self { losses, ..self }
+    }
+
     /// Enables bulk messages. `session` is this agent's session.
     #[must_use]
     pub fn with_bulk_queues(

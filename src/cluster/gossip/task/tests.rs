@@ -122,6 +122,7 @@ fn settings(
         interval,
         generation,
         key,
+        losses: Arc::default(),
     }
 }
 

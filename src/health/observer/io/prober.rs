@@ -4,6 +4,7 @@ use crate::{
     observer::{
         assign::{Assignment, TargetCheck},
         in_path::{InPath, ServerInPath},
+        stats::ProbeStats,
     },
     path_probe::{PathProbe, PathProber, ProbeDestination},
     probes::io::probe::probe,
@@ -30,6 +31,9 @@ pub trait Prober: Clone + Send + Sync + 'static {
         in_path: &ServerInPath,
         reply_timeout: Duration,
     ) -> impl Future<Output = Option<Reason>> + Send;
+
+    /// Is told the final result of each probe.
+    fn record(&self, _check: &TargetCheck, _result: &ProbeResult) {}
 }
 
 /// Probes over the network or through the script runner.
@@ -38,6 +42,8 @@ pub struct NetworkProber {
     pub scripts: ScriptRunner,
     /// Sends the in-path probes.
     pub path_prober: PathProber,
+    /// `None` if nothing reads them.
+    pub stats: Option<ProbeStats>,
 }
 
 impl Prober for NetworkProber {
@@ -55,6 +61,12 @@ impl Prober for NetworkProber {
             self.path_prober.probe(PathProbe { server, forward, to, timeout: reply_timeout })
         };
         in_path.fault(&join_all(in_path.destinations(server).into_iter().map(send)).await)
+    }
+
+    fn record(&self, check: &TargetCheck, result: &ProbeResult) {
+        if let Some(stats) = &self.stats {
+            stats.record(&check.target, check.nth, result);
+        }
     }
 }
 
@@ -105,6 +117,7 @@ pub async fn probe_for<P: Prober>(
             Some(reason) => ProbeResult { outcome: ProbeOutcome::Failed, reason, ..result.clone() },
             None => result.clone(),
         };
+        prober.record(&probed.check, &target_result);
         (probed, target_result)
     };
     join_all(targets.into_iter().map(evaluate)).await

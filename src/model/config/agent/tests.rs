@@ -22,6 +22,7 @@ fn two_lines_are_enough() {
         notify: Vec::new(),
         moves: Vec::new(),
         api_listen: None,
+        http: None,
         node: "d1".parse().unwrap(),
         roles: Roles::new([Role::Director]).unwrap(),
         address: "10.0.0.11:7400".parse().unwrap(),

@@ -56,7 +56,7 @@ pub fn external_authorities(file: &Path) -> Result<Vec<Vec<u8>>, FileError> {
     }
 }
 
-fn certificates(path: &Path, hint: &str) -> Result<Vec<Vec<u8>>, FileError> {
+pub(super) fn certificates(path: &Path, hint: &str) -> Result<Vec<Vec<u8>>, FileError> {
     let unsuitable = |why: &str| FileError::Invalid {
         path: path.to_owned(),
         why: why.to_owned(),
@@ -75,7 +75,7 @@ fn certificates(path: &Path, hint: &str) -> Result<Vec<Vec<u8>>, FileError> {
     }
 }
 
-fn private_key(path: &Path) -> Result<Zeroizing<Vec<u8>>, FileError> {
+pub(super) fn private_key(path: &Path) -> Result<Zeroizing<Vec<u8>>, FileError> {
     let (mode, text) = read(path)?;
     if mode & EXPOSED != 0 {
         tracing::warn!(

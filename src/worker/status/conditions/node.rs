@@ -113,6 +113,8 @@ pub enum LocalProblem {
     KernelRefuses { error: String, affects_held_vip: bool },
     #[error("the guard process runs version {guard}, but the worker runs {program}")]
     OldGuard { guard: String, program: String },
+    #[error("the [http] listener has failed: {0}")]
+    HttpFailed(String),
     #[error("withdrawn")]
     Withdrawn,
 }
@@ -129,6 +131,7 @@ impl Problem for LocalProblem {
             Self::HookFailed { .. } => "notification_failed",
             Self::KernelRefuses { .. } => "kernel_not_programmed",
             Self::OldGuard { .. } => "guard_outdated",
+            Self::HttpFailed(_) => "http_listener_failed",
             Self::Withdrawn => "node_withdrawn",
         }
     }
@@ -182,6 +185,7 @@ impl Problem for LocalProblem {
                 "the agent retries; see `journalctl -u lvs-agent`".to_owned()
             }
             Self::HookFailed { .. } => "see [[notify]], [[hook]] and [[resource]] in agent.toml of this node".to_owned(),
+            Self::HttpFailed(_) => "see [http] in agent.toml of this node".to_owned(),
             Self::OldGuard { .. } => "run `lvs-agent restart` here".to_owned(),
             Self::Withdrawn => {
                 "`systemctl restart lvs-agent` (or a reboot) puts it back in service".to_owned()

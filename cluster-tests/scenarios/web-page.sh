@@ -1,0 +1,76 @@
+#!/bin/bash
+# In Chromium, the web page follows a failover, explains a failed server, shows markup as text, stays
+# usable with 5,000 servers, and says when it is stale. ../web/page.test.js has the checks.
+# lab: --cluster none --alone --timeout 400 --packages chromium:chromium,npm:npm --beside cluster-tests/web/browser.sh -- it waits for a browser in real time
+. "$(dirname "$0")/lib.sh"
+
+# in_browser STAGE: has the browser check the page of $viewer, and reports its results.
+in_browser() {
+  local file=$LVS_LAB_EXCHANGE/$1 passed name
+  echo "$viewer" >"$file.new" && mv "$file.new" "$file.start"
+  until [ -e "$file.done" ]; do
+    [ ! -e "$LVS_LAB_EXCHANGE/ended" ] || [ -e "$file.done" ] || give_up "the browser test has ended early"
+    sleep 0.5
+  done
+  while read -r passed name; do verdict "$passed" "$name"; done <"$file.done"
+  [ $BROKEN = 0 ] || exit 1
+}
+# service NAME PORT LINE…: appends a service on r1 and r3 to the cluster file.
+service() {
+  printf '%s\n' '[[service]]' "name = '$1'" "vip = 'web'" "port = $2" "forward = 'dr'" "${@:3}" \
+    "server = [{ name = 'r1', address = '10.0.0.21' }, { name = 'r3', address = '10.0.0.23' }]" >>"$SCRATCH/cluster.toml"
+}
+apply() { on "$viewer" lvs-agent apply "$SCRATCH/cluster.toml" >"$SCRATCH/applied" 2>&1 || give_up "$(cat "$SCRATCH/applied")"; }
+
+for host in d1 d2; do
+  on $host sh -c 'echo lab-password >/etc/lvs-agent/password'
+  setting $host '[http]' 'listen = "127.0.0.1:7480"' 'password_file = "/etc/lvs-agent/password"'
+done
+for host in d1 d2 r1 r2 r3; do
+  on $host sh -c 'chmod 755 /etc/lvs-agent && mkdir -p /etc/lvs-agent/checks && cat >/etc/lvs-agent/checks/markup && chmod 755 /etc/lvs-agent/checks/markup' <<'SCRIPT'
+#!/bin/sh
+[ "$LVS_SERVER" != r1 ] || { echo '<img src=x onerror=alert(1)>' && exit 1; }
+SCRIPT
+  setting $host '[scripts]' 'user = "nobody"'
+done
+cp "$(dirname "$0")/../cluster.toml" "$SCRATCH/cluster.toml"
+service api 7 "check = { type = 'tcp' }"
+form-cluster "$SCRATCH/cluster.toml" >/dev/null || give_up "the cluster could not be formed"
+active=$(holder)
+viewer=$(other "$active")
+start http on c probe http "http://$VIP/" --every 100 --for 3600
+start api on c probe http "http://$VIP:7/" --every 300 --for 3600
+until [ -e "$LVS_LAB_EXCHANGE/$viewer/address" ] || [ -e "$LVS_LAB_EXCHANGE/ended" ]; do sleep 0.5; done
+start relay on "$viewer" relay 127.0.0.1:7480 "$LVS_LAB_EXCHANGE/$viewer"
+in_browser healthy
+
+power-off "$active"
+crash-web r2
+in_browser failover
+end http api
+
+start-web r2
+cp "$SCRATCH/cluster.toml" "$SCRATCH/plain.toml"
+service odd 81 "vip_probe = false" "check = { type = 'script', script = 'markup', interval = '2s', in_path = false }"
+apply
+in_browser markup
+
+cp "$SCRATCH/plain.toml" "$SCRATCH/cluster.toml"
+{
+  printf '%s\n' '[[service]]' "name = 'many'" "vip = 'web'" 'port = 82' "forward = 'dr'" 'vip_probe = false'
+  for ((n = 0; n < 5000; n++)); do
+    printf '[[service.server]]\nname = "m%d"\naddress = "10.1.%d.%d"\nagentless = true\n' $n $((n / 250)) $((n % 250 + 1))
+  done
+} >>"$SCRATCH/cluster.toml"
+apply
+on "$viewer" lvs-agent drain many/m4321 >/dev/null
+in_browser large
+
+cp "$SCRATCH/plain.toml" "$SCRATCH/cluster.toml"
+apply
+stop-agent "$viewer"
+in_browser stopped
+start-agent "$viewer"
+in_browser restarted
+end relay
+no_panic

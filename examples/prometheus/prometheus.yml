@@ -1,0 +1,18 @@
+# Scrapes one cluster whose [http] listeners have TLS and a password. See docs/metrics.md.
+global:
+  scrape_interval: 15s
+  evaluation_interval: 15s
+
+rule_files:
+  - alerts.yml
+
+scrape_configs:
+  - job_name: lvs
+    scheme: https
+    tls_config:
+      ca_file: /etc/prometheus/lvs-ca.crt
+    basic_auth:
+      username: monitor
+      password_file: /etc/prometheus/lvs.password
+    static_configs:
+      - targets: ["lb1.example.org:7480", "lb2.example.org:7480"]

@@ -1,0 +1,110 @@
+//! Counts this node's probe results and their durations, for metrics.
+
+use crate::result::{ProbeOutcome, ProbeResult};
+use lvs_model::{ServiceName, state::Target};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+
+/// The upper bounds of [`ServiceProbes::buckets`], in seconds.
+pub const PROBE_BUCKETS_S: [f64; 10] =
+    [0.001, 0.0025, 0.005, 0.01, 0.025, 0.1, 0.25, 0.5, 1.0, 5.0];
+
+/// A handle to the counts. Clones share them.
+#[derive(Clone, Debug, Default)]
+pub struct ProbeStats(Arc<Mutex<ProbeCounts>>);
+
+/// The probes since the member started.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub struct ProbeCounts {
+    pub services: BTreeMap<ServiceName, ServiceProbes>,
+    /// The duration of the latest probe of each server's first check.
+    pub latest: BTreeMap<Target, Duration>,
+}
+
+/// The probes of one service's servers.
+#[derive(Clone, Copy, PartialEq, Debug, Default)]
+pub struct ServiceProbes {
+    pub passed: u64,
+    pub failed: u64,
+    /// Probes that this node could not run. They have no duration.
+    pub not_run: u64,
+    /// Probes by duration, each in its first fitting bucket. Slower ones are in none.
+    pub buckets: [u64; PROBE_BUCKETS_S.len()],
+    pub total_time: Duration,
+}
+
+impl ProbeStats {
+    /// Counts a result of the `nth` check of `target`.
+    pub fn record(&self, target: &Target, nth: usize, result: &ProbeResult) {
+        let mut counts = self.lock();
+        let service = counts.services.entry(target.service.clone()).or_default();
+        match result.outcome {
+            ProbeOutcome::Passed => service.passed += 1,
+            ProbeOutcome::Failed => service.failed += 1,
+            ProbeOutcome::Skipped | ProbeOutcome::Unable => {
+                service.not_run += 1;
+                return;
+            }
+        }
+        service.total_time += result.took;
+        let bucket = PROBE_BUCKETS_S.partition_point(|bound| *bound < result.took.as_secs_f64());
+        if let Some(count) = service.buckets.get_mut(bucket) {
+            *count += 1;
+        }
+        if nth == 0 {
+            counts.latest.insert(target.clone(), result.took);
+        }
+    }
+
+    pub fn counts(&self) -> ProbeCounts {
+        self.lock().clone()
+    }
+
+    /// Forgets all servers and services but those of `checked`.
+    pub fn retain<'a>(&self, checked: impl IntoIterator<Item = &'a Target>) {
+        let mut counts = self.lock();
+        let mut kept = ProbeCounts::default();
+        for target in checked {
+            kept.latest.extend(counts.latest.remove_entry(target));
+            kept.services.extend(counts.services.remove_entry(&target.service));
+        }
+        *counts = kept;
+    }
+
+    fn lock(&self) -> MutexGuard<'_, ProbeCounts> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use lvs_model::state::fixture::{name, target};
+
+    fn result(outcome: ProbeOutcome, ms: u64) -> ProbeResult {
+        let (reason, took) = (String::new().into(), Duration::from_millis(ms));
+        ProbeResult { outcome, reason, weight: None, took }
+    }
+
+    #[test]
+    fn results_are_counted_until_their_server_is_unassigned() {
+        let (stats, r1, r2) = (ProbeStats::default(), target("http", "r1"), target("dns", "r2"));
+        stats.record(&r1, 0, &result(ProbeOutcome::Passed, 1));
+        stats.record(&r1, 1, &result(ProbeOutcome::Failed, 6000));
+        stats.record(&r1, 0, &result(ProbeOutcome::Unable, 0));
+        stats.record(&r2, 0, &result(ProbeOutcome::Passed, 3));
+        stats.retain([&r1]);
+        let http = ServiceProbes {
+            passed: 1,
+            failed: 1,
+            not_run: 1,
+            buckets: [1, 0, 0, 0, 0, 0, 0, 0, 0, 0],
+            total_time: Duration::from_millis(6001),
+        };
+        let latest = [(r1, Duration::from_millis(1))].into();
+        assert_eq!(stats.counts(), ProbeCounts { services: [(name("http"), http)].into(), latest });
+    }
+}

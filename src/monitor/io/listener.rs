@@ -1,0 +1,180 @@
+//! Accepts connections on a thread of its own, so that handshakes, slow clients and floods take no
+//! time from the worker's single thread.
+
+use super::{
+    backend::{Backend, Worker},
+    credentials::{CredentialFiles, Credentials},
+    routes::Routes,
+};
+use crate::source::Source;
+use hyper::{server::conn::http1, service::service_fn};
+use hyper_util::rt::{TokioIo, TokioTimer};
+use lvs_api::ConnectionLimit;
+use lvs_base::tasks::send_if_changed;
+use lvs_model::{NodeName, config::agent::HttpConfig};
+use std::{convert::Infallible, io, net::IpAddr, sync::Arc, thread, time::Duration};
+use tokio::{
+    io::{AsyncRead, AsyncWrite},
+    net::{TcpListener, TcpStream},
+    runtime::{Builder, Handle},
+    sync::{oneshot, watch},
+    task::JoinSet,
+    time::{sleep, timeout},
+};
+use tokio_rustls::TlsAcceptor;
+use tokio_util::sync::CancellationToken;
+
+/// These limits leave the worker's descriptors to its health checks.
+const MAX_CONNECTIONS: usize = 128;
+const MAX_PER_SOURCE: usize = 32;
+/// The time for the handshake, and again for the request.
+const REQUEST_DEADLINE: Duration = Duration::from_secs(5);
+/// The lifetime of a connection, which bounds how long a slow reader pins a large response.
+const CONNECTION_DEADLINE: Duration = Duration::from_secs(30);
+/// Leaves room for the cookies of other applications on the same host.
+const MAX_HEAD_BYTES: usize = 32 << 10;
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
+const RETRY_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Serves `[http]` until `shutdown`. Calls `source` on the caller's runtime.
+///
+/// No fault of the listener ends this future, since monitoring must not stop a load balancer. It is
+/// published on `problem`, and the listener tries again.
+pub async fn serve(
+    config: HttpConfig,
+    node: NodeName,
+    source: Arc<dyn Source>,
+    problem: watch::Sender<Option<String>>,
+    shutdown: CancellationToken,
+) {
+    let worker = Worker { source, runtime: Handle::current() };
+    let listener = Arc::new(Listener { config, node, worker, problem });
+    let retry = async {
+        loop {
+            listener.report(Some(listener.clone().run_on_thread(shutdown.clone()).await));
+            sleep(RETRY_INTERVAL).await;
+        }
+    };
+    shutdown.run_until_cancelled(retry).await;
+}
+
+struct Listener {
+    config: HttpConfig,
+    node: NodeName,
+    worker: Worker,
+    problem: watch::Sender<Option<String>>,
+}
+
+impl Listener {
+    fn report(&self, problem: Option<String>) {
+        if let Some(why) = problem.as_ref().filter(|_| *self.problem.borrow() != problem) {
+            tracing::error!(listen = %self.config.listen, why, "http listener failed");
+        }
+        send_if_changed(&self.problem, problem);
+    }
+
+    /// Returns the reason why the listener stopped. After `shutdown` it never returns.
+    async fn run_on_thread(self: Arc<Self>, shutdown: CancellationToken) -> String {
+        let (stopped, why) = oneshot::channel();
+        let run = move || {
+            let why = match Builder::new_current_thread().enable_all().build() {
+                Ok(runtime) => runtime.block_on(shutdown.run_until_cancelled(self.run())),
+                Err(error) => Some(format!("cannot start a runtime: {error}")),
+            };
+            // The worker may be exiting.
+            let _ = stopped.send(why);
+        };
+        if let Err(error) = thread::Builder::new().name("http".to_owned()).spawn(run) {
+            return format!("cannot start a thread: {error}");
+        }
+        match why.await {
+            Ok(Some(why)) => why,
+            Ok(None) => std::future::pending().await,
+            Err(_) => "its thread panicked".to_owned(),
+        }
+    }
+
+    /// Serves until a fault, and describes it.
+    async fn run(&self) -> String {
+        let listen = self.config.listen;
+        let mut files = match CredentialFiles::load(&self.config) {
+            Ok(files) => files,
+            Err(why) => return why,
+        };
+        let socket = match TcpListener::bind(listen).await {
+            Ok(socket) => socket,
+            Err(error) => return format!("cannot listen on {listen}: {error}"),
+        };
+        self.report(None);
+        tracing::info!(%listen, tls = self.config.tls.is_some(), "serving metrics and the web page");
+        let (mut caches, mut connections) = (JoinSet::new(), JoinSet::new());
+        let (expiry, expiry_rx) = watch::channel(None);
+        let names = self.config.hosts.iter().cloned().chain([self.node.to_string()]).collect();
+        let routes =
+            Arc::new(Routes::new(Backend::start(&mut caches, &self.worker, expiry_rx), names));
+        let limit = ConnectionLimit::new(MAX_CONNECTIONS, MAX_PER_SOURCE);
+        loop {
+            let next = async { (limit.wait().await, socket.accept().await) };
+            // Cancel-safe: dropping a permit or a pending accept loses nothing.
+            let (permit, accepted) = tokio::select! {
+                Some(ended) = caches.join_next() => return format!("a task ended: {ended:?}"),
+                next = next => next,
+            };
+            while connections.try_join_next().is_some() {}
+            let Ok((stream, source)) = accepted else {
+                sleep(ACCEPT_BACKOFF).await;
+                continue;
+            };
+            let Some(slot) = limit.take(permit, source.ip()) else { continue };
+            if let Some(reloaded) = files.reload(&self.config) {
+                self.report(
+                    reloaded.err().map(|why| format!("{why}; the previous files stay in use")),
+                );
+            }
+            let (routes, credentials) = (routes.clone(), files.current.clone());
+            expiry.send_replace(credentials.certificate.as_ref().map(|of| of.not_after_unix_s));
+            connections.spawn(async move {
+                let served = serve_connection(stream, source.ip(), routes, credentials);
+                if let Ok(Err(error)) = timeout(CONNECTION_DEADLINE, served).await {
+                    tracing::debug!(%source, %error, "http connection ended early");
+                }
+                drop(slot);
+            });
+        }
+    }
+}
+
+async fn serve_connection(
+    stream: TcpStream,
+    source: IpAddr,
+    routes: Arc<Routes>,
+    credentials: Arc<Credentials>,
+) -> io::Result<()> {
+    stream.set_nodelay(true)?;
+    let Some(tls) = credentials.certificate.as_ref().map(|of| of.config.clone()) else {
+        return serve_request(stream, source, routes, credentials).await;
+    };
+    let stream = timeout(REQUEST_DEADLINE, TlsAcceptor::from(tls).accept(stream)).await??;
+    serve_request(stream, source, routes, credentials).await
+}
+
+async fn serve_request(
+    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    source: IpAddr,
+    routes: Arc<Routes>,
+    credentials: Arc<Credentials>,
+) -> io::Result<()> {
+    let service = service_fn(move |request| {
+        let (routes, credentials) = (routes.clone(), credentials.clone());
+        async move { Ok::<_, Infallible>(routes.respond(request, source, &credentials).await) }
+    });
+    http1::Builder::new()
+        .timer(TokioTimer::new())
+        .header_read_timeout(REQUEST_DEADLINE)
+        .keep_alive(false)
+        .half_close(true)
+        .max_buf_size(MAX_HEAD_BYTES)
+        .serve_connection(TokioIo::new(stream), service)
+        .await
+        .map_err(io::Error::other)
+}

@@ -1,0 +1,11 @@
+//! The web page. The agent searches, sorts and shortens the lists, so that a response stays small
+//! in a large cluster. The page's JSON is not a stable interface.
+
+pub mod assets;
+pub mod details;
+pub mod history;
+pub mod overview;
+mod tone;
+
+#[cfg(test)]
+mod tests;

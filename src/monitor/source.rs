@@ -1,0 +1,64 @@
+//! The data that the worker provides to the listener.
+
+use async_trait::async_trait;
+use lvs_api::Status;
+use lvs_events::{EventCounts, EventHistory};
+use lvs_health::ProbeCounts;
+
+/// The listener's view of the agent. All methods are called on the worker's runtime.
+#[async_trait]
+pub trait Source: Send + Sync + 'static {
+    /// True if this node runs as a cluster member.
+    fn is_member(&self) -> bool;
+
+    /// The status with all services, and with the traffic of the active directors.
+    async fn status(&self) -> Status;
+
+    /// The data of `/metrics`.
+    async fn scrape(&self) -> Scrape;
+
+    /// The cluster's events since the given time. Empty outside a cluster.
+    async fn events(&self, since_unix_ms: u64) -> EventHistory;
+
+    /// True if this node should sample traffic for the page's charts while no page is open.
+    fn samples_traffic(&self) -> bool;
+}
+
+/// The data of `/metrics`.
+#[derive(Clone, Debug)]
+pub struct Scrape {
+    /// Lists all services. Its traffic is from this node's own kernel, so that counters do not jump
+    /// when a VIP moves.
+    pub status: Status,
+    /// `None` while the member is not running.
+    pub readings: Option<Readings>,
+}
+
+/// Counters of this node that are not part of a status. They restart with the member.
+#[derive(Clone, Debug, Default)]
+pub struct Readings {
+    pub started_unix_s: u64,
+    /// The last Raft log entry applied.
+    pub applied_index: u64,
+    pub probes: ProbeCounts,
+    pub events: EventCounts,
+    pub gossip: GossipLosses,
+    /// Connections and hash buckets of IPVS. `None` unless this director's table was read.
+    pub ipvs: Option<TableLoad>,
+    /// Entries and limit of conntrack. `None` where it is not loaded.
+    pub conntrack: Option<TableLoad>,
+}
+
+/// Gossip messages that were lost on this node.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct GossipLosses {
+    pub unsent: u64,
+    pub invalid: u64,
+}
+
+/// The load of a kernel connection table.
+#[derive(Clone, Copy, Debug)]
+pub struct TableLoad {
+    pub entries: u64,
+    pub size: u64,
+}

@@ -1,0 +1,79 @@
+//! Provides the data of the `[http]` listener.
+
+use super::Agent;
+use crate::{
+    lifecycle::member::Member,
+    status::traffic::{TableResult, add_table},
+};
+use async_trait::async_trait;
+use lvs_api::Status;
+use lvs_base::tasks::blocking;
+use lvs_dataplane::kernel::Listing;
+use lvs_events::EventHistory;
+use lvs_model::NodeName;
+use lvs_monitor::{Readings, Scrape, Source, TableLoad};
+use std::sync::Arc;
+
+/// Above this many servers, a status is too costly to build for charts that no one may look at.
+const MAX_SAMPLED_SERVERS: usize = 10_000;
+
+#[async_trait]
+impl Source for Agent {
+    fn is_member(&self) -> bool {
+        self.member().is_ok()
+    }
+
+    async fn status(&self) -> Status {
+        self.status_with_traffic(Member::complete_status).await
+    }
+
+    async fn scrape(&self) -> Scrape {
+        let mut scrape = match self.member() {
+            Ok(member) => scrape(member, &self.config.node).await,
+            Err(why) => Scrape {
+                status: Status::without_member(self.config.node.clone(), &why),
+                readings: None,
+            },
+        };
+        self.add_own_state(&mut scrape.status);
+        scrape
+    }
+
+    async fn events(&self, since_unix_ms: u64) -> EventHistory {
+        match self.member() {
+            Ok(member) => member.events(since_unix_ms).await,
+            Err(_) => EventHistory::default(),
+        }
+    }
+
+    /// Only directors sample, so that their load does not grow with the number of nodes.
+    fn samples_traffic(&self) -> bool {
+        let Ok(member) = self.member() else { return false };
+        let state = member.state();
+        let servers: usize = state.rules.services.values().map(|of| of.servers.len()).sum();
+        state.is_director(&self.config.node) && (1..=MAX_SAMPLED_SERVERS).contains(&servers)
+    }
+}
+
+async fn scrape(member: Arc<Member>, me: &NodeName) -> Scrape {
+    let state = member.state();
+    let directors = state.is_director(me).then(|| me.clone()).into_iter().collect();
+    let builder = member.clone();
+    let (mut status, mut tables) =
+        tokio::join!(blocking(move || builder.complete_status()), member.tables(&directors));
+    let table = tables.remove(me).and_then(TableResult::ok).map(|sample| sample.table);
+    blocking(move || {
+        if let Some(table) = &table {
+            status.services.iter_mut().for_each(|service| add_table(service, &state, table));
+        }
+        let ipvs = table.as_deref().filter(|table| table.table_size > 0).map(table_load);
+        Scrape { status, readings: Some(Readings { ipvs, ..member.readings() }) }
+    })
+    .await
+}
+
+fn table_load(table: &Listing) -> TableLoad {
+    let dests = table.services.iter().flat_map(|service| &service.dests);
+    let entries = dests.map(|dest| u64::from(dest.active) + u64::from(dest.inactive)).sum();
+    TableLoad { entries, size: table.table_size.into() }
+}
