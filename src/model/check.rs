@@ -20,7 +20,8 @@ use super::{
 };
 use dns::DnsCheck;
 use http::HttpCheck;
-use keys::{CheckKeys, quoted};
+use keys::CheckKeys;
+pub(crate) use keys::quoted;
 use process::ProcessCheck;
 use protocol::ProtocolCheck;
 use proxy::ProxyProtocol;

@@ -18,6 +18,7 @@ pub mod check;
 pub mod codec;
 mod condition;
 pub mod config;
+mod definitions;
 mod duration;
 mod event;
 mod fitness;
@@ -26,9 +27,11 @@ mod group_move;
 mod hook;
 pub mod ipvs;
 mod key;
+mod labels;
 mod lease_membership;
 mod level;
 pub mod levels;
+mod limits;
 mod listener;
 mod mac;
 mod maintenance;
@@ -60,6 +63,7 @@ pub mod vrrp_router;
 pub use address_options::AddressOptions;
 pub use check::{Check, CheckKind, ProbeAddress, ProbeSource, http::StatusRange};
 pub use condition::{Condition, ConditionKey, Problem, Scope, Severity, Subject};
+pub use definitions::{Definitions, Keys, NamedPool, Selection, WrittenService};
 pub use duration::DurationText;
 pub use event::{Event, EventKind, KindSelector};
 pub use fitness::{Degraded, DegradedGroups, Fitness};
@@ -68,14 +72,15 @@ pub use group_move::{FifoLines, GroupMove, MoveReceiver, MoveState, MoveSubject,
 pub use hook::{Hook, HookSubject, MAX_HOOKS, Trigger};
 pub use ipvs::{ConnectionSync, IpvsSettings, IpvsValues};
 pub use key::{Access, Fingerprint, KeyId, PublicKey, Secret, TokenId};
+pub use labels::{Labels, MAX_LABELS, describe_labels};
 pub use lease_membership::{LeaseMembership, MembershipId};
 pub use level::{Level, is_default};
 pub use listener::{Listener, PortRange, Ports, Protocol};
 pub use mac::Mac;
 pub use maintenance::{Halt, Maintenance, MaintenanceChange, ServerSelector, Since};
 pub use name::{
-    BadName, IdentityName, NodeName, ScriptName, ServerName, ServiceName, SyncName, TrackName,
-    VipName, ZoneName,
+    BadName, CheckName, IdentityName, LabelName, LabelValue, NodeName, PoolName, ScriptName,
+    ServerName, ServiceName, SyncName, TrackName, VipName, ZoneName,
 };
 pub use neighbours::{Lan, NeighbourReport};
 pub use network::{MODULE_PACKAGES, NodeNetwork};
@@ -89,7 +94,7 @@ pub use preference::{Preference, Rebalance};
 pub use prefix::{IpPrefix, host_prefix, is_same_network};
 pub use resource::{Resource, SHARED_DISK, UnitName};
 pub use scheduler::{Persistence, PersistenceEngine, Scheduler, SchedulerFlags};
-pub use server::{RealServer, Thresholds, Weight};
+pub use server::{RealServer, ServerOrigin, Thresholds, Weight};
 pub use service::Service;
 pub use shell_command::{CommandId, RunAs, ShellCommand};
 pub use track::{FileExpectation, Track, TrackKind};

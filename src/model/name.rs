@@ -168,6 +168,26 @@ name!(
 );
 
 name!(
+    /// A pool of real servers that services share.
+    PoolName,
+    Any
+);
+name!(
+    /// A health check that services share.
+    CheckName,
+    Any
+);
+name!(
+    /// The name of a node label, such as `role`.
+    LabelName,
+    Lower
+);
+name!(
+    /// The value of a node label, such as `web`.
+    LabelValue,
+    Lower
+);
+name!(
     /// A failure domain such as a room, rack or power feed. Voters are spread across zones.
     ZoneName,
     Lower

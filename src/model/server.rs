@@ -3,6 +3,7 @@
 use super::{
     check::{Check, describe_checks},
     forward::ForwardMethod,
+    level::is_default,
     name::{NodeName, ServerName},
 };
 use schemars::JsonSchema;
@@ -14,7 +15,7 @@ use std::{
 
 /// A real server's weight, 0 to 65535 as in ipvsadm(8). 0 means: no new connections (quiesced).
 #[derive(
-    Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize, JsonSchema,
+    Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize, JsonSchema,
 )]
 #[serde(transparent)]
 pub struct Weight(pub u16);
@@ -37,6 +38,20 @@ pub struct RealServer {
     pub agentless: bool,
     /// If not empty, these replace the service's checks.
     pub checks: Vec<Check>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub origin: ServerOrigin,
+}
+
+/// The reason why a server belongs to its service.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub enum ServerOrigin {
+    /// The service lists it.
+    #[default]
+    Listed,
+    /// The service's pool lists it.
+    Pool,
+    /// It is a member with the labels that the service's pool selects.
+    Selected,
 }
 
 impl RealServer {
@@ -52,6 +67,7 @@ impl RealServer {
             thresholds: Thresholds::default(),
             agentless: false,
             checks: Vec::new(),
+            origin: ServerOrigin::Listed,
         }
     }
 
@@ -59,6 +75,10 @@ impl RealServer {
     pub fn sorry(address: IpAddr, port: Option<u16>, forward: ForwardMethod) -> Self {
         let name = "sorry-server".parse().expect("valid name");
         Self { port, forward, agentless: true, ..Self::new(name, address) }
+    }
+
+    pub fn is_selected(&self) -> bool {
+        self.origin == ServerOrigin::Selected
     }
 
     pub const fn can_serve(&self, vip: &IpAddr) -> bool {
@@ -69,8 +89,18 @@ impl RealServer {
 /// The settings in one line, as `plan` shows them.
 impl fmt::Display for RealServer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { name: _, address, node, port, weight, forward, thresholds, agentless, checks } =
-            self;
+        let Self {
+            name: _,
+            address,
+            node,
+            port,
+            weight,
+            forward,
+            thresholds,
+            agentless,
+            checks,
+            origin,
+        } = self;
         match port {
             Some(port) => write!(f, "{}", SocketAddr::new(*address, *port))?,
             None => write!(f, "{address}")?,
@@ -85,6 +115,11 @@ impl fmt::Display for RealServer {
         if *agentless {
             f.write_str(", agentless")?;
         }
+        f.write_str(match origin {
+            ServerOrigin::Listed => "",
+            ServerOrigin::Pool => ", from the pool",
+            ServerOrigin::Selected => ", selected by label",
+        })?;
         describe_checks(checks).map_or(Ok(()), |checks| write!(f, ", check {checks}"))
     }
 }

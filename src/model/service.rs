@@ -2,12 +2,14 @@
 
 use super::{
     check::{Check, describe_checks},
+    definitions::{Selection, WrittenService},
     level::is_default,
     listener::Listener,
     name::{ServerName, ServiceName, VipName},
     pool::WhenDown,
     scheduler::{Persistence, Scheduler, SchedulerFlags},
     server::RealServer,
+    shared::Shared,
 };
 use serde::{Deserialize, Deserializer, Serialize};
 use std::{
@@ -40,6 +42,9 @@ pub struct Service {
     /// Disables probing through the VIP (`vip_probe = false`).
     #[serde(default, skip_serializing_if = "is_default")]
     pub no_vip_probe: bool,
+    /// The form that `export` prints, if it cannot derive one from the other fields.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub written: Option<Shared<WrittenService>>,
 }
 
 /// Makes each server's name share its allocation with the map key.
@@ -71,6 +76,7 @@ impl Service {
             when_down: WhenDown::default(),
             servers: BTreeMap::new(),
             no_vip_probe: false,
+            written: None,
         }
     }
 
@@ -95,6 +101,12 @@ impl Service {
         let servers = self.servers.values_mut().chain(&mut self.when_down.sorry_server);
         let own = servers.flat_map(|server| &mut server.checks);
         self.check.iter_mut().chain(&mut self.further_checks).chain(own).for_each(Check::redact);
+        self.written.iter_mut().for_each(|written| written.hide_secrets());
+    }
+
+    /// The members that its pool selects by label, if any.
+    pub fn selection(&self) -> Option<&Selection> {
+        self.written.as_ref()?.selection.as_ref()
     }
 
     /// The checks that a server must pass: its own, or else the common ones.
@@ -134,6 +146,7 @@ impl fmt::Display for Service {
             when_down,
             servers: _,
             no_vip_probe,
+            written: _,
         } = self;
         write!(f, "{listener} on vip {vip}")?;
         if !addresses.is_empty() {

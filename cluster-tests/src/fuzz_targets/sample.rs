@@ -131,6 +131,7 @@ fn token() -> Token {
         expires_unix_s: 1_900_000_000,
         made_by: name("d1"),
         authority: Fingerprint([1; 32]),
+        labels: Default::default(),
     }
 }
 

@@ -7,7 +7,7 @@ use crate::raft::{
 };
 use lvs_base::clock::{BootClock, Clock};
 use lvs_model::{
-    Level, NodeId, NodeName, Role, Roles, Secret, TimingProfile, ZoneName,
+    Labels, Level, NodeId, NodeName, Role, Roles, Secret, TimingProfile, ZoneName,
     state::{
         Command, Joining, SecurityChange,
         security::{Founding, Token},
@@ -187,6 +187,7 @@ fn first_token(settings: &InitSettings, authority: &Authority) -> (JoinToken, To
         expires_unix_s: (BootClock.unix_now() + TOKEN_LIFETIME).as_secs(),
         made_by: settings.name.clone(),
         authority: authority.fingerprint(),
+        labels: Labels::new(),
     };
     (token, record)
 }

@@ -26,7 +26,9 @@ pub fn may_propose(peer: &NodeRecord, director: bool, change: &Command) -> bool 
         | Command::Apply { .. }
         | Command::Edit { .. }
         | Command::NodeRoles { .. }
+        | Command::NodeLabels { .. }
         | Command::Maintenance { .. }
+        | Command::MaintenanceOfSeveral { .. }
         | Command::RaiseLevel(_)
         | Command::Security(_) => director,
         Command::Init { .. } | Command::Verdicts(_) | Command::ServerExpired(_) => false,

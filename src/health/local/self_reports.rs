@@ -52,12 +52,13 @@ pub(super) struct ConfigCache<T> {
 impl<T> ConfigCache<T> {
     /// Recomputes the value if its inputs have changed, and returns true if it did.
     pub fn refresh(&mut self, state: &ClusterState, make: impl FnOnce() -> T) -> bool {
-        let is_current =
-            |(revision, nodes): &(u64, _)| *revision == state.revision && *nodes == state.nodes;
+        let is_current = |(version, nodes): &(u64, _)| {
+            *version == state.rules_version() && *nodes == state.nodes
+        };
         if self.key.as_ref().is_some_and(is_current) {
             return false;
         }
-        (self.value, self.key) = (make(), Some((state.revision, state.nodes.clone())));
+        (self.value, self.key) = (make(), Some((state.rules_version(), state.nodes.clone())));
         true
     }
 }

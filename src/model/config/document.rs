@@ -10,7 +10,7 @@ pub use decode::closest;
 use decode::expected;
 pub(super) use decode::{Decoded, boolean, clip, integer, parsed, text, with_suspect};
 pub(super) use source::{Parser, Part, sections};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 pub use syntax::decode_file;
 pub(super) use syntax::other_format;
 use toml::{
@@ -87,8 +87,12 @@ impl<'t> Entries<'t> {
 #[derive(Clone)]
 pub(super) struct Table<'t> {
     entries: Entries<'t>,
-    /// Supplies the keys that this table lacks.
-    inherited: Option<Entries<'t>>,
+    /// Supply the keys that this table lacks.
+    inherited: Vec<Table<'t>>,
+    /// Keys that count as absent.
+    hidden: Vec<&'t str>,
+    /// Other tables complete this one, so no key is required.
+    is_partial: bool,
     /// The table's offset, where missing keys are reported.
     pub(super) at: usize,
     /// The table's name in messages, such as `[[service]]`.
@@ -98,17 +102,81 @@ pub(super) struct Table<'t> {
 
 impl<'t> Table<'t> {
     pub(super) fn root(document: &'t DeTable<'t>, part: &'t Part, title: &'static str) -> Self {
-        Self { entries: Entries(document, part), inherited: None, at: 0, title, known: Vec::new() }
+        Self {
+            entries: Entries(document, part),
+            inherited: Vec::new(),
+            hidden: Vec::new(),
+            is_partial: false,
+            at: 0,
+            title,
+            known: Vec::new(),
+        }
     }
 
     /// Makes this table inherit missing keys from `inherited`.
-    pub(super) fn inheriting(self, inherited: &Self) -> Self {
-        Self { inherited: Some(inherited.entries), ..self }
+    pub(super) fn inheriting(mut self, inherited: &Self) -> Self {
+        self.inherited.push(inherited.clone());
+        self
+    }
+
+    /// Makes all keys optional.
+    pub(super) fn partial(self) -> Self {
+        Self { is_partial: true, ..self }
+    }
+
+    pub(super) fn is_partial(&self) -> bool {
+        self.is_partial
+    }
+
+    /// Treats `key` as absent from now on.
+    pub(super) fn hide(&mut self, key: &'t str) {
+        self.hidden.push(key);
+    }
+
+    /// Hides `key`, and reports it with `remedy` if it is present.
+    pub(super) fn refuse(
+        &mut self,
+        key: &'t str,
+        remedy: &str,
+        problems: &mut ProblemCollector<'_>,
+    ) {
+        if let Some(node) = self.node(key) {
+            problems.add(node.at, format!("{} cannot have `{key}`: {remedy}", self.title));
+        }
+        self.hide(key);
+    }
+
+    /// Accepts the keys that were read from `other`.
+    pub(super) fn accept_keys_of(&mut self, other: &Self) {
+        self.known.extend(&other.known);
+    }
+
+    /// The table's own keys and values, including hidden ones.
+    pub(super) fn own(
+        &self,
+    ) -> impl Iterator<Item = (Located<&'t str>, &'t DeValue<'t>)> + use<'t> {
+        self.entries.iter().map(|(key, node)| (key, node.value))
+    }
+
+    /// The value of `key`, which does not count as read.
+    pub(super) fn peek(&self, key: &str) -> Option<&'t DeValue<'t>> {
+        self.node(key).map(|node| node.value)
+    }
+
+    fn is_hidden(&self, key: &str) -> bool {
+        self.hidden.contains(&key)
+    }
+
+    fn node(&self, key: &str) -> Option<Node<'t>> {
+        if self.is_hidden(key) {
+            return None;
+        }
+        self.entries.get(key).or_else(|| self.inherited.iter().find_map(|table| table.node(key)))
     }
 
     fn value(&mut self, key: &'static str) -> Option<Node<'t>> {
         self.known.push(key);
-        self.entries.get(key).or_else(|| self.inherited?.get(key))
+        self.node(key)
     }
 
     /// The value of `key`, if it is present and valid.
@@ -217,7 +285,7 @@ impl<'t> Table<'t> {
         title: &'static str,
         problems: &mut ProblemCollector<'_>,
     ) -> Vec<Table<'t>> {
-        match self.entries.get(key) {
+        match self.node(key) {
             Some(node) if is_tables(node.value) => self.tables(key, title, problems),
             _ => self.table(key, title, problems).into_iter().collect(),
         }
@@ -296,12 +364,12 @@ impl<'t> Table<'t> {
 
     /// True if `key` is present, even if it is invalid.
     pub(super) fn has(&self, key: &str) -> bool {
-        self.has_own(key) || self.inherited.is_some_and(|inherited| inherited.0.contains_key(key))
+        self.node(key).is_some()
     }
 
     /// Like [`Table::has`], but ignores inherited keys.
     pub(super) fn has_own(&self, key: &str) -> bool {
-        self.entries.0.contains_key(key)
+        self.entries.0.contains_key(key) && !self.is_hidden(key)
     }
 
     /// The position of `key` if it is present but unread. Marks it as read.
@@ -322,8 +390,9 @@ impl<'t> Table<'t> {
         hints: &[(&str, &str)],
         problems: &mut ProblemCollector<'_>,
     ) {
+        let is_unknown = |key: &str| !self.known.contains(&key) && !self.is_hidden(key);
         for (Located { value: name, at }, node) in
-            self.entries.iter().filter(|(key, _)| !self.known.contains(&key.value))
+            self.entries.iter().filter(|(key, _)| is_unknown(key.value))
         {
             if problems.has_stopped() {
                 return;
@@ -337,7 +406,7 @@ impl<'t> Table<'t> {
                     .map(|near| format!("did you mean `{near}`?"))
             };
             let near_hint = || closest(name, hints.iter().map(|(key, _)| *key)).and_then(hint_for);
-            let all = || format!("expected one of {}", self.known.join(", "));
+            let all = || format!("expected one of {}", self.accepted_keys().join(", "));
             let hint = hint_for(name)
                 .or_else(|| keepalived::keyword_hint(name))
                 .or_else(near)
@@ -345,6 +414,12 @@ impl<'t> Table<'t> {
                 .unwrap_or_else(all);
             problems.add(at, format!("{} has no key `{}`: {hint}", self.title, clip(name)));
         }
+    }
+
+    /// The keys that were read, each once.
+    fn accepted_keys(&self) -> Vec<&'static str> {
+        let mut seen = BTreeSet::new();
+        self.known.iter().copied().filter(|key| !self.is_hidden(key) && seen.insert(*key)).collect()
     }
 
     /// The entries with their decoded keys. Two spellings of one key, such as `LB1` and `lb1`, are
@@ -377,7 +452,7 @@ impl<'t> Table<'t> {
     }
 
     fn require(&self, key: &'static str, problems: &mut ProblemCollector<'_>) {
-        if !self.has(key) {
+        if !self.has(key) && !self.is_partial {
             problems.add(self.at, format!("{} needs `{key}`", self.title));
         }
     }

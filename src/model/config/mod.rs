@@ -6,6 +6,7 @@ pub mod agent_file;
 pub mod cluster;
 mod document;
 mod excerpt;
+mod files;
 mod io;
 mod keepalived;
 pub mod mysql_port;
@@ -15,6 +16,7 @@ pub mod value;
 
 pub use agent::{AgentConfig, ScriptsConfig};
 pub use document::{closest, decode_file};
+pub use files::Files;
 pub use io::{LoadError, load_agent, parse_agent, read_agent, read_bytes, read_text};
 pub use problem::{Problem, Problems};
 

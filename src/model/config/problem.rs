@@ -1,11 +1,14 @@
 //! Collects and renders configuration errors with their positions, in file order.
 
-use super::excerpt::excerpt;
+use super::{excerpt::excerpt, files::Input};
+use crate::ServiceName;
 use lvs_base::text::characters::visible;
-use std::{cell::OnceCell, fmt};
+use std::{cell::OnceCell, fmt, ops::Range};
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Problem {
+    /// The name of the file that has it.
+    pub file: String,
     /// Starts at 1.
     pub line: usize,
     /// In characters, starting at 1.
@@ -16,7 +19,7 @@ pub struct Problem {
     pub excerpt: String,
 }
 
-/// All problems in one file. Never empty.
+/// All problems in one file, or in several that form one configuration. Never empty.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Problems {
     /// The file's name as the user gave it.
@@ -33,7 +36,11 @@ const MAX_PROBLEMS: usize = 1000;
 impl Problems {
     /// A single problem at the byte `at` of `text`.
     pub(super) fn one(file: &str, text: &str, at: usize, message: impl Into<String>) -> Self {
-        let mut collector = ProblemCollector::new(file, text);
+        Self::one_in(Input::one(file, text), at, message)
+    }
+
+    pub(super) fn one_in(input: Input<'_>, at: usize, message: impl Into<String>) -> Self {
+        let mut collector = ProblemCollector::of(input);
         collector.add(at, message);
         collector.into_problems()
     }
@@ -49,7 +56,7 @@ impl Problems {
 
     /// One `file:line:column: message` line per problem, and a count of any that were omitted.
     pub fn lines(&self) -> Vec<String> {
-        let place = |p: &Problem| format!("{}:{}:{}: {}", self.file, p.line, p.column, p.message);
+        let place = |p: &Problem| format!("{}:{}:{}: {}", p.file, p.line, p.column, p.message);
         let mut lines: Vec<String> = self.list.iter().take(MAX_SHOWN).map(place).collect();
         if self.list.len() > MAX_SHOWN {
             lines.push(format!(
@@ -91,23 +98,61 @@ const VALUE_BUDGET_BYTES: usize = 512 << 20;
 
 /// Collects problems by byte offset while a file is read, and decides when reading stops.
 pub(super) struct ProblemCollector<'s> {
-    file: &'s str,
-    text: &'s str,
+    input: Input<'s>,
     /// The line in which each block begins.
     block_lines: OnceCell<Vec<usize>>,
     found: Vec<(usize, String)>,
     spent_bytes: usize,
+    /// The sorted ranges of the tables that several services share.
+    shared: Vec<Range<usize>>,
+    /// The service that is being read or validated.
+    service: Option<ServiceName>,
 }
 
 impl<'s> ProblemCollector<'s> {
     pub(super) fn new(file: &'s str, text: &'s str) -> Self {
-        Self { file, text, block_lines: OnceCell::new(), found: Vec::new(), spent_bytes: 0 }
+        Self::of(Input::one(file, text))
     }
 
-    pub(super) fn add(&mut self, at: usize, message: impl Into<String>) {
-        if !self.has_stopped() {
-            self.found.push((at, message.into()));
+    pub(super) fn of(input: Input<'s>) -> Self {
+        Self {
+            input,
+            block_lines: OnceCell::new(),
+            found: Vec::new(),
+            spent_bytes: 0,
+            shared: Vec::new(),
+            service: None,
         }
+    }
+
+    /// A problem in a shared table is reported once, with the first service that has it.
+    pub(super) fn add(&mut self, at: usize, message: impl Into<String>) {
+        if self.has_stopped() {
+            return;
+        }
+        let mut message = message.into();
+        let next = self.shared.get(self.shared.partition_point(|range| range.end <= at));
+        if next.is_some_and(|range| range.contains(&at)) {
+            if self.found.iter().any(|known| known.0 == at && known.1.starts_with(&message)) {
+                return;
+            }
+            message.extend(self.service.iter().map(|name| format!(" (used by service {name})")));
+        }
+        self.found.push((at, message));
+    }
+
+    /// Marks a table that services share. Call it in file order.
+    pub(super) fn mark_shared(&mut self, range: Range<usize>) {
+        self.shared.push(range);
+    }
+
+    /// Sets the service that problems in shared tables name.
+    pub(super) fn set_service(&mut self, service: Option<&ServiceName>) {
+        self.service = service.cloned();
+    }
+
+    pub(super) fn spent_bytes(&self) -> usize {
+        self.spent_bytes
     }
 
     pub(super) fn count(&self) -> usize {
@@ -136,9 +181,22 @@ impl<'s> ProblemCollector<'s> {
         self.spent_bytes += bytes;
     }
 
-    /// The 1-based line of byte offset `at`.
+    /// Names another position in a message: `line 7`, or `web.toml:7` if there are several files.
+    pub(super) fn place_of(&self, at: usize) -> String {
+        match self.input.part_at(at) {
+            (_, item) if self.input.is_generated => item.to_owned(),
+            _ if self.input.starts.is_empty() => format!("line {}", self.line_of(at)),
+            (_, file) => format!("{file}:{}", self.line_of(at)),
+        }
+    }
+
+    /// The 1-based line of byte offset `at` in its file.
     pub(super) fn line_of(&self, at: usize) -> usize {
-        let (bytes, at) = (self.text.as_bytes(), at.min(self.text.len()));
+        1 + self.line_in_text(at) - self.line_in_text(self.input.part_at(at).0)
+    }
+
+    fn line_in_text(&self, at: usize) -> usize {
+        let (bytes, at) = (self.input.text.as_bytes(), at.min(self.input.text.len()));
         let newlines = |bytes: &[u8]| bytes.iter().filter(|byte| **byte == b'\n').count();
         let block_lines = self.block_lines.get_or_init(|| {
             let ends = bytes.chunks(BLOCK_BYTES).scan(1, |line, block| {
@@ -152,7 +210,7 @@ impl<'s> ProblemCollector<'s> {
 
     /// The 1-based line and column of byte offset `at`.
     pub(super) fn position(&self, at: usize) -> (usize, usize) {
-        let before = &self.text[..self.text.floor_char_boundary(at)];
+        let before = &self.input.text[..self.input.text.floor_char_boundary(at)];
         let start = before.rfind('\n').map_or(0, |end| end + 1);
         (self.line_of(at), before[start..].chars().count() + 1)
     }
@@ -170,11 +228,13 @@ impl<'s> ProblemCollector<'s> {
         self.found.dedup();
         let problem = |(number, (at, message)): (usize, &(usize, String))| {
             let (line, column) = self.position(*at);
-            let excerpt = if number < MAX_SHOWN { excerpt(self.text, *at) } else { String::new() };
-            Problem { line, column, message: visible(message).into_owned(), excerpt }
+            let excerpt =
+                if number < MAX_SHOWN { excerpt(self.input.text, *at) } else { String::new() };
+            let file = self.input.part_at(*at).1.to_owned();
+            Problem { file, line, column, message: visible(message).into_owned(), excerpt }
         };
         Problems {
-            file: self.file.to_owned(),
+            file: self.input.name.to_owned(),
             list: self.found.iter().enumerate().map(problem).collect(),
         }
     }

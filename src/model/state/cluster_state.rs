@@ -5,12 +5,13 @@ use super::{
     edit::RulesEdit,
     rule_set::{RuleSet, Target},
     security::{Founding, Security},
+    selection::reselect,
     verdicts::{Verdict, VerdictReason, Verdicts},
 };
 use crate::{
-    Halt, Level, Listener, Maintenance, MaintenanceChange, NodeId, NodeName, NodeRecord,
-    PoolQuorum, RealServer, Role, Roles, ServerSelector, Service, ServiceName, TimingProfile, VipGroup,
-    level::is_default, shared::Shared,
+    Halt, LabelName, Labels, Level, Listener, MAX_LABELS, Maintenance, MaintenanceChange, NodeId,
+    NodeName, NodeRecord, PoolQuorum, RealServer, Role, Roles, ServerSelector, Service,
+    ServiceName, TimingProfile, VipGroup, level::is_default, shared::Shared,
 };
 use serde::{Deserialize, Serialize};
 use std::{
@@ -24,6 +25,8 @@ pub const MAX_MEMBERS: usize = 280;
 
 /// From this level on, overrides follow their servers and `enable` respects node maintenance.
 const FOLLOWS_FROM: Level = Level(3);
+/// From this level on, services can keep their written form.
+const WRITTEN_FROM: Level = Level(3);
 /// A server that returns within this many seconds gets its overrides back. Later it is more likely
 /// a new machine with the old name or address.
 const REMEMBERED_S: u64 = 3600;
@@ -57,7 +60,7 @@ pub struct ClusterState {
     pub cluster_id: String,
     /// The cluster's timing profile, fixed at `init`.
     pub timing: TimingProfile,
-    /// Incremented by every change of `rules`.
+    /// Incremented by every change of `rules`, except for the members that pools select.
     pub revision: u64,
     pub rules: Shared<RuleSet>,
     /// Each with the votes behind its last change.
@@ -78,9 +81,30 @@ pub struct ClusterState {
     /// Recently removed servers that had overrides.
     #[serde(default, skip_serializing_if = "is_default")]
     pub removed_servers: BTreeMap<Target, RemovedServer>,
+    /// The labels of the members that have any. They come from join tokens and administrators.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub labels: BTreeMap<NodeName, Labels>,
+    /// Incremented whenever a change of members or labels changes the servers in `rules`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub reselections: u64,
 }
 
 impl ClusterState {
+    /// Rises with every change of `rules`, so it identifies them in caches.
+    pub fn rules_version(&self) -> u64 {
+        self.revision + self.reselections
+    }
+
+    /// Turns a parsed cluster file into the configuration that this cluster would have with it.
+    pub fn complete(&self, mut rules: RuleSet) -> RuleSet {
+        if self.level < WRITTEN_FROM && rules.definitions.is_empty() {
+            // Such a file was valid before there was a written form, so it must not need one.
+            let services = rules.services.values_mut().filter(|service| service.written.is_some());
+            services.for_each(|service| service.written = None);
+        }
+        reselect(&rules, &self.nodes, &self.labels).unwrap_or(rules)
+    }
+
     pub fn node_by_id(&self, id: NodeId) -> Option<&NodeRecord> {
         self.nodes.values().find(|node| node.id == id)
     }
@@ -165,7 +189,13 @@ impl ClusterState {
                 None
             }
             Command::Maintenance { of, change, at_unix_s } => {
+                self.maintain(std::slice::from_ref(of), *change, *at_unix_s).map(|()| None)?
+            }
+            Command::MaintenanceOfSeveral { of, change, at_unix_s } => {
                 self.maintain(of, *change, *at_unix_s).map(|()| None)?
+            }
+            Command::NodeLabels { names, set, remove } => {
+                self.set_labels(names, set, remove).map(|()| None)?
             }
             Command::NodeMaintenance { name, on: true, force, at_unix_s } => {
                 Some(self.begin_maintenance(name, *force, *at_unix_s)?)
@@ -174,7 +204,8 @@ impl ClusterState {
                 Some(self.end_maintenance(name, *at_unix_s)?)
             }
         };
-        self.update_pool_quorums(change);
+        let is_reselected = change.concerns_members() && self.reselect_members(unix_s);
+        self.update_pool_quorums(change, is_reselected);
         Ok(node_id)
     }
 
@@ -182,7 +213,9 @@ impl ClusterState {
         self.check_joining(joining)?;
         let Joining { name, roles, addr, zone, key, keeps_id, token } = joining;
         if let Some(token) = token {
+            let labels = self.security.check_token(token, roles)?.labels.clone();
             self.security.use_token(token, roles)?;
+            self.labels.insert(name.clone(), labels);
         }
         let known = self.nodes.get(name);
         // The replaced node knows the gossip keys but is no longer a member.
@@ -265,6 +298,38 @@ impl ClusterState {
         Ok(node.id)
     }
 
+    fn set_labels(
+        &mut self,
+        names: &BTreeSet<NodeName>,
+        set: &Labels,
+        remove: &BTreeSet<LabelName>,
+    ) -> Result<(), CommandRefusal> {
+        let mut all = self.labels.clone();
+        for name in names {
+            if !self.nodes.contains_key(name) {
+                return Err(CommandRefusal::NoSuchNode(name.clone()));
+            }
+            let labels = all.entry(name.clone()).or_default();
+            labels.retain(|label, _| !remove.contains(label));
+            labels.extend(set.clone());
+            if labels.len() > MAX_LABELS {
+                return Err(CommandRefusal::TooManyLabels(name.clone(), MAX_LABELS));
+            }
+        }
+        self.labels = all;
+        Ok(())
+    }
+
+    /// Brings labels and pools in line with the members, and returns true if a pool changed. That
+    /// is no new revision: an autoscaler would soon push every real change out of the history.
+    fn reselect_members(&mut self, unix_s: u64) -> bool {
+        self.labels.retain(|name, labels| !labels.is_empty() && self.nodes.contains_key(name));
+        let Some(rules) = reselect(&self.rules, &self.nodes, &self.labels) else { return false };
+        self.reselections += 1;
+        self.replace_rules(rules.into(), unix_s);
+        true
+    }
+
     fn leave(&mut self, name: &NodeName) -> Result<NodeId, CommandRefusal> {
         self.check_directors(name, None)?;
         if self.is_in_maintenance(name) {
@@ -344,6 +409,13 @@ impl ClusterState {
         }
         let mut rules = self.rules.clone();
         edit.apply_to(&mut rules);
+        // Members may have come or gone since the edit was made.
+        if let Some(reselected) = reselect(&rules, &self.nodes, &self.labels) {
+            rules = reselected.into();
+            if rules == self.rules {
+                return Ok(None);
+            }
+        }
         let managed = rules.vips.values().filter(|group| !group.is_external());
         let vips: BTreeSet<IpAddr> = managed.flat_map(|group| &group.addresses).copied().collect();
         if let Some(node) = self.nodes.values().find(|node| vips.contains(&node.addr.ip())) {
@@ -352,8 +424,14 @@ impl ClusterState {
                 node: node.name.clone(),
             });
         }
-        let before = std::mem::replace(&mut self.rules, rules);
         self.revision += 1;
+        self.replace_rules(rules, unix_s);
+        Ok(None)
+    }
+
+    /// Replaces the configuration, and adjusts the verdicts and overrides of its servers.
+    fn replace_rules(&mut self, rules: Shared<RuleSet>, unix_s: u64) {
+        let before = std::mem::replace(&mut self.rules, rules);
         // A verdict applies to one address and port. Drop it if the server moved, or gained or lost
         // its check.
         let checked_endpoint = |rules: &RuleSet, target: &Target| {
@@ -365,7 +443,9 @@ impl ClusterState {
                 .map(|server| service.endpoint(server))
         };
         let is_stale = |target: &&Target| {
-            edit.touches(&target.service) && {
+            let services = before.services.get(&target.service);
+            let services = services.zip(self.rules.services.get(&target.service));
+            !services.is_some_and(|(old, new)| old.is_same(new)) && {
                 let new = checked_endpoint(&self.rules, target);
                 new.is_none() || new != checked_endpoint(&before, target)
             }
@@ -376,7 +456,6 @@ impl ClusterState {
         }
         self.carry_overrides(&before, unix_s);
         self.sync_node_drains();
-        Ok(None)
     }
 
     /// Deduplicates names and reasons after deserialising, so that a restored state uses as little
@@ -545,16 +624,20 @@ enum MatchRule {
 
 /// Drains and weight overrides, which follow their servers across configuration changes.
 impl ClusterState {
-    /// Drains, disables, enables or reweights the servers that `selector` matches.
+    /// Drains, disables, enables or reweights the servers that `selectors` match.
     fn maintain(
         &mut self,
-        selector: &ServerSelector,
+        selectors: &[ServerSelector],
         change: MaintenanceChange,
         unix_s: u64,
     ) -> Result<(), CommandRefusal> {
-        let targets: Vec<Target> = self.rules.select(selector).collect();
-        if targets.is_empty() {
-            return Err(CommandRefusal::NoSuchServer(selector.clone()));
+        let mut targets = Vec::new();
+        for selector in selectors {
+            let known = targets.len();
+            targets.extend(self.rules.select(selector));
+            if targets.len() == known {
+                return Err(CommandRefusal::NoSuchServer(selector.clone()));
+            }
         }
         targets.iter().for_each(|target| self.set_override(target, change, unix_s));
         let is_weight =
@@ -674,7 +757,7 @@ fn endpoint(rules: &RuleSet, target: &Target) -> Option<SocketAddr> {
 /// Pool quorums: services that have less weight in rotation than their `quorum`.
 impl ClusterState {
     /// Re-evaluates the services that the applied `change` may have affected.
-    fn update_pool_quorums(&mut self, change: &Command) {
+    fn update_pool_quorums(&mut self, change: &Command, is_reselected: bool) {
         let counted: Vec<(ServiceName, bool)> = match change {
             Command::Verdicts(changes) => {
                 let touched: BTreeSet<&ServiceName> =
@@ -685,11 +768,20 @@ impl ClusterState {
                     .filter_map(|service| self.evaluate_quorum(service))
                     .collect()
             }
+            Command::NodeJoined(_) | Command::NodeRoles { .. } | Command::NodeLabels { .. }
+                if !is_reselected =>
+            {
+                return;
+            }
             // A departing member's maintenance ends, which enables its servers.
             Command::Apply { .. }
             | Command::Edit { .. }
             | Command::Maintenance { .. }
+            | Command::MaintenanceOfSeveral { .. }
             | Command::NodeMaintenance { .. }
+            | Command::NodeJoined(_)
+            | Command::NodeRoles { .. }
+            | Command::NodeLabels { .. }
             | Command::NodeLeft(_)
             | Command::ServerExpired(_)
             | Command::NodeRemoved(_) => self
@@ -698,11 +790,7 @@ impl ClusterState {
                 .values()
                 .filter_map(|service| self.evaluate_quorum(service))
                 .collect(),
-            Command::Init { .. }
-            | Command::NodeJoined(_)
-            | Command::NodeRoles { .. }
-            | Command::Security(_)
-            | Command::RaiseLevel(_) => return,
+            Command::Init { .. } | Command::Security(_) | Command::RaiseLevel(_) => return,
         };
         let rules = &self.rules;
         let has_quorum = |name: &ServiceName| {

@@ -7,11 +7,12 @@ use super::{
     verdicts::{Verdict, VerdictReason},
 };
 use crate::{
-    Level, MaintenanceChange, NodeName, PublicKey, Roles, ServerSelector, TimingProfile, ZoneName,
-    shared::Shared,
+    LabelName, Labels, Level, MaintenanceChange, NodeName, PublicKey, Roles, ServerSelector,
+    TimingProfile, ZoneName, shared::Shared,
 };
 use serde::{Deserialize, Serialize};
 use std::{
+    collections::BTreeSet,
     fmt,
     net::{IpAddr, SocketAddr},
 };
@@ -94,6 +95,19 @@ pub enum Command {
     RaiseLevel(Level),
     /// The leader removes a real server that has been unreachable for `remove_servers_after`.
     ServerExpired(NodeName),
+    /// An administrator changes the labels of members.
+    NodeLabels {
+        names: BTreeSet<NodeName>,
+        set: Labels,
+        remove: BTreeSet<LabelName>,
+    },
+    /// Like `Maintenance`. Nothing changes unless every selector matches a server.
+    MaintenanceOfSeveral {
+        of: Vec<ServerSelector>,
+        change: MaintenanceChange,
+        /// Unix seconds, for display only.
+        at_unix_s: u64,
+    },
 }
 
 impl Command {
@@ -103,6 +117,19 @@ impl Command {
             Command::RaiseLevel(to) => level.max(*to),
             _ => level,
         }
+    }
+
+    /// True if it can change the members, or their roles, addresses or labels.
+    pub(super) fn concerns_members(&self) -> bool {
+        matches!(
+            self,
+            Command::NodeJoined(_)
+                | Command::NodeRoles { .. }
+                | Command::NodeLabels { .. }
+                | Command::NodeLeft(_)
+                | Command::NodeRemoved(_)
+                | Command::ServerExpired(_)
+        )
     }
 
     /// Rebases a new token's expiry on the leader's clock, which is also the clock that later
@@ -134,6 +161,10 @@ impl fmt::Display for Command {
             Command::NodeRemoved(name) => write!(f, "node {name} removed"),
             Command::RaiseLevel(level) => write!(f, "raise compatibility level to {level}"),
             Command::ServerExpired(name) => write!(f, "node {name} expired"),
+            Command::NodeLabels { names, .. } => write!(f, "labels of {} nodes", names.len()),
+            Command::MaintenanceOfSeveral { of, .. } => {
+                write!(f, "maintenance of {} servers", of.len())
+            }
             Command::Maintenance { of, .. } => write!(f, "maintenance of {of}"),
             Command::NodeMaintenance { name, on, .. } => {
                 write!(f, "maintenance of node {name} {}", if *on { "on" } else { "off" })
@@ -221,4 +252,9 @@ pub enum CommandRefusal {
          director's maintenance (`lvs-agent maintenance off NODE`), or use --force"
     )]
     LastInService(NodeName),
+    /// The node would have more than `MAX_LABELS`.
+    #[error(
+        "{0} would have more than {1} labels: remove some with `lvs-agent node label --remove`"
+    )]
+    TooManyLabels(NodeName, usize),
 }

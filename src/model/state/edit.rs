@@ -1,7 +1,7 @@
 //! Configuration deltas for the Raft log. Changing one server costs one server's worth of bytes,
 //! however large the configuration is.
 
-use super::rule_set::RuleSet;
+use super::{definitions_edit::DefinitionsEdit, rule_set::RuleSet};
 use crate::{
     IpvsSettings, RealServer, Rebalance, ServerName, Service, ServiceName, VipGroup, VipName,
     level::is_default, shared::Shared,
@@ -27,6 +27,8 @@ pub struct RulesEdit {
     services: BTreeMap<ServiceName, ServiceEdit>,
     #[serde(default, skip_serializing_if = "is_default")]
     remove_servers_after: Option<Option<Duration>>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    definitions: DefinitionsEdit,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -59,6 +61,7 @@ impl RulesEdit {
             services: gone.chain(others).collect(),
             remove_servers_after: (old.remove_servers_after != new.remove_servers_after)
                 .then_some(new.remove_servers_after),
+            definitions: DefinitionsEdit::between(&old.definitions, &new.definitions),
         }
     }
 
@@ -68,7 +71,8 @@ impl RulesEdit {
 
     /// Applies the edit. Unchanged services stay shared with other copies of the rule set.
     pub fn apply_to(&self, rules: &mut RuleSet) {
-        let Self { vips, ipvs, rebalance, services, remove_servers_after } = self;
+        let Self { vips, ipvs, rebalance, services, remove_servers_after, definitions } = self;
+        definitions.apply_to(&mut rules.definitions);
         rules.vips = vips.clone().unwrap_or_else(|| std::mem::take(&mut rules.vips));
         rules.ipvs = ipvs.clone().unwrap_or_else(|| std::mem::take(&mut rules.ipvs));
         rules.rebalance = rebalance.unwrap_or(rules.rebalance);
@@ -109,15 +113,11 @@ impl RulesEdit {
             .remove_servers_after
             .is_some()
             .then(|| "removal of unreachable servers".to_owned());
-        [services, vips, ipvs, rebalance, nodes]
+        [services, self.definitions.summary(), vips, ipvs, rebalance, nodes]
             .into_iter()
             .flatten()
             .collect::<Vec<_>>()
             .join("; ")
-    }
-
-    pub(super) fn touches(&self, service: &ServiceName) -> bool {
-        self.services.contains_key(service)
     }
 }
 

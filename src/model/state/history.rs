@@ -6,8 +6,8 @@ use super::{
     edit::RulesEdit,
 };
 use crate::{
-    Event, EventKind, Maintenance, MaintenanceChange, NodeName, NodeRecord, ServerSelector,
-    ServiceName, shared::Shared,
+    Event, EventKind, Labels, Maintenance, MaintenanceChange, NodeName, NodeRecord, ServerSelector,
+    ServiceName, describe_labels, shared::Shared,
 };
 use lvs_base::clock::unix_ms;
 use serde::{Deserialize, Serialize};
@@ -54,6 +54,7 @@ enum Captured {
     /// True if the node was already in maintenance.
     NodeMaintenance(bool),
     Node(Option<NodeRecord>),
+    Labels(BTreeMap<NodeName, Labels>),
 }
 
 impl<'a> EventBaseline<'a> {
@@ -71,7 +72,10 @@ impl<'a> EventBaseline<'a> {
                 };
                 Captured::Verdicts(changes.iter().map(verdict).collect())
             }
-            Command::Maintenance { .. } => Captured::Maintenance(state.maintenance.clone()),
+            Command::Maintenance { .. } | Command::MaintenanceOfSeveral { .. } => {
+                Captured::Maintenance(state.maintenance.clone())
+            }
+            Command::NodeLabels { .. } => Captured::Labels(state.labels.clone()),
             Command::NodeMaintenance { name, .. } => {
                 Captured::NodeMaintenance(state.is_in_maintenance(name))
             }
@@ -107,6 +111,28 @@ impl<'a> EventBaseline<'a> {
                     of.to_string(),
                     maintenance_text(state, of, *change, &origin.node),
                 )]
+            }
+            (Command::MaintenanceOfSeveral { of, change, .. }, Captured::Maintenance(before)) => {
+                let is_changed =
+                    |target: Target| state.maintenance.get(&target) != before.get(&target);
+                let changed = of.iter().filter(|of| state.rules.select(of).any(is_changed));
+                let event = |of: &ServerSelector| {
+                    let text = maintenance_text(state, of, *change, &origin.node);
+                    (EventKind::ServerMaintained, of.to_string(), text)
+                };
+                changed.take(MAX_SERVER_EVENTS).map(event).collect()
+            }
+            (Command::NodeLabels { names, .. }, Captured::Labels(before)) => {
+                let changed =
+                    names.iter().filter(|name| state.labels.get(*name) != before.get(*name));
+                let event = |name: &NodeName| {
+                    let labels = state.labels.get(name).map(describe_labels);
+                    let labels =
+                        labels.map_or("no labels".to_owned(), |all| format!("the labels {all}"));
+                    let text = format!("was given {labels} by an administrator on {}", origin.node);
+                    (EventKind::NodeChanged, name.to_string(), text)
+                };
+                changed.take(MAX_SERVER_EVENTS).map(event).collect()
             }
             (Command::NodeMaintenance { name, on, .. }, Captured::NodeMaintenance(before))
                 if *on != before =>

@@ -4,6 +4,7 @@
 mod barred;
 mod cluster_state;
 mod command;
+mod definitions_edit;
 mod diff;
 mod edit;
 #[cfg(any(test, feature = "testing"))]
@@ -13,6 +14,7 @@ mod removals;
 pub mod rotation;
 mod rule_set;
 pub mod security;
+mod selection;
 #[cfg(test)]
 mod strategies;
 mod verdicts;

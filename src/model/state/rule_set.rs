@@ -2,8 +2,9 @@
 
 use super::warning::join_abbreviated;
 use crate::{
-    IpvsSettings, Listener, Protocol, RealServer, Rebalance, ServerName, ServerSelector, Service,
-    ServiceName, VipGroup, VipName, VrrpHmac, level::is_default, shared::Shared,
+    Definitions, IpvsSettings, Listener, Protocol, RealServer, Rebalance, ServerName,
+    ServerSelector, Service, ServiceName, VipGroup, VipName, VrrpHmac, level::is_default,
+    shared::Shared,
 };
 use serde::{Deserialize, Serialize};
 use std::{
@@ -44,6 +45,9 @@ pub struct RuleSet {
     /// Members that are only real servers are removed after being unreachable for this long.
     #[serde(default, skip_serializing_if = "is_default")]
     pub remove_servers_after: Option<Duration>,
+    /// Defaults, named checks and pools as written. `services` has them resolved.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub definitions: Definitions,
 }
 
 impl RuleSet {
@@ -52,6 +56,7 @@ impl RuleSet {
         let signed = self.vips.values_mut().filter_map(|group| group.vrrp.as_mut()?.hmac.as_mut());
         signed.for_each(VrrpHmac::hide_keys);
         self.services.values_mut().for_each(|service| service.redact_checks());
+        self.definitions.hide_secrets();
     }
 
     /// The interfaces of all VIP groups, by their names in the cluster file.

@@ -3,7 +3,8 @@
 
 use super::barred::Barred;
 use crate::{
-    Access, Fingerprint, IdentityName, KeyId, NodeId, NodeName, PublicKey, Roles, Secret, TokenId,
+    Access, Fingerprint, IdentityName, KeyId, Labels, NodeId, NodeName, PublicKey, Roles, Secret,
+    TokenId, level::is_default,
 };
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, net::SocketAddr};
@@ -64,6 +65,9 @@ pub struct Token {
     pub made_by: NodeName,
     /// The CA that the token pins for the joining node. Dropping that CA revokes the token.
     pub authority: Fingerprint,
+    /// The labels that a joining node gets. The node has no say in them.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub labels: Labels,
 }
 
 /// One use of a token. The entry carries the time, because applying it must not read a clock.

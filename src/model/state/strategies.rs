@@ -130,6 +130,7 @@ prop_compose! {
             },
             rebalance: Rebalance { after: rebalance.map(Duration::from_secs) },
             remove_servers_after: ttl.map(|minutes| Duration::from_secs(60 * u64::from(minutes))),
+            ..RuleSet::default()
         }
     }
 }

@@ -44,7 +44,7 @@ pub fn drop_stale_changes(
     before: &ClusterState,
     now: &ClusterState,
 ) -> Vec<VerdictChange> {
-    if before.revision != now.revision {
+    if before.rules_version() != now.rules_version() {
         changes.retain(|change| {
             target_fingerprint(before, &change.target) == target_fingerprint(now, &change.target)
         });

@@ -27,7 +27,7 @@ const RECHECK_INTERVAL: Duration = Duration::from_secs(5);
 #[derive(Debug, Default)]
 pub struct Damping {
     last_verdicts: Option<Shared<Verdicts>>,
-    revision: u64,
+    rules_version: u64,
     changes: BTreeMap<Target, Changes>,
     /// Time since which a majority has found each damped server up.
     up_since: BTreeMap<Target, BootInstant>,
@@ -44,7 +44,9 @@ struct Changes {
 impl Damping {
     /// Records the verdict changes since the last call. A server's first verdict does not count.
     pub fn record(&mut self, state: &ClusterState, now: BootInstant) {
-        if std::mem::replace(&mut self.revision, state.revision) != state.revision {
+        if std::mem::replace(&mut self.rules_version, state.rules_version())
+            != state.rules_version()
+        {
             self.changes
                 .retain(|target, changes| changes.fingerprint == target_fingerprint(state, target));
         }

@@ -23,8 +23,8 @@ const MAX_INDEXES: usize = 16;
 /// ahead or behind can therefore still read each other.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TargetIndexes {
-    /// The configuration revision of the newest index.
-    revision: Option<u64>,
+    /// The rules version of the newest index.
+    version: Option<u64>,
     /// Each index with its start time, newest last. Never empty.
     known: Vec<(BootInstant, Arc<TargetIndex>)>,
     /// Position in `known` of the index that this node publishes with.
@@ -34,7 +34,7 @@ pub struct TargetIndexes {
 impl Default for TargetIndexes {
     fn default() -> Self {
         Self {
-            revision: None,
+            version: None,
             known: vec![(BootInstant::from_boot(Duration::ZERO), Arc::default())],
             published: 0,
         }
@@ -42,14 +42,14 @@ impl Default for TargetIndexes {
 }
 
 impl TargetIndexes {
-    /// Returns true if the newest index belongs to this revision.
-    pub fn is_for_revision(&self, revision: u64) -> bool {
-        self.revision == Some(revision)
+    /// Returns true if the newest index belongs to this rules version.
+    pub fn is_for_version(&self, version: u64) -> bool {
+        self.version == Some(version)
     }
 
     /// Records the index of the current configuration.
-    pub fn record(&mut self, revision: u64, newest: TargetIndex, now: BootInstant) {
-        self.revision = Some(revision);
+    pub fn record(&mut self, version: u64, newest: TargetIndex, now: BootInstant) {
+        self.version = Some(version);
         if self.is_newest(&newest) {
             return;
         }
@@ -134,8 +134,8 @@ mod tests {
     /// The state of a node that received these ports at these times.
     fn after(changes: &[(u16, u64)]) -> TargetIndexes {
         let mut indexes = TargetIndexes::default();
-        for ((port, ms), revision) in changes.iter().zip(1..) {
-            indexes.record(revision, index(*port), at(*ms));
+        for ((port, ms), version) in changes.iter().zip(1..) {
+            indexes.record(version, index(*port), at(*ms));
             indexes.step(at(*ms));
         }
         indexes
@@ -146,7 +146,7 @@ mod tests {
         let mut indexes = after(&[(81, 0)]);
         assert_eq!(*indexes.published(), index(81), "a starting agent has no previous index");
         indexes.record(2, index(82), at(10_000));
-        assert!(indexes.is_for_revision(2) && !indexes.is_for_revision(1));
+        assert!(indexes.is_for_version(2) && !indexes.is_for_version(1));
         assert!(!indexes.step(at(14_999)) && *indexes.published() == index(81));
         assert!(indexes.get(index(82).id()).is_some(), "other nodes may be ahead");
         assert_eq!(indexes.deadline(), Some(at(15_000)));

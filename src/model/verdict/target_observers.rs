@@ -121,7 +121,7 @@ pub struct ObserverCache {
 
 #[derive(PartialEq)]
 struct CacheKey {
-    revision: u64,
+    rules_version: u64,
     nodes: BTreeMap<NodeName, NodeRecord>,
     pool: ObserverPool,
 }
@@ -131,7 +131,9 @@ impl ObserverCache {
     /// mean equal configurations.
     pub fn get(&self, state: &ClusterState, pool: &ObserverPool) -> Option<Arc<TargetObservers>> {
         let is_current = |from: &&CacheKey| {
-            from.revision == state.revision && from.pool == *pool && from.nodes == state.nodes
+            from.rules_version == state.rules_version()
+                && from.pool == *pool
+                && from.nodes == state.nodes
         };
         self.key.as_ref().filter(is_current).map(|_| self.observers.clone())
     }
@@ -144,7 +146,7 @@ impl ObserverCache {
         observers: TargetObservers,
     ) -> Arc<TargetObservers> {
         self.key = Some(CacheKey {
-            revision: state.revision,
+            rules_version: state.rules_version(),
             nodes: state.nodes.clone(),
             pool: pool.clone(),
         });

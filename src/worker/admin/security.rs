@@ -68,6 +68,7 @@ pub async fn create_token(
         expires_unix_s: now.saturating_add(request.ttl_s),
         made_by: me.clone(),
         authority,
+        labels: Default::default(),
     };
     let status = token_status(secret.id(), &token);
     change(member, SecurityChange::TokenMade { id: secret.id(), token, at_unix_s: now }).await?;

@@ -169,12 +169,12 @@ impl ChecksTask {
 
     /// Indexes the configuration once it is loaded. Returns true if the indexes changed.
     async fn reindex(&mut self, is_loaded: bool, state: &ClusterState, now: BootInstant) -> bool {
-        let is_new = is_loaded && !self.target_indexes.is_for_revision(state.revision);
+        let is_new = is_loaded && !self.target_indexes.is_for_version(state.rules_version());
         if is_new {
             let rules = state.rules.clone();
             // With thousands of servers this takes long enough to stall other tasks.
             let index = blocking(move || target_index(&rules)).await;
-            self.target_indexes.record(state.revision, index, now);
+            self.target_indexes.record(state.rules_version(), index, now);
         }
         let has_switched = self.target_indexes.step(now);
         send_if_changed(&self.outputs.target_indexes, self.target_indexes.clone());

@@ -301,7 +301,7 @@ impl ReplicaWatch {
 }
 
 fn has_same_settings(then: &ClusterState, now: &ClusterState) -> bool {
-    then.revision == now.revision
+    then.rules_version() == now.rules_version()
         && then.maintenance == now.maintenance
         && then.nodes_in_maintenance == now.nodes_in_maintenance
 }

@@ -37,6 +37,7 @@ impl Case {
             expires_unix_s: NOW + 60,
             made_by: name("d1"),
             authority: CA,
+            labels: Default::default(),
         };
         let made = SecurityChange::TokenMade { id: token.id(), token: known, at_unix_s: NOW };
         state.apply(&Command::Security(made)).unwrap();

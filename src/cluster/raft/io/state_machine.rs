@@ -210,6 +210,8 @@ impl StateMachine {
                     Command::Apply { .. }
                         | Command::Edit { .. }
                         | Command::Maintenance { .. }
+                        | Command::MaintenanceOfSeveral { .. }
+                        | Command::NodeLabels { .. }
                         | Command::NodeMaintenance { .. }
                 ) {
                     self.last_change = Some(id);

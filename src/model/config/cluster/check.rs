@@ -247,7 +247,7 @@ pub(super) fn write<'c>(
     Ok(())
 }
 
-fn write_keys(out: &mut String, scope: CheckScope<'_>, check: &Check) -> fmt::Result {
+pub(super) fn write_keys(out: &mut String, scope: CheckScope<'_>, check: &Check) -> fmt::Result {
     let (kind, keys) = check.kind.keys();
     writeln!(out, "  type = \"{kind}\"")?;
     for (key, value) in keys.iter().chain(check.connection_keys().iter()) {

@@ -15,6 +15,11 @@ const TUNNEL_KEYS: [&str; 3] = ["tunnel", "tunnel_port", "tunnel_checksum"];
 /// The IANA port for GUE.
 const DEFAULT_GUE_PORT: u16 = 6080;
 
+/// True if the table has any of the keys.
+pub(super) fn is_set(table: &Table<'_>) -> bool {
+    ["forward", "source_nat"].iter().chain(&TUNNEL_KEYS).any(|key| table.has(key))
+}
+
 /// `inherited` applies if none of the keys is given. It is `None` if the inherited value was
 /// invalid.
 pub(super) fn read(

@@ -1,6 +1,7 @@
 //! Size limits of a cluster file.
 
 use crate::config::problem::ProblemCollector;
+pub use crate::limits::{MAX_CHECKED, MAX_SERVERS};
 
 pub const MAX_FILE_BYTES: usize = 64 << 20;
 /// Each VIP group has its own lease, renewed several times a second.
@@ -8,10 +9,6 @@ pub const MAX_VIPS: usize = 1024;
 pub const MAX_SERVICES: usize = 65536;
 /// Each port on each address of a service is one IPVS service.
 pub const MAX_IPVS_SERVICES: usize = 65536;
-/// Summed over all services.
-pub const MAX_SERVERS: usize = 262_144;
-/// Servers with a health check. Every observer gossips its result for each.
-pub const MAX_CHECKED: usize = 16384;
 /// Each server is one destination per port and address of its service.
 pub const MAX_DESTINATIONS: usize = 1 << 20;
 

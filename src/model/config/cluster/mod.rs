@@ -5,11 +5,17 @@
 
 mod check;
 mod connection_sync;
+mod definitions;
+mod edit;
 mod forward;
 mod hints;
+mod inherit;
 mod ipvs;
 mod limits;
 mod listener;
+mod named_check;
+mod named_pool;
+mod names;
 mod nodes;
 mod outline;
 mod persistence;
@@ -24,12 +30,15 @@ mod vip_address;
 mod vip_routing;
 mod vrrp;
 mod vrrp_hmac;
+mod written;
 
 use super::{
-    document::{Parser, Part, Table, other_format},
+    document::{Parser, Part, Table, clip, other_format},
+    files::{Files, Input},
     problem::{ProblemCollector, Problems},
 };
-use crate::{GroupMode, IpvsSettings, Rebalance, Service, VipGroup, VipName, state::RuleSet};
+use crate::{Definitions, GroupMode, IpvsSettings, Rebalance, Service, VipGroup, VipName, state::RuleSet};
+pub use edit::{EditAction, EditError, Item, ItemKind, SingleEdit};
 use hints::MISPLACED_TABLE_HINTS;
 pub use limits::{
     MAX_CHECKED, MAX_DESTINATIONS, MAX_FILE_BYTES, MAX_IPVS_SERVICES, MAX_SERVERS, MAX_SERVICES,
@@ -37,8 +46,10 @@ pub use limits::{
 };
 use lvs_base::text::Format;
 use outline::Outline;
+use service::Context;
 pub use source_map::SourceMap;
 use std::{collections::BTreeMap, fmt, time::Duration};
+use toml::de::DeTable;
 
 /// A partly validated cluster file. Each value has its position, and invalid ones are absent.
 #[derive(Default)]
@@ -48,28 +59,56 @@ struct Draft {
     ipvs: IpvsSettings,
     rebalance: Rebalance,
     remove_servers_after: Option<Duration>,
+    definitions: Definitions,
 }
 
 impl Draft {
-    /// Parses and reads one part of the file at a time. Syntax errors stay in `parser`.
+    /// Reads the definitions and settings of all files, then their VIP groups and services. Syntax
+    /// errors stay in `parser`.
     fn read(
-        outline: &Outline,
+        outlines: &[Outline],
         parser: &mut Parser<'_>,
         problems: &mut ProblemCollector<'_>,
     ) -> Self {
         let mut draft = Self::default();
-        parser.parse(&outline.rest, |document, parser| {
-            let mut root = Table::root(document, &outline.rest, "a cluster file");
-            root.refuse_both_forms("vip", outline.vips.first(), problems);
-            root.refuse_both_forms(
-                "service",
-                outline.services.first().map(|parts| &parts.own),
-                problems,
-            );
-            draft.read_entries(&mut root, &[], parser, problems);
-            draft.read_settings(&mut root, problems);
-            root.finish_with_hints(&MISPLACED_TABLE_HINTS, problems);
+        let rests: Vec<&Part> = outlines.iter().map(|outline| &outline.rest).collect();
+        parser.parse_together(&rests, |documents, parser| {
+            let (no_keys, no_part) = (DeTable::new(), Part::default());
+            let root = |document, part| Table::root(document, part, "a cluster file");
+            let documents = documents.iter().map(|document| document.as_ref().unwrap_or(&no_keys));
+            let mut roots: Vec<Table<'_>> =
+                documents.zip(&rests).map(|(document, part)| root(document, *part)).collect();
+            refuse_repeated_tables(&roots, problems);
+            let mut settings = roots.iter().fold(root(&no_keys, &no_part), Table::inheriting);
+            draft.read_settings(&mut settings, problems);
+            let (context, written) = definitions::read(&mut roots, &mut settings, parser, problems);
+            draft.definitions = written;
+            for (mut root, outline) in roots.into_iter().zip(outlines) {
+                root.refuse_both_forms("vip", outline.vips.first(), problems);
+                root.refuse_both_forms(
+                    "service",
+                    outline.services.first().map(|parts| &parts.own),
+                    problems,
+                );
+                draft.read_entries(&mut root, &[], &context, parser, problems);
+                root.accept_keys_of(&settings);
+                root.finish_with_hints(&MISPLACED_TABLE_HINTS, problems);
+                draft.read_parts(outline, &context, parser, problems);
+            }
         });
+        draft.unify_case();
+        draft.hash_anycast_services();
+        draft
+    }
+
+    /// Parses and reads the VIP groups and services of one file, one at a time.
+    fn read_parts(
+        &mut self,
+        outline: &Outline,
+        context: &Context<'_>,
+        parser: &mut Parser<'_>,
+        problems: &mut ProblemCollector<'_>,
+    ) {
         let vips = outline.vips.iter().map(|part| (part, [].as_slice()));
         for (part, servers) in
             vips.chain(outline.services.iter().map(|parts| (&parts.own, parts.servers.as_slice())))
@@ -78,17 +117,15 @@ impl Draft {
                 break;
             }
             parser.parse(part, |document, parser| {
-                draft.read_entries(
+                self.read_entries(
                     &mut Table::root(document, part, "a cluster file"),
                     servers,
+                    context,
                     parser,
                     problems,
                 );
             });
         }
-        draft.unify_case();
-        draft.hash_anycast_services();
-        draft
     }
 
     /// Reads the VIP groups and services of one part. `servers` continue its only service.
@@ -96,6 +133,7 @@ impl Draft {
         &mut self,
         root: &mut Table<'_>,
         servers: &[Part],
+        context: &Context<'_>,
         parser: &mut Parser<'_>,
         problems: &mut ProblemCollector<'_>,
     ) {
@@ -103,7 +141,9 @@ impl Draft {
         self.vips.extend(vips.into_iter().map(|table| vip::read(table, problems)));
         let services = root.tables("service", "[[service]]", problems);
         self.services.extend(
-            services.into_iter().map(|table| service::read(table, servers, parser, problems)),
+            services
+                .into_iter()
+                .map(|table| service::read(table, servers, context, parser, problems)),
         );
     }
 
@@ -161,8 +201,12 @@ impl Draft {
     fn into_rules(self) -> Option<RuleSet> {
         let vips: Option<Vec<VipGroup>> =
             self.vips.into_iter().map(vip::DraftVip::into_group).collect();
-        let services: Option<Vec<Service>> =
-            self.services.into_iter().map(service::DraftService::into_service).collect();
+        let services: Option<Vec<Service>> = self
+            .services
+            .into_iter()
+            .filter(|service| !service.is_current)
+            .map(service::DraftService::into_service)
+            .collect();
         Some(RuleSet {
             vips: vips?.into_iter().map(|vip| (vip.name.clone(), vip)).collect(),
             services: services?
@@ -172,7 +216,20 @@ impl Draft {
             ipvs: self.ipvs,
             rebalance: self.rebalance,
             remove_servers_after: self.remove_servers_after,
+            definitions: self.definitions,
         })
+    }
+}
+
+/// A table of settings, such as `[ipvs]`, must be in one file. Otherwise their order would matter.
+fn refuse_repeated_tables(roots: &[Table<'_>], problems: &mut ProblemCollector<'_>) {
+    let mut seen = BTreeMap::new();
+    for (key, value) in roots.iter().flat_map(Table::own) {
+        let first = *seen.entry(key.value).or_insert(key.at);
+        if first != key.at && value.is_table() && key.value != "check" {
+            let (table, place) = (clip(key.value), problems.place_of(first));
+            problems.add(key.at, format!("[{table}] is already at {place}: keep it in one file"));
+        }
     }
 }
 
@@ -189,7 +246,9 @@ pub fn to_toml(rules: &RuleSet) -> String {
     let ipvs = part(&|out| ipvs::write(out, &rules.ipvs));
     let placement = part(&|out| preference::write_rebalance(out, rules.rebalance));
     let nodes = part(&|out| nodes::write(out, rules.remove_servers_after));
-    vips.chain(services)
+    let definitions = part(&|out| definitions::write(out, &rules.definitions));
+    vips.chain([definitions])
+        .chain(services)
         .chain([ipvs, placement, nodes])
         .filter(|part| !part.is_empty())
         .collect::<Vec<_>>()
@@ -201,19 +260,28 @@ pub fn to_toml(rules: &RuleSet) -> String {
 /// # Errors
 /// All problems, in file order.
 pub fn parse(file: &str, text: &str) -> Result<RuleSet, Problems> {
-    let mut problems = ProblemCollector::new(file, text);
-    let Some(outline) = Outline::split(text, &mut problems) else { return problems.finish(None) };
-    let mut parser = Parser::new(text);
-    let draft = Draft::read(&outline, &mut parser, &mut problems);
-    drop(outline);
-    parser.errors.check(file, Format::ClusterFile)?;
+    parse_with(Input::one(file, text), |_| ())
+}
+
+/// `extend` may add to what was read, before all of it is validated.
+fn parse_with(input: Input<'_>, extend: impl FnOnce(&mut Draft)) -> Result<RuleSet, Problems> {
+    let mut problems = ProblemCollector::of(input);
+    let Some(outlines) = Outline::split(input, &mut problems) else { return problems.finish(None) };
+    let mut parser = Parser::new(input.text);
+    let mut draft = Draft::read(&outlines, &mut parser, &mut problems);
+    drop(outlines);
+    parser.errors.check_all(input, Format::ClusterFile)?;
     let is_unrelated = problems.count() > 0 && draft.vips.is_empty() && draft.services.is_empty();
-    if is_unrelated && let Some((at, message)) = other_format(file, text, Format::ClusterFile) {
-        return Err(Problems::one(file, text, at, message));
+    if is_unrelated
+        && input.starts.is_empty()
+        && let Some((at, message)) = other_format(input.name, input.text, Format::ClusterFile)
+    {
+        return Err(Problems::one_in(input, at, message));
     }
     if problems.has_stopped() {
         return problems.finish(None);
     }
+    extend(&mut draft);
     validate::check(&draft, &mut problems);
     problems.finish(draft.into_rules())
 }
@@ -224,11 +292,23 @@ pub fn parse(file: &str, text: &str) -> Result<RuleSet, Problems> {
 /// # Errors
 /// Those of [`parse`], and the above.
 pub fn parse_to_apply(file: &str, text: &str, prune: bool) -> Result<RuleSet, Problems> {
-    let rules = parse(file, text)?;
+    parse_input_to_apply(Input::one(file, text), prune)
+}
+
+/// Like [`parse_to_apply`], for files that together form one configuration.
+///
+/// # Errors
+/// All problems, each with its file.
+pub fn parse_files(files: &Files, prune: bool) -> Result<RuleSet, Problems> {
+    parse_input_to_apply(files.input(), prune)
+}
+
+fn parse_input_to_apply(input: Input<'_>, prune: bool) -> Result<RuleSet, Problems> {
+    let rules = parse_with(input, |_| ())?;
     if prune || !rules.vips.is_empty() {
         return Ok(rules);
     }
-    Err(Problems::one(file, text, 0, IS_EMPTY))
+    Err(Problems::one_in(input, 0, IS_EMPTY))
 }
 
 const IS_EMPTY: &str = "the file has no [[vip]], so applying it would delete the whole cluster \

@@ -3,6 +3,7 @@
 use super::limits::{MAX_FILE_BYTES, Tally};
 use crate::config::{
     document::{Part, sections},
+    files::Input,
     problem::ProblemCollector,
 };
 
@@ -13,7 +14,7 @@ pub(super) struct Outline {
     /// One part for each `[[vip]]`, with its subtables.
     pub(super) vips: Vec<Part>,
     pub(super) services: Vec<ServiceParts>,
-    /// Everything else, including groups and services that are written as inline tables.
+    /// Everything else, including pools, and groups and services that are written as inline tables.
     pub(super) rest: Part,
 }
 
@@ -27,29 +28,43 @@ pub(super) struct ServiceParts {
 }
 
 impl Outline {
-    /// Returns `None` and adds a problem if the file is over a limit.
-    pub(super) fn split(text: &str, problems: &mut ProblemCollector<'_>) -> Option<Self> {
+    /// The outline of each file; `None` and a problem if they are over a limit.
+    pub(super) fn split(
+        input: Input<'_>,
+        problems: &mut ProblemCollector<'_>,
+    ) -> Option<Vec<Self>> {
+        let text = input.text;
         if text.len() > MAX_FILE_BYTES {
-            problems.add(0, format!("the file has {} bytes: {MAX_FILE_BYTES} at most", text.len()));
+            let subject = if input.starts.is_empty() { "the file has" } else { "the files have" };
+            problems.add(0, format!("{subject} {} bytes: {MAX_FILE_BYTES} at most", text.len()));
             return None;
         }
-        let mut outline = Self::default();
+        let mut outlines: Vec<Self> = Vec::new();
         let mut tallies = Tally::all();
-        for section in sections(text) {
-            let [vips, services, servers] = &mut tallies;
-            let opened = match (section.is_array, section.depth, section.path) {
-                (true, 1, ["vip", _]) => Some(vips),
-                (true, 1, ["service", _]) => Some(services),
-                (true, 2, ["service", "server"]) => Some(servers),
-                _ => None,
-            };
-            let opens = opened.map(|tally| tally.count(section.at)).is_some();
-            // Past a limit the rest is only counted.
-            if tallies.iter().all(Tally::is_within) {
-                outline.part_for(section.path, opens).push(&section, problems)?;
+        for (_, range) in input.documents() {
+            let rest = outlines.last().map(|last| Part::beside(&last.rest)).unwrap_or_default();
+            let mut outline = Self { rest, ..Self::default() };
+            let start = range.start;
+            for section in sections(&text[range]).map(|section| section.shifted(start)) {
+                let [vips, services, servers] = &mut tallies;
+                let opened = match (section.is_array, section.depth, section.path) {
+                    (true, 1, ["vip", _]) => Some(vips),
+                    (true, 1, ["service", _]) => Some(services),
+                    (true, 2, ["service", "server"]) => Some(servers),
+                    _ => None,
+                };
+                let opens = opened.map(|tally| tally.count(section.at)).is_some();
+                // Past a limit the rest is only counted.
+                if tallies.iter().all(Tally::is_within) {
+                    outline.part_for(section.path, opens).push(&section, problems)?;
+                    if matches!(section.path[0], "defaults" | "check" | "pool") {
+                        problems.mark_shared(section.range());
+                    }
+                }
             }
+            outlines.push(outline);
         }
-        Tally::check(&tallies, problems).then_some(outline)
+        Tally::check(&tallies, problems).then_some(outlines)
     }
 
     /// As in TOML, a subtable belongs to the latest entry of its array, however far back that is.

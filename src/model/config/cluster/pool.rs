@@ -83,6 +83,12 @@ fn path_faults(
     is_checked: bool,
     problems: &mut ProblemCollector<'_>,
 ) -> Option<PathFaults> {
+    for key in ["path_fault_grace", "path_fault_share"] {
+        // As defaults, they are meant for the services that have checks.
+        if !is_checked && table.has(key) && !table.has_own(key) {
+            table.hide(key);
+        }
+    }
     let (has_grace, has_share) = (table.has("path_fault_grace"), table.has("path_fault_share"));
     let grace = table.optional("path_fault_grace", text(value::duration(GRACES)), problems);
     let share = table.optional("path_fault_share", text(fault_share), problems);

@@ -4,9 +4,11 @@ use super::{
     check::{self, CheckScope},
     forward,
     hints::{MISPLACED_TABLE_HINTS, PORTS},
+    named_check::{self, NamedChecks},
+    written,
 };
 use crate::{
-    Check, ForwardMethod, NodeName, RealServer, ServerName, Thresholds, Weight,
+    Check, ForwardMethod, Keys, NodeName, RealServer, ServerName, ServerOrigin, Thresholds, Weight,
     config::{
         document::{Decoded, Located, Table, boolean, integer, parsed, text},
         problem::ProblemCollector,
@@ -15,17 +17,18 @@ use crate::{
 };
 use std::{
     fmt::{self, Write},
-    net::{IpAddr, SocketAddr},
+    net::{IpAddr, Ipv4Addr, SocketAddr},
 };
 
 const THRESHOLDS: std::ops::RangeInclusive<i64> = 0..=i32::MAX as i64;
 
 /// A partly validated server.
+#[derive(Clone, Default)]
 pub(super) struct DraftServer {
     pub(super) at: usize,
     pub(super) name: Option<Located<ServerName>>,
     pub(super) address: Option<Located<IpAddr>>,
-    node: Option<NodeName>,
+    pub(super) node: Option<NodeName>,
     pub(super) port: Option<Located<u16>>,
     pub(super) forward: Option<ForwardMethod>,
     pub(super) weight: Weight,
@@ -33,35 +36,52 @@ pub(super) struct DraftServer {
     pub(super) agentless: bool,
     /// The server's own checks; `None` for an invalid one.
     pub(super) checks: Vec<Located<Option<Check>>>,
+    /// With `Selected`, this is the template for a pool's members and has no name or address.
+    pub(super) origin: ServerOrigin,
+    pub(super) inherits_forward: bool,
+    pub(super) has_named_check: bool,
+    /// Its keys as written, if its resolved form might not reproduce them.
+    pub(super) written: Option<Keys>,
+    /// It stands for a server of the current configuration, and is only validated.
+    pub(super) is_current: bool,
 }
 
-/// `forward` is the service's method; `None` if that is invalid. `service_check` is the service's
-/// only check, from which a server's check inherits unset keys.
+/// The service or pool that lists a server.
+#[derive(Clone, Copy)]
+pub(super) struct Parent<'t> {
+    /// Its method; `None` if that is invalid.
+    pub(super) forward: Option<ForwardMethod>,
+    /// Its only check, from which a server's check inherits unset keys.
+    pub(super) check: Option<&'t Table<'t>>,
+    pub(super) named: &'t NamedChecks<'t>,
+    pub(super) is_pool: bool,
+}
+
 pub(super) fn read<'t>(
     mut table: Table<'t>,
-    forward: Option<ForwardMethod>,
-    service_check: Option<&Table<'t>>,
+    parent: Parent<'t>,
     problems: &mut ProblemCollector<'_>,
 ) -> DraftServer {
     let name = table.required("name", parsed, problems);
     let (address, port) = endpoint(&mut table, value::host_address, problems);
     let node = table.optional("node", text(value::node_name), problems);
-    let forward = forward::read(&mut table, forward, problems);
+    let forward = forward::read(&mut table, parent.forward, problems);
     let weight = table.with_default("weight", integer(0..=65535), 1, problems);
     let upper = table.with_default("upper_threshold", integer(THRESHOLDS), 0, problems);
     let lower = table.optional("lower_threshold", integer(THRESHOLDS), problems);
     let agentless = table.with_default("agentless", boolean, false, problems);
-    let checks = table.one_or_several("check", "[service.server.check]", problems).into_iter().map(
-        |check| match service_check {
-            Some(inherited) if !check.has("type") => check.inheriting(inherited),
-            Some(_) | None => check,
-        },
-    );
-    let checks = check::read(
-        checks.collect(),
-        CheckScope::One(name.as_ref().map(|name| &name.value)),
-        problems,
-    );
+    let title = if parent.is_pool { "[pool.server.check]" } else { "[service.server.check]" };
+    let has_named_check = named_check::is_referenced(&table);
+    let checks = named_check::tables(&mut table, title, parent.named, problems);
+    let checks = checks.into_iter().map(|check| match parent.check {
+        Some(inherited) if !check.has("type") => check.inheriting(inherited),
+        Some(_) | None => check,
+    });
+    let scope = CheckScope::One(name.as_ref().map(|name| &name.value));
+    let checks = check::read(checks.collect(), scope, problems);
+    let inherits_forward = !forward::is_set(&table);
+    let written = (parent.is_pool || !inherits_forward || table.has("check"))
+        .then(|| written::keys(&table, scope, &checks));
     let at = table.at;
     table.finish_with_hints(&MISPLACED_TABLE_HINTS, problems);
     if let (Some(upper), Some(lower)) = (upper, lower.as_ref())
@@ -86,6 +106,11 @@ pub(super) fn read<'t>(
         },
         agentless: agentless.unwrap_or(false),
         checks,
+        origin: ServerOrigin::Listed,
+        inherits_forward,
+        has_named_check,
+        written,
+        is_current: false,
     }
 }
 
@@ -105,6 +130,8 @@ pub(super) fn endpoint(
     let port = table.optional("port", integer(PORTS), problems);
     let attached =
         address.and_then(|Located { value: (_, port), at }| Some(Located { value: port?, at }));
+    // The port in the address replaces that of the pool.
+    let port = port.filter(|_| attached.is_none() || table.has_own("port"));
     if let Some((port, attached)) =
         port.zip(attached).filter(|(port, attached)| port.value != attached.value)
     {
@@ -117,12 +144,37 @@ pub(super) fn endpoint(
 }
 
 impl DraftServer {
+    /// Describes a current server to the validation. `at` must be unique and beyond the text.
+    pub(super) fn of_current(server: &RealServer, at: usize) -> Self {
+        let is_real = !server.is_selected();
+        let checks = server.checks.iter().map(|check| Located { value: Some(check.clone()), at });
+        Self {
+            at,
+            name: is_real.then(|| Located { value: server.name.clone(), at }),
+            address: is_real.then_some(Located { value: server.address, at }),
+            port: server.port.map(|value| Located { value, at }),
+            forward: Some(server.forward),
+            weight: server.weight,
+            thresholds: server.thresholds,
+            agentless: server.agentless,
+            checks: checks.collect(),
+            origin: server.origin,
+            is_current: true,
+            ..Self::default()
+        }
+    }
+
     /// `own_port` is the service's only port. A server port equal to it is dropped as redundant.
     pub(super) fn into_server(self, own_port: Option<u16>) -> Option<RealServer> {
         let checks: Option<Vec<Check>> = self.checks.into_iter().map(|check| check.value).collect();
+        let (name, address) = match self.origin {
+            ServerOrigin::Listed | ServerOrigin::Pool => (self.name?.value, self.address?.value),
+            ServerOrigin::Selected => ("member".parse().ok()?, Ipv4Addr::UNSPECIFIED.into()),
+        };
         Some(RealServer {
-            name: self.name?.value,
-            address: self.address?.value,
+            name,
+            address,
+            origin: self.origin,
             node: self.node,
             port: self.port.map(|port| port.value).filter(|port| Some(*port) != own_port),
             weight: self.weight,

@@ -4,11 +4,18 @@ use super::{
     check::{self, CheckScope},
     forward,
     hints::MISPLACED_TABLE_HINTS,
-    listener, persistence, pool, server,
+    inherit::inherit,
+    listener,
+    named_check::{self, NamedChecks},
+    named_pool::Pools,
+    persistence, pool,
+    server::{self, DraftServer, Parent},
+    written,
 };
 use crate::{
-    Check, ForwardMethod, Listener, Persistence, RealServer, Scheduler, SchedulerFlags, Service,
-    ServiceName, VipName, WhenDown,
+    Check, ForwardMethod, Keys, Labels, Listener, Persistence, PoolName, RealServer, Scheduler,
+    SchedulerFlags, Selection, ServerName, ServerOrigin, Service, ServiceName, VipName, WhenDown,
+    WrittenService,
     config::{
         document::{Located, Parser, Part, Table, boolean, parsed, text, valid_or_absent},
         problem::ProblemCollector,
@@ -21,7 +28,25 @@ use std::{
     net::IpAddr,
 };
 
+/// The definitions that services refer to.
+pub(super) struct Context<'t> {
+    pub(super) defaults: Option<Table<'t>>,
+    pub(super) checks: NamedChecks<'t>,
+    pub(super) pools: Pools,
+}
+
+/// The parts of a service that become its [`WrittenService`].
+#[derive(Default)]
+pub(super) struct DraftWritten {
+    pub(super) keys: Keys,
+    forward: Option<ForwardMethod>,
+    pool: Option<PoolName>,
+    select: Option<Labels>,
+    uses_definitions: bool,
+}
+
 /// A partly validated service.
+#[derive(Default)]
 pub(super) struct DraftService {
     pub(super) at: usize,
     pub(super) name: Option<Located<ServiceName>>,
@@ -38,18 +63,32 @@ pub(super) struct DraftService {
     /// `None` for an invalid check.
     pub(super) checks: Vec<Located<Option<Check>>>,
     pub(super) when_down: Option<WhenDown>,
-    pub(super) servers: Vec<server::DraftServer>,
+    pub(super) servers: Vec<DraftServer>,
+    /// The current servers that a single edit leaves alone. `servers` describes them too.
+    pub(super) kept_servers: BTreeMap<ServerName, RealServer>,
+    pub(super) inherits_listener: bool,
+    pub(super) written: DraftWritten,
+    /// It stands for a service of the current configuration, and is only validated.
+    pub(super) is_current: bool,
     pub(super) vip_probe: Option<Located<bool>>,
 }
 
 /// `more_servers` are the parts of the file with its `[[service.server]]` tables.
-pub(super) fn read(
-    mut table: Table<'_>,
+pub(super) fn read<'t>(
+    mut table: Table<'t>,
     more_servers: &[Part],
+    context: &'t Context<'t>,
     parser: &mut Parser<'_>,
     problems: &mut ProblemCollector<'_>,
 ) -> DraftService {
+    if let Some(defaults) = &context.defaults {
+        table = inherit(table, defaults);
+    }
+    if table.peek("check").is_some_and(|check| check.as_bool() == Some(false)) {
+        table.hide("check");
+    }
     let name = table.required("name", parsed, problems);
+    problems.set_service(name.as_ref().map(|name| &name.value));
     let vip = table.required("vip", parsed, problems);
     let addresses = table.list("addresses", text(value::host_addresses), problems);
     addresses
@@ -65,14 +104,12 @@ pub(super) fn read(
     let forward = forward::read(&mut table, Some(ForwardMethod::Dr), problems);
     let persistence = table.table("persistence", "[service.persistence]", problems);
     let persistence = persistence.map(|table| persistence::read(table, problems));
-    let checks = table.one_or_several("check", "[service.check]", problems);
-    let service_check = checks.first().filter(|_| checks.len() == 1);
+    let checks = named_check::tables(&mut table, "[service.check]", &context.checks, problems);
+    let check = checks.first().filter(|_| checks.len() == 1);
+    let parent = Parent { forward, check, named: &context.checks, is_pool: false };
     let read_servers = |service: &mut Table<'_>, problems: &mut ProblemCollector<'_>| -> Vec<_> {
         let tables = service.tables("server", "[[service.server]]", problems);
-        tables
-            .into_iter()
-            .map(|table| server::read(table, forward, service_check, problems))
-            .collect()
+        tables.into_iter().map(|table| server::read(table, parent, problems)).collect()
     };
     table.refuse_both_forms("server", more_servers.first(), problems);
     let mut servers = read_servers(&mut table, problems);
@@ -87,7 +124,23 @@ pub(super) fn read(
             }
         });
     }
-    let is_checked = table.has("check") || servers.iter().any(|server| !server.checks.is_empty());
+    let (pool, pooled) = context.pools.take(&mut table, forward, problems).unzip();
+    servers.extend(pooled.into_iter().flatten());
+    let checks = check::read(checks, CheckScope::All, problems);
+    let written = DraftWritten {
+        keys: written::keys(&table, CheckScope::All, &checks),
+        forward,
+        pool: pool.map(|pool| pool.name.clone()),
+        select: pool.and_then(|pool| pool.select.clone()),
+        uses_definitions: context.defaults.is_some()
+            || pool.is_some()
+            || named_check::is_referenced(&table)
+            || servers.iter().any(|server| server.has_named_check),
+    };
+    let inherits_listener = !table.has_own("port") && !table.has_own("mark");
+    let is_checked = table.is_partial()
+        || table.has("check")
+        || servers.iter().any(|server| !server.checks.is_empty());
     let when_down = pool::read(&mut table, scheduler.as_ref(), is_checked, problems);
     let at = table.at;
     table.finish_with_hints(&MISPLACED_TABLE_HINTS, problems);
@@ -105,6 +158,7 @@ pub(super) fn read(
             "`addresses`: the list is empty; omit it to use all addresses of the VIP group",
         );
     }
+    problems.set_service(None);
     DraftService {
         at,
         name,
@@ -120,9 +174,13 @@ pub(super) fn read(
         names_scheduler,
         persistence,
         one_packet,
-        checks: check::read(checks, CheckScope::All, problems),
+        checks,
         when_down,
         servers,
+        kept_servers: BTreeMap::new(),
+        inherits_listener,
+        written,
+        is_current: false,
         vip_probe,
     }
 }
@@ -140,11 +198,50 @@ impl DraftService {
         }
     }
 
+    /// Describes a current service, without its servers, to the validation. `at` must be unique and
+    /// beyond the text.
+    pub(super) fn of_current(service: &Service, at: usize) -> Self {
+        let check = |check: &Check| Located { value: Some(check.clone()), at };
+        Self {
+            at,
+            name: Some(Located { value: service.name.clone(), at }),
+            vip: Some(Located { value: service.vip.clone(), at }),
+            addresses: service.addresses.iter().map(|&value| Located { value, at }).collect(),
+            listener: Some(Located { value: service.listener.clone(), at }),
+            scheduler: Some(service.scheduler.clone()),
+            scheduler_flags: service.scheduler_flags,
+            persistence: service.persistence.clone().map(Some),
+            one_packet: Some(Located { value: service.one_packet, at }),
+            checks: service.common_checks().map(check).collect(),
+            when_down: Some(service.when_down.clone()),
+            is_current: true,
+            ..Self::default()
+        }
+    }
+
     pub(super) fn into_service(self) -> Option<Service> {
         let listener = self.listener?.value;
         let own_port = listener.first_port().filter(|_| listener.count() == 1);
-        let servers: Option<Vec<RealServer>> =
-            self.servers.into_iter().map(|server| server.into_server(own_port)).collect();
+        let (mut servers, mut template) = (self.kept_servers, None);
+        let mut written_servers = BTreeMap::new();
+        for mut draft in self.servers.into_iter().filter(|server| !server.is_current) {
+            let keys = draft.written.take();
+            let server = draft.into_server(own_port)?;
+            if server.is_selected() {
+                template = Some(server);
+                continue;
+            }
+            written_servers.extend(keys.map(|keys| (server.name.clone(), keys)));
+            servers.insert(server.name.clone(), server);
+        }
+        let DraftWritten { keys, forward, pool, select, uses_definitions } = self.written;
+        let forward = forward?;
+        let hides_forward = servers.is_empty() && forward != ForwardMethod::default();
+        let written = (uses_definitions || hides_forward).then(|| {
+            let selection =
+                select.zip(template).map(|(labels, template)| Selection { labels, template });
+            WrittenService { keys, forward, servers: written_servers, pool, selection }.into()
+        });
         let checks: Option<Vec<Check>> = self.checks.into_iter().map(|check| check.value).collect();
         let mut checks = checks?.into_iter();
         Some(Service {
@@ -159,13 +256,42 @@ impl DraftService {
             check: checks.next(),
             further_checks: checks.collect(),
             when_down: self.when_down?,
-            servers: servers?.into_iter().map(|server| (server.name.clone(), server)).collect(),
+            // Rebuilt, because a map that grew by insertion leaves its nodes half empty.
+            servers: servers.into_iter().collect(),
+            written,
             no_vip_probe: self.vip_probe.is_some_and(|vip_probe| !vip_probe.value),
         })
     }
 }
 
 pub(super) fn write(out: &mut String, service: &Service) -> fmt::Result {
+    let inherited = inherited_method(service);
+    write_own(out, service, inherited)?;
+    listed_servers(service).try_for_each(|server| write_server(out, service, server, inherited))
+}
+
+/// The servers that the service itself lists.
+pub(super) fn listed_servers(service: &Service) -> impl Iterator<Item = &RealServer> {
+    service.servers.values().filter(|server| server.origin == ServerOrigin::Listed)
+}
+
+pub(super) fn write_server(
+    out: &mut String,
+    service: &Service,
+    server: &RealServer,
+    inherited: ForwardMethod,
+) -> fmt::Result {
+    match service.written.as_ref().and_then(|written| written.servers.get(&server.name)) {
+        Some(keys) => written::write_server(out, "[[service.server]]", keys),
+        None => server::write(out, server, inherited),
+    }
+}
+
+/// Writes a service without its servers. `common` is its [`inherited_method`].
+pub(super) fn write_own(out: &mut String, service: &Service, common: ForwardMethod) -> fmt::Result {
+    if let Some(as_written) = &service.written {
+        return written::write(out, "[[service]]", &as_written.keys);
+    }
     writeln!(out, "[[service]]")?;
     writeln!(out, "name = {}", quoted(service.name.as_str()))?;
     writeln!(out, "vip = {}", quoted(service.vip.as_str()))?;
@@ -191,7 +317,6 @@ pub(super) fn write(out: &mut String, service: &Service) -> fmt::Result {
     if service.no_vip_probe {
         writeln!(out, "vip_probe = false")?;
     }
-    let common = most_common_method(service);
     if common != ForwardMethod::default() {
         forward::write(out, "", common)?;
     }
@@ -200,11 +325,14 @@ pub(super) fn write(out: &mut String, service: &Service) -> fmt::Result {
         persistence::write(out, persistence)?;
     }
     check::write(out, CheckScope::All, service.common_checks())?;
-    pool::write_sorry_server(out, &service.when_down)?;
-    service.servers.values().try_for_each(|server| server::write(out, server, common))
+    pool::write_sorry_server(out, &service.when_down)
 }
 
-fn most_common_method(service: &Service) -> ForwardMethod {
+/// The method to write at the service level: the written one, or else the most common.
+pub(super) fn inherited_method(service: &Service) -> ForwardMethod {
+    if let Some(written) = &service.written {
+        return written.forward;
+    }
     let mut counts = BTreeMap::<ForwardMethod, usize>::new();
     for server in service.servers.values() {
         *counts.entry(server.forward).or_default() += 1;

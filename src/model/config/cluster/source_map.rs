@@ -3,7 +3,11 @@
 use super::{Draft, outline::Outline};
 use crate::{
     ServerName, ServiceName, VipName,
-    config::{document::Parser, problem::ProblemCollector},
+    config::{
+        document::Parser,
+        files::{Files, Input},
+        problem::ProblemCollector,
+    },
     state::Warning,
 };
 use std::{collections::BTreeMap, net::IpAddr};
@@ -25,14 +29,23 @@ pub struct SourceMap {
 impl SourceMap {
     /// Empty if `text` is not a cluster file. `file` names it in messages.
     pub fn new(file: &str, text: &str) -> Self {
-        let mut problems = ProblemCollector::new(file, text);
+        Self::of(Input::one(file, text))
+    }
+
+    /// Like [`SourceMap::new`], for files that together form one configuration.
+    pub fn of_files(files: &Files) -> Self {
+        Self::of(files.input())
+    }
+
+    fn of(input: Input<'_>) -> Self {
+        let mut problems = ProblemCollector::of(input);
         let mut places = Self::default();
-        let Some(outline) = Outline::split(text, &mut problems) else { return places };
-        let mut parser = Parser::new(text);
-        let draft = Draft::read(&outline, &mut parser, &mut problems);
+        let Some(outlines) = Outline::split(input, &mut problems) else { return places };
+        let mut parser = Parser::new(input.text);
+        let draft = Draft::read(&outlines, &mut parser, &mut problems);
         let place = |at: usize| {
             let (line, column) = problems.position(at);
-            format!("{file}:{line}:{column}")
+            format!("{}:{line}:{column}", input.part_at(at).1)
         };
         for vip in &draft.vips {
             places.vips.extend(vip.name.iter().map(|name| (name.value.clone(), place(name.at))));
@@ -49,20 +62,21 @@ impl SourceMap {
             });
             places.servers.extend(servers);
         }
-        parser.parse(&outline.rest, |root, _| {
-            let place = |at| place(outline.rest.in_file(at));
-            let directors = keys(root, &["ipvs", "node"]);
-            let own = directors
-                .iter()
-                .flat_map(|&(node, _)| keys(root, &["ipvs", "node", node, "sysctl"]));
-            for (sysctl, at) in keys(root, &["ipvs", "sysctl"]).into_iter().chain(own) {
-                places.sysctls.entry(sysctl.to_owned()).or_insert_with(|| place(at));
-            }
-            places.directors = directors
-                .iter()
-                .map(|&(node, at)| (node.to_ascii_lowercase(), place(at)))
-                .collect();
-        });
+        for outline in &outlines {
+            parser.parse(&outline.rest, |root, _| {
+                let place = |at| place(outline.rest.in_file(at));
+                let directors = keys(root, &["ipvs", "node"]);
+                let own = directors
+                    .iter()
+                    .flat_map(|&(node, _)| keys(root, &["ipvs", "node", node, "sysctl"]));
+                for (sysctl, at) in keys(root, &["ipvs", "sysctl"]).into_iter().chain(own) {
+                    places.sysctls.entry(sysctl.to_owned()).or_insert_with(|| place(at));
+                }
+                places.directors.extend(
+                    directors.iter().map(|&(node, at)| (node.to_ascii_lowercase(), place(at))),
+                );
+            });
+        }
         places
     }
 

@@ -10,6 +10,7 @@ use std::time::Duration;
 mod bgp;
 mod checks;
 mod connection_sync;
+mod definitions;
 mod export;
 mod limits;
 mod mutations;

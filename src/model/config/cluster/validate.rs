@@ -52,6 +52,7 @@ pub(super) fn check(draft: &Draft, problems: &mut ProblemCollector<'_>) {
     let managed = draft.vips.iter().filter(|vip| vip.mode != GroupMode::External);
     let vips: BTreeSet<IpAddr> = managed.flat_map(|vip| &vip.addresses).map(|vip| vip.value).collect();
     for service in &draft.services {
+        problems.set_service(service.name.as_ref().map(|name| &name.value));
         chosen_addresses(service, &groups, problems);
         server_addresses(service, &vips, problems);
         service::check(service, &addresses_of(service, &groups), problems);
@@ -60,6 +61,7 @@ pub(super) fn check(draft: &Draft, problems: &mut ProblemCollector<'_>) {
             service::synchronised(service, &addresses_of(service, &groups), problems);
         }
     }
+    problems.set_service(None);
     service::gre_checksums(&draft.services, problems);
     return_path::check(draft, &groups, problems);
     bgp::check(draft, problems);
@@ -127,10 +129,10 @@ fn unique<'d, T: Display + 'd>(
         if let Some(first) =
             first_use(&mut seen, name.value.to_string().to_ascii_lowercase(), name.at)
         {
-            let line = problems.line_of(first);
+            let place = problems.place_of(first);
             problems.add(
                 name.at,
-                format!("another {what} is already named `{}` (line {line})", name.value),
+                format!("another {what} is already named `{}` ({place})", name.value),
             );
         }
     }
@@ -146,8 +148,8 @@ fn vip_addresses(draft: &Draft, problems: &mut ProblemCollector<'_>) {
     let mut seen = BTreeMap::new();
     for address in draft.vips.iter().flat_map(|vip| &vip.addresses) {
         if let Some(first) = first_use(&mut seen, address.value, address.at) {
-            let line = problems.line_of(first);
-            problems.add(address.at, format!("{} is already a VIP (line {line})", address.value));
+            let place = problems.place_of(first);
+            problems.add(address.at, format!("{} is already a VIP ({place})", address.value));
         }
     }
 }
@@ -206,12 +208,12 @@ fn shared_routes(draft: &Draft, problems: &mut ProblemCollector<'_>) {
                 route.metric.unwrap_or(VipRoute::DEFAULT_IPV6_METRIC),
             );
             if let Some(first) = first_use(&mut seen, key, *at) {
-                let line = problems.line_of(first);
+                let place = problems.place_of(first);
                 let to = route.to;
                 problems.add(
                     *at,
                     format!(
-                        "an identical route to {to} already exists (line {line}): give this one a \
+                        "an identical route to {to} already exists ({place}): give this one a \
                      different `metric`"
                     ),
                 );
@@ -279,6 +281,8 @@ fn listeners(draft: &Draft, groups: &Groups<'_>, problems: &mut ProblemCollector
         if count > MAX_IPVS_SERVICES {
             return;
         }
+        // A port from `[defaults]` has the same position in every service.
+        let at = if service.inherits_listener { service.at } else { listener.at };
         let taken = match &listener.value {
             Listener::Ports(protocol, all) => {
                 let mut each = addresses
@@ -286,23 +290,21 @@ fn listeners(draft: &Draft, groups: &Groups<'_>, problems: &mut ProblemCollector
                     .flat_map(|address| all.iter().map(move |port| (*address, *protocol, port)));
                 each.find_map(|key| {
                     Some((
-                        first_use(&mut ports, key, listener.at)?,
+                        first_use(&mut ports, key, at)?,
                         format!("{} port {} of {}", key.1, key.2, key.0),
                     ))
                 })
             }
             Listener::Mark(mark) => addresses.iter().find_map(|address| {
                 Some((
-                    first_use(&mut marks, (*mark, address.is_ipv4()), listener.at)?,
+                    first_use(&mut marks, (*mark, address.is_ipv4()), at)?,
                     format!("mark {mark}"),
                 ))
             }),
         };
         if let Some((first, what)) = taken {
-            problems.add(
-                listener.at,
-                format!("{what} already has a service (line {})", problems.line_of(first)),
-            );
+            problems
+                .add(at, format!("{what} already has a service ({})", problems.place_of(first)));
         }
     }
 }
@@ -341,10 +343,10 @@ fn server_addresses(
         }
         let port = server.port.as_ref().map(|port| port.value).or(own_port);
         if let Some(first) = first_use(&mut seen, (address.value, port), address.at) {
-            let line = problems.line_of(first);
+            let place = problems.place_of(first);
             problems.add(
                 address.at,
-                format!("{} is already a server of this service (line {line})", address.value),
+                format!("{} is already a server of this service ({place})", address.value),
             );
         }
     }

@@ -30,6 +30,18 @@ pub(in crate::config) struct Section<'s> {
     too_deep: Option<usize>,
 }
 
+impl Section<'_> {
+    /// Translates the offsets of a section from a text that begins at `start`.
+    pub(in crate::config) fn shifted(self, start: usize) -> Self {
+        let too_deep = self.too_deep.map(|at| at + start);
+        Self { at: self.at + start, end: self.end + start, too_deep, ..self }
+    }
+
+    pub(in crate::config) fn range(&self) -> Range<usize> {
+        self.at..self.end
+    }
+}
+
 /// Splits a text at its headers. This only runs the lexer, which allocates nothing.
 pub(in crate::config) fn sections(text: &str) -> impl Iterator<Item = Section<'_>> {
     let empty = |at| Section {
@@ -92,6 +104,8 @@ pub(in crate::config) struct Part {
     /// Ranges of the file, each after its offset in the part.
     runs: Vec<(usize, Range<usize>)>,
     weight: usize,
+    /// The weight of the parts that are parsed together with it.
+    other_weight: usize,
 }
 
 impl Part {
@@ -122,7 +136,7 @@ impl Part {
             return None;
         }
         self.weight += section.weight;
-        if self.weight > MAX_WEIGHT {
+        if self.weight + self.other_weight > MAX_WEIGHT {
             problems.add(section.at, TOO_LARGE);
             return None;
         }
@@ -134,6 +148,11 @@ impl Part {
             }
         }
         Some(())
+    }
+
+    /// An empty part that will be in memory together with `other`, and so shares its size limit.
+    pub(in crate::config) fn beside(other: &Self) -> Self {
+        Self { other_weight: other.other_weight + other.weight, ..Self::default() }
     }
 
     /// Whether a part that can be split should not grow further.
@@ -169,22 +188,43 @@ impl<'s> Parser<'s> {
         part: &Part,
         read: impl FnOnce(&DeTable<'_>, &mut Self) -> T,
     ) -> Option<T> {
+        let text = self.text_of(part);
+        let document = self.document(part, &text)?;
+        Some(read(&document, self))
+    }
+
+    /// Parses several parts, and hands those without syntax errors to `read`.
+    pub(in crate::config) fn parse_together<T>(
+        &mut self,
+        parts: &[&Part],
+        read: impl FnOnce(&[Option<DeTable<'_>>], &mut Self) -> T,
+    ) -> T {
+        let texts: Vec<_> = parts.iter().map(|part| self.text_of(part)).collect();
+        let documents: Vec<_> =
+            parts.iter().zip(&texts).map(|(part, text)| self.document(part, text)).collect();
+        read(&documents, self)
+    }
+
+    fn text_of(&self, part: &Part) -> Cow<'s, str> {
+        let whole = self.text;
+        match part.runs.as_slice() {
+            [(_, run)] => whole[run.clone()].into(),
+            runs => runs.iter().map(|(_, run)| &whole[run.clone()]).collect(),
+        }
+    }
+
+    fn document<'t>(&mut self, part: &Part, text: &'t str) -> Option<DeTable<'t>> {
         if self.errors.is_full() {
             return None;
         }
-        let whole = self.text;
-        let text: Cow<'_, str> = match part.runs.as_slice() {
-            [(_, run)] => whole[run.clone()].into(),
-            runs => runs.iter().map(|(_, run)| &whole[run.clone()]).collect(),
-        };
         let parsed = if part.weight > MAX_WEIGHT_FOR_ALL_ERRORS {
-            DeTable::parse(&text).map_err(|error| vec![error])
+            DeTable::parse(text).map_err(|error| vec![error])
         } else {
-            let (document, errors) = DeTable::parse_recoverable(&text);
+            let (document, errors) = DeTable::parse_recoverable(text);
             if errors.is_empty() { Ok(document) } else { Err(errors) }
         };
         match parsed {
-            Ok(document) => Some(read(document.get_ref(), self)),
+            Ok(document) => Some(document.into_inner()),
             Err(errors) => {
                 for error in errors {
                     self.errors.add(

@@ -3,6 +3,7 @@
 use super::decode::clip;
 use crate::{
     config::{
+        files::Input,
         keepalived,
         problem::{ProblemCollector, Problems},
     },
@@ -50,20 +51,34 @@ impl<'s> SyntaxErrors<'s> {
 
     /// Fails if there are errors. `wanted` is the expected kind of file.
     pub(in crate::config) fn check(self, file: &str, wanted: Format) -> Result<(), Problems> {
-        let mut problems = ProblemCollector::new(file, self.text);
-        if !self.lines.is_empty() {
-            match other_format(file, self.text, wanted) {
-                Some((at, message)) => problems.add(at, message),
-                None => self.explain(&mut problems),
+        let input = Input::one(file, self.text);
+        self.check_all(input, wanted)
+    }
+
+    /// Like [`SyntaxErrors::check`], for a text that may consist of several files.
+    pub(in crate::config) fn check_all(
+        mut self,
+        input: Input<'_>,
+        wanted: Format,
+    ) -> Result<(), Problems> {
+        let mut problems = ProblemCollector::of(input);
+        for (file, range) in input.documents().into_iter().rev() {
+            let lines = self.lines.split_off(&range.start);
+            if lines.is_empty() {
+                continue;
+            }
+            match other_format(file, &self.text[range.clone()], wanted) {
+                Some((at, message)) => problems.add(range.start + at, message),
+                None => self.explain(lines, &mut problems),
             }
         }
         problems.finish(Some(()))
     }
 
-    fn explain(self, problems: &mut ProblemCollector<'_>) {
+    fn explain(&self, lines: BTreeMap<usize, LineError>, problems: &mut ProblemCollector<'_>) {
         // Pasting leaves the same fault on many lines.
         let mut pasted = BTreeMap::<String, Vec<usize>>::new();
-        for (start, LineError { end, at, message }) in self.lines {
+        for (start, LineError { end, at, message }) in lines {
             let line = &self.text[start..end];
             match paste_fault(line) {
                 Some((offset, cause)) => pasted.entry(cause).or_default().push(start + offset),

@@ -14,6 +14,7 @@ use crate::{
 };
 use proptest::prelude::*;
 
+mod labels;
 mod maintenance;
 mod members;
 mod memory;

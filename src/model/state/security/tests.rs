@@ -25,6 +25,7 @@ fn token(uses_left: u32, expires_unix_s: u64) -> Token {
         expires_unix_s,
         made_by: name("d1"),
         authority: OLD,
+        labels: Default::default(),
     }
 }
 

@@ -39,8 +39,15 @@ impl Cluster {
     async fn make_token(&self, id: TokenId, key: PublicKey, uses_left: u32, lives_s: u64) {
         let now = lvs_base::clock::Clock::unix_now(&lvs_base::clock::BootClock).as_secs();
         let (roles, made_by, authority) = (real_server(), "n1".parse().unwrap(), self.authority());
-        let token =
-            Token { key, roles, uses_left, expires_unix_s: now + lives_s, made_by, authority };
+        let token = Token {
+            key,
+            roles,
+            uses_left,
+            expires_unix_s: now + lives_s,
+            made_by,
+            authority,
+            labels: Default::default(),
+        };
         let change = Command::Security(SecurityChange::TokenMade { id, token, at_unix_s: now });
         self.node().propose(change, TIMEOUT).await.unwrap();
     }
@@ -117,6 +124,7 @@ async fn token_expiry_uses_the_leaders_clock() {
             expires_unix_s: maker + 3600,
             made_by,
             authority,
+            labels: Default::default(),
         };
         let made = Command::Security(SecurityChange::TokenMade {
             id: secret.id(),

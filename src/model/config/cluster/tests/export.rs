@@ -135,6 +135,7 @@ fn rules() -> impl Strategy<Value = RuleSet> {
                         thresholds: Thresholds { upper, lower: lower.min(upper) },
                         agentless,
                         checks: if number == 2 { own_checks(&name) } else { Vec::new() },
+                        origin: Default::default(),
                     };
                     (name, server)
                 },
@@ -176,7 +177,14 @@ fn rules() -> impl Strategy<Value = RuleSet> {
         let rebalance =
             Rebalance { after: (all_services.len() > 3).then(|| Duration::from_secs(300)) };
         let remove_servers_after = (all_services.len() == 2).then(|| Duration::from_secs(7200));
-        RuleSet { vips, services: all_services, ipvs, rebalance, remove_servers_after }
+        RuleSet {
+            vips,
+            services: all_services,
+            ipvs,
+            rebalance,
+            remove_servers_after,
+            ..RuleSet::default()
+        }
     })
 }
 

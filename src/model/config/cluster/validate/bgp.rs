@@ -1,7 +1,7 @@
 //! Validates the services of VIP groups that are announced by BGP.
 
 use super::{Draft, DraftService, service::addresses_of_servers};
-use crate::{ForwardMethod, GroupMode, Scheduler, config::problem::ProblemCollector};
+use crate::{ForwardMethod, GroupMode, Scheduler, ServerOrigin, config::problem::ProblemCollector};
 
 /// The IPVS sysctls that let any director take over any flow.
 const NEEDED_SYSCTLS: [&str; 3] = ["sloppy_tcp", "sloppy_sctp", "schedule_icmp"];
@@ -29,11 +29,18 @@ pub(super) fn check(draft: &Draft, problems: &mut ProblemCollector<'_>) {
     }
 }
 
+/// The method of the members that the service's pool selects.
+fn selected_method(service: &DraftService) -> Option<ForwardMethod> {
+    service.servers.iter().find(|server| server.origin == ServerOrigin::Selected)?.forward
+}
+
 /// NAT responses return through a gateway address on the servers' network, which a BGP group does
 /// not have.
 fn plain_nat(service: &DraftService, mode: GroupMode, problems: &mut ProblemCollector<'_>) {
-    let mut servers = addresses_of_servers(service);
-    if let Some((at, address, _)) = servers.find(|(.., forward)| *forward == ForwardMethod::Nat) {
+    let listed = addresses_of_servers(service).find(|(.., forward)| *forward == ForwardMethod::Nat);
+    let listed = listed.map(|(at, address, _)| (at, address.to_string()));
+    let selected = selected_method(service).filter(|forward| *forward == ForwardMethod::Nat);
+    if let Some((at, address)) = listed.or(selected.map(|_| (service.at, "a server".to_owned()))) {
         let what = format!(
             "plain NAT does not work with mode = \"{mode}\", because {address} cannot tell which \
              director must get its responses: add source_nat = true, or use forward = \"dr\" or \
@@ -47,7 +54,8 @@ fn plain_nat(service: &DraftService, mode: GroupMode, problems: &mut ProblemColl
 fn same_server_everywhere(service: &DraftService, problems: &mut ProblemCollector<'_>) {
     // These flows do not outlive a change of director in any case.
     let is_one_packet = service.one_packet.as_ref().is_some_and(|one_packet| one_packet.value);
-    let is_translated = addresses_of_servers(service).all(|(.., forward)| forward.is_nat());
+    let is_translated = addresses_of_servers(service).all(|(.., forward)| forward.is_nat())
+        && selected_method(service).is_none_or(|forward| forward.is_nat());
     let is_persistent = service.persistence.is_some();
     if (is_one_packet || is_translated) && !is_persistent {
         return;

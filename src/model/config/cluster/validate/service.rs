@@ -3,7 +3,7 @@
 use super::{DraftServer, DraftService};
 use crate::{
     Check, CheckKind, ForwardMethod, IpvsSettings, Listener, Protocol, RealServer, Scheduler,
-    Tunnel,
+    ServerOrigin, Tunnel,
     config::{document::Located, problem::ProblemCollector},
 };
 use std::{
@@ -120,6 +120,10 @@ fn processes(service: &DraftService, problems: &mut ProblemCollector<'_>) {
 
 /// With a quorum above the pool's total weight, the sorry server would always be used.
 fn quorum(service: &DraftService, problems: &mut ProblemCollector<'_>) {
+    // The weight of selected members is not known in advance.
+    if service.servers.iter().any(|server| server.origin == ServerOrigin::Selected) {
+        return;
+    }
     let when_down = service
         .when_down
         .as_ref()
@@ -255,9 +259,9 @@ pub(super) fn gre_checksums(services: &[DraftService], problems: &mut ProblemCol
         };
         let (first, at) = *seen.entry(address.value).or_insert((checksum, address.at));
         if first != checksum {
-            let (address, line) = (address.value, problems.line_of(at));
+            let (address, place) = (address.value, problems.place_of(at));
             let what = format!(
-                "{address} already receives GRE with a different `tunnel_checksum` (line {line}): \
+                "{address} already receives GRE with a different `tunnel_checksum` ({place}): \
                  a server supports only one setting"
             );
             problems.add(server.at, what);

@@ -59,10 +59,10 @@ pub(super) fn check(vips: &[DraftVip], problems: &mut ProblemCollector<'_>) {
         if let Some(name) = &instance.virtual_mac_name
             && let Some(other) = link_names.insert(name, *at)
         {
-            let line = problems.line_of(other);
+            let place = problems.place_of(other);
             problems.add(
                 *at,
-                format!("another VIP group already has a link named {name} (line {line})"),
+                format!("another VIP group already has a link named {name} ({place})"),
             );
         }
         if let Some(name) = &instance.virtual_mac_name
@@ -71,12 +71,11 @@ pub(super) fn check(vips: &[DraftVip], problems: &mut ProblemCollector<'_>) {
             problems.add(*at, format!("`virtual_mac_name`: {name} is an interface of a VIP group: choose a new name"));
         }
         let id = (vip.interface.as_deref(), instance.vrid, is_ipv4);
-        if let Some(line) = seen.insert(id, *at).map(|other| problems.line_of(other)) {
+        if let Some(place) = seen.insert(id, *at).map(|other| problems.place_of(other)) {
             problems.add(
                 *at,
                 format!(
-                    "another VIP group on this interface already has virtual router id {} (line \
-                     {line})",
+                    "another VIP group on this interface already has virtual router id {} ({place})",
                     instance.vrid
                 ),
             );
@@ -125,7 +124,7 @@ fn sync_groups(vips: &[DraftVip], problems: &mut ProblemCollector<'_>) {
                 ),
             );
         }
-        let line = problems.line_of(first);
+        let place = problems.place_of(first);
         for (at, other, of_other) in &groups {
             let differs = [
                 ("priorities", other.priorities != one.priorities),
@@ -135,7 +134,7 @@ fn sync_groups(vips: &[DraftVip], problems: &mut ProblemCollector<'_>) {
                 problems.add(
                     *at,
                     format!(
-                        "`{key}`: groups in `{sync}` move together, so this must match line {line}"
+                        "`{key}`: groups in `{sync}` move together, so this must match {place}"
                     ),
                 );
             }

@@ -34,6 +34,7 @@ fn with_token(roles: &[Role]) -> ClusterState {
         expires_unix_s: 100,
         made_by: name("d1"),
         authority: crate::Fingerprint([1; 32]),
+        labels: Default::default(),
     };
     let made = SecurityChange::TokenMade { id: TOKEN, token, at_unix_s: 50 };
     state.apply(&Command::Security(made)).unwrap();

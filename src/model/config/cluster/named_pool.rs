@@ -1,0 +1,146 @@
+//! Parses and writes `[[pool]]`, and hands a pool's servers to the services that use it.
+
+use super::{
+    inherit::inherit,
+    limits::MAX_SERVERS,
+    named_check::{self, NamedChecks},
+    names::Names,
+    server::{self, DraftServer, Parent},
+    written,
+};
+use crate::{
+    ForwardMethod, LabelName, LabelValue, Labels, MAX_LABELS, NamedPool, PoolName, ServerOrigin,
+    config::{
+        document::{Located, Table, parsed, text},
+        problem::ProblemCollector,
+        value,
+    },
+    shared::Shared,
+};
+use std::{cell::Cell, collections::BTreeMap, fmt};
+
+pub(super) const HEADER: &str = "[[pool]]";
+pub(super) const SERVER_HEADER: &str = "[[pool.server]]";
+
+/// The pools of all files.
+pub(super) struct Pools {
+    named: Names<DraftPool>,
+    /// The number of servers handed out so far. A short file can ask for billions.
+    handed_out: Cell<usize>,
+}
+
+/// A partly validated pool.
+pub(super) struct DraftPool {
+    pub(super) name: PoolName,
+    pub(super) select: Option<Labels>,
+    /// The listed servers, then the template for selected ones if there is a selector.
+    servers: Vec<DraftServer>,
+    /// The memory that a copy of the servers takes.
+    bytes: usize,
+}
+
+impl Pools {
+    /// Also returns the pools as they are written.
+    pub(super) fn read<'t>(
+        roots: &mut [Table<'t>],
+        checks: &NamedChecks<'t>,
+        problems: &mut ProblemCollector<'_>,
+    ) -> (Self, BTreeMap<PoolName, Shared<NamedPool>>) {
+        let (mut named, mut written) = (Names::new("pool"), BTreeMap::new());
+        for root in roots {
+            for table in root.tables("pool", HEADER, problems) {
+                let at = table.at;
+                let Some((pool, as_written)) = read_pool(table, checks, problems) else { continue };
+                let name = pool.name.clone();
+                named.define(name.as_str(), at, pool, problems);
+                written.insert(name, as_written.into());
+            }
+        }
+        (Self { named, handed_out: Cell::new(0) }, written)
+    }
+
+    /// Reads a service's key `pool`. Returns the pool, and copies of its servers that default to
+    /// the service's method `forward`.
+    pub(super) fn take(
+        &self,
+        service: &mut Table<'_>,
+        forward: Option<ForwardMethod>,
+        problems: &mut ProblemCollector<'_>,
+    ) -> Option<(&DraftPool, Vec<DraftServer>)> {
+        let Located { value: name, at } = service.optional("pool", parsed::<PoolName>, problems)?;
+        let remedy = || format!("add a [[pool]] with name = \"{name}\"");
+        let pool = self.named.find(name.as_str(), at, remedy, problems)?;
+        if service.is_partial() {
+            return None;
+        }
+        let before = self.handed_out.replace(self.handed_out.get() + pool.servers.len());
+        if self.handed_out.get() > MAX_SERVERS {
+            if before <= MAX_SERVERS {
+                let what = format!(
+                    "this service brings the total above {MAX_SERVERS} servers: a pool counts \
+                     once for each service that uses it"
+                );
+                problems.add(service.at, what);
+            }
+            return None;
+        }
+        problems.spend(at, pool.bytes);
+        let copy = |server: &DraftServer| DraftServer {
+            forward: if server.inherits_forward { forward } else { server.forward },
+            ..server.clone()
+        };
+        (!problems.has_stopped()).then(|| (pool, pool.servers.iter().map(copy).collect()))
+    }
+}
+
+fn read_pool<'t>(
+    mut table: Table<'t>,
+    named: &NamedChecks<'t>,
+    problems: &mut ProblemCollector<'_>,
+) -> Option<(DraftPool, NamedPool)> {
+    let spent_before = problems.spent_bytes();
+    let name = table.required("name", parsed::<PoolName>, problems);
+    let select = table.table("select", "`select`", problems).map(|table| labels(table, problems));
+    let listed = table.tables("server", SERVER_HEADER, problems);
+    for key in ["address", "node"] {
+        table.refuse(key, "it belongs in [[pool.server]]", problems);
+    }
+    let checks = named_check::tables(&mut table, "[pool.check]", named, problems);
+    let base = Parent { forward: Some(ForwardMethod::Dr), check: None, named, is_pool: true };
+    let parent = Parent { check: checks.first().filter(|_| checks.len() == 1), ..base };
+    let mut common = table.clone();
+    common.hide("name");
+
+    let mut template = server::read(table.partial(), base, problems);
+    let mut as_written =
+        NamedPool { keys: template.written.take().unwrap_or_default(), servers: BTreeMap::new() };
+    let (mut servers, mut names) = (Vec::new(), Names::new("server of this pool"));
+    for table in listed {
+        let mut server = server::read(inherit(table, &common), parent, problems);
+        if let Some((name, keys)) = server.name.as_ref().zip(server.written.take()) {
+            names.define(name.value.as_str(), name.at, (), problems);
+            as_written.servers.insert(name.value.clone(), keys);
+        }
+        servers.push(DraftServer { origin: ServerOrigin::Pool, ..server });
+    }
+    if select.is_some() {
+        let origin = ServerOrigin::Selected;
+        servers.push(DraftServer { name: None, agentless: false, origin, ..template });
+    }
+    let bytes = problems.spent_bytes() - spent_before;
+    Some((DraftPool { name: name?.value, select, servers, bytes }, as_written))
+}
+
+fn labels(table: Table<'_>, problems: &mut ProblemCollector<'_>) -> Labels {
+    if !(1..=MAX_LABELS).contains(&table.own().count()) {
+        let what = format!("`select` needs 1 to {MAX_LABELS} labels, as in {{ role = \"web\" }}");
+        problems.add(table.at, what);
+    }
+    let value = text(value::lower_case_name::<LabelValue>);
+    table.each(value::lower_case_name::<LabelName>, value, problems)
+}
+
+pub(super) fn write(out: &mut String, pool: &NamedPool) -> fmt::Result {
+    written::write(out, HEADER, &pool.keys)?;
+    pool.servers.values().try_for_each(|keys| written::write_server(out, SERVER_HEADER, keys))
+}
