@@ -9,11 +9,11 @@ pub use error::ClientError;
 use crate::{
     ApplyRequest, ApplyResponse, BackupResponse, CreatedIdentity, CreatedToken, FinishResponse,
     IdentityRequest, IdentityStatus, InitRequest, InitResponse, JoinClusterRequest,
-    JoinClusterResponse, LeaveRequest, MaintenanceList, MaintenanceRequest, MaintenanceResponse,
-    NextHolder, NodeIpvs, NodeMaintenanceRequest, NodeMaintenanceResponse, NodeTable, NodeZeroed,
-    PlanRequest, PlanResponse, RecoverRequest, RecoverResponse, RolesRequest, Status,
-    SwitchoverRequest, SwitchoverResponse, TokenRequest, TokenStatus, UpgradeStatus, Version,
-    WithdrawResponse, ZeroRequest,
+    JoinClusterResponse, LabelRequest, LabelResponse, LeaveRequest, MaintenanceList,
+    MaintenanceRequest, MaintenanceResponse, NextHolder, NodeIpvs, NodeMaintenanceRequest,
+    NodeMaintenanceResponse, NodeTable, NodeZeroed, PlanRequest, PlanResponse, RecoverRequest,
+    RecoverResponse, RolesRequest, Status, SwitchoverRequest, SwitchoverResponse, TokenRequest,
+    TokenStatus, UpgradeStatus, Version, WithdrawResponse, ZeroRequest,
     limits::{CHANGE_DEADLINE, JOIN_DEADLINE, READ_DEADLINE, switchover_deadline, time_for_bytes},
     verification::Verification,
 };
@@ -253,6 +253,11 @@ impl Client {
         let request = RolesRequest { roles: roles.clone() };
         self.send_unit(Method::PUT, &format!("/v1/nodes/{name}/roles"), &request, CHANGE_DEADLINE)
             .await
+    }
+
+    /// Sets and removes labels of members.
+    pub async fn label_nodes(&self, request: &LabelRequest) -> Result<LabelResponse, ClientError> {
+        self.send(Method::POST, "/v1/labels", request, CHANGE_DEADLINE).await
     }
 
     /// Starts a gossip key rotation.

@@ -5,12 +5,13 @@
 use super::{
     AdminError, ApplyOutcome, Authoriser, BackupResponse, CreatedIdentity, CreatedToken,
     FinishResponse, IdentityRequest, IdentityStatus, InitResponse, JoinClusterResponse,
-    LeaveRequest, LifecycleAdmin, MachinesAdmin, MaintainedServer, MaintenanceList,
-    MaintenanceRequest, MaintenanceResponse, MaintenanceStatus, MembersAdmin, MovedConnections,
-    MovedGroup, NextHolder, NodeIpvs, NodeMaintenanceRequest, NodeMaintenanceResponse, NodeTable,
-    NodeZeroed, RecoverResponse, RemoteAdmin, RulesAdmin, SecurityAdmin, ServerOfService,
-    ServersAdmin, Status, SwitchoverRequest, SwitchoverResponse, TokenRequest, TokenStatus,
-    UpgradeStatus, VipsAdmin, WithdrawResponse, ZeroRequest, status::sample,
+    LabelRequest, LabelResponse, LeaveRequest, LifecycleAdmin, MachinesAdmin, MaintainedServer,
+    MaintenanceList, MaintenanceRequest, MaintenanceResponse, MaintenanceStatus, MembersAdmin,
+    MovedConnections, MovedGroup, NextHolder, NodeIpvs, NodeMaintenanceRequest,
+    NodeMaintenanceResponse, NodeTable, NodeZeroed, RecoverResponse, RemoteAdmin, RulesAdmin,
+    SecurityAdmin, ServerOfService, ServersAdmin, Status, SwitchoverRequest, SwitchoverResponse,
+    TokenRequest, TokenStatus, UpgradeStatus, VipsAdmin, WithdrawResponse, ZeroRequest,
+    status::sample,
 };
 use crate::verification::Verification;
 use async_trait::async_trait;
@@ -165,14 +166,16 @@ impl ServersAdmin for Fake {
         request: MaintenanceRequest,
     ) -> Result<MaintenanceResponse, AdminError> {
         self.require_cluster()?;
-        let MaintenanceRequest { server: of, change } = request;
+        let change = request.change;
         let status = self.status.lock().unwrap();
         let all = status
             .services
             .iter()
             .flat_map(|service| service.servers.iter().map(move |server| (service, server)));
         let selected = all.filter(|(service, server)| {
-            of.matches(&service.name, &server.name, server.address.ip())
+            request
+                .selectors()
+                .any(|of| of.matches(&service.name, &server.name, server.address.ip()))
         });
         let servers: Vec<_> = selected
             .map(|(service, server)| ServerOfService {
@@ -180,8 +183,8 @@ impl ServersAdmin for Fake {
                 server: server.name.clone(),
             })
             .collect();
-        if servers.is_empty() {
-            return Err(CommandRefusal::NoSuchServer(of).into());
+        if let Some(of) = request.selectors().next().filter(|_| servers.is_empty()) {
+            return Err(CommandRefusal::NoSuchServer(of.clone()).into());
         }
         let mut overrides = self.maintenance.lock().unwrap();
         let before = overrides.clone();
@@ -220,7 +223,8 @@ impl MembersAdmin for Fake {
             return Err(AdminError::InCluster("c1".to_owned()));
         }
         let roles = Roles::new(Role::ALL).unwrap();
-        let token = self.token(TokenRequest { ttl_s: 3600, uses: 100, roles });
+        let token =
+            self.token(TokenRequest { ttl_s: 3600, uses: 100, roles, labels: Default::default() });
         let membership =
             JoinClusterResponse { cluster_id: "c1".to_owned(), node: "d9".parse().unwrap() };
         Ok(InitResponse { membership, seed: "10.0.0.19:7400".parse().unwrap(), token: Some(token) })
@@ -290,6 +294,22 @@ impl MembersAdmin for Fake {
         let at = self.member(&name)?;
         self.status.lock().unwrap().nodes[at].roles = roles;
         Ok(())
+    }
+
+    async fn label_nodes(&self, request: LabelRequest) -> Result<LabelResponse, AdminError> {
+        self.require_cluster()?;
+        let mut response = LabelResponse { changed: false, labels: Default::default() };
+        for name in request.nodes {
+            let at = self.member(&name)?;
+            let mut status = self.status.lock().unwrap();
+            let labels = &mut status.nodes[at].labels;
+            let before = labels.clone();
+            labels.retain(|label, _| !request.remove.contains(label));
+            labels.extend(request.set.clone());
+            response.changed |= *labels != before;
+            response.labels.insert(name, labels.clone());
+        }
+        Ok(response)
     }
 }
 
@@ -521,6 +541,7 @@ impl Fake {
         let status = TokenStatus {
             id: secret.id(),
             roles: request.roles,
+            labels: request.labels,
             uses_left: request.uses,
             expires_unix_s: unix_now().as_secs() + request.ttl_s,
             made_by: "d1".parse().unwrap(),

@@ -19,8 +19,8 @@ use lvs_base::{
     clock::{BootClock, Clock, unix_ms},
 };
 use lvs_model::{
-    Condition, Fingerprint, KeyId, Level, NodeName, Problem, Roles, Scope, Severity, Subject,
-    VipName, ZoneName,
+    Condition, Fingerprint, KeyId, Labels, Level, NodeName, Problem, Roles, Scope, Severity,
+    Subject, VipName, ZoneName,
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -264,6 +264,9 @@ pub struct NodeStatus {
     pub voter_why: String,
     /// Its failure domain.
     pub zone: Option<ZoneName>,
+    /// Pools select members by these.
+    #[serde(default)]
+    pub labels: Labels,
     /// Certificate expiry. `None` until its gossip has been received.
     pub certificate_expires_unix_s: Option<u64>,
     /// The LVS features that its kernel supports.

@@ -14,6 +14,7 @@ mod moves;
 mod notify;
 mod parse;
 mod realserver;
+mod schema;
 mod security;
 mod servers;
 mod status;
@@ -31,9 +32,10 @@ pub use membership::{InitArgs, JoinArgs, LeaveArgs, RestartArgs, TokenText};
 pub use moves::{MaintenanceArgs, MaintenanceSwitch, SwitchoverArgs, WithdrawArgs};
 pub use notify::{NotifyCommand, NotifyTestArgs};
 pub use realserver::RealserverScriptArgs;
+pub use schema::{SchemaArgs, SchemaKind};
 pub use security::{
-    CaCommand, IdentityCommand, IdentityCreateArgs, KeysCommand, NodeCommand, NodeRemoveArgs,
-    RotateArgs, TokenCommand, TokenCreateArgs,
+    CaCommand, IdentityCommand, IdentityCreateArgs, KeysCommand, NodeCommand, NodeLabelArgs,
+    NodeRemoveArgs, RotateArgs, TokenCommand, TokenCreateArgs,
 };
 pub use servers::{CheckArgs, DrainArgs, ExplainArgs, ObjectKind, ServersArgs, WeightArgs};
 pub use status::{StatusArgs, VerifyArgs, VersionArgs};
@@ -183,7 +185,7 @@ pub enum CliCommand {
     /// Explain the state of a real server, VIP group, service or node.
     #[command(after_help = servers::EXPLAIN_HELP)]
     Explain(ExplainArgs),
-    /// Stop sending new connections to a real server.
+    /// Stop sending new connections to real servers.
     #[command(after_help = servers::DRAIN_HELP)]
     Drain(DrainArgs),
     /// Remove a real server from IPVS immediately.
@@ -201,6 +203,9 @@ pub enum CliCommand {
     /// Check a cluster file or an agent.toml for errors.
     #[command(after_help = files::VALIDATE_HELP)]
     Validate(ValidateArgs),
+    /// Print a JSON Schema of the cluster file or agent.toml, for editors.
+    #[command(after_help = schema::SCHEMA_HELP)]
+    Schema(SchemaArgs),
     /// Run a cluster file's health checks once, from this machine.
     #[command(after_help = servers::CHECK_HELP)]
     Check(CheckArgs),
@@ -219,7 +224,7 @@ pub enum CliCommand {
     /// Print a setup script for a real server without an agent.
     #[command(after_help = realserver::REALSERVER_SCRIPT_HELP)]
     RealserverScript(RealserverScriptArgs),
-    /// List, remove and readmit nodes, or change their roles.
+    /// List, remove and readmit nodes, or change their roles and labels.
     #[command(subcommand, after_help = security::NODE_HELP)]
     Node(NodeCommand),
     /// Create, list and revoke join tokens.

@@ -144,7 +144,12 @@ fn bodies() -> Vec<Target> {
         seeds: vec![sample::addr(11)],
         token: Some("lvs1_ABC".to_owned().into()),
     };
-    let token = lvs_api::TokenRequest { ttl_s: 3600, uses: 1, roles: sample::roles() };
+    let token = lvs_api::TokenRequest {
+        ttl_s: 3600,
+        uses: 1,
+        roles: sample::roles(),
+        labels: Default::default(),
+    };
     let identity = lvs_api::IdentityRequest {
         name: sample::name("alice"),
         access: Access::ReadOnly,

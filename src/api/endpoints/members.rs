@@ -14,10 +14,14 @@ use axum::{
     Json,
     extract::{Path, State},
 };
-use lvs_model::{Level, NodeName, Roles};
+use lvs_model::{LabelName, Labels, Level, MAX_LABELS, NodeName, Roles};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use std::{fmt, net::SocketAddr};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    net::SocketAddr,
+};
 use zeroize::Zeroizing;
 
 /// Cluster membership.
@@ -56,6 +60,9 @@ pub trait MembersAdmin: Send + Sync + 'static {
     async fn allow_node(&self, name: NodeName) -> Result<(), AdminError>;
 
     async fn set_roles(&self, name: NodeName, roles: Roles) -> Result<(), AdminError>;
+
+    /// Sets and removes labels of members, all at once.
+    async fn label_nodes(&self, request: LabelRequest) -> Result<LabelResponse, AdminError>;
 }
 
 pub(crate) fn routes() -> Vec<Route<dyn MembersAdmin>> {
@@ -68,6 +75,7 @@ pub(crate) fn routes() -> Vec<Route<dyn MembersAdmin>> {
         Route::delete(Change, "/v1/nodes/{name}", remove_node, "Remove a node"),
         Route::post(Change, "/v1/nodes/{name}/allow", allow_node, "Readmit a removed node"),
         Route::put(Change, "/v1/nodes/{name}/roles", set_roles, "Set a node's roles"),
+        Route::post(Change, "/v1/labels", label_nodes, "Set or remove labels of nodes"),
     ]
 }
 
@@ -157,6 +165,26 @@ pub struct RolesRequest {
     pub roles: Roles,
 }
 
+/// Request to change the labels of members. Their other labels stay.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct LabelRequest {
+    pub nodes: BTreeSet<NodeName>,
+    #[serde(default)]
+    pub set: Labels,
+    #[serde(default)]
+    pub remove: BTreeSet<LabelName>,
+}
+
+/// The result of a change of labels.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct LabelResponse {
+    /// False if the nodes had these labels already.
+    pub changed: bool,
+    /// All labels of each named node.
+    pub labels: BTreeMap<NodeName, Labels>,
+}
+
 async fn init(
     State(api): State<Api<dyn MembersAdmin>>,
     body: JsonBody<InitRequest>,
@@ -223,4 +251,15 @@ async fn set_roles(
     require_roles(&roles)?;
     api.change_unit(CHANGE_DEADLINE, |admin| async move { admin.set_roles(name, roles).await })
         .await
+}
+
+async fn label_nodes(
+    State(api): State<Api<dyn MembersAdmin>>,
+    body: JsonBody<LabelRequest>,
+) -> Result<Json<LabelResponse>, FailureResponse> {
+    let Json(request) = body?;
+    let count = request.set.len() + request.remove.len();
+    require_range("the number of labels", count, &(1..=MAX_LABELS))?;
+    let admin = api.admin.clone();
+    api.change(CHANGE_DEADLINE, async move { admin.label_nodes(request).await }).await.map(Json)
 }

@@ -13,7 +13,7 @@ use axum::{
     Json,
     extract::{Path, State},
 };
-use lvs_model::{Access, Fingerprint, IdentityName, NodeName, Roles, TokenId};
+use lvs_model::{Access, Fingerprint, IdentityName, Labels, MAX_LABELS, NodeName, Roles, TokenId};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::{fmt, ops::RangeInclusive};
@@ -79,6 +79,9 @@ pub struct TokenRequest {
     pub uses: u32,
     /// Roles that those nodes may have.
     pub roles: Roles,
+    /// Labels that those nodes get.
+    #[serde(default, skip_serializing_if = "Labels::is_empty")]
+    pub labels: Labels,
 }
 
 /// A new join token. This is the only place where its secret is returned. `Debug` omits it.
@@ -106,6 +109,9 @@ pub struct TokenStatus {
     pub expires_unix_s: u64,
     /// The node on which it was created.
     pub made_by: NodeName,
+    /// Labels that joining nodes get.
+    #[serde(default)]
+    pub labels: Labels,
 }
 
 /// Request to create a client certificate for the remote API.
@@ -158,6 +164,7 @@ async fn create_token(
     require_range("ttl_s", request.ttl_s, &TOKEN_TTL_S)?;
     require_range("uses", request.uses, &TOKEN_USES)?;
     require_roles(&request.roles)?;
+    require_range("the number of labels", request.labels.len(), &(0..=MAX_LABELS))?;
     let admin = api.admin.clone();
     api.change(CHANGE_DEADLINE, async move { admin.create_token(request).await }).await.map(Json)
 }
@@ -215,6 +222,7 @@ mod tests {
             token: Some(Zeroizing::new("lvs1_secret".to_owned())),
         };
         let status = TokenStatus {
+            labels: Labels::new(),
             id: TokenId([1; 8]),
             roles: Roles::new([Role::Witness]).unwrap(),
             uses_left: 1,

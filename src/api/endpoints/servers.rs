@@ -4,7 +4,7 @@ use crate::{
     access::RouteAccess::{Change, Read},
     error::AdminError,
     failure::FailureResponse,
-    handler::{Api, JsonBody, slow_read},
+    handler::{Api, JsonBody, require_range, slow_read},
     limits::CHANGE_DEADLINE,
     route::Route,
 };
@@ -16,6 +16,9 @@ use lvs_model::{
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+
+/// Maximum servers and nodes in one request. Every node searches the configuration for each.
+const MAX_NAMED: usize = 1024;
 
 /// Overrides for individual real servers.
 #[async_trait]
@@ -41,10 +44,28 @@ pub(crate) fn routes() -> Vec<Route<dyn ServersAdmin>> {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct MaintenanceRequest {
-    /// `r1` or `10.0.0.21` in every service that has it, `http/r1` in one.
-    pub server: ServerSelector,
+    /// `r1` or `10.0.0.21` in every service that has it, `http/r1` in one. A name that no
+    /// server has stands for the servers of the member with that name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub server: Option<ServerSelector>,
+    /// Further servers, in the same form. Nothing changes unless each one matches.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub servers: Vec<ServerSelector>,
+    /// Members whose servers all change.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub nodes: Vec<NodeName>,
+    /// Limits `nodes` to their servers in this service.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub service: Option<ServiceName>,
     /// `"drain"`, `"disable"`, `"enable"`, `{"weight": 5}` or `"reset-weight"`.
     pub change: MaintenanceChange,
+}
+
+impl MaintenanceRequest {
+    /// `server` and `servers`.
+    pub fn selectors(&self) -> impl Iterator<Item = &ServerSelector> {
+        self.server.iter().chain(&self.servers)
+    }
 }
 
 /// Confirms that the change is committed.
@@ -148,6 +169,8 @@ async fn maintain(
     body: JsonBody<MaintenanceRequest>,
 ) -> Result<Json<MaintenanceResponse>, FailureResponse> {
     let Json(request) = body?;
+    let named = request.selectors().count() + request.nodes.len();
+    require_range("the number of servers and nodes", named, &(1..=MAX_NAMED))?;
     let admin = api.admin.clone();
     api.change(CHANGE_DEADLINE, async move { admin.maintain(request).await }).await.map(Json)
 }

@@ -74,7 +74,12 @@ fn apply_request(text: &str) -> ApplyRequest {
 }
 
 fn token_request() -> TokenRequest {
-    TokenRequest { ttl_s: 3600, uses: 1, roles: Roles::new([Role::RealServer]).unwrap() }
+    TokenRequest {
+        ttl_s: 3600,
+        uses: 1,
+        roles: Roles::new([Role::RealServer]).unwrap(),
+        labels: Default::default(),
+    }
 }
 
 fn refusal<T: std::fmt::Debug>(response: Result<T, ClientError>) -> (u16, String) {

@@ -203,7 +203,12 @@ async fn token_node_key_and_identity_routes_work() {
     let (client, _shutdown, _server) = start(&dir, &fake);
     let roles = Roles::new([Role::Director, Role::RealServer]).unwrap();
     let token = client
-        .create_token(&TokenRequest { ttl_s: 60, uses: 2, roles: roles.clone() })
+        .create_token(&TokenRequest {
+            ttl_s: 60,
+            uses: 2,
+            roles: roles.clone(),
+            labels: Default::default(),
+        })
         .await
         .unwrap();
     assert_eq!((token.status.uses_left, &token.status.roles), (2, &roles));
@@ -239,7 +244,8 @@ async fn out_of_range_values_are_refused() {
     let roles = Roles::new([Role::Witness]).unwrap();
     for (ttl_s, uses) in [(59, 1), (30 * 86_400 + 1, 1), (60, 0), (60, 1001), (u64::MAX, u32::MAX)]
     {
-        let request = TokenRequest { ttl_s, uses, roles: roles.clone() };
+        let request =
+            TokenRequest { ttl_s, uses, roles: roles.clone(), labels: Default::default() };
         assert_eq!(refusal(client.create_token(&request).await).0, 422, "{request:?}");
     }
     let identity =

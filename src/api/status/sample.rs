@@ -5,7 +5,9 @@ use super::{
     PoolCounts, Rotation, SecurityStatus, ServerStatus, ServiceStatus, Status, VerdictStatus,
     VipMode, VipStatus, VoteStatus,
 };
-use lvs_model::{Condition, Fingerprint, KeyId, Protocol, Role, Roles, Scheduler, Scope, Severity};
+use lvs_model::{
+    Condition, Fingerprint, KeyId, Labels, Protocol, Role, Roles, Scheduler, Scope, Severity,
+};
 use std::{fmt::Debug, net::Ipv4Addr, str::FromStr};
 
 fn name<T: FromStr<Err: Debug>>(text: &str) -> T {
@@ -26,6 +28,7 @@ fn node(text: &str, last: u8, role: Role, reachable: bool) -> NodeStatus {
         }
         .to_owned(),
         zone: None,
+        labels: Labels::new(),
         certificate_expires_unix_s: Some(1_800_000_000),
         voter: true,
         kernel: vec!["ip_vs 1.2.1".to_owned()],

@@ -1,6 +1,6 @@
 //! Value parsers that several commands share.
 
-use lvs_model::{DurationText, Role, Roles, config::value};
+use lvs_model::{DurationText, LabelName, LabelValue, Role, Roles, config::value};
 use std::time::Duration;
 
 pub(super) fn seconds(text: &str) -> Result<Duration, String> {
@@ -30,4 +30,9 @@ pub(super) fn timeout(text: &str) -> Result<Duration, String> {
 pub(super) fn roles(text: &str) -> Result<Roles, String> {
     let listed: Result<Vec<Role>, String> = text.split(',').map(value::role).collect();
     Roles::new(listed?).ok_or_else(|| "name at least one role".to_owned())
+}
+
+pub(super) fn label(text: &str) -> Result<(LabelName, LabelValue), String> {
+    let (name, given) = text.split_once('=').ok_or("write a label as NAME=VALUE, like role=web")?;
+    Ok((value::lower_case_name(name.trim())?, value::lower_case_name(given.trim())?))
 }

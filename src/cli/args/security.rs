@@ -1,10 +1,13 @@
 //! Arguments and help of `node`, `token`, `identity`, `keys` and `ca`.
 
-use super::parse::roles;
+use super::parse::{label, roles};
 use clap::{Args as ClapArgs, Subcommand};
 use lvs_api::{IDENTITY_TTL_S, TOKEN_TTL_S, TOKEN_USES};
-use lvs_model::{Access, DurationText, IdentityName, NodeName, Roles, TokenId};
-use std::{ops::RangeInclusive, path::PathBuf, time::Duration};
+use lvs_model::{
+    Access, DurationText, IdentityName, LabelName, LabelValue, Labels, NodeName, Roles, TokenId,
+    config::value::lower_case_name,
+};
+use std::{collections::BTreeSet, ops::RangeInclusive, path::PathBuf, time::Duration};
 
 const DAY: Duration = Duration::from_secs(86_400);
 
@@ -23,6 +26,9 @@ pub enum NodeCommand {
     /// Change a node's roles.
     #[command(after_help = NODE_ROLES_HELP, visible_alias = "rename-roles")]
     SetRoles(NodeRolesArgs),
+    /// Set or remove the labels by which pools select nodes.
+    #[command(after_help = NODE_LABEL_HELP)]
+    Label(NodeLabelArgs),
 }
 
 /// Subcommands of `token`.
@@ -116,6 +122,39 @@ pub struct NodeRolesArgs {
     pub json: bool,
 }
 
+/// Arguments of `node label`.
+#[derive(Clone, PartialEq, Eq, Debug, ClapArgs)]
+pub struct NodeLabelArgs {
+    /// Node names, and labels to set as NAME=VALUE, separated by spaces or commas.
+    #[arg(value_name = "NODE|LABEL", required = true, value_delimiter = ',')]
+    pub words: Vec<String>,
+    /// Remove these labels.
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    #[arg(value_parser = lower_case_name::<LabelName>)]
+    pub remove: Vec<LabelName>,
+    /// Print JSON: each node's labels.
+    #[arg(long)]
+    pub json: bool,
+}
+
+impl NodeLabelArgs {
+    /// The nodes, and the labels to set.
+    ///
+    /// # Errors
+    /// A word is neither, or the command would do nothing.
+    pub fn nodes_and_labels(&self) -> Result<(BTreeSet<NodeName>, Labels), String> {
+        let (labels, nodes): (Vec<&str>, Vec<&str>) =
+            self.words.iter().map(String::as_str).partition(|word| word.contains('='));
+        if nodes.is_empty() || (labels.is_empty() && self.remove.is_empty()) {
+            return Err(
+                "name a node and a label, as in `lvs-agent node label r1 role=web`".to_owned()
+            );
+        }
+        let nodes = nodes.into_iter().map(lower_case_name).collect::<Result<_, _>>()?;
+        Ok((nodes, labels.into_iter().map(label).collect::<Result<_, _>>()?))
+    }
+}
+
 /// Arguments of `token create`.
 #[derive(Clone, PartialEq, Eq, Debug, ClapArgs)]
 pub struct TokenCreateArgs {
@@ -131,6 +170,10 @@ pub struct TokenCreateArgs {
     /// Comma-separated roles that they may have: director, real-server, witness.
     #[arg(long, value_name = "ROLES", default_value = "real-server", value_parser = roles)]
     pub roles: Roles,
+    /// A label that they get, such as role=web. Repeat it, or separate several with commas.
+    #[arg(long = "label", alias = "labels", value_name = "NAME=VALUE")]
+    #[arg(value_delimiter = ',', value_parser = label)]
+    pub labels: Vec<(LabelName, LabelValue)>,
     /// Print JSON: the token, its ID and its limits.
     #[arg(long)]
     pub json: bool,
@@ -228,6 +271,7 @@ Examples:
   lvs-agent node list
   lvs-agent node remove r7
   lvs-agent node allow r7
+  lvs-agent node label r1 role=web
   lvs-agent node set-roles r3 --roles real-server,witness";
 
 const NODE_LIST_HELP: &str = "\
@@ -273,6 +317,16 @@ Examples:
   lvs-agent node set-roles r3 --roles director,real-server
   lvs-agent node set-roles d3 --roles witness";
 
+const NODE_LABEL_HELP: &str = "\
+Sets or removes labels of members, and keeps their other labels. A real server enters or leaves \
+every pool whose `select` matches, at once. New nodes get their labels from the join token; a node \
+can never label itself.
+
+Examples:
+  lvs-agent node label r1 r2 role=web
+  lvs-agent node label r2 --remove role
+  lvs-agent node list --json | jq '.[] | {name, labels}'";
+
 pub(super) const TOKEN_HELP: &str = "\
 A join token admits new nodes. It is limited in lifetime, number of uses and roles. The cluster \
 stores only what it needs to verify a token, so a lost token cannot be shown again.
@@ -284,11 +338,12 @@ Examples:
 
 const TOKEN_CREATE_HELP: &str = "\
 Creates a join token and prints the `join` command for new nodes. A joining node may have any of \
-the token's roles that its agent.toml requests.
+the token's roles that its agent.toml requests. It gets the token's labels, by which pools \
+select their members.
 
 Examples:
   lvs-agent token create     # one real server, valid for an hour
-  lvs-agent token create --uses 30 --ttl 1d
+  lvs-agent token create --uses 30 --ttl 1d --label role=web
   lvs-agent token create --roles director,real-server
   lvs-agent token create --json | jq -r .token";
 

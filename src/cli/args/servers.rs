@@ -2,7 +2,10 @@
 
 use super::parse::timeout;
 use clap::{Args as ClapArgs, ValueEnum};
-use lvs_model::{ServerSelector, ServiceName};
+use lvs_api::MaintenanceRequest;
+use lvs_model::{
+    MaintenanceChange, NodeName, ServerSelector, ServiceName, config::value::lower_case_name,
+};
 use std::{path::PathBuf, time::Duration};
 
 /// Arguments of `explain`.
@@ -46,9 +49,14 @@ pub struct CheckArgs {
 /// Selects the servers to change.
 #[derive(Clone, PartialEq, Eq, Debug, ClapArgs)]
 pub struct ServersArgs {
-    /// A server name or address in all services, or SERVICE/SERVER in one.
-    #[arg(value_name = "SERVER")]
-    pub real_server: ServerSelector,
+    /// Server names, node names or addresses in all services, or SERVICE/SERVER in one. Separate
+    /// them with spaces or commas.
+    #[arg(value_name = "SERVER", value_delimiter = ',', required_unless_present = "node")]
+    pub servers: Vec<ServerSelector>,
+    /// All servers that run on these nodes, whatever their names.
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    #[arg(value_parser = lower_case_name::<NodeName>)]
+    pub node: Vec<NodeName>,
     /// Only in this service.
     #[arg(long, value_name = "NAME")]
     pub service: Option<ServiceName>,
@@ -58,15 +66,30 @@ pub struct ServersArgs {
 }
 
 impl ServersArgs {
-    /// Combines the server argument with `--service`.
+    /// The request that makes `change` to these servers.
     ///
     /// # Errors
-    /// Both name a service, and they conflict.
-    pub fn selector(&self) -> Result<ServerSelector, String> {
-        match &self.service {
-            Some(service) => self.real_server.clone().in_service(service.clone()),
-            None => Ok(self.real_server.clone()),
-        }
+    /// A server and `--service` name different services.
+    pub fn request(&self, change: MaintenanceChange) -> Result<MaintenanceRequest, String> {
+        let in_service = |server: &ServerSelector| match &self.service {
+            Some(service) => server.clone().in_service(service.clone()),
+            None => Ok(server.clone()),
+        };
+        let mut servers = self.servers.iter().map(in_service);
+        // Older agents know only `server`.
+        Ok(MaintenanceRequest {
+            server: servers.next().transpose()?,
+            servers: servers.collect::<Result<_, _>>()?,
+            nodes: self.node.clone(),
+            service: self.service.clone().filter(|_| !self.node.is_empty()),
+            change,
+        })
+    }
+
+    /// The servers and nodes as typed, for messages.
+    pub fn label(&self) -> String {
+        let servers = self.servers.iter().map(ToString::to_string);
+        servers.chain(self.node.iter().map(ToString::to_string)).collect::<Vec<_>>().join(", ")
     }
 }
 
@@ -88,15 +111,38 @@ pub struct DrainArgs {
 
 /// Arguments of `weight`.
 #[derive(Clone, PartialEq, Eq, Debug, ClapArgs)]
+#[command(override_usage = "lvs-agent weight [OPTIONS] <SERVER>... <WEIGHT>\n       \
+    lvs-agent weight [OPTIONS] <SERVER>... --reset")]
 pub struct WeightArgs {
+    // Ends with the weight: clap cannot put an optional argument after a list.
     #[command(flatten)]
-    pub of: ServersArgs,
-    /// The new weight, 0 to 65535. At 0 the server gets no new connections.
-    #[arg(value_name = "WEIGHT", required_unless_present = "reset", conflicts_with = "reset")]
-    pub weight: Option<u16>,
+    of: ServersArgs,
     /// Return to the weight in the cluster file.
     #[arg(long)]
     pub reset: bool,
+}
+
+impl WeightArgs {
+    /// The servers, and their weight unless it is reset.
+    ///
+    /// # Errors
+    /// The last argument does not fit `--reset`, or no server is left.
+    pub fn split(&self) -> Result<(ServersArgs, Option<u16>), String> {
+        let mut of = self.of.clone();
+        let weight = of.servers.last().and_then(|last| last.to_string().parse::<u16>().ok());
+        let has_others = of.servers.len() + of.node.len() > 1;
+        match (weight, self.reset) {
+            (Some(_), true) if has_others => Err("give either a weight or --reset".to_owned()),
+            (_, true) => Ok((of, None)),
+            (Some(weight), false) if has_others => {
+                of.servers.pop();
+                Ok((of, Some(weight)))
+            }
+            (_, false) => {
+                Err("name the servers, then a weight from 0 to 65535 or --reset".to_owned())
+            }
+        }
+    }
 }
 
 pub(super) const EXPLAIN_HELP: &str = "\
@@ -148,6 +194,8 @@ every director until `lvs-agent enable`. This persists across restarts, leader c
 
 Examples:
   lvs-agent drain r1
+  lvs-agent drain r1 r2 10.0.0.23     # all of them, or none if one is unknown
+  lvs-agent drain --node r1           # every server on that node
   lvs-agent drain r1 --wait --timeout 30m && ssh r1 reboot
   lvs-agent drain http/r1 --wait --until-conns 10
   lvs-agent drain 10.0.0.21 --json | jq -r '.servers[].service'
@@ -184,15 +232,17 @@ Reverses `lvs-agent drain` or `disable`. The server gets new connections as soon
 A weight override stays in effect.
 
 Examples:
-  lvs-agent enable r1
+  lvs-agent enable r1 r2
   lvs-agent undrain r1     # an alias
   lvs-agent enable http/r1";
 
 pub(super) const WEIGHT_HELP: &str = "\
-Overrides a real server's configured weight until --reset, without changing the cluster \
-configuration. The override survives renaming the server, or removing it for less than an hour.
+Overrides the configured weight of real servers until --reset, without changing the cluster \
+configuration. WEIGHT is 0 to 65535; at 0 a server gets no new connections.
+
+The override survives renaming the server, or removing it for less than an hour.
 
 Examples:
   lvs-agent weight r1 10
-  lvs-agent weight http/r1 10
+  lvs-agent weight http/r1 http/r2 10
   lvs-agent weight r1 --reset";

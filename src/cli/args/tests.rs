@@ -114,6 +114,11 @@ fn weight_and_drain_reject_conflicting_options() {
     for (line, is_valid) in [
         ("weight r1 5", true),
         ("weight r1 --reset", true),
+        ("weight r1,r2 fd00::23 5", true),
+        ("weight --node r1 5", true),
+        ("weight 5", false),
+        ("drain r1 r2 --node r3", true),
+        ("drain", false),
         ("weight r1", false),
         ("weight r1 5 --reset", false),
         ("weight r1 70000", false),
@@ -123,7 +128,11 @@ fn weight_and_drain_reject_conflicting_options() {
         ("drain r1 --wait --timeout soon", false),
         ("drain r+1", false),
     ] {
-        assert_eq!(command(&format!("lvs-agent {line}")).is_ok(), is_valid, "{line}");
+        let is_accepted = match command(&format!("lvs-agent {line}")) {
+            Ok(CliCommand::Weight(args)) => args.split().is_ok(),
+            other => other.is_ok(),
+        };
+        assert_eq!(is_accepted, is_valid, "{line}");
     }
 }
 

@@ -25,6 +25,7 @@ mod recover;
 mod remote;
 mod restart;
 mod rotate;
+mod schema;
 mod servers;
 mod status;
 mod switchover;
@@ -86,6 +87,7 @@ async fn dispatch(args: &Args) -> Result<Exit, CommandFailure> {
         CliCommand::Plan(plan) if plan.offline => validate::plan_offline(plan),
         CliCommand::Validate(opts) => validate::run(args, opts),
         CliCommand::Doctor(opts) => doctor::run(args, opts).await,
+        CliCommand::Schema(opts) => schema::run(opts),
         CliCommand::Configure(opts) => configure::run(args, opts).await,
         CliCommand::RealserverScript(opts) => realserver_script(opts),
         CliCommand::Check(opts) => {

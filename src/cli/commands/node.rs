@@ -3,11 +3,11 @@
 use super::{member_status, palette, print_change, print_json, print_table};
 use crate::{
     CommandFailure, Exit,
-    args::{NodeCommand, NodeRemoveArgs},
+    args::{NodeCommand, NodeLabelArgs, NodeRemoveArgs},
     render, terminal,
 };
-use lvs_api::Client;
-use lvs_model::NodeName;
+use lvs_api::{Client, LabelRequest};
+use lvs_model::{NodeName, describe_labels};
 
 pub(super) async fn run(client: &Client, command: &NodeCommand) -> Result<Exit, CommandFailure> {
     match command {
@@ -24,6 +24,7 @@ pub(super) async fn run(client: &Client, command: &NodeCommand) -> Result<Exit, 
             }
         }
         NodeCommand::Remove(args) => remove(client, args).await?,
+        NodeCommand::Label(args) => label(client, args).await?,
         NodeCommand::Allow(args) => {
             let name = &args.name;
             client.allow_node(name).await?;
@@ -48,6 +49,21 @@ pub(super) async fn run(client: &Client, command: &NodeCommand) -> Result<Exit, 
         }
     }
     Ok(Exit::Ok)
+}
+
+async fn label(client: &Client, args: &NodeLabelArgs) -> Result<(), CommandFailure> {
+    let (nodes, set) =
+        args.nodes_and_labels().map_err(|reason| CommandFailure::new(Exit::Invalid, reason))?;
+    let remove = args.remove.iter().cloned().collect();
+    let response = client.label_nodes(&LabelRequest { nodes, set, remove }).await?;
+    if args.json {
+        return print_json(&response);
+    }
+    let lines = response.labels.iter().map(|(node, labels)| match describe_labels(labels) {
+        labels if labels.is_empty() => format!("{node} has no labels\n"),
+        labels => format!("{node} has the labels {labels}\n"),
+    });
+    terminal::print(&lines.collect::<String>())
 }
 
 async fn remove(client: &Client, args: &NodeRemoveArgs) -> Result<(), CommandFailure> {

@@ -7,10 +7,7 @@ use crate::{
     render,
     terminal::{self, Progress},
 };
-use lvs_api::{
-    Client, MaintainedServer, MaintenanceList, MaintenanceRequest, MaintenanceResponse,
-    ServerOfService,
-};
+use lvs_api::{Client, MaintainedServer, MaintenanceList, MaintenanceResponse, ServerOfService};
 use lvs_model::{DurationText, MaintenanceChange, Weight};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -28,7 +25,7 @@ pub(super) async fn drain(client: &Client, args: &DrainArgs) -> Result<Exit, Com
     if !args.wait {
         return Ok(Exit::Ok);
     }
-    let label = args.of.real_server.to_string();
+    let label = args.of.label();
     let drained =
         Drained { label: &label, servers: &response.servers, log_index: response.log_index };
     wait_until_drained(
@@ -114,15 +111,16 @@ pub(super) async fn enable(client: &Client, args: &ServersArgs) -> Result<Exit, 
 }
 
 pub(super) async fn weight(client: &Client, args: &WeightArgs) -> Result<Exit, CommandFailure> {
-    let (change_to, done) = match args.weight {
+    let (of, weight) = args.split().map_err(|reason| CommandFailure::new(Exit::Invalid, reason))?;
+    let (change_to, done) = match weight {
         Some(weight) => (
             MaintenanceChange::Weight(Weight(weight)),
             format!("has weight {weight}, overriding the cluster file"),
         ),
         None => (MaintenanceChange::ResetWeight, "has its configured weight again".to_owned()),
     };
-    let response = change(client, &args.of, change_to).await?;
-    report(&args.of, &response, &done)
+    let response = change(client, &of, change_to).await?;
+    report(&of, &response, &done)
 }
 
 /// Makes the change and prints its warnings immediately, before any `--wait`.
@@ -131,8 +129,9 @@ async fn change(
     args: &ServersArgs,
     change: MaintenanceChange,
 ) -> Result<MaintenanceResponse, CommandFailure> {
-    let server = args.selector().map_err(|reason| CommandFailure::new(Exit::Invalid, reason))?;
-    let response = client.maintain(&MaintenanceRequest { server, change }).await?;
+    let request =
+        args.request(change).map_err(|reason| CommandFailure::new(Exit::Invalid, reason))?;
+    let response = client.maintain(&request).await?;
     terminal::warn(&render::warning_lines(&response.warnings));
     Ok(response)
 }

@@ -194,8 +194,12 @@ async fn ipvs_zero_targets_the_named_nodes() {
 async fn join_token_is_read_from_argument_or_file() {
     let (dir, fake) = (SocketDir::new("token"), Arc::new(Fake::default()));
     serve(&dir, &fake);
-    let request =
-        TokenRequest { ttl_s: 60, uses: 1, roles: Roles::new([Role::RealServer]).unwrap() };
+    let request = TokenRequest {
+        ttl_s: 60,
+        uses: 1,
+        roles: Roles::new([Role::RealServer]).unwrap(),
+        labels: Default::default(),
+    };
     let secret = fake.create_token(request).await.unwrap().token;
     let token = secret.as_str();
     let file = dir.socket().with_file_name("token");
@@ -266,7 +270,7 @@ fn every_command(file: &str, output: &str) -> Vec<String> {
         --json;restart;restart --force --json;status;status --json;plan FILE;plan --exit-code \
         --json FILE;apply FILE;apply --json FILE;apply --prune FILE;export;export --output OUTPUT;\
         node list;node list --json;node remove r3 --yes;node remove r3 --yes --json;node allow r3;\
-        node set-roles r3 --roles witness;stats;token create;token create --json;token list;token \
+        node set-roles r3 --roles witness;node label r3 role=web;stats;token create;token create --json;token list;token \
         list --json;token revoke 5f0c2a9e11d3b7a4;identity create ann --output OUTPUT;identity \
         create ann --output -;identity list;identity list --json;identity revoke ann;keys rotate;\
         keys rotate --no-wait;upgrade status;upgrade status --json;upgrade finish;backup OUTPUT;ca \
@@ -296,6 +300,7 @@ async fn commands_outside_a_cluster_fail_alike() {
                 "configure",
                 "check",
                 "validate",
+                "schema",
                 "notify",
                 "ipvs",
                 "realserver-script",

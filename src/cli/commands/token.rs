@@ -37,9 +37,15 @@ pub(super) async fn run(client: &Client, command: &TokenCommand) -> Result<Exit,
 }
 
 async fn create(client: &Client, args: &TokenCreateArgs) -> Result<(), CommandFailure> {
-    let TokenCreateArgs { ttl, uses, roles, json } = args;
+    let TokenCreateArgs { ttl, uses, roles, labels, json } = args;
+    let labels = labels.iter().cloned().collect();
     let created = client
-        .create_token(&TokenRequest { ttl_s: ttl.as_secs(), uses: *uses, roles: roles.clone() })
+        .create_token(&TokenRequest {
+            ttl_s: ttl.as_secs(),
+            uses: *uses,
+            roles: roles.clone(),
+            labels,
+        })
         .await?;
     if *json {
         return print_change(&created, true);

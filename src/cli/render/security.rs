@@ -9,7 +9,7 @@ use lvs_api::{
     CreatedToken, IdentityStatus, InitResponse, Status, TokenStatus,
     status::{ClusterStatus, NodeStatus},
 };
-use lvs_model::{Access, Role, Roles, config::value::DEFAULT_PORT};
+use lvs_model::{Access, Labels, Role, Roles, config::value::DEFAULT_PORT, describe_labels};
 use std::net::SocketAddr;
 
 /// Renders the result of `init`, with the `join` command for the other nodes.
@@ -39,14 +39,19 @@ pub(crate) fn token(created: &CreatedToken, members: &[SocketAddr]) -> String {
 
 fn join_instructions(created: &CreatedToken, members: &[SocketAddr]) -> String {
     let CreatedToken { token, status } = created;
-    let TokenStatus { id, roles, uses_left, expires_unix_s, made_by: _ } = status;
+    let TokenStatus { id, roles, uses_left, expires_unix_s, made_by: _, labels } = status;
+    let labels = if labels.is_empty() {
+        String::new()
+    } else {
+        format!(" with the labels {}", describe_labels(labels))
+    };
     let nodes = match uses_left {
         1 => "one node".to_owned(),
         several => format!("up to {several} nodes"),
     };
     format!(
         "  lvs-agent join {} --token {}\n\n\
-         The token admits {nodes}, {}, until {}.\n\
+         The token admits {nodes}, {}{labels}, until {}.\n\
          Anyone who has it can join, so treat it like a password.\n\
          To revoke it: lvs-agent token revoke {id}\n",
         seeds(members),
@@ -78,21 +83,26 @@ fn allowed(roles: &Roles) -> String {
 
 /// Renders a table of tokens, or nothing if there are none.
 pub(crate) fn tokens(tokens: &[TokenStatus], palette: Palette) -> String {
-    let cells = |token: &TokenStatus| -> Vec<Cell> {
-        let TokenStatus { id, roles, uses_left, expires_unix_s, made_by } = token;
-        vec![
+    if tokens.is_empty() {
+        return String::new();
+    }
+    let row = |token: &TokenStatus| {
+        let TokenStatus { id, roles, uses_left, expires_unix_s, made_by, labels } = token;
+        let cells = vec![
             id.to_string().into(),
             roles.to_string().into(),
             uses_left.to_string().into(),
             date(*expires_unix_s).into(),
             made_by.to_string().into(),
-        ]
+        ];
+        Row { cells, notes: labels_note(labels).into_iter().collect() }
     };
-    table(
-        vec!["TOKEN", "ROLES", "USES LEFT", "EXPIRES", "CREATED ON"],
-        tokens.iter().map(cells),
-        palette,
-    )
+    let headers = vec!["TOKEN", "ROLES", "USES LEFT", "EXPIRES", "CREATED ON"];
+    render_grid(Grid { headers, rows: tokens.iter().map(row).collect() }, palette)
+}
+
+fn labels_note(labels: &Labels) -> Option<Cell> {
+    (!labels.is_empty()).then(|| format!("labels: {}", describe_labels(labels)).into())
 }
 
 /// Renders a table of remote identities, or nothing if there are none.
@@ -178,7 +188,8 @@ fn node_cells(node: &NodeStatus, cluster: &ClusterStatus) -> Vec<Cell> {
 
 fn node_notes(node: &NodeStatus) -> Vec<Cell> {
     let why = clean(&node.voter_why);
-    if why.is_empty() { Vec::new() } else { vec![Cell::new(Tone::Faint, why)] }
+    let why = (!why.is_empty()).then(|| Cell::new(Tone::Faint, why));
+    labels_note(&node.labels).into_iter().chain(why).collect()
 }
 
 fn table(

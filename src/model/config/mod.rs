@@ -12,6 +12,7 @@ mod keepalived;
 pub mod mysql_port;
 mod name_args;
 mod problem;
+pub mod schema;
 pub mod value;
 
 pub use agent::{AgentConfig, ScriptsConfig};

@@ -11,22 +11,40 @@ use lvs_api::{
 };
 use lvs_base::clock::{BootClock, Clock};
 use lvs_dataplane::{kernel::Listing, reconcile::connections};
-use lvs_model::state::{Command, Target};
+use lvs_model::{
+    Level, NodeName, ServerSelector, ServiceName,
+    state::{ClusterState, Command, CommandRefusal, Target, join_abbreviated},
+};
+use std::collections::BTreeSet;
+
+/// From this level on, one log entry can change the servers of several selectors.
+const SEVERAL_FROM: Level = Level(3);
 
 /// Commits the change, and returns the affected servers and warnings about the impact on clients.
 pub async fn change(
     member: &Member,
     request: MaintenanceRequest,
 ) -> Result<MaintenanceResponse, AdminError> {
-    let MaintenanceRequest { server: of, change } = request;
-    let at_unix_s = BootClock.unix_now().as_secs();
+    let (change, at_unix_s) = (request.change, BootClock.unix_now().as_secs());
     let before = member.state();
-    let committed =
-        member.change(Command::Maintenance { of: of.clone(), change, at_unix_s }).await?;
-    tracing::info!(real_server = %of, ?change, "administrator changed server maintenance");
+    let selectors = selectors(&before, &request)?;
+    let commands = if selectors.len() > 1 && before.level >= SEVERAL_FROM {
+        vec![Command::MaintenanceOfSeveral { of: selectors.clone(), change, at_unix_s }]
+    } else {
+        let one = |of: &ServerSelector| Command::Maintenance { of: of.clone(), change, at_unix_s };
+        selectors.iter().map(one).collect()
+    };
+    let mut log_index = 0;
+    for command in commands {
+        log_index = member.change(command).await?.index;
+    }
+    let real_server = join_abbreviated(&selectors);
+    tracing::info!(%real_server, ?change, "administrator changed server maintenance");
     // The change is applied on this node by now.
     let state = member.state();
-    let servers: Vec<Target> = state.rules.select(&of).collect();
+    let servers: BTreeSet<Target> =
+        selectors.iter().flat_map(|of| state.rules.select(of)).collect();
+    let servers: Vec<Target> = servers.into_iter().collect();
     let warnings = consequences(&state, &member.report().decisions, &servers);
     let drained_by_node = servers
         .iter()
@@ -42,9 +60,52 @@ pub async fn change(
         changed,
         servers: servers.into_iter().map(Into::into).collect(),
         warnings,
-        log_index: committed.index,
+        log_index,
         drained_by_node,
     })
+}
+
+/// Replaces each node with its servers, and checks that every selector matches.
+fn selectors(
+    state: &ClusterState,
+    request: &MaintenanceRequest,
+) -> Result<Vec<ServerSelector>, AdminError> {
+    let is_alone = request.selectors().count() + request.nodes.len() == 1;
+    let mut all = Vec::new();
+    for of in request.selectors() {
+        let node = of.server().to_ascii_lowercase().parse::<NodeName>().ok();
+        match node.filter(|node| state.nodes.contains_key(node)) {
+            _ if state.rules.select(of).next().is_some() => all.push(of.clone()),
+            Some(node) => all.extend(servers_of_node(state, &node, of.service.as_ref())?),
+            // The leader decides, since it may know of a server that this node does not yet.
+            None if is_alone => all.push(of.clone()),
+            None => return Err(CommandRefusal::NoSuchServer(of.clone()).into()),
+        }
+    }
+    for node in &request.nodes {
+        all.extend(servers_of_node(state, node, request.service.as_ref())?);
+    }
+    Ok(all)
+}
+
+fn servers_of_node(
+    state: &ClusterState,
+    node: &NodeName,
+    service: Option<&ServiceName>,
+) -> Result<Vec<ServerSelector>, AdminError> {
+    let is_wanted =
+        |target: &Target| service.is_none_or(|service| service.matches(&target.service));
+    let selector =
+        |target: Target| target.to_string().parse().expect("a target is a valid selector");
+    let selectors: Vec<ServerSelector> =
+        state.servers_of(node).into_iter().filter(is_wanted).map(selector).collect();
+    if selectors.is_empty() {
+        let scope = service.map(|service| format!(" of service {service}")).unwrap_or_default();
+        return Err(AdminError::Invalid(format!(
+            "no server{scope} runs on a member named {node}: see `lvs-agent status`"
+        )));
+    }
+    Ok(selectors)
 }
 
 /// Lists every server with an override, with its connection count on the directors.
@@ -76,4 +137,34 @@ pub async fn list(member: &Member) -> Result<MaintenanceList, AdminError> {
         }
     });
     Ok(MaintenanceList { servers: servers.collect(), log_index, unheard, silent })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use lvs_model::{
+        MaintenanceChange, RealServer,
+        state::fixture::{cluster, host, name, service},
+    };
+
+    #[test]
+    fn servers_are_named_by_name_node_or_address() {
+        let mut state = cluster();
+        let servers = &mut service(&mut state.rules).servers;
+        servers.remove(&name("r2"));
+        servers.insert(name("www"), RealServer::new(name("www"), host(22)));
+        let resolve = |servers: &[&str], nodes: &[&str]| {
+            let request = MaintenanceRequest {
+                server: None,
+                servers: servers.iter().map(|server| server.parse().unwrap()).collect(),
+                nodes: nodes.iter().map(|node| name(node)).collect(),
+                service: None,
+                change: MaintenanceChange::Drain,
+            };
+            selectors(&state, &request).map(|found| join_abbreviated(&found))
+        };
+        assert_eq!(resolve(&["r1", "r2"], &[]).unwrap(), "r1, http/www");
+        assert_eq!(resolve(&["10.0.0.22"], &["r1"]).unwrap(), "10.0.0.22, http/r1");
+        assert!(resolve(&["r1", "r9"], &[]).is_err() && resolve(&[], &["d1"]).is_err());
+    }
 }

@@ -27,11 +27,12 @@ use errors::proposal_error;
 use lvs_api::{
     AdminError, ApplyOutcome, BackupResponse, CHANGE_DEADLINE, CreatedIdentity, CreatedToken,
     FinishResponse, IdentityRequest, IdentityStatus, InitResponse, JoinClusterResponse,
-    LeaveRequest, LifecycleAdmin, MachinesAdmin, MaintenanceList, MaintenanceRequest,
-    MaintenanceResponse, MembersAdmin, NextHolder, NodeIpvs, NodeMaintenanceRequest,
-    NodeMaintenanceResponse, NodeTable, NodeZeroed, RecoverResponse, RulesAdmin, SecurityAdmin,
-    ServersAdmin, Status, SwitchoverRequest, SwitchoverResponse, TokenRequest, TokenStatus,
-    UpgradeStatus, VipsAdmin, WithdrawResponse, ZeroRequest, verification::Verification,
+    LabelRequest, LabelResponse, LeaveRequest, LifecycleAdmin, MachinesAdmin, MaintenanceList,
+    MaintenanceRequest, MaintenanceResponse, MembersAdmin, NextHolder, NodeIpvs,
+    NodeMaintenanceRequest, NodeMaintenanceResponse, NodeTable, NodeZeroed, RecoverResponse,
+    RulesAdmin, SecurityAdmin, ServersAdmin, Status, SwitchoverRequest, SwitchoverResponse,
+    TokenRequest, TokenStatus, UpgradeStatus, VipsAdmin, WithdrawResponse, ZeroRequest,
+    verification::Verification,
 };
 use lvs_base::{
     build_info,
@@ -297,6 +298,10 @@ impl MembersAdmin for Agent {
 
     async fn set_roles(&self, name: NodeName, roles: Roles) -> Result<(), AdminError> {
         security::set_roles(&*self.director()?, name, roles).await
+    }
+
+    async fn label_nodes(&self, request: LabelRequest) -> Result<LabelResponse, AdminError> {
+        security::label_nodes(&*self.director()?, request).await
     }
 }
 

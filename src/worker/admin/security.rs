@@ -4,8 +4,8 @@
 use super::errors::refusal_from;
 use crate::lifecycle::member::Member;
 use lvs_api::{
-    AdminError, CreatedIdentity, CreatedToken, IdentityRequest, IdentityStatus, TokenRequest,
-    TokenStatus,
+    AdminError, CreatedIdentity, CreatedToken, IdentityRequest, IdentityStatus, LabelRequest,
+    LabelResponse, TokenRequest, TokenStatus,
 };
 use lvs_base::{
     clock::{BootClock, Clock},
@@ -21,7 +21,10 @@ use lvs_model::{
     },
 };
 use lvs_transport::{authority::Authority, files, token::JoinToken};
-use std::{collections::BTreeSet, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 /// Fails, naming the directors, unless this node is one.
 pub fn require_director(state: &ClusterState, me: &NodeName) -> Result<(), AdminError> {
@@ -68,7 +71,7 @@ pub async fn create_token(
         expires_unix_s: now.saturating_add(request.ttl_s),
         made_by: me.clone(),
         authority,
-        labels: Default::default(),
+        labels: request.labels,
     };
     let status = token_status(secret.id(), &token);
     change(member, SecurityChange::TokenMade { id: secret.id(), token, at_unix_s: now }).await?;
@@ -82,8 +85,8 @@ pub async fn create_token(
 }
 
 fn token_status(id: TokenId, token: &Token) -> TokenStatus {
-    let Token { roles, uses_left, expires_unix_s, made_by, .. } = token.clone();
-    TokenStatus { id, roles, uses_left, expires_unix_s, made_by }
+    let Token { roles, uses_left, expires_unix_s, made_by, labels, .. } = token.clone();
+    TokenStatus { id, roles, uses_left, expires_unix_s, made_by, labels }
 }
 
 /// The tokens that have not expired.
@@ -132,6 +135,24 @@ pub async fn set_roles(member: &Member, name: NodeName, roles: Roles) -> Result<
     member.change(Command::NodeRoles { name: name.clone(), roles: roles.clone() }).await?;
     tracing::info!(node = %name, %roles, "node roles changed");
     Ok(())
+}
+
+/// Changes the labels of members, and with them the pools that select by label.
+pub async fn label_nodes(
+    member: &Member,
+    request: LabelRequest,
+) -> Result<LabelResponse, AdminError> {
+    let LabelRequest { nodes, set, remove } = request;
+    let labels_in = |state: &ClusterState| -> BTreeMap<_, _> {
+        let of =
+            |name: &NodeName| (name.clone(), state.labels.get(name).cloned().unwrap_or_default());
+        nodes.iter().map(of).collect()
+    };
+    let before = labels_in(&member.state());
+    member.change(Command::NodeLabels { names: nodes.clone(), set, remove }).await?;
+    tracing::info!(?nodes, "node labels changed");
+    let labels = labels_in(&member.state());
+    Ok(LabelResponse { changed: labels != before, labels })
 }
 
 /// Adds a gossip key. The rotation task continues once every member has it.

@@ -261,8 +261,8 @@ async fn init(
 }
 
 fn token_status(secret: &JoinToken, token: &Token) -> TokenStatus {
-    let Token { roles, uses_left, expires_unix_s, made_by, .. } = token.clone();
-    TokenStatus { id: secret.id(), roles, uses_left, expires_unix_s, made_by }
+    let Token { roles, uses_left, expires_unix_s, made_by, labels, .. } = token.clone();
+    TokenStatus { id: secret.id(), roles, uses_left, expires_unix_s, made_by, labels }
 }
 
 async fn join(

@@ -120,6 +120,7 @@ fn node_status(input: &StatusInput<'_>, name: &NodeName, id: NodeId) -> NodeStat
         voter: input.raft.voters.contains(&id),
         voter_why: input.voters_why.get(name).cloned().unwrap_or_default(),
         zone: record.zone.clone(),
+        labels: input.state.labels.get(name).cloned().unwrap_or_default(),
         certificate_expires_unix_s: info
             .and_then(|info| info.key_inventory.certificate_expires_unix_s),
         kernel: info.map(|info| info.kernel.clone()).unwrap_or_default(),

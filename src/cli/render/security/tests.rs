@@ -9,6 +9,7 @@ const PLAIN: Palette = Palette { colours: false };
 
 fn created_token(uses: u32, roles: &[Role]) -> CreatedToken {
     let status = TokenStatus {
+        labels: Default::default(),
         id: TokenId([0x5f, 0x0c, 0x2a, 0x9e, 0x11, 0xd3, 0xb7, 0xa4]),
         roles: Roles::new(roles.iter().copied()).unwrap(),
         uses_left: uses,

@@ -37,7 +37,9 @@ use super::{
     files::{Files, Input},
     problem::{ProblemCollector, Problems},
 };
-use crate::{Definitions, GroupMode, IpvsSettings, Rebalance, Service, VipGroup, VipName, state::RuleSet};
+use crate::{
+    Definitions, GroupMode, IpvsSettings, Rebalance, Service, VipGroup, VipName, state::RuleSet,
+};
 pub use edit::{EditAction, EditError, Item, ItemKind, SingleEdit};
 use hints::MISPLACED_TABLE_HINTS;
 pub use limits::{

@@ -50,7 +50,8 @@ pub(super) fn check(draft: &Draft, problems: &mut ProblemCollector<'_>) {
     listeners(draft, &groups, problems);
     // An external address stays where it is, so servers may listen on it too.
     let managed = draft.vips.iter().filter(|vip| vip.mode != GroupMode::External);
-    let vips: BTreeSet<IpAddr> = managed.flat_map(|vip| &vip.addresses).map(|vip| vip.value).collect();
+    let vips: BTreeSet<IpAddr> =
+        managed.flat_map(|vip| &vip.addresses).map(|vip| vip.value).collect();
     for service in &draft.services {
         problems.set_service(service.name.as_ref().map(|name| &name.value));
         chosen_addresses(service, &groups, problems);
@@ -180,8 +181,10 @@ fn addressless_groups(draft: &Draft, problems: &mut ProblemCollector<'_>) {
         without.filter_map(|vip| Some((&vip.name.as_ref()?.value, vip.mode))).collect();
     for service in &draft.services {
         let Some(vip) = &service.vip else { continue };
-        let has_ports =
-            service.listener.as_ref().is_some_and(|listener| matches!(listener.value, Listener::Ports(..)));
+        let has_ports = service
+            .listener
+            .as_ref()
+            .is_some_and(|listener| matches!(listener.value, Listener::Ports(..)));
         let consequence = match without.get(&vip.value) {
             None => continue,
             Some(GroupMode::External) if !has_ports => continue,

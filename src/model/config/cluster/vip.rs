@@ -158,7 +158,8 @@ fn external(
     name: Option<Located<VipName>>,
     problems: &mut ProblemCollector<'_>,
 ) -> DraftVip {
-    let of_failover = ["on_quorum_loss", "prefer", "only", "preempt", "preempt_delay", "vrrp", "route", "rule"];
+    let of_failover =
+        ["on_quorum_loss", "prefer", "only", "preempt", "preempt_delay", "vrrp", "route", "rule"];
     for key in of_failover {
         if let Some(at) = table.unread(key) {
             problems.add(at, format!("`{key}` has no effect with mode = \"external\": remove it"));

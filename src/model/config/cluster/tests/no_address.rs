@@ -70,7 +70,9 @@ fn external_group_takes_marks_and_servers_at_its_address() {
     };
     for text in [file("'10.0.0.11'", "port = 80"), file("", "mark = 1")] {
         let rules = parse("f", &text).unwrap();
-        assert!(rules.vips.values().all(|group| group.is_external() && group.interfaces().is_empty()));
+        assert!(
+            rules.vips.values().all(|group| group.is_external() && group.interfaces().is_empty())
+        );
         assert_eq!(parse("f", &to_toml(&rules)).unwrap(), rules);
     }
     assert_eq!(

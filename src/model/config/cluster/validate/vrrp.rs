@@ -60,15 +60,18 @@ pub(super) fn check(vips: &[DraftVip], problems: &mut ProblemCollector<'_>) {
             && let Some(other) = link_names.insert(name, *at)
         {
             let place = problems.place_of(other);
-            problems.add(
-                *at,
-                format!("another VIP group already has a link named {name} ({place})"),
-            );
+            problems
+                .add(*at, format!("another VIP group already has a link named {name} ({place})"));
         }
         if let Some(name) = &instance.virtual_mac_name
             && vips.iter().any(|other| other.uses_interface(name))
         {
-            problems.add(*at, format!("`virtual_mac_name`: {name} is an interface of a VIP group: choose a new name"));
+            problems.add(
+                *at,
+                format!(
+                    "`virtual_mac_name`: {name} is an interface of a VIP group: choose a new name"
+                ),
+            );
         }
         let id = (vip.interface.as_deref(), instance.vrid, is_ipv4);
         if let Some(place) = seen.insert(id, *at).map(|other| problems.place_of(other)) {
