@@ -2,10 +2,12 @@
 
 mod overrides;
 mod times;
+mod traffic;
 mod vips;
 
 pub use overrides::{halted, slow_start, weight, weight_override};
 pub use times::{age, date, day, for_duration, timestamp};
+pub use traffic::{bytes, count, traffic, traffic_caveat};
 pub use vips::{connection_summary, virtual_router};
 
 /// Lists items, separated by commas.

@@ -38,7 +38,7 @@ pub use security::{
     NodeRemoveArgs, RotateArgs, TokenCommand, TokenCreateArgs,
 };
 pub use servers::{CheckArgs, DrainArgs, ExplainArgs, ObjectKind, ServersArgs, WeightArgs};
-pub use status::{StatusArgs, VerifyArgs, VersionArgs};
+pub use status::{StatusArgs, TopArgs, VerifyArgs, VersionArgs};
 
 use clap::{Args as ClapArgs, Parser, Subcommand, ValueEnum};
 use lvs_base::build_info;
@@ -170,6 +170,9 @@ pub enum CliCommand {
     /// Show nodes, VIPs, services and server health.
     #[command(after_help = status::STATUS_HELP)]
     Status(StatusArgs),
+    /// Watch services, servers, traffic and events live, and drain or switch over.
+    #[command(after_help = status::TOP_HELP)]
+    Top(TopArgs),
     /// Show connection, packet and byte counters per service and server.
     #[command(after_help = ipvs::STATS_HELP)]
     Stats(StatsArgs),

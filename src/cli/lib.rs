@@ -3,6 +3,7 @@
 //! - `args`: the command tree, options and help texts.
 //! - `commands`: one file per command. Most call the agent through the admin API.
 //! - `render`: pure functions that turn responses into text.
+//! - `top`: the state of `lvs-agent top`, and what its keys do.
 //! - `terminal`, `exit`: escaped output, prompts, progress and exit codes.
 //! - `import`: converts ipvsadm rules to a cluster file.
 //! - `realserver`: setup scripts for servers without an agent.
@@ -16,6 +17,7 @@ pub mod log;
 mod realserver;
 mod render;
 mod terminal;
+mod top;
 
 pub use args::{Args, CliCommand, LogArgs};
 pub use commands::run;

@@ -2,7 +2,7 @@
 
 use super::{Explanation, server};
 use crate::{
-    describe::date,
+    describe::{date, traffic, traffic_caveat},
     status::{Health, NodeStatus, ObservationStatus, Rotation, Status, VipStatus},
 };
 
@@ -18,6 +18,9 @@ pub fn node(status: &Status, node: &NodeStatus) -> Explanation {
     out.add("config", [format!("revision {}{behind}", node.revision)]);
     out.add("version", node.version.clone());
     out.add("cert", node.certificate_expires_unix_s.map(|end| format!("expires {}", date(end))));
+    if let Some(director) = status.traffic.iter().find(|director| director.node == node.name) {
+        out.add("traffic", director.traffic.iter().map(traffic).chain(traffic_caveat(director)));
+    }
     let groups = status.vips.iter();
     out.add_first(
         "VIPs",

@@ -2,7 +2,7 @@
 
 use super::Explanation;
 use crate::{
-    describe::{age, for_duration, halted, slow_start, weight, weight_override},
+    describe::{age, for_duration, halted, slow_start, traffic, weight, weight_override},
     status::{
         Health, ObservationStatus, Rotation, ServerStatus, ServiceStatus, VerdictStatus, VoteStatus,
     },
@@ -18,6 +18,7 @@ pub fn server(service: &ServiceStatus, server: &ServerStatus) -> Explanation {
         "weight",
         [[weight].into_iter().chain(slow_start(server)).collect::<Vec<_>>().join(", ")],
     );
+    out.add("traffic", server.traffic.as_ref().map(traffic));
     out.add("health", [verdict(service, server)]);
     out.add("VIP", [vip(server).to_owned()]);
     let local = server.local.iter();

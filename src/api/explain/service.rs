@@ -2,7 +2,7 @@
 
 use super::{Explanation, server, vip};
 use crate::{
-    describe::joined,
+    describe::{joined, traffic},
     status::{
         Health, Rotation, ServerStatus, ServiceStatus, Status, VipProbeState, VipProbeStatus,
     },
@@ -22,6 +22,7 @@ pub fn service(status: &Status, service: &ServiceStatus) -> Explanation {
         .chain(service.persistence.clone())
         .chain(service.forward.clone());
     out.add("settings", [joined(&settings.collect::<Vec<_>>())]);
+    out.add("traffic", service.traffic.as_ref().map(traffic));
     let no_check = || "none, so servers without their own are assumed healthy".to_owned();
     out.add("check", [service.check.clone().unwrap_or_else(no_check)]);
     out.add("probe", service.vip_probe.as_ref().map(probe));

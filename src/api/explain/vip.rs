@@ -3,7 +3,7 @@
 use super::Explanation;
 use crate::{
     NextHolder,
-    describe::{age, connection_summary, joined, virtual_router},
+    describe::{age, connection_summary, joined, traffic, virtual_router},
     status::{Health, Status, VipMode, VipStatus},
 };
 use lvs_model::Scope;
@@ -14,6 +14,10 @@ pub fn vip(status: &Status, vip: &VipStatus, next: Option<&NextHolder>) -> Expla
     let mut out = Explanation::new(format!("VIP group {}", vip.name), state(vip));
     out.add("reason", [why(vip)]);
     out.add("held for", vip.held_ms.map(age));
+    out.add(
+        "traffic",
+        vip.traffic.iter().map(|(node, share)| format!("{node}: {}", traffic(share))),
+    );
     out.add("routers", vip.vrrp.as_ref().map(virtual_router));
     let others = others(vip);
     let lines =

@@ -1,9 +1,9 @@
 //! A fully populated status, for rendering tests.
 
 use super::{
-    ClusterStatus, DegradedDirector, Health, LocalView, MissingVip, NodeStatus, ObservationStatus,
-    PoolCounts, Rotation, SecurityStatus, ServerStatus, ServiceStatus, Status, VerdictStatus,
-    VipMode, VipStatus, VoteStatus,
+    ClusterStatus, DegradedDirector, DirectorTraffic, Health, LocalView, MissingVip, NodeStatus,
+    ObservationStatus, PoolCounts, Rotation, SecurityStatus, ServerStatus, ServiceStatus, Status,
+    Traffic, VerdictStatus, VipMode, VipStatus, VoteStatus,
 };
 use lvs_model::{
     Condition, Fingerprint, KeyId, Labels, Protocol, Role, Roles, Scheduler, Scope, Severity,
@@ -238,6 +238,32 @@ pub fn status() -> Status {
         guard_version: Some("0.1.0".to_owned()),
         no_fence: Some("cannot open a socket for nftables: Protocol not supported".to_owned()),
     }
+}
+
+/// Like [`status`], with traffic through d1 to r1, and a few connections left on r2.
+pub fn status_with_traffic() -> Status {
+    let busy = Traffic {
+        open: 12_345,
+        connections_per_s: 410,
+        in_packets_per_s: 2050,
+        in_bytes_per_s: 1_230_000,
+        ..Traffic::default()
+    };
+    let shares = [busy, Traffic { open: 3, ..Traffic::default() }, Traffic::default()];
+    let (mut status, total) = (status(), shares.into_iter().sum());
+    for (server, share) in status.services[0].servers.iter_mut().zip(shares) {
+        server.traffic = Some(share);
+    }
+    status.services[0].traffic = Some(total);
+    status.vips[0].traffic = [(name("d1"), total)].into();
+    status.traffic = vec![DirectorTraffic {
+        node: name("d1"),
+        traffic: Some(total),
+        age_ms: Some(0),
+        counters_frozen: false,
+        error: None,
+    }];
+    status
 }
 
 /// Like [`status`], with maximum-length names and reasons longer than a line.

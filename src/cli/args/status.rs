@@ -35,6 +35,20 @@ pub struct StatusArgs {
     pub watch: Option<Duration>,
 }
 
+/// Arguments of `top`.
+#[derive(Clone, PartialEq, Eq, Debug, ClapArgs)]
+pub struct TopArgs {
+    /// Show only what concerns this service, node, VIP group or server.
+    #[arg(value_name = "NAME")]
+    pub name: Option<ServerSelector>,
+    /// Time between updates.
+    #[arg(long, value_name = "SECONDS", default_value = "1", value_parser = seconds)]
+    pub interval: Duration,
+    /// Print one line of JSON per update instead, with the `status` and the new `events`.
+    #[arg(long)]
+    pub json: bool,
+}
+
 /// Arguments of `verify`.
 #[derive(Clone, PartialEq, Eq, Debug, ClapArgs)]
 pub struct VerifyArgs {
@@ -71,6 +85,19 @@ A server is `in` (rotation) if it receives new connections. `suspect` means that
 probe failed. `(stale)` marks the vote of an unreachable checker, which does not count.
 
 JSON fields may be added but are never renamed.";
+
+pub(super) const TOP_HELP: &str = "\
+Shows the cluster's health, VIP groups, services, servers, traffic and events on one screen, and \
+updates them live. It needs a terminal, and keeps running while the agent restarts.
+
+Examples:
+  lvs-agent top
+  lvs-agent top http --interval 5
+  lvs-agent --server 10.0.0.11:7443 --cert alice.pem top
+
+Select a row with the arrow keys. Enter explains it, d drains a server, e enables it, and s moves \
+a VIP group to another director. Each change asks for confirmation first. ? lists all keys, and q \
+quits.";
 
 pub(super) const VERIFY_HELP: &str = "\
 Checks the network setup of every node, without changing anything. Each problem names the machine \

@@ -13,7 +13,7 @@ use tokio::time::sleep;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Each poll looks back this far, because events can arrive late from a node that has a slow clock
 /// or was unreachable.
-const LOOKBACK: Duration = Duration::from_secs(60);
+pub(super) const LOOKBACK: Duration = Duration::from_secs(60);
 
 pub(super) async fn run(client: &Client, args: &EventsArgs) -> Result<Exit, CommandFailure> {
     let start = args.since.unix_ms(BootClock.unix_now());

@@ -31,6 +31,7 @@ mod status;
 mod switchover;
 mod systemctl;
 mod token;
+mod top;
 mod upgrade;
 mod validate;
 mod verify;
@@ -123,6 +124,7 @@ async fn dispatch(args: &Args) -> Result<Exit, CommandFailure> {
         CliCommand::Backup(opts) => backup::run(&local_client(args, "backup")?, opts).await,
         CliCommand::Recover(opts) => recover::run(&local_client(args, "recover")?, opts).await,
         CliCommand::Status(status) => status::run(&client(args)?, status).await,
+        CliCommand::Top(opts) => top::run(&client(args)?, opts).await,
         CliCommand::Events(opts) => events::run(&client(args)?, opts).await,
         CliCommand::Explain(opts) => explain::run(&client(args)?, opts).await,
         CliCommand::Drain(opts) => servers::drain(&client(args)?, opts).await,

@@ -5,7 +5,7 @@ mod narrow;
 use super::{lookup::status_for, palette, print_json};
 use crate::{CommandFailure, Exit, args::StatusArgs, render, terminal};
 use lvs_api::{Client, ClientError, MaintenanceStatus, ServerOfService, Status};
-use lvs_model::{Halt, ServiceName};
+use lvs_model::{Halt, ServerSelector, ServiceName};
 use std::{
     io::{IsTerminal, stdout},
     time::Duration,
@@ -60,10 +60,18 @@ pub(super) async fn status_with_connections(
 
 async fn fetch(client: &Client, args: &StatusArgs) -> Result<Status, CommandFailure> {
     match &args.name {
-        Some(name) => narrow::narrow(&status_for(client, name).await?, name)
-            .map_err(|line| CommandFailure::new(Exit::Invalid, line)),
+        Some(name) => status_about(client, name).await,
         None => Ok(status_with_connections(client, args.service.as_ref()).await?),
     }
+}
+
+/// Fetches the part of the status that concerns `name`.
+pub(super) async fn status_about(
+    client: &Client,
+    name: &ServerSelector,
+) -> Result<Status, CommandFailure> {
+    narrow::narrow(&status_for(client, name).await?, name)
+        .map_err(|line| CommandFailure::new(Exit::Invalid, line))
 }
 
 async fn once(client: &Client, args: &StatusArgs) -> Result<Exit, CommandFailure> {

@@ -11,7 +11,15 @@ use lvs_model::{Event, EventKind, NodeName};
 /// it.
 pub(crate) fn event(event: &Event, palette: Palette) -> String {
     let Event { unix_ms, node, kind, subject, text, seen_by, id: _, epoch: _ } = event;
-    let tone = match kind {
+    let seen = seen_by.iter().map(NodeName::as_str).collect::<Vec<_>>().join(", ");
+    let seen = if seen.is_empty() { seen } else { format!(" (seen by {seen})") };
+    let time = palette.paint(Tone::Faint, &timestamp(*unix_ms));
+    let kind = palette.paint(tone(*kind), &format!("{kind:<17}"));
+    format!("{time} {node:<6} {kind} {}: {}{seen}\n", clean(subject), clean(text))
+}
+
+pub(super) const fn tone(kind: EventKind) -> Tone {
+    match kind {
         EventKind::ConditionRaised
         | EventKind::ServerDown
         | EventKind::ServiceShort
@@ -35,12 +43,7 @@ pub(crate) fn event(event: &Event, palette: Palette) -> String {
         | EventKind::NodeMaintained
         | EventKind::NodeLeft
         | EventKind::LeaderElected => Tone::Plain,
-    };
-    let seen = seen_by.iter().map(NodeName::as_str).collect::<Vec<_>>().join(", ");
-    let seen = if seen.is_empty() { seen } else { format!(" (seen by {seen})") };
-    let time = palette.paint(Tone::Faint, &timestamp(*unix_ms));
-    let kind = palette.paint(tone, &format!("{kind:<17}"));
-    format!("{time} {node:<6} {kind} {}: {}{seen}\n", clean(subject), clean(text))
+    }
 }
 
 /// Describes the nodes whose events are missing, and any truncation.

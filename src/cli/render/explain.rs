@@ -174,7 +174,7 @@ mod tests {
 
     #[test]
     fn service_and_nodes_list_their_servers_and_problems() {
-        let status = sample::status();
+        let status = sample::status_with_traffic();
         let nodes = [0, 1, 3, 4].map(|nth| explain::node(&status, &status.nodes[nth]));
         let all = [explain::service(&status, &status.services[0])].into_iter().chain(nodes);
         let rendered: Vec<String> = all.map(|one| explanation(&one, PLAIN)).collect();

@@ -5,8 +5,8 @@ use super::text::{Palette, Tone, clip, columns, wrap};
 /// A value in a table.
 #[derive(Clone, Debug)]
 pub(super) struct Cell {
-    text: String,
-    tone: Tone,
+    pub(super) text: String,
+    pub(super) tone: Tone,
 }
 
 impl Cell {

@@ -17,6 +17,7 @@ mod security;
 mod status;
 mod switchover;
 mod text;
+mod top;
 mod verify;
 
 pub(super) use check::{CheckResult, check_results, outcome};
@@ -35,6 +36,7 @@ pub(super) use security::{barred, cluster_created, identities, identity, nodes, 
 pub(super) use status::status;
 pub(super) use switchover::moves;
 pub(super) use text::Palette;
+pub(super) use top::top;
 pub(super) use verify::verification;
 
 /// The terminal width that every table fits.

@@ -7,10 +7,14 @@ use super::{
     text::{Palette, Tone, age, clean, columns, for_duration, wrap},
 };
 use lvs_api::{
-    describe::{halted, joined, slow_start, virtual_router, weight, weight_override},
+    describe::{
+        bytes, count, halted, joined, slow_start, traffic, traffic_caveat, virtual_router, weight,
+        weight_override,
+    },
     status::{
         ClusterStatus, NodeStatus, ObservationStatus, PoolCounts, Rotation, SecurityStatus,
-        ServerStatus, ServiceStatus, Status, VerdictStatus, VipMode, VipStatus, VoteStatus,
+        ServerStatus, ServiceStatus, Status, Traffic, VerdictStatus, VipMode, VipStatus,
+        VoteStatus,
     },
 };
 use lvs_model::{NodeName, describe_address};
@@ -20,6 +24,8 @@ const INDENT: usize = 2;
 const ZONE_COLUMN: usize = 3;
 /// Votes up to this width go in the server's row, longer ones below it.
 const VOTES_COLUMN: usize = 46;
+/// The width that the traffic columns take from the votes.
+const TRAFFIC_COLUMNS: usize = 20;
 /// Up to this many servers are all shown. Larger clusters show only services with a server out of
 /// rotation.
 const SHOWN_SERVERS: usize = 200;
@@ -88,6 +94,8 @@ fn headline(status: &Status, palette: Palette) -> Vec<String> {
         lines.extend(text.iter().map(|line| palette.paint(Tone::Warn, line)));
     }
     lines.extend(wrap(&viewpoint, WIDTH));
+    let caveats = status.traffic.iter().filter_map(traffic_caveat);
+    lines.extend(caveats.flat_map(|caveat| wrap(&clean(&caveat), WIDTH)));
     lines.extend(
         status
             .no_fence
@@ -234,6 +242,10 @@ fn vip_notes(vip: &VipStatus) -> Vec<Cell> {
             ),
         )
     }));
+    let shares = vip.traffic.iter();
+    notes.extend(
+        shares.map(|(node, share)| Cell::from(format!("traffic on {node}: {}", traffic(share)))),
+    );
     if !vip.in_place.is_empty() {
         notes.push(Cell::new(Tone::Faint, format!("configured on {}", joined(&vip.in_place))));
     }
@@ -303,20 +315,42 @@ fn service_lines(service: &ServiceStatus, status: &Status, palette: Palette) -> 
         None => "no health check: all servers are assumed healthy".to_owned(),
     };
     lines.extend(note_lines(&Cell::new(Tone::Faint, check), INDENT, WIDTH, palette));
-    let inline = servers.iter().all(|server| columns(&votes(server)) <= VOTES_COLUMN);
+    if let Some(total) = &service.traffic {
+        lines.extend(texts(&[format!("traffic: {}", traffic(total))], Tone::Plain, palette));
+    }
+    let has_traffic = service.traffic.is_some();
+    let room = VOTES_COLUMN - if has_traffic { TRAFFIC_COLUMNS } else { 0 };
+    let inline = servers.iter().all(|server| columns(&votes(server)) <= room);
     let mut headers = vec!["SERVER", "ADDRESS", "WEIGHT", "STATE", "HEALTH", "VIP"];
+    if has_traffic {
+        headers.extend(TRAFFIC_HEADERS);
+    }
     if inline && (service.check.is_some() || some_have_own) {
         headers.push("VOTES");
     }
     let rows = servers.iter().map(|server| Row {
-        cells: server_cells(server, inline),
+        cells: server_cells(server, has_traffic, inline),
         notes: server_notes(server, inline, status),
     });
     lines.extend(Grid { headers, rows: rows.collect() }.lines(INDENT, WIDTH, palette));
     lines
 }
 
-fn server_cells(server: &ServerStatus, inline: bool) -> Vec<Cell> {
+/// The headers of [`traffic_cells`].
+pub(super) const TRAFFIC_HEADERS: [&str; 3] = ["CONNS", "NEW/S", "IN/S"];
+
+pub(super) fn traffic_cells(traffic: Option<Traffic>) -> [Cell; 3] {
+    match traffic {
+        Some(known) => {
+            [count(known.open), count(known.connections_per_s), bytes(known.in_bytes_per_s)]
+                .map(Cell::from)
+        }
+        None => ["-"; 3].map(|text| Cell::new(Tone::Faint, text)),
+    }
+}
+
+/// Returns the cells of the columns STATE and HEALTH.
+pub(super) fn state_cells(server: &ServerStatus) -> [Cell; 2] {
     let maintenance = server.maintenance.as_ref();
     let state = match (maintenance.and_then(|overrides| overrides.state), server.state) {
         (Some(halt), _) => Cell::new(Tone::Warn, halt.to_string()),
@@ -329,6 +363,11 @@ fn server_cells(server: &ServerStatus, inline: bool) -> Vec<Cell> {
         VerdictStatus::Undecided => Cell::new(Tone::Warn, "undecided"),
         VerdictStatus::Unchecked => "unchecked".into(),
     };
+    [state, verdict]
+}
+
+fn server_cells(server: &ServerStatus, has_traffic: bool, inline: bool) -> Vec<Cell> {
+    let [state, verdict] = state_cells(server);
     let vip = match (server.agentless, server.in_place) {
         (true, _) => Cell::new(Tone::Faint, "agentless"),
         (false, true) => "ready".into(),
@@ -342,6 +381,9 @@ fn server_cells(server: &ServerStatus, inline: bool) -> Vec<Cell> {
         verdict,
         vip,
     ];
+    if has_traffic {
+        cells.extend(traffic_cells(server.traffic));
+    }
     if inline {
         cells.push(votes(server).into());
     }

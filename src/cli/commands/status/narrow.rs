@@ -41,6 +41,9 @@ pub(super) fn narrow(status: &Status, name: &ServerSelector) -> Result<Status, S
         foreign: Vec::new(),
         ..status.clone()
     };
+    narrowed
+        .traffic
+        .retain(|director| narrowed.vips.iter().any(|vip| vip.holders.contains(&director.node)));
     // An older agent reports only lines, which cannot be attributed.
     if status.health != Health::Unknown {
         keep_own_conditions(&mut narrowed, found.node);

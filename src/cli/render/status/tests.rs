@@ -127,3 +127,10 @@ fn large_cluster_shows_only_affected_services() {
     sample.services = vec![healthy];
     assert!(status(&sample, true, PLAIN).contains("SERVICE well: "));
 }
+
+#[test]
+fn traffic_is_shown_for_groups_services_and_servers() {
+    let mut busy = sample::status_with_traffic();
+    busy.traffic[0].counters_frozen = true;
+    insta::assert_snapshot!(status(&busy, false, Palette { colours: false }));
+}

@@ -1,0 +1,121 @@
+//! The rows of `top`: which are listed, and in which order.
+
+use lvs_api::status::{Rotation, ServerStatus, ServiceStatus, Status, Traffic, VipStatus};
+use lvs_model::{ServerName, ServiceName, VipName};
+use std::cmp::Reverse;
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Row<'a> {
+    Vip(&'a VipStatus),
+    Service(&'a ServiceStatus),
+    Server(&'a ServiceStatus, &'a ServerStatus),
+}
+
+/// Identifies a row across updates.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) enum RowId {
+    Vip(VipName),
+    Service(ServiceName),
+    Server(ServiceName, ServerName),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Order {
+    Name,
+    Problems,
+    Traffic,
+}
+
+impl Order {
+    pub(super) const fn next(self) -> Self {
+        match self {
+            Order::Name => Order::Problems,
+            Order::Problems => Order::Traffic,
+            Order::Traffic => Order::Name,
+        }
+    }
+
+    /// The status lists everything by name, and a stable sort keeps that among equals.
+    fn sort(self, rows: &mut [Row<'_>]) {
+        match self {
+            Order::Name => {}
+            Order::Problems => rows.sort_by_cached_key(|row| Reverse(row.percent_out())),
+            Order::Traffic => rows.sort_by_cached_key(|row| {
+                Reverse(row.traffic().map(|traffic| (traffic.connections_per_s, traffic.open)))
+            }),
+        }
+    }
+}
+
+impl Row<'_> {
+    pub(super) fn id(&self) -> RowId {
+        match self {
+            Row::Vip(vip) => RowId::Vip(vip.name.clone()),
+            Row::Service(service) => RowId::Service(service.name.clone()),
+            Row::Server(service, server) => {
+                RowId::Server(service.name.clone(), server.name.clone())
+            }
+        }
+    }
+
+    pub(crate) fn traffic(&self) -> Option<Traffic> {
+        match self {
+            Row::Vip(vip) => vip.traffic.values().copied().reduce(|a, b| a + b),
+            Row::Service(service) => service.traffic,
+            Row::Server(_, server) => server.traffic,
+        }
+    }
+
+    /// Returns true if its name or address contains `filter`, in any case.
+    pub(super) fn matches(&self, filter: &str) -> bool {
+        let has = |text: &str| text.to_ascii_lowercase().contains(&filter.to_ascii_lowercase());
+        filter.is_empty()
+            || match self {
+                Row::Vip(vip) => {
+                    has(vip.name.as_str()) || vip.addresses.iter().any(|one| has(&one.to_string()))
+                }
+                Row::Service(service) => has(service.name.as_str()),
+                Row::Server(service, server) => {
+                    has(&format!("{}/{}", service.name, server.name))
+                        || has(&server.address.to_string())
+                }
+            }
+    }
+
+    /// Returns how much of it does not serve. One server of many counts as at least 1.
+    fn percent_out(&self) -> usize {
+        match self {
+            Row::Vip(vip) => 100 * usize::from(vip.holders.is_empty()),
+            Row::Service(service) if service.servers.is_empty() => 100,
+            Row::Service(service) => 100 - 100 * service.servers_in() / service.servers.len(),
+            Row::Server(_, server) => 100 * usize::from(server.state == Rotation::Out),
+        }
+    }
+}
+
+/// Lists the VIP groups that match the filter or have a service that does, then those services,
+/// each followed by its matching servers.
+pub(super) fn list<'a>(status: &'a Status, filter: &str, order: Order) -> Vec<Row<'a>> {
+    let mut services: Vec<Row<'_>> = status.services.iter().map(Row::Service).collect();
+    order.sort(&mut services);
+    let (mut below, mut groups) = (Vec::new(), Vec::new());
+    for row in services {
+        let Row::Service(service) = row else { continue };
+        let servers = service.servers.iter().map(|server| Row::Server(service, server));
+        let mut servers: Vec<Row<'_>> = servers.filter(|server| server.matches(filter)).collect();
+        if row.matches(filter) || !servers.is_empty() {
+            order.sort(&mut servers);
+            below.push(row);
+            below.append(&mut servers);
+            groups.push(&service.vip);
+        }
+    }
+    let vips = status
+        .vips
+        .iter()
+        .filter(|vip| Row::Vip(vip).matches(filter) || groups.contains(&&vip.name));
+    let mut rows: Vec<Row<'_>> = vips.map(Row::Vip).collect();
+    order.sort(&mut rows);
+    rows.append(&mut below);
+    rows
+}

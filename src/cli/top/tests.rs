@@ -1,0 +1,117 @@
+//! Tests of the keys of `top`.
+
+use super::*;
+use lvs_api::status::sample;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+fn top() -> Top {
+    Top::new(sample::status_with_traffic(), SECOND)
+}
+
+/// Presses one key per character, with a newline for Enter.
+fn press(top: &mut Top, keys: &str) -> Vec<Effect> {
+    let code = |key| if key == '\n' { KeyCode::Enter } else { KeyCode::Char(key) };
+    keys.chars().filter_map(|key| top.press(code(key).into())).collect()
+}
+
+fn server(name: &str) -> ServerOfService {
+    ServerOfService { service: "http".parse().unwrap(), server: name.parse().unwrap() }
+}
+
+/// Lists the rows, with `>` before the selected one.
+fn shown(top: &Top) -> String {
+    let (rows, cursor) = top.rows();
+    let name = |(at, row): (usize, &Row<'_>)| {
+        let name = match row {
+            Row::Vip(vip) => vip.name.as_str(),
+            Row::Service(service) => service.name.as_str(),
+            Row::Server(_, server) => server.name.as_str(),
+        };
+        format!("{}{name}", if at == cursor { ">" } else { "" })
+    };
+    rows.iter().enumerate().map(name).collect::<Vec<_>>().join(" ")
+}
+
+#[test]
+fn only_y_confirms_an_action() {
+    let web = || Action::SwitchOver("web".parse().unwrap());
+    for (keys, expected) in [
+        ("jjdy", Some(Action::Drain(server("r1")))),
+        ("Gey", Some(Action::Enable(server("r3")))),
+        ("sy", Some(web())),
+        ("GsY", Some(web())),
+        ("jjd", None),
+        ("jjdn", None),
+        ("jjd\ny", None),
+        ("jjddy", None),
+        ("dy", None),
+        ("jey", None),
+        ("/nothing\ndysy", None),
+    ] {
+        assert_eq!(
+            press(&mut top(), keys),
+            Vec::from_iter(expected.map(Effect::Perform)),
+            "{keys}"
+        );
+    }
+}
+
+#[test]
+fn second_action_waits_for_the_first() {
+    let mut top = top();
+    assert_eq!(press(&mut top, "jjdyjdy").len(), 1);
+    top.notice = Some(Notice::Done(String::new()));
+    assert_eq!(press(&mut top, "dy"), [Effect::Perform(Action::Drain(server("r2")))]);
+}
+
+#[test]
+fn question_keeps_its_target_when_the_server_goes() {
+    let mut top = top();
+    press(&mut top, "jjjd");
+    let mut status = sample::status();
+    status.services[0].servers.remove(1);
+    top.update(Ok(status), SECOND);
+    assert_eq!(shown(&top), "web http r1 >r3");
+    assert_eq!(press(&mut top, "y"), [Effect::Perform(Action::Drain(server("r2")))]);
+}
+
+#[test]
+fn pasted_text_and_control_keys_do_not_act() {
+    let mut top = top();
+    press(&mut top, "jj");
+    top.paste("dy");
+    top.press(KeyEvent::new(KeyCode::Char('d'), KeyModifiers::CONTROL));
+    assert_eq!((&top.mode, top.filter.as_str()), (&Mode::Table, ""));
+    press(&mut top, "/");
+    assert_eq!(
+        top.press(KeyEvent::new(KeyCode::Char('c'), KeyModifiers::CONTROL)),
+        Some(Effect::Quit)
+    );
+}
+
+#[test]
+fn selection_follows_its_row_through_sorting_and_filtering() {
+    let mut top = top();
+    press(&mut top, "jjo");
+    assert_eq!(shown(&top), "web http r2 r3 >r1");
+    press(&mut top, "o");
+    assert_eq!(shown(&top), "web http >r1 r2 r3");
+    press(&mut top, "/R2\n");
+    assert_eq!(shown(&top), "web http >r2");
+    top.press(KeyCode::Esc.into());
+    assert_eq!(shown(&top), "web http r1 >r2 r3");
+    press(&mut top, "/0.23:\n");
+    assert_eq!(shown(&top), "web http >r3");
+}
+
+#[test]
+fn status_is_stale_after_an_error_or_silence() {
+    let mut top = top();
+    assert_eq!(top.staleness(4 * SECOND), None);
+    assert_eq!(top.staleness(5 * SECOND), Some((5 * SECOND, "the agent is not responding")));
+    top.update(Err("refused".to_owned()), SECOND);
+    assert_eq!(top.staleness(SECOND), Some((SECOND, "refused")));
+    top.update(Ok(sample::status()), 9 * SECOND);
+    assert_eq!(top.staleness(10 * SECOND), None);
+}
