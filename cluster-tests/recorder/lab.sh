@@ -128,6 +128,12 @@ record d1 version --json
 record d1 status --json
 record r1 status --json
 record d1 export
+if has history; then
+  record d1 history --diff --json
+  record d1 diff --json
+  record d1 confirm --json
+  EXIT=2 record d1 rollback 999 --json
+fi
 record d1 node list --json
 record d1 token list --json
 record d1 identity list --json

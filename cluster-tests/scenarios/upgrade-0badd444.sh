@@ -79,6 +79,11 @@ snapshot_to r3 2
 switch new d1
 refused "a newer key" 'remove_servers_after.*upgrade finish' new_key d1 apply
 refused "a plan with it" 'remove_servers_after.*upgrade finish' new_key d1 plan
+refused "the history" 'history needs cluster level 3.*upgrade finish' on d1 lvs-agent history
+refused "a rollback" 'history needs cluster level 3' on d1 lvs-agent rollback
+refused "a deadline" 'confirm-within needs cluster level 3' on d1 lvs-agent apply --confirm-within 1m "$CLUSTER_FILE"
+refused "a verified change" 'verify needs cluster level 3' on d1 lvs-agent apply --verify "$CLUSTER_FILE"
+expect "--wait works with old nodes" show_output on d1 lvs-agent apply --wait -m "not recorded" <(on d1 lvs-agent export)
 refused "the finish" 'd2 runs version 0.1.0' on d1 lvs-agent upgrade finish
 expect "upgrade status works" show_output on d1 lvs-agent upgrade status
 expect_eq "the nodes that block the finish" "$(on d1 lvs-agent upgrade status --json | jq -r '[.nodes[] | select(.blocks) | .name] | join(" ")')" "d2 r1 r2"
@@ -93,6 +98,7 @@ expect "the old builds change the configuration" apply_weight d1 4
 switch new "${hosts[@]}"
 expect "the upgrade is finished" show_output on d1 lvs-agent upgrade finish
 expect "the newer key is accepted" show_output new_key d2 apply
+expect "the first recorded change can be undone" show_output on d1 lvs-agent rollback --wait
 expect "all nodes have the same state" wait_until 20 agree d1 5
 expect_eq "the level on r1" "$(status r1 .cluster.level)" 3
 expect "a node restarts at the new level" restart r1

@@ -3,15 +3,16 @@
 use crate::{failure::FailureResponse, limits::MAX_REQUEST_BYTES};
 use axum::{
     body::{Body, to_bytes},
-    extract::{Request, State},
-    http::StatusCode,
+    extract::{FromRequestParts, Request, State},
+    http::{StatusCode, request::Parts},
     middleware::Next,
     response::{IntoResponse, Response},
 };
 use http_body_util::LengthLimitError;
+use lvs_base::text::characters::is_unsafe;
 use lvs_model::Access;
 use lvs_transport::certificate::Certificate;
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::{convert::Infallible, net::SocketAddr, sync::Arc, time::Duration};
 use tokio::time::timeout;
 
 /// Timeout for reading the body of a remote request.
@@ -56,6 +57,31 @@ pub(super) enum Requester {
     Local,
     LocalReader { uid: u32 },
     Remote { source: SocketAddr, caller: RemoteAdmin },
+}
+
+/// The name that the history records for a change: the remote identity, or the user that a local
+/// client names. Only root can change anything locally, so the name needs no proof.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Author(pub(crate) String);
+
+/// A header rather than a field of the body, since older agents reject unknown fields.
+pub(crate) const USER_HEADER: &str = "lvs-agent-user";
+
+pub(crate) fn is_user_name(name: &str) -> bool {
+    (1..=64).contains(&name.len()) && !name.contains(is_unsafe)
+}
+
+impl<S: Sync> FromRequestParts<S> for Author {
+    type Rejection = Infallible;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Infallible> {
+        if let Some(Requester::Remote { caller, .. }) = parts.extensions.get::<Requester>() {
+            return Ok(Self(caller.name.clone()));
+        }
+        let user = parts.headers.get(USER_HEADER);
+        let user = user.and_then(|user| str::from_utf8(user.as_bytes()).ok());
+        Ok(Self(user.filter(|user| is_user_name(user)).unwrap_or("root").to_owned()))
+    }
 }
 
 /// The access that a route needs.

@@ -7,13 +7,15 @@ pub use connect::RemoteAgent;
 pub use error::ClientError;
 
 use crate::{
-    ApplyRequest, ApplyResponse, BackupResponse, CreatedIdentity, CreatedToken, FinishResponse,
-    IdentityRequest, IdentityStatus, InitRequest, InitResponse, JoinClusterRequest,
-    JoinClusterResponse, LabelRequest, LabelResponse, LeaveRequest, MaintenanceList,
-    MaintenanceRequest, MaintenanceResponse, NextHolder, NodeIpvs, NodeMaintenanceRequest,
-    NodeMaintenanceResponse, NodeTable, NodeZeroed, PlanRequest, PlanResponse, RecoverRequest,
-    RecoverResponse, RolesRequest, Status, SwitchoverRequest, SwitchoverResponse, TokenRequest,
-    TokenStatus, UpgradeStatus, Version, WithdrawResponse, ZeroRequest,
+    ApplyRequest, ApplyResponse, BackupResponse, ConfirmRequest, ConfirmResponse, CreatedIdentity,
+    CreatedToken, DiffQuery, DiffResponse, FinishResponse, History, HistoryQuery, IdentityRequest,
+    IdentityStatus, InitRequest, InitResponse, JoinClusterRequest, JoinClusterResponse,
+    LabelRequest, LabelResponse, LeaveRequest, MaintenanceList, MaintenanceRequest,
+    MaintenanceResponse, NextHolder, NodeIpvs, NodeMaintenanceRequest, NodeMaintenanceResponse,
+    NodeTable, NodeZeroed, PlanRequest, PlanResponse, RecoverRequest, RecoverResponse,
+    RolesRequest, RollbackRequest, Rollout, ServiceProbes, Status, SwitchoverRequest,
+    SwitchoverResponse, TokenRequest, TokenStatus, UpgradeStatus, Version, WithdrawResponse,
+    ZeroRequest,
     limits::{CHANGE_DEADLINE, JOIN_DEADLINE, READ_DEADLINE, switchover_deadline, time_for_bytes},
     verification::Verification,
 };
@@ -25,7 +27,7 @@ use lvs_model::{
     IdentityName, NodeName, Roles, ServiceName, TokenId, VipName, config::cluster::MAX_FILE_BYTES,
 };
 use serde::{Serialize, de::DeserializeOwned};
-use std::{path::PathBuf, time::Duration};
+use std::{fmt::Display, path::PathBuf, time::Duration};
 use tokio::time::timeout;
 
 /// Added to the agent's own timeout, so that the user sees the agent's error rather than ours.
@@ -148,10 +150,15 @@ impl Client {
 
     /// Returns the configuration as a cluster file.
     pub async fn export(&self) -> Result<String, ClientError> {
+        self.export_revision(None).await
+    }
+
+    /// Returns a revision of the configuration, by default the current one, as a cluster file.
+    pub async fn export_revision(&self, revision: Option<u64>) -> Result<String, ClientError> {
         let bytes = self
             .request_bytes(
                 Method::GET,
-                "/v1/export",
+                &with_query("/v1/export", &[("revision", revision)]),
                 Bytes::new(),
                 READ_DEADLINE + time_for_bytes(MAX_FILE_BYTES),
             )
@@ -179,6 +186,44 @@ impl Client {
             CHANGE_DEADLINE + time_for_bytes(request.text.len()),
         )
         .await
+    }
+
+    /// Lists revisions of the configuration.
+    pub async fn history(&self, query: HistoryQuery) -> Result<History, ClientError> {
+        let HistoryQuery { revision, limit, changes } = query;
+        let parameters = [
+            ("revision", revision.map(|revision| revision.to_string())),
+            ("limit", limit.map(|limit| limit.to_string())),
+            ("changes", changes.then(|| changes.to_string())),
+        ];
+        self.get_slow(&with_query("/v1/history", &parameters), None).await
+    }
+
+    /// Compares two revisions.
+    pub async fn diff(&self, query: DiffQuery) -> Result<DiffResponse, ClientError> {
+        self.get_slow(&with_query("/v1/diff", &[("from", query.from), ("to", query.to)]), None)
+            .await
+    }
+
+    /// Returns to an earlier revision.
+    pub async fn rollback(&self, request: &RollbackRequest) -> Result<ApplyResponse, ClientError> {
+        let deadline = CHANGE_DEADLINE + time_for_bytes(MAX_FILE_BYTES);
+        self.send(Method::POST, "/v1/rollback", request, deadline).await
+    }
+
+    /// Keeps a change that would otherwise be rolled back.
+    pub async fn confirm(&self, request: ConfirmRequest) -> Result<ConfirmResponse, ClientError> {
+        self.send(Method::POST, "/v1/confirm", &request, CHANGE_DEADLINE).await
+    }
+
+    /// Lists the parts of the cluster that do not have `revision` in force.
+    pub async fn rollout(&self, revision: u64) -> Result<Rollout, ClientError> {
+        self.get(&format!("/v1/rollout?revision={revision}")).await
+    }
+
+    /// Probes every service through its VIP.
+    pub async fn probes(&self) -> Result<ServiceProbes, ClientError> {
+        self.get_slow("/v1/probes", None).await
     }
 
     /// Creates a cluster.
@@ -338,6 +383,14 @@ impl Client {
             .await
             .map_err(|_| ClientError::Timeout(deadline))?
     }
+}
+
+/// Appends the parameters that have a value. Values must need no URL escaping.
+fn with_query(path: &str, parameters: &[(&str, Option<impl Display>)]) -> String {
+    let given =
+        parameters.iter().filter_map(|(name, value)| Some(format!("{name}={}", value.as_ref()?)));
+    let query = given.collect::<Vec<_>>().join("&");
+    if query.is_empty() { path.to_owned() } else { format!("{path}?{query}") }
 }
 
 fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, ClientError> {

@@ -1,6 +1,10 @@
 //! Errors of admin operations.
 
-use lvs_model::state::CommandRefusal;
+use lvs_base::errors::with_sources;
+use lvs_model::{
+    Level,
+    state::{CommandRefusal, HISTORY_LEVEL, RevisionError},
+};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -73,5 +77,26 @@ impl From<CommandRefusal> for AdminError {
         // An unknown name is invalid input, not a conflict with the cluster's state.
         let is_mistyped = matches!(refusal, CommandRefusal::NoSuchServer(_));
         (if is_mistyped { AdminError::Invalid } else { AdminError::Refused })(refusal.to_string())
+    }
+}
+
+impl From<RevisionError> for AdminError {
+    fn from(error: RevisionError) -> Self {
+        match error {
+            RevisionError::Future { .. } | RevisionError::Forgotten { .. } => {
+                Self::Invalid(error.to_string())
+            }
+            RevisionError::Unreadable(..) => Self::Internal(with_sources(&error)),
+        }
+    }
+}
+
+impl AdminError {
+    /// The refusal of a `feature` that needs the revision history, in a cluster of `level`.
+    pub fn needs_history(feature: &str, level: Level) -> Self {
+        Self::Refused(format!(
+            "{feature} needs cluster level {HISTORY_LEVEL}, and the cluster is at level {level}: \
+             upgrade every node, then run `lvs-agent upgrade finish`"
+        ))
     }
 }

@@ -13,7 +13,9 @@ use super::{
     TokenRequest, TokenStatus, UpgradeStatus, VipsAdmin, WithdrawResponse, ZeroRequest,
     status::sample,
 };
-use crate::verification::Verification;
+use crate::{
+    Change, PendingPart, Rollout, ServiceProbes, TrafficEffect, verification::Verification,
+};
 use async_trait::async_trait;
 use lvs_base::clock::{BootClock, Clock};
 use lvs_cluster::members::Backup;
@@ -23,7 +25,10 @@ use lvs_model::{
     Access, IdentityName, KeyId, Level, Maintenance, NodeId, NodeName, Role, Roles, ServiceName,
     TokenId, VipName,
     shared::Shared,
-    state::{CommandRefusal, RuleSet, SecurityRefusal, Warning},
+    state::{
+        ChangeNote, ClusterState, Command, CommandRefusal, Revise, Revisions, RuleSet,
+        SecurityRefusal, Warning,
+    },
 };
 use lvs_transport::{
     authority::{Authority, NodeSubject, request},
@@ -38,7 +43,7 @@ use std::{
     net::SocketAddr,
     path::PathBuf,
     sync::{
-        Mutex,
+        Arc, Mutex,
         atomic::{AtomicUsize, Ordering},
     },
     time::Duration,
@@ -49,6 +54,11 @@ use zeroize::Zeroizing;
 pub struct Fake {
     pub outside: bool,
     pub rules: Mutex<(u64, Shared<RuleSet>)>,
+    pub revisions: Mutex<Revisions>,
+    /// The result of each round of probes; the last one repeats.
+    pub probes: Mutex<Vec<ServiceProbes>>,
+    /// Reported for any revision.
+    pub pending: Mutex<Vec<PendingPart>>,
     /// Returned for any configuration.
     pub warnings: Mutex<Vec<Warning>>,
     /// `join` blocks until this is notified.
@@ -71,6 +81,9 @@ impl Default for Fake {
         Self {
             outside: false,
             rules: Mutex::default(),
+            revisions: Mutex::default(),
+            probes: Mutex::default(),
+            pending: Mutex::default(),
             warnings: Mutex::default(),
             gate: Notify::default(),
             finished: AtomicUsize::default(),
@@ -92,6 +105,33 @@ fn unix_now() -> Duration {
 }
 
 impl Fake {
+    /// A state with only the configuration and its history.
+    fn cluster_state(&self) -> ClusterState {
+        let (revision, rules) = self.rules.lock().unwrap().clone();
+        let revisions = self.revisions.lock().unwrap().clone();
+        ClusterState { revision, rules, revisions, level: Level::MAX, ..ClusterState::default() }
+    }
+
+    /// Replaces the configuration through the real state machine.
+    pub fn revise(
+        &self,
+        rules: &RuleSet,
+        base: Option<u64>,
+        change: Change,
+    ) -> Result<ApplyOutcome, AdminError> {
+        self.require_cluster()?;
+        let mut state = self.cluster_state();
+        let Change { author, source, message, confirm_within, drain } = change;
+        let note = ChangeNote { author, node: "d1".parse().unwrap(), message, source };
+        let base = base.unwrap_or(state.revision);
+        let mut revise = Revise::new(base, (&state.rules, rules), note, state.level).unwrap();
+        (revise.confirm_within, revise.drain) = (confirm_within, drain);
+        state.apply(&Command::Revise(revise.into()))?;
+        *self.rules.lock().unwrap() = (state.revision, state.rules);
+        *self.revisions.lock().unwrap() = state.revisions;
+        Ok(ApplyOutcome { revision: state.revision, changed: state.revision != base })
+    }
+
     /// Returns the TLS credentials of node d1.
     pub fn credentials(&self) -> Credentials {
         let key = NodeKey::generate();
@@ -147,15 +187,42 @@ impl RulesAdmin for Fake {
         }
     }
 
-    async fn apply(&self, rules: RuleSet, base: Option<u64>) -> Result<ApplyOutcome, AdminError> {
+    async fn apply(
+        &self,
+        rules: RuleSet,
+        base: Option<u64>,
+        change: Change,
+    ) -> Result<ApplyOutcome, AdminError> {
+        self.revise(&rules, base, change)
+    }
+
+    async fn state(&self) -> Result<Arc<ClusterState>, AdminError> {
         self.require_cluster()?;
-        let mut current = self.rules.lock().unwrap();
-        if let Some(base) = base.filter(|base| *base != current.0) {
-            return Err(CommandRefusal::Stale { base, current: current.0 }.into());
-        }
-        let changed = *current.1 != rules;
-        *current = (current.0 + u64::from(changed), rules.into());
-        Ok(ApplyOutcome { revision: current.0, changed })
+        Ok(Arc::new(self.cluster_state()))
+    }
+
+    async fn confirm(&self, _revision: u64) -> Result<(), AdminError> {
+        self.revisions.lock().unwrap().unconfirmed = None;
+        Ok(())
+    }
+
+    async fn traffic_effect(
+        &self,
+        _rules: RuleSet,
+        _drain: Option<Duration>,
+    ) -> Result<TrafficEffect, AdminError> {
+        Ok(TrafficEffect::default())
+    }
+
+    async fn rollout(&self, revision: Option<u64>) -> Result<Rollout, AdminError> {
+        let revision = revision.unwrap_or(self.cluster_state().revision);
+        Ok(Rollout { revision, pending: self.pending.lock().unwrap().clone() })
+    }
+
+    async fn probe_services(&self) -> Result<ServiceProbes, AdminError> {
+        let mut rounds = self.probes.lock().unwrap();
+        let round = if rounds.len() > 1 { Some(rounds.remove(0)) } else { rounds.first().cloned() };
+        Ok(ServiceProbes { revision: self.cluster_state().revision, ..round.unwrap_or_default() })
     }
 }
 

@@ -5,6 +5,7 @@
 //! - `status`, `verification`: the responses of `status` and `verify`.
 //! - `explain`, `describe`: the sentences of `explain`, and phrases that other views share.
 //! - `route`, `openapi`: entries of the route table, and the document generated from it.
+//! - `change`: the options of a configuration change, and reports on its effect.
 //! - `server`, `socket`: the local listener. `remote`, `connection_limit`: the TLS listener.
 //! - `access`: authentication and authorisation.
 //! - `handler`, `failure`, `error`, `limits`: timeouts, validation and error responses.
@@ -14,6 +15,7 @@
 //! docs/api.md describes the API for users.
 
 mod access;
+mod change;
 mod client;
 mod connection_limit;
 pub mod describe;
@@ -35,12 +37,16 @@ pub mod status;
 pub mod verification;
 
 pub use access::{Authoriser, RemoteAdmin};
+pub use change::{
+    Change, ChangeOptions, PendingPart, ProbeResult, Removal, RemovalKind, Rollout, ServiceProbe,
+    ServiceProbes, TrafficEffect,
+};
 pub use client::{Client, ClientError, RemoteAgent};
 pub use connection_limit::ConnectionLimit;
 // The public items of a topic are exactly its trait and its request and response bodies.
 pub use endpoints::{
-    Admin, config::*, lifecycle::*, machines::*, members::*, openapi_document, security::*,
-    servers::*, vips::*,
+    Admin, config::*, lifecycle::*, machines::*, members::*, openapi_document, revisions::*,
+    security::*, servers::*, vips::*,
 };
 pub use error::{AdminError, ErrorBody, UNCONFIRMED};
 pub use formats::Formats;

@@ -1,6 +1,7 @@
 //! The command tree and the global options. Each submodule has the arguments and help texts of a
 //! group of commands.
 
+mod changes;
 mod configure;
 mod doctor;
 mod events;
@@ -19,6 +20,7 @@ mod security;
 mod servers;
 mod status;
 
+pub use changes::{ConfirmArgs, DiffArgs, HistoryArgs, RollbackArgs, whole_seconds};
 pub use configure::ConfigureArgs;
 pub use doctor::DoctorArgs;
 pub use events::EventsArgs;
@@ -221,6 +223,18 @@ pub enum CliCommand {
     /// Print the cluster configuration as a cluster file.
     #[command(after_help = files::EXPORT_HELP)]
     Export(ExportArgs),
+    /// List the revisions of the cluster configuration.
+    #[command(after_help = changes::HISTORY_HELP)]
+    History(HistoryArgs),
+    /// Compare two revisions of the cluster configuration.
+    #[command(after_help = changes::DIFF_HELP)]
+    Diff(DiffArgs),
+    /// Return to an earlier revision.
+    #[command(after_help = changes::ROLLBACK_HELP)]
+    Rollback(RollbackArgs),
+    /// Keep a change that was made with --confirm-within.
+    #[command(after_help = changes::CONFIRM_HELP)]
+    Confirm(ConfirmArgs),
     /// List, save, zero or import IPVS tables, like ipvsadm.
     #[command(subcommand, after_help = ipvs::IPVS_HELP)]
     Ipvs(IpvsCommand),

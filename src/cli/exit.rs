@@ -25,6 +25,10 @@ pub enum Exit {
     Changes = 10,
     /// `drain --wait`: connections remained at the timeout.
     ConnectionsRemain = 11,
+    /// `apply --verify`: the change was rolled back.
+    RolledBack = 13,
+    /// `apply --wait`: the change was not in force everywhere at the timeout.
+    NotInForce = 14,
 }
 
 impl Exit {
@@ -40,6 +44,8 @@ impl Exit {
             Exit::NotStarted => "not_started",
             Exit::Changes => "changes",
             Exit::ConnectionsRemain => "connections_remain",
+            Exit::RolledBack => "rolled_back",
+            Exit::NotInForce => "not_in_force",
         }
     }
 }

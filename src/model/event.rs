@@ -81,6 +81,8 @@ kinds! {
     ConditionCleared = "condition-cleared",
     /// The message of `lvs-agent notify test`. It is never recorded.
     NotifyTest = "notify-test",
+    /// An administrator confirmed a change that would otherwise have been rolled back.
+    RulesConfirmed = "rules-confirmed",
 }
 
 impl EventKind {

@@ -39,6 +39,12 @@ const ADDITIONS: &[Addition] = &[
     added(2, &["RuleSet", "RulesEdit"], "remove_servers_after", "[nodes] remove_servers_after"),
     added(3, &["ClusterState"], "removed_servers", "overrides of removed servers"),
     added(3, &["VipGroup"], "mode", "[[vip]] mode"),
+    added(3, &["ClusterState"], "revisions", "the revision history"),
+    added(3, &["Command"], "Revise", "the revision history"),
+    added(3, &["Command"], "Confirm", "the revision history"),
+    added(3, &["ClusterState"], "draining", "[[service]] drain_removed"),
+    added(3, &["Command"], "DrainsEnded", "[[service]] drain_removed"),
+    added(3, &["Service"], "drain_removed", "[[service]] drain_removed"),
     added(3, &["Service"], "no_vip_probe", "[[service]] vip_probe"),
     added(3, &["RuleSet", "RulesEdit"], "definitions", "[defaults], [check.NAME] or [[pool]]"),
     added(

@@ -3,6 +3,7 @@
 use super::{
     check::{Check, describe_checks},
     definitions::{Selection, WrittenService},
+    duration::DurationText,
     level::is_default,
     listener::Listener,
     name::{ServerName, ServiceName, VipName},
@@ -16,6 +17,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
     net::{IpAddr, SocketAddr},
+    time::Duration,
 };
 
 /// A virtual service on addresses of one VIP group.
@@ -45,6 +47,9 @@ pub struct Service {
     /// The form that `export` prints, if it cannot derive one from the other fields.
     #[serde(default, skip_serializing_if = "is_default")]
     pub written: Option<Shared<WrittenService>>,
+    /// How long a server that is removed from the service keeps its connections.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub drain_removed: Option<Duration>,
 }
 
 /// Makes each server's name share its allocation with the map key.
@@ -77,6 +82,7 @@ impl Service {
             servers: BTreeMap::new(),
             no_vip_probe: false,
             written: None,
+            drain_removed: None,
         }
     }
 
@@ -147,6 +153,7 @@ impl fmt::Display for Service {
             servers: _,
             no_vip_probe,
             written: _,
+            drain_removed,
         } = self;
         write!(f, "{listener} on vip {vip}")?;
         if !addresses.is_empty() {
@@ -162,6 +169,9 @@ impl fmt::Display for Service {
         }
         if *no_vip_probe {
             f.write_str(", not probed through the VIP")?;
+        }
+        if let Some(time) = drain_removed {
+            write!(f, ", removed servers drain for {}", DurationText(*time))?;
         }
         if let Some(persistence) = persistence {
             write!(f, ", {persistence}")?;

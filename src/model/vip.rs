@@ -70,6 +70,11 @@ impl VipGroup {
         self.mode == GroupMode::External
     }
 
+    /// True if the group is served only while a member holds its lease.
+    pub fn needs_lease(&self) -> bool {
+        self.vrrp.is_none() && matches!(self.mode, GroupMode::Failover | GroupMode::Routed)
+    }
+
     pub fn interface_of(&self, address: IpAddr) -> &str {
         self.elsewhere.get(&address).unwrap_or(&self.interface)
     }

@@ -131,14 +131,23 @@ fn body<T: Serialize + DeserializeOwned + 'static>(name: &'static str, seeds: &[
 
 fn bodies() -> Vec<Target> {
     let (file_name, text) = ("cluster.toml".to_owned(), sample::CLUSTER_FILE.to_owned());
-    let plan =
-        lvs_api::PlanRequest { file_name: file_name.clone(), text: text.clone(), prune: false };
+    let plan = lvs_api::PlanRequest {
+        file_name: file_name.clone(),
+        text: text.clone(),
+        prune: false,
+        drain_s: None,
+    };
     let apply = lvs_api::ApplyRequest {
         file_name,
         text,
         base_revision: Some(7),
         prune: true,
         strict: true,
+        options: lvs_api::ChangeOptions {
+            message: Some("why".to_owned()),
+            confirm_within_s: Some(120),
+            drain_s: Some(5),
+        },
     };
     let join = lvs_api::JoinClusterRequest {
         seeds: vec![sample::addr(11)],

@@ -1,6 +1,7 @@
 //! Connects to an agent and performs one HTTP exchange.
 
 use super::error::ClientError;
+use crate::access::{USER_HEADER, is_user_name};
 use crate::limits::MAX_RESPONSE_BYTES;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::{Method, Request, StatusCode, body::Bytes};
@@ -41,7 +42,11 @@ impl AgentEndpoint {
         path: &str,
         body: Bytes,
     ) -> Result<Bytes, ClientError> {
-        let request = Request::builder()
+        let mut request = Request::builder();
+        if let Some(user) = local_user().filter(|_| matches!(self, Self::Socket(_))) {
+            request = request.header(USER_HEADER, user);
+        }
+        let request = request
             .method(method)
             .uri(path)
             .header(hyper::header::HOST, "lvs-agent")
@@ -69,6 +74,12 @@ impl AgentEndpoint {
             }
         }
     }
+}
+
+/// The person who runs this program, even through sudo.
+fn local_user() -> Option<String> {
+    let mut names = ["SUDO_USER", "USER", "LOGNAME"].into_iter().flat_map(std::env::var);
+    names.find(|name| is_user_name(name))
 }
 
 impl RemoteAgent {

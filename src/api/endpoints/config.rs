@@ -2,12 +2,13 @@
 
 use crate::{
     access::{
-        Requester,
-        RouteAccess::{Change, Read},
+        Author, Requester,
+        RouteAccess::{self, Read},
     },
+    change::{Change, ChangeOptions, Rollout, ServiceProbes, TrafficEffect, drain_time},
     error::AdminError,
     failure::FailureResponse,
-    handler::{Api, JsonBody, LargeJson, UrlQuery, json_response, read, run_blocking},
+    handler::{Api, JsonBody, LargeJson, UrlQuery, json_response, read, run_blocking, slow_read},
     limits::CHANGE_DEADLINE,
     route::Route,
     status::Status,
@@ -20,11 +21,15 @@ use axum::{
 use lvs_model::{
     ServiceName,
     config::{Problems, cluster},
+    is_default,
     shared::Shared,
-    state::{Difference, RuleSet, Warning, diff, removals},
+    state::{
+        ChangeSource, ClusterState, Difference, HISTORY_LEVEL, RuleSet, Warning, diff, removals,
+    },
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use std::{sync::Arc, time::Duration};
 
 /// Cluster configuration and status.
 #[async_trait]
@@ -55,7 +60,32 @@ pub trait RulesAdmin: Send + Sync + 'static {
     }
 
     /// Replaces the configuration. Fails if `base` is given and is no longer the current revision.
-    async fn apply(&self, rules: RuleSet, base: Option<u64>) -> Result<ApplyOutcome, AdminError>;
+    async fn apply(
+        &self,
+        rules: RuleSet,
+        base: Option<u64>,
+        change: Change,
+    ) -> Result<ApplyOutcome, AdminError>;
+
+    /// Returns the replicated state as far as this node has applied it.
+    async fn state(&self) -> Result<Arc<ClusterState>, AdminError>;
+
+    /// Cancels the rollback of `revision`. Fails if that is no longer the current revision.
+    async fn confirm(&self, revision: u64) -> Result<(), AdminError>;
+
+    /// Asks the directors which traffic a change to `rules` would end. `drain` overrides each
+    /// service's `drain_removed`.
+    async fn traffic_effect(
+        &self,
+        rules: RuleSet,
+        drain: Option<Duration>,
+    ) -> Result<TrafficEffect, AdminError>;
+
+    /// Finds what does not have `revision`, by default the current one, in force.
+    async fn rollout(&self, revision: Option<u64>) -> Result<Rollout, AdminError>;
+
+    /// Has the members probe every service through its VIP.
+    async fn probe_services(&self) -> Result<ServiceProbes, AdminError>;
 }
 
 pub(crate) fn routes() -> Vec<Route<dyn RulesAdmin>> {
@@ -63,7 +93,7 @@ pub(crate) fn routes() -> Vec<Route<dyn RulesAdmin>> {
         Route::get(Read, "/v1/status", status, "Get the status of the cluster"),
         Route::get(Read, "/v1/export", export_rules, "Export the configuration"),
         Route::post(Read, "/v1/plan", plan, "Compare a file with the configuration"),
-        Route::post(Change, "/v1/apply", apply, "Replace the configuration"),
+        Route::post(RouteAccess::Change, "/v1/apply", apply, "Replace the configuration"),
     ]
 }
 
@@ -78,6 +108,13 @@ pub struct ServiceQuery {
     pub service: Option<ServiceName>,
 }
 
+/// Selects the revision to export.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct ExportQuery {
+    /// By default, the current one.
+    pub revision: Option<u64>,
+}
+
 /// Request to compare a cluster file with the current configuration.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -88,6 +125,9 @@ pub struct PlanRequest {
     /// Allow an empty file.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub prune: bool,
+    /// Assume that removed servers drain for this many seconds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub drain_s: Option<u64>,
 }
 
 /// The changes that applying a cluster file would make.
@@ -104,6 +144,9 @@ pub struct PlanResponse {
     /// never cause a refusal.
     #[serde(default)]
     pub notes: Vec<String>,
+    /// The effect that the change would have on clients.
+    #[serde(default)]
+    pub traffic: TrafficEffect,
 }
 
 /// Request to replace the cluster configuration.
@@ -122,6 +165,8 @@ pub struct ApplyRequest {
     /// Refuse when there are warnings.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub strict: bool,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub options: ChangeOptions,
 }
 
 /// The result of an `apply`.
@@ -138,6 +183,12 @@ pub struct ApplyResponse {
     /// The same notes that `plan` gives.
     #[serde(default)]
     pub notes: Vec<String>,
+    /// The effect on clients, as counted just before the change.
+    #[serde(default)]
+    pub traffic: TrafficEffect,
+    /// The change is rolled back unless it is confirmed within this many seconds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub confirm_within_s: Option<u64>,
 }
 
 /// The result of an `apply` that was committed.
@@ -170,8 +221,17 @@ async fn status(
 async fn export_rules(
     State(api): State<Api<dyn RulesAdmin>>,
     Extension(requester): Extension<Requester>,
+    query: UrlQuery<ExportQuery>,
 ) -> Result<String, FailureResponse> {
-    let (revision, mut rules) = read(api.admin.rules()).await?;
+    let Query(ExportQuery { revision }) = query?;
+    let state = read(api.admin.state()).await?;
+    let revision = revision.unwrap_or(state.revision);
+    let is_current = revision == state.revision;
+    if !is_current && state.level < HISTORY_LEVEL {
+        return Err(AdminError::needs_history("the revision history", state.level).into());
+    }
+    let rules = run_blocking(move || state.rules_at(revision)).await?;
+    let mut rules = rules.map_err(AdminError::from)?;
     if !requester.may_see_secrets() {
         rules.hide_secrets();
     }
@@ -180,13 +240,9 @@ async fn export_rules(
     } else {
         ""
     };
-    let omitted: String = api
-        .admin
-        .overrides()
-        .await
-        .iter()
-        .map(|line| format!("{OMITTED_PREFIX}{line}\n"))
-        .collect();
+    let overrides = if is_current { api.admin.overrides().await } else { Vec::new() };
+    let omitted: String =
+        overrides.iter().map(|line| format!("{OMITTED_PREFIX}{line}\n")).collect();
     Ok(format!(
         "# lvs-agent cluster file, exported at revision {revision}\n{empty_hint}{omitted}\n{}",
         cluster::to_toml(&rules)
@@ -198,37 +254,73 @@ async fn plan(
     body: JsonBody<PlanRequest>,
 ) -> Result<LargeJson<PlanResponse>, FailureResponse> {
     let Json(request) = body?;
+    let drain = drain_time(request.drain_s)?;
     let (revision, rules) = read(api.admin.rules()).await?;
-    let (wanted, changes, removals) =
+    let Compared { wanted, changes, removals } =
         parse(request.file_name, request.text, request.prune, rules).await?;
-    let warnings = [read(api.admin.warnings(&wanted)).await?, removals].concat();
+    let (warnings, traffic) = tokio::try_join!(
+        read(api.admin.warnings(&wanted)),
+        slow_read(api.admin.traffic_effect(wanted.clone(), drain))
+    )?;
+    let warnings = [warnings, removals].concat();
     let notes = read(notes(&api, config_notes(&api, &wanted).await)).await?;
-    json_response(PlanResponse { revision, changes, warnings, notes }).await
+    json_response(PlanResponse { revision, changes, warnings, notes, traffic }).await
 }
 
 async fn apply(
     State(api): State<Api<dyn RulesAdmin>>,
+    author: Author,
     body: JsonBody<ApplyRequest>,
 ) -> Result<LargeJson<ApplyResponse>, FailureResponse> {
     let Json(request) = body?;
+    let change = Change::new(author, ChangeSource::File, request.options)?;
     let (_, before) = read(api.admin.rules()).await?;
-    let (wanted, changes, removals) =
-        parse(request.file_name, request.text, request.prune, before).await?;
-    let (admin, file_notes) = (api.admin.clone(), config_notes(&api, &wanted).await);
+    let compared = parse(request.file_name, request.text, request.prune, before).await?;
+    json_response(commit(&api, compared, request.base_revision, request.strict, change).await?)
+        .await
+}
+
+/// A configuration, compared with the current one.
+pub(super) struct Compared {
+    pub(super) wanted: RuleSet,
+    pub(super) changes: Vec<Difference>,
+    /// The warnings about services that it removes.
+    pub(super) removals: Vec<Warning>,
+}
+
+/// Replaces the configuration. With `strict`, warnings prevent that.
+pub(super) async fn commit(
+    api: &Api<dyn RulesAdmin>,
+    Compared { wanted, changes, removals }: Compared,
+    base: Option<u64>,
+    strict: bool,
+    change: Change,
+) -> Result<ApplyResponse, FailureResponse> {
+    let (admin, mut file_notes) = (api.admin.clone(), config_notes(api, &wanted).await);
+    if change.message.is_some() && read(admin.state()).await?.level < HISTORY_LEVEL {
+        file_notes.push(format!("the message is not recorded below cluster level {HISTORY_LEVEL}"));
+    }
+    let confirm_within = change.confirm_within;
     // Hold the change lock across both, so that this node changes nothing in between.
     let work = async move {
-        let warnings = [admin.warnings(&wanted).await?, removals].concat();
-        if request.strict && !warnings.is_empty() {
+        let (warnings, traffic) = tokio::try_join!(
+            admin.warnings(&wanted),
+            admin.traffic_effect(wanted.clone(), change.drain)
+        )?;
+        let warnings = [warnings, removals].concat();
+        if strict && !warnings.is_empty() {
             return Err(AdminError::Warned(
                 warnings.iter().map(|warning| format!("warning: {warning}")).collect(),
             ));
         }
-        admin.apply(wanted, request.base_revision).await.map(|applied| (applied, warnings))
+        admin.apply(wanted, base, change).await.map(|applied| (applied, warnings, traffic))
     };
-    let (ApplyOutcome { revision, changed }, warnings) = api.change(CHANGE_DEADLINE, work).await?;
+    let (ApplyOutcome { revision, changed }, warnings, traffic) =
+        api.change(CHANGE_DEADLINE, work).await?;
     // The change is committed, so a failure to get the notes must not fail the request.
-    let notes = read(notes(&api, file_notes)).await.unwrap_or_default();
-    json_response(ApplyResponse { revision, changed, changes, warnings, notes }).await
+    let notes = read(notes(api, file_notes)).await.unwrap_or_default();
+    let confirm_within_s = confirm_within.filter(|_| changed).map(|within| within.as_secs());
+    Ok(ApplyResponse { revision, changed, changes, warnings, notes, traffic, confirm_within_s })
 }
 
 async fn config_notes(api: &Api<dyn RulesAdmin>, rules: &RuleSet) -> Vec<String> {
@@ -249,12 +341,12 @@ async fn parse(
     text: String,
     prune: bool,
     current: Shared<RuleSet>,
-) -> Result<(RuleSet, Vec<Difference>, Vec<Warning>), FailureResponse> {
+) -> Result<Compared, FailureResponse> {
     let compared = move || {
         let wanted = cluster::parse_to_apply(&file, &text, prune)?;
         let changes = diff(&current, &wanted);
         let removals = if prune { Vec::new() } else { removals(&current, &wanted) };
-        Ok((wanted, changes, removals))
+        Ok(Compared { wanted, changes, removals })
     };
     run_blocking(compared).await?.map_err(|problems: Problems| FailureResponse::from(problems))
 }

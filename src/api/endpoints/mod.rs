@@ -7,6 +7,7 @@ pub(crate) mod config;
 pub(crate) mod lifecycle;
 pub(crate) mod machines;
 pub(crate) mod members;
+pub(crate) mod revisions;
 pub(crate) mod security;
 pub(crate) mod servers;
 pub(crate) mod vips;
@@ -61,6 +62,7 @@ impl<
 fn topics() -> Vec<Topic> {
     vec![
         Topic::new("configuration", config::routes(), |admin| admin),
+        Topic::new("revisions", revisions::routes(), |admin| admin),
         Topic::new("servers", servers::routes(), |admin| admin),
         Topic::new("vips", vips::routes(), |admin| admin),
         Topic::new("members", members::routes(), |admin| admin),

@@ -1,6 +1,7 @@
 //! Derives an operation's parameters, request body and response from the type of its handler.
 
 use crate::{
+    access::Author,
     failure::FailureResponse,
     handler::{JsonBody, LargeJson, PathName, UrlQuery},
 };
@@ -36,6 +37,8 @@ pub(crate) trait Argument {
 impl<T> Argument for State<T> {}
 
 impl<T> Argument for Extension<T> {}
+
+impl Argument for Author {}
 
 impl<T: JsonSchema> Argument for PathName<T> {
     fn describe(signature: &mut Signature) {

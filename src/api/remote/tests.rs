@@ -70,6 +70,7 @@ fn apply_request(text: &str) -> ApplyRequest {
         base_revision: None,
         prune: false,
         strict: false,
+        options: crate::ChangeOptions::default(),
     }
 }
 
@@ -114,6 +115,39 @@ async fn read_only_identity_cannot_change() {
     assert_eq!(refusal(reader.allow_node(&"r3".parse().unwrap()).await).0, 403);
     assert_eq!(refusal(reader.leave(&LeaveRequest::default()).await).0, 403);
     assert!(fake.tokens().await.unwrap().is_empty());
+}
+
+#[tokio::test]
+async fn history_names_the_identity_and_shows_no_secret() {
+    let fake = Arc::new(Fake::default());
+    let address = start(&fake).await;
+    let with_secrets = |byte: &str| {
+        let key = byte.repeat(32);
+        format!(
+            "{WEB}[vip.vrrp]\nvrid = 51\nauth_hmac.keys = {{ 1 = 'hex:{key}' }}\n[[service]]\n\
+             name = 'http'\nvip = 'web'\nport = 80\n\
+             check = {{ type = 'http', headers = {{ authorization = '{key}' }} }}\n"
+        )
+    };
+    let admin = registered(&fake, address, "ann", Access::Admin).await;
+    for text in [with_secrets("0f"), with_secrets("1e"), WEB.to_owned()] {
+        admin.apply(&apply_request(&text)).await.unwrap();
+    }
+    let reader = registered(&fake, address, "grafana", Access::ReadOnly).await;
+    let query = crate::HistoryQuery { changes: true, ..Default::default() };
+    let history = reader.history(query).await.unwrap();
+    let entries = history.revisions.iter();
+    let entries: Vec<_> =
+        entries.map(|one| (&*one.author, one.changes.as_ref().unwrap().len())).collect();
+    assert_eq!(entries, [("ann", 2); 3]);
+    let diff = reader.diff(crate::DiffQuery { from: Some(1), to: Some(2) }).await.unwrap();
+    let export = reader.export_revision(Some(1)).await.unwrap();
+    let shown = format!("{history:?} {diff:?} {export} {:?}", fake.revisions);
+    assert!(!shown.contains("0f0f") && !shown.contains("1e1e"), "{shown}");
+    assert_eq!(refusal(reader.rollback(&Default::default()).await).0, 403);
+    assert_eq!(refusal(reader.confirm(Default::default()).await).0, 403);
+    admin.rollback(&Default::default()).await.unwrap();
+    assert_eq!(admin.export().await.unwrap().matches(&"1e".repeat(32)).count(), 2);
 }
 
 #[tokio::test]

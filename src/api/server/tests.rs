@@ -30,7 +30,12 @@ fn start(
 }
 
 fn plan_request(text: &str) -> PlanRequest {
-    PlanRequest { file_name: "c.toml".to_owned(), text: text.to_owned(), prune: false }
+    PlanRequest {
+        file_name: "c.toml".to_owned(),
+        text: text.to_owned(),
+        prune: false,
+        drain_s: None,
+    }
 }
 
 fn apply_request(text: &str, base_revision: Option<u64>) -> ApplyRequest {
@@ -40,6 +45,7 @@ fn apply_request(text: &str, base_revision: Option<u64>) -> ApplyRequest {
         base_revision,
         prune: false,
         strict: false,
+        options: crate::ChangeOptions::default(),
     }
 }
 
@@ -87,7 +93,9 @@ async fn plan_apply_and_export_round_trip() {
             changed: true,
             changes: plan.changes,
             warnings: Vec::new(),
-            notes: notes.clone()
+            notes: notes.clone(),
+            traffic: crate::TrafficEffect::default(),
+            confirm_within_s: None,
         }
     );
     let exported = client.export().await.unwrap();
@@ -103,7 +111,9 @@ async fn plan_apply_and_export_round_trip() {
             changed: false,
             changes: Vec::new(),
             warnings: Vec::new(),
-            notes
+            notes,
+            traffic: crate::TrafficEffect::default(),
+            confirm_within_s: None,
         }
     );
 }

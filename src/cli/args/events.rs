@@ -76,7 +76,8 @@ keeps its latest 1 MB of events. This command merges those of all reachable memb
 unreachable ones on stderr.
 
 Kinds: server-down, server-up, server-left-out, server-taken-in, server-maintained, service-short, \
-service-restored, vip-taken, vip-released, vip-moved, drift-put-back, rules-applied, node-joined, \
+service-restored, vip-taken, vip-released, vip-moved, drift-put-back, rules-applied, \
+rules-confirmed, node-joined, \
 node-changed, node-maintained, node-left, node-removed, node-silent, node-heard, leader-elected, \
 condition-raised, condition-cleared.
 

@@ -1,7 +1,11 @@
 //! Arguments and help of `validate`, `plan`, `apply` and `export`.
 
+use super::{
+    changes::{ChangeArgs, WaitArgs},
+    parse::timeout,
+};
 use clap::Args as ClapArgs;
-use std::path::PathBuf;
+use std::{path::PathBuf, time::Duration};
 
 /// Arguments of `validate`.
 #[derive(Clone, PartialEq, Eq, Debug, ClapArgs)]
@@ -39,6 +43,9 @@ pub struct PlanArgs {
     /// suppresses warnings about services that are removed or lose all servers.
     #[arg(long)]
     pub prune: bool,
+    /// Show the effect on traffic of `apply --drain TIME`.
+    #[arg(long, value_name = "TIME", value_parser = timeout, conflicts_with = "offline")]
+    pub drain: Option<Duration>,
 }
 
 /// Arguments of `apply`.
@@ -60,6 +67,16 @@ pub struct ApplyArgs {
     /// Refuse the file if there are warnings.
     #[arg(long)]
     pub strict: bool,
+    /// Do not ask before removing a service or VIP that has traffic.
+    #[arg(long, short)]
+    pub yes: bool,
+    /// Probe the services before and after the change, and roll back if one breaks.
+    #[arg(long)]
+    pub verify: bool,
+    #[command(flatten)]
+    pub change: ChangeArgs,
+    #[command(flatten)]
+    pub waiting: WaitArgs,
 }
 
 /// Arguments of `export`.
@@ -71,6 +88,9 @@ pub struct ExportArgs {
     /// Print JSON, with the file in `text`.
     #[arg(long)]
     pub json: bool,
+    /// Print this revision from the history.
+    #[arg(long, value_name = "N")]
+    pub revision: Option<u64>,
 }
 
 pub(super) const VALIDATE_HELP: &str = "\
@@ -90,8 +110,8 @@ Exit codes:
   2  the file is invalid or unreadable";
 
 pub(super) const PLAN_HELP: &str = "\
-Shows what `lvs-agent apply FILE` would change, without changing anything. All errors in the file \
-are reported at once.
+Shows what `lvs-agent apply FILE` would change, and how many open connections that would end. It \
+changes nothing. All errors in the file are reported at once.
 
 Examples:
   lvs-agent plan cluster.toml
@@ -112,6 +132,8 @@ not mention is removed. Applying the same file again changes nothing.
 
 Examples:
   lvs-agent apply cluster.toml
+  lvs-agent apply --verify -m 'add r4' cluster.toml
+  lvs-agent apply --confirm-within 2m cluster.toml
   lvs-agent apply --strict cluster.toml          # refuse if there are warnings
   lvs-agent export | sed 's/weight = 1$/weight = 2/' | lvs-agent apply -
   lvs-agent apply --if-revision 7 cluster.toml   # refuse if it has changed since
@@ -121,7 +143,17 @@ It prints the same warnings as `plan`, but applies the file anyway. For example,
 interface no director has is released immediately. With --strict, the agent refuses a file with \
 warnings before changing anything (exit code 5).
 
-A file without any [[vip]] is refused unless --prune is given.";
+A file without any [[vip]] is refused unless --prune is given. On a terminal, it asks before \
+removing a service or VIP that has traffic. `lvs-agent rollback` undoes the change.
+
+--verify also rolls back if a service leaves its address or port, unless --prune is given.
+
+Exit codes:
+  0   applied, or nothing to change
+  1   you declined
+  5   refused
+  13  --verify: the change was rolled back
+  14  --wait: the change is committed, but was not in force everywhere at the timeout";
 
 pub(super) const EXPORT_HELP: &str = "\
 Prints the cluster configuration as a cluster file. Applying that file changes nothing.
@@ -129,6 +161,7 @@ Prints the cluster configuration as a cluster file. Applying that file changes n
 Examples:
   lvs-agent export > cluster.toml
   lvs-agent export --output cluster.toml
+  lvs-agent export --revision 5
 
 Drains, disabled servers, weight overrides and node maintenance are not part of the file. A \
 comment and a warning list them, and `lvs-agent backup` saves them. Applying the export of an \

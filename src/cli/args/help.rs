@@ -16,6 +16,8 @@ Exit codes:
   6   the agent is running but its node cannot start; see `lvs-agent status`
   10  plan --exit-code: there are changes
   11  drain --wait, maintenance on --wait: connections remained at the timeout
+  13  apply --verify: the change was rolled back
+  14  apply --wait, rollback --wait: the change was not in force everywhere at the timeout
 
 Files:
   /etc/lvs-agent/agent.toml   this node's configuration

@@ -1,20 +1,65 @@
 //! `lvs-agent apply`: replaces the cluster configuration.
 
-use super::{cluster_file, palette, print_json};
+use super::{cluster_file, palette, rollout, verified};
 use crate::{CommandFailure, Exit, args::ApplyArgs, render, terminal};
-use lvs_api::{ApplyRequest, Client};
+use lvs_api::{ApplyRequest, Client, PlanRequest, RemovalKind};
+use std::io::{IsTerminal, stderr, stdin};
 
 pub(super) async fn run(client: &Client, args: &ApplyArgs) -> Result<Exit, CommandFailure> {
     let (file_name, text) = cluster_file(&args.file)?;
-    let ApplyArgs { if_revision, prune, strict, .. } = *args;
-    let request = ApplyRequest { file_name, text, base_revision: if_revision, prune, strict };
-    let response = client.apply(&request).await?;
-    if args.json {
-        print_json(&response)?;
-    } else {
+    let ApplyArgs { if_revision, prune, strict, json, .. } = *args;
+    let options = args.change.options();
+    let mut request =
+        ApplyRequest { file_name, text, base_revision: if_revision, prune, strict, options };
+    if !args.yes && stdin().is_terminal() && stderr().is_terminal() {
+        ask(client, &mut request).await?;
+    }
+    let before = if args.verify { Some(verified::baseline(client).await?) } else { None };
+    let confirms = before.is_some() && request.options.confirm_within_s.is_none();
+    if confirms {
+        request.options.confirm_within_s = Some(verified::CONFIRM_WITHIN.as_secs());
+    }
+    let mut response = client.apply(&request).await?;
+    if confirms {
+        // This deadline is the command's own.
+        response.confirm_within_s = None;
+    }
+    if !json {
         terminal::print(&render::applied(&response, palette()))?;
         terminal::warn(&render::warnings(&response.warnings, &request.file_name, &request.text));
+        terminal::warn(&render::traffic_warnings(&response.traffic));
         terminal::warn(&render::notes(&response.notes, &response.changes));
     }
-    Ok(Exit::Ok)
+    let verified = match before.filter(|_| response.changed) {
+        Some(before) => Some(verified::verify(client, before, &response, prune, confirms).await?),
+        None => None,
+    };
+    if !json && verified.as_ref().is_some_and(|verified| verified.rollback_revision.is_none()) {
+        terminal::print("verified: the services still work\n")?;
+    }
+    rollout::finish(client, &response, verified.as_ref(), args.waiting.limit(), json).await
+}
+
+/// Asks if the change removes a service or VIP that has traffic. The answer holds only for the
+/// revision that it was given for, so this pins the request to it.
+async fn ask(client: &Client, request: &mut ApplyRequest) -> Result<(), CommandFailure> {
+    let plan = PlanRequest {
+        file_name: request.file_name.clone(),
+        text: request.text.clone(),
+        prune: request.prune,
+        drain_s: request.options.drain_s,
+    };
+    let plan = client.plan(&plan).await?;
+    let will_be_refused = (request.strict && !plan.warnings.is_empty())
+        || request.base_revision.is_some_and(|base| base != plan.revision);
+    let mut removed = plan.traffic.removed.iter();
+    if will_be_refused || !removed.any(|one| one.has_traffic && one.kind != RemovalKind::Server) {
+        return Ok(());
+    }
+    terminal::warn(&render::traffic_effect(&plan.traffic));
+    if !terminal::confirm("Apply anyway?", "pass --yes")? {
+        return Err(CommandFailure::new(Exit::Failed, "nothing was changed"));
+    }
+    request.base_revision = Some(plan.revision);
+    Ok(())
 }

@@ -5,7 +5,7 @@ use crate::{CommandFailure, Exit, args::ExportArgs, terminal};
 use lvs_api::{Client, OMITTED_PREFIX};
 
 pub(super) async fn run(client: &Client, args: &ExportArgs) -> Result<Exit, CommandFailure> {
-    let text = client.export().await?;
+    let text = client.export_revision(args.revision).await?;
     // The file may contain VRRP keys.
     output_private_text(&text, args.output.as_deref(), args.json)?;
     warn_about_overrides(&text);

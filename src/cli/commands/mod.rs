@@ -9,6 +9,7 @@ mod events;
 mod explain;
 mod export;
 pub(super) mod health;
+mod history;
 mod identity;
 mod init;
 mod ipvs;
@@ -24,6 +25,7 @@ mod processes;
 mod recover;
 mod remote;
 mod restart;
+mod rollout;
 mod rotate;
 mod schema;
 mod servers;
@@ -34,6 +36,7 @@ mod token;
 mod top;
 mod upgrade;
 mod validate;
+mod verified;
 mod verify;
 mod version;
 mod withdraw;
@@ -135,6 +138,10 @@ async fn dispatch(args: &Args) -> Result<Exit, CommandFailure> {
         CliCommand::Plan(plan) => plan::run(&client(args)?, plan).await,
         CliCommand::Apply(apply) => apply::run(&client(args)?, apply).await,
         CliCommand::Export(export) => export::run(&client(args)?, export).await,
+        CliCommand::History(opts) => history::list(&client(args)?, opts).await,
+        CliCommand::Diff(opts) => history::diff(&client(args)?, opts).await,
+        CliCommand::Rollback(opts) => history::rollback(&client(args)?, opts).await,
+        CliCommand::Confirm(opts) => history::confirm(&client(args)?, opts).await,
         CliCommand::Node(command) => node::run(&client(args)?, command).await,
         CliCommand::Token(command) => token::run(&client(args)?, command).await,
         CliCommand::Identity(command) => identity::run(&client(args)?, command).await,

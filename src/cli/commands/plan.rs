@@ -1,17 +1,23 @@
 //! `lvs-agent plan`: shows what a cluster file would change.
 
 use super::{cluster_file, palette, print_json};
-use crate::{CommandFailure, Exit, args::PlanArgs, render, terminal};
+use crate::{
+    CommandFailure, Exit,
+    args::{PlanArgs, whole_seconds},
+    render, terminal,
+};
 use lvs_api::{Client, PlanRequest};
 
 pub(super) async fn run(client: &Client, args: &PlanArgs) -> Result<Exit, CommandFailure> {
     let (file_name, text) = cluster_file(&args.file)?;
-    let request = PlanRequest { file_name, text, prune: args.prune };
+    let request =
+        PlanRequest { file_name, text, prune: args.prune, drain_s: args.drain.map(whole_seconds) };
     let plan = client.plan(&request).await?;
     if args.json {
         print_json(&plan)?;
     } else {
         terminal::print(&render::plan(&plan, palette()))?;
+        terminal::print(&render::traffic_effect(&plan.traffic))?;
         terminal::warn(&render::warnings(&plan.warnings, &request.file_name, &request.text));
         terminal::warn(&render::notes(&plan.notes, &plan.changes));
     }

@@ -25,6 +25,57 @@ async fn exit(dir: &SocketDir, line: &str) -> Exit {
 }
 
 #[tokio::test]
+async fn revisions_are_verified_confirmed_and_rolled_back() {
+    use lvs_api::{PendingPart, ProbeResult, ServiceProbe, ServiceProbes};
+    let (dir, fake) = (SocketDir::new("revisions"), Arc::new(Fake::default()));
+    let listener = AdminListener::bind(&dir.socket()).unwrap();
+    tokio::spawn(lvs_api::serve(listener, fake.clone(), CancellationToken::new()));
+    let [first, second] = ["eth0", "eth1"].map(|interface| {
+        let path = dir.socket().with_file_name(interface);
+        std::fs::write(&path, WEB.replace("eth0", interface)).unwrap();
+        path.display().to_string()
+    });
+    let round = |result| {
+        let probe = ServiceProbe { listens: String::new(), result, why: String::new() };
+        ServiceProbes { services: [("http".parse().unwrap(), probe)].into(), ..Default::default() }
+    };
+    let state = || {
+        let (revision, rules) = fake.rules.lock().unwrap().clone();
+        let interface = rules.vips.values().next().unwrap().interface.clone();
+        (revision, interface, fake.revisions.lock().unwrap().unconfirmed.is_some())
+    };
+    *fake.probes.lock().unwrap() = vec![round(ProbeResult::Passed)];
+    assert_eq!(exit(&dir, &format!("apply --verify --wait {first}")).await, Exit::Ok);
+    assert_eq!(state(), (1, "eth0".to_owned(), false));
+    assert_eq!(exit(&dir, "rollback").await, Exit::Invalid, "revision 0 is empty");
+
+    fake.probes.lock().unwrap().push(round(ProbeResult::Failed));
+    assert_eq!(exit(&dir, &format!("apply --verify --json {second}")).await, Exit::RolledBack);
+    assert_eq!(state(), (3, "eth0".to_owned(), false));
+
+    assert_eq!(exit(&dir, "rollback 2 --confirm-within 1m").await, Exit::Ok);
+    assert_eq!(exit(&dir, "confirm 3").await, Exit::Refused);
+    assert_eq!(state(), (4, "eth1".to_owned(), true));
+    assert_eq!(exit(&dir, "confirm").await, Exit::Ok);
+    assert_eq!(state(), (4, "eth1".to_owned(), false));
+
+    let late = PendingPart { subject: "node r1".to_owned(), why: String::new() };
+    fake.pending.lock().unwrap().push(late);
+    assert_eq!(exit(&dir, "rollback --wait --timeout 0").await, Exit::NotInForce);
+    assert_eq!(state(), (5, "eth0".to_owned(), false));
+    for (line, code) in [
+        ("history --diff", Exit::Ok),
+        ("history 6", Exit::Invalid),
+        ("diff 0 5", Exit::Ok),
+        ("diff 6", Exit::Invalid),
+        ("export --revision 6", Exit::Invalid),
+        ("rollback --if-revision 4", Exit::Refused),
+    ] {
+        assert_eq!(exit(&dir, line).await, code, "{line}");
+    }
+}
+
+#[tokio::test]
 async fn commands_exit_as_documented() {
     let (dir, fake) = (SocketDir::new("commands"), Arc::new(Fake::default()));
     assert_eq!(exit(&dir, "status").await, Exit::NotReachable);

@@ -38,6 +38,7 @@ pub(super) const fn tone(kind: EventKind) -> Tone {
         | EventKind::VipMoved
         | EventKind::NotifyTest
         | EventKind::RulesApplied
+        | EventKind::RulesConfirmed
         | EventKind::NodeJoined
         | EventKind::NodeChanged
         | EventKind::NodeMaintained

@@ -7,6 +7,7 @@ mod event;
 mod explain;
 mod grid;
 mod health;
+mod history;
 pub(super) mod ipvs;
 pub(super) mod ipvs_json;
 mod lifecycle;
@@ -18,6 +19,7 @@ mod status;
 mod switchover;
 mod text;
 mod top;
+mod traffic_effect;
 mod verify;
 
 pub(super) use check::{CheckResult, check_results, outcome};
@@ -28,6 +30,7 @@ pub(super) use doctor::{Finding, Grade, Topic, diagnosis};
 pub(super) use event::{event, missing_events};
 pub(super) use explain::{changes, explanation};
 pub(super) use health::{health_summary, plugin_line};
+pub(super) use history::{history, revision_diff};
 pub(super) use lifecycle::{backup_summary, recovered, upgrade};
 pub(super) use matrix::matrix;
 pub(super) use notify::{ReceiverTest, receiver_tests};
@@ -37,6 +40,7 @@ pub(super) use status::status;
 pub(super) use switchover::moves;
 pub(super) use text::Palette;
 pub(super) use top::top;
+pub(super) use traffic_effect::{traffic_effect, traffic_warnings};
 pub(super) use verify::verification;
 
 /// The terminal width that every table fits.

@@ -3,9 +3,11 @@
 use super::text::{Palette, Tone, clean};
 use lvs_api::{ApplyResponse, PlanResponse};
 use lvs_model::{
+    DurationText,
     config::cluster::SourceMap,
     state::{Difference, Warning},
 };
+use std::time::Duration;
 
 /// Maximum number of changes printed as text.
 const SHOWN_CHANGES: usize = 1000;
@@ -29,8 +31,12 @@ pub(crate) fn applied(response: &ApplyResponse, palette: Palette) -> String {
     if !response.changed {
         return format!("no changes: the cluster is at revision {}\n", response.revision);
     }
+    let deadline = response.confirm_within_s.map_or_else(String::new, |seconds| {
+        let within = DurationText(Duration::from_secs(seconds));
+        format!("run `lvs-agent confirm` within {within}, or the change is rolled back\n")
+    });
     format!(
-        "{}applied: the cluster is at revision {}\n",
+        "{}applied: the cluster is at revision {}\n{deadline}",
         lines(&response.changes, palette),
         response.revision
     )
@@ -57,7 +63,8 @@ pub(crate) fn notes(notes: &[String], changes: &[Difference]) -> String {
     shown.iter().map(|note| format!("note: {}\n", clean(note))).collect()
 }
 
-fn lines(changes: &[Difference], palette: Palette) -> String {
+/// Renders changes, one per line.
+pub(super) fn lines(changes: &[Difference], palette: Palette) -> String {
     let line = |change: &Difference| {
         let tone = match change {
             Difference::Add { .. } => Tone::Good,

@@ -17,6 +17,7 @@ mod backup;
 mod certify;
 mod clone_check;
 mod contact_task;
+pub mod deadline_task;
 pub mod expiry_task;
 mod handler;
 mod init;

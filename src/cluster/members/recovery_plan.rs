@@ -76,7 +76,11 @@ pub fn plan(
             (own.clone(), position)
         }
         (Some((own, position)), Some(backup)) if position >= backup.position => {
-            (with_rules_of(&backup.state, own), position)
+            let mut state = with_rules_of(&backup.state, own);
+            if state.revision != own.revision {
+                state.record_restore(&own.rules, &joining.name, unix_now.as_secs());
+            }
+            (state, position)
         }
         (_, Some(backup)) => (backup.state.clone(), backup.position),
     };
@@ -136,7 +140,10 @@ mod tests {
     use super::*;
     use lvs_model::{
         MaintenanceChange, PublicKey,
-        state::fixture::{cluster, joining, name},
+        state::{
+            HISTORY_LEVEL, RuleSet,
+            fixture::{cluster, joining, name, revise},
+        },
     };
 
     const NOW: Duration = Duration::from_secs(1_800_000_000);
@@ -200,6 +207,17 @@ mod tests {
         let plan = plan(member(&now, "d1"), Some(&backup(&then)), NOW).unwrap();
         assert!(!then.maintenance.is_empty());
         assert_eq!((plan.state.maintenance, plan.state.nodes), (then.maintenance, now.nodes));
+    }
+
+    #[test]
+    fn restored_configuration_is_a_revision_that_can_be_undone() {
+        let then = ClusterState { level: HISTORY_LEVEL, ..cluster() };
+        let mut now = then.clone();
+        now.apply(&Command::Revise(revise(&then, &RuleSet::default()).into())).unwrap();
+        let state = plan(member(&now, "d1"), Some(&backup(&then)), NOW).unwrap().state;
+        let services: Vec<_> =
+            state.rules_back().map(|(number, rules)| (number, rules.services.len())).collect();
+        assert_eq!(services, [(3, 1), (2, 0), (1, 1)]);
     }
 
     #[test]

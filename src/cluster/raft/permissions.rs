@@ -25,13 +25,18 @@ pub fn may_propose(peer: &NodeRecord, director: bool, change: &Command) -> bool 
         Command::NodeRemoved(_)
         | Command::Apply { .. }
         | Command::Edit { .. }
+        | Command::Revise(_)
+        | Command::Confirm { .. }
         | Command::NodeRoles { .. }
         | Command::NodeLabels { .. }
         | Command::Maintenance { .. }
         | Command::MaintenanceOfSeveral { .. }
         | Command::RaiseLevel(_)
         | Command::Security(_) => director,
-        Command::Init { .. } | Command::Verdicts(_) | Command::ServerExpired(_) => false,
+        Command::Init { .. }
+        | Command::Verdicts(_)
+        | Command::ServerExpired(_)
+        | Command::DrainsEnded { .. } => false,
     }
 }
 
@@ -42,7 +47,7 @@ mod tests {
         PublicKey, Role, Roles, Secret,
         state::{
             Joining, RuleSet, SecurityChange,
-            fixture::{cluster, joining, name},
+            fixture::{cluster, joining, name, revise},
         },
     };
 
@@ -81,6 +86,9 @@ mod tests {
             (Command::NodeRemoved(name("r1")), true, false),
             (roles_of, true, false),
             (drained, true, false),
+            (Command::Revise(revise(&state, &RuleSet::default()).into()), true, false),
+            (Command::Confirm { revision: 1 }, true, false),
+            (Command::DrainsEnded { until_unix_s: 1 }, false, false),
             (key, true, false),
             (Command::RaiseLevel(lvs_model::Level::MAX), true, false),
             (Command::ServerExpired(name("r1")), false, false),

@@ -324,6 +324,13 @@ impl Proposer {
                     timeout_at(until, state.wait_for(|state| state.revision >= *current)).await;
                 matches!(seen, Ok(Ok(state)) if edit.is_applied_in(&state.rules))
             }
+            (Command::Revise(revise), Err(CommandRefusal::Stale { current, .. })) => {
+                let mut state = self.state.clone();
+                let seen =
+                    timeout_at(until, state.wait_for(|state| state.revision >= *current)).await;
+                matches!(seen, Ok(Ok(state)) if state.revisions.contains(revise)
+                    && revise.edit.is_applied_in(&state.rules))
+            }
             (
                 Command::NodeLeft(_) | Command::NodeRemoved(_),
                 Err(CommandRefusal::NoSuchNode(_)),

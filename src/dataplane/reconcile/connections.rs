@@ -54,7 +54,10 @@ pub fn listed_services<'a>(
     service_keys(state, service).iter().filter_map(|key| listed_service(table, key)).collect()
 }
 
-fn listed_service<'a>(table: &'a Listing, key: &ServiceKey) -> Option<&'a ListedService> {
+pub(super) fn listed_service<'a>(
+    table: &'a Listing,
+    key: &ServiceKey,
+) -> Option<&'a ListedService> {
     let found = table.services.binary_search_by_key(&sort_key(key), |of| sort_key(&of.key));
     table.services.get(found.ok()?)
 }
@@ -67,7 +70,7 @@ pub fn listed_dest<'a>(service: &'a ListedService, server: &RealServer) -> Optio
 
 /// Combines the directors' counts. With connection sync each director has all connections, so take
 /// the maximum.
-fn combine(state: &ClusterState, each: impl Iterator<Item = u64>) -> u64 {
+pub(super) fn combine(state: &ClusterState, each: impl Iterator<Item = u64>) -> u64 {
     if state.rules.ipvs.sync.is_some() { each.max().unwrap_or_default() } else { each.sum() }
 }
 
@@ -146,7 +149,7 @@ mod tests {
     #[test]
     fn inactive_entries_count_for_udp_and_marks() {
         let table = table(http(), 0, [3, 0]);
-        let count_for = |key: &ServiceKey| open(key, &table.services[0].dests[0]);
+        let count_for = |key: &ServiceKey| open_connections(key, &table.services[0].dests[0]);
         let by = |protocol| count_for(&ServiceKey::Address { protocol, address: vip(), port: 80 });
         assert_eq!(Protocol::ALL.map(by), [3, 103, 3]);
         assert_eq!(count_for(&ServiceKey::Mark { mark: 8, family: Family::V4 }), 103);

@@ -154,7 +154,9 @@ fn servers_affecting_settings(
     let affects_settings = |server: &&RealServer| {
         server.forward == ForwardMethod::SourceNat || is_local(input, server)
     };
-    with_sorry_server(service)
+    input
+        .state
+        .destinations(service)
         .filter(affects_settings)
         .map(|server| (server.address, server.port, server.forward))
         .collect()
@@ -174,8 +176,8 @@ fn ipvs_only_vips(input: &DesiredInput<'_>) -> BTreeSet<IpAddr> {
         return BTreeSet::new();
     }
     let services = input.state.rules.services.values();
-    let services =
-        services.filter(|service| with_sorry_server(service).any(|server| is_local(input, server)));
+    let services = services
+        .filter(|service| input.state.destinations(service).any(|server| is_local(input, server)));
     let served: BTreeSet<&VipName> = services.map(|service| &service.vip).collect();
     groups
         .filter(|group| !served.contains(&group.name))
@@ -226,12 +228,13 @@ fn plan_service(input: &DesiredInput<'_>, service: &Service) -> ServicePlan {
         true => (decide::not_holder(service), None),
         false => decide::decide(input, service, &keys),
     };
-    let present: Vec<(&RealServer, Dest)> = decisions
-        .iter()
-        .filter_map(|decision| {
-            let server = &service.servers[&decision.target.server];
-            Some((server, wanted_dest(service, server, decision)?))
-        })
+    let decided = decisions.iter().filter_map(|decision| {
+        let server = &service.servers[&decision.target.server];
+        Some((server, wanted_dest(service, server, decision)?))
+    });
+    // Of two entries for one destination, the later one counts.
+    let present: Vec<(&RealServer, Dest)> = draining_dests(&input.state, service)
+        .chain(decided)
         .chain(sorry.map(|server| (server, Dest::plain(server.weight, server.forward))))
         .collect();
     let with_servers = |key: ServiceKey| {
@@ -248,7 +251,9 @@ fn plan_service(input: &DesiredInput<'_>, service: &Service) -> ServicePlan {
             IpvsService { options: options(service, key.family()), dests: dests.collect() }.into(),
         )
     };
-    let translated = with_sorry_server(service)
+    let translated = input
+        .state
+        .destinations(service)
         .filter(|server| server.forward.is_nat())
         .map(|server| server.address);
     let interfaces: BTreeSet<&str> =
@@ -264,6 +269,14 @@ fn plan_service(input: &DesiredInput<'_>, service: &Service) -> ServicePlan {
         decisions: decisions.into(),
         is_volatile: input.read_kernel.get() || service.when_down.slow_start.is_some(),
     }
+}
+
+/// The removed servers that keep their connections and get no new ones.
+pub(super) fn draining_dests<'a>(
+    state: &'a ClusterState,
+    service: &'a Service,
+) -> impl Iterator<Item = (&'a RealServer, Dest)> {
+    state.draining.of(service).map(|server| (server, Dest::plain(Weight(0), server.forward)))
 }
 
 /// The IPVS destination for a server, or `None` if it must be absent.
@@ -338,10 +351,6 @@ fn is_only_in_transit(input: &DesiredInput<'_>) -> bool {
         && input.state.rules.services.values().all(|service| is_transient(service))
 }
 
-fn with_sorry_server(service: &Service) -> impl Iterator<Item = &RealServer> + Clone {
-    service.servers.values().chain(&service.when_down.sorry_server)
-}
-
 /// Returns true if the server is this director itself. A sorry server on a loopback address is
 /// local to every director.
 fn is_local(input: &DesiredInput<'_>, server: &RealServer) -> bool {
@@ -353,7 +362,10 @@ fn local_servers<'a>(
     input: &'a DesiredInput<'_>,
     service: &'a Service,
 ) -> impl Iterator<Item = &'a RealServer> {
-    service.servers.values().filter(|server| input.state.is_server_at(server, input.address))
+    input
+        .state
+        .connected_servers(service)
+        .filter(|server| input.state.is_server_at(server, input.address))
 }
 
 pub(super) fn dest_key(server: &RealServer, key: &ServiceKey) -> DestKey {

@@ -1,7 +1,8 @@
 //! Describes how the IPVS tables differ from the last decisions. No I/O.
 
 use super::desired::{
-    Decision, Decisions, OutReason, Presence, dest_key, options, service_keys, wanted_dest,
+    Decision, Decisions, OutReason, Presence, dest_key, draining_dests, options, service_keys,
+    wanted_dest,
 };
 use crate::kernel::{
     Dest, DestKey, Family, ServiceKey, ServiceOptions,
@@ -39,7 +40,9 @@ pub fn differences(
             }
             match listed.get(&key) {
                 None => drop(found.insert(format!("{key} is missing"))),
-                Some(listed) => found.extend(service_differences(service, decisions, &key, listed)),
+                Some(listed) => {
+                    found.extend(service_differences(state, service, decisions, &key, listed))
+                }
             }
         }
     }
@@ -47,6 +50,7 @@ pub fn differences(
 }
 
 fn service_differences(
+    state: &ClusterState,
     service: &Service,
     decisions: &[Decision],
     key: &ServiceKey,
@@ -70,7 +74,9 @@ fn service_differences(
     let sorry = service.when_down.sorry_server.iter().map(|server| (dest_key(server, key), server));
     let sorry = sorry.filter(|(dest, _)| actual.contains_key(dest));
     let sorry = sorry.map(|(dest, server)| (dest, Dest::plain(server.weight, server.forward)));
-    let wanted: BTreeMap<DestKey, Dest> = sorry.chain(present).collect();
+    let draining = draining_dests(state, service).filter(|(server, _)| server.can_serve(&vip));
+    let draining = draining.map(|(server, dest)| (dest_key(server, key), dest));
+    let wanted: BTreeMap<DestKey, Dest> = draining.chain(sorry).chain(present).collect();
     let mut found = Vec::new();
     let to = options(service, family);
     if listed.options != to {

@@ -16,9 +16,8 @@ pub(super) fn hashed(state: &ClusterState, desired: &Desired) -> HashedServices 
     {
         for key in service_keys(state, service) {
             let Some(wanted) = desired.services.get(&key) else { continue };
-            let servers = service
-                .servers
-                .values()
+            let servers = state
+                .connected_servers(service)
                 .filter(|server| service.scheduler == Scheduler::Mh && server.weight.0 > 0);
             let weights =
                 servers.map(|server| (dest_key(server, &key), u32::from(server.weight.0)));

@@ -22,6 +22,7 @@ mod plan;
 mod reachability;
 mod readiness;
 mod refused_steps;
+mod removed;
 mod return_limit;
 mod short_pools;
 mod slow_start;
@@ -44,6 +45,7 @@ pub use plan::{foreign_services, plan};
 pub use reachability::{
     ReachInput, UnreachablePool, path_graces, pools_found_down, unreachable_pools,
 };
+pub use removed::{Removed, RemovedPart, removed};
 pub use return_limit::ReturnLimit;
 pub use short_pools::short_pools;
 pub use slow_start::SlowStart;
@@ -168,6 +170,7 @@ impl ReconcileInputs {
                     && !is_served(old)
         };
         (&newer.cluster_id, &newer.nodes) == (&current.cluster_id, &current.nodes)
+            && newer.draining == current.draining
             && (new.is_same(old)
                 || (&new.vips, &new.ipvs) == (&old.vips, &old.ipvs)
                     && new.services.len() == old.services.len()

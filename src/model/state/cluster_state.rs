@@ -2,7 +2,9 @@
 
 use super::{
     command::{Command, CommandRefusal, Joining},
+    draining::Draining,
     edit::RulesEdit,
+    revisions::{ChangeNote, ChangeSource, HISTORY_LEVEL, Revise, RevisionError, Revisions},
     rule_set::{RuleSet, Target},
     security::{Founding, Security},
     selection::reselect,
@@ -17,6 +19,7 @@ use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::{IpAddr, SocketAddr},
+    time::Duration,
 };
 
 /// With this many members the gossip digest still fits in one chitchat message, even if each has
@@ -87,6 +90,12 @@ pub struct ClusterState {
     /// Incremented whenever a change of members or labels changes the servers in `rules`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub reselections: u64,
+    /// The history of `rules`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub revisions: Revisions,
+    /// Removed servers that still have their connections.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub draining: Draining,
 }
 
 impl ClusterState {
@@ -132,6 +141,22 @@ impl ClusterState {
         named.map_or(server.address, |node| node.addr.ip()) == own
     }
 
+    /// The servers of `service` that may have connections: the configured and the draining ones.
+    pub fn connected_servers<'a>(
+        &'a self,
+        service: &'a Service,
+    ) -> impl Iterator<Item = &'a RealServer> + Clone {
+        service.servers.values().chain(self.draining.of(service))
+    }
+
+    /// Every server that IPVS may forward `service` to, including the sorry server.
+    pub fn destinations<'a>(
+        &'a self,
+        service: &'a Service,
+    ) -> impl Iterator<Item = &'a RealServer> + Clone {
+        self.connected_servers(service).chain(&service.when_down.sorry_server)
+    }
+
     /// The member with this address.
     pub fn node_at(&self, address: IpAddr) -> Option<&NodeRecord> {
         self.nodes.values().find(|node| node.addr.ip() == address)
@@ -164,10 +189,17 @@ impl ClusterState {
             // Applying it as an edit keeps unchanged services shared, so later stages only see the
             // difference.
             Command::Apply { base_revision, rules } => {
-                self.edit(*base_revision, &RulesEdit::between(&self.rules, rules), unix_s)?
+                let edit = RulesEdit::between(&self.rules, rules);
+                self.edit_unrecorded(*base_revision, &edit, unix_s).map(|()| None)?
             }
             Command::Edit { base_revision, edit } => {
-                self.edit(Some(*base_revision), edit, unix_s)?
+                self.edit_unrecorded(Some(*base_revision), edit, unix_s).map(|()| None)?
+            }
+            Command::Revise(revise) => self.revise(revise, unix_s).map(|()| None)?,
+            Command::Confirm { revision } => self.confirm(*revision).map(|()| None)?,
+            Command::DrainsEnded { until_unix_s } => {
+                self.draining.end_until(*until_unix_s);
+                None
             }
             Command::Verdicts(changes) => {
                 self.record_verdicts(
@@ -488,6 +520,110 @@ impl ClusterState {
     }
 }
 
+/// The revision history, and changes that await confirmation.
+impl ClusterState {
+    /// The configuration at an earlier revision, or the current one.
+    ///
+    /// # Errors
+    /// The history does not have that revision.
+    pub fn rules_at(&self, wanted: u64) -> Result<RuleSet, RevisionError> {
+        let (oldest, newest) = (self.oldest_revision(), self.revision);
+        if wanted > newest {
+            return Err(RevisionError::Future { wanted, newest });
+        }
+        if wanted < oldest {
+            return Err(RevisionError::Forgotten { wanted, oldest });
+        }
+        let mut rules = RuleSet::clone(&self.rules);
+        for later in self.revisions.iter().rev().take_while(|later| later.number > wanted) {
+            later.undo(&mut rules).map_err(|error| RevisionError::Unreadable(wanted, error))?;
+        }
+        Ok(rules)
+    }
+
+    /// Every configuration in the history with its revision, from the current one backwards.
+    pub fn rules_back(&self) -> impl Iterator<Item = (u64, RuleSet)> {
+        let mut undone = self.revisions.iter().rev();
+        std::iter::successors(Some((self.revision, RuleSet::clone(&self.rules))), move |later| {
+            let (revision, mut rules) = (undone.next()?, later.1.clone());
+            revision.undo(&mut rules).ok()?;
+            Some((revision.number - 1, rules))
+        })
+    }
+
+    /// The oldest revision that [`Self::rules_at`] returns.
+    pub fn oldest_revision(&self) -> u64 {
+        self.revisions.iter().next().map_or(self.revision, |first| first.number - 1)
+    }
+
+    /// Records that `node` has made the current revision by replacing `previous` with the
+    /// configuration of a backup.
+    pub fn record_restore(&mut self, previous: &RuleSet, node: &NodeName, unix_s: u64) {
+        let note = ChangeNote::automatic(node, ChangeSource::Backup);
+        self.draining = Draining::default();
+        match Revise::new(self.revision - 1, (previous, &self.rules), note, self.level) {
+            Ok(revise) if self.level >= HISTORY_LEVEL => self.revisions.record(&revise, unix_s),
+            Ok(_) | Err(_) => self.revisions = Revisions::default(),
+        }
+    }
+
+    /// The servers that would be draining if `rules` replaced the configuration at `unix_s`.
+    pub fn draining_after(
+        &self,
+        rules: &RuleSet,
+        drain: Option<Duration>,
+        unix_s: u64,
+    ) -> Draining {
+        let is_in_ipvs = |service: &Service, server: &RealServer| {
+            let target = Target { service: service.name.clone(), server: server.name.clone() };
+            let halt = self.maintenance.get(&target).and_then(|overrides| overrides.halt);
+            let is_down = matches!(self.verdicts.get(&target), Some((Verdict::Down, _)));
+            halt.is_none_or(|halt| halt.value == Halt::Drained)
+                && (!is_down || service.when_down.inhibit)
+        };
+        self.draining.after_change((&self.rules, rules), drain, unix_s, is_in_ipvs)
+    }
+
+    fn revise(&mut self, revise: &Revise, unix_s: u64) -> Result<(), CommandRefusal> {
+        let is_expiry = matches!(revise.note.source, ChangeSource::Unconfirmed { .. });
+        if is_expiry && self.revisions.unconfirmed.is_none() {
+            // The confirmation came first.
+            return Ok(());
+        }
+        let before = self.clone();
+        self.edit(Some(revise.base_revision), &revise.edit, unix_s)?;
+        if self.revision != before.revision {
+            self.revisions.record(revise, unix_s);
+            self.draining = before.draining_after(&self.rules, revise.drain, unix_s);
+        }
+        Ok(())
+    }
+
+    /// Applies a change of a cluster without a history. One that was proposed just as the level
+    /// rose may follow recorded ones, whose undo data then no longer fits.
+    fn edit_unrecorded(
+        &mut self,
+        base: Option<u64>,
+        edit: &RulesEdit,
+        unix_s: u64,
+    ) -> Result<(), CommandRefusal> {
+        let before = self.revision;
+        self.edit(base, edit, unix_s)?;
+        if self.revision != before {
+            (self.revisions, self.draining) = Default::default();
+        }
+        Ok(())
+    }
+
+    fn confirm(&mut self, revision: u64) -> Result<(), CommandRefusal> {
+        if revision != self.revision {
+            return Err(CommandRefusal::Stale { base: revision, current: self.revision });
+        }
+        self.revisions.unconfirmed = None;
+        Ok(())
+    }
+}
+
 /// True if two addresses are on the same machine. Ports are ignored, because a real server's agent
 /// is looked up by IP address, except on loopback, where tests run several nodes.
 fn is_same_machine(one: SocketAddr, other: SocketAddr) -> bool {
@@ -776,6 +912,7 @@ impl ClusterState {
             // A departing member's maintenance ends, which enables its servers.
             Command::Apply { .. }
             | Command::Edit { .. }
+            | Command::Revise(_)
             | Command::Maintenance { .. }
             | Command::MaintenanceOfSeveral { .. }
             | Command::NodeMaintenance { .. }
@@ -790,7 +927,11 @@ impl ClusterState {
                 .values()
                 .filter_map(|service| self.evaluate_quorum(service))
                 .collect(),
-            Command::Init { .. } | Command::Security(_) | Command::RaiseLevel(_) => return,
+            Command::Init { .. }
+            | Command::Security(_)
+            | Command::Confirm { .. }
+            | Command::DrainsEnded { .. }
+            | Command::RaiseLevel(_) => return,
         };
         let rules = &self.rules;
         let has_quorum = |name: &ServiceName| {

@@ -2,6 +2,7 @@
 
 use super::{
     edit::RulesEdit,
+    revisions::Revise,
     rule_set::{RuleSet, Target},
     security::{Founding, SecurityChange, SecurityRefusal, Token, TokenUse},
     verdicts::{Verdict, VerdictReason},
@@ -108,6 +109,18 @@ pub enum Command {
         /// Unix seconds, for display only.
         at_unix_s: u64,
     },
+    /// Changes the configuration and records that in the history. From level 3 on it replaces
+    /// `Apply` and `Edit`.
+    Revise(Box<Revise>),
+    /// Keeps a change that would otherwise be rolled back.
+    Confirm {
+        /// The command is refused unless this is still the current revision.
+        revision: u64,
+    },
+    /// The leader ends the drains of removed servers that are due at this time.
+    DrainsEnded {
+        until_unix_s: u64,
+    },
 }
 
 impl Command {
@@ -153,6 +166,9 @@ impl fmt::Display for Command {
             Command::Init { cluster_id, .. } => write!(f, "init {cluster_id}"),
             Command::Apply { rules, .. } => write!(f, "apply {} services", rules.services.len()),
             Command::Edit { base_revision, .. } => write!(f, "edit revision {base_revision}"),
+            Command::Revise(revise) => write!(f, "edit revision {}", revise.base_revision),
+            Command::Confirm { revision } => write!(f, "confirm revision {revision}"),
+            Command::DrainsEnded { .. } => f.write_str("end drains of removed servers"),
             Command::Verdicts(changes) => write!(f, "{} verdicts", changes.len()),
             Command::NodeJoined(joining) => write!(f, "node {} joined", joining.name),
             Command::NodeRoles { name, roles } => write!(f, "node {name} is {roles}"),

@@ -1,12 +1,18 @@
 //! The differences between two rule sets, for `lvs-agent plan`.
 
-use super::rule_set::RuleSet;
+use super::{
+    changed_keys::{KeyChange, Keys},
+    rule_set::RuleSet,
+};
 use crate::{
     DurationText, IpvsSettings, IpvsValues, NodeName, RealServer, ServerName, ServiceName, VipGroup,
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, fmt};
+
+/// Items of one kind beyond this number are compared without listing their keys, which is slow.
+const MAX_WITH_KEYS: usize = 2000;
 
 /// One line of a plan.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
@@ -25,7 +31,16 @@ pub enum Difference {
         what: String,
     },
     /// In both, but different.
-    Change { what: String, from: String, to: String },
+    Change {
+        what: String,
+        /// All its old properties in one line.
+        from: String,
+        /// All its new properties in one line.
+        to: String,
+        /// The keys that change. Empty for a single setting, and after the first 2,000 items.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        keys: Vec<KeyChange>,
+    },
 }
 
 impl fmt::Display for Difference {
@@ -33,7 +48,13 @@ impl fmt::Display for Difference {
         match self {
             Difference::Add { what, details } => write!(f, "+ {what}: {details}"),
             Difference::Remove { what } => write!(f, "- {what}"),
-            Difference::Change { what, from, to } => write!(f, "~ {what}: {from} -> {to}"),
+            Difference::Change { what, from, to, keys } if keys.is_empty() => {
+                write!(f, "~ {what}: {from} -> {to}")
+            }
+            Difference::Change { what, keys, .. } => {
+                let keys: Vec<String> = keys.iter().map(ToString::to_string).collect();
+                write!(f, "~ {what}: {}", keys.join(", "))
+            }
         }
     }
 }
@@ -48,6 +69,7 @@ pub fn diff(old: &RuleSet, new: &RuleSet) -> Vec<Difference> {
         &new.vips,
         |name| format!("vip {name}"),
         VipGroup::to_string,
+        |old, new| Keys::of_vip(old).changes_to(&Keys::of_vip(new)),
         |_, _| false,
     );
     differences.extend(diff_maps(
@@ -55,6 +77,7 @@ pub fn diff(old: &RuleSet, new: &RuleSet) -> Vec<Difference> {
         &new.services,
         |name| format!("service {name}"),
         |service| service.to_string(),
+        |old, new| Keys::of_service(old).changes_to(&Keys::of_service(new)),
         |old, new| old.common_checks().ne(new.common_checks()),
     ));
     let (old_servers, new_servers) = changed_servers(old, new);
@@ -63,6 +86,7 @@ pub fn diff(old: &RuleSet, new: &RuleSet) -> Vec<Difference> {
         &new_servers,
         |(service, server)| format!("server {service}/{server}"),
         ToString::to_string,
+        |old, new| Keys::of_server(old).changes_to(&Keys::of_server(new)),
         |old, new| old.checks != new.checks,
     ));
     differences.extend(diff_maps(
@@ -70,6 +94,7 @@ pub fn diff(old: &RuleSet, new: &RuleSet) -> Vec<Difference> {
         &settings(new),
         Clone::clone,
         Clone::clone,
+        |_, _| Vec::new(),
         |_, _| false,
     ));
     differences
@@ -82,12 +107,14 @@ fn diff_maps<K: Ord, V: PartialEq>(
     new: &BTreeMap<K, V>,
     named: impl Fn(&K) -> String,
     line: impl Fn(&V) -> String,
+    changed_keys: impl Fn(&V, &V) -> Vec<KeyChange>,
     checks_differ: impl Fn(&V, &V) -> bool,
 ) -> Vec<Difference> {
     let removed = old
         .keys()
         .filter(|key| !new.contains_key(key))
         .map(|key| Difference::Remove { what: named(key) });
+    let mut changed = 0;
     let others = new.iter().filter_map(|(key, value)| match old.get(key) {
         None => Some(Difference::Add { what: named(key), details: line(value) }),
         Some(before) if before == value => None,
@@ -96,7 +123,12 @@ fn diff_maps<K: Ord, V: PartialEq>(
             if from == to && checks_differ(before, value) {
                 to += " (a redacted value changes)";
             }
-            (from != to).then(|| Difference::Change { what: named(key), from, to })
+            (from != to).then(|| {
+                changed += 1;
+                let keys =
+                    if changed <= MAX_WITH_KEYS { changed_keys(before, value) } else { Vec::new() };
+                Difference::Change { what: named(key), from, to, keys }
+            })
         }
     });
     removed.chain(others).collect()

@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "test code")]
 
 use super::{
-    ClusterState, RuleSet, Target, Verdict,
+    ChangeNote, ChangeSource, ClusterState, HISTORY_LEVEL, Revise, RuleSet, Target, Verdict,
     command::{Command, Joining, VerdictChange},
     security::{Authorities, Founding},
 };
@@ -117,6 +117,13 @@ pub fn cluster() -> ClusterState {
         state.apply(&change).unwrap();
     }
     state
+}
+
+/// The change from the configuration of `state` to `rules`, as `ann` would apply it on d1.
+pub fn revise(state: &ClusterState, rules: &RuleSet) -> Revise {
+    let (author, source) = ("ann".to_owned(), ChangeSource::File);
+    let note = ChangeNote { author, node: name("d1"), message: None, source };
+    Revise::new(state.revision, (&state.rules, rules), note, HISTORY_LEVEL).unwrap()
 }
 
 /// Like [`cluster`], with an external CA.

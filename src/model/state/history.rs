@@ -4,10 +4,11 @@ use super::{
     ClusterState, Target, Verdict,
     command::{Command, Joining, VerdictChange},
     edit::RulesEdit,
+    revisions::{ChangeNote, ChangeSource, Revise},
 };
 use crate::{
-    Event, EventKind, Labels, Maintenance, MaintenanceChange, NodeName, NodeRecord, ServerSelector,
-    ServiceName, describe_labels, shared::Shared,
+    DurationText, Event, EventKind, Labels, Maintenance, MaintenanceChange, NodeName, NodeRecord,
+    ServerSelector, ServiceName, describe_labels, shared::Shared,
 };
 use lvs_base::clock::unix_ms;
 use serde::{Deserialize, Serialize};
@@ -48,6 +49,10 @@ enum Captured {
     Nothing,
     /// The configuration delta and the old revision.
     Rules(RulesEdit, u64),
+    /// The old revision.
+    Revision(u64),
+    /// True if the revision awaited confirmation.
+    Unconfirmed(bool),
     /// The previous verdict of each target, in command order.
     Verdicts(Vec<Option<Verdict>>),
     Maintenance(Shared<BTreeMap<Target, Maintenance>>),
@@ -66,6 +71,8 @@ impl<'a> EventBaseline<'a> {
                 Captured::Rules(RulesEdit::between(&state.rules, rules), state.revision)
             }
             Command::Edit { edit, .. } => Captured::Rules(edit.clone(), state.revision),
+            Command::Revise(_) => Captured::Revision(state.revision),
+            Command::Confirm { .. } => Captured::Unconfirmed(state.revisions.unconfirmed.is_some()),
             Command::Verdicts(changes) => {
                 let verdict = |change: &VerdictChange| {
                     state.verdicts.get(&change.target).map(|(verdict, _)| *verdict)
@@ -84,9 +91,10 @@ impl<'a> EventBaseline<'a> {
             | Command::NodeLeft(name)
             | Command::ServerExpired(name)
             | Command::NodeRemoved(name) => node(name),
-            Command::Init { .. } | Command::Security(_) | Command::RaiseLevel(_) => {
-                Captured::Nothing
-            }
+            Command::Init { .. }
+            | Command::Security(_)
+            | Command::RaiseLevel(_)
+            | Command::DrainsEnded { .. } => Captured::Nothing,
         };
         Self { command, captured, without_quorum: state.without_quorum.clone() }
     }
@@ -99,6 +107,16 @@ impl<'a> EventBaseline<'a> {
             {
                 let text = format!("applied on {}: {} changed", origin.node, edit.summary());
                 vec![(EventKind::RulesApplied, format!("revision {}", state.revision), text)]
+            }
+            (Command::Revise(revise), Captured::Revision(revision))
+                if state.revision != revision =>
+            {
+                let subject = format!("revision {}", state.revision);
+                vec![(EventKind::RulesApplied, subject, revision_text(revise))]
+            }
+            (Command::Confirm { revision }, Captured::Unconfirmed(true)) => {
+                let text = format!("confirmed on {}", origin.node);
+                vec![(EventKind::RulesConfirmed, format!("revision {revision}"), text)]
             }
             (Command::Verdicts(changes), Captured::Verdicts(before)) => {
                 verdicts(state, changes, &before)
@@ -187,6 +205,20 @@ impl<'a> EventBaseline<'a> {
         };
         entries.into_iter().enumerate().map(event).collect()
     }
+}
+
+fn revision_text(revise: &Revise) -> String {
+    let ChangeNote { author, node, message, source } = &revise.note;
+    let how = match source {
+        ChangeSource::File => String::new(),
+        source => format!(" ({source})"),
+    };
+    let deadline = revise.confirm_within.map_or_else(String::new, |within| {
+        format!("; rolls back in {} unless confirmed", DurationText(within))
+    });
+    let message = message.as_ref().map_or_else(String::new, |message| format!("; \"{message}\""));
+    let summary = revise.edit.summary();
+    format!("applied on {node}: {summary} changed by {author}{how}{deadline}{message}")
 }
 
 /// A new server's first `Up` verdict produces no event.

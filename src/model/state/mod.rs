@@ -2,15 +2,18 @@
 //! randomness.
 
 mod barred;
+mod changed_keys;
 mod cluster_state;
 mod command;
 mod definitions_edit;
 mod diff;
+mod draining;
 mod edit;
 #[cfg(any(test, feature = "testing"))]
 pub mod fixture;
 mod history;
 mod removals;
+mod revisions;
 pub mod rotation;
 mod rule_set;
 pub mod security;
@@ -21,12 +24,18 @@ mod verdicts;
 mod warning;
 
 pub use barred::{Barred, MAX_BARRED};
+pub use changed_keys::KeyChange;
 pub use cluster_state::{ClusterState, MAX_MEMBERS, NodeMaintenance, RemovedServer};
 pub use command::{Command, CommandRefusal, Joining, VerdictChange};
 pub use diff::{Difference, diff};
+pub use draining::{Draining, DrainingServer, MAX_DRAIN};
 pub use edit::RulesEdit;
 pub use history::{EventBaseline, Origin};
 pub use removals::removals;
+pub use revisions::{
+    ChangeNote, ChangeSource, HISTORY_LEVEL, MAX_REVISIONS, Revise, Revision, RevisionError,
+    Revisions, Unconfirmed,
+};
 pub use rule_set::{RuleSet, Target};
 pub use security::{Security, SecurityChange, SecurityRefusal};
 pub use verdicts::{Verdict, VerdictReason, Verdicts};

@@ -136,6 +136,8 @@ pub enum Warning {
     ServicesAreRemoved { services: Vec<ServiceName> },
     /// A service is new or has servers now, and has none in the file.
     ServiceHasNoServers { service: ServiceName },
+    /// A VIP group has services now, and has none in the file.
+    VipHasNoServices { vip: VipName },
 }
 
 /// A director that lacks a group's interface.
@@ -332,6 +334,11 @@ impl Warning {
                     join_abbreviated(services)
                 )
             }
+            Warning::VipHasNoServices { vip } => write!(
+                f,
+                "vip {vip}: none of its services remain, so it forwards nothing; check that the \
+                 file is complete, or pass --prune"
+            ),
             Warning::ServiceHasNoServers { service } => {
                 write!(
                     f,

@@ -7,8 +7,10 @@ mod maintenance;
 mod monitor;
 mod node_maintenance_task;
 pub mod remote_task;
+mod revise_task;
 mod security;
 mod switchover_task;
+mod traffic_effect;
 mod verify_task;
 mod vip_conflicts;
 
@@ -19,42 +21,41 @@ use crate::{
         requests::WorkerRequest,
     },
     machine::counters_task::ZeroCounters,
-    status::{self, conditions::node::LocalProblem, warnings::warnings},
+    status::{self, conditions::node::LocalProblem, rollout::rollout, warnings::warnings},
     verify::{MachineQuery, MachineResponse},
 };
 use async_trait::async_trait;
 use errors::proposal_error;
 use lvs_api::{
-    AdminError, ApplyOutcome, BackupResponse, CHANGE_DEADLINE, CreatedIdentity, CreatedToken,
+    AdminError, ApplyOutcome, BackupResponse, Change, CreatedIdentity, CreatedToken,
     FinishResponse, IdentityRequest, IdentityStatus, InitResponse, JoinClusterResponse,
     LabelRequest, LabelResponse, LeaveRequest, LifecycleAdmin, MachinesAdmin, MaintenanceList,
     MaintenanceRequest, MaintenanceResponse, MembersAdmin, NextHolder, NodeIpvs,
     NodeMaintenanceRequest, NodeMaintenanceResponse, NodeTable, NodeZeroed, RecoverResponse,
-    RulesAdmin, SecurityAdmin, ServersAdmin, Status, SwitchoverRequest, SwitchoverResponse,
-    TokenRequest, TokenStatus, UpgradeStatus, VipsAdmin, WithdrawResponse, ZeroRequest,
-    verification::Verification,
+    Rollout, RulesAdmin, SecurityAdmin, ServersAdmin, ServiceProbes, Status, SwitchoverRequest,
+    SwitchoverResponse, TokenRequest, TokenStatus, TrafficEffect, UpgradeStatus, VipsAdmin,
+    WithdrawResponse, ZeroRequest, verification::Verification,
 };
 use lvs_base::{
     build_info,
     clock::{BootClock, Clock, unix_ms},
+    tasks::blocking,
 };
-use lvs_cluster::{
-    members::Backup,
-    raft::{Committed, ProposeError},
-};
+use lvs_cluster::members::Backup;
 use lvs_dataplane::kernel::{IpvsState, WantedConnections};
 use lvs_events::EventHistory;
 use lvs_model::{
     IdentityName, Level, NodeName, Problem, Roles, ServiceName, TokenId, VipName, codec,
     config::AgentConfig,
     shared::Shared,
-    state::{Command, CommandRefusal, RuleSet, RulesEdit, SecurityChange, Warning},
+    state::{ClusterState, Command, RuleSet, SecurityChange, Warning},
 };
 use lvs_transport::token::JoinToken;
 use std::{
     collections::BTreeMap,
     net::SocketAddr,
     sync::{Arc, Mutex, PoisonError},
+    time::Duration,
 };
 use tokio::sync::{mpsc, oneshot, watch};
 use vip_conflicts::vip_conflicts;
@@ -151,10 +152,6 @@ impl Agent {
     }
 }
 
-fn apply_outcome(committed: Committed) -> ApplyOutcome {
-    ApplyOutcome { revision: committed.revision, changed: committed.changed }
-}
-
 #[async_trait]
 impl RulesAdmin for Agent {
     async fn status(&self, service: Option<ServiceName>) -> Status {
@@ -197,23 +194,39 @@ impl RulesAdmin for Agent {
         Ok(found)
     }
 
-    async fn apply(&self, rules: RuleSet, base: Option<u64>) -> Result<ApplyOutcome, AdminError> {
-        let member = self.director()?;
-        let state = member.state();
-        if base.is_none_or(|base| base == state.revision) {
-            // Propose only the difference, since every node receives and processes the entry.
-            let edit = RulesEdit::between(&state.rules, &rules);
-            let change = Command::Edit { base_revision: state.revision, edit };
-            match member.raft().propose_and_apply(change, CHANGE_DEADLINE).await {
-                // The configuration changed meanwhile. Without a base revision, overwrite it.
-                Err(ProposeError::Refused(CommandRefusal::Stale { .. })) if base.is_none() => {}
-                committed => return committed.map(apply_outcome).map_err(proposal_error),
-            }
-        }
-        member
-            .change(Command::Apply { base_revision: base, rules: rules.into() })
-            .await
-            .map(apply_outcome)
+    async fn apply(
+        &self,
+        rules: RuleSet,
+        base: Option<u64>,
+        change: Change,
+    ) -> Result<ApplyOutcome, AdminError> {
+        revise_task::revise(&*self.director()?, &change, base, |_| Ok(rules.clone())).await
+    }
+
+    async fn state(&self) -> Result<Arc<ClusterState>, AdminError> {
+        Ok(self.member()?.state())
+    }
+
+    async fn confirm(&self, revision: u64) -> Result<(), AdminError> {
+        self.director()?.change(Command::Confirm { revision }).await.map(drop)
+    }
+
+    async fn traffic_effect(
+        &self,
+        rules: RuleSet,
+        drain: Option<Duration>,
+    ) -> Result<TrafficEffect, AdminError> {
+        Ok(revise_task::effect(&*self.member()?, rules, drain).await)
+    }
+
+    async fn rollout(&self, revision: Option<u64>) -> Result<Rollout, AdminError> {
+        let member = self.member()?;
+        let (state, view) = (member.state(), member.view());
+        Ok(blocking(move || rollout(&state, &view, revision.unwrap_or(state.revision))).await)
+    }
+
+    async fn probe_services(&self) -> Result<ServiceProbes, AdminError> {
+        revise_task::probe_services(&*self.member()?).await
     }
 }
 

@@ -115,7 +115,7 @@ fn packets(state: &ClusterState, me: &NodeName, group: &VipName) -> Packets {
         state.rules.services.values().filter(|service| service.vip == *group).peekable();
     let forwards = services.peek().is_some();
     let serves = services.any(|service| {
-        service.servers.values().any(|server| state.is_server_at(server, node.addr.ip()))
+        state.connected_servers(service).any(|server| state.is_server_at(server, node.addr.ip()))
     });
     match (forwards, serves) {
         (_, true) if node.roles.has(Role::RealServer) => Packets::Take,
@@ -135,7 +135,7 @@ fn suppresses_arp(state: &ClusterState, me: &NodeName, group: &VipName) -> bool 
         server.forward.needs_vip() && state.is_server_at(server, node.addr.ip())
     };
     let mut services = state.rules.services.values().filter(|service| service.vip == *group);
-    services.any(|service| service.servers.values().any(is_here))
+    services.any(|service| state.connected_servers(service).any(is_here))
 }
 
 /// The reasons why this director cannot take each group: `only`, an `absent` interface, the guard's

@@ -30,8 +30,8 @@ use lvs_base::{
 use lvs_cluster::{
     gossip::{self, GossipInputs, GossipSettings, NodeInfo},
     members::{
-        ClusterMember, NodeIdentity, address_task, expiry_task, renewal_task::Renewal,
-        rotation_task,
+        ClusterMember, NodeIdentity, address_task, deadline_task, expiry_task,
+        renewal_task::Renewal, rotation_task,
     },
 };
 use lvs_dataplane::{
@@ -320,6 +320,7 @@ impl Parts {
     fn start_membership(&self, channels: &Channels) {
         let (config, raft) = (&self.config, self.cluster.raft());
         self.run("address update", |stop| address_task::run(config.clone(), raft.clone(), stop));
+        self.run("change deadlines", |stop| deadline_task::run(raft.clone(), stop));
         self.run("server expiry", |stop| expiry_task::run(raft.clone(), stop));
         let view = channels.view.1.clone();
         self.run("rotation", |stop| {

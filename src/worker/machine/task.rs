@@ -12,6 +12,7 @@ use crate::{
         MachineQuery, MachineResponse, OpenCount, PackedConnections, VerifyInput, evaluate_probes,
         examine, examine_tables,
         io::{causes, open_connections},
+        probe_results,
     },
     vip_probe::VipProber,
 };
@@ -125,6 +126,9 @@ impl Machine {
                 let state = self.state.borrow().clone();
                 Ok(MachineResponse::Causes(causes(&self.me, &state).await))
             }
+            MachineQuery::Probes => {
+                Ok(MachineResponse::Probes(probe_results(self.vip_prober.probe_all().await)))
+            }
             MachineQuery::Connections => {
                 // The caller waits no longer than this, and other queries need the slot.
                 let listed = timeout(
@@ -226,6 +230,7 @@ impl Machine {
         let time_limit = match query {
             MachineQuery::Verify
             | MachineQuery::Causes
+            | MachineQuery::Probes
             | MachineQuery::Ipvs
             | MachineQuery::IpvsState(_) => RPC_TIMEOUT,
             MachineQuery::Events(_) | MachineQuery::EventsAsJson(_) => EVENTS_TIMEOUT,

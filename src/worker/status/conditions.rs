@@ -43,6 +43,7 @@ pub(super) fn add_to(status: &mut Status, input: &StatusInput<'_>, pools: PoolPr
     list.derived(vip_probe::problems(input.state, input.view));
     list.derived(server_warnings::problems(input));
     list.derived(notes(input.state, input.raft));
+    list.derived(change_notes(input.state));
     list.derived(misplaced);
     list.derived(upgrade::note(input.state, input.view));
     list.posted();
@@ -59,6 +60,16 @@ pub(super) fn add_to(status: &mut Status, input: &StatusInput<'_>, pools: PoolPr
 pub fn notes(state: &ClusterState, raft: &RaftView) -> Vec<Note> {
     let maintained = maintenance::note_of_nodes(state).into_iter().chain(maintenance::note(state));
     majority::note(state, &raft.voters).into_iter().chain(maintained).collect()
+}
+
+/// The parts of the last changes that are still in progress.
+fn change_notes(state: &ClusterState) -> impl Iterator<Item = Note> {
+    let draining = state.draining.by_service().iter().flat_map(|(service, servers)| {
+        servers.iter().map(move |draining| format!("{service}/{}", draining.server.name))
+    });
+    let draining: Vec<String> = draining.collect();
+    let draining = (!draining.is_empty()).then_some(Note::RemovedServersDraining(draining));
+    state.revisions.unconfirmed.map(Note::ChangeUnconfirmed).into_iter().chain(draining)
 }
 
 /// The start times to pass to the next status.

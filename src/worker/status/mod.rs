@@ -5,6 +5,7 @@ mod degraded;
 pub(crate) mod maintenance;
 mod majority;
 pub(crate) mod relocation;
+pub mod rollout;
 mod security;
 mod server_warnings;
 mod services;

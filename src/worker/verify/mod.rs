@@ -10,6 +10,7 @@ pub(crate) mod io;
 mod machine;
 mod open;
 mod paths;
+mod service_states;
 mod services;
 mod stalls;
 mod tables_task;
@@ -18,6 +19,7 @@ mod task;
 pub use causes::{Causes, add_causes};
 pub use connections::PackedConnections;
 pub use open::{OpenConnections, OpenCount};
+pub use service_states::{ProbeResults, probe_results, service_states, settling_time};
 pub use services::{evaluate_probes, with_services};
 pub use stalls::{Stall, may_stall, stalls};
 pub use tables_task::examine_tables;
@@ -50,6 +52,8 @@ pub enum MachineQuery {
     EventsAsJson(EventQuery),
     /// Lists its settings that could make a service fail. Older releases do not understand it.
     Causes,
+    /// Probes its services through their VIPs. Older releases do not understand it.
+    Probes,
 }
 
 impl MachineQuery {
@@ -59,6 +63,7 @@ impl MachineQuery {
             MachineQuery::Ipvs | MachineQuery::IpvsState(_) | MachineQuery::OpenConnections => true,
             MachineQuery::Verify
             | MachineQuery::Causes
+            | MachineQuery::Probes
             | MachineQuery::Events(_)
             | MachineQuery::EventsAsJson(_)
             | MachineQuery::Connections => false,
@@ -82,6 +87,8 @@ pub enum MachineResponse {
     /// The same as `Events`, with each event as JSON.
     EventsAsJson(Vec<String>, ProgressByReceiver),
     Causes(Causes),
+    /// For each service that it could probe: passed, or the failure.
+    Probes(ProbeResults),
 }
 
 const UNEXPECTED_RESPONSE: &str = "unexpected response";
@@ -99,6 +106,14 @@ impl MachineResponse {
     pub fn causes(self) -> Result<Causes, String> {
         if let Self::Causes(causes) = self {
             Ok(causes)
+        } else {
+            Err(UNEXPECTED_RESPONSE.to_owned())
+        }
+    }
+
+    pub fn probes(self) -> Result<ProbeResults, String> {
+        if let Self::Probes(results) = self {
+            Ok(results)
         } else {
             Err(UNEXPECTED_RESPONSE.to_owned())
         }

@@ -25,6 +25,7 @@ mod tracker;
 
 pub use diagnosis::Conclusion;
 pub use outcome::{ConfirmedFailure, Doubt, Outcome, Outcomes, is_quiet};
-pub use plan::{ProbeMode, Unprobed, healthy_servers};
+pub use plan::{ProbeMode, Unprobed, endpoints, healthy_servers, isolation_time, target};
+pub use probers::Candidates;
 pub use roster::Rosters;
 pub use task::{ProbeInputs, Probed, VipProber, run_holder, run_prober};

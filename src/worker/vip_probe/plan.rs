@@ -108,12 +108,17 @@ impl Endpoint {
 
     /// The time that health checks need to take a crashed server out.
     pub fn isolation_time(&self) -> Duration {
-        let each = self.service.all_checks().map(|check| {
-            let retry = check.retry.unwrap_or(Duration::from_millis(100));
-            check.interval + (check.timeout + retry) * u32::from(check.fall) + COMMIT
-        });
-        each.max().unwrap_or_default()
+        isolation_time(&self.service)
     }
+}
+
+/// The time that the health checks of a service need to take a crashed server out.
+pub fn isolation_time(service: &Service) -> Duration {
+    let each = service.all_checks().map(|check| {
+        let retry = check.retry.unwrap_or(Duration::from_millis(100));
+        check.interval + (check.timeout + retry) * u32::from(check.fall) + COMMIT
+    });
+    each.max().unwrap_or_default()
 }
 
 /// The servers that pass their checks, are ready for the VIP, and take new connections.

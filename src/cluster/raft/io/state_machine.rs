@@ -209,6 +209,7 @@ impl StateMachine {
                     change,
                     Command::Apply { .. }
                         | Command::Edit { .. }
+                        | Command::Revise(_)
                         | Command::Maintenance { .. }
                         | Command::MaintenanceOfSeveral { .. }
                         | Command::NodeLabels { .. }

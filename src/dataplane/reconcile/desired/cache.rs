@@ -166,7 +166,8 @@ impl CachedInputs {
         if !is_all_else_equal {
             return None;
         }
-        let services = differing(&previous.state.rules.services, &state.rules.services);
+        let services = differing(&previous.state.rules.services, &state.rules.services)
+            .chain(differing(previous.state.draining.by_service(), state.draining.by_service()));
         let targets = differing(&previous.state.verdicts, &state.verdicts)
             .chain(differing(&previous.state.maintenance, &state.maintenance))
             .chain(differing(&previous.weights, weights))

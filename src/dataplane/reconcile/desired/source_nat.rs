@@ -7,7 +7,7 @@
 
 mod local_clients;
 
-use super::{Desired, DesiredInput, dest_key, service_keys, with_sorry_server};
+use super::{Desired, DesiredInput, dest_key, service_keys};
 use crate::kernel::{
     Family, ServiceKey,
     settings::{
@@ -15,7 +15,7 @@ use crate::kernel::{
         source_nat::{CONNTRACK, Element, tables, track_all_services},
     },
 };
-use lvs_model::{ForwardMethod, Listener, RealServer, Service};
+use lvs_model::{ForwardMethod, Listener, RealServer, Service, state::ClusterState};
 use std::{
     collections::BTreeSet,
     net::{IpAddr, SocketAddr},
@@ -43,10 +43,13 @@ pub(super) fn add_settings(
             .for_each(|setting| setting.unless = None);
     }
     let mut servers = BTreeSet::new();
-    for service in services(input).filter(|service| uses_method(service, ForwardMethod::SourceNat))
+    for service in
+        services(input).filter(|service| uses_method(input, service, ForwardMethod::SourceNat))
     {
         let keys = service_keys(&input.state, service);
-        servers.extend(keys.iter().flat_map(|key| dests(service, key, ForwardMethod::SourceNat)));
+        servers.extend(
+            keys.iter().flat_map(|key| dests(&input.state, service, key, ForwardMethod::SourceNat)),
+        );
     }
     if servers.is_empty() {
         return;
@@ -71,10 +74,11 @@ pub(super) fn add_settings(
 /// The plain NAT services that share a server and port with source NAT.
 fn exceptions(input: &DesiredInput<'_>, servers: &BTreeSet<SocketAddr>) -> Vec<Element> {
     let mut elements = Vec::new();
-    for service in services(input).filter(|service| uses_method(service, ForwardMethod::Nat)) {
+    for service in services(input).filter(|service| uses_method(input, service, ForwardMethod::Nat))
+    {
         for key in service_keys(&input.state, service) {
             // Port 0 stands for the port that the client asked for.
-            let shared = dests(service, &key, ForwardMethod::Nat).flat_map(|dest| {
+            let shared = dests(&input.state, service, &key, ForwardMethod::Nat).flat_map(|dest| {
                 servers.range(
                     dest..=SocketAddr::new(
                         dest.ip(),
@@ -87,12 +91,13 @@ fn exceptions(input: &DesiredInput<'_>, servers: &BTreeSet<SocketAddr>) -> Vec<E
     }
     if !elements.is_empty() {
         for service in
-            services(input).filter(|service| uses_method(service, ForwardMethod::SourceNat))
+            services(input).filter(|service| uses_method(input, service, ForwardMethod::SourceNat))
         {
             let keys =
                 service_keys(&input.state, service).into_iter().filter(|key| !is_on_all_ports(key));
-            let keys =
-                keys.filter(|key| dests(service, key, ForwardMethod::SourceNat).next().is_some());
+            let keys = keys.filter(|key| {
+                dests(&input.state, service, key, ForwardMethod::SourceNat).next().is_some()
+            });
             elements.extend(keys.map(Element::Translated));
         }
     }
@@ -105,7 +110,7 @@ fn exceptions(input: &DesiredInput<'_>, servers: &BTreeSet<SocketAddr>) -> Vec<E
 /// only be told from a translated one in these ways stays tracked, as [`Element::OneWay`].
 fn conntrack_exemptions(input: &DesiredInput<'_>, desired: &Desired) -> Vec<Element> {
     let translates =
-        |service: &Service| with_sorry_server(service).any(|server| server.forward.is_nat());
+        |service: &Service| input.state.destinations(service).any(|server| server.forward.is_nat());
     let (mut translated, mut marked) = (BTreeSet::<IpAddr>::new(), BTreeSet::<IpAddr>::new());
     for service in services(input).filter(|service| translates(service)) {
         let vips = if matches!(service.listener, Listener::Mark(_)) {
@@ -117,7 +122,7 @@ fn conntrack_exemptions(input: &DesiredInput<'_>, desired: &Desired) -> Vec<Elem
     }
     let mut elements = Vec::new();
     for service in services(input)
-        .filter(|service| with_sorry_server(service).any(|server| !server.forward.is_nat()))
+        .filter(|service| input.state.destinations(service).any(|server| !server.forward.is_nat()))
     {
         for key in service_keys(&input.state, service)
             .into_iter()
@@ -150,16 +155,17 @@ fn services<'a>(input: &'a DesiredInput<'_>) -> impl Iterator<Item = &'a Service
     input.state.rules.services.values().map(|service| -> &Service { service })
 }
 
-fn uses_method(service: &Service, method: ForwardMethod) -> bool {
-    with_sorry_server(service).any(|server| server.forward == method)
+fn uses_method(input: &DesiredInput<'_>, service: &Service, method: ForwardMethod) -> bool {
+    input.state.destinations(service).any(|server| server.forward == method)
 }
 
-fn dests(
-    service: &Service,
+fn dests<'a>(
+    state: &'a ClusterState,
+    service: &'a Service,
     key: &ServiceKey,
     method: ForwardMethod,
 ) -> impl Iterator<Item = SocketAddr> {
-    let servers = with_sorry_server(service);
+    let servers = state.destinations(service);
     let servers = servers.filter(move |server| {
         server.forward == method && Family::of(&server.address) == key.family()
     });

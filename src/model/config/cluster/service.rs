@@ -13,19 +13,21 @@ use super::{
     written,
 };
 use crate::{
-    Check, ForwardMethod, Keys, Labels, Listener, Persistence, PoolName, RealServer, Scheduler,
-    SchedulerFlags, Selection, ServerName, ServerOrigin, Service, ServiceName, VipName, WhenDown,
-    WrittenService,
+    Check, DurationText, ForwardMethod, Keys, Labels, Listener, Persistence, PoolName, RealServer,
+    Scheduler, SchedulerFlags, Selection, ServerName, ServerOrigin, Service, ServiceName, VipName,
+    WhenDown, WrittenService,
     config::{
         document::{Located, Parser, Part, Table, boolean, parsed, text, valid_or_absent},
         problem::ProblemCollector,
         value::{self, quoted},
     },
+    state::MAX_DRAIN,
 };
 use std::{
     collections::BTreeMap,
     fmt::{self, Write},
     net::IpAddr,
+    time::Duration,
 };
 
 /// The definitions that services refer to.
@@ -71,6 +73,7 @@ pub(super) struct DraftService {
     /// It stands for a service of the current configuration, and is only validated.
     pub(super) is_current: bool,
     pub(super) vip_probe: Option<Located<bool>>,
+    drain_removed: Option<Duration>,
 }
 
 /// `more_servers` are the parts of the file with its `[[service.server]]` tables.
@@ -101,6 +104,11 @@ pub(super) fn read<'t>(
     let names_scheduler = table.has("scheduler");
     let one_packet = table.optional("one_packet", boolean, problems);
     let vip_probe = table.optional("vip_probe", boolean, problems);
+    let drain_removed = table.optional(
+        "drain_removed",
+        text(value::duration(Duration::ZERO..=MAX_DRAIN)),
+        problems,
+    );
     let forward = forward::read(&mut table, Some(ForwardMethod::Dr), problems);
     let persistence = table.table("persistence", "[service.persistence]", problems);
     let persistence = persistence.map(|table| persistence::read(table, problems));
@@ -182,6 +190,7 @@ pub(super) fn read<'t>(
         written,
         is_current: false,
         vip_probe,
+        drain_removed: drain_removed.map(|time| time.value).filter(|time| !time.is_zero()),
     }
 }
 
@@ -260,6 +269,7 @@ impl DraftService {
             servers: servers.into_iter().collect(),
             written,
             no_vip_probe: self.vip_probe.is_some_and(|vip_probe| !vip_probe.value),
+            drain_removed: self.drain_removed,
         })
     }
 }
@@ -316,6 +326,9 @@ pub(super) fn write_own(out: &mut String, service: &Service, common: ForwardMeth
     }
     if service.no_vip_probe {
         writeln!(out, "vip_probe = false")?;
+    }
+    if let Some(time) = service.drain_removed {
+        writeln!(out, "drain_removed = {}", quoted(&DurationText(time).to_string()))?;
     }
     if common != ForwardMethod::default() {
         forward::write(out, "", common)?;

@@ -61,7 +61,7 @@ fn each_server_change_is_one_line() {
         lines,
         [
             "- server http/r2",
-            "~ server http/r1: 192.0.2.21 dr weight 1 -> 192.0.2.21 dr weight 0, agentless",
+            "~ server http/r1: agentless (unset) -> true, weight 1 -> 0",
             "+ server http/r3: 192.0.2.23 dr weight 1",
         ]
     );
@@ -82,24 +82,55 @@ fn vrrp_key_change_shows_only_digests() {
             Some(VrrpInstance { hmac: Some(hmac), ..VrrpInstance::new(51) });
         rules
     };
-    let lines: Vec<String> =
-        diff(&signed_by(0), &signed_by(1)).iter().map(ToString::to_string).collect();
+    let changes = diff(&signed_by(0), &signed_by(1));
+    let [Difference::Change { from, to, keys, .. }] = &changes[..] else { panic!("{changes:?}") };
     let of = |key| {
         format!(
             "192.0.2.100 on eth0, by VRRP 51 version 3 every 1s, auth_hmac enforce by key 1 of 1 \
              (SHA-256 {key}…) within 5s"
         )
     };
-    assert_eq!(lines, [format!("~ vip front: {} -> {}", of("66687aad"), of("72cd6e84"))]);
+    assert_eq!((from, to), (&of("66687aad"), &of("72cd6e84")));
+    assert_eq!(keys.len(), 1);
+    assert!(!format!("{changes:?}").contains("01010101"), "{changes:?}");
+}
+
+#[test]
+fn only_changed_keys_are_shown() {
+    let lines = plan(|rules| {
+        service(rules).scheduler = Scheduler::Rr;
+        service(rules).check.as_mut().unwrap().fall = 5;
+        server_of(rules, "r1").forward = ForwardMethod::Nat;
+    });
+    assert_eq!(
+        lines,
+        [
+            "~ service http: check.fall 2 -> 5, scheduler \"wlc\" -> \"rr\"",
+            "~ server http/r1: forward (unset) -> \"nat\"",
+        ]
+    );
 }
 
 #[test]
 fn removed_check_is_shown() {
-    let before = format!("tcp port 80 on vip front, wlc, {CHECK}");
+    let lines = plan(|rules| service(rules).check = None);
+    assert!(lines.len() == 1 && lines[0].contains("check.type \"tcp\" -> (unset)"), "{lines:?}");
+}
+
+#[test]
+fn changed_secret_is_named_but_not_shown() {
+    let with = |secret: &str, fall| {
+        let mut rules = web();
+        let kind = CheckKind::script(name("up"), vec![secret.to_owned()], false);
+        service(&mut rules).check = Some(Check { fall, ..Check::new(kind) });
+        rules
+    };
+    let changes = diff(&with("hunter2", 2), &with("hunter3", 3));
     assert_eq!(
-        plan(|rules| service(rules).check = None),
-        [format!("~ service http: {before} -> tcp port 80 on vip front, wlc, no check")]
+        changes[0].to_string(),
+        "~ service http: check.args (a redacted value changes), check.fall 2 -> 3"
     );
+    assert!(!format!("{changes:?}").contains("hunter"));
 }
 
 #[test]
@@ -142,6 +173,7 @@ fn every_property_change_is_one_line() {
                 |rules| service(rules).scheduler_flags = SchedulerFlags::new(1),
                 |rules| service(rules).one_packet = true,
                 |rules| service(rules).no_vip_probe = true,
+                |rules| service(rules).drain_removed = Some(Duration::from_secs(60)),
                 |rules| service(rules).persistence = Some(persistence(32)),
                 |rules| service(rules).persistence = Some(persistence(24)),
                 |rules| service(rules).when_down.path_faults.grace = Duration::from_secs(5),
@@ -252,7 +284,7 @@ fn mirrored(line: &Difference) -> (String, Option<(String, String)>, i8) {
     match line {
         Difference::Add { what, .. } => (what.clone(), None, -1),
         Difference::Remove { what } => (what.clone(), None, 1),
-        Difference::Change { what, from, to } => {
+        Difference::Change { what, from, to, .. } => {
             (what.clone(), Some((to.clone(), from.clone())), 0)
         }
     }

@@ -116,7 +116,7 @@ impl Handovers {
         let is_gone = |report: &ReconcileReport| {
             let mut own = services_of(&state, &served).filter(|service| {
                 let here = state.nodes.get(&self.me).map(|node| node.addr.ip());
-                service.servers.values().any(|server| {
+                state.connected_servers(service).any(|server| {
                     server.forward.needs_vip()
                         && here.is_some_and(|ip| state.is_server_at(server, ip))
                 })

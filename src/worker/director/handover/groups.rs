@@ -28,8 +28,9 @@ impl Forwarded {
         let is_here = |server: &RealServer| {
             server.forward.needs_vip() && state.is_server_at(server, node.addr.ip())
         };
-        let served = services()
-            .filter(|service| node.roles.has(Role::RealServer) && servers(service).any(is_here));
+        let served = services().filter(|service| {
+            node.roles.has(Role::RealServer) && state.destinations(service).any(is_here)
+        });
         Self {
             all: services().map(|service| service.vip.clone()).collect(),
             served: served.map(|service| service.vip.clone()).collect(),
@@ -49,7 +50,7 @@ impl Forwarded {
             .chain(arriving)
             .filter(|group| self.all.contains(*group));
         let nat_servers = services_of(state, arriving)
-            .flat_map(|service| reached_by(service, ForwardMethod::Nat));
+            .flat_map(|service| reached_by(state, service, ForwardMethod::Nat));
         HandoverRules {
             quiet: vips(state, quiet),
             nat_servers: nat_servers.collect(),
@@ -79,7 +80,9 @@ pub fn retain_movable(
     let mut bound = BTreeSet::new();
     for service in services_of(state, groups) {
         let Listener::Ports(protocol, ports) = &service.listener else { continue };
-        for server in servers(service).filter(|server| server.forward == ForwardMethod::SourceNat) {
+        for server in
+            state.destinations(service).filter(|server| server.forward == ForwardMethod::SourceNat)
+        {
             for vip in state.rules.addresses_of(service) {
                 bound.extend(
                     ports
@@ -115,12 +118,12 @@ pub fn services_of<'a>(
         .filter(|service| groups.contains(&service.vip))
 }
 
-fn servers(service: &Service) -> impl Iterator<Item = &RealServer> {
-    service.servers.values().chain(&service.when_down.sorry_server)
-}
-
-fn reached_by(service: &Service, method: ForwardMethod) -> impl Iterator<Item = SocketAddr> {
-    servers(service).filter(move |server| server.forward == method).flat_map(|server| {
+fn reached_by<'a>(
+    state: &'a ClusterState,
+    service: &'a Service,
+    method: ForwardMethod,
+) -> impl Iterator<Item = SocketAddr> {
+    state.destinations(service).filter(move |server| server.forward == method).flat_map(|server| {
         let ports: Vec<u16> = match (server.port, &service.listener) {
             (Some(port), _) => vec![port],
             (None, Listener::Ports(_, ports)) => ports.iter().collect(),

@@ -1,6 +1,9 @@
 //! Conditions that need no action.
 
-use lvs_model::{Level, NodeName, Problem, Severity, Subject, VipName};
+use lvs_model::{
+    DurationText, Level, NodeName, Problem, Severity, Subject, VipName,
+    state::{Unconfirmed, join_abbreviated},
+};
 
 /// An informational condition.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -25,6 +28,14 @@ pub enum Note {
     VipNotOnPreferred { group: VipName, holder: NodeName, preferred: Vec<String> },
     #[error("every node supports compatibility level {0}")]
     UpgradeUnfinished(Level),
+    #[error(
+        "revision {} is rolled back unless it is confirmed within {} of the change",
+        .0.revision,
+        DurationText(.0.within)
+    )]
+    ChangeUnconfirmed(Unconfirmed),
+    #[error("removed servers are draining: {}", join_abbreviated(.0))]
+    RemovedServersDraining(Vec<String>),
 }
 
 fn and_more(more: usize) -> String {
@@ -39,6 +50,8 @@ impl Problem for Note {
             Self::ServersOutOfService { .. } => "server_out_of_service",
             Self::VipNotOnPreferred { .. } => "vip_not_on_preferred",
             Self::UpgradeUnfinished(_) => "upgrade_unfinished",
+            Self::ChangeUnconfirmed(_) => "change_unconfirmed",
+            Self::RemovedServersDraining(_) => "removed_server_draining",
         }
     }
 
@@ -72,6 +85,13 @@ impl Problem for Note {
             }
             Self::ServersOutOfService { .. } => "restore with `lvs-agent enable SERVER`".to_owned(),
             Self::VipNotOnPreferred { group, .. } => format!("see `lvs-agent explain {group}`"),
+            Self::ChangeUnconfirmed(_) => {
+                "keep it with `lvs-agent confirm`, or undo it now with `lvs-agent rollback`"
+                    .to_owned()
+            }
+            Self::RemovedServersDraining(_) => {
+                "`lvs-agent history` shows when their connections end".to_owned()
+            }
             Self::UpgradeUnfinished(_) => {
                 "`lvs-agent upgrade finish` enables that level's features and prevents a downgrade"
                     .to_owned()

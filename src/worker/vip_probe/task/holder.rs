@@ -1,12 +1,15 @@
 //! A director's reaction to failing probes: it gathers evidence, and gives the VIP up.
 
 use super::inputs::{CachedRosters, ProbeInputs};
-use crate::{neighbours::disagreement::has_address_conflict, vip_probe::{
-    clients::{ClientWatch, Filter, SAMPLE},
-    outcome::{Doubt, Outcome, Outcomes},
-    roster::Rosters,
-    suspicion::{Situation, Suspicions},
-}};
+use crate::{
+    neighbours::disagreement::has_address_conflict,
+    vip_probe::{
+        clients::{ClientWatch, Filter, SAMPLE},
+        outcome::{Doubt, Outcome, Outcomes},
+        roster::Rosters,
+        suspicion::{Situation, Suspicions},
+    },
+};
 use lvs_base::{
     clock::{BootClock, Clock},
     debounce::debounce_interval,

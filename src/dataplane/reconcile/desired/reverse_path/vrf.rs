@@ -5,7 +5,7 @@ use crate::{
         Setting,
         director::{VRF_TABLES, VrfNetwork, vrf_networks},
     },
-    reconcile::desired::{DesiredInput, with_sorry_server},
+    reconcile::desired::DesiredInput,
 };
 use lvs_model::{IpPrefix, Role, is_same_network};
 use std::net::IpAddr;
@@ -32,6 +32,6 @@ pub(super) fn settings(input: &DesiredInput<'_>) -> Vec<Setting> {
         found.collect::<Option<Vec<_>>>()?.first().copied()
     };
     let servers =
-        input.state.rules.services.values().flat_map(|service| with_sorry_server(service));
+        input.state.rules.services.values().flat_map(|service| input.state.destinations(service));
     vrf_networks(&servers.filter_map(|server| in_vrf(server.address)).collect())
 }

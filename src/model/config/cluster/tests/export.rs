@@ -167,6 +167,7 @@ fn rules() -> impl Strategy<Value = RuleSet> {
                 }),
                 one_packet: one_packet && protocol == Protocol::Udp,
                 no_vip_probe: one_packet && one_address,
+                drain_removed: one_address.then_some(Duration::from_secs(90)),
                 further_checks: check.iter().flat_map(|_| more.clone()).collect(),
                 check,
                 servers: servers.collect(),

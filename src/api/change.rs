@@ -1,0 +1,207 @@
+//! The options of a configuration change, and reports on its effect.
+
+use crate::{access::Author, error::AdminError};
+use lvs_base::text::characters::is_unsafe;
+use lvs_model::{
+    DurationText, ServiceName,
+    state::{ChangeSource, MAX_DRAIN},
+};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use std::{collections::BTreeMap, ops::RangeInclusive, time::Duration};
+
+const MAX_MESSAGE_CHARS: usize = 500;
+const CONFIRM_WITHIN: RangeInclusive<Duration> =
+    Duration::from_secs(1)..=Duration::from_secs(86_400);
+
+/// Options of any request that changes the configuration.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ChangeOptions {
+    /// The reason for the change, for the history: 500 characters at most.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub message: Option<String>,
+    /// Roll the change back unless it is confirmed within this many seconds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub confirm_within_s: Option<u64>,
+    /// Let removed servers keep their connections for this many seconds, whatever their service's
+    /// `drain_removed` is.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub drain_s: Option<u64>,
+}
+
+/// The validated circumstances of a configuration change.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Change {
+    pub author: String,
+    pub source: ChangeSource,
+    /// One line, not empty.
+    pub message: Option<String>,
+    pub confirm_within: Option<Duration>,
+    pub drain: Option<Duration>,
+}
+
+impl Change {
+    pub(crate) fn new(
+        Author(author): Author,
+        source: ChangeSource,
+        options: ChangeOptions,
+    ) -> Result<Self, AdminError> {
+        Ok(Self {
+            author,
+            source,
+            message: one_line(&options.message.unwrap_or_default())?,
+            confirm_within: time("confirmation", options.confirm_within_s, CONFIRM_WITHIN)?,
+            drain: drain_time(options.drain_s)?,
+        })
+    }
+}
+
+/// Joins the lines of a message, which is often that of a commit.
+fn one_line(message: &str) -> Result<Option<String>, AdminError> {
+    let length = message.chars().count();
+    if length > MAX_MESSAGE_CHARS {
+        return Err(AdminError::Invalid(format!(
+            "the message has {length} characters: shorten it to {MAX_MESSAGE_CHARS}"
+        )));
+    }
+    let line = message.split_whitespace().collect::<Vec<_>>().join(" ").replace(is_unsafe, "?");
+    Ok((!line.is_empty()).then_some(line))
+}
+
+pub(crate) fn drain_time(seconds: Option<u64>) -> Result<Option<Duration>, AdminError> {
+    time("draining", seconds, Duration::ZERO..=MAX_DRAIN)
+}
+
+fn time(
+    purpose: &str,
+    seconds: Option<u64>,
+    range: RangeInclusive<Duration>,
+) -> Result<Option<Duration>, AdminError> {
+    match seconds {
+        Some(seconds) if !range.contains(&Duration::from_secs(seconds)) => {
+            Err(AdminError::Invalid(format!(
+                "{seconds}s is out of range for {purpose}: use {}s to {}",
+                range.start().as_secs(),
+                DurationText(*range.end())
+            )))
+        }
+        seconds => Ok(seconds.map(Duration::from_secs)),
+    }
+}
+
+/// The effect of a change on clients.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct TrafficEffect {
+    /// Everything that stops serving. A service whose port changes counts, a renamed one does not.
+    pub removed: Vec<Removal>,
+    /// The open connections that end at once. Null if a director did not respond.
+    pub connections_ended: Option<u64>,
+}
+
+/// A part of the configuration that stops serving.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct Removal {
+    pub kind: RemovalKind,
+    /// `SERVICE/SERVER` for a server.
+    pub name: String,
+    /// Null if a director did not respond, and for a VIP without services.
+    pub open_connections: Option<u64>,
+    /// False only if no client has used it in the last minutes.
+    pub has_traffic: bool,
+    /// A server keeps its connections for this many seconds.
+    pub drain_s: Option<u64>,
+}
+
+/// The kind of a [`Removal`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum RemovalKind {
+    /// Addresses of a VIP group.
+    Vip,
+    /// Addresses or ports of a service.
+    Service,
+    /// All servers of a service that remains.
+    AllServers,
+    /// One server of a service that remains.
+    Server,
+}
+
+/// The progress of a revision through the cluster.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Rollout {
+    pub revision: u64,
+    /// Empty once the revision is in force everywhere.
+    pub pending: Vec<PendingPart>,
+}
+
+/// A node, VIP group or service that does not have a revision in force.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct PendingPart {
+    /// For example `node r1`.
+    pub subject: String,
+    pub why: String,
+}
+
+/// One round of probes through the VIPs.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct ServiceProbes {
+    /// The revision that was probed.
+    pub revision: u64,
+    /// The time that health checks need to notice a fault in the services that it changed.
+    pub settle_ms: u64,
+    pub services: BTreeMap<ServiceName, ServiceProbe>,
+}
+
+/// The result for one service.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct ServiceProbe {
+    /// Its ports and addresses, which identify it across a rename.
+    pub listens: String,
+    pub result: ProbeResult,
+    /// The reason, unless it passed.
+    pub why: String,
+}
+
+/// Whether a service works.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum ProbeResult {
+    /// A probe through the VIP passed.
+    Passed,
+    /// It has healthy servers, but no node can probe it.
+    Unprobed,
+    /// It is too early to tell.
+    Pending,
+    /// A probe failed, or it has no healthy server.
+    Failed,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn change(options: ChangeOptions) -> Result<Change, AdminError> {
+        Change::new(Author("ann".to_owned()), ChangeSource::File, options)
+    }
+
+    #[test]
+    fn message_becomes_one_harmless_line() {
+        let message = |text: &str| {
+            change(ChangeOptions { message: Some(text.to_owned()), ..ChangeOptions::default() })
+                .map(|change| change.message)
+        };
+        assert_eq!(message(" 扩容\r\n\nr4 \x1b[2J"), Ok(Some("扩容 r4 ?[2J".to_owned())));
+        assert_eq!(message(" \n"), Ok(None));
+        assert!(message(&"é".repeat(500)).is_ok() && message(&"é".repeat(501)).is_err());
+    }
+
+    #[test]
+    fn times_are_bounded() {
+        let is_valid = |confirm_within_s, drain_s| {
+            change(ChangeOptions { message: None, confirm_within_s, drain_s }).is_ok()
+        };
+        assert!(is_valid(Some(1), Some(0)) && is_valid(Some(86_400), Some(604_800)));
+        assert!(!is_valid(Some(0), None) && !is_valid(None, Some(u64::MAX)));
+    }
+}

@@ -1,0 +1,119 @@
+//! `apply --verify`: probes the services before and after a change, and undoes it if one breaks.
+//!
+//! The change is made with a confirmation deadline. If this process dies, or the change cuts its
+//! connection to the agent, the cluster therefore rolls back by itself.
+
+mod judge;
+
+use crate::{
+    CommandFailure, Exit,
+    terminal::{self, Progress},
+};
+use judge::{Judge, Verdict};
+use lvs_api::{
+    ApplyResponse, ChangeOptions, Client, ConfirmRequest, ProbeResult, RollbackRequest,
+    ServiceProbes,
+};
+use lvs_model::{ServiceName, state::join_abbreviated};
+use serde::Serialize;
+use std::{collections::BTreeMap, time::Duration};
+use tokio::time::{Instant, sleep};
+
+/// Longer than any verification.
+pub(super) const CONFIRM_WITHIN: Duration = Duration::from_secs(120);
+const ROUND_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The result of a verification.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
+pub(super) struct Verified {
+    /// The services that the change broke, each with the symptom.
+    failed: BTreeMap<ServiceName, String>,
+    /// The revision that undid the change.
+    pub(super) rollback_revision: Option<u64>,
+}
+
+impl Verified {
+    /// The command's failure, if `revision` was rolled back.
+    pub(super) fn failure(&self, revision: u64) -> Option<CommandFailure> {
+        let headline = format!(
+            "revision {revision} failed verification and was rolled back: the cluster is at \
+             revision {}",
+            self.rollback_revision?
+        );
+        let lines = self.failed.iter().map(|(service, why)| format!("  service {service}: {why}"));
+        let lines = [headline].into_iter().chain(lines).collect();
+        Some(CommandFailure { exit: Exit::RolledBack, lines })
+    }
+}
+
+/// Probes the services before the change, and warns about those that cannot be verified fully.
+pub(super) async fn baseline(client: &Client) -> Result<ServiceProbes, CommandFailure> {
+    Progress::begin().step("probing the services before the change");
+    let before = client.probes().await?;
+    let warn = |results: &[ProbeResult], consequence: &str| {
+        let found = before.services.iter().filter(|(_, probe)| results.contains(&probe.result));
+        let found: Vec<_> = found.map(|(name, probe)| format!("{name} ({})", probe.why)).collect();
+        if !found.is_empty() {
+            terminal::warn(&format!("warning: {consequence}: {}\n", join_abbreviated(&found)));
+        }
+    };
+    warn(&[ProbeResult::Unprobed], "--verify can use only the health checks of these services");
+    warn(
+        &[ProbeResult::Pending, ProbeResult::Failed],
+        "--verify ignores services that do not work before the change",
+    );
+    Ok(before)
+}
+
+/// Probes until the change is known to work, or rolls it back. With `prune`, services may go away.
+/// With `confirms`, a revision that works is confirmed.
+pub(super) async fn verify(
+    client: &Client,
+    before: ServiceProbes,
+    applied: &ApplyResponse,
+    prune: bool,
+    confirms: bool,
+) -> Result<Verified, CommandFailure> {
+    let revision = applied.revision;
+    let undecided = |mut failure: CommandFailure| {
+        failure.lines.push(format!(
+            "revision {revision} is not confirmed, so the cluster will roll it back: see \
+             `lvs-agent history`"
+        ));
+        failure
+    };
+    let (started, mut judge) = (Instant::now(), Judge::new(before, &applied.traffic, prune));
+    Progress::begin().step("probing the services after the change");
+    let failed = loop {
+        let elapsed = started.elapsed();
+        let after = client.probes().await.map_err(|error| undecided(error.into()))?;
+        if after.revision != revision {
+            let line = format!(
+                "revision {revision} was replaced during its verification: the cluster is at \
+                 revision {}; see `lvs-agent history`",
+                after.revision
+            );
+            return Err(CommandFailure::new(Exit::RolledBack, line));
+        }
+        match judge.round(&after, elapsed) {
+            Verdict::Undecided => sleep(ROUND_INTERVAL).await,
+            Verdict::Works if confirms => {
+                let request = ConfirmRequest { revision: Some(revision) };
+                client.confirm(request).await.map_err(|error| undecided(error.into()))?;
+                return Ok(Verified::default());
+            }
+            Verdict::Works => return Ok(Verified::default()),
+            Verdict::Broken(failed) => break failed,
+        }
+    };
+    let names: Vec<_> = failed.keys().take(3).collect();
+    let message = format!("--verify: service {} failed", join_abbreviated(&names));
+    let request = RollbackRequest {
+        revision: None,
+        base_revision: Some(revision),
+        prune: true,
+        options: ChangeOptions { message: Some(message), ..ChangeOptions::default() },
+    };
+    let undone = client.rollback(&request).await.map_err(|error| undecided(error.into()))?;
+    Ok(Verified { failed, rollback_revision: Some(undone.revision) })
+}

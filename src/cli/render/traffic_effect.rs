@@ -1,0 +1,103 @@
+//! Renders the effect of a change on clients.
+
+use super::text::clean;
+use lvs_api::{Removal, RemovalKind, TrafficEffect};
+use lvs_model::DurationText;
+use std::time::Duration;
+
+/// Maximum removals printed as text.
+const SHOWN: usize = 20;
+
+/// Renders the section of a plan; nothing if the change removes nothing.
+pub(crate) fn traffic_effect(effect: &TrafficEffect) -> String {
+    if effect.removed.is_empty() {
+        return String::new();
+    }
+    let total = match effect.connections_ended {
+        Some(count) => format!("{} would end", connections(count)),
+        None => "a director did not report its connections".to_owned(),
+    };
+    format!("effect on traffic: {total}\n{}", listed(effect.removed.iter().collect(), "  "))
+}
+
+/// Renders a warning for each service or VIP that had traffic, and each server whose connections
+/// have ended.
+pub(crate) fn traffic_warnings(effect: &TrafficEffect) -> String {
+    let hurts = |removal: &&Removal| match removal.kind {
+        RemovalKind::Server => removal.drain_s.is_none() && removal.open_connections != Some(0),
+        RemovalKind::Vip | RemovalKind::Service | RemovalKind::AllServers => removal.has_traffic,
+    };
+    listed(effect.removed.iter().filter(hurts).collect(), "warning: ")
+}
+
+/// Lists servers last, since there may be thousands.
+fn listed(mut removals: Vec<&Removal>, prefix: &str) -> String {
+    removals.sort_by_key(|removal| removal.kind == RemovalKind::Server);
+    let more = removals.len().saturating_sub(SHOWN);
+    let more = (more > 0).then(|| format!("… and {more} more: use `--json` to see all"));
+    let lines = removals.into_iter().take(SHOWN).map(line).chain(more);
+    lines.map(|line| format!("{prefix}{line}\n")).collect()
+}
+
+fn line(removal: &Removal) -> String {
+    let name = clean(&removal.name);
+    let what = match (removal.kind, removal.drain_s) {
+        (RemovalKind::Vip, _) => format!("an address of vip {name} disappears"),
+        (RemovalKind::Service, _) => format!("service {name} disappears from its address and port"),
+        (RemovalKind::AllServers, _) => format!("service {name} loses all its servers"),
+        (RemovalKind::Server, None) => format!("server {name} is removed without draining"),
+        (RemovalKind::Server, Some(seconds)) => {
+            format!("server {name} drains for {}", DurationText(Duration::from_secs(seconds)))
+        }
+    };
+    match (removal.open_connections, removal.has_traffic) {
+        (None, _) => format!("{what}: its traffic is unknown"),
+        (Some(0), true) if removal.kind != RemovalKind::Server => {
+            format!("{what}: no open connections, but recent clients")
+        }
+        (Some(count), _) => format!("{what}: {}", connections(count)),
+    }
+}
+
+fn connections(count: u64) -> String {
+    match count {
+        0 => "no open connections".to_owned(),
+        1 => "1 open connection".to_owned(),
+        count => format!("{count} open connections"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn plan_lists_everything_and_warnings_only_the_harm() {
+        let removal = |kind, name: &str, open: u64, drain_s| Removal {
+            kind,
+            name: name.to_owned(),
+            open_connections: Some(open),
+            has_traffic: open > 0,
+            drain_s,
+        };
+        let removed = vec![
+            removal(RemovalKind::Server, "mail/r1", 4, Some(300)),
+            removal(RemovalKind::Service, "http", 12, None),
+            removal(RemovalKind::Service, "old", 0, None),
+        ];
+        let effect = TrafficEffect { removed, connections_ended: Some(12) };
+        assert_eq!(
+            traffic_effect(&effect).lines().collect::<Vec<_>>(),
+            [
+                "effect on traffic: 12 open connections would end",
+                "  service http disappears from its address and port: 12 open connections",
+                "  service old disappears from its address and port: no open connections",
+                "  server mail/r1 drains for 5m: 4 open connections",
+            ]
+        );
+        assert_eq!(
+            traffic_warnings(&effect),
+            "warning: service http disappears from its address and port: 12 open connections\n"
+        );
+    }
+}

@@ -1,0 +1,125 @@
+//! Compares parts of two configurations key by key, in their exported form. A key that `export`
+//! writes is therefore compared without further code.
+
+use super::rule_set::RuleSet;
+use crate::{Listener, RealServer, Service, VipGroup, config::cluster::to_toml};
+use serde::{Deserialize, Serialize};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+};
+use toml::{Table, Value};
+
+const REDACTED: &str = "(redacted)";
+
+/// A key of the cluster file whose value changes.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, schemars::JsonSchema)]
+pub struct KeyChange {
+    /// For example `weight` or `check.path`.
+    pub key: String,
+    /// The old value in TOML syntax; absent for the default.
+    pub from: Option<String>,
+    /// The new value in TOML syntax; absent for the default.
+    pub to: Option<String>,
+}
+
+impl fmt::Display for KeyChange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let [from, to] = [&self.from, &self.to].map(|value| value.as_deref().unwrap_or("(unset)"));
+        if from == to {
+            write!(f, "{} (a redacted value changes)", self.key)
+        } else {
+            write!(f, "{} {from} -> {to}", self.key)
+        }
+    }
+}
+
+type Values = BTreeMap<String, String>;
+
+/// The exported keys of one item.
+pub(super) struct Keys {
+    /// Only for comparing: they may hold secrets.
+    actual: Values,
+    shown: Values,
+}
+
+impl Keys {
+    pub(super) fn of_vip(group: &VipGroup) -> Self {
+        let vips = [(group.name.clone(), group.clone())].into();
+        Self::of(RuleSet { vips, ..RuleSet::default() }, |file| only(file, "vip"))
+    }
+
+    /// Leaves out the servers.
+    pub(super) fn of_service(service: &Service) -> Self {
+        let settings = Service { servers: BTreeMap::new(), ..service.clone() };
+        Self::of(holding(settings), |file| only(file, "service"))
+    }
+
+    pub(super) fn of_server(server: &RealServer) -> Self {
+        let name = "any";
+        let (service, vip) = (name.parse().expect("valid name"), name.parse().expect("valid name"));
+        let service = Service {
+            servers: [(server.name.clone(), server.clone())].into(),
+            ..Service::new(service, vip, Listener::Mark(1))
+        };
+        // The export moves the forwarding method up to the service.
+        Self::of(holding(service), |file| {
+            let mut service = only(file, "service");
+            let server = only(&mut service, "server");
+            service.extend(server);
+            service
+        })
+    }
+
+    fn of(mut rules: RuleSet, select: impl Fn(&mut Table) -> Table) -> Self {
+        let values = |rules: &RuleSet| {
+            let mut values = Values::new();
+            for (key, value) in select(&mut to_toml(rules).parse::<Table>().unwrap_or_default()) {
+                flatten(key, value, &mut values);
+            }
+            values
+        };
+        let actual = values(&rules);
+        rules.hide_secrets();
+        Self { actual, shown: values(&rules) }
+    }
+
+    /// The keys whose values differ in `new`, sorted.
+    pub(super) fn changes_to(&self, new: &Self) -> Vec<KeyChange> {
+        let keys: BTreeSet<&String> = self.actual.keys().chain(new.actual.keys()).collect();
+        let changed = keys.into_iter().filter(|key| self.actual.get(*key) != new.actual.get(*key));
+        changed
+            .map(|key| KeyChange { key: key.clone(), from: self.shown(key), to: new.shown(key) })
+            .collect()
+    }
+
+    fn shown(&self, key: &str) -> Option<String> {
+        let shown = || self.shown.get(key).map_or(REDACTED, String::as_str).to_owned();
+        self.actual.contains_key(key).then(shown)
+    }
+}
+
+fn holding(service: Service) -> RuleSet {
+    RuleSet { services: [(service.name.clone(), service.into())].into(), ..RuleSet::default() }
+}
+
+/// Takes the only table of the array `key` out of `parent`.
+fn only(parent: &mut Table, key: &str) -> Table {
+    let array = parent.remove(key);
+    array.as_ref().and_then(|array| array.get(0)?.as_table()).cloned().unwrap_or_default()
+}
+
+/// Gives each value a dotted path. Tables in an array are numbered from 1.
+fn flatten(path: String, value: Value, out: &mut Values) {
+    match value {
+        Value::Table(table) if !table.is_empty() => {
+            table.into_iter().for_each(|(key, value)| flatten(format!("{path}.{key}"), value, out));
+        }
+        Value::Array(items) if !items.is_empty() && items.iter().all(Value::is_table) => {
+            for (number, item) in (1..).zip(items) {
+                flatten(format!("{path}[{number}]"), item, out);
+            }
+        }
+        value => drop(out.insert(path, value.to_string())),
+    }
+}

@@ -1,0 +1,174 @@
+//! Servers that have left the configuration, and keep their connections for a while.
+
+use super::rule_set::RuleSet;
+use crate::{RealServer, Service, ServiceName, shared::Shared};
+use serde::{Deserialize, Serialize};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+/// The longest time for which a removed server may drain.
+pub const MAX_DRAIN: Duration = Duration::from_secs(7 * 86_400);
+
+/// A removed server that stays in IPVS with weight 0.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct DrainingServer {
+    /// Its last configuration.
+    pub server: RealServer,
+    /// The leader ends the drain at this time, in Unix seconds.
+    pub until_unix_s: u64,
+}
+
+/// The draining servers of each service.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct Draining(Shared<BTreeMap<ServiceName, Vec<DrainingServer>>>);
+
+impl Draining {
+    pub fn by_service(&self) -> &BTreeMap<ServiceName, Vec<DrainingServer>> {
+        &self.0
+    }
+
+    /// The draining servers of one service.
+    pub fn of<'a>(
+        &'a self,
+        service: &Service,
+    ) -> impl Iterator<Item = &'a RealServer> + Clone + use<'a> {
+        self.0.get(&service.name).into_iter().flatten().map(|draining| &draining.server)
+    }
+
+    /// The time at which the next drain ends.
+    pub fn next_end_unix_s(&self) -> Option<u64> {
+        self.0.values().flatten().map(|draining| draining.until_unix_s).min()
+    }
+
+    /// Ends the drains that are due at `unix_s`.
+    pub(super) fn end_until(&mut self, unix_s: u64) {
+        self.0.retain(|_, servers| {
+            servers.retain(|draining| draining.until_unix_s > unix_s);
+            !servers.is_empty()
+        });
+    }
+
+    /// The draining servers once `rules` have replaced `before`. `drain` overrides each service's
+    /// `drain_removed`. Only servers that are in IPVS drain: others would be put back into it.
+    pub(super) fn after_change(
+        &self,
+        (before, rules): (&RuleSet, &RuleSet),
+        drain: Option<Duration>,
+        unix_s: u64,
+        is_in_ipvs: impl Fn(&Service, &RealServer) -> bool,
+    ) -> Self {
+        let mut all = BTreeMap::new();
+        for (name, new) in &rules.services {
+            // A service on other ports is another IPVS service, without the old connections.
+            let old = before.services.get(name).filter(|old| old.listener == new.listener);
+            let Some(old) = old else { continue };
+            let mut servers = self.0.get(name).cloned().unwrap_or_default();
+            if let Some(time) = drain.or(new.drain_removed).filter(|time| !time.is_zero())
+                && old != new
+            {
+                // `unix_s` is rounded down, and the drain must not be shorter than promised.
+                let until_unix_s =
+                    unix_s + time.min(MAX_DRAIN).as_millis().div_ceil(1000) as u64 + 1;
+                let removed = missing_from(new, old.servers.values(), |server| server);
+                servers.extend(
+                    removed
+                        .filter(|server| is_in_ipvs(old, server))
+                        .map(|server| DrainingServer { server: server.clone(), until_unix_s }),
+                );
+            }
+            if !servers.is_empty() {
+                let servers: Vec<_> =
+                    missing_from(new, servers.into_iter(), |draining| &draining.server).collect();
+                all.extend((!servers.is_empty()).then(|| (name.clone(), servers)));
+            }
+        }
+        Self(all.into())
+    }
+}
+
+/// The items whose server has an address and port that no server of `service` has.
+fn missing_from<T>(
+    service: &Service,
+    items: impl Iterator<Item = T>,
+    server_of: impl Fn(&T) -> &RealServer,
+) -> impl Iterator<Item = T> {
+    let present: BTreeSet<_> =
+        service.servers.values().map(|server| service.endpoint(server)).collect();
+    items.filter(move |item| !present.contains(&service.endpoint(server_of(item))))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        Listener, Ports, Protocol,
+        state::{
+            Command, Verdict,
+            fixture::{cluster, host, name, server, server_of, service, verdict_change, web},
+        },
+    };
+
+    const MINUTE: Option<Duration> = Some(Duration::from_secs(60));
+
+    fn without_r2() -> RuleSet {
+        let mut rules = web();
+        service(&mut rules).servers.remove(&name("r2"));
+        rules
+    }
+
+    fn listed(draining: &Draining) -> Vec<(String, u64)> {
+        let all = draining.0.values().flatten();
+        all.map(|one| (one.server.address.to_string(), one.until_unix_s)).collect()
+    }
+
+    #[test]
+    fn option_overrides_the_services_key() {
+        let after = |rules: &RuleSet, drain| listed(&cluster().draining_after(rules, drain, 100));
+        let mut rules = without_r2();
+        assert_eq!(after(&rules, None), []);
+        assert_eq!(after(&rules, MINUTE), [("192.0.2.22".to_owned(), 161)]);
+        service(&mut rules).drain_removed = Some(Duration::from_secs(5));
+        assert_eq!(after(&rules, None), [("192.0.2.22".to_owned(), 106)]);
+        assert_eq!(after(&rules, Some(Duration::ZERO)), []);
+    }
+
+    #[test]
+    fn old_address_drains_but_an_old_name_does_not() {
+        let mut moved = web();
+        server_of(&mut moved, "r2").address = host(29);
+        let draining = cluster().draining_after(&moved, MINUTE, 0);
+        assert_eq!(listed(&draining), [("192.0.2.22".to_owned(), 61)]);
+        let mut renamed = without_r2();
+        let same_machine = RealServer { name: name("new"), ..server(2) };
+        service(&mut renamed).servers.insert(name("new"), same_machine);
+        assert_eq!(cluster().draining_after(&renamed, MINUTE, 0), Draining::default());
+    }
+
+    #[test]
+    fn down_server_does_not_drain() {
+        let mut state = cluster();
+        let down = verdict_change("http", "r2", Verdict::Down, "refused");
+        state.apply(&Command::Verdicts(vec![down])).unwrap();
+        assert_eq!(state.draining_after(&without_r2(), MINUTE, 0), Draining::default());
+    }
+
+    #[test]
+    fn drain_ends_on_time_or_with_its_service_or_when_the_server_returns() {
+        let mut state = cluster();
+        state.draining = state.draining_after(&without_r2(), MINUTE, 0);
+        state.rules = without_r2().into();
+        let after = |rules: &RuleSet| state.draining_after(rules, None, 10);
+        let mut moved = without_r2();
+        service(&mut moved).listener = Listener::Ports(Protocol::Tcp, Ports::one(81));
+        assert_eq!(after(&without_r2()), state.draining);
+        for rules in [web(), moved, RuleSet::default()] {
+            assert_eq!(after(&rules), Draining::default());
+        }
+        state.apply(&Command::DrainsEnded { until_unix_s: 60 }).unwrap();
+        assert_eq!(state.draining.next_end_unix_s(), Some(61));
+        state.apply(&Command::DrainsEnded { until_unix_s: 61 }).unwrap();
+        assert_eq!(state.draining, Draining::default());
+    }
+}

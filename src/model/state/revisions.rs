@@ -1,0 +1,205 @@
+//! The revision history: who changed the configuration, and how to undo each change.
+//!
+//! A revision stores only the edit that leads back to its predecessor. The proposer compresses it,
+//! so that every node stores the same bytes whatever its version of zstd.
+
+use super::{edit::RulesEdit, rule_set::RuleSet};
+use crate::{Level, NodeName, codec::CodecError, packed, shared::Shared};
+use serde::{Deserialize, Serialize};
+use serde_bytes::ByteBuf;
+use std::{collections::VecDeque, fmt, time::Duration};
+
+/// The first level with a history.
+pub const HISTORY_LEVEL: Level = Level(3);
+/// The most revisions that are kept.
+pub const MAX_REVISIONS: usize = 100;
+/// Limit on the undo data of all revisions. It holds 50 that each replace 10,000 servers, and
+/// leaves room in a snapshot for the largest configuration.
+const MAX_HISTORY_BYTES: usize = 12 << 20;
+
+/// The kind of request that made a revision.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum ChangeSource {
+    /// `apply`.
+    File,
+    /// A single edit.
+    Edit {
+        /// For example `server http/r4`.
+        what: String,
+    },
+    /// `rollback`.
+    Rollback { to: u64 },
+    /// The leader undid a change that was not confirmed in time.
+    Unconfirmed { to: u64 },
+    /// `recover` replaced the configuration with that of a backup.
+    Backup,
+}
+
+impl fmt::Display for ChangeSource {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::File => f.write_str("apply"),
+            Self::Edit { what } => write!(f, "edit of {what}"),
+            Self::Rollback { to } => write!(f, "rollback to {to}"),
+            Self::Unconfirmed { to } => write!(f, "not confirmed, rollback to {to}"),
+            Self::Backup => f.write_str("restore from a backup"),
+        }
+    }
+}
+
+/// Who made a change, where, how and why.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct ChangeNote {
+    /// A local user, a remote identity, or `lvs-agent`.
+    pub author: String,
+    /// The director that received the request.
+    pub node: NodeName,
+    pub message: Option<String>,
+    pub source: ChangeSource,
+}
+
+impl ChangeNote {
+    /// The note of a change that the agent on `node` makes by itself.
+    pub fn automatic(node: &NodeName, source: ChangeSource) -> Self {
+        Self { author: "lvs-agent".to_owned(), node: node.clone(), message: None, source }
+    }
+}
+
+/// A packed [`RulesEdit`] that reverses a change.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+struct Undo(Shared<ByteBuf>);
+
+/// Shows only the length, because the edit may contain keys.
+impl fmt::Debug for Undo {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "undo of {} bytes", self.0.len())
+    }
+}
+
+/// A configuration change that the history records.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Revise {
+    /// The change is refused unless this is still the current revision.
+    pub base_revision: u64,
+    pub edit: RulesEdit,
+    undo: Undo,
+    pub note: ChangeNote,
+    /// The leader undoes the change unless it is confirmed within this time.
+    pub confirm_within: Option<Duration>,
+    /// Overrides each service's `drain_removed` for the servers that this change removes.
+    pub drain: Option<Duration>,
+}
+
+impl Revise {
+    /// The change from `old`, the configuration at `base_revision`, to `new`.
+    ///
+    /// # Errors
+    /// `old` cannot be encoded at `level`.
+    pub fn new(
+        base_revision: u64,
+        (old, new): (&RuleSet, &RuleSet),
+        note: ChangeNote,
+        level: Level,
+    ) -> Result<Self, CodecError> {
+        let undo = packed::pack_at(&RulesEdit::between(new, old), level, usize::MAX)?;
+        Ok(Self {
+            base_revision,
+            edit: RulesEdit::between(old, new),
+            undo: Undo(ByteBuf::from(undo).into()),
+            note,
+            confirm_within: None,
+            drain: None,
+        })
+    }
+}
+
+/// One entry of the history.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Revision {
+    pub number: u64,
+    /// The leader's clock, in Unix seconds.
+    pub unix_s: u64,
+    pub note: ChangeNote,
+    /// The changed parts, such as `services http, mail; VIP groups`.
+    pub summary: String,
+    undo: Undo,
+}
+
+impl Revision {
+    /// Turns the configuration of this revision into that of the previous one.
+    pub(super) fn undo(&self, rules: &mut RuleSet) -> Result<(), CodecError> {
+        packed::unpack::<RulesEdit>(&self.undo.0, usize::MAX).map(|edit| edit.apply_to(rules))
+    }
+}
+
+/// The current revision, while it awaits `confirm`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Unconfirmed {
+    pub revision: u64,
+    pub within: Duration,
+    /// The deadline on the clock of the leader that committed it, in Unix seconds.
+    pub until_unix_s: u64,
+}
+
+/// The reason why an earlier configuration is not available.
+#[derive(Debug, thiserror::Error)]
+pub enum RevisionError {
+    #[error("there is no revision {wanted}: the newest is {newest}; see `lvs-agent history`")]
+    Future { wanted: u64, newest: u64 },
+    #[error(
+        "revision {wanted} is not in the history: the oldest is {oldest}; see `lvs-agent history`"
+    )]
+    Forgotten { wanted: u64, oldest: u64 },
+    #[error("revision {0} cannot be read from the history")]
+    Unreadable(u64, #[source] CodecError),
+}
+
+/// The latest revisions, without gaps and ending with the current one.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct Revisions {
+    kept: Shared<VecDeque<Revision>>,
+    pub unconfirmed: Option<Unconfirmed>,
+}
+
+impl Revisions {
+    /// Oldest first.
+    pub fn iter(&self) -> impl DoubleEndedIterator<Item = &Revision> {
+        self.kept.iter()
+    }
+
+    /// True if `revise` was committed, whatever has followed it.
+    pub fn contains(&self, revise: &Revise) -> bool {
+        self.iter().any(|kept| {
+            kept.number == revise.base_revision + 1
+                && (&kept.note, &kept.undo) == (&revise.note, &revise.undo)
+        })
+    }
+
+    /// Records `revise` as the newest revision, and drops the oldest ones beyond the limits.
+    pub(super) fn record(&mut self, revise: &Revise, unix_s: u64) {
+        let number = revise.base_revision + 1;
+        self.kept.push_back(Revision {
+            number,
+            unix_s,
+            note: revise.note.clone(),
+            summary: revise.edit.summary(),
+            undo: revise.undo.clone(),
+        });
+        let mut bytes = 0;
+        let fitting = self.iter().rev().take(MAX_REVISIONS).take_while(|revision| {
+            bytes += revision.undo.0.len();
+            bytes <= MAX_HISTORY_BYTES
+        });
+        // The newest always stays, so that it can be undone.
+        let dropped = self.kept.len() - fitting.count().max(1);
+        self.kept.drain(..dropped);
+        self.unconfirmed = revise.confirm_within.map(|within| Unconfirmed {
+            revision: number,
+            within,
+            until_unix_s: unix_s.saturating_add(within.as_secs()),
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests;

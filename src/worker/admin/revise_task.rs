@@ -1,0 +1,220 @@
+//! Commits configuration changes, and reports on their effect.
+
+use super::{errors::proposal_error, traffic_effect};
+use crate::{
+    lifecycle::member::Member,
+    neighbours::holders,
+    verify::{MachineQuery, MachineResponse, service_states, settling_time},
+    vip_probe::Candidates,
+};
+use futures_util::future::join_all;
+use lvs_api::{AdminError, ApplyOutcome, CHANGE_DEADLINE, Change, ServiceProbes, TrafficEffect};
+use lvs_base::tasks::blocking;
+use lvs_cluster::raft::ProposeError;
+use lvs_dataplane::{
+    kernel::{Connection, Listing, WantedConnections},
+    reconcile::removed,
+};
+use lvs_model::{
+    NodeName,
+    state::{
+        ChangeNote, ChangeSource, ClusterState, Command, CommandRefusal, HISTORY_LEVEL, Revise,
+        RuleSet, RulesEdit,
+    },
+};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use tokio::time::{Instant, timeout, timeout_at};
+
+/// The wait for the directors' counters. A slow director must not hold up an urgent change.
+const COUNT_TIMEOUT: Duration = Duration::from_millis(1500);
+/// A service with more entries than this has clients. Fewer may all come from probes.
+const MAX_PROBE_ENTRIES: u64 = 4096;
+
+/// Commits the configuration that `make` derives from the current state. If another change comes
+/// first, this fails if `base` is given, and otherwise calls `make` again on the newer state.
+pub(super) async fn revise(
+    member: &Member,
+    change: &Change,
+    base: Option<u64>,
+    mut make: impl FnMut(&ClusterState) -> Result<RuleSet, AdminError> + Send,
+) -> Result<ApplyOutcome, AdminError> {
+    let (until, mut states) = (Instant::now() + CHANGE_DEADLINE, member.raft().state());
+    // This node may be behind the one that the base revision came from.
+    let behind = states.wait_for(|state| base.is_none_or(|base| state.revision >= base));
+    drop(timeout(COUNT_TIMEOUT, behind).await);
+    loop {
+        let state = member.state();
+        if let Some(base) = base.filter(|base| *base != state.revision) {
+            return Err(CommandRefusal::Stale { base, current: state.revision }.into());
+        }
+        let command = command(&state, &make(&state)?, change, member.raft().name())?;
+        let within = until.saturating_duration_since(Instant::now());
+        match member.raft().propose_and_apply(command, within).await {
+            Err(ProposeError::Refused(CommandRefusal::Stale { current, .. })) if base.is_none() => {
+                let newer = timeout_at(until, states.wait_for(|state| state.revision >= current));
+                if !matches!(newer.await, Ok(Ok(_))) {
+                    return Err(AdminError::Refused(
+                        "other changes kept coming first, so nothing was changed: try again"
+                            .to_owned(),
+                    ));
+                }
+            }
+            result => {
+                let committed = result.map_err(proposal_error)?;
+                // After a retry, the result may name a later revision than this change made.
+                let revision = state.revision + u64::from(committed.changed);
+                return Ok(ApplyOutcome { revision, changed: committed.changed });
+            }
+        }
+    }
+}
+
+/// The log entry for a change. It has only the difference, since every node processes it.
+fn command(
+    state: &ClusterState,
+    rules: &RuleSet,
+    change: &Change,
+    me: &NodeName,
+) -> Result<Command, AdminError> {
+    let Change { author, source, message, confirm_within, drain } = change.clone();
+    if state.level < HISTORY_LEVEL {
+        return match (confirm_within, drain.filter(|time| !time.is_zero())) {
+            (Some(_), _) => Err(AdminError::needs_history("--confirm-within", state.level)),
+            (_, Some(_)) => Err(AdminError::needs_history("--drain", state.level)),
+            (None, None) => {
+                let edit = RulesEdit::between(&state.rules, rules);
+                Ok(Command::Edit { base_revision: state.revision, edit })
+            }
+        };
+    }
+    let is_plain_rollback =
+        matches!(source, ChangeSource::Rollback { .. }) && confirm_within.is_none();
+    let note = ChangeNote { author, node: me.clone(), message, source };
+    let mut revise = Revise::new(state.revision, (&state.rules, rules), note, state.level)
+        .map_err(|error| proposal_error(error.into()))?;
+    // Another change would either be lost in the rollback, or silently confirm the first.
+    if state.revisions.unconfirmed.is_some() && !is_plain_rollback && !revise.edit.is_empty() {
+        return Err(AdminError::Refused(format!(
+            "revision {} is not confirmed yet: first keep it with `lvs-agent confirm`, or undo it \
+             with `lvs-agent rollback`",
+            state.revision
+        )));
+    }
+    (revise.confirm_within, revise.drain) = (confirm_within, drain);
+    Ok(Command::Revise(revise.into()))
+}
+
+/// The effect that replacing the configuration with `rules` would have on clients.
+pub(super) async fn effect(
+    member: &Member,
+    rules: RuleSet,
+    drain: Option<Duration>,
+) -> TrafficEffect {
+    let before = member.state();
+    let draining = before.draining_after(&rules, drain, 0);
+    let after =
+        Arc::new(ClusterState { rules: rules.into(), draining, ..ClusterState::clone(&before) });
+    let compare = |tables: Vec<Listing>| {
+        let (before, after) = (before.clone(), after.clone());
+        blocking(move || removed(&before, &after, &tables))
+    };
+    let uncounted = compare(Vec::new()).await;
+    if uncounted.is_empty() {
+        return TrafficEffect { removed: Vec::new(), connections_ended: Some(0) };
+    }
+    let Some(tables) = from_directors(member, MachineQuery::Ipvs, MachineResponse::ipvs).await
+    else {
+        return traffic_effect::uncounted(&after, drain, &uncounted);
+    };
+    let found = compare(tables.into_iter().flatten().collect()).await;
+    let is_unclear = found.iter().any(|one| {
+        traffic_effect::stops_service(one)
+            && one.open == 0
+            && (1..=MAX_PROBE_ENTRIES).contains(&one.entries)
+    });
+    let connections = if is_unclear { all_connections(member).await } else { None };
+    traffic_effect::counted(&after, drain, &found, connections.as_deref())
+}
+
+/// The directors' connection tables, unless they are too large to list.
+async fn all_connections(member: &Member) -> Option<Vec<Connection>> {
+    let query = MachineQuery::IpvsState(WantedConnections::All);
+    let states = from_directors(member, query, MachineResponse::ipvs_state).await?;
+    let is_complete = states.iter().all(|state| !state.has_more);
+    is_complete.then(|| states.into_iter().flat_map(|state| state.connections).collect())
+}
+
+/// The answers of all reachable directors, or `None` if one is missing.
+async fn from_directors<T>(
+    member: &Member,
+    query: MachineQuery,
+    read: fn(MachineResponse) -> Result<T, String>,
+) -> Option<Vec<T>> {
+    let (answers, _) = timeout(COUNT_TIMEOUT, member.query_directors(query)).await.ok()?;
+    answers.into_iter().map(|(_, answer)| answer.and_then(read).ok()).collect()
+}
+
+/// Has every prober probe its services once.
+pub(super) async fn probe_services(member: &Member) -> Result<ServiceProbes, AdminError> {
+    let (state, view) = (member.state(), member.view());
+    if state.level < HISTORY_LEVEL {
+        return Err(AdminError::needs_history("--verify", state.level));
+    }
+    let probers: BTreeSet<NodeName> = {
+        let candidates = Candidates::of(&state, &view);
+        let held = holders(&state, &view);
+        let probers = held.iter().flat_map(|(vip, holder)| candidates.probers(vip, holder.node));
+        probers.map(|node| node.name.clone()).collect()
+    };
+    let queries =
+        probers.into_iter().map(|node| member.query_machines(Some(node), MachineQuery::Probes));
+    let answers = join_all(queries).await.into_iter().flatten().flatten();
+    let results: Vec<_> =
+        answers.filter_map(|(_, answer)| answer.and_then(MachineResponse::probes).ok()).collect();
+    // The view from before the probes shows which nodes had the revision when they ran.
+    let evaluate = move || ServiceProbes {
+        revision: state.revision,
+        settle_ms: u64::try_from(settling_time(&state).as_millis()).unwrap_or(u64::MAX),
+        services: service_states(&state, &view, &results),
+    };
+    Ok(blocking(evaluate).await)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use lvs_model::{
+        Level,
+        state::fixture::{cluster, name, web},
+    };
+
+    const MINUTE: Option<Duration> = Some(Duration::from_secs(60));
+
+    fn change(source: ChangeSource, confirm_within: Option<Duration>) -> Change {
+        Change { author: "ann".to_owned(), source, message: None, confirm_within, drain: None }
+    }
+
+    #[test]
+    fn older_level_gets_a_plain_edit_and_no_timer() {
+        let state = ClusterState { level: Level(2), ..cluster() };
+        let with = |within| {
+            command(&state, &RuleSet::default(), &change(ChangeSource::File, within), &name("d1"))
+        };
+        assert!(matches!(with(None), Ok(Command::Edit { base_revision: 1, .. })));
+        assert!(with(MINUTE).unwrap_err().to_string().contains("upgrade finish"));
+    }
+
+    #[test]
+    fn only_a_rollback_may_follow_an_unconfirmed_change() {
+        let (mut state, d1) = (ClusterState { level: HISTORY_LEVEL, ..cluster() }, name("d1"));
+        let first = command(&state, &RuleSet::default(), &change(ChangeSource::File, MINUTE), &d1);
+        state.apply(&first.unwrap()).unwrap();
+        let is_allowed = |rules: RuleSet, source, within| {
+            command(&state, &rules, &change(source, within), &d1).is_ok()
+        };
+        assert!(!is_allowed(web(), ChangeSource::File, None));
+        assert!(!is_allowed(web(), ChangeSource::Rollback { to: 1 }, MINUTE));
+        assert!(is_allowed(web(), ChangeSource::Rollback { to: 1 }, None));
+        assert!(is_allowed(RuleSet::default(), ChangeSource::File, None), "it changes nothing");
+    }
+}

@@ -1,0 +1,86 @@
+//! Finds the nodes, VIP groups and services that do not have a revision in force. Pure.
+
+use crate::vip_probe::target;
+use lvs_api::{PendingPart, Rollout};
+use lvs_cluster::gossip::ClusterView;
+use lvs_model::{
+    NodeRecord, Role,
+    state::{ClusterState, join_abbreviated},
+};
+
+/// A revision is in force once every director and real server has it in its kernel, every VIP group
+/// is active, and every checked server has a verdict.
+pub fn rollout(state: &ClusterState, view: &ClusterView, revision: u64) -> Rollout {
+    let programs_kernel =
+        |node: &&NodeRecord| node.roles.has(Role::Director) || node.roles.has(Role::RealServer);
+    let nodes = state.nodes.values().filter(programs_kernel).filter_map(|node| {
+        let why = node_obstacle(view, node, revision)?;
+        Some(PendingPart { subject: format!("node {}", node.name), why })
+    });
+    let vips = state.rules.vips.values().filter(|group| {
+        let is_held =
+            view.nodes.iter().any(|(node, peer)| peer.live && view.holds(node, &group.name));
+        group.needs_lease() && !is_held
+    });
+    let vips = vips.map(|group| PendingPart {
+        subject: format!("vip {}", group.name),
+        why: "no director holds it".to_owned(),
+    });
+    let services = state.rules.services.values().filter_map(|service| {
+        let unchecked = service
+            .checked_servers()
+            .filter(|server| !state.verdicts.contains_key(&target(service, server)));
+        let names: Vec<_> = unchecked.map(|server| &server.name).collect();
+        (!names.is_empty()).then(|| PendingPart {
+            subject: format!("service {}", service.name),
+            why: format!("no health check results yet for {}", join_abbreviated(&names)),
+        })
+    });
+    Rollout { revision, pending: nodes.chain(vips).chain(services).collect() }
+}
+
+fn node_obstacle(view: &ClusterView, node: &NodeRecord, revision: u64) -> Option<String> {
+    let Some(peer) = view.nodes.get(&node.name).filter(|peer| peer.live) else {
+        return Some("it is unreachable".to_owned());
+    };
+    if peer.info.as_ref().is_some_and(|info| info.withdrawn) {
+        return Some("it is withdrawn".to_owned());
+    }
+    if peer.revision < revision {
+        return Some(format!("its kernel is still at revision {}", peer.revision));
+    }
+    let (vip, why) =
+        peer.in_place.iter().find_map(|(vip, ready)| Some((vip, ready.as_ref().err()?)))?;
+    Some(format!("vip {vip} is not ready there: {why}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::vip_probe::fixture::{healthy, node};
+    use lvs_model::state::fixture::{name, target};
+
+    #[test]
+    fn everything_that_lags_is_named() {
+        let (mut state, mut view) = healthy();
+        view.nodes.values_mut().for_each(|peer| peer.revision = 7);
+        assert_eq!(rollout(&state, &view, 7).pending, []);
+        node(&mut view, "d1").live = false;
+        node(&mut view, "d2").revision = 6;
+        node(&mut view, "r1").in_place.insert(name("front"), Err("no tunnel".to_owned()));
+        state.verdicts.remove(&target("http", "r2"));
+        let pending = rollout(&state, &view, 7).pending;
+        let lines: Vec<_> =
+            pending.iter().map(|part| format!("{}: {}", part.subject, part.why)).collect();
+        assert_eq!(
+            lines,
+            [
+                "node d1: it is unreachable",
+                "node d2: its kernel is still at revision 6",
+                "node r1: vip front is not ready there: no tunnel",
+                "vip front: no director holds it",
+                "service http: no health check results yet for r2",
+            ]
+        );
+    }
+}

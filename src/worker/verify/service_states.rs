@@ -1,0 +1,131 @@
+//! Decides from one round of probes whether each service works, for `apply --verify`. Pure.
+
+use crate::vip_probe::{
+    Conclusion, ProbeMode, Probed, Unprobed, endpoints, healthy_servers, isolation_time, target,
+};
+use lvs_api::{ProbeResult, ServiceProbe};
+use lvs_cluster::gossip::ClusterView;
+use lvs_model::{Service, ServiceName, VipGroup, shared::Shared, state::ClusterState};
+use std::{collections::BTreeMap, time::Duration};
+
+/// One prober's result for each service that it could probe: passed, or the failure.
+pub type ProbeResults = BTreeMap<ServiceName, Result<(), String>>;
+
+/// A service passes if all its addresses and ports do.
+pub fn probe_results(probed: Vec<Probed>) -> ProbeResults {
+    let mut results = ProbeResults::new();
+    for Probed { service, address, conclusion, .. } in probed {
+        match conclusion {
+            Some(Conclusion::Passed) => drop(results.entry(service).or_insert(Ok(()))),
+            Some(Conclusion::Failed(failure) | Conclusion::Inconclusive(failure)) => {
+                results.insert(service, Err(format!("it fails through its VIP ({failure})")));
+            }
+            None => {
+                results.entry(service).or_insert(Err(format!("the probe of {address} timed out")));
+            }
+            Some(Conclusion::Unable(_)) => {}
+        }
+    }
+    results
+}
+
+/// Combines the probers' `results` with the health of the servers.
+pub fn service_states(
+    state: &ClusterState,
+    view: &ClusterView,
+    results: &[ProbeResults],
+) -> BTreeMap<ServiceName, ServiceProbe> {
+    let probe = |service: &Shared<Service>| {
+        let (result, why) = evaluate(state, view, service, results);
+        let addresses = state.rules.addresses_of(service);
+        let addresses: Vec<String> = addresses.iter().map(ToString::to_string).collect();
+        let listens = format!("{} on {}", service.listener, addresses.join(", "));
+        (service.name.clone(), ServiceProbe { listens, result, why })
+    };
+    state.rules.services.values().map(probe).collect()
+}
+
+fn evaluate(
+    state: &ClusterState,
+    view: &ClusterView,
+    service: &Shared<Service>,
+    results: &[ProbeResults],
+) -> (ProbeResult, String) {
+    let mut holders =
+        view.nodes.iter().filter(|(node, peer)| peer.live && view.holds(node, &service.vip));
+    let needs_lease = state.rules.vips.get(&service.vip).is_some_and(VipGroup::needs_lease);
+    if holders.clone().next().is_none() && needs_lease {
+        return (ProbeResult::Pending, format!("no director holds vip {}", service.vip));
+    }
+    if let Some((node, _)) = holders.find(|(_, peer)| peer.revision < state.revision) {
+        return (ProbeResult::Pending, format!("{node} does not have the change in its kernel"));
+    }
+    let lacks_verdict = service
+        .checked_servers()
+        .any(|server| !state.verdicts.contains_key(&target(service, server)));
+    if healthy_servers(state, view, service).is_empty() {
+        return match lacks_verdict {
+            true => (ProbeResult::Pending, "its servers have no health check results".to_owned()),
+            false => (ProbeResult::Failed, Unprobed::NoServer.to_string()),
+        };
+    }
+    match endpoints(state, view, service, ProbeMode::OnDemand) {
+        Ok(_) => {}
+        Err(why @ (Unprobed::NoServer | Unprobed::Degraded)) => {
+            let result = if lacks_verdict { ProbeResult::Pending } else { ProbeResult::Failed };
+            return (result, why.to_string());
+        }
+        Err(why) => return (ProbeResult::Unprobed, why.to_string()),
+    }
+    // A prober's own fault does not count if another one gets through.
+    match results.iter().filter_map(|results| results.get(&service.name)).min() {
+        Some(Ok(())) => (ProbeResult::Passed, String::new()),
+        Some(Err(failure)) => (ProbeResult::Failed, failure.clone()),
+        None => (ProbeResult::Unprobed, Unprobed::NoProber.to_string()),
+    }
+}
+
+/// The time until health checks notice a fault in the services that the current revision changed.
+/// Until then their servers have the verdicts of the old checks.
+pub fn settling_time(state: &ClusterState) -> Duration {
+    let previous = state.rules_at(state.revision.saturating_sub(1)).unwrap_or_default();
+    let services = state.rules.services.values();
+    let changed = services.filter(|service| previous.services.get(&service.name) != Some(*service));
+    changed.map(|service| isolation_time(service)).max().unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::vip_probe::fixture::{healthy, node};
+    use lvs_model::state::{Verdict, fixture::name};
+
+    fn result(state: &ClusterState, view: &ClusterView, passed: &[bool]) -> ProbeResult {
+        let of = |passed: &bool| {
+            ProbeResults::from([(name("http"), passed.then_some(()).ok_or("refused".to_owned()))])
+        };
+        let results: Vec<_> = passed.iter().map(of).collect();
+        service_states(state, view, &results)[&name::<ServiceName>("http")].result
+    }
+
+    #[test]
+    fn one_passing_prober_is_enough() {
+        let (state, mut view) = healthy();
+        node(&mut view, "d1").revision = state.revision;
+        assert_eq!(result(&state, &view, &[false, true]), ProbeResult::Passed);
+        assert_eq!(result(&state, &view, &[false, false]), ProbeResult::Failed);
+        assert_eq!(result(&state, &view, &[]), ProbeResult::Unprobed);
+    }
+
+    #[test]
+    fn nothing_is_decided_before_the_change_takes_effect() {
+        let (mut state, mut view) = healthy();
+        node(&mut view, "d1").revision = state.revision - 1;
+        assert_eq!(result(&state, &view, &[true]), ProbeResult::Pending);
+        node(&mut view, "d1").revision = state.revision;
+        state.verdicts.values_mut().for_each(|(verdict, _)| *verdict = Verdict::Down);
+        assert_eq!(result(&state, &view, &[]), ProbeResult::Failed);
+        state.verdicts.clear();
+        assert_eq!(result(&state, &view, &[]), ProbeResult::Pending);
+    }
+}
