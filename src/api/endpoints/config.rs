@@ -255,9 +255,10 @@ async fn plan(
 ) -> Result<LargeJson<PlanResponse>, FailureResponse> {
     let Json(request) = body?;
     let drain = drain_time(request.drain_s)?;
-    let (revision, rules) = read(api.admin.rules()).await?;
+    let state = read(api.admin.state()).await?;
+    let revision = state.revision;
     let Compared { wanted, changes, removals } =
-        parse(request.file_name, request.text, request.prune, rules).await?;
+        parse(request.file_name, request.text, request.prune, state).await?;
     let (warnings, traffic) = tokio::try_join!(
         read(api.admin.warnings(&wanted)),
         slow_read(api.admin.traffic_effect(wanted.clone(), drain))
@@ -274,7 +275,7 @@ async fn apply(
 ) -> Result<LargeJson<ApplyResponse>, FailureResponse> {
     let Json(request) = body?;
     let change = Change::new(author, ChangeSource::File, request.options)?;
-    let (_, before) = read(api.admin.rules()).await?;
+    let before = read(api.admin.state()).await?;
     let compared = parse(request.file_name, request.text, request.prune, before).await?;
     json_response(commit(&api, compared, request.base_revision, request.strict, change).await?)
         .await
@@ -340,12 +341,12 @@ async fn parse(
     file: String,
     text: String,
     prune: bool,
-    current: Shared<RuleSet>,
+    state: Arc<ClusterState>,
 ) -> Result<Compared, FailureResponse> {
     let compared = move || {
-        let wanted = cluster::parse_to_apply(&file, &text, prune)?;
-        let changes = diff(&current, &wanted);
-        let removals = if prune { Vec::new() } else { removals(&current, &wanted) };
+        let wanted = state.complete(cluster::parse_to_apply(&file, &text, prune)?);
+        let changes = diff(&state.rules, &wanted);
+        let removals = if prune { Vec::new() } else { removals(&state.rules, &wanted) };
         Ok(Compared { wanted, changes, removals })
     };
     run_blocking(compared).await?.map_err(|problems: Problems| FailureResponse::from(problems))

@@ -2,7 +2,9 @@
 //! writes is therefore compared without further code.
 
 use super::rule_set::RuleSet;
-use crate::{Listener, RealServer, Service, VipGroup, config::cluster::to_toml};
+use crate::{
+    Keys, Listener, RealServer, ServerOrigin, Service, VipGroup, config::cluster::to_toml,
+};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -37,21 +39,21 @@ impl fmt::Display for KeyChange {
 type Values = BTreeMap<String, String>;
 
 /// The exported keys of one item.
-pub(super) struct Keys {
+pub(super) struct ItemKeys {
     /// Only for comparing: they may hold secrets.
     actual: Values,
     shown: Values,
 }
 
-impl Keys {
+impl ItemKeys {
     pub(super) fn of_vip(group: &VipGroup) -> Self {
         let vips = [(group.name.clone(), group.clone())].into();
         Self::of(RuleSet { vips, ..RuleSet::default() }, |file| only(file, "vip"))
     }
 
-    /// Leaves out the servers.
+    /// The resolved keys, without the servers.
     pub(super) fn of_service(service: &Service) -> Self {
-        let settings = Service { servers: BTreeMap::new(), ..service.clone() };
+        let settings = Service { servers: BTreeMap::new(), written: None, ..service.clone() };
         Self::of(holding(settings), |file| only(file, "service"))
     }
 
@@ -59,7 +61,11 @@ impl Keys {
         let name = "any";
         let (service, vip) = (name.parse().expect("valid name"), name.parse().expect("valid name"));
         let service = Service {
-            servers: [(server.name.clone(), server.clone())].into(),
+            servers: [(
+                server.name.clone(),
+                RealServer { origin: ServerOrigin::Listed, ..server.clone() },
+            )]
+            .into(),
             ..Service::new(service, vip, Listener::Mark(1))
         };
         // The export moves the forwarding method up to the service.
@@ -71,17 +77,16 @@ impl Keys {
         })
     }
 
+    /// A table that is kept as it was written.
+    pub(super) fn of_written(keys: &Keys) -> Self {
+        let shown = keys.redacted.as_ref().unwrap_or(&keys.text);
+        Self { actual: values(table(&keys.text)), shown: values(table(shown)) }
+    }
+
     fn of(mut rules: RuleSet, select: impl Fn(&mut Table) -> Table) -> Self {
-        let values = |rules: &RuleSet| {
-            let mut values = Values::new();
-            for (key, value) in select(&mut to_toml(rules).parse::<Table>().unwrap_or_default()) {
-                flatten(key, value, &mut values);
-            }
-            values
-        };
-        let actual = values(&rules);
+        let actual = values(select(&mut table(&to_toml(&rules))));
         rules.hide_secrets();
-        Self { actual, shown: values(&rules) }
+        Self { actual, shown: values(select(&mut table(&to_toml(&rules)))) }
     }
 
     /// The keys whose values differ in `new`, sorted.
@@ -97,6 +102,25 @@ impl Keys {
         let shown = || self.shown.get(key).map_or(REDACTED, String::as_str).to_owned();
         self.actual.contains_key(key).then(shown)
     }
+}
+
+/// All keys in one line, without secrets.
+impl fmt::Display for ItemKeys {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let pairs: Vec<_> =
+            self.shown.iter().map(|(key, value)| format!("{key} = {value}")).collect();
+        f.write_str(&pairs.join(", "))
+    }
+}
+
+fn table(exported: &str) -> Table {
+    exported.parse().unwrap_or_default()
+}
+
+fn values(table: Table) -> Values {
+    let mut values = Values::new();
+    table.into_iter().for_each(|(key, value)| flatten(key, value, &mut values));
+    values
 }
 
 fn holding(service: Service) -> RuleSet {

@@ -463,6 +463,7 @@ impl ClusterState {
 
     /// Replaces the configuration, and adjusts the verdicts and overrides of its servers.
     fn replace_rules(&mut self, rules: Shared<RuleSet>, unix_s: u64) {
+        self.draining = self.draining_after(&rules, None, unix_s);
         let before = std::mem::replace(&mut self.rules, rules);
         // A verdict applies to one address and port. Drop it if the server moved, or gained or lost
         // its check.
@@ -522,7 +523,8 @@ impl ClusterState {
 
 /// The revision history, and changes that await confirmation.
 impl ClusterState {
-    /// The configuration at an earlier revision, or the current one.
+    /// The configuration at an earlier revision, or the current one. Its pools select from
+    /// today's members.
     ///
     /// # Errors
     /// The history does not have that revision.
@@ -538,7 +540,7 @@ impl ClusterState {
         for later in self.revisions.iter().rev().take_while(|later| later.number > wanted) {
             later.undo(&mut rules).map_err(|error| RevisionError::Unreadable(wanted, error))?;
         }
-        Ok(rules)
+        Ok(self.complete(rules))
     }
 
     /// Every configuration in the history with its revision, from the current one backwards.
@@ -547,7 +549,7 @@ impl ClusterState {
         std::iter::successors(Some((self.revision, RuleSet::clone(&self.rules))), move |later| {
             let (revision, mut rules) = (undone.next()?, later.1.clone());
             revision.undo(&mut rules).ok()?;
-            Some((revision.number - 1, rules))
+            Some((revision.number - 1, self.complete(rules)))
         })
     }
 
@@ -594,7 +596,9 @@ impl ClusterState {
         self.edit(Some(revise.base_revision), &revise.edit, unix_s)?;
         if self.revision != before.revision {
             self.revisions.record(revise, unix_s);
-            self.draining = before.draining_after(&self.rules, revise.drain, unix_s);
+            if revise.drain.is_some() {
+                self.draining = before.draining_after(&self.rules, revise.drain, unix_s);
+            }
         }
         Ok(())
     }
@@ -610,7 +614,7 @@ impl ClusterState {
         let before = self.revision;
         self.edit(base, edit, unix_s)?;
         if self.revision != before {
-            (self.revisions, self.draining) = Default::default();
+            self.revisions = Revisions::default();
         }
         Ok(())
     }

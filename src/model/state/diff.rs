@@ -1,15 +1,19 @@
 //! The differences between two rule sets, for `lvs-agent plan`.
 
 use super::{
-    changed_keys::{KeyChange, Keys},
+    changed_keys::{ItemKeys, KeyChange},
     rule_set::RuleSet,
 };
 use crate::{
-    DurationText, IpvsSettings, IpvsValues, NodeName, RealServer, ServerName, ServiceName, VipGroup,
+    DurationText, IpvsSettings, IpvsValues, Keys, NodeName, RealServer, ServerName, ServiceName,
+    VipGroup,
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use std::{collections::BTreeMap, fmt};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+};
 
 /// Items of one kind beyond this number are compared without listing their keys, which is slow.
 const MAX_WITH_KEYS: usize = 2000;
@@ -59,8 +63,8 @@ impl fmt::Display for Difference {
     }
 }
 
-/// The differences from `old` to `new`: VIP groups, services, servers, then settings. Empty exactly
-/// when both are equal.
+/// The differences from `old` to `new`: VIP groups, definitions, services, servers, then settings.
+/// Empty exactly when both are equal. Services and servers are compared in their resolved form.
 ///
 /// Unchanged items are compared but never formatted, since there may be 250,000 servers.
 pub fn diff(old: &RuleSet, new: &RuleSet) -> Vec<Difference> {
@@ -69,15 +73,25 @@ pub fn diff(old: &RuleSet, new: &RuleSet) -> Vec<Difference> {
         &new.vips,
         |name| format!("vip {name}"),
         VipGroup::to_string,
-        |old, new| Keys::of_vip(old).changes_to(&Keys::of_vip(new)),
+        |old, new| ItemKeys::of_vip(old).changes_to(&ItemKeys::of_vip(new)),
         |_, _| false,
     );
+    if old.definitions != new.definitions {
+        differences.extend(diff_maps(
+            &definitions(old, new),
+            &definitions(new, old),
+            Clone::clone,
+            |keys| ItemKeys::of_written(keys).to_string(),
+            |old, new| ItemKeys::of_written(old).changes_to(&ItemKeys::of_written(new)),
+            |old, new| old.text != new.text,
+        ));
+    }
     differences.extend(diff_maps(
         &old.services,
         &new.services,
         |name| format!("service {name}"),
         |service| service.to_string(),
-        |old, new| Keys::of_service(old).changes_to(&Keys::of_service(new)),
+        |old, new| ItemKeys::of_service(old).changes_to(&ItemKeys::of_service(new)),
         |old, new| old.common_checks().ne(new.common_checks()),
     ));
     let (old_servers, new_servers) = changed_servers(old, new);
@@ -86,7 +100,7 @@ pub fn diff(old: &RuleSet, new: &RuleSet) -> Vec<Difference> {
         &new_servers,
         |(service, server)| format!("server {service}/{server}"),
         ToString::to_string,
-        |old, new| Keys::of_server(old).changes_to(&Keys::of_server(new)),
+        |old, new| ItemKeys::of_server(old).changes_to(&ItemKeys::of_server(new)),
         |old, new| old.checks != new.checks,
     ));
     differences.extend(diff_maps(
@@ -97,7 +111,34 @@ pub fn diff(old: &RuleSet, new: &RuleSet) -> Vec<Difference> {
         |_, _| Vec::new(),
         |_, _| false,
     ));
+    if differences.is_empty() && old != new {
+        differences.push(Difference::Change {
+            what: "export".to_owned(),
+            from: "as written before".to_owned(),
+            to: "the same settings, written differently".to_owned(),
+            keys: Vec::new(),
+        });
+    }
     differences
+}
+
+/// The shared definitions of `rules`, each under its title. The servers of a pool are left out if
+/// they appear as those of a service, here or in `other`.
+fn definitions<'a>(rules: &'a RuleSet, other: &RuleSet) -> BTreeMap<String, &'a Keys> {
+    let services = rules.services.values().chain(other.services.values());
+    let used: BTreeSet<_> =
+        services.filter_map(|service| service.written.as_ref()?.pool.as_ref()).collect();
+    let (definitions, mut all) = (&rules.definitions, BTreeMap::new());
+    if !definitions.defaults.is_empty() {
+        all.insert("defaults".to_owned(), &definitions.defaults);
+    }
+    all.extend(definitions.checks.iter().map(|(name, keys)| (format!("check {name}"), keys)));
+    for (name, pool) in &definitions.pools {
+        all.insert(format!("pool {name}"), &pool.keys);
+        let servers = pool.servers.iter().filter(|_| !used.contains(name));
+        all.extend(servers.map(|(server, keys)| (format!("pool {name} server {server}"), keys)));
+    }
+    all
 }
 
 /// Lists removals, then additions and changes, each sorted by name. `checks_differ` detects changes

@@ -200,7 +200,10 @@ impl RulesAdmin for Agent {
         base: Option<u64>,
         change: Change,
     ) -> Result<ApplyOutcome, AdminError> {
-        revise_task::revise(&*self.director()?, &change, base, |_| Ok(rules.clone())).await
+        revise_task::revise(&*self.director()?, &change, base, |state| {
+            Ok(state.complete(rules.clone()))
+        })
+        .await
     }
 
     async fn state(&self) -> Result<Arc<ClusterState>, AdminError> {

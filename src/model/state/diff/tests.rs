@@ -112,6 +112,25 @@ fn only_changed_keys_are_shown() {
 }
 
 #[test]
+fn shared_definitions_are_shown_with_their_effect() {
+    let rules = |path: &str, secret: &str, pool: &str| {
+        let text = format!(
+            "vip = [{{ name = 'v', interface = 'eth0', addresses = ['10.0.0.100'] }}]\n\
+             check.up = {{ type = 'http', path = '{path}', headers = {{ cookie = '{secret}' }} }}\n\
+             service = [{{ name = 's', vip = 'v', port = 80, check = 'up' }}]\n{pool}"
+        );
+        crate::config::cluster::parse("c.toml", &text).unwrap()
+    };
+    let pool = "pool = [{ name = 'p', server = [{ name = 'r1', address = '10.0.0.21' }] }]";
+    let changes = diff(&rules("/a", "hunter2", ""), &rules("/b", "hunter3", pool));
+    let lines: Vec<String> = changes.iter().map(ToString::to_string).collect();
+    let whats: Vec<&str> = lines.iter().map(|line| line.split(':').next().unwrap()).collect();
+    assert_eq!(whats, ["~ check up", "+ pool p", "+ pool p server r1", "~ service s"]);
+    assert!(lines[3].ends_with("check.path \"/a\" -> \"/b\""), "{lines:?}");
+    assert!(!format!("{changes:?}").contains("hunter"), "{changes:?}");
+}
+
+#[test]
 fn removed_check_is_shown() {
     let lines = plan(|rules| service(rules).check = None);
     assert!(lines.len() == 1 && lines[0].contains("check.type \"tcp\" -> (unset)"), "{lines:?}");
