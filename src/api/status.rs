@@ -1,11 +1,13 @@
 //! The response of `GET /v1/status`. Users' scripts read it: add fields, but never rename them.
 
+mod bgp;
 #[cfg(any(test, feature = "testing"))]
 pub mod sample;
 mod services;
 mod traffic;
 mod vrrp;
 
+pub use bgp::BgpDirector;
 pub use services::{
     LocalView, ObservationStatus, PoolCounts, Rotation, ServerStatus, ServiceStatus, VerdictStatus,
     VipProbeState, VipProbeStatus, VoteStatus,
@@ -305,6 +307,11 @@ pub enum VipMode {
     Fallback,
     /// VRRP, among directors and other routers.
     Vrrp,
+    /// Every eligible director announces the group by BGP, so it has several `holders` and no
+    /// `holder`.
+    Anycast,
+    /// The holder of a lease announces the group by BGP.
+    Routed,
 }
 
 /// One VIP group.
@@ -320,7 +327,8 @@ pub struct VipStatus {
     pub mode: VipMode,
     /// The active director.
     pub holder: Option<NodeName>,
-    /// Nodes that claim to hold the group: normally one, briefly two while gossip catches up.
+    /// Nodes that claim to hold the group: normally one, briefly two while gossip catches up. For
+    /// an anycast or routed group: the directors to which routers send its traffic.
     pub holders: Vec<NodeName>,
     /// Number of times the group has changed directors.
     pub epoch: Option<u64>,
@@ -352,6 +360,9 @@ pub struct VipStatus {
     /// Set if the group uses VRRP.
     #[serde(default)]
     pub vrrp: Option<VrrpStatus>,
+    /// The directors of an anycast or routed group, by name. Empty for other groups.
+    #[serde(default)]
+    pub bgp: Vec<BgpDirector>,
 }
 
 /// A director with reduced fitness for a VIP group.

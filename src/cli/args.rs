@@ -1,6 +1,7 @@
 //! The command tree and the global options. Each submodule has the arguments and help texts of a
 //! group of commands.
 
+mod bgp;
 mod changes;
 mod configure;
 mod doctor;
@@ -20,6 +21,7 @@ mod security;
 mod servers;
 mod status;
 
+pub use bgp::BgpConfigArgs;
 pub use changes::{ConfirmArgs, DiffArgs, HistoryArgs, RollbackArgs, whole_seconds};
 pub use configure::ConfigureArgs;
 pub use doctor::DoctorArgs;
@@ -241,6 +243,9 @@ pub enum CliCommand {
     /// Print a setup script for a real server without an agent.
     #[command(after_help = realserver::REALSERVER_SCRIPT_HELP)]
     RealserverScript(RealserverScriptArgs),
+    /// Print the configuration of BIRD or FRR for anycast and routed VIP groups.
+    #[command(after_help = bgp::BGP_CONFIG_HELP)]
+    BgpConfig(BgpConfigArgs),
     /// List, remove and readmit nodes, or change their roles and labels.
     #[command(subcommand, after_help = security::NODE_HELP)]
     Node(NodeCommand),

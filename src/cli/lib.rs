@@ -7,9 +7,11 @@
 //! - `terminal`, `exit`: escaped output, prompts, progress and exit codes.
 //! - `import`: converts ipvsadm rules to a cluster file.
 //! - `realserver`: setup scripts for servers without an agent.
+//! - `bgp`: the configuration of a director's routing daemon.
 //! - `log`: logging for the agent's processes.
 
 mod args;
+mod bgp;
 mod commands;
 mod exit;
 mod import;

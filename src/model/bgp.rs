@@ -1,7 +1,12 @@
 //! BGP as the agent sees it: a director's neighbours, and the route that it offers for a VIP group.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use std::{collections::BTreeSet, fmt, net::IpAddr};
+use std::{
+    collections::BTreeSet,
+    fmt,
+    net::{IpAddr, Ipv4Addr},
+};
 
 /// The interface that has the addresses of all BGP groups that this director forwards.
 pub const SERVING_INTERFACE: &str = "lvs-vips";
@@ -22,7 +27,7 @@ pub fn is_bgp_interface(name: &str) -> bool {
 pub struct BgpConfig {
     pub local_as: u32,
     /// Defaults to the node's address, if that is IPv4.
-    pub router_id: Option<std::net::Ipv4Addr>,
+    pub router_id: Option<Ipv4Addr>,
     /// Never empty.
     pub neighbors: Vec<Neighbor>,
 }
@@ -35,8 +40,9 @@ pub struct Neighbor {
 }
 
 /// The route that a director offers to its routers.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
+#[schemars(rename = "BgpRoute")]
 pub enum Route {
     /// Routers send traffic to this director.
     Announced,

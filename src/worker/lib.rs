@@ -13,6 +13,7 @@
 //! majority's verdict, and the reconciler removes the server.
 
 mod admin;
+mod bgp;
 mod director;
 mod dispatch;
 mod event_log;

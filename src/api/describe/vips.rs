@@ -2,9 +2,31 @@
 
 use crate::{
     MovedConnections,
-    status::{VrrpState, VrrpStatus},
+    status::{BgpDirector, VipStatus, VrrpState, VrrpStatus},
 };
-use lvs_model::NodeName;
+use lvs_model::{NodeName, bgp::Route};
+
+/// One line for each director of an anycast or routed group: its route, and its share of the
+/// group's open connections.
+pub fn bgp_routes(vip: &VipStatus) -> Vec<String> {
+    let total: u64 = vip.traffic.values().map(|traffic| traffic.open).sum();
+    let line = |BgpDirector { node, route, session_up, draining, why }: &BgpDirector| {
+        let mut line = match route {
+            Some(Route::Announced) if !session_up => format!("{node} cannot announce it"),
+            Some(Route::Announced) => format!("{node} announces it"),
+            Some(Route::LastResort) => format!("{node} announces it only as a last resort"),
+            Some(Route::Withdrawn) if *draining => format!("{node} is withdrawing it"),
+            Some(Route::Withdrawn) => format!("{node} does not announce it"),
+            None => return format!("{node} is unreachable"),
+        };
+        if let Some(traffic) = vip.traffic.get(node).filter(|_| total > 0) {
+            let percent = (traffic.open * 100 + total / 2) / total;
+            line += &format!(" and has {percent}% of {total} open connections");
+        }
+        why.as_ref().map_or_else(|| line.clone(), |why| format!("{line}: {why}"))
+    };
+    vip.bgp.iter().map(line).collect()
+}
 
 /// Describes a virtual router and the state of each participant.
 pub fn virtual_router(vrrp: &VrrpStatus) -> String {

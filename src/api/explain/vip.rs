@@ -3,7 +3,7 @@
 use super::Explanation;
 use crate::{
     NextHolder,
-    describe::{age, connection_summary, joined, traffic, virtual_router},
+    describe::{age, bgp_routes, connection_summary, joined, traffic, virtual_router},
     status::{Health, Status, VipMode, VipStatus},
 };
 use lvs_model::Scope;
@@ -22,7 +22,10 @@ pub fn vip(status: &Status, vip: &VipStatus, next: Option<&NextHolder>) -> Expla
     let others = others(vip);
     let lines =
         if others.is_empty() { vec!["there is no other director".to_owned()] } else { others };
-    out.add("standby", lines);
+    out.add("routes", bgp_routes(vip));
+    if vip.mode != VipMode::Anycast {
+        out.add("standby", lines);
+    }
     out.add("synced", next.and_then(|next| connection_summary(next.connections, &next.node)));
     if !vip.moved_off.is_empty() {
         let text = format!(
@@ -40,6 +43,10 @@ pub fn vip(status: &Status, vip: &VipStatus, next: Option<&NextHolder>) -> Expla
 pub(super) fn state(vip: &VipStatus) -> (Health, String) {
     let non_member = vip.vrrp.as_ref().and_then(|vrrp| vrrp.other_master);
     match (&vip.holder, non_member) {
+        _ if !vip.bgp.is_empty() => match vip.holders.as_slice() {
+            [] => (Health::Critical, "announced by no director".to_owned()),
+            holders => (Health::Ok, format!("announced by {}", joined(holders))),
+        },
         (Some(holder), _) => (Health::Ok, format!("active on {holder}")),
         (None, Some(non_member)) => {
             (Health::Ok, format!("active on {non_member}, which is not a cluster member"))
@@ -52,7 +59,10 @@ fn why(vip: &VipStatus) -> String {
     let epoch = vip.epoch.map_or_else(String::new, |epoch| format!(", epoch {epoch}"));
     match (&vip.why_unheld, vip.mode) {
         (Some(why), _) => why.clone(),
-        (None, VipMode::Lease) => format!("lease granted by a majority of the voters{epoch}"),
+        (None, VipMode::Anycast) => "anycast: the fittest directors all announce it".to_owned(),
+        (None, VipMode::Lease | VipMode::Routed) => {
+            format!("lease granted by a majority of the voters{epoch}")
+        }
         (None, VipMode::Fallback) => {
             "fallback mode: held without a lease because there is no quorum".to_owned()
         }

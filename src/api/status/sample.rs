@@ -191,6 +191,7 @@ pub fn status() -> Status {
                 why: "its agent is unreachable".to_owned(),
             }],
             vrrp: None,
+            bgp: Vec::new(),
         }],
         services: vec![ServiceStatus {
             vip_probe: None,

@@ -22,7 +22,7 @@ fn help_lists_all_commands_within_100_columns() {
         "run configure init join leave switchover maintenance withdraw restart status stats \
          validate events \
          explain drain disable enable undrain weight verify check plan apply export ipvs \
-         realserver-script node token identity keys ca version --server"
+         realserver-script bgp-config node token identity keys ca version --server"
             .split(' ');
     for word in words.chain(["  10  plan --exit-code", "  11  drain --wait"]) {
         assert!(help.contains(word), "{word} is missing in\n{help}");

@@ -2,6 +2,7 @@
 
 mod apply;
 mod backup;
+mod bgp_config;
 mod check;
 mod configure;
 mod doctor;
@@ -93,6 +94,7 @@ async fn dispatch(args: &Args) -> Result<Exit, CommandFailure> {
         CliCommand::Doctor(opts) => doctor::run(args, opts).await,
         CliCommand::Schema(opts) => schema::run(opts),
         CliCommand::Configure(opts) => configure::run(args, opts).await,
+        CliCommand::BgpConfig(opts) => bgp_config::run(args, opts),
         CliCommand::RealserverScript(opts) => realserver_script(opts),
         CliCommand::Check(opts) => {
             require_local(args, "check")?;

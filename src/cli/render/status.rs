@@ -8,8 +8,8 @@ use super::{
 };
 use lvs_api::{
     describe::{
-        bytes, count, halted, joined, slow_start, traffic, traffic_caveat, virtual_router, weight,
-        weight_override,
+        bgp_routes, bytes, count, halted, joined, slow_start, traffic, traffic_caveat,
+        virtual_router, weight, weight_override,
     },
     status::{
         ClusterStatus, NodeStatus, ObservationStatus, PoolCounts, Rotation, SecurityStatus,
@@ -192,6 +192,9 @@ fn vips(vips: &[VipStatus], palette: Palette) -> Vec<String> {
 fn vip_cells(vip: &VipStatus) -> Vec<Cell> {
     let other = vip.vrrp.as_ref().and_then(|vrrp| vrrp.other_master);
     let holder = match (&vip.holder, other) {
+        _ if vip.mode == VipMode::Anycast && !vip.holders.is_empty() => {
+            Cell::new(Tone::Good, joined(&vip.holders))
+        }
         (Some(holder), _) => Cell::new(Tone::Good, holder.to_string()),
         (None, Some(other)) => Cell::new(Tone::Good, other.to_string()),
         (None, None) => Cell::new(Tone::Bad, "none"),
@@ -205,7 +208,12 @@ fn vip_cells(vip: &VipStatus) -> Vec<Cell> {
         holder,
         number(vip.epoch, |epoch| epoch.to_string()).into(),
         number(vip.held_ms, age).into(),
-        shown(clean(&vip.interface)).into(),
+        match vip.mode {
+            VipMode::Anycast => "(anycast)".to_owned(),
+            _ if !vip.bgp.is_empty() => "(routed)".to_owned(),
+            _ => shown(clean(&vip.interface)),
+        }
+        .into(),
         shown(joined(
             &vip.addresses
                 .iter()
@@ -218,13 +226,18 @@ fn vip_cells(vip: &VipStatus) -> Vec<Cell> {
 
 fn vip_notes(vip: &VipStatus) -> Vec<Cell> {
     let mut notes = Vec::new();
-    if let Some(why) = vip.why_unheld.as_ref().filter(|_| vip.holder.is_none()) {
+    if let Some(why) = vip.why_unheld.as_ref().filter(|_| vip.holders.is_empty()) {
         notes.push(Cell::new(Tone::Bad, format!("no active director: {}", clean(why))));
     }
     if vip.mode == VipMode::Fallback {
         notes.push(Cell::new(Tone::Bad, "fallback mode: held without quorum"));
     }
-    if vip.holders.len() > 1 {
+    for (director, line) in vip.bgp.iter().zip(bgp_routes(vip)) {
+        let is_expected =
+            director.why.is_none() || vip.mode != VipMode::Anycast && director.session_up;
+        notes.push(Cell::new(if is_expected { Tone::Faint } else { Tone::Warn }, clean(&line)));
+    }
+    if vip.holders.len() > 1 && vip.mode != VipMode::Anycast {
         notes.push(Cell::new(
             Tone::Bad,
             format!("several nodes claim to be active: {}", joined(&vip.holders)),

@@ -11,6 +11,7 @@
 //! | `hold/VIP` | the director's state for the group, see below |
 //! | `fit/VIP` | `FITNESS WHY`, while the director is degraded for the group |
 //! | `off/VIP` | an administrator moved the group off this director, which then does not preempt |
+//! | `bgp/VIP` | JSON of the director's [`Announcement`] |
 //! | `net` | JSON of [`NodeNetwork`] |
 //! | `vs` | `NAME…`: the IPVS sysctls that exist on a director |
 //! | `lan/INTERFACE` | `MAC NETWORK…` |
@@ -36,6 +37,7 @@ mod vip_probes;
 use super::view::{NodeInfo, NodeState, NodeView};
 use lvs_model::{
     Degraded, Fitness, Holding, NodeNetwork, VipName, Weight,
+    bgp::Announcement,
     state::Target,
     verdict::{HealthState, Observation},
 };
@@ -103,6 +105,8 @@ pub fn entries(node_state: &NodeState) -> (BTreeMap<String, String>, Vec<String>
     all.extend(sysctls.map(|names| {
         ("vs".to_owned(), names.iter().map(String::as_str).collect::<Vec<_>>().join(" "))
     }));
+    let announcements = node_state.announcements.iter();
+    all.extend(announcements.map(|(vip, own)| (format!("bgp/{vip}"), announcement_text(own))));
     all.extend(neighbours::entries(&node_state.neighbours));
     all.extend(vip_probes::entries(&node_state.vip_probes));
     all.extend(conditions::entries(&node_state.conditions));
@@ -168,6 +172,10 @@ fn read_entry(view: &mut NodeView, key: &str, value: &str) -> Option<()> {
         }
         ["off", vip] => {
             view.moved_off.insert(vip.parse::<VipName>().ok()?);
+        }
+        ["bgp", vip] => {
+            let announcement = bounded(serde_json::from_str(value).ok()?);
+            view.announcements.insert(vip.parse::<VipName>().ok()?, announcement);
         }
         ["net"] => {
             view.network = Some(
@@ -311,6 +319,20 @@ fn read_fit(text: &str) -> Option<Degraded> {
     let (fitness, why) = text.split_once(' ')?;
     let fitness = Fitness(fitness.parse().ok()?);
     (fitness < Fitness::FULL).then(|| Degraded { fitness, reason: one_line(why) })
+}
+
+fn announcement_text(announcement: &Announcement) -> String {
+    serde_json::to_string(&bounded(announcement.clone())).expect("an announcement is serialisable")
+}
+
+/// Makes an announcement fit one value. Requests beyond the limit are granted later.
+fn bounded(announcement: Announcement) -> Announcement {
+    const MAX_GRANTS: usize = 48;
+    Announcement {
+        why: announcement.why.as_deref().map(one_line),
+        granted: announcement.granted.iter().copied().take(MAX_GRANTS).collect(),
+        ..announcement
+    }
 }
 
 fn network_text(network: &NodeNetwork) -> String {

@@ -5,6 +5,7 @@ use lvs_base::clock::BootInstant;
 use lvs_model::{
     Condition, DegradedGroups, HoldBlockers, Holding, NeighbourReport, NodeName, NodeNetwork,
     VipName, VipProbeReport,
+    bgp::Announcement,
     shared::Shared,
     state::Target,
     verdict::{Observation, ObserverReport, ObserverReports, TargetIndex, UpBitmap},
@@ -41,6 +42,8 @@ pub struct NodeState {
     pub neighbours: NeighbourReport,
     /// The results of probing services through their VIPs.
     pub vip_probes: VipProbeReport,
+    /// On directors: their routes for the groups that are announced by BGP.
+    pub announcements: BTreeMap<VipName, Announcement>,
     /// Problems detected on its own machine.
     pub conditions: Vec<Condition>,
     /// The configuration revision applied to its kernel.
@@ -74,6 +77,7 @@ pub struct NodeView {
     pub network: Option<NodeNetwork>,
     pub neighbours: NeighbourReport,
     pub vip_probes: VipProbeReport,
+    pub announcements: BTreeMap<VipName, Announcement>,
     pub conditions: Vec<Condition>,
     pub revision: u64,
     pub informed: bool,

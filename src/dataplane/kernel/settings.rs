@@ -182,6 +182,14 @@ pub static RESCHEDULING: [Setting; 2] = [
         .unless(source_nat::CONNTRACK),
 ];
 
+/// Lets a director schedule a flow that began on another one, and an ICMP error about such a flow
+/// (`tcp_conn_schedule` and `ip_vs_in_icmp` in net/netfilter/ipvs).
+pub static ANYCAST: [Setting; 3] = [
+    Setting::new("net/ipv4/vs/sloppy_tcp", "1", AlsoAccepts::Nothing),
+    Setting::new("net/ipv4/vs/sloppy_sctp", "1", AlsoAccepts::Nothing),
+    Setting::new("net/ipv4/vs/schedule_icmp", "1", AlsoAccepts::Nothing),
+];
+
 /// Stops a NAT server from accepting ICMPv6 redirects that would bypass the director
 /// (`rt6_do_redirect` in net/ipv6/route.c).
 pub fn no_redirects(interface: &str) -> Setting {

@@ -9,13 +9,14 @@ use crate::kernel::{
     Dest, DestKey, Family, IpvsService, KernelState, ReplyFilter, ReplyRoute, ServiceKey,
     ServiceOptions,
     settings::{
-        ARP_SILENCE, IPVS_SYSCTLS, RESCHEDULING, Setting, configured, connection_sync,
+        ANYCAST, ARP_SILENCE, IPVS_SYSCTLS, RESCHEDULING, Setting, configured, connection_sync,
         forwarding::nat_forwarding, ipvs_only, promote_secondaries, virtual_mac_parent,
     },
 };
 use lvs_base::clock::BootInstant;
 use lvs_model::{
-    ForwardMethod, Holding, Listener, RealServer, Role, Service, VipGroup, VipName, Weight,
+    ForwardMethod, GroupMode, Holding, Listener, RealServer, Role, Service, VipGroup, VipName,
+    Weight,
     shared::Shared,
     state::{ClusterState, Target},
 };
@@ -81,7 +82,7 @@ impl<'a> DesiredInput<'a> {
 pub struct Desired {
     /// The cluster's services with their destinations.
     pub services: BTreeMap<ServiceKey, Shared<IpvsService>>,
-    /// VIPs on `lo`. ARP is suppressed exactly while there are any.
+    /// VIPs on `lo`. ARP is suppressed while there are any, and on the directors of BGP groups.
     pub lo_vips: BTreeSet<IpAddr>,
     /// Routes for this node's responses as a NAT server.
     pub reply_routes: BTreeSet<ReplyRoute>,
@@ -130,8 +131,13 @@ fn desired<'a>(input: &DesiredInput<'_>, parts: impl Iterator<Item = &'a Service
     }
     let configured: Vec<Setting> =
         if is_director { configured_settings(input) } else { Vec::new() };
-    let groups =
-        [(is_director, &RESCHEDULING[..]), (!desired.lo_vips.is_empty(), &ARP_SILENCE[..])];
+    let mut modes = input.state.rules.vips.values().map(|group| group.mode);
+    let has_bgp = is_director && modes.clone().any(GroupMode::uses_bgp);
+    let groups = [
+        (is_director, &RESCHEDULING[..]),
+        (is_director && modes.any(|mode| mode == GroupMode::Anycast), &ANYCAST[..]),
+        (has_bgp || !desired.lo_vips.is_empty(), &ARP_SILENCE[..]),
+    ];
     desired.settings.extend(
         groups.into_iter().filter(|(needed, _)| *needed).flat_map(|(_, group)| group).cloned(),
     );
@@ -334,6 +340,7 @@ fn belongs_here(input: &DesiredInput<'_>, service: &Service, key: &ServiceKey) -
         return true;
     }
     match input.ownership.get(&service.vip) {
+        _ if input.state.rules.mode_of(&service.vip).uses_bgp() => false,
         Some(Holding::Held { .. } | Holding::Fallback { .. } | Holding::Master { .. }) => true,
         Some(Holding::Backup { .. } | Holding::NotHeld) => input.in_transit.contains(&service.vip),
         None => input.in_kernel(key).is_some(),

@@ -3,7 +3,7 @@
 
 use super::{VipsReady, weight::takes_new};
 use lvs_model::{
-    NodeName, RealServer, Service, ServiceName,
+    GroupMode, NodeName, RealServer, Service, ServiceName,
     state::{ClusterState, Target, Verdict},
     verdict::{HealthState, Observation, ObserverReports, others_find_up, server_fingerprint},
 };
@@ -41,7 +41,7 @@ pub struct ReachInput<'a> {
 /// It is unreachable if this director finds it down while most other checkers find it up
 /// ([`others_find_up`]).
 pub fn unreachable_pools(input: &ReachInput<'_>) -> BTreeMap<ServiceName, UnreachablePool> {
-    let down = input.own.iter().filter(|(_, own)| own.state == HealthState::Down);
+    let down = input.own.iter().filter(|(target, own)| has_failed(input.state, target, own));
     // Almost always empty, which makes this cheap.
     let suspects: BTreeSet<&ServiceName> = down.map(|(target, _)| &target.service).collect();
     let lost = |name: &ServiceName| {
@@ -113,11 +113,20 @@ fn is_vip_ready(input: &ReachInput<'_>, service: &Service, server: &RealServer) 
 fn is_path_fault(input: &ReachInput<'_>, service: &Service, server: &RealServer) -> bool {
     let target = target(service, server);
     let is_down = |own: &Observation| {
-        own.state == HealthState::Down
+        has_failed(input.state, &target, own)
             && server_fingerprint(service, server) == Some(own.fingerprint)
     };
     let own = input.own.get(&target).filter(|own| is_down(own));
     own.is_some_and(|own| others_find_up(input.me, input.checker_reports, &target, own.fingerprint))
+}
+
+/// In an anycast group the first failed probe counts, because withdrawing by mistake breaks no
+/// connection.
+fn has_failed(state: &ClusterState, target: &Target, own: &Observation) -> bool {
+    let is_anycast = |service: &Service| state.rules.mode_of(&service.vip) == GroupMode::Anycast;
+    own.state == HealthState::Down
+        || own.state == HealthState::Suspect
+            && state.rules.services.get(&target.service).is_some_and(|service| is_anycast(service))
 }
 
 fn target(service: &Service, server: &RealServer) -> Target {
@@ -190,6 +199,14 @@ mod tests {
         assert_eq!(lost(["---", "+++", "xxx"]), Some((0, 3)));
         assert_eq!(lost(["---", "+--", "+++"]), None, "only r1 is unreachable from d1 alone");
         assert_eq!(lost(["---", "...", "..."]), None, "no other checker finds them up");
+    }
+
+    #[test]
+    fn first_failures_count_only_in_an_anycast_group() {
+        let (mut state, suspect) = (cluster(), ["??+", "+++", "+++"]);
+        assert_eq!(lost_in(&state, &all_vips_ready(), suspect), None);
+        state.rules.vips.get_mut(&vip_name()).unwrap().mode = GroupMode::Anycast;
+        assert_eq!(lost_in(&state, &all_vips_ready(), suspect), Some((1, 3)));
     }
 
     #[test]

@@ -11,6 +11,7 @@ mod packets;
 mod task;
 
 pub use io::{
+    ingress::IngressProber,
     reply_socket::ReplySocket,
     route::{LocalLinks, ProbeRoute, RouteError, address_towards, source},
 };

@@ -58,6 +58,11 @@ impl Segment {
     /// Builds the packet with `padding` zero bytes appended. Returns `None` if the families differ,
     /// or for the reset of a ping.
     pub fn packet(&self, padding: usize) -> Option<Vec<u8>> {
+        self.packet_from(SOURCE_PORT, padding)
+    }
+
+    /// Like [`Self::packet`], with another TCP source port.
+    pub(super) fn packet_from(&self, port: u16, padding: usize) -> Option<Vec<u8>> {
         let ip = match (self.from, self.to.address()) {
             (IpAddr::V4(from), IpAddr::V4(to)) => {
                 PacketBuilder::ipv4(from.octets(), to.octets(), HOP_LIMIT)
@@ -73,7 +78,7 @@ impl Segment {
         let echoed = [&self.sequence.to_be_bytes()[..], &[0; 8], &padding].concat();
         let written = match (self.to, self.from) {
             (ProbeDestination::Connection(to), _) => {
-                let tcp = ip.tcp(SOURCE_PORT, to.port(), self.sequence, WINDOW);
+                let tcp = ip.tcp(port, to.port(), self.sequence, WINDOW);
                 let tcp = if self.is_reset { tcp.rst() } else { tcp.syn() };
                 tcp.write(&mut packet, &padding)
             }
@@ -129,8 +134,8 @@ pub struct Reply {
     pub is_open: bool,
 }
 
-/// Parses a frame, which may be truncated. Returns `None` if it is not a reply.
-pub fn reply(frame: &[u8]) -> Option<Reply> {
+/// Parses a frame, which may be truncated. Returns `None` if it is not a reply to `port`.
+pub fn reply(port: u16, frame: &[u8]) -> Option<Reply> {
     if let Some(sequence) = echo_reply(frame) {
         return Some(Reply { sequence, is_open: true });
     }
@@ -140,7 +145,7 @@ pub fn reply(frame: &[u8]) -> Option<Reply> {
     else {
         return None;
     };
-    let is_reply = tcp.destination_port() == SOURCE_PORT && tcp.ack() && (tcp.syn() || tcp.rst());
+    let is_reply = tcp.destination_port() == port && tcp.ack() && (tcp.syn() || tcp.rst());
     is_reply.then(|| Reply {
         sequence: tcp.acknowledgment_number().wrapping_sub(1),
         is_open: tcp.syn() && !tcp.rst(),
@@ -192,14 +197,14 @@ mod tests {
     fn tcp_reply_is_matched_by_its_ack() {
         for (server, me) in [("192.0.2.100", "192.0.2.11"), ("2001:db8::100", "2001:db8::11")] {
             assert_eq!(
-                reply(&tcp_frame(server, me, |tcp| tcp.syn().ack(8))),
+                reply(SOURCE_PORT, &tcp_frame(server, me, |tcp| tcp.syn().ack(8))),
                 Some(Reply { sequence: 7, is_open: true })
             );
             assert_eq!(
-                reply(&tcp_frame(server, me, |tcp| tcp.rst().ack(8))),
+                reply(SOURCE_PORT, &tcp_frame(server, me, |tcp| tcp.rst().ack(8))),
                 Some(Reply { sequence: 7, is_open: false })
             );
-            assert_eq!(reply(&tcp_frame(server, me, |tcp| tcp.ack(8))), None);
+            assert_eq!(reply(SOURCE_PORT, &tcp_frame(server, me, |tcp| tcp.ack(8))), None);
         }
         let to = |to: &str| ProbeDestination::Connection(to.parse().unwrap());
         let probe = Segment {
@@ -209,7 +214,10 @@ mod tests {
             is_reset: false,
         };
         let packet = probe.packet(1000).unwrap();
-        assert_eq!((packet.len(), reply(&frame(Mac([1; 6]), Mac([2; 6]), &packet))), (1040, None));
+        assert_eq!(
+            (packet.len(), reply(SOURCE_PORT, &frame(Mac([1; 6]), Mac([2; 6]), &packet))),
+            (1040, None)
+        );
         assert_eq!(Segment { to: to("[2001:db8::1]:80"), ..probe }.packet(0), None);
     }
 
@@ -227,7 +235,8 @@ mod tests {
                 Segment { to: ProbeDestination::Connection(SocketAddr::new(server, 80)), ..probe };
             let mut packet = probe.packet(1000).unwrap();
             assert_eq!(packet.len(), by_tcp.packet(1000).unwrap().len());
-            let parse = |packet: &[u8]| reply(&frame(Mac([1; 6]), Mac([2; 6]), packet)[..256]);
+            let parse =
+                |packet: &[u8]| reply(SOURCE_PORT, &frame(Mac([1; 6]), Mac([2; 6]), packet)[..256]);
             assert_eq!(parse(&packet), None, "a request is not a reply");
             let (kind, reply_kind) = if probe.from.is_ipv4() { (20, 0) } else { (40, 129) };
             packet[kind] = reply_kind;

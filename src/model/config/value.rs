@@ -163,7 +163,7 @@ pub fn ip_address(text: &str) -> Result<IpAddr, String> {
 }
 
 /// Parses a routable unicast address.
-pub(super) fn host_address(text: &str) -> Decoded<IpAddr> {
+pub fn host_address(text: &str) -> Result<IpAddr, String> {
     let ip = ip_address(text)?;
     let is_reserved = match ip {
         IpAddr::V4(ip) => ip.is_broadcast() || ip.octets()[0] == 0,

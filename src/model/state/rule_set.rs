@@ -2,7 +2,7 @@
 
 use super::warning::join_abbreviated;
 use crate::{
-    Definitions, IpvsSettings, Listener, Protocol, RealServer, Rebalance, ServerName,
+    Definitions, GroupMode, IpvsSettings, Listener, Protocol, RealServer, Rebalance, ServerName,
     ServerSelector, Service, ServiceName, VipGroup, VipName, VrrpHmac, level::is_default,
     shared::Shared,
 };
@@ -66,6 +66,11 @@ impl RuleSet {
 
     pub fn is_on_one_interface(&self) -> bool {
         self.interfaces().len() == 1
+    }
+
+    /// The mode of a VIP group; the default if there is no such group.
+    pub fn mode_of(&self, vip: &VipName) -> GroupMode {
+        self.vips.get(vip).map(|group| group.mode).unwrap_or_default()
     }
 
     /// The addresses on which a service is served.

@@ -120,6 +120,8 @@ pub enum Warning {
     },
     /// IPVS cannot translate the responses of a service with `one_packet`.
     OnePacketWithNat { service: ServiceName },
+    /// A director is a real server of a BGP group, and so does not announce it.
+    BgpDirectorIsServer { vip: VipName, node: NodeName },
     /// A check connects to MySQL's port without logging in.
     TcpCheckOfMysql { service: ServiceName },
     /// A VIP is in a VRF, and a server is on none of the director's networks.
@@ -310,6 +312,11 @@ impl Warning {
                      the same MTU (`ip link`)"
                 )
             }
+            Warning::BgpDirectorIsServer { vip, node } => write!(
+                f,
+                "vip {vip}: {node} will not announce it, because it is also one of its real \
+                 servers; use `source_nat` for that server, or separate the two roles"
+            ),
             Warning::OnePacketWithNat { service } => write!(
                 f,
                 "service {service}: with `one_packet` the kernel does not translate responses, so \

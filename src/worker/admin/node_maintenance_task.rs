@@ -2,6 +2,8 @@
 
 use super::switchover_task::carry_out;
 use crate::{
+    bgp::DRAIN_WAIT,
+    director::withdrawal::traffic_remains,
     lifecycle::member::Member,
     status::{maintenance::consequences, switchover::moves_off},
 };
@@ -10,6 +12,7 @@ use lvs_base::clock::{BootClock, Clock};
 use lvs_cluster::gossip::ClusterView;
 use lvs_model::{
     NodeName,
+    bgp::{Announcement, Route},
     state::{Command, Target},
 };
 use std::time::Duration;
@@ -66,6 +69,7 @@ pub async fn change(
     let mut warnings = consequences(&state, &member.report().decisions, &servers);
     if on {
         warnings.extend(still_holding(member, &node).await);
+        warnings.extend(still_routed_to(member, &node).await);
     }
     let servers = servers.into_iter().map(Into::into).collect();
     Ok(NodeMaintenanceResponse {
@@ -130,6 +134,19 @@ async fn still_holding(member: &Member, node: &NodeName) -> Option<String> {
     let names = held(&member.view()).join(", ");
     (!is_empty && !names.is_empty())
         .then(|| format!("{node} is still active for {names}: see `lvs-agent status`"))
+}
+
+/// Waits until the node has withdrawn its routes and their traffic has left. Returns a warning if
+/// that takes too long.
+async fn still_routed_to(member: &Member, node: &NodeName) -> Option<String> {
+    let is_done = |own: &Announcement| own.route == Route::Withdrawn && !own.is_draining;
+    let has_left = |view: &ClusterView| {
+        let peer = view.nodes.get(node).filter(|peer| peer.live);
+        peer.is_none_or(|peer| peer.announcements.values().all(is_done))
+    };
+    let mut view = member.views();
+    let is_late = timeout(DRAIN_WAIT, view.wait_for(|view| has_left(view))).await.is_err();
+    is_late.then(|| traffic_remains(node))
 }
 
 #[cfg(test)]

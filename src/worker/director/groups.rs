@@ -3,21 +3,22 @@
 use lvs_dataplane::kernel::fence::Packets;
 use lvs_health::{TrackStates, priority_delta_of};
 use lvs_model::{
-    HoldBlockers, Holding, NodeId, NodeName, Ownership, RealServer, Role, SyncName, Track,
-    VipGroup, VipName, state::ClusterState,
+    GroupMode, HoldBlockers, Holding, NodeId, NodeName, OnQuorumLoss, Ownership, RealServer, Role,
+    SyncName, Track, VipGroup, VipName, state::ClusterState,
 };
 use lvs_vip::guard::protocol::GroupSpec;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The reason that a director gives for a group whose `only` excludes it.
-pub(super) const NOT_ALLOWED: &str = "not listed in the group's `only`";
+pub const NOT_ALLOWED: &str = "not listed in the group's `only`";
 
 /// Returns every VIP group with its candidate directors, best first: the preferred ones, then the
 /// rest. Each group starts at a different director to spread the VIPs, except groups in one VRRP
 /// sync group.
 ///
 /// `interfaces` maps to local names. This node is no candidate for groups that need an `absent`
-/// interface. Nodes in maintenance are no candidates at all.
+/// interface. Nodes in maintenance are no candidates at all. An anycast group needs no lease, and a
+/// routed group needs nothing else from the guard.
 pub fn group_specs(
     state: &ClusterState,
     me: &NodeName,
@@ -28,7 +29,8 @@ pub fn group_specs(
         state.directors().map(|node| (node.id, &node.name)).collect();
     directors.sort_by_key(|(_, name)| *name);
     let own = state.nodes.get(me).map(|node| node.id);
-    let groups = state.rules.vips.values().enumerate();
+    let groups =
+        state.rules.vips.values().filter(|group| group.mode != GroupMode::Anycast).enumerate();
     groups
         .map(|(position, group)| {
             let mut directors = directors.clone();
@@ -45,19 +47,25 @@ pub fn group_specs(
                 .map(|instance| instance.priority_of(me, &named.collect::<Vec<_>>()));
             let priority = priority.unwrap_or_default();
             directors.sort_by_key(|(_, name)| group.preference.rank(name));
-            let may =
-                |name: &NodeName| group.preference.allows(name) && !state.is_in_maintenance(name);
+            let may = |name: &NodeName| {
+                let is_server = group.mode.uses_bgp() && is_local_server(state, name, &group.name);
+                group.preference.allows(name) && !state.is_in_maintenance(name) && !is_server
+            };
             let mut candidates: Vec<NodeId> =
                 directors.into_iter().filter(|(_, name)| may(name)).map(|(id, _)| id).collect();
-            let group = group.with_interfaces(|configured| {
+            let mut group = group.with_interfaces(|configured| {
                 interfaces.get(configured).map_or(configured, String::as_str).to_owned()
             });
+            if group.mode == GroupMode::Routed {
+                // Fallback mode could not probe for another holder.
+                (group.addresses, group.on_quorum_loss) = (BTreeSet::new(), OnQuorumLoss::Release);
+            }
             if group.interfaces().into_iter().any(|interface| absent.contains(interface)) {
                 candidates.retain(|id| Some(*id) != own);
             }
             let packets = packets(state, me, &group.name);
-            let suppresses_arp = suppresses_arp(state, me, &group.name);
-            GroupSpec { group, candidates, packets, is_silent: suppresses_arp, priority }
+            let is_silent = is_local_server(state, me, &group.name);
+            GroupSpec { group, candidates, packets, is_silent, priority }
         })
         .collect()
 }
@@ -127,7 +135,7 @@ fn packets(state: &ClusterState, me: &NodeName, group: &VipName) -> Packets {
 }
 
 /// Returns true if this node has the group's VIPs on `lo` as a real server, and so suppresses ARP.
-fn suppresses_arp(state: &ClusterState, me: &NodeName, group: &VipName) -> bool {
+pub fn is_local_server(state: &ClusterState, me: &NodeName, group: &VipName) -> bool {
     let Some(node) = state.nodes.get(me).filter(|node| node.roles.has(Role::RealServer)) else {
         return false;
     };

@@ -102,9 +102,9 @@ impl OwnVips {
 }
 
 /// The time within which the successor's announcement is expected. `None` if the group has no
-/// addresses, or has a virtual MAC, whose announcements look like this node's own.
+/// addresses on a LAN, or has a virtual MAC, whose announcements look like this node's own.
 fn announce_timeout(group: &VipGroup) -> Option<Duration> {
-    let is_visible = !group.addresses.is_empty() && group.virtual_mac().is_none();
+    let is_visible = group.placements().next().is_some() && group.virtual_mac().is_none();
     is_visible.then(|| ANNOUNCE_TIMEOUT + vrrp_delay(group))
 }
 

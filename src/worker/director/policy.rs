@@ -16,8 +16,9 @@ use lvs_dataplane::reconcile::{
 };
 use lvs_health::{TrackStates, fitness_by_group};
 use lvs_model::{
-    DegradedGroups, Fitness, Holding, NodeName, Ownership, ServiceName, TimingProfile, VipName,
-    VipProbeReport,
+    Degraded, DegradedGroups, Fitness, Holding, NodeName, Ownership, ServiceName, TimingProfile,
+    VipName, VipProbeReport,
+    bgp::Route,
     config::AgentConfig,
     state::{ClusterState, Target},
     verdict::{Leaderless, Observation, ObserverReports},
@@ -52,6 +53,8 @@ pub struct PolicyInputs<'a> {
     /// The sync restarts up to which other directors' connections have been copied.
     pub resynced: &'a SyncRestarts,
     pub vip_probes: &'a VipProbeReport,
+    /// The faults that keep this director from serving BGP groups.
+    pub bgp_faults: &'a [(VipName, Degraded)],
 }
 
 /// The result of [`Policy::step`].
@@ -98,7 +101,8 @@ impl Policy {
         let (degraded, kept_whole) = self.step_fitness(inputs, now);
         let yielding = degraded.iter().flatten().filter(|(vip, entry)| {
             let has_fitter = || has_fitter_director(state, view, &config.node, vip, entry.fitness);
-            !config.resources.is_empty() && is_given_up(&state.rules, vip, entry.fitness, has_fitter)
+            !config.resources.is_empty()
+                && is_given_up(&state.rules, vip, entry.fitness, has_fitter)
         });
         let yielding = yielding.map(|(vip, _)| vip.clone()).collect();
         let others_have_results = has_informed_director(state, view, &config.node);
@@ -195,6 +199,9 @@ fn penalties(inputs: &PolicyInputs<'_>, is_first_sync_round: bool) -> Vec<Penalt
         let reason = format!("service {} fails through this director", suspicion.service);
         penalties.push((vip.clone(), suspicion.fitness(), reason));
     }
+    for (vip, Degraded { fitness, reason }) in inputs.bgp_faults {
+        penalties.push((vip.clone(), *fitness, reason.clone()));
+    }
     penalties.extend(fitness_by_group(&inputs.config.tracks, inputs.tracks, groups.values()));
     penalties.extend(inputs.units.penalties(&inputs.state.rules));
     for vip in unsynced_groups(inputs, is_first_sync_round) {
@@ -263,9 +270,10 @@ fn has_fitter_director(
             let theirs =
                 node.degraded.get(group).map_or(Fitness::FULL, |degraded| degraded.fitness);
             // A director that has just started has not reported on the group yet.
-            in_service
-                && node.holding.contains_key(group)
-                && !node.hold_blockers.contains_key(group)
-                && theirs > fitness
+            let could_hold =
+                node.holding.contains_key(group) && !node.hold_blockers.contains_key(group);
+            let announces =
+                node.announcements.get(group).is_some_and(|own| own.offers(Route::Announced));
+            in_service && (could_hold || announces) && theirs > fitness
         })
 }

@@ -51,11 +51,13 @@ pub fn is_given_up(
 /// The hooks and resources of agent.toml that name something which the cluster file lacks.
 pub fn without_subject(config: &AgentConfig, rules: &RuleSet) -> Vec<String> {
     let has_vip = |vip: &VipName| rules.vips.keys().any(|known| known.matches(vip));
-    let service = |name: &ServiceName| rules.services.values().find(|service| service.name.matches(name));
+    let service =
+        |name: &ServiceName| rules.services.values().find(|service| service.name.matches(name));
     let exists = |subject: &HookSubject| match subject {
         HookSubject::Vip(vip) => has_vip(vip),
         HookSubject::Sync(sync) => {
-            let mut known = rules.vips.values().filter_map(|group| group.vrrp.as_ref()?.sync.as_ref());
+            let mut known =
+                rules.vips.values().filter_map(|group| group.vrrp.as_ref()?.sync.as_ref());
             known.any(|known| known.matches(sync))
         }
         HookSubject::Service(name) => service(name).is_some(),
@@ -64,7 +66,8 @@ pub fn without_subject(config: &AgentConfig, rules: &RuleSet) -> Vec<String> {
     };
     let hooks = config.hooks.iter().filter(|hook| !exists(&hook.subject)).map(ToString::to_string);
     let resources = config.resources.iter().filter(|resource| !has_vip(&resource.vip));
-    let resources = resources.map(|resource| format!("[[resource]] for VIP group {}", resource.vip));
+    let resources =
+        resources.map(|resource| format!("[[resource]] for VIP group {}", resource.vip));
     // Nothing has been applied yet.
     hooks.chain(resources).filter(|_| !rules.vips.is_empty()).collect()
 }
@@ -85,7 +88,9 @@ mod tests {
             let degraded = [(name("front"), Degraded { fitness, reason: String::new() })].into();
             !UnitStates { running, ..UnitStates::default() }.for_guard(&degraded, rules).is_empty()
         };
-        assert!(told(&[], Fitness(500), &state.rules) && !told(&["FRONT"], Fitness(500), &state.rules));
+        assert!(
+            told(&[], Fitness(500), &state.rules) && !told(&["FRONT"], Fitness(500), &state.rules)
+        );
         state.rules.vips.values_mut().for_each(|group| group.vrrp = Some(VrrpInstance::new(51)));
         assert!(told(&["front"], Fitness(500), &state.rules));
         assert!(!told(&["front"], Fitness::NONE, &state.rules));

@@ -66,7 +66,11 @@ impl Resources {
         let pause = Pause { pauses: self.pauses.clone(), group: group.cloned() };
         let is_concerned = |vip: &VipName| group.is_none_or(|group| group.matches(vip));
         // The channel stays open, since `self` has a sender.
-        let _ = self.states.subscribe().wait_for(|states| !states.running.iter().any(is_concerned)).await;
+        let _ = self
+            .states
+            .subscribe()
+            .wait_for(|states| !states.running.iter().any(is_concerned))
+            .await;
         pause
     }
 }
@@ -99,18 +103,28 @@ impl ResourcesTask {
     async fn follow(&self, resource: &Resource) {
         let vip = &resource.vip;
         let mut ownership = self.ownership.clone();
-        let (mut pauses, mut yielding) = (self.resources.pauses.subscribe(), self.resources.yielding.subscribe());
+        let (mut pauses, mut yielding) =
+            (self.resources.pauses.subscribe(), self.resources.yielding.subscribe());
         // `None` until this worker has started or stopped the units.
         let mut are_running = None;
         let (mut failed_at, mut yielded_at) = (None::<Instant>, None::<Instant>);
         loop {
             let now = Instant::now();
-            let is_within = |since: Option<Instant>, time| since.is_some_and(|since| now < since + time);
-            let holding = ownership.borrow_and_update().iter().find(|(name, _)| name.matches(vip)).map(|(_, holding)| holding.is_held());
+            let is_within =
+                |since: Option<Instant>, time| since.is_some_and(|since| now < since + time);
+            let holding = ownership
+                .borrow_and_update()
+                .iter()
+                .find(|(name, _)| name.matches(vip))
+                .map(|(_, holding)| holding.is_held());
             let is_held = holding == Some(true);
-            let is_paused = pauses.borrow_and_update().iter().any(|group| group.as_ref().is_none_or(|group| group.matches(vip)));
+            let is_paused = pauses
+                .borrow_and_update()
+                .iter()
+                .any(|group| group.as_ref().is_none_or(|group| group.matches(vip)));
             let is_unfit = yielding.borrow_and_update().iter().any(|group| group.matches(vip));
-            yielded_at = yielded_at.filter(|_| is_held && is_unfit && is_within(yielded_at, YIELD_BACKOFF));
+            yielded_at =
+                yielded_at.filter(|_| is_held && is_unfit && is_within(yielded_at, YIELD_BACKOFF));
             let yields = is_unfit && (yielded_at.is_none() || is_within(yielded_at, YIELD_TIMEOUT));
             if !is_held && !is_within(failed_at, PENALTY) {
                 self.update(|states| states.failed.remove(vip));
@@ -119,7 +133,12 @@ impl ResourcesTask {
             // Until the cluster file has the group, the units are none of the agent's business.
             let is_unknown = holding.is_none() && are_running.is_none();
             if should_run && are_running != Some(true) {
-                let stays = || self.ownership.borrow().iter().any(|(name, holding)| name.matches(vip) && holding.is_held());
+                let stays = || {
+                    self.ownership
+                        .borrow()
+                        .iter()
+                        .any(|(name, holding)| name.matches(vip) && holding.is_held())
+                };
                 let started = self.start(resource, stays).await;
                 failed_at = (started == Started::Failed).then(Instant::now);
                 are_running = Some(started == Started::All);
@@ -136,8 +155,17 @@ impl ResourcesTask {
             if yields && is_held {
                 yielded_at.get_or_insert(now);
             }
-            let deadlines = [(failed_at, RETRY), (failed_at, PENALTY), (yielded_at, YIELD_TIMEOUT), (yielded_at, YIELD_BACKOFF)];
-            let deadline = deadlines.into_iter().filter_map(|(since, time)| Some(since? + time)).filter(|at| *at > now).min();
+            let deadlines = [
+                (failed_at, RETRY),
+                (failed_at, PENALTY),
+                (yielded_at, YIELD_TIMEOUT),
+                (yielded_at, YIELD_BACKOFF),
+            ];
+            let deadline = deadlines
+                .into_iter()
+                .filter_map(|(since, time)| Some(since? + time))
+                .filter(|at| *at > now)
+                .min();
             // All arms are cancel-safe.
             tokio::select! {
                 changed = ownership.changed() => if changed.is_err() { return },

@@ -381,6 +381,7 @@ fn withdrawn_node_reports_all_vips_unavailable() {
         network: None,
         neighbours: Default::default(),
         vip_probes: Default::default(),
+        announcements: Default::default(),
         conditions: Vec::new(),
         revision: 3,
         informed: true,

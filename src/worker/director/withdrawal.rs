@@ -4,7 +4,7 @@ use lvs_cluster::gossip::{ClusterView, NodeInfo, NodeState, NodeView};
 use lvs_model::{NodeName, Role, config::AgentConfig, state::ClusterState};
 
 /// The reason that a withdrawn node gives for taking neither traffic nor VIPs.
-pub(super) const WITHDRAWN: &str = "withdrawn by an administrator";
+pub const WITHDRAWN: &str = "withdrawn by an administrator";
 
 /// Adjusts a withdrawn node's state: no VIP is ready, it takes none, and it has no health results.
 pub fn withdrawn(node_state: NodeState, state: &ClusterState, config: &AgentConfig) -> NodeState {
@@ -44,4 +44,12 @@ pub fn last_director_warning(
              director returns or {me} is restarted"
         )
     })
+}
+
+/// The warning for a director that still gets packets after withdrawing its routes.
+pub fn traffic_remains(node: &NodeName) -> String {
+    format!(
+        "packets for the VIPs still reach {node}, although it no longer announces them: look for a \
+         static route, or for a routing daemon that announces other interfaces too"
+    )
 }

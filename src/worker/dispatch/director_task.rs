@@ -9,6 +9,7 @@ use super::{
     wait::{debounced, earliest},
 };
 use crate::{
+    bgp::{BgpReport, Duties, DutyTracker},
     director::{
         groups::{group_specs, hold_blockers, in_maintenance},
         interfaces,
@@ -86,6 +87,7 @@ pub struct DirectorInputs {
     /// The sync restarts up to which other directors' connections have been copied.
     pub resynced: watch::Receiver<SyncRestarts>,
     pub vip_probes: watch::Receiver<VipProbeReport>,
+    pub bgp: watch::Receiver<BgpReport>,
 }
 
 impl DirectorInputs {
@@ -130,6 +132,7 @@ impl DirectorInputs {
             changed = self.units.changed() => changed,
             changed = self.resynced.changed() => changed,
             changed = self.vip_probes.changed() => changed,
+            changed = self.bgp.changed() => changed,
         }
     }
 }
@@ -160,6 +163,8 @@ pub struct DirectorOutputs {
     pub reconcile: watch::Sender<ReconcileInputs>,
     /// `None` before the first pass.
     pub vip_report: watch::Sender<Option<VipReport>>,
+    /// `None` until the kernel has a configuration.
+    pub bgp_duties: watch::Sender<Option<Duties>>,
     /// See [`Decisions::yielding`].
     pub yielding: watch::Sender<BTreeSet<VipName>>,
 }
@@ -222,6 +227,7 @@ pub struct DirectorTask {
     guard: GuardFeed,
     observers: SharedObservers,
     policy: Policy,
+    bgp_duties: DutyTracker,
     takeovers: Takeovers,
     groups: LocalGroups,
     cache: Cache,
@@ -248,6 +254,7 @@ impl DirectorTask {
             guard,
             observers,
             policy,
+            bgp_duties: DutyTracker::default(),
             takeovers,
             groups,
             cache,
@@ -264,7 +271,7 @@ impl DirectorTask {
             tokio::select! {
                 () = shutdown.cancelled() => return Ok(()),
                 changed = self.inputs.changed() => if changed.is_err() { return Ok(()) },
-                () = earliest([self.policy.deadline(), self.takeovers.deadline()]) => {}
+                () = earliest([self.policy.deadline(), self.takeovers.deadline(), self.bgp_duties.deadline()]) => {}
                 groups = adopted_groups(&self.config), if self.is_beside_keepalived => {
                     self.adopt(groups)?;
                 }
@@ -343,8 +350,16 @@ impl DirectorTask {
             units: &current.units,
             resynced: &self.inputs.resynced.borrow_and_update(),
             vip_probes: &self.inputs.vip_probes.borrow_and_update(),
+            bgp_faults: &self.inputs.bgp.borrow_and_update().faults,
         };
-        self.policy.step(&inputs, BootClock.now())
+        let now = BootClock.now();
+        let decisions = self.policy.step(&inputs, now);
+        if current.is_loaded {
+            let verdict = (decisions.ready, decisions.degraded.as_ref());
+            let duties = self.bgp_duties.step(&inputs, &current.state, verdict, now);
+            send_if_changed(&self.outputs.bgp_duties, duties);
+        }
+        decisions
     }
 
     async fn update_reconciler(

@@ -2,7 +2,7 @@
 
 use super::{checks_task::CheckResults, director_task::VipReport, wait::debounced};
 use crate::{
-    director::withdrawal, monitors::condition_board::LocalConditions,
+    bgp::BgpReport, director::withdrawal, monitors::condition_board::LocalConditions,
     replication::replica_task::Replica,
 };
 use lvs_base::tasks::send_if_changed;
@@ -32,6 +32,7 @@ pub struct NodeStateTask {
     pub key_inventory: watch::Receiver<KeyInventory>,
     pub replica: watch::Receiver<Replica>,
     pub vip_probes: watch::Receiver<VipProbeReport>,
+    pub bgp: watch::Receiver<BgpReport>,
     pub conditions: watch::Receiver<LocalConditions>,
     pub withdrawn: watch::Receiver<bool>,
 }
@@ -72,6 +73,7 @@ impl NodeStateTask {
             network: self.network.borrow_and_update().as_ref().map(NodeNetwork::for_gossip),
             neighbours: NeighbourReport::clone(&self.neighbours.borrow_and_update()),
             vip_probes: self.vip_probes.borrow_and_update().clone(),
+            announcements: self.bgp.borrow_and_update().announcements.clone(),
             conditions: self.conditions.borrow_and_update().values().flatten().cloned().collect(),
             revision: vips.applied_revision,
             informed: vips.has_server_state,
@@ -97,6 +99,7 @@ impl NodeStateTask {
             changed = self.key_inventory.changed() => changed,
             changed = self.replica.changed() => changed,
             changed = self.vip_probes.changed() => changed,
+            changed = self.bgp.changed() => changed,
             changed = self.conditions.changed() => changed,
             changed = self.withdrawn.changed() => changed,
             changed = debounced(servers, self.state.changed()), if is_withdrawn => changed,

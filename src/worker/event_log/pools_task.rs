@@ -25,7 +25,8 @@ pub async fn run(
 ) {
     let mut hooks = config.hooks.iter().map(|hook| &hook.subject);
     let mut receivers = config.moves.iter().map(|target| &target.receiver);
-    let is_needed = hooks.any(|hook| matches!(hook, HookSubject::Service(_) | HookSubject::Server(..)))
+    let is_needed = hooks
+        .any(|hook| matches!(hook, HookSubject::Service(_) | HookSubject::Server(..)))
         || receivers.any(|receiver| matches!(receiver, MoveReceiver::Fifo(_, lines) if lines.lvs));
     let follow = async {
         loop {
@@ -48,7 +49,11 @@ pub async fn run(
     shutdown.cancelled().await;
 }
 
-fn pool_states(cluster: Arc<ClusterState>, decisions: &Decisions, before: &PoolStates) -> PoolStates {
+fn pool_states(
+    cluster: Arc<ClusterState>,
+    decisions: &Decisions,
+    before: &PoolStates,
+) -> PoolStates {
     let mut now = PoolStates { cluster: cluster.clone(), ..PoolStates::default() };
     for service in cluster.rules.services.values() {
         let (mut weight, mut known) = (0, 0);
@@ -76,11 +81,16 @@ fn is_up(cluster: &ClusterState, decision: &Decision) -> Option<bool> {
     match &decision.presence {
         Presence::In { .. } | Presence::Out(OutReason::QuorumLost(_)) => Some(true),
         Presence::FailOpen { .. }
-        | Presence::Out(OutReason::Down(_) | OutReason::PathFault(_) | OutReason::Disabled) => Some(false),
+        | Presence::Out(OutReason::Down(_) | OutReason::PathFault(_) | OutReason::Disabled) => {
+            Some(false)
+        }
         // A server's agent reports these for a moment whenever a service is new.
         Presence::Kept { .. }
         | Presence::Out(
-            OutReason::NoVerdict | OutReason::NoReport(_) | OutReason::VipNotReady(_) | OutReason::NoAgent,
+            OutReason::NoVerdict
+            | OutReason::NoReport(_)
+            | OutReason::VipNotReady(_)
+            | OutReason::NoAgent,
         ) => None,
         Presence::Out(OutReason::NotHolder) => {
             let (service, server) = cluster.rules.server(&decision.target)?;
@@ -107,18 +117,20 @@ mod tests {
     fn service_is_down_only_once_every_server_is_known() {
         let cluster = Arc::new(cluster());
         let step = |first: Presence, others: Presence, before: &PoolStates| {
-            let decisions = cluster.rules.targets().enumerate().map(|(at, (target, ..))| Decision {
-                target,
-                presence: if at == 0 { first.clone() } else { others.clone() },
-                reason: Default::default(),
-                remarks: Default::default(),
-                slow_start: None,
-            });
+            let decisions =
+                cluster.rules.targets().enumerate().map(|(at, (target, ..))| Decision {
+                    target,
+                    presence: if at == 0 { first.clone() } else { others.clone() },
+                    reason: Default::default(),
+                    remarks: Default::default(),
+                    slow_start: None,
+                });
             pool_states(cluster.clone(), &decisions.collect(), before)
         };
         let service = |states: &PoolStates| states.services.values().next().copied();
         let (weight, down) = (Weight(1), Presence::Out(OutReason::Down(String::new())));
-        let starting = step(down.clone(), Presence::Out(OutReason::NoVerdict), &PoolStates::default());
+        let starting =
+            step(down.clone(), Presence::Out(OutReason::NoVerdict), &PoolStates::default());
         assert_eq!((service(&starting), starting.servers.len()), (None, 1));
         let serving = step(down.clone(), Presence::In { weight }, &starting);
         assert_eq!(service(&serving), Some(true));

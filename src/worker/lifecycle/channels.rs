@@ -1,6 +1,7 @@
 //! The channels between a member's tasks, with their initial values.
 
 use crate::{
+    bgp::{BgpControl, Duties},
     director::{handover::Handovers, local_vips_task::OwnVips, sync_restarts::SyncRestarts},
     dispatch::{checks_task::CheckResults, director_task::VipReport, projections},
     machine::Machine,
@@ -67,6 +68,8 @@ pub struct Channels {
     pub events: EventLog,
     pub vip_probes: Watch<VipProbeReport>,
     pub vip_prober: VipProber,
+    pub bgp: BgpControl,
+    pub bgp_duties: Watch<Option<Duties>>,
     pub conditions: ConditionBoard,
     pub handed_over: Watch<ProgressByReceiver>,
     /// The conditions of `status`, once the state is loaded.
@@ -98,6 +101,7 @@ impl Channels {
             network: None,
             neighbours: Default::default(),
             vip_probes: Default::default(),
+            announcements: Default::default(),
             conditions: Vec::new(),
             revision: 0,
             informed: false,
@@ -165,6 +169,8 @@ impl Channels {
             events: EventLog::open(&config.data_dir, raft.cluster_id()),
             vip_probes: watch::channel(VipProbeReport::default()),
             vip_prober: VipProber::default(),
+            bgp: BgpControl::default(),
+            bgp_duties: watch::channel(None),
             conditions: ConditionBoard::new(config.node.clone()),
             handed_over: watch::channel(ProgressByReceiver::new()),
             all_conditions: watch::channel(None),

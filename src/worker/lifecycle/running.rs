@@ -8,10 +8,11 @@ use super::{
 };
 use crate::{
     admin::errors::{proposal_error, refusal_from},
+    bgp::{BgpControl, DRAIN_WAIT, HANDOVER_TIME},
     director::{
         handover::{self, Handovers},
         resources_task::Resources,
-        withdrawal::last_director_warning,
+        withdrawal::{last_director_warning, traffic_remains},
     },
 };
 use lvs_api::{AdminError, CHANGE_DEADLINE, JOIN_DEADLINE, LeaveRequest, WithdrawResponse};
@@ -91,6 +92,7 @@ pub struct Running {
     /// Logs with which the replica task wants this node's log replaced.
     pub(super) replacements: mpsc::Receiver<Replacement>,
     pub(super) handovers: Handovers,
+    pub(super) bgp: BgpControl,
     pub(super) resources: Resources,
     /// Cancelled when the whole agent stops, not only this worker.
     pub(super) ending: CancellationToken,
@@ -157,7 +159,10 @@ impl Running {
                         Err(error) => drop(reply.send(Err(error))),
                     }
                 }
-                MemberAction::End => break Ok(Ended::Stopped),
+                MemberAction::End => {
+                    self.bgp.stop(DRAIN_WAIT).await;
+                    break Ok(Ended::Stopped);
+                }
                 MemberAction::Withdraw { reply } => {
                     // The API caller may have timed out; the change stands.
                     let _ = reply.send(self.withdraw().await);
@@ -180,9 +185,12 @@ impl Running {
     /// When the whole agent stops, the VIPs have just moved, and their new holders need this table.
     async fn stop(&self) {
         let is_ending = self.ending.is_cancelled() && !*self.withdrawn.borrow();
-        if is_ending {
-            self.handovers.linger().await;
-        }
+        let linger = async {
+            if is_ending {
+                self.handovers.linger().await;
+            }
+        };
+        tokio::join!(linger, self.bgp.stop(HANDOVER_TIME));
         self.stop_tasks().await;
         if is_ending {
             handover::after_stop(&self.handovers, &self.config.data_dir).await;
@@ -224,15 +232,17 @@ impl Running {
         self.handovers.prepare_successors(&node).await;
         let is_first = !self.withdrawn.send_replace(true);
         let state = self.cluster.raft().state().borrow().clone();
-        let warnings =
+        let mut warnings: Vec<String> =
             last_director_warning(&state, &self.view.borrow(), &node).into_iter().collect();
         self.guard.withdraw().await.map_err(|gone| AdminError::Internal(gone.to_string()))?;
-        self.handovers.linger().await;
+        let ((), has_left) = tokio::join!(self.handovers.linger(), self.bgp.withdraw());
+        warnings.extend((!has_left).then(|| traffic_remains(&node)));
         if is_first {
             // As when leaving, let requests finish. Directors do not report what they still
             // forward.
             tokio::time::sleep(DRAIN_TIME).await;
         }
+        self.bgp.end().await;
         let changes = self.reconciler.stop_and_restore(&self.config).await?;
         Ok(WithdrawResponse {
             changed: is_first || changes > 0,
@@ -265,6 +275,7 @@ impl Running {
             gone.map_err(|error| suggest_force(proposal_error(error)))?;
         }
         self.guard.leave().await.map_err(|gone| AdminError::Internal(gone.to_string()))?;
+        self.bgp.withdraw().await;
         // The directors learn of it with the next heartbeat; let requests in progress finish.
         tokio::time::sleep(DRAIN_TIME).await;
         Ok(())
@@ -289,6 +300,7 @@ impl Running {
 
     /// The second half of leaving: removes all cluster state from this machine.
     async fn clean_up(&mut self) -> Result<(), AdminError> {
+        self.bgp.end().await;
         let withdrawn = self.reconciler.stop_and_restore(&self.config).await.map(drop);
         // Notifies the hook scripts, as when the agent stops.
         self.ending.cancel();

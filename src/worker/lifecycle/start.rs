@@ -5,6 +5,7 @@ use super::{
     running::{ReconcileTask, Running},
 };
 use crate::{
+    bgp::{self, BgpInputs},
     director::{
         connection_resync_task::ConnectionResync, handover, relocation_task::Relocation,
         resources_task::ResourcesTask, sync_flow_task,
@@ -85,6 +86,7 @@ impl Parts {
         self.start_gossip(&channels, generation);
         self.start_health(&channels);
         self.start_vip_probes(&channels);
+        self.start_bgp(&channels);
         self.start_membership(&channels);
         let (raft, view) = (self.cluster.raft(), &channels.view.1);
         self.run("verdicts", |stop| {
@@ -137,6 +139,7 @@ impl Parts {
             renew_now,
             replacements,
             handovers: channels.handovers,
+            bgp: channels.bgp,
             resources: channels.vips.resources,
             ending,
             shutdown,
@@ -199,7 +202,9 @@ impl Parts {
         let (scripts, directory, errors) =
             (scripts.clone(), runtime_dir(config), channels.hook_errors.0.clone());
         let notifier = MoveNotifier { scripts, directory, errors };
-        self.run("vip hooks", |stop| lvs_events::notify_moves(targets, hooks, sources, notifier, stop));
+        self.run("vip hooks", |stop| {
+            lvs_events::notify_moves(targets, hooks, sources, notifier, stop)
+        });
     }
 
     /// Starts the machine RPCs, handovers, relocation and the director's monitors.
@@ -316,6 +321,19 @@ impl Parts {
         self.run("vip probe reaction", |stop| run_holder(inputs, channels.report.1.clone(), stop));
     }
 
+    fn start_bgp(&self, channels: &Channels) {
+        let inputs = BgpInputs {
+            config: self.config.clone(),
+            state: self.cluster.raft().state(),
+            view: channels.view.1.clone(),
+            duties: channels.bgp_duties.1.clone(),
+            report: channels.bgp.reports(),
+        };
+        let (control, conditions) = (channels.bgp.clone(), channels.conditions.clone());
+        self.run("bgp probes", |stop| bgp::run_probes(inputs.clone(), control.clone(), stop));
+        self.run("bgp", |stop| bgp::run(inputs, control, conditions, stop));
+    }
+
     /// Starts the upkeep of addresses, keys and certificates.
     fn start_membership(&self, channels: &Channels) {
         let (config, raft) = (&self.config, self.cluster.raft());
@@ -365,10 +383,12 @@ impl Parts {
             units: channels.vips.resources.states.subscribe(),
             resynced: channels.resynced.1.clone(),
             vip_probes: channels.vip_probes.1.clone(),
+            bgp: channels.bgp.reports(),
         };
         let outputs = DirectorOutputs {
             reconcile: channels.reconcile.0.clone(),
             vip_report: channels.vip_report.0.clone(),
+            bgp_duties: channels.bgp_duties.0.clone(),
             yielding: channels.vips.resources.yielding.clone(),
         };
         let (timing, guard) = (self.identity.timing, self.guard.clone());
@@ -412,6 +432,7 @@ impl Parts {
             key_inventory: channels.key_inventory.1.clone(),
             replica: channels.replica.1.clone(),
             vip_probes: channels.vip_probes.1.clone(),
+            bgp: channels.bgp.reports(),
             conditions: channels.conditions.subscribe(),
             withdrawn: channels.withdrawn.clone(),
         };

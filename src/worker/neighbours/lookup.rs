@@ -12,7 +12,8 @@ pub struct Holder<'a> {
     pub tenure: u64,
 }
 
-/// The holder of each group that exactly one node claims. During a move there may be none.
+/// The holder of each group that exactly one node claims. During a move there may be none. A routed
+/// group is left out, since the routers decide which director a probe reaches.
 pub fn holders<'a>(
     state: &ClusterState,
     view: &'a ClusterView,
@@ -22,7 +23,8 @@ pub fn holders<'a>(
         view.nodes.iter().filter(|(node, peer)| peer.live && state.nodes.contains_key(*node))
     {
         for (group, holding) in &peer.holding {
-            if let Some(tenure) = tenure(holding) {
+            if let Some(tenure) = tenure(holding).filter(|_| !state.rules.mode_of(group).uses_bgp())
+            {
                 claims.entry(group).or_default().push(Holder { node, tenure });
             }
         }

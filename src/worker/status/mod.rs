@@ -1,5 +1,6 @@
 //! Builds the response to `GET /v1/status` from the worker's state, without I/O.
 
+mod bgp;
 pub(crate) mod conditions;
 mod degraded;
 pub(crate) mod maintenance;
@@ -172,7 +173,8 @@ fn vip_status(input: &StatusInput<'_>, group: &VipGroup) -> VipStatus {
         .nodes
         .iter()
         .filter(|(_, node)| node.live && node.moved_off.contains(&group.name));
-    VipStatus {
+    let mut status = VipStatus {
+        bgp: Vec::new(),
         name: group.name.clone(),
         addresses: group.addresses.iter().copied().collect(),
         interface: group.interface.clone(),
@@ -191,7 +193,11 @@ fn vip_status(input: &StatusInput<'_>, group: &VipGroup) -> VipStatus {
         in_place,
         missing,
         vrrp,
+    };
+    if group.mode.uses_bgp() {
+        bgp::complete(input, group, &mut status);
     }
+    status
 }
 
 /// The group's real servers that have the VIP configured, and those that lack it.

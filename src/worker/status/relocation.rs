@@ -261,7 +261,8 @@ impl PendingMoves {
 /// The note for a group that is not on its most preferred director.
 pub(super) fn note(input: &StatusInput<'_>, vip: &VipStatus) -> Option<Note> {
     let preference = &input.state.rules.vips.get(&vip.name)?.preference;
-    let holder = vip.holder.as_ref().filter(|_| vip.mode == VipMode::Lease)?;
+    let holder =
+        vip.holder.as_ref().filter(|_| matches!(vip.mode, VipMode::Lease | VipMode::Routed))?;
     let mut better = Vec::new();
     for name in preference.prefer.iter().take(preference.rank(holder)) {
         let blocker = blocker(input, vip, name);

@@ -72,6 +72,12 @@ pub fn moves_off(
     force: bool,
 ) -> Result<Vec<ManualMove>, AdminError> {
     let vips = vips(input);
+    let is_last =
+        |vip: &&VipStatus| vip.mode == VipMode::Anycast && vip.holders == [director.clone()];
+    if let Some(vip) = vips.iter().find(is_last).filter(|_| !force) {
+        let why = format!("{director} is the only director that announces VIP group {}", vip.name);
+        return Err(AdminError::Refused(why));
+    }
     let (by_vrrp, by_lease): (Vec<&VipStatus>, Vec<&VipStatus>) = vips
         .iter()
         .filter(|vip| vip.holder.as_ref() == Some(director))
@@ -147,7 +153,11 @@ fn destinations(
 fn movable(vip: &VipStatus) -> Result<&NodeName, AdminError> {
     let name = &vip.name;
     match (&vip.holder, vip.mode) {
-        (None, VipMode::Lease | VipMode::Fallback | VipMode::Vrrp) => {
+        (_, VipMode::Anycast) => Err(invalid(format!(
+            "VIP group {name} is anycast, so it has no single director to move from: `lvs-agent \
+             maintenance on NODE` takes one out"
+        ))),
+        (None, VipMode::Lease | VipMode::Fallback | VipMode::Vrrp | VipMode::Routed) => {
             Err(AdminError::Refused(format!(
                 "VIP group {name} has no active director: {}",
                 vip.why_unheld.as_deref().unwrap_or("a VRRP router outside the cluster is MASTER")
@@ -157,7 +167,7 @@ fn movable(vip: &VipStatus) -> Result<&NodeName, AdminError> {
             "VIP group {name} is active on {holder} in fallback mode (without quorum): restore a \
              majority of the voters first"
         ))),
-        (Some(holder), VipMode::Lease | VipMode::Vrrp) => Ok(holder),
+        (Some(holder), VipMode::Lease | VipMode::Vrrp | VipMode::Routed) => Ok(holder),
     }
 }
 
@@ -285,7 +295,7 @@ fn no_successor(input: &StatusInput<'_>, vip: &VipStatus, holder: &NodeName) -> 
         VipMode::Vrrp => {
             "; it is unknown whether a VRRP router outside the cluster would take over"
         }
-        VipMode::Lease | VipMode::Fallback => "",
+        VipMode::Lease | VipMode::Fallback | VipMode::Anycast | VipMode::Routed => "",
     };
     format!(
         "no other director can take VIP group {} from {holder} now: {each}{non_members}",

@@ -90,7 +90,7 @@ pub(super) fn director_state(
     }
 }
 
-fn join_limited(items: &[String], separator: &str) -> String {
+pub(super) fn join_limited(items: &[String], separator: &str) -> String {
     let more = items.len().saturating_sub(NAMED);
     let shown = items[..items.len() - more].join(separator);
     if more == 0 { shown } else { format!("{shown}{separator}and {more} more") }

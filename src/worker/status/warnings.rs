@@ -23,6 +23,7 @@ pub fn warnings(rules: &RuleSet, state: &ClusterState, view: &ClusterView) -> Ve
     let mut found = Vec::new();
     for group in rules.vips.values() {
         found.extend(known.named_directors(group));
+        found.extend(known.serving_directors(rules, group));
         found.extend(
             group
                 .interfaces()
@@ -133,6 +134,25 @@ impl<'a> WarningInput<'a> {
         } else {
             Warning::NoDirectorHasInterface { vip, holder, directors, unknown }
         })
+    }
+
+    /// Warns of directors that have the addresses of a BGP group on `lo`.
+    fn serving_directors(&self, rules: &RuleSet, group: &VipGroup) -> Vec<Warning> {
+        if !group.mode.uses_bgp() {
+            return Vec::new();
+        }
+        let services = rules.services.values().filter(|service| service.vip == group.name);
+        let servers = services.flat_map(|service| service.servers.values());
+        let with_vip = servers.filter(|server| server.forward.needs_vip());
+        let nodes = with_vip.filter_map(|server| Some(&self.state.node_of(server)?.name));
+        let directors: BTreeSet<&NodeName> = nodes
+            .filter(|node| self.state.is_director(node) && group.preference.allows(node))
+            .collect();
+        let warning = |node: &NodeName| Warning::BgpDirectorIsServer {
+            vip: group.name.clone(),
+            node: node.clone(),
+        };
+        directors.into_iter().map(warning).collect()
     }
 
     fn named_directors(&self, group: &VipGroup) -> Option<Warning> {

@@ -2,7 +2,7 @@
 
 use lvs_api::verification::Finding;
 use lvs_base::clock::BootInstant;
-use lvs_cluster::gossip::ClusterView;
+use lvs_cluster::gossip::{ClusterView, NodeView};
 use lvs_dataplane::{
     kernel::io::address::{InstalledAddress, LOOPBACK},
     reconcile::ReconcileReport,
@@ -73,6 +73,7 @@ pub fn evaluate(machine: &Machine<'_>) -> (usize, Vec<Finding>) {
         .rules
         .vips
         .values()
+        .filter(|group| !group.mode.uses_bgp())
         .flat_map(|group| group.addresses.iter().map(move |vip| (*vip, group)))
         .collect();
     for (vip, group) in &groups {
@@ -91,7 +92,24 @@ pub fn evaluate(machine: &Machine<'_>) -> (usize, Vec<Finding>) {
             ));
         }
     }
-    (2 + report.vips_ready.len() + groups.len(), findings)
+    let own = view.nodes.get(me);
+    findings.extend(own.into_iter().flat_map(|own| bgp_findings(me, own)));
+    let routes = own.map_or(0, |own| own.announcements.len());
+    (2 + report.vips_ready.len() + groups.len() + routes, findings)
+}
+
+/// The problems of this director's routing daemon, and the faults that cost it a route.
+fn bgp_findings(me: &NodeName, own: &NodeView) -> Vec<Finding> {
+    let of_daemon = own.conditions.iter().filter(|condition| condition.code.starts_with("bgp_"));
+    let of_daemon =
+        of_daemon.map(|found| Finding::new(me, found.message.clone(), found.fix.clone()));
+    let eligible =
+        own.announcements.iter().filter(|(_, route)| route.is_eligible && route.has_session);
+    let of_groups = eligible.filter_map(|(vip, _)| {
+        let what = format!("degraded for VIP group {vip}: {}", own.degraded.get(vip)?.reason);
+        Some(Finding::new(me, what, format!("see `lvs-agent explain {vip}`")))
+    });
+    of_daemon.chain(of_groups).collect()
 }
 
 fn misplaced(me: &NodeName, found: &InstalledAddress, holds: bool) -> Option<Finding> {
@@ -122,7 +140,6 @@ fn misplaced(me: &NodeName, found: &InstalledAddress, holds: bool) -> Option<Fin
 #[cfg(test)]
 mod tests {
     use super::*;
-    use lvs_cluster::gossip::NodeView;
     use lvs_dataplane::reconcile::Drift;
     use lvs_model::{
         Holding,

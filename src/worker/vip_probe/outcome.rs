@@ -226,6 +226,9 @@ impl<'a> Outcomes<'a> {
         if let Err(unprobed) = plan::endpoints(self.state, self.view, service, mode) {
             return Some(unprobed);
         }
+        if self.state.rules.mode_of(&service.vip).uses_bgp() {
+            return Some(Unprobed::ByDirectors);
+        }
         let Some(holder) = self.holder(&service.vip) else { return Some(Unprobed::NoHolder) };
         if !self
             .candidates

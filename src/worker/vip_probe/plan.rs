@@ -38,6 +38,8 @@ pub enum Unprobed {
     TooMany,
     /// No single member holds its VIP group.
     NoHolder,
+    /// Its VIP group is announced by BGP.
+    ByDirectors,
     /// Every other member is one of its servers, or too old.
     NoProber,
     /// No healthy server takes new connections.
@@ -60,6 +62,7 @@ impl fmt::Display for Unprobed {
             Self::Disabled => "it has vip_probe = false",
             Self::TooMany => "the cluster has too many services",
             Self::NoHolder => "its VIP is active on no member, or on several",
+            Self::ByDirectors => "its VIP is announced by BGP, so each director probes itself",
             Self::NoProber => {
                 "no member besides the active director and its own servers can probe it"
             }

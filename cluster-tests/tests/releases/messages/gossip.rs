@@ -101,6 +101,7 @@ fn rewrite(entries: &Entries) -> Result<Entries, String> {
         network: view.network,
         neighbours: view.neighbours,
         vip_probes: view.vip_probes,
+        announcements: view.announcements,
         conditions: view.conditions,
         revision: view.revision,
         informed: view.informed,

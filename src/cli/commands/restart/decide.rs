@@ -27,8 +27,10 @@ pub(super) fn restart_safety(status: &Status, watched: Duration) -> RestartSafet
     let Some(cluster) = &status.cluster else { return RestartSafety::Safe };
     let me = &status.this;
     let others: Vec<&NodeStatus> = status.nodes.iter().filter(|node| node.name != *me).collect();
-    let held: Vec<&VipStatus> =
-        status.vips.iter().filter(|vip| vip.holder.as_ref() == Some(me)).collect();
+    let is_active = |vip: &&VipStatus| {
+        vip.holder.as_ref() == Some(me) || !vip.bgp.is_empty() && vip.holders.contains(me)
+    };
+    let held: Vec<&VipStatus> = status.vips.iter().filter(is_active).collect();
     if let Some(vip) = held.first()
         && !others.iter().any(|node| node.roles.has(Role::Director))
     {

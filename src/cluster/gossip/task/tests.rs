@@ -56,6 +56,7 @@ fn node_state(addr: SocketAddr, revision: u64) -> NodeState {
         network: None,
         neighbours: Default::default(),
         vip_probes: Default::default(),
+        announcements: Default::default(),
         conditions: Vec::new(),
         revision,
         informed: false,

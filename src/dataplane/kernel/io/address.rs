@@ -3,7 +3,7 @@
 
 use futures_util::StreamExt as _;
 use lvs_base::clock::{BootClock, BootInstant, Clock};
-use lvs_model::{AddressOptions, Mac, host_prefix, is_same_network};
+use lvs_model::{AddressOptions, Mac, bgp::is_bgp_interface, host_prefix, is_same_network};
 use rtnetlink::{
     Handle,
     packet_core::{
@@ -82,10 +82,13 @@ impl InstalledAddress {
         self.prefix == host_prefix(&self.address)
     }
 
-    /// Returns true for a VIP that a guard added. Before Linux 5.18 only its lifetime shows that.
+    /// Returns true for a VIP that the agent added. Before Linux 5.18 only its lifetime or its
+    /// interface shows that.
     pub fn is_agents(&self) -> bool {
         let is_leased = |seconds| self.is_host() || seconds <= MAX_VIP_LIFETIME_S;
-        self.proto == Some(MARK) || self.valid_lft.is_some_and(is_leased)
+        self.proto == Some(MARK)
+            || self.valid_lft.is_some_and(is_leased)
+            || is_bgp_interface(&self.interface)
     }
 
     /// Returns true if `other` is in this address's subnet.
@@ -179,29 +182,31 @@ impl Addresses {
         until: Option<BootInstant>,
         flag: u16,
     ) -> Result<(), AddressError> {
-        let mut message = host_address(index, address);
-        let AddressOptions { prefix, label, broadcast } = options;
-        message.header.prefix_len = prefix.unwrap_or(message.header.prefix_len);
-        message.attributes.extend(label.clone().map(AddressAttribute::Label));
-        message.attributes.extend(broadcast.map(AddressAttribute::Broadcast));
-        let lifetime = valid_lft.map_or(FOREVER, whole_seconds);
-        let mut cache = CacheInfo::default();
-        cache.ifa_valid = lifetime;
-        // The VIP must not be chosen as a source address, because the real servers have it too.
-        // IPv4 uses the first address. IPv6 uses the best match unless it is deprecated (RFC 6724
-        // §5, rule 3).
-        cache.ifa_preferred = if address.is_ipv6() { 0 } else { lifetime };
-        message.attributes.push(AddressAttribute::Address(address));
-        message.attributes.push(AddressAttribute::CacheInfo(cache));
-        message.attributes.push(AddressAttribute::Protocol(AddressProtocol::Other(MARK)));
-        if address.is_ipv6() {
-            // The lease rules out duplicates, and duplicate address detection takes a second.
-            let mut flags = AddressFlags::Nodad;
-            // A refresh would put the VIP's lifetime on the host's own route to that network
-            // (`modify_prefix_route` in net/ipv6/addrconf.c). The guard adds a separate route.
-            flags.set(AddressFlags::Noprefixroute, prefix.is_some() && valid_lft.is_some());
-            message.attributes.push(AddressAttribute::Flags(flags));
-        }
+        let message = new_address(index, address, options, valid_lft);
+        self.send_new((interface, address), message, until, flag).await
+    }
+
+    /// Like `install`, with a metric that routing daemons give to the address's route.
+    pub async fn install_with_metric(
+        &self,
+        interface: &str,
+        address: IpAddr,
+        valid_lft: Option<Duration>,
+        metric: u32,
+    ) -> Result<(), AddressError> {
+        let index = interface_index(interface)?;
+        let mut message = new_address(index, address, &AddressOptions::default(), valid_lft);
+        message.attributes.push(AddressAttribute::RoutePriority(metric));
+        self.send_new((interface, address), message, None, NLM_F_REPLACE).await
+    }
+
+    async fn send_new(
+        &self,
+        (interface, address): (&str, IpAddr),
+        message: AddressMessage,
+        until: Option<BootInstant>,
+        flag: u16,
+    ) -> Result<(), AddressError> {
         let request = RouteNetlinkMessage::NewAddress(message);
         let done = self.request_until(request, NLM_F_CREATE | flag, until).await.map(|_| ());
         let what = || format!("add {address} to {interface}");
@@ -283,10 +288,14 @@ impl Addresses {
         Ok(found.collect())
     }
 
-    /// Removes every address with the agent's mark that is not on `lo`, and returns them.
+    /// Removes every address with the agent's mark that is not on `lo` or for BGP, and returns
+    /// them.
     pub async fn remove_marked(&self) -> Result<Vec<InstalledAddress>, AddressError> {
         let mut ours = self.list().await?;
-        ours.retain(|found| found.proto == Some(MARK) && found.interface != LOOPBACK);
+        ours.retain(|found| {
+            let is_for_bgp = is_bgp_interface(&found.interface);
+            found.proto == Some(MARK) && found.interface != LOOPBACK && !is_for_bgp
+        });
         for found in &ours {
             self.remove_as(&found.interface, found.address, found.prefix).await?;
         }
@@ -499,6 +508,39 @@ async fn exchange(
             _ => (),
         }
     }
+}
+
+/// Builds the message that adds one of the agent's addresses.
+fn new_address(
+    index: u32,
+    address: IpAddr,
+    options: &AddressOptions,
+    valid_lft: Option<Duration>,
+) -> AddressMessage {
+    let mut message = host_address(index, address);
+    let AddressOptions { prefix, label, broadcast } = options;
+    message.header.prefix_len = prefix.unwrap_or(message.header.prefix_len);
+    message.attributes.extend(label.clone().map(AddressAttribute::Label));
+    message.attributes.extend(broadcast.map(AddressAttribute::Broadcast));
+    let lifetime = valid_lft.map_or(FOREVER, whole_seconds);
+    let mut cache = CacheInfo::default();
+    cache.ifa_valid = lifetime;
+    // The VIP must not be chosen as a source address, because the real servers have it too.
+    // IPv4 uses the first address. IPv6 uses the best match unless it is deprecated (RFC 6724
+    // §5, rule 3).
+    cache.ifa_preferred = if address.is_ipv6() { 0 } else { lifetime };
+    message.attributes.push(AddressAttribute::Address(address));
+    message.attributes.push(AddressAttribute::CacheInfo(cache));
+    message.attributes.push(AddressAttribute::Protocol(AddressProtocol::Other(MARK)));
+    if address.is_ipv6() {
+        // The lease rules out duplicates, and duplicate address detection takes a second.
+        let mut flags = AddressFlags::Nodad;
+        // A refresh would put the VIP's lifetime on the host's own route to that network
+        // (`modify_prefix_route` in net/ipv6/addrconf.c). The guard adds a separate route.
+        flags.set(AddressFlags::Noprefixroute, prefix.is_some() && valid_lft.is_some());
+        message.attributes.push(AddressAttribute::Flags(flags));
+    }
+    message
 }
 
 /// Builds a host address message with only `IFA_LOCAL`. Without `IFA_ADDRESS` the kernel deletes an

@@ -14,6 +14,7 @@ use crate::kernel::{
     StepFailure, data_plane::skipped_after, hash_order::HashedServices,
 };
 use lvs_base::errors::with_sources;
+use lvs_model::bgp::is_bgp_interface;
 use lvs_model::shared::Shared;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -157,8 +158,9 @@ impl Linux {
         let on_lo = hosts.into_iter().filter(|installed| {
             installed.interface == LOOPBACK && !installed.address.is_loopback()
         });
+        let others = others.into_iter().filter(|installed| !is_bgp_interface(&installed.interface));
         let (on_loopback, on_other_links): (Vec<_>, Vec<_>) =
-            others.into_iter().partition(|installed| installed.interface == LOOPBACK);
+            others.partition(|installed| installed.interface == LOOPBACK);
         let on_loopback = on_loopback.into_iter().map(|installed| installed.address);
         let original_settings = self.settings.original_values()?;
         let ipv4 = on_other_links.iter().filter(|installed| installed.address.is_ipv4());

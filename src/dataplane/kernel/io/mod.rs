@@ -5,10 +5,13 @@
 //! - `address` is the rtnetlink client. `reply_routes`, `routing_entries`, `tunnels`,
 //!   `virtual_links` and `vrf` use it for routes, rules and links, and `changes` follows events.
 //! - `nft` writes the agent's nftables tables, and `fence` the ones that enforce leases.
+//! - `bgp_links` hands VIPs to a routing daemon, and `arrivals` watches their traffic leave.
 //! - `takeover` passes a running director between keepalived and the agent.
 //! - `settings` sets and restores sysctls and other settings.
 
 pub mod address;
+mod arrivals;
+mod bgp_links;
 pub mod changes;
 #[cfg(test)]
 mod contract;
@@ -36,6 +39,8 @@ mod tunnels;
 mod virtual_links;
 mod vrf;
 
+pub use arrivals::Arrivals;
+pub use bgp_links::{BgpAddresses, bgp_addresses, delete_bgp_links, set_bgp_addresses};
 pub use ipv6_tables::{ipv6_routes, own_ipv6_addresses};
 pub use ipvs::{
     ImportResult, Ipvs, connections, connections_to, import_connections, load_modules,

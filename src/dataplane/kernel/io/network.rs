@@ -7,7 +7,7 @@ use super::{
     vrf::vrf_tables,
 };
 use crate::kernel::own_address::is_link_local;
-use lvs_model::NodeNetwork;
+use lvs_model::{NodeNetwork, bgp::is_bgp_interface};
 use rtnetlink::{
     packet_core::NLM_F_DUMP,
     packet_route::{
@@ -64,10 +64,13 @@ async fn alternative_names(netlink: &Addresses) -> Result<BTreeSet<String>, Addr
 }
 
 /// Parses /proc/net/dev: two header lines, then a name, a colon and counters per interface. Skips
-/// the macvlan links that the agent creates for VIPs.
+/// the links that the agent creates for VIPs.
 pub(super) fn names(text: &str) -> BTreeSet<String> {
     let names = text.lines().skip(2).filter_map(|line| Some(line.split_once(':')?.0.trim_start()));
-    names.filter(|name| parent_index(name).is_none()).map(str::to_owned).collect()
+    names
+        .filter(|name| parent_index(name).is_none() && !is_bgp_interface(name))
+        .map(str::to_owned)
+        .collect()
 }
 
 /// Returns true for a permanent address of this host. Addresses on `lo` are excluded, since an

@@ -89,7 +89,7 @@ pub async fn set_own_tunnel(
     }
 }
 
-async fn add_link(
+pub(super) async fn add_link(
     netlink: &Addresses,
     name: &str,
     info: Vec<LinkInfo>,

@@ -4,7 +4,11 @@ use super::Owned;
 use crate::{
     kernel::{
         DataPlane, DataPlaneError, IpvsUse, StepFailure,
-        io::{Linux, address::AddressError},
+        io::{
+            Linux,
+            address::{AddressError, Addresses},
+            delete_bgp_links,
+        },
     },
     reconcile::{claims::Claims, desired::Desired, plan::plan},
 };
@@ -44,7 +48,7 @@ pub async fn withdraw<P: DataPlane>(
 /// The kernel could not be fully restored.
 #[derive(Debug, thiserror::Error)]
 pub enum RestoreError {
-    /// The netlink socket could not be opened.
+    /// The netlink socket could not be opened, or a link could not be deleted.
     #[error(transparent)]
     Open(#[from] AddressError),
     /// The record of the cluster's VIPs cannot be read.
@@ -57,6 +61,7 @@ pub enum RestoreError {
 
 /// Runs [`withdraw`] from the records in the data directory, for use when no reconciler is running.
 pub async fn restore_kernel(data_dir: &Path) -> Result<usize, RestoreError> {
+    delete_bgp_links(&Addresses::open()?).await?;
     let (mut data_plane, mut owned) = (Linux::open(data_dir)?, Owned::open(data_dir)?);
     Ok(withdraw(&mut data_plane, &mut owned).await?)
 }

@@ -19,7 +19,10 @@ const IGNORE_OUTGOING: libc::c_int = 23;
 /// Receives TCP segments to [`SOURCE_PORT`] and echo replies with that identifier. Also used to
 /// send frames.
 #[derive(Debug)]
-pub struct ReplySocket(AsyncFd<PacketSocket>);
+pub struct ReplySocket {
+    socket: AsyncFd<PacketSocket>,
+    port: u16,
+}
 
 impl ReplySocket {
     /// Opens the socket and starts receiving.
@@ -27,21 +30,27 @@ impl ReplySocket {
     /// # Errors
     /// Any socket error. This needs `CAP_NET_RAW`.
     pub fn open() -> io::Result<Self> {
+        Self::open_on(SOURCE_PORT)
+    }
+
+    /// Like [`Self::open`], for the replies to another TCP port.
+    pub(super) fn open_on(port: u16) -> io::Result<Self> {
         let socket = PacketSocket::open()?;
-        socket.attach_filter(&reply_filter())?;
+        socket.attach_filter(&reply_filter(port))?;
         // Without this the kernel copies every packet that a busy director sends. Old kernels lack
         // the option.
         let _ = ignore_outgoing(&socket);
         socket.bind(&link_address(0, ETH_P_ALL)?)?;
         // Register for reading only: write readiness would wake the process after every frame.
         // SAFETY: the socket keeps the same descriptor open while it is registered.
-        Ok(Self(unsafe { AsyncFd::register_with_interest(socket, Interest::READABLE) }?))
+        let socket = unsafe { AsyncFd::register_with_interest(socket, Interest::READABLE) }?;
+        Ok(Self { socket, port })
     }
 
     /// Waits for the next reply. Cancel-safe.
     pub async fn receive(&self) -> io::Result<Reply> {
         loop {
-            let mut ready = self.0.readable().await?;
+            let mut ready = self.socket.readable().await?;
             let Ok(read) = ready.try_io(|_| self.read()) else { continue };
             if let Some(reply) = read? {
                 return Ok(reply);
@@ -59,18 +68,18 @@ impl ReplySocket {
     fn read(&self) -> io::Result<Option<Reply>> {
         let mut head = [0; HEAD_BYTES];
         let read = self.socket().read(&mut head)?;
-        Ok(reply(&head[..read]))
+        Ok(reply(self.port, &head[..read]))
     }
 
     pub(super) fn socket(&self) -> &Socket {
-        self.0.get_ref()
+        self.socket.get_ref()
     }
 }
 
 /// The BPF program that passes only replies.
-fn reply_filter() -> [SockFilter; 24] {
+fn reply_filter(port: u16) -> [SockFilter; 24] {
     let step = |code, jt, jf, k| SockFilter::new(code, jt, jf, k);
-    let port = u32::from(SOURCE_PORT);
+    let port = u32::from(port);
     // See Linux's networking/filter.rst. Uses BPF_LD (half word or byte), BPF_LDX (IPv4 header
     // length), BPF_JEQ and BPF_RET.
     [
@@ -131,7 +140,7 @@ mod tests {
     #[test]
     fn filter_passes_only_replies() {
         let (sender, receiver) = Socket::pair(Domain::UNIX, Type::DGRAM, None).unwrap();
-        receiver.attach_filter(&reply_filter()).unwrap();
+        receiver.attach_filter(&reply_filter(SOURCE_PORT)).unwrap();
         receiver.set_nonblocking(true).unwrap();
         let passes = |packet: &[u8]| {
             sender.send(&frame(Mac([1; 6]), Mac([2; 6]), packet)).unwrap();

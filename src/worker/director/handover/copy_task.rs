@@ -41,6 +41,8 @@ const FULL_LISTING_TIMEOUT: Duration = Duration::from_secs(90);
 const PING_TIMEOUT: Duration = Duration::from_secs(2);
 /// The former holder keeps forwarding for 100 ms after the release, and may accept connections.
 const FORWARDING_TAIL: Duration = Duration::from_millis(120);
+/// The former holder of a routed group forwards until the routers have the new route.
+const ROUTING_TAIL: Duration = Duration::from_millis(800);
 /// A director that is a real server too adds or removes its services within this time.
 const SERVICES_TIMEOUT: Duration = Duration::from_millis(500);
 /// A stopping worker waits this long for its successors. The guard kills it after 3 s.
@@ -188,7 +190,17 @@ impl Handovers {
         from: &NodeName,
         groups: &Groups,
     ) -> Result<ImportResult, String> {
-        let quiet_at = Instant::now() + FORWARDING_TAIL;
+        let (state, taken_at) = (self.state(), Instant::now());
+        let copies: &[(Extent, Duration)] =
+            if groups.iter().any(|group| state.rules.mode_of(group).uses_bgp()) {
+                &[
+                    (Extent::Quick, Duration::ZERO),
+                    (Extent::Quick, FORWARDING_TAIL),
+                    (Extent::Final, ROUTING_TAIL),
+                ]
+            } else {
+                &[(Extent::Quick, Duration::ZERO), (Extent::Final, FORWARDING_TAIL)]
+            };
         let mut view = self.view.clone();
         let is_gone = async {
             view.wait_for(|view| !view.nodes.get(from).is_some_and(|node| node.live)).await.is_ok()
@@ -199,8 +211,8 @@ impl Handovers {
             true = is_gone => return Err("unreachable".to_owned()),
         };
         let mut filled = ImportResult::default();
-        for (extent, not_before) in [(Extent::Quick, Instant::now()), (Extent::Final, quiet_at)] {
-            sleep_until(not_before).await;
+        for &(extent, delay) in copies {
+            sleep_until(taken_at + delay).await;
             let connections = if is_current {
                 self.table(from, groups, extent).await?
             } else {

@@ -97,7 +97,13 @@ fn held(me: &NodeName, state: &ClusterState, view: &ClusterView) -> BTreeMap<Vip
         let vips = group.addresses_on(&group.interface).filter(|vip| !has_it(vip)).collect();
         Some((group.name.clone(), Held { tenure, interface, vips }))
     };
-    state.rules.vips.values().filter(|group| !group.addresses.is_empty()).filter_map(held).collect()
+    state
+        .rules
+        .vips
+        .values()
+        .filter(|group| group.placements().next().is_some())
+        .filter_map(held)
+        .collect()
 }
 
 async fn check_gateways(run_loop: &Batch) -> BatchResults {

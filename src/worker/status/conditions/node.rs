@@ -184,7 +184,9 @@ impl Problem for LocalProblem {
             Self::RenewalFailed(_) | Self::KernelRefuses { .. } => {
                 "the agent retries; see `journalctl -u lvs-agent`".to_owned()
             }
-            Self::HookFailed { .. } => "see [[notify]], [[hook]] and [[resource]] in agent.toml of this node".to_owned(),
+            Self::HookFailed { .. } => {
+                "see [[notify]], [[hook]] and [[resource]] in agent.toml of this node".to_owned()
+            }
             Self::HttpFailed(_) => "see [http] in agent.toml of this node".to_owned(),
             Self::OldGuard { .. } => "run `lvs-agent restart` here".to_owned(),
             Self::Withdrawn => {

@@ -1,0 +1,19 @@
+//! The status of VIP groups that are announced by BGP.
+
+use lvs_model::{NodeName, bgp::Route};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// One director of an anycast or routed VIP group.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct BgpDirector {
+    pub node: NodeName,
+    /// The route that it hands to its routing daemon. `None` if it is unreachable.
+    pub route: Option<Route>,
+    /// True if its routing daemon has a session for each address family of the group.
+    pub session_up: bool,
+    /// True while packets still arrive after the route was withdrawn.
+    pub draining: bool,
+    /// The reason why routers have no ordinary route from it.
+    pub why: Option<String>,
+}

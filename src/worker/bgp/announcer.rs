@@ -1,0 +1,147 @@
+//! Chooses the route that this director offers for one BGP group.
+
+use super::duty::{Duty, Standing};
+use lvs_model::{
+    Fitness, GroupMode, NodeName, OnQuorumLoss,
+    bgp::{Announcement, Route},
+};
+use std::{cmp::Reverse, collections::BTreeSet};
+
+/// Another reachable director, according to gossip.
+#[derive(Clone, Copy, Debug)]
+pub struct Peer<'a> {
+    pub node: &'a NodeName,
+    pub announcement: &'a Announcement,
+    pub fitness: Fitness,
+}
+
+/// Everything that the choice depends on.
+#[derive(Clone, Copy, Debug)]
+pub struct Situation<'a> {
+    pub me: &'a NodeName,
+    pub duty: &'a Duty,
+    pub peers: &'a [Peer<'a>],
+    pub has_session: bool,
+    /// The worker is about to stop.
+    pub is_stopping: bool,
+}
+
+enum Aim {
+    Announce,
+    /// Change nothing.
+    Wait,
+    /// Withdraw, once another director has agreed to stay.
+    Yield,
+    /// Offer a last-resort route, since no director has any.
+    StandIn,
+    /// Withdraw, even as the last director.
+    Withdraw,
+}
+
+/// A director's route for one group.
+///
+/// ```text
+///              yield                     request granted
+///  Announced ─────────▶ LastResort ──────────────────────▶ Withdrawn
+///      ▲                  │     ▲                            │  │
+///      ├──── announce ────╯     ╰───────── stand in ─────────╯  │
+///      ╰──── announce ──────────────────────────────────────────╯
+/// ```
+///
+/// A director grants a request only while its own route is announced. Of directors that all yield,
+/// the last to do so therefore gets no grant and keeps its route, however late gossip is. Only an
+/// administrator withdraws a route without a grant.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Announcer {
+    route: Route,
+    request: Option<u64>,
+}
+
+impl Announcer {
+    /// Continues with the route that the kernel has.
+    pub const fn new(route: Route) -> Self {
+        Self { route, request: None }
+    }
+
+    pub const fn route(&self) -> Route {
+        self.route
+    }
+
+    /// Returns the state to put into the kernel, and then to gossip. `unique` is a number that no
+    /// director has used as a request.
+    pub fn step(&mut self, situation: &Situation<'_>, unique: u64) -> Announcement {
+        let Situation { duty, peers, has_session, is_stopping, .. } = *situation;
+        let (aim, why) = aim(situation);
+        let is_granted = self.request.is_some_and(|request| {
+            announcing(peers).any(|peer| peer.announcement.granted.contains(&request))
+        });
+        self.route = match (aim, self.route) {
+            (Aim::Announce, _) => Route::Announced,
+            (Aim::Wait, route) => route,
+            (Aim::Withdraw, _) | (Aim::Yield, Route::Withdrawn) => Route::Withdrawn,
+            (Aim::Yield, Route::LastResort) if is_granted => Route::Withdrawn,
+            (Aim::Yield | Aim::StandIn, _) => Route::LastResort,
+        };
+        self.request = (self.route == Route::LastResort).then(|| self.request.unwrap_or(unique));
+        let requests = peers.iter().filter_map(|peer| peer.announcement.request);
+        let is_announced = self.route == Route::Announced;
+        Announcement {
+            route: self.route,
+            why: (!is_announced).then_some(why),
+            has_session,
+            is_eligible: duty.standing == Standing::Eligible && !is_stopping,
+            request: self.request,
+            granted: if is_announced && has_session { requests.collect() } else { BTreeSet::new() },
+            ..Announcement::default()
+        }
+    }
+}
+
+fn announcing<'a>(peers: &'a [Peer<'a>]) -> impl Iterator<Item = &'a Peer<'a>> {
+    peers.iter().filter(|peer| peer.announcement.offers(Route::Announced))
+}
+
+/// The aim, and the reason to give unless the route is announced.
+fn aim(situation: &Situation<'_>) -> (Aim, String) {
+    let Situation { duty, peers, is_stopping, .. } = *situation;
+    let is_routed = duty.group.mode == GroupMode::Routed;
+    match &duty.standing {
+        Standing::Excluded(why) => (Aim::Withdraw, why.clone()),
+        _ if is_routed && duty.has_lease == Some(false) => {
+            (without_lease(situation), "it does not hold the lease".to_owned())
+        }
+        // The guard keeps a lease while only the worker restarts.
+        _ if is_stopping && !is_routed => (Aim::Yield, "its agent is stopping".to_owned()),
+        Standing::Unready(why) => (Aim::Yield, why.clone()),
+        Standing::Starting => (Aim::Wait, "waiting for the first health check results".to_owned()),
+        Standing::Eligible if is_routed && duty.has_lease.is_none() => {
+            (Aim::Wait, "waiting for the lease".to_owned())
+        }
+        Standing::Eligible => match &duty.degraded {
+            Some(own) if !is_routed && announcing(peers).any(|peer| peer.fitness > own.fitness) => {
+                (Aim::Yield, own.reason.clone())
+            }
+            Some(_) | None => (Aim::Announce, String::new()),
+        },
+    }
+}
+
+/// The best standby of a routed group stands in while the lease cannot bring a route about.
+fn without_lease(situation: &Situation<'_>) -> Aim {
+    let Situation { me, duty, peers, has_session, is_stopping } = *situation;
+    if duty.group.on_quorum_loss == OnQuorumLoss::Release && !duty.has_quorum {
+        return Aim::Withdraw;
+    }
+    let states = || peers.iter().map(|peer| peer.announcement);
+    let has_route = states().any(|peer| peer.has_session && peer.route != Route::Withdrawn);
+    let is_lease_useless = !duty.has_quorum || states().any(|peer| peer.route == Route::Announced);
+    let rank = |fitness, node| (Reverse(fitness), duty.group.preference.rank(node), node);
+    let mut rivals =
+        peers.iter().filter(|peer| peer.announcement.is_eligible && peer.announcement.has_session);
+    let is_best = rivals.all(|peer| rank(duty.fitness(), me) < rank(peer.fitness, peer.node));
+    let is_able = duty.standing == Standing::Eligible && has_session && !is_stopping;
+    if is_able && is_best && is_lease_useless && !has_route { Aim::StandIn } else { Aim::Yield }
+}
+
+#[cfg(test)]
+mod tests;

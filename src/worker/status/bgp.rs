@@ -1,0 +1,60 @@
+//! Describes the directors of VIP groups that are announced by BGP.
+
+use super::{StatusInput, unheld::join_limited};
+use crate::director::withdrawal::WITHDRAWN;
+use lvs_api::status::{BgpDirector, VipMode, VipStatus};
+use lvs_model::{GroupMode, NodeName, VipGroup, bgp::Route};
+
+/// Completes the status of a BGP group, which so far describes its lease.
+pub(super) fn complete(input: &StatusInput<'_>, group: &VipGroup, status: &mut VipStatus) {
+    status.bgp = input.state.directors().map(|node| director(input, group, &node.name)).collect();
+    let offering = |route| -> Vec<NodeName> {
+        let found = status.bgp.iter().filter(|own| own.session_up && own.route == Some(route));
+        found.map(|own| own.node.clone()).collect()
+    };
+    let mut active = offering(Route::Announced);
+    if active.is_empty() {
+        active = offering(Route::LastResort);
+    }
+    let reasons = status.bgp.iter().filter_map(|own| Some((own.node.clone(), own.why.clone()?)));
+    let lines: Vec<String> = reasons.clone().map(|(node, why)| format!("{node}: {why}")).collect();
+    status.why_unheld = active.is_empty().then(|| match lines.as_slice() {
+        [] => "no node has the director role".to_owned(),
+        lines => join_limited(lines, "; "),
+    });
+    if group.mode == GroupMode::Anycast {
+        status.mode = VipMode::Anycast;
+        status.cannot_hold = reasons.filter(|(node, _)| !active.contains(node)).collect();
+        // Each of them takes over the share of any other.
+        status.could_hold = Some(active.clone());
+    } else if status.holder.is_none() && !input.raft.quorum && !active.is_empty() {
+        (status.mode, status.holder) = (VipMode::Fallback, active.first().cloned());
+        active.truncate(1);
+    } else {
+        status.mode = VipMode::Routed;
+    }
+    status.holders = active;
+}
+
+fn director(input: &StatusInput<'_>, group: &VipGroup, node: &NodeName) -> BgpDirector {
+    let peer = input.view.nodes.get(node).filter(|peer| peer.live);
+    let own = peer.and_then(|peer| peer.announcements.get(&group.name));
+    let why = match (peer, own) {
+        (None, _) => Some("unreachable".to_owned()),
+        (Some(_), None) => {
+            let is_withdrawn =
+                peer.and_then(|peer| peer.info.as_ref()).is_some_and(|info| info.withdrawn);
+            Some(if is_withdrawn { WITHDRAWN } else { "no report yet" }.to_owned())
+        }
+        (Some(_), Some(own)) => {
+            own.why.clone().or_else(|| (!own.has_session).then(|| "no BGP session".to_owned()))
+        }
+    };
+    BgpDirector {
+        node: node.clone(),
+        route: peer.map(|_| own.map(|own| own.route).unwrap_or_default()),
+        session_up: own.is_some_and(|own| own.has_session),
+        draining: own.is_some_and(|own| own.is_draining),
+        why,
+    }
+}
