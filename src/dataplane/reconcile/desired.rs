@@ -313,7 +313,8 @@ pub(super) fn service_keys(state: &ClusterState, service: &Service) -> BTreeSet<
     let addresses = state.rules.addresses_of(service);
     match &service.listener {
         // Without a VIP, the servers determine the families.
-        Listener::Mark(mark) if addresses.is_empty() => with_sorry_server(service)
+        Listener::Mark(mark) if addresses.is_empty() => state
+            .destinations(service)
             .map(|server| ServiceKey::Mark { mark: *mark, family: Family::of(&server.address) })
             .collect(),
         Listener::Mark(mark) => addresses
