@@ -45,7 +45,7 @@ need_root() { [ "$(id -u)" = 0 ] || die 98 "run this script as root (it creates 
 install_missing() {
   local pair missing=()
   for pair in "$@"; do
-    PATH=$PATH:/usr/sbin:/sbin command -v "${pair%%:*}" >/dev/null || missing+=("${pair#*:}")
+    PATH=$PATH:/usr/sbin:/sbin command -v "${pair%%:*}" >/dev/null || [[ ${pair%%:*} == /* && -e ${pair%%:*} ]] || missing+=("${pair#*:}")
   done
   [ ${#missing[@]} -gt 0 ] || return 0
   command -v apt-get >/dev/null || die 98 "these packages are missing and there is no apt-get to install them: ${missing[*]}"

@@ -158,6 +158,19 @@ if has switchover; then
   cli d1 enable http/r1
 fi
 
+if has top; then
+  record d1 init --if-needed --json
+  record r1 join 10.0.0.11 --if-needed --json
+  record d1 status r1 --json
+  record d1 explain http --json
+  record d1 explain d2 --json
+  record d1 stats --json
+  record d1 ipvs list --conn --all --json
+  record d1 export --json
+  record d1 plan --offline cluster.toml --json
+  EXIT=2 record d1 explain nothing --json
+fi
+
 # A log from its first entry, copied while the agent runs: what a power cut leaves behind.
 sleep 5
 describe log d1 && copy log d1

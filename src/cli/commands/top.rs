@@ -254,7 +254,14 @@ async fn perform(client: &Client, action: Action) -> Result<String, CommandFailu
     };
     let name = format!("{service}/{server}");
     let server = name.parse().map_err(|why: String| CommandFailure::new(Exit::Invalid, why))?;
-    let response = client.maintain(&MaintenanceRequest { server, change }).await?;
+    let request = MaintenanceRequest {
+        server: Some(server),
+        servers: Vec::new(),
+        nodes: Vec::new(),
+        service: None,
+        change,
+    };
+    let response = client.maintain(&request).await?;
     let result = if change == MaintenanceChange::Enable && !response.drained_by_node.is_empty() {
         format!("{name} stays drained while its node is in maintenance")
     } else {
