@@ -1215,10 +1215,14 @@ impl Leases {
 
     // --- Reported state ---
 
-    /// The state of every group, as reported to the worker.
+    /// The state of every group, as reported to the worker. An adopted group is omitted until it is
+    /// held, so that no hook takes it for BACKUP.
     pub fn ownership(&self) -> Ownership {
         let holding = |group| self.groups.get(group).map_or(Holding::NotHeld, GroupState::holding);
-        self.specs.keys().map(|group| (group.clone(), holding(group))).collect()
+        let is_known = |(group, holding): &(VipName, Holding)| {
+            holding.is_held() || !self.groups.get(group).is_some_and(GroupState::is_adopting)
+        };
+        self.specs.keys().map(|group| (group.clone(), holding(group))).filter(is_known).collect()
     }
 
     /// Reasons why this node cannot hold groups: kernel errors, its clock, VRRP faults and

@@ -95,7 +95,7 @@ impl GroupState {
         match self.transition {
             Some(Transition::Adopting { until }) => {
                 let has_started = !self.vrrp_is_idle();
-                if now < until && !(is_ready && has_started) {
+                if now < until && !(is_ready && has_started && !self.is_pending()) {
                     return Vec::new();
                 }
                 self.transition = None;

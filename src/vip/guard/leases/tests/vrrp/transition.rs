@@ -100,6 +100,7 @@ fn adopted_sync_group_is_master_at_once_without_a_removal() {
         adopting(vec![member("web", 51, "192.0.2.10"), member("inner", 52, "192.0.2.11")]);
     let both: BTreeSet<Placement> = ["192.0.2.10", "192.0.2.11"].map(place).into();
     assert_eq!(world.node(D1).leases.claims().ours, both);
+    assert_eq!(world.node(D1).leases.ownership(), Ownership::new());
     let sources = ["web", "inner"].map(|name| (name.parse().unwrap(), source(D1)));
     world.event(D1, LeaseEvent::VrrpSources(sources.into()));
     assert_eq!(world.node(D1).kernel, both);
