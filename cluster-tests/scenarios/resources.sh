@@ -46,7 +46,7 @@ forget() { for host in d1 d2; do inside $host truncate -s 0 /run/units; done; }
 runs() { inside "$1" systemctl is-active -q "$2"; }
 settled_on() { holds "$1" && runs "$1" app && ! runs "$(other "$1")" db; }
 settled() { settled_on d1 || settled_on d2; }
-all_fit() { [ "$(status r1 '.vips[0] | [(.could_hold | length), (.less_fit | length)] | @csv')" = 2,0 ]; }
+all_fit() { [ "$(status r1 '.vips[0] | [(.could_hold | length), (.less_fit | length)] | @csv')" = 1,0 ]; }
 # moves WHAT CMD…: expects CMD to move the group, with the units stopped while the VIP is still there.
 moves() {
   POLL=0.5 wait_until 30 all_fit || give_up "before $1: $(less_fit r1)"

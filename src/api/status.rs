@@ -312,6 +312,16 @@ pub enum VipMode {
     Anycast,
     /// The holder of a lease announces the group by BGP.
     Routed,
+    /// Something else manages the addresses. `holders` lists the directors that have the services,
+    /// and there is no `holder`.
+    External,
+}
+
+impl VipMode {
+    /// True if several directors serve the group at once, and none is elected.
+    pub fn is_shared(self) -> bool {
+        matches!(self, Self::Anycast | Self::External)
+    }
 }
 
 /// One VIP group.

@@ -23,7 +23,7 @@ pub fn vip(status: &Status, vip: &VipStatus, next: Option<&NextHolder>) -> Expla
     let lines =
         if others.is_empty() { vec!["there is no other director".to_owned()] } else { others };
     out.add("routes", bgp_routes(vip));
-    if vip.mode != VipMode::Anycast {
+    if !vip.mode.is_shared() {
         out.add("standby", lines);
     }
     out.add("synced", next.and_then(|next| connection_summary(next.connections, &next.node)));
@@ -47,6 +47,9 @@ pub(super) fn state(vip: &VipStatus) -> (Health, String) {
             [] => (Health::Critical, "announced by no director".to_owned()),
             holders => (Health::Ok, format!("announced by {}", joined(holders))),
         },
+        _ if vip.mode == VipMode::External && !vip.holders.is_empty() => {
+            (Health::Ok, format!("served by {}", joined(&vip.holders)))
+        }
         (Some(holder), _) => (Health::Ok, format!("active on {holder}")),
         (None, Some(non_member)) => {
             (Health::Ok, format!("active on {non_member}, which is not a cluster member"))
@@ -60,6 +63,7 @@ fn why(vip: &VipStatus) -> String {
     match (&vip.why_unheld, vip.mode) {
         (Some(why), _) => why.clone(),
         (None, VipMode::Anycast) => "anycast: the fittest directors all announce it".to_owned(),
+        (None, VipMode::External) => "external: something else manages its addresses".to_owned(),
         (None, VipMode::Lease | VipMode::Routed) => {
             format!("lease granted by a majority of the voters{epoch}")
         }

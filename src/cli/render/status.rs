@@ -192,7 +192,7 @@ fn vips(vips: &[VipStatus], palette: Palette) -> Vec<String> {
 fn vip_cells(vip: &VipStatus) -> Vec<Cell> {
     let other = vip.vrrp.as_ref().and_then(|vrrp| vrrp.other_master);
     let holder = match (&vip.holder, other) {
-        _ if vip.mode == VipMode::Anycast && !vip.holders.is_empty() => {
+        _ if vip.mode.is_shared() && !vip.holders.is_empty() => {
             Cell::new(Tone::Good, joined(&vip.holders))
         }
         (Some(holder), _) => Cell::new(Tone::Good, holder.to_string()),
@@ -210,6 +210,7 @@ fn vip_cells(vip: &VipStatus) -> Vec<Cell> {
         number(vip.held_ms, age).into(),
         match vip.mode {
             VipMode::Anycast => "(anycast)".to_owned(),
+            VipMode::External => "(external)".to_owned(),
             _ if !vip.bgp.is_empty() => "(routed)".to_owned(),
             _ => shown(clean(&vip.interface)),
         }
@@ -237,7 +238,7 @@ fn vip_notes(vip: &VipStatus) -> Vec<Cell> {
             director.why.is_none() || vip.mode != VipMode::Anycast && director.session_up;
         notes.push(Cell::new(if is_expected { Tone::Faint } else { Tone::Warn }, clean(&line)));
     }
-    if vip.holders.len() > 1 && vip.mode != VipMode::Anycast {
+    if vip.holders.len() > 1 && !vip.mode.is_shared() {
         notes.push(Cell::new(
             Tone::Bad,
             format!("several nodes claim to be active: {}", joined(&vip.holders)),

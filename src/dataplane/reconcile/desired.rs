@@ -342,6 +342,8 @@ fn belongs_here(input: &DesiredInput<'_>, service: &Service, key: &ServiceKey) -
     }
     match input.ownership.get(&service.vip) {
         _ if input.state.rules.mode_of(&service.vip).uses_bgp() => false,
+        // No director is elected, so none could be excluded.
+        _ if input.state.rules.mode_of(&service.vip) == GroupMode::External => true,
         Some(Holding::Held { .. } | Holding::Fallback { .. } | Holding::Master { .. }) => true,
         Some(Holding::Backup { .. } | Holding::NotHeld) => input.in_transit.contains(&service.vip),
         None => input.in_kernel(key).is_some(),

@@ -70,7 +70,7 @@ fn new_vips(
     let vips = rules
         .vips
         .values()
-        .filter(|group| !group.mode.uses_bgp())
+        .filter(|group| !group.mode.uses_bgp() && !group.is_external())
         .flat_map(|group| group.addresses.iter().map(move |address| (group, address)));
     for (group, address) in vips.filter(|(_, address)| !known(address)).take(MAX_PROBED) {
         let interface = network.local_interface(group.interface_of(*address), one_interface);

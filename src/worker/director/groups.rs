@@ -17,8 +17,8 @@ pub const NOT_ALLOWED: &str = "not listed in the group's `only`";
 /// sync group.
 ///
 /// `interfaces` maps to local names. This node is no candidate for groups that need an `absent`
-/// interface. Nodes in maintenance are no candidates at all. An anycast group needs no lease, and a
-/// routed group needs nothing else from the guard.
+/// interface. Nodes in maintenance are no candidates at all. Anycast and external groups need no
+/// lease, and a routed group needs nothing else from the guard.
 pub fn group_specs(
     state: &ClusterState,
     me: &NodeName,
@@ -29,8 +29,8 @@ pub fn group_specs(
         state.directors().map(|node| (node.id, &node.name)).collect();
     directors.sort_by_key(|(_, name)| *name);
     let own = state.nodes.get(me).map(|node| node.id);
-    let groups =
-        state.rules.vips.values().filter(|group| group.mode != GroupMode::Anycast).enumerate();
+    let is_elected = |group: &&VipGroup| group.mode != GroupMode::Anycast && !group.is_external();
+    let groups = state.rules.vips.values().filter(is_elected).enumerate();
     groups
         .map(|(position, group)| {
             let mut directors = directors.clone();

@@ -3,6 +3,7 @@
 mod bgp;
 pub(crate) mod conditions;
 mod degraded;
+mod external;
 pub(crate) mod maintenance;
 mod majority;
 pub(crate) mod relocation;
@@ -196,6 +197,8 @@ fn vip_status(input: &StatusInput<'_>, group: &VipGroup) -> VipStatus {
     };
     if group.mode.uses_bgp() {
         bgp::complete(input, group, &mut status);
+    } else if group.is_external() {
+        external::complete(input, &mut status);
     }
     status
 }

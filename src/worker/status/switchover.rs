@@ -153,6 +153,10 @@ fn destinations(
 fn movable(vip: &VipStatus) -> Result<&NodeName, AdminError> {
     let name = &vip.name;
     match (&vip.holder, vip.mode) {
+        (_, VipMode::External) => Err(invalid(format!(
+            "VIP group {} is external: move its addresses with the program that manages them",
+            vip.name
+        ))),
         (_, VipMode::Anycast) => Err(invalid(format!(
             "VIP group {name} is anycast, so it has no single director to move from: `lvs-agent \
              maintenance on NODE` takes one out"
@@ -295,7 +299,11 @@ fn no_successor(input: &StatusInput<'_>, vip: &VipStatus, holder: &NodeName) -> 
         VipMode::Vrrp => {
             "; it is unknown whether a VRRP router outside the cluster would take over"
         }
-        VipMode::Lease | VipMode::Fallback | VipMode::Anycast | VipMode::Routed => "",
+        VipMode::Lease
+        | VipMode::Fallback
+        | VipMode::Anycast
+        | VipMode::Routed
+        | VipMode::External => "",
     };
     format!(
         "no other director can take VIP group {} from {holder} now: {each}{non_members}",

@@ -30,7 +30,8 @@ pub fn warnings(rules: &RuleSet, state: &ClusterState, view: &ClusterView) -> Ve
                 .into_iter()
                 .filter_map(|interface| known.interface(group, interface)),
         );
-        found.extend(group.addresses.iter().filter_map(|address| known.host(group, *address)));
+        let managed = group.addresses.iter().filter(|_| !group.is_external());
+        found.extend(managed.filter_map(|address| known.host(group, *address)));
         found.extend(
             group
                 .placements()

@@ -73,7 +73,7 @@ pub fn evaluate(machine: &Machine<'_>) -> (usize, Vec<Finding>) {
         .rules
         .vips
         .values()
-        .filter(|group| !group.mode.uses_bgp())
+        .filter(|group| !group.mode.uses_bgp() && !group.is_external())
         .flat_map(|group| group.addresses.iter().map(move |vip| (*vip, group)))
         .collect();
     for (vip, group) in &groups {

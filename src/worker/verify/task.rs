@@ -39,8 +39,9 @@ pub async fn examine(input: VerifyInput<'_>) -> Examined {
         Ok(addresses) => addresses.list().await,
         Err(error) => Err(error),
     };
-    let vips: BTreeSet<IpAddr> =
-        state.rules.vips.values().flat_map(|group| &group.addresses).copied().collect();
+    let vips = state.rules.vips.values().flat_map(|group| &group.addresses).copied();
+    // An external address may be a member's own, which its probes need as their source.
+    let vips: BTreeSet<IpAddr> = vips.filter(|vip| state.node_at(*vip).is_none()).collect();
     // Keep other addresses on such interfaces: they may be this machine's only probe sources.
     let is_silent_vip =
         |found: &InstalledAddress| vips.contains(&found.address) && is_unresolvable(found);

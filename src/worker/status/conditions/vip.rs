@@ -122,7 +122,7 @@ pub(super) fn problems(input: &StatusInput<'_>, vips: &[VipStatus]) -> Vec<VipPr
                 seconds: vip.held_ms.unwrap_or(0) / 1000,
             }),
             [_] => None,
-            _ if vip.mode == VipMode::Anycast => None,
+            _ if vip.mode.is_shared() => None,
             [_, ..] => {
                 Some(VipProblem::SeveralHolders { group: group(), holders: vip.holders.clone() })
             }
