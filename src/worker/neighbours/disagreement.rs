@@ -71,15 +71,15 @@ pub fn disagreements(state: &ClusterState, view: &ClusterView) -> Vec<Disagreeme
         (BTreeSet<IpAddr>, BTreeSet<NodeName>),
     >::new();
     for (node, peer) in reporters {
-        let mut note = |vip: &IpAddr, group, holder, mistaken| {
-            let (addresses, seen_by) = found.entry((group, holder, mistaken)).or_default();
+        let mut note = |vip: &IpAddr, group, holder, kind| {
+            let (addresses, seen_by) = found.entry((group, holder, kind)).or_default();
             addresses.insert(*vip);
             seen_by.insert(node.clone());
         };
         for (vip, macs) in &peer.neighbours.answers {
             if let Some((group, holder)) = held.get(vip).filter(|(_, holder)| *holder != node) {
                 let virtual_mac = state.rules.vips.get(*group).and_then(VipGroup::virtual_mac);
-                mistaken(view, (*holder, virtual_mac), macs)
+                classify(view, (*holder, virtual_mac), macs)
                     .into_iter()
                     .for_each(|who| note(vip, *group, *holder, who));
             }
@@ -90,26 +90,22 @@ pub fn disagreements(state: &ClusterState, view: &ClusterView) -> Vec<Disagreeme
             }
         }
     }
-    let named =
-        found.into_iter().map(|((group, holder, mistaken), (addresses, seen_by))| Disagreement {
-            group: group.clone(),
-            holder: holder.clone(),
-            kind: mistaken,
-            addresses,
-            seen_by,
-        });
+    let named = found.into_iter().map(|((group, holder, kind), (addresses, seen_by))| {
+        Disagreement { group: group.clone(), holder: holder.clone(), kind, addresses, seen_by }
+    });
     named.collect()
 }
 
-/// Returns true if a machine other than the holder answers for one of the group's addresses.
-pub fn has_address_conflict(state: &ClusterState, view: &ClusterView, group: &VipName) -> bool {
-    disagreements(state, view).iter().any(|found| {
-        found.group == *group && matches!(found.kind, DisagreementKind::OtherHost { .. })
-    })
+/// The groups with an address for which a machine other than the holder answers.
+pub fn groups_in_conflict(state: &ClusterState, view: &ClusterView) -> BTreeSet<VipName> {
+    let all = disagreements(state, view).into_iter();
+    all.filter(|found| matches!(found.kind, DisagreementKind::OtherHost { .. }))
+        .map(|found| found.group)
+        .collect()
 }
 
 /// Classifies the replying MACs other than the holder's own and the group's virtual MAC.
-fn mistaken(
+fn classify(
     view: &ClusterView,
     (holder, virtual_mac): (&NodeName, Option<Mac>),
     macs: &BTreeSet<Mac>,
@@ -204,9 +200,9 @@ impl Problem for Disagreement {
 
 impl Display for Disagreement {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { group, holder, kind: mistaken, addresses, seen_by } = self;
+        let Self { group, holder, kind, addresses, seen_by } = self;
         let (vips, seen_by) = (listed(addresses), listed(seen_by));
-        match mistaken {
+        match kind {
             DisagreementKind::OtherHost { mac, owner, holder_too } => {
                 let answered = if *holder_too { "also answered" } else { "answered" };
                 let instead = if *holder_too { "" } else { " instead" };

@@ -50,9 +50,9 @@ async fn run_loop(
         let held = held(&inputs.me, &state, &view);
         let is_held: BTreeSet<VipName> = held.keys().cloned().collect();
         caches.set_held(held, BootClock.now());
-        if let Some(run_loop) = caches.due(BootClock.now()) {
-            let found = check_gateways(&run_loop).await;
-            caches.record(&run_loop, &found, BootClock.now());
+        if let Some(batch) = caches.due(BootClock.now()) {
+            let found = check_gateways(&batch).await;
+            caches.record(&batch, &found, BootClock.now());
         }
         update_report(&out, |report| report.stale = caches.reported());
         let found =
@@ -106,22 +106,21 @@ fn held(me: &NodeName, state: &ClusterState, view: &ClusterView) -> BTreeMap<Vip
         .collect()
 }
 
-async fn check_gateways(run_loop: &Batch) -> BatchResults {
+async fn check_gateways(batch: &Batch) -> BatchResults {
     let mut found = BatchResults::new();
-    for gateway in gateways(&run_loop.interface, &run_loop.vips).unwrap_or_default() {
+    for gateway in gateways(&batch.interface, &batch.vips).unwrap_or_default() {
         let vips: Vec<IpAddr> = run_loop
             .vips
             .iter()
             .copied()
             .filter(|vip| vip.is_ipv4() == gateway.is_ipv4())
             .collect();
-        let own = own_address(&run_loop.interface, gateway);
+        let own = own_address(&batch.interface, gateway);
         let replies =
-            || async { echo::ping(&run_loop.interface, own, gateway).await.unwrap_or(false) };
+            || async { echo::ping(&batch.interface, own, gateway).await.unwrap_or(false) };
         let mut caches: Vec<(IpAddr, CacheEntry)> = match replies().await {
             true => {
-                let checks =
-                    vips.iter().copied().map(|vip| cache(&run_loop.interface, vip, gateway));
+                let checks = vips.iter().copied().map(|vip| cache(&batch.interface, vip, gateway));
                 futures_util::stream::iter(checks).buffer_unordered(MAX_ECHOES).collect().await
             }
             false => vips.iter().map(|vip| (*vip, CacheEntry::Unknown)).collect(),
@@ -165,11 +164,11 @@ fn log(
     held: &BTreeSet<VipName>,
 ) {
     let mut before = std::mem::take(logged);
-    for Disagreement { group, kind: mistaken, addresses, seen_by, .. } in found {
-        let about = (group, mistaken);
+    for Disagreement { group, kind, addresses, seen_by, .. } in found {
+        let about = (group, kind);
         if before.remove(&about).as_ref() != Some(&addresses) {
-            let ((vip, mistaken), places, seen_by) = (&about, names(&addresses), names(&seen_by));
-            match mistaken {
+            let ((vip, kind), places, seen_by) = (&about, names(&addresses), names(&seen_by));
+            match kind {
                 DisagreementKind::OtherHost { mac, owner: Some((node, interface)), .. } => {
                     tracing::warn!(
                         %vip,

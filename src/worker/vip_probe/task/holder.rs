@@ -2,7 +2,7 @@
 
 use super::inputs::{CachedRosters, ProbeInputs};
 use crate::{
-    neighbours::disagreement::has_address_conflict,
+    neighbours::disagreement::groups_in_conflict,
     vip_probe::{
         clients::{ClientWatch, Filter, SAMPLE},
         outcome::{Doubt, Outcome, Outcomes},
@@ -38,6 +38,8 @@ const DEBOUNCE: Duration = Duration::from_millis(100);
 const FAST: Duration = Duration::from_millis(400);
 /// Time between later samples, and between checks of the back-offs.
 const SLOW: Duration = Duration::from_secs(3);
+/// The time that probers get to find this director again after an address conflict has ended.
+const AFTER_CONFLICT: Duration = Duration::from_secs(10);
 
 #[derive(Default)]
 struct Director {
@@ -50,6 +52,8 @@ struct Director {
     watches: BTreeMap<(ServiceName, u64), ClientWatch>,
     sampled_at: Option<Instant>,
     suspicions: Suspicions,
+    /// The groups with a recent address conflict, and when it was last seen.
+    conflicts: BTreeMap<VipName, Instant>,
 }
 
 /// Runs until `shutdown`. Idle on nodes that are not directors.
@@ -94,6 +98,9 @@ impl Director {
             self.passed = &self.passed & &rosters.shapes();
             self.pruned_for = rosters.clone();
         }
+        let now = Instant::now();
+        self.conflicts.retain(|_, seen| now < *seen + AFTER_CONFLICT);
+        self.conflicts.extend(groups_in_conflict(state, view).into_iter().map(|vip| (vip, now)));
         let outcomes = Outcomes::new(state, view, &rosters);
         self.passed.extend(outcomes.passing_shapes());
         let tenure = |vip: &VipName| {
@@ -146,7 +153,7 @@ impl Director {
                 && confirmed.failure.layer != Some(Layer::Servers)
                 // A probe that reaches another machine says nothing about this director, and the
                 // conflict would follow the VIP to the next one.
-                && (probes_arrive || !has_address_conflict(state, view, &service.vip))
+                && (probes_arrive || !self.conflicts.contains_key(&service.vip))
             {
                 failing
                     .entry(&service.vip)
