@@ -52,7 +52,20 @@ async fn requests_fail_outside_a_cluster() {
     let identity = IdentityRequest { name: ann.clone(), access: Access::ReadOnly, ttl_s: 60 };
     let answers = [
         agent.rules().await.err(),
-        agent.apply(RuleSet::default(), None).await.err(),
+        agent
+            .apply(
+                RuleSet::default(),
+                None,
+                Change {
+                    author: "ann".to_owned(),
+                    source: lvs_model::state::ChangeSource::File,
+                    message: None,
+                    confirm_within: None,
+                    drain: None,
+                },
+            )
+            .await
+            .err(),
         agent.leave(LeaveRequest::default()).await.err(),
         agent.leave(LeaveRequest { force: true, confirmed: true }).await.err(),
         agent.create_token(token).await.err(),
