@@ -112,6 +112,7 @@ fn cluster_file_reference_matches_the_parser() {
         (SERVICE, "[service.persistence]"),
         (SERVICE, "[service.sorry_server]"),
         (SERVICE, "[[service.server]]"),
+        ("", "[[pool]]"),
         ("", "[placement]"),
         ("", "[nodes]"),
         ("", "[ipvs]"),
@@ -135,10 +136,16 @@ fn agent_reference_and_template_match_the_parser() {
     let notify = receivers.iter().flat_map(|key| keys(&format!("[[notify]]\n{key} = 'a'")));
     let page = pages::read("docs/agent-config.md");
     let mut problems = Vec::new();
-    let hook = ["vip", "sync", "service"].iter().flat_map(|key| keys(&format!("[[hook]]\n{key} = 'a'")));
-    for (table, accepted) in
-        [("", top_level), ("[[track]]", keys("[[track]]")), ("[[notify]]", notify.collect()), ("[[command]]", keys("[[command]]")), ("[[hook]]", hook.collect()), ("[[resource]]", keys("[[resource]]"))]
-    {
+    let hook =
+        ["vip", "sync", "service"].iter().flat_map(|key| keys(&format!("[[hook]]\n{key} = 'a'")));
+    for (table, accepted) in [
+        ("", top_level),
+        ("[[track]]", keys("[[track]]")),
+        ("[[notify]]", notify.collect()),
+        ("[[command]]", keys("[[command]]")),
+        ("[[hook]]", hook.collect()),
+        ("[[resource]]", keys("[[resource]]")),
+    ] {
         problems.extend(differences(&page, table, &accepted));
         let is_in_template = |key: &&String| {
             TEMPLATE.contains(&format!("\n#{key} = ")) || TEMPLATE.contains(&format!("[{key}]"))
