@@ -68,6 +68,14 @@ exercise() {
   cli d1 identity create "revoked-$name"
   $run d1 identity revoke "revoked-$name" --json
 
+  if has server; then
+    $run d1 server add http/extra 10.0.0.29 agentless=true --json
+    $run d1 server set http/extra weight=2 --json
+    $run d1 server remove http/extra --json
+    $run d1 node label r1 role=web --json
+    $run d1 node label r1 --remove role --json
+    $run d1 enable r1 --node r2 --json
+  fi
   if has drain; then
     $run d1 weight r1 --reset --json
     $run d1 enable 10.0.0.21 --json

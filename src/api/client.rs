@@ -8,14 +8,14 @@ pub use error::ClientError;
 
 use crate::{
     ApplyRequest, ApplyResponse, BackupResponse, ConfirmRequest, ConfirmResponse, CreatedIdentity,
-    CreatedToken, DiffQuery, DiffResponse, FinishResponse, History, HistoryQuery, IdentityRequest,
-    IdentityStatus, InitRequest, InitResponse, JoinClusterRequest, JoinClusterResponse,
-    LabelRequest, LabelResponse, LeaveRequest, MaintenanceList, MaintenanceRequest,
-    MaintenanceResponse, NextHolder, NodeIpvs, NodeMaintenanceRequest, NodeMaintenanceResponse,
-    NodeTable, NodeZeroed, PlanRequest, PlanResponse, RecoverRequest, RecoverResponse,
-    RolesRequest, RollbackRequest, Rollout, ServiceProbes, Status, SwitchoverRequest,
-    SwitchoverResponse, TokenRequest, TokenStatus, UpgradeStatus, Version, WithdrawResponse,
-    ZeroRequest,
+    CreatedToken, DiffQuery, DiffResponse, EditRequest, FinishResponse, FurtherFile, History,
+    HistoryQuery, IdentityRequest, IdentityStatus, InitRequest, InitResponse, JoinClusterRequest,
+    JoinClusterResponse, LabelRequest, LabelResponse, LeaveRequest, MaintenanceList,
+    MaintenanceRequest, MaintenanceResponse, NextHolder, NodeIpvs, NodeMaintenanceRequest,
+    NodeMaintenanceResponse, NodeTable, NodeZeroed, PlanRequest, PlanResponse, RecoverRequest,
+    RecoverResponse, RolesRequest, RollbackRequest, Rollout, ServiceProbes, Status,
+    SwitchoverRequest, SwitchoverResponse, TokenRequest, TokenStatus, UpgradeStatus, Version,
+    WithdrawResponse, ZeroRequest,
     limits::{CHANGE_DEADLINE, JOIN_DEADLINE, READ_DEADLINE, switchover_deadline, time_for_bytes},
     verification::Verification,
 };
@@ -172,7 +172,7 @@ impl Client {
             Method::POST,
             "/v1/plan",
             request,
-            READ_DEADLINE + time_for_bytes(request.text.len()),
+            READ_DEADLINE + time_for_bytes(FurtherFile::bytes(&request.text, &request.more_files)),
         )
         .await
     }
@@ -183,9 +183,15 @@ impl Client {
             Method::POST,
             "/v1/apply",
             request,
-            CHANGE_DEADLINE + time_for_bytes(request.text.len()),
+            CHANGE_DEADLINE
+                + time_for_bytes(FurtherFile::bytes(&request.text, &request.more_files)),
         )
         .await
+    }
+
+    /// Adds, changes or removes one item of the configuration.
+    pub async fn edit(&self, request: &EditRequest) -> Result<ApplyResponse, ClientError> {
+        self.send(Method::POST, "/v1/edit", request, CHANGE_DEADLINE).await
     }
 
     /// Lists revisions of the configuration.

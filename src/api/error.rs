@@ -3,6 +3,7 @@
 use lvs_base::errors::with_sources;
 use lvs_model::{
     Level,
+    config::cluster::EditError,
     state::{CommandRefusal, HISTORY_LEVEL, RevisionError},
 };
 use schemars::JsonSchema;
@@ -77,6 +78,19 @@ impl From<CommandRefusal> for AdminError {
         // An unknown name is invalid input, not a conflict with the cluster's state.
         let is_mistyped = matches!(refusal, CommandRefusal::NoSuchServer(_));
         (if is_mistyped { AdminError::Invalid } else { AdminError::Refused })(refusal.to_string())
+    }
+}
+
+impl From<EditError> for AdminError {
+    fn from(error: EditError) -> Self {
+        match error {
+            EditError::Exists { .. } | EditError::InUse { .. } => Self::Refused(error.to_string()),
+            EditError::Missing { .. }
+            | EditError::InPool { .. }
+            | EditError::Selected { .. }
+            | EditError::Setting { .. }
+            | EditError::Invalid { .. } => Self::Invalid(error.to_string()),
+        }
     }
 }
 

@@ -3,11 +3,11 @@
 #![allow(clippy::unwrap_used, reason = "test support")]
 
 use super::{
-    AdminError, ApplyOutcome, Authoriser, BackupResponse, CreatedIdentity, CreatedToken,
-    FinishResponse, IdentityRequest, IdentityStatus, InitResponse, JoinClusterResponse,
-    LabelRequest, LabelResponse, LeaveRequest, LifecycleAdmin, MachinesAdmin, MaintainedServer,
-    MaintenanceList, MaintenanceRequest, MaintenanceResponse, MaintenanceStatus, MembersAdmin,
-    MovedConnections, MovedGroup, NextHolder, NodeIpvs, NodeMaintenanceRequest,
+    AdminError, ApplyOutcome, ApplyResponse, Authoriser, BackupResponse, CreatedIdentity,
+    CreatedToken, FinishResponse, IdentityRequest, IdentityStatus, InitResponse,
+    JoinClusterResponse, LabelRequest, LabelResponse, LeaveRequest, LifecycleAdmin, MachinesAdmin,
+    MaintainedServer, MaintenanceList, MaintenanceRequest, MaintenanceResponse, MaintenanceStatus,
+    MembersAdmin, MovedConnections, MovedGroup, NextHolder, NodeIpvs, NodeMaintenanceRequest,
     NodeMaintenanceResponse, NodeTable, NodeZeroed, RecoverResponse, RemoteAdmin, RulesAdmin,
     SecurityAdmin, ServerOfService, ServersAdmin, Status, SwitchoverRequest, SwitchoverResponse,
     TokenRequest, TokenStatus, UpgradeStatus, VipsAdmin, WithdrawResponse, ZeroRequest,
@@ -24,6 +24,7 @@ use lvs_events::EventHistory;
 use lvs_model::{
     Access, IdentityName, KeyId, Level, Maintenance, NodeId, NodeName, Role, Roles, ServiceName,
     TokenId, VipName,
+    config::cluster::SingleEdit,
     shared::Shared,
     state::{
         ChangeNote, ClusterState, Command, CommandRefusal, Revise, Revisions, RuleSet,
@@ -194,6 +195,26 @@ impl RulesAdmin for Fake {
         change: Change,
     ) -> Result<ApplyOutcome, AdminError> {
         self.revise(&rules, base, change)
+    }
+
+    async fn edit(
+        &self,
+        edit: SingleEdit,
+        base: Option<u64>,
+        change: Change,
+    ) -> Result<ApplyResponse, AdminError> {
+        let (_, before) = self.rules().await?;
+        let after = edit.apply(&before)?;
+        let ApplyOutcome { revision, changed } = self.revise(&after, base, change)?;
+        Ok(ApplyResponse {
+            revision,
+            changed,
+            changes: lvs_model::state::diff(&before, &after),
+            warnings: Vec::new(),
+            notes: Vec::new(),
+            traffic: TrafficEffect::default(),
+            confirm_within_s: None,
+        })
     }
 
     async fn state(&self) -> Result<Arc<ClusterState>, AdminError> {

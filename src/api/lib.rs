@@ -45,8 +45,8 @@ pub use client::{Client, ClientError, RemoteAgent};
 pub use connection_limit::ConnectionLimit;
 // The public items of a topic are exactly its trait and its request and response bodies.
 pub use endpoints::{
-    Admin, config::*, lifecycle::*, machines::*, members::*, openapi_document, revisions::*,
-    security::*, servers::*, vips::*,
+    Admin, config::*, edits::*, lifecycle::*, machines::*, members::*, openapi_document,
+    revisions::*, security::*, servers::*, vips::*,
 };
 pub use error::{AdminError, ErrorBody, UNCONFIRMED};
 pub use formats::Formats;

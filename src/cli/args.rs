@@ -5,6 +5,7 @@ mod bgp;
 mod changes;
 mod configure;
 mod doctor;
+mod edits;
 mod events;
 mod files;
 mod health;
@@ -25,6 +26,7 @@ pub use bgp::BgpConfigArgs;
 pub use changes::{ConfirmArgs, DiffArgs, HistoryArgs, RollbackArgs, whole_seconds};
 pub use configure::ConfigureArgs;
 pub use doctor::DoctorArgs;
+pub use edits::{EditCommand, PoolCommand, ServerCommand, ServiceCommand, VipCommand};
 pub use events::EventsArgs;
 pub use files::{ApplyArgs, ExportArgs, PlanArgs, ValidateArgs};
 pub use health::HealthArgs;
@@ -225,6 +227,18 @@ pub enum CliCommand {
     /// Print the cluster configuration as a cluster file.
     #[command(after_help = files::EXPORT_HELP)]
     Export(ExportArgs),
+    /// Add, change or remove one real server.
+    #[command(subcommand, after_help = edits::SERVER_HELP)]
+    Server(ServerCommand),
+    /// Add, change or remove one service.
+    #[command(subcommand, after_help = edits::SERVICE_HELP)]
+    Service(ServiceCommand),
+    /// Add, change or remove one pool of real servers.
+    #[command(subcommand, after_help = edits::POOL_HELP)]
+    Pool(PoolCommand),
+    /// Add, change or remove one VIP group.
+    #[command(subcommand, after_help = edits::VIP_HELP)]
+    Vip(VipCommand),
     /// List the revisions of the cluster configuration.
     #[command(after_help = changes::HISTORY_HELP)]
     History(HistoryArgs),

@@ -132,12 +132,14 @@ fn body<T: Serialize + DeserializeOwned + 'static>(name: &'static str, seeds: &[
 fn bodies() -> Vec<Target> {
     let (file_name, text) = ("cluster.toml".to_owned(), sample::CLUSTER_FILE.to_owned());
     let plan = lvs_api::PlanRequest {
+        more_files: Vec::new(),
         file_name: file_name.clone(),
         text: text.clone(),
         prune: false,
         drain_s: None,
     };
     let apply = lvs_api::ApplyRequest {
+        more_files: Vec::new(),
         file_name,
         text,
         base_revision: Some(7),

@@ -20,11 +20,15 @@ use axum::{
 };
 use lvs_model::{
     ServiceName,
-    config::{Problems, cluster},
+    config::{
+        Files, Problems,
+        cluster::{self, SingleEdit},
+    },
     is_default,
     shared::Shared,
     state::{
         ChangeSource, ClusterState, Difference, HISTORY_LEVEL, RuleSet, Warning, diff, removals,
+        undone_edits,
     },
 };
 use schemars::JsonSchema;
@@ -66,6 +70,14 @@ pub trait RulesAdmin: Send + Sync + 'static {
         base: Option<u64>,
         change: Change,
     ) -> Result<ApplyOutcome, AdminError>;
+
+    /// Changes one item of the newest configuration, or only of revision `base` if that is given.
+    async fn edit(
+        &self,
+        edit: SingleEdit,
+        base: Option<u64>,
+        change: Change,
+    ) -> Result<ApplyResponse, AdminError>;
 
     /// Returns the replicated state as far as this node has applied it.
     async fn state(&self) -> Result<Arc<ClusterState>, AdminError>;
@@ -115,6 +127,27 @@ pub struct ExportQuery {
     pub revision: Option<u64>,
 }
 
+/// One of several cluster files.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct FurtherFile {
+    /// Used in error messages.
+    pub name: String,
+    pub text: String,
+}
+
+impl FurtherFile {
+    /// Joins the files of a request.
+    pub fn join(file_name: String, text: String, more_files: Vec<Self>) -> Files {
+        Files::new((file_name, text), more_files.into_iter().map(|file| (file.name, file.text)))
+    }
+
+    /// The total size of the files of a request.
+    pub(crate) fn bytes(text: &str, more_files: &[Self]) -> usize {
+        text.len() + more_files.iter().map(|file| file.text.len()).sum::<usize>()
+    }
+}
+
 /// Request to compare a cluster file with the current configuration.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -122,6 +155,9 @@ pub struct PlanRequest {
     /// Used in error messages.
     pub file_name: String,
     pub text: String,
+    /// Files that form one configuration together with the first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub more_files: Vec<FurtherFile>,
     /// Allow an empty file.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub prune: bool,
@@ -156,6 +192,9 @@ pub struct ApplyRequest {
     /// Used in error messages.
     pub file_name: String,
     pub text: String,
+    /// Files that form one configuration together with the first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub more_files: Vec<FurtherFile>,
     /// Refuse the change if the current revision differs from this one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub base_revision: Option<u64>,
@@ -257,8 +296,8 @@ async fn plan(
     let drain = drain_time(request.drain_s)?;
     let state = read(api.admin.state()).await?;
     let revision = state.revision;
-    let Compared { wanted, changes, removals } =
-        parse(request.file_name, request.text, request.prune, state).await?;
+    let files = FurtherFile::join(request.file_name, request.text, request.more_files);
+    let Compared { wanted, changes, removals } = parse(files, request.prune, state).await?;
     let (warnings, traffic) = tokio::try_join!(
         read(api.admin.warnings(&wanted)),
         slow_read(api.admin.traffic_effect(wanted.clone(), drain))
@@ -276,7 +315,8 @@ async fn apply(
     let Json(request) = body?;
     let change = Change::new(author, ChangeSource::File, request.options)?;
     let before = read(api.admin.state()).await?;
-    let compared = parse(request.file_name, request.text, request.prune, before).await?;
+    let files = FurtherFile::join(request.file_name, request.text, request.more_files);
+    let compared = parse(files, request.prune, before).await?;
     json_response(commit(&api, compared, request.base_revision, request.strict, change).await?)
         .await
 }
@@ -285,7 +325,7 @@ async fn apply(
 pub(super) struct Compared {
     pub(super) wanted: RuleSet,
     pub(super) changes: Vec<Difference>,
-    /// The warnings about services that it removes.
+    /// The warnings about services that it removes, and single edits that it undoes.
     pub(super) removals: Vec<Warning>,
 }
 
@@ -338,15 +378,15 @@ async fn notes(
 /// Parses a cluster file and compares it with the current configuration. Runs on a blocking thread
 /// because large files are slow.
 async fn parse(
-    file: String,
-    text: String,
+    files: Files,
     prune: bool,
     state: Arc<ClusterState>,
 ) -> Result<Compared, FailureResponse> {
     let compared = move || {
-        let wanted = state.complete(cluster::parse_to_apply(&file, &text, prune)?);
+        let wanted = state.complete(cluster::parse_files(&files, prune)?);
         let changes = diff(&state.rules, &wanted);
-        let removals = if prune { Vec::new() } else { removals(&state.rules, &wanted) };
+        let mut removals = if prune { Vec::new() } else { removals(&state.rules, &wanted) };
+        removals.extend(undone_edits(&state, &changes));
         Ok(Compared { wanted, changes, removals })
     };
     run_blocking(compared).await?.map_err(|problems: Problems| FailureResponse::from(problems))

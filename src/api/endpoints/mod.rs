@@ -4,6 +4,7 @@
 //! route table, the request and response bodies, and the handlers.
 
 pub(crate) mod config;
+pub(crate) mod edits;
 pub(crate) mod lifecycle;
 pub(crate) mod machines;
 pub(crate) mod members;
@@ -62,6 +63,7 @@ impl<
 fn topics() -> Vec<Topic> {
     vec![
         Topic::new("configuration", config::routes(), |admin| admin),
+        Topic::new("edits", edits::routes(), |admin| admin),
         Topic::new("revisions", revisions::routes(), |admin| admin),
         Topic::new("servers", servers::routes(), |admin| admin),
         Topic::new("vips", vips::routes(), |admin| admin),

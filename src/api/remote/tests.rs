@@ -65,6 +65,7 @@ async fn identity(fake: &Fake, name: &str, access: Access) -> TlsIdentity {
 
 fn apply_request(text: &str) -> ApplyRequest {
     ApplyRequest {
+        more_files: Vec::new(),
         file_name: "c.toml".to_owned(),
         text: text.to_owned(),
         base_revision: None,

@@ -31,6 +31,7 @@ fn start(
 
 fn plan_request(text: &str) -> PlanRequest {
     PlanRequest {
+        more_files: Vec::new(),
         file_name: "c.toml".to_owned(),
         text: text.to_owned(),
         prune: false,
@@ -40,6 +41,7 @@ fn plan_request(text: &str) -> PlanRequest {
 
 fn apply_request(text: &str, base_revision: Option<u64>) -> ApplyRequest {
     ApplyRequest {
+        more_files: Vec::new(),
         file_name: "c.toml".to_owned(),
         text: text.to_owned(),
         base_revision,

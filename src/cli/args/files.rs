@@ -10,9 +10,10 @@ use std::{path::PathBuf, time::Duration};
 /// Arguments of `validate`.
 #[derive(Clone, PartialEq, Eq, Debug, ClapArgs)]
 pub struct ValidateArgs {
-    /// A cluster file or an agent.toml; `-` for stdin [default: this node's agent.toml].
+    /// Cluster files and folders, or one agent.toml; `-` for stdin [default: this node's
+    /// agent.toml].
     #[arg(value_name = "FILE")]
-    pub file: Option<PathBuf>,
+    pub files: Vec<PathBuf>,
     /// Allow a cluster file without any `[[vip]]`, and do not warn about services without servers.
     #[arg(long)]
     pub prune: bool,
@@ -24,9 +25,10 @@ pub struct ValidateArgs {
 /// Arguments of `plan`.
 #[derive(Clone, PartialEq, Eq, Debug, ClapArgs)]
 pub struct PlanArgs {
-    /// The cluster file; `-` for stdin.
-    #[arg(value_name = "FILE")]
-    pub file: PathBuf,
+    /// Cluster files, or folders of `*.toml` files, that together form the configuration; `-` for
+    /// stdin.
+    #[arg(value_name = "FILE", required = true)]
+    pub files: Vec<PathBuf>,
     /// Print JSON: the base revision, changes and warnings. With --offline, as for `validate`.
     #[arg(long)]
     pub json: bool,
@@ -51,9 +53,10 @@ pub struct PlanArgs {
 /// Arguments of `apply`.
 #[derive(Clone, PartialEq, Eq, Debug, ClapArgs)]
 pub struct ApplyArgs {
-    /// The cluster file; `-` for stdin.
-    #[arg(value_name = "FILE")]
-    pub file: PathBuf,
+    /// Cluster files, or folders of `*.toml` files, that together form the configuration; `-` for
+    /// stdin.
+    #[arg(value_name = "FILE", required = true)]
+    pub files: Vec<PathBuf>,
     /// Print JSON: the new revision, changes and warnings.
     #[arg(long)]
     pub json: bool,
@@ -99,6 +102,7 @@ It detects the kind of file, needs no agent and changes nothing.
 
 Examples:
   lvs-agent validate cluster.toml
+  lvs-agent validate vips.toml services/
   lvs-agent validate new-agent.toml
   lvs-agent validate     # this node's agent.toml
 
@@ -132,6 +136,7 @@ not mention is removed. Applying the same file again changes nothing.
 
 Examples:
   lvs-agent apply cluster.toml
+  lvs-agent apply vips.toml services/            # several files, or a folder
   lvs-agent apply --verify -m 'add r4' cluster.toml
   lvs-agent apply --confirm-within 2m cluster.toml
   lvs-agent apply --strict cluster.toml          # refuse if there are warnings

@@ -35,7 +35,7 @@ pub enum ObjectKind {
 /// Arguments of `check`.
 #[derive(Clone, PartialEq, Eq, Debug, ClapArgs)]
 pub struct CheckArgs {
-    /// The cluster file; `-` for stdin.
+    /// The cluster file, or a folder of them; `-` for stdin.
     #[arg(value_name = "FILE")]
     pub file: PathBuf,
     /// Check only this server: a name or address in all services, or SERVICE/SERVER in one.

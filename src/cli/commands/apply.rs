@@ -1,16 +1,23 @@
 //! `lvs-agent apply`: replaces the cluster configuration.
 
-use super::{cluster_file, palette, rollout, verified};
+use super::{ClusterFiles, palette, rollout, verified};
 use crate::{CommandFailure, Exit, args::ApplyArgs, render, terminal};
-use lvs_api::{ApplyRequest, Client, PlanRequest, RemovalKind};
+use lvs_api::{ApplyRequest, Client, FurtherFile, PlanRequest, RemovalKind};
 use std::io::{IsTerminal, stderr, stdin};
 
 pub(super) async fn run(client: &Client, args: &ApplyArgs) -> Result<Exit, CommandFailure> {
-    let (file_name, text) = cluster_file(&args.file)?;
+    let ClusterFiles { file_name, text, more_files } = ClusterFiles::read(&args.files)?;
     let ApplyArgs { if_revision, prune, strict, json, .. } = *args;
     let options = args.change.options();
-    let mut request =
-        ApplyRequest { file_name, text, base_revision: if_revision, prune, strict, options };
+    let mut request = ApplyRequest {
+        file_name,
+        text,
+        more_files,
+        base_revision: if_revision,
+        prune,
+        strict,
+        options,
+    };
     if !args.yes && stdin().is_terminal() && stderr().is_terminal() {
         ask(client, &mut request).await?;
     }
@@ -26,7 +33,8 @@ pub(super) async fn run(client: &Client, args: &ApplyArgs) -> Result<Exit, Comma
     }
     if !json {
         terminal::print(&render::applied(&response, palette()))?;
-        terminal::warn(&render::warnings(&response.warnings, &request.file_name, &request.text));
+        let files = || FurtherFile::join(request.file_name, request.text, request.more_files);
+        terminal::warn(&render::warnings(&response.warnings, files));
         terminal::warn(&render::traffic_warnings(&response.traffic));
         terminal::warn(&render::notes(&response.notes, &response.changes));
     }
@@ -46,6 +54,7 @@ async fn ask(client: &Client, request: &mut ApplyRequest) -> Result<(), CommandF
     let plan = PlanRequest {
         file_name: request.file_name.clone(),
         text: request.text.clone(),
+        more_files: request.more_files.clone(),
         prune: request.prune,
         drain_s: request.options.drain_s,
     };

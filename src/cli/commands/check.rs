@@ -1,6 +1,6 @@
 //! `lvs-agent check`: runs a cluster file's health checks once, from this machine.
 
-use super::{cluster_file, palette, print_json};
+use super::{ClusterFiles, palette, print_json};
 use crate::{
     Args, CommandFailure, Exit,
     args::{CheckArgs, LogArgs},
@@ -50,8 +50,8 @@ struct ProbedJson<'a> {
 }
 
 pub(super) async fn run(args: &Args, opts: &CheckArgs) -> Result<Exit, CommandFailure> {
-    let (file, text) = cluster_file(&opts.file)?;
-    let rules = cluster::parse(&file, &text)?;
+    let files = ClusterFiles::read(std::slice::from_ref(&opts.file))?.joined();
+    let (rules, file) = (cluster::parse_files(&files, true)?, files.name());
     let select_checks = select_checks(&rules, opts.real_server.as_ref());
     if select_checks.is_empty() {
         let subject = opts

@@ -7,6 +7,7 @@ use crate::{
     render, terminal,
 };
 use lvs_api::{Client, ConfirmRequest, DiffQuery, HistoryQuery, RollbackRequest};
+use lvs_model::config::Files;
 
 pub(super) async fn list(client: &Client, args: &HistoryArgs) -> Result<Exit, CommandFailure> {
     let HistoryArgs { revision, limit, diff, json } = *args;
@@ -37,7 +38,7 @@ pub(super) async fn rollback(client: &Client, args: &RollbackArgs) -> Result<Exi
     let response = client.rollback(&request).await?;
     if !json {
         terminal::print(&render::applied(&response, palette()))?;
-        terminal::warn(&render::warnings(&response.warnings, "", ""));
+        terminal::warn(&render::warnings(&response.warnings, Files::default));
         terminal::warn(&render::traffic_warnings(&response.traffic));
     }
     rollout::finish(client, &response, None, waiting.limit(), json).await

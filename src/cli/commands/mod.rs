@@ -6,6 +6,7 @@ mod bgp_config;
 mod check;
 mod configure;
 mod doctor;
+mod edit;
 mod events;
 mod explain;
 mod export;
@@ -13,6 +14,7 @@ pub(super) mod health;
 mod history;
 mod identity;
 mod init;
+mod input;
 mod ipvs;
 mod join;
 mod leave;
@@ -50,21 +52,15 @@ use super::{
     render::Palette,
     terminal,
 };
+use input::{ClusterFiles, input_file};
 use lvs_api::{AdminError, Client, Status};
-use lvs_base::{errors::with_sources, text::Format};
 use lvs_model::config::{
     LoadError,
     agent::{DEFAULT_DATA_DIR, DEFAULT_SOCKET},
-    cluster::MAX_FILE_BYTES,
-    decode_file, load_agent, read_bytes,
+    load_agent,
 };
 use output::{output_private_text, output_text, print_change, print_json};
-use std::{
-    fs::File,
-    io::{self, stdout},
-    path::{Path, PathBuf},
-    process::ExitCode,
-};
+use std::{io::stdout, path::PathBuf, process::ExitCode};
 
 /// Runs a command and returns its exit code.
 pub fn run(args: &Args) -> ExitCode {
@@ -144,6 +140,10 @@ async fn dispatch(args: &Args) -> Result<Exit, CommandFailure> {
         CliCommand::Diff(opts) => history::diff(&client(args)?, opts).await,
         CliCommand::Rollback(opts) => history::rollback(&client(args)?, opts).await,
         CliCommand::Confirm(opts) => history::confirm(&client(args)?, opts).await,
+        CliCommand::Server(command) => edit::run(&client(args)?, command.edit()).await,
+        CliCommand::Service(command) => edit::run(&client(args)?, command.edit()).await,
+        CliCommand::Pool(command) => edit::run(&client(args)?, command.edit()).await,
+        CliCommand::Vip(command) => edit::run(&client(args)?, command.edit()).await,
         CliCommand::Node(command) => node::run(&client(args)?, command).await,
         CliCommand::Token(command) => token::run(&client(args)?, command).await,
         CliCommand::Identity(command) => identity::run(&client(args)?, command).await,
@@ -248,30 +248,6 @@ fn require_member(status: Status) -> Result<Status, CommandFailure> {
         (None, None) => {
             Err(CommandFailure::new(Exit::Refused, AdminError::NotInCluster.to_string()))
         }
-    }
-}
-
-/// Reads a cluster file (`-` for stdin) and returns its display name and text.
-fn cluster_file(path: &Path) -> Result<(String, String), CommandFailure> {
-    let (name, bytes) = input_file(path)?;
-    let text = decode_file(&name, bytes, Format::ClusterFile)?;
-    Ok((name, text))
-}
-
-/// Reads a file (`-` for stdin) and returns its display name and bytes.
-fn input_file(path: &Path) -> Result<(String, Vec<u8>), CommandFailure> {
-    let limit = MAX_FILE_BYTES as u64;
-    let (name, read) = if path == Path::new("-") {
-        ("<stdin>".to_owned(), read_bytes(io::stdin().lock(), limit))
-    } else {
-        (path.display().to_string(), File::open(path).and_then(|file| read_bytes(file, limit)))
-    };
-    match read {
-        Ok(bytes) => Ok((name, bytes)),
-        Err(error) => Err(CommandFailure::new(
-            Exit::Invalid,
-            format!("cannot read {name}: {}", with_sources(&error)),
-        )),
     }
 }
 

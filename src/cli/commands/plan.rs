@@ -1,24 +1,30 @@
 //! `lvs-agent plan`: shows what a cluster file would change.
 
-use super::{cluster_file, palette, print_json};
+use super::{ClusterFiles, palette, print_json};
 use crate::{
     CommandFailure, Exit,
     args::{PlanArgs, whole_seconds},
     render, terminal,
 };
-use lvs_api::{Client, PlanRequest};
+use lvs_api::{Client, FurtherFile, PlanRequest};
 
 pub(super) async fn run(client: &Client, args: &PlanArgs) -> Result<Exit, CommandFailure> {
-    let (file_name, text) = cluster_file(&args.file)?;
-    let request =
-        PlanRequest { file_name, text, prune: args.prune, drain_s: args.drain.map(whole_seconds) };
+    let ClusterFiles { file_name, text, more_files } = ClusterFiles::read(&args.files)?;
+    let request = PlanRequest {
+        file_name,
+        text,
+        more_files,
+        prune: args.prune,
+        drain_s: args.drain.map(whole_seconds),
+    };
     let plan = client.plan(&request).await?;
     if args.json {
         print_json(&plan)?;
     } else {
         terminal::print(&render::plan(&plan, palette()))?;
         terminal::print(&render::traffic_effect(&plan.traffic))?;
-        terminal::warn(&render::warnings(&plan.warnings, &request.file_name, &request.text));
+        let files = || FurtherFile::join(request.file_name, request.text, request.more_files);
+        terminal::warn(&render::warnings(&plan.warnings, files));
         terminal::warn(&render::notes(&plan.notes, &plan.changes));
     }
     if args.strict && !plan.warnings.is_empty() {

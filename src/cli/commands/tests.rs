@@ -8,7 +8,11 @@ use lvs_api::{
 };
 use lvs_model::{Role, Roles, state::Warning};
 use lvs_transport::files;
-use std::{io::IsTerminal, os::unix::fs::PermissionsExt, sync::Arc};
+use std::{
+    io::{self, IsTerminal},
+    os::unix::fs::PermissionsExt,
+    sync::Arc,
+};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
@@ -315,13 +319,40 @@ async fn failure(dir: &SocketDir, line: &str) -> CommandFailure {
     dispatch(&args).await.unwrap_err()
 }
 
+#[tokio::test]
+async fn single_edits_change_one_item_each() {
+    let (dir, fake) = (SocketDir::new("edits"), Arc::new(Fake::default()));
+    serve(&dir, &fake);
+    for (line, expected) in [
+        ("vip add web addresses=10.0.0.100 interface=eth0", Exit::Ok),
+        ("pool add app weight=3", Exit::Ok),
+        ("service add http vip=web port=80 pool=app", Exit::Ok),
+        ("server add --pool app/r1 10.0.0.21", Exit::Ok),
+        ("server add http/r2 10.0.0.22 --json", Exit::Ok),
+        ("server add http/r2 10.0.0.23", Exit::Refused),
+        ("server add r3 10.0.0.23", Exit::Invalid),
+        ("server set http/r2 5", Exit::Invalid),
+        ("server set http/r2 weight=5 --if-revision 1", Exit::Refused),
+        ("server remove http/r9 --if-exists", Exit::Ok),
+        ("vip remove web", Exit::Refused),
+    ] {
+        assert_eq!(exit(&dir, line).await, expected, "{line}");
+    }
+    let (_, rules) = fake.rules.lock().unwrap().clone();
+    let weights: Vec<u16> = rules.targets().map(|(.., server)| server.weight.0).collect();
+    assert_eq!(weights, [3, 1]);
+}
+
 /// Sample command lines for every command. Add new commands here.
 fn every_command(file: &str, output: &str) -> Vec<String> {
     let lines = "init;join 10.0.0.11;leave;leave --force;leave --yes --json;withdraw;withdraw \
         --json;restart;restart --force --json;status;status --json;plan FILE;plan --exit-code \
         --json FILE;apply FILE;apply --json FILE;apply --prune FILE;export;export --output OUTPUT;\
         node list;node list --json;node remove r3 --yes;node remove r3 --yes --json;node allow r3;\
-        node set-roles r3 --roles witness;node label r3 role=web;stats;token create;token create --json;token list;token \
+        node set-roles r3 --roles witness;node label r3 role=web;\
+        server add http/r4 10.0.0.24;server set http/r1 weight=2;server remove http/r1;service add a \
+        port=1;service set http port=1;service remove http;pool add a;pool set a weight=1;pool remove \
+        a;vip add a;vip set web preempt=true;vip remove web;stats;token create;token create --json;token list;token \
         list --json;token revoke 5f0c2a9e11d3b7a4;identity create ann --output OUTPUT;identity \
         create ann --output -;identity list;identity list --json;identity revoke ann;keys rotate;\
         keys rotate --no-wait;upgrade status;upgrade status --json;upgrade finish;backup OUTPUT;ca \

@@ -1,6 +1,6 @@
 //! `lvs-agent validate` and `plan --offline`: check a file without an agent.
 
-use super::{cluster_file, input_file, print_json};
+use super::{ClusterFiles, input_file, print_json};
 use crate::{
     Args, CommandFailure, Exit,
     args::{PlanArgs, ValidateArgs},
@@ -8,15 +8,21 @@ use crate::{
 };
 use lvs_base::text::{Format, decode};
 use lvs_model::{
-    config::{AgentConfig, cluster, decode_file, load_agent, mysql_port, parse_agent},
+    config::{AgentConfig, Files, cluster, decode_file, load_agent, mysql_port, parse_agent},
     state::{RuleSet, removals},
 };
 use std::path::Path;
 
 pub(super) fn run(args: &Args, opts: &ValidateArgs) -> Result<Exit, CommandFailure> {
-    let Some(path) = &opts.file else {
-        let path = args.config_path();
-        return report_agent_file(&path.display().to_string(), &load_agent(&path)?, opts.json);
+    let path = match opts.files.as_slice() {
+        [] => {
+            let path = args.config_path();
+            return report_agent_file(&path.display().to_string(), &load_agent(&path)?, opts.json);
+        }
+        [path] if !path.is_dir() => path,
+        paths => {
+            return validate_cluster(ClusterFiles::read(paths)?.joined(), opts.prune, opts.json);
+        }
     };
     let (name, bytes) = input_file(path)?;
     let format = detect_format(&name, &decode(bytes.clone()).content);
@@ -25,13 +31,12 @@ pub(super) fn run(args: &Args, opts: &ValidateArgs) -> Result<Exit, CommandFailu
         Format::AgentFile => {
             report_agent_file(&name, &parse_agent(Path::new(&name), &text)?, opts.json)
         }
-        _ => validate_cluster_file(&name, &text, opts.prune, opts.json),
+        _ => validate_cluster(Files::new((name, text), []), opts.prune, opts.json),
     }
 }
 
 pub(super) fn plan_offline(args: &PlanArgs) -> Result<Exit, CommandFailure> {
-    let (name, text) = cluster_file(&args.file)?;
-    validate_cluster_file(&name, &text, args.prune, args.json)
+    validate_cluster(ClusterFiles::read(&args.files)?.joined(), args.prune, args.json)
 }
 
 /// Tells the two kinds of file apart by their keys, or by name if those are inconclusive.
@@ -64,13 +69,8 @@ fn report_agent_file(
     Ok(Exit::Ok)
 }
 
-fn validate_cluster_file(
-    file_name: &str,
-    text: &str,
-    prune: bool,
-    is_json: bool,
-) -> Result<Exit, CommandFailure> {
-    let rules = cluster::parse_to_apply(file_name, text, prune)?;
+fn validate_cluster(files: Files, prune: bool, is_json: bool) -> Result<Exit, CommandFailure> {
+    let (rules, file_name) = (cluster::parse_files(&files, prune)?, files.name());
     let mut warnings = if prune { Vec::new() } else { removals(&RuleSet::default(), &rules) };
     warnings.extend(mysql_port::bare_checks(&rules));
     if is_json {
@@ -91,7 +91,7 @@ fn validate_cluster_file(
         plural(rules.targets().count(), "server"),
     ];
     terminal::print(&format!("{file_name} is valid: {}\n", parts.join(", ")))?;
-    terminal::warn(&render::warnings(&warnings, file_name, text));
+    terminal::warn(&render::warnings(&warnings, || files));
     Ok(Exit::Ok)
 }
 

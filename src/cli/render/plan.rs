@@ -4,7 +4,7 @@ use super::text::{Palette, Tone, clean};
 use lvs_api::{ApplyResponse, PlanResponse};
 use lvs_model::{
     DurationText,
-    config::cluster::SourceMap,
+    config::{Files, cluster::SourceMap},
     state::{Difference, Warning},
 };
 use std::time::Duration;
@@ -43,10 +43,10 @@ pub(crate) fn applied(response: &ApplyResponse, palette: Palette) -> String {
 }
 
 /// Renders warnings, one per line, each with its position in the file if known.
-pub(crate) fn warnings(warnings: &[Warning], name: &str, text: &str) -> String {
+pub(crate) fn warnings(warnings: &[Warning], files: impl FnOnce() -> Files) -> String {
     // Parsing a large file again is slow, so skip it if there are no warnings.
     let positions =
-        if warnings.is_empty() { SourceMap::default() } else { SourceMap::new(name, text) };
+        if warnings.is_empty() { SourceMap::default() } else { SourceMap::new(&files()) };
     let line = |warning: &Warning| {
         let position = positions
             .position_of(warning)
@@ -127,7 +127,7 @@ mod tests {
             },
         ];
         let file = "[[vip]]\nname = \"web\"\naddresses = [\"10.0.0.21\"]\ninterface = \"eth9\"\n";
-        let text = warnings(&shown, "c.toml", file);
+        let text = warnings(&shown, || Files::new(("c.toml".to_owned(), file.to_owned()), []));
         let lines: Vec<&str> = text.lines().collect();
         assert_eq!(
             lines,

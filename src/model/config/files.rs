@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 /// One or more cluster files, joined so that one byte offset identifies a position in any of them.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Files {
     name: String,
     text: String,

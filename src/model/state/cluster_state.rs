@@ -111,6 +111,11 @@ impl ClusterState {
             let services = rules.services.values_mut().filter(|service| service.written.is_some());
             services.for_each(|service| service.written = None);
         }
+        self.with_members(rules)
+    }
+
+    /// Fills the pools of `rules` with the members that they select.
+    pub fn with_members(&self, rules: RuleSet) -> RuleSet {
         reselect(&rules, &self.nodes, &self.labels).unwrap_or(rules)
     }
 

@@ -11,6 +11,9 @@ use std::{
 /// The longest time for which a removed server may drain.
 pub const MAX_DRAIN: Duration = Duration::from_secs(7 * 86_400);
 
+/// The default for a member that leaves its pool, which no administrator has drained first.
+const SELECTED_DRAIN: Duration = Duration::from_secs(10);
+
 /// A removed server that stays in IPVS with weight 0.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct DrainingServer {
@@ -65,18 +68,18 @@ impl Draining {
             let old = before.services.get(name).filter(|old| old.listener == new.listener);
             let Some(old) = old else { continue };
             let mut servers = self.0.get(name).cloned().unwrap_or_default();
-            if let Some(time) = drain.or(new.drain_removed).filter(|time| !time.is_zero())
-                && old != new
-            {
-                // `unix_s` is rounded down, and the drain must not be shorter than promised.
-                let until_unix_s =
-                    unix_s + time.min(MAX_DRAIN).as_millis().div_ceil(1000) as u64 + 1;
+            let time = drain.or(new.drain_removed);
+            if (time.is_some() || old.selection().is_some()) && old != new {
+                let draining = |server: &RealServer| {
+                    let time = time.or(server.is_selected().then_some(SELECTED_DRAIN));
+                    let time = time.filter(|time| !time.is_zero() && is_in_ipvs(old, server))?;
+                    // `unix_s` is rounded down, and the drain must not be shorter than promised.
+                    let until_unix_s =
+                        unix_s + time.min(MAX_DRAIN).as_millis().div_ceil(1000) as u64 + 1;
+                    Some(DrainingServer { server: server.clone(), until_unix_s })
+                };
                 let removed = missing_from(new, old.servers.values(), |server| server);
-                servers.extend(
-                    removed
-                        .filter(|server| is_in_ipvs(old, server))
-                        .map(|server| DrainingServer { server: server.clone(), until_unix_s }),
-                );
+                servers.extend(removed.filter_map(draining));
             }
             if !servers.is_empty() {
                 let servers: Vec<_> =

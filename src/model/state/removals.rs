@@ -23,6 +23,8 @@ pub fn removals(present: &RuleSet, wanted: &RuleSet) -> Vec<Warning> {
         .collect();
     let is_emptied = |service: &Service| match present.services.get(&service.name) {
         Some(before) if !before.servers.is_empty() => service.servers.is_empty(),
+        // Members may join later.
+        _ if service.selection().is_some() => false,
         before => !serves(service) && before.is_none_or(|before| serves(before)),
     };
     let emptied = wanted.services.values().filter(|service| is_emptied(service));

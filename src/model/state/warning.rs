@@ -140,6 +140,13 @@ pub enum Warning {
     ServiceHasNoServers { service: ServiceName },
     /// A VIP group has services now, and has none in the file.
     VipHasNoServices { vip: VipName },
+    /// The file lacks a single edit that was made since the last `apply`.
+    UndoesEdit {
+        /// For example `server http/r4`.
+        what: String,
+        revision: u64,
+        author: String,
+    },
 }
 
 /// A director that lacks a group's interface.
@@ -341,6 +348,11 @@ impl Warning {
                     join_abbreviated(services)
                 )
             }
+            Warning::UndoesEdit { what, revision, author } => write!(
+                f,
+                "the file would undo the edit of {what} by {author} in revision {revision}; to keep \
+                 it, copy it from `lvs-agent export`"
+            ),
             Warning::VipHasNoServices { vip } => write!(
                 f,
                 "vip {vip}: none of its services remain, so it forwards nothing; check that the \

@@ -2,6 +2,7 @@
 //! requests go to the worker's main loop.
 
 pub mod authorisation;
+mod edit_task;
 pub mod errors;
 mod maintenance;
 mod monitor;
@@ -27,7 +28,7 @@ use crate::{
 use async_trait::async_trait;
 use errors::proposal_error;
 use lvs_api::{
-    AdminError, ApplyOutcome, BackupResponse, Change, CreatedIdentity, CreatedToken,
+    AdminError, ApplyOutcome, ApplyResponse, BackupResponse, Change, CreatedIdentity, CreatedToken,
     FinishResponse, IdentityRequest, IdentityStatus, InitResponse, JoinClusterResponse,
     LabelRequest, LabelResponse, LeaveRequest, LifecycleAdmin, MachinesAdmin, MaintenanceList,
     MaintenanceRequest, MaintenanceResponse, MembersAdmin, NextHolder, NodeIpvs,
@@ -46,7 +47,7 @@ use lvs_dataplane::kernel::{IpvsState, WantedConnections};
 use lvs_events::EventHistory;
 use lvs_model::{
     IdentityName, Level, NodeName, Problem, Roles, ServiceName, TokenId, VipName, codec,
-    config::AgentConfig,
+    config::{AgentConfig, cluster::SingleEdit},
     shared::Shared,
     state::{ClusterState, Command, RuleSet, SecurityChange, Warning},
 };
@@ -204,6 +205,15 @@ impl RulesAdmin for Agent {
             Ok(state.complete(rules.clone()))
         })
         .await
+    }
+
+    async fn edit(
+        &self,
+        edit: SingleEdit,
+        base: Option<u64>,
+        change: Change,
+    ) -> Result<ApplyResponse, AdminError> {
+        edit_task::edit(&*self.director()?, edit, base, change).await
     }
 
     async fn state(&self) -> Result<Arc<ClusterState>, AdminError> {

@@ -21,7 +21,7 @@ use toml::Table;
 /// Maximum keys that one edit sets and unsets.
 const MAX_KEYS: usize = 128;
 /// Maximum problems reported for one edit.
-const MAX_SHOWN: usize = 20;
+const MAX_SHOWN: usize = 5;
 
 /// What an edit does to its item.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]

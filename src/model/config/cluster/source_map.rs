@@ -3,11 +3,7 @@
 use super::{Draft, outline::Outline};
 use crate::{
     ServerName, ServiceName, VipName,
-    config::{
-        document::Parser,
-        files::{Files, Input},
-        problem::ProblemCollector,
-    },
+    config::{document::Parser, files::Files, problem::ProblemCollector},
     state::Warning,
 };
 use std::{collections::BTreeMap, net::IpAddr};
@@ -27,17 +23,9 @@ pub struct SourceMap {
 }
 
 impl SourceMap {
-    /// Empty if `text` is not a cluster file. `file` names it in messages.
-    pub fn new(file: &str, text: &str) -> Self {
-        Self::of(Input::one(file, text))
-    }
-
-    /// Like [`SourceMap::new`], for files that together form one configuration.
-    pub fn of_files(files: &Files) -> Self {
-        Self::of(files.input())
-    }
-
-    fn of(input: Input<'_>) -> Self {
+    /// Empty if the files are not cluster files.
+    pub fn new(files: &Files) -> Self {
+        let input = files.input();
         let mut problems = ProblemCollector::of(input);
         let mut places = Self::default();
         let Some(outlines) = Outline::split(input, &mut problems) else { return places };
@@ -106,7 +94,7 @@ impl SourceMap {
             | Warning::VipAnswers { address, .. } => self.addresses.get(address),
             Warning::DirectorsLackSysctl { sysctl, .. } => self.sysctls.get(sysctl),
             Warning::IpvsNamesNoDirector { node, .. } => self.directors.get(node.as_str()),
-            Warning::ServicesAreRemoved { .. } => None,
+            Warning::ServicesAreRemoved { .. } | Warning::UndoesEdit { .. } => None,
             Warning::DirectorsLackSyncInterface { .. } => None,
         };
         place.map(String::as_str)
@@ -123,25 +111,29 @@ fn keys<'d>(root: &'d DeTable<'d>, path: &[&str]) -> Vec<(&'d str, usize)> {
 mod tests {
     use super::*;
 
+    fn map_of(text: &str) -> SourceMap {
+        SourceMap::new(&Files::new(("c.toml".to_owned(), text.to_owned()), []))
+    }
+
     #[test]
     fn warning_points_at_its_address_or_name() {
         let text = "[[vip]]\nname = \"web\"\naddresses = [\"10.0.0.100\", \"10.0.0.101\"]\n\
              interface = \"eth0\"\n";
-        let places = SourceMap::new("c.toml", text);
+        let places = map_of(text);
         let vip: VipName = "web".parse().unwrap();
         let (address, node) = (IpAddr::from([10, 0, 0, 101]), "r1".parse().unwrap());
         let taken = Warning::VipIsAHostsAddress { vip: vip.clone(), address, node };
         assert_eq!(places.position_of(&taken), Some("c.toml:3:28"));
         let no_holder = Warning::VipNamesNoDirectors { vip, nodes: Vec::new(), nobody: true };
         assert_eq!(places.position_of(&no_holder), Some("c.toml:2:8"));
-        assert_eq!(SourceMap::new("c.toml", "{").position_of(&taken), None);
+        assert_eq!(map_of("{").position_of(&taken), None);
     }
 
     #[test]
     fn ipvs_warning_points_at_the_key() {
         let text =
             "[ipvs.node.d9.sysctl]\nsloppy = 1\nconntrak = 1\n\n[ipvs.sysctl]\n  sloppy = 0\n";
-        let places = SourceMap::new("c.toml", text);
+        let places = map_of(text);
         let lacks = |sysctl: &str| Warning::DirectorsLackSysctl {
             sysctl: sysctl.to_owned(),
             near: None,

@@ -25,7 +25,7 @@ pub enum EditError {
     #[error("`{key}`: {why}")]
     Setting { key: String, why: String },
     /// The resulting configuration is invalid.
-    #[error("the edit would make the configuration invalid, so nothing was changed")]
+    #[error("{}", .problems.join("; "))]
     Invalid {
         /// One line each, starting with the item that has the problem.
         problems: Vec<String>,

@@ -1,0 +1,22 @@
+//! `lvs-agent server|service|pool|vip add|set|remove`: changes one item of the configuration.
+
+use super::{palette, rollout};
+use crate::{CommandFailure, Exit, args::EditCommand, render, terminal};
+use lvs_api::Client;
+use lvs_model::config::{Files, cluster::ItemKind};
+
+pub(super) async fn run(
+    client: &Client,
+    (kind, command): (ItemKind, EditCommand),
+) -> Result<Exit, CommandFailure> {
+    let request =
+        command.request(kind).map_err(|reason| CommandFailure::new(Exit::Invalid, reason))?;
+    let response = client.edit(&request).await?;
+    let args = command.item();
+    if !args.json {
+        terminal::print(&render::applied(&response, palette()))?;
+        terminal::warn(&render::warnings(&response.warnings, Files::default));
+        terminal::warn(&render::notes(&response.notes, &response.changes));
+    }
+    rollout::finish(client, &response, None, args.waiting.limit(), args.json).await
+}

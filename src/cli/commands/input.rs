@@ -1,0 +1,113 @@
+//! Reads the files and folders that are named on the command line.
+
+use crate::{CommandFailure, Exit};
+use lvs_api::FurtherFile;
+use lvs_base::{errors::with_sources, text::Format};
+use lvs_model::config::{Files, cluster::MAX_FILE_BYTES, decode_file, read_bytes};
+use std::{
+    fs::{self, File},
+    io,
+    path::{Path, PathBuf},
+};
+
+/// Cluster files in the form of the API's requests.
+pub(super) struct ClusterFiles {
+    pub file_name: String,
+    pub text: String,
+    pub more_files: Vec<FurtherFile>,
+}
+
+impl ClusterFiles {
+    /// Reads files, folders and `-` for stdin.
+    pub fn read(paths: &[PathBuf]) -> Result<Self, CommandFailure> {
+        let paths =
+            paths.iter().map(|path| files_in(path)).collect::<Result<Vec<_>, _>>()?.concat();
+        let (mut files, mut bytes) = (Vec::new(), 0);
+        for path in &paths {
+            let (name, content) = input_file(path)?;
+            let text = decode_file(&name, content, Format::ClusterFile)?;
+            bytes += text.len();
+            if paths.len() > 1 && bytes > MAX_FILE_BYTES {
+                return Err(invalid(format!(
+                    "with {name}, the files exceed {MAX_FILE_BYTES} bytes"
+                )));
+            }
+            if paths.len() > 1 && matches!(Format::guess(&text), Some((_, Format::AgentFile))) {
+                return Err(invalid(format!(
+                    "{name} is an agent.toml: keep the cluster files in a folder of their own, or \
+                     name each one"
+                )));
+            }
+            files.push(FurtherFile { name, text });
+        }
+        let mut files = files.into_iter();
+        let first = files.next().ok_or_else(|| invalid("name a cluster file".to_owned()))?;
+        Ok(Self { file_name: first.name, text: first.text, more_files: files.collect() })
+    }
+
+    pub fn joined(self) -> Files {
+        FurtherFile::join(self.file_name, self.text, self.more_files)
+    }
+}
+
+/// The visible `*.toml` files of a folder, sorted by name; or else the path itself.
+fn files_in(path: &Path) -> Result<Vec<PathBuf>, CommandFailure> {
+    if path == Path::new("-") || !path.is_dir() {
+        return Ok(vec![path.to_owned()]);
+    }
+    let entries = fs::read_dir(path).and_then(|entries| entries.collect::<io::Result<Vec<_>>>());
+    let entries = entries.map_err(|error| unreadable(&path.display().to_string(), &error))?;
+    let visible =
+        entries.iter().filter(|entry| !entry.file_name().to_string_lossy().starts_with('.'));
+    let is_toml = |file: &PathBuf| {
+        file.extension().is_some_and(|ending| ending.eq_ignore_ascii_case("toml")) && !file.is_dir()
+    };
+    let mut files: Vec<PathBuf> = visible.map(fs::DirEntry::path).filter(is_toml).collect();
+    files.sort();
+    // An empty folder is more likely a failed checkout than a wish to remove its services.
+    if files.is_empty() {
+        return Err(invalid(format!("{} has no *.toml files", path.display())));
+    }
+    Ok(files)
+}
+
+/// Reads a file (`-` for stdin) and returns its display name and bytes.
+pub(super) fn input_file(path: &Path) -> Result<(String, Vec<u8>), CommandFailure> {
+    let limit = MAX_FILE_BYTES as u64;
+    let (name, read) = if path == Path::new("-") {
+        ("<stdin>".to_owned(), read_bytes(io::stdin().lock(), limit))
+    } else {
+        (path.display().to_string(), File::open(path).and_then(|file| read_bytes(file, limit)))
+    };
+    let bytes = read.map_err(|error| unreadable(&name, &error))?;
+    Ok((name, bytes))
+}
+
+fn unreadable(name: &str, error: &io::Error) -> CommandFailure {
+    invalid(format!("cannot read {name}: {}", with_sources(error)))
+}
+
+fn invalid(line: String) -> CommandFailure {
+    CommandFailure::new(Exit::Invalid, line)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use lvs_api::fake::SocketDir;
+
+    #[test]
+    fn folder_stands_for_its_visible_toml_files() {
+        let scratch = SocketDir::new("folder");
+        let folder = scratch.socket().with_file_name("cluster.d");
+        fs::create_dir_all(folder.join("old.toml")).unwrap();
+        let read = || ClusterFiles::read(std::slice::from_ref(&folder));
+        assert!(read().is_err_and(|failure| failure.lines[0].ends_with("has no *.toml files")));
+        for name in ["b.toml", "a.toml", ".#a.toml", "a.toml~", "README.md"] {
+            fs::write(folder.join(name), format!("# {name}")).unwrap();
+        }
+        let files = read().unwrap();
+        let more: Vec<&str> = files.more_files.iter().map(|file| file.text.as_str()).collect();
+        assert_eq!((files.text.as_str(), more), ("# a.toml", vec!["# b.toml"]));
+    }
+}

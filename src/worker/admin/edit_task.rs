@@ -1,0 +1,124 @@
+//! Commits single edits, and finds the warnings that they cause.
+
+use super::{revise_task::revise, vip_conflicts::vip_conflicts};
+use crate::{lifecycle::member::Member, status::warnings::warnings};
+use lvs_api::{AdminError, ApplyOutcome, ApplyResponse, Change, TrafficEffect};
+use lvs_base::tasks::blocking;
+use lvs_model::{
+    Service,
+    config::cluster::{Item, SingleEdit},
+    shared::Shared,
+    state::{ClusterState, RuleSet, diff},
+};
+
+/// An edit's result for one configuration.
+struct Attempt {
+    before: Shared<RuleSet>,
+    after: Result<RuleSet, AdminError>,
+}
+
+impl Attempt {
+    fn new(edit: &SingleEdit, state: &ClusterState) -> Self {
+        let after = edit.apply(&state.rules).map(|rules| state.with_members(rules));
+        Self { before: state.rules.clone(), after: after.map_err(AdminError::from) }
+    }
+}
+
+/// Applies the edit to the newest configuration.
+pub(super) async fn edit(
+    member: &Member,
+    edit: SingleEdit,
+    base: Option<u64>,
+    change: Change,
+) -> Result<ApplyResponse, AdminError> {
+    let (state, view) = (member.state(), member.view());
+    let mut attempt = {
+        let (edit, state) = (edit.clone(), state.clone());
+        blocking(move || Attempt::new(&edit, &state)).await
+    };
+    // A new VIP must be probed before a director answers for it.
+    let answering = match (&edit.item, &attempt.after) {
+        (Item::Vip(_), Ok(after)) => {
+            vip_conflicts(member.raft().name(), after, &state, &view, &[]).await
+        }
+        _ => Vec::new(),
+    };
+    let ApplyOutcome { revision, changed } = revise(member, &change, base, |state| {
+        if !attempt.before.is_same(&state.rules) {
+            attempt = Attempt::new(&edit, state);
+        }
+        // This node may not know yet of an edit that this one builds on. Proposing no change in
+        // place of a refusal finds that out.
+        Ok(attempt.after.as_ref().unwrap_or(&state.rules).clone())
+    })
+    .await?;
+    let (before, after) = (attempt.before, attempt.after?);
+    let confirm_within_s = change.confirm_within.filter(|_| changed).map(|within| within.as_secs());
+    let describe = move || {
+        let known = warnings(&changed_part(&before, &after), &state, &view);
+        let mut found = warnings(&changed_part(&after, &before), &state, &view);
+        found.retain(|warning| !known.contains(warning));
+        found.extend(answering);
+        ApplyResponse {
+            revision,
+            changed,
+            changes: diff(&before, &after),
+            warnings: found,
+            notes: emptied_services(&before, &after),
+            traffic: TrafficEffect::default(),
+            confirm_within_s,
+        }
+    };
+    Ok(blocking(describe).await)
+}
+
+/// `rules` without the services and servers that `other` has too. Warnings about those are not
+/// this edit's, and take long to find.
+fn changed_part(rules: &RuleSet, other: &RuleSet) -> RuleSet {
+    let mut part = rules.clone();
+    part.services.retain(|name, service| other.services.get(name) != Some(&*service));
+    for service in part.services.values_mut() {
+        let is_checked_alike =
+            |other: &&Shared<Service>| other.common_checks().eq(service.common_checks());
+        if let Some(other) = other.services.get(&service.name).filter(is_checked_alike) {
+            service.servers.retain(|name, server| other.servers.get(name) != Some(&*server));
+        }
+    }
+    part
+}
+
+fn emptied_services(before: &RuleSet, after: &RuleSet) -> Vec<String> {
+    let is_emptied = |service: &&Shared<Service>| {
+        let had_servers = |before: &Shared<Service>| !before.servers.is_empty();
+        service.servers.is_empty() && before.services.get(&service.name).is_some_and(had_servers)
+    };
+    let emptied = after.services.values().filter(is_emptied);
+    emptied.map(|service| format!("service {} has no servers left", service.name)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use lvs_model::{
+        Weight,
+        state::fixture::{server_of, service, web},
+    };
+
+    #[test]
+    fn changed_part_has_only_the_edited_server() {
+        let mut after = web();
+        server_of(&mut after, "r2").weight = Weight(3);
+        let part = changed_part(&after, &web());
+        let targets: Vec<_> = part.targets().map(|(target, ..)| target.to_string()).collect();
+        assert_eq!(targets, ["http/r2"]);
+        assert!(changed_part(&after, &after).services.is_empty());
+    }
+
+    #[test]
+    fn losing_the_last_server_is_noted_once() {
+        let mut empty = web();
+        service(&mut empty).servers.clear();
+        assert_eq!(emptied_services(&web(), &empty), ["service http has no servers left"]);
+        assert_eq!(emptied_services(&empty, &empty), [""; 0]);
+    }
+}
