@@ -116,6 +116,12 @@ pub async fn run<P: DataPlane, C: Clock>(
             next
         };
         due = clock.now() + next;
+        if let Some(checked) =
+            reconciler.last_checked.filter(|_| has_work && reconciler.is_settled())
+        {
+            // This pass may have used the cache, so it does not postpone the next drift check.
+            due = due.min(checked + reconciler.idle_interval());
+        }
         send_if_changed(&report, reconciler.report.clone());
         let gap = sleep(PASS_GAP.saturating_sub(clock.now().saturating_since(begun)));
         tokio::pin!(gap);

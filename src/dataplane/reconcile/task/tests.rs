@@ -48,14 +48,22 @@ impl Rig {
 
     /// Starts a reconciler on an existing data directory.
     fn restart(dir: PathBuf, fake: &FakeDataPlane, inputs: ReconcileInputs) -> Self {
+        Self::with_clock(dir, fake, inputs, BootClock)
+    }
+
+    fn with_clock(
+        dir: PathBuf,
+        fake: &FakeDataPlane,
+        inputs: ReconcileInputs,
+        clock: impl Clock,
+    ) -> Self {
         let (state, state_rx) = watch::channel(inputs.state.clone());
         let (inputs, inputs_rx) = watch::channel(inputs);
         let source = InputSource::new(inputs_rx, state_rx);
         let (report_tx, reports) = watch::channel(ReconcileReport::default());
         let cancel = CancellationToken::new();
         let owned = Owned::open(&dir).unwrap();
-        let task =
-            tokio::spawn(run(fake.clone(), owned, source, report_tx, BootClock, cancel.clone()));
+        let task = tokio::spawn(run(fake.clone(), owned, source, report_tx, clock, cancel.clone()));
         Self { fake: fake.clone(), inputs, state, reports, cancel, task, dir }
     }
 

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::reconcile::fixture::{down, target};
+use lvs_base::io::scratch::Scratch;
 
 #[tokio::test]
 async fn verdict_is_applied_once_ahead_of_the_dispatcher() {
@@ -47,6 +48,30 @@ async fn drift_is_found_despite_constant_changes() {
     tokio::time::timeout(TIMEOUT, changes)
         .await
         .expect("timed out waiting for the drift to be reverted");
+    rig.stop().await;
+}
+
+/// Follows tokio's paused clock.
+struct PausedClock(tokio::time::Instant);
+
+impl Clock for PausedClock {
+    fn now(&self) -> BootInstant {
+        BootInstant::from_boot(self.0.elapsed())
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn change_does_not_postpone_the_next_drift_check() {
+    let (fake, dir) = (FakeDataPlane::default(), Scratch::new());
+    let clock = PausedClock(tokio::time::Instant::now());
+    let mut rig = Rig::with_clock(dir.path().to_owned(), &fake, director(), clock);
+    rig.until(|report| report.ready).await;
+    rig.reads(2).await;
+    let checks = fake.drift_checks();
+    sleep(POLL_INTERVAL * 4 / 5).await;
+    rig.change_state(|state| state.revision += 1);
+    sleep(POLL_INTERVAL * 2 / 5).await;
+    assert_eq!(fake.drift_checks(), checks + 1);
     rig.stop().await;
 }
 
