@@ -30,16 +30,16 @@ page='/data/overview?conditions=5&vips=3&services=6&servers=20&nodes=10'
 figure page_ms "$(median_ms "$page")"
 figure page_kb $(($(on c curl -sf "$url$page" | wc -c) / 1000))
 
-# removal NAME: the time from a crash until d1 has removed the server, three times.
-is_out() { ! on d1 ipvsadm -Ln -t "$VIP:7" | grep -q 10.0.0.21; }
+# removal NAME: the time from a crash until d1 has removed the server, for each of three.
+is_out() { ! on d1 ipvsadm -Ln -t "$VIP:7" | grep -q "$(address "$1")"; }
 removal() {
-  local times=''
-  for _ in 1 2 3; do
-    crash-web r1
-    expect "$1: the server leaves IPVS" wait_until 20 is_out
+  local server times=''
+  for server in r1 r2 r3; do
+    crash-web $server
+    expect "$1: the server leaves IPVS" wait_until 20 is_out $server
     times+="$WAITED,"
-    start-web r1
-    POLL=1 wait_until 90 not is_out || give_up "the server does not return"
+    start-web $server
+    POLL=1 wait_until 90 not is_out $server || give_up "the server does not return"
   done
   figure "$1" "${times%,}"
 }

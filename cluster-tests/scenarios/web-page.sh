@@ -12,6 +12,7 @@ in_browser() {
     [ ! -e "$LVS_LAB_EXCHANGE/ended" ] || [ -e "$file.done" ] || give_up "the browser test has ended early"
     sleep 0.5
   done
+  mv "$LVS_LAB_EXCHANGE"/*.png "$LVS_LAB_LOG/" 2>/dev/null
   while read -r passed name; do verdict "$passed" "$name"; done <"$file.done"
   [ $BROKEN = 0 ] || exit 1
 }
@@ -38,20 +39,23 @@ service api 7 "check = { type = 'tcp' }"
 form-cluster "$SCRATCH/cluster.toml" >/dev/null || give_up "the cluster could not be formed"
 active=$(holder)
 viewer=$(other "$active")
-start http on c probe http "http://$VIP/" --every 100 --for 3600
-start api on c probe http "http://$VIP:7/" --every 300 --for 3600
+start http on c probe http "http://$VIP/" --every "$(short_or_long 100 25)" --for 3600
+start api on c probe http "http://$VIP:7/" --every "$(short_or_long 300 80)" --for 3600
 until [ -e "$LVS_LAB_EXCHANGE/$viewer/address" ] || [ -e "$LVS_LAB_EXCHANGE/ended" ]; do sleep 0.5; done
 start relay on "$viewer" relay 127.0.0.1:7480 "$LVS_LAB_EXCHANGE/$viewer"
 in_browser healthy
+# The long form fills the charts, for the screenshot in the manual.
+sleep "$(short_or_long 0 60)"
 
 power-off "$active"
 crash-web r2
+sleep "$(short_or_long 0 25)"
 in_browser failover
 end http api
 
 start-web r2
 cp "$SCRATCH/cluster.toml" "$SCRATCH/plain.toml"
-service odd 81 "vip_probe = false" "check = { type = 'script', script = 'markup', interval = '2s', in_path = false }"
+service odd 81 "vip_probe = false" "check = { type = 'script', script = 'markup', args = ['--password=lab-secret'], interval = '2s', in_path = false }"
 apply
 in_browser markup
 

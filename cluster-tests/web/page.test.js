@@ -9,7 +9,8 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { chromium } from "playwright-core";
 
 const EXCHANGE = process.env.LVS_LAB_EXCHANGE ?? "";
-const SCREENSHOTS = process.env.LVS_LAB_OUT ?? EXCHANGE;
+/** The scenario copies them to its logs. */
+const SCREENSHOTS = EXCHANGE;
 /** The scenario's check script prints this. */
 const MARKUP = "<img src=x onerror=alert(1)>";
 const DESKTOP = { width: 1280, height: 900 };
@@ -59,6 +60,7 @@ function shows(selector, text) {
 async function screenshots(name, fullPage = true) {
   for (const viewport of [PHONE, DESKTOP]) {
     await page.setViewportSize(viewport);
+    await page.evaluate(() => scrollTo(0, 0));
     for (const colorScheme of /** @type {const} */ (["dark", "light"])) {
       await page.emulateMedia({ colorScheme });
       const path = join(SCREENSHOTS, `${name}-${viewport.width}-${colorScheme}.png`);
@@ -130,6 +132,10 @@ const STAGES = {
       await shows("dialog dl", MARKUP);
       await shows("dialog .timeline", MARKUP);
       assert.equal(await page.locator("main img, dialog img").count(), 0);
+    },
+    "a secret of a check is hidden": async () => {
+      await shows("dialog dl", "script markup --password=<redacted>");
+      assert.doesNotMatch(await page.content(), /lab-secret/);
       await page.keyboard.press("Escape");
     },
   },
@@ -142,6 +148,8 @@ const STAGES = {
       await shows("#matrix", "Showing 60 of");
       await page.getByRole("searchbox").fill("M4999");
       await shows("#matrix tbody tr:only-child", "many/m4999");
+      await page.getByRole("searchbox").fill("");
+      await shows("#matrix", "Showing 60 of");
     },
     "there was no console message and no external request": async () => {
       assert.deepEqual(errors, []);

@@ -134,21 +134,21 @@ pub fn vips(out: &mut Writer<'_>, status: &Status, readings: &Readings) -> fmt::
     each("lvs_vip_epoch", "The lease epoch, which rises with every takeover.", |of| of.epoch)?;
     let directors: Vec<&NodeName> =
         status.nodes.iter().filter(|of| of.roles.has(Role::Director)).map(|of| &of.name).collect();
-    let mut by_director = |name: &str, help: &str, value: fn(&VipStatus, &NodeName) -> f64| {
-        let rows = groups().flat_map(|group| {
-            let directors = directors.iter();
-            directors.map(move |node| ([group.name.as_str(), node.as_str()], value(group, node)))
-        });
-        out.gauge(name, help, ["vip", "director"], rows)
-    };
-    by_director("lvs_vip_active", "1 if the director holds the group.", |group, node| {
-        group.holders.contains(node).into()
-    })?;
-    by_director("lvs_vip_fitness_ratio", "The fitness of the director.", |group, node| {
-        let degraded = group.less_fit.iter().find(|degraded| degraded.node == *node);
-        let undegraded = if group.cannot_hold.contains_key(node) { 0 } else { FULL_FITNESS };
-        f64::from(degraded.map_or(undegraded, |of| of.fitness)) / f64::from(FULL_FITNESS)
-    })?;
+    let pairs = || groups().flat_map(|group| directors.iter().map(move |node| (group, *node)));
+    out.gauge(
+        "lvs_vip_active",
+        "1 if the director holds the group.",
+        ["vip", "director"],
+        pairs().map(|(group, node)| {
+            ([group.name.as_str(), node.as_str()], u64::from(group.holders.contains(node)))
+        }),
+    )?;
+    out.gauge(
+        "lvs_vip_fitness_ratio",
+        "The fitness of the director.",
+        ["vip", "director"],
+        pairs().map(|(group, node)| ([group.name.as_str(), node.as_str()], fitness(group, node))),
+    )?;
     let takeovers = |group: &VipStatus| readings.events.takeovers.get(group.name.as_str()).copied();
     out.counter(
         "lvs_vip_takeovers",
@@ -158,4 +158,10 @@ pub fn vips(out: &mut Writer<'_>, status: &Status, readings: &Readings) -> fmt::
             .filter(|_| directors.contains(&&status.this))
             .map(|group| ([group.name.as_str()], takeovers(group).unwrap_or(0))),
     )
+}
+
+fn fitness(group: &VipStatus, node: &NodeName) -> f64 {
+    let degraded = group.less_fit.iter().find(|degraded| degraded.node == *node);
+    let undegraded = if group.cannot_hold.contains_key(node) { 0 } else { FULL_FITNESS };
+    f64::from(degraded.map_or(undegraded, |of| of.fitness)) / f64::from(FULL_FITNESS)
 }

@@ -121,6 +121,6 @@ fn timeline_selects_events_newest_first() {
     assert_eq!(times(None, "", ""), [3, 2, 1]);
     assert_eq!(times(None, "", "server-down"), [0]);
     assert_eq!(times(Some(Scope::Server), "http/r2", ""), [2, 0]);
-    assert_eq!(times(Some(Scope::Service), "http", ""), [3, 0]);
+    assert_eq!(times(Some(Scope::Service), "http", ""), [3, 2, 0]);
     assert_eq!(times(Some(Scope::Vip), "web", ""), [1]);
 }

@@ -93,7 +93,12 @@ function row({ service, server, tone, state }, columns, hasOthers) {
       html("span", { class: "muted address" }, server.address),
       html("span", { class: "narrow-only" }, badge(tone, state)),
     ),
-    html("td", { class: "wide-only", title: server.why }, badge(tone, state)),
+    html(
+      "td",
+      { class: "wide-only" },
+      badge(tone, state),
+      tone !== "ok" && html("span", { class: "muted why", title: server.why }, server.why),
+    ),
     columns.map(cell),
     hasOthers && html("td", { class: "others" }, others.map(mark)),
     number("open"),

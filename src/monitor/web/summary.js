@@ -76,7 +76,7 @@ function totals({ totals, traffic }, cluster) {
   if (traffic.some((director) => director.counters_frozen)) rateNote = "run_estimation is off";
   const silent = traffic.filter((director) => !director.traffic).map((director) => director.node);
   if (silent.length > 0) rateNote = `no data from ${silent.join(", ")}`;
-  const raft = cluster.quorum ? `quorum, leader ${cluster.leader ?? "unknown"}` : "no quorum";
+  const raft = cluster.quorum ? `leader ${cluster.leader ?? "unknown"}` : "no quorum";
   /** @type {[string, string | (string | Node)[], string][]} */
   const tiles = [
     ["VIP groups", share(totals.vips_held, totals.vips), "active"],
