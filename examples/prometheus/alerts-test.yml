@@ -140,6 +140,30 @@ tests:
           - labels: '{alertname="LvsVipNoStandby", severity="warning", vip="web"}'
             value: 1
 
+  - name: a withdrawn anycast director, and standbys of a routed group with and without a session
+    interval: 1m
+    input_series:
+      - series: lvs_vip_info{job="lvs", vip="web", mode="anycast"}
+        values: 1x20
+      - series: lvs_vip_bgp_route{job="lvs", vip="web", director="d1", route="announced"}
+        values: 1x20
+      - series: lvs_vip_bgp_route{job="lvs", vip="web", director="d2", route="announced"}
+        values: 0x20
+      - series: lvs_vip_info{job="lvs", vip="db", mode="routed"}
+        values: 1x20
+      - series: lvs_vip_bgp_route{job="lvs", vip="db", director="d2", route="announced"}
+        values: 0x20
+      - series: lvs_vip_bgp_session_up{job="lvs", vip="db", director="d3"}
+        values: 0x20
+    promql_expr_test:
+      - expr: count without (alertstate, job) (ALERTS{alertstate="firing"})
+        eval_time: 11m
+        exp_samples:
+          - labels: '{alertname="LvsDirectorNotAnnouncing", severity="warning", vip="web", director="d2"}'
+            value: 1
+          - labels: '{alertname="LvsDirectorNotAnnouncing", severity="warning", vip="db", director="d3"}'
+            value: 1
+
   - name: a cluster with a single director
     interval: 1m
     input_series:

@@ -83,6 +83,19 @@ groups:
           summary: No other director can take over VIP group {{ $labels.vip }}
           runbook_url: file:///usr/share/doc/lvs-agent/alerts.md#lvsvipnostandby
 
+      - alert: LvsDirectorNotAnnouncing
+        expr: |
+          max by (job, vip, director) (lvs_vip_bgp_session_up) == 0
+          or max by (job, vip, director) (
+            lvs_vip_bgp_route{route="announced"} and on (job, vip) lvs_vip_info{mode="anycast"}
+          ) == 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.director }} does not announce VIP group {{ $labels.vip }}"
+          runbook_url: file:///usr/share/doc/lvs-agent/alerts.md#lvsdirectornotannouncing
+
       - alert: LvsVipFlapping
         expr: sum by (job, vip) (increase(lvs_vip_takeovers_total[15m])) > 4
         labels:

@@ -2,8 +2,8 @@
 
 use super::{node::roles_label, writer::Writer};
 use crate::source::Readings;
-use lvs_api::status::{ClusterStatus, Health, NodeStatus, Status, VipStatus};
-use lvs_model::{NodeName, Role, Severity};
+use lvs_api::status::{ClusterStatus, Health, NodeStatus, Status, Traffic, VipStatus};
+use lvs_model::{NodeName, Role, Severity, bgp::Route};
 use serde::Serialize;
 use std::{collections::BTreeMap, fmt};
 
@@ -164,4 +164,42 @@ fn fitness(group: &VipStatus, node: &NodeName) -> f64 {
     let degraded = group.less_fit.iter().find(|degraded| degraded.node == *node);
     let undegraded = if group.cannot_hold.contains_key(node) { 0 } else { FULL_FITNESS };
     f64::from(degraded.map_or(undegraded, |of| of.fitness)) / f64::from(FULL_FITNESS)
+}
+
+/// Each director's share of the traffic, and its routes for anycast and routed groups.
+pub fn directors(out: &mut Writer<'_>, status: &Status) -> fmt::Result {
+    let mut share = |name: &str, help: &str, value: fn(&Traffic) -> u64| {
+        let rows = status.vips.iter().flat_map(|group| {
+            let shares = group.traffic.iter();
+            shares.map(move |(node, share)| ([group.name.as_str(), node.as_str()], value(share)))
+        });
+        out.gauge(name, help, ["vip", "director"], rows)
+    };
+    share("lvs_vip_connections_open", "Open connections on an active director.", |of| of.open)?;
+    share("lvs_vip_connections_per_second", "New connections on an active director.", |of| {
+        of.connections_per_s
+    })?;
+    let reachable = status.vips.iter().flat_map(|group| {
+        let directors = group.bgp.iter().filter(|director| director.route.is_some());
+        directors.map(move |director| (group.name.as_str(), director))
+    });
+    let routes =
+        [Route::Announced, Route::LastResort, Route::Withdrawn].map(|of| (of, json_name(of)));
+    out.gauge(
+        "lvs_vip_bgp_route",
+        "1 for the route that the director hands to its routing daemon.",
+        ["vip", "director", "route"],
+        reachable.clone().flat_map(|(vip, director)| {
+            routes.iter().map(move |(route, name)| {
+                let is_current = director.route == Some(*route);
+                ([vip, director.node.as_str(), name.as_str()], u64::from(is_current))
+            })
+        }),
+    )?;
+    out.gauge(
+        "lvs_vip_bgp_session_up",
+        "1 if the routing daemon of the director has the sessions that the group needs.",
+        ["vip", "director"],
+        reachable.map(|(vip, of)| ([vip, of.node.as_str()], u64::from(of.session_up))),
+    )
 }

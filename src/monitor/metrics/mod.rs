@@ -48,6 +48,7 @@ impl Collector for Metrics {
         cluster::raft(out, status, cluster, readings)?;
         cluster::gossip(out, status, readings, reports_all)?;
         cluster::vips(out, status, readings)?;
+        cluster::directors(out, status)?;
         services::health(out, status, reports_all)?;
         services::probes(out, &readings.probes)?;
         services::traffic(out, status)

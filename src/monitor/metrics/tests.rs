@@ -2,16 +2,28 @@
 
 use super::render;
 use crate::source::{Readings, Scrape, TableLoad};
-use lvs_api::status::{Status, Traffic, VipProbeState, VipProbeStatus, sample};
+use lvs_api::status::{BgpDirector, Status, Traffic, VipProbeState, VipProbeStatus, sample};
 use lvs_base::io::scratch::repository_root;
 use lvs_health::ServiceProbes;
-use lvs_model::state::fixture::{name, target};
+use lvs_model::{
+    bgp::Route,
+    state::fixture::{name, target},
+};
 use std::{collections::BTreeSet, fs, time::Duration};
 
 /// A scrape of `node` that has every metric that the node can have.
 fn scrape(node: &str) -> Scrape {
     let mut status = Status { this: name(node), ..sample::status() };
     let traffic = Some(Traffic { active: 4, connections: 90, ..Traffic::default() });
+    let group = &mut status.vips[0];
+    group.traffic = [(name("d1"), Traffic { open: 4, ..Traffic::default() })].into();
+    group.bgp = vec![BgpDirector {
+        node: name("d1"),
+        route: Some(Route::LastResort),
+        session_up: true,
+        draining: false,
+        why: None,
+    }];
     let service = &mut status.services[0];
     service.traffic = traffic;
     service.servers.iter_mut().for_each(|server| server.traffic = traffic);
@@ -46,6 +58,9 @@ fn active_director_reports_health_votes_and_traffic() {
             r#"lvs_vip_active{vip="web",director="d2"} 0"#,
             r#"lvs_vip_fitness_ratio{vip="web",director="d2"} 0.333"#,
             r#"lvs_vip_takeovers_total{vip="web"} 2"#,
+            r#"lvs_vip_connections_open{vip="web",director="d1"} 4"#,
+            r#"lvs_vip_bgp_route{vip="web",director="d1",route="announced"} 0"#,
+            r#"lvs_vip_bgp_route{vip="web",director="d1",route="last-resort"} 1"#,
             r#"lvs_service_servers{service="http",state="out"} 2"#,
             r#"lvs_server_up{service="http",server="r2"} 0"#,
             r#"lvs_server_check_up{service="http",server="r1"} 0"#,

@@ -6,10 +6,10 @@ use super::{
 };
 use lvs_api::status::{
     ClusterStatus, DirectorTraffic, Health, NodeStatus, PoolCounts, ServerStatus, ServiceStatus,
-    Status, Traffic, VipProbeStatus, VipStatus,
+    Status, Traffic, VipMode, VipProbeStatus, VipStatus,
 };
 use lvs_base::clock::BootInstant;
-use lvs_model::{Condition, NodeName, Role, ServerName, ServiceName, VipName};
+use lvs_model::{Condition, NodeName, Role, ServerName, ServiceName, VipName, bgp::Route};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -296,10 +296,18 @@ fn directors<'a>(status: &'a Status, vip: &VipStatus, tones: &Tones<'a>) -> Vec<
         let name = &node.name;
         let active = vip.holders.contains(name);
         let is_degraded = vip.less_fit.iter().any(|degraded| degraded.node == *name);
+        let bgp = vip.bgp.iter().find(|director| director.node == *name && node.reachable);
+        let route = bgp.and_then(|director| director.route);
         let (tone, state) = match tones.of_node(node) {
+            (tone, _) if tone != Tone::Paused && bgp.is_some_and(|of| !of.session_up) => {
+                (Tone::Warning, "no BGP session")
+            }
+            _ if route == Some(Route::LastResort) => (Tone::Warning, "last resort"),
+            (tone, _) if route == Some(Route::Announced) && !is_degraded => (tone, "announcing"),
             _ if active && is_degraded => (Tone::Warning, "active, degraded"),
             (tone, _) if active => (tone, "active"),
             (tone, state) if !node.reachable || tone == Tone::Paused => (tone, state),
+            _ if vip.mode == VipMode::Anycast => (Tone::Warning, "withdrawn"),
             _ if vip.cannot_hold.contains_key(name) => (Tone::Warning, "cannot take over"),
             _ if is_degraded => (Tone::Warning, "standby, degraded"),
             (tone, _) => (tone, "standby"),
