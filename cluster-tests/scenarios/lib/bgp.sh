@@ -1,0 +1,151 @@
+# Library for directors behind an ECMP router. The router, gw, runs BIRD, and the client, far, is
+# behind it. r4 and r5 are directors too, so the lab needs --cluster none --real-servers 5.
+# shellcheck shell=bash
+. "$(dirname "${BASH_SOURCE[0]}")/router.sh"
+
+VIP=198.51.100.1 V6=2001:db8:100::1
+DIRECTORS=${DIRECTORS:-d1 d2 r4 r5} SERVERS="r1 r2 r3" DAEMON=${DAEMON:-bird}
+declare -A OCTET=([d1]=11 [d2]=12 [r4]=24 [r5]=25)
+
+address6() { echo "2001:db8::${OCTET[$1]}"; }
+far() { ip netns exec far "$@"; }
+gw() { ip netns exec gw "$@"; }
+
+# bgp_network [ipv6]: starts the router, and writes [bgp] into the directors' agent.toml.
+bgp_network() {
+  local host
+  router_setup
+  gw sysctl -qw net.ipv4.fib_multipath_hash_policy=1 net.ipv4.conf.{all,eth0}.rp_filter=0
+  for host in $DIRECTORS; do
+    if [[ $host = r* ]]; then crash-web "$host" && set_roles "$host" director; fi
+    on "$host" ip route replace 192.0.2.0/24 via 10.0.0.1
+    setting "$host" '[bgp]' 'local_as = 65001' '[[bgp.neighbor]]' 'address = "10.0.0.1"' 'remote_as = 65000'
+  done
+  [ -z "${1:-}" ] || bgp_ipv6
+  {
+    echo 'router id 10.0.0.1; protocol device {} protocol bfd { interface "*" { interval 30 ms; multiplier 3; }; }'
+    echo 'protocol kernel { merge paths on; ipv4 { export all; }; } protocol kernel { merge paths on; ipv6 { export all; }; }'
+    echo 'template bgp director { local as 65000; bfd on; connect delay time 1; error wait time 1, 2; }'
+    for host in $DIRECTORS; do
+      echo "protocol bgp $host from director { neighbor $(address "$host") as 65001; ipv4 { import all; export none; }; }"
+      [ -z "${1:-}" ] || echo "protocol bgp ${host}_6 from director { neighbor $(address6 "$host") as 65001; ipv6 { import all; export none; }; }"
+    done
+  } >"$SCRATCH/gw.conf"
+  gw bird -c "$SCRATCH/gw.conf" -s "$SCRATCH/gw.ctl" || give_up "the router does not start"
+}
+bgp_ipv6() {
+  local host
+  for host in gw far; do ip netns exec $host sysctl -qw net.ipv6.conf.{all,eth0}.accept_dad=0 net.ipv6.conf.all.disable_ipv6=0; done
+  gw sysctl -qw net.ipv6.conf.all.forwarding=1 net.ipv6.fib_multipath_hash_policy=1
+  gw ip addr add 2001:db8::1/64 dev eth0 nodad && gw ip addr add 2001:db8:2::1/64 dev eth1 nodad
+  far ip addr add 2001:db8:2::2/64 dev eth0 nodad && far ip route add default via 2001:db8:2::1
+  for host in $DIRECTORS $SERVERS; do add_v6_address "$host" && on "$host" ip route add 2001:db8:2::/64 via 2001:db8::1; done
+  for host in $DIRECTORS; do setting "$host" '[[bgp.neighbor]]' 'address = "2001:db8::1"' 'remote_as = 65000'; done
+}
+
+# start_daemon HOST: runs $DAEMON with the output of bgp-config, unchanged.
+start_daemon() {
+  local program
+  if [ "$DAEMON" = bird ]; then
+    on "$1" lvs-agent bgp-config --daemon bird >"$SCRATCH/$1.conf" && on "$1" bird -c "$SCRATCH/$1.conf" -s "$SCRATCH/$1.ctl"
+    return
+  fi
+  mkdir -p "/run/frr/$1" "/etc/frr/$1" && touch "/etc/frr/$1/vtysh.conf" && chown -R frr:frr /run/frr
+  on "$1" lvs-agent bgp-config --daemon frr >"/etc/frr/$1/frr.conf" || return
+  for program in zebra bfdd bgpd; do on "$1" /usr/lib/frr/$program -d -N "$1" -P 0 -f /dev/null 2>/dev/null || return; done
+  on "$1" vtysh -N "$1" -b
+}
+stop_bird() { birdc -s "$SCRATCH/$1.ctl" down >/dev/null; }
+
+# join_node HOST, and bgp_cluster DIRECTOR…: a cluster of these directors, with their routing
+# daemons, and the servers.
+join_node() { start-agent "$1" && wait_until 10 on "$1" lvs-agent join 10.0.0.11 --token "$TOKEN" >/dev/null 2>&1; }
+init_cluster() { TOKEN=$(on d1 lvs-agent init --json 2>/dev/null | jq -r .token.token) && [ -n "$TOKEN" ]; }
+bgp_cluster() {
+  local host
+  for host in "$@"; do start_daemon "$host" || give_up "$DAEMON does not start on $host"; done
+  start-agent d1 && wait_until 10 init_cluster || give_up "d1 does not found a cluster"
+  for host in "${@:2}" $SERVERS; do join_node "$host" || give_up "$host does not join"; done
+}
+
+# bgp_group MODE ADDRESS…, and bgp_service NAME LINE…, with servers whose addresses begin with
+# $PREFIX.
+bgp_group() { printf '[[vip]]\nname = "web"\nmode = "%s"\naddresses = [%s]\n' "$1" "$(printf '"%s", ' "${@:2}")"; }
+bgp_service() {
+  local n
+  printf '[[service]]\nname = "%s"\nvip = "web"\n' "$1" && printf '%s\n' "${@:2}" 'check = { type = "http", path = "/" }'
+  for n in 1 2 3; do printf '[[service.server]]\nname = "r%d"\nnode = "r%d"\naddress = "%s%d"\n' $n $n "${PREFIX:-10.0.0.2}" $n; done
+}
+# apply: the cluster file on standard input. It must not run in a subshell.
+apply() { cat >"$SCRATCH/cluster.toml" && { show_output on d1 lvs-agent apply --yes --prune "$SCRATCH/cluster.toml" || give_up "the configuration is refused"; }; }
+
+# next_hops [ADDRESS]: the directors to which the router's kernel sends the VIP's traffic.
+next_hops() {
+  local routes host hops=() vip=${1:-$VIP} family=-4
+  [[ $vip != *:* ]] || family=-6
+  routes=$(ip -n gw $family route show "$vip")
+  for host in $DIRECTORS; do
+    if [[ $routes =~ via\ (10\.0\.[01]\.|2001:db8::)${OCTET[$host]}\  ]]; then hops+=("$host"); fi
+  done
+  echo "${hops[*]}"
+}
+routed_to() { [ "$(next_hops "${2:-}")" = "$1" ]; }
+# has_no_route DIRECTOR: the router has no route from it, not even a last resort.
+has_no_route() { ! birdc -s "$SCRATCH/gw.ctl" show route protocol "$1" | grep -q "$VIP"; }
+# expect_routes TEXT SECONDS DIRECTORS [ADDRESS]: waits for these next hops, and explains a failure.
+expect_routes() {
+  if wait_until "$2" routed_to "$3" "${4:-}"; then verdict yes "$1"; else
+    verdict no "$1: the router uses '$(next_hops "${4:-}")', not '$3'"
+    show_output on r1 lvs-agent status
+  fi
+}
+# has_condition "CODE NODE"
+has_condition() { status r1 '.conditions[] | "\(.code) \(.node)"' | grep -qx -- "$1"; }
+
+# load CONNECTIONS [ADDRESS]: starts requests and opens connections. unharmed NAME: ends them, and
+# expects that none failed.
+load() {
+  start requests far_probe http "http://${2:-$VIP}/" --every 20
+  start connections far_probe tcp "${2:-$VIP}:80" --connections "$1" --every 1000 --timeout 3000
+  sleep 1
+}
+far_probe() { exec ip netns exec far probe "$@" --for 600; }
+unharmed() {
+  # Every connection sends again, and every request ends.
+  sleep 1.2
+  expect "$1: the load was still running" end requests connections
+  collect requests && expect_eq "$1: failed requests" "$(value failed "$LINE")" 0
+  collect connections && expect_eq "$1: connections alive" "$(value alive "$LINE")" "$(value connections "$LINE")"
+}
+
+# expect_even_shares: each of four directors gets 20% to 30% of 1,000 new connections.
+expect_even_shares() {
+  local host open
+  start connections far_probe tcp "$VIP:7" --connections 1000 --every 1000
+  sleep 1
+  for host in $DIRECTORS; do
+    open=$(on "$host" ipvsadm -Ln -t "$VIP:7" | awk '$1 == "->" && $2 ~ /^10/ { n += $5 } END { print n }')
+    figure "connections.$host" "$open"
+    expect "$host has $open of 1,000 connections" [ $((open >= 200 && open <= 300)) = 1 ]
+  done
+  end connections && collect connections
+}
+
+# expect_power_off DIRECTOR: only its share of the requests fails, for at most 150 ms.
+expect_power_off() {
+  local window failed
+  start connections far_probe tcp "$VIP:80" --connections 1000 --every 1000 --timeout 3000
+  sleep 1
+  start requests far probe http "http://$VIP/" --every 2 --for 1 --timeout 500 --log "$SCRATCH/requests.log"
+  sleep 0.4
+  power-off "$1"
+  collect requests && failed=$(value failed "$LINE")
+  window=$(awk '$3 != "ok" { if (first == "" || $1 < first) first = $1; if ($1 > last) last = $1 } END { printf "%d", last - first }' "$SCRATCH/requests.log")
+  expect_le power_off_window_ms "$window" 150
+  # A quarter of the 75 requests of 150 ms, and a margin for chance.
+  expect_le power_off_failed "$failed" 25
+  sleep 1.5
+  end connections && collect connections
+  expect_eq "connections alive after the power loss" "$(value alive "$LINE")" 1000
+  figure power_off_stall_ms "$(value stall_ms "$LINE")"
+}
