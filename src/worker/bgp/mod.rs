@@ -19,3 +19,11 @@ mod task;
 pub use duty::{Duties, DutyTracker};
 pub use probe_task::run as run_probes;
 pub use task::{BgpControl, BgpInputs, BgpReport, DRAIN_WAIT, HANDOVER_TIME, run};
+
+use lvs_cluster::gossip::NodeView;
+use lvs_model::{VipName, bgp::Route};
+
+/// Returns true if routers have an ordinary route for the group from this node.
+pub fn announces(node: &NodeView, vip: &VipName) -> bool {
+    node.announcements.get(vip).is_some_and(|own| own.offers(Route::Announced))
+}

@@ -3,7 +3,7 @@
 
 use super::{
     announcer::{Announcer, Peer, Situation},
-    duty::{Duties, Duty, Standing},
+    duty::{Duties, Standing},
     forwarding::ForwardingReport,
     problem::BgpProblem,
     sessions::{Sessions, Sockets},

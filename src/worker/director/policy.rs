@@ -7,7 +7,7 @@ use super::{
     resources::{UnitStates, is_given_up},
     sync_restarts::{FirstSyncRound, SyncRestarts},
 };
-use crate::replication::replica_task::Replica;
+use crate::{bgp::announces, replication::replica_task::Replica};
 use lvs_base::clock::BootInstant;
 use lvs_cluster::gossip::ClusterView;
 use lvs_dataplane::reconcile::{
@@ -18,7 +18,6 @@ use lvs_health::{TrackStates, fitness_by_group};
 use lvs_model::{
     Degraded, DegradedGroups, Fitness, Holding, NodeName, Ownership, ServiceName, TimingProfile,
     VipName, VipProbeReport,
-    bgp::Route,
     config::AgentConfig,
     state::{ClusterState, Target},
     verdict::{Leaderless, Observation, ObserverReports},
@@ -272,8 +271,6 @@ fn has_fitter_director(
             // A director that has just started has not reported on the group yet.
             let could_hold =
                 node.holding.contains_key(group) && !node.hold_blockers.contains_key(group);
-            let announces =
-                node.announcements.get(group).is_some_and(|own| own.offers(Route::Announced));
-            in_service && (could_hold || announces) && theirs > fitness
+            in_service && (could_hold || announces(node, group)) && theirs > fitness
         })
 }

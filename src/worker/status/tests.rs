@@ -16,6 +16,7 @@ use lvs_model::{
     verdict::{self, HealthState},
 };
 
+mod bgp;
 mod conditions;
 mod degraded;
 mod maintenance;

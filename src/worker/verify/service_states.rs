@@ -1,7 +1,10 @@
 //! Decides from one round of probes whether each service works, for `apply --verify`. Pure.
 
-use crate::vip_probe::{
-    Conclusion, ProbeMode, Probed, Unprobed, endpoints, healthy_servers, isolation_time, target,
+use crate::{
+    bgp::announces,
+    vip_probe::{
+        Conclusion, ProbeMode, Probed, Unprobed, endpoints, healthy_servers, isolation_time, target,
+    },
 };
 use lvs_api::{ProbeResult, ServiceProbe};
 use lvs_cluster::gossip::ClusterView;
@@ -51,10 +54,12 @@ fn evaluate(
     service: &Shared<Service>,
     results: &[ProbeResults],
 ) -> (ProbeResult, String) {
-    let mut holders =
-        view.nodes.iter().filter(|(node, peer)| peer.live && view.holds(node, &service.vip));
+    let mut holders = view.nodes.iter().filter(|(node, peer)| {
+        peer.live && (view.holds(node, &service.vip) || announces(peer, &service.vip))
+    });
+    let uses_bgp = state.rules.mode_of(&service.vip).uses_bgp();
     let needs_lease = state.rules.vips.get(&service.vip).is_some_and(VipGroup::needs_lease);
-    if holders.clone().next().is_none() && needs_lease {
+    if holders.clone().next().is_none() && (needs_lease || uses_bgp) {
         return (ProbeResult::Pending, format!("no director holds vip {}", service.vip));
     }
     if let Some((node, _)) = holders.find(|(_, peer)| peer.revision < state.revision) {
@@ -70,6 +75,7 @@ fn evaluate(
         };
     }
     match endpoints(state, view, service, ProbeMode::OnDemand) {
+        Ok(_) if uses_bgp => return (ProbeResult::Unprobed, Unprobed::ByDirectors.to_string()),
         Ok(_) => {}
         Err(why @ (Unprobed::NoServer | Unprobed::Degraded)) => {
             let result = if lacks_verdict { ProbeResult::Pending } else { ProbeResult::Failed };
