@@ -145,6 +145,8 @@ fn agent_reference_and_template_match_the_parser() {
         ("[[command]]", keys("[[command]]")),
         ("[[hook]]", hook.collect()),
         ("[[resource]]", keys("[[resource]]")),
+        ("[bgp]", keys("[bgp]")),
+        ("[[bgp.neighbor]]", keys("[[bgp.neighbor]]")),
     ] {
         problems.extend(differences(&page, table, &accepted));
         let is_in_template = |key: &&String| {
