@@ -1,1 +1,38 @@
-//! Importers for the configuration files of other LVS tools.
+//! Importers for the configuration files of keepalived, ldirectord and heartbeat.
+//!
+//! - `keepalived`, `ldirectord` and `heartbeat` read their tool's files into a `plan`, and record
+//!   the fate of each line in the `ledger`.
+//! - `merge` joins the plans of several directors, `layout` names and places everything, and
+//!   `modernize` applies the report's suggestions.
+//! - `output` writes the cluster file and each agent.toml as a `table` tree, and validates them.
+//! - `report` turns the ledger into text and JSON.
+//!
+//! All input comes through [`Files`]. Nothing is executed. See docs/internals/import.md.
+
+mod command;
+mod files;
+mod heartbeat;
+mod input;
+mod keepalived;
+mod layout;
+mod ldirectord;
+mod ledger;
+mod lookup;
+mod merge;
+mod modernize;
+mod names;
+mod output;
+mod plan;
+mod report;
+mod table;
+
+pub use files::{Disk, Files, MemoryFiles};
+pub use heartbeat::import as heartbeat;
+pub use input::{ImportError, Options, Source};
+pub use keepalived::import as keepalived;
+pub use ldirectord::import as ldirectord;
+pub use output::{Director, Import};
+pub use report::{Entry, Line, Outcome, Report, Suggestion, Summary};
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,123 @@
+//! Access to files and names: all the I/O of an import.
+
+use glob::{MatchOptions, Pattern};
+use lvs_base::io::port_names::PortNames;
+use lvs_model::config::read_bytes;
+use std::{
+    cell::OnceCell,
+    collections::BTreeMap,
+    fs::File,
+    io,
+    net::{IpAddr, ToSocketAddrs},
+    os::unix::fs::PermissionsExt,
+    path::{Path, PathBuf},
+};
+
+/// The largest file that is read.
+const MAX_FILE_BYTES: u64 = 16 << 20;
+/// The most files of one import.
+pub(crate) const MAX_FILES: usize = 10_000;
+
+/// Wildcards as in glob(3).
+const MATCHING: MatchOptions = MatchOptions {
+    case_sensitive: true,
+    require_literal_separator: true,
+    require_literal_leading_dot: true,
+};
+
+/// The machine on which an import runs.
+pub trait Files {
+    /// # Errors
+    /// The file is unreadable or too large.
+    fn read(&self, path: &Path) -> io::Result<Vec<u8>>;
+
+    /// Lists the regular files that match a glob(3) pattern, sorted.
+    fn glob(&self, pattern: &str) -> Vec<PathBuf>;
+
+    fn is_directory(&self, path: &Path) -> bool;
+
+    fn is_executable(&self, _path: &Path) -> bool {
+        false
+    }
+
+    fn absolute(&self, path: &Path) -> PathBuf {
+        path.to_owned()
+    }
+
+    /// Looks up a host name. Only called if the user asked for that.
+    fn resolve(&self, _host: &str) -> Vec<IpAddr> {
+        Vec::new()
+    }
+
+    /// Looks up a port name, as in services(5).
+    fn port(&self, _protocol: &str, _name: &str) -> Option<u16> {
+        None
+    }
+}
+
+/// The local machine. The path `-` is stdin.
+#[derive(Debug, Default)]
+pub struct Disk {
+    ports: OnceCell<PortNames>,
+}
+
+impl Files for Disk {
+    fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
+        if path == Path::new("-") {
+            return read_bytes(io::stdin().lock(), MAX_FILE_BYTES);
+        }
+        read_bytes(File::open(path)?, MAX_FILE_BYTES)
+    }
+
+    fn glob(&self, pattern: &str) -> Vec<PathBuf> {
+        let found = glob::glob_with(pattern, MATCHING).into_iter().flatten().flatten();
+        found.filter(|path| path.is_file()).take(MAX_FILES + 1).collect()
+    }
+
+    fn is_directory(&self, path: &Path) -> bool {
+        path.is_dir()
+    }
+
+    fn is_executable(&self, path: &Path) -> bool {
+        path.metadata().is_ok_and(|metadata| metadata.permissions().mode() & 0o111 != 0)
+    }
+
+    fn absolute(&self, path: &Path) -> PathBuf {
+        std::path::absolute(path).unwrap_or_else(|_| path.to_owned())
+    }
+
+    fn resolve(&self, host: &str) -> Vec<IpAddr> {
+        (host, 0).to_socket_addrs().into_iter().flatten().map(|address| address.ip()).collect()
+    }
+
+    fn port(&self, protocol: &str, name: &str) -> Option<u16> {
+        self.ports.get_or_init(PortNames::load).port(protocol, name)
+    }
+}
+
+/// Files held in memory, by path.
+#[derive(Clone, Debug, Default)]
+pub struct MemoryFiles(BTreeMap<PathBuf, Vec<u8>>);
+
+impl MemoryFiles {
+    #[must_use]
+    pub fn with(mut self, path: &str, content: impl AsRef<[u8]>) -> Self {
+        self.0.insert(path.into(), content.as_ref().to_vec());
+        self
+    }
+}
+
+impl Files for MemoryFiles {
+    fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
+        self.0.get(path).cloned().ok_or_else(|| io::ErrorKind::NotFound.into())
+    }
+
+    fn glob(&self, pattern: &str) -> Vec<PathBuf> {
+        let Ok(pattern) = Pattern::new(pattern) else { return Vec::new() };
+        self.0.keys().filter(|path| pattern.matches_path_with(path, MATCHING)).cloned().collect()
+    }
+
+    fn is_directory(&self, path: &Path) -> bool {
+        self.0.keys().any(|file| file != path && file.starts_with(path))
+    }
+}

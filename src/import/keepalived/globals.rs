@@ -1,0 +1,234 @@
+//! Translates `global_defs` and `SSL`, and holds what the other blocks need from them.
+
+use super::{node::Node, words};
+use crate::{
+    command::ROOT,
+    plan::{Group, mail_receiver},
+    table::{Table, Value},
+};
+use std::{cell::RefCell, collections::BTreeSet, net::IpAddr, time::Duration};
+
+/// The `router_id` of keepalived's sample file, which many users keep.
+const SAMPLE_ROUTER_ID: &str = "LVS_DEVEL";
+const MAIL_KEYWORDS: &str =
+    "smtp_server notification_email notification_email_from smtp_helo_name smtp_connect_timeout";
+
+/// What a mail can be about.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Alert {
+    Instance,
+    Server,
+    Service,
+}
+
+pub(super) struct Globals<'a> {
+    /// The position of the director whose file this is.
+    pub director: usize,
+    pub script_user: &'a str,
+    pub vrrp_version: i64,
+    pub is_strict: bool,
+    pub has_v2_checksum: bool,
+    pub default_interface: Option<&'a str>,
+    /// The keys that `SSL` gives to each `SSL_GET`.
+    pub tls: Table,
+    vrrp_alerts: Option<bool>,
+    checker_alerts: Option<bool>,
+    alerts: RefCell<BTreeSet<Alert>>,
+}
+
+impl<'a> Globals<'a> {
+    /// `defs` has the statements of all `global_defs` blocks.
+    pub fn read(root: Node<'a>, defs: Node<'a>, director: usize) -> Self {
+        refuse_other_group(defs, "vrrp_mcast_group4 vrrp_mcast_group6");
+        refuse_other_down_timer(defs, "vrrp_down_timer_adverts");
+        let alerts = defs.switch("smtp_alert");
+        Self {
+            director,
+            script_user: defs.word("script_user").map_or(ROOT, |user| user.value),
+            vrrp_version: defs.number("vrrp_version", 2..=3).map_or(2, |version| version.value),
+            is_strict: defs.has("vrrp_strict"),
+            has_v2_checksum: defs.switch("v3_checksum_as_v2").unwrap_or(false),
+            default_interface: defs.word("default_interface").map(|name| name.value),
+            tls: root.value("SSL", |block| Some(tls(block))).map(|it| it.value).unwrap_or_default(),
+            vrrp_alerts: defs.switch("smtp_alert_vrrp").or(alerts),
+            checker_alerts: defs.switch("smtp_alert_checker").or(alerts),
+            alerts: RefCell::default(),
+        }
+    }
+
+    /// Reads a block's `smtp_alert`. Only real servers send mail by default.
+    pub fn read_alert(&self, block: Node<'_>, alert: Alert) {
+        let default = match alert {
+            Alert::Instance => self.vrrp_alerts.unwrap_or(false),
+            Alert::Service => self.checker_alerts.unwrap_or(false),
+            Alert::Server => self.checker_alerts.unwrap_or(true),
+        };
+        if block.switch("smtp_alert").unwrap_or(default) {
+            self.alerts.borrow_mut().insert(alert);
+        }
+    }
+
+    /// Builds the `[[notify]]` tables. Call it after all blocks are read.
+    pub fn receivers(&self, defs: Node<'_>) -> Vec<Table> {
+        let fifos = [
+            ("notify_fifo", vec!["vrrp", "lvs"]),
+            ("vrrp_notify_fifo", vec!["vrrp"]),
+            ("lvs_notify_fifo", vec!["lvs"]),
+        ];
+        let fifo = |(keyword, lines): (&'static str, Vec<&str>)| {
+            let path = defs.word(keyword)?;
+            if ["/tmp/", "/var/tmp/"].iter().any(|private| path.value.starts_with(private)) {
+                let note = "the systemd unit hides this directory: move the FIFO to /run/lvs-agent";
+                defs.ledger.refuse(path.at, note);
+            }
+            let mut table = Table::new(path.at);
+            table.set("fifo", path.value).set("lines", lines);
+            Some(table)
+        };
+        self.mail(defs).into_iter().chain(fifos.into_iter().filter_map(fifo)).collect()
+    }
+
+    fn mail(&self, defs: Node<'_>) -> Option<Table> {
+        let kinds = |alert: &Alert| match alert {
+            Alert::Instance => vec!["vip"],
+            Alert::Server => vec!["server-down", "server-up"],
+            Alert::Service => vec!["service"],
+        };
+        let kinds: Vec<&str> = self.alerts.borrow().iter().flat_map(kinds).collect();
+        let to = defs.entries("notification_email").flat_map(Node::words);
+        let mut to: Vec<&str> = to.map(String::as_str).collect();
+        to.dedup();
+        let (server, list) =
+            (defs.value("smtp_server", mail_server), defs.last("notification_email"));
+        let (Some(server), Some(list), false) = (server, list, to.is_empty() || kinds.is_empty())
+        else {
+            let note = "no mail is sent: that needs smtp_server, a recipient, and smtp_alert or a \
+                checked real server";
+            defs.all(MAIL_KEYWORDS).for_each(|node| node.ignore(note));
+            return None;
+        };
+        let note = "mails are sent once for the cluster, in lvs-agent's words, for all VIPs or \
+            servers of a kind";
+        defs.ledger.change(server.at, note);
+        let from = defs.word("notification_email_from");
+        let mut table = mail_receiver(server, from, list.found(to), kinds);
+        let timeout = defs.period("smtp_connect_timeout");
+        let timeout = timeout.filter(|timeout| timeout.value != Duration::from_secs(30));
+        table.put("timeout", timeout.map(|it| it.map(|time| time.min(Duration::from_secs(60)))));
+        table.put("helo", defs.word("smtp_helo_name"));
+        Some(table)
+    }
+}
+
+fn mail_server(node: Node<'_>) -> Option<String> {
+    let host = node.arg()?;
+    Some(match node.args().get(1).and_then(|port| port.parse::<u16>().ok()) {
+        Some(25) | None => host.to_owned(),
+        Some(port) if host.contains(':') => format!("[{host}]:{port}"),
+        Some(port) => format!("{host}:{port}"),
+    })
+}
+
+fn tls(block: Node<'_>) -> Table {
+    for ca in block.all("ca") {
+        ca.ignore(
+            "keepalived does not verify servers' certificates. To do so, set `ca` in a check",
+        );
+    }
+    let mut keys = Table::new(block.at());
+    let (certificate, key) = (block.word("certificate"), block.word("key"));
+    if let Some(certificate) = certificate {
+        keys.put("certificate", Some(certificate)).put("key", key.or(Some(certificate)));
+    }
+    keys
+}
+
+pub(super) fn router_id(defs: Node<'_>) -> Option<String> {
+    let id = defs.word("router_id")?;
+    defs.ledger.change(id.at, "it only serves as the node's name, if it is unique: see --node");
+    (id.value != SAMPLE_ROUTER_ID).then(|| id.value.to_owned())
+}
+
+pub(super) fn refuse_other_group(block: Node<'_>, names: &'static str) {
+    let standard: [IpAddr; 2] = [[224, 0, 0, 18].into(), [0xff02, 0, 0, 0, 0, 0, 0, 0x12].into()];
+    for node in block.all(names) {
+        match node.arg().and_then(words::address).filter(IpAddr::is_multicast) {
+            Some(group) if standard.contains(&group) => {}
+            Some(_) => node.refuse(
+                "lvs-agent uses the standard multicast group. To run beside keepalived, remove this \
+                 line there first",
+            ),
+            None => node.ignore("this is not a multicast address"),
+        }
+    }
+}
+
+pub(super) fn refuse_other_down_timer(block: Node<'_>, name: &'static str) {
+    if let Some(count) = block.number(name, 1..=100).filter(|count| count.value != 3) {
+        let note = "a master counts as down after three advertisements: adjust `interval` instead";
+        block.ledger.refuse(count.at, note);
+    }
+}
+
+/// Reads `lvs_timeouts` as the keys of `[ipvs]`.
+pub(super) fn timeouts(defs: Node<'_>) -> Table {
+    let mut table = Table::default();
+    for node in defs.all("lvs_timeouts") {
+        for pair in node.args().chunks(2) {
+            let key = match pair[0].as_str() {
+                "tcp" => Some("tcp_timeout"),
+                "tcpfin" => Some("tcp_fin_timeout"),
+                "udp" => Some("udp_timeout"),
+                _ => None,
+            };
+            match key.zip(pair.get(1).and_then(|seconds| seconds.parse::<u32>().ok())) {
+                Some((_, 0)) => {}
+                Some((key, seconds)) => {
+                    table.set_at(key, Duration::from_secs(seconds.into()), node.at());
+                }
+                None => node.change(format!("as in keepalived, `{}` is skipped", pair[0])),
+            }
+        }
+    }
+    table
+}
+
+/// Reads `lvs_sync_daemon`, or else an instance's `lvs_sync_daemon_interface`.
+pub(super) fn connection_sync(root: Node<'_>, defs: Node<'_>, groups: &[Group]) -> Option<Table> {
+    let of_instances = root.all("vrrp_instance").flat_map(|instance| {
+        instance.all("lvs_sync_daemon_interface").map(move |node| (node, instance.arg()))
+    });
+    let mut all = defs.all("lvs_sync_daemon").map(|node| (node, None)).chain(of_instances);
+    let (node, mut instance) = all.next()?;
+    all.for_each(|(later, _)| later.ignore("an earlier line already starts the sync daemon"));
+    let Some((interface, options)) = node.args().split_first() else {
+        node.ignore("the interface is missing");
+        return None;
+    };
+    let mut table = Table::new(node.at());
+    table.set("interface", interface);
+    let (mut id, mut options) = (None, options.iter().map(String::as_str));
+    while let Some(option) = options.next() {
+        let mut number = || options.next().and_then(|word| word.parse::<i64>().ok());
+        match option {
+            "id" => id = number(),
+            "maxlen" | "port" | "ttl" => {
+                table.put(option, number().map(|number| node.found(number)));
+            }
+            "group" => {
+                table.put(option, options.next().map(|group| node.found(group)));
+            }
+            "inst" => instance = options.next(),
+            name => instance = instance.or(Some(name)),
+        }
+    }
+    let group = groups.iter().find(|group| Some(group.name.as_str()) == instance);
+    let vrid = group.and_then(Group::vrrp).and_then(|vrrp| vrrp.keys.get("vrid")).cloned();
+    match id.map(Value::Number).or(vrid).filter(|id| *id != Value::Number(0)) {
+        Some(id) => {
+            table.set("id", id);
+        }
+        None => node.change("the sync ID is 1 instead of 0, which stands for any"),
+    }
+    Some(table)
+}

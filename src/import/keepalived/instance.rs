@@ -1,0 +1,389 @@
+//! Translates `vrrp_instance` and `vrrp_sync_group` to VIP groups.
+
+use super::{
+    addresses::{self, VirtualAddress},
+    globals::{self, Alert, Globals},
+    node::Node,
+    script,
+    track::{Definitions, Weights},
+    words,
+};
+use crate::{
+    layout::OWNER,
+    plan::{Election, Group, Hook, Vrrp},
+    table::{Table, Value},
+};
+use lvs_model::config::cluster::MAX_VIPS;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+    time::Duration,
+};
+
+const DEFAULT_PRIORITY: u8 = 100;
+const PASSWORD_BYTES: usize = 8;
+const HOOKS: [(&str, &str); 6] = [
+    ("notify_master", "on_master"),
+    ("notify_backup", "on_backup"),
+    ("notify_fault", "on_fault"),
+    ("notify_stop", "on_stop"),
+    ("notify_master_rx_lower_pri", "on_master_rx_lower_pri"),
+    ("notify", "on_change"),
+];
+
+/// Returns the groups, and the director's own address if an instance names it.
+pub(super) fn read<'a>(
+    root: Node<'a>,
+    globals: &Globals<'a>,
+    definitions: &Definitions<'a>,
+) -> (Vec<Group>, Option<IpAddr>) {
+    let instances = named_blocks(root, "vrrp_instance");
+    let syncs = sync_groups(root, &instances.iter().map(|(name, _)| *name).collect());
+    let (mut groups, mut own_address, mut hooked) = (Vec::new(), None, BTreeSet::new());
+    for (name, block) in instances {
+        if groups.len() == MAX_VIPS {
+            block.refuse(format!("a cluster has at most {MAX_VIPS} VIP groups: join instances"));
+            continue;
+        }
+        let Some(instance) = Instance::read(block, globals) else { continue };
+        let is_routable =
+            |ip: &IpAddr| lvs_model::config::value::node_address(&ip.to_string()).is_ok();
+        own_address = own_address.or(instance.source.filter(is_routable));
+        let sync = syncs.get(name).copied();
+        let mut group = instance.into_group(name, sync, definitions);
+        if let Some((name, block)) = sync.filter(|(name, _)| hooked.insert(*name)) {
+            group.hooks.extend(hooks(block, globals, true));
+            globals.read_alert(block, Alert::Instance);
+            if syncs.values().filter(|(other, _)| *other == name).count() == 1 {
+                block.change("it has one instance, which takes over its tracks and commands");
+            }
+        }
+        groups.push(group);
+    }
+    for (_, block) in syncs.values().filter(|(name, _)| !hooked.contains(name)) {
+        block.refuse("none of its instances is imported");
+    }
+    (groups, own_address)
+}
+
+/// Lists the blocks that have exactly one name, which no earlier block has.
+fn named_blocks<'a>(root: Node<'a>, keyword: &'static str) -> Vec<(&'a str, Node<'a>)> {
+    let mut names = BTreeSet::new();
+    let named = |block: Node<'a>| match block.args() {
+        [name] if names.insert(name) => Some((name.as_str(), block)),
+        _ => {
+            block.ignore("it needs exactly one name, which no earlier block has");
+            None
+        }
+    };
+    root.all(keyword).filter_map(named).collect()
+}
+
+/// Maps each instance to the name and block of its sync group.
+fn sync_groups<'a>(
+    root: Node<'a>,
+    instances: &BTreeSet<&str>,
+) -> BTreeMap<&'a str, (&'a str, Node<'a>)> {
+    let mut syncs = BTreeMap::new();
+    for (name, block) in named_blocks(root, "vrrp_sync_group") {
+        let before = syncs.len();
+        for line in block.first("group").into_iter().flat_map(Node::lines) {
+            for member in line.words().iter().map(String::as_str) {
+                if instances.contains(member) && !syncs.contains_key(member) {
+                    syncs.insert(member, (name, block));
+                } else {
+                    line.ignore(format!("`{member}` is no instance, or already in a sync group"));
+                }
+            }
+        }
+        if syncs.len() == before {
+            block.ignore("it has no instance in a `group` block");
+        }
+    }
+    syncs
+}
+
+fn hooks(block: Node<'_>, globals: &Globals<'_>, is_for_sync: bool) -> Vec<Hook> {
+    let hook = |(keyword, event): (&'static str, &'static str)| {
+        let node = block.first(keyword)?;
+        let command = script::notification(node, globals.script_user, keyword == "notify")?;
+        Some(Hook { at: node.at(), director: Some(globals.director), event, command, is_for_sync })
+    };
+    HOOKS.into_iter().filter_map(hook).collect()
+}
+
+/// The settings of an instance on which its other settings depend.
+struct Instance<'a, 'g> {
+    block: Node<'a>,
+    globals: &'g Globals<'a>,
+    vrid: i64,
+    priority: u8,
+    starts_as_master: bool,
+    is_strict: bool,
+    is_ipv6: bool,
+    source: Option<IpAddr>,
+    advertised: Vec<VirtualAddress<'a>>,
+}
+
+impl<'a, 'g> Instance<'a, 'g> {
+    fn read(block: Node<'a>, globals: &'g Globals<'a>) -> Option<Self> {
+        let Some(vrid) = block.exact("virtual_router_id", 1..=255) else {
+            block.refuse("keepalived does not start without a virtual_router_id from 1 to 255");
+            return None;
+        };
+        let is_master = |node: Node<'a>| node.arg().filter(|it| ["MASTER", "BACKUP"].contains(it));
+        let is_master = block.value("state", is_master).is_some_and(|it| it.value == "MASTER");
+        let given = block.exact("priority", 1..=255).and_then(|it| u8::try_from(it.value).ok());
+        let is_owner_by_default = is_master && !block.has("priority");
+        let priority = given.unwrap_or(if is_owner_by_default { OWNER } else { DEFAULT_PRIORITY });
+        let is_strict = block.switch("strict_mode").unwrap_or(globals.is_strict);
+        let source = block.address("unicast_src_ip mcast_src_ip");
+        if let Some(source) = source {
+            let note =
+                "it is the node's `address` in agent.toml, from which advertisements are sent";
+            block.ledger.change(source.at, note);
+        }
+        let mut advertised: Vec<_> =
+            block.entries("virtual_ipaddress").filter_map(VirtualAddress::read).collect();
+        let first = advertised.first().map(|address| address.ip).or(source.map(|it| it.value));
+        let is_ipv6 =
+            block.has("native_ipv6") && first.is_none() || first.is_some_and(|ip| ip.is_ipv6());
+        advertised.retain(|address| {
+            let is_of_family = address.ip.is_ipv6() == is_ipv6;
+            if !is_of_family {
+                address.node.ignore("its address family is not the instance's");
+            }
+            is_of_family
+        });
+        Some(Self {
+            block,
+            globals,
+            vrid: vrid.value,
+            priority,
+            starts_as_master: priority == OWNER || (is_master && !is_strict),
+            is_strict,
+            is_ipv6,
+            source: source.map(|source| source.value),
+            advertised,
+        })
+    }
+
+    fn into_group(
+        mut self,
+        name: &str,
+        sync: Option<(&str, Node<'a>)>,
+        definitions: &Definitions<'a>,
+    ) -> Group {
+        let (block, globals) = (self.block, self.globals);
+        let mut vrrp = self.virtual_router();
+        vrrp.sync = sync.map(|(name, _)| name.to_owned());
+        let mut group = Group { at: block.at(), name: name.to_owned(), ..Group::default() };
+        self.place_addresses(&mut group, &mut vrrp.keys);
+        let own = &group.addresses;
+        group.routes =
+            block.entries("virtual_routes").filter_map(|it| addresses::route(it, own)).collect();
+        group.rules =
+            block.entries("virtual_rules").filter_map(|it| addresses::rule(it, own)).collect();
+        group.rules.dedup_by_key(|rule| rule.to_value());
+
+        let shares_weights =
+            sync.map(|(_, it)| it.has("sync_group_tracking_weight global_tracking"));
+        let of_sync = if self.priority == OWNER { Weights::Owner } else { Weights::Allowed };
+        let weights = if shares_weights == Some(false) { Weights::InSyncGroup } else { of_sync };
+        let implied =
+            group.interface.as_deref().filter(|_| vrrp.keys.get("track_primary").is_none());
+        group.tracks = definitions.tracks(block, weights, implied, globals);
+        if let Some((_, sync)) = sync {
+            group.tracks.extend(definitions.tracks(sync, of_sync, implied, globals));
+        }
+        group.hooks = hooks(block, globals, false);
+        for node in block.all("notify_deleted") {
+            node.refuse("no hook runs for a group's removal in particular: use `on_stop`");
+        }
+        globals.read_alert(block, Alert::Instance);
+        group.election = Election::Vrrp(vrrp);
+        group
+    }
+
+    fn virtual_router(&self) -> Vrrp {
+        let block = self.block;
+        let mut keys = Table::new(block.at().first_line());
+        let version = self.version();
+        keys.set("vrid", self.vrid).set("version", version);
+        if let Some(interval) = block.period("advert_int") {
+            let rounded = interval.map(|interval| advertisement_interval(interval, version));
+            keys.put("interval", Some(rounded).filter(|it| it.value != Duration::from_secs(1)));
+        }
+        self.authenticate(&mut keys, version);
+        let has_v2_checksum =
+            block.switch("v3_checksum_as_v2").unwrap_or(self.globals.has_v2_checksum);
+        if has_v2_checksum && version == 3 && !self.is_ipv6 {
+            keys.set("checksum", "message-only");
+        }
+        let accepts = block.last("accept no_accept").map(|node| node.keyword() == "accept");
+        if !accepts.unwrap_or(!self.is_strict) || (self.is_strict && version == 2) {
+            keys.set("accept", false);
+        }
+        if block.has("dont_track_primary") {
+            keys.set("track_primary", false);
+        }
+        virtual_mac(block, &mut keys);
+        globals::refuse_other_group(block, "mcast_dst_ip");
+        globals::refuse_other_down_timer(block, "down_timer_adverts");
+        for node in block.all("old_unicast_checksum").filter(|node| node.arg() != Some("never")) {
+            node.refuse("lvs-agent does not send this checksum: use version 2 beside such routers");
+        }
+        let (preempt, preempt_delay) = self.preemption();
+        let mut peers = self.peers();
+        let lacks_own_peer = !peers.is_empty() && self.source.is_none();
+        if !peers.is_empty() {
+            peers.extend(self.source);
+        }
+        let priorities = [(self.globals.director, self.priority)].into();
+        Vrrp { keys, priorities, preempt, preempt_delay, sync: None, peers, lacks_own_peer }
+    }
+
+    fn version(&self) -> i64 {
+        let given = self.block.number("version", 2..=3);
+        if !self.is_ipv6 {
+            return given.map_or(self.globals.vrrp_version, |version| version.value);
+        }
+        if let Some(version) = given.filter(|version| version.value == 2) {
+            self.block.ledger.change(version.at, "IPv6 needs version 3");
+        }
+        3
+    }
+
+    fn authenticate(&self, keys: &mut Table, version: i64) {
+        for block in self.block.all("authentication") {
+            let kind = |node: Node<'a>| node.arg().filter(|it| ["PASS", "AH"].contains(it));
+            let (kind, password) = (block.value("auth_type", kind), block.word("auth_pass"));
+            match kind.zip(password) {
+                _ if version == 3 => block.ignore("VRRP version 3 has no passwords"),
+                _ if self.is_strict => block.ignore("strict mode has no passwords"),
+                None => block.ignore("it needs both auth_type and auth_pass"),
+                Some((kind, _)) if kind.value == "AH" => block.refuse(
+                    "AH is not supported, so advertisements are not authenticated: use \
+                     [vip.vrrp.auth_hmac] or the lease. Beside keepalived, change it to PASS first",
+                ),
+                Some((_, password)) => {
+                    let end = password.value.floor_char_boundary(PASSWORD_BYTES);
+                    keys.put("password", Some(password.map(|text| &text[..end])));
+                }
+            }
+        }
+        if let Some(block) = self.block.last("auth_hmac") {
+            keys.add("[vip.vrrp.auth_hmac]", signing(block));
+        }
+    }
+
+    fn preemption(&self) -> (bool, Duration) {
+        let off = self.block.last("preempt nopreempt").filter(|node| node.keyword() == "nopreempt");
+        if let Some(node) = off.filter(|_| self.starts_as_master) {
+            node.ignore("`state MASTER` or priority 255 cancels it");
+        }
+        let preempt = off.is_none() || self.starts_as_master;
+        let delay = self.block.seconds("preempt_delay").filter(|delay| {
+            let counts = preempt && !self.starts_as_master && !self.is_strict;
+            let is_valid = delay.value <= Duration::from_secs(1000);
+            if !(counts && is_valid) {
+                let note = "it needs `state BACKUP`, preemption, no strict mode and at most 1000 s";
+                self.block.ledger.ignore(delay.at, note);
+            }
+            counts && is_valid
+        });
+        (preempt, delay.map(|delay| delay.value).unwrap_or_default())
+    }
+
+    fn peers(&self) -> BTreeSet<IpAddr> {
+        let peer = |line: Node<'_>| {
+            let peer = words::address(line.keyword()).filter(|peer| peer.is_ipv6() == self.is_ipv6);
+            if peer.is_none() {
+                line.ignore("this is no address of the instance's family");
+            } else if !line.args().is_empty() {
+                line.change("a peer's advertisements are accepted with any TTL");
+            }
+            peer
+        };
+        self.block.entries("unicast_peer").filter_map(peer).collect()
+    }
+
+    /// Sets the group's interface and addresses, and the keys that say which are advertised.
+    fn place_addresses(&mut self, group: &mut Group, keys: &mut Table) {
+        let block = self.block;
+        let mut advertised = std::mem::take(&mut self.advertised);
+        let mut excluded: Vec<_> =
+            block.entries("virtual_ipaddress_excluded").filter_map(VirtualAddress::read).collect();
+        block.has("no_virtual_ipaddress");
+        let interface = block.word("interface").map(|name| name.value);
+        let interface = interface.or(advertised.iter().find_map(|address| address.device));
+        let interface = interface.or(self.globals.default_interface);
+        group.interface = interface.map(str::to_owned);
+        let link = keys.text("virtual_mac_name").map(str::to_owned);
+        for address in advertised.iter_mut().chain(&mut excluded) {
+            address.device.take_if(|device| [interface, link.as_deref()].contains(&Some(*device)));
+        }
+        if let Some(index) = advertised.iter().position(VirtualAddress::is_link_local) {
+            let VirtualAddress { node, ip, .. } = advertised.remove(index);
+            keys.set_at("link_local", ip, node.at());
+            node.change(
+                "a link-local address is advertised but not configured, so it is no gateway",
+            );
+        }
+        for list in [&mut advertised, &mut excluded] {
+            for address in list.extract_if(.., |address| address.is_link_local()) {
+                address.node.refuse("a link-local address cannot be a VIP: use a routable one");
+            }
+        }
+        // By default, lvs-agent does not advertise addresses on other interfaces.
+        if !excluded.is_empty() || advertised.iter().any(|address| address.device.is_some()) {
+            keys.set("excluded", excluded.iter().map(|address| address.ip).collect::<Vec<_>>());
+        }
+        let mut seen = BTreeSet::new();
+        for address in advertised.into_iter().chain(excluded) {
+            if seen.insert(address.ip) {
+                group.addresses.push(address.into_address());
+            } else {
+                address.node.change("the instance already has this address, which is added once");
+            }
+        }
+    }
+}
+
+/// Rounds as keepalived does: to seconds for version 2, and to centiseconds for version 3.
+fn advertisement_interval(interval: Duration, version: i64) -> Duration {
+    let (unit_ms, most): (u32, u32) = if version == 2 { (1000, 255) } else { (10, 4095) };
+    let units = (interval.as_millis() + u128::from(unit_ms / 2)) / u128::from(unit_ms);
+    let units = u32::try_from(units).unwrap_or(most).clamp(1, most);
+    Duration::from_millis((units * unit_ms).into())
+}
+
+fn virtual_mac(block: Node<'_>, keys: &mut Table) {
+    let Some(node) = block.last("use_vmac") else { return };
+    keys.set_at("virtual_mac", true, node.at());
+    let mut words = node.args().iter().take(2);
+    if let Some(name) = words.clone().find(|word| !word.contains(':')) {
+        keys.set_at("virtual_mac_name", name, node.at());
+    } else {
+        node.change("the link is named vip4-VRID-N or vip6-VRID-N: adjust firewall rules");
+    }
+    if words.any(|word| word.contains(':')) {
+        node.refuse("the MAC address is always the standard one for the VRID");
+    }
+}
+
+fn signing(block: Node<'_>) -> Table {
+    let key = |node: Node<'_>| match node.args() {
+        [id, secret] if !secret.starts_with("file:") => Some((id.clone(), Value::from(secret))),
+        _ => {
+            node.refuse("key files are not read: put the key into [vip.vrrp.auth_hmac]");
+            None
+        }
+    };
+    let mut table = Table::new(block.at());
+    table.set("keys", Value::Inline(block.all("key").filter_map(key).collect()));
+    table.put("active_key", block.number("active_key", 1..=255));
+    table.put("mode", block.word("mode")).put("anti_replay", block.word("anti_replay"));
+    table.put("time_window", block.period("time_window"));
+    table
+}

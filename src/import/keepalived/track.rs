@@ -1,0 +1,290 @@
+//! Translates the scripts, files, processes and interfaces that instances track.
+
+use super::{globals::Globals, node::Node, script};
+use crate::{
+    command::{self, ROOT},
+    plan::Track,
+    table::Table,
+};
+use std::{
+    cell::RefCell,
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+/// The longest process name that the kernel stores.
+const MAX_PROCESS_NAME_BYTES: usize = 15;
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Kind {
+    Script,
+    File,
+    Process,
+    Interface,
+}
+
+impl Kind {
+    const ALL: [Kind; 4] = [Kind::Script, Kind::File, Kind::Process, Kind::Interface];
+
+    /// The keywords of the list that refers to it, and of the block that defines it.
+    fn keywords(self) -> (&'static str, &'static str) {
+        match self {
+            Kind::Script => ("track_script", "vrrp_script"),
+            Kind::File => ("track_file", "track_file vrrp_track_file"),
+            Kind::Process => ("track_process", "vrrp_track_process"),
+            Kind::Interface => ("track_interface", ""),
+        }
+    }
+}
+
+/// Whether an instance's tracks may have weights.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Weights {
+    Allowed,
+    InSyncGroup,
+    Owner,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Weight {
+    pub value: i64,
+    pub is_reversed: bool,
+}
+
+impl Weight {
+    /// Reads `N [reverse|noreverse]`.
+    fn parse(self, node: Node<'_>, words: &[String], limit: i64) -> Option<Self> {
+        let value = node.integer(words.first()?, -limit..=limit)?;
+        let is_reversed = match words.get(1).map(String::as_str) {
+            Some("reverse") => true,
+            Some("noreverse" | "no_reverse") => false,
+            _ => self.is_reversed,
+        };
+        Some(Self { value, is_reversed })
+    }
+
+    /// Applies the `weight` line of a block.
+    pub fn in_block(self, block: Node<'_>, limit: i64) -> Self {
+        let found = block.value("weight", |node| self.parse(node, node.args(), limit));
+        found.map_or(self, |found| found.value)
+    }
+
+    /// The weight that a definition gives.
+    pub fn of(kind: Kind, definition: Option<Node<'_>>) -> Self {
+        let value = i64::from(matches!(kind, Kind::File | Kind::Process));
+        let default = Self { value, is_reversed: false };
+        let limit = if kind == Kind::File { i64::from(i32::MAX) } else { 254 };
+        definition.map_or(default, |block| default.in_block(block, limit))
+    }
+}
+
+/// The blocks that define what can be tracked.
+pub(super) struct Definitions<'a> {
+    blocks: BTreeMap<(Kind, &'a str), Node<'a>>,
+    used: RefCell<BTreeSet<(Kind, &'a str)>>,
+}
+
+impl<'a> Definitions<'a> {
+    pub fn read(root: Node<'a>) -> Self {
+        let mut blocks = BTreeMap::new();
+        for kind in [Kind::Script, Kind::File, Kind::Process] {
+            for block in root.all(kind.keywords().1) {
+                match block.arg().filter(|name| !blocks.contains_key(&(kind, *name))) {
+                    Some(name) => {
+                        blocks.insert((kind, name), block);
+                    }
+                    None => block.ignore("its name is missing, or an earlier block has it"),
+                }
+            }
+        }
+        Self { blocks, used: RefCell::default() }
+    }
+
+    /// Finds a definition, which must come before the line that uses it.
+    pub fn find(&self, kind: Kind, name: &'a str, user: Node<'a>) -> Option<Node<'a>> {
+        let block = self.blocks.get(&(kind, name)).copied().filter(|block| block.is_before(user));
+        match block {
+            Some(_) => {
+                self.used.borrow_mut().insert((kind, name));
+            }
+            None => user.ignore(format!("`{name}` is not defined above this line")),
+        }
+        block
+    }
+
+    pub fn report_unused(&self) {
+        let used = self.used.borrow();
+        for (_, block) in self.blocks.iter().filter(|(key, _)| !used.contains(*key)) {
+            block.ignore("nothing tracks it");
+        }
+    }
+
+    /// Translates the tracks of an instance or sync group. An unweighted track of `implied`, the
+    /// instance's own interface, needs no table.
+    pub fn tracks(
+        &self,
+        block: Node<'a>,
+        weights: Weights,
+        implied: Option<&str>,
+        globals: &Globals<'_>,
+    ) -> Vec<Track> {
+        let mut tracks = Vec::new();
+        for kind in Kind::ALL {
+            let mut seen = BTreeSet::new();
+            for entry in block.entries(kind.keywords().0) {
+                let name = entry.keyword();
+                if !seen.insert(name) {
+                    entry.ignore("an earlier line already tracks it");
+                } else if let Some(keys) = self.track(kind, entry, weights, globals) {
+                    let is_plain = keys.get("weight").or(keys.get("reverse")).is_none();
+                    if kind == Kind::Interface && is_plain && implied == Some(name) {
+                        continue;
+                    }
+                    let director = Some(globals.director);
+                    tracks.push(Track { director, name: name.to_owned(), keys });
+                }
+            }
+        }
+        tracks
+    }
+
+    fn track(
+        &self,
+        kind: Kind,
+        entry: Node<'a>,
+        weights: Weights,
+        globals: &Globals<'_>,
+    ) -> Option<Table> {
+        let (mut keys, definition) = if kind == Kind::Interface {
+            let mut keys = Table::new(entry.at());
+            keys.set("type", "interface").set("interface", entry.keyword());
+            (keys, None)
+        } else {
+            let block = self.find(kind, entry.keyword(), entry)?;
+            let keys = match kind {
+                Kind::Script => command_track(block, globals.script_user),
+                Kind::File => file_track(block),
+                Kind::Process | Kind::Interface => process_track(block),
+            };
+            let Some(keys) = keys else {
+                block.ignore("it does not say what to run or watch");
+                entry.ignore("its definition is incomplete");
+                return None;
+            };
+            (keys, Some(block))
+        };
+        let mut weight = Weight::of(kind, definition);
+        match entry.args().split_first() {
+            None => {}
+            Some((word, rest)) if word == "weight" && !rest.is_empty() => {
+                weight = weight.parse(entry, rest, 254).unwrap_or(weight);
+            }
+            Some(_) => {
+                entry.ignore("only `weight N` may follow the name");
+                return None;
+            }
+        }
+        let weight = allowed_weight(kind, weight, weights, entry)?;
+        if weight.value != 0 {
+            keys.set("weight", weight.value);
+        }
+        if weight.is_reversed {
+            keys.set("reverse", true);
+        }
+        Some(keys)
+    }
+}
+
+/// Applies keepalived's rules for weights that would tear a sync group apart or demote an owner.
+fn allowed_weight(kind: Kind, weight: Weight, weights: Weights, entry: Node<'_>) -> Option<Weight> {
+    if weight.value == 0 || weights == Weights::Allowed {
+        return Some(weight);
+    }
+    let is_default = matches!(kind, Kind::File | Kind::Process) && weight.value == 1;
+    if is_default || (kind == Kind::Interface && weights == Weights::InSyncGroup) {
+        entry.change("as in keepalived, the weight does not count here: a failure is a FAULT");
+        return Some(Weight { value: 0, ..weight });
+    }
+    entry.ignore(match weights {
+        Weights::Owner => "an instance with priority 255 cannot have weighted tracks",
+        Weights::InSyncGroup | Weights::Allowed => {
+            "an instance in a sync group has weighted tracks only with sync_group_tracking_weight"
+        }
+    });
+    None
+}
+
+fn command_track(block: Node<'_>, default_user: &str) -> Option<Table> {
+    let command = script::probe(block, "script", default_user)?;
+    let seconds = |name| {
+        let found = block.number(name, 0..=i64::from(u32::MAX))?;
+        Some(Duration::from_secs(found.value.clamp(1, 3600).unsigned_abs()))
+    };
+    let count =
+        |name| block.number(name, 1..=i64::from(i32::MAX)).map_or(1, |it| it.value.min(255));
+    let interval = seconds("interval").unwrap_or(Duration::from_secs(1));
+    let mut keys = Table::new(block.at());
+    keys.set("type", "command").set("command", command.line).set("user", command.user);
+    keys.set("interval", interval).set("timeout", seconds("timeout").unwrap_or(interval));
+    keys.set("fall", count("fall")).set("rise", count("rise"));
+    Some(keys)
+}
+
+/// Returns the path in a `track_file` block.
+pub(super) fn tracked_file(block: Node<'_>) -> Option<&str> {
+    for init in block.all("init_file") {
+        match init.args().iter().any(|word| word.parse::<i64>().is_ok_and(|value| value != 0)) {
+            true => init.refuse("lvs-agent does not create the file: write it with tmpfiles.d(5)"),
+            false => {
+                init.change("the file is not created or reset, but a missing file counts as 0")
+            }
+        }
+    }
+    block.word("file").map(|path| path.value)
+}
+
+fn file_track(block: Node<'_>) -> Option<Table> {
+    let path = tracked_file(block)?;
+    if ["/tmp/", "/var/tmp/"].iter().any(|private| path.starts_with(private)) {
+        let note = "the systemd unit hides this directory: move the file to /run";
+        block.ledger.refuse(block.at().first_line(), note);
+    }
+    let mut keys = Table::new(block.at());
+    keys.set("type", "file").set("path", path).set("fall", 1).set("rise", 1);
+    Some(keys)
+}
+
+/// A track of type `process` knows only names, so pgrep(1) handles arguments and counts.
+fn process_track(block: Node<'_>) -> Option<Table> {
+    let words = block.first("process")?.args();
+    let name = words.first()?;
+    let matching = block.last("param_match");
+    let is_full = block.has("full_command") || matching.is_some() || words.len() > 1;
+    let most = block.number("quorum_max", 0..=65535).map(|most| most.value);
+    let least = block.number("quorum", 1..=65535).map(|least| least.value);
+    let least = least.unwrap_or(i64::from(most != Some(0)));
+    let mut keys = Table::new(block.at());
+    if !is_full && (least, most) == (1, None) && name.len() <= MAX_PROCESS_NAME_BYTES {
+        keys.set("type", "process").set("process", name);
+        return Some(keys);
+    }
+    let escape = |c: char| {
+        let backslash = r"\.^$|?*+()[]{}".contains(c).then_some('\\');
+        backslash.into_iter().chain([c])
+    };
+    let literal: String = words.join(" ").chars().flat_map(escape).collect();
+    let end = match matching.map(Node::arg) {
+        Some(Some("initial")) => "",
+        Some(Some("partial")) => "( |$)",
+        None if is_full && words.len() == 1 => "( |$)",
+        _ => "$",
+    };
+    let pattern = command::quote(&format!("^{literal}{end}"));
+    let upper = most.map(|most| format!(" && [ $n -le {most} ]")).unwrap_or_default();
+    let flags = if is_full { "-cf" } else { "-c" };
+    block.change("pgrep counts these processes once a second");
+    keys.set("type", "command");
+    keys.set("command", format!("n=$(pgrep {flags} {pattern}); [ $n -ge {least} ]{upper}"));
+    keys.set("user", ROOT);
+    Some(keys)
+}

@@ -1,0 +1,233 @@
+//! Translates a `virtual` section to a service.
+
+use super::{
+    check::{Checker, Exchange, well_known_port},
+    syntax::{Section, Setting, Virtual},
+};
+use crate::{
+    ImportError,
+    command::Command,
+    ledger::{At, Found, ITEM_BYTES},
+    lookup::Lookup,
+    plan::{Hook, Listener, Server, Service, address_range, mask_length},
+    table::Table,
+};
+use lvs_model::{ForwardMethod, Protocol, Tunnel};
+use std::{collections::BTreeMap, net::IpAddr, time::Duration};
+
+/// The most addresses in one `real` line.
+const MAX_RANGE: usize = 4096;
+
+pub(super) struct Translator<'a> {
+    pub lookup: Lookup<'a>,
+    pub globals: &'a Section<'a>,
+    /// The director whose file it is; `None` for all.
+    pub director: Option<usize>,
+    /// The contents of password files, by file name.
+    pub secrets: &'a mut BTreeMap<String, String>,
+}
+
+/// A `real` line.
+struct Real<'a> {
+    addresses: Vec<IpAddr>,
+    port: u16,
+    forward: ForwardMethod,
+    keys: Table,
+    exchange: Option<Exchange<'a>>,
+}
+
+impl Translator<'_> {
+    pub fn service(&mut self, service: &Virtual<'_>) -> Result<Option<Service>, ImportError> {
+        let (Virtual { header, section }, ledger) = (service, self.lookup.ledger);
+        ledger.carry(header.at);
+        let Some(listener) = self.listener(header, section) else { return Ok(None) };
+        let mut service = Service::new(header.at, listener.clone());
+        service.name =
+            section.text("servicename").map(|it| it.value.to_owned()).unwrap_or_default();
+        scheduling(section, &mut service);
+        let quiescent = section.switch("quiescent").or(self.globals.switch("quiescent"));
+        service.inhibit = quiescent.filter(|quiescent| quiescent.value).map(|it| it.at);
+        service.hooks = self.fallback_command(section, &listener);
+        let checker = Checker::read(header.at.first_line(), &listener, section, self.globals);
+        if checker.checktype.value == "off" {
+            for setting in section.all("real real6 fallback fallback6") {
+                ledger.ignore(setting.at, "with checktype=off no server is added");
+            }
+            return Ok(Some(service));
+        }
+        let mut servers = BTreeMap::new();
+        for setting in section.all("real real6") {
+            let Some(real) = self.real(setting, listener.is_ipv6()) else { continue };
+            ledger.spend(setting.at, real.addresses.len() * 8 * ITEM_BYTES)?;
+            let exchange = real.exchange.unwrap_or(checker.exchange);
+            let check = checker.check(real.port, exchange, self.secrets);
+            for address in real.addresses {
+                let mut server = Server::new(setting.at, address, real.port, real.forward);
+                server.keys.extend(&real.keys);
+                server.checks.extend(check.clone());
+                if let Some(earlier) = servers.insert((address, real.port), server) {
+                    ledger.ignore(earlier.at, "a later line replaces this server");
+                }
+            }
+        }
+        let mut servers: Vec<Server> = servers.into_values().collect();
+        servers.sort_by_key(|server| server.at);
+        service.add_servers(servers, ledger);
+        if let Some(sorry) = self.fallback(section, listener.is_ipv6()) {
+            service.set_sorry_server(sorry, ledger);
+        }
+        Ok(Some(service))
+    }
+
+    fn listener(&self, header: &Setting, section: &Section<'_>) -> Option<Listener> {
+        let (is_ipv6, word) = (header.key == "virtual6", first_word(&header.value));
+        let protocol = section.value("protocol", |setting| match first_word(&setting.value) {
+            "tcp" | "fwm" => Some(Protocol::Tcp),
+            "udp" => Some(Protocol::Udp),
+            _ => None,
+        });
+        if let Ok(mark) = word.parse() {
+            return Some(Listener::Mark { mark, is_ipv6 });
+        }
+        let (host, Some(port)) = split_port(word) else {
+            let note = "ldirectord refuses this too: write ADDRESS:PORT, or a firewall mark";
+            self.lookup.ledger.refuse(header.at, note);
+            return None;
+        };
+        let default = if matches!(port, "53" | "domain") { Protocol::Udp } else { Protocol::Tcp };
+        let protocol = protocol.map_or(default, |protocol| protocol.value);
+        let address = self.lookup.address(host, is_ipv6, header.at)?;
+        let port = self.port(Some(port), header.at)?;
+        Some(Listener::Ports { protocol, addresses: vec![address], ports: vec![port] })
+    }
+
+    /// Reads a port's number or name. It is 0 if absent.
+    fn port(&self, text: Option<&str>, at: At) -> Option<u16> {
+        let Some(text) = text else { return Some(0) };
+        let by_name = || ["tcp", "udp"].into_iter().find_map(|it| self.lookup.files.port(it, text));
+        let port = text.parse().ok().or_else(by_name).or_else(|| well_known_port(text));
+        if port.is_none() {
+            self.lookup.ledger.refuse(at, format!("`{text}` is not a port: write its number"));
+        }
+        port
+    }
+
+    /// Reads `ADDRESS[->LAST][:PORT] METHOD [WEIGHT] ["REQUEST", "RECEIVE"] [l:N] [u:N]`.
+    fn real<'s>(&self, setting: &'s Setting, is_ipv6: bool) -> Option<Real<'s>> {
+        let (at, ledger) = (setting.at, self.lookup.ledger);
+        let (before, quoted) = setting.value.split_once('"').unwrap_or((&setting.value, ""));
+        let (quoted, after) = quoted.rsplit_once('"').unwrap_or_default();
+        let mut words = before.split_whitespace();
+        let (hosts, port) = split_port(words.next().unwrap_or_default());
+        let Some(forward) = words.next().and_then(forward_method) else {
+            ledger.refuse(at, "ldirectord refuses this too: gate, masq or ipip must follow");
+            return None;
+        };
+        let (first, last) = hosts.split_once("->").unwrap_or((hosts, ""));
+        let first = self.lookup.address(first, is_ipv6, at)?;
+        let last = if last.is_empty() { first } else { self.lookup.address(last, is_ipv6, at)? };
+        let Some(addresses) = address_range(first, last, MAX_RANGE).filter(|all| !all.is_empty())
+        else {
+            ledger.refuse(at, format!("a range has 1 to {MAX_RANGE} addresses, lowest first"));
+            return None;
+        };
+        let mut keys = Table::new(at);
+        for word in words.chain(after.split_whitespace()) {
+            let (key, number, default) = match word.split_once(':') {
+                Some(("u", number)) => ("upper_threshold", number, 0),
+                Some(("l", number)) => ("lower_threshold", number, 0),
+                _ => ("weight", word, 1),
+            };
+            let number = number.parse::<u32>().ok().filter(|number| *number != default);
+            keys.put(key, number.map(|value| Found { value, at }));
+        }
+        let texts = quoted
+            .split_once('"')
+            .and_then(|(request, rest)| Some([request, rest.split_once('"')?.1]));
+        let exchange = texts.map(|texts| {
+            let [request, receive] =
+                texts.map(|value| (!value.is_empty()).then_some(Found { value, at }));
+            Exchange { request, receive }
+        });
+        Some(Real { addresses, port: self.port(port, at)?, forward, keys, exchange })
+    }
+
+    fn fallback(&self, section: &Section<'_>, is_ipv6: bool) -> Option<Server> {
+        let global = self.globals.text(if is_ipv6 { "fallback6" } else { "fallback" });
+        let Found { value, at } = section.text("fallback fallback6").or(global)?;
+        let mut words = value.split_whitespace();
+        let (host, port) = split_port(words.next()?);
+        let forward = words.next().and_then(forward_method).unwrap_or(ForwardMethod::Dr);
+        let address = self.lookup.address(host, is_ipv6, at)?;
+        Some(Server::new(at, address, self.port(port, at)?, forward))
+    }
+
+    /// ldirectord runs it with `start` when the last server fails, and `stop` when one returns.
+    fn fallback_command(&self, section: &Section<'_>, listener: &Listener) -> Vec<Hook> {
+        let global = self.globals.text("fallbackcommand");
+        let Some(Found { value, at }) = section.text("fallbackcommand").or(global) else {
+            return Vec::new();
+        };
+        let service = match listener {
+            Listener::Ports { protocol, addresses, ports } => {
+                format!("{}:{} {protocol}", addresses[0], ports[0])
+            }
+            Listener::Mark { .. } => ":0 fwm".to_owned(),
+        };
+        let hook = |(event, action): (&'static str, &str)| Hook {
+            at,
+            director: self.director,
+            event,
+            command: Command::as_root(format!("{value} {action} {service}")),
+            is_for_sync: false,
+        };
+        [("on_down", "start"), ("on_up", "stop")].map(hook).into()
+    }
+}
+
+fn first_word(text: &str) -> &str {
+    text.split_whitespace().next().unwrap_or_default()
+}
+
+fn split_port(word: &str) -> (&str, Option<&str>) {
+    match word.rsplit_once(':') {
+        Some((host, port)) if !port.ends_with(']') => (host, Some(port)),
+        _ => (word, None),
+    }
+}
+
+fn forward_method(word: &str) -> Option<ForwardMethod> {
+    match word {
+        "gate" => Some(ForwardMethod::Dr),
+        "masq" => Some(ForwardMethod::Nat),
+        "ipip" => Some(ForwardMethod::Tun(Tunnel::Ipip)),
+        _ => None,
+    }
+}
+
+fn scheduling(section: &Section<'_>, service: &mut Service) {
+    let keys = &mut service.keys;
+    keys.set("scheduler", "wrr")
+        .put("scheduler", section.text("scheduler").map(|it| it.map(first_word)));
+    let flags = section.text("schedflags");
+    keys.put("scheduler_flags", flags.map(|it| it.map(|all| all.split(',').collect::<Vec<_>>())));
+    match section.switch("ops").filter(|ops| ops.value) {
+        Some(ops) if !service.listener.is_udp() => section.ledger.ignore(ops.at, "it needs UDP"),
+        ops => {
+            keys.put("one_packet", ops);
+        }
+    }
+    let (key, host) =
+        if service.listener.is_ipv6() { ("ipv6_prefix", 128) } else { ("ipv4_prefix", 32) };
+    let prefix = section.value("netmask", |it| mask_length(it.text()).or(it.text().parse().ok()));
+    match (section.number("persistent", 0).filter(|timeout| timeout.value > 0), prefix) {
+        (Some(timeout), prefix) => {
+            let mut keys = Table::new(timeout.at);
+            keys.set("timeout", Duration::from_secs(timeout.value.into()));
+            keys.put(key, prefix.filter(|prefix| prefix.value != host));
+            service.persistence = Some(keys);
+        }
+        (None, Some(prefix)) => section.ledger.ignore(prefix.at, "the service is not persistent"),
+        (None, None) => {}
+    }
+}

@@ -1,0 +1,180 @@
+//! Turns a plan into files that pass validation, and a report.
+
+mod agent_file;
+mod cluster_file;
+mod notes;
+
+use crate::{
+    ImportError, Options, Report, layout,
+    ledger::Ledger,
+    modernize,
+    plan::Plan,
+    table::{Objections, Table, undecodable},
+};
+use lvs_base::io::durable::{self, FileIoError};
+use lvs_model::{
+    NodeName,
+    config::{AgentConfig, Problems, cluster},
+    state::RuleSet,
+};
+use serde::Serialize;
+use std::{
+    collections::BTreeMap,
+    fs,
+    path::{Path, PathBuf},
+};
+
+/// Leaving one part out can invalidate those that refer to it, but such chains are short.
+const MAX_ROUNDS: usize = 50;
+/// The most findings that the cluster file's header repeats.
+const MAX_LISTED: usize = 20;
+
+/// The result of an import.
+#[derive(Clone, Debug, Serialize)]
+pub struct Import {
+    pub cluster_file: String,
+    /// The parsed `cluster_file`.
+    #[serde(skip)]
+    pub rules: RuleSet,
+    pub directors: Vec<Director>,
+    #[serde(flatten)]
+    pub report: Report,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub struct Director {
+    pub node: NodeName,
+    pub agent_file: String,
+    /// The password files of checks, by their name in /etc/lvs-agent.
+    #[serde(skip)]
+    pub secrets: BTreeMap<String, String>,
+}
+
+impl Import {
+    /// Lists the configuration files, with paths relative to the output directory.
+    pub fn files(&self) -> Vec<(PathBuf, String)> {
+        let mut files = vec![(PathBuf::from("cluster.toml"), self.cluster_file.clone())];
+        for Director { node, agent_file, secrets } in &self.directors {
+            let directory = Path::new(node.as_str());
+            files.push((directory.join("agent.toml"), agent_file.clone()));
+            let secret =
+                |(name, text): (&String, &String)| (directory.join(name), format!("{text}\n"));
+            files.extend(secrets.iter().map(secret));
+        }
+        files
+    }
+
+    /// Writes [`Self::files`] and the report, readable only by their owner since they may hold
+    /// passwords. Returns true if any file changed.
+    ///
+    /// # Errors
+    /// A directory or file cannot be written.
+    pub fn write_to(&self, directory: &Path) -> Result<bool, FileIoError> {
+        let json = serde_json::to_string_pretty(&self.report).expect("a report is plain data");
+        let reports = [("report.txt", self.report.to_string()), ("report.json", json + "\n")];
+        let reports = reports.map(|(name, text)| (PathBuf::from(name), text));
+        let mut changed = false;
+        for (name, text) in self.files().into_iter().chain(reports) {
+            let path = directory.join(name);
+            if fs::read(&path).is_ok_and(|old| old == text.as_bytes()) {
+                continue;
+            }
+            let parent = path.parent().unwrap_or(directory);
+            let failed = |source| FileIoError { operation: "create", path: parent.into(), source };
+            fs::create_dir_all(parent).map_err(failed)?;
+            durable::write(&path, text.as_bytes())?;
+            changed = true;
+        }
+        Ok(changed)
+    }
+}
+
+/// The stages that all importers share. The plan's hosts are named.
+pub(crate) fn finish(
+    mut plan: Plan,
+    options: &Options,
+    ledger: Ledger,
+) -> Result<Import, ImportError> {
+    layout::complete(&mut plan, options, &ledger)?;
+    let suggestions = modernize::suggest(&mut plan, options.modernize);
+    let (body, rules) = validated(cluster_file::build(&plan), &ledger, |text| {
+        cluster::parse("cluster.toml", text)
+    })?;
+    let mut directors = Vec::new();
+    for (index, host) in plan.hosts.iter().enumerate() {
+        let root = agent_file::build(&plan, index, &rules);
+        notes::about_director(host, &root, &ledger);
+        let (body, config) =
+            validated(root, &ledger, |text| AgentConfig::parse("agent.toml", text, host.name()))?;
+        let (name, tool) = (host.name(), ledger.tool());
+        directors.push(Director {
+            node: config.node,
+            agent_file: format!(
+                "# /etc/lvs-agent/agent.toml of {name}, imported from {tool}. Only root may write \
+                 it.\n{body}"
+            ),
+            secrets: host.secrets.clone(),
+        });
+    }
+    notes::about_cluster(&plan, &ledger);
+    let report = ledger.into_report(suggestions);
+    Ok(Import { cluster_file: header(&report) + &body, rules, directors, report })
+}
+
+/// Renders a file, without whatever `parse` objects to. The ledger reports those parts as
+/// unsupported, so the importers need not repeat every validation rule.
+fn validated<T>(
+    mut root: Table,
+    ledger: &Ledger,
+    parse: impl Fn(&str) -> Result<T, Problems>,
+) -> Result<(String, T), ImportError> {
+    let lossy = undecodable(&root.render());
+    root.prune(&lossy, ledger);
+    let (mut text, mut round) = (root.render(), 0);
+    loop {
+        let problems = match parse(&text) {
+            Ok(parsed) => return Ok((text, parsed)),
+            Err(problems) => problems,
+        };
+        let objections: Objections = problems
+            .list
+            .iter()
+            .rev()
+            .map(|problem| (problem.line, without_line_numbers(&problem.message)))
+            .collect();
+        let is_left = root.prune(&objections, ledger);
+        let pruned = root.render();
+        round += 1;
+        if !is_left || pruned == text || round == MAX_ROUNDS {
+            return Err(ImportError::Inexpressible(problems));
+        }
+        text = pruned;
+    }
+}
+
+/// Removes references such as ` (line 7)`, which would point into a discarded draft.
+fn without_line_numbers(message: &str) -> String {
+    let parts = message.split_once(" (line ");
+    match parts.and_then(|(before, rest)| Some((before, rest.split_once(')')?.1))) {
+        Some((before, after)) => format!("{before}{after}"),
+        None => message.to_owned(),
+    }
+}
+
+fn header(report: &Report) -> String {
+    let mut lines = vec![
+        format!("Imported from {}. Check any TODO, then run `lvs-agent plan`.", report.tool),
+        "Remove `agentless` from servers once they run lvs-agent.".to_owned(),
+    ];
+    let mut unsupported = report.unsupported();
+    for entry in unsupported.by_ref().take(MAX_LISTED) {
+        let file = entry.file.rsplit('/').next().unwrap_or_default();
+        lines.push(match entry.line {
+            0 => format!("TODO: {}", entry.note),
+            line => format!("TODO ({file}:{line}, `{}`): {}", entry.text, entry.note),
+        });
+    }
+    let more = unsupported.count();
+    lines.extend((more > 0).then(|| format!("TODO: {more} more; see the report")));
+    lines.iter().fold(String::new(), |text, line| text + "# " + line + "\n")
+}

@@ -1,0 +1,58 @@
+//! The report's advice on what to know and do before applying the result.
+
+use crate::{
+    ledger::Ledger,
+    plan::{Election, Host, Plan},
+    table::Table,
+};
+
+/// `agent_file` is the root table of the director's agent.toml.
+pub(super) fn about_director(host: &Host, agent_file: &Table, ledger: &Ledger) {
+    let name = host.name();
+    if host.address.is_none() {
+        ledger.note(&format!(
+            "Set `address` in the agent.toml of {name}, or import with --node {name}=ADDRESS."
+        ));
+    }
+    if !agent_file.tables().is_empty() {
+        ledger.note(
+            "Commands, tracks, hooks and receivers are in each director's agent.toml, which \
+             --output-dir writes. The cluster file alone lacks them.",
+        );
+    }
+    if agent_file.tables().iter().any(|table| table.get("user").is_some()) {
+        ledger.note(
+            "Scripts are not copied: they run from their present paths, as the `user` in \
+             agent.toml. That is root unless the original names another.",
+        );
+    }
+    if !host.secrets.is_empty() {
+        ledger.note(
+            "Copy the password files that --output-dir writes to /etc/lvs-agent on every director, \
+             with mode 600.",
+        );
+    }
+}
+
+pub(super) fn about_cluster(plan: &Plan, ledger: &Ledger) {
+    let has_vrrp = plan.groups.iter().any(|group| group.vrrp().is_some());
+    if has_vrrp && plan.hosts.len() == 1 {
+        ledger.note(&format!(
+            "Only {}'s priority is known. Import all directors' files together, or add the others \
+             to `priorities`. The names must be those of the nodes: see --node.",
+            plan.hosts[0].name()
+        ));
+    }
+    if plan.groups.iter().any(|group| matches!(group.election, Election::Lease { .. })) {
+        ledger.note(
+            "A lease needs a majority of the nodes. With two directors, join a real server or a \
+             witness as the third.",
+        );
+    }
+    if plan.services.iter().any(|service| service.checks().next().is_some()) {
+        ledger.note(
+            "A majority of the checking nodes decides on a server's health, not each director for \
+             itself. A new server gets traffic after its first passed check.",
+        );
+    }
+}

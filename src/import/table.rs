@@ -1,0 +1,319 @@
+//! TOML tables that remember which input line each key came from.
+
+use crate::ledger::{At, Found, Ledger};
+use lvs_base::text::characters::{escape, is_unsafe};
+use lvs_model::DurationText;
+use std::{
+    collections::BTreeMap,
+    fmt::{self, Write},
+    net::IpAddr,
+    time::Duration,
+};
+
+/// Keys whose table would mean something else without them.
+const ESSENTIAL_KEYS: [&str; 14] = [
+    "name",
+    "address",
+    "addresses",
+    "vip",
+    "pool",
+    "port",
+    "mark",
+    "protocol",
+    "forward",
+    "type",
+    "command",
+    "user",
+    "to",
+    "via",
+];
+
+const NOT_UNICODE: &str = "the value is not UTF-8: convert the file with iconv and import it again";
+
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) enum Value {
+    Text(String),
+    Number(i64),
+    Flag(bool),
+    List(Vec<Value>),
+    Inline(Vec<(String, Value)>),
+}
+
+macro_rules! value_from {
+    ($($type:ty),+ => |$from:ident| $value:expr) => {
+        $(impl From<$type> for Value {
+            fn from($from: $type) -> Self {
+                $value
+            }
+        })+
+    };
+}
+
+value_from!(&str, &String, IpAddr => |text| Value::Text(text.to_string()));
+value_from!(String => |text| Value::Text(text));
+value_from!(i64 => |number| Value::Number(number));
+value_from!(u8, u16, u32, i32 => |number| Value::Number(number.into()));
+value_from!(bool => |flag| Value::Flag(flag));
+value_from!(Duration => |time| Value::Text(DurationText(time).to_string()));
+
+impl<T: Into<Value>> From<Vec<T>> for Value {
+    fn from(items: Vec<T>) -> Self {
+        Value::List(items.into_iter().map(Into::into).collect())
+    }
+}
+
+/// Renders TOML, always on one line.
+impl fmt::Display for Value {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Value::Text(text) => f.write_str(&quoted(text)),
+            Value::Number(number) => write!(f, "{number}"),
+            Value::Flag(flag) => write!(f, "{flag}"),
+            Value::List(items) => {
+                let items: Vec<String> = items.iter().map(ToString::to_string).collect();
+                write!(f, "[{}]", items.join(", "))
+            }
+            Value::Inline(keys) => {
+                let pair = |(name, value): &(String, Value)| format!("{} = {value}", bare(name));
+                write!(f, "{{ {} }}", keys.iter().map(pair).collect::<Vec<_>>().join(", "))
+            }
+        }
+    }
+}
+
+fn quoted(text: &str) -> String {
+    if text.contains(['"', '\\']) && !text.contains('\'') && !text.contains(is_unsafe) {
+        return format!("'{text}'");
+    }
+    let escaped = text.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
+    format!("\"{}\"", escape(&escaped, is_unsafe))
+}
+
+/// Quotes a key only if TOML requires it.
+pub(crate) fn bare(name: &str) -> String {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_');
+    if !name.is_empty() && name.chars().all(is_plain) { name.to_owned() } else { quoted(name) }
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Key {
+    pub name: String,
+    pub value: Value,
+    pub at: At,
+    comment: Option<&'static str>,
+    /// The origins of a list's items, if they are written one per line.
+    items: Vec<At>,
+    /// Set by [`Table::render`].
+    output_line: usize,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Table {
+    pub at: At,
+    /// With its brackets. Empty for the root.
+    header: String,
+    keys: Vec<Key>,
+    tables: Vec<Table>,
+    /// Set by [`Table::render`].
+    output_line: usize,
+}
+
+/// The reasons for which lines of a rendered file are invalid, by line number.
+pub(crate) type Objections = BTreeMap<usize, String>;
+
+impl Table {
+    pub fn new(at: At) -> Self {
+        Self { at, ..Self::default() }
+    }
+
+    pub fn keys(&self) -> &[Key] {
+        &self.keys
+    }
+
+    pub fn tables(&self) -> &[Table] {
+        &self.tables
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.keys.is_empty() && self.tables.is_empty()
+    }
+
+    pub fn key(&self, name: &str) -> Option<&Key> {
+        self.keys.iter().find(|key| key.name == name)
+    }
+
+    pub fn get(&self, name: &str) -> Option<&Value> {
+        self.key(name).map(|key| &key.value)
+    }
+
+    pub fn text(&self, name: &str) -> Option<&str> {
+        if let Value::Text(text) = self.get(name)? { Some(text) } else { None }
+    }
+
+    /// Sets a key that stems from the table's own first line.
+    pub fn set(&mut self, name: &str, value: impl Into<Value>) -> &mut Self {
+        self.set_at(name, value, self.at.first_line())
+    }
+
+    pub fn set_at(&mut self, name: &str, value: impl Into<Value>, at: At) -> &mut Self {
+        self.remove(name);
+        let (name, value) = (name.to_owned(), value.into());
+        self.keys.push(Key { name, value, at, comment: None, items: Vec::new(), output_line: 0 });
+        self
+    }
+
+    /// Changes the value of an existing key, which keeps its position.
+    pub fn replace(&mut self, name: &str, value: impl Into<Value>) {
+        if let Some(key) = self.keys.iter_mut().find(|key| key.name == name) {
+            key.value = value.into();
+        }
+    }
+
+    /// Sets a key if the input has a value for it.
+    pub fn put(&mut self, name: &str, found: Option<Found<impl Into<Value>>>) -> &mut Self {
+        match found {
+            Some(Found { value, at }) => self.set_at(name, value, at),
+            None => self,
+        }
+    }
+
+    /// Sets a list whose items are valid or invalid individually.
+    pub fn set_items(&mut self, name: &str, items: Vec<Found<String>>) -> &mut Self {
+        let origins: Vec<At> = items.iter().map(|item| item.at).collect();
+        self.set(name, items.into_iter().map(|item| item.value).collect::<Vec<_>>());
+        if let Some(key) = self.keys.last_mut().filter(|_| origins.len() > 1) {
+            key.items = origins;
+        }
+        self
+    }
+
+    /// Comments on the key that was set last.
+    pub fn comment(&mut self, text: &'static str) -> &mut Self {
+        if let Some(key) = self.keys.last_mut() {
+            key.comment = Some(text);
+        }
+        self
+    }
+
+    /// Returns true if the key was present.
+    pub fn remove(&mut self, name: &str) -> bool {
+        let before = self.keys.len();
+        self.keys.retain(|key| key.name != name);
+        self.keys.len() < before
+    }
+
+    /// Appends the keys and subtables of `other`.
+    pub fn extend(&mut self, other: &Table) -> &mut Self {
+        self.keys.extend(other.keys.iter().cloned());
+        self.tables.extend(other.tables.iter().cloned());
+        self
+    }
+
+    pub fn add(&mut self, header: &str, table: Table) -> &mut Self {
+        self.tables.push(Table { header: header.to_owned(), ..table });
+        self
+    }
+
+    /// The content without origins and comments, for comparisons and inline tables.
+    pub fn to_value(&self) -> Value {
+        let keys = self.keys.iter().map(|key| (key.name.clone(), key.value.clone()));
+        let tables = self.tables.iter().map(|table| (table.header.clone(), table.to_value()));
+        Value::Inline(keys.chain(tables).collect())
+    }
+
+    /// Renders the root table of a file, and numbers the lines for [`Self::prune`].
+    pub fn render(&mut self) -> String {
+        let mut lines = Vec::new();
+        self.write(0, &mut lines);
+        lines.iter().fold(String::new(), |text, line| text + line + "\n")
+    }
+
+    fn write(&mut self, depth: usize, lines: &mut Vec<String>) {
+        let indent = "  ".repeat(depth.saturating_sub(1));
+        if !self.header.is_empty() {
+            lines.extend([String::new(), format!("{indent}{}", self.header)]);
+            self.output_line = lines.len();
+        }
+        for key in &mut self.keys {
+            key.output_line = lines.len() + 1;
+            let name = bare(&key.name);
+            match &key.value {
+                Value::List(items) if !key.items.is_empty() => {
+                    lines.push(format!("{indent}{name} = ["));
+                    lines.extend(items.iter().map(|item| format!("{indent}  {item},")));
+                    lines.push(format!("{indent}]"));
+                }
+                value => lines.push(format!("{indent}{name} = {value}")),
+            }
+            if let Some(comment) = key.comment {
+                let _ = write!(lines[key.output_line - 1], "  # {comment}");
+            }
+        }
+        for table in &mut self.tables {
+            table.write(depth + 1, lines);
+        }
+    }
+
+    /// Removes the items, keys and subtables on the given lines, and reports their origins as
+    /// unsupported. Returns false if the table itself must go.
+    pub fn prune(&mut self, objections: &Objections, ledger: &Ledger) -> bool {
+        let mut fatal = objections.get(&self.output_line);
+        self.keys.retain_mut(|key| {
+            let Some(reason) = key.prune(objections, ledger) else { return true };
+            if ESSENTIAL_KEYS.contains(&key.name.as_str()) {
+                fatal = Some(reason);
+            } else {
+                ledger.refuse(key.at, reason);
+            }
+            false
+        });
+        if let Some(reason) = fatal {
+            ledger.refuse(self.at, format!("{} is left out: {reason}", self.header));
+            return false;
+        }
+        self.tables.retain_mut(|table| table.prune(objections, ledger));
+        true
+    }
+}
+
+impl Key {
+    /// Removes invalid items. Returns the reason if the whole key is invalid.
+    fn prune<'o>(&mut self, objections: &'o Objections, ledger: &Ledger) -> Option<&'o String> {
+        let mut emptied_by = None;
+        if let Value::List(items) = &mut self.value {
+            for index in (0..self.items.len()).rev() {
+                let Some(reason) = objections.get(&(self.output_line + 1 + index)) else {
+                    continue;
+                };
+                items.remove(index);
+                ledger.refuse(self.items.remove(index), reason);
+                emptied_by = items.is_empty().then_some(reason);
+            }
+        }
+        objections.get(&self.output_line).or(emptied_by)
+    }
+}
+
+/// Objects to lines with characters that decoding replaced, since the original bytes are lost.
+pub(crate) fn undecodable(text: &str) -> Objections {
+    let lines = (1..).zip(text.lines());
+    let damaged = lines.filter(|(_, line)| line.contains(char::REPLACEMENT_CHARACTER));
+    damaged.map(|(number, _)| (number, NOT_UNICODE.to_owned())).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    proptest! {
+        #[test]
+        fn any_text_stays_one_string_on_one_line(text in any::<String>(), key in "\\PC{0,8}") {
+            let mut table = Table::default();
+            let rendered = table.set(&key, text.as_str()).render();
+            prop_assert_eq!(rendered.lines().count(), 1);
+            let parsed: toml::Table = rendered.parse().unwrap();
+            prop_assert_eq!(parsed[&key].as_str(), Some(text.as_str()));
+        }
+    }
+}
