@@ -10,6 +10,7 @@ mod events;
 mod files;
 mod health;
 mod help;
+mod import;
 mod ipvs;
 mod lifecycle;
 mod membership;
@@ -30,6 +31,7 @@ pub use edits::{EditCommand, PoolCommand, ServerCommand, ServiceCommand, VipComm
 pub use events::EventsArgs;
 pub use files::{ApplyArgs, ExportArgs, PlanArgs, ValidateArgs};
 pub use health::HealthArgs;
+pub use import::{ImportArgs, ImportCommand};
 pub use ipvs::{
     IpvsCommand, IpvsListArgs, IpvsRestoreArgs, IpvsServiceArgs, IpvsZeroArgs, StatsArgs,
 };
@@ -251,6 +253,9 @@ pub enum CliCommand {
     /// Keep a change that was made with --confirm-within.
     #[command(after_help = changes::CONFIRM_HELP)]
     Confirm(ConfirmArgs),
+    /// Convert the configuration of keepalived, ldirectord, heartbeat or ipvsadm.
+    #[command(subcommand, after_help = import::IMPORT_HELP)]
+    Import(ImportCommand),
     /// List, save, zero or import IPVS tables, like ipvsadm.
     #[command(subcommand, after_help = ipvs::IPVS_HELP)]
     Ipvs(IpvsCommand),

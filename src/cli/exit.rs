@@ -25,6 +25,8 @@ pub enum Exit {
     Changes = 10,
     /// `drain --wait`: connections remained at the timeout.
     ConnectionsRemain = 11,
+    /// `import`: the output is written, but something in the input is unsupported.
+    Unsupported = 12,
     /// `apply --verify`: the change was rolled back.
     RolledBack = 13,
     /// `apply --wait`: the change was not in force everywhere at the timeout.
@@ -44,6 +46,7 @@ impl Exit {
             Exit::NotStarted => "not_started",
             Exit::Changes => "changes",
             Exit::ConnectionsRemain => "connections_remain",
+            Exit::Unsupported => "unsupported",
             Exit::RolledBack => "rolled_back",
             Exit::NotInForce => "not_in_force",
         }

@@ -16,6 +16,7 @@ Exit codes:
   6   the agent is running but its node cannot start; see `lvs-agent status`
   10  plan --exit-code: there are changes
   11  drain --wait, maintenance on --wait: connections remained at the timeout
+  12  import: the output is written, but something in the input is unsupported
   13  apply --verify: the change was rolled back
   14  apply --wait, rollback --wait: the change was not in force everywhere at the timeout
 

@@ -87,6 +87,9 @@ pub struct IpvsSaveArgs {
     /// Save the table of this node.
     #[arg(long, value_name = "NAME")]
     pub node: Option<NodeName>,
+    /// Print the table that this cluster file gives with all servers up; `-` for stdin.
+    #[arg(long, value_name = "CLUSTER_FILE", conflicts_with = "node")]
+    pub from: Option<PathBuf>,
     /// Print JSON, with the rules in `text`.
     #[arg(long)]
     pub json: bool,
@@ -246,8 +249,12 @@ const IPVS_SAVE_HELP: &str = "\
 Prints one line per service and server, for `ipvsadm -R` or `lvs-agent ipvs restore`. Unlike \
 `ipvsadm -S`, it includes connection thresholds (-x, -y).
 
-Example:
-  lvs-agent ipvs save > rules && ipvsadm -R < rules";
+Examples:
+  lvs-agent ipvs save > rules && ipvsadm -R < rules
+  diff <(lvs-agent ipvs save --from cluster.toml | sort) <(ipvsadm -Sn | sort)
+
+With --from it needs neither an agent nor IPVS, and prints what `ipvsadm -Sn` would: no thresholds \
+and no sorry servers. Members that a pool selects by label are unknown, and so left out.";
 
 const IPVS_ZERO_HELP: &str = "\
 Zeroes the counters shown by `lvs-agent ipvs list --stats`, for one service and its servers or for \

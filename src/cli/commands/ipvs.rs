@@ -1,6 +1,6 @@
 //! `lvs-agent ipvs`: reads the local kernel directly, so it also works without an agent.
 
-use super::{input_file, output::to_json, output_text, print_change, print_json};
+use super::{cluster_file, input_file, output::to_json, output_text, print_change, print_json};
 use crate::{
     CommandFailure, Exit,
     args::{IpvsCommand, IpvsListArgs, IpvsRestoreArgs, IpvsServiceArgs, IpvsZeroArgs},
@@ -13,12 +13,15 @@ use crate::{
 };
 use lvs_api::{Client, NodeIpvs, NodeTable, NodeZeroed, ZeroRequest};
 use lvs_base::{errors::with_sources, io::port_names::PortNames, text::decode};
-use lvs_dataplane::kernel::{
-    DataPlaneError, IpvsState, Listing, ServiceKey, WantedConnections,
-    io::{Ipvs, connections},
+use lvs_dataplane::{
+    kernel::{
+        DataPlaneError, IpvsState, Listing, ServiceKey, WantedConnections,
+        io::{Ipvs, connections},
+    },
+    reconcile::full_table,
 };
 use lvs_model::{
-    NodeName,
+    NodeName, Thresholds,
     config::{cluster, value::MAX_ADDRESSES},
 };
 use serde_json::json;
@@ -26,6 +29,7 @@ use std::{
     cell::RefCell,
     collections::BTreeMap,
     net::{IpAddr, SocketAddr, ToSocketAddrs},
+    path::Path,
 };
 
 const FROZEN_COUNTERS: &str = "warning: net.ipv4.vs.run_estimation is 0, so IPVS is not updating \
@@ -49,8 +53,11 @@ pub(super) async fn run(
     match command {
         IpvsCommand::List(opts) => list(opts, source(opts.node.as_ref())).await?,
         IpvsCommand::Save(opts) => {
-            let text = ipvs::saved(&table(source(opts.node.as_ref())).await?);
-            output_text(&text, None, opts.json)?
+            let table = match &opts.from {
+                Some(path) => table_of_file(path)?,
+                None => table(source(opts.node.as_ref())).await?,
+            };
+            output_text(&ipvs::saved(&table), None, opts.json)?
         }
         IpvsCommand::Zero(opts) => {
             zero(opts, client).await?;
@@ -280,7 +287,17 @@ fn not_loaded() -> CommandFailure {
     )
 }
 
-fn restore(opts: &IpvsRestoreArgs) -> Result<(), CommandFailure> {
+/// Returns the table of a cluster file without thresholds, since `ipvsadm -S` omits them.
+fn table_of_file(path: &Path) -> Result<Listing, CommandFailure> {
+    let (name, text) = cluster_file(path)?;
+    let mut table = full_table(&cluster::parse(&name, &text)?);
+    for listed in table.services.iter_mut().flat_map(|service| &mut service.dests) {
+        listed.dest = listed.dest.with_thresholds(Thresholds::default());
+    }
+    Ok(table)
+}
+
+pub(super) fn restore(opts: &IpvsRestoreArgs) -> Result<(), CommandFailure> {
     let (file, bytes) = input_file(&opts.file)?;
     let invalid = |lines| CommandFailure { exit: Exit::Invalid, lines };
     // Cache lookups: each can block for the resolv.conf(5) timeout.

@@ -13,6 +13,7 @@ mod export;
 pub(super) mod health;
 mod history;
 mod identity;
+mod import;
 mod init;
 mod input;
 mod ipvs;
@@ -100,6 +101,7 @@ async fn dispatch(args: &Args) -> Result<Exit, CommandFailure> {
             require_local(args, "notify test")?;
             notify::test(args, opts).await
         }
+        CliCommand::Import(command) => import::run(command),
         CliCommand::Ipvs(command) if command.needs_agent() => {
             ipvs::run(command, Some(&client(args)?)).await
         }

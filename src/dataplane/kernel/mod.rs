@@ -27,7 +27,7 @@ pub use fake::FakeDataPlane;
 pub use family::Family;
 pub use listing::{
     Connection, Counters, IpvsState, ListedDest, ListedService, Listing, Timeouts,
-    WantedConnections,
+    WantedConnections, sort_key,
 };
 pub use route::{
     Endpoint, FilterLimit, FilteredDirector, FilteredService, OtherSenders, ReplyFilter, ReplyMark,

@@ -13,6 +13,7 @@ mod differences;
 mod director_link;
 #[cfg(test)]
 mod fixture;
+mod full_table;
 mod hashed;
 mod io;
 mod local_clients;
@@ -38,6 +39,7 @@ pub use desired::{
 };
 pub use differences::differences;
 pub use director_link::DirectorLink;
+pub use full_table::full_table;
 pub use io::{Owned, RestoreError, WithdrawError, hand_back, restore_kernel, withdraw};
 pub use local_clients::LocalClientsRefused;
 pub use own_decisions::OwnDecisions;

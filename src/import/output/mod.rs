@@ -32,6 +32,7 @@ const MAX_LISTED: usize = 20;
 /// The result of an import.
 #[derive(Clone, Debug, Serialize)]
 pub struct Import {
+    #[serde(rename = "text")]
     pub cluster_file: String,
     /// The parsed `cluster_file`.
     #[serde(skip)]
