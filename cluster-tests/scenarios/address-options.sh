@@ -1,7 +1,7 @@
 #!/bin/bash
 # An agent and keepalived share VIPs with prefix lengths and labels, a named virtual MAC link and an
 # instance without an address, and configure them alike. Both ignore a lost carrier on request.
-# lab: --cluster none
+# lab: --cluster none -- five virtual routers change hands five times
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib/keepalived.sh"
 
@@ -23,7 +23,7 @@ vrrp = { vrid = 52, interval = "200ms", priorities = { d1 = 200 } }
 name = "bare"
 addresses = []
 interface = "eth0"
-vrrp = { vrid = 53, interval = "200ms", priorities = { d1 = 200 } }
+vrrp = { vrid = 53, version = 2, priorities = { d1 = 200 } }
 [[vip]]
 name = "named"
 addresses = ["10.8.0.1/24"]
@@ -40,7 +40,8 @@ instance() { printf '%s\n' "vrrp_instance $1 {" 'interface eth0' 'version 3' 'ad
 {
   instance web 51 dont_track_primary 'virtual_ipaddress {' '10.0.0.100/24 label eth0:web' '10.7.0.1/16 brd +' '}'
   instance six 52 'virtual_ipaddress {' 2001:db8::100/64 2001:db8:7::1/64 '}'
-  instance bare 53
+  # keepalived needs an address in version 3.
+  instance bare 53 | sed 's/version 3/version 2/; s/advert_int .*/advert_int 1/'
   instance named 54 'use_vmac vrrp.54' vmac_xmit_base 'virtual_ipaddress {' 10.8.0.1/24 '}'
 } | keepalived_run d2
 
@@ -64,8 +65,8 @@ form-cluster --hosts d1 "$SCRATCH/cluster.toml" || give_up "no cluster"
 wait_until 20 has_all d1
 expect_eq "the agent's addresses" "$(vips d1)" "$reference"
 expect "keepalived yields them" wait_until 5 vips_are d2 ''
-expect "keepalived yields the instance without an address" wait_until 5 keepalived_is bare BACKUP
-expect "the agent is its MASTER" wait_until 5 state_is bare master
+expect "keepalived yields the instance without an address" wait_until 10 keepalived_is bare BACKUP
+expect "the agent is its MASTER" wait_until 10 state_is bare master
 expect "the IPv4 network has a route" routes_to d1 10.7.9.9
 expect "the IPv6 network has a route" wait_until 5 routes_to d1 2001:db8:7::9
 expect_eq problems "$(problems d1)" ''
@@ -89,7 +90,9 @@ for host in d1 d2; do ip link set $host-0 up; done
 expect "one MASTER remains" wait_until 20 vips_are d2 ''
 expect "d1 has all again" wait_until 20 vips_are d1 "$changed"
 
-expect "the agent yields the instance without an address" show_output on d1 lvs-agent switchover bare
+expect "it is MASTER without an address again" wait_until 10 state_is bare master
+expect "the agent yields the instance without an address" show_output on d1 lvs-agent switchover bare --force
+expect "keepalived takes it" wait_until 5 keepalived_is bare MASTER
 expect_eq "restored VIPs" "$(grep -c 'restored a VIP' "$LVS_LAB_LOG/d1.agent.log")" 0
 stop-agent d1
 expect_eq "the addresses that remain" "$(vips d1)" ''

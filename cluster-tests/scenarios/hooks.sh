@@ -115,7 +115,7 @@ expect "status reports the failed hook" wait_until 5 problem d1 'server http/r1 
 
 # A new worker repeats no command.
 worker() { agent-pids d1 | awk '$1 == "worker" { print $2 }'; }
-kill -9 "$(worker)"
+expect "the worker is killed" kill -9 "$(worker)"
 sleep 4
 fifo_mark
 rm $BOARD/down.r1

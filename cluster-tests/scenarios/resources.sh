@@ -1,7 +1,7 @@
 #!/bin/bash
 # Under the packaged unit, systemd units start in order on the active director and stop before it
 # gives the VIP up. Commands for root run outside the sandbox, and a ping track moves the VIP.
-# lab: --cluster none --packages psmisc
+# lab: --cluster none --packages psmisc -- boots systemd twice, and moves slow units seven times
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib/systemd.sh"
 
@@ -41,7 +41,7 @@ systemctl start proxy lvs-agent
 SETUP
 done
 
-unit_log() { for host in d1 d2; do inside $host cat /run/units; done | sort -n | awk '{ print $2 }' | paste -sd' '; }
+unit_log() { for host in d1 d2; do inside $host cat /run/units; done | sort -sn | awk '{ print $2 }' | paste -sd' '; }
 forget() { for host in d1 d2; do inside $host truncate -s 0 /run/units; done; }
 runs() { inside "$1" systemctl is-active -q "$2"; }
 settled_on() { holds "$1" && runs "$1" app && ! runs "$(other "$1")" db; }

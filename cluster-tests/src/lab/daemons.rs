@@ -194,8 +194,9 @@ impl AgentPids {
             .filter(|process| !agents.iter().any(|other| other.pid == process.parent))
             .map(|process| process.pid)
             .collect();
-        let is_runner =
-            |process: &Process| process.argv.iter().skip(1).any(|word| word == "script-runner");
+        let is_runner = |process: &Process| {
+            process.argv.iter().skip(1).any(|word| word == "script-runner" || word == "root-runner")
+        };
         let children = processes.iter().filter(|process| guards.contains(&process.parent));
         let (runners, workers): (Vec<&Process>, Vec<&Process>) =
             children.partition(|process| is_runner(process));

@@ -35,6 +35,13 @@ pub fn warnings(rules: &RuleSet, state: &ClusterState, view: &ClusterView) -> Ve
         found.extend(
             group
                 .placements()
+                // A prefix length says that the VIP brings its own network.
+                .filter(|(_, address)| {
+                    group
+                        .address_options
+                        .get(address)
+                        .is_none_or(|options| options.prefix.is_none())
+                })
                 .filter_map(|(interface, address)| known.outside(group, interface, address)),
         );
     }
