@@ -1,5 +1,9 @@
 //! The state of this director's `[[resource]]` units, and its effect on fitness. No I/O.
 
+mod supervisor;
+
+pub use supervisor::{Situation, Started, UnitAction, UnitSupervisor};
+
 use lvs_model::{
     DegradedGroups, Fitness, HookSubject, ServiceName, VipName, config::AgentConfig, state::RuleSet,
 };

@@ -1,36 +1,20 @@
 //! Starts and stops the systemd units of `[[resource]]` as VIP groups come and go.
 //!
-//! ```text
-//!             held, and not about to be given up
-//!   stopped ─────────────────────────────────────▶ starting, in order ──▶ running
-//!      ▲                                               │ a unit fails        │ lost, or about
-//!      ╰───────────── stopping, in reverse ◀───────────┴─────────────────────╯ to be given up
-//! ```
-//!
 //! A planned move first calls [`Resources::pause`]. A move for lack of fitness waits because the
 //! guard is not told until the units have stopped.
 
-use super::resources::UnitStates;
+use super::resources::{Situation, Started, UnitAction, UnitStates, UnitSupervisor};
 use futures_util::future::join_all;
-use lvs_base::tasks::send_if_changed;
+use lvs_base::{
+    clock::{BootClock, Clock},
+    tasks::send_if_changed,
+};
 use lvs_events::NotifyErrors;
 use lvs_health::ScriptRunner;
 use lvs_model::{Ownership, Resource, VipName};
-use std::{collections::BTreeSet, time::Duration};
-use tokio::{
-    sync::watch,
-    time::{Instant, sleep_until},
-};
+use std::collections::BTreeSet;
+use tokio::{sync::watch, time::sleep};
 use tokio_util::sync::CancellationToken;
-
-/// Pause before starting the units again after a failure, if no other director took the group.
-const RETRY: Duration = Duration::from_secs(10);
-/// A director that failed to start a unit and lost the group stays a last resort for this long.
-const PENALTY: Duration = Duration::from_secs(300);
-/// If no fitter director takes the group within this time, the units are started again.
-const YIELD_TIMEOUT: Duration = Duration::from_secs(10);
-/// They then keep running for this long before the next attempt.
-const YIELD_BACKOFF: Duration = Duration::from_secs(300);
 
 /// The channels between this task and the rest of the worker. Clones share them.
 #[derive(Clone, Default)]
@@ -75,15 +59,6 @@ impl Resources {
     }
 }
 
-/// The result of starting a group's units.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Started {
-    All,
-    /// The group was lost meanwhile.
-    Interrupted,
-    Failed,
-}
-
 pub struct ResourcesTask {
     pub resources: Resources,
     pub ownership: watch::Receiver<Ownership>,
@@ -105,83 +80,42 @@ impl ResourcesTask {
         let mut ownership = self.ownership.clone();
         let (mut pauses, mut yielding) =
             (self.resources.pauses.subscribe(), self.resources.yielding.subscribe());
-        // `None` until this worker has started or stopped the units.
-        let mut are_running = None;
-        let (mut failed_at, mut yielded_at) = (None::<Instant>, None::<Instant>);
+        let mut supervisor = UnitSupervisor::default();
         loop {
-            let now = Instant::now();
-            let is_within =
-                |since: Option<Instant>, time| since.is_some_and(|since| now < since + time);
-            let holding = ownership
-                .borrow_and_update()
-                .iter()
-                .find(|(name, _)| name.matches(vip))
-                .map(|(_, holding)| holding.is_held());
-            let is_held = holding == Some(true);
-            let is_paused = pauses
-                .borrow_and_update()
-                .iter()
-                .any(|group| group.as_ref().is_none_or(|group| group.matches(vip)));
-            let is_unfit = yielding.borrow_and_update().iter().any(|group| group.matches(vip));
-            yielded_at =
-                yielded_at.filter(|_| is_held && is_unfit && is_within(yielded_at, YIELD_BACKOFF));
-            let yields = is_unfit && (yielded_at.is_none() || is_within(yielded_at, YIELD_TIMEOUT));
-            if !is_held && !is_within(failed_at, PENALTY) {
+            let is_concerned =
+                |group: &Option<VipName>| group.as_ref().is_none_or(|group| group.matches(vip));
+            let situation = Situation {
+                is_held: is_held(&ownership.borrow_and_update(), vip),
+                is_paused: pauses.borrow_and_update().iter().any(is_concerned),
+                is_unfit: yielding.borrow_and_update().iter().any(|group| group.matches(vip)),
+            };
+            let now = BootClock.now();
+            let action = supervisor.next(situation, now);
+            if !supervisor.has_failed() {
                 self.update(|states| states.failed.remove(vip));
             }
-            let should_run = is_held && !is_paused && !yields && !is_within(failed_at, RETRY);
-            // Until the cluster file has the group, the units are none of the agent's business.
-            let is_unknown = holding.is_none() && are_running.is_none();
-            if should_run && are_running != Some(true) {
-                let stays = || {
-                    self.ownership
-                        .borrow()
-                        .iter()
-                        .any(|(name, holding)| name.matches(vip) && holding.is_held())
-                };
-                let started = self.start(resource, stays).await;
-                failed_at = (started == Started::Failed).then(Instant::now);
-                are_running = Some(started == Started::All);
-                if started != Started::All {
-                    self.stop(resource).await;
+            match action {
+                UnitAction::Start => {
+                    supervisor.started(self.start(resource).await, BootClock.now())
                 }
-                continue;
-            }
-            if !should_run && are_running != Some(false) && !is_unknown {
-                self.stop(resource).await;
-                are_running = Some(false);
-                continue;
-            }
-            if yields && is_held {
-                yielded_at.get_or_insert(now);
-            }
-            let deadlines = [
-                (failed_at, RETRY),
-                (failed_at, PENALTY),
-                (yielded_at, YIELD_TIMEOUT),
-                (yielded_at, YIELD_BACKOFF),
-            ];
-            let deadline = deadlines
-                .into_iter()
-                .filter_map(|(since, time)| Some(since? + time))
-                .filter(|at| *at > now)
-                .min();
-            // All arms are cancel-safe.
-            tokio::select! {
-                changed = ownership.changed() => if changed.is_err() { return },
-                _ = pauses.changed() => {}
-                _ = yielding.changed() => {}
-                () = sleep_until(deadline.unwrap_or(now)), if deadline.is_some() => {}
+                UnitAction::Stop => self.stop(resource).await,
+                // All arms are cancel-safe.
+                UnitAction::Wait(until) => tokio::select! {
+                    changed = ownership.changed() => if changed.is_err() { return },
+                    _ = pauses.changed() => {}
+                    _ = yielding.changed() => {}
+                    () = sleep(until.unwrap_or(now) - now), if until.is_some() => {}
+                },
             }
         }
     }
 
-    /// Starts the units in order, for as long as the group `stays`.
-    async fn start(&self, resource: &Resource, stays: impl Fn() -> bool) -> Started {
+    /// Starts the units in order, for as long as the group is held.
+    async fn start(&self, resource: &Resource) -> Started {
         let vip = &resource.vip;
         self.update(|states| states.running.insert(vip.clone()));
         for unit in &resource.units {
-            if !stays() {
+            if is_held(&self.ownership.borrow(), vip) != Some(true) {
                 return Started::Interrupted;
             }
             if let Err(why) = self.scripts.control_unit(&unit.start(), resource.timeout).await {
@@ -192,7 +126,6 @@ impl ResourcesTask {
             }
             tracing::info!(%vip, %unit, "unit started");
         }
-        self.update(|states| states.failed.remove(vip));
         Started::All
     }
 
@@ -221,4 +154,9 @@ impl ResourcesTask {
         change(&mut states);
         send_if_changed(&self.resources.states, states);
     }
+}
+
+/// Returns `None` if the guard does not know the group.
+fn is_held(ownership: &Ownership, vip: &VipName) -> Option<bool> {
+    ownership.iter().find(|(name, _)| name.matches(vip)).map(|(_, holding)| holding.is_held())
 }

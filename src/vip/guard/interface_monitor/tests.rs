@@ -291,3 +291,33 @@ fn address_refresh_is_not_a_change() {
     // An unexpected address is reassessed without an event.
     assert!(monitor.has_changes(false, at(600_000)));
 }
+
+fn with_vrrp(monitor: &mut InterfaceMonitor, instance: VrrpInstance) {
+    let mut specs = specs(&[ME]);
+    specs[0].group.vrrp = Some(instance);
+    monitor.set_groups(&specs, ME);
+}
+
+#[test]
+fn vip_with_a_prefix_on_a_named_link_is_in_place() {
+    let mut monitor = machine(&[ME], LinkState::Up);
+    monitor.apply_event(link(9, "vrrp.51", LinkState::Up), at(0));
+    monitor.apply_event(address(9, "192.0.2.10", 24, false), at(0));
+    let virtual_mac_name = Some("vrrp.51".to_owned());
+    with_vrrp(
+        &mut monitor,
+        VrrpInstance { virtual_mac: true, virtual_mac_name, ..VrrpInstance::new(51) },
+    );
+    assert_eq!(monitor.assess(&held(), false, at(0)), Assessment::default());
+}
+
+#[test]
+fn untracked_interface_needs_no_carrier_but_must_be_up() {
+    let is_blocked = |state, dont_track_primary| {
+        let mut monitor = machine(&[ME], state);
+        with_vrrp(&mut monitor, VrrpInstance { dont_track_primary, ..VrrpInstance::new(51) });
+        !monitor.assess(&Claims::default(), false, at(0)).blocked.is_empty()
+    };
+    assert!(is_blocked(LinkState::NoCarrier, false) && !is_blocked(LinkState::NoCarrier, true));
+    assert!(is_blocked(LinkState::SetDown, true));
+}
