@@ -7,11 +7,12 @@
 . "$(dirname "$0")/lib/takeover.sh"
 
 mode_is() { [ "$(status r1 '.vips[0] | "\(.mode) \(.holder)"')" = "$1" ]; }
+is_master() { [ "$(status d2 '.vips[0].vrrp.routers[] | select(.state == "master") | .node')" = d2 ]; }
 # moves_to_lease NAME LINE…: from VRRP with these lines. $DELAY is d2's network delay meanwhile.
 moves_to_lease() {
   printf '%s\n' '[vip.vrrp]' 'vrid = 51' 'priorities = { d1 = 100, d2 = 200 }' "${@:2}" >"$SCRATCH/vrrp"
   sed "/^interface = /r $SCRATCH/vrrp" "$LVS_LAB_CLUSTER" | on d1 lvs-agent apply - >/dev/null
-  POLL=0.5 wait_until 20 mode_is "vrrp d2" || give_up "$1: d2 does not become MASTER"
+  POLL=0.5 wait_until 20 is_master || give_up "$1: d2 does not become MASTER"
   sleep 1
   [ -z "${DELAY:-}" ] || delay d2 "$DELAY"
   mark
@@ -24,7 +25,7 @@ moves_to_lease() {
   heal
 }
 moves_to_lease default
-DELAY=5 moves_to_lease fast 'interval = "50ms"'
+DELAY=2 moves_to_lease fast 'interval = "50ms"'
 moves_to_lease virtual-mac 'virtual_mac = true'
 expect_eq problems "$(problems r1)" ""
 

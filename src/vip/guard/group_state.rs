@@ -894,8 +894,7 @@ impl GroupState {
         let Some(mut virtual_router) = self.virtual_router.take() else { return Vec::new() };
         virtual_router.starts_as_master = self.is_adopting();
         // The holder's startup removal must finish first.
-        let is_free = self.holder.state() == HolderState::Idle
-            || (self.awaits_lease() && self.holder.state() == HolderState::Requesting);
+        let is_free = matches!(self.holder.state(), HolderState::Idle | HolderState::Requesting);
         // The interface monitor finds no source for a group that is configured with a lease.
         let last_source = self.awaits_lease().then(|| virtual_router.source());
         let participation = Participation {
