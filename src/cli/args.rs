@@ -22,6 +22,7 @@ mod schema;
 mod security;
 mod servers;
 mod status;
+mod takeover;
 
 pub use bgp::BgpConfigArgs;
 pub use changes::{ConfirmArgs, DiffArgs, HistoryArgs, RollbackArgs, whole_seconds};
@@ -47,6 +48,7 @@ pub use security::{
 };
 pub use servers::{CheckArgs, DrainArgs, ExplainArgs, ObjectKind, ServersArgs, WeightArgs};
 pub use status::{StatusArgs, TopArgs, VerifyArgs, VersionArgs};
+pub use takeover::TakeoverArgs;
 
 use clap::{Args as ClapArgs, Parser, Subcommand, ValueEnum};
 use lvs_base::build_info;
@@ -142,6 +144,9 @@ pub enum CliCommand {
     /// Check whether this machine can run the agent.
     #[command(after_help = doctor::DOCTOR_HELP)]
     Doctor(DoctorArgs),
+    /// Replace a running keepalived without an outage.
+    #[command(after_help = takeover::TAKEOVER_HELP)]
+    Takeover(TakeoverArgs),
     /// Write agent.toml and start the service.
     #[command(after_help = configure::CONFIGURE_HELP)]
     Configure(ConfigureArgs),

@@ -36,6 +36,7 @@ mod servers;
 mod status;
 mod switchover;
 mod systemctl;
+mod takeover;
 mod token;
 mod top;
 mod upgrade;
@@ -90,6 +91,7 @@ async fn dispatch(args: &Args) -> Result<Exit, CommandFailure> {
         CliCommand::Validate(opts) => validate::run(args, opts),
         CliCommand::Doctor(opts) => doctor::run(args, opts).await,
         CliCommand::Schema(opts) => schema::run(opts),
+        CliCommand::Takeover(opts) => takeover::run(args, opts).await,
         CliCommand::Configure(opts) => configure::run(args, opts).await,
         CliCommand::BgpConfig(opts) => bgp_config::run(args, opts),
         CliCommand::RealserverScript(opts) => realserver_script(opts),

@@ -1,0 +1,85 @@
+//! Builds the agent.toml of a takeover from the imported one and any existing one. No I/O.
+
+use lvs_model::config::agent_file::short_address;
+use std::{collections::BTreeMap, net::SocketAddr};
+use toml::{Table, Value};
+
+/// The keys that identify an entry of `[[track]]`, `[[command]]`, `[[hook]]` or `[[notify]]`.
+const IDENTIFYING_KEYS: [&str; 8] =
+    ["name", "vip", "sync", "service", "server", "fifo", "smtp", "move_script"];
+
+/// Sets the address and roles in an imported file, and keeps its comments.
+pub(super) fn with_identity(imported: &str, address: SocketAddr, is_server: bool) -> String {
+    let roles = if is_server { r#"["director", "real-server"]"# } else { r#"["director"]"# };
+    let mut is_top_level = true;
+    let line = |line: &str| {
+        is_top_level &= !line.starts_with('[');
+        match line.split_once(" = ").filter(|_| is_top_level) {
+            Some(("roles", _)) => format!("roles = {roles}\n"),
+            Some(("address", _)) => format!("address = \"{}\"\n", short_address(address)),
+            Some(_) | None => format!("{line}\n"),
+        }
+    };
+    imported.lines().map(line).collect()
+}
+
+/// Appends the imported tables that `existing` lacks. Its own text stays as it is.
+pub(super) fn merge(existing: &str, imported: &str) -> String {
+    let parse = |text: &str| text.parse::<Table>().unwrap_or_default();
+    let own = parse(existing);
+    let is_same = |one: &Value, other: &Value| {
+        IDENTIFYING_KEYS.iter().all(|key| one.get(key) == other.get(key))
+    };
+    let missing = |(key, value): (String, Value)| match (value, own.get(&key)) {
+        (Value::Array(mut entries), present) if entries.iter().all(Value::is_table) => {
+            let present = present.and_then(Value::as_array).map_or(&[][..], Vec::as_slice);
+            entries.retain(|entry| !present.iter().any(|other| is_same(entry, other)));
+            (!entries.is_empty()).then_some((key, Value::Array(entries)))
+        }
+        (table @ Value::Table(_), None) => Some((key, table)),
+        _ => None,
+    };
+    let added: Table = parse(imported).into_iter().filter_map(missing).collect();
+    if added.is_empty() {
+        return existing.to_owned();
+    }
+    format!(
+        "{}\n\n# Imported from keepalived by `lvs-agent takeover`.\n{added}",
+        existing.trim_end()
+    )
+}
+
+/// Adds `[interfaces]`, unless the file has that table.
+pub(super) fn with_interfaces(text: &str, names: &BTreeMap<String, String>) -> String {
+    let names = names.iter().map(|(name, local)| (name.clone(), Value::from(local.as_str())));
+    let added = Table::from_iter([("interfaces".to_owned(), Value::Table(names.collect()))]);
+    merge(text, &added.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const IMPORTED: &str = "# note\nnode = \"lb1\"\nroles = [\"director\"]\n\
+        address = \"192.0.2.1\"\n\n[[track]]\nname = \"a\"\nweight = 1\n\n\
+        [[track]]\nname = \"b\"\naddress = \"192.0.2.9\"\n";
+
+    #[test]
+    fn identity_changes_only_top_level_keys() {
+        let text = with_identity(IMPORTED, "192.0.2.2:7500".parse().unwrap(), true);
+        let expected = IMPORTED
+            .replace("192.0.2.1", "192.0.2.2:7500")
+            .replace("\"director\"", "\"director\", \"real-server\"");
+        assert_eq!(text, expected);
+    }
+
+    #[test]
+    fn existing_settings_win_and_merging_twice_adds_nothing() {
+        let existing = "node = \"d1\" # mine\n[[track]]\nname = \"a\"\nweight = 5";
+        let merged = merge(existing, IMPORTED);
+        assert!(merged.starts_with(existing), "{merged}");
+        let expected = format!("{existing}\n[[track]]\nname = \"b\"\naddress = \"192.0.2.9\"");
+        assert_eq!(merged.parse::<Table>().unwrap(), expected.parse::<Table>().unwrap());
+        assert_eq!(merge(&merged, IMPORTED), merged);
+    }
+}

@@ -1,0 +1,349 @@
+//! Compares a configuration with what keepalived has put into the kernel.
+
+use super::failed;
+use crate::CommandFailure;
+use lvs_api::{Status, status::VerdictStatus};
+use lvs_dataplane::{
+    kernel::{
+        Dest, DestKey, IpvsService, IpvsUse, ServiceKey, ServiceOptions,
+        io::{
+            Ipvs,
+            address::{Addresses, InstalledAddress, LOOPBACK},
+        },
+    },
+    reconcile::full_table,
+};
+use lvs_model::{Listener, RealServer, Service, VipGroup, VipName, state::RuleSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    net::IpAddr,
+};
+
+type Table = BTreeMap<ServiceKey, IpvsService>;
+
+/// The kernel's IPVS table and addresses.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Kernel {
+    pub(super) table: Table,
+    pub(super) addresses: Vec<InstalledAddress>,
+}
+
+impl Kernel {
+    pub(super) async fn read() -> Result<Self, CommandFailure> {
+        let read_error = |error| failed("cannot read this machine's addresses", &error);
+        let addresses = Addresses::open().map_err(read_error)?.list().await.map_err(read_error)?;
+        Ok(Self { table: Ipvs::default().read(IpvsUse::IfLoaded).await?, addresses })
+    }
+
+    pub(super) fn vips_on_lo(&self, rules: &RuleSet) -> BTreeSet<IpAddr> {
+        let on_lo = self.addresses.iter().filter(|found| found.interface == LOOPBACK);
+        let is_vip = |address: &IpAddr| {
+            let mut routers = rules.vips.values().filter(|group| group.vrrp.is_some());
+            routers.any(|group| group.addresses.contains(address))
+        };
+        on_lo.map(|found| found.address).filter(is_vip).collect()
+    }
+}
+
+/// A difference between the kernel and the configuration that the agent would enforce.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) enum Mismatch {
+    ServiceAdded(ServiceKey),
+    ServiceRemoved(ServiceKey),
+    /// A service on an address that the configuration does not mention.
+    ServiceForeign(ServiceKey),
+    Options {
+        key: ServiceKey,
+        live: ServiceOptions,
+        wanted: ServiceOptions,
+    },
+    /// A health check explains why the server's entry differs.
+    ByCheck(ServiceKey, DestKey),
+    ServerAdded(ServiceKey, DestKey),
+    ServerRemoved(ServiceKey, DestKey),
+    Server {
+        key: ServiceKey,
+        server: DestKey,
+        live: Dest,
+        wanted: Dest,
+    },
+    /// keepalived is MASTER of the group, but lacks one of its addresses.
+    AddressAdded(VipName, IpAddr),
+    /// A VIP is on `lo`, although this director is not one of its servers.
+    LoopbackVipRemoved(IpAddr),
+    /// The configuration has no virtual router like this one of keepalived.
+    Router(VipName),
+}
+
+impl Mismatch {
+    pub(super) fn changes_traffic(&self) -> bool {
+        !matches!(self, Self::ServiceForeign(_) | Self::ByCheck(..))
+    }
+}
+
+impl fmt::Display for Mismatch {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::ServiceAdded(key) => write!(f, "service {key} would be added"),
+            Self::ServiceRemoved(key) => write!(f, "service {key} would be removed"),
+            Self::ServiceForeign(key) => write!(f, "service {key} is not configured, and stays"),
+            Self::Options { key, live, wanted } => {
+                write!(f, "service {key} would change from {live} to {wanted}")
+            }
+            Self::ByCheck(key, server) => {
+                write!(f, "server {server} of {key} differs, as its service's checks allow")
+            }
+            Self::ServerAdded(key, server) => write!(f, "server {server} of {key} would be added"),
+            Self::ServerRemoved(key, server) => {
+                write!(f, "server {server} of {key} would be removed")
+            }
+            Self::Server { key, server, live, wanted } => {
+                write!(f, "server {server} of {key} would change from {live} to {wanted}")
+            }
+            Self::AddressAdded(group, address) => {
+                write!(f, "address {address} of {group} would be added")
+            }
+            Self::LoopbackVipRemoved(address) => write!(
+                f,
+                "{address} would be removed from lo, because no real server has this node's address"
+            ),
+            Self::Router(group) => write!(
+                f,
+                "the cluster has no VIP group {group} with keepalived's interface, addresses, and \
+                 VRRP ID, version, password and interval"
+            ),
+        }
+    }
+}
+
+/// The IPVS table of `rules` while all servers are up.
+pub(super) fn table(rules: &RuleSet) -> Table {
+    let services = full_table(rules).services.into_iter().map(|listed| {
+        let dests = listed.dests.into_iter().map(|dest| (dest.key, dest.dest)).collect();
+        (listed.key, IpvsService { options: listed.options, dests })
+    });
+    services.collect()
+}
+
+/// `rules` is the cluster's configuration, `imported` is keepalived's, and `own` is this node's
+/// address.
+pub(super) fn differences(
+    rules: &RuleSet,
+    imported: &RuleSet,
+    kernel: &Kernel,
+    own: IpAddr,
+) -> Vec<Mismatch> {
+    let (wanted, checks) = (table(rules), CheckEffects::of(rules));
+    let mut found = Vec::new();
+    for (key, wanted) in &wanted {
+        match kernel.table.get(key) {
+            Some(live) => found.extend(service_differences(*key, live, wanted, &checks)),
+            None => found.push(Mismatch::ServiceAdded(*key)),
+        }
+    }
+    for key in kernel.table.keys().filter(|key| !wanted.contains_key(key)) {
+        let mismatch = if is_claimed(rules, key) {
+            Mismatch::ServiceRemoved
+        } else {
+            Mismatch::ServiceForeign
+        };
+        found.push(mismatch(*key));
+    }
+    let held = master_of(rules, &kernel.addresses);
+    for group in rules.vips.values().filter(|group| held.contains(&group.name)) {
+        let missing = group.addresses.iter().filter(|vip| !has(group, **vip, &kernel.addresses));
+        found.extend(missing.map(|vip| Mismatch::AddressAdded(group.name.clone(), *vip)));
+    }
+    if !is_own_server(rules, own) {
+        found.extend(kernel.vips_on_lo(rules).into_iter().map(Mismatch::LoopbackVipRemoved));
+    }
+    let is_replaced = |own: &&VipGroup| {
+        own.vrrp.is_some() && !rules.vips.get(&own.name).is_some_and(|one| is_same_router(own, one))
+    };
+    let replaced = imported.vips.values().filter(is_replaced);
+    found.extend(replaced.map(|group| Mismatch::Router(group.name.clone())));
+    found
+}
+
+/// The servers whose entries depend on health checks.
+struct CheckEffects {
+    checked: BTreeSet<IpAddr>,
+    weighted: BTreeSet<IpAddr>,
+    sorry: BTreeSet<IpAddr>,
+}
+
+impl CheckEffects {
+    fn of(rules: &RuleSet) -> Self {
+        let select = |is_selected: fn(&Service, &RealServer) -> bool| {
+            let targets = rules.targets().filter(|(_, service, one)| is_selected(service, one));
+            targets.map(|(_, _, server)| server.address).collect()
+        };
+        let sorry = rules.services.values().flat_map(|service| &service.when_down.sorry_server);
+        Self {
+            // A sorry server displaces even servers without a check.
+            checked: select(|service, server| {
+                service.is_checked(server) || service.when_down.sorry_server.is_some()
+            }),
+            weighted: select(|service, server| {
+                service.checks_of(server).any(|check| check.kind.reports_weight())
+            }),
+            sorry: sorry.map(|server| server.address).collect(),
+        }
+    }
+}
+
+fn service_differences(
+    key: ServiceKey,
+    live: &IpvsService,
+    wanted: &IpvsService,
+    checks: &CheckEffects,
+) -> Vec<Mismatch> {
+    // The kernel also stores a timeout and a netmask for services that do not use them.
+    let effective = |options: &ServiceOptions| {
+        (options.scheduler.clone(), options.flags, options.persistence(key.family()))
+    };
+    let options = (effective(&live.options) != effective(&wanted.options)).then(|| {
+        Mismatch::Options { key, live: live.options.clone(), wanted: wanted.options.clone() }
+    });
+    let servers: BTreeSet<DestKey> =
+        live.dests.keys().chain(wanted.dests.keys()).copied().collect();
+    let servers = servers.into_iter().filter_map(|server| {
+        let is_in = |set: &BTreeSet<IpAddr>| set.contains(&server.address);
+        Some(match (live.dests.get(&server).copied(), wanted.dests.get(&server).copied()) {
+            (live, wanted) if live == wanted => return None,
+            (None, _) if is_in(&checks.checked) => Mismatch::ByCheck(key, server),
+            (None, _) => Mismatch::ServerAdded(key, server),
+            (_, None) if is_in(&checks.sorry) => Mismatch::ByCheck(key, server),
+            (_, None) => Mismatch::ServerRemoved(key, server),
+            (Some(live), Some(wanted)) => {
+                let is_inhibited = live.weight == 0 && is_in(&checks.checked);
+                let only_weight = Dest { weight: wanted.weight, ..live } == wanted;
+                if only_weight && (is_inhibited || is_in(&checks.weighted)) {
+                    Mismatch::ByCheck(key, server)
+                } else {
+                    Mismatch::Server { key, server, live, wanted }
+                }
+            }
+        })
+    });
+    options.into_iter().chain(servers).collect()
+}
+
+fn is_claimed(rules: &RuleSet, key: &ServiceKey) -> bool {
+    match key {
+        ServiceKey::Address { address, .. } => {
+            rules.vips.values().any(|group| group.addresses.contains(address))
+        }
+        ServiceKey::Mark { mark, .. } => {
+            rules.services.values().any(|service| service.listener == Listener::Mark(*mark))
+        }
+    }
+}
+
+fn is_same_router(one: &VipGroup, other: &VipGroup) -> bool {
+    let Some((own, theirs)) = one.vrrp.as_ref().zip(other.vrrp.as_ref()) else { return false };
+    one.placements().eq(other.placements())
+        && (own.vrid, &own.protocol, own.interval)
+            == (theirs.vrid, &theirs.protocol, theirs.interval)
+}
+
+/// Returns true if the director at `own` is a server that needs the VIP on `lo`.
+pub(super) fn is_own_server(rules: &RuleSet, own: IpAddr) -> bool {
+    rules.targets().any(|(_, _, server)| server.address == own && server.forward.needs_vip())
+}
+
+/// Returns true if the VIP is on its interface, or on a link for the virtual MAC.
+fn has(group: &VipGroup, vip: IpAddr, addresses: &[InstalledAddress]) -> bool {
+    addresses.iter().filter(|found| found.address == vip).any(|found| {
+        found.interface == group.interface_of(vip)
+            || (group.virtual_mac().is_some() && found.interface != LOOPBACK)
+    })
+}
+
+/// The VRRP groups that have an address on this machine, with the rest of their sync groups.
+pub(super) fn master_of(rules: &RuleSet, addresses: &[InstalledAddress]) -> BTreeSet<VipName> {
+    let routers = || rules.vips.values().filter_map(|group| Some((group, group.vrrp.as_ref()?)));
+    let is_held = |group: &VipGroup| group.addresses.iter().any(|vip| has(group, *vip, addresses));
+    let held_syncs: BTreeSet<_> =
+        routers().filter(|(group, _)| is_held(group)).flat_map(|(_, vrrp)| &vrrp.sync).collect();
+    let held = routers().filter(|(group, vrrp)| {
+        is_held(group) || vrrp.sync.as_ref().is_some_and(|sync| held_syncs.contains(sync))
+    });
+    held.map(|(group, _)| group.name.clone()).collect()
+}
+
+/// Maps the cluster's interface names to this machine's, where they differ.
+pub(super) fn interface_names(cluster: &RuleSet, own: &RuleSet) -> BTreeMap<String, String> {
+    let mut names = BTreeMap::new();
+    for (name, own) in own.vips.iter().filter(|(_, group)| group.vrrp.is_some()) {
+        let Some(theirs) = cluster.vips.get(name) else { continue };
+        let shared = own.addresses.intersection(&theirs.addresses);
+        let pairs = shared.map(|vip| (theirs.interface_of(*vip), own.interface_of(*vip)));
+        let pairs = pairs.chain([(theirs.interface.as_str(), own.interface.as_str())]);
+        let renamed = pairs.filter(|(theirs, own)| theirs != own);
+        names.extend(renamed.map(|(theirs, own)| (theirs.to_owned(), own.to_owned())));
+    }
+    names
+}
+
+/// Returns `rules` with the interface names of this machine.
+pub(super) fn localised(rules: &RuleSet, names: &BTreeMap<String, String>) -> RuleSet {
+    let mut rules = rules.clone();
+    for group in rules.vips.values_mut() {
+        *group = group.with_interfaces(|name| names.get(name).map_or(name, String::as_str).into());
+    }
+    rules
+}
+
+/// Gives both configurations the priorities and peers of both. Preemption follows the higher
+/// priority, because only that router can preempt.
+pub(super) fn merge_routers(cluster: &mut RuleSet, own: &mut RuleSet) {
+    for group in own.vips.values_mut() {
+        let theirs = cluster.vips.get_mut(&group.name).and_then(|group| group.vrrp.as_mut());
+        let Some((own, theirs)) = group.vrrp.as_mut().zip(theirs) else { continue };
+        if own.priorities.values().max() > theirs.priorities.values().max() {
+            (theirs.preempt, theirs.preempt_delay) = (own.preempt, own.preempt_delay);
+        }
+        (own.preempt, own.preempt_delay) = (theirs.preempt, theirs.preempt_delay);
+        theirs.priorities.append(&mut own.priorities);
+        theirs.peers.append(&mut own.peers);
+        (own.priorities, own.peers) = (theirs.priorities.clone(), theirs.peers.clone());
+    }
+}
+
+/// Returns `rules` without the servers that the agent finds down.
+pub(super) fn without_down(rules: &RuleSet, status: &Status) -> RuleSet {
+    let mut rules = rules.clone();
+    for checked in &status.services {
+        let Some(service) = rules.services.get_mut(&checked.name) else { continue };
+        for server in checked.servers.iter().filter(|one| one.verdict == VerdictStatus::Down) {
+            service.servers.remove(&server.name);
+        }
+    }
+    rules
+}
+
+/// Describes the servers that keepalived has in rotation and the agent would take out.
+pub(super) fn wrongly_down(rules: &RuleSet, status: &Status, kernel: &Kernel) -> Vec<String> {
+    let up = table(&without_down(rules, status));
+    let entry = |table: &Table, key: &ServiceKey, server: &DestKey| {
+        table.get(key).and_then(|service| service.dests.get(server)).copied()
+    };
+    let mut lines = Vec::new();
+    for (key, service) in table(rules) {
+        for server in service.dests.keys().filter(|server| entry(&up, &key, server).is_none()) {
+            let is_used = entry(&kernel.table, &key, server).is_some_and(|live| live.weight > 0);
+            let mut all = status.services.iter().flat_map(|service| &service.servers);
+            let down = all.find(|one| {
+                one.verdict == VerdictStatus::Down && one.address.ip() == server.address
+            });
+            let line = |why| format!("keepalived uses {server} for {key}, but it is down: {why}");
+            lines.extend(down.filter(|_| is_used).map(|down| line(&down.why)));
+        }
+    }
+    lines
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,305 @@
+//! Finds, stops and starts keepalived, under systemd or started by hand.
+
+use super::{
+    super::{
+        processes::{self, Process, signal_and_wait, spawn_detached},
+        systemctl::{self, property},
+    },
+    failed, failure,
+};
+use crate::{CommandFailure, Exit};
+use rustix::process::Signal;
+use serde::{Deserialize, Serialize};
+use std::{
+    fs,
+    os::unix::process::CommandExt,
+    path::{Path, PathBuf},
+    process::Command,
+    time::Duration,
+};
+use tokio::time::{Instant, sleep};
+
+const NAME: &str = "keepalived";
+const DEFAULT_CONFIGS: [&str; 2] =
+    ["/etc/keepalived/keepalived.conf", "/usr/local/etc/keepalived/keepalived.conf"];
+/// The short options of keepalived(8) that take a value.
+const OPTIONS_WITH_VALUE: &str = "fipscrbuSAL";
+const SIGNAL_LIMIT: Duration = Duration::from_secs(5);
+const SYSTEMCTL_LIMIT: Duration = Duration::from_secs(60);
+const START_LIMIT: Duration = Duration::from_secs(10);
+const POLL: Duration = Duration::from_millis(20);
+/// Keeps systemd from restarting the killed keepalived, from cleaning up after it, and from killing
+/// daemons that its notify scripts have started.
+const KILL_OVERRIDE: &str = "[Service]\nRestart=no\nKillMode=process\nExecStop=\nExecStopPost=\n";
+
+/// A running keepalived.
+#[derive(Clone, Debug)]
+pub(super) struct Keepalived {
+    /// The parent of the VRRP and checker processes.
+    pub(super) pid: u32,
+    pub(super) config: PathBuf,
+    /// The name that `@host` lines are matched with.
+    pub(super) config_id: String,
+    pub(super) is_without_vrrp: bool,
+    pub(super) launch: Launch,
+}
+
+/// How keepalived was started.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(super) struct Launch {
+    pub(super) unit: Option<Unit>,
+    program: PathBuf,
+    argv: Vec<String>,
+    directory: PathBuf,
+    /// The file that its output went to.
+    log: Option<PathBuf>,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(super) struct Unit {
+    pub(super) name: String,
+    was_enabled: bool,
+}
+
+/// The parent process of each keepalived in this network namespace.
+pub(super) fn running() -> Vec<Process> {
+    let all = all_processes();
+    let is_child = |process: &Process| all.iter().any(|other| other.pid == process.parent);
+    all.iter().filter(|process| !is_child(process)).cloned().collect()
+}
+
+/// `process_names` in keepalived.conf changes the names, but not the program.
+fn all_processes() -> Vec<Process> {
+    let is_keepalived = |process: &Process| {
+        process.name == NAME || program_of(process).is_some_and(|program| program.ends_with(NAME))
+    };
+    processes::list().into_iter().filter(is_keepalived).collect()
+}
+
+/// The keepalived processes of one parent. Children come first: they clean up when it dies.
+fn family(pid: u32) -> Vec<Process> {
+    let mut family = all_processes();
+    family.retain(|process| process.pid == pid || process.parent == pid);
+    family.sort_by_key(|process| process.pid == pid);
+    family
+}
+
+/// The path of the program, even if a package upgrade has replaced the file.
+fn program_of(process: &Process) -> Option<PathBuf> {
+    Some(process.link("exe")?.to_string_lossy().trim_end_matches(" (deleted)").into())
+}
+
+pub(super) fn short_host_name() -> String {
+    let name = rustix::system::uname().nodename().to_string_lossy().into_owned();
+    name.split('.').next().unwrap_or_default().to_owned()
+}
+
+impl Keepalived {
+    pub(super) async fn find(pid: Option<u32>) -> Result<Self, CommandFailure> {
+        let refused = |line: String| Err(CommandFailure::new(Exit::Refused, line));
+        let mut found = running();
+        found.retain(|process| pid.is_none_or(|pid| pid == process.pid));
+        let process = match found.as_slice() {
+            [process] if process.shares_namespace("pid") => process,
+            [Process { pid, .. }] => {
+                return refused(format!(
+                    "keepalived (process {pid}) runs in a container, which would restart it: \
+                     convert its file with `lvs-agent import keepalived` instead"
+                ));
+            }
+            [] => {
+                let which = pid.map(|pid| format!(" as parent process {pid}")).unwrap_or_default();
+                return refused(format!(
+                    "keepalived is not running{which} in this network namespace: start it, or \
+                     convert its file with `lvs-agent import keepalived`"
+                ));
+            }
+            several => {
+                let pids: Vec<String> = several.iter().map(|one| one.pid.to_string()).collect();
+                let pids = pids.join(", ");
+                return refused(format!("several keepalived run ({pids}): choose one with --pid"));
+            }
+        };
+        let argv = process.strings("cmdline");
+        let given = option(&argv, 'f', "use-file").flatten();
+        let default = DEFAULT_CONFIGS.into_iter().find(|path| Path::new(path).exists());
+        let config = given.as_deref().or(default).unwrap_or(DEFAULT_CONFIGS[0]);
+        // A daemon has changed to /, so its environment may be the only trace of its directory.
+        let environment = process.strings("environ");
+        let started_in = environment.iter().find_map(|entry| entry.strip_prefix("PWD="));
+        let mut directories = process.link("cwd").into_iter().chain(started_in.map(PathBuf::from));
+        let directory = directories.find(|one| one.join(config).exists()).unwrap_or("/".into());
+        Ok(Self {
+            pid: process.pid,
+            config: directory.join(config),
+            config_id: option(&argv, 'i', "config-id").flatten().unwrap_or_else(short_host_name),
+            is_without_vrrp: option(&argv, 'C', "check").is_some(),
+            launch: Launch {
+                unit: unit_of(process.pid).await,
+                program: program_of(process).unwrap_or_else(|| NAME.into()),
+                log: process.link("fd/2").filter(|path| path.is_file()),
+                argv,
+                directory,
+            },
+        })
+    }
+
+    /// Stops all its processes where they are. [`Launch::resume`] reverts that.
+    pub(super) async fn freeze(&self) -> Result<(), CommandFailure> {
+        let mut family = family(self.pid);
+        if family.is_empty() {
+            return Err(failure("keepalived was stopped or restarted during the takeover"));
+        }
+        // The parent goes first, so that it starts no new child.
+        family.reverse();
+        signal_and_wait(&family, Signal::STOP, SIGNAL_LIMIT)
+            .await
+            .map_err(|error| failed("cannot freeze keepalived", &error))
+    }
+
+    /// Ends it without its cleanup.
+    pub(super) async fn kill(&self) -> Result<(), CommandFailure> {
+        let kill = async {
+            signal_and_wait(&family(self.pid), Signal::KILL, SIGNAL_LIMIT)
+                .await
+                .map_err(|error| failed("cannot kill keepalived", &error))
+        };
+        let Some(Unit { name, .. }) = &self.launch.unit else { return kill.await };
+        let directory = PathBuf::from(format!("/run/systemd/system/{name}.d"));
+        let file = directory.join("zz-lvs-agent-takeover.conf");
+        fs::create_dir_all(&directory)
+            .and_then(|()| fs::write(&file, KILL_OVERRIDE))
+            .map_err(|error| failed(&format!("cannot write {}", file.display()), &error))?;
+        let stopped = async {
+            run_systemctl(&["daemon-reload"]).await?;
+            kill.await?;
+            run_systemctl(&["stop", name]).await
+        };
+        let stopped = stopped.await;
+        // These fail if the unit is not marked as failed, or has other overrides.
+        run_systemctl(&["reset-failed", name]).await.ok();
+        fs::remove_file(&file).and_then(|()| fs::remove_dir(&directory)).ok();
+        stopped.and(run_systemctl(&["daemon-reload"]).await)
+    }
+
+    pub(super) async fn disable_at_boot(&self) -> Result<(), CommandFailure> {
+        self.launch.set_at_boot("disable").await
+    }
+}
+
+impl Launch {
+    /// The keepalived that this would start, if it is running.
+    pub(super) fn process(&self) -> Option<Process> {
+        let found = running();
+        let same = found.iter().find(|process| process.strings("cmdline") == self.argv);
+        // The arguments of a unit may have been edited since.
+        same.or(found.first().filter(|_| self.unit.is_some() && found.len() == 1)).cloned()
+    }
+
+    /// Continues a frozen keepalived.
+    pub(super) fn resume(&self) -> Result<(), CommandFailure> {
+        let family = self.process().map(|parent| family(parent.pid)).unwrap_or_default();
+        let resumed = family.iter().try_for_each(|process| process.signal(Signal::CONT));
+        resumed.map_err(|error| failed("cannot resume keepalived", &error))
+    }
+
+    /// Starts keepalived, and waits until it has started its own processes.
+    pub(super) async fn start(&self) -> Result<(), CommandFailure> {
+        let _child = match &self.unit {
+            Some(unit) => run_systemctl(&["start", &unit.name]).await.map(|()| None)?,
+            None => {
+                let mut command = Command::new(&self.program);
+                command.arg0(self.argv.first().map_or(NAME, String::as_str));
+                command.args(self.argv.iter().skip(1)).current_dir(&self.directory);
+                command.env("PWD", &self.directory).env_remove("LVS_AGENT_TOKEN");
+                let child = spawn_detached(&mut command, self.log.as_deref());
+                Some(child.map_err(|error| failed("cannot start keepalived", &error))?)
+            }
+        };
+        let deadline = Instant::now() + START_LIMIT;
+        while self.process().is_none_or(|parent| family(parent.pid).len() < 2) {
+            if Instant::now() >= deadline {
+                return Err(failure("keepalived does not start: see its log, or `keepalived -t`"));
+            }
+            sleep(POLL).await;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn enable_at_boot(&self) -> Result<(), CommandFailure> {
+        self.set_at_boot("enable").await
+    }
+
+    async fn set_at_boot(&self, verb: &str) -> Result<(), CommandFailure> {
+        match self.unit.as_ref().filter(|unit| unit.was_enabled) {
+            Some(unit) => run_systemctl(&[verb, &unit.name]).await,
+            None => Ok(()),
+        }
+    }
+}
+
+async fn run_systemctl(argv: &[&str]) -> Result<(), CommandFailure> {
+    systemctl::run_checked(argv, SYSTEMCTL_LIMIT).await.map(drop).map_err(failure)
+}
+
+/// The service whose main process is `pid`.
+async fn unit_of(pid: u32) -> Option<Unit> {
+    let groups = fs::read_to_string(format!("/proc/{pid}/cgroup")).ok()?;
+    let name = groups.split(['/', '\n']).rfind(|part| part.ends_with(".service"))?;
+    let query = ["show", name, "--property=MainPID,UnitFileState"];
+    let shown = systemctl::run_checked(&query, SYSTEMCTL_LIMIT).await.ok()?;
+    let was_enabled = property(&shown, "UnitFileState") == Some("enabled");
+    (property(&shown, "MainPID")? == pid.to_string())
+        .then(|| Unit { name: name.to_owned(), was_enabled })
+}
+
+/// Finds the last use of an option as getopt_long(3) would. The inner value is its argument.
+fn option(argv: &[String], short: char, long: &str) -> Option<Option<String>> {
+    let takes_value = |letter: char| OPTIONS_WITH_VALUE.contains(letter);
+    let (mut words, mut found) = (argv.iter().skip(1), None);
+    while let Some(word) = words.next() {
+        if let Some(given) = word.strip_prefix("--") {
+            let (name, value) =
+                given.split_once('=').map_or((given, None), |(name, value)| (name, Some(value)));
+            // A long option may be abbreviated.
+            if name.len() >= 3 && long.starts_with(name) {
+                let next = || takes_value(short).then(|| words.next().cloned()).flatten();
+                found = Some(value.map(str::to_owned).or_else(next));
+            }
+        } else if let Some(letters) = word.strip_prefix('-') {
+            let (flags, rest) =
+                letters.split_at(letters.find(takes_value).unwrap_or(letters.len()));
+            found = flags.contains(short).then_some(None).or(found);
+            let Some((letter, attached)) = rest.split_at_checked(1) else { continue };
+            let value =
+                if attached.is_empty() { words.next().cloned() } else { Some(attached.to_owned()) };
+            found = letter.starts_with(short).then_some(value).or(found);
+        }
+    }
+    found
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn argv(line: &str) -> Vec<String> {
+        line.split(' ').map(str::to_owned).collect()
+    }
+
+    #[test]
+    fn every_spelling_of_an_option_is_found() {
+        for line in [
+            "keepalived -f a.conf",
+            "keepalived -fa.conf -n",
+            "keepalived -nlf a.conf",
+            "keepalived -f b.conf -p -f --use-file=a.conf",
+            "keepalived --dont-fork --use a.conf -p/run/f.pid",
+        ] {
+            assert_eq!(option(&argv(line), 'f', "use-file"), Some(Some("a.conf".into())), "{line}");
+        }
+        let is_checker = |line| option(&argv(line), 'C', "check").is_some();
+        let lines = ["k -nC", "k --check", "k -f C.conf", "k -fC.conf", "k --checkers_pid=x"];
+        assert_eq!(lines.map(is_checker), [true, true, false, false, false]);
+    }
+}

@@ -1,0 +1,132 @@
+//! The files of a takeover, and the record from which it is undone.
+
+use super::{failed, failure, keepalived::Launch};
+use crate::{CommandFailure, Exit};
+use lvs_base::io::durable::{self, ignore_not_found};
+use rustix::fs::{FlockOperation, flock};
+use serde::{Deserialize, Serialize};
+use std::{
+    collections::BTreeSet,
+    fs::{self, File},
+    io,
+    net::IpAddr,
+    path::{Path, PathBuf},
+};
+
+const RECORD: &str = "undo.json";
+const FORMER_CONFIG: &str = "agent.toml.before";
+/// The record contains a cluster file.
+const MAX_RECORD_BYTES: u64 = 128 << 20;
+
+/// The paths that a takeover writes.
+#[derive(Clone, Debug)]
+pub(super) struct Files {
+    /// agent.toml
+    pub(super) config: PathBuf,
+    pub(super) directory: PathBuf,
+}
+
+impl Files {
+    pub(super) fn beside(config: &Path) -> Self {
+        let config = std::path::absolute(config).unwrap_or_else(|_| config.to_owned());
+        Self { directory: config.with_file_name("takeover"), config }
+    }
+
+    /// Keeps a second `takeover` out until the result is dropped. Locks the directory of
+    /// agent.toml, so that a refused takeover leaves no file.
+    pub(super) fn lock(&self) -> Result<File, CommandFailure> {
+        let parent = self.config.parent().unwrap_or(Path::new("/"));
+        let opened = fs::create_dir_all(parent).and_then(|()| File::open(parent));
+        let file = opened.map_err(|error| file_error("open", parent, &error))?;
+        flock(&file, FlockOperation::NonBlockingLockExclusive).map_err(|_| {
+            CommandFailure::new(Exit::Refused, "another `takeover` is running: wait for it")
+        })?;
+        Ok(file)
+    }
+
+    /// Writes a file that only root can read, since it may hold passwords.
+    pub(super) fn write(&self, name: &str, text: &str) -> Result<(), CommandFailure> {
+        fs::create_dir_all(&self.directory)
+            .map_err(|error| file_error("create", &self.directory, &error))?;
+        durable::write(&self.directory.join(name), text.as_bytes())
+            .map_err(|error| failed("cannot save the takeover's files", &error))
+    }
+
+    /// Writes agent.toml, and keeps a copy of an existing one.
+    pub(super) fn replace_config(&self, text: &str) -> Result<(), CommandFailure> {
+        let former = self.directory.join(FORMER_CONFIG);
+        ignore_not_found(fs::copy(&self.config, &former).map(drop))
+            .map_err(|error| file_error("write", &former, &error))?;
+        self.write_config(text)
+    }
+
+    pub(super) fn write_config(&self, text: &str) -> Result<(), CommandFailure> {
+        durable::write(&self.target(), text.as_bytes())
+            .map_err(|error| failed("cannot write agent.toml", &error))
+    }
+
+    /// Reverts [`Self::replace_config`], if it has run.
+    pub(super) fn restore_config(&self, existed: bool) -> Result<(), CommandFailure> {
+        let former = self.directory.join(FORMER_CONFIG);
+        let restored = if existed {
+            fs::copy(&former, self.target()).and_then(|_| fs::remove_file(&former))
+        } else {
+            fs::remove_file(&self.config)
+        };
+        ignore_not_found(restored).map_err(|error| file_error("restore", &self.config, &error))
+    }
+
+    /// The file behind agent.toml, which may be a symbolic link.
+    fn target(&self) -> PathBuf {
+        fs::canonicalize(&self.config).unwrap_or_else(|_| self.config.clone())
+    }
+}
+
+fn file_error(action: &str, path: &Path, error: &io::Error) -> CommandFailure {
+    failure(format!("cannot {action} {}: {error}", path.display()))
+}
+
+/// The state of the machine before the takeover.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(super) struct Record {
+    pub(super) version: u32,
+    pub(super) keepalived: Launch,
+    /// keepalived's configuration, as a cluster file.
+    pub(super) imported: String,
+    /// The VIPs that were on `lo`.
+    pub(super) lo_vips: BTreeSet<IpAddr>,
+    pub(super) had_agent_file: bool,
+    pub(super) agent_was_running: bool,
+    pub(super) agent_was_enabled: bool,
+}
+
+impl Record {
+    pub(super) const VERSION: u32 = 1;
+
+    pub(super) fn load(files: &Files) -> Result<Option<Self>, CommandFailure> {
+        let path = files.directory.join(RECORD);
+        let read = durable::read(&path, MAX_RECORD_BYTES)
+            .map_err(|error| failed("cannot read the record of the takeover", &error))?;
+        let Some(bytes) = read else { return Ok(None) };
+        let record = serde_json::from_slice::<Self>(&bytes).ok();
+        record.filter(|record| record.version == Self::VERSION).map(Some).ok_or_else(|| {
+            failure(format!(
+                "{} is damaged or from a newer version: to go back by hand, run `lvs-agent \
+                 leave`, start keepalived and delete that file",
+                path.display()
+            ))
+        })
+    }
+
+    pub(super) fn save(&self, files: &Files) -> Result<(), CommandFailure> {
+        let text = serde_json::to_string_pretty(self)
+            .map_err(|error| failed("cannot record the takeover", &error))?;
+        files.write(RECORD, &text)
+    }
+
+    pub(super) fn remove(files: &Files) -> Result<(), CommandFailure> {
+        let path = files.directory.join(RECORD);
+        ignore_not_found(fs::remove_file(&path))
+            .map_err(|error| file_error("remove", &path, &error))
+    }
+}

@@ -1,0 +1,272 @@
+//! Examines the machine and imports keepalived's configuration. Changes nothing until
+//! [`Survey::install`].
+
+use super::{
+    super::{
+        doctor::{Facts, Intent, diagnose},
+        input_file,
+    },
+    agent::Agent,
+    agent_file,
+    compare::{Kernel, Mismatch, differences, is_own_server, master_of},
+    failed,
+    keepalived::Keepalived,
+    record::{Files, Record},
+};
+use crate::{
+    CommandFailure, Exit,
+    args::TakeoverArgs,
+    render::{Finding, Grade, KernelDifference, Takeover, Topic},
+};
+use lvs_base::text::{Format, decode};
+use lvs_cluster::members::NodeIdentity;
+use lvs_dataplane::kernel::{
+    Family,
+    io::{address::Addresses, host_network},
+    own_address::{WantedAddress, choose},
+};
+use lvs_import::{Disk, Import, Options, Report, Source};
+use lvs_model::{
+    NodeName, Role,
+    config::{
+        AgentConfig, LoadError, cluster, decode_file, load_agent, parse_agent, read_agent,
+        value::DEFAULT_PORT,
+    },
+    state::RuleSet,
+};
+use std::net::{IpAddr, SocketAddr};
+
+/// Everything that a takeover decides from.
+pub(super) struct Survey {
+    pub(super) keepalived: Keepalived,
+    /// keepalived's configuration.
+    pub(super) imported: RuleSet,
+    imported_file: String,
+    report: Report,
+    /// The file to apply: the imported one, unless `--cluster-file` is given.
+    pub(super) cluster_file: String,
+    pub(super) rules: RuleSet,
+    pub(super) config: AgentConfig,
+    agent_file: String,
+    kernel: Kernel,
+    mismatches: Vec<Mismatch>,
+    findings: Vec<Finding>,
+    pub(super) files: Files,
+}
+
+impl Survey {
+    pub(super) async fn take(files: &Files, opts: &TakeoverArgs) -> Result<Self, CommandFailure> {
+        let keepalived = Keepalived::find(opts.pid).await?;
+        let existing = match load_agent(&files.config) {
+            Ok(config) => Some(config),
+            Err(LoadError::Missing { .. } | LoadError::Unconfigured { .. }) => None,
+            Err(error) => return Err(error.into()),
+        };
+        let (node, address) = identity(files, opts, existing.as_ref(), &keepalived).await?;
+        let Import { cluster_file: imported_file, rules: imported, directors, report, .. } =
+            import(&keepalived, &node, Some(address.ip()))?;
+        let (cluster_file, rules) = match &opts.cluster_file {
+            Some(path) => {
+                let (name, bytes) = input_file(path)?;
+                let text = decode_file(&name, bytes, Format::ClusterFile)?;
+                let rules = cluster::parse(&name, &text)?;
+                (text, rules)
+            }
+            None => (imported_file.clone(), imported.clone()),
+        };
+        let kernel = Kernel::read().await?;
+        let is_server =
+            is_own_server(&rules, address.ip()) && !kernel.vips_on_lo(&rules).is_empty();
+        let own = directors.first().map_or("", |director| director.agent_file.as_str());
+        let mut agent_file = agent_file::with_identity(own, address, is_server);
+        if existing.is_some() {
+            let text = decode(read_agent(&files.config)?).content;
+            agent_file = agent_file::merge(&text, &agent_file);
+        }
+        let config = parse_agent(&files.config, &agent_file)?;
+        check_node(files, &config, is_server)?;
+        let intent = Intent {
+            roles: config.roles.clone(),
+            address: Some(config.address),
+            interfaces: rules.interfaces().into_iter().map(str::to_owned).collect(),
+            data_dir: config.data_dir.clone(),
+        };
+        let mut findings = diagnose(&Facts::gather(intent).await?);
+        findings.retain(|finding| {
+            let is_expected =
+                finding.topic == Topic::Programs && finding.what.starts_with("keepalived");
+            finding.severity != Grade::Ok && !is_expected
+        });
+        Ok(Self {
+            mismatches: differences(&rules, &imported, &kernel, address.ip()),
+            files: files.clone(),
+            keepalived,
+            imported,
+            imported_file,
+            report,
+            cluster_file,
+            rules,
+            config,
+            agent_file,
+            kernel,
+            findings,
+        })
+    }
+
+    pub(super) fn summary(&self) -> Takeover {
+        let difference = |mismatch: &Mismatch| KernelDifference {
+            what: mismatch.to_string(),
+            changes_traffic: mismatch.changes_traffic(),
+        };
+        Takeover {
+            node: self.config.node.clone(),
+            address: self.config.address,
+            keepalived_pid: self.keepalived.pid,
+            keepalived_config: self.keepalived.config.clone(),
+            keepalived_unit: self.keepalived.launch.unit.as_ref().map(|unit| unit.name.clone()),
+            cluster_file: self.cluster_file.clone(),
+            agent_file: self.agent_file.clone(),
+            report: self.report.clone(),
+            differences: self.mismatches.iter().map(difference).collect(),
+            findings: self.findings.clone(),
+            master_of: master_of(&self.rules, &self.kernel.addresses),
+            directory: self.files.directory.clone(),
+            next_join: None,
+            warnings: Vec::new(),
+        }
+    }
+
+    /// The reasons not to start, one line each.
+    pub(super) fn obstacles(&self, force: bool) -> Vec<String> {
+        let has_routers = self.rules.vips.values().any(|group| group.vrrp.is_some());
+        let obstacles = [
+            (
+                self.findings.iter().any(|finding| finding.severity == Grade::Error),
+                "the agent cannot run on this machine: fix the errors that `doctor` found",
+            ),
+            (
+                !self.report.is_complete(),
+                "keepalived's configuration has unsupported settings: change them, or pass \
+                 --force to do without them",
+            ),
+            (
+                self.mismatches.iter().any(Mismatch::changes_traffic),
+                "the kernel's state differs from the configuration: reload keepalived if its file \
+                 was edited, or pass --force to accept the changes",
+            ),
+            (
+                self.keepalived.is_without_vrrp && has_routers,
+                "keepalived runs with --check, but the agent would run its VRRP instances: remove \
+                 them from its file, or pass --force",
+            ),
+        ];
+        let found = obstacles.into_iter().filter(|(applies, _)| *applies && !force);
+        found.map(|(_, line)| line.to_owned()).collect()
+    }
+
+    /// What an undo needs to know.
+    pub(super) async fn record(&self, agent: &Agent) -> Record {
+        Record {
+            version: Record::VERSION,
+            keepalived: self.keepalived.launch.clone(),
+            imported: self.imported_file.clone(),
+            lo_vips: self.kernel.vips_on_lo(&self.rules),
+            had_agent_file: self.files.config.exists(),
+            agent_was_running: agent.guard().is_some(),
+            agent_was_enabled: agent.starts_at_boot().await,
+        }
+    }
+
+    /// Writes agent.toml, and the files for the operator to keep.
+    pub(super) fn install(&self) -> Result<(), CommandFailure> {
+        self.files.write("cluster.toml", &self.cluster_file)?;
+        self.files.write("report.txt", &self.report.to_string())?;
+        self.files.replace_config(&self.agent_file)
+    }
+}
+
+fn import(
+    keepalived: &Keepalived,
+    node: &NodeName,
+    address: Option<IpAddr>,
+) -> Result<Import, CommandFailure> {
+    let source = Source {
+        node: Some(node.clone()),
+        address,
+        config_id: Some(keepalived.config_id.clone()),
+        ..Source::new(keepalived.config.clone())
+    };
+    lvs_import::keepalived(&[source], &Options::default(), &Disk::default()).map_err(|error| {
+        let failure = failed("cannot import keepalived's configuration", &error);
+        CommandFailure { exit: Exit::Invalid, ..failure }
+    })
+}
+
+/// The node's name and address: from agent.toml, the options, or the machine.
+async fn identity(
+    files: &Files,
+    opts: &TakeoverArgs,
+    existing: Option<&AgentConfig>,
+    keepalived: &Keepalived,
+) -> Result<(NodeName, SocketAddr), CommandFailure> {
+    if let Some(AgentConfig { node, address, .. }) = existing {
+        if opts.node.as_ref().is_some_and(|given| given != node)
+            || opts.address.is_some_and(|given| given != *address)
+        {
+            let line = format!(
+                "{} names this node {node} at {address}: edit it, or omit --node and --address",
+                files.config.display()
+            );
+            return Err(CommandFailure::new(Exit::Invalid, line));
+        }
+        return Ok((node.clone(), *address));
+    }
+    let node = match &opts.node {
+        Some(node) => node.clone(),
+        None => super::keepalived::short_host_name().to_lowercase().parse().map_err(|_| {
+            CommandFailure::new(Exit::Invalid, "the host name is no valid node name: pass --node")
+        })?,
+    };
+    let address = match opts.address {
+        Some(address) => address,
+        None => own_address(&import(keepalived, &node, None)?.rules, opts).await?,
+    };
+    Ok((node, address))
+}
+
+/// Prefers the VRRP interface, where the other director is certain to be.
+async fn own_address(rules: &RuleSet, opts: &TakeoverArgs) -> Result<SocketAddr, CommandFailure> {
+    let read_error = |error| failed("cannot read this machine's addresses", &error);
+    let mut network =
+        host_network(&Addresses::open().map_err(read_error)?).await.map_err(read_error)?;
+    let mut groups = rules.vips.values().filter(|group| group.vrrp.is_some());
+    let is_vip = |address: IpAddr| groups.clone().any(|group| group.addresses.contains(&address));
+    network.addresses.retain(|found| !is_vip(found.address));
+    let anywhere = WantedAddress {
+        family: opts.join.first().map(|seed| Family::of(&seed.ip())),
+        ..WantedAddress::default()
+    };
+    let interface = groups.next().map(|group| group.interface.clone());
+    let chosen = choose(&network, &WantedAddress { interface, ..anywhere.clone() })
+        .or_else(|_| choose(&network, &anywhere))
+        .map_err(|none| CommandFailure::new(Exit::Invalid, format!("{none}: pass --address")))?;
+    Ok(SocketAddr::new(chosen.address, DEFAULT_PORT))
+}
+
+/// Refuses a node that is already a member, or that lacks a role.
+fn check_node(files: &Files, config: &AgentConfig, is_server: bool) -> Result<(), CommandFailure> {
+    let identity = NodeIdentity::load(&config.data_dir)
+        .map_err(|error| failed("cannot determine whether this node is in a cluster", &error))?;
+    let needed = [Role::Director].into_iter().chain(is_server.then_some(Role::RealServer));
+    let line = match (identity, needed.into_iter().find(|role| !config.roles.has(*role))) {
+        (Some(identity), _) => format!(
+            "this node is already a member of cluster {}: run `lvs-agent leave` first",
+            identity.cluster_id
+        ),
+        (None, Some(role)) => {
+            format!("this node needs the role {role}: add it in {}", files.config.display())
+        }
+        (None, None) => return Ok(()),
+    };
+    Err(CommandFailure::new(Exit::Refused, line))
+}

@@ -1,0 +1,262 @@
+//! Gives a director back to keepalived: for `takeover --undo`, and after a failed takeover.
+
+use super::{
+    super::print_change,
+    agent::Agent,
+    compare::{master_of, table, without_down},
+    failed,
+    record::{Files, Record},
+    refusal,
+};
+use crate::{CommandFailure, Exit, args::TakeoverArgs, render, terminal};
+use lvs_api::{ClientError, LeaveRequest, Status, status::VipMode};
+use lvs_base::errors::with_sources;
+use lvs_cluster::members::NodeIdentity;
+use lvs_dataplane::{
+    kernel::{
+        Family,
+        io::{
+            PromoteSecondaries,
+            address::{AddressError, Addresses},
+            delete_stale_virtual_links, remove_stale_routing_entries,
+            takeover::{SentAdvertisements, make_permanent},
+        },
+    },
+    reconcile,
+};
+use lvs_model::{
+    Role, VipGroup,
+    config::{cluster, load_agent},
+    state::RuleSet,
+    vrrp_router::advertised,
+};
+use lvs_vip::guard::{self, TakeoverStage};
+use std::time::Duration;
+use tokio::{
+    signal::unix::{SignalKind, signal},
+    time::{Instant, sleep},
+};
+
+/// A rollback cannot wait longer for an agent that may be hung.
+const STATUS_LIMIT: Duration = Duration::from_millis(300);
+/// A restarted agent needs an election before it can leave.
+const LEAVE_LIMIT: Duration = Duration::from_secs(20);
+const POLL: Duration = Duration::from_millis(50);
+
+pub(super) async fn run(files: &Files, opts: &TakeoverArgs) -> Result<Exit, CommandFailure> {
+    let Some(record) = Record::load(files)? else {
+        return report(opts, false, "nothing to undo: this director was not taken over", &[]);
+    };
+    let agent = Agent::find(&files.config, load_agent(&files.config)?).await;
+    let imported = cluster::parse("the record of the takeover", &record.imported)?;
+    let status = agent.client.status().await.ok();
+    let mut leased = status.map(|status| leased_groups(&status, &imported)).unwrap_or_default();
+    if !leased.is_empty() && !opts.force {
+        leased.push("put [vip.vrrp] back first, or pass --force".to_owned());
+        return Err(refusal("keepalived would become a second holder:", leased));
+    }
+    if opts.dry_run {
+        let line =
+            "dry run: keepalived would take this director back, which would leave its cluster";
+        return report(opts, false, line, &[]);
+    }
+    // Stopping halfway could leave neither program in charge, so signals are ignored.
+    let _handlers =
+        [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()].map(signal);
+    if let Ok(exported) = agent.client.export().await {
+        files.write("exported.toml", &exported)?;
+    }
+    let warnings = restore(&record, files, &agent).await.map_err(|mut failure| {
+        failure.lines.push("fix that and run `lvs-agent takeover --undo` again".to_owned());
+        failure
+    })?;
+    report(
+        opts,
+        true,
+        "keepalived runs this director again, and it has left its cluster",
+        &warnings,
+    )
+}
+
+fn report(
+    opts: &TakeoverArgs,
+    changed: bool,
+    line: &str,
+    warnings: &[String],
+) -> Result<Exit, CommandFailure> {
+    if opts.json {
+        print_change(&serde_json::json!({ "warnings": warnings }), changed)?;
+    } else {
+        terminal::print(&format!("{line}\n"))?;
+        terminal::warn(&render::warning_lines(warnings));
+    }
+    Ok(Exit::Ok)
+}
+
+/// Describes the groups that another director would hold without VRRP.
+fn leased_groups(status: &Status, imported: &RuleSet) -> Vec<String> {
+    let mut others = status.nodes.iter().filter(|node| node.name != status.this);
+    let is_shared = others.any(|node| node.roles.has(Role::Director));
+    let routers = || imported.vips.values().filter(|group| group.vrrp.is_some());
+    let leased = status.vips.iter().filter(|group| {
+        let is_keepalived_vip = |vip| routers().any(|router| router.addresses.contains(vip));
+        is_shared && group.mode != VipMode::Vrrp && group.addresses.iter().any(is_keepalived_vip)
+    });
+    leased.map(|group| format!("VIP group {} no longer uses VRRP", group.name)).collect()
+}
+
+/// Reverts a takeover from any stage, and can be repeated. Returns warnings.
+pub(super) async fn restore(
+    record: &Record,
+    files: &Files,
+    agent: &Agent,
+) -> Result<Vec<String>, CommandFailure> {
+    let mut warnings = Vec::new();
+    if TakeoverStage::read(&agent.config.data_dir) != Some(TakeoverStage::Wait) {
+        warnings.extend(return_kernel(record, agent).await?);
+    }
+    match record.keepalived.process() {
+        Some(_) => record.keepalived.resume()?,
+        None => record.keepalived.start().await?,
+    }
+    record.keepalived.enable_at_boot().await?;
+    warnings.extend(leave(agent).await?);
+    if !record.agent_was_enabled {
+        agent.disable_at_boot().await?;
+    }
+    files.restore_config(record.had_agent_file)?;
+    Record::remove(files)?;
+    if record.agent_was_running {
+        warnings.extend(agent.restart().await.err().into_iter().flat_map(|failure| failure.lines));
+    }
+    TakeoverStage::remove(&agent.config.data_dir)
+        .map_err(|error| failed("cannot delete `takeover` in the data directory", &error))?;
+    Ok(warnings)
+}
+
+/// Passes the VIPs and the IPVS table from the agent to keepalived. The agent serves until
+/// keepalived has had the time to become MASTER too. Returns warnings.
+async fn return_kernel(record: &Record, agent: &Agent) -> Result<Vec<String>, CommandFailure> {
+    let netlink_error = |error| failed("cannot pass the VIPs to keepalived", &error);
+    let netlink = Addresses::open().map_err(netlink_error)?;
+    let imported = cluster::parse("the record of the takeover", &record.imported)?;
+    let held = async || -> Result<Vec<VipGroup>, AddressError> {
+        let names = master_of(&imported, &netlink.list().await?);
+        Ok(names.iter().filter_map(|name| imported.vips.get(name)).cloned().collect())
+    };
+    let status = agent.status(STATUS_LIMIT).await;
+    if record.keepalived.process().is_none() {
+        // Only one of the two programs can have the link with a virtual MAC.
+        let must_stop = held().await.map_err(netlink_error)?.iter().any(has_virtual_mac);
+        if must_stop {
+            agent.stop().await?;
+        }
+        let wait = held().await.map_err(netlink_error)?.iter().map(master_down).max();
+        if let Err(failure) = record.keepalived.start().await {
+            if must_stop {
+                agent.restart().await?;
+            }
+            return Err(failure);
+        }
+        sleep(wait.unwrap_or_default()).await;
+    }
+    // A guard that systemd restarts must already find this.
+    agent.set_stage(&TakeoverStage::Wait)?;
+    agent.kill().await?;
+    // From here on, an error must not keep keepalived from resuming.
+    let mut warnings = Vec::new();
+    let mut note = |result: Result<(), String>| warnings.extend(result.err());
+    note(guard::disown_vips(&agent.config.data_dir).map_err(|error| with_sources(&error)));
+    let kept = async {
+        delete_stale_virtual_links(&netlink).await?;
+        let groups = held().await?;
+        let vips = groups.iter().flat_map(|group| &group.addresses).copied().collect();
+        make_permanent(&netlink, &vips).await?;
+        remove_stale_routing_entries(&netlink).await?;
+        Ok::<_, AddressError>(groups)
+    };
+    let groups = kept.await.map_err(|error| note(Err(with_sources(&error)))).unwrap_or_default();
+    let services = table(&status.map_or(imported.clone(), |now| without_down(&imported, &now)));
+    let handed = reconcile::hand_back(&agent.config.data_dir, services, record.lo_vips.clone());
+    note(handed.await.map_err(|error| with_sources(&error)));
+    record.keepalived.resume()?;
+    for group in unadvertised(groups).await {
+        note(remove_addresses(&netlink, &group).await.map_err(|error| with_sources(&error)));
+        note(Err(format!("keepalived has not become MASTER of {}: see its log", group.name)));
+    }
+    Ok(warnings)
+}
+
+fn has_virtual_mac(group: &VipGroup) -> bool {
+    group.virtual_mac().is_some()
+}
+
+/// The time after which a starting keepalived is MASTER, with a margin: three intervals and the
+/// skew.
+fn master_down(group: &VipGroup) -> Duration {
+    let interval = group.vrrp.as_ref().map_or(Duration::ZERO, |instance| instance.interval);
+    interval * 4 + Duration::from_secs(1)
+}
+
+/// Returns the groups for which keepalived sends no advertisement. Another router takes them over.
+async fn unadvertised(mut groups: Vec<VipGroup>) -> Vec<VipGroup> {
+    let Ok(mut sent) = SentAdvertisements::open() else { return Vec::new() };
+    let deadline = Instant::now() + groups.iter().map(master_down).max().unwrap_or_default();
+    let router = |group: &VipGroup| {
+        let family =
+            advertised(group).into_iter().next().map_or(Family::V4, |vip| Family::of(&vip));
+        Some((family, group.vrrp.as_ref()?.vrid))
+    };
+    while !groups.is_empty() && Instant::now() < deadline {
+        sleep(POLL).await;
+        let routers = sent.routers();
+        groups.retain(|group| router(group).is_some_and(|router| !routers.contains(&router)));
+    }
+    groups
+}
+
+async fn remove_addresses(netlink: &Addresses, group: &VipGroup) -> Result<(), AddressError> {
+    for (interface, address) in group.placements() {
+        let _secondaries = PromoteSecondaries::enable(interface)?;
+        netlink.remove(interface, address).await?;
+    }
+    Ok(())
+}
+
+/// Removes this node from its cluster and stops the agent, which no longer touches the kernel.
+/// Returns a warning if the other members were not told.
+async fn leave(agent: &Agent) -> Result<Option<String>, CommandFailure> {
+    let data_dir = &agent.config.data_dir;
+    let is_member = || !matches!(NodeIdentity::load(data_dir), Ok(None));
+    let mut why = "it was still joining".to_owned();
+    if is_member() {
+        let left = async {
+            if agent.status(STATUS_LIMIT).await.is_none() {
+                agent.restart().await?;
+            }
+            let deadline = Instant::now() + LEAVE_LIMIT;
+            loop {
+                match agent.client.leave(&LeaveRequest { force: false, confirmed: true }).await {
+                    Err(ClientError::Refused { code: 502..=504, .. })
+                        if Instant::now() < deadline =>
+                    {
+                        sleep(POLL * 5).await;
+                    }
+                    result => return result.map_err(CommandFailure::from),
+                }
+            }
+        };
+        why = left.await.err().map_or(why, |failure| failure.lines.join("; "));
+    }
+    agent.stop().await?;
+    if !is_member() {
+        return Ok(None);
+    }
+    NodeIdentity::remove_all(data_dir)
+        .map_err(|error| failed("cannot leave the cluster", &error))?;
+    let node = &agent.config.node;
+    Ok(Some(format!(
+        "the cluster was not told that {node} has left ({why}): run `lvs-agent node remove {node}` \
+         on another director, or `lvs-agent leave --force` on the remaining nodes"
+    )))
+}
