@@ -142,8 +142,12 @@ impl Agent {
         self.is_stale |= self.state.revision != state.revision;
         self.state = state;
         let numberings = &mut self.gossip.numberings;
-        if !numberings.is_for_revision(self.state.revision) {
-            numberings.record(self.state.revision, TargetIndex::from_rules(&self.state.rules), now);
+        if !numberings.is_for_version(self.state.rules_version()) {
+            numberings.record(
+                self.state.rules_version(),
+                TargetIndex::from_rules(&self.state.rules),
+                now,
+            );
         }
         self.has_new_results |= numberings.step(now);
     }
