@@ -88,4 +88,15 @@ expect_le other_connections_disturbed $((1000 - own - $(value alive "$LINE"))) 0
 start-web r3
 expect "all directors add it again" wait_until 10 all sends_to r3
 expect "their tables are the same again" wait_until 1 same_tables
+
+echo "== With connection sync, a drained server's connections survive changes of director"
+apply < <(bgp_group anycast "$VIP" && bgp_service http 'port = 80' && echo '[ipvs.sync]')
+on r5 lvs-agent withdraw && stop-agent r5
+load 200
+expect "r3 is drained" show_output on d1 lvs-agent drain r3
+sleep 4
+start-agent r5
+expect_routes "r5 is back" 20 "$DIRECTORS"
+expect "maintenance begins" show_output on d1 lvs-agent maintenance on d2
+unharmed "connection sync"
 expect "no agent panicked" no_panic

@@ -28,7 +28,9 @@ show_output on r1 lvs-agent status
 expect "status shows each director's share" grep -qE 'r5 announces it and has [0-9]+% of' "$SCRATCH/last-output"
 expect_eq "status" "$(status r1 '.vips[0] | [.mode, .holders[], .bgp[].route] | join(" ")')" "anycast $DIRECTORS announced announced announced announced"
 expect "health is OK" show_output on d2 lvs-agent health
+expect "health names the directors" grep -q "announced by $DIRECTORS" "$SCRATCH/last-output"
 expect "verify finds nothing" show_output on d1 lvs-agent verify
+expect_eq "routes in the output of verify" "$(grep -c 'announces it' "$SCRATCH/last-output")" 4
 on d1 curl -s http://127.0.0.1:7480/metrics >"$SCRATCH/metrics"
 expect_eq "announcing directors in the metrics" "$(grep -c '^lvs_vip_bgp_route{.*route="announced"} 1' "$SCRATCH/metrics")" 4
 expect_eq "shares in the metrics" "$(grep -c '^lvs_vip_connections_open{' "$SCRATCH/metrics")" 4

@@ -1,5 +1,6 @@
 //! The result of `lvs-agent verify`.
 
+use crate::status::VipStatus;
 use lvs_model::{NodeName, ServiceName};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -45,6 +46,9 @@ pub struct Verification {
     /// The first 100 services that were not probed through their VIPs, each with the reason.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub unprobed: BTreeMap<ServiceName, String>,
+    /// The anycast and routed groups, with each director's route and traffic.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub bgp_groups: Vec<VipStatus>,
 }
 
 /// A finding, with the nodes that reported it.
@@ -90,6 +94,6 @@ impl Verification {
         }
         let problems =
             found.into_iter().map(|(finding, seen_by)| Problem { finding, seen_by }).collect();
-        Self { looked, problems, left_out: skipped, unprobed: BTreeMap::new() }
+        Self { looked, problems, left_out: skipped, ..Self::default() }
     }
 }

@@ -6,7 +6,8 @@ use super::{
     text::{Palette, Tone, clean, clip},
 };
 use lvs_api::status::{Health, PoolCounts, Status};
-use lvs_model::{Condition, Severity};
+use lvs_model::{Condition, NodeName, Severity};
+use std::collections::BTreeSet;
 
 const INDENT: usize = 2;
 
@@ -39,11 +40,19 @@ pub(crate) fn health_summary(status: &Status) -> String {
             };
             let (nodes, groups) =
                 (plural(status.nodes.len(), "node"), plural(status.vips.len(), "VIP group"));
-            format!(
+            let totals = format!(
                 "{nodes}, {groups}, {}, {servers_in} of {} in rotation",
                 plural(services, "service"),
                 plural(servers, "server")
-            )
+            );
+            let bgp_groups = status.vips.iter().filter(|vip| !vip.bgp.is_empty());
+            let announcing: BTreeSet<_> =
+                bgp_groups.flat_map(|vip| &vip.holders).map(NodeName::as_str).collect();
+            if announcing.is_empty() {
+                totals
+            } else {
+                format!("{totals}, announced by {}", Vec::from_iter(announcing).join(" "))
+            }
         }
     }
 }

@@ -4,7 +4,10 @@ use super::{
     Palette,
     text::{Tone, clean},
 };
-use lvs_api::verification::{Problem, Verification};
+use lvs_api::{
+    describe::bgp_routes,
+    verification::{Problem, Verification},
+};
 use std::fmt::Write;
 
 /// Renders each problem with its machine, its fix and the nodes that found it.
@@ -26,6 +29,11 @@ pub(crate) fn verification(found: &Verification, palette: Palette) -> String {
     }
     for (service, why) in &found.unprobed {
         let _ = writeln!(out, "service {service} was not probed through its VIP: {}", clean(why));
+    }
+    for group in &found.bgp_groups {
+        for route in bgp_routes(group) {
+            let _ = writeln!(out, "VIP group {}: {}", group.name, clean(&route));
+        }
     }
     let (checks, nodes) = (
         found.looked.values().sum::<usize>(),
@@ -62,7 +70,13 @@ mod tests {
         let unprobed = [(name("dns"), "it is off".to_owned())].into();
         let plain = Palette { colours: false };
         let rendered = verification(
-            &Verification { looked, problems, left_out: [(name("d1"), 3)].into(), unprobed },
+            &Verification {
+                looked,
+                problems,
+                left_out: [(name("d1"), 3)].into(),
+                unprobed,
+                bgp_groups: Vec::new(),
+            },
             plain,
         );
         let left_out = "d1 skipped 3 real servers: too many for one run\n\

@@ -36,6 +36,11 @@ pub async fn verify(
         finding: Finding { on, what, fix },
         seen_by: [me.clone()].into(),
     };
+    if state.rules.vips.values().any(|group| group.mode.uses_bgp()) {
+        let status = member.clone().status_with_traffic(|member| member.status(None)).await;
+        let groups = status.map_err(|panicked| AdminError::Internal(panicked.to_string()))?.vips;
+        verification.bgp_groups = groups.into_iter().filter(|vip| !vip.bgp.is_empty()).collect();
+    }
     let conditions = blocking(move || member.conditions()).await;
     let is_failing = has_findings || conditions.iter().any(affects_forwarding);
     // The members' own checks can pass while clients fail.

@@ -229,11 +229,16 @@ fn unsynced_groups(inputs: &PolicyInputs<'_>, is_first_sync_round: bool) -> Vec<
         matches!(ownership.get(vip), Some(Holding::Backup { master: Some(_), .. }))
             && !view.is_held_by_another(&config.node, vip)
     };
+    let is_announced_by = |node: &NodeName, vip: &VipName| {
+        view.nodes.get(node).is_some_and(|node| announces(node, vip))
+    };
     let is_unsynced = |vip: &VipName| {
-        pending.iter().any(|holder| view.holds(holder, vip))
+        pending.iter().any(|holder| view.holds(holder, vip) || is_announced_by(holder, vip))
             || (is_first_sync_round && is_held_by_non_member(vip))
     };
-    let is_held_here = |vip: &VipName| ownership.get(vip).is_some_and(Holding::is_held);
+    let is_held_here = |vip: &VipName| {
+        ownership.get(vip).is_some_and(Holding::is_held) || is_announced_by(&config.node, vip)
+    };
     // A group without an address has no connections.
     let groups = state.rules.vips.iter().filter(|(_, group)| !group.addresses.is_empty());
     groups
