@@ -1,6 +1,6 @@
 //! `lvs-agent ipvs`: reads the local kernel directly, so it also works without an agent.
 
-use super::{cluster_file, input_file, output::to_json, output_text, print_change, print_json};
+use super::{ClusterFiles, input_file, output::to_json, output_text, print_change, print_json};
 use crate::{
     CommandFailure, Exit,
     args::{IpvsCommand, IpvsListArgs, IpvsRestoreArgs, IpvsServiceArgs, IpvsZeroArgs},
@@ -289,8 +289,8 @@ fn not_loaded() -> CommandFailure {
 
 /// Returns the table of a cluster file without thresholds, since `ipvsadm -S` omits them.
 fn table_of_file(path: &Path) -> Result<Listing, CommandFailure> {
-    let (name, text) = cluster_file(path)?;
-    let mut table = full_table(&cluster::parse(&name, &text)?);
+    let files = ClusterFiles::read(&[path.to_owned()])?.joined();
+    let mut table = full_table(&cluster::parse_files(&files, true)?);
     for listed in table.services.iter_mut().flat_map(|service| &mut service.dests) {
         listed.dest = listed.dest.with_thresholds(Thresholds::default());
     }
