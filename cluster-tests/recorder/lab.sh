@@ -179,6 +179,12 @@ if has top; then
   EXIT=2 record d1 explain nothing --json
 fi
 
+if has import; then
+  printf '%s\n' 'virtual_server 10.0.0.100 80 {' 'omega' 'real_server 10.0.0.21 80 { }' '}' >keepalived.conf
+  record d1 import keepalived keepalived.conf --node d1=10.0.0.11 --modernize --json
+  record d1 ipvs save --from cluster.toml
+fi
+
 # A log from its first entry, copied while the agent runs: what a power cut leaves behind.
 sleep 5
 describe log d1 && copy log d1

@@ -5,6 +5,7 @@ mod datagram;
 mod gossip;
 mod guard;
 mod health;
+mod import;
 mod kernel;
 mod raft;
 mod sample;
@@ -66,6 +67,7 @@ pub fn targets() -> Vec<Target> {
         gossip::targets(),
         guard::targets(),
         health::targets(),
+        import::targets(),
         raft::targets(),
         kernel::targets(),
         text::targets(),

@@ -387,3 +387,20 @@ pub(super) fn home_of(word: &str) -> Option<&'static str> {
         .then_some("the top level")
         .or_else(|| roots.iter().find_map(|&table| search(table, word)))
 }
+
+/// Lists each keyword with the blocks around it.
+#[cfg(test)]
+pub(crate) fn every_keyword() -> Vec<(Vec<&'static str>, &'static str)> {
+    let mut pending: Vec<_> = [SHARED, VRRP, CHECKER].map(|table| (Vec::new(), table)).into();
+    let mut all = Vec::new();
+    while let Some((blocks, table)) = pending.pop() {
+        for keywords in table {
+            all.extend(keywords.each_name().map(|name| (blocks.clone(), name)));
+            if let Shape::Block(inside) = keywords.shape {
+                let inner = blocks.iter().copied().chain(keywords.each_name().next());
+                pending.push((inner.collect(), inside));
+            }
+        }
+    }
+    all
+}

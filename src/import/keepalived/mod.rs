@@ -30,6 +30,8 @@ use crate::{
     plan::{Host, Plan},
 };
 use globals::Globals;
+#[cfg(test)]
+pub(crate) use keywords::every_keyword;
 use node::Node;
 use preprocess::{Expanded, expand};
 use std::collections::BTreeSet;

@@ -1,0 +1,236 @@
+//! Tests of the translation of keepalived's keywords and defaults.
+
+use super::*;
+use crate::Outcome::{Carried, Changed, Ignored, Unsupported};
+
+/// A TCP service with these lines, and one real server with those.
+fn service(own: &str, server: &str) -> Import {
+    from_keepalived(&format!(
+        "virtual_server 10.0.0.100 80 {{\nprotocol TCP\n{own}\nreal_server 10.0.0.21 80 {{\n\
+         {server}\n}}\n}}\n"
+    ))
+}
+
+#[test]
+fn sample_is_imported_whole() {
+    let import = from_keepalived(MASTER);
+    assert_sound(&import);
+    insta::assert_snapshot!(everything(&import));
+}
+
+#[test]
+fn modernize_applies_the_suggestions() {
+    let options = Options { modernize: true, ..Options::default() };
+    let (plain, modern) = (from_keepalived(MASTER), try_keepalived(MASTER, &options).unwrap());
+    let codes = |import: &Import| -> Vec<_> {
+        import.report.suggestions.iter().map(|it| it.code).collect()
+    };
+    assert_eq!(codes(&plain), codes(&modern));
+    assert_eq!(servers(&plain), servers(&modern));
+    for key in ["[vip.vrrp]", "floor", "in_path", "vip_probe", "version", "interval = \"6s\""] {
+        assert!(plain.cluster_file.contains(key) && !modern.cluster_file.contains(key), "{key}");
+    }
+    assert_has(&modern, "name = \"nginx\"\ntype = \"process\"");
+}
+
+#[test]
+fn defaults_are_keepalived_s() {
+    let import = from_keepalived(
+        "virtual_server 10.0.0.100 {\nreal_server 10.0.0.21 80 {\nTCP_CHECK {\n}\n}\n}",
+    );
+    assert_has(&import, "mode = \"external\"");
+    assert_has(
+        &import,
+        "protocol = \"udp\"\nport = \"all\"\nforward = \"nat\"\nscheduler = \"wlc\"\nfloor = 0",
+    );
+    assert_has(&import, "[service.persistence]\ntimeout = \"6m\"");
+    assert_has(&import, "interval = \"1m\"\ntimeout = \"5s\"\nretry = \"1s\"\nfall = 2\nrise = 1");
+    assert!(import.report.is_complete());
+}
+
+#[test]
+fn wrong_values_fall_back() {
+    let import = service("lb_kind dr\nlb_algo loadbalance\npersistence_timeout 0", "weigth 5");
+    assert_has(&import, "forward = \"nat\"\nscheduler = \"wlc\"");
+    assert!(!import.cluster_file.contains("persistence"));
+    assert_outcome(&import, "lb_kind", Ignored, "invalid");
+    assert_outcome(&import, "weigth", Ignored, "may have meant weight");
+}
+
+#[test]
+fn checkers_inherit_timing() {
+    let import = service(
+        "delay_loop 7\nconnect_timeout 2\nvirtualhost example.org",
+        "retry 4\nSSL_GET {\nurl {\npath /a b\nregex ok\nregex_options caseless\n}\n\
+         url {\npath /c\nstatus_code 301-302 200\n}\n}\nTCP_CHECK {\nnb_get_retry 9\nretry 0\n}",
+    );
+    assert_has(&import, "path = \"/a\"\nhost = \"example.org\"\nbody = \"(?i)ok\"");
+    assert_has(&import, "interval = \"7s\"\ntimeout = \"2s\"\nretry = \"3s\"\nfall = 5");
+    assert_has(&import, "type = \"tcp\"\ninterval = \"7s\"\ntimeout = \"2s\"\nfall = 1");
+    assert_outcome(&import, "nb_get_retry", Ignored, "only HTTP_GET");
+    assert_sound(&import);
+}
+
+#[test]
+fn other_checkers_are_translated() {
+    let import = from_keepalived(
+        "track_file drain {\nfile /run/drain\nweight 0\n}\nvirtual_server 10.0.0.100 25 {\n\
+         real_server 10.0.0.21 25 {\nSMTP_CHECK {\nhost {\nconnect_ip 10.1.0.21\n}\n}\n\
+         DNS_CHECK {\n}\nUDP_CHECK {\npayload ab1 f\nrequire_reply 2x\n}\nPING_CHECK {\n}\n\
+         FILE_CHECK {\ntrack_file drain\n}\n}\n}",
+    );
+    assert_has(&import, "type = \"smtp\"\nconnect_address = \"10.1.0.21\"");
+    assert_has(&import, "type = \"dns\"\nname = \".\"\nrecord = \"SOA\"");
+    assert_has(&import, "steps = [{ send_hex = \"ab 01 0f\" }, { expect_hex = \"2?\" }]");
+    assert_has(&import, r#"command = 'n=$(cat /run/drain 2>/dev/null); [ "${n:-0}" -eq 0 ]'"#);
+    assert!(import.report.is_complete(), "{}", import.report);
+}
+
+#[test]
+fn direct_routing_merges_servers_on_other_ports() {
+    let import =
+        service("lb_kind DR\nreal_server 10.0.0.21 81 {\nTCP_CHECK {\n}\n}", "TCP_CHECK {\n}");
+    assert_eq!(servers(&import), ["tcp port 80: 10.0.0.21"]);
+    assert_has(&import, "rise = 1\nin_path = false\nport = 81\n\n[[service.check]]");
+}
+
+#[test]
+fn groups_expand_to_addresses_ports_and_marks() {
+    let import = from_keepalived(
+        "virtual_server_group shop {\n10.0.0.1-3 80\n10.0.0.1-10.0.0.3 443\n10.0.1.0/31 53\n\
+         10.0.2.1/24 80\nfwmark 7\n}\n\
+         virtual_server group shop {\nprotocol TCP\nlb_kind TUN type gue port 6081 csum\n\
+         real_server 10.1.0.1 80 {\n}\n}",
+    );
+    assert_has(&import, "addresses = [\"10.0.0.1-10.0.0.3\"]\nport = [80, 443]");
+    assert_has(&import, "addresses = [\"10.0.1.0\", \"10.0.1.1\"]\nport = 53");
+    assert_has(&import, "mark = 7\nforward = \"tun\"\ntunnel = \"gue\"\ntunnel_port = 6081");
+    assert_outcome(&import, "10.0.2.1/24", Ignored, "invalid");
+}
+
+#[test]
+fn inhibit_is_kept_where_it_can_work() {
+    let persistent = service("persistence_timeout 50\ninhibit_on_failure", "TCP_CHECK {\n}");
+    assert_has(&persistent, "inhibit = true");
+    assert_has(&persistent, "[ipvs.sysctl]\nexpire_quiescent_template = 1");
+    let hashed = service("lb_algo sh\ninhibit_on_failure", "TCP_CHECK {\n}");
+    assert_outcome(&hashed, "inhibit_on_failure", Changed, "removes failed servers");
+    assert_eq!(servers(&hashed).len(), 1);
+}
+
+#[test]
+fn state_and_strict_mode_decide_the_router_s_settings() {
+    let password = "authentication {\nauth_type PASS\nauth_pass ab!cd\n}";
+    let master =
+        from_keepalived(&instance("A", 1, &format!("state MASTER\nnopreempt\n{password}")));
+    assert_has(&master, "version = 2\npassword = \"ab\"\npriorities = { d1 = 255 }");
+    assert_outcome(&master, "nopreempt", Ignored, "cancels");
+    let strict = from_keepalived(&instance(
+        "A",
+        1,
+        &format!("strict_mode\nnopreempt\nadvert_int 1.6\n{password}"),
+    ));
+    assert_has(
+        &strict,
+        "version = 2\ninterval = \"2s\"\naccept = false\npriorities = { d1 = 100 }\npreempt = false",
+    );
+}
+
+#[test]
+fn addresses_keep_their_options_and_advertisement() {
+    let import = from_keepalived(&instance(
+        "A",
+        1,
+        "use_vmac vrrp.1\nvirtual_ipaddress {\n10.1.0.1/16 dev eth1 brd +\n2001:db8::1\n}\n\
+         virtual_ipaddress_excluded {\n2001:db8::2/64 dev vrrp.1\n}\n\
+         virtual_routes {\n10.2.0.0/16 via 10.0.0.254 src 10.0.0.1\nblackhole 10.3.0.0/16\n}\n\
+         virtual_rules {\nfrom 10.0.0.1 table 7\n}",
+    ));
+    assert_has(&import, "\"10.0.0.1\",\n\"10.1.0.1/16 dev eth1 brd +\",\n\"2001:db8::2/64\",");
+    assert_has(&import, "virtual_mac_name = \"vrrp.1\"\nexcluded = [\"2001:db8::2\"]");
+    assert_has(&import, "to = \"10.2.0.0/16\"\nvia = \"10.0.0.254\"\nsource = \"10.0.0.1\"");
+    assert_has(&import, "[[vip.rule]]\ntable = 7");
+    assert_outcome(&import, "2001:db8::1", Ignored, "family");
+    assert_outcome(&import, "blackhole", Unsupported, "blackhole");
+}
+
+#[test]
+fn sync_group_shares_priorities_and_drops_weighted_tracks() {
+    let import = from_keepalived(&format!(
+        "vrrp_script s {{\nscript /bin/true\nweight 5\n}}\n\
+         vrrp_sync_group G {{\ngroup {{\nA\nB\n}}\nnotify /bin/tell\n}}\n{}{}",
+        instance("A", 1, "priority 120\ntrack_script {\ns\n}"),
+        instance("B", 2, "priority 90\ntrack_interface {\neth0\neth1 weight 9\n}"),
+    ));
+    assert_eq!(import.cluster_file.matches("{ d1 = 120 }").count(), 2);
+    assert_has(&import, "sync = \"G\"\nuser = \"root\"\non_change = '/bin/tell \"$@\"'");
+    assert_has(&import, "type = \"interface\"\ninterface = \"eth1\"\nvips = [\"B\"]");
+    assert_eq!(import.directors[0].agent_file.matches("[[track]]").count(), 1);
+}
+
+#[test]
+fn scripts_are_quoted_unless_they_need_a_shell() {
+    for (line, expected) in [
+        (r#""/bin/log a->b *""#, r#"on_master = "/bin/log 'a->b' '*'""#),
+        (r#""/bin/sh -c 'a && b'""#, r#"on_master = "/bin/sh -c 'a && b'""#),
+        (r#""pidof x > /dev/null""#, r#"on_master = "pidof x > /dev/null""#),
+        (r#""[[ -f /x ]] && exit 1""#, r#"on_master = "bash -c '[[ -f /x ]] && exit 1'""#),
+        ("/bin/tell nobody", "user = \"nobody\"\non_master = \"/bin/tell\""),
+    ] {
+        assert_has(&from_keepalived(&instance("A", 1, &format!("notify_master {line}"))), expected);
+    }
+    let unquoted = from_keepalived(&instance("A", 1, "notify_master /bin/tell master"));
+    assert_outcome(&unquoted, "notify_master", Ignored, "user name");
+}
+
+#[test]
+fn track_needs_an_earlier_definition() {
+    let text =
+        instance("A", 1, "track_script {\nlate\n}") + "vrrp_script late {\nscript /bin/true\n}";
+    let import = from_keepalived(&text);
+    assert_outcome(&import, "late", Ignored, "not defined above");
+    assert_outcome(&import, "script /bin/true", Ignored, "nothing tracks it");
+}
+
+#[test]
+fn unsupported_lines_leave_the_rest_and_a_comment() {
+    let authentication = "authentication {\nauth_type AH\nauth_pass secret\n}";
+    let import =
+        from_keepalived(&format!("net_namespace blue\n{}", instance("A", 1, authentication)));
+    assert_outcome(&import, "net_namespace", Unsupported, "NetworkNamespacePath");
+    assert_outcome(&import, "auth_type", Unsupported, "auth_hmac");
+    assert_outcome(&import, "virtual_router_id", Carried, "");
+    assert!(
+        !import.report.is_complete() && import.cluster_file.contains("# TODO (keepalived.conf:1")
+    );
+    assert!(!everything(&import).contains("secret"));
+}
+
+#[test]
+fn invalid_parts_are_left_out_and_reported() {
+    let import = service(
+        "real_server 224.0.0.9 80 {\n}",
+        "HTTP_GET {\nurl {\npath /\nregex \"(?<=a)b\"\n}\n}",
+    );
+    assert_outcome(&import, "real_server 224", Unsupported, "not a routable");
+    assert_outcome(&import, "regex", Unsupported, "body");
+    assert_eq!(servers(&import), ["tcp port 80: 10.0.0.21"]);
+    assert_has(&import, "type = \"http\"\npath = \"/\"\nversion = \"1.0\"");
+}
+
+#[test]
+fn undecodable_command_is_unsupported() {
+    let text = instance("A", 1, "notify_master /bin/caf?").replace('?', "\u{e9}");
+    let latin1: Vec<u8> = text.chars().map(|c| u8::try_from(c).unwrap()).collect();
+    let import = try_keepalived(latin1, &Options::default()).unwrap();
+    assert_outcome(&import, "notify_master", Unsupported, "not UTF-8");
+}
+
+#[test]
+fn other_files_are_refused_with_a_hint() {
+    for (text, hint) in [(LDIRECTORD, "use `lvs-agent import ldirectord`"), ("", "expected blocks")]
+    {
+        let error = try_keepalived(text, &Options::default()).unwrap_err().to_string();
+        assert!(error.contains(hint), "{error}");
+    }
+}
