@@ -87,7 +87,7 @@ pub struct IpvsSaveArgs {
     /// Save the table of this node.
     #[arg(long, value_name = "NAME")]
     pub node: Option<NodeName>,
-    /// Print the table that this cluster file gives with all servers up; `-` for stdin.
+    /// Print the table that this cluster file or directory gives with all servers up; `-` for stdin.
     #[arg(long, value_name = "CLUSTER_FILE", conflicts_with = "node")]
     pub from: Option<PathBuf>,
     /// Print JSON, with the rules in `text`.
