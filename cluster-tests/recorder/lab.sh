@@ -180,7 +180,6 @@ if has top; then
 fi
 
 if has import; then
-  printf '%s\n' 'virtual_server 10.0.0.100 80 {' 'omega' 'real_server 10.0.0.21 80 { }' '}' >keepalived.conf
   record d1 import keepalived keepalived.conf --node d1=10.0.0.11 --modernize --json
   record d1 ipvs save --from cluster.toml
 fi
