@@ -51,6 +51,7 @@ prints '.node == "d2" and .daemons == []' d1 ipvs list --daemon --node d2
 prints '.text | startswith("-A -t")' d1 ipvs save
 prints '.valid and .servers == 3' c plan --offline "$LVS_LAB_CLUSTER"
 prints '.kind == "agent" and .node == "d1"' d1 validate
+prints '.findings | length > 0' r1 doctor
 prints '.text | contains("[[vip]]")' d1 export
 prints '.text | startswith("#!")' c realserver-script --os linux --vip "$VIP"
 
@@ -61,10 +62,16 @@ idempotent d1 apply two.toml
 idempotent d1 export --output exported.toml
 idempotent c ipvs restore rules --output restored.toml
 for change in 'drain r1' 'disable r1' 'enable r1' 'weight r1 5' 'weight r1 --reset' 'maintenance on r2' 'maintenance off r2' \
+  'server add http/r4 10.0.0.24' 'server remove http/r4 --if-exists' 'service set http scheduler=rr' \
+  'rollback 2' 'pool add web' 'vip add mail addresses=10.0.0.101 interface=eth0' 'node label r1 role=web' 'schema cluster --output schema' \
   "switchover web --to $standby" 'node set-roles r3 --roles real-server,witness'; do
   # shellcheck disable=SC2086
   idempotent d1 $change
 done
+on d1 lvs-agent server set http/r1 weight=4 --confirm-within 5m >/dev/null
+idempotent d1 confirm
+prints '.revisions | length > 5' r1 history
+prints '.changes | length == 1' r1 diff
 prints '.changed == false and .token == null and .node == "d1"' d1 init --if-needed
 prints '.changed == false' r1 join 10.0.0.12 --if-needed
 for change in 'ipvs zero --all' 'identity create ann' 'identity revoke ann' 'backup backup' 'keys rotate' 'token create'; do

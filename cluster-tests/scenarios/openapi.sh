@@ -33,6 +33,10 @@ crash-web r3
 edited=$({ sed 's/^weight = 1/weight = 2/' "$LVS_LAB_CLUSTER" && echo '[ipvs.sync]'; } | file)
 call 200 d1 POST plan "$edited"
 call 200 d1 POST apply "$edited"
+call 200 d1 POST edit '{"action": "set", "kind": "server", "name": "http/r2", "set": {"weight": "3"}}'
+call 200 d1 POST rollback '{"options": {"confirm_within_s": 60}}'
+call 200 d1 POST confirm '{}'
+call 200 d1 POST labels '{"nodes": ["r1"], "set": {"role": "web"}}'
 call 200 d1 POST maintenance '{"server": "http/r1", "change": "drain"}'
 call 200 d1 POST maintenance '{"server": "r2", "change": {"weight": 5}}'
 call 200 d1 POST switchover '{"group": "web"}'
@@ -49,6 +53,7 @@ for path in $(jq -r '.paths | to_entries[] | select(.value.get and all(.value.ge
   call 200 d1 GET "$path"
 done
 call 200 r3 GET status
+call 200 d1 GET 'history?changes=true'
 call 200 r1 GET 'status?service=http'
 call 200 d1 GET 'next-holder?group=web'
 call 200 d1 GET 'ipvs/state?connections=true'
