@@ -25,6 +25,7 @@ chmod +x "$SCRATCH/ssh"
 cat >"$SCRATCH/ansible.cfg" <<CONFIG
 [defaults]
 interpreter_python = /usr/bin/python3
+remote_user = root
 remote_tmp = /tmp/ansible
 internal_poll_interval = 0.05
 [ssh_connection]

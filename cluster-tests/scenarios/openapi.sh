@@ -1,7 +1,7 @@
 #!/bin/bash
 # Every operation's real requests and responses match the agent's OpenAPI document. An identity's PEM
 # file works in curl, openssl and Python.
-# lab: --cluster none --packages jsonschema:python3-jsonschema,openssl:openssl
+# lab: --cluster none --packages jsonschema:python3-jsonschema,openssl:openssl -- forms two clusters and calls every route
 . "$(dirname "$0")/lib.sh"
 
 manual=$(readlink -f "$(dirname "$0")/../../docs/api.md")

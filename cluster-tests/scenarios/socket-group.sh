@@ -17,7 +17,6 @@ inside d1 chmod 755 /run/lvs /run/lvs/lvs-agent
 exit_of() { show_output "$@" >&2; echo $?; }
 
 for command in status health events stats export 'explain web' 'node list' 'ipvs list --all'; do
-  # shellcheck disable=SC2086
   expect "a member may run $command" wait_until 10 eval "member $command >/dev/null"
 done
 expect "the group may be the primary one" show_output as --regid 4242 --clear-groups health
@@ -33,6 +32,10 @@ expect "nothing has changed" serves
 sed 's/^type = "http"/&\nheaders = { authorization = "hunter2" }/' "$LVS_LAB_CLUSTER" | show_output inside d1 /run/lvs/lvs-agent apply -
 expect_eq "passwords in root's export" "$(inside d1 /run/lvs/lvs-agent export | grep -c hunter2)" 1
 expect_eq "passwords in a member's export" "$(member export | grep -c hunter2)" 0
+for command in 'history --diff' diff 'export --revision 2' 'plan -' 'status --json'; do
+  expect "a member's $command" eval "member $command <'$LVS_LAB_CLUSTER' >'$SCRATCH/shown'"
+  expect "shows no password" not grep hunter2 "$SCRATCH/shown"
+done
 
 inside d1 systemctl restart lvs-agent
 expect "access outlasts a restart" wait_until 20 eval 'member status >/dev/null'

@@ -5,7 +5,7 @@ use crate::{
     error::AdminError,
     failure::FailureResponse,
     formats::Formats,
-    handler::{Api, JsonBody, LargeJson, json_response, read, run_blocking, slow_read},
+    handler::{Api, JsonBody, read, run_blocking, slow_read},
     limits::CHANGE_DEADLINE,
     route::Route,
 };
@@ -41,7 +41,6 @@ pub trait LifecycleAdmin: Send + Sync + 'static {
 pub(crate) fn routes() -> Vec<Route<dyn LifecycleAdmin>> {
     vec![
         Route::get(Read, "/v1/version", version, "Get the version of the agent"),
-        Route::get(Read, "/v1/openapi.json", describe_api, "Get this OpenAPI document"),
         Route::get(Read, "/v1/upgrade", upgrade_status, "Get the upgrade progress"),
         Route::post(Change, "/v1/upgrade/finish", finish_upgrade, "Finish the upgrade"),
         Route::get(LocalOnly, "/v1/backup", backup, "Back up the state and keys"),
@@ -197,10 +196,6 @@ fn from_base64(text: &str) -> Option<Zeroizing<Vec<u8>>> {
 
 async fn version(State(api): State<Api<dyn LifecycleAdmin>>) -> Json<Version> {
     Json(Version::running_at(api.admin.level()))
-}
-
-async fn describe_api() -> Result<LargeJson<serde_json::Value>, FailureResponse> {
-    json_response(run_blocking(super::openapi_document).await?).await
 }
 
 async fn upgrade_status(

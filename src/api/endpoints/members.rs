@@ -146,7 +146,7 @@ pub struct LeaveRequest {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct WithdrawResponse {
     /// False if the node was already withdrawn, or there was nothing to revert.
-    #[serde(default = "super::assume_changed")]
+    #[serde(default = "crate::defaults::assume_changed")]
     pub changed: bool,
     pub node: NodeName,
     /// True if the node is out of service until its agent restarts. False if it is in no cluster.

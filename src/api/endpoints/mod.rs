@@ -14,9 +14,9 @@ pub(crate) mod servers;
 pub(crate) mod vips;
 
 use crate::{
-    access::{RequestOrigin, authenticate, authorise},
+    access::{RequestOrigin, RouteAccess::Read, authenticate, authorise},
     failure::FailureResponse,
-    handler::{Api, ChangeLock},
+    handler::{Api, ChangeLock, LargeJson, json_response, run_blocking},
     limits::MAX_REQUEST_BYTES,
     openapi::{self, Operation},
     route::Route,
@@ -61,6 +61,7 @@ impl<
 
 /// The route table.
 fn topics() -> Vec<Topic> {
+    let own = Route::get(Read, "/v1/openapi.json", describe_api, "Get this OpenAPI document");
     vec![
         Topic::new("configuration", config::routes(), |admin| admin),
         Topic::new("edits", edits::routes(), |admin| admin),
@@ -71,6 +72,7 @@ fn topics() -> Vec<Topic> {
         Topic::new("security", security::routes(), |admin| admin),
         Topic::new("machines", machines::routes(), |admin| admin),
         Topic::new("lifecycle", lifecycle::routes(), |admin| admin),
+        Topic::new("api", vec![own], |admin| admin),
     ]
 }
 
@@ -78,6 +80,10 @@ fn topics() -> Vec<Topic> {
 pub fn openapi_document() -> serde_json::Value {
     let topics = topics();
     openapi::document(topics.iter().map(|topic| (topic.name, topic.operations.as_slice())))
+}
+
+async fn describe_api() -> Result<LargeJson<serde_json::Value>, FailureResponse> {
+    json_response(run_blocking(openapi_document).await?).await
 }
 
 /// Returns all routes, without the authentication layer that [`for_peer`] adds.
@@ -96,11 +102,6 @@ pub(crate) fn router(admin: &Arc<dyn Admin>) -> Router {
 /// Adds authentication for one connection's peer.
 pub(crate) fn for_peer(routes: Router, peer: RequestOrigin) -> Router {
     routes.layer(from_fn_with_state(peer, authenticate))
-}
-
-/// The default of `changed` in the responses of older agents, which do not report it.
-const fn assume_changed() -> bool {
-    true
 }
 
 /// The routes of one file of this module.

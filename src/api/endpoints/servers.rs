@@ -72,7 +72,7 @@ impl MaintenanceRequest {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct MaintenanceResponse {
     /// False if all the servers were already in this state.
-    #[serde(default = "super::assume_changed")]
+    #[serde(default = "crate::defaults::assume_changed")]
     pub changed: bool,
     /// The affected servers.
     pub servers: Vec<ServerOfService>,

@@ -1,16 +1,54 @@
-//! Finds the objects that a name on the command line refers to, for `status` and `explain`.
+//! Fetches the status for `status` and `explain`, and finds the objects that a name refers to.
 
-use super::{require_member, status::status_with_connections};
+use super::require_member;
 use crate::{CommandFailure, args::ObjectKind};
 use lvs_api::{
-    Client, ClientError,
+    Client, ClientError, MaintenanceStatus, ServerOfService,
     status::{NodeStatus, ServerStatus, ServiceStatus, Status, VipStatus},
 };
-use lvs_model::{ServerSelector, ServiceName};
-use std::net::IpAddr;
+use lvs_model::{Halt, ServerSelector, ServiceName};
+use std::{net::IpAddr, time::Duration};
+use tokio::time::timeout;
 
 /// The HTTP status for an unknown service.
 const REFUSED: u16 = 409;
+/// Timeout for counting the connections of drained servers.
+const COUNT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Fetches the status, and adds the connection counts of drained servers from the directors.
+pub(super) async fn status_with_connections(
+    client: &Client,
+    service: Option<&ServiceName>,
+) -> Result<Status, ClientError> {
+    let mut status = client.status_of(service).await?;
+    let servers = status
+        .services
+        .iter_mut()
+        .flat_map(|service| service.servers.iter_mut().map(|server| (&service.name, server)));
+    let mut drained: Vec<(ServerOfService, &mut MaintenanceStatus)> = servers
+        .filter_map(|(service, server)| {
+            let maintenance = server
+                .maintenance
+                .as_mut()
+                .filter(|maintenance| maintenance.state == Some(Halt::Drained))?;
+            Some((
+                ServerOfService { service: service.clone(), server: server.name.clone() },
+                maintenance,
+            ))
+        })
+        .collect();
+    if drained.is_empty() {
+        return Ok(status);
+    }
+    // Unresponsive directors must not delay the rest of the status.
+    if let Ok(Ok(list)) = timeout(COUNT_TIMEOUT, client.list_maintenance()).await {
+        for (server, maintenance) in &mut drained {
+            let known = list.servers.iter().find(|known| known.of == *server);
+            maintenance.connections = known.and_then(|known| known.maintenance.connections);
+        }
+    }
+    Ok(status)
+}
 
 /// Fetches a member's status that lists the service with this name, if there is one.
 pub(super) async fn status_for(

@@ -2,18 +2,19 @@
 
 mod narrow;
 
-use super::{lookup::status_for, palette, print_json};
+use super::{
+    lookup::{status_for, status_with_connections},
+    palette, print_json,
+};
 use crate::{CommandFailure, Exit, args::StatusArgs, render, terminal};
-use lvs_api::{Client, ClientError, MaintenanceStatus, ServerOfService, Status};
-use lvs_model::{Halt, ServerSelector, ServiceName};
+use lvs_api::{Client, Status};
+use lvs_model::ServerSelector;
 use std::{
     io::{IsTerminal, stdout},
+    pin::pin,
     time::Duration,
 };
 use tokio::time::{sleep, timeout};
-
-/// Timeout for counting the connections of drained servers.
-const COUNT_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) async fn run(client: &Client, args: &StatusArgs) -> Result<Exit, CommandFailure> {
     match args.watch {
@@ -21,41 +22,6 @@ pub(super) async fn run(client: &Client, args: &StatusArgs) -> Result<Exit, Comm
         Some(interval) if args.json => follow_json(client, args, interval).await,
         Some(interval) => follow(client, args, interval).await,
     }
-}
-
-/// Fetches the status, and adds the connection counts of drained servers from the directors.
-pub(super) async fn status_with_connections(
-    client: &Client,
-    service: Option<&ServiceName>,
-) -> Result<Status, ClientError> {
-    let mut status = client.status_of(service).await?;
-    let servers = status
-        .services
-        .iter_mut()
-        .flat_map(|service| service.servers.iter_mut().map(|server| (&service.name, server)));
-    let mut drained: Vec<(ServerOfService, &mut MaintenanceStatus)> = servers
-        .filter_map(|(service, server)| {
-            let maintenance = server
-                .maintenance
-                .as_mut()
-                .filter(|maintenance| maintenance.state == Some(Halt::Drained))?;
-            Some((
-                ServerOfService { service: service.clone(), server: server.name.clone() },
-                maintenance,
-            ))
-        })
-        .collect();
-    if drained.is_empty() {
-        return Ok(status);
-    }
-    // Unresponsive directors must not delay the rest of the status.
-    if let Ok(Ok(list)) = timeout(COUNT_TIMEOUT, client.list_maintenance()).await {
-        for (server, maintenance) in &mut drained {
-            let known = list.servers.iter().find(|known| known.of == *server);
-            maintenance.connections = known.and_then(|known| known.maintenance.connections);
-        }
-    }
-    Ok(status)
 }
 
 async fn fetch(client: &Client, args: &StatusArgs) -> Result<Status, CommandFailure> {
@@ -97,9 +63,12 @@ async fn follow_json(
     args: &StatusArgs,
     interval: Duration,
 ) -> Result<Exit, CommandFailure> {
+    let mut reader_is_gone = pin!(terminal::stdout_closed());
     loop {
         print_json(&fetch(client, args).await?)?;
-        sleep(interval).await;
+        if timeout(interval, &mut reader_is_gone).await.is_ok() {
+            return Ok(Exit::Ok);
+        }
     }
 }
 

@@ -4,7 +4,8 @@ use crate::commands::lookup::Found;
 use lvs_api::status::{
     Health, NodeStatus, PoolCounts, ServerStatus, ServiceStatus, Status, VipStatus,
 };
-use lvs_model::{Condition, Scope, ServerSelector, Severity};
+use lvs_model::{Condition, Scope, ServerSelector};
+use std::collections::BTreeSet;
 
 /// Keeps the named objects and those that carry their traffic. The totals, conditions and health
 /// then describe that part, and the cluster as a whole.
@@ -77,27 +78,24 @@ fn is_director_of(node: &NodeStatus, vip: &VipStatus) -> bool {
 }
 
 fn keep_own_conditions(status: &mut Status, named: Option<&NodeStatus>) {
+    let nodes = status.nodes.iter().map(|node| (Scope::Node, node.name.to_string()));
+    let vips = status.vips.iter().map(|vip| (Scope::Vip, vip.name.to_string()));
+    let services = status.services.iter().map(|service| (Scope::Service, service.name.to_string()));
+    let servers = status
+        .servers()
+        .map(|(of, server)| (Scope::Server, format!("{}/{}", of.name, server.name)));
+    let subjects: BTreeSet<(Scope, String)> =
+        nodes.chain(vips).chain(services).chain(servers).collect();
     let is_kept = |condition: &Condition| {
-        let subject = condition.subject.as_str();
-        named.is_some_and(|node| node.is_subject_of(condition))
-            || match condition.scope {
-                Scope::Cluster => true,
-                Scope::Node => status.nodes.iter().any(|node| node.name.as_str() == subject),
-                Scope::Vip => status.vips.iter().any(|vip| vip.name.as_str() == subject),
-                Scope::Service => status.services.iter().any(|one| one.name.as_str() == subject),
-                Scope::Server => status.servers().any(|(service, server)| {
-                    subject.split_once('/') == Some((service.name.as_str(), server.name.as_str()))
-                }),
-            }
+        condition.scope == Scope::Cluster
+            || named.is_some_and(|node| node.is_subject_of(condition))
+            || subjects.contains(&(condition.scope, condition.subject.clone()))
     };
     let (kept, dropped): (Vec<Condition>, Vec<Condition>) =
-        status.conditions.iter().cloned().partition(is_kept);
-    for condition in dropped {
-        let is_note = condition.severity == Severity::Info;
-        let lines = if is_note { &mut status.notes } else { &mut status.problems };
-        let text = condition.to_string();
-        lines.retain(|line| *line != text);
-    }
+        status.conditions.drain(..).partition(is_kept);
+    let dropped: BTreeSet<String> = dropped.iter().map(Condition::to_string).collect();
+    status.problems.retain(|line| !dropped.contains(line));
+    status.notes.retain(|line| !dropped.contains(line));
     status.health = Health::from_conditions(&kept);
     status.conditions = kept;
 }
