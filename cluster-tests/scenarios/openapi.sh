@@ -109,6 +109,8 @@ call 200 r1 POST restart-worker
 echo "== The document"
 expect_eq "operations that were not called" "$(jq -rs --slurpfile api openapi.json \
   '[$api[0].paths | to_entries[] | .key as $path | .value | keys[] | "\(.) \($path)"] - map("\(.method) \(.path)") | join(", ")' exchanges)" ""
+expect_eq "routes that the manual lacks" "$(jq -r --rawfile manual "$manual" \
+  '[.paths | keys[] | .[4:] | gsub("{name}"; "NAME") | gsub("{id}"; "ID") | select(. as $route | $manual | test("`\($route)[`?]") | not)] | join(" ")' openapi.json)" ""
 # One array has all bodies, and one schema describes each at its position. Objects are closed, so that
 # an undocumented field fails too. A body without a schema gets `false`, which nothing satisfies.
 jq -s --slurpfile api openapi.json '$api[0] as $api | map(

@@ -359,7 +359,8 @@ fn every_command(file: &str, output: &str) -> Vec<String> {
         rotate;ca rotate --no-wait --json;explain r1;explain http/r1 --json;events;events --since \
         1h --kind server --json;drain r1;drain r1 --wait --json;disable r1;enable r1 --json;weight \
         r1 5;switchover web;maintenance on;verify;verify --node d2 --json;ipvs list --all;ipvs \
-        save --node d1;ipvs zero --all;version;version --json";
+        save --node d1;ipvs zero --all;version;version --json;top r1 --json;history;diff;rollback;\
+        confirm";
     lines.split(';').map(|line| line.replace("FILE", file).replace("OUTPUT", output)).collect()
 }
 
@@ -388,6 +389,10 @@ async fn commands_outside_a_cluster_fail_alike() {
                 "realserver-script",
                 "recover",
                 "health",
+                "doctor",
+                "takeover",
+                "import",
+                "bgp-config",
             ]
             .contains(&command.get_name())
     };
