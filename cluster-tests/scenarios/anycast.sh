@@ -18,6 +18,7 @@ load 1000
 start_daemon r5 && join_node r5 || give_up "r5 does not join"
 POLL=0.02 wait_until 20 not has_no_route r5
 expect "r5 has all servers when it first announces" sends_to_all r5
+expect "all are fit" all_fit
 expect_routes "r5 announces too" 5 "$DIRECTORS"
 unharmed "added"
 
@@ -25,7 +26,7 @@ echo "== Steady traffic"
 expect_even_shares
 load 1000
 show_output on r1 lvs-agent status
-expect "status shows each director's share" grep -qE 'r5 announces it and has [0-9]+% of' "$SCRATCH/last-output"
+expect "status shows each director's share" grep -qE 'r5 announces it and gets [0-9]+% of' "$SCRATCH/last-output"
 expect_eq "status" "$(status r1 '.vips[0] | [.mode, .holders[], .bgp[].route] | join(" ")')" "anycast $DIRECTORS announced announced announced announced"
 expect "health is OK" show_output on d2 lvs-agent health
 expect "health names the directors" grep -q "announced by $DIRECTORS" "$SCRATCH/last-output"
@@ -33,7 +34,7 @@ expect "verify finds nothing" show_output on d1 lvs-agent verify
 expect_eq "routes in the output of verify" "$(grep -c 'announces it' "$SCRATCH/last-output")" 4
 on d1 curl -s http://127.0.0.1:7480/metrics >"$SCRATCH/metrics"
 expect_eq "announcing directors in the metrics" "$(grep -c '^lvs_vip_bgp_route{.*route="announced"} 1' "$SCRATCH/metrics")" 4
-expect_eq "shares in the metrics" "$(grep -c '^lvs_vip_connections_open{' "$SCRATCH/metrics")" 4
+expect_eq "d1's share in the metrics" "$(grep -cE '^lvs_vip_connections_open.*"d1". [1-9]' "$SCRATCH/metrics")" 1
 refused "a switchover" 'is anycast' on d1 lvs-agent switchover web
 
 echo "== Directors are withdrawn"

@@ -99,6 +99,8 @@ expect_routes() {
     show_output on r1 lvs-agent status
   fi
 }
+# A director stays degraded for 5 s after its session has come up.
+all_fit() { wait_until 15 fitness_is r1 ""; }
 # has_condition "CODE NODE"
 has_condition() { status r1 '.conditions[] | "\(.code) \(.node)"' | grep -qx -- "$1"; }
 

@@ -7,9 +7,9 @@ use crate::{
 use lvs_model::{NodeName, bgp::Route};
 
 /// One line for each director of an anycast or routed group: its route, and its share of the
-/// group's open connections.
+/// group's incoming packets. Open connections would mislead, because sync copies them.
 pub fn bgp_routes(vip: &VipStatus) -> Vec<String> {
-    let total: u64 = vip.traffic.values().map(|traffic| traffic.open).sum();
+    let total: u64 = vip.traffic.values().map(|traffic| traffic.in_packets_per_s).sum();
     let line = |BgpDirector { node, route, session_up, draining, why }: &BgpDirector| {
         let mut line = match route {
             Some(Route::Announced) if !session_up => format!("{node} cannot announce it"),
@@ -20,8 +20,8 @@ pub fn bgp_routes(vip: &VipStatus) -> Vec<String> {
             None => return format!("{node} is unreachable"),
         };
         if let Some(traffic) = vip.traffic.get(node).filter(|_| total > 0) {
-            let percent = (traffic.open * 100 + total / 2) / total;
-            line += &format!(" and has {percent}% of {total} open connections");
+            let percent = (traffic.in_packets_per_s * 100 + total / 2) / total;
+            line += &format!(" and gets {percent}% of its packets");
         }
         why.as_ref().map_or_else(|| line.clone(), |why| format!("{line}: {why}"))
     };

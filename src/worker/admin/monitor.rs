@@ -3,7 +3,7 @@
 use super::Agent;
 use crate::{
     lifecycle::member::Member,
-    status::traffic::{TableResult, add_table},
+    status::traffic::{TableResult, add_share, add_table},
 };
 use async_trait::async_trait;
 use lvs_api::Status;
@@ -65,6 +65,8 @@ async fn scrape(member: Arc<Member>, me: &NodeName) -> Scrape {
     blocking(move || {
         if let Some(table) = &table {
             status.services.iter_mut().for_each(|service| add_table(service, &state, table));
+            let me = status.this.clone();
+            add_share(&mut status, &state, &me, table);
         }
         let ipvs = table.as_deref().filter(|table| table.table_size > 0).map(table_load);
         Scrape { status, readings: Some(Readings { ipvs, ..member.readings() }) }

@@ -49,16 +49,10 @@ pub fn add_active(
             add_table(service, state, table);
         }
     }
-    // From the configuration, because a status may not list every service.
-    let mut shares: BTreeMap<&VipName, BTreeMap<NodeName, Traffic>> = BTreeMap::new();
-    for service in state.rules.services.values() {
-        for (node, table) in tables_of(&service.vip) {
-            *shares.entry(&service.vip).or_default().entry((*node).clone()).or_default() +=
-                of_service(state, service, table);
+    for (node, sample) in tables {
+        if let Ok(sample) = sample {
+            add_share(status, state, node, &sample.table);
         }
-    }
-    for group in &mut status.vips {
-        group.traffic = shares.remove(&group.name).unwrap_or_default();
     }
     let director = |(node, result): (&NodeName, &TableResult)| {
         let sample = result.as_ref().ok();
@@ -73,6 +67,19 @@ pub fn add_active(
         }
     };
     status.traffic = tables.iter().map(director).collect();
+}
+
+/// Adds one director's traffic to the VIP groups for which it is active.
+pub fn add_share(status: &mut Status, state: &ClusterState, node: &NodeName, table: &Listing) {
+    let active = status.vips.iter_mut().filter(|group| group.holders.contains(node));
+    let mut shares: BTreeMap<_, _> =
+        active.map(|group| (&group.name, &mut group.traffic)).collect();
+    // From the configuration, because a status may not list every service.
+    for service in state.rules.services.values() {
+        if let Some(shares) = shares.get_mut(&service.vip) {
+            *shares.entry(node.clone()).or_default() += of_service(state, service, table);
+        }
+    }
 }
 
 /// Adds one director's traffic to a service and its servers.
