@@ -56,7 +56,6 @@ const ADDITIONS: &[Addition] = &[
     added(3, &["RealServer"], "origin", "[[pool]]"),
     added(3, &["ClusterState", "Token"], "labels", "a node label"),
     added(3, &["ClusterState"], "reselections", "[[pool]] select"),
-    added(3, &["CommandRefusal"], "TooManyLabels", "a node label"),
     added(3, &["Command"], "NodeLabels", "a node label"),
     added(3, &["Command"], "MaintenanceOfSeveral", "an override of several servers"),
     added(3, &["Check"], "outlasts_interval", "[service.check] timeout or retry above interval"),

@@ -6,7 +6,7 @@ use super::{
     edit::RulesEdit,
     revisions::{ChangeNote, ChangeSource, HISTORY_LEVEL, Revise, RevisionError, Revisions},
     rule_set::{RuleSet, Target},
-    security::{Founding, Security},
+    security::{Founding, Security, SecurityRefusal},
     selection::reselect,
     verdicts::{Verdict, VerdictReason, Verdicts},
 };
@@ -350,7 +350,9 @@ impl ClusterState {
             labels.retain(|label, _| !remove.contains(label));
             labels.extend(set.clone());
             if labels.len() > MAX_LABELS {
-                return Err(CommandRefusal::TooManyLabels(name.clone(), MAX_LABELS));
+                return Err(
+                    SecurityRefusal::TooMany(MAX_LABELS, format!("labels on {name}")).into()
+                );
             }
         }
         self.labels = all;

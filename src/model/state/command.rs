@@ -268,9 +268,4 @@ pub enum CommandRefusal {
          director's maintenance (`lvs-agent maintenance off NODE`), or use --force"
     )]
     LastInService(NodeName),
-    /// The node would have more than `MAX_LABELS`.
-    #[error(
-        "{0} would have more than {1} labels: remove some with `lvs-agent node label --remove`"
-    )]
-    TooManyLabels(NodeName, usize),
 }

@@ -164,7 +164,7 @@ mod tests {
             selectors(&state, &request).map(|found| join_abbreviated(&found))
         };
         assert_eq!(resolve(&["r1", "r2"], &[]).unwrap(), "r1, http/www");
-        assert_eq!(resolve(&["10.0.0.22"], &["r1"]).unwrap(), "10.0.0.22, http/r1");
+        assert_eq!(resolve(&["192.0.2.22"], &["r1"]).unwrap(), "192.0.2.22, http/r1");
         assert!(resolve(&["r1", "r9"], &[]).is_err() && resolve(&[], &["d1"]).is_err());
     }
 }

@@ -48,7 +48,6 @@ pub use limits::{
 };
 use lvs_base::text::Format;
 use outline::Outline;
-use service::Context;
 pub use source_map::SourceMap;
 use std::{collections::BTreeMap, fmt, time::Duration};
 use toml::de::DeTable;
@@ -107,7 +106,7 @@ impl Draft {
     fn read_parts(
         &mut self,
         outline: &Outline,
-        context: &Context<'_>,
+        context: &service::Context<'_>,
         parser: &mut Parser<'_>,
         problems: &mut ProblemCollector<'_>,
     ) {
@@ -135,7 +134,7 @@ impl Draft {
         &mut self,
         root: &mut Table<'_>,
         servers: &[Part],
-        context: &Context<'_>,
+        context: &service::Context<'_>,
         parser: &mut Parser<'_>,
         problems: &mut ProblemCollector<'_>,
     ) {

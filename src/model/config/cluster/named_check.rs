@@ -29,7 +29,8 @@ pub(super) fn read<'t>(
     for root in roots {
         let has_names = |checks: &DeValue<'_>| {
             let is_named = |check: &toml::Spanned<DeValue<'_>>| check.get_ref().is_table();
-            checks.as_table().is_some_and(|checks| checks.values().all(is_named))
+            let checks = checks.as_table().filter(|checks| !checks.is_empty());
+            checks.is_some_and(|checks| checks.values().all(is_named))
         };
         if root.peek("check").is_some_and(|checks| !has_names(checks)) {
             let at = root.unread("check").unwrap_or_default();

@@ -274,12 +274,13 @@ fn wrong_bracket_form_is_explained() {
 #[test]
 fn misplaced_tables_get_a_hint() {
     let check = "did you mean [service.check], below its [[service]]?";
+    let unnamed = "a shared check needs a name in its header, as in [check.web]";
     let server = "did you mean [[service.server]], below its [[service]]?";
     let below = |heading: &str| format!("{}\n{heading}\ntype = \"tcp\"\n", WEB.trim());
     let line = WEB.trim().lines().count() + 1;
     for (heading, column, expected_message) in [
-        ("[check]", 2, format!("a cluster file has no key `check`: {check}")),
-        ("[[check]]", 3, format!("a cluster file has no key `check`: {check}")),
+        ("[check]", 1, format!("{unnamed}; or {check}")),
+        ("[[check]]", 1, format!("{unnamed}; or {check}")),
         ("[checks]", 2, format!("a cluster file has no key `checks`: {check}")),
         ("[server]", 2, format!("a cluster file has no key `server`: {server}")),
         ("[[server]]", 3, format!("a cluster file has no key `server`: {server}")),

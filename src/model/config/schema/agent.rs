@@ -48,6 +48,15 @@ fn setting_tables() -> Vec<(&'static str, Value)> {
         ("key", text(), "A PEM file with its key."),
         ("ca", text(), "A PEM file with the trusted CAs."),
     ];
+    let http = [
+        listen(),
+        ("certificate", text(), "A PEM file with the server certificate."),
+        ("key", text(), "A PEM file with its key."),
+        ("user", text(), "The user name for the password."),
+        ("password_file", text(), "A file with the password in its first line."),
+        ("hosts", list(text()), "Further host names by which clients reach the listener."),
+        ("allow_insecure", switch(), "Allow a public address without both TLS and a password."),
+    ];
     let scripts = [
         ("user", text(), "The user or UID that runs scripts, never root."),
         ("directory", text(), "The script directory."),
@@ -63,7 +72,7 @@ fn setting_tables() -> Vec<(&'static str, Value)> {
     ];
     vec![
         ("api", table(&["listen"], [listen()])),
-        ("http", table(&["listen"], [listen()])),
+        ("http", table(&["listen"], http)),
         ("tls", table(&["certificate", "key", "ca"], tls)),
         ("scripts", table(&["user"], scripts)),
         ("bgp", table(&["local_as"], bgp)),

@@ -76,7 +76,7 @@ fn agent_openings() -> Openings {
         ("scripts", one("[scripts]")),
         ("bgp", one("[bgp]")),
         ("neighbor", one("[[bgp.neighbor]]")),
-        ("track", one("[[track]]")),
+        ("track", variants("[[track]]", &["", "command = 'true'"])),
         ("notify", variants("[[notify]]", &receivers)),
         ("command", one("[[command]]")),
         ("hook", variants("[[hook]]", &["vip = 'a'", "sync = 'a'", "service = 'a'"])),

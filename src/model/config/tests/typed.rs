@@ -64,11 +64,21 @@ fn load(kind: Kind, bytes: impl Into<Vec<u8>>) -> Result<Meaning, Problems> {
             AgentConfig::parse("f", &decode_file("f", bytes.into(), Format::AgentFile)?, "lb1")?
                 .into(),
         ),
-        Kind::Cluster => Meaning::Cluster(cluster::parse(
-            "f",
-            &decode_file("f", bytes.into(), Format::ClusterFile)?,
-        )?),
+        Kind::Cluster => {
+            let text = decode_file("f", bytes.into(), Format::ClusterFile)?;
+            Meaning::Cluster(resolved(cluster::parse("f", &text)?))
+        }
     })
+}
+
+/// Drops the text that is kept for `export`, which preserves the spelling of values.
+fn resolved(mut rules: RuleSet) -> RuleSet {
+    rules.definitions = Default::default();
+    for written in rules.services.values_mut().filter_map(|service| service.written.as_mut()) {
+        written.keys = Default::default();
+        written.servers.clear();
+    }
+    rules
 }
 
 /// Returns the sample that contains `from`, and a copy with it replaced by `to`.

@@ -142,7 +142,7 @@ fn read_only_export_hides_credentials_everywhere() {
          [[pool]]\nname = 'p'\nselect = {{ a = 'b' }}\ncheck = {check}\n\
          server = [{{ name = 'r1', address = '10.0.0.21', check = [{check}, {check}] }}]\n\
          [[service]]\nname = 'a'\nport = 1\npool = 'p'\ncheck = {check}\n\
-         server = [{{ name = 'r2', address = '10.0.0.22', check = {{ path = '/?k=s3cret' }} }}]\n"
+         server = [{{ name = 'r2', address = '10.0.0.22', check = {{ path = '/?token=s3cret' }} }}]\n"
     ));
     assert_eq!(to_toml(&rules).matches("s3cret").count(), 7);
     rules.hide_secrets();

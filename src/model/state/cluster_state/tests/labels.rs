@@ -12,7 +12,7 @@ use crate::{
 
 fn rules(listed: &str) -> RuleSet {
     let text = format!(
-        "vip = [{{ name = 'front', interface = 'eth0', addresses = ['10.0.0.100'] }}]\n\
+        "vip = [{{ name = 'front', interface = 'eth0', addresses = ['192.0.2.100'] }}]\n\
          pool = [{{ name = 'web', select = {{ role = 'web' }}, weight = 3 }}]\n\
          service = [{{ name = 'http', vip = 'front', port = 80, pool = 'web', server = [{listed}] }}]"
     );
@@ -90,7 +90,7 @@ fn only_real_servers_are_selected_and_listed_ones_win() {
     let mut state = selecting();
     state.apply(&label(&["d1", "r1", "r2"], role("web"))).unwrap();
     assert_eq!(servers(&state), ["r1 3", "r2 3"]);
-    apply(&mut state, rules("{ name = 'big', address = '10.0.0.22', weight = 9 }"));
+    apply(&mut state, rules("{ name = 'big', address = '192.0.2.22', weight = 9 }"));
     assert_eq!(servers(&state), ["big 9", "r1 3"]);
 }
 
