@@ -93,7 +93,7 @@ rolled_back "revoked token"
 
 # disturbed SIGNAL takeover|guard: signals a process once d1 has joined.
 disturbed() {
-  on d1 "${JOIN[@]}" &
+  on d1 "${JOIN[@]}" >/dev/null &
   local takeover=$!
   wait_until 20 knows d2 d1 && sleep 0.7
   if [ "$2" = guard ]; then kill "-$1" "$(on d1 cat /var/lib/lvs-agent/guard.lock)"; else kill "-$1" $takeover; fi
@@ -118,21 +118,22 @@ expect_eq "a repeated takeover changes something" "$(on d1 "${JOIN[@]}" --json |
 clients_unharmed takeover
 expect_eq "moves of the VIP" "$(value changes "$LINE")" 0
 
-# The agents are in charge of servers and VIPs.
-crash-web r3
-expect "d1 takes a failed server out" wait_until 10 not sends_to d1 r3
 show_output on d1 lvs-agent weight 10.0.0.21 5
 clients_start "$VIP:80" 10.0.0.101:80
-for host in d1 d2; do expect "the takeover of $host is undone" show_output on $host lvs-agent takeover --undo; done
-expect "the failed server stays out" not sends_to d1 r3
+expect "the takeover of d1 is undone" show_output on d1 lvs-agent takeover --undo
+sleep 4
+clients_unharmed undo
+expect "d1 is as before" as_before d1
+expect_eq "members after the undo" "$(members d2)" d2
+
+# keepalived gets a table that agrees with its own checks, even if a server fails and returns.
+crash-web r3
+expect "both programs take a failed server out" wait_until 15 eval '! sends_to d1 r3 && ! sends_to d2 r3'
+expect "the takeover of d2 is undone" show_output on d2 lvs-agent takeover --undo
 start-web r3
-expect "keepalived brings it back" wait_until 10 both sends_to_all
-sleep 5
-for host in d1 d2; do expect "$host is as before" as_before $host; done
+expect "the server returns" wait_until 10 both sends_to_all
+expect "d2 is as before" wait_until 5 as_before d2
 expect_eq "a repeated undo changes something" "$(on d1 lvs-agent takeover --undo --json | jq .changed)" false
-survived undo 300
-end probe watch && collect watch && collect probe
-figure undo.failed "$(value failed "$LINE")"
 kill "$(keepalived_pid d1)"
 expect "keepalived fails over" wait_until 5 holds d2
 for host in d1 d2; do on $host cat /var/lib/lvs-agent/agent.log >"$LVS_LAB_LOG/$host.agent.log"; done

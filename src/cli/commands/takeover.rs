@@ -114,6 +114,7 @@ async fn take_over(
     let agent = Agent::find(&files.config, survey.config.clone()).await;
     let record = survey.record(&agent).await;
     let mut progress = Progress::begin();
+    let mut frozen_table = None;
     let steps = async {
         // The file comes first: with a record but no file, the agent has the kernel.
         agent.set_stage(&TakeoverStage::Wait)?;
@@ -127,6 +128,7 @@ async fn take_over(
             _ = hangup.recv() => return Err(failure("the terminal was closed")),
         };
         progress.step("replacing keepalived");
+        frozen_table = Some(Kernel::read().await?.table);
         summary.master_of = swap(survey, &agent, &rules).await?;
         summary.warnings.extend(remove_leftovers(&rules).await);
         summary.warnings.extend(agent.start_at_boot().await?);
@@ -135,7 +137,7 @@ async fn take_over(
     let Err(mut failure) = steps.await else { return Ok(()) };
     progress.step("rolling back");
     summary.next_join = None;
-    match undo::restore(&record, files, &agent).await {
+    match undo::restore(&record, files, &agent, frozen_table).await {
         Ok(warnings) => {
             failure.lines.extend(warnings.iter().map(|line| format!("warning: {line}")));
             failure

@@ -61,6 +61,11 @@ impl Agent {
             .map_err(|error| failed(&format!("cannot write to {}", directory.display()), &error))
     }
 
+    pub(super) fn clear_stage(&self) -> Result<(), CommandFailure> {
+        TakeoverStage::remove(&self.config.data_dir)
+            .map_err(|error| failed("cannot delete `takeover` in the data directory", &error))
+    }
+
     /// Starts a new agent, and waits until it responds.
     pub(super) async fn restart(&self) -> Result<(), CommandFailure> {
         self.stop().await?;
@@ -114,6 +119,19 @@ impl Agent {
         signal_and_wait(&family, Signal::KILL, STOP_LIMIT)
             .await
             .map_err(|error| failed("cannot kill the agent", &error))
+    }
+
+    /// Ends only the worker. The guard keeps its VIPs and starts another.
+    pub(super) async fn kill_worker(&self) -> Result<(), CommandFailure> {
+        let Some(guard) = self.guard() else { return Ok(()) };
+        let mut workers = processes::list();
+        workers.retain(|process| {
+            process.parent == guard.pid
+                && process.strings("cmdline").get(1).is_some_and(|command| command == "worker")
+        });
+        signal_and_wait(&workers, Signal::KILL, STOP_LIMIT)
+            .await
+            .map_err(|error| failed("cannot kill the agent's worker", &error))
     }
 
     pub(super) async fn starts_at_boot(&self) -> bool {

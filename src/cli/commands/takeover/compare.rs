@@ -20,7 +20,7 @@ use std::{
     net::IpAddr,
 };
 
-type Table = BTreeMap<ServiceKey, IpvsService>;
+pub(super) type Table = BTreeMap<ServiceKey, IpvsService>;
 
 /// The kernel's IPVS table and addresses.
 #[derive(Clone, Debug, Default)]

@@ -126,7 +126,8 @@ impl Survey {
             keepalived_unit: self.keepalived.launch.unit.as_ref().map(|unit| unit.name.clone()),
             cluster_file: self.cluster_file.clone(),
             agent_file: self.agent_file.clone(),
-            report: self.report.clone(),
+            // The notes and suggestions are about applying an import by hand.
+            report: Report { notes: Vec::new(), suggestions: Vec::new(), ..self.report.clone() },
             differences: self.mismatches.iter().map(difference).collect(),
             findings: self.findings.clone(),
             master_of: master_of(&self.rules, &self.kernel.addresses),

@@ -3,10 +3,10 @@
 use super::{
     super::print_change,
     agent::Agent,
-    compare::{master_of, table, without_down},
-    failed,
+    compare::{Table, master_of, table, without_down},
+    failed, lacks_membership,
     record::{Files, Record},
-    refusal,
+    refusal, wait_for,
 };
 use crate::{CommandFailure, Exit, args::TakeoverArgs, render, terminal};
 use lvs_api::{ClientError, LeaveRequest, Status, status::VipMode};
@@ -66,7 +66,7 @@ pub(super) async fn run(files: &Files, opts: &TakeoverArgs) -> Result<Exit, Comm
     if let Ok(exported) = agent.client.export().await {
         files.write("exported.toml", &exported)?;
     }
-    let warnings = restore(&record, files, &agent).await.map_err(|mut failure| {
+    let warnings = restore(&record, files, &agent, None).await.map_err(|mut failure| {
         failure.lines.push("fix that and run `lvs-agent takeover --undo` again".to_owned());
         failure
     })?;
@@ -105,15 +105,17 @@ fn leased_groups(status: &Status, imported: &RuleSet) -> Vec<String> {
     leased.map(|group| format!("VIP group {} no longer uses VRRP", group.name)).collect()
 }
 
-/// Reverts a takeover from any stage, and can be repeated. Returns warnings.
+/// Reverts a takeover from any stage, and can be repeated. `frozen_table` is the IPVS table as a
+/// frozen keepalived left it. Returns warnings.
 pub(super) async fn restore(
     record: &Record,
     files: &Files,
     agent: &Agent,
+    frozen_table: Option<Table>,
 ) -> Result<Vec<String>, CommandFailure> {
     let mut warnings = Vec::new();
     if TakeoverStage::read(&agent.config.data_dir) != Some(TakeoverStage::Wait) {
-        warnings.extend(return_kernel(record, agent).await?);
+        warnings.extend(return_kernel(record, agent, frozen_table).await?);
     }
     match record.keepalived.process() {
         Some(_) => record.keepalived.resume()?,
@@ -129,14 +131,17 @@ pub(super) async fn restore(
     if record.agent_was_running {
         warnings.extend(agent.restart().await.err().into_iter().flat_map(|failure| failure.lines));
     }
-    TakeoverStage::remove(&agent.config.data_dir)
-        .map_err(|error| failed("cannot delete `takeover` in the data directory", &error))?;
+    agent.clear_stage()?;
     Ok(warnings)
 }
 
-/// Passes the VIPs and the IPVS table from the agent to keepalived. The agent serves until
-/// keepalived has had the time to become MASTER too. Returns warnings.
-async fn return_kernel(record: &Record, agent: &Agent) -> Result<Vec<String>, CommandFailure> {
+/// Passes the IPVS table and then the VIPs from the agent to keepalived. The guard keeps the VIPs
+/// until keepalived has had the time to become MASTER too. Returns warnings.
+async fn return_kernel(
+    record: &Record,
+    agent: &Agent,
+    frozen_table: Option<Table>,
+) -> Result<Vec<String>, CommandFailure> {
     let netlink_error = |error| failed("cannot pass the VIPs to keepalived", &error);
     let netlink = Addresses::open().map_err(netlink_error)?;
     let imported = cluster::parse("the record of the takeover", &record.imported)?;
@@ -144,29 +149,46 @@ async fn return_kernel(record: &Record, agent: &Agent) -> Result<Vec<String>, Co
         let names = master_of(&imported, &netlink.list().await?);
         Ok(names.iter().filter_map(|name| imported.vips.get(name)).cloned().collect())
     };
-    let status = agent.status(STATUS_LIMIT).await;
-    if record.keepalived.process().is_none() {
-        // Only one of the two programs can have the link with a virtual MAC.
-        let must_stop = held().await.map_err(netlink_error)?.iter().any(has_virtual_mac);
-        if must_stop {
-            agent.stop().await?;
-        }
-        let wait = held().await.map_err(netlink_error)?.iter().map(master_down).max();
-        if let Err(failure) = record.keepalived.start().await {
-            if must_stop {
-                agent.restart().await?;
-            }
-            return Err(failure);
-        }
-        sleep(wait.unwrap_or_default()).await;
+    let is_running = record.keepalived.process().is_some();
+    let services = match frozen_table.filter(|_| is_running) {
+        Some(services) => services,
+        None => match agent.status(STATUS_LIMIT).await {
+            Some(status) => table(&without_down(&imported, &status)),
+            None => table(&imported),
+        },
+    };
+    // Only one of the two programs can have the link with a virtual MAC.
+    if !is_running && held().await.map_err(netlink_error)?.iter().any(has_virtual_mac) {
+        agent.stop().await?;
     }
-    // A guard that systemd restarts must already find this.
+    // keepalived never reads the table back, so nothing may change it once keepalived runs. A new
+    // worker finds this stage and leaves the kernel alone.
     agent.set_stage(&TakeoverStage::Wait)?;
-    agent.kill().await?;
+    if is_running {
+        agent.kill().await?
+    } else {
+        agent.kill_worker().await?
+    }
     // From here on, an error must not keep keepalived from resuming.
     let mut warnings = Vec::new();
-    let mut note = |result: Result<(), String>| warnings.extend(result.err());
-    note(guard::disown_vips(&agent.config.data_dir).map_err(|error| with_sources(&error)));
+    let handed = reconcile::hand_back(&agent.config.data_dir, services, record.lo_vips.clone());
+    warnings.extend(handed.await.err().map(|error| with_sources(&error)));
+    if !is_running {
+        // Read before keepalived starts, since it removes the VIPs for a moment.
+        let groups = held().await.unwrap_or_default();
+        if let Err(mut failure) = record.keepalived.start().await {
+            agent.clear_stage()?;
+            if agent.guard().is_none() {
+                agent.restart().await?;
+            }
+            failure.lines.push("the agent keeps serving".to_owned());
+            return Err(failure);
+        }
+        sleep(groups.iter().map(master_down).max().unwrap_or_default()).await;
+        agent.kill().await?;
+    }
+    let disowned = guard::disown_vips(&agent.config.data_dir);
+    warnings.extend(disowned.err().map(|error| with_sources(&error)));
     let kept = async {
         delete_stale_virtual_links(&netlink).await?;
         let groups = held().await?;
@@ -175,14 +197,12 @@ async fn return_kernel(record: &Record, agent: &Agent) -> Result<Vec<String>, Co
         remove_stale_routing_entries(&netlink).await?;
         Ok::<_, AddressError>(groups)
     };
-    let groups = kept.await.map_err(|error| note(Err(with_sources(&error)))).unwrap_or_default();
-    let services = table(&status.map_or(imported.clone(), |now| without_down(&imported, &now)));
-    let handed = reconcile::hand_back(&agent.config.data_dir, services, record.lo_vips.clone());
-    note(handed.await.map_err(|error| with_sources(&error)));
+    let groups = kept.await.map_err(|error| warnings.push(with_sources(&error)));
     record.keepalived.resume()?;
-    for group in unadvertised(groups).await {
-        note(remove_addresses(&netlink, &group).await.map_err(|error| with_sources(&error)));
-        note(Err(format!("keepalived has not become MASTER of {}: see its log", group.name)));
+    for group in unadvertised(groups.unwrap_or_default()).await {
+        let removed = remove_addresses(&netlink, &group).await;
+        warnings.extend(removed.err().map(|error| with_sources(&error)));
+        warnings.push(format!("keepalived has not become MASTER of {}: see its log", group.name));
     }
     Ok(warnings)
 }
@@ -235,6 +255,7 @@ async fn leave(agent: &Agent) -> Result<Option<String>, CommandFailure> {
                 agent.restart().await?;
             }
             let deadline = Instant::now() + LEAVE_LIMIT;
+            wait_for(agent, deadline, lacks_membership).await?;
             loop {
                 match agent.client.leave(&LeaveRequest { force: false, confirmed: true }).await {
                     Err(ClientError::Refused { code: 502..=504, .. })
