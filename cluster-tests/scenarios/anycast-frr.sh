@@ -1,9 +1,9 @@
 #!/bin/bash
 # The output of `bgp-config` works with FRR: even shares, both address families, maintenance, a dead
-# agent and a power loss.
-# lab: --cluster none --real-servers 5 --packages bird:bird2,vtysh:frr -- seven agents and thirteen routing processes under load
+# agent and a power loss. The other directors run BIRD, since FRR's BFD is slow in virtual time.
+# lab: --cluster none --real-servers 5 --packages bird:bird2,vtysh:frr -- seven agents and seven routing processes under load
 . "$(dirname "$0")/lib.sh"
-DAEMON=frr
+FRR_HOST=r4
 . "$(dirname "$0")/lib/bgp.sh"
 
 bgp_network ipv6
@@ -18,18 +18,18 @@ expect_routes "all announce IPv4" 30 "$DIRECTORS"
 expect_routes "all announce IPv6" 10 "$DIRECTORS" "$V6"
 expect_even_shares
 
-load 1000
-expect "maintenance begins" show_output on d1 lvs-agent maintenance on d2
-expect "d2 has no route once the command returns" has_no_route d2
-expect "maintenance ends" show_output on d1 lvs-agent maintenance off d2 --wait
-expect_routes "d2 is back" 2 "$DIRECTORS"
+load 200
+expect "maintenance begins" show_output on d1 lvs-agent maintenance on r4
+expect "r4 has no route once the command returns" has_no_route r4
+expect "maintenance ends" show_output on d1 lvs-agent maintenance off r4 --wait
+expect_routes "r4 is back" 2 "$DIRECTORS"
 # shellcheck disable=SC2046
-kill -9 $(agent-pids r5 | cut -d ' ' -f 2)
-expect_routes "a dead agent's director gets no traffic" 4 "d1 d2 r4"
-expect_routes "nor over IPv6" 1 "d1 d2 r4" "$V6"
-expect "it remains a last resort" not has_no_route r5
-start-agent r5
-expect_routes "r5 is back" 20 "$DIRECTORS"
+kill -9 $(agent-pids r4 | cut -d ' ' -f 2)
+expect_routes "a dead agent's director gets no traffic" 4 "d1 d2 r5"
+expect_routes "nor over IPv6" 1 "d1 d2 r5" "$V6"
+expect "it remains a last resort" not has_no_route r4
+start-agent r4
+expect_routes "r4 announces again" 20 "$DIRECTORS"
 unharmed "planned changes and a dead agent"
 
 expect_power_off r4

@@ -29,6 +29,7 @@ for family in 4 6; do
     expect_eq "servers behind $target" "$(value servers "$LINE" | tr ',' '\n' | wc -l)" 3
   done
 done
+all_fit
 expect "verify finds nothing" show_output on d1 lvs-agent verify
 
 echo "== IPv6 connections survive a change of director"

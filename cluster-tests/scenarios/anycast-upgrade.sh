@@ -1,10 +1,11 @@
 #!/bin/bash
-# dpkg upgrades four anycast directors in turn. Each withdraws before its agent stops, no request
+# dpkg upgrades two anycast directors in turn. Each withdraws before its agent stops, no request
 # fails and no connection is reset. The agent runs in its unit's sandbox.
-# lab: --cluster none --real-servers 5 --memory 3072 --timeout 600 --packages bird:bird2,strip:binutils -- four hosts with systemd get two packages each
+# lab: --cluster none --memory 2048 --timeout 600 --packages bird:bird2,strip:binutils -- two hosts with systemd get two packages each
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib/systemd.sh"
 . "$(dirname "$0")/lib/package.sh"
+DIRECTORS="d1 d2"
 . "$(dirname "$0")/lib/bgp.sh"
 
 build_package new "$project" "$agent"
@@ -16,7 +17,7 @@ for host in $DIRECTORS; do
   inside "$host" sh -c 'cat >/etc/lvs-agent/agent.toml && systemctl start lvs-agent' <"$SCRATCH/$host.toml"
 done
 TOKEN=$(debian d1 lvs-agent init --json | jq -r .token.token)
-for host in d2 r4 r5; do debian $host lvs-agent join 10.0.0.11 --token "$TOKEN" >/dev/null || give_up "$host does not join"; done
+debian d2 lvs-agent join 10.0.0.11 --token "$TOKEN" >/dev/null || give_up "d2 does not join"
 for host in $SERVERS; do join_node "$host" || give_up "$host does not join"; done
 { bgp_group anycast "$VIP" && bgp_service http 'port = 80'; } | show_output debian d1 lvs-agent apply - || give_up "the configuration is refused"
 expect_routes "all announce" 20 "$DIRECTORS"

@@ -18,7 +18,6 @@ load 1000
 start_daemon r5 && join_node r5 || give_up "r5 does not join"
 POLL=0.02 wait_until 20 not has_no_route r5
 expect "r5 has all servers when it first announces" sends_to_all r5
-expect "all are fit" all_fit
 expect_routes "r5 announces too" 5 "$DIRECTORS"
 unharmed "added"
 

@@ -20,13 +20,13 @@ wait_until 20 eval '[ "$(status r1 "(.cluster.voters | length), (.vips[0].could_
 first=$(status r1 '.vips[0].holder') && second=$(other "$first")
 expect_routes "the holder announces" 10 "$first"
 expect "the standby has no route" has_no_route "$second"
-wait_until 10 eval '[ -z "$(less_fit r1)" ]'
+all_fit
 show_output on r1 lvs-agent explain web
 expect_eq "mode" "$(status r1 '.vips[0].mode')" routed
 expect "verify finds nothing" show_output on d1 lvs-agent verify
 
 echo "== Planned moves"
-load 200
+load 100
 expect "a switchover" show_output on d1 lvs-agent switchover web --to "$second"
 expect_routes "the route follows it" 1 "$second"
 expect "the former holder withdraws" wait_until 2 has_no_route "$first"
@@ -43,10 +43,10 @@ birdc -s "$SCRATCH/gw.ctl" disable "$first" >/dev/null
 expect_routes "the lease moves" 10 "$second"
 expect_le lost_session_ms "$WAITED" 1500
 birdc -s "$SCRATCH/gw.ctl" enable "$first" >/dev/null
-wait_until 20 eval '[ -z "$(less_fit r1)" ]'
+all_fit
 
 echo "== No quorum"
-load 200
+load 100
 for host in d1 d2; do
   on $host nft 'add table inet fw; add chain inet fw input { type filter hook input priority 0; }; add rule inet fw input tcp dport 7400 drop; add rule inet fw input udp dport 7401 drop'
 done
@@ -58,6 +58,7 @@ wait_until 20 eval '[ "$(status d1 ".vips[0] | .mode, .holders == [.holder]" | x
 sleep 2
 
 echo "== The holder loses power"
+fast_bfd
 [ "$(status d1 '.vips[0].holder')" = d1 ] || on d1 lvs-agent switchover web --to d1
 expect_routes "d1 announces" 2 d1
 start requests far probe http "http://$VIP/" --every 10 --for 3

@@ -4,7 +4,7 @@
 . "$(dirname "${BASH_SOURCE[0]}")/router.sh"
 
 VIP=198.51.100.1 V6=2001:db8:100::1
-DIRECTORS=${DIRECTORS:-d1 d2 r4 r5} SERVERS="r1 r2 r3" DAEMON=${DAEMON:-bird}
+DIRECTORS=${DIRECTORS:-d1 d2 r4 r5} SERVERS="r1 r2 r3"
 declare -A OCTET=([d1]=11 [d2]=12 [r4]=24 [r5]=25)
 
 address6() { echo "2001:db8::${OCTET[$1]}"; }
@@ -23,7 +23,7 @@ bgp_network() {
   done
   [ -z "${1:-}" ] || bgp_ipv6
   {
-    echo 'router id 10.0.0.1; protocol device {} protocol bfd { interface "*" { interval 30 ms; multiplier 3; }; }'
+    echo 'router id 10.0.0.1; protocol device {} protocol bfd { interface "*" { interval 500 ms; multiplier 3; }; }'
     echo 'protocol kernel { merge paths on; ipv4 { export all; }; } protocol kernel { merge paths on; ipv6 { export all; }; }'
     echo 'template bgp director { local as 65000; bfd on; connect delay time 1; error wait time 1, 2; }'
     for host in $DIRECTORS; do
@@ -33,6 +33,8 @@ bgp_network() {
   } >"$SCRATCH/gw.conf"
   gw bird -c "$SCRATCH/gw.conf" -s "$SCRATCH/gw.ctl" || give_up "the router does not start"
 }
+# fast_bfd: 3 x 30 ms from now on. It slows the lab down, so only a power loss gets it.
+fast_bfd() { sed -i 's/interval 500 ms/interval 30 ms/' "$SCRATCH/gw.conf" && birdc -s "$SCRATCH/gw.ctl" configure >/dev/null; }
 bgp_ipv6() {
   local host
   for host in gw far; do ip netns exec $host sysctl -qw net.ipv6.conf.{all,eth0}.accept_dad=0 net.ipv6.conf.all.disable_ipv6=0; done
@@ -43,10 +45,11 @@ bgp_ipv6() {
   for host in $DIRECTORS; do setting "$host" '[[bgp.neighbor]]' 'address = "2001:db8::1"' 'remote_as = 65000'; done
 }
 
-# start_daemon HOST: runs $DAEMON with the output of bgp-config, unchanged.
+# start_daemon HOST: runs BIRD, or FRR if HOST is $FRR_HOST, with the output of bgp-config,
+# unchanged.
 start_daemon() {
   local program
-  if [ "$DAEMON" = bird ]; then
+  if [ "$1" != "${FRR_HOST:-}" ]; then
     on "$1" lvs-agent bgp-config --daemon bird >"$SCRATCH/$1.conf" && on "$1" bird -c "$SCRATCH/$1.conf" -s "$SCRATCH/$1.ctl"
     return
   fi
@@ -63,7 +66,7 @@ join_node() { start-agent "$1" && wait_until 10 on "$1" lvs-agent join 10.0.0.11
 init_cluster() { TOKEN=$(on d1 lvs-agent init --json 2>/dev/null | jq -r .token.token) && [ -n "$TOKEN" ]; }
 bgp_cluster() {
   local host
-  for host in "$@"; do start_daemon "$host" || give_up "$DAEMON does not start on $host"; done
+  for host in "$@"; do start_daemon "$host" || give_up "the routing daemon does not start on $host"; done
   start-agent d1 && wait_until 10 init_cluster || give_up "d1 does not found a cluster"
   for host in "${@:2}" $SERVERS; do join_node "$host" || give_up "$host does not join"; done
 }
@@ -99,7 +102,7 @@ expect_routes() {
     show_output on r1 lvs-agent status
   fi
 }
-# A director stays degraded for 5 s after its session has come up.
+# A director stays degraded for 5 s after a fault.
 all_fit() { wait_until 15 fitness_is r1 ""; }
 # has_condition "CODE NODE"
 has_condition() { status r1 '.conditions[] | "\(.code) \(.node)"' | grep -qx -- "$1"; }
@@ -136,6 +139,7 @@ expect_even_shares() {
 # expect_power_off DIRECTOR: only its share of the requests fails, for at most 150 ms.
 expect_power_off() {
   local window failed
+  fast_bfd
   start connections far_probe tcp "$VIP:80" --connections 1000 --every 1000 --timeout 3000
   sleep 1
   start requests far probe http "http://$VIP/" --every 2 --for 1 --timeout 500 --log "$SCRATCH/requests.log"

@@ -225,7 +225,9 @@ impl Task {
         for (name, announcement) in &mut announcements {
             announcement.probes_pass = probes.passing.contains(name);
             announcement.has_session &= refused.is_none();
-            if let Some(problem) = problems.first().filter(|_| !announcement.has_session) {
+            // Only a lease must be moved. Routers drop an anycast director by themselves.
+            let must_move = !announcement.has_session && duties[name].group.needs_lease();
+            if let Some(problem) = problems.first().filter(|_| must_move) {
                 let reason = problem.to_string();
                 faults.push((name.clone(), Degraded { fitness: Fitness::LAST_RESORT, reason }));
             }
