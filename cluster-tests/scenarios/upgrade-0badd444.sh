@@ -83,7 +83,8 @@ refused "the history" 'history needs cluster level 3.*upgrade finish' on d1 lvs-
 refused "a rollback" 'history needs cluster level 3' on d1 lvs-agent rollback
 refused "a deadline" 'confirm-within needs cluster level 3' on d1 lvs-agent apply --confirm-within 1m "$CLUSTER_FILE"
 refused "a verified change" 'verify needs cluster level 3' on d1 lvs-agent apply --verify "$CLUSTER_FILE"
-expect "--wait works with old nodes" show_output on d1 lvs-agent apply --wait -m "not recorded" <(on d1 lvs-agent export)
+on d1 lvs-agent export >"$SCRATCH/current.toml"
+expect "--wait works with old nodes" show_output on d1 lvs-agent apply --wait "$SCRATCH/current.toml"
 refused "the finish" 'd2 runs version 0.1.0' on d1 lvs-agent upgrade finish
 expect "upgrade status works" show_output on d1 lvs-agent upgrade status
 expect_eq "the nodes that block the finish" "$(on d1 lvs-agent upgrade status --json | jq -r '[.nodes[] | select(.blocks) | .name] | join(" ")')" "d2 r1 r2"

@@ -112,7 +112,8 @@ pub(super) async fn verify(
         revision: None,
         base_revision: Some(revision),
         prune: true,
-        options: ChangeOptions { message: Some(message), ..ChangeOptions::default() },
+        // With persistence, draining would keep clients on the broken servers.
+        options: ChangeOptions { message: Some(message), confirm_within_s: None, drain_s: Some(0) },
     };
     let undone = client.rollback(&request).await.map_err(|error| undecided(error.into()))?;
     Ok(Verified { failed, rollback_revision: Some(undone.revision) })

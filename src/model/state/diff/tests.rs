@@ -105,7 +105,7 @@ fn only_changed_keys_are_shown() {
     assert_eq!(
         lines,
         [
-            "~ service http: check.fall 2 -> 5, scheduler \"wlc\" -> \"rr\"",
+            "~ service http: check.fall (unset) -> 5, scheduler \"wlc\" -> \"rr\"",
             "~ server http/r1: forward (unset) -> \"nat\"",
         ]
     );
@@ -147,7 +147,7 @@ fn changed_secret_is_named_but_not_shown() {
     let changes = diff(&with("hunter2", 2), &with("hunter3", 3));
     assert_eq!(
         changes[0].to_string(),
-        "~ service http: check.args (a redacted value changes), check.fall 2 -> 3"
+        "~ service http: check.args (a redacted value changes), check.fall (unset) -> 3"
     );
     assert!(!format!("{changes:?}").contains("hunter"));
 }
