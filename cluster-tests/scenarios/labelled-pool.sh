@@ -44,7 +44,6 @@ join=$(token d1 --uses 10 --label role=web)
 for server in "${servers[@]}"; do start "$server" on "$server" lvs-agent join 10.0.0.11 --token "$join"; done
 for server in "${servers[@]}"; do expect "$server joins" collect "$server"; done
 POLL=0.5 expect "the healthy ones are in both kernels" wait_until 40 both has_servers 10
-figure joined_to_serving_ms "$WAITED"
 expect "r12 is not" not sends_to d1 r12
 start-web r12
 POLL=0.5 expect "r12 follows once it is healthy" wait_until 20 both has_servers 11

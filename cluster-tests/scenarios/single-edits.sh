@@ -1,6 +1,7 @@
 #!/bin/bash
 # Twenty concurrent edits on two directors all take effect, with one revision each and no failed
 # request. `plan` names the edits that a file would undo. Overrides take several servers.
+# lab: -- it runs about fifty commands
 . "$(dirname "$0")/lib.sh"
 
 revision() { status d1 .cluster.revision; }
