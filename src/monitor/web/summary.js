@@ -70,7 +70,7 @@ function totals({ totals, traffic }, cluster) {
     known.length > 0 ? format(known.reduce((total, of) => total + of[measure], 0)) : "–";
   const share = (/** @type {number} */ part, /** @type {number} */ whole) => [
     count(part),
-    html("small", {}, ` / ${count(whole)}`),
+    html("small", {}, ` /\u00a0${count(whole)}`),
   ];
   let rateNote = `${sum("in_bytes_per_s", bitRate)} in`;
   if (traffic.some((director) => director.counters_frozen)) rateNote = "run_estimation is off";
