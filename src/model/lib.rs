@@ -96,7 +96,7 @@ pub use resource::{Resource, SHARED_DISK, UnitName};
 pub use scheduler::{Persistence, PersistenceEngine, Scheduler, SchedulerFlags};
 pub use server::{RealServer, ServerOrigin, Thresholds, Weight};
 pub use service::Service;
-pub use shell_command::{CommandId, RunAs, ShellCommand};
+pub use shell_command::{CommandId, RunAs, ScriptUser, ShellCommand};
 pub use track::{FileExpectation, Track, TrackKind};
 pub use vip::{
     GroupMode, HoldBlockers, Holding, OnQuorumLoss, Ownership, TimingProfile, VipGroup,

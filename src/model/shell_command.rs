@@ -1,6 +1,6 @@
 //! Command lines from agent.toml, and the users that run them.
 
-use crate::{config::agent::ScriptUser, notify::short_digest};
+use crate::notify::short_digest;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -36,6 +36,22 @@ impl fmt::Display for RunAs {
         match self {
             RunAs::Root => f.write_str("root"),
             RunAs::User(user) => user.fmt(f),
+        }
+    }
+}
+
+/// A local account that has not been looked up yet.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum ScriptUser {
+    Name(String),
+    Id(u32),
+}
+
+impl fmt::Display for ScriptUser {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            ScriptUser::Name(name) => f.write_str(name),
+            ScriptUser::Id(id) => write!(f, "{id}"),
         }
     }
 }

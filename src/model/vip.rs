@@ -153,7 +153,9 @@ impl fmt::Display for VipGroup {
             [] if vrrp.is_some() => write!(f, "no address on {interface}")?,
             [] if *mode == GroupMode::External => write!(f, "no address, {mode}")?,
             [] => f.write_str("no address")?,
-            addresses if *mode != GroupMode::Failover => write!(f, "{}, {mode}", addresses.join(", "))?,
+            addresses if *mode != GroupMode::Failover => {
+                write!(f, "{}, {mode}", addresses.join(", "))?
+            }
             addresses => write!(f, "{} on {interface}", addresses.join(", "))?,
         }
         if *on_quorum_loss == OnQuorumLoss::Release {

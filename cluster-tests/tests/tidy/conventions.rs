@@ -42,6 +42,7 @@ const DIRECT_SPAWNS: &[(&str, &str)] = &[
     ("src/worker/lifecycle/requests.rs", "one response, with a deadline"),
     ("src/api/handler.rs", "one request; a panic becomes an error response"),
     ("src/api/client/connect.rs", "one request of the command line"),
+    ("src/health/script_runner/io/server/child.rs", "discards a daemon's output until it exits"),
     ("src/vip/guard/io/worker.rs", "the guard sees the channel close"),
 ];
 

@@ -15,14 +15,13 @@ use super::{
     value,
 };
 use crate::{
-    Hook, MoveTarget, NodeName, NotifyTarget, Resource, Roles, RunAs, ScriptName, ShellCommand,
-    TimingProfile, Track, TrackKind, ZoneName, bgp::BgpConfig,
+    Hook, MoveTarget, NodeName, NotifyTarget, Resource, Roles, RunAs, ScriptName, ScriptUser,
+    ShellCommand, TimingProfile, Track, TrackKind, ZoneName, bgp::BgpConfig,
 };
-use command::DefaultUser;
+use command::{DefaultUser, script_user};
 use lvs_base::text::Format;
 use std::{
     collections::BTreeMap,
-    fmt,
     net::SocketAddr,
     path::{Path, PathBuf},
 };
@@ -38,8 +37,6 @@ pub const DEFAULT_LOG: &str = "info";
 const SOCKET_PATH_BYTES: usize = 107;
 /// One responding seed is enough, so more than a handful is pointless.
 const MAX_SEEDS: usize = 64;
-/// Longest user name (`LOGIN_NAME_MAX` without the NUL).
-const MAX_USER_BYTES: usize = 255;
 
 /// A validated `agent.toml`.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -107,22 +104,6 @@ pub struct ScriptsConfig {
     /// Never root.
     pub user: ScriptUser,
     pub directory: PathBuf,
-}
-
-/// A local account that has not been looked up yet.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum ScriptUser {
-    Name(String),
-    Id(u32),
-}
-
-impl fmt::Display for ScriptUser {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            ScriptUser::Name(name) => f.write_str(name),
-            ScriptUser::Id(id) => write!(f, "{id}"),
-        }
-    }
 }
 
 impl AgentConfig {
@@ -344,23 +325,6 @@ fn scripts(table: &mut Table<'_>, problems: &mut ProblemCollector<'_>) -> Option
         table.with_default("directory", text(absolute_path), DEFAULT_SCRIPTS.into(), problems);
     table.finish(problems);
     Some(ScriptsConfig { user: user?.value, directory: directory? })
-}
-
-/// A user name or ID. Its existence is checked when the agent starts.
-fn script_user(value: &DeValue<'_>) -> Decoded<ScriptUser> {
-    const ROOT: &str =
-        "scripts cannot run as root: create a dedicated user (useradd --system lvs-check)";
-    if let DeValue::Integer(_) = value {
-        return match integer(0..=i64::from(u32::MAX - 1))(value)? {
-            0 => Err(ROOT.to_owned()),
-            id => Ok(ScriptUser::Id(id)),
-        };
-    }
-    text(|name| match name {
-        "root" | "0" => Err(ROOT.to_owned()),
-        name if !is_account_name(name) => Err(format!("`{}` is not a valid user name", clip(name))),
-        name => Ok(ScriptUser::Name(name.to_owned())),
-    })(value)
 }
 
 /// A group name or ID. Its existence is checked when the agent starts.

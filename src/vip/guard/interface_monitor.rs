@@ -78,6 +78,8 @@ pub struct InterfaceMonitor {
     links_changed: bool,
     /// The addresses of all configured groups.
     groups: BTreeMap<IpAddr, VipName>,
+    /// The prefix lengths of those that have one.
+    prefixes: BTreeMap<IpAddr, u8>,
     /// Groups for which this node is a real server that does not answer ARP.
     silent: BTreeSet<VipName>,
     /// The interfaces of the groups that this node is eligible for.
@@ -107,6 +109,7 @@ impl InterfaceMonitor {
             changed: true,
             links_changed: true,
             groups: BTreeMap::new(),
+            prefixes: BTreeMap::new(),
             silent: BTreeSet::new(),
             eligible: BTreeMap::new(),
             vrrp_bindings: BTreeMap::new(),
@@ -194,6 +197,9 @@ impl InterfaceMonitor {
                 .collect::<Vec<_>>()
         };
         self.groups = specs.iter().flat_map(addresses).collect();
+        let options = specs.iter().flat_map(|spec| &spec.group.address_options);
+        self.prefixes =
+            options.filter_map(|(vip, options)| Some((*vip, options.prefix?))).collect();
         self.silent = specs
             .iter()
             .filter(|spec| spec.is_silent)
@@ -287,9 +293,8 @@ impl InterfaceMonitor {
 
     /// Returns true if the VIP is on the interface or on one of its virtual links.
     fn has(&self, interface: u32, vip: IpAddr) -> bool {
-        let is_on = |index: u32| {
-            self.addresses.range((index, vip, 0)..=(index, vip, u8::MAX)).next().is_some()
-        };
+        let prefix = self.prefixes.get(&vip).copied().unwrap_or(host_prefix(&vip));
+        let is_on = |index: u32| self.addresses.contains(&(index, vip, prefix));
         is_on(interface)
             || self.virtual_links.iter().any(|(link, (_, over))| *over == interface && is_on(*link))
     }

@@ -9,6 +9,7 @@ mod catalog;
 mod child;
 mod descendants;
 mod directory;
+mod error;
 #[cfg(test)]
 mod tests;
 
@@ -17,26 +18,20 @@ use crate::script_runner::messages::{
     MAX_RUN_BYTES, Program, RunId, ScriptEnd, ScriptReport, ScriptRequest, ScriptSubject,
 };
 use crate::script_runner::slots::{Owner, Slots};
-use account::AccountError;
 use catalog::Catalog;
 use child::Script;
+pub use error::RunnerError;
 use futures_util::{FutureExt, future::join_all};
 use lvs_base::{
     errors::with_sources,
     io::{
         memory,
-        privilege::{PrivilegeError, SCRIPT_RUNNER, drop_privileges, lower_limits, missing},
+        privilege::{SCRIPT_RUNNER, drop_privileges, lower_limits, missing},
         runner_channel::{MAX_REPORT_BYTES, RunnerReady, is_packet_socket},
     },
 };
 use lvs_model::{CommandId, Resource, config::AgentConfig};
-use std::{
-    collections::BTreeSet,
-    io,
-    path::{Path, PathBuf},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeSet, io, path::Path, sync::Arc, time::Duration};
 use tokio::{
     signal::unix::{SignalKind, signal},
     task::{JoinError, JoinSet},
@@ -46,43 +41,6 @@ use tokio_util::sync::CancellationToken;
 
 /// A report that is not read within this time is dropped, since the worker is gone or hangs.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
-
-#[derive(Debug, thiserror::Error)]
-pub enum RunnerError {
-    /// The process was not started by a guard.
-    #[error(
-        "standard input is not a socket: the script runner is started by `lvs-agent run`, not by \
-         hand"
-    )]
-    NoGuard,
-    #[error("agent.toml has no [scripts] section")]
-    NotConfigured,
-    #[error(
-        "{0} has no commands for root: if the agent reads another file, set LVS_AGENT_CONFIG in \
-         lvs-agent-root@.service too"
-    )]
-    NoRootCommands(PathBuf),
-    #[error("agent.toml has commands for root, so only root may be able to change it, but {0}")]
-    Untrusted(String),
-    #[error("agent.toml has commands for root: run this as root")]
-    NotRoot,
-    #[error(transparent)]
-    Account(#[from] AccountError),
-    #[error(
-        "{without} because {capability} is missing: add it to the unit's CapabilityBoundingSet, \
-         or remove [scripts] from agent.toml"
-    )]
-    Missing {
-        capability: caps::Capability,
-        /// Describes what fails without the capability.
-        without: &'static str,
-    },
-    #[error(transparent)]
-    Privilege(#[from] PrivilegeError),
-    /// Setting up the runtime, the socket or the signal handler failed.
-    #[error("cannot set up the script runner")]
-    Runtime(#[source] io::Error),
-}
 
 /// Runs scripts until the guard exits. Call this on the main thread before starting any other:
 /// scripts are killed when the calling thread exits.

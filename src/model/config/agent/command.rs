@@ -1,10 +1,9 @@
 //! Parses command lines with their `user`, and the `[[command]]` tables that health checks refer to.
 
-use super::{ScriptUser, script_user};
 use crate::{
-    RunAs, ScriptName, ShellCommand,
+    RunAs, ScriptName, ScriptUser, ShellCommand,
     config::{
-        document::{Decoded, Table, integer, parsed, text},
+        document::{Decoded, Table, clip, integer, parsed, text},
         problem::ProblemCollector,
     },
 };
@@ -13,6 +12,8 @@ use toml::de::DeValue;
 
 const MAX_COMMANDS: usize = 1024;
 const MAX_LINE_BYTES: usize = 4096;
+/// Longest user name (`LOGIN_NAME_MAX` without the NUL).
+const MAX_USER_BYTES: usize = 255;
 
 /// The user of commands that name none.
 #[derive(Clone, Copy)]
@@ -72,6 +73,23 @@ pub(super) fn user(
             None
         }
     }
+}
+
+/// A user name or ID. Its existence is checked when the agent starts.
+pub(super) fn script_user(value: &DeValue<'_>) -> Decoded<ScriptUser> {
+    const ROOT: &str =
+        "scripts cannot run as root: create a dedicated user (useradd --system lvs-check)";
+    if let DeValue::Integer(_) = value {
+        return match integer(0..=i64::from(u32::MAX - 1))(value)? {
+            0 => Err(ROOT.to_owned()),
+            id => Ok(ScriptUser::Id(id)),
+        };
+    }
+    text(|name| match name {
+        "root" | "0" => Err(ROOT.to_owned()),
+        name if !is_account_name(name) => Err(format!("`{}` is not a valid user name", clip(name))),
+        name => Ok(ScriptUser::Name(name.to_owned())),
+    })(value)
 }
 
 fn run_as(value: &DeValue<'_>) -> Decoded<RunAs> {

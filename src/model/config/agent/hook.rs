@@ -145,8 +145,7 @@ fn resource(
 #[cfg(test)]
 mod tests {
     use crate::{
-        HookSubject, RunAs, SHARED_DISK, TrackKind, Trigger,
-        config::{AgentConfig, agent::ScriptUser},
+        HookSubject, RunAs, SHARED_DISK, ScriptUser, TrackKind, Trigger, config::AgentConfig,
     };
 
     fn read(lines: &str) -> Result<AgentConfig, Vec<String>> {

@@ -295,6 +295,8 @@ fn address_refresh_is_not_a_change() {
 fn with_vrrp(monitor: &mut InterfaceMonitor, instance: VrrpInstance) {
     let mut specs = specs(&[ME]);
     specs[0].group.vrrp = Some(instance);
+    let options = lvs_model::AddressOptions { prefix: Some(24), ..Default::default() };
+    specs[0].group.address_options.insert(vip(), options);
     monitor.set_groups(&specs, ME);
 }
 

@@ -3,7 +3,7 @@
 //! `/etc/passwd` is parsed directly. libc would load NSS modules (nsswitch.conf(5)) into a process
 //! that can become any user, would block on them at boot, and crashes on them in a static binary.
 
-use lvs_model::config::{agent::ScriptUser, read_text};
+use lvs_model::{ScriptUser, config::read_text};
 use rustix::process::{Gid, Uid};
 use std::{fs::File, io, path::Path};
 

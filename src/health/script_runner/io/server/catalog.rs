@@ -1,7 +1,7 @@
 //! The scripts and command lines that one runner may start, according to its own copy of
 //! agent.toml.
 
-use super::{RunnerError, account::Account, child::Launch, directory::ScriptDirectory};
+use super::{account::Account, child::Launch, directory::ScriptDirectory, error::RunnerError};
 use crate::script_runner::messages::{Program, SCRIPTS_DISABLED, ScriptRequest};
 use lvs_model::{CommandId, Resource, RunAs, config::AgentConfig};
 use std::{
