@@ -47,7 +47,10 @@ server = [{ name = "r1", address = "10.0.0.21", agentless = true }]
 FILE
 addresses() { on d1 ip -o -4 addr | awk '{ print $2, $4 }' | paste -sd,; }
 before=$(addresses)
-form-cluster --hosts d1 "$SCRATCH/cluster.toml" || give_up "no cluster"
+# form-cluster would wait for the VIPs to appear.
+printf '%s\n' '[[vip]]' 'name = "none"' 'addresses = []' >"$SCRATCH/empty.toml"
+form-cluster --hosts d1 "$SCRATCH/empty.toml" || give_up "no cluster"
+expect "the file is applied" show_output on d1 lvs-agent apply "$SCRATCH/cluster.toml"
 has_servers() { [ "$(on d1 ipvsadm -Sn | grep -c '^-a')" = 5 ]; }
 expect "all servers are in the table" wait_until 20 has_servers
 show_output on d1 ipvsadm -Sn

@@ -1,6 +1,7 @@
 //! Derives whether each service and server is up on this director, for hooks and FIFOs.
 
 use lvs_base::debounce::debounce_interval;
+use lvs_cluster::raft::RaftView;
 use lvs_dataplane::reconcile::{Decision, Decisions, OutReason, Presence, ReconcileReport};
 use lvs_events::PoolStates;
 use lvs_model::{
@@ -8,17 +9,25 @@ use lvs_model::{
     config::AgentConfig,
     state::{ClusterState, Verdict},
 };
-use std::sync::Arc;
-use tokio::{sync::watch, time::sleep};
+use std::{sync::Arc, time::Duration};
+use tokio::{
+    sync::watch,
+    time::{sleep, timeout},
+};
 use tokio_util::sync::CancellationToken;
 
 /// keepalived's default.
 const DEFAULT_QUORUM: PoolQuorum = PoolQuorum { weight: 1, hysteresis: 0 };
+/// Without quorum, a director has its own verdicts after this time.
+const QUORUM_TIMEOUT: Duration = Duration::from_secs(6);
+/// Time for the last committed verdicts to reach the reconciler once there is a leader.
+const CATCH_UP: Duration = Duration::from_millis(500);
 
 /// Runs until `shutdown`. Does nothing unless `config` has a use for the result.
 pub async fn run(
     config: Arc<AgentConfig>,
     mut state: watch::Receiver<Arc<ClusterState>>,
+    mut raft: watch::Receiver<RaftView>,
     mut report: watch::Receiver<ReconcileReport>,
     out: watch::Sender<Arc<PoolStates>>,
     shutdown: CancellationToken,
@@ -29,6 +38,10 @@ pub async fn run(
         .any(|hook| matches!(hook, HookSubject::Service(_) | HookSubject::Server(..)))
         || receivers.any(|receiver| matches!(receiver, MoveReceiver::Fifo(_, lines) if lines.lvs));
     let follow = async {
+        // The commit index is saved lazily, so a new worker may start with outdated verdicts. They
+        // must not run hooks.
+        let _ = timeout(QUORUM_TIMEOUT, raft.wait_for(|raft| raft.quorum)).await;
+        sleep(CATCH_UP).await;
         loop {
             let cluster = state.borrow_and_update().clone();
             let now = pool_states(cluster, &report.borrow_and_update().decisions, &out.borrow());

@@ -188,7 +188,14 @@ impl Parts {
         let (pools_out, pools) = watch::channel(Arc::default());
         self.run("pool states", |stop| {
             let report = channels.report.1.clone();
-            event_log::pools_task::run(config.clone(), raft.state(), report, pools_out, stop)
+            event_log::pools_task::run(
+                config.clone(),
+                raft.state(),
+                raft.view(),
+                report,
+                pools_out,
+                stop,
+            )
         });
         let sources = MoveSources {
             ownership: channels.ownership.clone(),

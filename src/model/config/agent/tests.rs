@@ -143,8 +143,8 @@ colour = true
             "agent.toml:8:7: `log`: `inof` is not a log filter: use a log level (off, error, warn, \
              info, debug, trace), or module=level, separated by commas",
             "agent.toml:9:1: agent.toml has no key `colour`: expected one of node, roles, \
-             address, interface, seeds, data_dir, socket, timing, log, zone, tls, scripts, api, \
-             track, notify, interfaces",
+             address, interface, seeds, data_dir, socket, socket_group, timing, log, zone, bgp, \
+             tls, scripts, api, http, command, hook, resource, track, notify, interfaces",
         ]
     );
 }
