@@ -91,7 +91,10 @@ fn recorded_configuration_files_are_accepted() {
     for release in releases() {
         let problems = list(&release.join("config")).into_iter().filter_map(|path| {
             let (name, text) = (path.file_name()?.to_str()?, text(&path));
-            if name.starts_with("agent-") {
+            if name.ends_with(".conf") {
+                // The input of a recorded import.
+                None
+            } else if name.starts_with("agent-") {
                 AgentConfig::parse(name, &text, "host").err()
             } else {
                 cluster::parse(name, &text).err()
