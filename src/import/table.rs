@@ -254,6 +254,25 @@ impl Table {
         }
     }
 
+    /// Returns the lines of the like tables or list items after the one on `line`.
+    pub fn followers(&self, line: usize) -> Vec<usize> {
+        let mut items =
+            self.keys.iter().map(|key| key.output_line + 1..=key.output_line + key.items.len());
+        if let Some(lines) = items.find(|lines| lines.contains(&line)) {
+            return (line + 1..=*lines.end()).collect();
+        }
+        let started = self.tables.partition_point(|table| table.output_line <= line);
+        let (before, after) = self.tables.split_at(started);
+        match before.last() {
+            Some(table) if table.output_line == line => {
+                let alike = after.iter().filter(|other| other.header == table.header);
+                alike.map(|other| other.output_line).collect()
+            }
+            Some(table) => table.followers(line),
+            None => Vec::new(),
+        }
+    }
+
     /// Removes the items, keys and subtables on the given lines, and reports their origins as
     /// unsupported. Returns false if the table itself must go.
     pub fn prune(&mut self, objections: &Objections, ledger: &Ledger) -> bool {

@@ -2,7 +2,7 @@
 
 use super::{node::Node, words};
 use crate::{plan::Address, table::Table};
-use lvs_model::host_prefix;
+use lvs_model::{config::value, host_prefix};
 use std::net::IpAddr;
 
 /// A line of `virtual_ipaddress`.
@@ -16,13 +16,21 @@ pub(super) struct VirtualAddress<'a> {
 }
 
 impl<'a> VirtualAddress<'a> {
-    /// Reports the line and returns `None` if keepalived skips it.
+    /// Reports the line and returns `None` if keepalived skips it, or if it cannot be a VIP.
     pub fn read(node: Node<'a>) -> Option<Self> {
-        let address = Self::parse(node);
-        if address.is_none() {
+        let Some(address) = Self::parse(node) else {
             node.ignore("the address or one of its options is invalid");
+            return None;
+        };
+        if !(is_routable(address.ip) || address.is_link_local()) {
+            node.refuse("a VIP must be a routable unicast address");
+            return None;
         }
-        address
+        if let Some(Err(reason)) = address.device.map(value::interface) {
+            node.refuse(reason);
+            return None;
+        }
+        Some(address)
     }
 
     fn parse(node: Node<'a>) -> Option<Self> {
@@ -43,9 +51,9 @@ impl<'a> VirtualAddress<'a> {
                 "label" => address.label = Some(options.next().filter(|it| it.len() < 16)?),
                 "brd" | "broadcast" => address.broadcast = Some(options.next()?),
                 "scope" | "preferred_lft" => {
-                    let value = options.next()?;
-                    if !matches!(value, "global" | "universe" | "0") {
-                        node.change(format!("`{option} {value}` is dropped"));
+                    let word = options.next()?;
+                    if !matches!(word, "global" | "universe" | "0") {
+                        node.change(format!("`{option} {word}` is dropped"));
                     }
                 }
                 "noprefixroute" => {
@@ -85,11 +93,14 @@ impl<'a> VirtualAddress<'a> {
             self.broadcast.filter(|word| *word != "-" && (*word != "+" || self.prefix < 31));
         let named =
             [("dev", self.device), ("label", of_ipv4(self.label)), ("brd", of_ipv4(broadcast))];
-        options.extend(
-            named.iter().filter_map(|(name, value)| Some(format!(" {name} {}", (*value)?))),
-        );
+        options
+            .extend(named.iter().filter_map(|(name, word)| Some(format!(" {name} {}", (*word)?))));
         Address { at: self.node.at(), ip: self.ip, options }
     }
+}
+
+pub(super) fn is_routable(ip: IpAddr) -> bool {
+    !ip.is_loopback() && value::node_address(&ip.to_string()).is_ok()
 }
 
 /// Translates a line of `virtual_routes`.
@@ -131,7 +142,7 @@ pub(super) fn route(node: Node<'_>, own: &[Address]) -> Option<Table> {
                 return None;
             }
         };
-        table.put(key, words.next().map(|value| node.found(value)));
+        table.put(key, words.next().map(|word| node.found(word)));
     }
     let Some(to) = to else {
         node.ignore("the route has no destination");
@@ -156,7 +167,7 @@ pub(super) fn rule(node: Node<'_>, own: &[Address]) -> Option<Table> {
     let is_expressible = words.chunks(2).all(|pair| {
         let number = pair.get(1).and_then(|word| word.parse::<u32>().ok());
         match (pair, number) {
-            (["from", from], _) => source = lvs_model::config::value::ip_address(from).ok(),
+            (["from", from], _) => source = value::ip_address(from).ok(),
             (["to", to], _) => {
                 table.set("to", *to);
             }

@@ -151,7 +151,7 @@ impl<'a> Target<'a, '_> {
             check.keys.set("version", "1.0");
         }
         // lvs-agent always sends the host as the server name.
-        block.has("enable_sni");
+        block.accept("enable_sni");
         if block.keyword() == "SSL_GET" {
             check.keys.set("tls", true).extend(&self.globals.tls);
         }
@@ -207,7 +207,7 @@ impl<'a> Target<'a, '_> {
             );
             return None;
         }
-        block.has("dynamic");
+        block.accept("dynamic");
         block.change("a command reads the file once a second");
         let test = if weight.is_reversed { "-ne" } else { "-eq" };
         let line =

@@ -2,7 +2,6 @@
 
 use super::{node::Node, words};
 use crate::{
-    command::ROOT,
     plan::{Group, mail_receiver},
     table::{Table, Value},
 };
@@ -38,13 +37,13 @@ pub(super) struct Globals<'a> {
 
 impl<'a> Globals<'a> {
     /// `defs` has the statements of all `global_defs` blocks.
-    pub fn read(root: Node<'a>, defs: Node<'a>, director: usize) -> Self {
+    pub fn read(root: Node<'a>, defs: Node<'a>, director: usize, default_user: &'a str) -> Self {
         refuse_other_group(defs, "vrrp_mcast_group4 vrrp_mcast_group6");
         refuse_other_down_timer(defs, "vrrp_down_timer_adverts");
         let alerts = defs.switch("smtp_alert");
         Self {
             director,
-            script_user: defs.word("script_user").map_or(ROOT, |user| user.value),
+            script_user: defs.word("script_user").map_or(default_user, |user| user.value),
             vrrp_version: defs.number("vrrp_version", 2..=3).map_or(2, |version| version.value),
             is_strict: defs.has("vrrp_strict"),
             has_v2_checksum: defs.switch("v3_checksum_as_v2").unwrap_or(false),

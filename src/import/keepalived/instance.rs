@@ -13,7 +13,10 @@ use crate::{
     plan::{Election, Group, Hook, Vrrp},
     table::{Table, Value},
 };
-use lvs_model::config::cluster::MAX_VIPS;
+use lvs_model::config::{
+    cluster::MAX_VIPS,
+    value::{self, MAX_VRRP_ADDRESSES},
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
@@ -22,6 +25,10 @@ use std::{
 
 const DEFAULT_PRIORITY: u8 = 100;
 const PASSWORD_BYTES: usize = 8;
+/// What fits into an advertisement. As in keepalived, further addresses are excluded. For IPv6 it
+/// includes the link-local address.
+const MAX_ADVERTISED_IPV4: usize = 255;
+const MAX_ADVERTISED_IPV6: usize = 89;
 const HOOKS: [(&str, &str); 6] = [
     ("notify_master", "on_master"),
     ("notify_backup", "on_backup"),
@@ -40,17 +47,16 @@ pub(super) fn read<'a>(
     let instances = named_blocks(root, "vrrp_instance");
     let syncs = sync_groups(root, &instances.iter().map(|(name, _)| *name).collect());
     let (mut groups, mut own_address, mut hooked) = (Vec::new(), None, BTreeSet::new());
+    let mut taken = BTreeSet::new();
     for (name, block) in instances {
         if groups.len() == MAX_VIPS {
             block.refuse(format!("a cluster has at most {MAX_VIPS} VIP groups: join instances"));
             continue;
         }
         let Some(instance) = Instance::read(block, globals) else { continue };
-        let is_routable =
-            |ip: &IpAddr| lvs_model::config::value::node_address(&ip.to_string()).is_ok();
-        own_address = own_address.or(instance.source.filter(is_routable));
+        own_address = own_address.or(instance.source.filter(|ip| addresses::is_routable(*ip)));
         let sync = syncs.get(name).copied();
-        let mut group = instance.into_group(name, sync, definitions);
+        let mut group = instance.into_group(name, sync, definitions, &mut taken);
         if let Some((name, block)) = sync.filter(|(name, _)| hooked.insert(*name)) {
             group.hooks.extend(hooks(block, globals, true));
             globals.read_alert(block, Alert::Instance);
@@ -140,7 +146,7 @@ impl<'a, 'g> Instance<'a, 'g> {
         let source = block.address("unicast_src_ip mcast_src_ip");
         if let Some(source) = source {
             let note =
-                "it is the node's `address` in agent.toml, from which advertisements are sent";
+                "lvs-agent chooses the source. The first such address is the node's `address`";
             block.ledger.change(source.at, note);
         }
         let mut advertised: Vec<_> =
@@ -168,17 +174,20 @@ impl<'a, 'g> Instance<'a, 'g> {
         })
     }
 
+    /// `taken` has the addresses of earlier instances.
     fn into_group(
         mut self,
         name: &str,
         sync: Option<(&str, Node<'a>)>,
         definitions: &Definitions<'a>,
+        taken: &mut BTreeSet<IpAddr>,
     ) -> Group {
         let (block, globals) = (self.block, self.globals);
         let mut vrrp = self.virtual_router();
         vrrp.sync = sync.map(|(name, _)| name.to_owned());
         let mut group = Group { at: block.at(), name: name.to_owned(), ..Group::default() };
-        self.place_addresses(&mut group, &mut vrrp.keys);
+        group.interface = self.interface().map(str::to_owned);
+        self.place_addresses(&mut group, &mut vrrp.keys, taken);
         let own = &group.addresses;
         group.routes =
             block.entries("virtual_routes").filter_map(|it| addresses::route(it, own)).collect();
@@ -308,21 +317,25 @@ impl<'a, 'g> Instance<'a, 'g> {
         self.block.entries("unicast_peer").filter_map(peer).collect()
     }
 
-    /// Sets the group's interface and addresses, and the keys that say which are advertised.
-    fn place_addresses(&mut self, group: &mut Group, keys: &mut Table) {
-        let block = self.block;
+    /// A unicast instance need not name its interface.
+    fn interface(&self) -> Option<&'a str> {
+        let given = self.block.word("interface").filter(|name| {
+            let checked = value::interface(name.value);
+            checked.map_err(|reason| self.block.ledger.refuse(name.at, reason)).is_ok()
+        });
+        let of_address = self.advertised.iter().find_map(|address| address.device);
+        given.map(|name| name.value).or(of_address).or(self.globals.default_interface)
+    }
+
+    /// Sets the group's addresses, and the keys that say which are advertised.
+    fn place_addresses(
+        &mut self,
+        group: &mut Group,
+        keys: &mut Table,
+        taken: &mut BTreeSet<IpAddr>,
+    ) {
+        self.block.accept("no_virtual_ipaddress");
         let mut advertised = std::mem::take(&mut self.advertised);
-        let mut excluded: Vec<_> =
-            block.entries("virtual_ipaddress_excluded").filter_map(VirtualAddress::read).collect();
-        block.has("no_virtual_ipaddress");
-        let interface = block.word("interface").map(|name| name.value);
-        let interface = interface.or(advertised.iter().find_map(|address| address.device));
-        let interface = interface.or(self.globals.default_interface);
-        group.interface = interface.map(str::to_owned);
-        let link = keys.text("virtual_mac_name").map(str::to_owned);
-        for address in advertised.iter_mut().chain(&mut excluded) {
-            address.device.take_if(|device| [interface, link.as_deref()].contains(&Some(*device)));
-        }
         if let Some(index) = advertised.iter().position(VirtualAddress::is_link_local) {
             let VirtualAddress { node, ip, .. } = advertised.remove(index);
             keys.set_at("link_local", ip, node.at());
@@ -330,22 +343,38 @@ impl<'a, 'g> Instance<'a, 'g> {
                 "a link-local address is advertised but not configured, so it is no gateway",
             );
         }
-        for list in [&mut advertised, &mut excluded] {
-            for address in list.extract_if(.., |address| address.is_link_local()) {
-                address.node.refuse("a link-local address cannot be a VIP: use a routable one");
+        let others =
+            self.block.entries("virtual_ipaddress_excluded").filter_map(VirtualAddress::read);
+        let (listed, all) = (advertised.len(), advertised.into_iter().chain(others));
+        let capacity = if self.is_ipv6 { MAX_ADVERTISED_IPV6 - 1 } else { MAX_ADVERTISED_IPV4 };
+        let own_links = [group.interface.as_deref(), keys.text("virtual_mac_name")];
+        let (mut excluded, mut has_other_links) = (Vec::new(), false);
+        for (index, mut address) in all.enumerate() {
+            let node = address.node;
+            if address.is_link_local() {
+                node.refuse("a link-local address cannot be a VIP: use a routable one");
+            } else if group.addresses.iter().any(|known| known.ip == address.ip) {
+                node.change("the instance already has this address, which is added once");
+            } else if group.addresses.len() == MAX_VRRP_ADDRESSES {
+                node.refuse(format!(
+                    "a group has at most {MAX_VRRP_ADDRESSES} addresses: split it"
+                ));
+            } else if !taken.insert(address.ip) {
+                node.refuse(
+                    "an address belongs to one group, and an earlier instance has this one",
+                );
+            } else {
+                address.device.take_if(|device| own_links.contains(&Some(*device)));
+                has_other_links |= address.device.is_some();
+                if index >= listed || group.addresses.len() >= capacity {
+                    excluded.push(address.ip);
+                }
+                group.addresses.push(address.into_address());
             }
         }
         // By default, lvs-agent does not advertise addresses on other interfaces.
-        if !excluded.is_empty() || advertised.iter().any(|address| address.device.is_some()) {
-            keys.set("excluded", excluded.iter().map(|address| address.ip).collect::<Vec<_>>());
-        }
-        let mut seen = BTreeSet::new();
-        for address in advertised.into_iter().chain(excluded) {
-            if seen.insert(address.ip) {
-                group.addresses.push(address.into_address());
-            } else {
-                address.node.change("the instance already has this address, which is added once");
-            }
+        if !excluded.is_empty() || has_other_links {
+            keys.set("excluded", excluded);
         }
     }
 }

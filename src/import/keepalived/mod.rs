@@ -47,6 +47,7 @@ pub fn import(
     files: &dyn Files,
 ) -> Result<Import, ImportError> {
     let ledger = Ledger::new("keepalived", options);
+    let user = script::default_user(options, files);
     let mut plans = Vec::new();
     for source in sources {
         let given = source.config_id.clone().or(source.node.as_ref().map(ToString::to_string));
@@ -54,13 +55,13 @@ pub fn import(
         if given.is_some() || expanded.hosts.is_empty() {
             let mut host = Host::of(source);
             host.name = host.name.or(given);
-            plans.push(translate(&expanded, host, plans.len(), &ledger)?);
+            plans.push(translate(&expanded, host, plans.len(), user, &ledger)?);
             continue;
         }
         for id in hosts(expanded, &ledger)? {
             let expanded = expand(&source.path, id.as_deref(), options, files, &ledger)?;
             let host = Host { name: id, ..Host::default() };
-            plans.push(translate(&expanded, host, plans.len(), &ledger)?);
+            plans.push(translate(&expanded, host, plans.len(), user, &ledger)?);
         }
     }
     let plan = merge(plans, &ledger)?;
@@ -90,6 +91,7 @@ fn translate(
     expanded: &Expanded,
     mut host: Host,
     director: usize,
+    default_user: &str,
     ledger: &Ledger,
 ) -> Result<Plan, ImportError> {
     let tree = syntax::parse(&expanded.tokens, ledger).ok_or_else(|| {
@@ -98,7 +100,7 @@ fn translate(
     let root = Node::new(&tree, ledger);
     let defs = root.joined("global_defs");
     let defs = Node::new(&defs, ledger);
-    let globals = Globals::read(root, defs, director);
+    let globals = Globals::read(root, defs, director, default_user);
     let definitions = Definitions::read(root);
     let (groups, address) = instance::read(root, &globals, &definitions);
     let services = virtual_server::read(root, &globals, &definitions)?;

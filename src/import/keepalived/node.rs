@@ -101,6 +101,11 @@ impl<'a> Node<'a> {
         self.last(names).is_some()
     }
 
+    /// Marks keywords as carried over that ask for what lvs-agent does anyway.
+    pub fn accept(self, names: &'static str) {
+        self.all(names).for_each(drop);
+    }
+
     /// For keywords of which keepalived uses only the first.
     pub fn first(self, names: &'static str) -> Option<Self> {
         let mut all = self.all(names);

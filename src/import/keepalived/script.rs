@@ -5,11 +5,27 @@
 //! are.
 
 use super::{node::Node, words::quoted_words};
-use crate::command::{self, Command, ROOT};
+use crate::{
+    Files, Options,
+    command::{self, Command, ROOT},
+};
+use std::path::Path;
 
 /// Words that authors put behind an unquoted script as its argument.
 const STATES: [&str; 9] =
     ["master", "backup", "slave", "fault", "stop", "start", "restart", "up", "down"];
+
+/// Without `script_user`, keepalived runs scripts as keepalived_script if that user exists.
+pub(super) fn default_user(options: &Options, files: &dyn Files) -> &'static str {
+    let passwd = options.root.as_deref().unwrap_or(Path::new("/")).join("etc/passwd");
+    let passwd = files.read(&passwd).unwrap_or_default();
+    let mut users = passwd.split(|byte| *byte == b'\n');
+    if users.any(|line| line.starts_with(b"keepalived_script:")) {
+        "keepalived_script"
+    } else {
+        ROOT
+    }
+}
 
 /// Reads `notify_master COMMAND [USER [GROUP]]` and the like. With `passes_arguments`, the command
 /// gets the hook's arguments after its own.

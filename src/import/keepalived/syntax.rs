@@ -56,8 +56,11 @@ pub(super) fn parse(tokens: &[Token], ledger: &Ledger) -> Option<Statement> {
     let mut parser =
         Parser { tokens, next: 0, ledger, readings: vec![Reading::Skipped; tokens.len()] };
     let mut body = parser.top_level(keywords::VRRP, keywords::CHECKER);
-    let of_checker = parser.top_level(keywords::CHECKER, keywords::VRRP).into_iter();
-    body.extend(of_checker.filter(|it| keywords::find(keywords::CHECKER, &it.words[0]).is_some()));
+    let mut of_checker = parser.top_level(keywords::CHECKER, keywords::VRRP);
+    // Both passes read the shared blocks.
+    of_checker
+        .retain(|it| body.binary_search_by_key(&it.position, |known| known.position).is_err());
+    body.append(&mut of_checker);
     parser.report_rest();
     let is_understood = parser.readings.iter().any(|it| matches!(it, Reading::Understood));
     is_understood.then(|| Statement { body, ..Statement::default() })

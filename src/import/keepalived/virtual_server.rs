@@ -301,7 +301,7 @@ impl<'a> VirtualServer<'a, '_> {
             server.checks = target.checks(block);
             server.hooks = hooks(block, "notify_up", "notify_down", globals);
             if server.checks.is_empty() {
-                block.switch("smtp_alert");
+                block.accept("smtp_alert");
             } else {
                 globals.read_alert(block, Alert::Server);
             }

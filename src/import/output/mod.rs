@@ -26,6 +26,8 @@ use std::{
 
 /// Leaving one part out can invalidate those that refer to it, but such chains are short.
 const MAX_ROUNDS: usize = 50;
+/// After this many rounds with one reason, all further items of that kind are left out too.
+const MAX_REPEATS: usize = 3;
 /// The most findings that the cluster file's header repeats.
 const MAX_LISTED: usize = 20;
 
@@ -119,7 +121,7 @@ pub(crate) fn finish(
     }
     notes::about_cluster(&plan, &ledger);
     let report = ledger.into_report(suggestions);
-    Ok(Import { cluster_file: header(&report) + &body, rules, directors, report })
+    Ok(Import { cluster_file: header(&report, &rules) + &body, rules, directors, report })
 }
 
 /// Renders a file, without whatever `parse` objects to. The ledger reports those parts as
@@ -132,17 +134,27 @@ fn validated<T>(
     let lossy = undecodable(&root.render());
     root.prune(&lossy, ledger);
     let (mut text, mut round) = (root.render(), 0);
+    let mut repeats = BTreeMap::<String, (usize, usize)>::new();
     loop {
         let problems = match parse(&text) {
             Ok(parsed) => return Ok((text, parsed)),
             Err(problems) => problems,
         };
-        let objections: Objections = problems
+        let mut objections: Objections = problems
             .list
             .iter()
             .rev()
             .map(|problem| (problem.line, without_line_numbers(&problem.message)))
             .collect();
+        for (line, reason) in objections.clone() {
+            // A limit is reported only for the first item beyond it, so it returns every round.
+            let (rounds, last_round) = repeats.entry(reason.clone()).or_insert((0, usize::MAX));
+            *rounds += usize::from(std::mem::replace(last_round, round) != round);
+            if *rounds > MAX_REPEATS {
+                objections
+                    .extend(root.followers(line).into_iter().map(|line| (line, reason.clone())));
+            }
+        }
         let is_left = root.prune(&objections, ledger);
         let pruned = root.render();
         round += 1;
@@ -162,17 +174,18 @@ fn without_line_numbers(message: &str) -> String {
     }
 }
 
-fn header(report: &Report) -> String {
-    let mut lines = vec![
-        format!("Imported from {}. Check any TODO, then run `lvs-agent plan`.", report.tool),
-        "Remove `agentless` from servers once they run lvs-agent.".to_owned(),
-    ];
+fn header(report: &Report, rules: &RuleSet) -> String {
+    let mut lines =
+        vec![format!("Imported from {}. Check any TODO, then run `lvs-agent plan`.", report.tool)];
+    if !rules.services.is_empty() {
+        lines.push("Remove `agentless` from servers once they run lvs-agent.".to_owned());
+    }
     let mut unsupported = report.unsupported();
     for entry in unsupported.by_ref().take(MAX_LISTED) {
         let file = entry.file.rsplit('/').next().unwrap_or_default();
         lines.push(match entry.line {
             0 => format!("TODO: {}", entry.note),
-            line => format!("TODO ({file}:{line}, `{}`): {}", entry.text, entry.note),
+            line => format!("TODO ({file}:{line}): {}\n#   {}", entry.text, entry.note),
         });
     }
     let more = unsupported.count();

@@ -23,7 +23,7 @@ pub(super) fn about_director(host: &Host, agent_file: &Table, ledger: &Ledger) {
     if agent_file.tables().iter().any(|table| table.get("user").is_some()) {
         ledger.note(
             "Scripts are not copied: they run from their present paths, as the `user` in \
-             agent.toml. That is root unless the original names another.",
+             agent.toml. That is root unless the original uses another.",
         );
     }
     if !host.secrets.is_empty() {

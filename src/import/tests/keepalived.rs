@@ -234,3 +234,32 @@ fn other_files_are_refused_with_a_hint() {
         assert!(error.contains(hint), "{error}");
     }
 }
+
+#[test]
+fn scripts_run_as_keepalived_script_if_that_user_exists() {
+    let files = MemoryFiles::default()
+        .with(MAIN, instance("A", 1, "notify_stop /bin/tell"))
+        .with("/etc/passwd", "root:x:0:0::/:\nkeepalived_script:x:990:990::/:\n");
+    let import = crate::keepalived(&[Source::new(MAIN)], &Options::default(), &files).unwrap();
+    assert_has(&import, "user = \"keepalived_script\"\non_stop = \"/bin/tell\"");
+}
+
+#[test]
+fn items_beyond_our_limits_are_unsupported() {
+    let lists = "track_interface {\n~SEQ(N, 100) eth1.$N\n}\n\
+        virtual_ipaddress {\n~SEQ(A, 2) ~SEQ(B, 150) 10.1.${A}.$B\n}";
+    let import = from_keepalived(&instance("A", 1, lists));
+    assert_eq!(import.directors[0].agent_file.matches("[[track]]").count(), 32);
+    assert_outcome(&import, "~SEQ(N", Unsupported, "at most 32");
+    assert_outcome(&import, "~SEQ(A", Unsupported, "at most 256");
+    assert_has(&import, "excluded = [\"10.1.2.105\"]");
+}
+
+#[test]
+fn service_outlives_its_unsupported_vip() {
+    let text = instance("A", 1, "virtual_ipaddress {\n10.0.0.100 dev lo\n}")
+        + "virtual_server 10.0.0.100 80 {\nreal_server 10.0.0.21 80 {\n}\n}";
+    let import = from_keepalived(&text);
+    assert_outcome(&import, "10.0.0.100 dev lo", Unsupported, "`lo`");
+    assert_has(&import, "mode = \"external\"\naddresses = [\"10.0.0.100\"]");
+}
