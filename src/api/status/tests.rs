@@ -18,12 +18,12 @@ fn json_field_names_are_stable() {
     );
     assert_eq!(
         keys(&json["nodes"][0]),
-        "address applied_index certificate_expires_unix_s kernel maintenance_since_unix_s name \
+        "address applied_index certificate_expires_unix_s kernel labels maintenance_since_unix_s name \
          reachable revision roles state_hash version voter voter_why withdrawn zone"
     );
     assert_eq!(
         keys(&json["vips"][0]),
-        "addresses cannot_hold could_hold elsewhere epoch held_ms holder holders in_place \
+        "addresses bgp cannot_hold could_hold elsewhere epoch held_ms holder holders in_place \
          interface less_fit missing mode moved_off name traffic vrrp why_unheld"
     );
     assert_eq!(

@@ -56,6 +56,11 @@ impl Grid {
         lines
     }
 
+    /// Returns true if no cell needs clipping in `width` columns.
+    pub(super) fn fits(&self, width: usize) -> bool {
+        self.widths(width) == self.widths(usize::MAX)
+    }
+
     fn widths(&self, available: usize) -> Vec<usize> {
         let mut widths: Vec<usize> = (0..self.headers.len())
             .map(|column| {

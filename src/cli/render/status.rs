@@ -24,8 +24,6 @@ const INDENT: usize = 2;
 const ZONE_COLUMN: usize = 3;
 /// Votes up to this width go in the server's row, longer ones below it.
 const VOTES_COLUMN: usize = 46;
-/// The width that the traffic columns take from the votes.
-const TRAFFIC_COLUMNS: usize = 20;
 /// Up to this many servers are all shown. Larger clusters show only services with a server out of
 /// rotation.
 const SHOWN_SERVERS: usize = 200;
@@ -227,7 +225,9 @@ fn vip_cells(vip: &VipStatus) -> Vec<Cell> {
 
 fn vip_notes(vip: &VipStatus) -> Vec<Cell> {
     let mut notes = Vec::new();
-    if let Some(why) = vip.why_unheld.as_ref().filter(|_| vip.holders.is_empty()) {
+    let is_unheld =
+        if vip.mode.is_shared() { vip.holders.is_empty() } else { vip.holder.is_none() };
+    if let Some(why) = vip.why_unheld.as_ref().filter(|_| is_unheld) {
         notes.push(Cell::new(Tone::Bad, format!("no active director: {}", clean(why))));
     }
     if vip.mode == VipMode::Fallback {
@@ -333,20 +333,24 @@ fn service_lines(service: &ServiceStatus, status: &Status, palette: Palette) -> 
         lines.extend(texts(&[format!("traffic: {}", traffic(total))], Tone::Plain, palette));
     }
     let has_traffic = service.traffic.is_some();
-    let room = VOTES_COLUMN - if has_traffic { TRAFFIC_COLUMNS } else { 0 };
-    let inline = servers.iter().all(|server| columns(&votes(server)) <= room);
-    let mut headers = vec!["SERVER", "ADDRESS", "WEIGHT", "STATE", "HEALTH", "VIP"];
-    if has_traffic {
-        headers.extend(TRAFFIC_HEADERS);
-    }
-    if inline && (service.check.is_some() || some_have_own) {
-        headers.push("VOTES");
-    }
-    let rows = servers.iter().map(|server| Row {
-        cells: server_cells(server, has_traffic, inline),
-        notes: server_notes(server, inline, status),
-    });
-    lines.extend(Grid { headers, rows: rows.collect() }.lines(INDENT, WIDTH, palette));
+    let grid = |inline: bool| {
+        let mut headers = vec!["SERVER", "ADDRESS", "WEIGHT", "STATE", "HEALTH", "VIP"];
+        if has_traffic {
+            headers.extend(TRAFFIC_HEADERS);
+        }
+        if inline && (service.check.is_some() || some_have_own) {
+            headers.push("VOTES");
+        }
+        let rows = servers.iter().map(|server| Row {
+            cells: server_cells(server, has_traffic, inline),
+            notes: server_notes(server, inline, status),
+        });
+        Grid { headers, rows: rows.collect() }
+    };
+    let are_short = servers.iter().all(|server| columns(&votes(server)) <= VOTES_COLUMN);
+    // The traffic columns leave less room for the votes.
+    let inline = are_short && (!has_traffic || grid(true).fits(WIDTH - INDENT));
+    lines.extend(grid(inline).lines(INDENT, WIDTH, palette));
     lines
 }
 
