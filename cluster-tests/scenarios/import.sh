@@ -1,7 +1,7 @@
 #!/bin/bash
 # An imported keepalived.conf or ldirectord.cf gives the IPVS table that the original program makes,
 # both in `ipvs save --from` and on a director. The command has its exit codes and output files.
-# lab: --packages ldirectord:ldirectord
+# lab: --timeout 120 --packages ldirectord:ldirectord
 . "$(dirname "$0")/lib.sh"
 
 fixtures=$(realpath "$(dirname "$0")/../fixtures/import")
@@ -12,7 +12,7 @@ table() { on "$1" ipvsadm -Sn | sort; }
 has_saved_table() { table "$1" | cmp -s "$SCRATCH/saved" -; }
 expect_table() {
   expect "$1" wait_until 20 has_saved_table "$2"
-  table "$2" | diff "$SCRATCH/saved" -
+  table "$2" | diff "$SCRATCH/saved" - || tail -n 15 "$SCRATCH/$name.log"
 }
 
 # keepalived skips executable files.

@@ -46,6 +46,8 @@ pub struct Target {
     pub max_bytes: usize,
     /// The peak memory allowed: bytes per input byte, plus a constant.
     pub memory: (usize, usize),
+    /// The CPU time allowed, as a multiple of the usual.
+    pub time_factor: u32,
 }
 
 impl Target {
@@ -57,7 +59,14 @@ impl Target {
     ) -> Self {
         // The codec lets length fields claim 16 times a short message's limit. Double that, since
         // the value is decoded twice.
-        Self { name, seeds, parse: Box::new(parse), max_bytes, memory: (200, 4 << 20) }
+        Self {
+            name,
+            seeds,
+            parse: Box::new(parse),
+            max_bytes,
+            memory: (200, 4 << 20),
+            time_factor: 1,
+        }
     }
 }
 

@@ -54,6 +54,7 @@ pub fn try_one(target: &Target, input: &[u8], stats: &mut FuzzStats) -> Result<O
         )));
     }
     let time_limit = TIME.0 + TIME.1 * u32::try_from(input.len() >> 10).unwrap_or(u32::MAX);
+    let time_limit = time_limit * target.time_factor;
     if took > time_limit {
         return Err(found(format!(
             "{took:?} for an input of {} bytes; {time_limit:?} are allowed",
@@ -135,6 +136,7 @@ mod tests {
             parse: Box::new(parse),
             max_bytes: 100,
             memory: (10, 1000),
+            time_factor: 1,
         }
     }
 

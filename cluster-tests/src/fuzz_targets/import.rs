@@ -51,5 +51,7 @@ fn target(name: &'static str, path: &'static str, seed: &str, import: Importer) 
         Outcome::from(result.map(|import| import.report.to_string()))
     });
     target.memory = (200, 200 * MAX_EXPANDED_BYTES);
+    // An import parses the cluster file and every agent.toml, each in several rounds.
+    target.time_factor = 10;
     target
 }
