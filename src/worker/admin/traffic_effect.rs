@@ -67,7 +67,15 @@ fn removal(after: &ClusterState, drain: Option<Duration>, removed: &Removed) -> 
         RemovedPart::Pool(service) => (RemovalKind::AllServers, service.to_string(), None),
         RemovedPart::Server { target, drains } => {
             let configured = || after.rules.services.get(&target.service)?.drain_removed;
-            (RemovalKind::Server, target.to_string(), drain.or_else(configured).filter(|_| *drains))
+            // A pool's selected members drain by default. `after` starts its drains at time 0, and
+            // adds a second to each.
+            let by_default = || {
+                let mut draining = after.draining.by_service().get(&target.service)?.iter().rev();
+                let found = draining.find(|one| one.server.name == target.server)?;
+                Some(Duration::from_secs(found.until_unix_s.saturating_sub(1)))
+            };
+            let time = drains.then(|| drain.or_else(configured).or_else(by_default));
+            (RemovalKind::Server, target.to_string(), time.flatten())
         }
     };
     let drain_s = drain.map(|time| time.as_secs());
