@@ -26,9 +26,14 @@ block '# cluster.toml' >"$SCRATCH/page.toml"
 expect "the page shows the imported file" diff <(grep -vE '^ *(#|$)' "$SCRATCH/page.toml") <(grep -vE '^ *(#|$)' "$SCRATCH/cluster.toml")
 
 direct_routing "$VIP"
+# Each systemd gets its own cgroup, or stopping a unit would kill that of the other host too.
+mkdir "$SCRATCH/cgroup" && mount -t cgroup2 cgroup "$SCRATCH/cgroup"
+CGROUP=$SCRATCH/cgroup$(sed -n 's/^0:://p' /proc/self/cgroup)
 for n in 1 2; do
   on d$n rm /etc/lvs-agent/agent.toml
-  boot d$n 2>/dev/null || give_up "systemd does not run on d$n"
+  mkdir -p "$CGROUP/d$n" && echo $$ >"$CGROUP/d$n/cgroup.procs"
+  boot d$n 2>/dev/null || give_up "systemd does not run on d$n: $(tail "$SCRATCH/systemd.d$n.log")"
+  echo $$ >"$CGROUP/cgroup.procs"
   # The hosts share /etc. With Restart=always, a killed keepalived must still stay down.
   inside d$n sh -ec "hostname lb$n
     for dir in /etc/systemd/system /etc/keepalived /etc/init.d; do mount -t tmpfs private \$dir; done
@@ -53,14 +58,14 @@ clients_unharmed takeover
 opened "$VIP:80"
 expect "the takeover is undone" follow d1 '# on each director, to go back'
 expect_eq "units after the undo" "$(units d1)" "active enabled inactive disabled"
-follow d1 '# on lb1, the MASTER' || give_up "the MASTER is not taken over again"
+expect "the MASTER is taken over again" follow d1 '# on lb1, the MASTER'
 survived undo 300
 
-clients_start "$VIP:80"
 set_roles r1 witness && start-agent r1 && wait_until 10 answers r1
 expect "a third node joins" show_output on r1 sh -exc "$(block '# on a third machine' | sed "/configure/d; s/lvs1_\.\.\./$TOKEN/")"
 three_vote() { [ "$(status r1 '.cluster.voters | length')" = 3 ]; }
 POLL=1 wait_until 60 three_vote || give_up "three nodes do not vote"
+clients_start "$VIP:80"
 expect "[vip.vrrp] is removed" follow d1 '# on a director'
 sleep 3
 expect "lb1 holds the lease" mode_is "lease lb1"

@@ -71,7 +71,8 @@ for name in "${CASES[@]}"; do
   done
 done
 if [ "${CASES[0]}" = all ]; then
-  expect_ge distinct_states "$(md5sum "$LVS_LAB_LOG"/all.*.expected | cut -d ' ' -f 1 | sort -u | wc -l)" 9
+  # Two steps lead back to the first state, and the last repeats the power loss.
+  expect_ge distinct_states "$(md5sum "$LVS_LAB_LOG"/all.*.expected | cut -d ' ' -f 1 | sort -u | wc -l)" 8
 fi
 
 for name in "${CASES[@]}"; do

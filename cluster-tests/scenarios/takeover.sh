@@ -1,8 +1,9 @@
 #!/bin/bash
 # `takeover` replaces a pair of keepalived that were started by hand, and `--undo` brings them back,
 # without a lost request or connection and without connection sync. A dry run and a refusal change
-# nothing. After a wrong token, a signal or a hung agent, the same keepalived keeps serving.
-# lab: --cluster none
+# nothing. After a wrong token, a signal or a hung agent, the same keepalived keeps serving. Last, a
+# single director with a virtual MAC.
+# lab: --cluster none --packages nft:nftables
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib/keepalived.sh"
 . "$(dirname "$0")/lib/open.sh"
@@ -104,7 +105,8 @@ rolled_back terminated
 refused "a takeover with a hung guard" "did not take over" disturbed STOP guard
 rolled_back "hung guard"
 disturbed KILL takeover
-expect "status explains a killed takeover" problem d2 "takeover --undo"
+explains() { status d2 '.vips[0].cannot_hold.d1' | grep -q "takeover --undo"; }
+expect "status explains a killed takeover" wait_until 5 explains
 refused "a takeover after a killed one" "did not finish" on d1 "${JOIN[@]}"
 expect "it is undone" show_output on d1 lvs-agent takeover --undo
 rolled_back killed
@@ -136,5 +138,35 @@ expect "d2 is as before" wait_until 5 as_before d2
 expect_eq "a repeated undo changes something" "$(on d1 lvs-agent takeover --undo --json | jq .changed)" false
 kill "$(keepalived_pid d1)"
 expect "keepalived fails over" wait_until 5 holds d2
+
+# A single director with a virtual MAC, and a notify script that must not see it as BACKUP.
+kill "$(keepalived_pid d2)" && sleep 2
+cat >"$SCRATCH/single.conf" <<CONF
+vrrp_instance VI_1 {
+  state MASTER
+  interface eth0
+  virtual_router_id 51
+  use_vmac
+  no_accept
+  notify_master "/bin/sh -c 'echo MASTER >>$SCRATCH/states'"
+  notify_backup "/bin/sh -c 'echo BACKUP >>$SCRATCH/states'"
+  virtual_ipaddress {
+    $VIP
+  }
+}
+$(virtual_server "$VIP" 10.0.0.2{1,2,3})
+CONF
+on d2 chmod 755 /etc/lvs-agent
+keepalived_by_hand d2 single.conf
+expect "the single keepalived serves" wait_until 10 serves_client
+sleep 1 && : >"$SCRATCH/states"
+opened "$VIP:80"
+expect "a single director is taken over" show_output on d2 lvs-agent takeover
+survived virtual-mac 300
+expect_eq "notified states" "$(xargs <"$SCRATCH/states")" MASTER
+expect_eq "links with the virtual MAC" "$(on d2 ip -br link show type macvlan | cut -c 1-7)" vip4-51
+expect_eq "keepalived's nftables tables" "$(on d2 nft list tables | grep -c keepalived)" 0
+expect "that is undone too" show_output on d2 lvs-agent takeover --undo
+expect "keepalived serves again" wait_until 10 serves_client
 for host in d1 d2; do on $host cat /var/lib/lvs-agent/agent.log >"$LVS_LAB_LOG/$host.agent.log"; done
 expect "no agent panicked" no_panic

@@ -60,6 +60,11 @@ pub(super) async fn run(args: &Args, opts: &TakeoverArgs) -> Result<Exit, Comman
         return repeated(&files, opts);
     }
     let token = join::read_token(opts.token_file.as_deref(), opts.token.as_ref())?;
+    if token.is_some() && opts.join.is_empty() {
+        let line = "a join token needs --join SEED; to create a cluster, omit --token and \
+            LVS_AGENT_TOKEN";
+        return Err(CommandFailure::new(Exit::Invalid, line));
+    }
     let survey = Survey::take(&files, opts).await?;
     let mut summary = survey.summary();
     if !opts.json {
