@@ -332,15 +332,10 @@ fn group(value: &DeValue<'_>) -> Decoded<String> {
     if let DeValue::Integer(_) = value {
         return integer(0..=i64::from(u32::MAX - 1))(value).map(|id: u32| id.to_string());
     }
-    text(|name| match is_account_name(name) {
+    text(|name| match command::is_account_name(name) {
         true => Ok(name.to_owned()),
         false => Err(format!("`{}` is not a valid group name", clip(name))),
     })(value)
-}
-
-fn is_account_name(name: &str) -> bool {
-    (1..=MAX_USER_BYTES).contains(&name.len())
-        && name.chars().all(|c| c.is_ascii_graphic() && !matches!(c, ':' | '/'))
 }
 
 fn api_listen(table: &mut Table<'_>, problems: &mut ProblemCollector<'_>) -> Option<SocketAddr> {

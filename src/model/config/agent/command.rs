@@ -112,3 +112,8 @@ pub(super) fn line(text: &str) -> Decoded<String> {
         Ok(text)
     }
 }
+
+pub(super) fn is_account_name(name: &str) -> bool {
+    (1..=MAX_USER_BYTES).contains(&name.len())
+        && name.chars().all(|c| c.is_ascii_graphic() && !matches!(c, ':' | '/'))
+}
