@@ -43,7 +43,7 @@ pub(super) async fn run(client: &Client, args: &ApplyArgs) -> Result<Exit, Comma
         None => None,
     };
     if !json && verified.as_ref().is_some_and(|verified| verified.rollback_revision.is_none()) {
-        terminal::print("verified: the services still work\n")?;
+        terminal::print("verified: no service that worked before has broken\n")?;
     }
     rollout::finish(client, &response, verified.as_ref(), args.waiting.limit(), json).await
 }
