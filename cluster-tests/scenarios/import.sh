@@ -30,6 +30,7 @@ for file in "$SCRATCH"/import/*.conf "$SCRATCH"/import/*.cf; do
   expect "$name: it has servers" grep -q '^-a' "$SCRATCH/saved"
 
   on d2 ipvsadm -C
+  # shellcheck disable=SC2016
   on d2 sh -c 'echo $$ >"$0" && exec "$@"' "$SCRATCH/original.pid" "${original[@]}" >"$SCRATCH/$name.log" 2>&1 &
   expect_table "$name: $tool makes the table that \`ipvs save --from\` prints" d2
   kill "$(cat "$SCRATCH/original.pid")"

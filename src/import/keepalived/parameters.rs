@@ -101,7 +101,7 @@ impl Loop {
         }
         let names = rows.remove(0);
         let is_valid = !rows.is_empty() && rows.iter().all(|row| row.len() <= names.len());
-        is_valid.then(|| Self { names, rounds: rows.len(), values: Values::List(rows) })
+        is_valid.then_some(Self { names, rounds: rows.len(), values: Values::List(rows) })
     }
 
     pub fn value(&self, round: usize, variable: usize) -> String {
