@@ -3,14 +3,16 @@
 mod agent;
 mod agent_file;
 mod compare;
+mod failure;
 mod keepalived;
 mod record;
 mod survey;
 mod undo;
 
 use self::{
-    agent::Agent,
+    agent::{Agent, lacks_membership, wait_for},
     compare::{Kernel, differences, master_of, wrongly_down},
+    failure::{failed, failure, refusal},
     record::{Files, Record},
     survey::Survey,
 };
@@ -32,7 +34,7 @@ use lvs_model::{
     state::{RuleSet, diff},
 };
 use lvs_vip::guard::TakeoverStage;
-use std::{collections::BTreeSet, error::Error, time::Duration};
+use std::{collections::BTreeSet, time::Duration};
 use tokio::{
     signal::unix::{SignalKind, signal},
     time::{Instant, sleep},
@@ -252,27 +254,6 @@ async fn apply(agent: &Agent, text: String, revision: Option<u64>) -> Result<(),
     Ok(())
 }
 
-/// Polls the status until `lacks` finds nothing missing.
-async fn wait_for(
-    agent: &Agent,
-    deadline: Instant,
-    lacks: fn(&Status) -> Option<String>,
-) -> Result<Status, CommandFailure> {
-    loop {
-        let status = agent.client.status().await?;
-        let Some(missing) = lacks(&status) else { return Ok(status) };
-        if Instant::now() >= deadline {
-            return Err(CommandFailure::new(Exit::NoQuorum, format!("timed out: {missing}")));
-        }
-        sleep(POLL).await;
-    }
-}
-
-fn lacks_membership(status: &Status) -> Option<String> {
-    let is_member = status.nodes.iter().any(|node| node.name == status.this);
-    (!is_member).then(|| "the cluster's configuration has not arrived".to_owned())
-}
-
 fn lacks_verdicts(status: &Status) -> Option<String> {
     status.services.iter().find_map(|service| {
         let mut servers = service.servers.iter();
@@ -344,18 +325,4 @@ async fn remove_leftovers(rules: &RuleSet) -> Vec<String> {
     leftovers::remove_keepalived_tables().ok();
     let warning = |error| format!("keepalived's routes remain: {}", with_sources(&error));
     routing.err().map(warning).into_iter().collect()
-}
-
-fn failure(line: impl Into<String>) -> CommandFailure {
-    CommandFailure::new(Exit::Failed, line)
-}
-
-fn failed(action: &str, error: &dyn Error) -> CommandFailure {
-    failure(format!("{action}: {}", with_sources(error)))
-}
-
-fn refusal(headline: &str, reasons: Vec<String>) -> CommandFailure {
-    let mut refusal = CommandFailure::new(Exit::Refused, headline);
-    refusal.lines.extend(reasons.iter().map(|reason| format!("  {reason}")));
-    refusal
 }

@@ -29,8 +29,8 @@ use lvs_cluster::{gossip::ClusterView, raft::RaftView};
 use lvs_dataplane::reconcile::{ReconcileInputs, ReconcileReport, VipsReady};
 use lvs_health::TrackStates;
 use lvs_model::{
-    DegradedGroups, HoldBlockers, NodeName, Ownership, Role, Roles, TimingProfile, VipName,
-    VipProbeReport,
+    DegradedGroups, HoldBlockers, Holding, NodeName, Ownership, Role, Roles, TimingProfile,
+    VipName, VipProbeReport,
     config::AgentConfig,
     state::{ClusterState, Target},
     verdict::{
@@ -406,9 +406,16 @@ impl DirectorTask {
             .or_else(|| self.is_beside_keepalived.then(|| TAKEOVER_UNFINISHED.to_owned()))
             .or_else(|| not_ready_reason(decisions.ready, &current.report));
         let missing = &self.groups.missing_interfaces;
+        let mut holding = current.ownership.clone();
+        if self.is_beside_keepalived {
+            // The guard knows no groups yet, and gossip has a blocker only for a listed group.
+            for spec in groups {
+                holding.entry(spec.group.name.clone()).or_insert(Holding::NotHeld);
+            }
+        }
         VipReport {
             roles,
-            holding: current.ownership.clone(),
+            holding,
             hold_blockers: hold_blockers(groups, me, missing, current.blockers.clone(), not_ready),
             degraded: decisions.degraded.clone().unwrap_or_default(),
             vips_ready: current.report.vips_ready.clone(),

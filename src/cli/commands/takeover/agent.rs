@@ -6,7 +6,7 @@ use super::{
         processes::{self, Process, signal_and_wait, spawn_detached},
         systemctl::{self, UNIT, property},
     },
-    failed, failure,
+    failure::{failed, failure},
 };
 use crate::{CommandFailure, Exit};
 use lvs_api::{Client, Status};
@@ -158,6 +158,27 @@ impl Agent {
     fn log(&self) -> PathBuf {
         self.config.data_dir.join("agent.log")
     }
+}
+
+/// Polls the status until `lacks` finds nothing missing.
+pub(super) async fn wait_for(
+    agent: &Agent,
+    deadline: Instant,
+    lacks: fn(&Status) -> Option<String>,
+) -> Result<Status, CommandFailure> {
+    loop {
+        let status = agent.client.status().await?;
+        let Some(missing) = lacks(&status) else { return Ok(status) };
+        if Instant::now() >= deadline {
+            return Err(CommandFailure::new(Exit::NoQuorum, format!("timed out: {missing}")));
+        }
+        sleep(POLL).await;
+    }
+}
+
+pub(super) fn lacks_membership(status: &Status) -> Option<String> {
+    let is_member = status.nodes.iter().any(|node| node.name == status.this);
+    (!is_member).then(|| "the cluster's configuration has not arrived".to_owned())
 }
 
 async fn run_systemctl(argv: &[&str]) -> Result<(), CommandFailure> {

@@ -1,6 +1,6 @@
 //! Compares a configuration with what keepalived has put into the kernel.
 
-use super::failed;
+use super::failure::failed;
 use crate::CommandFailure;
 use lvs_api::{Status, status::VerdictStatus};
 use lvs_dataplane::{

@@ -5,7 +5,7 @@ use super::{
         processes::{self, Process, signal_and_wait, spawn_detached},
         systemctl::{self, property},
     },
-    failed, failure,
+    failure::{failed, failure},
 };
 use crate::{CommandFailure, Exit};
 use rustix::process::Signal;

@@ -1,6 +1,9 @@
 //! The files of a takeover, and the record from which it is undone.
 
-use super::{failed, failure, keepalived::Launch};
+use super::{
+    failure::{failed, failure},
+    keepalived::Launch,
+};
 use crate::{CommandFailure, Exit};
 use lvs_base::io::durable::{self, ignore_not_found};
 use rustix::fs::{FlockOperation, flock};

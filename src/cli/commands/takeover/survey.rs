@@ -9,7 +9,7 @@ use super::{
     agent::Agent,
     agent_file,
     compare::{Kernel, Mismatch, differences, is_own_server, master_of},
-    failed,
+    failure::failed,
     keepalived::Keepalived,
     record::{Files, Record},
 };

@@ -2,11 +2,10 @@
 
 use super::{
     super::print_change,
-    agent::Agent,
+    agent::{Agent, lacks_membership, wait_for},
     compare::{Table, master_of, table, without_down},
-    failed, lacks_membership,
+    failure::{failed, refusal},
     record::{Files, Record},
-    refusal, wait_for,
 };
 use crate::{CommandFailure, Exit, args::TakeoverArgs, render, terminal};
 use lvs_api::{ClientError, LeaveRequest, Status, status::VipMode};
@@ -39,8 +38,8 @@ use tokio::{
 
 /// A rollback cannot wait longer for an agent that may be hung.
 const STATUS_LIMIT: Duration = Duration::from_millis(300);
-/// A restarted agent needs an election before it can leave.
-const LEAVE_LIMIT: Duration = Duration::from_secs(20);
+/// A restarted agent may leave only once it has a leader, and gossip from the other directors.
+const LEAVE_LIMIT: Duration = Duration::from_secs(15);
 const POLL: Duration = Duration::from_millis(50);
 
 pub(super) async fn run(files: &Files, opts: &TakeoverArgs) -> Result<Exit, CommandFailure> {
@@ -258,7 +257,7 @@ async fn leave(agent: &Agent) -> Result<Option<String>, CommandFailure> {
             wait_for(agent, deadline, lacks_membership).await?;
             loop {
                 match agent.client.leave(&LeaveRequest { force: false, confirmed: true }).await {
-                    Err(ClientError::Refused { code: 502..=504, .. })
+                    Err(ClientError::Refused { code: 409 | 502..=504, .. })
                         if Instant::now() < deadline =>
                     {
                         sleep(POLL * 5).await;
