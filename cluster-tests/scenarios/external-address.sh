@@ -50,6 +50,8 @@ before=$(addresses)
 # form-cluster would wait for the VIPs to appear.
 printf '%s\n' '[[vip]]' 'name = "none"' 'addresses = []' >"$SCRATCH/empty.toml"
 form-cluster --hosts d1 "$SCRATCH/empty.toml" || give_up "no cluster"
+on d1 nft 'add table ip marks; add chain ip marks pre { type filter hook prerouting priority mangle; };
+  add rule ip marks pre ip daddr 10.0.0.102 meta mark set 7'
 expect "the file is applied" show_output on d1 lvs-agent apply "$SCRATCH/cluster.toml"
 has_servers() { [ "$(on d1 ipvsadm -Sn | grep -c '^-a')" = 5 ]; }
 expect "all servers are in the table" wait_until 20 has_servers

@@ -57,7 +57,7 @@ impl<'a> ObserverCriteria<'a> {
 ///
 /// Every director that may hold the VIP observes, reachable or not. Other members are added, at
 /// least `witnesses` of them, until the total is odd and at least three. The server's own node is
-/// never chosen.
+/// only chosen if it is a director and the cluster's only member.
 ///
 /// Live members come first, in rendezvous-hash order, so a node's death moves only the targets that
 /// it observed. They also replace `unable` nodes, directors included. If too few are alive, dead
@@ -72,7 +72,9 @@ pub fn observers(
 ) -> BTreeSet<NodeName> {
     let hash = StableHash::default().update(&target.fingerprint.to_be_bytes());
     let mut directors = 0;
-    let eligible = nodes.values().filter(|node| Some(&node.name) != target.own_node);
+    let eligible = nodes.values().filter(|node| {
+        Some(&node.name) != target.own_node || (nodes.len() == 1 && node.roles.has(Role::Director))
+    });
     let mut candidates: Vec<_> = eligible
         .map(|node| {
             let (name, is_director, is_live) =

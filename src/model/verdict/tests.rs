@@ -195,6 +195,14 @@ fn directors_observe_and_witnesses_make_the_number_odd() {
 }
 
 #[test]
+fn single_director_observes_its_own_servers() {
+    let (nodes, own) = (members("d1"), name::<NodeName>("d1"));
+    let live = nodes.keys().cloned().collect();
+    let target = ObserverCriteria { own_node: Some(&own), ..observed(7) };
+    assert_eq!(observers(&target, &nodes, &live, &BTreeSet::new()), live);
+}
+
+#[test]
 fn only_and_witnesses_change_the_observer_count() {
     let nodes = members("d1 d2 d3 d4 r1 r2 r3 r4");
     let (live, none) = (nodes.keys().cloned().collect(), BTreeSet::new());
