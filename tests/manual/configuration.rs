@@ -140,7 +140,7 @@ fn agent_reference_and_template_match_the_parser() {
         ["vip", "sync", "service"].iter().flat_map(|key| keys(&format!("[[hook]]\n{key} = 'a'")));
     for (table, accepted) in [
         ("", top_level),
-        ("[[track]]", keys("[[track]]")),
+        ("[[track]]", keys("[[track]]\ncommand = 'a'")),
         ("[[notify]]", notify.collect()),
         ("[[command]]", keys("[[command]]")),
         ("[[hook]]", hook.collect()),
@@ -150,7 +150,9 @@ fn agent_reference_and_template_match_the_parser() {
     ] {
         problems.extend(differences(&page, table, &accepted));
         let is_in_template = |key: &&String| {
-            TEMPLATE.contains(&format!("\n#{key} = ")) || TEMPLATE.contains(&format!("[{key}]"))
+            [format!("\n#{key} = "), format!("[{key}]"), format!(".{key}]")]
+                .iter()
+                .any(|text| TEMPLATE.contains(text))
         };
         let missing = accepted.iter().filter(|key| !is_in_template(key));
         problems.extend(missing.map(|key| format!("the package's template lacks `{key}`")));
