@@ -281,7 +281,7 @@ fn misplaced_tables_get_a_hint() {
     for (heading, column, expected_message) in [
         ("[check]", 1, format!("{unnamed}; or {check}")),
         ("[[check]]", 1, format!("{unnamed}; or {check}")),
-        ("[checks]", 2, format!("a cluster file has no key `checks`: {check}")),
+        ("[checks]", 2, "a cluster file has no key `checks`: did you mean `check`?".to_owned()),
         ("[server]", 2, format!("a cluster file has no key `server`: {server}")),
         ("[[server]]", 3, format!("a cluster file has no key `server`: {server}")),
         ("[[servers]]", 3, format!("a cluster file has no key `servers`: {server}")),

@@ -147,7 +147,10 @@ fn read_only_export_hides_credentials_everywhere() {
     assert_eq!(to_toml(&rules).matches("s3cret").count(), 7);
     rules.hide_secrets();
     assert!(!format!("{rules:?}").contains("s3cret"));
-    assert!(parse("export", &to_toml(&rules)).is_ok_and(|read| read.definitions.pools.len() == 1));
+    let export = to_toml(&rules);
+    assert!(export.contains("[[pool]]") && export.contains("[check.unused]"), "{export}");
+    let refusal = parse("export", &export).unwrap_err().to_string();
+    assert!(refusal.contains("is a placeholder for a hidden value"), "{refusal}");
 }
 
 #[test]
