@@ -40,6 +40,8 @@ unharmed "IPv6"
 on d1 lvs-agent maintenance off d2 --wait
 
 echo "== A director probes each method through itself"
+# Silence counts only after an answer.
+sleep 3
 on d2 nft 'add table inet fw; add chain inet fw input { type filter hook input priority 0; }; add rule inet fw input ip daddr 198.51.100.3 drop'
 on d1 nft 'add table inet fw; add chain inet fw input { type filter hook input priority 0; }; add rule inet fw input ip6 daddr 2001:db8:100::2 drop'
 expect "both faults are found" wait_until 8 fitness_is r1 "d1 300 service v6-2 fails through this director; d2 300 service v4-3 fails through this director"

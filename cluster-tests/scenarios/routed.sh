@@ -37,23 +37,26 @@ expect "it leaves no route" has_no_route "$second"
 unharmed "planned moves"
 start-agent "$second"
 wait_until 20 eval '[ "$(status r1 ".vips[0].could_hold[]")" = "$second" ]'
+# It stands in until it has heard from the holder.
+sleep 1
 
 echo "== The holder loses its session"
 birdc -s "$SCRATCH/gw.ctl" disable "$first" >/dev/null
 expect_routes "the lease moves" 10 "$second"
 expect_le lost_session_ms "$WAITED" 1500
+sleep 1
 birdc -s "$SCRATCH/gw.ctl" enable "$first" >/dev/null
 all_fit
 
 echo "== No quorum"
 load 100
-for host in d1 d2; do
+for host in d1 d2 r1; do
   on $host nft 'add table inet fw; add chain inet fw input { type filter hook input priority 0; }; add rule inet fw input tcp dport 7400 drop; add rule inet fw input udp dport 7401 drop'
 done
 expect "the group is in fallback mode" wait_until 10 eval '[ "$(status d1 ".vips[0].mode")" = fallback ]'
 expect_routes "the route stays" 0 "$second"
 unharmed "no quorum"
-for host in d1 d2; do on $host nft delete table inet fw; done
+for host in d1 d2 r1; do on $host nft delete table inet fw; done
 wait_until 20 eval '[ "$(status d1 ".vips[0] | .mode, .holders == [.holder]" | xargs)" = "routed true" ]'
 sleep 2
 
