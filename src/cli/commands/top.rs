@@ -21,6 +21,7 @@ use ratatui::{
 use std::{
     convert::Infallible,
     io::{self, IsTerminal, stdin, stdout},
+    mem::ManuallyDrop,
     pin::pin,
     time::Duration,
 };
@@ -71,6 +72,8 @@ pub(super) async fn run(client: &Client, args: &TopArgs) -> Result<Exit, Command
     tokio::select! {
         result = show(&mut screen.0, top, messages, actions) => result.map_err(failed)?,
         () = stopped => {}
+        // If SIGHUP is ignored, the input thread spins on a terminal that has gone.
+        () = terminal::stdout_closed() => {}
         never = poll_status(client, args, &sender, &refresh) => match never {},
         never = poll_events(client, args, &sender) => match never {},
         () = perform_all(client, pending, &sender, &refresh) => {}
@@ -79,11 +82,14 @@ pub(super) async fn run(client: &Client, args: &TopArgs) -> Result<Exit, Command
 }
 
 /// The terminal in raw mode, on its alternate screen. Dropping it restores the terminal.
-struct Screen(DefaultTerminal);
+///
+/// ratatui's own destructor panics if the terminal has gone, so it never runs.
+struct Screen(ManuallyDrop<DefaultTerminal>);
 
 impl Screen {
     fn enter() -> io::Result<Self> {
-        let screen = Self(ratatui::try_init().inspect_err(|_| drop(ratatui::try_restore()))?);
+        let screen = ratatui::try_init().inspect_err(|_| drop(ratatui::try_restore()))?;
+        let screen = Self(ManuallyDrop::new(screen));
         stdout().execute(EnableBracketedPaste)?;
         Ok(screen)
     }
@@ -94,6 +100,7 @@ impl Drop for Screen {
         // These fail only if the terminal has gone.
         let _ = stdout().execute(DisableBracketedPaste);
         let _ = ratatui::try_restore();
+        let _ = self.0.show_cursor();
     }
 }
 
