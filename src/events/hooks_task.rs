@@ -24,7 +24,9 @@ impl MoveNotifier {
         pools: watch::Receiver<Arc<PoolStates>>,
     ) {
         let (service, server) = match &hook.subject {
-            HookSubject::Vip(_) | HookSubject::Sync(_) => return self.follow_group(hook, moves).await,
+            HookSubject::Vip(_) | HookSubject::Sync(_) => {
+                return self.follow_group(hook, moves).await;
+            }
             HookSubject::Service(service) => (service, None),
             HookSubject::Server(service, server) => (service, Some(server)),
         };
@@ -97,7 +99,8 @@ impl MoveNotifier {
         server: Option<&ServerName>,
         mut pools: watch::Receiver<Arc<PoolStates>>,
     ) {
-        let saved = durable::read(&self.state_file(hook, "state"), DOWN.len() as u64).ok().flatten();
+        let saved =
+            durable::read(&self.state_file(hook, "state"), DOWN.len() as u64).ok().flatten();
         let mut was_up = saved.map(|state| state == UP).or(server.map(|_| true));
         loop {
             let state = pools.borrow_and_update().of(&hook.subject);
@@ -107,7 +110,8 @@ impl MoveNotifier {
                 let trigger = if is_up { Trigger::Up } else { Trigger::Down };
                 if let Some(command) = hook.commands.get(&trigger) {
                     log_start(hook, trigger);
-                    let result = self.scripts.run_pool_hook(command, service, server, hook.timeout).await;
+                    let result =
+                        self.scripts.run_pool_hook(command, service, server, hook.timeout).await;
                     self.report(hook, vec![(trigger, result)]);
                 }
             }
@@ -138,9 +142,9 @@ impl MoveNotifier {
         if results.is_empty() {
             return;
         }
-        let failure = results
-            .into_iter()
-            .find_map(|(trigger, result)| Some(format!("failed in `{}`: {}", trigger.key(), result.err()?)));
+        let failure = results.into_iter().find_map(|(trigger, result)| {
+            Some(format!("failed in `{}`: {}", trigger.key(), result.err()?))
+        });
         self.set_error(&hook.to_string(), failure);
     }
 }

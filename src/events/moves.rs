@@ -2,8 +2,8 @@
 //! next. Pure.
 
 use lvs_model::{
-    GroupMove, HoldBlockers, Holding, HookSubject, MoveState, MoveSubject, Ownership, SyncName, VipGroup,
-    VipName,
+    GroupMove, HoldBlockers, Holding, HookSubject, MoveState, MoveSubject, Ownership, SyncName,
+    VipGroup, VipName,
 };
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -10,8 +10,8 @@ use futures_util::future::{join, join_all};
 use lvs_base::{errors::with_sources, io::durable};
 use lvs_health::ScriptRunner;
 use lvs_model::{
-    FifoLines, GroupMove, HoldBlockers, Hook, MoveReceiver, MoveState, MoveSubject, MoveTarget, Ownership,
-    ScriptName, VipName, state::ClusterState,
+    FifoLines, GroupMove, HoldBlockers, Hook, MoveReceiver, MoveState, MoveSubject, MoveTarget,
+    Ownership, ScriptName, VipName, state::ClusterState,
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -103,7 +103,9 @@ pub async fn run(
             MoveReceiver::Script(script, limit) => {
                 notifier.notify_script((script, *limit), vips, seen.clone()).await
             }
-            MoveReceiver::Fifo(path, lines) => notifier.notify_fifo((path, *lines), vips, seen.clone(), pools.clone()).await,
+            MoveReceiver::Fifo(path, lines) => {
+                notifier.notify_fifo((path, *lines), vips, seen.clone(), pools.clone()).await
+            }
         }
     });
     // A running script finishes by itself. Its outcome is unknown, so the state is resent after a
@@ -116,7 +118,8 @@ pub async fn run(
 
 /// Updates `states` from the guard's reports, starting with the first.
 async fn watch_guard(sources: MoveSources, states: &watch::Sender<MoveStates>) {
-    let MoveSources { mut ownership, obstacles, mut state, mut withdrawn, about_to_stop, .. } = sources;
+    let MoveSources { mut ownership, obstacles, mut state, mut withdrawn, about_to_stop, .. } =
+        sources;
     let mut has_report = false;
     loop {
         // Watches keep unseen values, so all arms are cancel-safe.

@@ -53,20 +53,27 @@ impl PoolStates {
             let service = service(&target.service)?;
             let server = service.servers.get(&target.server)?;
             let listeners = self.listeners(service).into_iter();
-            let reached = listeners.filter(|at| at.address.is_none_or(|vip| server.can_serve(&vip)));
+            let reached =
+                listeners.filter(|at| at.address.is_none_or(|vip| server.can_serve(&vip)));
             Some(reached.map(move |at| format!("RS {} {} {state}", at.server(server), at.text)))
         });
-        let services = changed(&self.services, &before.services).filter_map(move |(name, state)| {
-            let listeners = self.listeners(service(name)?).into_iter();
-            Some(listeners.map(move |at| format!("VS {} {state}", at.text)))
-        });
+        let services =
+            changed(&self.services, &before.services).filter_map(move |(name, state)| {
+                let listeners = self.listeners(service(name)?).into_iter();
+                Some(listeners.map(move |at| format!("VS {} {state}", at.text)))
+            });
         servers.flatten().chain(services.flatten())
     }
 
     fn listeners(&self, service: &Service) -> Vec<VirtualServer> {
         match &service.listener {
             Listener::Mark(mark) => {
-                vec![VirtualServer { text: format!("FWM {mark}"), address: None, protocol: "none".to_owned(), port: 0 }]
+                vec![VirtualServer {
+                    text: format!("FWM {mark}"),
+                    address: None,
+                    protocol: "none".to_owned(),
+                    port: 0,
+                }]
             }
             Listener::Ports(protocol, ports) => {
                 let on = |address: IpAddr| {
@@ -118,9 +125,8 @@ mod tests {
         let text = "vip = [{ name = 'v', addresses = '10.0.0.100', interface = 'eth0' }]\n\
              [[service]]\nname = 'Web'\nvip = 'v'\nport = [80, 443]\n\
              server = [{ name = 'r1', address = '10.0.0.21' }]\n";
-        let mut cluster = ClusterState::default();
-        cluster.rules = parse("f", text).unwrap().into();
-        let cluster = Arc::new(cluster);
+        let rules = parse("f", text).unwrap().into();
+        let cluster = Arc::new(ClusterState { rules, ..ClusterState::default() });
         let states = |is_up| PoolStates {
             cluster: cluster.clone(),
             services: [(name("Web"), is_up)].into(),

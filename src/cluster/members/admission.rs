@@ -27,6 +27,7 @@ pub struct AdmissionInput<'a> {
 
 /// A decision to admit the node.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[expect(clippy::large_enum_variant, reason = "one short-lived value for each join")]
 pub enum Admission {
     /// It is already a member with this ID, and nothing has changed.
     AlreadyMember(NodeId),

@@ -185,10 +185,7 @@ async fn member_keeps_its_name_and_is_warned_of_changes() {
              192.0.2.11 to 192.0.2.12"]
     );
     let other = AgentConfig {
-        roles: "witness"
-            .parse::<Role>()
-            .map(|role| lvs_model::Roles::new([role]).unwrap())
-            .unwrap(),
+        roles: "witness".parse::<Role>().map(|role| Roles::new([role]).unwrap()).unwrap(),
         ..existing.clone()
     };
     warnings.clear();

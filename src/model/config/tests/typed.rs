@@ -55,7 +55,7 @@ interval = "3s"
 #[derive(PartialEq, Debug)]
 enum Meaning {
     Agent(Box<AgentConfig>),
-    Cluster(RuleSet),
+    Cluster(Box<RuleSet>),
 }
 
 fn load(kind: Kind, bytes: impl Into<Vec<u8>>) -> Result<Meaning, Problems> {
@@ -66,7 +66,7 @@ fn load(kind: Kind, bytes: impl Into<Vec<u8>>) -> Result<Meaning, Problems> {
         ),
         Kind::Cluster => {
             let text = decode_file("f", bytes.into(), Format::ClusterFile)?;
-            Meaning::Cluster(resolved(cluster::parse("f", &text)?))
+            Meaning::Cluster(Box::new(resolved(cluster::parse("f", &text)?)))
         }
     })
 }
