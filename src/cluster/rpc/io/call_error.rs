@@ -103,7 +103,9 @@ impl CallError {
     /// True if an overloaded peer fails in this way: it is slow, or sheds connections.
     pub fn suggests_overload(&self) -> bool {
         match self {
-            CallError::Connect { source, .. } => source.kind() == io::ErrorKind::TimedOut,
+            CallError::Connect { source, .. } => {
+                matches!(source.kind(), io::ErrorKind::TimedOut | io::ErrorKind::ConnectionReset)
+            }
             // rustls reports certificate and protocol errors as invalid data.
             CallError::Tls { source, .. } => source.kind() != io::ErrorKind::InvalidData,
             CallError::Broken { .. }
