@@ -55,10 +55,11 @@ rss_kb() {
 # at_rest SIZE: the mean cost of the directors, and of five real servers that do not vote.
 declare -A AGENT_PIDS=()
 at_rest() {
-  local size=$1 class host begun now cpu bytes cpu_before bytes_before count
+  local size=$1 class host begun now cpu bytes cpu_before bytes_before count measured
   declare -A hosts=([director]="d1 d2") before=()
   hosts[real_server]=$(status d1 '[.nodes[] | select((.voter | not) and (.name | startswith("r"))) | .name][:5] | join(" ")')
-  for host in ${hosts[*]}; do AGENT_PIDS[$host]=$(agent-pids "$host" | cut -d ' ' -f 2); done
+  read -ra measured <<<"${hosts[*]}"
+  for host in "${measured[@]}"; do AGENT_PIDS[$host]=$(agent-pids "$host" | cut -d ' ' -f 2); done
   sleep $SETTLE_S
   mark
   now_ms begun
@@ -78,8 +79,7 @@ at_rest() {
     # shellcheck disable=SC2086
     figure "${class}_memory_kb.$size" $(($(rss_kb ${hosts[$class]}) / $(wc -w <<<"${hosts[$class]}")))
   done
-  # shellcheck disable=SC2086
-  expect "no node of $size is reported unreachable at rest" not logged "node is unreachable" ${hosts[*]}
+  expect "no node of $size is reported unreachable at rest" not logged "node is unreachable" "${measured[@]}"
 }
 
 # Without IPVS, isolation is timed until the leader's verdict.

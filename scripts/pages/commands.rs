@@ -255,13 +255,17 @@ fn columns(page: &mut Page, title: &str, rows: &[(String, String)], tag: fn(Stri
 
 /// Lists the environment variables of all commands' options.
 fn environment(page: &mut Page, root: &Command) {
-    let mut seen: Vec<String> = Vec::new();
+    let mut seen: Vec<(String, Option<String>)> = Vec::new();
     let mut add_variable = |page: &mut Page, argument: &Arg, page_name: Option<&str>| {
         let (Some(variable), Some(long)) = (argument.get_env(), argument.get_long()) else {
             return;
         };
         let variable = variable.to_string_lossy().into_owned();
-        if argument.is_hide_set() || argument.is_hide_env_set() || seen.contains(&variable) {
+        // A global option is listed once, any other once for each command.
+        let is_listed = seen.iter().any(|(name, listed_for)| {
+            *name == variable && (listed_for.is_none() || listed_for.as_deref() == page_name)
+        });
+        if argument.is_hide_set() || argument.is_hide_env_set() || is_listed {
             return;
         }
         let mut text = vec![roman("Used for "), bold(format!("--{long}"))];
@@ -271,7 +275,7 @@ fn environment(page: &mut Page, root: &Command) {
         }
         text.push(roman(" if that is not given."));
         page.tagged(vec![bold(variable.clone())], vec![text]);
-        seen.push(variable);
+        seen.push((variable, page_name.map(str::to_owned)));
     };
     for argument in root.get_arguments() {
         add_variable(page, argument, None);
