@@ -34,7 +34,7 @@ wrong() {
 : >"$SCRATCH/empty.toml"
 wrong "an empty file" "empty.toml:1:1: the file has no [[vip]]" "$SCRATCH/empty.toml"
 { cat "$LVS_LAB_CLUSTER" && printf '\n[check]\ntype = "tcp"\n'; } >"$SCRATCH/check.toml"
-wrong "a check without its service" "check.toml:$(grep -n '^\[check\]' "$SCRATCH/check.toml" | cut -d: -f1):2: a cluster file has no key \`check\`: did you mean [service.check]" "$SCRATCH/check.toml"
+wrong "a check without its service" "check.toml:$(grep -n '^\[check\]' "$SCRATCH/check.toml" | cut -d: -f1):1: a shared check needs a name in its header, as in [check.web]; or did you mean [service.check]" "$SCRATCH/check.toml"
 echo '{"vip": [{"name": "web"}]}' >"$SCRATCH/rules.json"
 wrong "JSON" "rules.json:1:1: this is JSON, and a cluster file is TOML: \`lvs-agent export\` writes one" "$SCRATCH/rules.json"
 sleep 2
