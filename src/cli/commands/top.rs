@@ -18,6 +18,10 @@ use ratatui::{
         event::{self, DisableBracketedPaste, EnableBracketedPaste, Event as Input, KeyEventKind},
     },
 };
+use rustix::{
+    event::{PollFd, PollFlags, Timespec, poll},
+    io::Errno,
+};
 use std::{
     convert::Infallible,
     io::{self, IsTerminal, stdin, stdout},
@@ -39,6 +43,8 @@ const EVENTS_INTERVAL: Duration = Duration::from_secs(2);
 const BACKOFF_FACTOR: u32 = 2;
 /// Without news, the screen is redrawn this often to show its age.
 const REDRAW_INTERVAL: Duration = Duration::from_secs(1);
+/// A resize is a signal, which may not wake the input thread.
+const RESIZE_POLL: Timespec = Timespec { tv_sec: 0, tv_nsec: 100_000_000 };
 const QUEUE: usize = 64;
 
 /// News for the screen.
@@ -72,7 +78,7 @@ pub(super) async fn run(client: &Client, args: &TopArgs) -> Result<Exit, Command
     tokio::select! {
         result = show(&mut screen.0, top, messages, actions) => result.map_err(failed)?,
         () = stopped => {}
-        // If SIGHUP is ignored, the input thread spins on a terminal that has gone.
+        // SIGHUP may be ignored.
         () = terminal::stdout_closed() => {}
         never = poll_status(client, args, &sender, &refresh) => match never {},
         never = poll_events(client, args, &sender) => match never {},
@@ -121,9 +127,33 @@ fn stop_signal() -> io::Result<impl Future<Output = ()>> {
 /// Reads the terminal on a thread that ends with the process. The runtime would wait for a blocking
 /// task of its own.
 fn read_input(sender: mpsc::Sender<Message>) {
-    std::thread::spawn(
-        move || while sender.blocking_send(Message::Input(event::read())).is_ok() {},
-    );
+    std::thread::spawn(move || {
+        while let Some(input) = next_input().transpose() {
+            if sender.blocking_send(Message::Input(input)).is_err() {
+                break;
+            }
+        }
+    });
+}
+
+/// Waits for an event. Returns `None` once the terminal has gone, on which crossterm would spin.
+fn next_input() -> io::Result<Option<Input>> {
+    let (stdin, mut wait) = (stdin(), Timespec::default());
+    loop {
+        let mut terminal = [PollFd::new(&stdin, PollFlags::IN)];
+        match poll(&mut terminal, Some(&wait)) {
+            Ok(_) | Err(Errno::INTR) => {}
+            Err(error) => return Err(error.into()),
+        }
+        if terminal[0].revents().intersects(PollFlags::HUP | PollFlags::ERR) {
+            return Ok(None);
+        }
+        // A zero timeout could miss events that are ready.
+        if event::poll(Duration::from_millis(1))? {
+            return event::read().map(Some);
+        }
+        wait = RESIZE_POLL;
+    }
 }
 
 async fn show(
