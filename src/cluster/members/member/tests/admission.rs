@@ -287,9 +287,13 @@ async fn join_is_retried_while_the_seed_sheds_connections() {
         for _ in 0..2 {
             drop(listener.accept().await.unwrap());
         }
-        let (mut inbound, _) = listener.accept().await.unwrap();
-        let mut outbound = tokio::net::TcpStream::connect(seed).await.unwrap();
-        let _ = tokio::io::copy_bidirectional(&mut inbound, &mut outbound).await;
+        loop {
+            let (mut inbound, _) = listener.accept().await.unwrap();
+            let mut outbound = tokio::net::TcpStream::connect(seed).await.unwrap();
+            tokio::spawn(async move {
+                let _ = tokio::io::copy_bidirectional(&mut inbound, &mut outbound).await;
+            });
+        }
     });
     let newcomer = Member::new("n2");
     let settings = || newcomer.settings(Some(&cluster.token));
