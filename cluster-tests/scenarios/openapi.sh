@@ -39,6 +39,8 @@ call 200 d1 POST confirm '{}'
 call 200 d1 POST labels '{"nodes": ["r1"], "set": {"role": "web"}}'
 call 200 d1 POST maintenance '{"server": "http/r1", "change": "drain"}'
 call 200 d1 POST maintenance '{"server": "r2", "change": {"weight": 5}}'
+# Connection sync was just turned on, and the standby needs a few seconds to catch up.
+wait_until 15 logged "no longer degraded" d1 d2 >/dev/null
 call 200 d1 POST switchover '{"group": "web"}'
 call 200 d1 POST node-maintenance '{"node": "r1", "on": true}'
 call 200 d1 POST ipvs/zero '{}'
