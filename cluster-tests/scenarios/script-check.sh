@@ -84,7 +84,7 @@ weight() { on "$1" ipvsadm -Ln | awk -v server="$(address "$2"):80" '$1 == "->" 
 weighs() { [ "$(weight "$1" "$2")" = "$3" ]; }
 sed 's/^script = .*/&\ndynamic_weight = true/' "$SCRATCH/cluster.toml" >"$SCRATCH/weights.toml"
 show_output on d1 lvs-agent apply "$SCRATCH/weights.toml"
-expect "apply shows it" grep -q 'dynamic weight' "$SCRATCH/last-output"
+expect "apply shows it" grep -q 'check.dynamic_weight (unset) -> true' "$SCRATCH/last-output"
 expect "a script that ends with 0 leaves the weight of the file" wait_until 10 both weighs r1 1
 echo 12 >$BOARD/r1
 expect "a code of 12 is weight 10 on both directors" wait_until 10 both weighs r1 10
