@@ -1,6 +1,7 @@
 //! VRRP settings of a VIP group, in keepalived.conf(5)'s terms, and each director's priority.
 
 use super::{
+    check::secret::REDACTED,
     duration::DurationText,
     fitness::Fitness,
     level::is_default,
@@ -97,6 +98,14 @@ pub enum VrrpChecksum {
 }
 
 impl VrrpInstance {
+    /// Redacts the password and the signing keys, for read-only clients.
+    pub(crate) fn hide_secrets(&mut self) {
+        if let VrrpProtocol::V2 { password: Some(password) } = &mut self.protocol {
+            REDACTED.clone_into(password);
+        }
+        self.hmac.iter_mut().for_each(VrrpHmac::hide_keys);
+    }
+
     /// A VRRPv3 instance with keepalived's defaults.
     pub fn new(vrid: u8) -> Self {
         Self {
@@ -242,10 +251,7 @@ impl fmt::Display for VrrpProtocol {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             VrrpProtocol::V2 { password: None } => f.write_str("version 2"),
-            // Not a secret: every advertisement carries it in clear text.
-            VrrpProtocol::V2 { password: Some(password) } => {
-                write!(f, "version 2 with password {password:?}")
-            }
+            VrrpProtocol::V2 { password: Some(_) } => f.write_str("version 2 with a password"),
             VrrpProtocol::V3 { checksum: VrrpChecksum::PseudoHeader } => f.write_str("version 3"),
             VrrpProtocol::V3 { checksum: VrrpChecksum::MessageOnly } => {
                 f.write_str("version 3 with message-only checksums")

@@ -3,7 +3,7 @@
 use super::warning::join_abbreviated;
 use crate::{
     Definitions, GroupMode, IpvsSettings, Listener, Protocol, RealServer, Rebalance, ServerName,
-    ServerSelector, Service, ServiceName, VipGroup, VipName, VrrpHmac, level::is_default,
+    ServerSelector, Service, ServiceName, VipGroup, VipName, VrrpInstance, level::is_default,
     shared::Shared,
 };
 use serde::{Deserialize, Serialize};
@@ -51,10 +51,10 @@ pub struct RuleSet {
 }
 
 impl RuleSet {
-    /// Redacts VRRP signing keys and inline check credentials, for read-only clients.
+    /// Redacts VRRP credentials and inline check credentials, for read-only clients.
     pub fn hide_secrets(&mut self) {
-        let signed = self.vips.values_mut().filter_map(|group| group.vrrp.as_mut()?.hmac.as_mut());
-        signed.for_each(VrrpHmac::hide_keys);
+        let instances = self.vips.values_mut().filter_map(|group| group.vrrp.as_mut());
+        instances.for_each(VrrpInstance::hide_secrets);
         self.services.values_mut().for_each(|service| service.redact_checks());
         self.definitions.hide_secrets();
     }

@@ -7,7 +7,7 @@ mod http;
 mod process;
 mod protocol;
 mod script;
-mod secret;
+pub(super) mod secret;
 mod steps;
 mod strings;
 mod tls;

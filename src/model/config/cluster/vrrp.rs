@@ -1,6 +1,6 @@
 //! Parses and writes `[vip.vrrp]`.
 
-use super::vrrp_hmac;
+use super::{check::secret::unredacted, vrrp_hmac};
 use crate::{
     DurationText, VrrpChecksum, VrrpInstance, VrrpProtocol,
     config::{
@@ -138,6 +138,7 @@ fn peer(text: &str) -> Decoded<IpAddr> {
 }
 
 fn password(text: &str) -> Decoded<String> {
+    let text = unredacted(text)?;
     let is_valid = !text.is_empty()
         && text.len() <= MAX_PASSWORD
         && text.chars().all(|letter| letter.is_ascii_graphic());

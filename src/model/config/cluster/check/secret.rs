@@ -26,7 +26,7 @@ pub(super) fn inline_or_file<T>(
 }
 
 /// Refuses a value from a redacted export, which would replace the real credential.
-pub(super) fn unredacted(text: &str) -> Decoded<&str> {
+pub(in crate::config::cluster) fn unredacted(text: &str) -> Decoded<&str> {
     if text.contains(REDACTED) {
         return Err(format!(
             "{REDACTED} is a placeholder for a hidden value: write the real value, or export as \

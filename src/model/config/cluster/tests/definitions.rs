@@ -154,6 +154,17 @@ fn read_only_export_hides_credentials_everywhere() {
 }
 
 #[test]
+fn read_only_export_hides_the_vrrp_password() {
+    let mut rules =
+        rules("[vip.vrrp]\nvrid = 51\nversion = 2\npassword = 's3cret'\npriorities = { d1 = 9 }\n");
+    rules.hide_secrets();
+    let export = to_toml(&rules);
+    assert!(!export.contains("s3cret"), "{export}");
+    let refusal = parse("export", &export).unwrap_err().to_string();
+    assert!(refusal.contains("is a placeholder for a hidden value"), "{refusal}");
+}
+
+#[test]
 fn faults_are_reported_once_where_they_are_written() {
     for (from, to, expected) in [
         ("\"/up\"", "\"/up\"\nfall = 0", "c.toml:15:8: `fall`: 0 is out of range"),
