@@ -6,7 +6,7 @@
 
 use super::client::Ipvs;
 use crate::kernel::{
-    DataPlaneError, Dest, DestKey, IpvsService, IpvsStep, ServiceKey, StepFailure,
+    DataPlaneError, Dest, DestKey, IpvsService, IpvsStep, ServiceKey, Step, StepFailure,
     hash_order::{HashedServices, to_reinsert},
 };
 use std::{
@@ -63,7 +63,13 @@ impl HashTables {
     ) -> Result<Vec<StepFailure>, DataPlaneError> {
         self.suspect.append(&mut ipvs.unordered);
         self.suspect.retain(|key| hashed.contains_key(key));
-        let mut failures = self.reset_weights(ipvs, hashed, tables).await;
+        let resets = self.weight_resets(hashed, tables);
+        let mut failures = if resets.is_empty() {
+            Vec::new()
+        } else {
+            ipvs.change(&resets.iter().collect::<Vec<_>>()).await
+        };
+        self.record_failures(&failures);
         if self.last_removal.is_some_and(|at| at.elapsed() < SWEEP) {
             return Ok(failures);
         }
@@ -91,13 +97,21 @@ impl HashTables {
         Ok(failures)
     }
 
-    /// Gives each destination of weight 0 its configured weight for a moment.
-    async fn reset_weights(
+    /// Makes the next pass repeat the weight resets that failed.
+    fn record_failures(&mut self, failures: &[StepFailure]) {
+        for failure in failures {
+            if let Step::Ipvs(IpvsStep::EditDest(key, dest, _)) = &failure.step {
+                self.remembered.remove(&(*key, *dest));
+            }
+        }
+    }
+
+    /// The steps that give each destination of weight 0 its configured weight for a moment.
+    fn weight_resets(
         &mut self,
-        ipvs: &mut Ipvs,
         hashed: &HashedServices,
         tables: &BTreeMap<ServiceKey, IpvsService>,
-    ) -> Vec<StepFailure> {
+    ) -> Vec<IpvsStep> {
         let idle = hashed.iter().flat_map(|(key, weights)| {
             weights.iter().map(|(dest, weight)| ((*key, *dest), *weight))
         });
@@ -114,11 +128,7 @@ impl HashTables {
             }
         }
         self.remembered = wanted;
-        if steps.is_empty() {
-            Vec::new()
-        } else {
-            ipvs.change(&steps.iter().collect::<Vec<_>>()).await
-        }
+        steps
     }
 }
 
@@ -138,4 +148,29 @@ async fn change_keeping_connections(
         fs::write(EXPIRE_NODEST, original).map_err(failed("write"))?;
     }
     Ok(failures)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::kernel::{
+        StepError,
+        io::contract::{dest, options, service, weight},
+    };
+    use lvs_model::Scheduler;
+
+    #[test]
+    fn failed_weight_reset_is_repeated() {
+        let hashed: HashedServices = [(service(80), [(dest(21), 5)].into())].into();
+        let dests = [(dest(21), weight(0))].into();
+        let tables = [(service(80), IpvsService { options: options(Scheduler::Mh), dests })].into();
+        let mut hash_tables = HashTables::default();
+        let resets = hash_tables.weight_resets(&hashed, &tables);
+        assert_eq!(resets.len(), 2);
+        assert!(hash_tables.weight_resets(&hashed, &tables).is_empty());
+
+        let error = StepError::NoResponse("timed out".to_owned());
+        hash_tables.record_failures(&[StepFailure { step: Step::Ipvs(resets[0].clone()), error }]);
+        assert_eq!(hash_tables.weight_resets(&hashed, &tables), resets);
+    }
 }
