@@ -189,7 +189,7 @@ pub fn describe_observed(step: &Step, observed: &KernelState) -> String {
             observed.return_path.filters.get(family).map(|_| "other rules".to_owned())
         }
         Step::Setting(SettingStep::Set(name, _) | SettingStep::Restore(name)) => {
-            observed.settings.get(name).cloned()
+            observed.settings.get(name).filter(|value| !value.is_empty()).cloned()
         }
     };
     description.unwrap_or_else(|| "nothing".to_owned())

@@ -318,4 +318,7 @@ fn drift_is_reported_with_what_was_found() {
         describe_observed(&Step::Address(AddressStep::Add(address(1))), &observed),
         "nothing"
     );
+    let observed = KernelState { settings: [("a".to_owned(), String::new())].into(), ..observed };
+    let set = Step::Setting(SettingStep::Set("a".to_owned(), "1".to_owned()));
+    assert_eq!(describe_observed(&set, &observed), "nothing");
 }
