@@ -44,11 +44,12 @@ expect "health reports it" not show_output on d1 lvs-agent health
 birdc -s "$SCRATCH/gw.ctl" disable r5 >/dev/null && start_daemon r5
 expect "so is a session that is down" wait_until 3 has_condition "bgp_session_down r5"
 birdc -s "$SCRATCH/gw.ctl" enable r5 >/dev/null
+expect_routes "it returns with its session" 20 "$DIRECTORS"
 kill_agent d2
-expect_routes "a director whose agent is dead gets no traffic" 5 "d1 r4"
+expect_routes "a director whose agent is dead gets no traffic" 5 "d1 r4 r5"
 figure dead_agent_ms "$WAITED"
 start-agent d2
-expect_routes "both return" 20 "$DIRECTORS"
+expect_routes "it returns with its agent" 20 "$DIRECTORS"
 unharmed "tracks and a dead agent"
 
 echo "== No quorum, and then no agents"

@@ -1,6 +1,6 @@
 #!/bin/bash
 # An anycast director that alone cannot reach the servers withdraws. A failed server disturbs no
-# other connection.
+# other connection. With connection sync, those of a drained server survive changes of director.
 # lab: --cluster none --real-servers 5 --packages bird:bird2 -- seven agents and five routing daemons under load
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib/bgp.sh"
@@ -39,4 +39,15 @@ expect_le other_connections_disturbed $((1000 - own - $(value alive "$LINE"))) 0
 start-web r1
 expect "all directors add it again" wait_until 10 all sends_to r1
 expect "their tables are the same again" wait_until 1 same_tables
+
+echo "== With connection sync, a drained server's connections survive changes of director"
+apply < <(bgp_group anycast "$VIP" && bgp_service http 'port = 80' && echo '[ipvs.sync]')
+on r5 lvs-agent withdraw && stop-agent r5
+load 200
+expect "r3 is drained" show_output on d1 lvs-agent drain r3
+sleep 4
+start-agent r5
+expect_routes "r5 is back" 20 "$DIRECTORS"
+expect "maintenance begins" show_output on d1 lvs-agent maintenance on d2
+unharmed "connection sync"
 expect "no agent panicked" no_panic

@@ -3,6 +3,7 @@
 
 use super::counters_task::{ZeroCounters, zero};
 use crate::{
+    bgp::announces,
     director::{
         handover::{Handovers, message::Handover, table_addresses},
         local_vips_task::{MoveVip, OwnVips, VipMoved},
@@ -32,7 +33,7 @@ use lvs_dataplane::{
     reconcile::ReconcileReport,
 };
 use lvs_events::{EventLog, ProgressByReceiver};
-use lvs_model::{Event, EventKind, NodeId, NodeName, state::ClusterState};
+use lvs_model::{Event, EventKind, NodeId, NodeName, VipName, state::ClusterState};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
@@ -133,7 +134,7 @@ impl Machine {
                 // The caller waits no longer than this, and other queries need the slot.
                 let listed = timeout(
                     CONNECTIONS_TIMEOUT,
-                    connections_to(self.held_vips(), CONNECTIONS_TIMEOUT),
+                    connections_to(self.active_vips(), CONNECTIONS_TIMEOUT),
                 )
                 .await;
                 let connections =
@@ -161,12 +162,14 @@ impl Machine {
         }
     }
 
-    fn held_vips(&self) -> BTreeSet<IpAddr> {
+    /// The addresses whose traffic reaches this director: it holds or announces their group.
+    fn active_vips(&self) -> BTreeSet<IpAddr> {
         let (state, view) = (self.state.borrow(), self.view.borrow());
-        table_addresses(
-            &state,
-            &state.rules.vips.keys().filter(|group| view.holds(&self.me, group)).cloned().collect(),
-        )
+        let own = view.nodes.get(&self.me);
+        let is_active = |group: &&VipName| {
+            view.holds(&self.me, group) || own.is_some_and(|own| announces(own, group))
+        };
+        table_addresses(&state, &state.rules.vips.keys().filter(is_active).cloned().collect())
     }
 
     async fn hand_over_local(&self, request: MoveVip) -> Result<VipMoved, String> {
