@@ -42,8 +42,10 @@ outlive() {
 form-cluster --hosts d1,r1,r2,r3 "$SCRATCH/cluster.toml" || give_up "no cluster"
 wait_until 20 holds d1 || give_up "d1 does not become master"
 expect "d1 is fit" wait_until 60 is_fit
-# The first packet to a server waits for neighbour discovery.
-expect "clients are answered over IPv6" wait_until 10 on c curl -sf -m 2 -o /dev/null "http://[$V6]/"
+# The first packet to each server waits for neighbour discovery.
+for n in 1 2 3; do
+  expect "request $n is answered over IPv6" wait_until 10 on c curl -sf -m 2 -o /dev/null "http://[$V6]/"
+done
 keepalived_joins 100 '  version 3' '  advert_int 0.2' '  virtual_ipaddress_excluded {' "    $V6/128" '  }'
 expect "keepalived runs the backup sync daemon" wait_until 5 runs d2 backup
 expect "d1 runs the master sync daemon" runs d1 master
