@@ -30,11 +30,15 @@ const FLAG_TEMPLATE: u32 = 0x1000;
 /// `ip_vs_check_template` gives this server port to a template whose server is unavailable.
 const INVALID_PORT: u16 = 0xffff;
 
+/// `IP_VS_TCP_S_FIN_WAIT`, and the kernel's default timeout in that state.
+const TCP_FIN_WAIT: u16 = 4;
+const FIN_WAIT_TIMEOUT_S: u32 = 120;
+
 /// The long-lived states, with the kernel's names and numbers. A connection in any other state soon
 /// ends, or enters one of these and is then synced by the kernel.
 const STATES: [(Protocol, &str, u16); 5] = [
     (Protocol::Tcp, "ESTABLISHED", 1),
-    (Protocol::Tcp, "FIN_WAIT", 4),
+    (Protocol::Tcp, "FIN_WAIT", TCP_FIN_WAIT),
     (Protocol::Tcp, "CLOSE_WAIT", 7),
     (Protocol::Udp, "UDP", 0),
     (Protocol::Sctp, "ESTABLISHED", 8),
@@ -79,6 +83,8 @@ pub enum ImportMode {
     BeforeMove(BTreeSet<IpAddr>),
     /// This director already forwards, so its entries stay. Also starts the private daemon.
     AfterMove,
+    /// The connections have ended, so they replace the entries here. Also starts the private daemon.
+    Closed,
 }
 
 /// A connection entry, as sent to another director.
@@ -122,6 +128,14 @@ impl SyncedConnection {
         let (protocol, ends) = (Self::key_of_listed(connection)?.0, connection.ends);
         let is_expressible = connection.engine.is_none() && ends[0].is_ipv4() == ends[2].is_ipv4();
         is_expressible.then_some(Self { protocol, ends, state: 0, is_active: false, expires_s: 1 })
+    }
+
+    /// This connection as if the client had closed it. It no longer counts as active, but is still
+    /// forwarded, so marking a connection that is in use does not end it.
+    #[must_use]
+    pub fn closed(self) -> Self {
+        let state = if self.protocol == Protocol::Tcp { TCP_FIN_WAIT } else { self.state };
+        Self { state, is_active: false, expires_s: self.expires_s.min(FIN_WAIT_TIMEOUT_S), ..self }
     }
 
     /// Returns true if the handshake is incomplete.

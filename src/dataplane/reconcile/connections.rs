@@ -6,10 +6,10 @@ use crate::kernel::{
     listing::{ListedDest, ListedService, Listing, sort_key},
 };
 use lvs_model::{
-    Protocol, RealServer, Service,
+    Protocol, RealServer, Service, VipName,
     state::{ClusterState, Target},
 };
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The connections to one real server of one service, across all directors.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -43,6 +43,16 @@ pub fn connections(
         Some((target.clone(), sum))
     };
     targets.iter().filter_map(count).collect()
+}
+
+/// Zeroes the connection counts of these groups' services.
+pub fn clear_connections(state: &ClusterState, groups: &BTreeSet<VipName>, table: &mut Listing) {
+    let services = state.rules.services.values().filter(|service| groups.contains(&service.vip));
+    let keys: BTreeSet<_> = services.flat_map(|service| service_keys(state, service)).collect();
+    let listed = table.services.iter_mut().filter(|service| keys.contains(&service.key));
+    for dest in listed.flat_map(|service| &mut service.dests) {
+        (dest.active, dest.inactive, dest.persistent) = (0, 0, 0);
+    }
 }
 
 /// The entries of `table` for a service: one for each of its addresses and ports.

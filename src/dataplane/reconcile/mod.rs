@@ -32,7 +32,8 @@ mod unprogrammed;
 mod weight;
 
 pub use connections::{
-    ServerConnections, connections, listed_dest, listed_services, open_connections,
+    ServerConnections, clear_connections, connections, listed_dest, listed_services,
+    open_connections,
 };
 pub use desired::{
     Decision, Decisions, Desired, OutReason, PredictedDecisions, Presence, ServiceCache, VipsReady,

@@ -1,5 +1,6 @@
 //! Handles administrators' requests to drain, disable or reweight real servers.
 
+use super::live_tables::live_tables;
 use crate::{
     lifecycle::member::Member,
     status::maintenance::consequences,
@@ -10,7 +11,7 @@ use lvs_api::{
     MaintenanceStatus,
 };
 use lvs_base::clock::{BootClock, Clock};
-use lvs_dataplane::{kernel::Listing, reconcile::connections};
+use lvs_dataplane::reconcile::connections;
 use lvs_model::{
     Level, NodeName, ServerSelector, ServiceName,
     state::{ClusterState, Command, CommandRefusal, Target, join_abbreviated},
@@ -118,14 +119,14 @@ pub async fn list(member: &Member) -> Result<MaintenanceList, AdminError> {
         return Ok(MaintenanceList { log_index, ..MaintenanceList::default() });
     }
     let (answers, unheard) = member.query_directors(MachineQuery::Ipvs).await;
-    let (mut tables, mut silent) = (Vec::<Listing>::new(), Vec::new());
+    let (mut tables, mut silent) = (Vec::new(), Vec::new());
     for (node, answer) in answers {
         match answer.and_then(MachineResponse::ipvs) {
-            Ok(table) => tables.extend(table),
+            Ok(table) => tables.extend(table.map(|table| (node, table))),
             Err(why) => silent.push(format!("{node}: {why}")),
         }
     }
-    let counted = connections(&state, &targets, &tables);
+    let counted = connections(&state, &targets, &live_tables(&state, &member.view(), tables));
     let servers = state.maintenance.iter().map(|(target, entry)| {
         let count = counted.get(target).copied().unwrap_or_default();
         let connections = silent.is_empty().then_some(count.open);

@@ -4,6 +4,7 @@
 pub mod authorisation;
 mod edit_task;
 pub mod errors;
+mod live_tables;
 mod maintenance;
 mod monitor;
 mod node_maintenance_task;

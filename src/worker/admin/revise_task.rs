@@ -1,6 +1,6 @@
 //! Commits configuration changes, and reports on their effect.
 
-use super::{errors::proposal_error, traffic_effect};
+use super::{errors::proposal_error, live_tables::live_tables, traffic_effect};
 use crate::{
     lifecycle::member::Member,
     neighbours::holders,
@@ -126,7 +126,8 @@ pub(super) async fn effect(
     else {
         return traffic_effect::uncounted(&after, drain, &uncounted);
     };
-    let found = compare(tables.into_iter().flatten().collect()).await;
+    let tables = tables.into_iter().filter_map(|(node, table)| Some((node, table?))).collect();
+    let found = compare(live_tables(&before, &member.view(), tables)).await;
     let is_unclear = found.iter().any(|one| {
         traffic_effect::stops_service(one)
             && one.open == 0
@@ -140,8 +141,8 @@ pub(super) async fn effect(
 async fn all_connections(member: &Member) -> Option<Vec<Connection>> {
     let query = MachineQuery::IpvsState(WantedConnections::All);
     let states = from_directors(member, query, MachineResponse::ipvs_state).await?;
-    let is_complete = states.iter().all(|state| !state.has_more);
-    is_complete.then(|| states.into_iter().flat_map(|state| state.connections).collect())
+    let is_complete = states.iter().all(|(_, state)| !state.has_more);
+    is_complete.then(|| states.into_iter().flat_map(|(_, state)| state.connections).collect())
 }
 
 /// The answers of all reachable directors, or `None` if one is missing.
@@ -149,9 +150,9 @@ async fn from_directors<T>(
     member: &Member,
     query: MachineQuery,
     read: fn(MachineResponse) -> Result<T, String>,
-) -> Option<Vec<T>> {
+) -> Option<Vec<(NodeName, T)>> {
     let (answers, _) = timeout(COUNT_TIMEOUT, member.query_directors(query)).await.ok()?;
-    answers.into_iter().map(|(_, answer)| answer.and_then(read).ok()).collect()
+    answers.into_iter().map(|(node, answer)| Some((node, answer.and_then(read).ok()?))).collect()
 }
 
 /// Has every prober probe its services once.

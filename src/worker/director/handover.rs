@@ -9,6 +9,7 @@
 //! exchanges the tables.
 
 mod copy_task;
+mod ended;
 mod filter_task;
 mod groups;
 pub(crate) mod message;

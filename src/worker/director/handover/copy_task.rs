@@ -1,6 +1,7 @@
 //! Copies connections between directors around the move of VIP groups.
 
 use super::{
+    ended::{ActiveBefore, ended},
     groups::{retain_movable, services_of, table_addresses},
     message::{Extent, Handover, HandoverAnswer},
     transits::{Groups, Transits},
@@ -25,7 +26,7 @@ use lvs_dataplane::{
     reconcile::{Decision, OutReason, Presence, ReconcileReport},
 };
 use lvs_model::{NodeName, state::ClusterState};
-use std::{sync::Arc, time::Duration};
+use std::{mem::take, sync::Arc, time::Duration};
 use tokio::{
     sync::{Mutex, watch},
     time::{Instant, sleep_until, timeout},
@@ -62,6 +63,7 @@ pub struct Handovers {
     pub sends_beacons: watch::Sender<bool>,
     /// One copy at a time, since more would overrun the sync daemon's socket.
     ipvs: Arc<Mutex<Ipvs>>,
+    pub(super) active_before: Arc<Mutex<ActiveBefore>>,
 }
 
 impl Handovers {
@@ -71,8 +73,8 @@ impl Handovers {
         view: watch::Receiver<Arc<ClusterView>>,
         report: watch::Receiver<ReconcileReport>,
     ) -> Self {
-        let (transits, in_transit, sends_beacons, ipvs) = Default::default();
-        Self { me, raft, view, report, transits, in_transit, sends_beacons, ipvs }
+        let (transits, in_transit, sends_beacons, ipvs, active_before) = Default::default();
+        Self { me, raft, view, report, transits, in_transit, sends_beacons, ipvs, active_before }
     }
 
     /// Makes `to` copy the connections of groups that `from` holds. A failure does not stop the
@@ -165,26 +167,24 @@ impl Handovers {
 
     async fn copy_before(&self, from: &NodeName, groups: &Groups) -> Result<ImportResult, String> {
         self.wait_for_services(groups).await;
-        let connections = if self.ping(from).await?.is_some() {
-            self.table(from, groups, Extent::Quick).await?
-        } else {
-            unpack(
-                self.call(from, &MachineQuery::Connections, PREPARE_TIMEOUT)
-                    .await?
-                    .connections()?,
-            )
-            .await?
+        let addresses = table_addresses(&self.state(), groups);
+        let fetch = async {
+            if self.ping(from).await?.is_some() {
+                return self.table(from, groups, Extent::Quick).await;
+            }
+            let response = self.call(from, &MachineQuery::Connections, PREPARE_TIMEOUT).await?;
+            unpack(response.connections()?).await
         };
-        self.import(
-            groups,
-            connections,
-            ImportMode::BeforeMove(table_addresses(&self.state(), groups)),
-        )
-        .await
+        let (connections, own) =
+            tokio::join!(fetch, connections_to(addresses.clone(), QUICK_LISTING_TIMEOUT));
+        let connections = connections?;
+        let entries = own.unwrap_or_default().into_iter().chain(connections.iter().cloned());
+        self.active_before.lock().await.record(&addresses, entries);
+        self.import(groups, connections, ImportMode::BeforeMove(addresses)).await
     }
 
     /// Copies what is missing here after a takeover: at once, and again when `from` has stopped
-    /// forwarding.
+    /// forwarding. Then closes the entries of connections that ended before the takeover.
     pub(super) async fn copy_after(
         &self,
         from: &NodeName,
@@ -201,6 +201,7 @@ impl Handovers {
             } else {
                 &[(Extent::Quick, Duration::ZERO), (Extent::Final, FORWARDING_TAIL)]
             };
+        let mut before = self.active_before.lock().await.take(&table_addresses(&state, groups));
         let mut view = self.view.clone();
         let is_gone = async {
             view.wait_for(|view| !view.nodes.get(from).is_some_and(|node| node.live)).await.is_ok()
@@ -213,13 +214,24 @@ impl Handovers {
         let mut filled = ImportResult::default();
         for &(extent, delay) in copies {
             sleep_until(taken_at + delay).await;
+            let requested_at = Instant::now();
             let connections = if is_current {
                 self.table(from, groups, extent).await?
             } else {
                 self.legacy_table(from).await?
             };
+            // Only a complete table shows that a connection has ended.
+            let is_complete = is_current
+                && extent == Extent::Final
+                && requested_at.elapsed() < FULL_LISTING_TIMEOUT;
+            let candidates = if is_complete { take(&mut before) } else { Vec::new() };
+            let (closed, connections) =
+                blocking(move || (ended(candidates, &connections), connections)).await;
             self.wait_for_services(groups).await;
             filled = self.import(groups, connections, ImportMode::AfterMove).await?;
+            if !closed.is_empty() {
+                self.import(groups, closed, ImportMode::Closed).await?;
+            }
         }
         Ok(filled)
     }

@@ -3,6 +3,7 @@
 
 use super::{
     copy_task::Handovers,
+    ended::ActiveBefore,
     filter_task::Filter,
     groups::Forwarded,
     transits::{Groups, Transits},
@@ -57,6 +58,8 @@ pub async fn run(
         if !arriving.is_empty() || !copies.is_empty() {
             may_have_daemon = true;
         } else if take(&mut may_have_daemon) {
+            // The announced move went elsewhere, or has used these.
+            *handovers.active_before.lock().await = ActiveBefore::default();
             stop_private_daemon().await;
         }
         let due = async {

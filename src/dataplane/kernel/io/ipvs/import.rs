@@ -59,6 +59,14 @@ pub async fn import_connections(
         return Ok(ImportResult::default());
     }
     let all = forwarded.len();
+    if mode == ImportMode::Closed {
+        let Some(daemon) = backup_daemon(ipvs, &mode).await? else {
+            return Ok(ImportResult { known: 0, missing: all });
+        };
+        inject(&daemon, &forwarded).await?;
+        sleep(SETTLE_DELAY).await;
+        return Ok(ImportResult { known: all, missing: 0 });
+    }
     if let ImportMode::BeforeMove(addresses) = &mode
         && let Some(daemon) = backup_daemon(ipvs, &mode).await?
     {
