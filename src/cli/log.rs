@@ -8,8 +8,10 @@ use std::io::{self, Write, stderr};
 use tracing_subscriber::EnvFilter;
 
 /// These libraries log on every heartbeat what the agent already logs, and report calls during
-/// Raft's shutdown as errors. The user's filter is appended, so it overrides this one.
-const QUIET: &str = "openraft=error,openraft::raft::raft_inner=off,chitchat=warn";
+/// Raft's shutdown as errors. netlink_proto warns about each message of a cancelled dump. The user's
+/// filter is appended, so it overrides this one.
+const QUIET: &str =
+    "openraft=error,openraft::raft::raft_inner=off,chitchat=warn,netlink_proto=error";
 
 /// Filters may name a component as `lvs_agent::COMPONENT`, whichever crate it lives in. Released
 /// configuration files use these names, so they must not change.

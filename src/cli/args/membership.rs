@@ -44,7 +44,7 @@ pub struct JoinArgs {
     #[arg(
         long,
         value_name = "SECONDS",
-        default_value_t = 60,
+        default_value_t = 300,
         value_parser = clap::value_parser!(u32).range(1..=86_400)
     )]
     pub timeout: u32,
@@ -120,7 +120,7 @@ Examples:
   lvs-agent join 10.0.0.11 --token lvs1_4f0k...
   lvs-agent join 10.0.0.11,10.0.0.12:7400 --token-file token.txt
   ssh d1 lvs-agent token create --json | jq -r .token | lvs-agent join 10.0.0.11 --token-file -
-  lvs-agent join --timeout 300     # seeds from agent.toml, keys restored from a backup
+  lvs-agent join --timeout 600     # seeds from agent.toml, keys restored from a backup
 
 The token comes from `lvs-agent init` or `lvs-agent token create`, and authenticates both sides. \
 Other local users can see command-line arguments, so prefer --token-file or LVS_AGENT_TOKEN.

@@ -14,6 +14,9 @@ use tokio::time::{Instant, interval, sleep};
 use zeroize::Zeroizing;
 
 const POLL: Duration = Duration::from_millis(250);
+/// A busy agent is polled less often: the pause is this multiple of its response time.
+const PAUSE_PER_RESPONSE_TIME: u32 = 4;
+const LONGEST_PAUSE: Duration = Duration::from_secs(5);
 
 /// Maximum size of a token file. A token has about 70 characters.
 const MAX_TOKEN_FILE_BYTES: u64 = 4096;
@@ -28,14 +31,13 @@ pub(super) async fn run(client: &Client, args: &JoinArgs) -> Result<Exit, Comman
     progress.step(&format!("contacting {targets}"));
     let existing =
         if args.if_needed { membership(&client.status().await?, &args.seeds)? } else { None };
-    let changed = existing.is_none();
+    let (changed, timeout) = (existing.is_none(), Duration::from_secs(args.timeout.into()));
     let joined = match existing {
         Some(existing) => existing,
-        None => send_join(client, &request, &mut progress).await?,
+        None => get_admitted(client, &request, timeout, &mut progress).await?,
     };
     progress.step(&format!("admitted to cluster {} as {}", joined.cluster_id, joined.node));
-    let revision =
-        wait_for_rules(client, Duration::from_secs(args.timeout.into()), &mut progress).await?;
+    let revision = wait_for_rules(client, timeout, &mut progress).await?;
     let JoinClusterResponse { cluster_id, node } = joined;
     if args.json {
         print_change(
@@ -95,6 +97,54 @@ pub(super) fn read_token(
     Ok(Some(token.text()))
 }
 
+/// Sends the join request. If the worker restarts meanwhile, as on an overloaded machine, finds out
+/// whether the node was admitted, and otherwise repeats the request.
+async fn get_admitted(
+    client: &Client,
+    request: &JoinClusterRequest,
+    timeout: Duration,
+    progress: &mut Progress,
+) -> Result<JoinClusterResponse, CommandFailure> {
+    let deadline = Instant::now() + timeout;
+    loop {
+        let interrupted = match send_join(client, request, progress).await {
+            Err(error @ ClientError::Protocol(_)) => error,
+            result => return Ok(result?),
+        };
+        progress.step("lost the connection to the agent; waiting for it");
+        loop {
+            sleep(POLL).await;
+            if Instant::now() >= deadline {
+                return Err(interrupted.into());
+            }
+            let Some(status) = poll(client).await? else { continue };
+            match &status.cluster {
+                None => break,
+                // Without a leader, this may be an untrusted member whose request was lost.
+                Some(cluster) if !cluster.quorum => {}
+                Some(cluster) => {
+                    let (cluster_id, node) = (cluster.id.clone(), status.this);
+                    return Ok(JoinClusterResponse { cluster_id, node });
+                }
+            }
+        }
+    }
+}
+
+/// Returns `None` if the worker is restarting or too busy to respond.
+async fn poll(client: &Client) -> Result<Option<Status>, ClientError> {
+    match client.status().await {
+        Ok(status) => Ok(Some(status)),
+        Err(
+            ClientError::NotReachable { .. }
+            | ClientError::Protocol(_)
+            | ClientError::Timeout(_)
+            | ClientError::Refused { code: 503 | 504, .. },
+        ) => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
 async fn send_join(
     client: &Client,
     request: &JoinClusterRequest,
@@ -120,7 +170,10 @@ async fn wait_for_rules(
 ) -> Result<u64, CommandFailure> {
     let deadline = Instant::now() + timeout;
     loop {
-        let stage = JoinProgress::from_status(&client.status().await?);
+        let begun = Instant::now();
+        let status = poll(client).await?;
+        let stage = status
+            .map_or(JoinProgress::WaitingForAgent, |status| JoinProgress::from_status(&status));
         match &stage {
             JoinProgress::Done { revision } => return Ok(*revision),
             waiting => progress.step(&waiting.to_string()),
@@ -133,13 +186,15 @@ async fn wait_for_rules(
             );
             return Err(CommandFailure::new(Exit::NoQuorum, line));
         }
-        sleep(POLL).await;
+        sleep((begun.elapsed() * PAUSE_PER_RESPONSE_TIME).clamp(POLL, LONGEST_PAUSE)).await;
     }
 }
 
 /// The progress of a joining node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum JoinProgress {
+    /// The agent does not respond.
+    WaitingForAgent,
     /// Its Raft log is still empty.
     WaitingForLog,
     /// It has the cluster's state, but not the entry that admits it.
@@ -170,6 +225,7 @@ impl JoinProgress {
 impl std::fmt::Display for JoinProgress {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
+            JoinProgress::WaitingForAgent => f.write_str("waiting for the agent"),
             JoinProgress::WaitingForLog => f.write_str("waiting for the Raft log"),
             JoinProgress::WaitingForOwnEntry => f.write_str("waiting for the member list"),
             JoinProgress::WaitingForRules { have, want } => {

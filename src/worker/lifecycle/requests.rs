@@ -62,14 +62,19 @@ pub enum PendingEntry {
 
 impl PendingEntry {
     /// Replies as soon as the replicated state includes this node, so that a following `status`
-    /// shows a member.
+    /// shows a member. A join succeeds even if that takes too long, since the node is admitted and
+    /// the caller waits for the configuration anyway.
     pub fn reply_when_applied(self, raft: RaftNode) {
         tokio::spawn(async move {
             let (mut state, id) = (raft.state(), raft.id());
             let seen =
                 timeout(STATE_TIMEOUT, state.wait_for(|state| state.node_by_id(id).is_some()))
                     .await;
-            self.send_reply(if matches!(seen, Ok(Ok(_))) { Ok(()) } else { Err(state_timeout()) });
+            let has_succeeded = match seen {
+                Ok(seen) => seen.is_ok(),
+                Err(_) => matches!(self, Self::Joined(..)),
+            };
+            self.send_reply(if has_succeeded { Ok(()) } else { Err(state_timeout()) });
         });
     }
 
