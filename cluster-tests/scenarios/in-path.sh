@@ -3,7 +3,7 @@
 # although its own address responds. `explain` gives the reason, and the server returns once
 # repaired. Covers TCP, UDP, IPv6, and IPIP, GRE and GUE tunnels. A server without a NAT return path
 # stays in rotation, and `status` names it.
-# lab: --gate --cluster none -- it breaks the VIP on the servers in many ways in turn
+# lab: --cluster none -- it breaks the VIP on the servers in many ways in turn
 . "$(dirname "$0")/lib.sh"
 
 V6=2001:db8::100
