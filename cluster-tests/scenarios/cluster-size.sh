@@ -1,13 +1,14 @@
 #!/bin/bash
 # Grows a cluster to 10, 30, 80 and 150 agents, and prints for each size the time to join, the CPU
 # time, traffic and memory per node, and the times to isolate a server and to fail over. Every join
-# must succeed at the first call, although the agents saturate a small machine.
-# lab: --figures --as-packaged --kernel none --time real --cluster none --real-servers 148 --memory 8192 --timeout 1500 -- 150 agents run in real time on the host kernel, because virtual time does not count CPU time
+# must succeed at the first call.
+# lab: --figures --as-packaged --cluster none --real-servers 148 --memory 8192 --timeout 3600 -- one CPU runs 150 agents
 . "$(dirname "$0")/lib.sh"
 
-# Run it with `--kernel FILE --time virtual` for times that do not depend on the machine's load.
+# In virtual time every size fits on any machine, but the CPU time includes the guest's slow system
+# calls. `--kernel none --time real` measures it directly, and needs a core for every 30 agents.
 SIZES=${LVS_SIZES:-10 30 80 150}
-SETTLE_S=8 MEASURE_S=$([ "$LVS_LAB_TIME" = virtual ] && echo 3 || echo 15)
+if [ "$LVS_LAB_TIME" = virtual ]; then SETTLE_S=4 MEASURE_S=3; else SETTLE_S=8 MEASURE_S=15; fi
 
 # apply_pool COUNT: one HTTP service with the first COUNT real servers.
 apply_pool() {
@@ -21,11 +22,6 @@ apply_pool() {
 reachable() { [ "$(status d1 '[.nodes[] | select(.reachable)] | length')" = "$1" ]; }
 healthy() { [ "$(status d1 '[.services[0].servers[] | select(.verdict == "up")] | length')" = "$1" ]; }
 
-# yield HOST…: lowers the priority of these agents. A few cores cannot run 150 of them, and a real
-# leader does not share its CPU with its followers. The first ten nodes, which vote and are measured,
-# keep their priority.
-yield() { pids "$@" | while read -r _ _ pid; do ls "/proc/$pid/task"; done | xargs renice -n 10 >/dev/null; }
-
 # grow SIZE HOST…: all hosts join at once.
 grow() {
   local size=$1 host token begun now failed=''
@@ -33,7 +29,6 @@ grow() {
   token=$(token d1 --uses $#)
   start-agent "$@"
   for host in "$@"; do wait_until 60 answers "$host" || give_up "the agent of $host does not answer"; done
-  [ "$size" -le 10 ] || yield "$@"
   now_ms begun
   for host in "$@"; do on "$host" lvs-agent join 10.0.0.11 --token "$token" >"$SCRATCH/join.$host" 2>&1 & PIDS[$host]=$!; done
   for host in "$@"; do wait "${PIDS[$host]}" || { failed+=" $host" && tail -n 2 "$SCRATCH/join.$host"; }; done
@@ -58,23 +53,26 @@ rss_kb() {
     awk -v field="$([ "$process" = worker ] && echo VmRSS: || echo RssAnon:)" '$1 == field { print $2 }' "/proc/$pid/status"
   done | awk '{ n += $1 } END { print n }'
 }
-idle_ticks() { awk '$1 == "cpu" { print $5 }' /proc/stat; }
+# host_ms: the host's clock, which dates its files. In virtual time the guest never idles, so this
+# advances by the guest's CPU time, unless the host is overloaded.
+host_ms() { echo >>"$LVS_LAB_LOG/clock" && date -r "$LVS_LAB_LOG/clock" +%s%3N; }
 # at_rest SIZE: the mean cost of the directors, and of five real servers that do not vote.
 declare -A AGENT_PIDS=()
 at_rest() {
-  local size=$1 class host begun now cpu bytes cpu_before bytes_before count measured idle
+  local size=$1 class host begun now cpu bytes cpu_before bytes_before count measured host_begun
   declare -A hosts=([director]="d1 d2") before=()
-  hosts[real_server]=$(status d1 '[.nodes[] | select((.voter | not) and (.name | test("^r[1-8]$"))) | .name][:5] | join(" ")')
+  hosts[real_server]=$(status d1 '[.nodes[] | select((.voter | not) and (.name | startswith("r"))) | .name][:5] | join(" ")')
   read -ra measured <<<"${hosts[*]}"
   for host in "${measured[@]}"; do AGENT_PIDS[$host]=$(agent-pids "$host" | cut -d ' ' -f 2); done
   sleep $SETTLE_S
   mark
-  idle=$(idle_ticks)
   now_ms begun
   # shellcheck disable=SC2086
   for class in director real_server; do before[$class]=$(usage ${hosts[$class]}); done
+  host_begun=$(host_ms)
   sleep "$MEASURE_S"
   now_ms now
+  [ "$LVS_LAB_TIME" != virtual ] || figure "guest_cpu_ms_per_s_and_node.$size" $((($(host_ms) - host_begun) * 1000 / (now - begun) / size))
   for class in director real_server; do
     read -r cpu_before bytes_before <<<"${before[$class]}"
     # shellcheck disable=SC2086
@@ -83,7 +81,6 @@ at_rest() {
     [ "$LVS_LAB_TIME" = virtual ] || figure "${class}_cpu_ms_per_s.$size" "$(awk "BEGIN { printf \"%.1f\", $((cpu - cpu_before)) / $((now - begun)) / $count }")"
     figure "${class}_sent_kbit_per_s.$size" $(((bytes - bytes_before) * 8 / (now - begun) / count))
   done
-  [ "$LVS_LAB_TIME" = virtual ] || figure "machine_idle_percent.$size" $((($(idle_ticks) - idle) * 1000 / (now - begun) / $(nproc)))
   for class in director real_server; do
     # shellcheck disable=SC2086
     figure "${class}_memory_kb.$size" $(($(rss_kb ${hosts[$class]}) / $(wc -w <<<"${hosts[$class]}")))
@@ -126,7 +123,7 @@ failover() {
 # form-cluster would need IPVS.
 start-agent d1 d2
 wait_until 30 both answers && on d1 lvs-agent init >/dev/null 2>&1 || give_up "no cluster"
-on d2 lvs-agent join 10.0.0.11 --token "$(token d1 --roles director)" >/dev/null || give_up "d2 does not join"
+on d2 lvs-agent join 10.0.0.11 --token "$(token d1 --roles director)" >/dev/null 2>&1 || give_up "d2 does not join"
 vips_alone >"$SCRATCH/vip.toml"
 on d1 lvs-agent apply "$SCRATCH/vip.toml" >/dev/null || give_up "the VIP is not applied"
 servers=0

@@ -136,6 +136,8 @@ impl JoinError {
             Self::Unreachable { is_transient, .. } => *is_transient,
             Self::Unavailable { is_transient, .. } => *is_transient || is_retry,
             Self::NoCertificate { why } => matches!(why, CertifyError::AllFailed(_)),
+            // Each attempt gets a new ID, and a director that lags still signs for an earlier one.
+            Self::Contradiction { .. } => is_retry,
             _ => false,
         }
     }
@@ -433,5 +435,17 @@ impl JoinAttempt<'_> {
         };
         let signed = SignedJoin::sign(&request, self.key, token.as_ref());
         signed.expect("a join request is bounded in size")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn certificate_for_another_id_is_transient_only_after_a_retry() {
+        let seed = ([192, 0, 2, 11], 7400).into();
+        let error = JoinError::Contradiction { seed, what: "n84 or n72".to_owned() };
+        assert_eq!([false, true].map(|is_retry| error.is_transient(is_retry)), [false, true]);
     }
 }
