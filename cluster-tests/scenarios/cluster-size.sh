@@ -120,6 +120,13 @@ failover() {
   POLL=0.5 expect "all $1 are reachable again" wait_until 60 reachable "$1"
 }
 
+# Each ARP request is flooded to all hosts. One CPU would spend most of the run on that.
+for host in $HOSTS; do
+  ip=$(address "$host")
+  printf 'neighbour replace %s lladdr 02:00:0a:00:00:%02x dev eth0 nud permanent\n' "$ip" "${ip##*.}"
+done >"$SCRATCH/neighbours"
+for host in $HOSTS; do on "$host" ip -batch "$SCRATCH/neighbours"; done
+
 # form-cluster would need IPVS.
 start-agent d1 d2
 wait_until 30 both answers && on d1 lvs-agent init >/dev/null 2>&1 || give_up "no cluster"

@@ -74,11 +74,11 @@ expect "version 2 is applied" show_output on d1 lvs-agent apply "$SCRATCH/cluste
 foreign_router_start 51 '  version 2'
 expect "a router without the password is named" wait_until 10 problem d1 "VRRP router 10.0.0.10 on eth0 uses id 51 of VIP group web and has a different password, or none"
 foreign_router_stop
-HIDDEN=yes foreign_router_start 51 '  version 2'
-expect "a router that cannot be read is named" wait_until 10 problem d1 "VRRP router 10.0.0.10 on eth0 uses id 51 of VIP group web and advertises no address"
+WITH_PASSWORD=('  version 2' '  authentication {' '    auth_type PASS' '    auth_pass secret' '  }')
+HIDDEN=yes foreign_router_start 51 "${WITH_PASSWORD[@]}"
+expect "a router that advertises no address is named" wait_until 10 problem d1 "VRRP router 10.0.0.10 on eth0 uses id 51 of VIP group web and advertises different addresses"
 expect "d1 keeps the VIP" holds d1
 foreign_router_stop
-WITH_PASSWORD=('  version 2' '  authentication {' '    auth_type PASS' '    auth_pass secret' '  }')
 keepalived_joins 100 "${WITH_PASSWORD[@]}"
 for ((n = 1; n <= TIMES; n++)); do
   outage_of agent_dies.v2 $n 1000 6 power-off d1

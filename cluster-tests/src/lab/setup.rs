@@ -163,7 +163,7 @@ fn load_modules() -> Result<()> {
 fn enlarge_neighbour_table() -> Result<()> {
     for threshold in 1..=3 {
         let setting = format!("/proc/sys/net/ipv4/neigh/default/gc_thresh{threshold}");
-        std::fs::write(&setting, "16384").with_context(|| format!("write {setting}"))?;
+        std::fs::write(&setting, "65536").with_context(|| format!("write {setting}"))?;
     }
     Ok(())
 }

@@ -19,8 +19,9 @@ use std::{
 const FULL_RATE_MEMBERS: u32 = 16;
 /// The exchanges that chitchat starts in each round.
 const EXCHANGES_PER_ROUND: u32 = 3;
-/// The grace period, in gaps between two exchanges. A heartbeat reaches 280 nodes in about six.
-const GRACE_GAPS: u32 = 6;
+/// The grace period, in gaps between two exchanges. A burst of pushes makes chitchat expect frequent
+/// heartbeats, and it then suspected live nodes for up to 12 gaps at 150 members (`cluster-size`).
+const GRACE_GAPS: u32 = 16;
 
 /// The mean time between the exchanges that a node starts, or `None` if there is no limit.
 pub(super) fn exchange_gap(peer_keys: &PeerKeys, interval: Duration) -> Option<Duration> {
@@ -157,7 +158,7 @@ mod tests {
             steps.iter().map(step).collect::<Vec<_>>()
         };
         let steps =
-            [(0, false), (100, true), (200, false), (799, false), (800, false), (900, false)];
+            [(0, false), (100, true), (200, false), (1799, false), (1800, false), (1900, false)];
         assert_eq!(run(Some(INTERVAL), &steps), [false, true, true, true, false, false]);
         assert_eq!(run(None, &steps), [false, true, false, false, false, false]);
     }
