@@ -85,7 +85,9 @@ wait_until 5 answers r4
 good=$(token d1)
 # Discard the output of the previous attempt.
 tries=0 && : >"$SCRATCH/last-output"
-while [ $tries -lt 40 ] && ! grep -qE "too many (requests|attempts)" "$SCRATCH/last-output"; do
+# `join` may wait the limit out by retrying, which only the log shows.
+LIMITED='too many (requests|recent attempts)' && mark
+while [ $tries -lt 40 ] && ! grep -qE "$LIMITED" "$SCRATCH/last-output" && ! logged "$LIMITED" r4; do
   tries=$((tries + 1))
   on r4 lvs-agent join 10.0.0.11 --token "$forged" >"$SCRATCH/last-output" 2>&1
 done

@@ -7,7 +7,7 @@
 expect "the cluster serves" wait_until 20 serves
 sed 's/^scheduler = .*/&\nslow_start = "20s"/' "$LVS_LAB_CLUSTER" >"$SCRATCH/slow.toml"
 show_output on d1 lvs-agent plan "$SCRATCH/slow.toml"
-expect "plan shows the slow start" grep -q "slow start over 20s" "$SCRATCH/last-output"
+expect "plan shows the slow start" grep -qF 'slow_start (unset) -> "20s"' "$SCRATCH/last-output"
 show_output on d1 lvs-agent apply "$SCRATCH/slow.toml"
 # weight DIRECTOR SERVER: its IPVS weight, which slow start scales to ten times the configured one.
 # weights DIRECTOR WEIGHTS: compares those of r1, r2 and r3.
