@@ -20,8 +20,9 @@ const SWITCHOVER_DEADLINE: Duration = Duration::from_secs(60);
 /// Extra timeout per VIP group, since groups move one at a time. A move usually takes half a
 /// second, or longer if the old director misses the new one's announcement.
 const LONGEST_MOVE_S: u64 = 2;
-/// A join retries its seeds and may wait for a snapshot.
-pub const JOIN_DEADLINE: Duration = Duration::from_secs(90);
+/// A join retries its seeds and may wait for a snapshot. An overloaded cluster of 80 nodes has taken
+/// more than a minute to admit one.
+pub const JOIN_DEADLINE: Duration = Duration::from_secs(360);
 
 /// Timeout for a switchover of `groups` VIP groups.
 pub(crate) const fn switchover_deadline(groups: usize) -> Duration {

@@ -33,6 +33,8 @@ const SEED_TIMEOUT: Duration = Duration::from_secs(12);
 const MAX_REDIRECTS: usize = 3;
 /// Range of the pause before a retry. It is random, so that nodes that start together spread out.
 const RETRY_PAUSE: Range<Duration> = Duration::from_millis(500)..Duration::from_secs(3);
+/// A firewall is more likely than overload if no seed accepts a connection for this long.
+const SILENT_SEEDS_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Settings for joining, or for a member that reports a new address or zone.
 pub struct JoinSettings {
@@ -68,6 +70,8 @@ pub enum JoinError {
         tried: Vec<(SocketAddr, String)>,
         /// A seed may only be overloaded.
         is_transient: bool,
+        /// A seed accepted the TCP connection.
+        has_connected: bool,
     },
     /// Some seeds responded but cannot admit nodes now.
     #[error(
@@ -141,6 +145,14 @@ impl JoinError {
             _ => false,
         }
     }
+
+    /// The time from the first attempt after which this error is final.
+    fn retry_limit(&self, retry_for: Duration) -> Duration {
+        match self {
+            Self::Unreachable { has_connected: false, .. } => retry_for.min(SILENT_SEEDS_TIMEOUT),
+            _ => retry_for,
+        }
+    }
 }
 
 /// Printed when no seed is reachable.
@@ -200,7 +212,7 @@ pub async fn join(seeds: &[SocketAddr], settings: JoinSettings) -> Result<NodeId
 }
 
 /// Like [`join`], but repeats attempts that fail as they would in a busy cluster. No attempt starts
-/// after `retry_for`.
+/// after `retry_for`, or after [`SILENT_SEEDS_TIMEOUT`] while no seed accepts a connection.
 ///
 /// # Errors
 /// The error of the last attempt.
@@ -209,11 +221,14 @@ pub async fn join_with_retries(
     settings: JoinSettings,
     retry_for: Duration,
 ) -> Result<NodeIdentity, JoinError> {
-    let (deadline, mut is_retry) = (Instant::now() + retry_for, false);
+    let (begun, mut is_retry) = (Instant::now(), false);
     loop {
         let pause = rand::random_range(RETRY_PAUSE);
         match join_once(seeds, &settings).await {
-            Err(error) if error.is_transient(is_retry) && Instant::now() + pause < deadline => {
+            Err(error)
+                if error.is_transient(is_retry)
+                    && begun.elapsed() + pause < error.retry_limit(retry_for) =>
+            {
                 tracing::warn!(%error, "join failed, retrying");
             }
             result => return result,
@@ -355,11 +370,12 @@ impl JoinAttempt<'_> {
         let peers = Peers::for_non_member(self.credentials()?);
         let mut seeds: VecDeque<SocketAddr> = seeds.iter().copied().collect();
         let (mut tried, mut redirects, mut untrusted) = (Vec::new(), 0, 0);
-        let (mut any_responded, mut is_transient) = (false, false);
+        let (mut any_responded, mut is_transient, mut has_connected) = (false, false, false);
         while let Some(seed) = seeds.pop_front() {
             let response = peers
                 .call_with_authorities(seed, |presented| self.request(presented), SEED_TIMEOUT)
                 .await;
+            has_connected |= !matches!(response, Err(CallError::Connect { .. }));
             let why = match response {
                 Ok(Ok(accepted)) => return Ok((seed, accepted)),
                 Ok(Err(JoinRefusal::AskLeader(leader))) if redirects < MAX_REDIRECTS => {
@@ -398,7 +414,7 @@ impl JoinAttempt<'_> {
         Err(if any_responded {
             JoinError::Unavailable { tried, is_transient }
         } else {
-            JoinError::Unreachable { tried, is_transient }
+            JoinError::Unreachable { tried, is_transient, has_connected }
         })
     }
 
@@ -447,5 +463,15 @@ mod tests {
         let seed = ([192, 0, 2, 11], 7400).into();
         let error = JoinError::Contradiction { seed, what: "n84 or n72".to_owned() };
         assert_eq!([false, true].map(|is_retry| error.is_transient(is_retry)), [false, true]);
+    }
+
+    #[test]
+    fn busy_seeds_are_retried_longer_than_silent_ones() {
+        let limit_s = |has_connected| {
+            let error =
+                JoinError::Unreachable { tried: Vec::new(), is_transient: true, has_connected };
+            error.retry_limit(Duration::from_secs(300)).as_secs()
+        };
+        assert_eq!([true, false].map(limit_s), [300, 60]);
     }
 }

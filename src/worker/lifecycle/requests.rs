@@ -282,7 +282,7 @@ async fn join(
     )?;
     let settings = join_settings(config, token).map_err(AdminError::Invalid)?;
     // The last attempt needs time to finish, so that its error is reported.
-    let joined = members::join_with_retries(&seeds, settings, JOIN_DEADLINE * 2 / 3);
+    let joined = members::join_with_retries(&seeds, settings, JOIN_DEADLINE * 5 / 6);
     match timeout(JOIN_DEADLINE, joined).await {
         Ok(joined) => joined.map_err(join_error),
         Err(_) => Err(join_timeout()),
