@@ -6,6 +6,13 @@
 DIRECTORS="d1 d2"
 . "$(dirname "$0")/lib/bgp.sh"
 
+# announced_promptly NAME HOST: checks the time from HOST's latest lease to its announcement.
+announced_promptly() {
+  local times
+  read -r -a times < <(grep -E 'VIP acquired|route=announced' "$LVS_LAB_LOG/$2.agent.log" | tail -n 2 | cut -d ' ' -f 1 | date -f - +%s%3N | xargs)
+  expect_le "$1.announcement_ms" $((times[1] - times[0])) 50
+}
+
 # d2 moves to 10.0.1.0/24, behind another interface of the router.
 address() { case $1 in d1) echo 10.0.0.11 ;; d2) echo 10.0.1.12 ;; r*) echo "10.0.0.2${1#r}" ;; esac; }
 bgp_network
@@ -29,10 +36,12 @@ echo "== Planned moves"
 load 100
 expect "a switchover" show_output on d1 lvs-agent switchover web --to "$second"
 expect_routes "the route follows it" 1 "$second"
+announced_promptly switchover "$second"
 expect "the former holder withdraws" wait_until 2 has_no_route "$first"
 sleep 1
 stop-agent "$second"
 expect_routes "the route follows a stopping agent's lease" 1 "$first"
+announced_promptly stop "$first"
 expect "it leaves no route" has_no_route "$second"
 unharmed "planned moves"
 start-agent "$second"
@@ -70,3 +79,4 @@ power-off d1
 collect requests
 expect_le outage_ms "$(value outage_ms "$LINE")" 600
 expect_routes "d2 announces" 0 d2
+announced_promptly power_loss d2

@@ -174,7 +174,8 @@ impl AddressWorker {
                 let (gone, is_routine) = match &event {
                     LeaseEvent::Installed { group, left, valid_until } => {
                         self.routing.on_installed(group, routing, *valid_until);
-                        (&stale - left, stale.is_empty() && places.is_subset(&kept))
+                        // A routed or external group is acquired without any address.
+                        (&stale - left, !fresh && stale.is_empty() && places.is_subset(&kept))
                     }
                     _ => (BTreeSet::new(), false),
                 };
