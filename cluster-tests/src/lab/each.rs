@@ -15,6 +15,7 @@ use super::{
 use anyhow::{Context, Result, bail};
 use std::{
     fs::File,
+    io::Write,
     path::{Path, PathBuf},
 };
 
@@ -47,19 +48,23 @@ pub fn run(mut job: Job, job_folder: &Path) -> Result<i32> {
             setup::adopt_environment(&job);
             prepare_next(&job, job_folder)
         };
-        if let Err(error) = &ready {
-            report::note(format!("lab: {name}: the lab could not be set up: {error:#}"));
+        let failure = ready.err().map(|error| format!("the lab could not be set up: {error:#}"));
+        if let Some(failure) = &failure {
+            report::note(format!("lab: {name}: {failure}"));
         }
         // Create it only now, because in a guest the setup mounts the caller's directory.
         std::fs::create_dir_all(&folder).with_context(|| format!("create {}", folder.display()))?;
-        let output = File::options()
+        let mut output = File::options()
             .create(true)
             .append(true)
             .open(folder.join(OUTPUT))
             .context("open the script's output")?;
-        let status = match ready {
-            Ok(()) => script::run(&job, std::slice::from_ref(script), Some(output))?,
-            Err(_) => script::SETUP_FAILED,
+        let status = match failure {
+            None => script::run(&job, std::slice::from_ref(script), Some(output))?,
+            Some(failure) => {
+                writeln!(output, "FAIL {failure}").context("write the script's output")?;
+                script::SETUP_FAILED
+            }
         };
         std::fs::write(folder.join(job::STATUS), status.to_string())
             .context("write the script's status")?;

@@ -3,7 +3,7 @@
 use super::ticks;
 use anyhow::{Result, bail};
 use rustix::process::{Pid, Signal, kill_process};
-use std::{os::unix::fs::MetadataExt, time::Duration};
+use std::{collections::BTreeSet, os::unix::fs::MetadataExt, time::Duration};
 
 /// One live process.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -66,18 +66,29 @@ pub fn signal(pid: i32, signal: Signal) {
     }
 }
 
-/// Kills all processes in a network namespace. Repeats until none is left, since one may fork
-/// meanwhile.
+/// Returns true once every thread of a process has closed its files. A dying process leaves its
+/// namespace before that, while it still holds its locks.
+fn has_exited(pid: i32) -> bool {
+    let Ok(status) = std::fs::read_to_string(format!("/proc/{pid}/status")) else { return true };
+    status.contains("\nState:\tZ") && status.contains("\nThreads:\t1\n")
+}
+
+/// Kills all processes in a network namespace and waits for them to exit. Repeats until none is
+/// left, since one may fork meanwhile.
 pub fn kill_namespace(inode: u64, limit: Duration) -> Result<()> {
     let own = rustix::process::getpid().as_raw_nonzero().get();
+    let mut dying = BTreeSet::new();
     let emptied = ticks::poll(limit, Duration::from_millis(1), || {
-        let left: Vec<Process> =
-            in_namespace(inode).into_iter().filter(|process| process.pid != own).collect();
-        left.iter().for_each(|process| signal(process.pid, Signal::KILL));
-        left.is_empty()
+        for process in in_namespace(inode).into_iter().filter(|process| process.pid != own) {
+            signal(process.pid, Signal::KILL);
+            dying.insert(process.pid);
+        }
+        let was_empty = dying.is_empty();
+        dying.retain(|&pid| !has_exited(pid));
+        was_empty
     });
     if !emptied {
-        bail!("processes survived SIGKILL for {limit:?}: {:?}", in_namespace(inode));
+        bail!("processes survived SIGKILL for {limit:?}: {dying:?}");
     }
     Ok(())
 }
@@ -90,6 +101,17 @@ mod tests {
     fn parent_is_parsed_despite_parentheses_in_the_name() {
         assert_eq!(parent("42 (a) b) c) S 7 42 42 0"), Some(7));
         assert_eq!(parent("nonsense"), None);
+    }
+
+    #[test]
+    fn killed_process_has_exited_before_and_after_it_is_reaped() {
+        let mut child = std::process::Command::new("sleep").arg("60").spawn().unwrap();
+        let pid = i32::try_from(child.id()).unwrap();
+        assert!(!has_exited(pid));
+        child.kill().unwrap();
+        assert!(ticks::poll(Duration::from_secs(30), Duration::from_millis(1), || has_exited(pid)));
+        child.wait().unwrap();
+        assert!(has_exited(pid));
     }
 
     #[test]
