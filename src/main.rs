@@ -66,8 +66,11 @@ fn start_worker(config: AgentConfig, args: &Args) -> anyhow::Result<()> {
     raise_open_file_limit();
     memory::configure_allocator();
     // The binary also holds the CLI and the importers, which the worker would page in by accident.
-    memory::split_program_mappings();
-    memory::drop_program_pages();
+    // An unoptimised worker runs so much code that small chunks would slow down every test.
+    if !cfg!(debug_assertions) {
+        memory::split_program_mappings();
+        memory::drop_program_pages();
+    }
     // One thread: the worker mostly waits, and two would wake each other for every datagram. Disk
     // I/O has its own threads.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
