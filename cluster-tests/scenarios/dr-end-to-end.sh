@@ -5,11 +5,15 @@
 . "$(dirname "$0")/lib.sh"
 
 director=$(holder)
+cp "$LVS_LAB_CLUSTER" "$SCRATCH/wlc.toml"
+# A VIP probe would take a turn in the rotation, and the shares must be exact.
+sed 's/^scheduler = .*/scheduler = "rr"\nvip_probe = false/' "$LVS_LAB_CLUSTER" >"$SCRATCH/rr.toml"
 for scheduler in wlc rr; do
-  sed "s/^scheduler = .*/scheduler = \"$scheduler\"/" "$LVS_LAB_CLUSTER" >"$SCRATCH/$scheduler.toml"
   on d1 lvs-agent apply "$SCRATCH/$scheduler.toml" || give_up "the file with $scheduler is not accepted"
   shows() { on "$1" ipvsadm -Ln | grep -q "$VIP:80 $scheduler"; }
   wait_until 5 both shows || give_up "the kernels do not show $scheduler"
+  # Let a probe that has already started finish.
+  sleep 0.5
 
   start watch watch-holders --for 4
   start probe on c probe http "http://$VIP/" --every 10 --for 3

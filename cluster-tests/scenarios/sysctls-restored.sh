@@ -23,8 +23,17 @@ record() { for host in "${hosts[@]}"; do sysctls "$host" >"$SCRATCH/$host.$1"; d
 changes() { diff "$SCRATCH/$1.$2" <(sysctls "$1") | grep '^[<>]'; }
 unchanged() { for host in "${hosts[@]}"; do expect_eq "$1: changes on $host" "$(changes "$host" "$2")" ""; done; }
 vips() { group "$VIP" $V6; }
-by() { vips && service http 'port = 80' "$@" && server r1 && server r2 && server6 r1 && server6 r2; }
-answers_both() { serves_client && on c curl -sf -m 1 -o /dev/null "http://[$V6]/"; }
+WITH_IPV6=yes
+by() {
+  vips
+  if [ -n "$WITH_IPV6" ]; then
+    service http 'port = 80' "$@" && server6 r1 && server6 r2
+  else
+    service http 'port = 80' "addresses = [\"$VIP\"]" "$@"
+  fi
+  server r1 && server r2
+}
+answers_all() { serves_client && { [ -z "$WITH_IPV6" ] || on c curl -sf -m 1 -o /dev/null "http://[$V6]/"; }; }
 
 record boot
 expect_ge "sysctls that are compared" "$(wc -l <"$SCRATCH/d1.boot")" 500
@@ -35,7 +44,7 @@ record idle
 
 method() { # NAME LINE…
   applied "$1" < <(by "${@:2}")
-  expect "$1: both families are served" wait_until 5 answers_both
+  expect "$1: every family is served" wait_until 5 answers_all
   figure "$1_changed" "$(for host in "${hosts[@]}"; do changes "$host" idle; done | grep -c '^>')"
   applied "no service" < <(vips)
   unchanged "after $1" idle
@@ -44,8 +53,12 @@ method dr
 method nat 'forward = "nat"'
 method source_nat 'forward = "nat"' 'source_nat = true'
 method ipip 'forward = "tun"'
+# The lab's Linux 6.1 is built without GRE over IPv6.
+modprobe -q ip6_gre
+if ! on r1 ip link show ip6gre0 >/dev/null 2>&1; then WITH_IPV6='' && echo "GRE is tested with IPv4 only"; fi
 method gre 'forward = "tun"' 'tunnel = "gre"'
 method gre_checksum 'forward = "tun"' 'tunnel = "gre"' 'tunnel_checksum = "full"'
+WITH_IPV6=yes
 method gue 'forward = "tun"' 'tunnel = "gue"' 'tunnel_port = 6081'
 
 everything() {
