@@ -32,7 +32,7 @@ pub(crate) enum Action {
     SwitchOver(VipName),
 }
 
-/// What the command must do after a key.
+/// The effect of a key press.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Effect {
     Perform(Action),

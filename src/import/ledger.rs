@@ -14,8 +14,8 @@ use std::{
 
 /// The limit on all input, after includes, macros and ranges are expanded.
 const MAX_EXPANDED_BYTES: usize = 128 << 20;
-/// What each line, server or address counts besides its text, since each takes about that much
-/// memory.
+/// The approximate memory of a line, server or address besides its text. It counts towards the size
+/// limit.
 pub(crate) const ITEM_BYTES: usize = 128;
 /// A line in a macro can have a different finding in each expansion.
 const MAX_NOTES_PER_LINE: usize = 4;

@@ -3,7 +3,7 @@
 use serde::Serialize;
 use std::fmt;
 
-/// What became of a line. A line with several findings has the last of their outcomes.
+/// The outcome for a line. A line with several findings has the last of their outcomes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Outcome {

@@ -9,7 +9,7 @@ use lvs_model::{NodeName, VipName, config::agent_file::short_address};
 use serde::Serialize;
 use std::{collections::BTreeSet, net::SocketAddr, path::PathBuf};
 
-/// What a takeover found and did. This is also its JSON.
+/// The findings and actions of a takeover. This is also its JSON.
 #[derive(Clone, Serialize)]
 pub(crate) struct Takeover {
     pub(crate) node: NodeName,
@@ -40,7 +40,7 @@ pub(crate) struct KernelDifference {
     pub(crate) changes_traffic: bool,
 }
 
-/// What the next director needs to join.
+/// The arguments of `join` for the next director.
 #[derive(Clone, Serialize)]
 pub(crate) struct NextJoin {
     pub(crate) seed: SocketAddr,

@@ -48,7 +48,7 @@ pub struct ScriptRequest {
     pub subject: ScriptSubject,
 }
 
-/// What to run. Neither form lets the worker supply code.
+/// The program to run. Neither form lets the worker supply code.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Program {
     /// A file in the script directory.

@@ -70,7 +70,7 @@ struct Translator<'a> {
     cluster: &'a Cluster,
     lookup: Lookup<'a>,
     plan: Plan,
-    /// What all nodes have in their agent.toml.
+    /// The agent.toml settings that all nodes share.
     shared: Host,
     /// The files of ldirectord that were read.
     imported: BTreeSet<PathBuf>,

@@ -12,7 +12,7 @@ const SAMPLE_ROUTER_ID: &str = "LVS_DEVEL";
 const MAIL_KEYWORDS: &str =
     "smtp_server notification_email notification_email_from smtp_helo_name smtp_connect_timeout";
 
-/// What a mail can be about.
+/// The subject of an alert mail.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Alert {
     Instance,

@@ -25,8 +25,8 @@ use std::{
 
 const DEFAULT_PRIORITY: u8 = 100;
 const PASSWORD_BYTES: usize = 8;
-/// What fits into an advertisement. As in keepalived, further addresses are excluded. For IPv6 it
-/// includes the link-local address.
+/// The most addresses in an advertisement. As in keepalived, further ones are excluded. The IPv6
+/// limit includes the link-local address.
 const MAX_ADVERTISED_IPV4: usize = 255;
 const MAX_ADVERTISED_IPV6: usize = 89;
 const HOOKS: [(&str, &str); 6] = [

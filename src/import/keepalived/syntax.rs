@@ -41,7 +41,7 @@ impl Statement {
     }
 }
 
-/// What became of a token. It is understood if either pass understands it.
+/// The outcome for a token. It is understood if either pass understands it.
 #[derive(Clone, Copy)]
 enum Reading {
     Skipped,

@@ -50,7 +50,7 @@ pub(super) fn well_known_port(name: &str) -> Option<u16> {
     SERVICES.iter().find(|(known, port, ..)| *known == name && *port != 0).map(|it| it.1)
 }
 
-/// What a check sends and expects. A `real` line may have its own.
+/// The request and expected response of a check. A `real` line may have its own.
 #[derive(Clone, Copy)]
 pub(super) struct Exchange<'a> {
     pub request: Option<Found<&'a str>>,

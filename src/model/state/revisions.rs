@@ -47,7 +47,7 @@ impl fmt::Display for ChangeSource {
     }
 }
 
-/// Who made a change, where, how and why.
+/// The author, origin, method and reason of a change.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct ChangeNote {
     /// A local user, a remote identity, or `lvs-agent`.

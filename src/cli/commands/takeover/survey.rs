@@ -165,7 +165,7 @@ impl Survey {
         found.map(|(_, line)| line.to_owned()).collect()
     }
 
-    /// What an undo needs to know.
+    /// Collects the state that `--undo` restores.
     pub(super) async fn record(&self, agent: &Agent) -> Record {
         Record {
             version: Record::VERSION,

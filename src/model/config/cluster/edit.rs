@@ -23,7 +23,7 @@ const MAX_KEYS: usize = 128;
 /// Maximum problems reported for one edit.
 const MAX_SHOWN: usize = 5;
 
-/// What an edit does to its item.
+/// The operation of an edit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum EditAction {
