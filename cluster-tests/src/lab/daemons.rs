@@ -11,6 +11,7 @@ use super::{
 use anyhow::{Context, Result, bail};
 use rustix::process::Signal;
 use std::{
+    collections::BTreeSet,
     fs::OpenOptions,
     os::unix::process::CommandExt,
     process::{Child, Command, Stdio},
@@ -152,22 +153,20 @@ pub fn crash_web(host: Host) -> Result<()> {
         bail!("no web server runs on {host}");
     }
     running.iter().for_each(|process| procs::signal(process.pid, Signal::KILL));
-    wait_gone(host, "web server", Duration::from_secs(5), web_servers)
+    let pids = running.iter().map(|process| process.pid).collect();
+    wait_gone(host, "web server", pids, Duration::from_secs(5), web_servers)
 }
 
 fn wait_gone(
     host: Host,
     what: &str,
+    pids: BTreeSet<i32>,
     limit: Duration,
     list: impl Fn(Host) -> Result<Vec<Process>>,
 ) -> Result<()> {
-    let mut left = Vec::new();
-    let gone = ticks::poll(limit, Duration::from_millis(1), || {
-        left = list(host).unwrap_or_default();
-        left.is_empty()
-    });
-    if !gone {
-        let pids: Vec<String> = left.iter().map(|process| process.pid.to_string()).collect();
+    let left = procs::wait_for_exit(pids, limit, || list(host).unwrap_or_default());
+    if !left.is_empty() {
+        let pids: Vec<String> = left.iter().map(i32::to_string).collect();
         bail!("the {what} of {host} is still running after {limit:?}: pid {}", pids.join(" "));
     }
     Ok(())
@@ -241,7 +240,7 @@ pub fn stop_agent(host: Host, how: Signal, limit: Duration) -> Result<()> {
     if how == Signal::KILL {
         workers.iter().chain(&runners).for_each(|&pid| procs::signal(pid, how));
     }
-    wait_gone(host, "agent", limit, daemons)
+    wait_gone(host, "agent", guards.into_iter().collect(), limit, daemons)
 }
 
 #[cfg(test)]

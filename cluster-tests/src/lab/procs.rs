@@ -73,22 +73,33 @@ fn has_exited(pid: i32) -> bool {
     status.contains("\nState:\tZ") && status.contains("\nThreads:\t1\n")
 }
 
+/// Waits until the processes in `pids`, and all that `list` finds meanwhile, have exited. Returns
+/// the PIDs that remain after `limit`.
+pub fn wait_for_exit(
+    mut pids: BTreeSet<i32>,
+    limit: Duration,
+    list: impl Fn() -> Vec<Process>,
+) -> BTreeSet<i32> {
+    ticks::poll(limit, Duration::from_millis(1), || {
+        pids.retain(|&pid| !has_exited(pid));
+        pids.extend(list().iter().map(|process| process.pid));
+        pids.is_empty()
+    });
+    pids
+}
+
 /// Kills all processes in a network namespace and waits for them to exit. Repeats until none is
 /// left, since one may fork meanwhile.
 pub fn kill_namespace(inode: u64, limit: Duration) -> Result<()> {
     let own = rustix::process::getpid().as_raw_nonzero().get();
-    let mut dying = BTreeSet::new();
-    let emptied = ticks::poll(limit, Duration::from_millis(1), || {
-        for process in in_namespace(inode).into_iter().filter(|process| process.pid != own) {
-            signal(process.pid, Signal::KILL);
-            dying.insert(process.pid);
-        }
-        let was_empty = dying.is_empty();
-        dying.retain(|&pid| !has_exited(pid));
-        was_empty
+    let left = wait_for_exit(BTreeSet::new(), limit, || {
+        let mut found = in_namespace(inode);
+        found.retain(|process| process.pid != own);
+        found.iter().for_each(|process| signal(process.pid, Signal::KILL));
+        found
     });
-    if !emptied {
-        bail!("processes survived SIGKILL for {limit:?}: {dying:?}");
+    if !left.is_empty() {
+        bail!("processes survived SIGKILL for {limit:?}: {left:?}");
     }
     Ok(())
 }
