@@ -155,6 +155,8 @@ logged() {
   done
   return 1
 }
+# last_us HOST TEXT: the time of the host's last log line with TEXT, in microseconds.
+last_us() { date -d "$(grep -F "$2" "$LVS_LAB_LOG/$1.agent.log" | tail -n 1 | cut -d ' ' -f 1)" +%s%6N; }
 
 # Membership as HOST sees it: knows HOST NAME (is a member), sees_reachable HOST NAME (is
 # reachable), members HOST, unreachable_nodes HOST.

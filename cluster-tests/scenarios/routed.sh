@@ -8,9 +8,9 @@ DIRECTORS="d1 d2"
 
 # announced_promptly NAME HOST: checks the time from HOST's latest lease to its announcement.
 announced_promptly() {
-  local times
-  read -r -a times < <(grep -E 'VIP acquired|route=announced' "$LVS_LAB_LOG/$2.agent.log" | tail -n 2 | cut -d ' ' -f 1 | date -f - +%s%3N | xargs)
-  expect_le "$1.announcement_ms" $((times[1] - times[0])) 50
+  local delay_us=$(($(last_us "$2" route=announced) - $(last_us "$2" "VIP acquired")))
+  expect "$1: the announcement follows the lease" [ $delay_us -ge 0 ]
+  expect_le "$1.announcement_ms" $((delay_us / 1000)) 50
 }
 
 # d2 moves to 10.0.1.0/24, behind another interface of the router.

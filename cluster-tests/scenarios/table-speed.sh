@@ -42,8 +42,6 @@ begin_anew() {
   sleep 3
 }
 entries() { on "$1" grep -c '^  -> ' /proc/net/ip_vs; } # HOST: includes one header line
-# last_us TEXT: the time of d1's last log line with TEXT, in microseconds.
-last_us() { date -d "$(grep -F "$1" "$LVS_LAB_LOG/d1.agent.log" | tail -n 1 | cut -d ' ' -f 1)" +%s%6N; }
 # last_cpu TEXT: the worker thread's CPU time in that line, in microseconds.
 last_cpu() { grep -F "$1" "$LVS_LAB_LOG/d1.agent.log" | tail -n 1 | sed 's/.*cpu_us=\([0-9]*\).*/\1/'; }
 changes() { grep -cF "changed the kernel" "$LVS_LAB_LOG/d1.agent.log"; }
@@ -63,7 +61,7 @@ for table in 100x20 1000x10 ${LVS_LONG:+44000x1}; do
     sleep 1
     POLL=2 wait_until 120 is_full || give_up "$table: the director has not all of it, or something else"
     keep "$table.apply_ms" $((returned - begun))
-    keep "$table.full_ms" $(($(last_us "changed the kernel") / 1000 - begun))
+    keep "$table.full_ms" $(($(last_us d1 "changed the kernel") / 1000 - begun))
     # ipvsadm takes over a minute for 44,000 services and no bound depends on it, so run it once.
     if [ "$servers" = 1 ] && [ $n -gt 1 ]; then continue; fi
     on d1 lvs-agent ipvs save >"$SCRATCH/rules"
@@ -88,7 +86,7 @@ for table in 100x20 1000x10 ${LVS_LONG:+44000x1}; do
     on d1 lvs-agent weight s5/m1 $weight >/dev/null || give_up "no weight $weight"
     sleep 0.5
     POLL=0.5 wait_until 30 has_changed_more || give_up "weight $weight does not reach the kernel"
-    keep "$table.commit_to_kernel_us" $(($(last_us "changed the kernel") - $(last_us "change applied"))) >/dev/null
+    keep "$table.commit_to_kernel_us" $(($(last_us d1 "changed the kernel") - $(last_us d1 "change applied"))) >/dev/null
     keep "$table.commit_to_kernel_cpu_us" $(($(last_cpu "changed the kernel") - $(last_cpu "change applied"))) >/dev/null
   done
   # The CLI and the other agent share the CPU, so the maximum is noise. The worker's own CPU time is
