@@ -12,26 +12,35 @@ die() { # STATUS TEXT…
 
 say() { printf '%s: %s\n' "${0##*/}" "$*" >&2; }
 
+# in_background LOG CMD…: starts CMD in its own process group, so that `kill -- -$!` also stops its
+# children.
+in_background() {
+  set -m
+  "${@:2}" >"$1" 2>&1 </dev/null &
+  set +m
+}
+
 # quietly WHAT CMD…: runs CMD and shows its output only on failure. A long command is announced, and
-# its last line is shown every 10 seconds.
+# its last line is shown every 30 seconds.
 quietly() {
-  local what=$1 log pid status=0 begun=$SECONDS told=-1 now
+  local what=$1 log pid status=0 begun=$SECONDS told=-1 now last
   shift
   log=$(mktemp)
-  "$@" >"$log" 2>&1 &
+  in_background "$log" "$@"
   pid=$!
   # Ctrl-C does not reach a background process.
-  trap 'kill $pid 2>/dev/null; rm -f "$log"; exit 130' INT TERM
+  trap 'kill -- -$pid 2>/dev/null || :; rm -f "$log"; exit 130' INT TERM HUP
   while kill -0 $pid 2>/dev/null; do
     sleep 0.1
     now=$((SECONDS - begun))
     if [ $now -ge 1 ] && [ $told = -1 ]; then told=$now && say "$what"; fi
-    if [ $now -ge $((told + 10)) ]; then
+    if [ $now -ge $((told + 30)) ]; then
       told=$now
-      say "$what: $now s, $(wc -l <"$log") lines so far, last: $(tail -n 1 "$log" | tr -d '\r' | cut -c 1-80)"
+      last=$(tail -n 1 "$log" | tr -d '\r' | sed 's/^ *//' | cut -c 1-50)
+      say "$what: $now s${last:+, $last}"
     fi
   done
-  trap - INT TERM
+  trap - INT TERM HUP
   wait $pid || status=$?
   [ $status = 0 ] || tail -n 20 "$log" >&2
   rm -f "$log"
