@@ -347,6 +347,7 @@ impl Gossip {
         if !changed && self.last_view_inputs.as_ref() == Some(&known) {
             return;
         }
+        self.transport.validator().set_held(known.keys().cloned().collect());
         self.peers =
             known.iter().filter(|(_, live)| **live).filter_map(|(id, _)| self.peer(id)).collect();
         let (node, generation) = (self.settings.node.clone(), self.settings.generation);

@@ -13,6 +13,9 @@
 //! - This node's own state is never reset, and no state is reset by deletions that its node cannot
 //!   have made.
 //! - chitchat's memory is bounded: incarnations by the digest size, and node states by their size.
+//!
+//! Peers filter in the same way, so this node offers them no state that they would drop. chitchat
+//! would send it again in every exchange.
 
 mod member;
 mod sender;
@@ -20,7 +23,7 @@ mod sender;
 use super::{
     invalid::Invalid,
     peer_key::PeerKey,
-    wire::{DigestEntry, Message, NodeDelta},
+    wire::{DigestEntry, MAX_NUMBER, Message, NodeDelta},
 };
 use chitchat::{Chitchat, ChitchatId, ChitchatMessage};
 use lvs_base::clock::BootInstant;
@@ -81,6 +84,8 @@ pub struct Validator {
     entries: usize,
     /// Digest size and last update of former members' incarnations, which chitchat still holds.
     departed: Vec<(usize, BootInstant)>,
+    /// The incarnations of other nodes that chitchat held at the last look.
+    held: Vec<ChitchatId>,
 }
 
 /// A message that is safe to pass to chitchat.
@@ -94,7 +99,7 @@ pub struct Validated {
 impl Validator {
     /// `me` is chitchat's own ID. `kept` is how long it keeps an incarnation without updates.
     pub fn new(me: ChitchatId, cluster_id: String, kept: Duration) -> Self {
-        let (own, own_usage, overtaken, members, entries, departed) = Default::default();
+        let (own, own_usage, overtaken, members, entries, departed, held) = Default::default();
         Self {
             me,
             cluster_id,
@@ -105,6 +110,7 @@ impl Validator {
             members,
             entries,
             departed,
+            held,
         }
     }
 
@@ -137,6 +143,11 @@ impl Validator {
     /// Records this node's counters. Call after each publication and periodically.
     pub fn set_own_counters(&mut self, version: u64, heartbeat: u64) {
         self.own = (version, heartbeat);
+    }
+
+    /// Records the incarnations of other nodes that chitchat holds.
+    pub fn set_held(&mut self, held: Vec<ChitchatId>) {
+        self.held = held;
     }
 
     /// True if a peer reported a higher heartbeat for this node than its own.
@@ -196,6 +207,9 @@ impl Validator {
             dropped.extend(violation);
             kept
         });
+        if !message.is_ack() {
+            self.withhold_unlisted(&mut message.digest);
+        }
         message.delta.retain(|delta| match self.check_delta(sender, delta) {
             Ok(kept) => kept,
             Err(why) => {
@@ -204,6 +218,21 @@ impl Validator {
             }
         });
         Ok(Validated { message: message.write()?, dropped })
+    }
+
+    /// Marks the incarnations that a digest omits as up to date. The sender has dropped them, or
+    /// will list them next time, once this node's digest has introduced them. A zero heartbeat does
+    /// not revive one that chitchat has forgotten meanwhile.
+    fn withhold_unlisted(&self, digest: &mut Vec<DigestEntry>) {
+        let listed: BTreeSet<&ChitchatId> = digest.iter().map(|entry| &entry.id).collect();
+        let unlisted: Vec<ChitchatId> =
+            self.held.iter().filter(|id| !listed.contains(id)).cloned().collect();
+        digest.extend(unlisted.into_iter().map(|id| DigestEntry {
+            id,
+            heartbeat: 0,
+            last_gc_version: 0,
+            max_version: MAX_NUMBER,
+        }));
     }
 
     /// Validates a digest entry. Returns whether to keep it, and any violation. A rejected entry
@@ -243,7 +272,11 @@ impl Validator {
         member.expire(sender.now, kept);
         let known = member.incarnations.contains_key(&id.generation_id);
         let violation = match member.may_mention(sender, id) {
-            false => None,
+            false => {
+                // The sender accepts no more changes of a superseded incarnation.
+                entry.max_version = MAX_NUMBER;
+                None
+            }
             true if !first_hand && entry.heartbeat > member.heartbeat_limit(id, sender.now) => {
                 Some(Invalid::Ahead)
             }
@@ -261,7 +294,7 @@ impl Validator {
                 return (true, None);
             }
         };
-        // Keep the versions, or chitchat would resend everything to the sender.
+        // Keep the entry, or chitchat would resend everything to the sender.
         entry.heartbeat = 0;
         (known, violation)
     }

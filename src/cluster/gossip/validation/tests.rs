@@ -172,7 +172,7 @@ fn older_incarnation_is_ignored() {
     let (former, present, next) = (id("a", 1), id("a", 2), id("a", 3));
     assert_eq!(mentioned(&mut validator, by("z", 0), &former, 5, 5), (Some(5), vec![]));
     assert_eq!(mentioned(&mut validator, by_session("a", 2, 0), &present, 5, 5), (Some(5), vec![]));
-    // The versions are kept, so that chitchat does not resend everything.
+    // The entry is kept, so that chitchat does not resend everything.
     assert_eq!(mentioned(&mut validator, by("z", 0), &former, 6, 5), (Some(0), vec![]));
     assert_eq!(passed(&mut validator, by("z", 0), &former, 0, 6), Ok(false));
     assert_eq!(mentioned(&mut validator, by("z", 0), &next, 5, 5), (Some(5), vec![]));
@@ -185,6 +185,27 @@ fn older_incarnation_is_ignored() {
         assert_eq!(passed(&mut validator, by_session("a", 2, 0), other, 0, 7), Ok(false));
     }
     assert_eq!(mentioned(&mut validator, by_session("a", 2, 0), &id("a", 9), 7, 7), (None, vec![]));
+}
+
+#[test]
+fn states_that_the_peer_would_drop_are_not_offered() {
+    let mut validator = validator();
+    let (former, present, departed) = (id("a", 1), id("a", 2), id("x", 1));
+    mentioned(&mut validator, by("z", 0), &former, 5, 5);
+    mentioned(&mut validator, by_session("a", 2, 0), &present, 5, 5);
+    validator.set_held(vec![former.clone(), present.clone(), departed.clone()]);
+    // The incarnations of which chitchat would send version 5 in response.
+    let mut offered = |listed: &[&ChitchatId]| {
+        let entries: Vec<_> = listed.iter().map(|id| (*id, 5, 0, 0)).collect();
+        let validated = validator.validate(by("z", 0), &syn("blue", &digest(&entries))).unwrap();
+        let bytes = chitchat::Serializable::serialize_to_vec(&validated.message);
+        let digest = Message::read(&bytes).unwrap().digest;
+        let has = |id| digest.iter().any(|entry| entry.id == *id && entry.max_version >= 5);
+        [&former, &present, &departed].map(|id| !has(id))
+    };
+    assert_eq!(offered(&[]), [false; 3]);
+    assert_eq!(offered(&[&present]), [false, true, false]);
+    assert_eq!(offered(&[&former, &present, &departed]), [false, true, false]);
 }
 
 #[test]
