@@ -104,6 +104,12 @@ impl Certificate {
     }
 }
 
+/// Orders two CAs (DER) by the time of their creation. `None` if either cannot be read.
+pub fn compare_creation(one: &[u8], other: &[u8]) -> Option<std::cmp::Ordering> {
+    let created = |der| parse_x509(der).ok().map(|x509| x509.validity().not_before.timestamp());
+    Some(created(one)?.cmp(&created(other)?))
+}
+
 /// The OU of a node with these roles.
 pub(super) fn roles_ou(roles: &Roles) -> String {
     let parse_ous: Vec<String> = roles.iter().map(|role| format!("{PREFIX}{role}")).collect();

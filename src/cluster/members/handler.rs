@@ -148,8 +148,9 @@ impl MemberHandler {
         let PeerStatus::Member { record, director: true } = status else {
             return Err("only directors may fetch the CA key".to_owned());
         };
+        let key = self.certifier.authority_key(authority)?;
         tracing::info!(node = %record.name, %authority, "sent the CA key to a director");
-        self.certifier.authority_key(authority)
+        Ok(key)
     }
 
     async fn admit(

@@ -5,8 +5,8 @@ use lvs_model::{
     Fingerprint, KeyId, NodeName, NodeRecord, Role, Roles,
     state::{ClusterState, security::Authorities},
 };
-use lvs_transport::certificate::{Certificate, Subject};
-use std::{collections::BTreeSet, time::Duration};
+use lvs_transport::certificate::{Certificate, Subject, compare_creation};
+use std::{cmp::Ordering, collections::BTreeSet, time::Duration};
 
 /// This node's current certificate.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -32,13 +32,13 @@ pub enum RenewalReason {
     Subject,
 }
 
-/// Returns the reason to renew the certificate now, if any. If the issuer was adopted through a
-/// token, the lagging local state is not used to judge issuer or subject.
+/// Returns the reason to renew the certificate now, if any. If the issuer is `ahead` of the local
+/// state, that state is not used to judge issuer or subject.
 pub fn renewal_reason(
     own: Option<&OwnCertificate>,
     record: &NodeRecord,
     authorities: &Authorities,
-    adopted: &BTreeSet<Fingerprint>,
+    ahead: &BTreeSet<Fingerprint>,
     unix_s: u64,
 ) -> Option<RenewalReason> {
     let issuing = authorities.issuing?;
@@ -48,7 +48,7 @@ pub fn renewal_reason(
         roles: record.roles.clone(),
         id: Some(record.id),
     };
-    if !adopted.contains(issuer) {
+    if !ahead.contains(issuer) {
         if *issuer != issuing {
             return Some(RenewalReason::Issuer);
         }
@@ -78,6 +78,17 @@ pub fn still_adopted(
     let unknown: BTreeSet<Fingerprint> =
         adopted.iter().copied().filter(|ca| !authorities.trusted.contains_key(ca)).collect();
     if issuer.is_none_or(|issuer| unknown.contains(&issuer)) { unknown } else { BTreeSet::new() }
+}
+
+/// The CAs among `stored` (DER) that may have succeeded the issuing CA of a lagging state.
+pub fn possible_successors(mut stored: Vec<Vec<u8>>, authorities: &Authorities) -> Vec<Vec<u8>> {
+    let issuing = authorities.issuing.and_then(|issuing| authorities.trusted.get(&issuing));
+    stored.retain(|ca| {
+        issuing.is_some_and(|issuing| {
+            ca != issuing && compare_creation(ca, issuing) != Some(Ordering::Less)
+        })
+    });
+    stored
 }
 
 /// The issuer reported while the built-in CA has issued no certificate to this node. It matches no

@@ -3,6 +3,9 @@
 //!
 //! Each step runs even if another fails, and the key inventory is always published, because
 //! rotations wait for it.
+//!
+//! After a restart the files may be ahead of the state. Until the state has caught up, no CA key is
+//! wiped, and newer CAs and their certificates stay in use.
 
 use super::{
     member::ClusterMember,
@@ -36,6 +39,8 @@ use zeroize::Zeroizing;
 
 /// Interval for checking validity and rereading the files of an external CA.
 const POLL_INTERVAL: Duration = Duration::from_secs(60);
+/// Interval for checking whether a lagging state has caught up.
+const CATCH_UP_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Loads a member's credentials from its files. The error is one line, with the next step.
 pub fn load(config: &AgentConfig) -> Result<Credentials, String> {
@@ -101,6 +106,12 @@ pub struct Renewal {
     pub poll_now: Arc<Notify>,
 }
 
+struct Polled {
+    errors: Vec<String>,
+    /// The state had caught up, so no step was postponed.
+    is_current: bool,
+}
+
 impl Renewal {
     pub async fn run(mut self, shutdown: CancellationToken) {
         // Files are written atomically, so the task can be cancelled anywhere.
@@ -116,7 +127,7 @@ impl Renewal {
             (Backoff::default(), Vec::new(), LogThrottles::default());
         loop {
             let known = state.borrow().clone();
-            let errors = self.poll().await;
+            let Polled { errors, is_current } = self.poll().await;
             for why in &errors {
                 if let Some(times) = failing.due(&(), why, BootClock.now()) {
                     tracing::warn!(why, times, "a certificate renewal step failed, retrying");
@@ -131,6 +142,7 @@ impl Renewal {
             tokio::select! {
                 () = sleep(delay) => if before.is_empty() { pause = Backoff::default() },
                 () = self.poll_now.notified() => pause = Backoff::default(),
+                () = self.caught_up(), if !is_current => {}
                 changed = state.wait_for(|now| renewal::inputs_changed(&known, now)) => {
                     if changed.is_err() {
                         return;
@@ -141,30 +153,50 @@ impl Renewal {
         }
     }
 
-    /// Runs every step and returns the errors.
-    async fn poll(&self) -> Vec<String> {
+    async fn caught_up(&self) {
+        while self.member.raft().current_state().is_none() {
+            sleep(CATCH_UP_INTERVAL).await;
+        }
+    }
+
+    async fn poll(&self) -> Polled {
         let _lock = self.key_files.lock().await;
         // Read the state after locking: the previous lock holder may have changed the files.
-        let state = self.member.raft().state().borrow().clone();
+        let raft = self.member.raft();
+        let current = raft.current_state();
+        let is_current = current.is_some();
+        let state = current.unwrap_or_else(|| raft.state().borrow().clone());
+        Polled { errors: self.run_steps(&state, is_current).await, is_current }
+    }
+
+    /// Runs every step and returns the errors.
+    async fn run_steps(&self, state: &ClusterState, is_current: bool) -> Vec<String> {
         let Some(record) = state.nodes.get(&self.config.node) else { return Vec::new() };
         let mut errors = Vec::new();
         if let Some(tls) = &self.config.tls {
-            errors.extend(self.reload_external(&state, record, tls).err());
+            errors.extend(self.reload_external(state, record, tls).err());
             return errors;
         }
-        let adopted = self.update_trust(&state).unwrap_or_else(|why| {
+        let successors = if is_current {
+            Vec::new()
+        } else {
+            // `update_trust` reports an unreadable file.
+            let stored = files::trusted(&self.config.data_dir).unwrap_or_default();
+            renewal::possible_successors(stored, &state.security.authorities)
+        };
+        let adopted = self.update_trust(state, &successors).unwrap_or_else(|why| {
             errors.push(why);
             Vec::new()
         });
-        errors.extend(self.sync_authority_keys(&state, record).await);
-        let own = match self.ensure_certificate(&state, record, &adopted).await {
+        errors.extend(self.sync_authority_keys(state, record, is_current).await);
+        let own = match self.ensure_certificate(state, record, &adopted, &successors).await {
             Ok(own) => Some(own),
             Err(why) => {
                 errors.push(why);
                 self.own_certificate().ok().flatten()
             }
         };
-        self.publish(self.build_inventory(&state, own.as_ref()));
+        self.publish(self.build_inventory(state, own.as_ref()));
         errors
     }
 
@@ -200,7 +232,11 @@ impl Renewal {
 
     /// Updates the trusted CAs: new ones before any node presents their certificates, old ones
     /// until the cluster drops them. Returns the adopted CAs that the state does not know yet.
-    fn update_trust(&self, state: &ClusterState) -> Result<Vec<Vec<u8>>, String> {
+    fn update_trust(
+        &self,
+        state: &ClusterState,
+        successors: &[Vec<u8>],
+    ) -> Result<Vec<Vec<u8>>, String> {
         let dir = &self.config.data_dir;
         let authorities = &state.security.authorities;
         let taken = files::adopted_authorities(dir).map_err(|error| with_sources(&error))?;
@@ -218,7 +254,13 @@ impl Renewal {
             files::save_adopted_authorities(dir, &adopted).map_err(|error| with_sources(&error))?;
             tracing::info!("the cluster state now contains the CA from the join token");
         }
-        let trusted: Vec<Vec<u8>> = authorities.trusted.values().chain(&adopted).cloned().collect();
+        let mut trusted: Vec<Vec<u8>> =
+            authorities.trusted.values().chain(&adopted).cloned().collect();
+        for successor in successors {
+            if !trusted.contains(successor) {
+                trusted.push(successor.clone());
+            }
+        }
         let before = files::trusted(dir).map_err(|error| with_sources(&error))?;
         if !trusted.is_empty() && trusted != before {
             files::save_trusted(dir, &trusted).map_err(|error| with_sources(&error))?;
@@ -229,9 +271,14 @@ impl Renewal {
         Ok(adopted)
     }
 
-    /// Fetches missing CA keys, so that every director can sign, and wipes unneeded ones. Returns
-    /// the errors.
-    async fn sync_authority_keys(&self, state: &ClusterState, record: &NodeRecord) -> Vec<String> {
+    /// Fetches missing CA keys, so that every director can sign, and wipes unneeded ones if the
+    /// state is current. Returns the errors.
+    async fn sync_authority_keys(
+        &self,
+        state: &ClusterState,
+        record: &NodeRecord,
+        is_current: bool,
+    ) -> Vec<String> {
         let dir = &self.config.data_dir;
         let wanted = renewal::wanted_authorities(record, &state.security.authorities);
         let mut errors = Vec::new();
@@ -247,8 +294,10 @@ impl Renewal {
                 Err(error) => errors.push(with_sources(&error)),
             }
         }
-        let kept = files::retain_authorities(dir, &wanted.into_iter().collect::<Vec<_>>());
-        errors.extend(kept.err().map(|error| with_sources(&error)));
+        if is_current {
+            let kept = files::retain_authorities(dir, &wanted.into_iter().collect::<Vec<_>>());
+            errors.extend(kept.err().map(|error| with_sources(&error)));
+        }
         errors
     }
 
@@ -276,6 +325,7 @@ impl Renewal {
         state: &ClusterState,
         record: &NodeRecord,
         adopted: &[Vec<u8>],
+        successors: &[Vec<u8>],
     ) -> Result<OwnCertificate, String> {
         let own = self.own_certificate()?;
         let unix_s = BootClock.unix_now().as_secs();
@@ -283,7 +333,7 @@ impl Renewal {
             own.as_ref(),
             record,
             &state.security.authorities,
-            &fingerprints(adopted),
+            &(&fingerprints(adopted) | &fingerprints(successors)),
             unix_s,
         );
         match (need, own) {

@@ -1,13 +1,19 @@
-//! Tracks the last contact with the leader, and whether the leader had a quorum.
+//! Tracks the last contact with the leader: whether it had a quorum, and what it had committed.
 
 use lvs_base::clock::{BootClock, BootInstant, Clock};
 use std::{
-    sync::{Mutex, MutexGuard},
+    sync::{
+        Mutex, MutexGuard,
+        atomic::{AtomicU64, Ordering},
+    },
     time::Duration,
 };
 
 #[derive(Debug, Default)]
-pub struct LeaderContact(Mutex<Option<Contact>>);
+pub struct LeaderContact {
+    last: Mutex<Option<Contact>>,
+    committed: AtomicU64,
+}
 
 #[derive(Clone, Copy, Debug)]
 struct Contact {
@@ -30,6 +36,16 @@ impl LeaderContact {
         *self.last() = Some(Contact { at: BootClock.now(), had_quorum: leader_has_quorum });
     }
 
+    /// Records the commit index in a leader's message.
+    pub fn record_committed(&self, index: u64) {
+        self.committed.fetch_max(index, Ordering::Relaxed);
+    }
+
+    /// The highest commit index that a leader has reported.
+    pub fn committed(&self) -> u64 {
+        self.committed.load(Ordering::Relaxed)
+    }
+
     /// Time since the last contact.
     pub fn age(&self) -> Option<Duration> {
         let last = *self.last();
@@ -43,7 +59,7 @@ impl LeaderContact {
     }
 
     fn last(&self) -> MutexGuard<'_, Option<Contact>> {
-        self.0.lock().expect("the lock is not poisoned")
+        self.last.lock().expect("the lock is not poisoned")
     }
 }
 

@@ -3,7 +3,7 @@
 use super::{
     leader_contact::LeaderContact,
     timing::RaftTiming,
-    types::{StoredMembership, TypeConfig},
+    types::{LogId, StoredMembership, TypeConfig},
 };
 use lvs_model::{NodeId, state::ClusterState};
 use openraft::{RaftMetrics, ServerState};
@@ -49,6 +49,13 @@ pub fn has_quorum(metrics: &Metrics, contact: &LeaderContact, timing: RaftTiming
         }
         ServerState::Candidate | ServerState::Shutdown => false,
     }
+}
+
+/// True if no entry that this node or its leader knows of comes after `applied`. A new leader's
+/// commit index may be stale until it has committed an entry of its own term.
+pub fn has_applied_all(metrics: &Metrics, contact: &LeaderContact, applied: LogId) -> bool {
+    applied.leader_id.term >= metrics.current_term
+        && applied.index >= metrics.last_log_index.unwrap_or(0).max(contact.committed())
 }
 
 /// True if this node is in contact with a leader, with or without a quorum.

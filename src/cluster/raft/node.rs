@@ -252,6 +252,22 @@ impl RaftNode {
         self.inner.state.clone()
     }
 
+    /// The applied state, if it has caught up with a leader that has a quorum.
+    ///
+    /// After a crash the state may be older than one that this node has already acted on, because
+    /// the commit index is stored lazily. Anything that cannot be undone must wait for this.
+    pub(crate) fn current_state(&self) -> Option<Arc<ClusterState>> {
+        let applied = self.inner.applied.borrow().clone();
+        let metrics = self.raft().metrics().borrow_watched().clone();
+        let is_current = leadership::has_quorum(&metrics, self.leader_contact(), self.timing())
+            && leadership::has_applied_all(
+                &metrics,
+                self.leader_contact(),
+                applied.meta.last_log_id?,
+            );
+        is_current.then(|| applied.state.clone())
+    }
+
     /// Like [`RaftNode::state`], but woken first. Reserved for the task that updates the kernel.
     pub fn priority_state(&self) -> watch::Receiver<Arc<ClusterState>> {
         self.inner.priority_state.clone()

@@ -200,6 +200,52 @@ async fn adopted_ca_stays_trusted_until_in_state() {
     director.member.raft().shutdown().await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn lagging_state_keeps_files_that_are_ahead() {
+    let mut director = Director::start(|_| {}).await;
+    director.wait_for_inventory(|inventory| inventory.issuer.is_some()).await;
+    director.stop.cancel();
+    let (raft, dir) = (director.member.raft(), director.dir.path());
+    let renewal = Renewal {
+        config: director.config.clone(),
+        member: director.member.clone(),
+        credentials: load(&director.config).unwrap(),
+        key_inventory: watch::channel(KeyInventory::default()).0,
+        renewal_errors: watch::channel(Vec::new()).0,
+        key_files: Arc::default(),
+        poll_now: Arc::default(),
+    };
+    timeout(TIMEOUT, renewal.caught_up()).await.unwrap();
+    raft.shutdown().await;
+
+    // The files of a rotation that the state does not contain.
+    let (old, now) = (files::trusted(dir).unwrap().remove(0), BootClock.unix_now());
+    let new = Authority::generate(raft.cluster_id(), now);
+    let subject = authority::NodeSubject {
+        cluster_id: raft.cluster_id(),
+        name: raft.name(),
+        id: raft.id(),
+        roles: &director.config.roles,
+    };
+    let request = authority::request(&files::node_key(dir).unwrap());
+    let leaf = new.sign_node(&request, &subject, now).unwrap();
+    files::save_authority(dir, &new).unwrap();
+    files::save_trusted(dir, &[old, new.certificate().to_vec()]).unwrap();
+    files::save_certificate(dir, &[leaf.der, new.certificate().to_vec()]).unwrap();
+    let kept = || {
+        [
+            files::authority(dir, new.certificate()).unwrap().is_some(),
+            files::trusted(dir).unwrap().iter().any(|ca| ca == new.certificate()),
+            renewal.own_certificate().unwrap().unwrap().issuer == new.fingerprint(),
+        ]
+    };
+    renewal.poll().await;
+    assert_eq!(kept(), [true; 3]);
+    let state = raft.state().borrow().clone();
+    renewal.run_steps(&state, true).await;
+    assert_eq!(kept(), [false; 3], "in a current state they are leftovers");
+}
+
 #[test]
 fn mismatched_tls_files_are_reported() {
     let dir = Scratch::new();

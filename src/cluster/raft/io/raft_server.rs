@@ -179,6 +179,8 @@ impl RaftServer {
         }
         match request {
             RaftRequest::Append { request, leader_has_quorum } => {
+                node.leader_contact()
+                    .record_committed(request.leader_commit.map_or(0, |id| id.index));
                 let response = self.append(request).await?;
                 if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
                     node.leader_contact().record(leader_has_quorum);
