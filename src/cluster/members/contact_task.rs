@@ -2,16 +2,14 @@
 //! wait for handshakes. A node without a leader contacts other members, which reveals whether it
 //! was removed or is no longer trusted.
 
+use super::trust_reports::{Contact, TrustReports};
 use crate::{
     raft::RaftNode,
     rpc::{CallError, GreetingPurpose},
 };
 use lvs_model::NodeId;
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    net::SocketAddr,
-    time::Duration,
-};
+use lvs_transport::certificate::compare_creation;
+use std::{cmp::Ordering, collections::BTreeSet, net::SocketAddr, time::Duration};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
@@ -19,8 +17,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Leaderless polls before other members are contacted. A healthy cluster elects a leader much
 /// faster.
 const LEADERLESS_POLLS: u32 = 2;
-/// While no peer trusts this node, it contacts them only every tenth poll, to stay below their rate
-/// limits.
+/// While this node is not trusted, it contacts its peers only every tenth poll, to stay below their
+/// rate limits.
 const UNTRUSTED_BACKOFF_POLLS: u32 = 10;
 /// Members contacted per poll.
 const MEMBERS_PER_POLL: usize = 3;
@@ -49,7 +47,7 @@ pub async fn run(node: RaftNode, shutdown: CancellationToken) {
         }
         leaderless = if view.quorum { 0 } else { leaderless + 1 };
         if view.quorum {
-            trust = TrustReports::default();
+            (trust, turn) = (TrustReports::default(), 0);
             node.peers().set_untrusted(None);
         }
         let is_lost = leaderless > LEADERLESS_POLLS;
@@ -58,23 +56,67 @@ pub async fn run(node: RaftNode, shutdown: CancellationToken) {
             continue;
         }
         let targets = if is_lost {
+            let batch = next_batch(others(&node), turn);
             turn += MEMBERS_PER_POLL;
-            next_batch(others(&node), turn)
+            batch
         } else if view.voters.contains(&node.id()) {
             others(&node).into_iter().filter(|(id, _)| view.voters.contains(id)).collect()
         } else {
             Vec::new()
         };
         for (id, addr) in targets {
-            tokio::select! {
-                // Both arms are cancel-safe.
-                () = shutdown.cancelled() => return,
-                // The pool records any refusal.
-                greeted = node.peers().greet(id, addr, greeting(&view.voters, node.id(), id, is_lost)) => trust.record(id, &greeted),
+            let purpose = greeting(&view.voters, node.id(), id, is_lost);
+            // Cancel-safe: only the report is lost.
+            match shutdown.run_until_cancelled(contact(&node, id, addr, purpose)).await {
+                Some(Some(contact)) => trust.record(id, contact),
+                Some(None) => {}
+                None => return,
             }
         }
-        node.peers().set_untrusted(trust.untrusted_reason(&others(&node)));
+        if !view.quorum {
+            let members: Vec<NodeId> = others(&node).into_iter().map(|(id, _)| id).collect();
+            node.peers().set_untrusted(trust.untrusted_reason(&members, &view.voters));
+        }
     }
+}
+
+/// Greets a member. Returns `None` if the outcome says nothing about trust.
+async fn contact(
+    node: &RaftNode,
+    id: NodeId,
+    addr: SocketAddr,
+    purpose: GreetingPurpose,
+) -> Option<Contact> {
+    match node.peers().greet(id, addr, purpose).await {
+        // The pool records any refusal.
+        Ok(()) | Err(CallError::Refused { .. } | CallError::WrongNode { .. }) => {
+            Some(Contact::Trusted)
+        }
+        Err(
+            error @ (CallError::Tls { .. }
+            | CallError::Broken { .. }
+            | CallError::BadResponse { .. }),
+        ) => Some(Contact::Failed {
+            error: error.to_string(),
+            their_ca: compare_authorities(node, addr).await,
+        }),
+        Err(
+            CallError::Connect { .. }
+            | CallError::Closed { .. }
+            | CallError::Timeout { .. }
+            | CallError::Failed { .. }
+            | CallError::TooLong { .. }
+            | CallError::Connecting { .. },
+        ) => None,
+    }
+}
+
+/// Orders the CA of the node at `addr` against the one that issues certificates in the local state.
+async fn compare_authorities(node: &RaftNode, addr: SocketAddr) -> Option<Ordering> {
+    let state = node.published().borrow().state.clone();
+    let authorities = &state.security.authorities;
+    let ours = authorities.trusted.get(&authorities.issuing?)?;
+    compare_creation(&node.peers().claimed_issuer(addr).await?, ours)
 }
 
 /// Only voters keep their connections to each other, because in an outage every node contacts every
@@ -92,57 +134,20 @@ fn greeting(
     }
 }
 
-/// The TLS error, if any, from the last hello to each member. Unreachable members have no entry.
-#[derive(Default)]
-struct TrustReports(BTreeMap<NodeId, Option<String>>);
-
-impl TrustReports {
-    fn record(&mut self, id: NodeId, greeted: &Result<(), CallError>) {
-        match greeted {
-            Ok(()) | Err(CallError::Refused { .. } | CallError::WrongNode { .. }) => {
-                drop(self.0.insert(id, None))
-            }
-            Err(
-                error @ (CallError::Tls { .. }
-                | CallError::Broken { .. }
-                | CallError::BadResponse { .. }),
-            ) => drop(self.0.insert(id, Some(error.to_string()))),
-            Err(
-                CallError::Connect { .. }
-                | CallError::Closed { .. }
-                | CallError::Timeout { .. }
-                | CallError::Failed { .. }
-                | CallError::TooLong { .. }
-                | CallError::Connecting { .. },
-            ) => {}
-        }
-    }
-
-    /// Returns one TLS error if every reached member failed, and they are more than half of all
-    /// members.
-    fn untrusted_reason(&self, members: &[(NodeId, SocketAddr)]) -> Option<String> {
-        let results: Vec<&Option<String>> =
-            members.iter().filter_map(|(id, _)| self.0.get(id)).collect();
-        let errors: Option<Vec<&String>> = results.iter().map(|error| error.as_ref()).collect();
-        errors
-            .filter(|errors| errors.len() * 2 > members.len())?
-            .first()
-            .map(|error| (*error).clone())
-    }
-}
-
 fn next_batch(members: Vec<(NodeId, SocketAddr)>, turn: usize) -> Vec<(NodeId, SocketAddr)> {
     let from = turn % members.len().max(1);
     members.iter().cycle().skip(from).take(MEMBERS_PER_POLL.min(members.len())).copied().collect()
 }
 
+/// The other members, directors first: no CA is rotated without one.
 fn others(node: &RaftNode) -> Vec<(NodeId, SocketAddr)> {
     let state = node.published().borrow().state.clone();
     let peer_addrs = node.directory().bootstrap_peers().iter().map(|peer| (peer.id, peer.addr));
     let members: Vec<_> = if state.nodes.is_empty() {
         peer_addrs.collect()
     } else {
-        state.nodes.values().map(|record| (record.id, record.addr)).collect()
+        let rest = state.nodes.values().filter(|record| !state.is_director(&record.name));
+        state.directors().chain(rest).map(|record| (record.id, record.addr)).collect()
     };
     members.into_iter().filter(|(id, _)| *id != node.id()).collect()
 }
@@ -150,7 +155,6 @@ fn others(node: &RaftNode) -> Vec<(NodeId, SocketAddr)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::io;
 
     #[test]
     fn only_voters_keep_connections() {
@@ -160,27 +164,5 @@ mod tests {
         assert_eq!(purpose(1, 2, true), GreetingPurpose::Reconnect);
         assert_eq!(purpose(1, 300, true), GreetingPurpose::HelloOnly);
         assert_eq!(purpose(300, 1, true), GreetingPurpose::HelloOnly);
-    }
-
-    #[test]
-    fn untrusted_needs_a_failing_majority() {
-        let addr = SocketAddr::from(([192, 0, 2, 1], 7400));
-        let members: Vec<_> = (1..=3).map(|id| (NodeId(id), addr)).collect();
-        let distrust = || Err(CallError::Tls { addr, source: io::Error::other("another ca") });
-        let unreachable = || Err(CallError::Connect { addr, source: io::Error::other("refused") });
-        let mut trust = TrustReports::default();
-        assert_eq!(trust.untrusted_reason(&members), None, "no results yet");
-        trust.record(NodeId(1), &distrust());
-        trust.record(NodeId(2), &unreachable());
-        assert_eq!(
-            trust.untrusted_reason(&members),
-            None,
-            "one of three may be a different machine"
-        );
-        trust.record(NodeId(3), &distrust());
-        assert!(trust.untrusted_reason(&members).unwrap().contains("another ca"));
-        trust.record(NodeId(2), &Ok(()));
-        assert_eq!(trust.untrusted_reason(&members), None);
-        assert_eq!(TrustReports::default().untrusted_reason(&[]), None, "alone");
     }
 }

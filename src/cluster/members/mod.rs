@@ -37,6 +37,7 @@ mod renewal;
 pub mod renewal_task;
 mod request;
 pub mod rotation_task;
+mod trust_reports;
 
 pub use backup::{Backup, MAX_BACKUP_BYTES};
 pub use certify::CertifyError;

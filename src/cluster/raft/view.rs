@@ -23,6 +23,6 @@ pub struct RaftView {
     pub loaded: bool,
     /// Set permanently once this node is no longer a member, with the reason and the next step.
     pub refused: Option<String>,
-    /// Set while TLS fails with every reachable member, with one of the errors.
+    /// Set while certificates keep this node out of its cluster, with one of the TLS errors.
     pub untrusted: Option<String>,
 }

@@ -2,7 +2,7 @@
 
 use crate::{
     certificate::Certificate,
-    tls::{Credentials, NotPinned, PeerLeaf},
+    tls::{Credentials, NotPinned, PeerLeaf, Trust},
 };
 use rustls::{AlertDescription, CertificateError, Error, pki_types::ServerName};
 use std::{io, sync::Arc};
@@ -32,6 +32,16 @@ pub async fn connect(
     let peer = peer.ok_or_else(|| unidentified_peer("it presented no certificate"))?;
     let peer = Certificate::parse(peer).map_err(|error| unidentified_peer(&error.to_string()))?;
     Ok((stream.into(), peer))
+}
+
+/// Returns the certificate and the issuer (DER) that a server presents, and aborts the handshake.
+/// Neither is verified, so use them only to explain why a connection failed.
+pub async fn peek(stream: TcpStream) -> Option<(Certificate, Vec<u8>)> {
+    let leaf = Arc::new(PeerLeaf::default());
+    let trusts_nothing = Credentials::new(None, Trust::Authorities(Vec::new())).ok()?;
+    let name = ServerName::try_from("node.lvs-agent").ok()?;
+    drop(TlsConnector::from(trusts_nothing.client_recording(&leaf)).connect(name, stream).await);
+    leaf.with_issuer()
 }
 
 /// Accepts as a server. Returns the client's certificate, if it presented one.

@@ -65,16 +65,26 @@ pub(crate) struct NotPinned;
 
 /// The leaf certificate that the peer presented in one handshake, trusted or not.
 #[derive(Debug, Default)]
-pub(crate) struct PeerLeaf(OnceLock<Result<Certificate, BadCertificate>>);
+pub(crate) struct PeerLeaf {
+    certificate: OnceLock<Result<Certificate, BadCertificate>>,
+    /// The next certificate in its chain (DER).
+    issuer: OnceLock<Option<Vec<u8>>>,
+}
 
 impl PeerLeaf {
-    fn record(&self, leaf: &[u8]) {
-        self.0.get_or_init(|| Certificate::parse(leaf));
+    fn record(&self, leaf: &[u8], intermediates: &[CertificateDer<'_>]) {
+        self.certificate.get_or_init(|| Certificate::parse(leaf));
+        self.issuer.get_or_init(|| intermediates.first().map(|der| der.to_vec()));
+    }
+
+    /// The unverified certificate and its issuer.
+    pub(crate) fn with_issuer(&self) -> Option<(Certificate, Vec<u8>)> {
+        Some((self.certificate.get()?.as_ref().ok()?.clone(), self.issuer.get()?.clone()?))
     }
 
     /// Describes the unverified certificate.
     pub(crate) fn describe(&self) -> String {
-        match self.0.get() {
+        match self.certificate.get() {
             None => "it presented no certificate".to_owned(),
             Some(Err(error)) => error.to_string(),
             Some(Ok(shown)) => {
@@ -110,7 +120,7 @@ impl ServerCertVerifier for Verifier {
         _ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        self.peer_leaf.record(leaf);
+        self.peer_leaf.record(leaf, intermediates);
         let roots = match &self.anchors {
             Anchors::Roots { servers, .. } => servers.clone(),
             Anchors::Pinned(pin) => Arc::new(pinned(intermediates, pin)?),
@@ -192,7 +202,7 @@ impl ClientCertVerifier for Verifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.peer_leaf.record(leaf);
+        self.peer_leaf.record(leaf, intermediates);
         match self.clients() {
             Some(clients) => clients.verify_client_cert(leaf, intermediates, now),
             None => Err(CertificateError::UnknownIssuer.into()),

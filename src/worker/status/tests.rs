@@ -424,6 +424,20 @@ fn untrusted_node_is_told_how_to_rejoin() {
 }
 
 #[test]
+fn rejected_node_does_not_advise_recovery() {
+    let advises_recovery = |untrusted: Option<&str>, refused: Option<&str>| {
+        let mut world = World::healthy();
+        world.raft.quorum = false;
+        world.raft.untrusted = untrusted.map(str::to_owned);
+        world.raft.refused = refused.map(str::to_owned);
+        world.problems().iter().any(|problem| problem.contains("lvs-agent recover"))
+    };
+    assert!(advises_recovery(None, None));
+    assert!(!advises_recovery(Some("another CA"), None));
+    assert!(!advises_recovery(None, Some("n1 was removed")));
+}
+
+#[test]
 fn rotation_names_the_nodes_it_waits_for() {
     let mut world = World::healthy();
     let rotating = |world: &World| world.status().cluster.unwrap().security.rotating;

@@ -136,7 +136,7 @@ impl Peers {
         self.inner.removed.subscribe()
     }
 
-    /// One peer's TLS error, if TLS fails with every member that can be reached.
+    /// One peer's TLS error, if certificates keep this node out of its cluster.
     pub fn untrusted(&self) -> Option<String> {
         self.inner.untrusted.borrow().clone()
     }
@@ -490,6 +490,16 @@ impl Peers {
             .await
             .unwrap_or(Err(CallError::Timeout { addr, within }));
         Ok(connected?.certificate)
+    }
+
+    /// The CA (DER) that the node at `addr` presents, if it claims to belong to this cluster. The
+    /// claim is not verified.
+    pub async fn claimed_issuer(&self, addr: SocketAddr) -> Option<Vec<u8>> {
+        let LocalSide::Member { me, directory } = &self.inner.local else { return None };
+        let own = directory.address_of(*me).map(|own| own.ip());
+        let (certificate, issuer) =
+            timeout(CONNECT_TIMEOUT, stream::peek(addr, own)).await.ok()??;
+        (certificate.cluster_id.as_deref() == Some(directory.cluster_id())).then_some(issuer)
     }
 
     /// Like [`Peers::call_back`]. Without `id`, any node of the cluster may respond.

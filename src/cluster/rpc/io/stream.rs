@@ -50,6 +50,12 @@ pub async fn connect(
     Ok(OpenConnection { stream: Box::new(stream), certificate, authorities })
 }
 
+/// The unverified certificate and issuer (DER) of the node at `addr`. Cancel-safe. The caller sets
+/// the timeout.
+pub async fn peek(addr: SocketAddr, own: Option<IpAddr>) -> Option<(Certificate, Vec<u8>)> {
+    handshake::peek(connect_tcp(addr, own).await.ok()?).await
+}
+
 /// An IPv6 host usually has several addresses. Bind to the registered one, or the peer would treat
 /// this node as a non-member.
 async fn connect_tcp(addr: SocketAddr, own: Option<IpAddr>) -> io::Result<TcpStream> {

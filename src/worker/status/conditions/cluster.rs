@@ -9,7 +9,10 @@ use std::time::Duration;
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub(super) enum ClusterProblem {
     #[error("no quorum: configuration and health states are frozen, but forwarding continues")]
-    NoQuorum,
+    NoQuorum {
+        /// This node was removed or is not trusted, so the others may well have a quorum.
+        is_shut_out: bool,
+    },
     #[error("no node has the director role")]
     NoDirector { has_vips: bool },
     #[error("no reachable director has the key of CA {0}: certificates cannot be renewed")]
@@ -21,7 +24,7 @@ pub(super) enum ClusterProblem {
 impl Problem for ClusterProblem {
     fn code(&self) -> &'static str {
         match self {
-            Self::NoQuorum => "no_quorum",
+            Self::NoQuorum { .. } => "no_quorum",
             Self::NoDirector { .. } => "no_director",
             Self::IssuingKeyLost(_) | Self::UpcomingKeyLost(_) => "ca_key_lost",
         }
@@ -29,7 +32,7 @@ impl Problem for ClusterProblem {
 
     fn severity(&self) -> Severity {
         match self {
-            Self::NoQuorum | Self::NoDirector { has_vips: true } => Severity::Critical,
+            Self::NoQuorum { .. } | Self::NoDirector { has_vips: true } => Severity::Critical,
             Self::NoDirector { has_vips: false }
             | Self::IssuingKeyLost(_)
             | Self::UpcomingKeyLost(_) => Severity::Warning,
@@ -42,7 +45,11 @@ impl Problem for ClusterProblem {
 
     fn fix(&self) -> String {
         match self {
-            Self::NoQuorum => {
+            Self::NoQuorum { is_shut_out: true } => {
+                "the other members reject this node and may have a quorum: check with `lvs-agent \
+                 status` on one of them"
+            }
+            Self::NoQuorum { is_shut_out: false } => {
                 "restore a majority of the voters, or run `lvs-agent recover` on a director if \
                  they are permanently lost"
             }
@@ -58,13 +65,14 @@ impl Problem for ClusterProblem {
 
     fn grace(&self) -> Duration {
         // Covers the election after a leader has failed.
-        if *self == Self::NoQuorum { LONGEST_GRACE } else { Duration::ZERO }
+        if matches!(self, Self::NoQuorum { .. }) { LONGEST_GRACE } else { Duration::ZERO }
     }
 }
 
 pub(super) fn problems(input: &StatusInput<'_>) -> Vec<ClusterProblem> {
     let has_vips = !input.state.rules.vips.is_empty();
-    let no_quorum = (!input.raft.quorum).then_some(ClusterProblem::NoQuorum);
+    let is_shut_out = input.raft.untrusted.is_some() || input.raft.refused.is_some();
+    let no_quorum = (!input.raft.quorum).then_some(ClusterProblem::NoQuorum { is_shut_out });
     let no_director =
         input.state.directors().next().is_none().then_some(ClusterProblem::NoDirector { has_vips });
     no_quorum.into_iter().chain(no_director).chain(lost_keys(input)).collect()

@@ -96,7 +96,7 @@ pub enum LocalProblem {
     RolesDiffer { node: NodeName, configured: Roles, granted: Roles, has_external_ca: bool },
     #[error("{0}")]
     Refused(String),
-    #[error("this node and the reachable members do not trust each other's certificates ({error})")]
+    #[error("this node and other members do not trust each other's certificates ({error})")]
     Untrusted { node: NodeName, error: String, has_external_ca: bool },
     #[error("node {node} has no interface {interface}, so it cannot serve VIP group {group}")]
     InterfaceMissing { node: NodeName, interface: String, group: VipName },
