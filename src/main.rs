@@ -119,7 +119,11 @@ fn run_process(
     match process(config) {
         Ok(()) => Exit::Ok.into(),
         Err(error) => {
-            tracing::error!(error = with_sources(error.as_ref()), "agent failed");
+            if error.downcast_ref().is_some_and(AgentError::is_guard_lost) {
+                tracing::warn!(error = with_sources(error.as_ref()), "worker lost its guard");
+            } else {
+                tracing::error!(error = with_sources(error.as_ref()), "agent failed");
+            }
             match error.downcast_ref() {
                 Some(AgentError::OtherBuild(_)) => ExitCode::from(guard::OtherBuild::EXIT),
                 Some(_) | None => Exit::Failed.into(),

@@ -124,8 +124,9 @@ impl Tasks {
         if expected {
             return;
         }
-        // Log every fault: the first one may be a consequence of another.
-        tracing::error!(task, why, "task exited unexpectedly");
+        // Log every fault: the first one may be a consequence of another. Tasks also end in bulk
+        // when their process is going down, so the group's owner decides what is an error.
+        tracing::warn!(task, why, "task exited unexpectedly");
         self.fault.send_if_modified(|fault| {
             let first = fault.is_none();
             fault.get_or_insert(TaskFault { task, why });

@@ -7,11 +7,11 @@ use super::{
 use std::io::{self, Write, stderr};
 use tracing_subscriber::EnvFilter;
 
-/// These libraries log on every heartbeat what the agent already logs, and report calls during
-/// Raft's shutdown as errors. netlink_proto warns about each message of a cancelled dump. The user's
-/// filter is appended, so it overrides this one.
-const QUIET: &str =
-    "openraft=error,openraft::raft::raft_inner=off,chitchat=warn,netlink_proto=error";
+/// These libraries log on every heartbeat what the agent already logs. openraft reports leader
+/// changes and unreachable peers as errors, and its fatal errors end the worker, which logs them.
+/// chitchat warns whenever it sends a whole state to a node that has restarted, and netlink_proto
+/// about each message of a cancelled dump. The user's filter is appended, so it overrides this one.
+const QUIET: &str = "openraft=off,chitchat=warn,chitchat::state=error,netlink_proto=error";
 
 /// Filters may name a component as `lvs_agent::COMPONENT`, whichever crate it lives in. Released
 /// configuration files use these names, so they must not change.
@@ -123,6 +123,15 @@ mod tests {
             assert!(logs_debug("warn,lvs_agent=debug", target), "{target}");
         }
         assert!(!logs_debug("warn,lvs_agent=debug", "openraft::core"));
+    }
+
+    #[test]
+    fn errors_of_openraft_are_hidden_unless_requested() {
+        let logs_errors = |wanted: &str| {
+            let targets: Targets = format!("{QUIET},{wanted}").parse().unwrap();
+            targets.would_enable("openraft::replication", &LevelFilter::ERROR.into_level().unwrap())
+        };
+        assert!(!logs_errors("info") && logs_errors("info,openraft=info"));
     }
 
     #[test]

@@ -1,15 +1,16 @@
 //! The leader rolls back changes that are not confirmed in time, and ends the drains of removed
 //! servers. The deadlines are in the replicated state, so any later leader keeps them.
 
-use crate::raft::RaftNode;
+use crate::raft::{ProposeError, RaftNode};
 use lvs_base::{
     clock::{BootClock, BootInstant, Clock},
     errors::with_sources,
+    repeats::LogThrottle,
     tasks::blocking,
 };
 use lvs_model::{
     NodeName,
-    state::{ChangeNote, ChangeSource, ClusterState, Command, Revise, Unconfirmed},
+    state::{ChangeNote, ChangeSource, ClusterState, Command, CommandRefusal, Revise, Unconfirmed},
 };
 use std::time::Duration;
 use tokio::time::sleep;
@@ -29,6 +30,7 @@ pub async fn run(raft: RaftNode, shutdown: CancellationToken) {
 
 async fn watch(raft: &RaftNode) {
     let (mut states, mut timer) = (raft.state(), ConfirmTimer::default());
+    let mut failing = LogThrottle::default();
     let has_deadline = |state: &ClusterState| {
         state.revisions.unconfirmed.is_some() || !state.draining.by_service().is_empty()
     };
@@ -47,22 +49,63 @@ async fn watch(raft: &RaftNode) {
                     Ok(command) => raft
                         .propose_and_apply(command, COMMIT_TIMEOUT)
                         .await
-                        .map_err(|error| with_sources(&error)),
-                    Err(error) => Err(error),
+                        .map_err(|error| Failure::of(&error)),
+                    Err(error) => Err(Failure::Lasting(error)),
                 };
                 match outcome {
                     Ok(committed) if committed.changed => {
                         tracing::warn!(revision, "rolled back a change that was not confirmed");
                     }
                     Ok(_) => {}
-                    Err(error) => {
-                        tracing::error!(revision, error, "cannot roll back an unconfirmed change");
+                    Err(Failure::Passing(error)) => {
+                        tracing::warn!(
+                            revision,
+                            error,
+                            "rollback of an unconfirmed change was interrupted"
+                        );
+                        sleep(RETRY).await;
+                    }
+                    Err(Failure::Lasting(error)) => {
+                        if let Some(times) = failing.due(BootClock.now()) {
+                            tracing::error!(
+                                revision,
+                                error,
+                                times,
+                                "cannot roll back an unconfirmed change"
+                            );
+                        }
                         sleep(RETRY).await;
                     }
                 }
             }
         }
         sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// The reason why a rollback was not seen through.
+#[derive(Debug)]
+enum Failure {
+    /// The leader or the revision changed. If the deadline still stands, the next leader acts.
+    Passing(String),
+    /// Every leader would fail in the same way.
+    Lasting(String),
+}
+
+impl Failure {
+    fn of(error: &ProposeError) -> Self {
+        match error {
+            ProposeError::Refused(CommandRefusal::Stale { .. })
+            | ProposeError::NoLeader { .. }
+            | ProposeError::Unknown { .. }
+            | ProposeError::NotApplied
+            | ProposeError::Stopped(_)
+            // Only a proposal that was forwarded to a new leader can be forbidden.
+            | ProposeError::Forbidden(_) => Self::Passing(with_sources(error)),
+            ProposeError::Refused(_) | ProposeError::TooLong(_) | ProposeError::NeedsLevel(_) => {
+                Self::Lasting(with_sources(error))
+            }
+        }
     }
 }
 
@@ -103,6 +146,21 @@ mod tests {
 
     fn at(seconds: u64) -> BootInstant {
         BootInstant::default() + Duration::from_secs(seconds)
+    }
+
+    #[test]
+    fn lost_leadership_needs_no_operator() {
+        let why = || "n1 was replaced as leader".to_owned();
+        for error in [
+            ProposeError::NoLeader { within: COMMIT_TIMEOUT, why: why() },
+            ProposeError::Unknown { why: why() },
+            ProposeError::Forbidden(why()),
+            ProposeError::NotApplied,
+        ] {
+            assert!(matches!(Failure::of(&error), Failure::Passing(_)), "{error}");
+        }
+        let too_long = lvs_model::codec::CodecError::TooLong { bytes: 3, limit: 2 };
+        assert!(matches!(Failure::of(&too_long.into()), Failure::Lasting(_)));
     }
 
     #[test]

@@ -161,7 +161,8 @@ pub async fn watch_faults(
     // openraft may fail first, but the log's error is the cause.
     let found = failure.borrow().clone().map(RaftFault::Store).or(found);
     if let Some(found) = &found {
-        tracing::error!(error = %with_sources(found), "raft failed");
+        // The worker exits, and logs the error that an operator must act on.
+        tracing::warn!(error = %with_sources(found), "raft failed");
     }
     fault.send_replace(found);
     shutdown.cancelled().await;

@@ -25,7 +25,11 @@ use lvs_base::{
     errors::with_sources,
     tasks::{TaskFault, Tasks},
 };
-use lvs_cluster::{gossip::BuildInfo, members::NodeIdentity};
+use lvs_cluster::{
+    gossip::BuildInfo,
+    members::NodeIdentity,
+    raft::{RaftFault, StoreError},
+};
 use lvs_dataplane::kernel::io::address::is_local_address;
 use lvs_health::{RunnerChannelError, ScriptRunner};
 use lvs_model::{Level, config::AgentConfig};
@@ -66,6 +70,19 @@ pub enum AgentError {
     /// The running member failed.
     #[error(transparent)]
     Member(#[from] MemberError),
+}
+
+impl AgentError {
+    /// True if the guard died or stalled. The worker is then restarted without anyone's help.
+    pub fn is_guard_lost(&self) -> bool {
+        match self {
+            Self::Member(MemberError::Guard(_)) => true,
+            Self::Member(MemberError::Raft(RaftFault::Store(error))) => {
+                matches!(**error, StoreError::GuardUnavailable { .. })
+            }
+            _ => false,
+        }
+    }
 }
 
 /// Runs the worker until the guard or a signal stops it. `reread` reloads agent.toml.

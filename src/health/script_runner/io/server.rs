@@ -160,7 +160,7 @@ impl Runner {
                     }
                     Ok(None) => return,
                     Err(error @ PacketError::Socket(_)) => {
-                        tracing::error!(
+                        tracing::warn!(
                             error = %with_sources(&error),
                             "cannot read from the worker"
                         );

@@ -285,7 +285,7 @@ async fn write_requests(
             _ = beat.tick() => ToGuard::Beat,
         };
         if let Err(error) = frame::write_frame(&mut writer, &frame, MAX_FRAME_BYTES).await {
-            tracing::error!(%error, "cannot write to the guard");
+            tracing::warn!(%error, "cannot write to the guard");
             return stop.cancel();
         }
     }
@@ -337,8 +337,8 @@ async fn read_responses(
             }
             Ok(Some(ToWorker::AboutToStop)) => outputs.about_to_stop.cancel(),
             Ok(Some(ToWorker::Reload)) => reload.notify_one(),
-            Ok(None) => break tracing::error!("the guard has exited"),
-            Err(error) => break tracing::error!(%error, "cannot read from the guard"),
+            Ok(None) => break tracing::warn!("the guard has exited"),
+            Err(error) => break tracing::warn!(%error, "cannot read from the guard"),
         }
     }
     // Fail all waiting callers now.

@@ -149,6 +149,10 @@ fn spawn(command: &WorkerCommand, theirs: &StdUnixStream, withdrawn: bool) -> io
 
 async fn read_frames(mut reader: OwnedReadHalf, frames: mpsc::Sender<Result<ToGuard, FrameError>>) {
     while let Some(frame) = frame::read_frame(&mut reader, MAX_FRAME_BYTES).await.transpose() {
+        // A worker that is killed resets the socket or leaves half a frame. Its exit follows.
+        if matches!(frame, Err(FrameError::Stream(_))) {
+            return;
+        }
         let last = frame.is_err();
         if frames.send(frame).await.is_err() || last {
             return;
