@@ -20,12 +20,10 @@ expect_eq pages_to_map_for_the_removal "$(value page_faults "$(logged "VIP relea
 collect probe
 expect_le outage_ms "$(value outage_ms "$LINE")" 500
 collect watch
-# The isolated director holds the VIP in fallback mode on its own segment. Only ARP replies on the
-# LAN count.
 figure holders_max "$(value holders_max "$LINE")"
 expect_eq arp_macs_max "$(value arp_macs_max "$LINE")" 1
-# After reconnecting, it keeps the VIP until it sees the other holder, for at most 85 ms
-# (docs/internals/lease.md). The holder then corrects ARP caches by announcing the VIP again.
+# The isolated director receives nothing, so it does not claim the VIP in fallback mode.
+expect "$second alone has the VIP" holds "$second"
 start probe on c probe http "http://$VIP/" --every 5 --for 6
 sleep 1
 heal

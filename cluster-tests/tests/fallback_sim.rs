@@ -4,7 +4,7 @@
 use cluster_tests::sim::fallback::{Rules, Violation, World};
 
 /// Few enough to be quick.
-const SEEDS: u64 = 300;
+const SEEDS: u64 = if cfg!(debug_assertions) { 30 } else { 300 };
 const CHANGES: u64 = 12;
 
 fn seeds() -> std::ops::RangeInclusive<u64> {
@@ -16,10 +16,6 @@ fn seeds() -> std::ops::RangeInclusive<u64> {
 }
 
 #[test]
-#[cfg_attr(
-    debug_assertions,
-    ignore = "takes half a minute without optimisation: cargo test --release"
-)]
 fn each_lan_converges_to_one_holder() {
     let mut taken = 0;
     for seed in seeds() {
@@ -33,64 +29,47 @@ fn each_lan_converges_to_one_holder() {
     assert!(taken > 0);
 }
 
-#[expect(clippy::print_stdout, reason = "the figures are what the run is for")]
+/// The same seeds as above must find each violation.
 fn found(rules: Rules, wanted: Violation) -> bool {
-    let violations: Vec<Violation> =
-        (1..=SEEDS).filter_map(|seed| World::new(seed, rules).run(CHANGES).err()).collect();
-    println!("{rules:?}: {violations:?}");
-    violations.contains(&wanted)
+    (1..=SEEDS).any(|seed| World::new(seed, rules).run(CHANGES) == Err(wanted))
 }
 
 #[test]
-#[cfg_attr(
-    debug_assertions,
-    ignore = "takes half a minute without optimisation: cargo test --release"
-)]
 fn ignoring_probe_replies_causes_double_takeover() {
     assert!(found(Rules { probe: false, ..Rules::ON }, Violation::DoubleTakeover));
 }
 
 #[test]
-#[cfg_attr(
-    debug_assertions,
-    ignore = "takes half a minute without optimisation: cargo test --release"
-)]
 fn ignoring_arp_conflicts_causes_long_conflict() {
     assert!(found(Rules { conflict: false, ..Rules::ON }, Violation::LongConflict));
 }
 
 #[test]
-#[cfg_attr(
-    debug_assertions,
-    ignore = "takes half a minute without optimisation: cargo test --release"
-)]
 fn ignoring_lease_holders_keeps_two_holders() {
     assert!(found(Rules { lease: false, ..Rules::ON }, Violation::NotYielded));
 }
 
 #[test]
-#[cfg_attr(
-    debug_assertions,
-    ignore = "takes half a minute without optimisation: cargo test --release"
-)]
 fn ignoring_better_holders_keeps_two_holders() {
     assert!(found(Rules { better: false, ..Rules::ON }, Violation::NotYielded));
 }
 
 #[test]
-#[cfg_attr(
-    debug_assertions,
-    ignore = "takes half a minute without optimisation: cargo test --release"
-)]
 fn ignoring_rank_causes_double_takeover() {
     assert!(found(Rules { rank: false, ..Rules::ON }, Violation::DoubleTakeover));
 }
 
 #[test]
-#[cfg_attr(
-    debug_assertions,
-    ignore = "takes half a minute without optimisation: cargo test --release"
-)]
 fn without_deference_vip_moves_when_quorum_returns() {
     assert!(found(Rules { deference: false, ..Rules::ON }, Violation::Moved));
+}
+
+#[test]
+fn trusting_silence_lets_a_deaf_director_claim() {
+    assert!(found(Rules { hears_to_claim: false, ..Rules::ON }, Violation::DeafClaim));
+}
+
+#[test]
+fn trusting_silence_keeps_a_deaf_holder() {
+    assert!(found(Rules { hears_to_hold: false, ..Rules::ON }, Violation::DeafHolder));
 }

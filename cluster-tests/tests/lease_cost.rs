@@ -139,6 +139,7 @@ impl Guards {
                     Effect::Extend { .. }
                     | Effect::Announce { .. }
                     | Effect::Probe { .. }
+                    | Effect::Solicit { .. }
                     | Effect::Advertise { .. } => (),
                 }
             }

@@ -1,6 +1,6 @@
 //! A deterministic simulation of fallback mode. It runs the real `Fallback` of several directors
-//! with drifting clocks, while the agents' network and the VIP's LAN partition independently. The
-//! lease is abstracted: any director that reaches a majority may win it.
+//! with drifting clocks, while the agents' network and the VIP's LAN partition independently and
+//! directors go deaf. The lease is abstracted: any director that reaches a majority may win it.
 
 use super::rng::SimRng;
 use lvs_base::clock::BootInstant;
@@ -44,6 +44,10 @@ pub struct Rules {
     pub rank: bool,
     /// Other directors leave the lease to the fallback holder.
     pub deference: bool,
+    /// A director claims the VIP only while it receives frames.
+    pub hears_to_claim: bool,
+    /// A fallback holder that receives nothing releases the VIP.
+    pub hears_to_hold: bool,
 }
 
 impl Rules {
@@ -54,6 +58,8 @@ impl Rules {
         better: true,
         rank: true,
         deference: true,
+        hears_to_claim: true,
+        hears_to_hold: true,
     };
 }
 
@@ -69,6 +75,18 @@ pub enum Violation {
     NotYielded,
     /// The lease went to another director although the fallback holder could have won it.
     Moved,
+    /// A director claimed the VIP after it had been deaf for longer than [`BOUND`].
+    DeafClaim,
+    /// After convergence, a deaf director has the VIP.
+    DeafHolder,
+}
+
+/// A director that can send but not receive on the VIP's LAN. No majority reaches it.
+#[derive(Clone, Copy)]
+struct Deafness {
+    since: Micros,
+    /// The agents use the same interface.
+    misses_adverts: bool,
 }
 
 struct Director {
@@ -79,6 +97,7 @@ struct Director {
     offset: u64,
     reaches: bool,
     reached_at: Micros,
+    deafness: Option<Deafness>,
     /// Simulator time since which no majority has responded.
     unanswered: Option<Micros>,
     next_request_at: Micros,
@@ -99,8 +118,14 @@ impl Director {
 }
 
 enum Arrival {
-    Advert { from: usize, standing: AdvertState, fitness: Fitness },
+    Advert {
+        from: usize,
+        standing: AdvertState,
+        fitness: Fitness,
+    },
     Seen(ArpKind),
+    /// The response to a solicitation. Every partition of the LAN has a client or a router.
+    Response,
 }
 
 pub struct World {
@@ -140,6 +165,7 @@ impl World {
                 offset: dice.below(1_000_000_000),
                 reaches: true,
                 reached_at: 0,
+                deafness: None,
                 unanswered: None,
                 next_request_at: dice.below(REQUEST_INTERVAL),
                 lease_until: None,
@@ -187,7 +213,7 @@ impl World {
     fn change(&mut self) {
         self.changed = self.now;
         let count = self.directors.len() as u64;
-        match self.dice.below(6) {
+        match self.dice.below(7) {
             0 => {
                 self.segments = (0..count).map(|_| self.dice.below(2) as usize).collect();
                 self.segments_changed = self.now;
@@ -211,6 +237,14 @@ impl World {
                     .filter(|n| all || *n == one)
                     .for_each(|n| self.set_reachable(n, reaches));
             }
+            5 => {
+                let one = self.dice.below(count) as usize;
+                let deafness = Deafness { since: self.now, misses_adverts: self.dice.chance(500) };
+                let director = &mut self.directors[one];
+                director.deafness = director.deafness.is_none().then_some(deafness);
+                (self.segments_changed, self.agents_changed) = (self.now, self.now);
+                self.set_reachable(one, false);
+            }
             _ => {
                 let one = self.dice.below(count) as usize;
                 self.directors[one].fitness = self
@@ -224,6 +258,7 @@ impl World {
     fn set_reachable(&mut self, node: usize, reaches: bool) {
         let jitter = self.dice.below(4 * REQUEST_INTERVAL);
         let director = &mut self.directors[node];
+        let reaches = reaches && director.deafness.is_none();
         if director.reaches && !reaches {
             let waits = if director.lease_until.is_some() { jitter / 4 } else { jitter };
             director.unanswered = Some(self.now + waits);
@@ -331,8 +366,17 @@ impl World {
     }
 
     fn deliver(&mut self, to: usize, arrival: Arrival) {
-        let director = &self.directors[to];
+        let now = self.clock(to);
+        let director = &mut self.directors[to];
         let holds = director.fallback.until().is_some();
+        let is_advert = matches!(arrival, Arrival::Advert { .. });
+        if director.deafness.is_some_and(|deafness| deafness.misses_adverts || !is_advert) {
+            return;
+        }
+        // The guard listens to ARP only in fallback mode.
+        if !is_advert && director.fallback.is_active() {
+            director.fallback.heard(now);
+        }
         let event = match arrival {
             Arrival::Advert { standing: AdvertState::Leased, .. } if !self.rules.lease => return,
             Arrival::Advert { standing: AdvertState::Fallback, .. }
@@ -343,7 +387,7 @@ impl World {
             Arrival::Advert { from, standing, fitness } => {
                 FallbackEvent::Advert { from: NodeId(from as u64), state: standing, fitness }
             }
-            // The guard listens to ARP only in fallback mode.
+            Arrival::Response => return,
             Arrival::Seen(_) if !director.fallback.is_active() => return,
             Arrival::Seen(ArpKind::Claim)
                 if holds && !self.rules.conflict || !holds && !self.rules.probe =>
@@ -397,12 +441,23 @@ impl World {
                         .or_default()
                         .push((other, Arrival::Seen(ArpKind::Probe)));
                     // The kernel replies to the probe.
-                    if self.directors[other].vip.is_some() {
+                    if self.answers(other) {
                         self.in_flight
                             .entry(deliver + 300)
                             .or_default()
                             .push((node, Arrival::Seen(ArpKind::Claim)));
                     }
+                }
+            }
+            FallbackEffect::Solicit => {
+                let now = self.clock(node);
+                let fallback = &mut self.directors[node].fallback;
+                let Rules { hears_to_claim, hears_to_hold, .. } = self.rules;
+                let needs = if fallback.until().is_some() { hears_to_hold } else { hears_to_claim };
+                if needs {
+                    self.in_flight.entry(soon).or_default().push((node, Arrival::Response));
+                } else {
+                    fallback.heard(now);
                 }
             }
             FallbackEffect::Announce => {
@@ -457,9 +512,30 @@ impl World {
             .collect()
     }
 
+    /// Returns true if the director answers ARP for the VIP.
+    fn answers(&self, node: usize) -> bool {
+        self.directors[node].vip.is_some() && self.directors[node].deafness.is_none()
+    }
+
+    fn check_deaf(&self) -> Result<(), Violation> {
+        for director in &self.directors {
+            let Some((deafness, (held_since, _))) = director.deafness.zip(director.vip) else {
+                continue;
+            };
+            if held_since > deafness.since + BOUND {
+                return Err(Violation::DeafClaim);
+            }
+            if self.now >= self.changed + SETTLED {
+                return Err(Violation::DeafHolder);
+            }
+        }
+        Ok(())
+    }
+
     fn check(&mut self) -> Result<(), Violation> {
+        self.check_deaf()?;
         let having: Vec<usize> =
-            (0..self.directors.len()).filter(|node| self.directors[*node].vip.is_some()).collect();
+            (0..self.directors.len()).filter(|node| self.answers(*node)).collect();
         let by_lease = |node: usize| self.directors[node].lease_until.is_some();
         let pairs = || {
             having.iter().flat_map(|a| having.iter().filter(move |b| a < *b).map(move |b| (*a, *b)))
@@ -487,7 +563,9 @@ impl World {
         };
         let served =
             |node: usize| having.iter().any(|holder| *holder == node || sees(node, *holder));
-        if (0..self.directors.len()).any(|node| !self.directors[node].reaches && !served(node)) {
+        let must_serve =
+            |node: usize| !self.directors[node].reaches && self.directors[node].deafness.is_none();
+        if (0..self.directors.len()).any(|node| must_serve(node) && !served(node)) {
             return Err(Violation::Unserved);
         }
         let not_yielded = |(a, b): (usize, usize)| {

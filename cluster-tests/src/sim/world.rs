@@ -548,6 +548,7 @@ impl World {
             Effect::Announce { .. }
             | Effect::Extend { .. }
             | Effect::Probe { .. }
+            | Effect::Solicit { .. }
             | Effect::Advertise { .. } => {}
             Effect::Install { group, places, kept, .. } => {
                 let (group, after) = (
@@ -648,6 +649,7 @@ impl World {
                 | Effect::Close { .. }
                 | Effect::Extend { .. }
                 | Effect::Probe { .. }
+                | Effect::Solicit { .. }
                 | Effect::Advertise { .. } => continue,
             };
             let incarnation = guard.incarnation;
@@ -693,6 +695,7 @@ impl World {
             | Effect::Close { .. }
             | Effect::Extend { .. }
             | Effect::Probe { .. }
+            | Effect::Solicit { .. }
             | Effect::Advertise { .. } => return,
         };
         if let Some(guard) = self.nodes[node].guard.as_mut() {

@@ -78,6 +78,12 @@ pub enum Effect {
         /// Addresses by interface.
         vips: BTreeMap<String, Vec<IpAddr>>,
     },
+    /// Ask other hosts on these VIPs' networks for any response. Report their frames with
+    /// `LeaseEvent::Heard`.
+    Solicit {
+        /// Addresses by interface.
+        vips: BTreeMap<String, Vec<IpAddr>>,
+    },
     /// Send a VRRP advertisement. Report `LeaseEvent::AdvertFailed` if that fails.
     Advertise {
         group: VipName,
@@ -100,6 +106,7 @@ impl Effect {
             Effect::Send { .. }
             | Effect::Extend { .. }
             | Effect::Probe { .. }
+            | Effect::Solicit { .. }
             | Effect::Advertise { .. } => true,
             Effect::Install { .. }
             | Effect::Remove { .. }

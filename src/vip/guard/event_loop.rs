@@ -310,6 +310,10 @@ impl EventLoop {
         }
         if self.leaving && all_retired {
             self.leaving = false;
+            // Only now, because a virtual router resigns from the monitor's source address.
+            if !self.withdrawn {
+                self.monitor_groups(&[]);
+            }
             self.send(ToWorker::Released);
         }
         Ok(())
@@ -515,7 +519,6 @@ impl EventLoop {
             ToGuard::Leave => {
                 tracing::info!("leaving the cluster; releasing all VIPs");
                 (self.leaving, self.withdrawn) = (true, false);
-                self.monitor_groups(&[]);
                 self.lease_event(LeaseEvent::RetireAll);
             }
             ToGuard::Withdraw => {
@@ -691,8 +694,8 @@ impl EventLoop {
     fn receive_arp(&mut self) {
         let Some(leases) = &self.leases else { return };
         let lease_interest = leases.arp_interest();
-        let seen = self.executor.arp.take(&arp_interest(leases, self.switchover.as_ref()));
-        for (group, kind) in seen {
+        let frames = self.executor.arp.take(&arp_interest(leases, self.switchover.as_ref()));
+        for (group, kind) in frames.for_vips {
             self.check_switchover_done(&group, kind);
             if lease_interest
                 .values()
@@ -701,6 +704,10 @@ impl EventLoop {
             {
                 self.lease_event(LeaseEvent::Arp(group, kind));
             }
+        }
+        // Last, so that a director that is due cannot claim a VIP whose owner has just answered.
+        if !frames.heard_on.is_empty() {
+            self.lease_event(LeaseEvent::Heard(frames.heard_on));
         }
     }
 
@@ -876,7 +883,7 @@ impl EventLoop {
     fn send(&mut self, message: ToWorker) {
         let Some(worker) = self.workers.running() else { return };
         if let Err(error) = worker.send(message) {
-            tracing::error!(%error, "killing the worker");
+            tracing::warn!(%error, "killing the worker");
             worker.kill();
         }
     }

@@ -254,6 +254,10 @@ impl Executor {
                     vips.iter().filter(|(interface, vips)| self.arp.probe(interface, vips)).count();
                 (probed == 0 || probed < vips.len()).then_some(LeaseEvent::ProbeFailed(group))
             }
+            Effect::Solicit { vips } => {
+                vips.iter().for_each(|(interface, vips)| self.arp.solicit(interface, vips));
+                None
+            }
             Effect::Advertise {
                 group,
                 interface,

@@ -782,6 +782,14 @@ impl GroupState {
         effects.into_iter().filter_map(|effect| self.translate_fallback(effect, fitness)).collect()
     }
 
+    /// Records frames from other hosts. One of the group's interfaces is enough, since another
+    /// holder would answer a probe on each.
+    pub fn heard(&mut self, interfaces: &BTreeSet<String>, now: BootInstant) {
+        if self.watched_by_fallback().any(|(interface, _)| interfaces.contains(interface)) {
+            self.fallback.heard(now);
+        }
+    }
+
     pub fn fallback_deadline(&self) -> Option<BootInstant> {
         self.fallback.deadline()
     }
@@ -857,15 +865,13 @@ impl GroupState {
             )),
             FallbackEffect::Probe { all } => {
                 let one = self.probe_count.checked_rem(self.vips().count());
-                let mut vips = BTreeMap::<String, Vec<IpAddr>>::new();
-                for (_, (interface, vip)) in
-                    self.vips().enumerate().filter(|(nth, _)| all || one == Some(*nth))
-                {
-                    vips.entry(interface.to_owned()).or_default().push(vip);
-                }
+                let vips = self.vips_by_interface(|nth| all || one == Some(nth));
                 self.probe_count = self.probe_count.wrapping_add(1);
                 Some(GroupEffect::Effect(Effect::Probe { group: self.name(), vips }))
             }
+            FallbackEffect::Solicit => Some(GroupEffect::Effect(Effect::Solicit {
+                vips: self.vips_by_interface(|_| true),
+            })),
             FallbackEffect::Announce => Some(GroupEffect::Effect(self.announce_effect())),
             FallbackEffect::Hold { until, fresh } => {
                 self.translate(HolderEffect::Install { until, fresh, epoch: 0 })
@@ -877,6 +883,15 @@ impl GroupState {
     /// The addresses that may be installed, with their interfaces.
     fn vips(&self) -> impl Iterator<Item = (&str, IpAddr)> {
         self.spec.group.placements().filter(|(_, address)| self.may_have(*address))
+    }
+
+    /// Those of `vips` whose position is selected.
+    fn vips_by_interface(&self, selects: impl Fn(usize) -> bool) -> BTreeMap<String, Vec<IpAddr>> {
+        let mut vips = BTreeMap::<String, Vec<IpAddr>>::new();
+        for (_, (interface, vip)) in self.vips().enumerate().filter(|(nth, _)| selects(*nth)) {
+            vips.entry(interface.to_owned()).or_default().push(vip);
+        }
+        vips
     }
 
     // --- VRRP ---

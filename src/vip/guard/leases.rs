@@ -265,6 +265,9 @@ impl Leases {
             LeaseEvent::Arp(group, seen) => {
                 step.queue.push_back(Work::Fallback(group, FallbackEvent::Arp(seen)))
             }
+            LeaseEvent::Heard(interfaces) => {
+                self.groups.values_mut().for_each(|state| state.heard(&interfaces, step.at.now))
+            }
             LeaseEvent::VrrpSources(sources) => self.set_vrrp_sources(sources, step),
             LeaseEvent::VrrpListeners(listeners) => self.set_vrrp_listeners(listeners, step),
             LeaseEvent::VrrpReceived(advert) => self.receive_advert(&advert, step),
@@ -918,6 +921,7 @@ impl Leases {
             | Effect::Close { .. }
             | Effect::Announce { .. }
             | Effect::Probe { .. }
+            | Effect::Solicit { .. }
             | Effect::Advertise { .. } => return,
         };
         for (_, other) in self.groups.iter_mut().filter(|(name, _)| *name != group) {

@@ -9,6 +9,7 @@
 //! - `interface_monitor` checks `links` and finds `unexpected_addresses`.
 //! - `clock_rates` compares the local clock with the voters'.
 //! - `arp`, `nd` and `announcements` build and pace the frames that announce a VIP.
+//!   `solicitor` chooses the neighbours that show whether this node can receive.
 
 mod announcements;
 mod arp;
@@ -31,6 +32,7 @@ mod placement;
 mod problem;
 pub mod protocol;
 mod report;
+mod solicitor;
 mod supervisor;
 mod switchover;
 mod unexpected_addresses;

@@ -12,6 +12,7 @@ pub const PROBE_BYTES: usize = 78;
 const ALL_NODES: [u8; 6] = [0x33, 0x33, 0, 0, 0, 1];
 const BROADCAST: [u8; 6] = [0xff; 6];
 const ICMP6: u8 = 58;
+const ECHO_REQUEST: u8 = 128;
 const SOLICITATION: u8 = 135;
 const ADVERTISEMENT: u8 = 136;
 /// Makes neighbours replace their cache entry.
@@ -53,6 +54,18 @@ pub fn query(mac: Mac, own: Ipv6Addr, address: Ipv6Addr) -> [u8; FRAME_BYTES] {
 pub fn probe(mac: Mac, address: Ipv6Addr) -> [u8; PROBE_BYTES] {
     let sent = solicitation((mac, Ipv6Addr::UNSPECIFIED), BROADCAST, address, &[]);
     sent.try_into().expect("the fields of a probe are 78 bytes")
+}
+
+/// An echo request to all nodes (RFC 4443 §4.1).
+pub fn echo_to_all(mac: Mac, own: Ipv6Addr) -> Vec<u8> {
+    let message = |[high, low]: [u8; 2]| vec![ECHO_REQUEST, 0, high, low, 0, 0, 0, 0];
+    frame((mac, own), (ALL_NODES, Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 1)), message)
+}
+
+/// The source address of an IPv6 frame, if it has one.
+pub fn source(frame: &[u8]) -> Option<Ipv6Addr> {
+    let address = Ipv6Addr::from(*frame.get(22..)?.first_chunk()?);
+    (frame[12..14] == [0x86, 0xdd] && !address.is_unspecified()).then_some(address)
 }
 
 fn solicitation(

@@ -1,6 +1,6 @@
 //! Fallback mode: holds a VIP group while no majority of voters responds. Directors that can reach
 //! each other elect a holder as VRRP routers do (RFC 9568), and probe for the VIP before claiming
-//! it (RFC 5227).
+//! it (RFC 5227). Silence means that the VIP is free only to a director that receives other frames.
 
 mod deference;
 mod events;
@@ -44,9 +44,9 @@ enum Phase {
 /// ```text
 ///   Off ──no majority for 2 ttl──▶ Standby ──no advert from a holder──▶ Probing
 ///    ▲                                ▲                                  │   │
-///    │ confirmed                      ╰── VIP answered, or a conflict ───╯   │ three probes
+///    │ confirmed                      ╰── answer, conflict, or deaf ─────╯   │ three probes
 ///    │                                                                       ▼ unanswered
-///   Removing ◀── another owner, ineligible, expiring, no lease granted ── Holding
+///   Removing ◀── another owner, ineligible, expiring, deaf, no lease ──── Holding
 /// ```
 ///
 /// `Standby` and `Probing` return to `Off` when a majority responds. Winning the lease leads to
@@ -65,6 +65,10 @@ pub struct Fallback {
     /// Time at which a majority began to respond again while this node holds by fallback.
     answered_since: Option<BootInstant>,
     deference: Deference,
+    /// Time of the last frame from another host on the VIP's network.
+    heard_at: BootInstant,
+    /// No such frame has arrived since the last probe for a claim.
+    may_be_deaf: bool,
 }
 
 impl Fallback {
@@ -85,6 +89,8 @@ impl Fallback {
             last_advert: None,
             answered_since: None,
             deference: Deference::default(),
+            heard_at: BootInstant::default(),
+            may_be_deaf: false,
         }
     }
 
@@ -109,6 +115,11 @@ impl Fallback {
         self.handle(event, now, &mut effects);
         self.advance(now, &mut effects);
         effects
+    }
+
+    /// Records that some other host's frame arrived on the VIP's network. Changes no deadline.
+    pub fn heard(&mut self, now: BootInstant) {
+        (self.heard_at, self.may_be_deaf) = (now, false);
     }
 
     /// Time of the next [`FallbackEvent::Tick`].
@@ -356,6 +367,14 @@ impl Fallback {
                 self.deference = Deference::default();
                 self.deference.begin(now);
             }
+            // An answer to the probe would have been missed too. Further probes or adverts would
+            // hold back the directors that can receive.
+            Phase::Standby { next } | Phase::Probing { next, .. }
+                if now >= next && self.may_be_deaf =>
+            {
+                effects.push(FallbackEffect::Solicit);
+                self.phase = Phase::Standby { next: now + self.timing.probe };
+            }
             Phase::Standby { next } if now >= next => self.probe(0, now, effects),
             Phase::Probing { sent, next } if now >= next && sent < PROBES => {
                 self.probe(sent, now, effects)
@@ -370,7 +389,8 @@ impl Fallback {
     }
 
     fn probe(&mut self, sent: u32, now: BootInstant, effects: &mut Vec<FallbackEffect>) {
-        effects.push(FallbackEffect::Probe { all: true });
+        effects.extend([FallbackEffect::Probe { all: true }, FallbackEffect::Solicit]);
+        self.may_be_deaf = true;
         // Advertise only with the last probe. A director whose probes keep being answered would
         // otherwise hold back worse directors in another partition indefinitely.
         if sent + 1 == PROBES {
@@ -392,9 +412,16 @@ impl Fallback {
         if self.answered_since.is_some_and(|since| now >= since + self.timing.lease_timeout) {
             return self.remove("quorum is back, but the lease was not granted", true, effects);
         }
+        if now >= self.heard_at + self.timing.deaf {
+            self.may_be_deaf = true;
+            return self.remove("nothing is received on the VIP's network", true, effects);
+        }
         if now >= renew_at {
             self.extend(false, now, effects);
             effects.push(FallbackEffect::Probe { all: false });
+            if now >= self.heard_at + self.timing.quiet {
+                effects.push(FallbackEffect::Solicit);
+            }
         }
     }
 

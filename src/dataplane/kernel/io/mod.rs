@@ -21,6 +21,7 @@ mod ipvs;
 pub mod lans;
 mod linux;
 mod modules;
+mod neighbours;
 mod network;
 mod nft;
 mod own_address;
@@ -50,6 +51,7 @@ pub use ipvs::{
 pub use ipvs::{frame, wire};
 pub use linux::{Linux, capabilities};
 pub use modules::Modules;
+pub use neighbours::{arp_entries, gateways};
 pub use network::{is_own, is_unresolvable, node_network};
 pub use nft::{
     Admission, Firewall, PortRules,

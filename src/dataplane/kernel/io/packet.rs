@@ -15,6 +15,13 @@ pub const ETH_P_ARP: u16 = 0x0806;
 /// The EtherType of IPv6.
 pub const ETH_P_IPV6: u16 = 0x86dd;
 
+/// `BPF_LD | BPF_B | BPF_ABS`
+const LOAD_BYTE: u16 = 0x30;
+/// `BPF_JMP | BPF_JEQ`
+const IF_EQUAL: u16 = 0x15;
+/// `BPF_RET`
+const RETURN: u16 = 0x06;
+
 /// Stack size of the thread that closes a socket.
 const STACK_BYTES: usize = 64 << 10;
 
@@ -68,11 +75,20 @@ pub fn arp_socket(interface: &str) -> io::Result<(PacketSocket, SockAddr, Mac)> 
 }
 
 /// Like [`arp_socket`], for neighbour discovery. Receives only ICMPv6 with a hop limit of 255 (RFC
-/// 4861 §7.1).
+/// 4861 §7.1), and echo replies.
 pub fn neighbour_socket(interface: &str) -> io::Result<(PacketSocket, SockAddr, Mac)> {
     let index = interface_index(interface).map_err(io::Error::other)?;
     let socket = PacketSocket::open()?;
-    socket.attach_filter(&byte_filter(&[(20, 58), (21, 255)]))?;
+    socket.attach_filter(&[
+        SockFilter::new(LOAD_BYTE, 0, 0, 20),
+        SockFilter::new(IF_EQUAL, 0, 4, 58),
+        SockFilter::new(LOAD_BYTE, 0, 0, 21),
+        SockFilter::new(IF_EQUAL, 3, 0, 255),
+        SockFilter::new(LOAD_BYTE, 0, 0, 54),
+        SockFilter::new(IF_EQUAL, 1, 0, 129),
+        SockFilter::new(RETURN, 0, 0, 0),
+        SockFilter::new(RETURN, 0, 0, u32::MAX),
+    ])?;
     let ipv6 = link_address(index, ETH_P_IPV6)?;
     socket.bind(&ipv6)?;
     let mac = hardware_address(&socket)?;
@@ -81,15 +97,14 @@ pub fn neighbour_socket(interface: &str) -> io::Result<(PacketSocket, SockAddr, 
 
 /// A BPF filter that accepts frames with these bytes at these offsets (networking/filter.rst).
 pub(super) fn byte_filter(bytes: &[(u32, u8)]) -> Vec<SockFilter> {
-    let (load, equals, end) = (0x30, 0x15, 0x06); // BPF_LD | BPF_B | BPF_ABS, BPF_JMP | BPF_JEQ, BPF_RET
     let test = |(at, byte): &(u32, u8)| {
         [
-            SockFilter::new(load, 0, 0, *at),
-            SockFilter::new(equals, 1, 0, u32::from(*byte)),
-            SockFilter::new(end, 0, 0, 0),
+            SockFilter::new(LOAD_BYTE, 0, 0, *at),
+            SockFilter::new(IF_EQUAL, 1, 0, u32::from(*byte)),
+            SockFilter::new(RETURN, 0, 0, 0),
         ]
     };
-    bytes.iter().flat_map(test).chain([SockFilter::new(end, 0, 0, u32::MAX)]).collect()
+    bytes.iter().flat_map(test).chain([SockFilter::new(RETURN, 0, 0, u32::MAX)]).collect()
 }
 
 /// The `sockaddr_ll` of an interface.

@@ -199,6 +199,7 @@ impl AddressWorker {
                     | Effect::Extend { .. }
                     | Effect::Close { .. }
                     | Effect::Probe { .. }
+                    | Effect::Solicit { .. }
                     | Effect::Advertise { .. }
                     | Effect::Announce { .. },
                 ..

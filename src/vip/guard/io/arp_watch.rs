@@ -3,18 +3,26 @@
 
 use super::own_macs::own_macs;
 use crate::{
-    guard::{arp, leases::ArpInterest, nd},
+    guard::{
+        arp,
+        leases::ArpInterest,
+        nd,
+        solicitor::{Solicitation, Solicitor},
+    },
     lease::ArpKind,
 };
 use lvs_base::{
     clock::{BootClock, Clock},
     repeats::LogThrottles,
 };
-use lvs_dataplane::kernel::io::{PacketSocket, arp_socket, neighbour_socket};
+use lvs_dataplane::kernel::io::{
+    PacketSocket, arp_entries, arp_socket, gateways, neighbour_socket, own_ipv6_addresses,
+    primary_name,
+};
 use lvs_model::{Mac, VipName};
 use socket2::SockAddr;
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, btree_map::Entry},
     future::poll_fn,
     io::{self, Read},
     net::IpAddr,
@@ -55,6 +63,22 @@ struct Listener {
     /// MACs of all local interfaces. Another one may be on the same LAN and answer for this one's
     /// addresses.
     own: BTreeSet<Mac>,
+    solicitor: Solicitor,
+}
+
+/// Other hosts' frames, deduplicated.
+#[derive(Debug, Default)]
+pub struct Frames {
+    /// Claims and probes for the watched addresses.
+    pub for_vips: BTreeSet<(VipName, ArpKind)>,
+    /// The interfaces on which any frame arrived.
+    pub heard_on: BTreeSet<String>,
+}
+
+/// Another host's frame.
+struct Frame {
+    sender: Option<IpAddr>,
+    about: Option<(IpAddr, ArpKind)>,
 }
 
 impl ArpWatch {
@@ -105,6 +129,18 @@ impl ArpWatch {
         probed.is_ok()
     }
 
+    /// Asks neighbours on `interface` for a response, in the address families of `vips`.
+    pub fn solicit(&mut self, interface: &str, vips: &[IpAddr]) {
+        for by in Resolution::ALL {
+            let Some(vip) = vips.iter().find(|vip| Resolution::of(vip) == by) else { continue };
+            let key = (interface.to_owned(), by);
+            let sent = self.listener(&key).and_then(|listener| listener.solicit(interface, *vip));
+            if let Err(error) = sent {
+                self.log_failure(&key, "solicit", &error);
+            }
+        }
+    }
+
     /// Waits for a frame; forever if nothing is watched. Cancel-safe.
     pub async fn readable(&self) {
         poll_fn(|context| {
@@ -120,16 +156,19 @@ impl ArpWatch {
         .await;
     }
 
-    /// Returns other hosts' claims and probes for the watched addresses, deduplicated.
-    pub fn take(&mut self, interest: &ArpInterest) -> BTreeSet<(VipName, ArpKind)> {
-        let mut taken = BTreeSet::new();
+    /// Reads the pending frames.
+    pub fn take(&mut self, interest: &ArpInterest) -> Frames {
+        let mut taken = Frames::default();
         let mut broken = Vec::new();
-        for (key, listener) in &self.open {
+        for (key, listener) in &mut self.open {
             let Some(vips) = interest.get(&key.0) else { continue };
             for _ in 0..MAX_FRAMES {
                 match listener.next() {
-                    Ok(Some((vip, what))) => {
-                        taken.extend(vips.get(&vip).map(|group| (group.clone(), what)))
+                    Ok(Some(Frame { sender, about })) => {
+                        listener.solicitor.heard(sender.filter(|host| !vips.contains_key(host)));
+                        taken.heard_on.insert(key.0.clone());
+                        let about = about.and_then(|(vip, what)| Some((vips.get(&vip)?, what)));
+                        taken.for_vips.extend(about.map(|(group, what)| (group.clone(), what)));
                     }
                     Ok(None) => {}
                     Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
@@ -147,11 +186,11 @@ impl ArpWatch {
         taken
     }
 
-    fn listener(&mut self, key: &(String, Resolution)) -> io::Result<&Listener> {
-        if !self.open.contains_key(key) {
-            self.open.insert(key.clone(), Listener::open(key)?);
-        }
-        Ok(&self.open[key])
+    fn listener(&mut self, key: &(String, Resolution)) -> io::Result<&mut Listener> {
+        Ok(match self.open.entry(key.clone()) {
+            Entry::Occupied(open) => open.into_mut(),
+            Entry::Vacant(missing) => missing.insert(Listener::open(key)?),
+        })
     }
 
     fn log_failure(&mut self, key: &(String, Resolution), what: &'static str, error: &io::Error) {
@@ -175,30 +214,71 @@ impl Listener {
         own.insert(mac);
         // SAFETY: the socket stays open and is not replaced while it is registered.
         let socket = unsafe { AsyncFd::register_with_interest(socket, Interest::READABLE) }?;
-        Ok(Self { socket, to, mac, own })
+        Ok(Self { socket, to, mac, own, solicitor: Solicitor::default() })
     }
 
-    /// Treats a full queue as a lost frame.
     fn probe(&self, vip: IpAddr) -> io::Result<()> {
         let frame = match vip {
             IpAddr::V4(vip) => arp::probe(self.mac, vip).to_vec(),
             IpAddr::V6(vip) => nd::probe(self.mac, vip).to_vec(),
         };
-        match self.socket.get_ref().send_to(&frame, &self.to) {
+        self.send(&frame)
+    }
+
+    fn solicit(&mut self, interface: &str, vip: IpAddr) -> io::Result<()> {
+        // The kernel's tables have no alternative names.
+        let name = || primary_name(interface).unwrap_or_else(|| interface.to_owned());
+        // The solicitor has other hosts to ask if a table is unreadable.
+        let known = || {
+            let entries = if vip.is_ipv4() { arp_entries(&name()).ok() } else { None };
+            (gateways(&name(), &[vip].into()).unwrap_or_default(), entries.unwrap_or_default())
+        };
+        let Some(Solicitation { hosts, is_wide, reports_silence }) =
+            self.solicitor.next(vip, known, BootClock.now())
+        else {
+            return Ok(());
+        };
+        if reports_silence {
+            tracing::warn!(
+                interface, %vip,
+                "no host responds on the VIP's network; fallback mode needs one that does"
+            );
+        }
+        // The link-local address sorts last.
+        let own = if vip.is_ipv6() { own_ipv6_addresses(&name())?.pop_last() } else { None };
+        let query = |host| match (host, own) {
+            (IpAddr::V4(host), _) => arp::query(self.mac, host).to_vec(),
+            (IpAddr::V6(host), Some(own)) => nd::query(self.mac, own, host).to_vec(),
+            (IpAddr::V6(host), None) => nd::probe(self.mac, host).to_vec(),
+        };
+        let to_all = own.filter(|_| is_wide).map(|own| nd::echo_to_all(self.mac, own));
+        hosts.into_iter().map(query).chain(to_all).try_for_each(|frame| self.send(&frame))
+    }
+
+    /// Treats a full queue as a lost frame.
+    fn send(&self, frame: &[u8]) -> io::Result<()> {
+        match self.socket.get_ref().send_to(frame, &self.to) {
             Err(error) if error.kind() != io::ErrorKind::WouldBlock => Err(error),
             Ok(_) | Err(_) => Ok(()),
         }
     }
 
     /// Reads one frame and classifies it, unless it came from this machine.
-    fn next(&self) -> io::Result<Option<(IpAddr, ArpKind)>> {
+    fn next(&self) -> io::Result<Option<Frame>> {
         let mut frame = [0; nd::FRAME_BYTES];
         let read = self.socket.try_io(Interest::READABLE, |socket| (&**socket).read(&mut frame))?;
-        let by_arp =
-            arp::classify(&frame[..read]).map(|(vip, mac, what)| (IpAddr::V4(vip), mac, what));
-        let seen = by_arp.or_else(|| {
-            nd::classify(&frame[..read]).map(|(vip, mac, what)| (IpAddr::V6(vip), mac, what))
-        });
-        Ok(seen.filter(|(_, mac, _)| !self.own.contains(mac)).map(|(vip, _, what)| (vip, what)))
+        let frame = &frame[..read];
+        let source = frame.get(6..).and_then(<[u8]>::first_chunk).map(|mac| Mac(*mac));
+        let by_arp = arp::classify(frame).map(|(vip, mac, what)| (IpAddr::V4(vip), mac, what));
+        let seen = by_arp
+            .or_else(|| nd::classify(frame).map(|(vip, mac, what)| (IpAddr::V6(vip), mac, what)));
+        if seen.map(|(_, mac, _)| mac).or(source).is_none_or(|mac| self.own.contains(&mac)) {
+            return Ok(None);
+        }
+        let sender = arp::sender(frame).map(|(address, _)| IpAddr::V4(address));
+        Ok(Some(Frame {
+            sender: sender.or_else(|| nd::source(frame).map(IpAddr::V6)),
+            about: seen.map(|(vip, _, what)| (vip, what)),
+        }))
     }
 }

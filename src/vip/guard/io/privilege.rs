@@ -19,7 +19,10 @@ pub fn become_real_time() -> &'static [Capability] {
     // Removing a VIP must not wait for a code page from a hung disk. Pages are locked on first use,
     // and every holder starts with a removal, so that path is locked before any VIP is held. Code
     // that only the worker runs is not pinned.
-    memory::split_program_mappings();
+    // An unoptimised binary is so large that splitting it would slow down every start in the lab.
+    if !cfg!(debug_assertions) {
+        memory::split_program_mappings();
+    }
     memory::drop_program_pages();
     if let Err(error) = memory::lock() {
         tracing::warn!(%error, "cannot lock memory; leases may be lost under memory pressure");

@@ -58,6 +58,8 @@ pub enum LeaseEvent {
     ProbeFailed(VipName),
     /// Another host's frame for an address in `Leases::arp_interest`.
     Arp(VipName, ArpKind),
+    /// Any frame of another host arrived on these interfaces of `Leases::arp_interest`.
+    Heard(BTreeSet<String>),
     /// The source address for each VRRP group.
     VrrpSources(VrrpSources),
     /// The part of `Leases::vrrp_interest` on which advertisements can now be received.

@@ -184,6 +184,7 @@ impl World {
                     }
                 }
                 Effect::Extend { .. } | Effect::Probe { .. } | Effect::Advertise { .. } => continue,
+                Effect::Solicit { vips } => LeaseEvent::Heard(vips.into_keys().collect()),
                 Effect::Remove { group, .. } if node.fails_removals => {
                     LeaseEvent::RemovalFailed(group)
                 }

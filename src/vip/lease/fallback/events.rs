@@ -62,6 +62,9 @@ pub enum FallbackEffect {
         /// Probe every address, rather than the next one in rotation.
         all: bool,
     },
+    /// Ask other hosts on the VIP's network for any response. Report their frames with
+    /// `Fallback::heard`.
+    Solicit,
     /// Re-announce the VIP. Another director answered for it and is now releasing it, but clients
     /// may have cached that director's MAC.
     Announce,

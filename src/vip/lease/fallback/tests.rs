@@ -15,6 +15,8 @@ fn at(millis: u64) -> BootInstant {
 struct Director {
     fallback: Fallback,
     context: FallbackContext,
+    /// Otherwise a neighbour answers each solicitation, which is then left out of the effects.
+    is_deaf: bool,
 }
 
 impl Director {
@@ -27,11 +29,16 @@ impl Director {
             unanswered_since: Some(at(0)),
             was_answered: true,
         };
-        Self { fallback, context }
+        Self { fallback, context, is_deaf: false }
     }
 
     fn step(&mut self, event: FallbackEvent, millis: u64) -> Vec<FallbackEffect> {
-        self.fallback.step(event, self.context, at(millis))
+        let mut effects = self.fallback.step(event, self.context, at(millis));
+        if !self.is_deaf && effects.contains(&FallbackEffect::Solicit) {
+            effects.retain(|effect| *effect != FallbackEffect::Solicit);
+            self.fallback.heard(at(millis));
+        }
+        effects
     }
 
     fn tick(&mut self, millis: u64) -> Vec<FallbackEffect> {
@@ -136,6 +143,42 @@ fn failed_probe_claims_nothing() {
         again.iter().map(|(_, effect)| *effect).collect::<Vec<_>>(),
         [FallbackEffect::Probe { all: true }]
     );
+}
+
+#[test]
+fn deaf_director_only_solicits_until_it_hears() {
+    // It goes deaf before the first, second or third probe.
+    for deaf_from in [600, 650, 700] {
+        let mut director = Director::unanswered();
+        director.tick(0);
+        director.run(deaf_from);
+        director.is_deaf = true;
+        director.run(deaf_from + 50);
+        let done = director.run(5000);
+        assert!(done.iter().all(|(_, effect)| *effect == FallbackEffect::Solicit), "{done:?}");
+        director.is_deaf = false;
+        let done = director.run(5250);
+        let is_probe = |(_, effect): &&(_, _)| *effect == FallbackEffect::Probe { all: true };
+        assert_eq!(done.iter().filter(is_probe).count(), 3, "earlier probes do not count");
+        assert!(director.fallback.until().is_some());
+    }
+}
+
+#[test]
+fn deaf_holder_releases_and_stays_out() {
+    let mut director = Director::holding();
+    director.run(5000);
+    assert!(director.fallback.until().is_some(), "a quiet network is no reason to release");
+    director.fallback.heard(at(5000));
+    director.is_deaf = true;
+    director.run(5899);
+    assert!(director.fallback.until().is_some());
+    let why = "nothing is received on the VIP's network";
+    assert!(
+        matches!(director.run(5975)[..], [(_, last)] if last == FallbackEffect::Remove { why })
+    );
+    assert_eq!(director.step(FallbackEvent::Removed, 5976), to_both(AdvertState::Released));
+    assert!(director.run(9000).iter().all(|(_, effect)| *effect == FallbackEffect::Solicit));
 }
 
 #[test]

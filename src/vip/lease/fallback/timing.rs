@@ -30,6 +30,10 @@ pub(super) struct FallbackTiming {
     pub probe: Duration,
     /// Time one director needs to finish probing.
     pub probe_backoff: Duration,
+    /// A holder that has received nothing for this long solicits a response with each renewal.
+    pub quiet: Duration,
+    /// A holder that has received nothing for this long releases the VIP.
+    pub deaf: Duration,
     /// Delay of a lease request after quorum returns or after the last fallback advert.
     pub deference: Duration,
     /// Upper limit of that delay.
@@ -55,6 +59,8 @@ impl FallbackTiming {
             startup_quorum_timeout: ttl * 10,
             probe,
             probe_backoff: probe * (PROBES + 1),
+            quiet: ttl,
+            deaf: ttl * 3,
             deference: advert * 3 / 2,
             max_deference: ttl * 10,
             lease_timeout: ttl * 4,

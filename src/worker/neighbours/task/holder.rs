@@ -5,14 +5,14 @@ use super::inputs::{NeighbourInputs, update_report};
 use crate::neighbours::{
     disagreement::{Disagreement, DisagreementKind, disagreements},
     gateway_caches::{Batch, BatchResults, CacheEntry, GatewayCaches, Held},
-    io::{echo, gateways::gateways},
+    io::echo,
     lookup::tenure,
     reannounce::Reannouncer,
 };
 use futures_util::StreamExt as _;
 use lvs_base::clock::{BootClock, Clock};
 use lvs_cluster::gossip::ClusterView;
-use lvs_dataplane::kernel::io::own_ipv6_addresses;
+use lvs_dataplane::kernel::io::{gateways, own_ipv6_addresses};
 use lvs_model::{NeighbourReport, NodeName, VipGroup, VipName, state::ClusterState};
 use lvs_vip::guard::GuardGone;
 use std::{

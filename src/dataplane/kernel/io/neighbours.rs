@@ -1,6 +1,6 @@
-//! Finds this machine's gateways in the routing table.
+//! Finds this machine's gateways in the routing table, and its neighbours in the ARP table.
 
-use lvs_dataplane::kernel::io::ipv6_routes;
+use super::ipv6_routes;
 use std::{
     collections::BTreeSet,
     fs::File,
@@ -10,6 +10,8 @@ use std::{
 
 /// The main IPv4 routing table (proc_pid_net(5)). The default route comes first.
 const ROUTES: &str = "/proc/self/net/route";
+/// The ARP table (proc_pid_net(5)).
+const ARP_TABLE: &str = "/proc/self/net/arp";
 /// Read limit: a router may have a million routes, but has few gateways.
 const MAX_BYTES: u64 = 64 << 10;
 /// Maximum gateways per interface and address family.
@@ -36,6 +38,18 @@ pub fn gateways(interface: &str, from: &BTreeSet<IpAddr>) -> io::Result<BTreeSet
         found.extend(gateways.take(MAX_GATEWAYS).map(IpAddr::V6));
     }
     Ok(found)
+}
+
+/// The hosts that this machine has resolved on an interface, or has tried to.
+pub fn arp_entries(interface: &str) -> io::Result<Vec<Ipv4Addr>> {
+    let mut text = String::new();
+    File::open(ARP_TABLE)?.take(MAX_BYTES).read_to_string(&mut text)?;
+    let entry = |line: &str| {
+        let mut fields = line.split_ascii_whitespace();
+        let address = fields.next()?.parse().ok()?;
+        (fields.next_back()? == interface).then_some(address)
+    };
+    Ok(text.lines().filter_map(entry).collect())
 }
 
 fn parse_gateways(text: &str, interface: &str) -> BTreeSet<Ipv4Addr> {
