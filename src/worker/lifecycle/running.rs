@@ -53,6 +53,13 @@ pub enum Ended {
     },
 }
 
+/// A failed attempt to leave the cluster.
+struct NotLeft {
+    error: AdminError,
+    /// The guard has already given up its VIPs.
+    has_released: bool,
+}
+
 /// A handle to the reconcile task.
 pub struct ReconcileTask {
     /// `None` on a withdrawn node.
@@ -172,8 +179,12 @@ impl Running {
                         let answer = self.clean_up().await;
                         break Ok(Ended::Left { reply, answer });
                     }
-                    Err(error) => {
+                    Err(NotLeft { error, has_released }) => {
                         let _ = reply.send(Err(error));
+                        if has_released {
+                            // The guard competes for VIPs again once the next worker greets it.
+                            break Ok(Ended::Stopped);
+                        }
                     }
                 },
             }
@@ -253,32 +264,53 @@ impl Running {
         })
     }
 
-    /// Leaves the cluster through Raft, or with `force` without notifying it, and releases the
-    /// VIPs.
-    async fn leave(&self, how: LeaveRequest) -> Result<(), AdminError> {
+    /// Releases the VIPs, and leaves the cluster through Raft, or with `force` without notifying it.
+    async fn leave(&self, how: LeaveRequest) -> Result<(), NotLeft> {
         let LeaveRequest { force, confirmed } = how;
         tracing::info!(node = %self.config.node, force, "leaving the cluster");
         let alone = self.cluster.raft().state().borrow().nodes.keys().eq([&self.config.node]);
         // A removed node has no cluster to notify; only the local cleanup remains.
         let removed = self.cluster.raft().view().borrow().refused.is_some();
         if !removed && !force {
-            self.check_may_leave(alone, confirmed)?;
+            self.check_may_leave(alone, confirmed)
+                .map_err(|error| NotLeft { error, has_released: false })?;
         }
         let _units_stopped = self.resources.pause(None).await;
         if !alone && !force {
-            self.handovers.prepare_successors(&self.config.node).await;
+            // Members ignore a removed node, so its handover and its connections would be lost.
+            let has_released = self.holds_a_vip();
+            if has_released {
+                self.handovers.prepare_successors(&self.config.node).await;
+                self.release_vips().await?;
+                self.handovers.linger().await;
+            }
             let gone = if removed {
                 self.cluster.raft().wait_until_non_voter(Instant::now() + CHANGE_DEADLINE).await
             } else {
                 self.cluster.raft().leave(CHANGE_DEADLINE).await
             };
-            gone.map_err(|error| suggest_force(proposal_error(error)))?;
+            gone.map_err(|error| suggest_force(proposal_error(error)))
+                .map_err(|error| NotLeft { error, has_released })?;
         }
-        self.guard.leave().await.map_err(|gone| AdminError::Internal(gone.to_string()))?;
+        self.release_vips().await?;
         self.bgp.withdraw().await;
         // The directors learn of it with the next heartbeat; let requests in progress finish.
         tokio::time::sleep(DRAIN_TIME).await;
         Ok(())
+    }
+
+    fn holds_a_vip(&self) -> bool {
+        let (state, view) =
+            (self.cluster.raft().state().borrow().clone(), self.view.borrow().clone());
+        state.rules.vips.keys().any(|group| view.holds(&self.config.node, group))
+    }
+
+    async fn release_vips(&self) -> Result<(), NotLeft> {
+        let released = self.guard.leave().await;
+        released.map_err(|gone| NotLeft {
+            error: AdminError::Internal(gone.to_string()),
+            has_released: true,
+        })
     }
 
     fn check_may_leave(&self, alone: bool, confirmed: bool) -> Result<(), AdminError> {
