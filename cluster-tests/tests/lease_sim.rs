@@ -8,14 +8,14 @@ use cluster_tests::sim::{
     run::{RunStats, run_seed},
 };
 
-const SEEDS: u64 = 1_000;
+/// Twenty seeds cover every combination of the options below.
+const SEEDS: u64 = if cfg!(debug_assertions) { 20 } else { 1_000 };
 
 fn from_environment(name: &str) -> Option<u64> {
     std::env::var(name).ok()?.parse().ok()
 }
 
 #[test]
-#[cfg_attr(debug_assertions, ignore = "takes a minute without optimisation: cargo test --release")]
 fn never_two_holders_and_always_one_again() {
     let only = from_environment("LVS_SIM_SEED");
     let first = only.or_else(|| from_environment("LVS_SIM_FIRST")).unwrap_or(1);
