@@ -1,68 +1,208 @@
-//! Turns the start and the end of critical conditions into events. Pure.
+//! Alarms: the states that a pair of events starts and ends. Pure.
+//!
+//! An alarm is a critical condition or an unreachable member. Each node keeps its own record in
+//! step with what it sees, also across restarts.
 
-use lvs_model::{Condition, ConditionKey, Event, EventKind, NodeName, Severity};
-use std::collections::BTreeMap;
+use lvs_model::{Condition, Event, EventKind, NodeName, Severity};
+use serde::{Deserialize, Serialize};
+use std::{collections::BTreeMap, time::Duration};
 
-/// The critical conditions that have been announced.
-#[derive(Debug, Default)]
-pub struct Alarms(BTreeMap<ConditionKey, Condition>);
+/// After a start, conditions need this long to be detected again and pass their grace periods, and
+/// members to be heard.
+const SETTLE: Duration = Duration::from_secs(10);
+/// The last event of an alarm that this node does not see is remembered for a day.
+const MEMORY_MS: u64 = 24 * 3600 * 1000;
 
-/// A critical condition that has started or ended.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct AlarmChange {
-    /// [`EventKind::ConditionRaised`] or [`EventKind::ConditionCleared`].
-    pub kind: EventKind,
-    /// The condition, as it was last seen.
-    pub condition: Condition,
+/// Identifies an alarm on all nodes: the family of its events, and their subject.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub(crate) struct AlarmKey(String);
+
+impl AlarmKey {
+    /// The alarm that an event starts or ends, if any.
+    pub(crate) fn of(event: &Event) -> Option<Self> {
+        event.kind.is_observed_independently().then(|| Self::new(event.kind, &event.subject))
+    }
+
+    fn new(kind: EventKind, subject: &str) -> Self {
+        Self(format!("{} {subject}", kind.family()))
+    }
+
+    /// The unreachable member, unless the alarm is a condition.
+    pub(crate) fn member(&self) -> Option<NodeName> {
+        self.0.strip_prefix("node ")?.parse().ok()
+    }
+
+    /// The kind of the event that starts or ends this alarm.
+    pub(crate) fn kind(&self, is_raised: bool) -> EventKind {
+        match (self.member(), is_raised) {
+            (Some(_), true) => EventKind::NodeSilent,
+            (Some(_), false) => EventKind::NodeHeard,
+            (None, true) => EventKind::ConditionRaised,
+            (None, false) => EventKind::ConditionCleared,
+        }
+    }
+
+    /// An event that starts or ends this alarm.
+    pub(crate) fn event(&self, is_raised: bool, text: &str, by: &NodeName, unix_ms: u64) -> Event {
+        let (kind, subject) = (self.kind(is_raised), self.0.split_once(' ').unwrap_or_default().1);
+        let id = format!("{by}-{unix_ms}-{kind}-{}", subject.replace(' ', "-"));
+        Event::new(id, unix_ms, by, kind, subject, text)
+    }
+
+    /// The text of the end, if nothing more is known about the alarm.
+    pub(crate) fn end_text(&self) -> &'static str {
+        if self.member().is_some() { "is reachable again" } else { "resolved: it no longer holds" }
+    }
+}
+
+/// Returns true if the event starts an alarm.
+pub(crate) fn is_raise(event: &Event) -> bool {
+    matches!(event.kind, EventKind::ConditionRaised | EventKind::NodeSilent)
+}
+
+/// The last of `events` for each alarm.
+pub(crate) fn last_events(events: &[Event]) -> BTreeMap<AlarmKey, &Event> {
+    events.iter().filter_map(|event| Some((AlarmKey::of(event)?, event))).collect()
+}
+
+/// The subject of a condition's events. Conditions that differ only in their node share it.
+pub fn condition_subject(condition: &Condition) -> String {
+    format!("{} {}", condition.code, condition.subject)
+}
+
+/// The alarms that one node sees now.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct SeenAlarms {
+    /// Each with the event that started it.
+    pub(crate) raised: BTreeMap<AlarmKey, Event>,
+    /// False after a start, while a condition may be missing only because it is not detected yet.
+    pub(crate) is_settled: bool,
+}
+
+/// The texts of the two events of an alarm.
+#[derive(Debug)]
+struct Texts {
+    start: String,
+    end: String,
+}
+
+/// Derives one node's alarm events from the difference between its record and what it sees.
+#[derive(Debug)]
+pub struct Alarms {
+    me: NodeName,
+    recorded: BTreeMap<AlarmKey, Event>,
+    seen: BTreeMap<AlarmKey, Texts>,
+    /// For each member, the time from which its silence counts.
+    expected: BTreeMap<NodeName, Duration>,
+    /// The time from which a condition of an earlier run has ended, unless it is seen again.
+    settled_at: Option<Duration>,
 }
 
 impl Alarms {
-    /// Replaces the current conditions and returns the changes among the critical ones.
-    pub fn update(&mut self, conditions: Vec<Condition>) -> Vec<AlarmChange> {
-        let critical =
-            conditions.into_iter().filter(|condition| condition.severity == Severity::Critical);
-        let previous = std::mem::replace(
-            &mut self.0,
-            critical.map(|condition| (condition.key(), condition)).collect(),
-        );
-        let only_in = |these: &BTreeMap<ConditionKey, Condition>,
-                       others: &BTreeMap<ConditionKey, Condition>,
-                       kind| {
-            let only = these.iter().filter(|(key, _)| !others.contains_key(key));
-            only.map(|(_, condition)| AlarmChange { kind, condition: condition.clone() })
-                .collect::<Vec<_>>()
-        };
-        [
-            only_in(&previous, &self.0, EventKind::ConditionCleared),
-            only_in(&self.0, &previous, EventKind::ConditionRaised),
-        ]
-        .concat()
+    /// Resumes from this node's `record`, which is in time order.
+    pub fn new(me: NodeName, record: &[Event]) -> Self {
+        let recorded = last_events(record).into_iter().map(|(key, last)| (key, last.clone()));
+        Self {
+            me,
+            recorded: recorded.collect(),
+            seen: BTreeMap::new(),
+            expected: BTreeMap::new(),
+            settled_at: None,
+        }
+    }
+
+    /// Returns the events to record, given the current conditions and whether each member is
+    /// reachable. `now` is monotonic.
+    pub fn update(
+        &mut self,
+        conditions: &[Condition],
+        members: &BTreeMap<NodeName, bool>,
+        now: Duration,
+        unix_ms: u64,
+    ) -> Vec<Event> {
+        let is_settled = now >= *self.settled_at.get_or_insert(now + SETTLE);
+        let mut seen = self.silent_members(members, now);
+        seen.extend(conditions.iter().filter_map(critical));
+        let before = std::mem::replace(&mut self.seen, seen);
+        let open = self.recorded.iter().filter(|(_, last)| is_raise(last));
+        // A node that left or was removed has its own event, and is not reachable again.
+        let ended = open.map(|(key, _)| key).filter(|key| match key.member() {
+            Some(name) => members.get(&name) == Some(&true),
+            None => !self.seen.contains_key(key) && (is_settled || before.contains_key(key)),
+        });
+        let ends =
+            ended.map(|key| (key, false, before.get(key).map_or(key.end_text(), |of| &of.end)));
+        // A restart repeats the conditions that still hold, for the log.
+        let started = self.seen.iter().filter(|(key, _)| {
+            !self.recorded.get(key).is_some_and(is_raise)
+                || key.member().is_none() && !before.contains_key(key)
+        });
+        let starts = started.map(|(key, texts)| (key, true, texts.start.as_str()));
+        let changes: Vec<(AlarmKey, Event)> = (ends.chain(starts))
+            .map(|(key, is_raised, text)| {
+                // Records are sorted by time, and the clock may have been set back.
+                let after = self.recorded.get(key).map_or(0, |last| last.unix_ms.saturating_add(1));
+                (key.clone(), key.event(is_raised, text, &self.me, unix_ms.max(after)))
+            })
+            .collect();
+        self.recorded.extend(changes.iter().cloned());
+        self.recorded.retain(|key, last| {
+            let is_open = is_raise(last) && key.member().is_none_or(|of| members.contains_key(&of));
+            is_open || unix_ms.saturating_sub(last.unix_ms) < MEMORY_MS
+        });
+        changes.into_iter().map(|(_, event)| event).collect()
+    }
+
+    fn silent_members(
+        &mut self,
+        members: &BTreeMap<NodeName, bool>,
+        now: Duration,
+    ) -> BTreeMap<AlarmKey, Texts> {
+        self.expected.retain(|name, _| members.contains_key(name));
+        let mut silent = BTreeMap::new();
+        for (name, is_reachable) in members {
+            let expected = self.expected.entry(name.clone()).or_insert(now + SETTLE);
+            if *is_reachable {
+                *expected = now;
+            } else if now >= *expected {
+                let key = AlarmKey::new(EventKind::NodeSilent, name.as_str());
+                let end = key.end_text().to_owned();
+                silent.insert(key, Texts { start: "is unreachable".to_owned(), end });
+            }
+        }
+        silent
+    }
+
+    /// The alarms of the last update, which happened at `now`.
+    pub fn seen(&self, now: Duration) -> SeenAlarms {
+        let raised = self.recorded.iter().filter(|(key, _)| self.seen.contains_key(key));
+        SeenAlarms {
+            raised: raised.map(|(key, event)| (key.clone(), event.clone())).collect(),
+            is_settled: self.settled_at.is_some_and(|at| now >= at),
+        }
+    }
+
+    /// The time until an update may have events even if its input is the same.
+    pub fn next_due(&self, now: Duration) -> Option<Duration> {
+        let deadlines = self.expected.values().chain(&self.settled_at);
+        deadlines.filter(|at| **at > now).min().map(|at| at.saturating_sub(now))
     }
 }
 
-impl AlarmChange {
-    /// The event as `node` records it. Records of several nodes merge by kind and subject, so the
-    /// subject starts with the code.
-    pub fn event(&self, node: &NodeName, unix_ms: u64) -> Event {
-        let Self { kind, condition } = self;
-        let subject = format!("{} {}", condition.code, condition.subject);
-        let text = match kind {
-            EventKind::ConditionRaised => format!("critical: {condition}"),
-            _ => format!("resolved: {}", condition.message),
-        };
-        let node_name = condition.node.as_ref().map_or("", NodeName::as_str);
-        let id =
-            format!("{node}-{unix_ms}-{kind}-{}-{}-{node_name}", condition.code, condition.subject);
-        Event::new(id, unix_ms, node, *kind, &subject, &text)
-    }
+fn critical(condition: &Condition) -> Option<(AlarmKey, Texts)> {
+    (condition.severity == Severity::Critical).then(|| {
+        let key = AlarmKey::new(EventKind::ConditionRaised, &condition_subject(condition));
+        let end = format!("resolved: {}", condition.message);
+        (key, Texts { start: format!("critical: {condition}"), end })
+    })
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
-    use lvs_model::Scope;
+    use lvs_model::{Scope, state::fixture::name};
 
-    fn down(service: &str, severity: Severity, message: &str) -> Condition {
+    pub(crate) fn down(service: &str, severity: Severity, message: &str) -> Condition {
         Condition {
             code: "service_down".to_owned(),
             severity,
@@ -78,20 +218,33 @@ mod tests {
 
     #[test]
     fn critical_condition_is_announced_once_and_cleared_once() {
-        let (mut alarms, node) = (Alarms::default(), "d1".parse().unwrap());
-        let mut texts = |conditions| {
-            alarms
-                .update(conditions)
-                .iter()
-                .map(|change| change.event(&node, 5).text)
-                .collect::<Vec<_>>()
+        let mut alarms = Alarms::new(name("d1"), &[]);
+        let mut texts = |condition| {
+            let events = alarms.update(&[condition], &BTreeMap::new(), Duration::ZERO, 5);
+            events.into_iter().map(|event| event.text).collect::<Vec<_>>()
         };
-        assert_eq!(texts(vec![down("http", Severity::Warning, "a")]), [""; 0]);
-        assert_eq!(texts(vec![down("http", Severity::Critical, "b")]), ["critical: b: repair it"]);
-        assert_eq!(texts(vec![down("http", Severity::Critical, "c")]), [""; 0]);
+        assert_eq!(texts(down("http", Severity::Warning, "a")), [""; 0]);
+        assert_eq!(texts(down("http", Severity::Critical, "b")), ["critical: b: repair it"]);
+        assert_eq!(texts(down("http", Severity::Critical, "c")), [""; 0]);
         assert_eq!(
-            texts(vec![down("dns", Severity::Critical, "d")]),
+            texts(down("dns", Severity::Critical, "d")),
             ["resolved: c", "critical: d: repair it"]
         );
+    }
+
+    #[test]
+    fn only_members_are_silent_and_new_ones_get_time() {
+        let mut alarms = Alarms::new(name("d2"), &[]);
+        let mut texts = |second, members: &[(&str, bool)]| {
+            let members = members.iter().map(|(node, is_live)| (name(node), *is_live)).collect();
+            let events = alarms.update(&[], &members, Duration::from_secs(second), second);
+            events.iter().map(|of| format!("{} {}", of.subject, of.text)).collect::<Vec<_>>()
+        };
+        assert_eq!(texts(0, &[("d1", true), ("r1", false), ("r9", true)]), [""; 0]);
+        assert_eq!(texts(1, &[("d1", false), ("r1", false)]), ["d1 is unreachable"]);
+        assert_eq!(texts(2, &[("d1", true), ("r1", false)]), ["d1 is reachable again"]);
+        assert_eq!(texts(10, &[("r1", false)]), ["r1 is unreachable"]);
+        assert_eq!(texts(11, &[]), [""; 0], "r1 was removed");
+        assert_eq!(texts(12, &[("r1", true)]), ["r1 is reachable again"]);
     }
 }

@@ -5,7 +5,8 @@
 //!
 //! - `record`, `io::record_file`: one node's bounded record.
 //! - `merge`, `seen`: combine the records of several nodes, and filter out events seen before.
-//! - `alarms`: turns critical conditions into events.
+//! - `alarms`: turns critical conditions and unreachable members into events.
+//! - `announcer`: keeps a receiver's last message about each of those true.
 //! - `notifier`: picks the node that sends to a `[[notify]]` receiver.
 //! - `delivery`: queues, formats and sends events and alerts.
 //! - `moves`, `moves_task`: report this director's VIP states to scripts and FIFOs, as keepalived
@@ -13,6 +14,7 @@
 //! - `pools`, `hooks_task`: do the same for services and servers, and run `[[hook]]` commands.
 
 mod alarms;
+mod announcer;
 pub mod delivery;
 mod hooks_task;
 mod io;
@@ -24,7 +26,8 @@ mod pools;
 mod record;
 mod seen;
 
-pub use alarms::Alarms;
+pub use alarms::{Alarms, SeenAlarms, condition_subject};
+pub use announcer::{AlarmLedger, AlarmReport, Announcer, Outcome, Round};
 pub use io::record_file::{EventCounts, EventLog, delete_event_log};
 pub use merge::{EventHistory, MissingNode};
 pub use moves_task::{MoveNotifier, MoveSources, NotifyErrors, run as notify_moves};

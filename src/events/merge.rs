@@ -1,9 +1,10 @@
 //! Merges the event records of several nodes. Pure.
 
-use lvs_model::{Event, EventKind, NodeName};
+use crate::alarms::{AlarmKey, SeenAlarms, is_raise};
+use lvs_model::{Event, NodeName};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Matching observations by different nodes within this window are one event. Nodes detect an
 /// unreachable peer at slightly different times.
@@ -48,6 +49,21 @@ impl EventHistory {
         history.events = merge(all);
         history
     }
+
+    /// Removes the last ends of the alarms that some node still sees.
+    pub fn hide_early_ends<'a>(&mut self, seen: impl Iterator<Item = &'a SeenAlarms>) {
+        let mut open: BTreeSet<&AlarmKey> = seen.flat_map(|seen| seen.raised.keys()).collect();
+        self.events.reverse();
+        self.events.retain(|event| match AlarmKey::of(event) {
+            Some(key) if is_raise(event) => {
+                open.remove(&key);
+                true
+            }
+            Some(key) => !open.contains(&key),
+            None => true,
+        });
+        self.events.reverse();
+    }
 }
 
 /// Returns true if two events are separate observations of the same occurrence.
@@ -63,23 +79,19 @@ fn merge(events: impl IntoIterator<Item = Event>) -> Vec<Event> {
     // Events of one log entry share a timestamp, so break ties by ID.
     all.sort_by(|a, b| (a.unix_ms, &a.id).cmp(&(b.unix_ms, &b.id)));
     let mut merged: Vec<Event> = Vec::with_capacity(all.len());
-    let (mut known, mut witnessed) =
-        (BTreeMap::<String, usize>::new(), BTreeMap::<(EventKind, String), usize>::new());
+    let (mut known, mut latest) =
+        (BTreeMap::<String, usize>::new(), BTreeMap::<AlarmKey, usize>::new());
     for event in all {
-        let key = (event.kind, event.subject.clone());
-        let same = match known.get(&event.id) {
-            Some(at) => Some(*at),
-            None if event.kind.is_observed_independently() => {
-                witnessed.get(&key).filter(|at| is_same_observation(&merged[**at], &event)).copied()
-            }
-            None => None,
-        };
+        let key = AlarmKey::of(&event);
+        // Only the alarm's latest event counts, so that a start never merges across an end.
+        let observed = key.as_ref().and_then(|key| latest.get(key));
+        let observed = observed.filter(|at| is_same_observation(&merged[**at], &event));
+        let same = known.get(&event.id).or(observed).copied();
         match same {
             Some(at) => merged[at].seen_by.extend(event.seen_by),
             None => {
                 known.insert(event.id.clone(), merged.len());
-                witnessed
-                    .extend(event.kind.is_observed_independently().then_some((key, merged.len())));
+                latest.extend(key.map(|key| (key, merged.len())));
                 merged.push(event);
             }
         }
@@ -90,6 +102,7 @@ fn merge(events: impl IntoIterator<Item = Event>) -> Vec<Event> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use lvs_model::EventKind;
 
     fn event(id: &str, unix_ms: u64, node: &str, kind: EventKind) -> Event {
         Event::new(id.to_owned(), unix_ms, &node.parse().unwrap(), kind, "d1", "text")
@@ -120,13 +133,20 @@ mod tests {
         let merged = merge([
             unreachable("r1", 300),
             unreachable("d2", 100),
-            reachable("d2", 400),
             unreachable("r2", 5100),
+            reachable("d2", 5200),
             unreachable("d2", 9000),
         ]);
-        assert_eq!(ids(&merged), ["d2/100", "d2/400", "d2/9000"]);
+        assert_eq!(ids(&merged), ["d2/100", "d2/5200", "d2/9000"]);
         let seen_by: Vec<&str> = merged[0].seen_by.iter().map(NodeName::as_str).collect();
         assert_eq!(seen_by, ["d2", "r1", "r2"]);
+    }
+
+    #[test]
+    fn start_does_not_merge_across_an_end() {
+        let kinds = [EventKind::NodeSilent, EventKind::NodeHeard, EventKind::NodeSilent];
+        let events = (1..).zip(kinds).map(|(n, kind)| event(&n.to_string(), n, "d2", kind));
+        assert_eq!(ids(&merge(events)), ["1", "2", "3"]);
     }
 
     #[test]

@@ -76,7 +76,7 @@ impl Notifier {
     }
 
     /// Returns the events to deliver now, given the progress `reported` by the nodes that responded
-    /// and the `live` nodes.
+    /// and the `live` nodes. Alarms are left to the [`crate::Announcer`].
     pub fn due(
         &mut self,
         events: &[Event],
@@ -114,8 +114,10 @@ impl Notifier {
         if !self.is_sending {
             return Vec::new();
         }
-        let after: Vec<Event> =
-            events.iter().filter(|event| event.unix_ms > self.begin_unix_ms).cloned().collect();
+        let is_due = |event: &&Event| {
+            event.unix_ms > self.begin_unix_ms && !event.kind.is_observed_independently()
+        };
+        let after: Vec<Event> = events.iter().filter(is_due).cloned().collect();
         self.seen.filter_new(&after)
     }
 }

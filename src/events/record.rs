@@ -16,6 +16,11 @@ pub struct EventQuery {
     pub most: u32,
 }
 
+impl EventQuery {
+    /// The whole record.
+    pub const ALL: Self = Self { since_unix_ms: 0, most: u32::MAX };
+}
+
 /// Events in arrival order, without duplicates.
 #[derive(Debug, Default)]
 pub struct Record {
@@ -95,7 +100,7 @@ mod tests {
         Event::new(format!("log/{n}/0"), n, &node, EventKind::ServerDown, "http/r1", "is down")
     }
 
-    const ALL: EventQuery = EventQuery { since_unix_ms: 0, most: u32::MAX };
+    const ALL: EventQuery = EventQuery::ALL;
 
     #[test]
     fn events_are_deduplicated_and_sorted() {

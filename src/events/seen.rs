@@ -1,8 +1,11 @@
 //! Filters already seen events out of repeated, overlapping queries. Pure.
 
-use super::merge::is_same_observation;
+use super::{
+    alarms::{AlarmKey, is_raise, last_events},
+    merge::is_same_observation,
+};
 use lvs_model::Event;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Maximum events remembered: more than can occur while one is still arriving late.
 const MAX_REMEMBERED: usize = 20_000;
@@ -14,13 +17,25 @@ pub struct SeenEvents {
     known: BTreeMap<u64, Event>,
     ids: BTreeMap<String, u64>,
     count: u64,
+    /// The alarms whose last returned event raised them.
+    open: BTreeSet<AlarmKey>,
 }
 
 impl SeenEvents {
-    /// Returns the events not seen before, and remembers them.
+    /// Returns the events not seen before, and remembers them. The last event of an alarm is
+    /// returned even so, if the reader would otherwise be left with the opposite.
     pub fn filter_new(&mut self, events: &[Event]) -> Vec<Event> {
-        let fresh: Vec<Event> =
+        let mut fresh: Vec<Event> =
             events.iter().filter(|event| !self.contains(event)).cloned().collect();
+        let shown: BTreeMap<AlarmKey, bool> =
+            last_events(&fresh).into_iter().map(|(key, last)| (key, is_raise(last))).collect();
+        for (key, last) in last_events(events) {
+            let was_open = self.open.remove(&key);
+            if shown.get(&key).copied().unwrap_or(was_open) != is_raise(last) {
+                fresh.push(last.clone());
+            }
+            self.open.extend(is_raise(last).then_some(key));
+        }
         for event in &fresh {
             self.count += 1;
             self.ids.insert(event.id.clone(), self.count);

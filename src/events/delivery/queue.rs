@@ -7,6 +7,7 @@ use super::{
     error::SendError,
     retry::{Pacer, Retry},
 };
+use crate::Outcome;
 use lvs_model::Event;
 use std::{
     collections::{BTreeSet, VecDeque},
@@ -23,6 +24,8 @@ struct Waiting {
     event: Event,
     retry: Retry,
     first_attempt: Option<Duration>,
+    /// The progress stays at this time while the event waits.
+    done_unix_ms: u64,
 }
 
 #[derive(Debug)]
@@ -32,6 +35,7 @@ pub(super) struct Queue {
     /// The time of the latest event that has left the queue.
     latest_unix_ms: u64,
     dropped: u64,
+    outcomes: Vec<Outcome>,
 }
 
 impl Queue {
@@ -41,15 +45,33 @@ impl Queue {
             pacer: Pacer::new(gap),
             latest_unix_ms: done_unix_ms,
             dropped: 0,
+            outcomes: Vec::new(),
         }
     }
 
     pub(super) fn push(&mut self, event: Event, now: Duration) {
+        let mut done_unix_ms = event.unix_ms.saturating_sub(1);
+        if event.kind.is_observed_independently() {
+            // Alarms are queued again after any loss.
+            let last = self.waiting.iter().rfind(|last| last.event.subject == event.subject);
+            if last.is_some_and(|last| last.event.id == event.id) {
+                return;
+            }
+            // An old alarm must not make a successor repeat the events since.
+            done_unix_ms = done_unix_ms.max(self.latest_unix_ms);
+            // The end of a partition changes alarms, and may have brought the receiver back.
+            self.pacer.retry_outage(now);
+        }
         if self.waiting.len() == CAPACITY {
             self.dropped += 1;
-            self.remove(0);
+            self.remove(0, Outcome::Dropped);
         }
-        self.waiting.push_back(Waiting { event, retry: Retry::at(now), first_attempt: None });
+        self.waiting.push_back(Waiting {
+            event,
+            retry: Retry::at(now),
+            first_attempt: None,
+            done_unix_ms,
+        });
     }
 
     /// Returns the position of the next event to send, and when it is due.
@@ -73,15 +95,14 @@ impl Queue {
     pub(super) fn record(&mut self, at: usize, result: &Result<(), SendError>, now: Duration) {
         let Err(error) = result else {
             self.pacer.succeeded(now);
-            return self.remove(at);
+            return self.remove(at, Outcome::Answered);
         };
         let waiting = &mut self.waiting[at];
         waiting.retry = self.pacer.failed(waiting.retry, error, now);
-        if matches!(error, SendError::Refused(_))
-            || now >= *waiting.first_attempt.get_or_insert(now) + GIVE_UP
-        {
+        let is_refused = matches!(error, SendError::Refused(_));
+        if is_refused || now >= *waiting.first_attempt.get_or_insert(now) + GIVE_UP {
             self.dropped += 1;
-            self.remove(at);
+            self.remove(at, if is_refused { Outcome::Answered } else { Outcome::Dropped });
         }
     }
 
@@ -92,10 +113,7 @@ impl Queue {
 
     /// The time from which a restarted agent, or the next node, resumes.
     pub(super) fn done_unix_ms(&self) -> u64 {
-        self.waiting
-            .iter()
-            .map(|waiting| waiting.event.unix_ms.saturating_sub(1))
-            .fold(self.latest_unix_ms, u64::min)
+        self.waiting.iter().map(|waiting| waiting.done_unix_ms).fold(self.latest_unix_ms, u64::min)
     }
 
     /// The number of events that were dropped since the last call.
@@ -103,9 +121,17 @@ impl Queue {
         std::mem::take(&mut self.dropped)
     }
 
-    fn remove(&mut self, at: usize) {
-        let unix_ms = self.waiting.remove(at).map_or(0, |waiting| waiting.event.unix_ms);
-        self.latest_unix_ms = self.latest_unix_ms.max(unix_ms);
+    /// What became of the alarm events that have left the queue since the last call.
+    pub(super) fn take_outcomes(&mut self) -> Vec<Outcome> {
+        std::mem::take(&mut self.outcomes)
+    }
+
+    fn remove(&mut self, at: usize, outcome: fn(Event) -> Outcome) {
+        let Some(Waiting { event, .. }) = self.waiting.remove(at) else { return };
+        self.latest_unix_ms = self.latest_unix_ms.max(event.unix_ms);
+        if event.kind.is_observed_independently() {
+            self.outcomes.push(outcome(event));
+        }
     }
 }
 
@@ -197,6 +223,19 @@ mod tests {
         assert_eq!((queue.done_unix_ms(), queue.has_failures()), (1, true));
         queue.record(0, &Ok(()), Duration::from_secs(9));
         assert_eq!((queue.done_unix_ms(), queue.has_failures()), (3, false));
+    }
+
+    #[test]
+    fn new_alarm_ends_the_backoff_and_waits_once() {
+        let (mut queue, now) = (queue(0, &["a"]), Duration::from_secs(1));
+        for _ in 0..9 {
+            queue.record(0, &Err(SendError::Unreachable(String::new())), Duration::ZERO);
+        }
+        let alarm =
+            Event { kind: EventKind::NodeHeard, subject: "b".to_owned(), ..queue.event(0).clone() };
+        queue.push(alarm.clone(), now);
+        queue.push(alarm, now);
+        assert_eq!(drain(queue, |_, _| Ok(())), [(1, 1), (1, 1)]);
     }
 
     #[test]

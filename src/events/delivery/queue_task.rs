@@ -5,11 +5,12 @@ use super::{
     queue::Queue,
     status_task::{Delivery, Reporter},
 };
+use crate::Outcome;
 use lvs_model::{Event, NotifyTarget};
 use tokio::{
     sync::{
         broadcast::{self, error::RecvError},
-        watch,
+        mpsc, watch,
     },
     time::{Instant, sleep_until},
 };
@@ -20,18 +21,23 @@ pub async fn run(
     mut sender: EventSender,
     mut events: broadcast::Receiver<Event>,
     out: watch::Sender<Delivery>,
+    outcomes: mpsc::Sender<Outcome>,
 ) {
     let mut queue = Queue::new(sender.gap(), out.borrow().done_unix_ms);
     let (mut reporter, start) = (Reporter::new(target.receiver.to_string(), out), Instant::now());
     loop {
         let next = queue.next();
         let (at, due) = next.unwrap_or_default();
+        let mut lost = None;
         // Both arms are cancel-safe. New events go first, so that the progress accounts for them.
         tokio::select! {
             biased;
             received = events.recv() => match received {
                 Ok(event) => queue.push(event, start.elapsed()),
-                Err(RecvError::Lagged(count)) => reporter.dropped(count),
+                Err(RecvError::Lagged(count)) => {
+                    reporter.dropped(count);
+                    lost = Some(Outcome::Lost);
+                }
                 Err(RecvError::Closed) => std::future::pending().await,
             },
             () = sleep_until(start + due), if next.is_some() => {
@@ -46,6 +52,11 @@ pub async fn run(
                 reporter.dropped(queue.take_dropped());
                 reporter.update(|delivery| delivery.done_unix_ms = queue.done_unix_ms());
             }
+        }
+        for outcome in queue.take_outcomes().into_iter().chain(lost) {
+            // The reader empties the channel after each poll, and outlives this task.
+            let _ = outcomes.send(outcome).await;
+            reporter.wake();
         }
     }
 }

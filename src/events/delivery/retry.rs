@@ -54,6 +54,13 @@ impl Pacer {
         *self = Self { not_before: now + self.gap, ..Self::new(self.gap) };
     }
 
+    /// Ends the backoff of an outage.
+    pub(super) fn retry_outage(&mut self, now: Duration) {
+        if std::mem::take(&mut self.outages) > 0 {
+            self.not_before = self.not_before.min(now + self.gap);
+        }
+    }
+
     /// Returns the new schedule of the message.
     ///
     /// One failing message delays only itself. Once a second one fails, the cause is probably the

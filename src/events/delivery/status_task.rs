@@ -38,6 +38,11 @@ impl Reporter {
         });
     }
 
+    /// Wakes the reader, which has an outcome to collect.
+    pub(super) fn wake(&self) {
+        self.out.send_modify(|_| {});
+    }
+
     pub(super) fn failed(&mut self, subject: &str, error: SendError) {
         if let Some(times) = self.failures.due(&(), &error.to_string(), BootClock.now()) {
             tracing::warn!(receiver = self.receiver, subject, %error, times, "notification failed");

@@ -2,7 +2,7 @@
 //! power cut loses only the latest.
 
 use crate::{
-    EventQuery,
+    AlarmLedger, AlarmReport, EventQuery, SeenAlarms,
     record::{HALF_BYTES, Record, RecordWrite},
 };
 use lvs_base::{
@@ -49,6 +49,7 @@ struct State {
     file: Option<File>,
     failing: LogThrottles<()>,
     counts: EventCounts,
+    alarms: AlarmReport,
 }
 
 /// The number of events recorded since the log was opened.
@@ -77,7 +78,7 @@ impl EventLog {
     /// Records an event unless it is a duplicate.
     pub fn add(&self, event: Event) {
         let mut state = self.state();
-        let State { record, file, failing, counts } = &mut *state;
+        let State { record, file, failing, counts, .. } = &mut *state;
         let (kind, subject) = (event.kind, event.subject.clone());
         let Some(operation) = record.add(event) else { return };
         *counts.by_kind.entry(kind).or_default() += 1;
@@ -110,7 +111,21 @@ impl EventLog {
         self.state().counts.clone()
     }
 
-    /// Returns a watch that changes whenever an event is added.
+    /// The report that accompanies this node's events. It is kept in memory.
+    pub fn alarm_report(&self) -> AlarmReport {
+        self.state().alarms.clone()
+    }
+
+    pub fn report_seen(&self, seen: SeenAlarms) {
+        let before = std::mem::replace(&mut self.state().alarms.seen, seen.clone());
+        self.0.count.send_if_modified(|_| before != seen);
+    }
+
+    pub fn report_ledgers(&self, ledgers: BTreeMap<String, AlarmLedger>) {
+        self.state().alarms.ledgers = ledgers;
+    }
+
+    /// Returns a watch that changes whenever an event is added or this node's alarms change.
     pub fn count(&self) -> watch::Receiver<u64> {
         self.0.count.subscribe()
     }
@@ -186,7 +201,7 @@ mod tests {
     use super::*;
     use lvs_base::io::scratch::Scratch;
 
-    const ALL: EventQuery = EventQuery { since_unix_ms: 0, most: u32::MAX };
+    const ALL: EventQuery = EventQuery::ALL;
 
     fn event(n: u64) -> Event {
         Event::new(

@@ -5,7 +5,7 @@ use crate::{
     verify::{MachineQuery, MachineResponse},
 };
 use lvs_cluster::raft::RaftNode;
-use lvs_events::{EventHistory, EventQuery, ProgressByReceiver};
+use lvs_events::{AlarmReport, EventHistory, EventQuery, ProgressByReceiver};
 use lvs_model::{Level, NodeName};
 use std::collections::BTreeMap;
 
@@ -16,13 +16,15 @@ const MIN_EVENTS_PER_NODE: u32 = 500;
 /// Nodes that support this level understand [`MachineQuery::EventsAsJson`].
 const EVENTS_AS_JSON: Level = Level(3);
 
-/// Returns the events that reachable members recorded since `since_unix_ms`, and each responding
-/// member's notification progress.
-pub async fn history(
-    machine: &Machine,
-    raft: &RaftNode,
-    since_unix_ms: u64,
-) -> (EventHistory, BTreeMap<NodeName, ProgressByReceiver>) {
+/// The responses of the reachable members.
+pub struct Responses {
+    pub history: EventHistory,
+    pub progress: BTreeMap<NodeName, ProgressByReceiver>,
+    pub alarms: BTreeMap<NodeName, AlarmReport>,
+}
+
+/// Asks the reachable members for the events that they recorded since `since_unix_ms`.
+pub async fn history(machine: &Machine, raft: &RaftNode, since_unix_ms: u64) -> Responses {
     let (state, view) = (machine.state.borrow().clone(), machine.view.borrow().clone());
     let is_reachable =
         |name: &NodeName| *name == machine.me || view.nodes.get(name).is_some_and(|node| node.live);
@@ -40,8 +42,9 @@ pub async fn history(
         machine.query(raft, newer, MachineQuery::EventsAsJson(query)),
         machine.query(raft, older, MachineQuery::Events(query))
     );
-    let (mut records, mut progress) = (Vec::new(), BTreeMap::new());
+    let (mut records, mut progress, mut alarms) = (Vec::new(), BTreeMap::new(), BTreeMap::new());
     for (node, answer) in newer.into_iter().chain(older) {
+        alarms.extend(answer.as_ref().ok().map(|answer| (node.clone(), alarm_report(answer))));
         let events = answer.and_then(MachineResponse::events).map(|(events, handed_over)| {
             progress.insert(node.clone(), handed_over);
             events
@@ -49,5 +52,13 @@ pub async fn history(
         records.push((node, events));
     }
     records.extend(unreachable.into_keys().map(|node| (node, Err("unreachable".to_owned()))));
-    (EventHistory::merge_responses(records, limit), progress)
+    let mut history = EventHistory::merge_responses(records, limit);
+    history.hide_early_ends(alarms.values().map(|report| &report.seen));
+    Responses { history, progress, alarms }
+}
+
+/// The report is empty if the node runs an earlier release.
+fn alarm_report(response: &MachineResponse) -> AlarmReport {
+    let MachineResponse::EventsAsJson(entries, _) = response else { return AlarmReport::default() };
+    entries.last().and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default()
 }

@@ -1,6 +1,6 @@
 //! Collects the cluster's events for the receivers of `[[notify]]`, and saves their progress.
 
-use super::history_task::history;
+use super::history_task::{Responses, history};
 use crate::{dispatch::projections, machine::Machine};
 use futures_util::FutureExt;
 use lvs_base::{
@@ -11,18 +11,24 @@ use lvs_base::{
 };
 use lvs_cluster::{gossip::ClusterView, raft::RaftNode};
 use lvs_events::{
-    Notifier, ProgressByReceiver,
+    AlarmLedger, Announcer, EventQuery, Notifier, Outcome, ProgressByReceiver, Round,
     delivery::{
         Alert, AlertInputs, Delivery, Duty, NotifyFailed, QUEUE_CAPACITY, Sender, deliver_alerts,
         deliver_events,
     },
 };
 use lvs_health::ScriptRunner;
-use lvs_model::{Condition, Event, NotifyTarget, config::AgentConfig, public_key};
+use lvs_model::{
+    Condition, Event, EventKind, NodeName, NotifyTarget, config::AgentConfig, public_key,
+};
 use serde::{Serialize, de::DeserializeOwned};
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 use tokio::{
-    sync::{broadcast, watch},
+    sync::{broadcast, mpsc, watch},
     time::{Instant, sleep, sleep_until, timeout},
 };
 use tokio_util::sync::CancellationToken;
@@ -31,6 +37,8 @@ use tokio_util::sync::CancellationToken;
 const PROGRESS_FILE: &str = "notified.json";
 /// Holds the [`OpenAlerts`].
 const ALERTS_FILE: &str = "alerts.json";
+/// Holds the [`Ledgers`].
+const LEDGERS_FILE: &str = "announced.json";
 const MAX_FILE_BYTES: u64 = 32 << 20;
 /// Older events are not sent after a restart.
 const MAX_EVENT_AGE: Duration = Duration::from_secs(3600);
@@ -42,11 +50,21 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_secs(30);
 /// A second poll follows a start or an event, so that a standby learns the sender's progress.
 const POLL_AGAIN: Duration = Duration::from_secs(2);
+/// While an [`Announcer`] waits, extra polls fetch only the events of this period.
+const RECENT: Duration = Duration::from_secs(10);
 /// The minimum pause between two polls.
 const MIN_POLL_GAP: Duration = Duration::from_millis(500);
 
 /// The alerts that this node has fired and not resolved, by the key of their receiver.
 type OpenAlerts = BTreeMap<String, Vec<Alert>>;
+/// What each receiver was last told about alarms, by its key.
+type Ledgers = BTreeMap<String, AlarmLedger>;
+
+/// The content of the files, other than the progress.
+struct Saved {
+    alerts: OpenAlerts,
+    ledgers: Ledgers,
+}
 
 /// One receiver, and the channels of its task.
 struct Receiver {
@@ -58,8 +76,22 @@ struct Receiver {
 }
 
 enum Feed {
-    Events(broadcast::Sender<Event>),
+    Events(Box<EventFeed>),
     Alerts(watch::Sender<Option<Duty>>),
+}
+
+struct EventFeed {
+    announcer: Announcer,
+    /// The events to queue once the ledger is saved.
+    due: Vec<Event>,
+    queue: broadcast::Sender<Event>,
+    outcomes: mpsc::Receiver<Outcome>,
+}
+
+impl Receiver {
+    fn is_waiting(&self) -> bool {
+        matches!(&self.feed, Feed::Events(feed) if feed.announcer.is_waiting())
+    }
 }
 
 /// The task that drives the receivers of agent.toml.
@@ -87,14 +119,14 @@ impl Notifications {
     }
 
     async fn poll(&self, tasks: &Tasks, shutdown: &CancellationToken) {
-        let mut saved_alerts: OpenAlerts = self.load(ALERTS_FILE);
+        let mut saved = Saved { alerts: self.load(ALERTS_FILE), ledgers: self.load(LEDGERS_FILE) };
         let progress: ProgressByReceiver = self.load(PROGRESS_FILE);
         let progress =
             progress.into_iter().map(|(key, progress)| (public_key(key), progress)).collect();
-        let start = |target| self.start(target, &progress, &saved_alerts, tasks, shutdown);
+        let start = |target| self.start(target, &progress, &saved, tasks, shutdown);
         let mut receivers: Vec<Receiver> = self.config.notify.iter().map(start).collect();
         // The other members learn at once that this node has these receivers too.
-        self.publish(&receivers, &mut saved_alerts).await;
+        self.publish(&mut receivers, &mut saved).await;
         let (mut written, mut view) = (self.machine.events.count(), self.machine.view.clone());
         let all_reachable = |view: &Arc<ClusterView>| {
             self.machine
@@ -105,7 +137,8 @@ impl Notifications {
                 .all(|name| view.nodes.get(name).is_some_and(|node| node.live))
         };
         let _ = timeout(PEER_TIMEOUT, view.wait_for(all_reachable)).await;
-        let (mut lookback, mut pause) = (MAX_EVENT_AGE, POLL_AGAIN);
+        let started = Instant::now();
+        let (mut lookback, mut pause, mut again) = (MAX_EVENT_AGE, POLL_AGAIN, started);
         loop {
             let snapshot = view.borrow_and_update().clone();
             let (held, live) = (projections::held(&snapshot), snapshot.live());
@@ -115,51 +148,66 @@ impl Notifications {
                 .map(|receiver| receiver.notifier.query_from_unix_ms())
                 .min()
                 .unwrap_or_default();
-            let late = unix_ms(
-                BootClock
-                    .unix_now()
-                    .saturating_sub(std::mem::replace(&mut lookback, MAX_EVENT_DELAY)),
-            );
-            let (history, answers) = history(&self.machine, &self.raft, begin.max(late)).await;
-            for Receiver { target, notifier, feed, .. } in &mut receivers {
-                let due = notifier.due(&history.events, &answers, &live);
-                match feed {
-                    // The receiving task lives as long as this one.
-                    Feed::Events(queue) => {
-                        due.into_iter()
-                            .filter(|event| target.wants(event.kind))
-                            .for_each(|event| drop(queue.send(event)));
-                    }
-                    Feed::Alerts(duty) => {
-                        let recent = history
-                            .events
-                            .iter()
-                            .filter(|event| event.unix_ms >= notifier.query_from_unix_ms());
-                        let momentary = Alert::from_events(target, &self.cluster_id, recent);
-                        send_if_changed(
-                            duty,
-                            Some(Duty { is_sender: notifier.is_sender(), momentary }),
-                        );
-                    }
-                }
-            }
+            let late = unix_ms(BootClock.unix_now().saturating_sub(lookback));
+            let responses = history(&self.machine, &self.raft, begin.max(late)).await;
+            self.decide(&mut receivers, &responses, &live, started.elapsed());
+            self.publish(&mut receivers, &mut saved).await;
             sleep(MIN_POLL_GAP).await;
-            let again = sleep_until(Instant::now() + pause);
-            tokio::pin!(again);
-            pause = loop {
-                self.publish(&receivers, &mut saved_alerts).await;
+            if lookback != RECENT {
+                again = Instant::now() + pause;
+            }
+            let extra = Instant::now() + POLL_AGAIN;
+            (pause, lookback) = loop {
+                self.publish(&mut receivers, &mut saved).await;
+                let is_waiting = extra < again && receivers.iter().any(Receiver::is_waiting);
                 let deliveries =
                     receivers.iter_mut().map(|receiver| Box::pin(receiver.delivery.changed()));
                 let delivered = futures_util::future::select_all(deliveries);
+                // A new holder has recorded an event, and a returning node may have sent some.
+                let has_news = |view: &Arc<ClusterView>| {
+                    projections::held(view) != held || view.live() != live
+                };
                 // All arms are cancel-safe, since a watch keeps unseen changes.
                 tokio::select! {
-                    () = &mut again => break POLL,
-                    _ = written.changed() => break POLL_AGAIN,
-                    // A new holder has recorded an event.
-                    _ = view.wait_for(|view| projections::held(view) != held) => break POLL_AGAIN,
+                    () = sleep_until(again) => break (POLL, MAX_EVENT_DELAY),
+                    () = sleep_until(extra), if is_waiting => break (pause, RECENT),
+                    _ = written.changed() => break (POLL_AGAIN, MAX_EVENT_DELAY),
+                    _ = view.wait_for(has_news) => break (POLL_AGAIN, MAX_EVENT_DELAY),
                     _ = delivered => {}
                 }
             };
+        }
+    }
+
+    /// Decides who sends to each receiver, and what.
+    fn decide(
+        &self,
+        receivers: &mut [Receiver],
+        Responses { history, progress, alarms }: &Responses,
+        live: &BTreeSet<NodeName>,
+        now: Duration,
+    ) {
+        let members = &self.machine.state.borrow().nodes.keys().cloned().collect();
+        let (events, unix_ms) = (&history.events, unix_ms(BootClock.unix_now()));
+        let round = Round { reports: alarms, events, members, live, now, unix_ms };
+        for Receiver { target, notifier, feed, .. } in receivers {
+            let due = notifier.due(events, progress, live);
+            match feed {
+                Feed::Events(feed) => {
+                    feed.due.extend(due.into_iter().filter(|event| target.wants(event.kind)));
+                    feed.due.extend(feed.announcer.due(&round, notifier.is_sender()));
+                    feed.due.sort_by_key(|event| event.unix_ms);
+                }
+                Feed::Alerts(duty) => {
+                    let from = notifier.query_from_unix_ms();
+                    let recent = events.iter().filter(|event| event.unix_ms >= from);
+                    let momentary = Alert::from_events(target, &self.cluster_id, recent);
+                    send_if_changed(
+                        duty,
+                        Some(Duty { is_sender: notifier.is_sender(), momentary }),
+                    );
+                }
+            }
         }
     }
 
@@ -168,7 +216,7 @@ impl Notifications {
         &self,
         target: &NotifyTarget,
         progress: &ProgressByReceiver,
-        open: &OpenAlerts,
+        saved: &Saved,
         tasks: &Tasks,
         shutdown: &CancellationToken,
     ) -> Receiver {
@@ -177,15 +225,18 @@ impl Notifications {
             .get(&key)
             .map_or(unix_ms(now), |saved| saved.done_unix_ms)
             .max(unix_ms(now.saturating_sub(MAX_EVENT_AGE)));
-        let open = open.get(&key).cloned().unwrap_or_default();
+        let open = saved.alerts.get(&key).cloned().unwrap_or_default();
         let (out, delivery) = watch::channel(Delivery { done_unix_ms: begin, open, problem: None });
         let (feed, task) =
             match Sender::new(&target.receiver, &self.scripts, self.config.address.ip()) {
                 Sender::Events(sender) => {
                     let (queue, events) = broadcast::channel(QUEUE_CAPACITY);
+                    let (report, outcomes) = mpsc::channel(QUEUE_CAPACITY);
+                    let announcer = self.announcer(target, progress.contains_key(&key), saved);
+                    let feed = EventFeed { announcer, due: Vec::new(), queue, outcomes };
                     (
-                        Feed::Events(queue),
-                        deliver_events(target.clone(), sender, events, out).boxed(),
+                        Feed::Events(Box::new(feed)),
+                        deliver_events(target.clone(), sender, events, out, report).boxed(),
                     )
                 }
                 Sender::Alerts(sender) => {
@@ -210,11 +261,46 @@ impl Notifications {
         Receiver { target: target.clone(), key, notifier, feed, delivery }
     }
 
-    /// Posts failures, and shares and saves the progress.
-    async fn publish(&self, receivers: &[Receiver], saved_alerts: &mut OpenAlerts) {
+    /// A receiver that `is_known` from an earlier run may have been sent the recorded events.
+    fn announcer(&self, target: &NotifyTarget, is_known: bool, saved: &Saved) -> Announcer {
+        let (me, key) = (self.machine.me.clone(), target.key(&self.machine.me));
+        let kinds = EventKind::ALL.iter().copied().filter(|kind| target.wants(*kind)).collect();
+        let ledger = saved.ledgers.get(&key).cloned().unwrap_or_default();
+        let record = if is_known { self.machine.events.since(EventQuery::ALL) } else { Vec::new() };
+        Announcer::new((me, key), kinds, ledger, &record, unix_ms(BootClock.unix_now()))
+    }
+
+    /// Shares and saves the ledgers, and then queues the events that are due.
+    async fn queue_due(&self, receivers: &mut [Receiver], saved: &mut Ledgers) {
+        let mut ledgers = Ledgers::new();
+        for Receiver { key, feed, .. } in receivers.iter_mut() {
+            let Feed::Events(feed) = feed else { continue };
+            while let Ok(outcome) = feed.outcomes.try_recv() {
+                feed.announcer.record(outcome, unix_ms(BootClock.unix_now()));
+            }
+            ledgers.insert(key.clone(), feed.announcer.ledger().clone());
+        }
+        self.machine.events.report_ledgers(ledgers.clone());
+        ledgers.retain(|_, ledger| !ledger.is_empty());
+        if ledgers != *saved {
+            self.save(LEDGERS_FILE, &ledgers).await;
+            *saved = ledgers;
+        }
+        for receiver in receivers {
+            let Feed::Events(feed) = &mut receiver.feed else { continue };
+            for event in std::mem::take(&mut feed.due) {
+                // The receiving task lives as long as this one.
+                let _ = feed.queue.send(event);
+            }
+        }
+    }
+
+    /// Queues what is due, posts failures, and shares and saves the progress.
+    async fn publish(&self, receivers: &mut [Receiver], saved: &mut Saved) {
+        self.queue_due(receivers, &mut saved.ledgers).await;
         let (mut handed_over, mut alerts, mut problems) =
             (ProgressByReceiver::new(), OpenAlerts::new(), Vec::new());
-        for Receiver { target, key, notifier, delivery, .. } in receivers {
+        for Receiver { target, key, notifier, delivery, .. } in receivers.iter() {
             let Delivery { done_unix_ms, open, problem } = delivery.borrow().clone();
             handed_over.insert(key.clone(), notifier.progress(done_unix_ms));
             alerts.extend((!open.is_empty()).then(|| (key.clone(), open)));
@@ -228,9 +314,9 @@ impl Notifications {
         if send_if_changed(&self.handed_over, handed_over.clone()) {
             self.save(PROGRESS_FILE, &handed_over).await;
         }
-        if alerts != *saved_alerts {
+        if alerts != saved.alerts {
             self.save(ALERTS_FILE, &alerts).await;
-            *saved_alerts = alerts;
+            saved.alerts = alerts;
         }
     }
 

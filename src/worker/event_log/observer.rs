@@ -1,14 +1,10 @@
 //! Derives the events that a node observes outside the Raft log: its VIP takeovers and releases,
-//! its local rotation decisions, unreachable nodes, reverted drift and its election as leader.
-//! Pure.
+//! its local rotation decisions, reverted drift and its election as leader. Pure.
 
 use lvs_base::{clock::BootInstant, repeats::LogThrottles};
 use lvs_cluster::gossip::{ClusterView, NodeView};
 use lvs_dataplane::reconcile::{Drift, ReconcileReport};
-use lvs_model::{
-    Event, EventKind, Holding, NodeName, Ownership, VipName,
-    state::{ClusterState, Target},
-};
+use lvs_model::{Event, EventKind, Holding, NodeName, Ownership, VipName, state::Target};
 use std::{collections::BTreeMap, time::Duration};
 
 /// A director's local decision becomes an event only after this long. Directors see every server
@@ -25,8 +21,6 @@ pub struct EventDetector {
     holding: Ownership,
     /// The other director that last claimed each group.
     holders: BTreeMap<VipName, NodeName>,
-    /// The nodes that have been reachable since the worker started, and whether they are now.
-    reachable: BTreeMap<NodeName, bool>,
     /// Time of the latest drift already handled.
     drifted: BootInstant,
     drift_repeats: LogThrottles<()>,
@@ -50,7 +44,6 @@ impl EventDetector {
             count: 0,
             holding: Ownership::new(),
             holders: BTreeMap::new(),
-            reachable: BTreeMap::new(),
             drifted: BootInstant::default(),
             drift_repeats: LogThrottles::default(),
             decided: BTreeMap::new(),
@@ -142,36 +135,12 @@ impl EventDetector {
         )
     }
 
-    /// Reports nodes that became unreachable or reachable.
-    pub fn on_gossip(
-        &mut self,
-        view: &ClusterView,
-        state: &ClusterState,
-        unix_ms: u64,
-    ) -> Vec<Event> {
-        let mut events = Vec::new();
-        let me = self.me.clone();
-        for (name, node) in view.nodes.iter().filter(|(name, _)| **name != me) {
+    /// Remembers which other director holds each group.
+    pub fn on_gossip(&mut self, view: &ClusterView) {
+        for (name, node) in view.nodes.iter().filter(|(name, _)| **name != self.me) {
             let held = node.holding.iter().filter(|(_, holding)| node.live && holding.is_held());
-            held.for_each(|(vip, _)| drop(self.holders.insert(vip.clone(), name.clone())));
-            let before = match self.reachable.get(name) {
-                // Ignore nodes that were already unreachable when this worker started.
-                None if !node.live => continue,
-                before => before.copied(),
-            };
-            self.reachable.insert(name.clone(), node.live);
-            // A node that left or was removed is unreachable too, but has its own event.
-            if before.is_none_or(|before| before == node.live) || !state.nodes.contains_key(name) {
-                continue;
-            }
-            let (kind, text) = match node.live {
-                true => (EventKind::NodeHeard, "is reachable again"),
-                false => (EventKind::NodeSilent, "is unreachable"),
-            };
-            events.push(self.event(unix_ms, kind, name.as_str(), text));
+            self.holders.extend(held.map(|(vip, _)| (vip.clone(), name.clone())));
         }
-        self.reachable.retain(|name, _| view.nodes.contains_key(name));
-        events
     }
 
     /// Reports servers that this director takes out of rotation or returns to it on its own.

@@ -5,7 +5,7 @@ use lvs_base::clock::{BootClock, Clock, unix_ms};
 use lvs_cluster::{gossip::ClusterView, raft::RaftView};
 use lvs_dataplane::reconcile::ReconcileReport;
 use lvs_events::EventLog;
-use lvs_model::{Event, NodeId, NodeName, Ownership, state::ClusterState};
+use lvs_model::{Event, NodeId, NodeName, Ownership};
 use lvs_vip::guard::protocol::AddressDrift;
 use std::sync::Arc;
 use tokio::{
@@ -23,7 +23,6 @@ pub struct EventSources {
     pub id: NodeId,
     /// Events from applied Raft log entries.
     pub log: broadcast::Receiver<Arc<Vec<Event>>>,
-    pub state: watch::Receiver<Arc<ClusterState>>,
     pub raft: watch::Receiver<RaftView>,
     /// The gossip view.
     pub view: watch::Receiver<Arc<ClusterView>>,
@@ -37,24 +36,15 @@ pub struct EventSources {
 
 /// Records events until `shutdown`.
 pub async fn run(sources: EventSources, record: EventLog, shutdown: CancellationToken) {
-    let EventSources {
-        me,
-        id,
-        mut log,
-        state,
-        mut raft,
-        mut view,
-        mut ownership,
-        mut drifts,
-        mut report,
-    } = sources;
+    let EventSources { me, id, mut log, mut raft, mut view, mut ownership, mut drifts, mut report } =
+        sources;
     let (mut detector, mut reverted) = (EventDetector::new(me), None::<AddressDrift>);
     loop {
         let (now, unix_ms) = (BootClock.now(), unix_ms(BootClock.unix_now()));
         // Gossip first, so that a takeover can name the previous director.
         let gossip = view.borrow_and_update().clone();
-        let mut events = detector.on_gossip(&gossip, &state.borrow(), unix_ms);
-        events.extend(detector.on_ownership(&ownership.borrow_and_update(), &gossip, unix_ms));
+        detector.on_gossip(&gossip);
+        let mut events = detector.on_ownership(&ownership.borrow_and_update(), &gossip, unix_ms);
         {
             let report = report.borrow_and_update();
             events.extend(detector.drift_repeats(&report.recent_drift, now, unix_ms));

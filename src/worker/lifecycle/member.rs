@@ -202,7 +202,7 @@ impl Member {
 
     /// The events that reachable members recorded since `since_unix_ms`.
     pub async fn events(&self, since_unix_ms: u64) -> EventHistory {
-        history(&self.machine, self.raft(), since_unix_ms).await.0
+        history(&self.machine, self.raft(), since_unix_ms).await.history
     }
 
     /// The latest reconcile report.

@@ -162,7 +162,6 @@ impl Parts {
             me: config.node.clone(),
             id: raft.id(),
             log: raft.take_events().expect("the event stream is taken only once"),
-            state: raft.state(),
             raft: raft.view(),
             view: channels.view.1.clone(),
             ownership: channels.ownership.clone(),

@@ -120,7 +120,9 @@ impl Machine {
                     .events
                     .since(call)
                     .into_iter()
-                    .filter_map(|event| serde_json::to_string(&event).ok());
+                    .filter_map(|event| serde_json::to_string(&event).ok())
+                    // Earlier releases skip this last entry, as they do an unknown kind.
+                    .chain(serde_json::to_string(&self.events.alarm_report()).ok());
                 Ok(MachineResponse::EventsAsJson(json.collect(), self.handed_over.borrow().clone()))
             }
             MachineQuery::Causes => {

@@ -84,7 +84,7 @@ pub enum MachineResponse {
     /// Counts with samples.
     OpenConnections(BTreeMap<VipName, OpenConnections>),
     IpvsState(IpvsState),
-    /// The same as `Events`, with each event as JSON.
+    /// The same as `Events`, with each event as JSON, followed by the node's alarm report.
     EventsAsJson(Vec<String>, ProgressByReceiver),
     Causes(Causes),
     /// For each service that it could probe: passed, or the failure.

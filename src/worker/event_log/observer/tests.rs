@@ -4,7 +4,7 @@ use super::*;
 use lvs_dataplane::reconcile::{Decision, OutReason, Presence};
 use lvs_model::{
     Weight,
-    state::fixture::{cluster, name, target},
+    state::fixture::{name, target},
 };
 
 fn texts(events: &[Event]) -> Vec<String> {
@@ -29,7 +29,7 @@ fn view(nodes: &[(&str, bool, Ownership)]) -> ClusterView {
 #[test]
 fn takeover_names_the_previous_director_and_reason() {
     let mut detector = EventDetector::new(name("d2"));
-    detector.on_gossip(&view(&[("d1", true, held(3, 50))]), &cluster(), 60);
+    detector.on_gossip(&view(&[("d1", true, held(3, 50))]));
     assert_eq!(detector.on_ownership(&not_held(), &ClusterView::default(), 70), []);
     let mut now = view(&[("d1", true, not_held())]);
     now.nodes
@@ -59,36 +59,6 @@ fn takeover_event_is_the_same_after_a_restart() {
         EventDetector::new(name("d2")).on_ownership(&held(4, 100), &ClusterView::default(), 999);
     assert_eq!(one, other);
     assert_eq!(texts(&one), ["vip-taken front d2 took over"]);
-}
-
-#[test]
-fn only_reachability_changes_of_members_are_events() {
-    let (mut detector, state) = (EventDetector::new(name("d2")), cluster());
-    let view_of = |d1, r1, gone| {
-        view(&[
-            ("d1", d1, not_held()),
-            ("d2", true, not_held()),
-            ("r1", r1, not_held()),
-            ("r9", gone, not_held()),
-        ])
-    };
-    assert_eq!(
-        detector.on_gossip(&view_of(true, false, true), &state, 1),
-        [],
-        "r1 was already unreachable"
-    );
-    assert_eq!(
-        texts(&detector.on_gossip(&view_of(false, false, false), &state, 2)),
-        ["node-silent d1 is unreachable"]
-    );
-    assert_eq!(
-        detector.on_gossip(&view_of(false, true, false), &state, 3),
-        [],
-        "r1 is reachable for the first time"
-    );
-    let events = detector.on_gossip(&view_of(true, true, false), &state, 4);
-    assert_eq!(texts(&events), ["node-heard d1 is reachable again"]);
-    assert_eq!(events[0].seen_by, [name("d2")].into());
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Keeps this node's conditions current, and logs and records the critical ones.
+//! Keeps this node's conditions current, and records the critical ones and unreachable members.
 
 use super::Member;
 use crate::status::conditions::LONGEST_GRACE;
@@ -10,10 +10,13 @@ use lvs_base::{
     clock::{BootClock, Clock, unix_ms},
     tasks::{blocking, cpu_time_of, send_if_changed},
 };
-use lvs_events::Alarms;
-use lvs_model::{Condition, EventKind, Severity};
+use lvs_events::{Alarms, EventQuery, condition_subject};
+use lvs_model::{Condition, Event, EventKind, Severity};
 use std::{future::poll_fn, sync::Arc, task::Poll, time::Duration};
-use tokio::{sync::watch, time::sleep};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep},
+};
 use tokio_util::sync::CancellationToken;
 
 /// The shortest pause between two evaluations.
@@ -31,7 +34,10 @@ pub async fn run(
     out: watch::Sender<Option<Vec<Condition>>>,
     shutdown: CancellationToken,
 ) {
-    let (mut alarms, mut changes) = (Alarms::default(), Changes::new(&member));
+    let record = member.machine.events.since(EventQuery::ALL);
+    let mut alarms = Alarms::new(member.config.node.clone(), &record);
+    drop(record);
+    let (mut changes, start) = (Changes::new(&member), Instant::now());
     let watch = async {
         loop {
             // The state is incomplete while the log is being replayed.
@@ -39,28 +45,52 @@ pub async fn run(
             let (conditions, cost) =
                 blocking(|| cpu_time_of(|| loaded.map(|member| member.conditions()))).await;
             send_if_changed(&out, conditions.clone());
-            let conditions = conditions.unwrap_or_default();
-            let now = unix_ms(BootClock.unix_now());
-            let may_escalate = conditions.iter().any(|condition| is_in_grace(condition, now));
-            for change in alarms.update(conditions) {
-                let Condition { code, subject, message, fix, .. } = &change.condition;
-                match change.kind {
-                    EventKind::ConditionRaised => {
-                        tracing::warn!(code, subject, what = message, fix, "critical condition")
-                    }
-                    _ => tracing::info!(code, subject, "critical condition cleared"),
-                }
-                member.machine.events.add(change.event(&member.config.node, now));
+            let (now, unix_ms) = (start.elapsed(), unix_ms(BootClock.unix_now()));
+            if let Some(conditions) = &conditions {
+                update(&member, &mut alarms, conditions, now, unix_ms);
             }
+            let may_escalate = conditions.iter().flatten().any(|of| is_in_grace(of, unix_ms));
+            let idle = if may_escalate { DEBOUNCE } else { alarms.next_due(now).unwrap_or(IDLE) };
             sleep((cost * PAUSE_PER_COST).clamp(DEBOUNCE, LONGEST_PAUSE)).await;
             // Cancel-safe: a change that is not seen now is seen by the next call.
             tokio::select! {
                 () = changes.next() => {}
-                () = sleep(if may_escalate { DEBOUNCE } else { IDLE }) => {}
+                () = sleep(idle) => {}
             }
         }
     };
     shutdown.run_until_cancelled(watch).await;
+}
+
+/// Records and reports this node's alarms.
+fn update(
+    member: &Member,
+    alarms: &mut Alarms,
+    conditions: &[Condition],
+    now: Duration,
+    unix_ms: u64,
+) {
+    let (state, live) = (member.state(), member.view().live());
+    let others = state.nodes.keys().filter(|name| **name != member.config.node);
+    let members = others.map(|name| (name.clone(), live.contains(name))).collect();
+    for event in alarms.update(conditions, &members, now, unix_ms) {
+        log(&event, conditions);
+        member.machine.events.add(event);
+    }
+    member.machine.events.report_seen(alarms.seen(now));
+}
+
+fn log(event: &Event, conditions: &[Condition]) {
+    if event.kind == EventKind::ConditionRaised {
+        let critical = conditions.iter().filter(|of| of.severity == Severity::Critical);
+        for condition in critical.filter(|of| condition_subject(of) == event.subject) {
+            let Condition { code, subject, message, fix, .. } = condition;
+            tracing::warn!(code, subject, what = message, fix, "critical condition");
+        }
+    } else if event.kind == EventKind::ConditionCleared {
+        let (code, subject) = event.subject.split_once(' ').unwrap_or_default();
+        tracing::info!(code, subject, "critical condition cleared");
+    }
 }
 
 /// Receivers for everything from which conditions are derived.

@@ -1,0 +1,119 @@
+//! What one receiver was last told about each alarm, by any node. Pure.
+//!
+//! Nodes merge each other's ledgers. A version vector for each alarm shows whether one message
+//! followed another, or whether two senders acted unaware of each other. No clock is compared.
+
+use crate::alarms::{AlarmKey, is_raise};
+use lvs_model::{Event, NodeName};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// Ended alarms are kept so that a returning node's older entries lose against them.
+const MAX_ENDED: usize = 200;
+
+/// How sure it is that an entry's event is the receiver's last message, in falling order.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Status {
+    Delivered,
+    /// It may not have arrived.
+    Queued,
+    /// The opposite may have arrived after it.
+    Disputed,
+}
+
+/// The last message about one alarm.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(super) struct Entry {
+    pub(super) event: Event,
+    pub(super) status: Status,
+    /// The node that sent it.
+    pub(super) by: NodeName,
+    /// Events up to this time may have been sent, so their IDs are used up.
+    pub(super) used_unix_ms: u64,
+    pub(super) versions: BTreeMap<NodeName, u64>,
+}
+
+impl Entry {
+    fn includes(&self, other: &Self) -> bool {
+        other.versions.iter().all(|(node, version)| self.versions.get(node) >= Some(version))
+    }
+
+    fn merge(&mut self, other: &Self) {
+        match (self.includes(other), other.includes(self)) {
+            (true, false) => {}
+            (false, true) => *self = other.clone(),
+            _ => {
+                let agree = self.event.kind == other.event.kind;
+                self.status = if agree { self.status.max(other.status) } else { Status::Disputed };
+                self.used_unix_ms = self.used_unix_ms.max(other.used_unix_ms);
+                for (node, version) in &other.versions {
+                    let known = self.versions.entry(node.clone()).or_default();
+                    *known = (*known).max(*version);
+                }
+            }
+        }
+    }
+}
+
+/// One node's knowledge of one receiver. It is saved, and sent to the other nodes.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct AlarmLedger {
+    pub(super) told: BTreeMap<AlarmKey, Entry>,
+    /// The last message about each alarm that is still in this node's queue.
+    pub(super) queued: BTreeMap<AlarmKey, Entry>,
+    pub(super) is_sender: bool,
+}
+
+impl AlarmLedger {
+    pub fn is_empty(&self) -> bool {
+        self.told.is_empty()
+    }
+
+    /// Returns true if the receiver is known to be in this state.
+    pub(super) fn has_told(&self, key: &AlarmKey, is_raised: bool) -> bool {
+        self.told.get(key).map_or(!is_raised, |entry| {
+            entry.status == Status::Delivered && is_raise(&entry.event) == is_raised
+        })
+    }
+
+    pub(super) fn merge(&mut self, key: &AlarmKey, other: &Entry) {
+        self.told.entry(key.clone()).or_insert_with(|| other.clone()).merge(other);
+    }
+
+    /// The next version of an entry. It starts at the time, in case this node has lost its ledger.
+    pub(super) fn next_version(&self, key: &AlarmKey, me: &NodeName, unix_ms: u64) -> u64 {
+        let last = self.told.get(key).and_then(|entry| entry.versions.get(me));
+        last.map_or(0, |version| version.saturating_add(1)).max(unix_ms)
+    }
+
+    /// Replaces the entry of an alarm by one that follows everything known about it.
+    pub(super) fn write(
+        &mut self,
+        key: &AlarmKey,
+        (event, status): (Event, Status),
+        me: &NodeName,
+        unix_ms: u64,
+    ) -> Entry {
+        let version = self.next_version(key, me, unix_ms);
+        let (used, mut versions) =
+            self.told.remove(key).map(|old| (old.used_unix_ms, old.versions)).unwrap_or_default();
+        versions.insert(me.clone(), version);
+        let used_unix_ms = used.max(event.unix_ms);
+        let entry = Entry { event, status, by: me.clone(), used_unix_ms, versions };
+        self.told.insert(key.clone(), entry.clone());
+        entry
+    }
+
+    /// Bounds the entries that have ended, or whose subject `is_gone`.
+    pub(super) fn forget_old(&mut self, is_gone: impl Fn(&AlarmKey) -> bool) {
+        let mut ended: Vec<(u64, AlarmKey)> = (self.told.iter())
+            .filter(|(key, _)| self.has_told(key, false) || is_gone(key))
+            .map(|(key, entry)| (entry.used_unix_ms, key.clone()))
+            .collect();
+        ended.sort();
+        for (_, key) in ended.iter().rev().skip(MAX_ENDED) {
+            self.told.remove(key);
+        }
+    }
+}
