@@ -2,6 +2,9 @@
 # shellcheck shell=bash
 
 ROOT=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
+# Clusters of this commit must upgrade node by node. The robustness test mixes it with the new build.
+LAST_RELEASE=939d5086
+CACHE=${XDG_CACHE_HOME:-$HOME/.cache}/lvs-agent
 
 die() { # STATUS TEXT…
   local status=$1
@@ -70,6 +73,15 @@ install_missing() {
     export DEBIAN_FRONTEND=noninteractive
     quietly "installing ${missing[*]}" sh -c 'apt-get update -q && exec apt-get install -y -q --no-install-recommends "$@"' - "${missing[@]}" 9>&-
   ) || die 98 "could not install ${missing[*]} (see above); try again once \`apt-get install ${missing[*]}\` succeeds"
+}
+
+# conda_tool COMMAND: succeeds if COMMAND is in $PATH. Debian 12 lacks it, so a missing one is
+# installed from conda-forge where micromamba is available.
+conda_tool() {
+  PATH=$PATH:$CACHE/$1/bin
+  command -v "$1" >/dev/null || {
+    command -v micromamba >/dev/null && quietly "installing $1" micromamba create -y -q -p "$CACHE/$1" -c conda-forge "$1"
+  }
 }
 
 need_cargo() {
@@ -159,7 +171,7 @@ wishes() {
 
 # same_lab OPTION…: prints the options that affect the lab. Scenarios that agree on them can share a
 # boot. The other options are only for scripts/test.
-same_lab() { sed -E 's/--(timeout [0-9]+|both-kernels|alone|real-too|figures|rarely|gate) *//g; s/ *$//' <<<"$*"; }
+same_lab() { sed -E 's/--(timeout [0-9]+|both-kernels|alone|real-too|figures|rarely|gate|ci) *//g; s/ *$//' <<<"$*"; }
 
 # accelerator IMAGE: prints kvm if a kernel boots under KVM, otherwise tcg. In some virtual machines
 # /dev/kvm exists and runs firmware, but kernels hang. IMAGE comes from scripts/vm-image, whose
