@@ -43,6 +43,13 @@ get() {
   jq -nc --rawfile requests requests --rawfile responses responses '{$requests, $responses}' >>"$out/commands.jsonl"
 }
 
+# scrape: appends the metrics of both directors to metrics.txt, if the release has any.
+scrape() {
+  local host
+  [ -e agent-35-http.toml ] || return 0
+  for host in d1 d2; do await on $host curl -sfk https://127.0.0.1:7480/metrics >>"$out/metrics.txt"; done
+}
+
 token() { on d1 lvs-agent token create --json --roles "$1" | jq -r .token; }
 join() { cli "$1" join 10.0.0.11 --token "$(token "$2")"; }
 settled() { await status d1 '.cluster.security.rotating == null and all(.nodes[]; .reachable)'; }
@@ -75,6 +82,11 @@ exercise() {
     $run d1 node label r1 role=web --json
     $run d1 node label r1 --remove role --json
     $run d1 enable r1 --node r2 --json
+    # These stay in the state: a selected server, a token's label and a server that drains.
+    cli d1 node label r2 tier=app
+    $run d1 token create --json --ttl 30d --label tier=app
+    cli d1 server add unchecked/old 10.0.0.28 agentless=true
+    $run d1 server remove unchecked/old --drain 1h --message "retire $name" --json
   fi
   if has drain; then
     $run d1 weight r1 --reset --json
@@ -89,6 +101,13 @@ exercise() {
   sleep 10
 }
 
+# leave_unconfirmed RUN: returns to cluster.toml by a change that waits for `confirm`.
+leave_unconfirmed() {
+  has confirm || return 0
+  cli d1 server set http/r2 weight=5
+  $1 d1 apply cluster.toml --confirm-within 1h --message pending --json
+}
+
 sysctls() { on "$1" sysctl -e net.ipv4.conf.{all,lo}.arp_{ignore,announce} net.ipv4.vs.{expire_nodest_conn,conn_reuse_mode}; }
 
 # describe STATE HOST: saves the release's own report of its state.
@@ -99,6 +118,7 @@ describe() {
   on d1 lvs-agent export >"$folder/export.toml"
   on d1 lvs-agent token list --json | jq . >"$folder/tokens.json"
   on d1 lvs-agent identity list --json | jq . >"$folder/identities.json"
+  if has history; then on d1 lvs-agent history --json | jq . >"$folder/history.json"; fi
 }
 
 # copy STATE HOST: keeps the data directory, and the original values of the sysctls that differ now.
@@ -112,8 +132,18 @@ copy() {
 on r1 sysctl -qw net.ipv4.conf.lo.arp_announce=1
 sysctls d1 >sysctls-d1 && sysctls r1 >sysctls-r1
 on d2 sed -i '1i zone = "rack-2"' /etc/lvs-agent/agent.toml
+for host in d1 d2; do
+  if [ -e agent-35-http.toml ]; then
+    on $host openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=$host \
+      -addext subjectAltName=IP:127.0.0.1 -keyout /etc/lvs-agent/http.key -out /etc/lvs-agent/http.crt 2>/dev/null
+    printf '%s\n' '[http]' 'listen = "127.0.0.1:7480"' 'certificate = "/etc/lvs-agent/http.crt"' 'key = "/etc/lvs-agent/http.key"'
+  fi >settings
+  if [ -e agent-45-bgp.toml ]; then sed -n '/^\[bgp\]/,${/^router_id/!p}' agent-45-bgp.toml >>settings; fi
+  on $host sh -c 'cat >>/etc/lvs-agent/agent.toml' <settings
+done
 start-agent d1 d2 r1 r2 r3
 for host in d1 d2 r1 r2 r3; do await cli $host version && await on $host test -S $socket; done
+scrape
 
 EXIT=5 record d1 token list --json
 record d1 init --json
@@ -121,6 +151,9 @@ await status d1 .cluster.quorum
 join d2 director
 record r1 join 10.0.0.11 --token "$(token real-server)" --json
 join r2 real-server && join r3 real-server && settled
+# Each takes a minute, which costs less before there are health checks.
+record d1 keys rotate --json && settled
+record d1 ca rotate --json && settled
 record d1 plan --offline cluster.toml
 EXIT=10 record d1 plan cluster.toml --exit-code --json
 record d1 apply cluster.toml --if-revision 0 --json
@@ -128,8 +161,6 @@ EXIT=10 record d1 plan basic-edited.toml --exit-code --json
 EXIT=5 record d1 apply basic.toml --if-revision 99 --json
 EXIT=2 record d1 apply agent-10-basic.toml --json
 EXIT=5 record d1 node allow r3 --json
-record d1 keys rotate --json && settled
-record d1 ca rotate --json && settled
 exercise record first
 
 record d1 version --json
@@ -139,7 +170,6 @@ record d1 export
 if has history; then
   record d1 history --diff --json
   record d1 diff --json
-  record d1 confirm --json
   EXIT=2 record d1 rollback 999 --json
 fi
 record d1 node list --json
@@ -184,17 +214,41 @@ if has import; then
   record d1 ipvs save --from cluster.toml
 fi
 
+if has pool; then
+  record d1 vip add mail addresses=10.0.0.130 interface=eth0 --json
+  record d1 pool add mail select.tier=mail --json
+  record d1 service add smtp vip=mail port=25 pool=mail forward=dr --json
+  record d1 service set smtp scheduler=rr --json
+  record d1 rollback --json
+  EXIT=5 record d1 plan cluster.toml --strict --json
+  record d1 service remove smtp --json
+  record d1 pool remove mail --json
+  record d1 vip remove mail --json
+  record d1 export --revision 1 --json
+  record d1 validate cluster.toml --json
+fi
+
+if has upgrade; then
+  record d1 upgrade status --json
+  record d1 upgrade finish --json
+  record d1 backup recorded.backup --json
+fi
+if has health; then EXIT=2 record d1 health --json; fi
+leave_unconfirmed record
+
 # A log from its first entry, copied while the agent runs: what a power cut leaves behind.
 sleep 5
-describe log d1 && copy log d1
+scrape
+describe log d1
+if has backup; then cli d1 backup "$scratch/backup" && cp backup "$out/states/log-d1/"; fi
+copy log d1
 
-# A snapshot is made every 500 entries.
-for ((n = 0; n < 260; n++)); do
-  id=$(on d1 curl -sf --unix-socket $socket http://agent/v1/tokens --json '{"ttl_s":60,"uses":1,"roles":["witness"]}')
-  id=${id#*\"id\":\"}
-  on d1 curl -sf --unix-socket $socket -X DELETE -o /dev/null "http://agent/v1/tokens/${id%%\"*}"
-done
+# A snapshot is made every 500 entries. Revoking an unknown token makes an entry too.
+for ((n = 0; n < 520; n++)); do echo 'url = http://agent/v1/tokens/0123456789abcdef'; done |
+  on d1 curl -s --unix-socket $socket -X DELETE -K - >/dev/null
+if has confirm; then record d1 confirm --json; fi
 exercise cli second
+leave_unconfirmed cli && sleep 1
 describe snapshot d1 && describe snapshot r1
 stop-agent r1 && copy snapshot r1
 stop-agent d1 && copy snapshot d1

@@ -14,7 +14,7 @@ use lvs_cluster::{
     rpc::{Accepted, BulkRequest, Hello, Rpc, RpcRequest, RpcResponse},
 };
 use lvs_dataplane::kernel::SyncedConnection;
-use lvs_model::{codec, state::Command};
+use lvs_model::{Level, codec, state::Command};
 use lvs_vip::{guard::ClockStamp, lease::LeaseMessage};
 use lvs_worker::{Handover, MachineQuery, MoveVip, ZeroCounters};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
@@ -58,6 +58,7 @@ pub fn kinds() -> Vec<Kind> {
         generated::<Vec<SyncedConnection>>("connections"),
         generated::<(ClockStamp, Vec<LeaseMessage>)>("lease"),
     ];
+    kinds.extend((2..=Level::MAX.0).map(Level).map(commands_at));
     kinds.extend(topic::<Propose>("propose"));
     kinds.extend(topic::<GetVoters>("voters"));
     kinds.extend(topic::<SignedJoin>("join"));
@@ -101,9 +102,27 @@ fn topic<Q: Rpc + 'static>(name: &str) -> [Kind; 3] {
 }
 
 fn generated<T: Serialize + DeserializeOwned + 'static>(name: &str) -> Kind {
-    encoded(name, &generator::samples::<T>(), |value| {
-        serde_json::to_value(value).expect("a message is JSON")
-    })
+    encoded(name, &generator::samples::<T>(), json)
+}
+
+fn json(value: &impl Serialize) -> Value {
+    serde_json::to_value(value).expect("a message is JSON")
+}
+
+/// The commands of a cluster above level 1. All other messages keep the layout of level 1.
+fn commands_at(level: Level) -> Kind {
+    let decode = move |bytes: &[u8]| {
+        let command: Command =
+            codec::decode_at(bytes, level, LIMIT).map_err(|error| format!("{error:?}"))?;
+        match codec::encode_at(&command, level, LIMIT) {
+            Ok(again) if again == bytes => Ok(json(&command)),
+            Ok(again) => Err(format!("re-encoded as {}", HEXLOWER.encode(&again))),
+            Err(error) => Err(format!("{error:?}")),
+        }
+    };
+    let encode = |command: &Command| codec::encode_at(command, level, LIMIT).ok();
+    let samples = generator::samples::<Command>().iter().filter_map(encode).collect();
+    Kind { name: format!("command-level-{level}"), samples, decode: Box::new(decode) }
 }
 
 /// A kind in the project's codec. Values that the codec cannot express never reach the wire.

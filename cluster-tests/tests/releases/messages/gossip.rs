@@ -45,11 +45,34 @@ fn every_key() -> Entries {
             "certificate_expires_unix_s": 1_800_000_000,
         },
         "withdrawn": true, "lacks_scripts": true,
+        "build": { "commit": "939d5086", "max_level": 3, "old_guard": "0.1.0" },
+        "replica": { "applied": 900, "hash": 77 },
     });
     let network = json!({
         "interfaces": ["ens4", "eth0"], "more": true, "addresses": ["192.0.2.11"], "more_addresses": true, "vips_on": "eth0",
         "called": { "eth1": "ens4" }, "mtu": 1500, "missing_modules": ["fou"],
+        "off_network": true, "in_vrf": ["eth0"],
     });
+    let announcement = json!({
+        "route": "last-resort", "why": "a track fails", "has_session": true, "is_eligible": true,
+        "request": 4, "granted": [5], "is_draining": true, "probes_pass": true,
+    });
+    let condition = json!({
+        "code": "slow_disk", "severity": "warning", "scope": "node", "subject": "d1", "node": "d1",
+        "since_unix_ms": 1_800_000_000_000_u64, "message": "slow", "fix": "wait", "advice": true,
+    });
+    let probes =
+        json!({ "holder": "d1", "tenure": 2, "roster": 3, "passing": "AQ", "working": "most" });
+    let failure = json!({
+        "address": "192.0.2.100:80", "protocol": "tcp", "source": "192.0.2.12",
+        "symptom": { "check": "503" }, "layer": "response", "caveat": "port",
+        "passed_before": true, "since_unix_ms": 1_800_000_000_000_u64,
+    });
+    let evidence = json!({
+        "clients": "served", "probes_arrive": true, "passed_before": true, "is_pool_empty": true,
+    });
+    let suspicion =
+        json!({ "service": "http", "working": "few", "yields": true, "failed_retest": true });
     let entries = [
         ("facts", &*facts.to_string()),
         ("net", &network.to_string()),
@@ -61,6 +84,8 @@ fn every_key() -> Entries {
         ("obs/http/r3", "down 0000abcd 1800000000002 connection refused"),
         ("obs/http/r4", "unable 0000abcd 1800000000003 no such script"),
         ("obs/http/r5", "late 0000abcd 1800000000004 overloaded"),
+        ("why/http/r1", "certificate=9 no-return-path"),
+        ("why/http/r2", "certificate=invalid"),
         ("up", "0123456789abcdef"),
         ("up/3", &BASE64_NOPAD.encode(&[0x51; BLOCK_BITS / 8])),
         ("place/a", "yes"),
@@ -77,6 +102,13 @@ fn every_key() -> Entries {
         ("lan/eth0", "02:00:00:00:00:0b 192.0.2.0/24"),
         ("arp/192.0.2.100", "02:00:00:00:00:0b 02:00:00:00:00:0c"),
         ("stale/192.0.2.100", "192.0.2.1"),
+        ("bgp/a", &announcement.to_string()),
+        ("cond/00", &condition.to_string()),
+        ("probe/group/a", &probes.to_string()),
+        ("probe/failure/http", &failure.to_string()),
+        ("probe/obstacle/http", r#""no_route""#),
+        ("probe/evidence/http", &evidence.to_string()),
+        ("probe/suspicion/a", &suspicion.to_string()),
     ]
     .map(|(key, value)| (key.to_owned(), value.to_owned()));
     entries.into()
