@@ -134,6 +134,34 @@ fn manual_alerts_and_dashboard_name_existing_metrics() {
     }
 }
 
+/// The metrics of a scrape with their types and labels, as the lines of a release's `interface.tsv`.
+fn interface_lines(text: &str) -> BTreeSet<String> {
+    let (mut lines, mut metric) = (BTreeSet::new(), "");
+    for line in text.lines() {
+        if let Some((name, kind)) = line.strip_prefix("# TYPE ").and_then(|of| of.split_once(' ')) {
+            metric = name;
+            lines.extend([format!("\tmetric\t{name}"), format!("{name}\tmetric-type\t{kind}")]);
+        } else if !line.starts_with('#') {
+            let labels = line.split(['{', ',']).filter_map(|pair| pair.split_once("=\""));
+            lines.extend(labels.map(|(label, _)| format!("{metric}\tmetric-label\t{label}")));
+        }
+    }
+    lines
+}
+
+#[test]
+fn released_metrics_keep_their_names_types_and_labels() {
+    let current = interface_lines(&render(scrape("d1"), Some(1)));
+    let releases = fs::read_dir(repository_root().join("cluster-tests/releases")).unwrap();
+    let recorded: String = releases
+        .map(|release| fs::read_to_string(release.unwrap().path().join("interface.tsv")).unwrap())
+        .collect();
+    let mut lines: Vec<&str> = recorded.lines().filter(|line| line.contains("\tmetric")).collect();
+    assert!(!lines.is_empty(), "the fixtures are missing");
+    lines.retain(|line| !current.contains(*line));
+    assert!(lines.is_empty(), "gone:\n{}", lines.join("\n"));
+}
+
 #[test]
 fn every_alert_has_a_linked_section_and_a_test() {
     let (rules, manual) = (read("examples/prometheus/alerts.yml"), read("docs/alerts.md"));

@@ -1,5 +1,6 @@
-//! Every command, flag, route, JSON field, event kind and configuration key of a release still
-//! exists. A separate test replays the commands to check their output and exit codes.
+//! Every command, flag, route, JSON field, event kind, condition code and configuration key of a
+//! release still exists. A separate test replays the commands to check their output and exit codes,
+//! and the metrics are tested with `lvs-monitor`.
 
 use crate::fixtures::{Exchange, assert_none, list, losses, recordings, releases, text};
 use clap::CommandFactory;
@@ -60,9 +61,6 @@ fn has_item(command: &clap::Command, kind: &str, item: &str) -> bool {
         "event" => EventKind::ALL
             .iter()
             .any(|kind| kind.text() == item && serde_json::to_value(kind).unwrap() == item),
-        "condition" => {
-            include_str!("../../../../docs/conditions.md").contains(&format!("`{item}`"))
-        }
         _ => panic!("unknown kind of item: {kind}"),
     }
 }
@@ -76,13 +74,43 @@ fn the_command_line_loses_nothing() {
             let command = path
                 .split_whitespace()
                 .try_fold(&root, |command, name| command.find_subcommand(name));
-            kind != "route" && !command.is_some_and(|command| has_item(command, kind, item))
+            let is_tested_elsewhere =
+                matches!(kind.as_str(), "route" | "condition") || kind.starts_with("metric");
+            !is_tested_elsewhere && !command.is_some_and(|command| has_item(command, kind, item))
         });
         assert_none(
             &release,
             lost.map(|[path, kind, item]| format!("lvs-agent {path}: {kind} {item} is gone"))
                 .collect(),
         );
+    }
+}
+
+/// The source of the files at or below `path` that define problems, without their tests.
+fn problem_sources(path: &Path) -> String {
+    if path.file_stem().is_some_and(|stem| stem == "tests") {
+        return String::new();
+    }
+    if path.is_dir() {
+        return list(path).iter().map(|entry| problem_sources(entry)).collect();
+    }
+    if path.extension().is_none_or(|extension| extension != "rs") {
+        return String::new();
+    }
+    let source = text(path);
+    let code = source.split("#[cfg(test)]\nmod tests").next().unwrap();
+    if code.contains(" Problem for ") { code.to_owned() } else { String::new() }
+}
+
+/// No list of codes exists at run time: each type of problem names its own.
+#[test]
+fn condition_codes_are_still_defined() {
+    let sources = problem_sources(&lvs_base::io::scratch::repository_root().join("src"));
+    for release in releases() {
+        let lost = items(&release).into_iter().filter(|[_, kind, code]| {
+            kind == "condition" && !sources.contains(&format!("\"{code}\""))
+        });
+        assert_none(&release, lost.map(|[.., code]| format!("condition {code} is gone")).collect());
     }
 }
 

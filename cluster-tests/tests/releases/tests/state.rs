@@ -136,26 +136,49 @@ fn check_log(release: &Path, fixture: &Path, opened: &Opened) {
     for file in [release.join("config/cluster.toml"), fixture.join("export.toml")] {
         let rules = cluster::parse("fixture", &text(&file)).unwrap();
         for state in opened.snapshot.iter().chain([state]) {
-            assert!(
-                *state.rules == rules,
-                "{} differs from {}:\n{}",
-                fixture.display(),
-                file.display(),
-                cluster::to_toml(&state.rules)
-            );
+            let exported = cluster::to_toml(&state.rules);
+            // No file lists the servers that a pool selects. The recorded status has them.
+            let is_same = match state.reselections {
+                0 => *state.rules == rules,
+                _ => cluster::parse("state", &exported).unwrap() == rules,
+            };
+            assert!(is_same, "{} differs from {}:\n{exported}", fixture.display(), file.display());
         }
     }
     let [recorded, current] = status_pair(&json_file(&fixture.join("status.json.zst")), opened);
     let mut problems = losses("status", &recorded, &current, Value::eq);
+    let mut tokens = json!(state.security.tokens);
+    // The state omits empty labels, and `token list` prints them.
+    for (id, token) in &state.security.tokens {
+        tokens[id.to_string()]["labels"] = json!(token.labels);
+    }
     for (name, current) in [
-        ("tokens", listed(json!(state.security.tokens), "id")),
+        ("tokens", listed(tokens, "id")),
         ("identities", listed(json!(state.security.identities), "name")),
     ] {
         let recorded = json_file(&fixture.join(format!("{name}.json")));
         assert_ne!(recorded, json!([]));
         problems.extend(losses(name, &recorded, &current, Value::eq));
     }
+    let history = fixture.join("history.json.zst");
+    if history.exists() {
+        let [recorded, current] = history_pair(&json_file(&history), state);
+        problems.extend(losses("history", &recorded, &current, Value::eq));
+    }
     assert_none(fixture, problems);
+}
+
+/// The revisions and the deadline in a recorded history, and the same from the state.
+fn history_pair(history: &Value, state: &ClusterState) -> [Value; 2] {
+    let keys = ["revision", "unix_s", "author", "node", "message"];
+    let recorded = history["revisions"].as_array().unwrap().iter();
+    let recorded: Value = recorded.map(|entry| json!(keys.map(|key| &entry[key]))).collect();
+    let current = state.revisions.iter().map(|kept| {
+        let note = &kept.note;
+        json!([kept.number, kept.unix_s, note.author, note.node, note.message])
+    });
+    let deadline = state.revisions.unconfirmed.as_ref().map(|change| change.until_unix_s);
+    [json!([history["confirm_by_unix_s"], recorded]), json!([deadline, current.collect::<Value>()])]
 }
 
 /// Checks the files beside the log. The saved sysctls are tested with the dataplane.
