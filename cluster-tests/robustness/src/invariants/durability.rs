@@ -1,0 +1,190 @@
+//! Durability: acknowledged changes are in force, refused ones are not, and none is partial.
+
+use crate::{
+    lab::{
+        http::{self, items, named},
+        system,
+    },
+    plan::{
+        config::{Config, Group},
+        topology::{Host, Topology},
+    },
+    run::{
+        changes,
+        ledger::{Effect, Ledger, Outcome, Register, SET},
+        operations::IDENTITY,
+        state::Run,
+        world::Cause,
+    },
+};
+use anyhow::{Context, Result, ensure};
+use serde_json::Value;
+use std::collections::BTreeMap;
+
+/// Replays the commands in the order of the cluster's history, and compares the result with every
+/// director's configuration. Returns the configuration of each revision.
+pub fn revisions(run: &Run, history: &Value) -> Result<BTreeMap<u64, Config>> {
+    let revisions = replay(&run.ledger, run.topology, items(&history["revisions"]))?;
+    let newest = revisions.values().next_back().context("the history is empty")?;
+    let file = changes::write_file(run, newest)?;
+    for director in run.topology.directors() {
+        system::shell(director, &format!("lvs-agent plan --exit-code {file} >&2"))
+            .with_context(|| format!("{director} does not have what the commands asked for"))?;
+    }
+    Ok(revisions)
+}
+
+fn replay(ledger: &Ledger, topology: Topology, history: &[Value]) -> Result<BTreeMap<u64, Config>> {
+    let mut revisions = BTreeMap::from([(1, ledger.revisions[&1].clone())]);
+    let mut made_by = BTreeMap::new();
+    for revision in history.iter().filter(|revision| revision["revision"].as_u64() > Some(1)) {
+        let number = revision["revision"].as_u64().unwrap_or_default();
+        let previous = revisions.get(&(number - 1)).context("the history has a gap")?;
+        let position = revision["message"].as_str().and_then(|text| text.parse::<usize>().ok());
+        let config = match (revision["rollback_to"].as_u64(), position) {
+            (Some(to), _) => revisions.get(&to).cloned(),
+            (None, None) => Some(previous.clone()).filter(|_| revision["source"] == "backup"),
+            (None, Some(position)) => match ledger.entries.get(position).map(|entry| &entry.effect)
+            {
+                Some(Effect::Revise { how, .. }) => how.applied_to(previous),
+                _ => None,
+            },
+        };
+        revisions.insert(number, config.with_context(|| format!("no command made {revision}"))?);
+        if let Some(position) = position {
+            let earlier = made_by.insert(position, number);
+            ensure!(earlier.is_none(), "command #{position} made two revisions");
+        }
+    }
+    let source = |number: u64| {
+        let revision = history.iter().find(|revision| revision["revision"] == number);
+        revision.and_then(|revision| revision["source"].as_str())
+    };
+    for (position, entry) in ledger.entries.iter().enumerate() {
+        let (made, answered) = (made_by.get(&position).copied(), entry.reply["revision"].as_u64());
+        let is_right = match (&entry.effect, entry.outcome) {
+            (Effect::Revise { .. }, Outcome::Refused) => made.is_none(),
+            (Effect::Revise { .. }, Outcome::Done) if entry.reply["changed"] == true => {
+                made.is_some() && made == answered
+            }
+            (Effect::Revise { how, .. }, Outcome::Done) => {
+                let config = answered.and_then(|number| revisions.get(&number));
+                let is_in_force = |config: &Config| {
+                    let wanted = how.applied_to(config).unwrap_or(config.clone());
+                    wanted.cluster_file(topology) == config.cluster_file(topology)
+                };
+                made.is_none() && config.is_some_and(is_in_force)
+            }
+            (Effect::Confirm(number), Outcome::Done) => source(number + 1) != Some("unconfirmed"),
+            _ => true,
+        };
+        let (outcome, reply) = (entry.outcome, &entry.reply);
+        ensure!(
+            is_right,
+            "command #{position} was {outcome:?} ({reply}), and made revision {made:?}"
+        );
+        if let (Effect::Revise { needs_confirm: true, .. }, Some(number)) = (&entry.effect, made) {
+            ensure!(
+                may_be_confirmed(ledger, number)
+                    || matches!(source(number + 1), Some("unconfirmed" | "rollback")),
+                "revision {number} was neither confirmed nor rolled back"
+            );
+        }
+    }
+    Ok(revisions)
+}
+
+fn may_be_confirmed(ledger: &Ledger, revision: u64) -> bool {
+    ledger.entries.iter().any(|entry| {
+        matches!(entry.effect, Effect::Confirm(confirmed) if confirmed == revision)
+            && entry.outcome != Outcome::Refused
+    })
+}
+
+/// Reads every register from `status` and the API, and compares it with what was written.
+pub fn registers(run: &Run, status: &Value) -> Result<BTreeMap<Register, String>> {
+    let mut registers = run.ledger.registers();
+    for server in run.topology.servers() {
+        registers.extend(Group::ALL.map(|group| Register::Halt(group, server)));
+    }
+    let mut values = BTreeMap::new();
+    for register in registers {
+        let allowed = run.ledger.final_values(&register);
+        let Some(value) = read(&register, status) else {
+            // It cannot be seen now, but may return with its server.
+            values.insert(register, allowed.last().copied().unwrap_or_default().to_owned());
+            continue;
+        };
+        ensure!(
+            allowed.contains(&*value) || (value.is_empty() && may_have_lapsed(run, &register)),
+            "{register:?} is {value:?}, but the commands leave it at one of {allowed:?}"
+        );
+        values.insert(register, value);
+    }
+    Ok(values)
+}
+
+/// Returns `None` if the register's server is not in the configuration, or hidden by maintenance.
+fn read(register: &Register, status: &Value) -> Option<String> {
+    let text = |value: &Value| match value {
+        Value::Null => String::new(),
+        Value::String(text) => text.clone(),
+        other => other.to_string(),
+    };
+    let flag = |is_set: bool| if is_set { SET.to_owned() } else { String::new() };
+    let node = |host: &Host| named(&status["nodes"], host.name());
+    let maintenance = |group: &Group, host: &Host| {
+        let server = named(&named(&status["services"], group.service())["servers"], host.name());
+        server.get("maintenance")
+    };
+    let is_listed = |route: &str, word: &str| http::api(Host::D1, route).to_string().contains(word);
+    Some(match register {
+        Register::Halt(group, host) => {
+            text(&maintenance(group, host).filter(|found| found["node"].is_null())?["state"])
+        }
+        Register::Weight(group, host) => text(&maintenance(group, host)?["weight"]),
+        Register::Maintenance(host) => flag(!node(host)["maintenance_since_unix_s"].is_null()),
+        Register::Rack(host) => text(&node(host)["labels"]["rack"]),
+        Register::Identity => flag(is_listed("identities", IDENTITY)),
+        Register::Token(id) => flag(is_listed("tokens", id)),
+    })
+}
+
+/// True if the manual lets the register end without a command.
+fn may_have_lapsed(run: &Run, register: &Register) -> bool {
+    let has_departed = |host: &Host| run.world[*host].causes.contains(&Cause::Departed);
+    let has_aged = run.world.any_had(Cause::ClockStep);
+    match register {
+        // An override follows a removed server for an hour.
+        Register::Halt(_, host) | Register::Weight(_, host) => has_departed(host) || has_aged,
+        Register::Maintenance(host) | Register::Rack(host) => has_departed(host),
+        Register::Identity | Register::Token(_) => has_aged || run.world.any_had(Cause::CaRotation),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::run::ledger::Revise;
+    use serde_json::json;
+
+    fn is_consistent(outcome: Outcome, reply: Value, is_in_history: bool) -> bool {
+        let mut ledger = Ledger::new(&Config::default());
+        let how = Revise::Edit("web.r1=5".parse().unwrap());
+        let position = ledger.begin(Effect::Revise { how, needs_confirm: false });
+        ledger.end(position, outcome, reply);
+        let history = [json!({"revision": 1}), json!({"revision": 2, "message": "0"})];
+        replay(&ledger, Topology::Full, &history[..=usize::from(is_in_history)]).is_ok()
+    }
+
+    #[test]
+    fn answers_must_match_the_history() {
+        let made = json!({"revision": 2, "changed": true});
+        assert!(is_consistent(Outcome::Done, made.clone(), true));
+        assert!(!is_consistent(Outcome::Done, made, false));
+        assert!(!is_consistent(Outcome::Done, json!({"revision": 1, "changed": false}), false));
+        assert!(!is_consistent(Outcome::Refused, Value::Null, true));
+        assert!(is_consistent(Outcome::Unknown, Value::Null, true));
+        assert!(is_consistent(Outcome::Unknown, Value::Null, false));
+    }
+}

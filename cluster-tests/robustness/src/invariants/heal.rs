@@ -1,0 +1,182 @@
+//! Ends all faults, and waits until the cluster is healthy and has what the commands asked for.
+
+use super::{durability, kernel, logs, truth};
+use crate::{
+    lab::{
+        http::{self, items},
+        system::now,
+    },
+    plan::{
+        config::Group,
+        step::{Invariant, Manner},
+        topology::Host,
+    },
+    run::{
+        faults,
+        ledger::{Effect, Register},
+        lifecycle,
+        state::{LATE_COMMIT, Run},
+        world::Cause,
+    },
+};
+use anyhow::Result;
+use serde_json::Value;
+use std::{collections::BTreeSet, time::Duration};
+
+const CONVERGENCE: Duration = Duration::from_secs(30);
+/// A server that flapped may stay out for a minute, and an expired certificate takes as long.
+const DAMPING: Duration = Duration::from_secs(65);
+/// A condition that is still there by then gets its documented remedy.
+const PATIENCE: Duration = Duration::from_secs(4);
+
+type Difference = (Invariant, String);
+
+/// Returns false if the cluster does not heal, so that further steps would prove nothing.
+pub fn heal(run: &mut Run) -> Result<bool> {
+    faults::end_all(run)?;
+    for node in run.topology.nodes() {
+        lifecycle::revive(run, node)?;
+    }
+    run.finish_jobs()?;
+    run.sleep(LATE_COMMIT)?;
+    let (start, mut remedied, mut last) = (now(), BTreeSet::new(), None);
+    let has_healed = loop {
+        let waited = now() - start;
+        let Some(found) = inspect(run)? else { break true };
+        if waited > CONVERGENCE + if may_be_damped(run) { DAMPING } else { Duration::ZERO } {
+            run.report.violation(found.0, found.1);
+            break false;
+        }
+        if waited > PATIENCE {
+            if last.as_ref() != Some(&found) {
+                run.report.say(format!("  waiting: {:.300}", found.1));
+            }
+            last = Some(found);
+            remedy(run, &mut remedied)?;
+        }
+        run.sleep(Duration::from_millis(500).max(waited / 8))?;
+    };
+    run.report.count("heals");
+    logs::judge(run);
+    for host in Host::MACHINES {
+        // A receiver may keep what the last release has sent.
+        run.world[host].causes.retain(|&cause| cause == Cause::OldBuild);
+    }
+    Ok(has_healed)
+}
+
+fn may_be_damped(run: &Run) -> bool {
+    let status = http::api(Host::D1, "status");
+    let mut servers = items(&status["services"]).iter().flat_map(|it| items(&it["servers"]));
+    run.world.any_had(Cause::ClockStep) || servers.any(|server| !server["steady_ms"].is_null())
+}
+
+/// Joins the nodes that have left. Returns true once all are members.
+pub fn readmit(run: &mut Run) -> Result<bool> {
+    let mut nodes = run.topology.nodes();
+    nodes.retain(|&node| run.world[node].may_have_left);
+    for &node in &nodes {
+        lifecycle::rejoin(run, node, Manner::default())?;
+        run.finish_jobs()?;
+        run.world[node].may_have_left = !lifecycle::is_member(run, node);
+    }
+    Ok(nodes.into_iter().all(|node| !run.world[node].may_have_left))
+}
+
+/// Returns the first difference from a healthy cluster, with the cheapest tests first. If there is
+/// none, the ledger starts anew from the cluster's state.
+pub fn inspect(run: &mut Run) -> Result<Option<Difference>> {
+    if !readmit(run)? {
+        return Ok(Some((Invariant::Convergence, "a node cannot join again".into())));
+    }
+    Ok(settle(run).err())
+}
+
+fn settle(run: &mut Run) -> Result<(), Difference> {
+    let broken = |invariant| move |error: anyhow::Error| (invariant, format!("{error:#}"));
+    let (status, history) = (http::api(Host::D1, "status"), http::api(Host::D1, "history"));
+    if status["health"] != "ok" {
+        let conditions = items(&status["conditions"]).iter().map(|it| it["message"].to_string());
+        return Err((
+            Invariant::Truth,
+            format!("d1 reports {}", conditions.collect::<Vec<_>>().join(", ")),
+        ));
+    }
+    if !history["confirm_by_unix_s"].is_null() || !items(&history["draining"]).is_empty() {
+        return Err((Invariant::Convergence, "a change is unconfirmed, or a server drains".into()));
+    }
+    let registers = durability::registers(run, &status).map_err(broken(Invariant::Durability))?;
+    let revisions = durability::revisions(run, &history).map_err(broken(Invariant::Durability))?;
+    let config = revisions.values().next_back().expect("there is a first revision");
+    kernel::compare_holders(run, config).map_err(broken(Invariant::Convergence))?;
+    if let Some((group, _)) =
+        config.groups().find(|&(group, _)| !run.client.seen(group).is_served())
+    {
+        return Err((Invariant::Service, format!("requests to {} fail", group.name())));
+    }
+    for node in run.topology.nodes() {
+        kernel::compare(run, node, config, &registers).map_err(broken(Invariant::Convergence))?;
+    }
+    if let Some(alarm) = truth::false_alarm(run) {
+        return Err((Invariant::Truth, alarm));
+    }
+    run.ledger.settle(revisions, registers);
+    run.watch_groups();
+    Ok(())
+}
+
+/// Applies the manual's fix, once each, for the conditions that are documented to stay.
+fn remedy(run: &mut Run, remedied: &mut BTreeSet<(String, Host)>) -> Result<()> {
+    let conditions = run
+        .topology
+        .nodes()
+        .into_iter()
+        .flat_map(|node| items(&http::api(node, "status")["conditions"]).to_vec());
+    for condition in conditions.collect::<Vec<Value>>() {
+        let code = condition["code"].as_str().unwrap_or_default();
+        let named = |key: &str| condition[key].as_str().and_then(Host::named);
+        let node = named("node").or(named("subject")).unwrap_or(Host::D1);
+        if remedied.contains(&(code.to_owned(), node)) {
+            continue;
+        }
+        let had = |cause| run.world[node].causes.contains(&cause);
+        match code {
+            "director_suspected" => lifecycle::restart(run, node)?,
+            "roles_differ" => drop(lifecycle::set_roles(run, node, Manner::default())?),
+            "node_refused" if had(Cause::Departed) => run.world[node].may_have_left = true,
+            "node_untrusted" if had(Cause::CaRotation) => {
+                let via = if node == Host::D1 { Host::D2 } else { Host::D1 };
+                lifecycle::join(run, node, via, Manner::default())?;
+            }
+            // A rollback can leave a service with only the servers that were set aside.
+            "service_down" if enable_all(run)? => {}
+            _ => continue,
+        }
+        run.report.say(format!("  remedied {code} on {node}"));
+        run.report.count("remedies");
+        remedied.insert((code.to_owned(), node));
+        run.finish_jobs()?;
+    }
+    Ok(())
+}
+
+/// Enables the servers of every service that may have none left. Returns false if there is none.
+fn enable_all(run: &mut Run) -> Result<bool> {
+    let mut emptied = Group::ALL.to_vec();
+    emptied.retain(|&group| !run.has_other_server(group, Host::C));
+    for (group, server) in emptied
+        .iter()
+        .flat_map(|&group| run.topology.servers().into_iter().map(move |server| (group, server)))
+        .collect::<Vec<_>>()
+    {
+        let enable = format!("enable {}/{server}", group.service());
+        run.command(
+            Host::D1,
+            &enable,
+            Effect::Write(Register::Halt(group, server), String::new()),
+        )?;
+        let end = format!("maintenance off {server}");
+        run.command(Host::D1, &end, Effect::Write(Register::Maintenance(server), String::new()))?;
+    }
+    Ok(!emptied.is_empty())
+}

@@ -1,0 +1,69 @@
+//! Process: the logs have no panic, no flood, and no ERROR line without a cause.
+
+use crate::{
+    lab::system,
+    plan::step::Invariant,
+    run::{state::Run, world::Cause},
+};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// More lines of one kind between two `heal` steps are a flood.
+const FLOOD: usize = 200;
+
+/// Part of an ERROR line, and what must have happened to its machine.
+const EXPLAINED: [(&str, Cause); 3] = [
+    ("agent failed", Cause::FullDisk),
+    ("node cannot start", Cause::FullDisk),
+    ("no longer a member", Cause::Departed),
+];
+
+/// Judges what the agents have logged since the last call.
+pub fn judge(run: &mut Run) {
+    for node in run.topology.nodes() {
+        let log =
+            std::fs::read(system::logs().join(format!("{node}.agent.log"))).unwrap_or_default();
+        let machine = &mut run.world[node];
+        let judged = std::mem::replace(&mut machine.log_judged, log.len());
+        for fault in faults(&String::from_utf8_lossy(&log[judged..]), &machine.causes) {
+            run.report.violation(Invariant::Process, format!("{node} logged {fault:.400}"));
+        }
+    }
+}
+
+fn faults(log: &str, causes: &BTreeSet<Cause>) -> Vec<String> {
+    let mut kinds: BTreeMap<String, (&str, usize)> = BTreeMap::new();
+    for line in log.lines() {
+        let kind = line.chars().filter(|letter| !letter.is_ascii_digit()).take(70).collect();
+        kinds.entry(kind).or_insert((line, 0)).1 += 1;
+    }
+    let is_explained = |line: &str| {
+        EXPLAINED.iter().any(|(text, cause)| line.contains(text) && causes.contains(cause))
+    };
+    // The noise of the last release cannot be changed any more.
+    let is_new = !causes.contains(&Cause::OldBuild);
+    let is_fault = |&(line, count): &(&str, usize)| {
+        line.contains("panicked")
+            || is_new && (count > FLOOD || line.contains(" ERROR ") && !is_explained(line))
+    };
+    kinds
+        .into_values()
+        .filter(is_fault)
+        .map(|(line, count)| format!("{count} times: {line}"))
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn panics_floods_and_unexplained_errors_are_faults() {
+        let full = [Cause::FullDisk].into();
+        let flood: String = (0..=FLOOD).map(|n| format!("{n} WARN node {n} is odd\n")).collect();
+        for log in ["thread panicked at", "1 ERROR cannot add the VIP", &flood] {
+            assert_eq!(faults(log, &full).len(), 1, "{log:.30}");
+        }
+        assert_eq!(faults("1 ERROR agent failed", &full), [""; 0]);
+        assert_eq!(faults("1 ERROR agent failed", &BTreeSet::new()).len(), 1);
+    }
+}

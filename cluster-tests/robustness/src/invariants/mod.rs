@@ -1,0 +1,10 @@
+//! The invariants. `heal` combines those that apply to a cluster without faults.
+
+pub mod durability;
+pub mod heal;
+pub mod holder;
+pub mod kernel;
+pub mod logs;
+pub mod planned;
+pub mod service;
+pub mod truth;

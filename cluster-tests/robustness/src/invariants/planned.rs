@@ -1,0 +1,121 @@
+//! Planned: operations on a healthy cluster fail no request and break no connection.
+
+use super::heal;
+use crate::{
+    lab::{
+        client::{self, REQUEST_TIMEOUT},
+        http::{self, items},
+        system::{self, now},
+    },
+    plan::{
+        config::{Forward, Group, Mode},
+        step::Invariant,
+        topology::Host,
+    },
+    run::state::Run,
+};
+use anyhow::Result;
+use std::{
+    collections::BTreeMap,
+    io::{Read, Write},
+    net::TcpStream,
+    time::Duration,
+};
+
+const CONNECTIONS: usize = 4;
+/// A handover is over by then.
+const AFTERMATH: Duration = Duration::from_millis(700);
+/// A restarted director is fit again by then.
+const READY: Duration = Duration::from_secs(20);
+const POLL: Duration = Duration::from_millis(250);
+
+/// The time since the last `calm`, and the connections that were opened then.
+pub struct Period {
+    start: Duration,
+    connections: BTreeMap<Group, Vec<TcpStream>>,
+}
+
+impl Period {
+    pub fn begin(run: &mut Run) -> Self {
+        run.ends_connections = false;
+        let connect = |group| {
+            let endpoint = run.site.config.endpoint(group);
+            let socket = system::within(Host::C, || client::socket_for(endpoint)).ok()?;
+            socket.connect_timeout(&endpoint.into(), REQUEST_TIMEOUT).ok()?;
+            socket.set_read_timeout(Some(Duration::from_secs(4))).ok()?;
+            Some(TcpStream::from(socket)).filter(echoes)
+        };
+        let start = now();
+        let groups = Group::ALL.into_iter().filter(|&group| run.ledger.certainly_has(group));
+        let open = |group| (group, (0..CONNECTIONS).filter_map(|_| connect(group)).collect());
+        Self { start, connections: groups.map(open).collect() }
+    }
+
+    /// Judges the period, and waits until the cluster is ready for the next operation.
+    pub fn judge(self, run: &mut Run) -> Result<()> {
+        run.sleep(AFTERMATH)?;
+        let broken: BTreeMap<Group, usize> = self
+            .connections
+            .iter()
+            .map(|(&group, open)| {
+                (group, CONNECTIONS - open.iter().filter(|it| echoes(it)).count())
+            })
+            .collect();
+        run.wait(READY, POLL, |run| Ok(heal::readmit(run)? && is_ready(run)))?;
+        let time = self.start..now();
+        for (group, broken) in broken {
+            run.report.count("planned");
+            run.wait(2 * REQUEST_TIMEOUT, POLL / 10, |run| {
+                Ok(run.client.seen(group).during(time.clone()).all(|it| it.result.is_some()))
+            })?;
+            let failed: Vec<String> = run
+                .client
+                .seen(group)
+                .during(time.clone())
+                .filter_map(|it| Some(format!("{:.2?} {}", it.start, it.result?.err()?)))
+                .collect();
+            // A step that may end connections may also end the one request that is in flight.
+            let may_break = may_break_connections(run, group);
+            let name = group.name();
+            if failed.len() > usize::from(may_break) {
+                let text = format!(
+                    "{} requests to {name} failed: {:.300}",
+                    failed.len(),
+                    failed.join(", ")
+                );
+                run.report.violation(Invariant::Planned, text);
+            }
+            if broken > 0 && !may_break {
+                let text = format!("{broken} of {CONNECTIONS} open connections to {name} broke");
+                run.report.violation(Invariant::Planned, text);
+            }
+        }
+        Ok(())
+    }
+}
+
+fn echoes(mut stream: &TcpStream) -> bool {
+    stream.write_all(b"x").and_then(|()| stream.read_exact(&mut [0])).is_ok()
+}
+
+/// The exceptions of docs/operations.md and docs/anycast.md.
+fn may_break_connections(run: &Run, group: Group) -> bool {
+    let believed = run.ledger.believed.group(group);
+    run.ends_connections
+        || believed.forward == Forward::Snat
+        || believed.mode == Mode::Anycast
+            && run.ledger.may(group, |it| it.persistent != believed.persistent)
+}
+
+/// True if all nodes are back, and no change is pending.
+fn is_ready(run: &Run) -> bool {
+    let Some(director) = run.director(None) else { return false };
+    let status = http::api(director, "status");
+    let is_fit = |vip| items(vip).is_empty();
+    let is_pending = |condition: &serde_json::Value| {
+        condition["severity"] != "info" || condition["code"] == "change_unconfirmed"
+    };
+    status["health"] == "ok"
+        && !items(&status["conditions"]).iter().any(is_pending)
+        && items(&status["vips"]).iter().all(|vip| is_fit(&vip["less_fit"]))
+}

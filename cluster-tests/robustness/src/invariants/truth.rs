@@ -1,0 +1,91 @@
+//! Truth: `health`, the metrics and the last notification are critical while clients keep failing,
+//! and OK when nothing is broken.
+
+use crate::{
+    lab::{http, system},
+    plan::{config::Group, step::Invariant, topology::Host},
+    run::{state::Run, world::Cause},
+};
+use anyhow::Result;
+use serde_json::Value;
+use std::{process::Command, time::Duration};
+
+/// An outage must be reported within this time after it was judged.
+const DETECTION: Duration = Duration::from_secs(15);
+/// Clients keep failing if more than a fifth of the requests of this time failed.
+const WINDOW: Duration = Duration::from_secs(3);
+
+/// Runs `lvs-agent health`.
+pub fn health(node: Host) -> Value {
+    let words = [node.name(), "lvs-agent", "health", "--timeout", "3", "--json"];
+    let output = Command::new("on").args(words).output();
+    output.ok().and_then(|output| serde_json::from_slice(&output.stdout).ok()).unwrap_or_default()
+}
+
+/// If the network `is_split`, only the partition that gets the traffic can know of the outage.
+pub fn judge_outage(run: &mut Run, group: Group, is_split: bool) -> Result<()> {
+    let mut lie = None;
+    run.wait(DETECTION, Duration::from_secs(1), |run| {
+        let (sent, failed) = run.client.seen(group).recent(WINDOW);
+        lie = if failed * 5 > sent { reassurance(run, is_split) } else { None };
+        Ok(lie.is_none())
+    })?;
+    if let Some(lie) = lie {
+        let text = format!("requests to {} keep failing, but {lie}", group.name());
+        run.report.violation(Invariant::Truth, text);
+    }
+    Ok(())
+}
+
+/// Returns what a monitoring system beside the client would see as less than critical. No answer
+/// and `UNKNOWN` raise an alarm too.
+fn reassurance(run: &Run, is_split: bool) -> Option<String> {
+    let mut nodes = run.topology.nodes();
+    nodes.retain(|&node| {
+        run.is_running(node) && run.world.connects(Host::C, node) && !run.world[node].may_have_left
+    });
+    let is_calm = |state: Option<&str>| matches!(state, Some("ok" | "warning"));
+    let (mut lies, mut can_notify) = (Vec::new(), false);
+    for &node in &nodes {
+        let (health, metric) = (health(node), http::health_metric(node));
+        can_notify |= health["health"] == "critical" && !run.world[node].is_disk_full;
+        if is_calm(health["health"].as_str()) {
+            lies.push(format!("`health` on {node} is {}: {}", health["health"], health["summary"]));
+        } else if is_calm(metric.as_deref()) {
+            lies.push(format!("lvs_health on {node} is {metric:?}"));
+        }
+    }
+    if !lies.is_empty() && (!is_split || lies.len() == nodes.len()) {
+        return Some(lies.join("; "));
+    }
+    (can_notify && has_reliable_notifier(run) && run.receiver.critical().is_empty())
+        .then(|| "no notification is critical".into())
+}
+
+/// The last release can leave a receiver with a wrong state.
+fn has_reliable_notifier(run: &Run) -> bool {
+    !run.world.any_had(Cause::OldBuild)
+}
+
+/// Returns the first source that is not OK in a healed cluster.
+pub fn false_alarm(run: &Run) -> Option<String> {
+    for node in run.topology.nodes() {
+        let (health, metric) = (health(node), http::health_metric(node));
+        if health["health"] != "ok" || metric.as_deref() != Some("ok") {
+            return Some(format!("on {node}, lvs_health is {metric:?} and `health` is {health}"));
+        }
+    }
+    let critical = run.receiver.critical();
+    if !critical.is_empty() && has_reliable_notifier(run) {
+        return Some(format!("the last notification is critical for {critical:?}"));
+    }
+    let output = system::shell(Host::D1, "lvs-agent verify --json; true").unwrap_or_default();
+    let Ok(verified) = serde_json::from_str::<Value>(&output) else {
+        return Some("`verify` fails".into());
+    };
+    // For ten minutes, `verify` also lists what the agent has repaired.
+    let mut problems = http::items(&verified["problems"]).iter().map(Value::to_string);
+    problems
+        .find(|problem| !(run.world.was_tampered_with && problem.contains("another program")))
+        .map(|problem| format!("`verify` reports {problem}"))
+}

@@ -1,0 +1,8 @@
+//! Access to the lab from inside it.
+
+pub mod client;
+pub mod http;
+pub mod neighbour;
+pub mod receiver;
+pub mod site;
+pub mod system;

@@ -1,0 +1,66 @@
+//! The webhook that every node notifies of critical conditions.
+
+use super::system;
+use crate::plan::topology::Host;
+use anyhow::Result;
+use serde_json::Value;
+use std::{
+    collections::BTreeSet,
+    fs::File,
+    io::{BufRead, BufReader, Read, Write},
+    net::{TcpListener, TcpStream},
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+pub const ADDRESS: &str = "10.0.0.10:9000";
+
+/// The subjects whose last notification was `condition-raised`.
+#[derive(Clone, Default)]
+pub struct Receiver(Arc<Mutex<BTreeSet<String>>>);
+
+impl Receiver {
+    /// Starts to listen, and appends every notification to `notifications.log`.
+    pub fn start() -> Result<Self> {
+        let listener = system::within(Host::C, || TcpListener::bind(ADDRESS))?;
+        let log = Arc::new(File::create(system::logs().join("notifications.log"))?);
+        let receiver = Self::default();
+        let shared = receiver.clone();
+        std::thread::spawn(move || {
+            for stream in listener.incoming().flatten() {
+                // A sender may be cut off in the middle of a request.
+                let (receiver, log) = (shared.clone(), log.clone());
+                std::thread::spawn(move || receiver.serve(&stream, &log));
+            }
+        });
+        Ok(receiver)
+    }
+
+    pub fn critical(&self) -> BTreeSet<String> {
+        self.0.lock().expect("no holder panics").clone()
+    }
+
+    fn serve(&self, mut stream: &TcpStream, mut log: &File) -> Result<()> {
+        stream.set_read_timeout(Some(Duration::from_secs(10)))?;
+        let (mut reader, mut length) = (BufReader::new(stream), 0);
+        for line in (&mut reader).lines() {
+            let line = line?.to_lowercase();
+            if line.is_empty() {
+                break;
+            }
+            if let Some(value) = line.strip_prefix("content-length:") {
+                length = value.trim().parse()?;
+            }
+        }
+        let event: Value = serde_json::from_reader(reader.take(length))?;
+        log.write_all(format!("{:.3} {event}\n", system::now().as_secs_f64()).as_bytes())?;
+        let subject = event["subject"].as_str().unwrap_or_default();
+        let mut critical = self.0.lock().expect("no holder panics");
+        if event["kind"] == "condition-raised" {
+            critical.insert(subject.into());
+        } else {
+            critical.remove(subject);
+        }
+        Ok(stream.write_all(b"HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n")?)
+    }
+}

@@ -1,0 +1,137 @@
+//! What surrounds the agents: their files and builds, IPv6, BGP daemons and agentless servers.
+
+use super::{http, receiver, system};
+use crate::plan::{
+    config::{Config, Group},
+    topology::{DIRECTOR, Host, Topology},
+};
+use anyhow::{Context, Result};
+use std::{fs, os::unix::fs::symlink};
+
+/// The lab starts this program. It becomes a link into each host's own /run/lvs-agent, where
+/// another link chooses the build.
+const AGENT: &str = "/run/lvs-lab/bin/lvs-agent";
+const PROGRAM: &str = "/run/lvs-agent/program";
+const NEW: &str = "/run/lvs-lab/bin/lvs-agent.new";
+const OLD: &str = "/run/lvs-lab/bin/lvs-agent.old";
+/// Names the binary of the last release.
+pub const OLD_VARIABLE: &str = "LVS_ROBUSTNESS_OLD";
+
+pub struct Site {
+    pub topology: Topology,
+    /// The first configuration. Later ones have the same addresses.
+    pub config: Config,
+}
+
+impl Site {
+    pub fn prepare(&self, with_old: bool) -> Result<()> {
+        fs::rename(AGENT, NEW)?;
+        symlink(PROGRAM, AGENT)?;
+        symlink(NEW, PROGRAM)?;
+        if with_old {
+            let old = std::env::var(OLD_VARIABLE).context(OLD_VARIABLE)?;
+            fs::copy(&old, OLD).with_context(|| format!("copy {old}"))?;
+        }
+        for node in self.topology.nodes() {
+            self.write_agent_file(node, self.topology.roles(node))?;
+        }
+        self.add_ipv6(Host::C)?;
+        if self.config.uses_anycast() {
+            fs::write("/tmp/c.bird", self.router_file())?;
+            let hash = if self.config.uses_ipv6() { "{ipv4,ipv6}" } else { "ipv4" };
+            let script = format!("sysctl -qw net.{hash}.fib_multipath_hash_policy=1");
+            system::run(&["on", "c", "bash", "-c", &script])?;
+            start_bird(Host::C)?;
+        }
+        Ok(())
+    }
+
+    pub fn write_agent_file(&self, node: Host, roles: &[&str]) -> Result<()> {
+        let (address, metrics, webhook) =
+            (node.address(false), http::METRICS_ADDRESS, receiver::ADDRESS);
+        let mut text = format!(
+            "node = '{node}'\nroles = {roles:?}\ninterface = 'eth0'\naddress = '{address}'\n\
+             [http]\nlisten = '{metrics}'\n\
+             [[notify]]\nurl = 'http://{webhook}/'\nkinds = ['condition']\n"
+        );
+        if self.runs_bgp(node) {
+            text += "[bgp]\nlocal_as = 65001\n";
+            for ipv6 in self.families() {
+                let router = Host::C.address(ipv6);
+                text += &format!("[[bgp.neighbor]]\naddress = '{router}'\nremote_as = 65000\n");
+            }
+        }
+        Ok(fs::write(system::disk(node).join("etc/agent.toml"), text)?)
+    }
+
+    /// Does what a machine does between power-on and the start of its agent.
+    pub fn boot(&self, host: Host, is_old: bool) -> Result<()> {
+        install(host, is_old)?;
+        self.add_ipv6(host)?;
+        if self.runs_bgp(host) {
+            system::shell(host, &format!("lvs-agent bgp-config --daemon bird >/tmp/{host}.bird"))?;
+            start_bird(host)?;
+        }
+        if !self.topology.has_agent(host) {
+            let [web, aux] = Group::ALL.map(|group| self.config.endpoint(group).ip());
+            let script = format!("lvs-agent realserver-script --os linux --vip {web} --vip {aux}");
+            system::shell(host, &format!("{script} | sh -s start"))?;
+        }
+        Ok(())
+    }
+
+    /// Also needed after a link was down, which removes its IPv6 addresses.
+    pub fn add_ipv6(&self, host: Host) -> Result<()> {
+        if self.config.uses_ipv6() {
+            let (conf, address) = ("net.ipv6.conf.eth0", host.address(true));
+            let enable = format!("sysctl -qw {conf}.accept_dad=0 {conf}.disable_ipv6=0");
+            system::shell(
+                host,
+                &format!("{enable} && ip address replace {address}/64 dev eth0 nodad"),
+            )?;
+        }
+        Ok(())
+    }
+
+    fn runs_bgp(&self, host: Host) -> bool {
+        self.config.uses_anycast() && self.topology.roles(host).contains(&DIRECTOR)
+    }
+
+    /// For each address family in use, whether it is IPv6.
+    fn families(&self) -> impl Iterator<Item = bool> {
+        [false].into_iter().chain(self.config.uses_ipv6().then_some(true))
+    }
+
+    /// BFD is slow here, because every packet costs the lab time.
+    fn router_file(&self) -> String {
+        let mut text = "router id 10.0.0.10; protocol device {}\n\
+             protocol bfd { interface \"*\" { interval 500 ms; multiplier 3; }; }\n\
+             template bgp director { local as 65000; bfd on; connect delay time 1;\n\
+             connect retry time 2; error wait time 1, 2; }\n"
+            .to_owned();
+        for ipv6 in self.families() {
+            let family = if ipv6 { "ipv6" } else { "ipv4" };
+            text += &format!("protocol kernel {{ merge paths on; {family} {{ export all; }}; }}\n");
+            for director in self.topology.directors() {
+                text += &format!(
+                    "protocol bgp from director {{ neighbor {} as 65001;\n\
+                     {family} {{ import all; export none; }}; }}\n",
+                    director.address(ipv6)
+                );
+            }
+        }
+        text
+    }
+}
+
+/// Chooses the build that the host starts next.
+pub fn install(host: Host, is_old: bool) -> Result<()> {
+    let (link, next) = (system::runtime(host).join("program"), system::runtime(host).join("next"));
+    symlink(if is_old { OLD } else { NEW }, &next)?;
+    Ok(fs::rename(next, link)?)
+}
+
+fn start_bird(host: Host) -> Result<()> {
+    let start = format!("bird -c /tmp/{host}.bird -s /tmp/{host}.socket >/tmp/bird.log 2>&1");
+    system::shell(host, &format!("{start} || {{ cat /tmp/bird.log >&2; exit 1; }}")).map(drop)
+}

@@ -1,0 +1,280 @@
+//! Makes a plan from a seed.
+
+use super::{
+    dice::Dice,
+    topology::{Host, REAL_SERVER, Topology},
+};
+use clap::ValueEnum;
+
+/// Seconds between overlapping steps: within a commit, a lease, an election or a health check.
+const PAUSES: &str = "0 0.005 0.02 0.02 0.05 0.1 0.1 0.3 0.3 0.5 1 2";
+
+/// Steps that belong together. The first does something, and any others end or follow it.
+type Steps = Vec<String>;
+
+macro_rules! steps {
+    ($($text:literal),+) => { vec![$(format!($text)),+] };
+}
+
+/// Returns the text of a plan. Each round ends with `heal`.
+pub fn generate(seed: u64, rounds: usize) -> String {
+    let mut generator = Generator::new(seed);
+    let mut lines = vec![format!("# seed {seed}"), generator.setup()];
+    for _ in 0..rounds {
+        match generator.dice.below(20) {
+            0 => lines.push(generator.recovery()),
+            1..7 => lines.extend(generator.planned_work()),
+            _ => lines.extend(generator.burst()),
+        }
+        lines.push("0 heal".into());
+    }
+    lines.join("\n") + "\n0 dismantle\n"
+}
+
+/// A key of the configuration, with the values that suit the topology.
+#[derive(Clone)]
+struct Key {
+    name: String,
+    values: &'static str,
+    /// True if clients must not notice a change.
+    is_seamless: bool,
+}
+
+struct Generator {
+    dice: Dice,
+    topology: Topology,
+    topology_name: &'static str,
+    is_mixed: bool,
+    /// The groups that commands name, weighted by whether they exist at first.
+    groups: &'static str,
+    /// Settings that never change, because they determine a VIP's address or port.
+    fixed: Vec<String>,
+    keys: Vec<Key>,
+}
+
+impl Generator {
+    fn new(seed: u64) -> Self {
+        let mut dice = Dice::new(seed);
+        let topology_name = dice.word("full full mixed witness witness pair trio three local");
+        let topology = Topology::from_str(topology_name, false).expect("a listed topology");
+        let (mut fixed, mut keys) = (vec![format!("aux.port={}", dice.word("7 80"))], Vec::new());
+        let mut key = |name, values, is_seamless| keys.push(Key { name, values, is_seamless });
+        key("sync".into(), "false true", true);
+        key("aux.on".into(), "false true", false);
+        for group in ["web", "aux"] {
+            let (ipv6, anycast) = (dice.chance(25), dice.chance(20));
+            fixed.extend(ipv6.then(|| format!("{group}.ipv6=true")));
+            fixed.extend(anycast.then(|| format!("{group}.mode=anycast")));
+            if !anycast {
+                key(format!("{group}.mode"), "lease lease lease release vrrp vrrp", false);
+                key(format!("{group}.prefer"), "none none d1 d2", true);
+                key(format!("{group}.scheduler"), "rr wrr wlc", true);
+            }
+            // Linux 6.1 in the lab has no GRE or GUE over IPv6.
+            let methods = match (topology.has_agentless_servers(), anycast, ipv6) {
+                (true, _, _) => "dr dr snat",
+                (false, true, _) => "dr ipip snat",
+                (false, false, true) => "dr nat snat ipip",
+                (false, false, false) => "dr dr nat nat nat snat ipip gre gue",
+            };
+            key(format!("{group}.forward"), methods, false);
+            key(format!("{group}.extra"), "none none inhibit drain no-floor", true);
+            key(format!("{group}.persistent"), "false false true", !anycast);
+            if !topology.has_agentless_servers() && !ipv6 {
+                key(format!("{group}.pool"), "false true", true);
+            }
+        }
+        let is_mixed = dice.chance(15);
+        Self { dice, topology, topology_name, is_mixed, groups: "web", fixed, keys }
+    }
+
+    fn setup(&mut self) -> String {
+        let mut words = vec![format!("setup {}", self.topology_name)];
+        words.push(format!("--delay={}", self.dice.word("0 1 3")));
+        if self.is_mixed {
+            let first = self.dice.pick(&self.topology.nodes());
+            let mut old = self.topology.nodes();
+            old.retain(|&node| node == first || self.dice.chance(40));
+            let old: Vec<&str> = old.into_iter().map(Host::name).collect();
+            words.push(format!("--old={}", old.join(",")));
+        }
+        words.extend(self.fixed.clone());
+        for Key { name, values, .. } in &self.keys {
+            words.push(format!("{name}={}", self.dice.word(values)));
+        }
+        let has_aux = words.iter().any(|word| word == "aux.on=true");
+        self.groups = if has_aux { "web aux" } else { "web web web web web aux" };
+        words.join(" ")
+    }
+
+    /// Faults and commands that overlap. Some faults are still in place when they are judged.
+    fn burst(&mut self) -> Vec<String> {
+        let mut steps: Vec<String> = Vec::new();
+        for _ in 0..self.dice.between(6, 11) {
+            let mut drawn = if self.dice.chance(50) { self.fault() } else { self.command(false) };
+            if self.dice.chance(35) {
+                drawn.truncate(1);
+            }
+            let mut earliest = 0;
+            for step in drawn {
+                let at = self.dice.between(earliest, steps.len());
+                steps.insert(at, step);
+                earliest = at + 1;
+            }
+        }
+        let mut lines: Vec<String> =
+            steps.iter().map(|step| format!("{} {step}", self.dice.word(PAUSES))).collect();
+        lines.push(format!("0 judge {}", self.dice.word("2 2 2 2 4 4 12")));
+        lines
+    }
+
+    fn planned_work(&mut self) -> Vec<String> {
+        let mut lines = vec!["0 planned".to_owned()];
+        for _ in 0..self.dice.between(4, 6) {
+            for step in self.command(true) {
+                lines.push(format!("{} {step}", self.dice.word("0 0 0.1 0.5")));
+            }
+            lines.push("0 calm".into());
+        }
+        lines
+    }
+
+    fn recovery(&mut self) -> String {
+        let node = self.dice.pick(&self.topology.directors());
+        let source = if self.dice.chance(40) { " --from-backup" } else { "" };
+        format!("0 recover {node}{source}{}\n0 judge 2", self.repetition())
+    }
+
+    fn node(&mut self) -> &'static str {
+        let named = self.dice.pick(&self.topology.nodes()).name();
+        self.dice.pick(&["holder", "holder", "standby", "leader", named, named, named])
+    }
+
+    fn host(&mut self) -> &'static str {
+        if self.dice.chance(70) { self.node() } else { self.dice.pick(&Host::MACHINES).name() }
+    }
+
+    fn fault(&mut self) -> Steps {
+        let (node, host, other) = (self.node(), self.host(), self.host());
+        let server = self.dice.pick(&self.topology.servers());
+        let dice = &mut self.dice;
+        let (process, time) = (dice.word("worker worker guard both"), dice.word("0.2 0.5 0.5 2 6"));
+        let (percent, lossy) = (dice.word("10 30 60"), dice.word("1 3"));
+        let (way, tampered) = (dice.word("--deaf --mute"), dice.word("nft ipvs address"));
+        let jump = dice.word("-20 90 7200 259200 259200 3456000");
+        dice.weighted(vec![
+            (12, steps!["power-off {host}", "power-on {host}"]),
+            (7, steps!["kill {node} {process}"]),
+            (2, steps!["kill {node} both --for-good", "start {node}"]),
+            (6, steps!["freeze {node} {process} {time}"]),
+            (3, steps!["cut {host}", "uncut"]),
+            (1, steps!["cut {host} --from=d1,d2,r1,r2,r3", "uncut"]),
+            (4, steps!["cut {host} --from={other}", "uncut"]),
+            (2, steps!["cut {host} {way}", "uncut"]),
+            (1, steps!["cut {host} --from={other} {way}", "uncut"]),
+            (4, steps!["loss {host} {percent} {lossy}"]),
+            (4, steps!["link-down {host}", "link-up {host}"]),
+            (8, steps!["crash-web {server}", "start-web {server}"]),
+            (6, steps!["tamper {node} {tampered}"]),
+            (3, steps!["fill-disk {node}", "free-disk {node}"]),
+            (2, steps!["clock {jump}"]),
+        ])
+    }
+
+    fn settings(&mut self, only_seamless: bool) -> String {
+        let mut keys = self.keys.clone();
+        keys.retain(|key| key.is_seamless || !only_seamless);
+        let settings = (0..self.dice.between(1, 3)).map(|_| {
+            let Key { name, values, .. } = self.dice.pick(&keys);
+            format!("{name}={}", self.dice.word(values))
+        });
+        settings.collect::<Vec<_>>().join(" ")
+    }
+
+    fn repetition(&mut self) -> String {
+        match self.dice.below(10) {
+            0 | 1 => format!(" --interrupt={}", self.dice.word("0.001 0.004 0.01 0.03 0.1 0.5")),
+            2 => " --twice".into(),
+            _ => String::new(),
+        }
+    }
+
+    fn command(&mut self, is_planned: bool) -> Steps {
+        let (node, settings) = (self.node(), self.settings(is_planned));
+        let (dice, topology) = (&mut self.dice, self.topology);
+        let (member, director) = (dice.pick(&topology.nodes()), dice.pick(&topology.directors()));
+        let (group, server) = (dice.word(self.groups), dice.pick(&topology.servers()));
+        let (number, scheduler) = (dice.between(2, 5), dice.word("rr wrr wlc"));
+        let (unplanned, mixed) = (usize::from(!is_planned), usize::from(self.is_mixed));
+        let has_real_server = usize::from(topology.roles(server).contains(&REAL_SERVER));
+        let drawn = dice.weighted(vec![
+            (7, steps!["apply {settings}"]),
+            (2, steps!["apply {settings} --wait"]),
+            (1, steps!["apply {settings} --verify"]),
+            (2, steps!["apply {settings} --confirm-within={number}"]),
+            (2, steps!["apply {settings} --confirm-within={number}", "confirm"]),
+            (2, steps!["server {group} {server} {number}"]),
+            (3, steps!["server {group} {server} 0", "server {group} {server} 1"]),
+            (1, steps!["scheduler {group} {scheduler}"]),
+            (1, steps!["add pool", "remove pool"]),
+            (2, steps!["add vip", "add service", "remove service", "remove vip"]),
+            (2, steps!["apply {settings}", "rollback"]),
+            (2 * unplanned, steps!["rollback 1"]),
+            (3, steps!["drain {group} {server}", "enable {group} {server}"]),
+            (2, steps!["disable {group} {server}", "enable {group} {server}"]),
+            (2, steps!["weight {group} {server} {number}", "weight {group} {server}"]),
+            (6, steps!["maintenance-on {node}", "maintenance-off {node}"]),
+            (4, steps!["switchover {group}"]),
+            (3, steps!["switchover {group} {director}"]),
+            (1, steps!["label {member} {number}", "label {member}"]),
+            (1, steps!["create-identity", "revoke-identity"]),
+            (1, steps!["create-token", "revoke-token"]),
+            (2, steps!["rotate-keys"]),
+            (2, steps!["rotate-ca"]),
+            (1, steps!["backup", "zero"]),
+            (1, steps!["init", "allow {member}"]),
+            (1 + 3 * mixed, steps!["finish-upgrade"]),
+            (4, steps!["restart {node}"]),
+            (5, steps!["stop {node}", "start {node}"]),
+            (3, steps!["withdraw {node}", "start {node}"]),
+            (20 * mixed, steps!["upgrade {member}"]),
+            (8 * mixed, steps!["downgrade {node}"]),
+            (4, steps!["leave {node}", "join {node}"]),
+            (2 * unplanned, steps!["remove-node {node}", "join {node}"]),
+            (2 * has_real_server, steps!["set-roles {server}"]),
+        ]);
+        let with_manner = |step: String| {
+            format!("{step} --via={}{}", self.dice.pick(&topology.directors()), self.repetition())
+        };
+        drawn.into_iter().map(with_manner).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::plan::step::{Line, Plan};
+    use clap::CommandFactory;
+
+    #[test]
+    fn seed_determines_the_plan() {
+        assert_eq!(generate(7, 2), generate(7, 2));
+        assert_ne!(
+            generate(7, 2).split_once('\n').unwrap().1,
+            generate(8, 2).split_once('\n').unwrap().1
+        );
+    }
+
+    #[test]
+    fn plans_parse_and_use_every_step() {
+        let plans: Vec<String> = (0..100).map(|seed| generate(seed, 2)).collect();
+        let mut used = vec!["plant".to_owned(), "inspect".into(), "expect".into()];
+        for plan in &plans {
+            let lines = Plan::parse(plan).unwrap().lines;
+            used.extend(lines.iter().map(|(text, _)| text.split(' ').nth(1).unwrap().to_owned()));
+        }
+        for step in Line::command().get_subcommands() {
+            assert!(used.iter().any(|name| name == step.get_name()), "no seed uses {step}");
+        }
+    }
+}

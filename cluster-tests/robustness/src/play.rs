@@ -1,0 +1,237 @@
+//! Plays one plan inside the lab.
+
+use crate::{
+    invariants::{heal, holder, kernel, logs, planned::Period, service},
+    lab::{
+        client::Client,
+        receiver::Receiver,
+        site::Site,
+        system::{self, now},
+    },
+    plan::{
+        config::{Config, Group},
+        step::{Invariant, Line, Manner, Plan, Setup, Step},
+        topology::{Host, REAL_SERVER},
+    },
+    run::{
+        changes, faults,
+        job::Order,
+        ledger::{Effect, Ledger, Outcome},
+        lifecycle, operations,
+        report::Report,
+        state::Run,
+        world::{Cause, World},
+    },
+};
+use anyhow::{Context, Result, ensure};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::Path,
+    time::Duration,
+};
+
+/// What the nodes' kernels look like when a check has failed.
+const DUMP: &str = "ip -br address; ip neigh; ip route; ipvsadm -Ln; lvs-agent status 2>&1; true";
+
+/// Returns true if every invariant has held.
+pub fn play(file: &Path) -> Result<bool> {
+    let text = std::fs::read_to_string(file).with_context(|| format!("read {}", file.display()))?;
+    let (plan, start) = (Plan::parse(&text)?, now());
+    let mut player = Player::set_up(&plan.setup)?;
+    if heal::heal(&mut player.run)? {
+        for (text, line) in &plan.lines {
+            player.run.sleep(line.pause)?;
+            player.run.report.say(format!("> {text}"));
+            if !player.step(line)? {
+                break;
+            }
+        }
+    }
+    player.dump()?;
+    let mut run = player.run;
+    logs::judge(&mut run);
+    let requests = Group::ALL.map(|group| run.client.seen(group).requests.len());
+    Ok(run.report.finish(now() - start, requests.iter().sum()))
+}
+
+struct Player {
+    run: Run,
+    /// Each node's kernel before its agent first ran.
+    pristine: BTreeMap<Host, BTreeSet<String>>,
+    period: Option<Period>,
+    /// The number of violations at the last dump.
+    dumped: usize,
+}
+
+impl Player {
+    fn set_up(setup: &Setup) -> Result<Self> {
+        let (topology, config) = (setup.topology, Config::default().with(&setup.settings));
+        let (site, mut world) = (Site { topology, config: config.clone() }, World::default());
+        site.prepare(!setup.old.is_empty())?;
+        for host in Host::MACHINES {
+            world[host].is_old = setup.old.contains(&host);
+            site.boot(host, world[host].is_old)?;
+        }
+        if !setup.old.is_empty() {
+            world.blame_all(Cause::OldBuild);
+        }
+        let nodes = topology.nodes();
+        let pristine = nodes.iter().map(|&node| Ok((node, kernel::settings(node)?)));
+        let pristine = pristine.collect::<Result<_>>()?;
+        let mut run = Run {
+            site,
+            topology,
+            delay: setup.delay,
+            world,
+            ledger: Ledger::new(&config),
+            report: Report::default(),
+            client: Client::start(&config),
+            receiver: Receiver::start()?,
+            observer: holder::observer(topology.directors()),
+            jobs: Vec::new(),
+            timers: Vec::new(),
+            aliases: BTreeMap::new(),
+            is_planned: false,
+            ends_connections: false,
+        };
+        form_cluster(&mut run)?;
+        Ok(Self { run, pristine, period: None, dumped: 0 })
+    }
+
+    /// Returns false if the plan cannot go on.
+    fn step(&mut self, line: &Line) -> Result<bool> {
+        let run = &mut self.run;
+        let has_applied = match &line.step {
+            Step::Fault(fault) => faults::inject(run, fault)?,
+            Step::Change(change) => changes::start(run, change, line.manner)?,
+            Step::Operation(operation) => operations::start(run, operation, line.manner)?,
+            Step::Lifecycle(step) => lifecycle::start(run, step, line.manner)?,
+            Step::Plant { host, words } => {
+                system::shell(run.resolve(*host), &words.join(" ")).map(|_| true)?
+            }
+            check => {
+                run.aliases.clear();
+                let can_go_on = self.check(check)?;
+                return self.dump().map(|()| can_go_on);
+            }
+        };
+        if has_applied {
+            run.report.count("steps");
+        } else {
+            run.report.say("  skipped");
+        }
+        if run.is_planned {
+            run.finish_jobs()?;
+            run.finish_timers()?;
+        }
+        Ok(true)
+    }
+
+    fn check(&mut self, step: &Step) -> Result<bool> {
+        let run = &mut self.run;
+        match *step {
+            Step::Planned => {
+                run.is_planned = true;
+                self.period = Some(Period::begin(run));
+            }
+            Step::Calm => {
+                if let Some(period) = self.period.take() {
+                    period.judge(run)?;
+                    self.period = Some(Period::begin(run));
+                }
+            }
+            Step::Judge { dwell } => service::judge(run, dwell)?,
+            Step::Heal => {
+                (run.is_planned, self.period) = (false, None);
+                return heal::heal(run);
+            }
+            Step::Dismantle => self.dismantle()?,
+            Step::Inspect => {
+                logs::judge(run);
+                if let Some((invariant, text)) = heal::inspect(run)? {
+                    run.report.violation(invariant, text);
+                }
+            }
+            Step::Expect { invariant } => {
+                let violations = &mut run.report.violations;
+                match violations.iter().position(|(broken, _)| *broken == invariant) {
+                    Some(position) => drop(violations.remove(position)),
+                    None => run.report.violation(invariant, "the planted fault went unnoticed"),
+                }
+            }
+            Step::Fault(_)
+            | Step::Change(_)
+            | Step::Operation(_)
+            | Step::Lifecycle(_)
+            | Step::Plant { .. } => unreachable!("these are not checks"),
+        }
+        Ok(true)
+    }
+
+    fn dismantle(&mut self) -> Result<()> {
+        let run = &mut self.run;
+        // A shortened plan may come here with faults in place.
+        if !run.ledger.is_settled() || self.pristine.keys().any(|&node| !run.is_running(node)) {
+            return Ok(());
+        }
+        let first = run.ledger.entries.len();
+        for &node in self.pristine.keys() {
+            run.order(Order::new(node, "withdraw", Effect::Other, Manner::default()))?;
+        }
+        run.finish_jobs()?;
+        for &node in self.pristine.keys() {
+            lifecycle::stop(run, node);
+        }
+        run.finish_timers()?;
+        for ((&node, before), entry) in self.pristine.iter().zip(&run.ledger.entries[first..]) {
+            let after = kernel::settings(node)?;
+            let left: Vec<&String> = after.symmetric_difference(before).collect();
+            if entry.outcome != Outcome::Done || !left.is_empty() {
+                let text =
+                    format!("`withdraw` on {node} was {:?}, and left {left:?}", entry.outcome);
+                run.report.violation(Invariant::Convergence, text);
+            }
+        }
+        Ok(())
+    }
+
+    /// Saves the state of all hosts if an invariant has failed since the last call.
+    fn dump(&mut self) -> Result<()> {
+        let count = self.run.report.violations.len();
+        if std::mem::replace(&mut self.dumped, count) >= count {
+            return Ok(());
+        }
+        let hosts = Host::MACHINES.into_iter().chain([Host::C]);
+        let states = hosts
+            .map(|host| format!("== {host}\n{}", system::shell(host, DUMP).unwrap_or_default()));
+        let file = system::logs().join(format!("state-{}.txt", now().as_secs()));
+        Ok(std::fs::write(file, states.collect::<String>())?)
+    }
+}
+
+fn form_cluster(run: &mut Run) -> Result<()> {
+    let nodes = run.topology.nodes();
+    for &node in &nodes {
+        run.start_agent(node)?;
+    }
+    let succeeds = |run: &mut Run, node, line: &str| {
+        let tries = |run: &mut Run| Ok(run.command(node, line, Effect::Other)?.0 == Outcome::Done);
+        let (limit, every) = (Duration::from_secs(10), Duration::from_millis(100));
+        ensure!(
+            run.wait(limit, every, tries)?,
+            "the cluster does not form: {line:.20} fails on {node}"
+        );
+        Ok(run.ledger.entries.last().expect("a command has run").reply.clone())
+    };
+    succeeds(run, Host::D1, "init")?;
+    for &node in &nodes[1..] {
+        let roles = run.topology.roles(node).join(",");
+        let label = if roles.contains(REAL_SERVER) { "--label role=web" } else { "" };
+        let created = succeeds(run, Host::D1, &format!("token create --roles {roles} {label}"))?;
+        let token = created["token"].as_str().unwrap_or_default();
+        succeeds(run, node, &format!("join {} --token {token}", Host::D1.address(false)))?;
+    }
+    let file = changes::write_file(run, &run.site.config)?;
+    succeeds(run, Host::D1, &format!("apply {file}"))?;
+    faults::add_delay(run)
+}

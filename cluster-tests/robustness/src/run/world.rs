@@ -1,0 +1,91 @@
+//! The state of the machines and the network, as the plan's steps have left it.
+
+use crate::plan::topology::Host;
+use rustix::process::Pid;
+use std::{
+    collections::BTreeSet,
+    ops::{Index, IndexMut},
+    time::Duration,
+};
+
+/// Something that has happened to a machine since the last `heal`, and may explain its log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Cause {
+    KilledGuard,
+    Frozen,
+    FullDisk,
+    Departed,
+    ClockStep,
+    CaRotation,
+    OldBuild,
+}
+
+#[derive(Debug, Default)]
+pub struct Machine {
+    pub is_off: bool,
+    pub is_unplugged: bool,
+    pub is_web_down: bool,
+    pub is_disk_full: bool,
+    pub is_old: bool,
+    pub is_extra_witness: bool,
+    pub may_be_withdrawn: bool,
+    /// True from `leave` or `node remove` until it is known to be a member.
+    pub may_have_left: bool,
+    /// True if its kernel was tampered with while no agent could repair it.
+    pub is_damaged: bool,
+    /// Set while the service manager should keep the agent running.
+    pub guard: Option<Pid>,
+    /// When the service manager restarts a guard that has exited.
+    pub restart_at: Option<Duration>,
+    pub causes: BTreeSet<Cause>,
+    /// Bytes of the agent's log that have been judged.
+    pub log_judged: usize,
+}
+
+#[derive(Debug, Default)]
+pub struct World {
+    machines: [Machine; 6],
+    /// Frames from the first host to the second are dropped.
+    pub cuts: BTreeSet<(Host, Host)>,
+    /// Until then, directors may not hear each other because of loss or a cut that has just ended.
+    pub unreliable_until: Duration,
+    /// Until then, a flushed fence may let a director answer without its lease.
+    pub unfenced_until: Duration,
+    pub was_tampered_with: bool,
+}
+
+impl World {
+    /// True if frames pass in both directions.
+    pub fn connects(&self, a: Host, b: Host) -> bool {
+        let is_up = |host| !self[host].is_off && !self[host].is_unplugged;
+        is_up(a) && is_up(b) && !self.is_cut(a, b)
+    }
+
+    pub fn is_cut(&self, a: Host, b: Host) -> bool {
+        self.cuts.contains(&(a, b)) || self.cuts.contains(&(b, a))
+    }
+
+    pub fn blame_all(&mut self, cause: Cause) {
+        for machine in &mut self.machines {
+            machine.causes.insert(cause);
+        }
+    }
+
+    pub fn any_had(&self, cause: Cause) -> bool {
+        self.machines.iter().any(|machine| machine.causes.contains(&cause))
+    }
+}
+
+impl Index<Host> for World {
+    type Output = Machine;
+
+    fn index(&self, host: Host) -> &Machine {
+        &self.machines[host as usize]
+    }
+}
+
+impl IndexMut<Host> for World {
+    fn index_mut(&mut self, host: Host) -> &mut Machine {
+        &mut self.machines[host as usize]
+    }
+}
