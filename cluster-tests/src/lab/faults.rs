@@ -144,6 +144,20 @@ pub fn heal() -> Result<()> {
     })
 }
 
+/// Removes the filters against a host that is being powered off, since `heal` skips such a host.
+pub fn suspend(sender: Host) -> Result<()> {
+    change(|faults| {
+        let filters: Vec<String> = faults
+            .cuts
+            .iter()
+            .filter_map(|&(from, to)| Some((host(from)?, host(to)?)))
+            .filter(|&(from, to)| from == sender && namespaces::is_up(to))
+            .map(|(from, to)| cut_filter("del", from, to))
+            .collect();
+        run::batch("tc", &[], &filters)
+    })
+}
+
 /// Reinstalls the faults of hosts that were powered on again.
 pub fn reapply(hosts: &[Host]) -> Result<()> {
     change(|faults| {

@@ -8,6 +8,7 @@ use std::time::Duration;
 pub fn off(host: Host) -> Result<()> {
     let Some(inode) = namespaces::inode(host) else { bail!("{host} is already powered off") };
     lan::unplug(host)?;
+    faults::suspend(host)?;
     procs::kill_namespace(inode, Duration::from_secs(10))?;
     namespaces::destroy(host)?;
     disk::clear_runtime(host)
