@@ -4,7 +4,7 @@
 use cluster_tests::sim::fallback::{Rules, Violation, World};
 
 /// Few enough to be quick.
-const SEEDS: u64 = if cfg!(debug_assertions) { 30 } else { 300 };
+const SEEDS: u64 = 300;
 const CHANGES: u64 = 12;
 
 fn seeds() -> std::ops::RangeInclusive<u64> {

@@ -200,7 +200,8 @@ fn states_that_the_peer_would_drop_are_not_offered() {
         let validated = validator.validate(by("z", 0), &syn("blue", &digest(&entries))).unwrap();
         let bytes = chitchat::Serializable::serialize_to_vec(&validated.message);
         let digest = Message::read(&bytes).unwrap().digest;
-        let has = |id| digest.iter().any(|entry| entry.id == *id && entry.max_version >= 5);
+        let has =
+            |id: &ChitchatId| digest.iter().any(|entry| entry.id == *id && entry.max_version >= 5);
         [&former, &present, &departed].map(|id| !has(id))
     };
     assert_eq!(offered(&[]), [false; 3]);
