@@ -18,6 +18,7 @@ use axum::{
     Extension, Json,
     extract::{Query, State},
 };
+use lvs_base::clock::{BootClock, Clock};
 use lvs_model::{
     ServiceName,
     config::{
@@ -239,6 +240,22 @@ pub struct ApplyOutcome {
     pub changed: bool,
 }
 
+impl ApplyOutcome {
+    /// The seconds left to confirm the revision. A request that changed nothing may repeat an
+    /// unconfirmed one, and is then rolled back with it.
+    pub fn confirm_within_s(
+        self,
+        requested: Option<Duration>,
+        state: &ClusterState,
+    ) -> Option<u64> {
+        if self.changed {
+            return requested.map(|within| within.as_secs());
+        }
+        let pending = state.revisions.unconfirmed.filter(|_| state.revision == self.revision)?;
+        Some(pending.until_unix_s.saturating_sub(BootClock.unix_now().as_secs()))
+    }
+}
+
 async fn status(
     State(api): State<Api<dyn RulesAdmin>>,
     query: UrlQuery<ServiceQuery>,
@@ -356,11 +373,12 @@ pub(super) async fn commit(
         }
         admin.apply(wanted, base, change).await.map(|applied| (applied, warnings, traffic))
     };
-    let (ApplyOutcome { revision, changed }, warnings, traffic) =
+    let (outcome @ ApplyOutcome { revision, changed }, warnings, traffic) =
         api.change(CHANGE_DEADLINE, work).await?;
     // The change is committed, so a failure to get the notes must not fail the request.
     let notes = read(notes(api, file_notes)).await.unwrap_or_default();
-    let confirm_within_s = confirm_within.filter(|_| changed).map(|within| within.as_secs());
+    let confirm_within_s =
+        outcome.confirm_within_s(confirm_within, &*read(api.admin.state()).await?);
     Ok(ApplyResponse { revision, changed, changes, warnings, notes, traffic, confirm_within_s })
 }
 

@@ -27,6 +27,15 @@ pub(super) async fn run(client: &Client, args: &ApplyArgs) -> Result<Exit, Comma
         request.options.confirm_within_s = Some(verified::CONFIRM_WITHIN.as_secs());
     }
     let mut response = client.apply(&request).await?;
+    if args.verify && !response.changed && response.confirm_within_s.is_some() {
+        // The services were probed with the change in force, so there is nothing to compare with.
+        let line = format!(
+            "this change is in force as revision {}, but is not confirmed and will be rolled back: \
+             run `lvs-agent rollback` and verify it again, or keep it with `lvs-agent confirm`",
+            response.revision
+        );
+        return Err(CommandFailure::new(Exit::Refused, line));
+    }
     if confirms {
         // This deadline is the command's own.
         response.confirm_within_s = None;

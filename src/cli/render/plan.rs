@@ -28,13 +28,13 @@ pub(crate) fn plan(plan: &PlanResponse, palette: Palette) -> String {
 
 /// Renders the changes that an apply made.
 pub(crate) fn applied(response: &ApplyResponse, palette: Palette) -> String {
-    if !response.changed {
-        return format!("no changes: the cluster is at revision {}\n", response.revision);
-    }
     let deadline = response.confirm_within_s.map_or_else(String::new, |seconds| {
         let within = DurationText(Duration::from_secs(seconds));
         format!("run `lvs-agent confirm` within {within}, or the change is rolled back\n")
     });
+    if !response.changed {
+        return format!("no changes: the cluster is at revision {}\n{deadline}", response.revision);
+    }
     format!(
         "{}applied: the cluster is at revision {}\n{deadline}",
         lines(&response.changes, palette),

@@ -43,7 +43,7 @@ pub(super) async fn edit(
         }
         _ => Vec::new(),
     };
-    let ApplyOutcome { revision, changed } = revise(member, &change, base, |state| {
+    let outcome @ ApplyOutcome { revision, changed } = revise(member, &change, base, |state| {
         if !attempt.before.is_same(&state.rules) {
             attempt = Attempt::new(&edit, state);
         }
@@ -53,7 +53,7 @@ pub(super) async fn edit(
     })
     .await?;
     let (before, after) = (attempt.before, attempt.after?);
-    let confirm_within_s = change.confirm_within.filter(|_| changed).map(|within| within.as_secs());
+    let confirm_within_s = outcome.confirm_within_s(change.confirm_within, &member.state());
     let describe = move || {
         let known = warnings(&changed_part(&before, &after), &state, &view);
         let mut found = warnings(&changed_part(&after, &before), &state, &view);
