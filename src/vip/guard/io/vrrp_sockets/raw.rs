@@ -168,6 +168,9 @@ impl RawSender {
                 socket.set_multicast_loop_v6(false)?;
                 socket.set_multicast_if_v6(scope)?;
                 socket.set_tclass_v6(TRAFFIC_CLASS)?;
+                // The source is tentative for up to 2 s after its link comes up. A Master that
+                // could not advertise meanwhile would let a second one arise.
+                socket.set_freebind_v6(true)?;
             }
         }
         socket.bind(&on_link(source, scope))?;
