@@ -20,6 +20,7 @@ use crate::{
     },
 };
 use anyhow::Result;
+use rustix::time::{ClockId, clock_gettime};
 use serde_json::Value;
 use std::{collections::BTreeSet, time::Duration};
 
@@ -28,6 +29,9 @@ const CONVERGENCE: Duration = Duration::from_secs(30);
 const DAMPING: Duration = Duration::from_secs(65);
 /// A condition that is still there by then gets its documented remedy.
 const PATIENCE: Duration = Duration::from_secs(4);
+
+/// No plan asks for a longer `--confirm-within`.
+const LONGEST_TRIAL_S: i64 = 10;
 
 type Difference = (Invariant, String);
 
@@ -83,12 +87,26 @@ pub fn readmit(run: &mut Run) -> Result<bool> {
     Ok(nodes.into_iter().all(|node| !run.world[node].may_have_left))
 }
 
+/// An `apply --verify` that was interrupted leaves its change unconfirmed for two minutes. The
+/// operator confirms it, as `status` advises.
+pub fn confirm_abandoned(run: &mut Run) -> Result<()> {
+    let Some(director) = run.director(None) else { return Ok(()) };
+    let history = http::api(director, "history?limit=1");
+    let soon = clock_gettime(ClockId::Realtime).tv_sec + LONGEST_TRIAL_S;
+    if history["confirm_by_unix_s"].as_i64() > Some(soon) {
+        let revision = history["revision"].as_u64().unwrap_or_default();
+        run.command(director, &format!("confirm {revision}"), Effect::Confirm(revision))?;
+    }
+    Ok(())
+}
+
 /// Returns the first difference from a healthy cluster, with the cheapest tests first. If there is
 /// none, the ledger starts anew from the cluster's state.
 pub fn inspect(run: &mut Run) -> Result<Option<Difference>> {
     if !readmit(run)? {
         return Ok(Some((Invariant::Convergence, "a node cannot join again".into())));
     }
+    confirm_abandoned(run)?;
     Ok(settle(run).err())
 }
 

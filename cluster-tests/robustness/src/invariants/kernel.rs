@@ -49,8 +49,11 @@ pub fn compare(run: &Run, node: Host, config: &Config, registers: &Registers) ->
         ("lvs-agent-reply".to_owned(), has_return_path),
         ("\n7400:".into(), has_return_path),
         ("lvs-agent-mss".into(), served.values().any(|method| method.is_tunnel())),
-        ("sync daemon".into(), config.sync && is_director),
     ];
+    // A director that is also a server may have no connections to sync.
+    if !(is_director && is_server) {
+        features.push(("sync daemon".into(), config.sync && is_director));
+    }
     if !config.has(Spare::Service) && config.groups().all(|(_, it)| it.forward != Forward::Snat) {
         features.push(("lvs-agent-nat".into(), false));
     }

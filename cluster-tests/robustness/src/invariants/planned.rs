@@ -61,6 +61,7 @@ impl Period {
                 (group, CONNECTIONS - open.iter().filter(|it| echoes(it)).count())
             })
             .collect();
+        heal::confirm_abandoned(run)?;
         run.wait(READY, POLL, |run| Ok(heal::readmit(run)? && is_ready(run)))?;
         let time = self.start..now();
         for (group, broken) in broken {
