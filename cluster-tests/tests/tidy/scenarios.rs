@@ -2,7 +2,8 @@
 
 /// A scenario that takes longer must give a reason.
 const SLOW_SECONDS: u64 = 60;
-/// Budget for all scenarios of the gate. Two run at a time, and `scripts/test` has 25 minutes.
+/// Budget for the scenarios with `--gate`, and for those with `--ci`. Two run at a time, and
+/// `.ci/run` has 45 minutes.
 const GATE_SECONDS: u64 = 480;
 /// The default of `scripts/lab`.
 const DEFAULT_TIMEOUT: u64 = 300;
@@ -30,7 +31,7 @@ pub fn check(scenarios: &[(String, String)], seconds: &str) -> Vec<String> {
         .filter(|(name, _)| !scenarios.iter().any(|(known, _)| known == name))
         .map(|(name, _)| format!("seconds: scenario {name} does not exist"))
         .collect();
-    let mut gate = 0;
+    let mut totals = [("--gate", 0), ("--ci", 0)];
     for (name, text) in scenarios {
         let lab = text.lines().find(|line| line.starts_with("# lab:")).unwrap_or("");
         let Some(&(_, duration)) = durations.iter().find(|(known, _)| known == name) else {
@@ -38,8 +39,8 @@ pub fn check(scenarios: &[(String, String)], seconds: &str) -> Vec<String> {
                 .push(format!("seconds: {name} is missing; run `scripts/test --record {name}`"));
             continue;
         };
-        if lab.contains("--gate") {
-            gate += duration;
+        for (_, total) in totals.iter_mut().filter(|(tag, _)| lab.contains(tag)) {
+            *total += duration;
         }
         let is_slow = duration > SLOW_SECONDS || timeout(lab) > Some(DEFAULT_TIMEOUT);
         if is_slow && reason(lab).is_none() {
@@ -49,9 +50,9 @@ pub fn check(scenarios: &[(String, String)], seconds: &str) -> Vec<String> {
             ));
         }
     }
-    if gate > GATE_SECONDS {
+    for (tag, total) in totals.into_iter().filter(|(_, total)| *total > GATE_SECONDS) {
         violations.push(format!(
-            "the scenarios with --gate take {gate} s, more than {GATE_SECONDS}: leave some to \
+            "the scenarios with {tag} take {total} s, more than {GATE_SECONDS}: leave some to \
              `scripts/test --all`"
         ));
     }
@@ -69,6 +70,7 @@ fn slow_and_unmeasured_scenarios_are_reported() {
         ("# lab: --timeout 200", "a 6\n", 0),
         ("# lab: --gate -- waits for eight minutes", "a 480\n", 0),
         ("# lab: --gate -- waits for eight minutes", "a 481\n", 1),
+        ("# lab: --ci -- waits for eight minutes", "a 481\n", 1),
         ("", "", 1),
         ("", "a 6\nb 6\n", 1),
     ] {

@@ -1,0 +1,78 @@
+# Every change runs .ci/run. The long tests run nightly, or on request.
+name: test
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ${{ github.workflow }}-${{ github.event_name }}-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
+jobs:
+  test:
+    name: ${{ matrix.suite }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: ${{ matrix.suite == 'gate' && 90 || 340 }}
+    strategy:
+      fail-fast: false
+      matrix:
+        suite: ${{ fromJSON((github.event_name == 'push' || github.event_name == 'pull_request') && '["gate"]' || '["all", "robustness", "searches"]') }}
+    container:
+      # The scripts install Debian packages. The lab needs namespaces and ptrace, and its guests
+      # keep their memory in /dev/shm.
+      image: rust:1.95-bookworm
+      options: --privileged --init --tmpfs /dev/shm:rw,exec,size=8g
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          # The upgrade tests build earlier releases.
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 22
+      - uses: actions/cache@v4
+        with:
+          path: |
+            ~/.cache/lvs-agent
+            /usr/local/cargo/bin/cargo-deny
+            target/released/*/lvs-agent
+          key: tools-${{ hashFiles('cluster-tests/kernel/*', 'scripts/lib.sh', 'scripts/released') }}
+      - name: Install the linters and the RustSec database
+        run: |
+          git config --global --add safe.directory "$GITHUB_WORKSPACE"
+          rustup component add clippy rustfmt
+          command -v cargo-deny || cargo install --locked cargo-deny@0.19.0
+          cargo deny fetch db
+
+      - if: matrix.suite == 'gate'
+        run: .ci/run
+      - if: matrix.suite == 'all'
+        run: scripts/test --all
+      - if: matrix.suite == 'robustness'
+        name: Run new seeds of the robustness test
+        run: scripts/robustness --jobs 4 --rounds 2 "${GITHUB_RUN_NUMBER}000-${GITHUB_RUN_NUMBER}199"
+      - if: matrix.suite == 'searches'
+        name: Run new seeds of the simulations, the property tests and the fuzzer
+        run: |
+          scripts/sim --first "${GITHUB_RUN_NUMBER}0000" --seeds 10000
+          scripts/sim --verdicts --first "${GITHUB_RUN_NUMBER}0000" --seeds 10000
+          scripts/properties
+          scripts/fuzz --seconds 600 --seed "$GITHUB_RUN_NUMBER"
+
+      - if: failure()
+        uses: actions/upload-artifact@v4
+        with:
+          name: logs-${{ matrix.suite }}
+          path: |
+            target/scenarios
+            target/robustness
+            target/fuzz
