@@ -66,6 +66,7 @@ stop-agent r1
 start-web r2
 start-agent r1
 expect "so does one that happens while the agent is stopped" wait_until 40 incidents_are ""
+expect "a restarted sender pages for no healthy node" not has_accepted pagerduty node_unreachable
 
 visible() {
   cat "$LVS_LAB_LOG"/*.agent.log

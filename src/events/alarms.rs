@@ -12,6 +12,8 @@ use std::{collections::BTreeMap, time::Duration};
 const SETTLE: Duration = Duration::from_secs(10);
 /// The last event of an alarm that this node does not see is remembered for a day.
 const MEMORY_MS: u64 = 24 * 3600 * 1000;
+/// The code of the condition that names an unreachable member.
+pub(crate) const NODE_UNREACHABLE: &str = "node_unreachable";
 
 /// Identifies an alarm on all nodes: the family of its events, and their subject.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
@@ -178,8 +180,26 @@ impl Alarms {
         let raised = self.recorded.iter().filter(|(key, _)| self.seen.contains_key(key));
         SeenAlarms {
             raised: raised.map(|(key, event)| (key.clone(), event.clone())).collect(),
-            is_settled: self.settled_at.is_some_and(|at| now >= at),
+            is_settled: self.is_settled(now),
         }
+    }
+
+    /// Those `conditions` of the last update that may become alerts. `None` after a start, while a
+    /// condition may be present or missing only because this node has not caught up.
+    pub fn confirmed(
+        &self,
+        mut conditions: Vec<Condition>,
+        now: Duration,
+    ) -> Option<Vec<Condition>> {
+        conditions.retain(|condition| {
+            condition.code != NODE_UNREACHABLE
+                || self.seen.contains_key(&AlarmKey::new(EventKind::NodeSilent, &condition.subject))
+        });
+        self.is_settled(now).then_some(conditions)
+    }
+
+    fn is_settled(&self, now: Duration) -> bool {
+        self.settled_at.is_some_and(|at| now >= at)
     }
 
     /// The time until an update may have events even if its input is the same.
@@ -230,6 +250,29 @@ pub(crate) mod tests {
             texts(down("dns", Severity::Critical, "d")),
             ["resolved: c", "critical: d: repair it"]
         );
+    }
+
+    #[test]
+    fn alerts_wait_for_a_start_to_settle_and_for_new_members() {
+        let mut alarms = Alarms::new(name("d1"), &[]);
+        let mut subjects = |second, silent: &[&str]| {
+            let unreachable = |node: &&str| Condition {
+                code: NODE_UNREACHABLE.to_owned(),
+                ..down(node, Severity::Warning, "")
+            };
+            let mut conditions = vec![down("http", Severity::Critical, "")];
+            conditions.extend(silent.iter().map(unreachable));
+            let members = silent.iter().map(|node| (name(node), false)).collect();
+            let now = Duration::from_secs(second);
+            alarms.update(&conditions, &members, now, second);
+            let confirmed = alarms.confirmed(conditions, now)?;
+            Some(confirmed.into_iter().map(|of| of.subject).collect::<Vec<_>>().join(" "))
+        };
+        assert_eq!(subjects(0, &["d2", "r1"]), None);
+        assert_eq!(subjects(9, &["r1"]), None);
+        assert_eq!(subjects(10, &["r1"]).as_deref(), Some("http r1"));
+        assert_eq!(subjects(11, &["r1", "r2"]).as_deref(), Some("http r1"), "r2 has just joined");
+        assert_eq!(subjects(21, &["r1", "r2"]).as_deref(), Some("http r1 r2"));
     }
 
     #[test]

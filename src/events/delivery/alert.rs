@@ -4,6 +4,7 @@
 //! never gets its `server-up`, but its condition ends.
 
 use super::text::headline;
+use crate::alarms::NODE_UNREACHABLE;
 use lvs_model::{Condition, Event, EventKind, NodeName, NotifyTarget, Severity, short_digest};
 use serde::{Deserialize, Serialize};
 
@@ -20,7 +21,7 @@ const CRITICAL: [EventKind; 2] = [EventKind::ConditionRaised, EventKind::Conditi
 const WARNINGS: [(&str, [EventKind; 2]); 3] = [
     ("server_down", [EventKind::ServerDown, EventKind::ServerUp]),
     ("service_below_quorum", [EventKind::ServiceShort, EventKind::ServiceRestored]),
-    ("node_unreachable", [EventKind::NodeSilent, EventKind::NodeHeard]),
+    (NODE_UNREACHABLE, [EventKind::NodeSilent, EventKind::NodeHeard]),
 ];
 
 /// A fault that lasts for some time. All nodes derive the same labels for it.

@@ -30,7 +30,7 @@ pub struct Duty {
 pub struct AlertInputs {
     /// The cluster's id.
     pub cluster: String,
-    /// The conditions of `status`.
+    /// The conditions of `status` that are [confirmed](crate::Alarms::confirmed).
     pub conditions: watch::Receiver<Option<Vec<Condition>>>,
     pub duty: watch::Receiver<Option<Duty>>,
 }
@@ -65,11 +65,12 @@ pub async fn run(
     mut inputs: AlertInputs,
     out: watch::Sender<Delivery>,
 ) {
+    let start = Instant::now();
     while inputs.current(&target).is_none() {
         inputs.changed().await;
     }
     let mut ledger = Ledger::new(sender.format, out.borrow().open.clone(), Duration::ZERO);
-    let (mut reporter, start) = (Reporter::new(target.receiver.to_string(), out), Instant::now());
+    let mut reporter = Reporter::new(target.receiver.to_string(), out);
     loop {
         if let Some((alerts, is_sender)) = inputs.current(&target) {
             ledger.update(alerts, is_sender, start.elapsed(), unix_ms(BootClock.unix_now()));

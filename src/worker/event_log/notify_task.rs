@@ -101,7 +101,7 @@ pub struct Notifications {
     pub machine: Machine,
     pub raft: RaftNode,
     pub scripts: ScriptRunner,
-    /// The conditions of `status`, once they are known.
+    /// The conditions that may become alerts, once they are known.
     pub conditions: watch::Receiver<Option<Vec<Condition>>>,
     /// This node's progress, for the other members.
     pub handed_over: watch::Sender<ProgressByReceiver>,

@@ -72,7 +72,7 @@ pub struct Channels {
     pub bgp_duties: Watch<Option<Duties>>,
     pub conditions: ConditionBoard,
     pub handed_over: Watch<ProgressByReceiver>,
-    /// The conditions of `status`, once the state is loaded.
+    /// The conditions that may become alerts, once this node has caught up after its start.
     pub all_conditions: Watch<Option<Vec<Condition>>>,
     /// Failing notify scripts and FIFOs, with their errors.
     pub hook_errors: Watch<NotifyErrors>,

@@ -28,7 +28,7 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(10);
 /// Some conditions start without any input changing, such as an expiring certificate.
 const IDLE: Duration = Duration::from_secs(60);
 
-/// Runs until `shutdown`, and publishes the conditions on `out` once the state is loaded.
+/// Runs until `shutdown`, and publishes on `out` the conditions that may become alerts.
 pub async fn run(
     member: Arc<Member>,
     out: watch::Sender<Option<Vec<Condition>>>,
@@ -44,12 +44,13 @@ pub async fn run(
             let loaded = member.raft_view.borrow().loaded.then(|| member.clone());
             let (conditions, cost) =
                 blocking(|| cpu_time_of(|| loaded.map(|member| member.conditions()))).await;
-            send_if_changed(&out, conditions.clone());
             let (now, unix_ms) = (start.elapsed(), unix_ms(BootClock.unix_now()));
-            if let Some(conditions) = &conditions {
+            // Members stop talking to a node that leaves, so all of them would seem to have failed.
+            if let Some(conditions) = conditions.as_ref().filter(|_| !member.raft().is_leaving()) {
                 update(&member, &mut alarms, conditions, now, unix_ms);
             }
             let may_escalate = conditions.iter().flatten().any(|of| is_in_grace(of, unix_ms));
+            send_if_changed(&out, conditions.and_then(|all| alarms.confirmed(all, now)));
             let idle = if may_escalate { DEBOUNCE } else { alarms.next_due(now).unwrap_or(IDLE) };
             sleep((cost * PAUSE_PER_COST).clamp(DEBOUNCE, LONGEST_PAUSE)).await;
             // Cancel-safe: a change that is not seen now is seen by the next call.
