@@ -46,7 +46,7 @@ pub fn summary(verdict: Verdict, ballots: &[Ballot<'_>]) -> Option<String> {
 }
 
 /// Explains why a server with the committed verdict "down" is out of rotation now. `committed` has
-/// the votes from the time of the verdict, and is only a fallback.
+/// the votes from the time of the verdict, and is shown if the current ones do not explain it.
 pub fn current_down_reason(committed: &VerdictReason, ballots: &[Ballot<'_>]) -> String {
     let voting: Vec<Ballot<'_>> = ballots
         .iter()
@@ -57,9 +57,8 @@ pub fn current_down_reason(committed: &VerdictReason, ballots: &[Ballot<'_>]) ->
         VoteOutcome::Decided(Verdict::Up) => {
             summary(Verdict::Up, ballots).map(|up| match committed.held_back {
                 Some(time) => held_back_reason(time, &up),
-                None => {
-                    format!("passes its check again, and waits for the cluster's verdict; {up}")
-                }
+                // Either may be the newer one: a verdict can arrive before the gossip behind it.
+                None => format!("at the last verdict: {committed}; last results seen here: {up}"),
             })
         }
         VoteOutcome::Decided(Verdict::Down) | VoteOutcome::Undecided => {

@@ -32,6 +32,6 @@ fn down_reason_follows_the_present_votes() {
         reason("uu", held),
         "held back for flapping until it has been up for 10s; 2 of 2 checkers: 200 in 1 ms"
     );
-    assert!(reason("uU", None).starts_with("passes its check again"));
+    assert!(reason("uU", None).starts_with("at the last verdict: timeout; last results seen"));
     assert_eq!(reason("?D", None), "no current result; at the last verdict: timeout");
 }
