@@ -2,14 +2,14 @@
 
 use super::{projections, wait::debounced};
 use lvs_base::tasks::send_if_changed;
-use lvs_cluster::{gossip::ClusterView, members::gossip_seeds};
+use lvs_cluster::{gossip::ClusterView, members::gossip_seeds, raft::RaftView};
 use lvs_model::{
-    NodeName,
+    NodeId, NodeName,
     config::AgentConfig,
     state::{ClusterState, security::PeerKeys},
 };
 use lvs_vip::guard::{GuardGone, GuardHandle};
-use std::{collections::BTreeSet, net::SocketAddr, sync::Arc};
+use std::{collections::BTreeSet, mem, net::SocketAddr, sync::Arc};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -17,6 +17,7 @@ pub struct PeersTask {
     pub config: Arc<AgentConfig>,
     pub state: watch::Receiver<Arc<ClusterState>>,
     pub view: watch::Receiver<Arc<ClusterView>>,
+    pub raft_view: watch::Receiver<RaftView>,
     pub guard: GuardHandle,
     /// Authorised peers and their keys, for gossip.
     pub peer_keys: watch::Sender<Arc<PeerKeys>>,
@@ -30,14 +31,16 @@ impl PeersTask {
     /// Runs until `shutdown`, or until the sender of an input is dropped.
     pub async fn run(mut self, shutdown: CancellationToken) -> Result<(), GuardGone> {
         let (mut previous, mut sent_to_guard) = (None, None);
+        let mut voters = BTreeSet::new();
         loop {
             let state = self.state.borrow_and_update().clone();
-            if !previous
+            let former_voters = mem::replace(&mut voters, self.raft_view.borrow().voters.clone());
+            let is_same_state = previous
                 .replace(state.clone())
-                .is_some_and(|previous| Arc::ptr_eq(&previous, &state))
-            {
+                .is_some_and(|previous| Arc::ptr_eq(&previous, &state));
+            if !is_same_state || voters != former_voters {
                 let peer_keys = Arc::new(projections::peer_keys(&state));
-                self.send_to_guard(&peer_keys, &mut sent_to_guard)?;
+                self.send_to_guard(&peer_keys, &voters, &mut sent_to_guard)?;
                 send_if_changed(&self.peer_keys, peer_keys);
                 let seeds = gossip_seeds(&state, &self.config.node, &self.config.seeds);
                 send_if_changed(&self.seeds, seeds);
@@ -47,6 +50,7 @@ impl PeersTask {
                 tokio::select! {
                     changed = self.state.changed() => changed,
                     changed = self.view.changed() => changed,
+                    seen = self.raft_view.wait_for(|raft| raft.voters != voters) => seen.map(drop),
                 }
             });
             if !matches!(shutdown.run_until_cancelled(change).await, Some(Ok(()))) {
@@ -56,17 +60,26 @@ impl PeersTask {
     }
 
     /// Sends nothing until there is a key, since no datagram could be authenticated anyway.
+    ///
+    /// The guard keeps the key of a removed node until that has lost its vote, because a lease may
+    /// need its grant until then.
     fn send_to_guard(
         &self,
-        keys: &Arc<PeerKeys>,
-        sent: &mut Option<Arc<PeerKeys>>,
+        keys: &PeerKeys,
+        voters: &BTreeSet<NodeId>,
+        sent: &mut Option<PeerKeys>,
     ) -> Result<(), GuardGone> {
+        let mut keys = keys.clone();
+        let known = sent.iter().flat_map(|sent| &sent.members);
+        for (id, peer) in known.filter(|(id, _)| voters.contains(id)) {
+            keys.members.entry(*id).or_insert(*peer);
+        }
         // The other fields concern only gossip.
         let is_same =
-            |sent: &Arc<PeerKeys>| sent.keyring == keys.keyring && sent.members == keys.members;
+            |sent: &PeerKeys| sent.keyring == keys.keyring && sent.members == keys.members;
         if !keys.keyring.keys.is_empty() && !sent.as_ref().is_some_and(is_same) {
-            self.guard.peer_keys(keys.keyring.clone(), projections::guards(keys))?;
-            *sent = Some(keys.clone());
+            self.guard.peer_keys(keys.keyring.clone(), projections::guards(&keys))?;
+            *sent = Some(keys);
         }
         Ok(())
     }

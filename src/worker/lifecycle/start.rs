@@ -369,6 +369,7 @@ impl Parts {
             config: config.clone(),
             state: raft.state(),
             view: channels.view.1.clone(),
+            raft_view: raft.view(),
             guard: self.guard.clone(),
             peer_keys: channels.peer_keys.0.clone(),
             seeds: channels.seeds.0.clone(),
