@@ -40,10 +40,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     net::SocketAddr,
     path::{Path, PathBuf},
-    sync::{
-        Arc, Mutex, MutexGuard,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::{Arc, Mutex, MutexGuard},
     time::Duration,
 };
 use tokio::{
@@ -132,7 +129,6 @@ struct Inner {
     leader_contact: LeaderContact,
     reported_voters: Mutex<ReportedVoters>,
     unknown_sender: Notify,
-    leaving: AtomicBool,
     live: watch::Receiver<BTreeSet<NodeName>>,
     published: watch::Receiver<PublishedState>,
     /// Taken once, by the task that records events.
@@ -206,7 +202,6 @@ impl RaftNode {
                 leader_contact: Default::default(),
                 reported_voters: Default::default(),
                 unknown_sender: Notify::new(),
-                leaving: AtomicBool::new(false),
                 live,
                 published,
                 events: Mutex::new(Some(events)),
@@ -337,13 +332,9 @@ impl RaftNode {
         &self.inner.directory
     }
 
-    pub(crate) fn is_leaving(&self) -> bool {
-        self.inner.leaving.load(Ordering::Relaxed)
-    }
-
-    /// Marks this node as leaving, so that its removal is not logged as an error.
-    pub(crate) fn set_leaving(&self, leaving: bool) {
-        self.inner.leaving.store(leaving, Ordering::Relaxed);
+    /// True from the start of [`Self::leave`], unless that fails. The removal is then no fault.
+    pub fn is_leaving(&self) -> bool {
+        self.peers().is_leaving()
     }
 
     pub fn timing(&self) -> RaftTiming {
@@ -577,7 +568,11 @@ impl RaftNode {
         // Members reject a leader that is no longer a member, so another leader must revoke this
         // node's vote.
         self.try_hand_over().await;
-        self.set_leaving(true);
+        self.peers().set_leaving(true);
+        self.remove_self(within, until).await.inspect_err(|_| self.peers().set_leaving(false))
+    }
+
+    async fn remove_self(&self, within: Duration, until: Instant) -> Result<(), ProposeError> {
         let (mut removed, mut state) = (self.peers().removed(), self.state());
         let name = self.name();
         let is_out =
@@ -591,10 +586,7 @@ impl RaftNode {
         };
         match gone {
             Ok(()) | Err(ProposeError::Refused(CommandRefusal::NoSuchNode(_))) => {}
-            Err(error) => {
-                self.set_leaving(false);
-                return Err(error);
-            }
+            Err(error) => return Err(error),
         }
         self.wait_until_non_voter(until).await
     }

@@ -141,7 +141,7 @@ fn refused(node: &RaftNode, state: &ClusterState) -> Option<String> {
         let barred = Some(node.name().clone()).filter(|name| state.security.barred.contains(name));
         HelloRefusal::Removed { id, barred }
     });
-    reported.or(seen).map(|refusal| refusal.to_string())
+    reported.or(seen).map(|refusal| refusal.naming(node.name()))
 }
 
 /// Waits for a failure of the log, openraft or a task, and publishes it.

@@ -43,10 +43,7 @@ pub enum HelloRefusal {
     #[serde(rename = "SomebodyElse")]
     WrongNode { theirs: NodeId },
     /// The sender is a former member.
-    #[error(
-        "{id} was removed from the cluster: run `lvs-agent leave` on it{}",
-        rejoin_hint(barred.as_ref())
-    )]
+    #[error("{}", removal_message("this node", barred.as_ref()))]
     Removed {
         id: NodeId,
         /// Its name, if that is barred.
@@ -81,10 +78,22 @@ pub enum HelloRefusal {
     Barred { name: NodeName },
 }
 
-fn rejoin_hint(barred: Option<&NodeName>) -> String {
+impl HelloRefusal {
+    /// The message, with the name of the refused node. A removal carries only its ID.
+    pub(crate) fn naming(&self, node: &NodeName) -> String {
+        match self {
+            Self::Removed { barred, .. } => removal_message(node.as_str(), barred.as_ref()),
+            other => other.to_string(),
+        }
+    }
+}
+
+fn removal_message(node: &str, barred: Option<&NodeName>) -> String {
     let allow = barred.map(|name| {
         format!("run `lvs-agent node allow {name}` on a director and `lvs-agent join SEED` here")
     });
     let steps = allow.unwrap_or_else(|| "run `lvs-agent join SEED --token T` here".to_owned());
-    format!("; to rejoin, then {steps}")
+    format!(
+        "{node} was removed from the cluster: run `lvs-agent leave` on it; to rejoin, then {steps}"
+    )
 }

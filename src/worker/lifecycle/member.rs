@@ -320,7 +320,8 @@ impl Member {
     ) -> T {
         // Cloned, because a borrow would block the tasks that send new values.
         let (state, view, own) = (self.state(), self.view(), self.observations.borrow().clone());
-        let (raft, report) = (self.raft_view.borrow().clone(), self.report());
+        let (mut raft, report) = (self.raft_view.borrow().clone(), self.report());
+        raft.refused.take_if(|_| self.raft().is_leaving());
         let start_times = self.start_times.lock().unwrap_or_else(PoisonError::into_inner).clone();
         build(&StatusInput {
             me: &self.config.node,

@@ -108,12 +108,11 @@ impl RaftServer {
     /// data, so it is not told while its vote may still be needed.
     pub fn refusal_response(&self, id: NodeId, refusal: HelloRefusal) -> RpcResponse {
         match refusal {
-            HelloRefusal::Removed { .. } if still_votes(&self.node, id) => {
-                RpcResponse::Failed(format!(
-                    "{id} was removed; it remains a voter until a majority of the others has \
+            HelloRefusal::Removed { .. } if still_votes(&self.node, id) => RpcResponse::Failed(
+                "this node was removed; it remains a voter until a majority of the others has \
                      committed its removal"
-                ))
-            }
+                    .to_owned(),
+            ),
             refusal => RpcResponse::Refused(refusal),
         }
     }

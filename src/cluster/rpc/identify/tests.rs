@@ -169,8 +169,8 @@ fn removed_node_is_told_how_to_rejoin() {
     let refused = status(&state, &external("r1"), 3).unwrap_err();
     assert_eq!(refused, HelloRefusal::Removed { id: NodeId(3), barred: Some(name("r1")) });
     assert_eq!(
-        refused.to_string(),
-        "n3 was removed from the cluster: run `lvs-agent leave` on it; to rejoin, then run \
+        refused.naming(&name("r1")),
+        "r1 was removed from the cluster: run `lvs-agent leave` on it; to rejoin, then run \
          `lvs-agent node allow r1` on a director and `lvs-agent join SEED` here"
     );
     // An unknown ID may have been readmitted since, so the refusal is not `Removed`.

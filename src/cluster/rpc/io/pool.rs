@@ -23,7 +23,10 @@ use std::{
     collections::BTreeMap,
     io,
     net::SocketAddr,
-    sync::{Arc, Mutex, MutexGuard},
+    sync::{
+        Arc, Mutex, MutexGuard,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 use tokio::{
@@ -94,6 +97,7 @@ struct Inner {
     refusals: Mutex<BTreeMap<SocketAddr, String>>,
     removed: watch::Sender<Option<HelloRefusal>>,
     removal_reports: Mutex<RemovalReports>,
+    leaving: AtomicBool,
     untrusted: watch::Sender<Option<String>>,
     /// See [`Peers::require_level`].
     required_level: Mutex<Level>,
@@ -125,6 +129,7 @@ impl Peers {
             refusals,
             removed,
             removal_reports,
+            leaving: AtomicBool::new(false),
             untrusted,
             required_level,
         };
@@ -291,6 +296,15 @@ impl Peers {
         }
     }
 
+    pub(crate) fn is_leaving(&self) -> bool {
+        self.inner.leaving.load(Ordering::Relaxed)
+    }
+
+    /// Marks this node as leaving, so that it expects to be refused.
+    pub(crate) fn set_leaving(&self, leaving: bool) {
+        self.inner.leaving.store(leaving, Ordering::Relaxed);
+    }
+
     /// Logs a peer's refusal once, although it is called many times a second.
     fn log_refusal(&self, addr: SocketAddr, why: &str) {
         if matches!(self.inner.local, LocalSide::NonMember) {
@@ -298,7 +312,7 @@ impl Peers {
             return;
         }
         let former = self.refusals().insert(addr, why.to_owned());
-        if former.as_deref() != Some(why) {
+        if former.as_deref() != Some(why) && !self.is_leaving() {
             tracing::warn!(%addr, why, "a peer rejects connections from this node");
         }
     }

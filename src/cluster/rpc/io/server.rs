@@ -268,6 +268,10 @@ async fn accept_hello(
     let hello = hello.ok_or(HelloError::Harmless)?;
     let refusal = wrong_version(hello.version, server.directory.level())
         .or_else(|| check_destination(&hello, server.directory.cluster_id(), server.me));
+    let name = certificate.as_ref().and_then(|certificate| match &certificate.subject {
+        Subject::Node { name, .. } => Some(name.clone()),
+        Subject::Identity { .. } => None,
+    });
     let accepted = refusal.map_or_else(|| identify_client(&hello, certificate, server), Err);
     let response = accepted
         .as_ref()
@@ -282,7 +286,9 @@ async fn accept_hello(
         {
             Err(HelloError::Harmless)
         }
-        Err(refusal) => Err(HelloError::Rejected(refusal.to_string())),
+        Err(refusal) => Err(HelloError::Rejected(
+            name.map_or_else(|| refusal.to_string(), |name| refusal.naming(&name)),
+        )),
     }
 }
 
