@@ -47,6 +47,11 @@ impl<A: ?Sized> Api<A> {
         Self { admin, lock: lock.clone() }
     }
 
+    /// Returns a state whose change does not wait for others. Only for a change that ends them.
+    pub(crate) fn overtaking(&self) -> Self {
+        Self::new(self.admin.clone(), &ChangeLock::default())
+    }
+
     /// Runs `work` to completion even if the client disconnects. Returns its result, or a timeout
     /// error after `deadline`.
     pub(crate) async fn change<T: Send + 'static>(

@@ -232,5 +232,7 @@ async fn recover(
         run_blocking(move || request.file().map(|file| Backup::decode(&file)).transpose()).await?;
     let backup = backup.map_err(|error| AdminError::Invalid(format!("the file {error}")))?;
     let admin = api.admin.clone();
-    api.change(CHANGE_DEADLINE, async move { admin.recover(backup).await }).await.map(Json)
+    // Without a quorum, a change in progress can only time out. With one, the agent refuses this.
+    let work = async move { admin.recover(backup).await };
+    api.overtaking().change(CHANGE_DEADLINE, work).await.map(Json)
 }

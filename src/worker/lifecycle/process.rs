@@ -41,7 +41,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-/// Capacity of the API request queue. The API runs one change at a time, so at most one waits.
+/// Capacity of the API request queue. The API runs one change at a time, besides `recover`.
 const REQUEST_QUEUE: usize = 1;
 
 /// A fatal worker error. The guard restarts the worker.

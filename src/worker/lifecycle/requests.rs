@@ -162,6 +162,8 @@ pub async fn serve_outside(
                 }
                 Err(error) => drop(reply.send(Err(error))),
             },
+            // It has timed out behind a `join`, which may take minutes.
+            WorkerRequest::Recover(_, reply) if reply.is_closed() => {}
             WorkerRequest::Recover(backup, reply) => {
                 match recover_outside(config, backup.map(|backup| *backup)).await {
                     Ok((identity, answer)) => {
@@ -189,6 +191,8 @@ pub fn triage_running(request: WorkerRequest, identity: &NodeIdentity) -> Member
     let already = || AdminError::InCluster(identity.cluster_id.clone());
     match request {
         WorkerRequest::Leave { how, reply } => return MemberAction::Leave { how, reply },
+        // It has timed out behind a `join`, which may take minutes.
+        WorkerRequest::Recover(_, reply) if reply.is_closed() => {}
         WorkerRequest::Recover(backup, reply) => return MemberAction::Recover(backup, reply),
         WorkerRequest::Withdraw { reply } => return MemberAction::Withdraw { reply },
         WorkerRequest::RestartWorker(reply) => {
