@@ -15,6 +15,8 @@ use decide::{
     rollback_advice,
 };
 use lvs_api::{Client, ClientError, Status, SwitchoverRequest, Version};
+use lvs_cluster::members::NodeIdentity;
+use lvs_vip::guard;
 use std::{path::Path, time::Duration};
 use tokio::time::{Instant, sleep};
 
@@ -23,13 +25,17 @@ const POLL: Duration = Duration::from_millis(250);
 const CONNECTION_COPY_TIME: Duration = Duration::from_secs(1);
 /// HTTP status from an agent too old to have the route.
 const NOT_FOUND: u16 = 404;
+/// HTTP status from a worker that is asked to restart while it is already stopping.
+const ALREADY_STOPPING: u16 = 500;
+/// Longer than the guard's longest delay before it starts the next worker.
+const WORKER_START_TIME: Duration = Duration::from_secs(6);
 
 pub(super) async fn run(
     client: &Client,
     data_dir: &Path,
     args: &RestartArgs,
 ) -> Result<Exit, CommandFailure> {
-    let (agent, before) = (client.version().await?, client.status().await?);
+    let (agent, before) = wait_for_worker(client, data_dir).await?;
     let this = Version::current();
     let mut restart = Restart {
         client,
@@ -76,6 +82,27 @@ pub(super) async fn run(
     }
     restart.report().await?;
     Ok(Exit::Ok)
+}
+
+/// Returns the worker's version and status. An interrupted `restart` may have left the agent
+/// between two workers, so this waits briefly for the next one to start as a member.
+async fn wait_for_worker(
+    client: &Client,
+    data_dir: &Path,
+) -> Result<(Version, Status), ClientError> {
+    let (started, has_guard) = (Instant::now(), guard::lock_holder(data_dir).is_some());
+    let is_member = matches!(NodeIdentity::load(data_dir), Ok(Some(_)));
+    loop {
+        let seen = async { Ok((client.version().await?, client.status().await?)) }.await;
+        let is_starting = match &seen {
+            Ok((_, status)) => is_member && status.cluster.is_none(),
+            Err(error) => is_transient(error),
+        };
+        if !(has_guard && is_starting) || started.elapsed() >= WORKER_START_TIME {
+            return seen;
+        }
+        sleep(POLL).await;
+    }
 }
 
 /// A restart in progress.
@@ -143,11 +170,24 @@ impl Restart<'_> {
         }
     }
 
+    /// Notes the current worker's PID, to recognise its successor.
+    async fn note_worker(&mut self) {
+        let current = self.client.version().await;
+        self.agent.pid = current.map_or(self.agent.pid, |now| now.pid);
+    }
+
     async fn replace_worker(&mut self) -> Result<(), CommandFailure> {
+        self.note_worker().await;
         let started = Instant::now();
         self.progress.step("restarting the worker; the guard keeps its VIPs");
         match self.client.restart_worker().await {
-            Ok(()) => {}
+            // A worker that is stopping or gone is replaced as well.
+            Ok(())
+            | Err(
+                ClientError::Refused { code: ALREADY_STOPPING, .. }
+                | ClientError::NotReachable { .. }
+                | ClientError::Protocol(_),
+            ) => {}
             Err(ClientError::Refused { code: NOT_FOUND, .. }) => {
                 self.progress.step("the agent is too old to restart its worker separately");
                 return Ok(());
@@ -197,9 +237,7 @@ impl Restart<'_> {
     }
 
     async fn restart_guard(&mut self) -> Result<(), CommandFailure> {
-        // Note the current worker's PID, to recognise its successor.
-        let current = self.client.version().await;
-        self.agent.pid = current.map_or(self.agent.pid, |now| now.pid);
+        self.note_worker().await;
         let started = Instant::now();
         self.progress.step("restarting the service; it hands its VIPs over first");
         let failed = |reason: String| {
