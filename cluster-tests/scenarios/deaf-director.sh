@@ -40,9 +40,12 @@ collect probe
 expect_le outage_ms_with_a_deaf_holder "$(value outage_ms "$LINE")" 500
 expect "$second has taken over" eval 'holds "$second" && client_sends_to "$second"'
 expect "$first does not claim the VIP back" not logged "VIP acquired in fallback mode" "$first"
+expect_eq "the holders in $second's status" "$(status "$second" '[.vips[].holders[]] | unique | join(" ")')" "$second"
+expect "no alarm about a second holder" not problem r1 "more than one node"
 heal
 
-# Without a quorum, the fallback holder goes deaf.
+# Without a quorum, the fallback holder goes deaf. To claim the VIP, it must know a live host.
+on c arping -q -c 1 -w 1 -I eth0 "$(address "$second")"
 power-off r1
 power-off "$first"
 expect "$second holds the VIP in fallback mode" wait_until 3 logged "VIP acquired in fallback mode.*web" "$second"

@@ -159,6 +159,10 @@ fn vip_status(input: &StatusInput<'_>, group: &VipGroup) -> VipStatus {
         .collect();
     // The latest claim wins: the new holder's gossip may arrive before the former holder's.
     claims.sort_by(|a, b| b.cmp(a));
+    // A later lease proves that earlier ones have ended. A director that receives nothing still
+    // sends heartbeats, but cannot retract its claim, because peers must request its changes.
+    let last_epoch = claims.first().and_then(|(epoch, ..)| *epoch);
+    claims.retain(|(epoch, ..)| epoch.is_none() || *epoch == last_epoch);
     let newest = claims.first();
     let (in_place, missing) = placement(input, group);
     let vrrp = vrrp::status(input, group);

@@ -217,14 +217,31 @@ fn holder_is_shown_with_epoch_and_duration() {
 }
 
 #[test]
-fn newest_claim_wins_and_two_are_a_problem() {
+fn later_lease_supersedes_a_claim() {
     // The epoch outranks the timestamp, since clocks may differ.
-    for (epoch, since) in [(2, 5_000), (2, 3_000), (1, 4_001)] {
+    for since in [5_000, 3_000] {
         let mut world = World::healthy();
-        world.holds("d2", epoch, since);
+        world.holds("d2", 2, since);
+        let vip = world.vip();
+        assert_eq!((vip.holder, vip.holders), (Some(name("d2")), names(&["d2"])));
+        assert_eq!((vip.epoch, vip.held_ms), (Some(2), Some(NOW_MS - since)));
+        assert_eq!(world.problems(), [""; 0]);
+    }
+}
+
+#[test]
+fn newest_claim_wins_and_two_are_a_problem() {
+    for claim in [
+        Holding::Held { epoch: 1, since_unix_ms: 4_000 },
+        Holding::Fallback { since_unix_ms: 4_000 },
+        Holding::Fallback { since_unix_ms: 5_000 },
+    ] {
+        let mut world = World::healthy();
+        world.node("d1").holding.insert(name("front"), claim);
+        world.holds("d2", 1, 4_001);
         let vip = world.vip();
         assert_eq!((vip.holder, vip.holders), (Some(name("d2")), names(&["d2", "d1"])));
-        assert_eq!((vip.epoch, vip.held_ms), (Some(epoch), Some(NOW_MS - since)));
+        assert_eq!((vip.epoch, vip.held_ms), (Some(1), Some(NOW_MS - 4_001)));
         assert_eq!(
             world.problems(),
             ["VIP group front is active on more than one node: d2, d1: check that these \

@@ -57,7 +57,7 @@ fn only_the_active_director_counts() {
 #[test]
 fn several_directors_add_up_but_synced_connections_count_once() {
     let mut world = World::healthy();
-    world.holds("d2", 2, 5_000);
+    world.node("d2").holding.insert(name("front"), Holding::Fallback { since_unix_ms: 5_000 });
     let status = with_tables(&world, table(3), table(5));
     assert_eq!(status.services[0].traffic, Some(traffic(8, 14, 200)));
     assert_eq!(status.vips[0].traffic[&name("d2")], traffic(5, 7, 100));
