@@ -33,18 +33,19 @@ use std::{
 /// What the nodes' kernels look like when a check has failed.
 const DUMP: &str = "ip -br address; ip neigh; ip route; ipvsadm -Ln; lvs-agent status 2>&1; true";
 
+const FORMATION: Duration = Duration::from_secs(15);
+const POLL: Duration = Duration::from_millis(100);
+
 /// Returns true if every invariant has held.
 pub fn play(file: &Path) -> Result<bool> {
     let text = std::fs::read_to_string(file).with_context(|| format!("read {}", file.display()))?;
     let (plan, start) = (Plan::parse(&text)?, now());
     let mut player = Player::set_up(&plan.setup)?;
-    if heal::heal(&mut player.run)? {
-        for (text, line) in &plan.lines {
-            player.run.sleep(line.pause)?;
-            player.run.report.say(format!("> {text}"));
-            if !player.step(line)? {
-                break;
-            }
+    for (text, line) in &plan.lines {
+        player.run.sleep(line.pause)?;
+        player.run.report.say(format!("> {text}"));
+        if !player.step(line)? {
+            break;
         }
     }
     player.dump()?;
@@ -216,9 +217,8 @@ fn form_cluster(run: &mut Run) -> Result<()> {
     }
     let succeeds = |run: &mut Run, node, line: &str| {
         let tries = |run: &mut Run| Ok(run.command(node, line, Effect::Other)?.0 == Outcome::Done);
-        let (limit, every) = (Duration::from_secs(10), Duration::from_millis(100));
         ensure!(
-            run.wait(limit, every, tries)?,
+            run.wait(FORMATION, POLL, tries)?,
             "the cluster does not form: {line:.20} fails on {node}"
         );
         Ok(run.ledger.entries.last().expect("a command has run").reply.clone())
@@ -233,5 +233,10 @@ fn form_cluster(run: &mut Run) -> Result<()> {
     }
     let file = changes::write_file(run, &run.site.config)?;
     succeeds(run, Host::D1, &format!("apply {file}"))?;
+    run.watch_groups();
+    let is_served = |run: &mut Run| {
+        Ok(run.site.config.groups().all(|(group, _)| run.client.seen(group).is_served()))
+    };
+    ensure!(run.wait(FORMATION, POLL, is_served)?, "the new cluster does not serve");
     faults::add_delay(run)
 }

@@ -42,7 +42,9 @@ pub fn heal(run: &mut Run) -> Result<bool> {
         lifecycle::revive(run, node)?;
     }
     run.finish_jobs()?;
-    run.sleep(LATE_COMMIT)?;
+    if run.ledger.has_unknown_outcome() {
+        run.sleep(LATE_COMMIT)?;
+    }
     let (start, mut remedied, mut last) = (now(), BTreeSet::new(), None);
     let has_healed = loop {
         let waited = now() - start;

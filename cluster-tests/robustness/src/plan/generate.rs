@@ -22,13 +22,14 @@ pub fn generate(seed: u64, rounds: usize) -> String {
     let mut lines = vec![format!("# seed {seed}"), generator.setup()];
     for _ in 0..rounds {
         match generator.dice.below(20) {
-            0 => lines.push(generator.recovery()),
+            0 => lines.extend(["0 heal".into(), generator.recovery()]),
             1..7 => lines.extend(generator.planned_work()),
             _ => lines.extend(generator.burst()),
         }
         lines.push("0 heal".into());
     }
-    lines.join("\n") + "\n0 dismantle\n"
+    lines.extend(generator.dice.chance(35).then(|| "0 dismantle".into()));
+    lines.join("\n") + "\n"
 }
 
 /// A key of the configuration, with the values that suit the topology.
@@ -55,12 +56,14 @@ struct Generator {
 impl Generator {
     fn new(seed: u64) -> Self {
         let mut dice = Dice::new(seed);
-        let topology_name = dice.word("full full mixed witness witness pair trio three local");
+        // Every agent costs CPU time, so small clusters are more likely.
+        let topology_name =
+            dice.word("full mixed mixed witness witness witness pair pair trio trio three local");
         let topology = Topology::from_str(topology_name, false).expect("a listed topology");
         let (mut fixed, mut keys) = (vec![format!("aux.port={}", dice.word("7 80"))], Vec::new());
         let mut key = |name, values, is_seamless| keys.push(Key { name, values, is_seamless });
         key("sync".into(), "false true", true);
-        key("aux.on".into(), "false true", false);
+        key("aux.on".into(), "false false true", false);
         for group in ["web", "aux"] {
             let (ipv6, anycast) = (dice.chance(25), dice.chance(20));
             fixed.extend(ipv6.then(|| format!("{group}.ipv6=true")));
@@ -124,13 +127,13 @@ impl Generator {
         }
         let mut lines: Vec<String> =
             steps.iter().map(|step| format!("{} {step}", self.dice.word(PAUSES))).collect();
-        lines.push(format!("0 judge {}", self.dice.word("2 2 2 2 4 4 12")));
+        lines.push(format!("0 judge {}", self.dice.word("1 1 2 2 2 2 4 12")));
         lines
     }
 
     fn planned_work(&mut self) -> Vec<String> {
-        let mut lines = vec!["0 planned".to_owned()];
-        for _ in 0..self.dice.between(4, 6) {
+        let mut lines = vec!["0 heal".to_owned(), "0 planned".into()];
+        for _ in 0..self.dice.between(3, 5) {
             for step in self.command(true) {
                 lines.push(format!("{} {step}", self.dice.word("0 0 0.1 0.5")));
             }

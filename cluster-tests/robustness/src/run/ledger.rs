@@ -133,6 +133,11 @@ impl Ledger {
         self.settled.1 == self.entries.len()
     }
 
+    /// True if a command since the last `heal` may still take effect.
+    pub fn has_unknown_outcome(&self) -> bool {
+        self.entries[self.settled.1..].iter().any(|entry| entry.outcome == Outcome::Unknown)
+    }
+
     pub fn registers(&self) -> BTreeSet<Register> {
         let written = self.entries.iter().filter_map(|entry| match &entry.effect {
             Effect::Write(register, _) => Some(register.clone()),
