@@ -59,10 +59,17 @@ const KERNEL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum address refreshes per second. Each one wakes every netlink listener on the machine.
 const MAX_REFRESHES_PER_SECOND: u32 = 16;
 
+/// What a previous guard may have left in the kernel.
+#[derive(Clone)]
+pub(super) struct Leftovers {
+    pub(super) addresses: Placed,
+    pub(super) may_have_fence: bool,
+}
+
 /// Work to finish before anything is sent.
 struct Startup {
-    /// Addresses that a previous run may have left. `None` skips the sweep.
-    recorded: Option<Placed>,
+    /// `None` skips the sweep.
+    leftovers: Option<Leftovers>,
     /// Time of the next poll for the node's address. `None` until it is first found missing.
     next: Option<BootInstant>,
 }
@@ -98,7 +105,10 @@ pub(super) struct Executor {
 
 impl Executor {
     /// Starts the threads, which inherit the calling thread's capabilities and priority.
-    pub(super) fn start(socket: LeaseSocket, recorded: Option<Placed>) -> Result<Self, GuardError> {
+    pub(super) fn start(
+        socket: LeaseSocket,
+        leftovers: Option<Leftovers>,
+    ) -> Result<Self, GuardError> {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()
@@ -126,7 +136,7 @@ impl Executor {
             announcer: Announcer::default(),
             arp: ArpWatch::default(),
             vrrp: VrrpSockets::default(),
-            startup: Some(Startup { recorded, next: None }),
+            startup: Some(Startup { leftovers, next: None }),
         })
     }
 
@@ -151,16 +161,14 @@ impl Executor {
             }
             bound => bound.map_err(|source| GuardError::Listen { listen, source })?,
         }
-        let recorded = startup.recorded.clone();
-        let has_recorded = recorded.as_ref().is_some_and(|recorded| !recorded.is_empty());
-        if let Some(recorded) = recorded {
-            self.wait_for(|answer| Request::Sweep(recorded, answer))
+        if let Some(Leftovers { addresses, may_have_fence }) = startup.leftovers.clone() {
+            self.wait_for(|answer| Request::Sweep(addresses, answer))
                 .await?
                 .map_err(GuardError::Sweep)?;
-        }
-        if has_recorded {
-            // Blocking is harmless here: there are no leases or votes yet.
-            fence::remove_stale_fence();
+            if may_have_fence {
+                // Blocking is harmless here: there are no leases or votes yet.
+                fence::remove_stale_fence();
+            }
         }
         self.startup = None;
         tracing::info!(%listen, "guard started");

@@ -67,7 +67,7 @@ pub use self::{
 
 use self::{
     event_loop::EventLoop,
-    executor::Executor,
+    executor::{Executor, Leftovers},
     io::{
         privilege,
         socket::LeaseSocket,
@@ -117,7 +117,10 @@ async fn guard(options: GuardOptions) -> Result<(), GuardError> {
     let recorded = vip_file::read(&options.data_dir)
         .map_err(|source| GuardError::VipFile { path: VipFile::path(&options.data_dir), source })?;
     // Beside keepalived, even an address with the agent's mark is no leftover.
-    let leftovers = TakeoverStage::read(&options.data_dir).is_none().then(|| recorded.clone());
+    let leftovers = TakeoverStage::read(&options.data_dir).is_none().then(|| Leftovers {
+        addresses: recorded.clone(),
+        may_have_fence: vip_file::exists(&options.data_dir),
+    });
     let mut executor = Executor::start(socket, leftovers)?;
     // The file writer thread and the worker must not be real-time.
     privilege::stop_inheriting_priority();

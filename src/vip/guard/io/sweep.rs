@@ -48,7 +48,7 @@ pub async fn sweep(addresses: &Addresses, recorded: &Placed) -> Result<usize, Ad
 pub async fn sweep_leftovers(data_dir: &Path) -> Result<usize, SweepError> {
     let recorded = vip_file::read(data_dir).map_err(SweepError::File)?;
     let swept = sweep(&Addresses::open()?, &recorded).await?;
-    if !recorded.is_empty() {
+    if vip_file::exists(data_dir) {
         fence::remove_stale_fence();
         vip_file::clear(data_dir).map_err(SweepError::File)?;
     }

@@ -82,6 +82,11 @@ pub fn clear(data_dir: &Path) -> io::Result<()> {
     write(&VipFile::path(data_dir), &Placed::new())
 }
 
+/// Returns true if a guard has ever had a VIP here. Its fence outlasts the VIPs.
+pub fn exists(data_dir: &Path) -> bool {
+    VipFile::path(data_dir).exists()
+}
+
 /// Reads the file; a missing one is empty. Invalid lines are skipped, since an address that is
 /// missed expires by its lifetime.
 pub fn read(data_dir: &Path) -> io::Result<Placed> {
