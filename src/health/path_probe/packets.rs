@@ -1,7 +1,10 @@
 //! Builds path probes and parses their replies: a TCP SYN (RFC 9293 §3.5) or an echo request (RFC
 //! 792, RFC 4443 §4.1).
 
-use etherparse::{NetSlice, PacketBuilder, SlicedPacket, TransportSlice, checksum::Sum16BitWords};
+use etherparse::{
+    IpHeaders, NetSlice, PacketBuilder, PacketBuilderStep, SlicedPacket, TransportSlice,
+    checksum::Sum16BitWords,
+};
 use lvs_model::{Mac, Tunnel, TunnelChecksum};
 use std::{
     fmt,
@@ -63,15 +66,7 @@ impl Segment {
 
     /// Like [`Self::packet`], with another TCP source port.
     pub(super) fn packet_from(&self, port: u16, padding: usize) -> Option<Vec<u8>> {
-        let ip = match (self.from, self.to.address()) {
-            (IpAddr::V4(from), IpAddr::V4(to)) => {
-                PacketBuilder::ipv4(from.octets(), to.octets(), HOP_LIMIT)
-            }
-            (IpAddr::V6(from), IpAddr::V6(to)) => {
-                PacketBuilder::ipv6(from.octets(), to.octets(), HOP_LIMIT)
-            }
-            _ => return None,
-        };
+        let ip = self.ip_header()?;
         let (mut packet, padding) = (Vec::new(), vec![0_u8; padding]);
         // The reply echoes the data. Eight extra bytes make a ping as long as a SYN, whose header
         // is 12 bytes longer.
@@ -91,6 +86,26 @@ impl Segment {
             }
         };
         written.ok().map(|()| packet)
+    }
+
+    /// Builds the ACK that would follow this SYN, although it acknowledges nothing.
+    pub(super) fn acknowledgement_from(&self, port: u16) -> Option<Vec<u8>> {
+        let ProbeDestination::Connection(to) = self.to else { return None };
+        let tcp = self.ip_header()?.tcp(port, to.port(), self.sequence.wrapping_add(1), WINDOW);
+        let mut packet = Vec::new();
+        tcp.ack(0).write(&mut packet, &[]).ok().map(|()| packet)
+    }
+
+    fn ip_header(&self) -> Option<PacketBuilderStep<IpHeaders>> {
+        match (self.from, self.to.address()) {
+            (IpAddr::V4(from), IpAddr::V4(to)) => {
+                Some(PacketBuilder::ipv4(from.octets(), to.octets(), HOP_LIMIT))
+            }
+            (IpAddr::V6(from), IpAddr::V6(to)) => {
+                Some(PacketBuilder::ipv6(from.octets(), to.octets(), HOP_LIMIT))
+            }
+            _ => None,
+        }
     }
 }
 
@@ -176,8 +191,8 @@ mod tests {
         from: &str,
         to: &str,
         flags: impl Fn(
-            etherparse::PacketBuilderStep<etherparse::TcpHeader>,
-        ) -> etherparse::PacketBuilderStep<etherparse::TcpHeader>,
+            PacketBuilderStep<etherparse::TcpHeader>,
+        ) -> PacketBuilderStep<etherparse::TcpHeader>,
     ) -> Vec<u8> {
         let builder = match (from.parse().unwrap(), to.parse().unwrap()) {
             (IpAddr::V4(from), IpAddr::V4(to)) => {

@@ -35,14 +35,14 @@ impl IngressProber {
         let index = interface_index(PROBE_INTERFACE).map_err(io::Error::other)?;
         let receiver = fs::read_to_string(format!("/sys/class/net/{SERVING_INTERFACE}/address"))?;
         let receiver: Mac = receiver.trim().parse().map_err(io::Error::other)?;
-        let send = |segment: Segment| {
-            let packet = segment.packet_from(PORT, 0).ok_or(io::ErrorKind::InvalidInput)?;
+        let send = |packet: Option<Vec<u8>>| {
+            let packet = packet.ok_or(io::ErrorKind::InvalidInput)?;
             let frame = frame(SENDER, receiver, &packet);
             self.0.socket().send_to(&frame, &link_address(index, 0)?).map(drop)
         };
         // Late replies of the previous call.
         while self.0.try_receive()?.is_some() {}
-        syns.iter().copied().try_for_each(send)?;
+        syns.iter().try_for_each(|syn| send(syn.packet_from(PORT, 0)))?;
         let (deadline, mut answered) = (Instant::now() + time_limit, BTreeSet::new());
         while answered.len() < syns.len()
             && let Ok(reply) = timeout_at(deadline, self.0.receive()).await
@@ -50,9 +50,15 @@ impl IngressProber {
             let sequence = reply?.sequence;
             answered.extend(syns.iter().map(|syn| syn.sequence).find(|sent| *sent == sequence));
         }
-        // Also without a reply, which the server may have sent elsewhere.
         for syn in syns {
-            send(Segment { sequence: syn.sequence.wrapping_add(1), is_reset: true, ..*syn })?;
+            // IPVS ignores a reset in SYN_RECV, so every probe would reuse the first one's entry,
+            // with its server and forwarding method. After an ACK, the reset closes the entry.
+            if !answered.contains(&syn.sequence) {
+                send(syn.acknowledgement_from(PORT))?;
+            }
+            // Also without a reply, which the server may have sent elsewhere.
+            let reset = Segment { sequence: syn.sequence.wrapping_add(1), is_reset: true, ..*syn };
+            send(reset.packet_from(PORT, 0))?;
         }
         Ok(answered)
     }
