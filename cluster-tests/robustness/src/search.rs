@@ -1,4 +1,4 @@
-//! Runs seeds and plans, each in a lab of its own, and shrinks the seeds that fail.
+//! Runs seeds and plans, each in a lab of its own, and shrinks those that fail.
 
 use crate::{
     lab::site::OLD_VARIABLE,
@@ -29,7 +29,7 @@ pub struct Options {
     rounds: usize,
     #[arg(long, default_value_t = 2)]
     jobs: usize,
-    /// The most runs that shrinking one seed may take.
+    /// The most runs that shrinking one plan may take.
     #[arg(long, default_value_t = 40)]
     shrink: usize,
     /// Print the plans without running them.
@@ -49,7 +49,6 @@ pub struct Options {
 struct Case {
     name: String,
     plan: String,
-    is_seed: bool,
 }
 
 /// The result of one lab.
@@ -113,17 +112,18 @@ fn cases(options: &Options) -> Result<Vec<Case>> {
                 first <= last && last - first < 100_000,
                 "{word} is not a range of 1 to 100,000 seeds"
             );
-            cases.extend((first..=last).map(|seed| Case {
-                name: seed.to_string(),
-                plan: generate(seed, options.rounds),
-                is_seed: true,
-            }));
+            cases.extend(
+                (first..=last).map(|seed| Case {
+                    name: seed.to_string(),
+                    plan: generate(seed, options.rounds),
+                }),
+            );
             continue;
         }
         let plan = fs::read_to_string(word)
             .with_context(|| format!("{word} is neither a seed nor a plan"))?;
         let name = Path::new(word).file_stem().unwrap_or_default().to_string_lossy().into_owned();
-        cases.push(Case { name: format!("plan-{name}"), plan, is_seed: false });
+        cases.push(Case { name: format!("plan-{name}"), plan });
     }
     Ok(cases)
 }
@@ -147,7 +147,7 @@ impl<'a> Search<'a> {
         Ok(Self { options, old })
     }
 
-    /// Plays a case, reports it, and shrinks it if it is a seed that fails.
+    /// Plays a case, reports it, and shrinks it if it fails.
     fn judge(&self, case: &Case) -> Result<Played> {
         let folder = self.options.out.join(&case.name);
         let played = self.play(&case.plan, &folder)?;
@@ -158,7 +158,7 @@ impl<'a> Search<'a> {
         let listed: String =
             played.violations.iter().map(|text| format!("\n     {text:.300}")).collect();
         output::line(format!("FAIL {} (see {}){listed}", case.name, folder.display()));
-        if case.is_seed && self.options.shrink > 0 {
+        if self.options.shrink > 0 {
             let invariant = first.split_inclusive(':').next().unwrap_or_default();
             let short = shrink(&case.plan, self.options.shrink, |plan| {
                 let tried = self.play(plan, &folder.join("attempt"))?;

@@ -28,10 +28,10 @@ pub fn shrink(
 }
 
 /// Tries to delete halves, then quarters and so on, from the end: later steps need earlier ones.
-fn delete<'a>(
-    mut items: Vec<&'a str>,
+fn delete(
+    mut items: Vec<&str>,
     mut still_fails: impl FnMut(&[&str]) -> Result<bool>,
-) -> Result<Vec<&'a str>> {
+) -> Result<Vec<&str>> {
     let mut size = items.len();
     loop {
         size = size.div_ceil(2);

@@ -11,9 +11,10 @@ use std::collections::{BTreeMap, BTreeSet};
 const FLOOD: usize = 200;
 
 /// Part of an ERROR line, and what must have happened to its machine.
-const EXPLAINED: [(&str, Cause); 3] = [
+const EXPLAINED: [(&str, Cause); 4] = [
     ("agent failed", Cause::FullDisk),
     ("node cannot start", Cause::FullDisk),
+    ("No space left on device", Cause::FullDisk),
     ("no longer a member", Cause::Departed),
 ];
 

@@ -141,7 +141,7 @@ impl Traffic {
         for round in 0_u64.. {
             let end = now() + ROUND;
             for group in Group::ALL {
-                self.begin_round(group, round % 2 == 0)?;
+                self.begin_round(group, round.is_multiple_of(2))?;
             }
             while let Some(left) = end.checked_sub(now()).filter(|left| !left.is_zero()) {
                 self.receive(left)?;
