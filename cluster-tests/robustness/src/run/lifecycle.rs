@@ -44,7 +44,10 @@ pub fn start(run: &mut Run, step: &Lifecycle, manner: Manner) -> Result<bool> {
     let is_pair = run.topology.nodes().len() == 2;
     match *step {
         Lifecycle::Restart { .. } => run.order(order(node, "restart --timeout 8")),
-        Lifecycle::Stop { .. } | Lifecycle::Upgrade { .. } | Lifecycle::Downgrade { .. }
+        Lifecycle::Stop { .. }
+        | Lifecycle::Withdraw { .. }
+        | Lifecycle::Upgrade { .. }
+        | Lifecycle::Downgrade { .. }
             if is_pair && run.is_planned =>
         {
             Ok(false)
