@@ -94,14 +94,17 @@ need_cargo() {
     die 98 "cargo is $found, but Rust $wanted or later is needed: run \`rustup update\`, or install it from https://rustup.rs"
 }
 
+# A position-independent, unoptimised agent spends 0.1 s on relocations at every start in a guest.
+UNOPTIMISED_FLAGS='-C target-feature=+crt-static -C relocation-model=static'
+
 # static_cargo PROFILE VERB ARG…: runs cargo for static binaries, because a guest would read every
 # shared library through hostfs on every exec. Lints, docs, tests and the lab share the `dev` build.
 # The simulation, the man pages and real-time scenarios share the optimised `lab` build.
 static_cargo() {
-  local triple profile=()
+  local triple profile=() flags=$UNOPTIMISED_FLAGS
   triple=$(host_triple)
-  [ "$1" = dev ] || profile=(--profile "$1")
-  (cd "$ROOT" && RUSTFLAGS="${RUSTFLAGS:-} -C target-feature=+crt-static" cargo "$2" "${profile[@]}" --target "$triple" "${@:3}")
+  [ "$1" = dev ] || profile=(--profile "$1") flags='-C target-feature=+crt-static'
+  (cd "$ROOT" && RUSTFLAGS="${RUSTFLAGS:-} $flags" cargo "$2" "${profile[@]}" --target "$triple" "${@:3}")
 }
 
 programs() { echo "${CARGO_TARGET_DIR:-$ROOT/target}/$(host_triple)/${1/#dev/debug}"; } # PROFILE: prints its output directory
