@@ -7,7 +7,7 @@
 //! - `merge`, `seen`: combine the records of several nodes, and filter out events seen before.
 //! - `alarms`: turns critical conditions and unreachable members into events.
 //! - `announcer`: keeps a receiver's last message about each of those true.
-//! - `notifier`: picks the node that sends to a `[[notify]]` receiver.
+//! - `notifier`, `responders`: pick the node that sends to a `[[notify]]` receiver.
 //! - `delivery`: queues, formats and sends events and alerts.
 //! - `moves`, `moves_task`: report this director's VIP states to scripts and FIFOs, as keepalived
 //!   does.
@@ -24,6 +24,7 @@ mod moves_task;
 mod notifier;
 mod pools;
 mod record;
+mod responders;
 mod seen;
 
 pub use alarms::{Alarms, SeenAlarms, condition_subject};
@@ -34,4 +35,5 @@ pub use moves_task::{MoveNotifier, MoveSources, NotifyErrors, run as notify_move
 pub use notifier::{Notifier, ProgressByReceiver};
 pub use pools::PoolStates;
 pub use record::EventQuery;
+pub use responders::Responders;
 pub use seen::SeenEvents;

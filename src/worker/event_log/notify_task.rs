@@ -11,7 +11,7 @@ use lvs_base::{
 };
 use lvs_cluster::{gossip::ClusterView, raft::RaftNode};
 use lvs_events::{
-    AlarmLedger, Announcer, EventQuery, Notifier, Outcome, ProgressByReceiver, Round,
+    AlarmLedger, Announcer, EventQuery, Notifier, Outcome, ProgressByReceiver, Responders, Round,
     delivery::{
         Alert, AlertInputs, Delivery, Duty, NotifyFailed, QUEUE_CAPACITY, Sender, deliver_alerts,
         deliver_events,
@@ -137,7 +137,7 @@ impl Notifications {
                 .all(|name| view.nodes.get(name).is_some_and(|node| node.live))
         };
         let _ = timeout(PEER_TIMEOUT, view.wait_for(all_reachable)).await;
-        let started = Instant::now();
+        let (started, mut responders) = (Instant::now(), Responders::default());
         let (mut lookback, mut pause, mut again) = (MAX_EVENT_AGE, POLL_AGAIN, started);
         loop {
             let snapshot = view.borrow_and_update().clone();
@@ -150,7 +150,9 @@ impl Notifications {
                 .unwrap_or_default();
             let late = unix_ms(BootClock.unix_now().saturating_sub(lookback));
             let responses = history(&self.machine, &self.raft, begin.max(late)).await;
-            self.decide(&mut receivers, &responses, &live, started.elapsed());
+            let missing = responses.history.unheard.iter().map(|missing| &missing.node);
+            let responding = responders.update(&live, missing, started.elapsed());
+            self.decide(&mut receivers, &responses, &responding, started.elapsed());
             self.publish(&mut receivers, &mut saved).await;
             sleep(MIN_POLL_GAP).await;
             if lookback != RECENT {
@@ -159,7 +161,8 @@ impl Notifications {
             let extra = Instant::now() + POLL_AGAIN;
             (pause, lookback) = loop {
                 self.publish(&mut receivers, &mut saved).await;
-                let is_waiting = extra < again && receivers.iter().any(Receiver::is_waiting);
+                let is_waiting = extra < again
+                    && (responders.is_waiting() || receivers.iter().any(Receiver::is_waiting));
                 let deliveries =
                     receivers.iter_mut().map(|receiver| Box::pin(receiver.delivery.changed()));
                 let delivered = futures_util::future::select_all(deliveries);
