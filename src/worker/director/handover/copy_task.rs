@@ -64,6 +64,8 @@ pub struct Handovers {
     /// One copy at a time, since more would overrun the sync daemon's socket.
     ipvs: Arc<Mutex<Ipvs>>,
     pub(super) active_before: Arc<Mutex<ActiveBefore>>,
+    /// Changes when a copy before a move has ended, which may be after the move.
+    pub(super) prepared: watch::Sender<()>,
 }
 
 impl Handovers {
@@ -73,8 +75,20 @@ impl Handovers {
         view: watch::Receiver<Arc<ClusterView>>,
         report: watch::Receiver<ReconcileReport>,
     ) -> Self {
-        let (transits, in_transit, sends_beacons, ipvs, active_before) = Default::default();
-        Self { me, raft, view, report, transits, in_transit, sends_beacons, ipvs, active_before }
+        let (transits, in_transit, sends_beacons, ipvs, active_before, prepared) =
+            Default::default();
+        Self {
+            me,
+            raft,
+            view,
+            report,
+            transits,
+            in_transit,
+            sends_beacons,
+            ipvs,
+            active_before,
+            prepared,
+        }
     }
 
     /// Makes `to` copy the connections of groups that `from` holds. A failure does not stop the
@@ -141,6 +155,7 @@ impl Handovers {
                 self.transits
                     .send_modify(|transits| transits.expect(&from, &groups, BootClock.now()));
                 let copied = timeout(PREPARE_TIMEOUT, self.copy_before(&from, &groups)).await;
+                self.prepared.send_replace(());
                 let ImportResult { known, missing } =
                     copied.map_err(|_| "the table is too large to copy in time".to_owned())??;
                 tracing::info!(%from, known, missing, "copied connections before a move");

@@ -38,7 +38,7 @@ pub async fn run(
     let (mut groups, mut filter, mut copies) =
         (CachedGroups::default(), Filter::new(conditions), JoinSet::new());
     // A killed worker may have left its private daemon.
-    let mut may_have_daemon = true;
+    let (mut may_have_daemon, mut prepared) = (true, handovers.prepared.subscribe());
     loop {
         let (state, seen) = (states.borrow_and_update().clone(), view.borrow_and_update().clone());
         let forwarded = groups.get(&state, &handovers.me);
@@ -76,6 +76,7 @@ pub async fn run(
             Ok(()) = states.changed() => {}
             Ok(()) = withdrawn.changed() => {}
             Ok(()) = transits.changed() => {}
+            Ok(()) = prepared.changed() => may_have_daemon = true,
             Ok(()) = view.changed(), if directs => {}
             Some(_) = copies.join_next() => {}
             () = due => {}
