@@ -1,7 +1,7 @@
 #!/bin/bash
 # The last message and the last event about each condition and node match the present state, after
 # the sender is isolated and after it loses power with a condition raised.
-# lab: --cluster none --packages json_pp:perl
+# lab: --cluster none --packages json_pp:perl -- it waits out an outage, a power loss and a partition
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib/notify.sh"
 
