@@ -26,7 +26,7 @@ const HANDOVER: Duration = Duration::from_secs(4);
 /// A standby remembers for this long a message that no ledger has confirmed.
 const STANDBY_MEMORY: Duration = Duration::from_secs(3600);
 
-/// What a node adds to its events when it is polled. Earlier releases add nothing.
+/// The alarm state that a polled node sends with its events. Earlier releases send none.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct AlarmReport {
     pub seen: SeenAlarms,
@@ -53,7 +53,7 @@ impl Round<'_> {
     }
 }
 
-/// What became of queued alarm events.
+/// The delivery result of queued alarm events.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Outcome {
     /// The receiver accepted this event, or refused it for good.
@@ -76,7 +76,7 @@ pub struct Announcer {
     /// The messages that the sender may have sent since it last showed its ledger, and when they
     /// were last due. They count as queued if this node takes over.
     unconfirmed: BTreeMap<AlarmKey, (Event, Duration)>,
-    /// Since when this standby's own messages have been out of date.
+    /// The time at which each of this standby's own messages became outdated.
     outdated: BTreeMap<AlarmKey, Duration>,
     is_waiting: bool,
 }

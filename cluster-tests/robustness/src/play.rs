@@ -30,7 +30,7 @@ use std::{
     time::Duration,
 };
 
-/// What the nodes' kernels look like when a check has failed.
+/// Prints a host's kernel state and status after a failed check.
 const DUMP: &str = "ip -br address; ip neigh; ip route; ipvsadm -Ln; lvs-agent status 2>&1; true";
 
 const FORMATION: Duration = Duration::from_secs(15);

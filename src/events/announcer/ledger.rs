@@ -1,4 +1,4 @@
-//! What one receiver was last told about each alarm, by any node. Pure.
+//! Records the last message that any node sent to one receiver about each alarm. Pure.
 //!
 //! Nodes merge each other's ledgers. A version vector for each alarm shows whether one message
 //! followed another, or whether two senders acted unaware of each other. No clock is compared.
@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 /// Ended alarms are kept so that a returning node's older entries lose against them.
 const MAX_ENDED: usize = 200;
 
-/// How sure it is that an entry's event is the receiver's last message, in falling order.
+/// The certainty that an entry's event is the receiver's last message, highest first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Status {

@@ -49,7 +49,7 @@ impl Witnesses {
         all.map(|(key, event)| (key.clone(), event.clone())).collect()
     }
 
-    /// Whether an alarm is raised, or `None` if it is too early to say.
+    /// Returns true if an alarm is raised, or `None` if it is too early to say.
     pub(super) fn is_raised(
         &self,
         key: &AlarmKey,

@@ -121,7 +121,7 @@ impl Queue {
         std::mem::take(&mut self.dropped)
     }
 
-    /// What became of the alarm events that have left the queue since the last call.
+    /// Returns the outcomes of the alarm events that have left the queue since the last call.
     pub(super) fn take_outcomes(&mut self) -> Vec<Outcome> {
         std::mem::take(&mut self.outcomes)
     }

@@ -59,7 +59,7 @@ const KERNEL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum address refreshes per second. Each one wakes every netlink listener on the machine.
 const MAX_REFRESHES_PER_SECOND: u32 = 16;
 
-/// What a previous guard may have left in the kernel.
+/// Kernel state that a previous guard may have left.
 #[derive(Clone)]
 pub(super) struct Leftovers {
     pub(super) addresses: Placed,

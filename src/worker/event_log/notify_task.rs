@@ -57,7 +57,7 @@ const MIN_POLL_GAP: Duration = Duration::from_millis(500);
 
 /// The alerts that this node has fired and not resolved, by the key of their receiver.
 type OpenAlerts = BTreeMap<String, Vec<Alert>>;
-/// What each receiver was last told about alarms, by its key.
+/// The alarm ledger of each receiver, by its key.
 type Ledgers = BTreeMap<String, AlarmLedger>;
 
 /// The content of the files, other than the progress.

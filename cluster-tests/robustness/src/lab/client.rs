@@ -34,7 +34,7 @@ pub struct Request {
     pub result: Option<Result<(), ErrorKind>>,
 }
 
-/// What the client has seen of one group.
+/// The client's requests and ARP results for one group.
 #[derive(Debug, Default)]
 pub struct Observations {
     /// False while the group certainly does not exist.

@@ -1,4 +1,4 @@
-//! What surrounds the agents: their files and builds, IPv6, BGP daemons and agentless servers.
+//! Sets up the hosts: agent files and builds, IPv6, BGP daemons and agentless servers.
 
 use super::{http, receiver, system};
 use crate::plan::{

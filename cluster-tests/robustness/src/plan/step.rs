@@ -61,7 +61,7 @@ pub struct Line {
     pub manner: Manner,
 }
 
-/// How a command is run.
+/// Options for running a command.
 #[derive(Clone, Copy, Debug, Default, Args)]
 pub struct Manner {
     /// The director that runs the command, if it is up.

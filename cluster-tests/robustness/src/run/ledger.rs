@@ -1,4 +1,4 @@
-//! What the commands have asked of the cluster, and how each was answered. Pure.
+//! Records each command's requested change and its outcome. Pure.
 
 use crate::plan::{
     config::{Config, Group, GroupConfig, Setting},
@@ -37,7 +37,7 @@ pub enum Revise {
     Rollback,
 }
 
-/// What a command asks for.
+/// The change that a command requests.
 #[derive(Clone, Debug)]
 pub enum Effect {
     /// Nothing that the ledger follows.

@@ -35,7 +35,7 @@ pub struct Machine {
     pub is_damaged: bool,
     /// Set while the service manager should keep the agent running.
     pub guard: Option<Pid>,
-    /// When the service manager restarts a guard that has exited.
+    /// The time at which the service manager restarts a guard that has exited.
     pub restart_at: Option<Duration>,
     pub causes: BTreeSet<Cause>,
     /// Bytes of the agent's log that have been judged.
