@@ -52,7 +52,7 @@ expect "it is rolled back" show_output on d1 lvs-agent rollback
 
 on d1 lvs-agent node label r1 spare=no >/dev/null || give_up "r1 gets no label"
 expect "only r1 is selected" show_output on d1 lvs-agent pool set web select.spare=no
-expect "all are added on trial" show_output on d1 lvs-agent apply --confirm-within 5m --wait "$SCRATCH/pool.toml"
+expect "all are added on trial" show_output on d1 lvs-agent apply --confirm-within 5m "$SCRATCH/pool.toml"
 UNSAFE='service http goes down if'
 refused "leaving as the server that the rollback needs" "$UNSAFE" answer n r1 leave
 expect "that server is drained" show_output on d1 lvs-agent drain r1
@@ -62,7 +62,7 @@ expect "a client is served" wait_until 10 serves_client
 expect "the change is rolled back even so" show_output on d1 lvs-agent rollback
 expect "it is warned" printed "^warning: $EMPTIED"
 expect "r1 is enabled" show_output on d1 lvs-agent enable r1
-expect "the file is applied again" show_output on d1 lvs-agent apply --wait "$SCRATCH/pool.toml"
+expect "the file is applied again" show_output on d1 lvs-agent apply "$SCRATCH/pool.toml"
 
 expect "a change is pending" show_output on d1 lvs-agent pool set web weight=2 --confirm-within 5m
 refused "a label meanwhile" "not confirmed yet" on d1 lvs-agent node label r1 rack=a
