@@ -100,14 +100,15 @@ UNOPTIMISED_FLAGS='-C target-feature=+crt-static -C relocation-model=static'
 # static_cargo PROFILE VERB ARG…: runs cargo for static binaries, because a guest would read every
 # shared library through hostfs on every exec. Lints, docs, tests and the lab share the `dev` build.
 # The simulation, the man pages and real-time scenarios share the optimised `lab` build.
+# packaging/cross.sh sets $TRIPLE for another architecture.
 static_cargo() {
   local triple profile=() flags=$UNOPTIMISED_FLAGS
-  triple=$(host_triple)
+  triple=${TRIPLE:-$(host_triple)}
   [ "$1" = dev ] || profile=(--profile "$1") flags='-C target-feature=+crt-static'
   (cd "$ROOT" && RUSTFLAGS="${RUSTFLAGS:-} $flags" cargo "$2" "${profile[@]}" --target "$triple" "${@:3}")
 }
 
-programs() { echo "${CARGO_TARGET_DIR:-$ROOT/target}/$(host_triple)/${1/#dev/debug}"; } # PROFILE: prints its output directory
+programs() { echo "${CARGO_TARGET_DIR:-$ROOT/target}/${TRIPLE:-$(host_triple)}/${1/#dev/debug}"; } # PROFILE: prints its output directory
 
 # The version that Cargo.toml declares.
 declared_version() { sed -n 's/^version = "\(.*\)"/\1/p' "$ROOT/Cargo.toml" | head -n 1; }
