@@ -75,6 +75,24 @@ install_missing() {
   ) || die 98 "could not install ${missing[*]} (see above); try again once \`apt-get install ${missing[*]}\` succeeds"
 }
 
+# debian_packages FOLDER RELEASE ARCH PACKAGE…: downloads the packages and all that they depend on
+# to FOLDER/archives, from apt's Debian mirror. apt gets lists and an empty database of its own.
+debian_packages() {
+  local keyring=/usr/share/keyrings/debian-archive-keyring.gpg mirrors apt
+  mkdir -p "$1"/{lists,archives}/partial && touch "$1/status"
+  # shellcheck disable=SC2016 # apt expands it
+  mirrors=$(apt-get indextargets --format '$(REPO_URI)' 'Created-By: Packages' | sort -u)
+  sed -n "\\,/debian/*\$,{s,.*,deb [signed-by=$keyring] & $2 main,p;q}" <<<"$mirrors" >"$1/sources.list"
+  [ -s "$1/sources.list" ] || die 98 "apt knows no Debian mirror: run apt-get update"
+  sed -n "\\,/debian-security/*\$,{s,.*,deb [signed-by=$keyring] & $2-security main,p;q}" <<<"$mirrors" >>"$1/sources.list"
+  apt=(apt-get -q -o APT::Sandbox::User=root -o "Dir::Etc::sourcelist=$1/sources.list" -o Dir::Etc::sourceparts=-
+    -o "Dir::State::lists=$1/lists" -o "Dir::State::status=$1/status" -o "Dir::Cache=$1"
+    -o "APT::Architecture=$3" -o "APT::Architectures=$3")
+  quietly "reading the packages of $2" "${apt[@]}" update || die 98 "cannot read the packages of $2"
+  quietly "downloading packages of $2" "${apt[@]}" install -y --download-only --no-install-recommends "${@:4}" ||
+    die 98 "cannot download ${*:4} of $2"
+}
+
 # conda_tool COMMAND: succeeds if COMMAND is in $PATH. Debian 12 lacks it, so a missing one is
 # installed from conda-forge where micromamba is available.
 conda_tool() {
@@ -140,15 +158,21 @@ unit_test_binary() {
     jq -r --arg name "lvs_$1" 'select(.reason == "compiler-artifact" and .executable != null and .target.name == $name) | .executable' | grep .
 }
 
-# Copies the package's maintainer scripts, filling in what the program reports about itself.
-write_maintainer_scripts() { # FROM PROGRAM VERSION TO
-  local json formats max_level script
-  json=$("$2" version --json)
-  formats=$(sed -n 's/.*[{,]"formats":{\([^}]*\)}.*/\1/p' <<<"$json" | sed 's/,*"guard_channel":[0-9]*//')
+# fill_in FILE JSON VERSION: prints a package's script with packaging/lifecycle.sh in the place of
+# #LIFECYCLE#, and with what the program reports in `version --json`.
+fill_in() {
+  local formats max_level
+  formats=$(sed -n 's/.*[{,]"formats":{\([^}]*\)}.*/\1/p' <<<"$2" | sed 's/,*"guard_channel":[0-9]*//')
   [ -n "$formats" ] || die 1 "\`lvs-agent version --json\` does not name its formats"
-  max_level=$(sed -n 's/.*[{,]"max_level":\([0-9]*\).*/\1/p' <<<"$json")
+  max_level=$(sed -n 's/.*[{,]"max_level":\([0-9]*\).*/\1/p' <<<"$2")
+  sed -e "/^#LIFECYCLE#$/{r $ROOT/scripts/packaging/lifecycle.sh" -e 'd}' "$1" |
+    sed -e "s|@FORMATS@|$formats|" -e "s|@MAX_LEVEL@|${max_level:-1}|" -e "s|@VERSION@|$3|"
+}
+
+write_maintainer_scripts() { # FROM PROGRAM VERSION TO [JSON]
+  local script json=${5:-$("$2" version --json)}
   for script in preinst postinst prerm postrm; do
-    sed -e "s|@FORMATS@|$formats|" -e "s|@MAX_LEVEL@|${max_level:-1}|" -e "s|@VERSION@|$3|" "$1/$script" >"$4/$script"
+    fill_in "$1/$script" "$json" "$3" >"$4/$script"
     chmod 755 "$4/$script"
   done
 }

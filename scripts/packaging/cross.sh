@@ -6,6 +6,9 @@ cpu_of() { case $1 in amd64) echo x86_64 ;; arm64) echo aarch64 ;; *) return 1 ;
 
 host_arch() { case $(uname -m) in x86_64) echo amd64 ;; aarch64) echo arm64 ;; *) uname -m ;; esac; }
 
+# arch_of PROGRAM: prints the architecture in its ELF header.
+arch_of() { case $(od -An -j 18 -N 2 -t u2 "$1" 2>/dev/null | tr -d ' ') in 62) echo amd64 ;; 183) echo arm64 ;; *) return 1 ;; esac; }
+
 # unpack_debian_rust ARCH FOLDER: Debian's compiler, with the standard library for both
 # architectures. apt gets lists of its own, so that the machine's architectures stay as they are.
 unpack_debian_rust() (
