@@ -4,8 +4,9 @@ use anyhow::Context;
 use lvs_base::{
     errors::with_sources,
     io::{
-        memory,
+        init, memory,
         privilege::{AGENT, drop_privileges, join_groups, raise_open_file_limit},
+        resolver,
     },
 };
 use lvs_cli::{Args, CliCommand, CommandFailure, Exit, LogArgs};
@@ -21,6 +22,7 @@ use lvs_worker::AgentError;
 use std::{ffi::OsString, path::Path, process::ExitCode};
 
 fn main() -> ExitCode {
+    resolver::use_built_in_sources();
     lvs_base::build_info::set_commit(option_env!("LVS_AGENT_COMMIT").unwrap_or_default());
     let args = match lvs_cli::parse_args() {
         Ok(args) => args,
@@ -46,6 +48,8 @@ fn start_guard(
     config: AgentConfig,
     arguments: impl Fn(&str) -> Vec<OsString>,
 ) -> anyhow::Result<()> {
+    // SAFETY: neither loading the configuration nor logging has started a thread.
+    unsafe { init::leave_pid_1() }.context("cannot start the guard process")?;
     let program = std::env::current_exe().context("cannot find the path of this executable")?;
     let listen = guard_addr(config.address);
     std::fs::create_dir_all(&config.data_dir).with_context(|| {

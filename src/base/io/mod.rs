@@ -1,12 +1,14 @@
-//! Utilities for files, process memory and privileges.
+//! Utilities for files, processes and privileges.
 
 pub mod clock_sync;
 pub mod durable;
 pub mod inherit;
+pub mod init;
 pub mod memory;
 pub mod plain_file;
 pub mod port_names;
 pub mod privilege;
+pub mod resolver;
 pub mod root_only;
 pub mod runner_channel;
 #[cfg(any(test, feature = "testing"))]

@@ -130,8 +130,12 @@ pub fn drop_privileges(
     caps::set(None, CapSet::Effective, &kept)?;
     caps::set(None, CapSet::Permitted, &kept)?;
     caps::clear(None, CapSet::Inheritable)?;
-    for (capability, without) in needs.iter().filter(|(capability, _)| !kept.contains(capability)) {
-        tracing::warn!(%capability, without, "capability is missing: run the agent as root");
+    // Few nodes listen on a low port, and those that do report the failure.
+    let is_missed = |(capability, _): &&NeededCapability| {
+        !kept.contains(capability) && *capability != Capability::CAP_NET_BIND_SERVICE
+    };
+    for (capability, without) in needs.iter().filter(is_missed) {
+        tracing::warn!(%capability, without, "capability is missing: run as root, or add it");
     }
     tracing::debug!(kept = format_set(&kept), "dropped all other capabilities");
     Ok(())
