@@ -1,7 +1,10 @@
 //! Watches the processes that this node's servers need, and reports an exit immediately.
 
 use super::{
-    io::process_table::{Process, WatchedProcess, find},
+    io::{
+        process_exit::WatchedProcess,
+        process_table::{Process, find},
+    },
     processes::{ProcessState, RequiredProcesses, required_processes, self_reports},
     self_reports::{ConfigCache, SelfReports},
 };

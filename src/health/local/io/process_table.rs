@@ -1,21 +1,17 @@
-//! Finds local processes by name or pidfile, and detects their exit with pidfd_open(2).
+//! Finds local processes by name or pidfile.
 
+use super::process_exit::{ProcessHandle, WatchedProcess};
 use crate::{
     local::processes::ProcessState,
     probes::io::check_files::{self, Content},
 };
 use lvs_model::check::process::ProcessCheck;
-use rustix::{
-    io::Errno,
-    process::{Pid, PidfdFlags, pidfd_open},
-};
+use rustix::{io::Errno, process::Pid};
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs,
     io::{self, ErrorKind, Read},
-    os::fd::OwnedFd,
 };
-use tokio::io::{Interest, unix::AsyncFd};
 
 /// Bytes read from a pidfile. Only the first word is used.
 const PIDFILE_BYTES: u64 = 64;
@@ -24,47 +20,27 @@ const PIDFILE_BYTES: u64 = 64;
 #[derive(Debug)]
 pub struct Process {
     pub pid: i32,
-    pidfd: OwnedFd,
+    handle: ProcessHandle,
 }
-
-/// A process whose exit can be awaited.
-#[derive(Debug)]
-pub struct WatchedProcess(AsyncFd<OwnedFd>);
 
 impl Process {
     /// Returns `None` if the process has exited.
     fn open(number: i32) -> io::Result<Option<Self>> {
         let Some(pid) = Pid::from_raw(number) else { return Ok(None) };
-        let pidfd = match pidfd_open(pid, PidfdFlags::empty()) {
-            Ok(pidfd) => pidfd,
+        let handle = match ProcessHandle::open(pid) {
+            Ok(handle) => handle,
             // `EINVAL` and `ENOENT` mean that the number is a thread ID.
             Err(Errno::SRCH | Errno::INVAL | Errno::NOENT) => return Ok(None),
             Err(error) => return Err(error.into()),
         };
         // A zombie keeps its PID until it is reaped.
-        let stat = fs::read_to_string(format!("/proc/{number}/stat")).unwrap_or_default();
-        let has_ended =
-            stat.rsplit_once(") ").is_some_and(|(_, rest)| rest.starts_with(['Z', 'X']));
-        Ok((!has_ended).then_some(Self { pid: number, pidfd }))
+        Ok((!handle.has_ended(pid)).then_some(Self { pid: number, handle }))
     }
 
-    /// Registers the pidfd with the runtime.
-    ///
     /// # Errors
-    /// epoll(7) cannot take another descriptor.
+    /// See [`ProcessHandle::watch`].
     pub fn watch(self) -> io::Result<WatchedProcess> {
-        // SAFETY: an `OwnedFd` keeps the same descriptor open for its whole lifetime.
-        Ok(WatchedProcess(unsafe {
-            AsyncFd::register_with_interest(self.pidfd, Interest::READABLE)
-        }?))
-    }
-}
-
-impl WatchedProcess {
-    /// Waits until the process exits. Cancel-safe.
-    pub async fn exited(&self) {
-        // An error means that the runtime is shutting down.
-        drop(self.0.readable().await);
+        self.handle.watch()
     }
 }
 

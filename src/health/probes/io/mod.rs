@@ -1,5 +1,6 @@
 //! Probe implementations. Each makes one attempt and returns one result within its timeout.
 
+mod ca_bundle;
 pub(crate) mod check_files;
 mod connection;
 mod context;

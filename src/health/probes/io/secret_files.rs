@@ -1,6 +1,7 @@
 //! Reads the local files that a check needs: certificates, keys and passwords.
 
 use super::{
+    ca_bundle,
     check_files::{self, Content},
     context::unable,
     deadline::{ProbeDeadline, ProbeError},
@@ -44,7 +45,8 @@ pub(super) async fn read_with(
     open: impl FnOnce(&str) -> io::Result<File> + Send + 'static,
     deadline: ProbeDeadline,
 ) -> Result<Vec<u8>, ProbeError> {
-    let read = run_blocking(path, deadline, |path| read_bounded(open(path)?)).await?;
+    let read =
+        run_blocking(path, deadline, |path| read_bounded(open(ca_bundle::locate(path))?)).await?;
     read.map_err(|error| unable(format!("cannot read {path} on this node: {error}")))
 }
 

@@ -2,7 +2,10 @@
 
 use crate::{
     local::{
-        io::process_table::{Process, WatchedProcess, find},
+        io::{
+            process_exit::WatchedProcess,
+            process_table::{Process, find},
+        },
         processes::ProcessState,
     },
     probes::io::ping::echo,

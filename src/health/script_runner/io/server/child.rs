@@ -2,25 +2,25 @@
 //! first line and kills its process group.
 
 use super::{account::Account, descendants::kill_tree};
-use crate::script_runner::messages::{FirstLine, ScriptEnd, ScriptSubject};
+use crate::{
+    local::io::process_exit::{ProcessHandle, WatchedProcess},
+    script_runner::messages::{FirstLine, ScriptEnd, ScriptSubject},
+};
 use rustix::{
     fs::{Mode, OFlags, open},
-    process::{Pid, PidfdFlags, Signal, kill_process_group, pidfd_open},
+    process::{Pid, Signal, kill_process_group},
     thread::{set_thread_groups, set_thread_res_gid, set_thread_res_uid},
 };
 use std::{
     ffi::CStr,
     io::{self, ErrorKind},
-    os::{
-        fd::OwnedFd,
-        unix::process::{CommandExt, ExitStatusExt},
-    },
+    os::unix::process::{CommandExt, ExitStatusExt},
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
     time::Duration,
 };
 use tokio::{
-    io::{AsyncReadExt, Interest, unix::AsyncFd},
+    io::AsyncReadExt,
     net::unix::pipe,
     time::{Instant, sleep_until, timeout},
 };
@@ -50,7 +50,7 @@ pub struct Launch<'a> {
 #[derive(Debug)]
 pub struct Script {
     group: ProcessGroup,
-    pidfd: AsyncFd<OwnedFd>,
+    leader: WatchedProcess,
     output: Option<pipe::Receiver>,
     line: FirstLine,
     /// Its other processes survive if it exits in time, since it may have started a daemon.
@@ -133,14 +133,10 @@ impl Script {
         drop(command);
         let pgid = Pid::from_child(&leader);
         let group = ProcessGroup { leader, pgid, reaped: false };
-        let ended = pidfd_open(pgid, PidfdFlags::empty()).map_err(io::Error::from);
-        // SAFETY: an `OwnedFd` keeps the same descriptor open for its whole lifetime.
-        match ended
-            .and_then(|fd| Ok(unsafe { AsyncFd::register_with_interest(fd, Interest::READABLE) }?))
-        {
-            Ok(ended) => Ok(Self {
+        match ProcessHandle::open(pgid).map_err(io::Error::from).and_then(ProcessHandle::watch) {
+            Ok(leader) => Ok(Self {
                 group,
-                pidfd: ended,
+                leader,
                 output,
                 line: FirstLine::default(),
                 leaves_daemons: is_like_keepalived || subject.is_action(),
@@ -175,7 +171,7 @@ impl Script {
             // exit.
             tokio::select! {
                 biased;
-                _ = self.pidfd.readable() => break true,
+                () = self.leader.exited() => break true,
                 () = sleep_until(deadline) => break false,
                 read = read => match read {
                     Ok(length) if length > 0 => self.line.feed(&chunk[..length]),
@@ -208,9 +204,9 @@ impl Script {
     /// slot until then.
     pub async fn wait_reaped(mut self) {
         if !self.group.reaped {
-            if timeout(KILL_DELAY, self.pidfd.readable()).await.is_err() {
+            if timeout(KILL_DELAY, self.leader.exited()).await.is_err() {
                 self.group.kill();
-                let _ = self.pidfd.readable().await;
+                self.leader.exited().await;
             }
             self.reap();
         }

@@ -405,3 +405,13 @@ async fn daemon_outlives_a_timed_out_track_like_keepalived() {
     let daemon = rustix::process::Pid::from_raw(daemon.parse().unwrap()).unwrap();
     rustix::process::kill_process(daemon, rustix::process::Signal::KILL).unwrap();
 }
+
+#[tokio::test]
+async fn scripts_run_and_time_out_without_pidfd() {
+    crate::local::io::process_exit::tests::refuse_pidfd_open(rustix::io::Errno::NOSYS);
+    let scripts = [("bad", "sleep 0.05; echo no; exit 3"), ("hangs", "sleep 600")];
+    let Some(mut harness) = harness(&scripts) else { return };
+    assert_eq!(harness.run("bad", &[]).await, (ScriptEnd::Exited(3), "no".to_owned()));
+    let (ended, _) = harness.run_for("hangs", &[], Duration::from_millis(50)).await;
+    assert_eq!(ended, ScriptEnd::TimedOut);
+}
