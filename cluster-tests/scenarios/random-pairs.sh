@@ -165,6 +165,6 @@ expect_ge same "${COUNT[same]}" 1
 expect_le differs "${COUNT[differs]}" 0
 
 if [ -z "${SEEDS:-}" ]; then
-  PLANT='s/d1 = [0-9]*/d1 = 1/' compare 7
+  PLANT='s/"d1" = [0-9]*/"d1" = 1/' compare 7
   expect "a priority that changes after the takeover is found" grep -q '^[<>] d1 address' "$OUT/difference"
 fi
