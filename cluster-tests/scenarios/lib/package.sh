@@ -1,4 +1,4 @@
-# Sourced after lib/systemd.sh by scenarios that install Debian packages with the real dpkg.
+# Sourced after lib/systemd.sh by scenarios that install packages with the real dpkg, rpm and dnf.
 # shellcheck shell=bash
 
 project=$(readlink -f "$(dirname "${BASH_SOURCE[0]}")/../../..")
@@ -55,3 +55,26 @@ dpkg_on() { show_output debian "$1" dpkg --log=/dev/null "${@:2}" </dev/null; }
 
 # install_package HOST NAME: fails at a conffile prompt, because dpkg has no standard input.
 install_package() { inside "$1" sh -c 'cat >/tmp/lvs-agent.deb' <"$SCRATCH/$2.deb" && dpkg_on "$1" --install /tmp/lvs-agent.deb; }
+
+# pack NAME PROGRAM FORMATS: has scripts/package write them to $SCRATCH/NAME.
+pack() {
+  local program=$SCRATCH/$1.program
+  strip -o "$program" "$2" && show_output "$project/scripts/package" --program "$program" --formats "$3" --fast --output "$SCRATCH/$1" && rm "$program"
+}
+
+# boot_red_hat HOST: like boot_debian, with an RPM database in which one package stands for the
+# distribution.
+boot_red_hat() {
+  boot_debian "$1" && debian "$1" sh -e <<'SETUP'
+mkdir -p /var/lib/dnf /usr/lib/rpm/macros.d
+for folder in /var/lib/dnf /var/cache /var/log; do mount -t tmpfs dnf $folder; done
+# Debian's rpm keeps its database in the home directory.
+sed -i 's|^%_dbpath[[:space:]].*|%_dbpath /run/rpm|' /usr/lib/rpm/macros
+printf '%s\n' 'Name: base' 'Version: 9' 'Release: 1' 'Summary: base' 'License: none' 'BuildArch: noarch' \
+  'Provides: /bin/sh ca-certificates coreutils grep kmod sed systemd = 252 system-release system-release(releasever) = 9' \
+  %description %files >/tmp/base.spec
+rpmbuild --quiet -bb --define '_topdir /tmp/rpmbuild' --define '_tmppath /tmp' /tmp/base.spec
+mkdir -p /var/tmp && mount -t tmpfs scriptlets /var/tmp
+rpm --install /tmp/rpmbuild/RPMS/noarch/base-9-1.noarch.rpm 2>/dev/null
+SETUP
+}
