@@ -1,7 +1,7 @@
 #!/bin/bash
-# The playbooks of examples/ansible install the package, form a cluster, change nothing on a second
-# run, and deploy without a failed request.
-# lab: --cluster none --memory 3072 --timeout 900 --packages ansible-playbook:ansible-core,/usr/lib/python3/dist-packages/apt:python3-apt,strip:binutils -- each task starts Python
+# The playbooks of examples/ansible install a .deb or an .rpm, form a cluster, change nothing on a
+# second run, and deploy without a failed request.
+# lab: --cluster none --memory 3072 --timeout 900 --packages ansible-playbook:ansible-core,/usr/lib/python3/dist-packages/apt:python3-apt,rpmbuild:rpm,dnf:dnf,strip:binutils -- each task starts Python
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib/systemd.sh"
 . "$(dirname "$0")/lib/package.sh"
@@ -9,10 +9,11 @@
 examples=$project/examples/ansible
 declare -A HOST=([lb1]=d1 [lb2]=d2 [web1]=r1 [web2]=r2)
 build_package lvs-agent "$project" "$agent"
+pack rpm "$agent" rpm && mv "$SCRATCH"/rpm/*.rpm "$SCRATCH/lvs-agent.rpm" || give_up "the RPM was not built"
 mkdir -p /var/lib/apt/lists/partial "$SCRATCH/pids"
 for name in "${!HOST[@]}"; do
   host=${HOST[$name]}
-  boot_debian "$host" && inside "$host" mount -t tmpfs cache /var/cache || give_up "$host does not boot"
+  if [ "$name" = web2 ]; then boot_red_hat "$host"; else boot_debian "$host" && inside "$host" mount -t tmpfs cache /var/cache; fi || give_up "$host does not boot"
   echo "${INIT[$host]}" >"$SCRATCH/pids/$name"
 done
 
@@ -36,7 +37,7 @@ pipelining = true
 CONFIG
 play() { # PLAYBOOK OPTION…
   show_output env HOME="$SCRATCH" LC_ALL=C.UTF-8 ANSIBLE_CONFIG="$SCRATCH/ansible.cfg" \
-    ansible-playbook -i "$examples/inventory.ini" "$examples/$1" -e "lvs_package=$SCRATCH/lvs-agent.deb" "${@:2}" </dev/null
+    ansible-playbook -i "$examples/inventory.ini" "$examples/$1" -e "lvs_package=$SCRATCH/lvs-agent.{{ 'rpm' if inventory_hostname == 'web2' else 'deb' }}" "${@:2}" </dev/null
 }
 # Prints the number of changed tasks of each host in the last run.
 changes() { sed -n 's/^\([a-z0-9]*\) *: ok=.* changed=\([0-9]*\) .*/\1=\2/p' "$SCRATCH/last-output" | xargs; }

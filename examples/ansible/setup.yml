@@ -1,23 +1,41 @@
 # Installs lvs-agent, forms a cluster and applies a cluster file. A second run changes nothing.
 #
 #   ansible-playbook -i inventory.ini setup.yml -e lvs_package=/path/to/lvs-agent.deb
+#
+# The package is a .deb or an .rpm. If the hosts differ, set lvs_package in the inventory instead.
 - name: Install and configure the agent
   hosts: directors:real_servers:witnesses
   become: true
   gather_facts: false
   vars:
     role_of_group: {directors: director, real_servers: real-server, witnesses: witness}
+    package_kind: "{{ lvs_package | splitext | last }}"
   tasks:
+    - name: Check the kind of package
+      ansible.builtin.assert:
+        that: package_kind in ['.deb', '.rpm']
+        fail_msg: lvs_package must name a .deb or an .rpm file.
+        quiet: true
+
     - name: Copy the package
       ansible.builtin.copy:
         src: "{{ lvs_package }}"
-        dest: /var/cache/lvs-agent.deb
+        dest: /var/cache/lvs-agent{{ package_kind }}
         mode: "0644"
 
-    # This task and the next can restart a running agent, so they take one host at a time.
-    - name: Install the package
+    # The next three tasks can restart a running agent, so they take one host at a time.
+    - name: Install the .deb
       ansible.builtin.apt:
         deb: /var/cache/lvs-agent.deb
+      when: package_kind == '.deb'
+      throttle: 1
+
+    - name: Install the .rpm
+      ansible.builtin.dnf:
+        name: /var/cache/lvs-agent.rpm
+        # scripts/package does not sign it.
+        disable_gpg_check: true
+      when: package_kind == '.rpm'
       throttle: 1
 
     - name: Write agent.toml and start the service
