@@ -1,0 +1,70 @@
+#!/bin/bash
+# The static pod of examples/containers, under runc: the first node has the VIP before any API server
+# answers, nodes join one by one without moving it, and it then follows a ready API server.
+# lab: --cluster none --alone --real-servers 1 --images --packages runc:runc,openssl:openssl,/usr/lib/python3/dist-packages/yaml:python3-yaml -- runc starts for every command
+. "$(dirname "$0")/lib.sh"
+. "$(dirname "$0")/lib/runc.sh"
+
+use_pod
+openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=apiserver -keyout "$SCRATCH/key" -out "$SCRATCH/certificate" 2>/dev/null
+# start_api HOST: answers /readyz with the file $SCRATCH/HOST/readyz, which is a whole response.
+start_api() {
+  mkdir -p "$SCRATCH/$1" && respond "$1" '200 OK'
+  on "$1" env -C "$SCRATCH/$1" openssl s_server -quiet -HTTP -accept 6443 -key "$SCRATCH/key" -cert "$SCRATCH/certificate" >/dev/null 2>&1 </dev/null &
+}
+respond() { printf 'HTTP/1.0 %s\r\nContent-Length: 0\r\n\r\n' "$2" >"$SCRATCH/$1/readyz"; }
+api_is_ready() { on c curl -skf -m 1 "https://$VIP:6443/readyz"; }
+start_pod() { start_container "$1" "$LVS_LAB_BUNDLE" && show_output run_setting "$1" post_start; }
+configure() {
+  local file
+  for file in agent.toml apiserver.toml; do
+    sed "s/10.0.0.11/$(address "$1")/" "$EXAMPLES/kubernetes/$file" | on "$1" sh -c "cat >/etc/lvs-agent/$file"
+  done
+}
+
+echo "== the first node"
+configure d1
+on d1 sh -c 'cat >/var/lib/lvs-agent/first-cluster.toml' <"$EXAMPLES/kubernetes/first-cluster.toml"
+expect "its pod starts" start_pod d1
+expect "the hook prints no token" not grep -q lvs1_ "$SCRATCH/last-output"
+expect "it has the VIP without an API server" wait_until 10 holds d1
+sleep 3
+expect "it keeps the VIP while its track fails" holds d1
+expect "its liveness probe passes" is_healthy d1
+start_api d1
+expect "kubeadm would reach the API server" wait_until 5 api_is_ready
+POLL=1 wait_until 15 eval '[ "$(status_within d1 ".vips[0].less_fit | length")" = 0 ]' || give_up "the track does not pass"
+
+echo "== two more nodes"
+start watch watch-holders --every 20 --for 100
+for host in d2 r1; do
+  configure $host
+  expect "the pod of $host starts" start_pod $host
+  wait_until 10 responds $host
+  expect_eq "its cluster before it joins" "$(status_within $host .cluster)" null
+  expect "it joins" join_within $host d1
+  start_api $host
+done
+expect_ok "health with three nodes" d1
+end watch && collect watch
+expect_eq changes_of_holder "$(value changes "$LINE")" 0
+expect "doctor passes" show_output within d1 lvs-agent doctor --vip-only
+
+echo "== an API server that is not ready"
+respond d1 '500 Internal Server Error'
+expect "the VIP leaves it" wait_until 10 eval 'held && ! holds d1'
+expect_le moved_after_ms "$WAITED" 4000
+expect "clients reach a ready one" wait_until 2 api_is_ready
+expect "its liveness probe still passes" is_healthy d1
+expect_eq zombies "$(zombies d1)" 0
+respond d1 '200 OK'
+
+echo "== the kubelet restarts the first pod"
+expect "it stops in time" stop_container d1
+expect "it starts" start_pod d1
+expect_ok "health afterwards" d1
+
+echo "== the active node loses power"
+power-off "$(holder)"
+expect "clients reach another node" wait_until 2 api_is_ready
+expect "no agent panicked" no_panic
