@@ -6,8 +6,8 @@ use crate::status::could_hold;
 use lvs_cluster::gossip::ClusterView;
 use lvs_dataplane::reconcile::{RemovedPart, removed};
 use lvs_model::{
-    NodeName, RealServer, ServiceName, VipGroup, VipName,
-    state::{ClusterState, Command, RuleSet},
+    NodeName, RealServer, ServiceName, VipGroup, VipName, Weight,
+    state::{ClusterState, Command, RuleSet, Target},
 };
 use std::{collections::BTreeSet, net::IpAddr};
 
@@ -34,7 +34,8 @@ impl Impact {
     }
 
     /// Takes away the added servers that need an agent which is absent or unreachable. They have
-    /// no verdict yet, and would otherwise pass for replacements.
+    /// no verdict yet, and would otherwise pass for replacements. Those that an earlier change has
+    /// just added get weight 0 instead, so that they are not listed as removed.
     pub fn without_absent_arrivals(mut self, view: &ClusterView) -> Self {
         let unreachable = view.unreachable();
         let mut absent = Vec::new();
@@ -45,18 +46,26 @@ impl Impact {
                 former.servers.values().map(|one| former.endpoint(one)).collect();
             let is_absent = |server: &&RealServer| {
                 !server.agentless
-                    && !known.contains(&service.endpoint(server))
                     && self
                         .after
                         .node_of(server)
                         .is_none_or(|node| unreachable.contains(&node.name))
             };
-            let servers = service.servers.values().filter(is_absent);
-            absent.extend(servers.map(|server| (name.clone(), server.name.clone())));
+            absent.extend(service.servers.values().filter(is_absent).map(|server| {
+                let target = Target { service: name.clone(), server: server.name.clone() };
+                (target, known.contains(&service.endpoint(server)))
+            }));
         }
-        for (service, server) in absent {
-            if let Some(service) = self.after.rules.services.get_mut(&service) {
-                service.servers.remove(&server);
+        for (target, is_known) in absent {
+            let Some(service) = self.after.rules.services.get_mut(&target.service) else {
+                continue;
+            };
+            if !is_known {
+                service.servers.remove(&target.server);
+            } else if self.after.verdicts.get(&target).is_none()
+                && let Some(server) = service.servers.get_mut(&target.server)
+            {
+                server.weight = Weight(0);
             }
         }
         self
@@ -178,6 +187,18 @@ mod tests {
         assert_eq!(emptied(&state, &view), None);
         state.apply(&Command::NodeLeft(name("r2"))).unwrap();
         assert_eq!(emptied(&state, &view), Some(name("http")));
+    }
+
+    #[test]
+    fn absent_server_without_a_verdict_does_not_keep_a_service_alive() {
+        let mut state = cluster();
+        state.apply(&Command::NodeLeft(name("r2"))).unwrap();
+        state.verdicts = Default::default();
+        let mut rules = RuleSet::clone(&state.rules);
+        service(&mut rules).servers.remove(&name("r1"));
+        let impact =
+            Impact::of_rules(&state, rules, 0).without_absent_arrivals(&ClusterView::default());
+        assert_eq!(impact.emptied_service(), Some(name("http")));
     }
 
     #[test]
