@@ -15,6 +15,7 @@ pub(crate) enum Topic {
     Ports,
     Programs,
     Commands,
+    Privileges,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
@@ -31,7 +32,7 @@ pub(crate) struct Finding {
     pub(crate) topic: Topic,
     pub(crate) severity: Grade,
     pub(crate) what: String,
-    /// Set for every warning and error.
+    /// Set for every warning and error, and for advice, whose grade is `Ok`.
     pub(crate) fix: Option<String>,
 }
 
@@ -60,6 +61,7 @@ pub(super) fn finding(finding: &Finding, palette: Palette) -> String {
         Topic::Ports => "ports",
         Topic::Programs => "other programs",
         Topic::Commands => "commands",
+        Topic::Privileges => "privileges",
     };
     let fix = finding.fix.as_ref().map(|fix| format!("         fix: {}\n", clean(fix)));
     let (grade, what) = (palette.paint(tone, grade), clean(&finding.what));

@@ -45,6 +45,8 @@ pub enum DataPlaneError {
         #[source]
         source: io::Error,
     },
+    #[error("/proc/sys is read-only: set it on the host, or make /proc/sys writable here")]
+    ReadOnlySysctls,
     #[error("cannot read the addresses on lo")]
     Addresses(#[source] super::io::address::AddressError),
     /// An interface could not be created, or set up or down.

@@ -10,6 +10,7 @@ use super::{
 use crate::{bgp::announces, replication::replica_task::Replica};
 use lvs_base::clock::BootInstant;
 use lvs_cluster::gossip::ClusterView;
+use lvs_dataplane::kernel::io::Restriction;
 use lvs_dataplane::reconcile::{
     ReachInput, ReconcileReport, Unprogrammed, UnreachablePool, VipsReady, path_graces,
     pools_found_down, unreachable_pools,
@@ -54,6 +55,9 @@ pub struct PolicyInputs<'a> {
     pub vip_probes: &'a VipProbeReport,
     /// The faults that keep this director from serving BGP groups.
     pub bgp_faults: &'a [(VipName, Degraded)],
+    /// The groups that an interface's settings keep this director from announcing.
+    pub interface_faults: &'a [(VipName, Degraded)],
+    pub restrictions: &'a [Restriction],
 }
 
 /// The result of [`Policy::step`].
@@ -198,8 +202,16 @@ fn penalties(inputs: &PolicyInputs<'_>, is_first_sync_round: bool) -> Vec<Penalt
         let reason = format!("service {} fails through this director", suspicion.service);
         penalties.push((vip.clone(), suspicion.fitness(), reason));
     }
-    for (vip, Degraded { fitness, reason }) in inputs.bgp_faults {
+    for (vip, Degraded { fitness, reason }) in
+        [inputs.bgp_faults, inputs.interface_faults].into_iter().flatten()
+    {
         penalties.push((vip.clone(), *fitness, reason.clone()));
+    }
+    for restriction in inputs.restrictions {
+        let ruled_out = groups.values().filter(|group| restriction.rules_out(group));
+        penalties.extend(
+            ruled_out.map(|group| (group.name.clone(), Fitness::NONE, restriction.to_string())),
+        );
     }
     penalties.extend(fitness_by_group(&inputs.config.tracks, inputs.tracks, groups.values()));
     penalties.extend(inputs.units.penalties(&inputs.state.rules));

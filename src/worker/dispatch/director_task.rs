@@ -25,12 +25,15 @@ use lvs_base::{
     tasks::send_if_changed,
 };
 use lvs_cluster::{gossip::ClusterView, raft::RaftView};
-use lvs_dataplane::reconcile::{ReconcileInputs, ReconcileReport, VipsReady};
+use lvs_dataplane::{
+    kernel::io::Restriction,
+    reconcile::{ReconcileInputs, ReconcileReport, VipsReady},
+};
 use lvs_events::VrrpPriorities;
 use lvs_health::TrackStates;
 use lvs_model::{
-    DegradedGroups, HoldBlockers, Holding, NodeName, Ownership, Role, Roles, TimingProfile,
-    VipName, VipProbeReport,
+    Degraded, DegradedGroups, HoldBlockers, Holding, NodeName, Ownership, Role, Roles,
+    TimingProfile, VipName, VipProbeReport,
     config::AgentConfig,
     state::{ClusterState, Target},
     verdict::{
@@ -88,6 +91,8 @@ pub struct DirectorInputs {
     pub resynced: watch::Receiver<SyncRestarts>,
     pub vip_probes: watch::Receiver<VipProbeReport>,
     pub bgp: watch::Receiver<BgpReport>,
+    pub interface_faults: watch::Receiver<Vec<(VipName, Degraded)>>,
+    pub restrictions: Vec<Restriction>,
 }
 
 impl DirectorInputs {
@@ -133,6 +138,7 @@ impl DirectorInputs {
             changed = self.resynced.changed() => changed,
             changed = self.vip_probes.changed() => changed,
             changed = self.bgp.changed() => changed,
+            changed = self.interface_faults.changed() => changed,
         }
     }
 }
@@ -353,6 +359,8 @@ impl DirectorTask {
             resynced: &self.inputs.resynced.borrow_and_update(),
             vip_probes: &self.inputs.vip_probes.borrow_and_update(),
             bgp_faults: &self.inputs.bgp.borrow_and_update().faults,
+            interface_faults: &self.inputs.interface_faults.borrow_and_update(),
+            restrictions: &self.inputs.restrictions,
         };
         let now = BootClock.now();
         let decisions = self.policy.step(&inputs, now);

@@ -42,6 +42,7 @@ use lvs_cluster::{
 };
 use lvs_dataplane::{
     kernel::io::Linux,
+    kernel::io::Restriction,
     reconcile::{self, InputSource, Owned},
 };
 use lvs_events::{MoveNotifier, MoveSources};
@@ -399,7 +400,15 @@ impl Parts {
         };
         self.run("peers", |stop| peers.run(stop));
 
+        let (restrictions, board) = (Restriction::find(), channels.conditions.clone());
+        board.set("restrictions", restrictions.iter().filter_map(|one| one.problem(&config.roles)));
+        let (faults, interface_faults) = watch::channel(Vec::new());
+        self.run("interfaces", |stop| {
+            interface_task::run(config.clone(), raft.state(), board, faults, stop)
+        });
         let inputs = DirectorInputs {
+            interface_faults,
+            restrictions,
             state: raft.state(),
             raft: raft.view(),
             replica: channels.replica.1.clone(),
@@ -451,9 +460,6 @@ impl Parts {
         let board = || channels.conditions.clone();
         table_load_task::start(&self.tasks, raft.state(), board(), &self.shutdown);
         self.run("track report", |stop| track_task::run(channels.tracks.1.clone(), board(), stop));
-        self.run("interfaces", |stop| {
-            interface_task::run(config.clone(), raft.state(), board(), stop)
-        });
         let task = NodeStateTask {
             config: config.clone(),
             node_info: self.node_info.clone(),

@@ -1,9 +1,13 @@
 //! Reports interface settings with which this director could not add or announce a VIP. The guard
-//! would meet them only during a failover.
+//! would meet them only during a failover, so they also lower the director's fitness.
 
 use super::condition_board::ConditionBoard;
 use crate::director::interfaces::look_up;
-use lvs_model::{Problem, Severity, Subject, VipName, config::AgentConfig, state::ClusterState};
+use lvs_base::tasks::send_if_changed;
+use lvs_model::{
+    Degraded, Fitness, GroupMode, Problem, Severity, Subject, VipName, config::AgentConfig,
+    state::ClusterState,
+};
 use std::{collections::BTreeSet, fs, sync::Arc, time::Duration};
 use tokio::{sync::watch, time::sleep};
 use tokio_util::sync::CancellationToken;
@@ -104,20 +108,33 @@ fn problems(state: &ClusterState, config: &AgentConfig) -> BTreeSet<Unusable> {
     found
 }
 
+/// The director stays a last resort, since the group's other addresses may work.
+fn fault(problem: &Unusable) -> (VipName, Degraded) {
+    let reason = format!("{} on {}", problem.obstacle, problem.interface);
+    (problem.group.clone(), Degraded { fitness: Fitness::LAST_RESORT, reason })
+}
+
 /// Runs until `shutdown`.
 pub async fn run(
     config: Arc<AgentConfig>,
     state: watch::Receiver<Arc<ClusterState>>,
     board: ConditionBoard,
+    faults: watch::Sender<Vec<(VipName, Degraded)>>,
     shutdown: CancellationToken,
 ) {
     loop {
         let current = state.borrow().clone();
-        if current.is_director(&config.node) {
-            board.set("interfaces", problems(&current, &config));
-        } else {
-            board.set("interfaces", None::<Unusable>);
-        }
+        let is_director = current.is_director(&config.node);
+        let found = if is_director { problems(&current, &config) } else { BTreeSet::new() };
+        let fails_over = |problem: &&Unusable| {
+            current
+                .rules
+                .vips
+                .get(&problem.group)
+                .is_some_and(|group| group.mode == GroupMode::Failover)
+        };
+        send_if_changed(&faults, found.iter().filter(fails_over).map(fault).collect());
+        board.set("interfaces", found);
         if shutdown.run_until_cancelled(sleep(INTERVAL)).await.is_none() {
             return;
         }
