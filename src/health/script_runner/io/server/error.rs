@@ -29,8 +29,8 @@ pub enum RunnerError {
     #[error(transparent)]
     Account(#[from] AccountError),
     #[error(
-        "{without} because {capability} is missing: add it to the unit's CapabilityBoundingSet, \
-         or remove [scripts] from agent.toml"
+        "{without} because {capability} is missing: add it to the container or to the unit's \
+         CapabilityBoundingSet, or remove [scripts] from agent.toml"
     )]
     Missing {
         capability: caps::Capability,
