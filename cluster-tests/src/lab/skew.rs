@@ -7,7 +7,7 @@ use super::{
     daemons::AgentPids,
     hosts::Host,
     report,
-    traced::{self, Stop},
+    traced::{self, Call, Stop},
 };
 use anyhow::{Context, Result, bail};
 use rustix::time::{ClockId, clock_gettime};
@@ -77,25 +77,21 @@ fn on_stop(stop: Stop, memory: &File, clocks: &[(ClockId, Skew)]) -> Result<()> 
         clocks.iter().find(|(clock, _)| *clock as u64 == number).map(|(_, skew)| skew)
     };
     match stop {
-        Stop::SyscallExit(registers)
-            if registers.orig_rax.cast_signed() == libc::SYS_clock_gettime
-                && registers.rax == 0 =>
-        {
-            skew_of(registers.rdi)
-                .map_or(Ok(()), |skew| change(memory, registers.rsi, |real_ns| skew.shown(real_ns)))
-        }
-        Stop::SyscallEntry(registers)
-            if registers.orig_rax.cast_signed() == libc::SYS_timerfd_settime
-                && registers.rsi & libc::TFD_TIMER_ABSTIME as u64 != 0 =>
-        {
+        Stop::SyscallExit(
+            Call { number: libc::SYS_clock_gettime, arguments: [clock, time, _] },
+            0,
+        ) => skew_of(clock)
+            .map_or(Ok(()), |skew| change(memory, time, |real_ns| skew.shown(real_ns))),
+        Stop::SyscallEntry(Call {
+            number: libc::SYS_timerfd_settime,
+            arguments: [_, flags, timer],
+        }) if flags & libc::TFD_TIMER_ABSTIME as u64 != 0 => {
             // The agent's absolute timers all use the boot-time clock. `it_value` follows
             // `it_interval`.
             let skew = skew_of(ClockId::Boottime as u64);
-            skew.map_or(Ok(()), |skew| {
-                change(memory, registers.rdx + 16, |shown_ns| skew.real(shown_ns))
-            })
+            skew.map_or(Ok(()), |skew| change(memory, timer + 16, |shown_ns| skew.real(shown_ns)))
         }
-        Stop::SyscallEntry(_) | Stop::SyscallExit(_) | Stop::Other => Ok(()),
+        Stop::SyscallEntry(_) | Stop::SyscallExit(..) | Stop::Other => Ok(()),
     }
 }
 

@@ -61,9 +61,9 @@ pub fn run(host: Host, lock: Lock, taken: Duration, span: Duration) -> Result<()
     let times = Schedule { begun: BootClock.now(), taken };
     let begun = || report::line(format!("{host} waits for the kernel"));
     traced::watch(traced::threads_of(pid)?, span, begun, move |stop| {
-        if let Stop::SyscallEntry(registers) = stop
-            && matches!(registers.orig_rax.cast_signed(), libc::SYS_sendto | libc::SYS_sendmsg)
-            && protocol(pid, registers.rdi)?.is_some_and(|protocol| lock.blocks(protocol))
+        if let Stop::SyscallEntry(call) = stop
+            && matches!(call.number, libc::SYS_sendto | libc::SYS_sendmsg)
+            && protocol(pid, call.arguments[0])?.is_some_and(|protocol| lock.blocks(protocol))
         {
             thread::sleep(times.wait(BootClock.now()));
         }

@@ -72,13 +72,21 @@ struct Traced {
     signal: usize,
 }
 
+/// A system call of a stopped thread.
+#[derive(Clone, Copy, Debug)]
+pub struct Call {
+    pub number: i64,
+    /// The first three arguments.
+    pub arguments: [u64; 3],
+}
+
 /// Where a thread has stopped.
 #[derive(Clone, Copy, Debug)]
 pub enum Stop {
     /// Before a system call.
-    SyscallEntry(libc::user_regs_struct),
-    /// After one.
-    SyscallExit(libc::user_regs_struct),
+    SyscallEntry(Call),
+    /// After one, with its result.
+    SyscallExit(Call, i64),
     /// Any other stop.
     Other,
 }
@@ -121,15 +129,26 @@ impl Traced {
         trace(libc::PTRACE_SYSCALL, self.thread, self.signal).context("resume the agent")
     }
 
+    #[cfg(not(target_arch = "x86_64"))]
+    fn at_system_call(&self) -> Result<Stop> {
+        Err(anyhow!("cannot read the registers of thread {}: tracing needs x86-64", self.thread))
+    }
+
+    #[cfg(target_arch = "x86_64")]
     fn at_system_call(&self) -> Result<Stop> {
         // SAFETY: plain data for which zeroes are valid.
         let mut registers: libc::user_regs_struct = unsafe { std::mem::zeroed() };
         trace(libc::PTRACE_GETREGS, self.thread, (&raw mut registers).addr())
             .context("read the agent's registers")?;
+        let call = Call {
+            number: registers.orig_rax.cast_signed(),
+            arguments: [registers.rdi, registers.rsi, registers.rdx],
+        };
+        let result = registers.rax.cast_signed();
         // The kernel sets rax to -ENOSYS on system call entry. None of the calls of interest
         // returns that.
-        let begins = registers.rax.cast_signed() == -i64::from(libc::ENOSYS);
-        Ok(if begins { Stop::SyscallEntry(registers) } else { Stop::SyscallExit(registers) })
+        let begins = result == -i64::from(libc::ENOSYS);
+        Ok(if begins { Stop::SyscallEntry(call) } else { Stop::SyscallExit(call, result) })
     }
 }
 
