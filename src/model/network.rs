@@ -23,7 +23,8 @@ const MAX_NAME_BYTES: usize = 15;
 
 /// The package that provides kernel modules, by distribution.
 pub const MODULE_PACKAGES: &str = "Debian: linux-image-$(uname -r), Ubuntu: \
-     linux-modules-extra-$(uname -r), RHEL: kernel-modules-$(uname -r)";
+     linux-modules-extra-$(uname -r), RHEL: kernel-modules-$(uname -r) and \
+     kernel-modules-extra-$(uname -r)";
 
 /// The network interfaces and addresses of a node.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]

@@ -18,7 +18,7 @@ pub struct StatusArgs {
     /// Show each checker's result for each server, as a table.
     #[arg(long, conflicts_with = "json")]
     pub matrix: bool,
-    /// Also show advice on the design of the cluster.
+    /// Also show advice on the cluster's design and on its kernels.
     #[arg(long)]
     pub advice: bool,
     /// Print JSON.

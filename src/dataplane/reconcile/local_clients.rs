@@ -29,7 +29,12 @@ impl Problem for LocalClientsRefused {
     }
 
     fn fix(&self) -> String {
-        "run `modprobe -a nf_tables nft_fib_ipv4 nft_fib_ipv6` and `lvs-agent restart` on this node"
+        "use Linux 5.10 or later, and run `modprobe -a nf_tables nft_fib_ipv4 nft_fib_ipv6` and \
+         `lvs-agent restart` on this node"
             .to_owned()
+    }
+
+    fn is_advice(&self) -> bool {
+        true
     }
 }

@@ -48,6 +48,9 @@ impl Problem for ReturnLimit {
             FilterLimit::NoNftables(_) => "nf_tables",
             FilterLimit::NoConntrack(_) => "nft_ct",
         };
-        format!("run `modprobe {module}` and `lvs-agent restart` on this node")
+        format!(
+            "use Linux 5.10 or later, and run `modprobe {module}` and `lvs-agent restart` on this \
+             node"
+        )
     }
 }

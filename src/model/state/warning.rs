@@ -194,8 +194,13 @@ impl Warning {
             Warning::DirectorsLackSyncInterface { .. } => {
                 "set `interface` in [ipvs.sync]".to_owned()
             }
-            Warning::NodesLackModule { .. } => {
-                format!("install the kernel modules package there ({MODULE_PACKAGES})")
+            Warning::NodesLackModule { module, .. } => {
+                let limit = match module.as_str() {
+                    "ip_vs_twos" => "; before Linux 5.12, use another scheduler",
+                    "fou" => "; RHEL has no fou, so use another tunnel there",
+                    _ => "",
+                };
+                format!("install the kernel modules package there ({MODULE_PACKAGES}){limit}")
             }
             Warning::DirectorsLackSysctl { near, .. } => {
                 format!(

@@ -1,5 +1,6 @@
 //! Collects a status's conditions, dates them, and derives `problems` and `notes` from them.
 
+mod advice;
 mod causes;
 mod cluster;
 mod effects;
@@ -128,14 +129,18 @@ impl List<'_, '_> {
     fn posted(&mut self) {
         let StatusInput { me, state, view, posted, .. } = self.input;
         let members = view.others(me).filter(|(name, _)| state.nodes.contains_key(*name));
-        let remote = members.flat_map(|(name, node)| {
+        let reports: Vec<_> =
+            members.map(|(name, node)| (name, node.conditions.as_slice())).collect();
+        let remote = reports.iter().flat_map(|&(name, conditions)| {
             let located = move |remote_condition: &Condition| Condition {
                 message: format!("on {name}: {}", remote_condition.message),
                 ..remote_condition.clone()
             };
-            node.conditions.iter().map(located)
+            conditions.iter().map(located)
         });
-        for condition in posted.iter().cloned().chain(remote) {
+        let problems = posted.iter().cloned().chain(remote).filter(|condition| !condition.advice);
+        let advice = advice::merged(reports.iter().copied().chain([(*me, *posted)]));
+        for condition in problems.chain(advice) {
             self.conditions.push(condition);
             self.timings.push(Timing { due_unix_ms: None, line: Line::Always });
         }

@@ -51,7 +51,8 @@ pub async fn run(
         if *withdrawn.borrow_and_update() {
             standby.retain(|group| in_transit.contains(group));
         }
-        if !filter.set(forwarded.rules(&state, &standby, &arriving)).await {
+        let has_moves = !forwarded.all.is_empty() && state.directors().nth(1).is_some();
+        if !filter.set(forwarded.rules(&state, &standby, &arriving), has_moves).await {
             in_transit.clear();
         }
         send_if_changed(&handovers.in_transit, in_transit);

@@ -7,6 +7,9 @@ use std::time::Duration;
 
 /// Covers a failover or an `apply`, during which the nodes' reports disagree for a moment.
 pub(super) const GRACE: Duration = Duration::from_secs(3);
+/// The IPVS sysctls that were added after Linux 5.10. They only tune its cost.
+const NEWER_SYSCTLS: [&str; 5] =
+    ["run_estimation", "est_cpulist", "est_nice", "conn_lfactor", "svc_lfactor"];
 
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub(super) enum VipProblem {
@@ -160,7 +163,7 @@ impl Problem for RuleProblem {
     }
 
     fn severity(&self) -> Severity {
-        Severity::Warning
+        if self.is_advice() { Severity::Info } else { Severity::Warning }
     }
 
     fn subject(&self) -> Subject {
@@ -169,6 +172,13 @@ impl Problem for RuleProblem {
 
     fn fix(&self) -> String {
         self.warning.fix().unwrap_or_else(|| "see `lvs-agent plan`".to_owned())
+    }
+
+    fn is_advice(&self) -> bool {
+        matches!(
+            &self.warning,
+            Warning::DirectorsLackSysctl { sysctl, .. } if NEWER_SYSCTLS.contains(&sysctl.as_str())
+        )
     }
 }
 

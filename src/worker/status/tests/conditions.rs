@@ -3,7 +3,7 @@
 use super::*;
 use lvs_api::status::Health;
 use lvs_dataplane::reconcile::OutReason;
-use lvs_model::{Floor, Scope, Weight};
+use lvs_model::{Floor, NodeNetwork, Scope, Weight};
 
 impl World {
     /// The warnings and critical conditions, as `severity code subject`.
@@ -129,6 +129,49 @@ fn condition_of_another_node_counts_while_it_is_reachable() {
     );
     world.node("d2").live = false;
     assert_eq!(world.alarms(), ["warning node_unreachable d2"]);
+}
+
+#[test]
+fn same_advice_of_two_nodes_is_listed_once() {
+    let mut world = World::healthy();
+    let advice = |node: &str| Condition {
+        code: "old_kernel".to_owned(),
+        severity: Severity::Info,
+        scope: Scope::Node,
+        subject: node.to_owned(),
+        node: Some(name(node)),
+        since_unix_ms: 7,
+        message: "sample advice".to_owned(),
+        fix: "sample fix".to_owned(),
+        advice: true,
+        covered_by: None,
+    };
+    let listed = |world: &World| -> Vec<String> {
+        let found = world.status().conditions.into_iter().filter(|one| one.code == "old_kernel");
+        found.map(|one| format!("{} {}", one.subject, one.message)).collect()
+    };
+    world.node("d2").conditions = vec![advice("d2")];
+    assert_eq!(listed(&world), ["d2 on d2: sample advice"]);
+    world.posted = vec![advice("d1")];
+    assert_eq!(listed(&world), ["cluster on d1, d2: sample advice"]);
+    assert_eq!(world.status().health, Health::Ok);
+}
+
+#[test]
+fn sysctl_of_a_newer_kernel_is_advice_and_a_typo_is_not() {
+    let alarms = |sysctl: &str| {
+        let mut world = World::healthy();
+        world.node("d1").network = Some(NodeNetwork {
+            interfaces: ["eth0".to_owned()].into(),
+            ipvs_sysctls: ["conntrack".to_owned()].into(),
+            ..NodeNetwork::default()
+        });
+        world.state.rules.ipvs.all = [(sysctl.to_owned(), "0".to_owned())].into();
+        assert!(world.status().conditions.iter().any(|one| one.code == "ipvs_sysctl_missing"));
+        world.alarms()
+    };
+    assert_eq!(alarms("run_estimation"), [""; 0]);
+    assert_eq!(alarms("contrack"), ["warning ipvs_sysctl_missing cluster"]);
 }
 
 #[test]

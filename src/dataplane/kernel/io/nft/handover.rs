@@ -101,6 +101,21 @@ impl HandoverTable {
         (self.socket, self.families) = (Some(socket), families);
         Ok(())
     }
+
+    /// Whether the kernel lacks owned tables, or nftables altogether. It tries an empty table,
+    /// which ends with its socket. Blocks while another transaction runs.
+    pub fn is_unsupported() -> bool {
+        use libc::{EAFNOSUPPORT, EINVAL, EOPNOTSUPP, EPROTONOSUPPORT};
+        let created = Socket::open().and_then(|mut socket| {
+            socket.commit(|first| {
+                let mut batch = Batch::begin(first);
+                add_table(&mut batch, Family::V4, &HandoverRules::default());
+                batch.end()
+            })
+        });
+        let errno = created.err().and_then(|error| error.errno());
+        matches!(errno, Some(EOPNOTSUPP | EINVAL | EPROTONOSUPPORT | EAFNOSUPPORT))
+    }
 }
 
 struct FamilyInfo {
