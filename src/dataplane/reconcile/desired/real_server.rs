@@ -81,13 +81,12 @@ pub(super) fn add_real_server(input: &DesiredInput<'_>, desired: &mut Desired) {
                 }
                 desired.lo_vips.extend(&requirements.addresses);
                 returns.extend(requirements.returns.iter().cloned());
-                let missing: Vec<Setting> = requirements
-                    .settings
-                    .iter()
-                    .filter(|setting| !desired.settings.contains(setting))
-                    .cloned()
-                    .collect();
-                desired.settings.extend(missing);
+                // A GUE port is listed once for each family of VIPs, and cannot be opened twice.
+                for setting in &requirements.settings {
+                    if !desired.settings.contains(setting) {
+                        desired.settings.push(setting.clone());
+                    }
+                }
                 if let Ok(serves) = serves {
                     serves.add(requirements);
                 }
