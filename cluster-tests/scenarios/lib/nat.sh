@@ -27,4 +27,4 @@ nat_applied() { show_output on d1 lvs-agent apply "$1" && wait_until 20 all_in &
 # failures NAMESPACE URL: of 12 requests, which reach each server four times.
 failures() { value failed "$(ip netns exec "$1" probe http "$2" --every 20 --for 0.24 --timeout 500)"; }
 # return_path HOST: prints the rules, routes and tables that the agent installs for the return path.
-return_path() { on "$1" sh -c '{ ip rule; ip -6 rule; } | grep 7400:; ip route show table all | grep "proto 76"; nft list tables | grep lvs-agent-reply'; }
+return_path() { on "$1" sh -c '{ ip rule; ip -6 rule; } | grep 7400:; ip route show table all | grep "^default .* table"; nft list tables | grep lvs-agent-reply'; }

@@ -27,9 +27,12 @@ use std::{
 const PRIORITY: u32 = 7400;
 /// After the main and default tables.
 const LAST_RESORT: u32 = 47400;
-/// The protocol number of all rules but those by source port. A guard of any release deletes rules
-/// with [`MARK`] and no ports when it starts, because it takes them for those of a VIP group.
-const RULE_PROTOCOL: u8 = MARK + 1;
+/// `RTPROT_KERNEL`: the protocol number of the routes, and of all rules but those by source port.
+/// systemd-networkd removes entries with any other when it starts, and until they are back, clients
+/// get untranslated responses and reset their connections.
+const PROTOCOL: u8 = 2;
+/// The protocol number of those rules in earlier releases. Their routes have [`MARK`].
+const FORMER_PROTOCOL: u8 = MARK + 1;
 /// The agent's table IDs have `L` as their top byte and a hash of the gateway below.
 const TABLE_BASE: u32 = 0x4c00_0000;
 /// `FIB_RULE_FIND_SADDR` (linux/fib_rules.h): a lookup without a source address matches if the
@@ -74,7 +77,7 @@ async fn gateways(netlink: &Addresses) -> Result<BTreeMap<u32, IpAddr>, AddressE
             .map_err(AddressError::Routes)?;
         for message in response {
             let RouteNetlinkMessage::NewRoute(route) = message else { continue };
-            if route.header.protocol != RouteProtocol::from(MARK) {
+            if ![PROTOCOL, MARK].contains(&route.header.protocol.into()) {
                 continue;
             }
             let (mut table, mut gateway) = (None, None);
@@ -102,7 +105,7 @@ pub async fn add_reply_route(netlink: &Addresses, route: &ReplyRoute) -> Result<
     change(netlink, by_gateway, NLM_F_ACK | NLM_F_CREATE | NLM_F_REPLACE, &[]).await?;
     change(
         netlink,
-        RouteNetlinkMessage::NewRule(rule(route)),
+        RouteNetlinkMessage::NewRule(rule(route, PROTOCOL)),
         NLM_F_ACK | NLM_F_CREATE | NLM_F_EXCL,
         &[libc::EEXIST],
     )
@@ -114,19 +117,18 @@ pub async fn remove_reply_route(
     netlink: &Addresses,
     route: &ReplyRoute,
 ) -> Result<(), AddressError> {
-    change(netlink, RouteNetlinkMessage::DelRule(rule(route)), NLM_F_ACK, &[libc::ENOENT]).await?;
+    for protocol in [PROTOCOL, FORMER_PROTOCOL] {
+        let request = RouteNetlinkMessage::DelRule(rule(route, protocol));
+        change(netlink, request, NLM_F_ACK, &[libc::ENOENT]).await?;
+    }
     if reply_routes(netlink).await?.iter().any(|other| other.gateway == route.gateway)
         || route.gateway.is_unspecified()
     {
         return Ok(());
     }
-    change(
-        netlink,
-        RouteNetlinkMessage::DelRoute(default_route(route.gateway)),
-        NLM_F_ACK,
-        &[libc::ESRCH],
-    )
-    .await
+    let mut any = default_route(route.gateway);
+    any.header.protocol = RouteProtocol::Unspec;
+    change(netlink, RouteNetlinkMessage::DelRoute(any), NLM_F_ACK, &[libc::ESRCH]).await
 }
 
 /// Sends a change. The error numbers in `ignored` mean that it is already in effect.
@@ -156,7 +158,7 @@ fn family(address: IpAddr) -> (AddressFamily, u8) {
 fn default_route(gateway: IpAddr) -> RouteMessage {
     let mut message = RouteMessage::default();
     message.header.address_family = family(gateway).0;
-    message.header.protocol = RouteProtocol::from(MARK);
+    message.header.protocol = RouteProtocol::from(PROTOCOL);
     message.header.scope = RouteScope::Universe;
     message.header.kind = RouteType::Unicast;
     message.attributes =
@@ -164,7 +166,8 @@ fn default_route(gateway: IpAddr) -> RouteMessage {
     message
 }
 
-fn rule(route: &ReplyRoute) -> RuleMessage {
+/// Rules by source port ignore `owner`, so that releases which have no others recognise them.
+fn rule(route: &ReplyRoute, owner: u8) -> RuleMessage {
     let mut message = RuleMessage::default();
     let (family, host_bits) = family(route.gateway);
     message.header.family = family;
@@ -172,14 +175,14 @@ fn rule(route: &ReplyRoute) -> RuleMessage {
     let (priority, protocol, selection) = match route.selector {
         Selector::Mark(mark) => (
             PRIORITY,
-            RULE_PROTOCOL,
+            owner,
             vec![RuleAttribute::FwMark(mark.0), RuleAttribute::FwMask(mark.mask())],
         ),
         Selector::UnroutedFrom(address) => {
-            (LAST_RESORT, RULE_PROTOCOL, vec![RuleAttribute::Source(address)])
+            (LAST_RESORT, owner, vec![RuleAttribute::Source(address)])
         }
         Selector::UnroutedPorts(protocol, ports) => {
-            (LAST_RESORT, RULE_PROTOCOL, by_port(protocol, ports).collect())
+            (LAST_RESORT, owner, by_port(protocol, ports).collect())
         }
         Selector::SourcePort(Endpoint { address, protocol, ports }) => {
             // SCTP looks for a route before it has a source address. IPv4 has no such flag, and
@@ -239,9 +242,9 @@ fn read_rule(message: &RuleMessage) -> Option<(u32, ReplyRoute)> {
         }
     }
     let selector = match (owner?, mark, from, protocol.zip(ports)) {
-        (RULE_PROTOCOL, Some(mark), None, None) => Selector::Mark(mark),
-        (RULE_PROTOCOL, None, Some(address), None) => Selector::UnroutedFrom(address),
-        (RULE_PROTOCOL, None, None, Some((protocol, ports))) => {
+        (PROTOCOL | FORMER_PROTOCOL, Some(mark), None, None) => Selector::Mark(mark),
+        (PROTOCOL | FORMER_PROTOCOL, None, Some(address), None) => Selector::UnroutedFrom(address),
+        (PROTOCOL | FORMER_PROTOCOL, None, None, Some((protocol, ports))) => {
             Selector::UnroutedPorts(protocol, ports)
         }
         (MARK, None, Some(address), Some((protocol, ports))) => {
@@ -250,7 +253,8 @@ fn read_rule(message: &RuleMessage) -> Option<(u32, ReplyRoute)> {
         _ => return None,
     };
     let family = if message.header.family == AddressFamily::Inet { Family::V4 } else { Family::V6 };
-    Some((table?, ReplyRoute { selector, gateway: family.unspecified() }))
+    let table = table.filter(|table| table & 0xff00_0000 == TABLE_BASE)?;
+    Some((table, ReplyRoute { selector, gateway: family.unspecified() }))
 }
 
 #[cfg(test)]
@@ -267,9 +271,10 @@ mod tests {
             Selector::SourcePort(Endpoint { address, protocol: Protocol::Tcp, ports }),
         ] {
             let route = ReplyRoute { selector, gateway: [10, 0, 0, 100].into() };
-            let written = rule(&route);
+            let written = rule(&route, PROTOCOL);
             let unrouted = ReplyRoute { gateway: [0; 4].into(), ..route };
             assert_eq!(read_rule(&written), Some((table_of(route.gateway), unrouted)));
+            assert_eq!(read_rule(&rule(&route, FORMER_PROTOCOL)), read_rule(&written));
             let mut foreign = written;
             foreign.attributes.retain(|attribute| !matches!(attribute, RuleAttribute::Protocol(_)));
             assert_eq!(read_rule(&foreign), None);

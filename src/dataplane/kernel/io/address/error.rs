@@ -51,7 +51,7 @@ pub enum AddressError {
     /// A route or rule that follows a VIP could not be changed.
     #[error("cannot {what}: see `ip rule` and `ip route show proto 76`")]
     RoutingEntry { what: String, source: io::Error },
-    #[error("cannot change a route: see `ip rule` and `ip route show table all proto 76`")]
+    #[error("cannot change a route: see `ip rule` and `ip route show table all`")]
     ChangeRoute(#[source] io::Error),
 }
 
