@@ -69,13 +69,13 @@ planted "both directors reject the port"
 unfiltered "$DIRECTORS"
 
 # A hardened firewall does not pick up connections whose handshake it has not seen.
-chain "$DIRECTORS" input "ct state invalid drop"
+chain "$DIRECTORS" input "ct state { invalid, untracked } drop"
 each "$DIRECTORS" sysctl -qw net.netfilter.nf_conntrack_tcp_loose=0
-planted "both directors drop invalid packets"
+planted "both directors drop invalid and untracked packets"
 names "drops .invalid. packets"
 unfiltered "$DIRECTORS"
 
-each "$DIRECTORS" iptables-nft -A INPUT -m conntrack --ctstate INVALID -j DROP
+each "$DIRECTORS" iptables-nft -A INPUT -m conntrack --ctstate INVALID,UNTRACKED -j DROP
 planted "the same by iptables"
 names "chain ip filter INPUT"
 each "$DIRECTORS" iptables-nft -F && settles

@@ -41,5 +41,5 @@ Examples:
   lvs-agent doctor --json | jq -r '.findings[].fix // empty'
 
 The exit code is 1 if there is an error, and 0 if there are only warnings. The firewall check \
-understands rules that name a protocol, a port or a port range, but not sets or rule order. On a \
-running cluster, use `lvs-agent verify`.";
+prints commands for firewalld, ufw or nft. On a member of a cluster it also covers the services, \
+tunnels, VRRP and sync. To test a running cluster, use `lvs-agent verify`.";

@@ -3,10 +3,13 @@
 mod commands;
 mod diagnose;
 mod facts;
+mod firewall;
+mod privileges;
+mod traffic;
 
 pub(super) use commands::diagnose_commands;
 pub(super) use diagnose::diagnose;
-pub(super) use facts::{Facts, Intent};
+pub(super) use facts::{Deployment, Facts, Intent};
 
 use super::{client, palette, print_json, require_local};
 use crate::{
@@ -15,9 +18,11 @@ use crate::{
     render::{self, Grade},
     terminal,
 };
+use lvs_api::status::Status;
 use lvs_model::{
-    Role, Roles,
-    config::{LoadError, agent::DEFAULT_DATA_DIR, load_agent},
+    RealServer, Role, Roles,
+    config::{LoadError, agent::DEFAULT_DATA_DIR, cluster, load_agent},
+    state::RuleSet,
 };
 
 pub(super) async fn run(args: &Args, opts: &DoctorArgs) -> Result<Exit, CommandFailure> {
@@ -33,15 +38,24 @@ pub(super) async fn run(args: &Args, opts: &DoctorArgs) -> Result<Exit, CommandF
     let director = || Roles::new([Role::Director]).expect("the set of roles is not empty");
     let roles = opts.roles.clone().or_else(|| Some(config?.roles.clone()));
     let own_interface = config.and_then(|config| config.interface.clone());
-    let is_vip_only = opts.vip_only || is_in_vip_only_cluster(args).await;
+    let status = status(args).await;
+    let is_vip_only = opts.vip_only || status.as_ref().is_some_and(Status::is_vip_only);
+    let mut deployment = config.map(|config| Deployment::new(config, None)).unwrap_or_default();
+    if let Some(status) = status.as_ref().filter(|status| status.cluster.is_some()) {
+        let peer = status.nodes.iter().find(|node| node.name != status.this);
+        deployment.peer = peer.map(|node| node.address.ip());
+        deployment.rules = rules(args, status).await;
+    }
     let intent = Intent {
+        deployment,
         uses_ipvs: !is_vip_only,
         roles: roles.unwrap_or_else(director),
         address: opts.address.or(config.map(|config| config.address)),
         interfaces: opts.interface.iter().cloned().chain(own_interface).collect(),
         data_dir: config.map_or_else(|| DEFAULT_DATA_DIR.into(), |config| config.data_dir.clone()),
     };
-    let mut findings = diagnose(&Facts::gather(intent).await?);
+    let mut findings = privileges::diagnose_privileges(&intent.roles, config);
+    findings.extend(diagnose(&Facts::gather(intent).await?));
     findings.extend(config.into_iter().flat_map(diagnose_commands));
     let is_ok = findings.iter().all(|finding| finding.severity != Grade::Error);
     if opts.json {
@@ -52,8 +66,23 @@ pub(super) async fn run(args: &Args, opts: &DoctorArgs) -> Result<Exit, CommandF
     Ok(if is_ok { Exit::Ok } else { Exit::Failed })
 }
 
-/// False if no agent responds.
-async fn is_in_vip_only_cluster(args: &Args) -> bool {
-    let Ok(client) = client(args) else { return false };
-    client.status().await.is_ok_and(|status| status.is_vip_only())
+/// `None` if no agent responds.
+async fn status(args: &Args) -> Option<Status> {
+    client(args).ok()?.status().await.ok()
+}
+
+/// The cluster's configuration. A pool that selects this node by its labels lists it as a server.
+async fn rules(args: &Args, status: &Status) -> Option<RuleSet> {
+    let exported = client(args).ok()?.export().await.ok()?;
+    let mut rules = cluster::parse("the cluster's configuration", &exported).ok()?;
+    let me = status.nodes.iter().find(|node| node.name == status.this)?;
+    for service in rules.services.values_mut() {
+        if let Some(selection) = service.selection().filter(|pool| {
+            pool.labels.iter().all(|(name, value)| me.labels.get(name) == Some(value))
+        }) {
+            let server = RealServer { address: me.address.ip(), ..selection.template.clone() };
+            service.servers.insert(server.name.clone(), server);
+        }
+    }
+    Some(rules)
 }

@@ -12,6 +12,7 @@ pub(crate) mod hash_order;
 pub mod io;
 pub(crate) mod listing;
 pub mod own_address;
+pub mod release;
 mod route;
 mod routing_entry;
 pub(crate) mod settings;
@@ -34,7 +35,7 @@ pub use route::{
     ReplyRoute, ReturnPathState, Selector,
 };
 pub use routing_entry::RoutingEntry;
-pub use settings::IPVS_SYSCTLS;
+pub use settings::{IPVS_SYSCTLS, tunnel_device};
 pub use state::{Dest, DestKey, Forward, IpvsService, KernelState, ServiceKey, ServiceOptions};
 pub use step::{AddressStep, IpvsStep, RouteStep, SettingStep, Step};
 pub use sync_daemon::{OUTDATED, STOPPED, SyncDaemon};

@@ -196,14 +196,17 @@ pub fn no_redirects(interface: &str) -> Setting {
     Setting::on_demand(format!("net/ipv6/conf/{interface}/accept_redirects"), "0")
 }
 
-/// The settings for decapsulating `inner` packets from a tunnel that ends at the local address
-/// `at`.
-pub fn decapsulation(tunnel: Tunnel, at: &IpAddr, inner: Family) -> Vec<Setting> {
+/// The device that decapsulates `inner` packets from a tunnel that ends at the local address `at`.
+pub fn tunnel_device(tunnel: Tunnel, at: &IpAddr, inner: Family) -> String {
+    decapsulator(tunnel, at, inner).0
+}
+
+/// That device, and the setting that brings it up.
+fn decapsulator(tunnel: Tunnel, at: &IpAddr, inner: Family) -> (String, Setting) {
     let fallback_device =
         |device: &str| (device.to_owned(), Setting::on_demand(format!("{LINKS}{device}"), UP));
     let own = |tunnel: OwnTunnel| (tunnel.device(at), tunnel.setting(at));
-    let outer = Family::of(at);
-    let (device, device_up) = match (tunnel, outer, inner) {
+    match (tunnel, Family::of(at), inner) {
         (Tunnel::Gre(TunnelChecksum::Full | TunnelChecksum::Remote), ..) => {
             own(OwnTunnel::ChecksummedGre)
         }
@@ -213,7 +216,13 @@ pub fn decapsulation(tunnel: Tunnel, at: &IpAddr, inner: Family) -> Vec<Setting>
         (Tunnel::Ipip | Tunnel::Gue { .. }, Family::V6, Family::V6) => fallback_device("ip6tnl0"),
         (Tunnel::Ipip | Tunnel::Gue { .. }, Family::V4, Family::V4) => fallback_device("tunl0"),
         (Tunnel::Ipip | Tunnel::Gue { .. }, Family::V4, Family::V6) => fallback_device("sit0"),
-    };
+    }
+}
+
+/// The settings for decapsulating `inner` packets from a tunnel that ends at the local address
+/// `at`.
+pub fn decapsulation(tunnel: Tunnel, at: &IpAddr, inner: Family) -> Vec<Setting> {
+    let (outer, (device, device_up)) = (Family::of(at), decapsulator(tunnel, at, inner));
     let mut settings = vec![device_up];
     if inner == Family::V4 {
         settings.push(Setting::on_demand(format!("net/ipv4/conf/{device}/rp_filter"), "0"));

@@ -31,6 +31,7 @@ use std::{
 mod cache;
 mod decide;
 mod decision;
+mod one_way;
 mod pool;
 mod predicted;
 mod real_server;
@@ -128,6 +129,7 @@ fn desired<'a>(input: &DesiredInput<'_>, parts: impl Iterator<Item = &'a Service
             desired.settings.push(promote_secondaries());
         }
         desired.settings.extend(ipvs_only(&ipvs_only_vips(input)));
+        desired.settings.extend(one_way::settings(input));
         desired.settings.extend(
             input.virtual_mac_parents.iter().flat_map(|interface| virtual_mac_parent(interface)),
         );

@@ -62,14 +62,10 @@ impl Causes {
         }
         for chain in firewall.invalid_drops.iter().filter(|_| is_director && has_one_way) {
             let what = format!(
-                "its firewall drops `invalid` packets (chain {chain}), which can hit direct \
-                 routing and tunnels, since a director sees only one direction"
+                "its firewall drops `invalid` packets (chain {chain}), so it may also refuse the \
+                 `new` and `untracked` ones that direct routing and tunnels produce"
             );
-            general.push(cause(
-                what,
-                "accept packets for the VIPs before that rule, or exempt them with `notrack`"
-                    .to_owned(),
-            ));
+            general.push(cause(what, "run `lvs-agent doctor` there".to_owned()));
         }
         if !firewall.legacy_tables.is_empty() && (is_director || is_server) {
             let tables = join_abbreviated(&Vec::from_iter(&firewall.legacy_tables));

@@ -5,20 +5,18 @@ use super::{
     facts::{Facts, IpvsSupport, Port},
 };
 use crate::render::{Finding, Grade, Topic};
-use lvs_dataplane::kernel::{
-    io::{Admission, changes::LinkState},
-    table_size::TableProblem,
-};
-use lvs_model::{Problem, Role};
-use std::collections::BTreeMap;
+use lvs_dataplane::kernel::{io::changes::LinkState, release::Release, table_size::TableProblem};
+use lvs_model::{PersistenceEngine, Problem, Role, Scheduler, state::RuleSet};
+use std::collections::{BTreeMap, BTreeSet};
 
-const OLDEST_KERNEL: (u32, u32) = (5, 10);
+/// RHEL 8's kernel.
+const OLDEST_KERNEL: Release = Release(4, 18);
+const OLDEST_TESTED_KERNEL: Release = Release(5, 10);
 /// The first kernel with owned nftables tables, which planned moves use.
-const HANDOVER_KERNEL: (u32, u32) = (5, 12);
+const HANDOVER_KERNEL: Release = Release(5, 12);
 const MIN_MTU: u32 = 1280;
 /// 1 January 2025, before any release. An earlier clock was never set.
 const EARLIEST_UNIX_S: u64 = 1_735_689_600;
-const VRRP: u8 = 112;
 
 const STOP_IT: &str = "stop and disable it, or keep its addresses out of the cluster file";
 /// Programs that manage IPVS or floating addresses, by process name, each with a fix.
@@ -48,17 +46,22 @@ fn warning(what: impl Into<String>, fix: impl Into<String>) -> Fault {
     (Grade::Warning, what.into(), fix.into())
 }
 
+/// A feature that the kernel lacks, although the agent works without it.
+fn advice(what: impl Into<String>, fix: impl Into<String>) -> Fault {
+    (Grade::Ok, what.into(), fix.into())
+}
+
 /// Returns the problems of each topic, or one finding that says why it has none.
 pub(in crate::commands) fn diagnose(facts: &Facts) -> Vec<Finding> {
     let is_director = facts.intent.roles.has(Role::Director);
     let forwards = is_director && facts.intent.uses_ipvs;
     let topics = [
-        Some((Topic::Kernel, kernel(facts))),
+        Some((Topic::Kernel, kernel(facts, forwards))),
         forwards.then(|| (Topic::Modules, modules(facts))),
         forwards.then(|| (Topic::ConnectionTable, connection_table(facts))),
         Some((Topic::Interfaces, interfaces(facts))),
         Some((Topic::Clock, clock(facts))),
-        Some((Topic::Firewall, firewall(facts, is_director, forwards))),
+        Some((Topic::Firewall, firewall(facts, is_director))),
         Some((Topic::Ports, ports(facts))),
         Some((Topic::Programs, programs(facts))),
     ];
@@ -73,16 +76,18 @@ pub(in crate::commands) fn diagnose(facts: &Facts) -> Vec<Finding> {
     findings
 }
 
-fn kernel(facts: &Facts) -> (String, Vec<Fault>) {
+fn kernel(facts: &Facts, forwards: bool) -> (String, Vec<Fault>) {
     let name = format!("Linux {}", facts.kernel);
-    let mut numbers = facts.kernel.split(|c: char| !c.is_ascii_digit()).map(str::parse::<u32>);
-    let version = numbers.next().and_then(Result::ok).zip(numbers.next().and_then(Result::ok));
+    let is_before = |first| Release::parse(&facts.kernel).is_some_and(|release| release < first);
     let mut faults = Vec::new();
-    if version.is_some_and(|version| version < OLDEST_KERNEL) {
+    if is_before(OLDEST_KERNEL) {
         faults.push(error(format!("{name} is too old"), "install Linux 5.10 or later"));
-    } else if facts.intent.uses_ipvs && version.is_some_and(|version| version < HANDOVER_KERNEL) {
-        let what = format!("{name} may reset connections that open during a planned move");
-        faults.push(warning(what, "install Linux 5.12 or later"));
+    } else if is_before(OLDEST_TESTED_KERNEL) {
+        faults.push(warning(format!("{name} is untested"), "install Linux 5.10 or later"));
+    } else if forwards && is_before(HANDOVER_KERNEL) {
+        let what =
+            format!("{name} works, but may reset connections that open during a planned move");
+        faults.push(advice(what, "to avoid that, install Linux 5.12 or later"));
     }
     if !facts.is_root {
         let what = "without root, the firewall and other users' sockets cannot be read";
@@ -92,17 +97,28 @@ fn kernel(facts: &Facts) -> (String, Vec<Fault>) {
 }
 
 fn modules(facts: &Facts) -> (String, Vec<Fault>) {
-    const FIX: &str = "install all modules of the running kernel (linux-modules-extra on Ubuntu), \
-        or reboot into the installed kernel";
-    let missing: Vec<&str> = facts.missing_modules.iter().map(String::as_str).collect();
+    const FIX: &str = "install all modules of the running kernel (linux-modules-extra on Ubuntu, \
+        kernel-modules and kernel-modules-extra on RHEL), or reboot into the installed kernel";
+    let needed = needed_modules(facts.intent.deployment.rules.as_ref());
+    let missing: Vec<&str> =
+        facts.missing_modules.intersection(&needed).map(String::as_str).collect();
     let fault = if facts.ipvs == IpvsSupport::Missing {
         Some(error("the kernel has no IPVS, and `modprobe ip_vs` cannot load it", FIX))
     } else {
-        let what = format!("services cannot use these missing modules: {}", missing.join(", "));
-        (!missing.is_empty()).then(|| warning(what, FIX))
+        let what = format!("services need these missing modules: {}", missing.join(", "));
+        (!missing.is_empty()).then(|| warning(what, format!("{FIX}, or change the services")))
     };
     let state = if facts.ipvs == IpvsSupport::Loaded { "is loaded" } else { "can be loaded" };
     (format!("ip_vs {state}"), fault.into_iter().collect())
+}
+
+/// The modules of a director's services, or of the default scheduler if those are unknown.
+fn needed_modules(rules: Option<&RuleSet>) -> BTreeSet<String> {
+    let Some(rules) = rules else { return [Scheduler::Wlc.module()].into() };
+    let services = || rules.services.values();
+    let engines = services().filter_map(|service| service.persistence.as_ref()?.engine.as_ref());
+    let schedulers = services().map(|service| service.scheduler.module());
+    schedulers.chain(engines.map(PersistenceEngine::module)).collect()
 }
 
 fn connection_table(facts: &Facts) -> (String, Vec<Fault>) {
@@ -189,58 +205,28 @@ fn clock(facts: &Facts) -> (String, Vec<Fault>) {
     (summary.to_owned(), fault.into_iter().collect())
 }
 
-fn firewall(facts: &Facts, is_director: bool, forwards: bool) -> (String, Vec<Fault>) {
+fn firewall(facts: &Facts, is_director: bool) -> (String, Vec<Fault>) {
     let (firewall, rules) = match &facts.firewall {
         Ok(read) => read,
-        Err(_) if !facts.is_root => return ("not checked".to_owned(), Vec::new()),
+        Err(_) if !facts.is_root || !is_director => return ("not checked".to_owned(), Vec::new()),
         Err(reason) => {
             let what = format!("the kernel fence needs nftables, which is unavailable: {reason}");
-            return (String::new(), vec![warning(what, "run `modprobe nf_tables`")]);
+            return (String::new(), vec![advice(what, "run `modprobe nf_tables`")]);
         }
     };
-    let ports = facts.intent.ports().map(|port| {
-        let (protocol, name) = if port.is_tcp { (6, "tcp") } else { (17, "udp") };
-        let selector = format!("{name} dport {}", port.number);
-        (describe(port), selector, rules.admission(protocol, Some(port.number)))
-    });
-    let vrrp = is_director.then(|| {
-        let traffic = "VRRP, which only groups with [vip.vrrp] use".to_owned();
-        (traffic, format!("meta l4proto {VRRP}"), rules.admission(VRRP, None))
-    });
-    let mut faults = Vec::new();
-    for (traffic, selector, admission) in ports.into_iter().chain(vrrp) {
-        let (chain, problem) = match admission {
-            Admission::Open => continue,
-            Admission::Dropped(chain) => (chain, "has a rule that drops"),
-            Admission::NotAccepted(chain) => (chain, "drops by default, and no rule names"),
-        };
-        faults.push(warning(
-            format!("chain `{chain}` {problem} {traffic}"),
-            format!(
-                "allow it from the other nodes in your firewall's configuration; until its next \
-                 reload: `nft insert rule {chain} {selector} accept`"
-            ),
-        ));
-    }
-    faults.extend(firewall.invalid_drops.iter().filter(|_| forwards).map(|chain| {
-        warning(
-            format!("chain `{chain}` drops `invalid` packets, as direct routing produces them"),
-            "accept the service ports in any conntrack state before that rule",
-        )
-    }));
-    faults.extend(firewall.forward_drops.iter().filter(|_| forwards).map(|chain| {
-        warning(
-            format!("chain `{chain}` drops forwarded packets, such as responses of NAT servers"),
-            "if a service uses NAT, accept its servers' responses there",
-        )
-    }));
+    let faults = super::firewall::faults(facts, firewall, rules).into_iter();
+    let mut faults: Vec<Fault> = faults.map(|(what, fix)| warning(what, fix)).collect();
     if firewall.legacy_tables.contains("filter") {
         faults.push(warning(
             "iptables-legacy is in use, and its rules were not read",
             "check that `iptables-legacy -S` allows the agent's ports",
         ));
     }
-    ("no rule blocks the agent's ports".to_owned(), faults)
+    let summary = match facts.intent.deployment.rules {
+        Some(_) => "no rule blocks the agent's ports or the cluster's traffic",
+        None => "no rule blocks the agent's ports; check again once the cluster has its services",
+    };
+    (summary.to_owned(), faults)
 }
 
 fn describe(port: Port) -> String {

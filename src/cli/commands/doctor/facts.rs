@@ -12,20 +12,24 @@ use lvs_base::{
 };
 use lvs_dataplane::kernel::{
     io::{
-        Firewall, Ipvs, Modules, PortRules,
-        address::Addresses,
+        Firewall, Ipvs, Modules, Ruleset,
+        address::{Addresses, InstalledAddress},
         changes::{self, Change, LinkState},
         host_network, table_size,
     },
     own_address::{ChosenAddress, WantedAddress, choose},
     table_size::LoadedTable,
 };
-use lvs_model::{Roles, config::value::DEFAULT_PORT};
+use lvs_model::{
+    NodeName, Roles,
+    config::{AgentConfig, value::DEFAULT_PORT},
+    state::RuleSet,
+};
 use lvs_vip::{guard, vrrp};
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs, io,
-    net::{SocketAddr, TcpListener, UdpSocket},
+    net::{IpAddr, SocketAddr, TcpListener, UdpSocket},
     path::{Path, PathBuf},
     process::{Command, Stdio},
     time::Duration,
@@ -33,6 +37,8 @@ use std::{
 
 /// Services that would program IPVS or addresses at the next boot.
 const RIVAL_UNITS: [&str; 5] = ["keepalived", "ldirectord", "heartbeat", "pacemaker", "ipvsadm"];
+/// The name of scripts/firewalld/lvs-agent.xml.
+pub(super) const FIREWALLD_SERVICE: &str = "lvs-agent";
 const SYSTEMCTL_LIMIT: Duration = Duration::from_secs(10);
 
 /// The planned use of the machine.
@@ -45,6 +51,30 @@ pub(in crate::commands) struct Intent {
     pub(in crate::commands) data_dir: PathBuf,
     /// False if the cluster only moves addresses.
     pub(in crate::commands) uses_ipvs: bool,
+    pub(in crate::commands) deployment: Deployment,
+}
+
+/// What is known about the node's place in its cluster.
+#[derive(Clone, Debug, Default)]
+pub(in crate::commands) struct Deployment {
+    pub(in crate::commands) rules: Option<RuleSet>,
+    /// The address of some other node.
+    pub(in crate::commands) peer: Option<IpAddr>,
+    pub(super) node: Option<NodeName>,
+    /// The remote API and the web page.
+    pub(super) listeners: Vec<SocketAddr>,
+}
+
+impl Deployment {
+    pub(in crate::commands) fn new(config: &AgentConfig, rules: Option<RuleSet>) -> Self {
+        let http = config.http.as_ref().map(|http| http.listen);
+        Self {
+            rules,
+            peer: config.seeds.iter().map(SocketAddr::ip).find(|ip| *ip != config.address.ip()),
+            node: Some(config.node.clone()),
+            listeners: config.api_listen.into_iter().chain(http).collect(),
+        }
+    }
 }
 
 /// A port that the agent listens on.
@@ -81,7 +111,12 @@ pub(in crate::commands) struct Facts {
     pub(super) links: BTreeMap<String, LinkState>,
     pub(super) unix_s: u64,
     pub(super) is_clock_synchronised: Option<bool>,
-    pub(super) firewall: Result<(Firewall, PortRules), String>,
+    pub(super) firewall: Result<(Firewall, Ruleset), String>,
+    pub(super) has_firewalld_service: bool,
+    /// `net.ipv4.vs.conntrack`
+    pub(super) ipvs_uses_conntrack: bool,
+    /// The addresses of all interfaces.
+    pub(super) networks: Vec<InstalledAddress>,
     pub(super) busy_ports: Vec<Port>,
     pub(super) is_agent_running: bool,
     pub(super) processes: Vec<Process>,
@@ -114,7 +149,7 @@ impl Facts {
             None => None,
         };
         let is_busy = |port: &Port| own.is_some_and(|own| port.is_busy((own, port.number).into()));
-        let firewall = Firewall::read().and_then(|summary| Ok((summary, PortRules::read()?)));
+        let firewall = Firewall::read().and_then(|summary| Ok((summary, Ruleset::read()?)));
         let processes = processes::list();
         let services = Ipvs::default().list_services().await.ok().flatten();
         Ok(Self {
@@ -131,6 +166,12 @@ impl Facts {
             unix_s: BootClock.unix_now().as_secs(),
             is_clock_synchronised: clock_sync::is_synchronised(),
             firewall: firewall.map_err(|error| with_sources(&error)),
+            has_firewalld_service: ["/usr/lib", "/etc"].iter().any(|root| {
+                Path::new(&format!("{root}/firewalld/services/{FIREWALLD_SERVICE}.xml")).exists()
+            }),
+            ipvs_uses_conntrack: fs::read_to_string("/proc/sys/net/ipv4/vs/conntrack")
+                .is_ok_and(|value| value.trim() != "0"),
+            networks: netlink.list().await.map_err(failed)?,
             busy_ports: intent.ports().into_iter().filter(is_busy).collect(),
             is_agent_running: guard::lock_holder(&intent.data_dir).is_some(),
             vrrp_pids: vrrp_pids(&processes),

@@ -3,7 +3,7 @@
 
 use super::{
     super::{
-        doctor::{Facts, Intent, diagnose, diagnose_commands},
+        doctor::{Deployment, Facts, Intent, diagnose, diagnose_commands},
         input_file,
     },
     agent::Agent,
@@ -101,6 +101,7 @@ impl Survey {
         check_node(files, &config, is_server)?;
         let intent = Intent {
             uses_ipvs: !rules.services.is_empty(),
+            deployment: Deployment::new(&config, Some(rules.clone())),
             roles: config.roles.clone(),
             address: Some(config.address),
             interfaces: rules.interfaces().into_iter().map(str::to_owned).collect(),

@@ -4,7 +4,7 @@
 use super::{
     address::{AddressError, Addresses, InstalledAddress, LOOPBACK},
     ipvs::{HashTables, Ipvs, MIN_SLICE, Slices, Summary, size},
-    nft::reply,
+    nft::{FirewallWatch, one_way, reply},
     reply_routes::{ReplyFilters, add_reply_route, remove_reply_route, reply_routes},
     settings::{Settings, setting_of_table},
     table_size::PROC_FILE,
@@ -13,6 +13,7 @@ use crate::kernel::{
     AddressStep, DataPlane, DataPlaneError, DriftCheck, IpvsService, IpvsStep, IpvsUse,
     KernelState, ReplyRoute, ReturnPathState, RouteStep, ServiceKey, SettingStep, Step, StepError,
     StepFailure, data_plane::skipped_after, hash_order::HashedServices,
+    settings::director::DROPS_INVALID,
 };
 use lvs_base::errors::with_sources;
 use lvs_model::bgp::is_bgp_interface;
@@ -35,6 +36,8 @@ pub struct Linux {
     addresses: Addresses,
     settings: Settings,
     reply_filters: ReplyFilters,
+    /// Only on a director with services.
+    firewall: Option<FirewallWatch>,
     /// The tables as last read, plus our changes since. `None` after a failure with an unknown
     /// outcome.
     cached: Option<Tables>,
@@ -75,6 +78,7 @@ impl Linux {
             addresses,
             settings,
             reply_filters: ReplyFilters::open(data_dir),
+            firewall: None,
             cached: None,
             summary: Summary::default(),
             host: None,
@@ -149,7 +153,12 @@ impl Linux {
         })
     }
 
-    async fn read_host_state(&self) -> Result<HostState, DataPlaneError> {
+    fn watch_firewall(&mut self, ipvs: IpvsUse) {
+        let watch = self.firewall.take();
+        self.firewall = (ipvs == IpvsUse::Required).then(|| watch.unwrap_or_default());
+    }
+
+    async fn read_host_state(&mut self) -> Result<HostState, DataPlaneError> {
         let listed = self.addresses.list().await.map_err(DataPlaneError::Addresses)?;
         let reply_routes =
             reply_routes(&self.addresses).await.map_err(DataPlaneError::Addresses)?;
@@ -175,6 +184,10 @@ impl Linux {
             .settings
             .rp_filters(ipv4.map(|installed| installed.interface.as_str()).collect())?;
         settings.extend(self.settings.current_values(&original_settings).await?);
+        let is_exempting = tables.iter().any(|(_, table)| table == one_way::TABLE);
+        if self.firewall.as_mut().is_some_and(|watch| watch.drops_invalid(is_exempting)) {
+            settings.insert(DROPS_INVALID.to_owned(), String::new());
+        }
         Ok(HostState {
             lo_addresses: on_lo.map(|installed| installed.address).collect(),
             lo_networks: on_loopback
@@ -226,6 +239,7 @@ impl Linux {
 
 impl DataPlane for Linux {
     async fn observe(&mut self, ipvs: IpvsUse) -> Result<KernelState, DataPlaneError> {
+        self.watch_firewall(ipvs);
         let services = Tables::from(self.ipvs.read(ipvs).await?);
         // Cache only when IPVS is required: otherwise empty tables do not prove that it is loaded.
         let cached = (ipvs == IpvsUse::Required).then(|| services.clone());
@@ -243,6 +257,7 @@ impl DataPlane for Linux {
     }
 
     async fn observe_cached(&mut self, ipvs: IpvsUse) -> Result<KernelState, DataPlaneError> {
+        self.watch_firewall(ipvs);
         match self.cached.clone() {
             Some(services) => self.with_host_state(services).await,
             None => self.observe(ipvs).await,

@@ -28,6 +28,7 @@ mod own_address;
 mod packet;
 mod records;
 mod reply_routes;
+mod restrictions;
 mod routing_entries;
 mod secondaries;
 mod settings;
@@ -57,7 +58,7 @@ pub use modules::Modules;
 pub use neighbours::{arp_entries, gateways};
 pub use network::{is_own, is_unresolvable, node_network};
 pub use nft::{
-    Admission, Firewall, PortRules,
+    Block, BlockReason, ConntrackState, Device, Firewall, Packet, Ruleset,
     handover::{HandoverRules, HandoverTable},
     probe_bypass,
 };
@@ -66,11 +67,12 @@ pub use packet::{
     ETH_P_ARP, ETH_P_IPV6, PacketSocket, arp_socket, hardware_address, link_address,
     neighbour_socket,
 };
+pub use restrictions::{Restricted, Restriction};
 pub use routing_entries::{add_routing_entry, remove_routing_entry, remove_stale_routing_entries};
 pub use secondaries::PromoteSecondaries;
 pub use settings::ipvs_sysctls;
 pub use sync_beacon::{Beacon, BeaconSocket};
 pub use virtual_links::{
-    create_virtual_link, delete_stale_virtual_links, delete_virtual_link, parent_index,
-    virtual_link,
+    create_virtual_link, delete_stale_virtual_links, delete_virtual_link, is_virtual_link_intact,
+    parent_index, virtual_link, virtual_link_name,
 };

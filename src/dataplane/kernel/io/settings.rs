@@ -6,7 +6,7 @@ use super::{
     address::Addresses,
     ipvs::{Ipvs, TIMEOUT_ATTRIBUTES},
     nft::{
-        NftError, accept, mss,
+        NftError, accept, mss, one_way,
         source_nat::{self, local_clients, sets::Sets},
         tables::own_tables,
     },
@@ -20,7 +20,7 @@ use crate::kernel::{
     settings::{
         ALL_RP_FILTER, ARP_SILENCE, GUE_PORTS, IPVS_ONLY, IPVS_SYSCTLS, IPVS_TIMEOUTS, LINKS,
         LOCAL_PORTS, MSS_CLAMP, NOT_TAKEN, OwnTunnel, RESCHEDULING, SYNC_DAEMONS, TAKEN, UP,
-        director::{LOCAL_CLIENTS, LOCAL_CLIENTS_REFUSED, VRF_NETWORKS, VRF_TABLES},
+        director::{LOCAL_CLIENTS, LOCAL_CLIENTS_REFUSED, ONE_WAY, VRF_NETWORKS, VRF_TABLES},
         forwarding::{FORWARDING, loose_rp_filter},
         is_equivalent,
         source_nat::SOURCE_NAT,
@@ -386,7 +386,7 @@ impl Settings {
             }
             SettingKind::Sysctl(name) => {
                 let path = self.directory.join(name);
-                fs::write(&path, value).map_err(failed("write", &path))
+                fs::write(&path, value).map_err(|error| sysctl_error(&path, error))
             }
         }
     }
@@ -416,6 +416,9 @@ impl Settings {
             DirectorSetting::SourceNat(family) => {
                 source_nat::read(family).map_err(nft_error("read the source NAT table"))
             }
+            DirectorSetting::OneWay(family) => {
+                one_way::read(family).map_err(nft_error("read the exemptions from conntrack"))
+            }
             // Forwarding works without this table, so do not keep retrying on a kernel that rejects
             // it.
             DirectorSetting::LocalClients(_) if self.local_clients_error().is_some() => Ok(self
@@ -443,6 +446,11 @@ impl Settings {
                 let sets = Sets::parse(&source_nat::layouts(), family, value).ok_or(MALFORMED)?;
                 source_nat::write(family, &sets).map_err(nft_error("write the source NAT table"))
             }
+            DirectorSetting::OneWay(family) => {
+                let sets = Sets::parse(&one_way::layouts(), family, value).ok_or(MALFORMED)?;
+                one_way::write(family, &sets)
+                    .map_err(nft_error("keep the firewall from dropping FINs"))
+            }
             DirectorSetting::LocalClients(own) => {
                 let sets = Sets::parse(&local_clients::layouts(), Family::of(&own), value)
                     .ok_or(MALFORMED)?;
@@ -451,7 +459,7 @@ impl Settings {
                 if let (None, Some(error)) =
                     (std::mem::replace(&mut *self.local_clients_error(), error.clone()), error)
                 {
-                    tracing::warn!(
+                    tracing::info!(
                         error,
                         "programs on this director cannot use its VIPs while it is active"
                     );
@@ -623,8 +631,15 @@ impl Settings {
         let path = self.directory.join(name);
         match fs::write(&path, value) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            written => written.map_err(failed("write", &path)),
+            written => written.map_err(|error| sysctl_error(&path, error)),
         }
+    }
+}
+
+fn sysctl_error(path: &Path, error: io::Error) -> DataPlaneError {
+    match error.kind() {
+        io::ErrorKind::ReadOnlyFilesystem => DataPlaneError::ReadOnlySysctls,
+        _ => failed("write", path)(error),
     }
 }
 
@@ -687,6 +702,7 @@ impl<'a> SettingKind<'a> {
 #[derive(Clone, Copy)]
 enum DirectorSetting {
     SourceNat(Family),
+    OneWay(Family),
     /// With the director's address.
     LocalClients(IpAddr),
     VrfNetworks(Family),
@@ -700,6 +716,7 @@ impl DirectorSetting {
         let local = || name.strip_prefix(LOCAL_CLIENTS)?.parse().ok().map(Self::LocalClients);
         family(SOURCE_NAT)
             .map(Self::SourceNat)
+            .or(family(ONE_WAY).map(Self::OneWay))
             .or(family(VRF_NETWORKS).map(Self::VrfNetworks))
             .or_else(local)
     }
@@ -712,6 +729,7 @@ pub fn setting_of_table(family: Family, table: &str) -> Option<String> {
     };
     match (table, table.strip_prefix(mss::TABLE_PREFIX)) {
         (accept::TABLE, _) => of_family(IPVS_ONLY).map(str::to_owned),
+        (one_way::TABLE, _) => of_family(ONE_WAY).map(str::to_owned),
         (source_nat::TABLE, _) => of_family(SOURCE_NAT).map(str::to_owned),
         (_, Some(interface)) => of_family(MSS_CLAMP).map(|prefix| format!("{prefix}{interface}")),
         (_, None) => {

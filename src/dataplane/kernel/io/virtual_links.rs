@@ -3,9 +3,10 @@
 
 use super::{
     address::{AddressError, Addresses, interface_index},
-    tunnels::set_link,
+    tunnels::{link_state, set_link},
     vrf::vrf_of,
 };
+use crate::kernel::settings::UP;
 use lvs_model::Mac;
 use rtnetlink::{
     packet_core::{NLM_F_CREATE, NLM_F_EXCL},
@@ -42,7 +43,7 @@ fn is_ipv4_router(mac: Mac) -> bool {
 
 /// The name of the link for `mac` on parent interface `index`. The index is hexadecimal to fit the
 /// limit of 15 bytes.
-fn link_name(mac: Mac, index: u32) -> String {
+pub fn virtual_link_name(mac: Mac, index: u32) -> String {
     format!("{}{}-{index:x}", PREFIXES[usize::from(!is_ipv4_router(mac))], mac.0[5])
 }
 
@@ -56,7 +57,7 @@ pub fn parent_index(name: &str) -> Option<u32> {
 
 /// The name of the link on `interface`, whether or not the link exists.
 pub fn virtual_link(interface: &str, mac: Mac) -> Result<String, AddressError> {
-    interface_index(interface).map(|index| link_name(mac, index))
+    interface_index(interface).map(|index| virtual_link_name(mac, index))
 }
 
 /// Creates or repairs the link `name` on `interface`. On error the link does not exist. A link of
@@ -111,6 +112,15 @@ pub async fn create_virtual_link(
     Ok(())
 }
 
+/// Returns true if the link exists, is up and has its sysctls. A network manager may set it down,
+/// and udev applies sysctl.d to every new link, which on RHEL makes `rp_filter` strict.
+pub fn is_virtual_link_intact(name: &str, mac: Mac) -> bool {
+    let is_set = |(path, value): (String, &str)| {
+        fs::read_to_string(path).ok().is_none_or(|present| present.trim_end() == value)
+    };
+    interface_index(name).is_ok() && link_state(name) == UP && sysctls(name, mac).all(is_set)
+}
+
 /// Deletes a link and its addresses. Succeeds if it is already gone.
 pub async fn delete_virtual_link(netlink: &Addresses, name: &str) -> Result<(), AddressError> {
     let mut message = LinkMessage::default();
@@ -149,10 +159,17 @@ fn attribute(link: &str, name: &str) -> String {
     fs::read_to_string(format!("{LINKS}/{link}/{name}")).unwrap_or_default().trim_end().to_owned()
 }
 
-fn prepare(name: &str, mac: Mac) -> io::Result<()> {
+/// The path and value of each sysctl of a link.
+fn sysctls(name: &str, mac: Mac) -> impl Iterator<Item = (String, &'static str)> {
     let family_sysctls = if is_ipv4_router(mac) { IPV4_SYSCTLS } else { IPV6_SYSCTLS };
-    for (family, setting, value) in SYSCTLS.iter().chain(family_sysctls) {
-        match fs::write(format!("/proc/sys/net/{family}/conf/{name}/{setting}"), value) {
+    SYSCTLS.iter().chain(family_sysctls).map(move |(family, setting, value)| {
+        (format!("/proc/sys/net/{family}/conf/{name}/{setting}"), *value)
+    })
+}
+
+fn prepare(name: &str, mac: Mac) -> io::Result<()> {
+    for (path, value) in sysctls(name, mac) {
+        match fs::write(path, value) {
             // A kernel without IPv6.
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             Ok(()) | Err(_) => {}
@@ -167,7 +184,8 @@ mod tests {
 
     #[test]
     fn link_name_encodes_the_parent_index() {
-        let names = [1, 2].map(|family| link_name(Mac([0, 0, 0x5e, 0, family, 255]), 0x00ff_ffff));
+        let names =
+            [1, 2].map(|family| virtual_link_name(Mac([0, 0, 0x5e, 0, family, 255]), 0x00ff_ffff));
         assert_eq!(names, ["vip4-255-ffffff", "vip6-255-ffffff"]);
         assert!(
             names.iter().all(|name| name.len() <= 15 && parent_index(name) == Some(0x00ff_ffff))

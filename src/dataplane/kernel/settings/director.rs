@@ -1,7 +1,8 @@
-//! Settings that let a director serve its own programs and reach servers in a VRF. No I/O.
+//! Settings that let a director serve its own programs, work behind a stateful firewall, and reach
+//! servers in a VRF. No I/O.
 
-use super::Setting;
-use crate::kernel::Family;
+use super::{Setting, source_nat::service};
+use crate::kernel::{Family, ServiceKey};
 use lvs_model::{IpPrefix, Protocol};
 use std::{
     borrow::Cow,
@@ -24,6 +25,29 @@ pub const VRF_TABLES: &str = "vrf-table/";
 /// The names of the settings of [`vrf_networks`], by family.
 pub const VRF_NETWORKS: [(Family, &str); 2] =
     [(Family::V4, "vrf-networks/ipv4"), (Family::V6, "vrf-networks/ipv6")];
+
+/// A read-only setting that exists while the firewall drops invalid packets.
+pub const DROPS_INVALID: &str = "firewall-drops-invalid";
+
+/// The names of the settings of [`one_way`], by family.
+pub const ONE_WAY: [(Family, &str); 2] =
+    [(Family::V4, "one-way/ipv4"), (Family::V6, "one-way/ipv6")];
+
+/// Packets for these services, and ICMP errors for these VIPs, do not count as invalid: one setting
+/// for each family that has any.
+pub fn one_way(keys: &BTreeSet<ServiceKey>, vips: &BTreeSet<IpAddr>) -> Vec<Setting> {
+    let setting = |(family, name): (Family, &str)| {
+        let vips = vips.iter().filter(|vip| Family::of(vip) == family);
+        let keys = keys.iter().filter(|key| key.family() == family);
+        let elements: BTreeSet<String> =
+            vips.map(|vip| format!("addresses={vip}")).chain(keys.map(service)).collect();
+        (!elements.is_empty()).then(|| Setting {
+            value: Cow::Owned(Vec::from_iter(elements).join(" ")),
+            ..Setting::on_demand(name.to_owned(), "")
+        })
+    };
+    ONE_WAY.into_iter().filter_map(setting).collect()
+}
 
 /// Programs on this director reach `services` from its address `own`. IPv4 responses borrow the
 /// address `relay` while they are routed.

@@ -25,31 +25,19 @@ pub enum Element {
     Translated(ServiceKey),
     /// Packets for this service bypass conntrack.
     Untracked(ServiceKey),
-    /// Conntrack may see only one direction of this service, so its packets never count as invalid.
-    OneWay(ServiceKey),
 }
 
 impl Element {
     fn family(&self) -> Family {
         match self {
             Element::Server(server) => Family::of(&server.ip()),
-            Element::Plain(key, _)
-            | Element::Translated(key)
-            | Element::Untracked(key)
-            | Element::OneWay(key) => key.family(),
+            Element::Plain(key, _) | Element::Translated(key) | Element::Untracked(key) => {
+                key.family()
+            }
         }
     }
 
     fn text(&self) -> String {
-        let service = |key: &ServiceKey| match key {
-            ServiceKey::Mark { mark, .. } => format!("marks={mark}"),
-            ServiceKey::Address { protocol, address, port: 0 } => {
-                format!("vips={address},{protocol}")
-            }
-            ServiceKey::Address { protocol, address, port } => {
-                format!("ports={address},{protocol},{port}")
-            }
-        };
         match self {
             Element::Server(server) => format!("masqueraded={},{}", server.ip(), server.port()),
             Element::Plain(key, server) => {
@@ -57,7 +45,17 @@ impl Element {
             }
             Element::Translated(key) => format!("translated-{}", service(key)),
             Element::Untracked(key) => format!("untracked-{}", service(key)),
-            Element::OneWay(key) => format!("one-way-{}", service(key)),
+        }
+    }
+}
+
+/// A service as an element of the set `marks`, `vips` or `ports`.
+pub(super) fn service(key: &ServiceKey) -> String {
+    match key {
+        ServiceKey::Mark { mark, .. } => format!("marks={mark}"),
+        ServiceKey::Address { protocol, address, port: 0 } => format!("vips={address},{protocol}"),
+        ServiceKey::Address { protocol, address, port } => {
+            format!("ports={address},{protocol},{port}")
         }
     }
 }

@@ -57,14 +57,14 @@ pub(super) fn add_settings(
     let mut elements = exceptions(input, &servers);
     elements.extend(servers.iter().copied().map(Element::Server));
     let needs_sysctl = servers.iter().any(SocketAddr::is_ipv6) && is_ours;
-    if needs_sysctl {
-        elements.extend(conntrack_exemptions(input, desired));
-    }
+    let (untracked, half_seen) =
+        if needs_sysctl { conntrack_exemptions(input, desired) } else { Default::default() };
+    elements.extend(untracked.into_iter().map(Element::Untracked));
     desired.settings.extend(tables(&elements));
     if needs_sysctl {
         // Rescheduling a reused port costs its first SYN wherever a half-seen connection stays
         // tracked.
-        if elements.iter().any(|element| matches!(element, Element::OneWay(_))) {
+        if !half_seen.is_empty() {
             desired.settings.retain(|setting| setting.name != RESCHEDULING[1].name);
         }
         desired.settings.push(track_all_services());
@@ -104,11 +104,15 @@ fn exceptions(input: &DesiredInput<'_>, servers: &BTreeSet<SocketAddr>) -> Vec<E
     elements
 }
 
-/// Keeps conntrack away from the services with direct routing or tunnels.
+/// Splits the services with direct routing or tunnels into those that can bypass conntrack, and the
+/// rest.
 ///
 /// Marks are set after conntrack has run, and servers are chosen later still. A service that can
-/// only be told from a translated one in these ways stays tracked, as [`Element::OneWay`].
-fn conntrack_exemptions(input: &DesiredInput<'_>, desired: &Desired) -> Vec<Element> {
+/// only be told from a translated one in these ways stays tracked.
+fn conntrack_exemptions(
+    input: &DesiredInput<'_>,
+    desired: &Desired,
+) -> (Vec<ServiceKey>, Vec<ServiceKey>) {
     let translates =
         |service: &Service| input.state.destinations(service).any(|server| server.forward.is_nat());
     let (mut translated, mut marked) = (BTreeSet::<IpAddr>::new(), BTreeSet::<IpAddr>::new());
@@ -120,7 +124,7 @@ fn conntrack_exemptions(input: &DesiredInput<'_>, desired: &Desired) -> Vec<Elem
         };
         vips.extend(input.state.rules.addresses_of(service));
     }
-    let mut elements = Vec::new();
+    let (mut untracked, mut tracked) = (Vec::new(), Vec::new());
     for service in services(input)
         .filter(|service| input.state.destinations(service).any(|server| !server.forward.is_nat()))
     {
@@ -132,14 +136,11 @@ fn conntrack_exemptions(input: &DesiredInput<'_>, desired: &Desired) -> Vec<Elem
                 marked.contains(&vip) || is_on_all_ports(&key) && translated.contains(&vip)
             };
             let stays_tracked = translates(service) || key.address().is_none_or(overlaps);
-            elements.push(if stays_tracked {
-                Element::OneWay(key)
-            } else {
-                Element::Untracked(key)
-            });
+            let keys = if stays_tracked { &mut tracked } else { &mut untracked };
+            keys.push(key);
         }
     }
-    elements
+    (untracked, tracked)
 }
 
 /// Returns true if the sysctl would be on even without source NAT.

@@ -6,8 +6,8 @@ use lvs_base::errors::with_sources;
 use lvs_dataplane::kernel::{
     RoutingEntry,
     io::{
-        address::{AddressError, Addresses, interface_index},
-        create_virtual_link, delete_virtual_link, virtual_link,
+        address::{AddressError, Addresses},
+        create_virtual_link, delete_virtual_link, is_virtual_link_intact, virtual_link,
     },
 };
 use lvs_model::is_link_scoped;
@@ -81,14 +81,14 @@ impl VirtualLinks {
         Ok(())
     }
 
-    /// Creates the link if needed. It may have been deleted, or its parent interface replaced.
+    /// Creates or repairs the link. It may have been changed, or its parent interface replaced.
     async fn ensure_link(
         &mut self,
         VirtualLink { over, mac, name, .. }: &VirtualLink,
         addresses: &Addresses,
     ) -> Result<String, AddressError> {
         let name = name.clone().map_or_else(|| virtual_link(over, *mac), Ok)?;
-        if !self.created.contains(&name) || interface_index(&name).is_err() {
+        if !self.created.contains(&name) || !is_virtual_link_intact(&name, *mac) {
             create_virtual_link(addresses, over, *mac, &name).await?;
             self.created.insert(name.clone());
         }

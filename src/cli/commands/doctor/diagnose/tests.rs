@@ -16,6 +16,7 @@ fn healthy() -> Facts {
             interfaces: [].into(),
             data_dir: "/var/lib/lvs-agent".into(),
             uses_ipvs: true,
+            deployment: Default::default(),
         },
         is_root: true,
         kernel: "6.1.0-18-amd64".to_owned(),
@@ -35,6 +36,9 @@ fn healthy() -> Facts {
         unix_s: 1_800_000_000,
         is_clock_synchronised: Some(true),
         firewall: Ok(Default::default()),
+        has_firewalld_service: false,
+        ipvs_uses_conntrack: false,
+        networks: Vec::new(),
         busy_ports: Vec::new(),
         is_agent_running: false,
         processes: Vec::new(),
@@ -58,12 +62,12 @@ fn healthy_machine_passes_every_topic() {
 fn each_fault_gives_one_finding_with_a_fix() {
     use Grade::{Error, Warning};
     type Case = (fn(&mut Facts), Grade, &'static str);
-    let cases: [Case; 20] = [
-        (|facts| facts.kernel = "4.19.0".to_owned(), Error, "too old"),
-        (|facts| facts.kernel = "5.10.0-9".to_owned(), Warning, "planned move"),
+    let cases: [Case; 19] = [
+        (|facts| facts.kernel = "4.15.0".to_owned(), Error, "too old"),
+        (|facts| facts.kernel = "4.18.0-513.el8".to_owned(), Warning, "untested"),
         (|facts| facts.is_root = false, Warning, "without root"),
         (|facts| facts.ipvs = IpvsSupport::Missing, Error, "no IPVS"),
-        (|facts| facts.missing_modules = ["ip_vs_mh".to_owned()].into(), Warning, "ip_vs_mh"),
+        (|facts| facts.missing_modules = ["ip_vs_wlc".to_owned()].into(), Warning, "ip_vs_wlc"),
         (|facts| facts.table = Some(LoadedTable { bits: 12, built_in: true }), Warning, "4096"),
         (|facts| facts.conntrack = Some((900, 1000)), Warning, "conntrack"),
         (|facts| facts.address = Err("no address".to_owned()), Error, "no address"),
@@ -72,15 +76,14 @@ fn each_fault_gives_one_finding_with_a_fix() {
         (|facts| facts.links = [("eth0".to_owned(), LinkState::SetDown)].into(), Error, "is down"),
         (|facts| facts.unix_s = 60, Error, "years behind"),
         (|facts| facts.is_clock_synchronised = Some(false), Warning, "not synchronised"),
-        (|facts| facts.firewall = Err("refused".to_owned()), Warning, "nftables"),
         (
             |facts| {
-                let invalid_drops = ["inet filter input".to_owned()].into();
-                let firewall = Firewall { invalid_drops, ..Default::default() };
+                let legacy_tables = ["filter".to_owned()].into();
+                let firewall = Firewall { legacy_tables, ..Default::default() };
                 facts.firewall = Ok((firewall, Default::default()));
             },
             Warning,
-            "`invalid`",
+            "iptables-legacy",
         ),
         (|facts| facts.busy_ports = facts.intent.ports()[2..].to_vec(), Error, "UDP port 7401"),
         (|facts| facts.processes = process("keepalived"), Warning, "keepalived is running"),
@@ -101,6 +104,27 @@ fn each_fault_gives_one_finding_with_a_fix() {
         assert!(finding.what.contains(text) && finding.fix.is_some(), "{finding:?}");
         assert_eq!(finding.severity, severity, "{text}");
     }
+}
+
+#[test]
+fn missing_features_are_advice_where_they_are_needed() {
+    let mut facts = Facts {
+        kernel: "5.10.0-9".to_owned(),
+        missing_modules: ["ip_vs_twos", "fou"].map(str::to_owned).into(),
+        firewall: Err("refused".to_owned()),
+        ..healthy()
+    };
+    let with_fix = |facts: &Facts| -> Vec<_> {
+        let found = diagnose(facts).into_iter().filter(|finding| finding.fix.is_some());
+        found.map(|finding| (finding.topic, finding.severity)).collect()
+    };
+    assert_eq!(with_fix(&facts), [(Topic::Kernel, Grade::Ok), (Topic::Firewall, Grade::Ok)]);
+    let mut rules = lvs_model::state::fixture::web();
+    rules.services.values_mut().for_each(|service| service.scheduler = Scheduler::Twos);
+    facts.intent.deployment.rules = Some(rules);
+    assert!(with_fix(&facts).contains(&(Topic::Modules, Grade::Warning)));
+    facts.intent.roles = Roles::new([Role::RealServer]).unwrap();
+    assert_eq!(with_fix(&facts), []);
 }
 
 #[test]

@@ -3,26 +3,38 @@
 //! Rules created by iptables-nft are in nftables too, with their matches and targets as opaque
 //! structures. Rules of iptables-legacy are not, so only the names of its tables are read.
 
-mod ports;
+mod expression;
+mod extensions;
+mod ruleset;
+mod trace;
+mod watch;
 
-pub use ports::{Admission, PortRules};
+pub use ruleset::Ruleset;
+pub use trace::{Block, BlockReason, ConntrackState, Device, Packet};
+pub(crate) use watch::FirewallWatch;
 
 use super::{NftError, Socket};
 use crate::kernel::{
     DataPlaneError,
     io::ipvs::frame::{Attributes, attributes_of, text_of, u16_at, u32_at},
 };
-use std::{collections::BTreeSet, fs};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs,
+};
 
 const GET_CHAIN: u16 = 10 << 8 | 4; // NFNL_SUBSYS_NFTABLES, NFT_MSG_*
 const GET_RULE: u16 = 10 << 8 | 7;
 /// `NFPROTO_*` with nft's names. The last one has no input or forward hook, but can set marks.
 const FAMILIES: [(u8, &str); 4] = [(2, "ip"), (10, "ip6"), (1, "inet"), (5, "netdev")];
+const HOOK_PREROUTING: u32 = 0;
 const HOOK_INPUT: u32 = 1;
 const HOOK_FORWARD: u32 = 2;
 const DROP: u32 = 0;
 /// The bit of the state `invalid`, in nftables and in both iptables matches.
 const INVALID: u32 = 1;
+/// `NFT_JUMP_STACK_SIZE`. Rules that changed while they were read could form a loop.
+const MAX_DEPTH: usize = 16;
 /// The offset of `state_mask` in `struct xt_conntrack_mtinfo3`.
 const STATE_MASK_AT: usize = 150;
 const OWN_TABLES: &str = "lvs-agent";
@@ -34,7 +46,7 @@ pub struct Firewall {
     pub input_drops: BTreeSet<String>,
     /// Forward chains whose policy is to drop.
     pub forward_drops: BTreeSet<String>,
-    /// Chains with a rule that drops or rejects packets in the conntrack state `invalid`.
+    /// Chains that may drop packets for this host because their conntrack state is `invalid`.
     pub invalid_drops: BTreeSet<String>,
     /// The constant marks that rules set.
     pub marks: BTreeSet<u32>,
@@ -47,17 +59,18 @@ pub struct Firewall {
 impl Firewall {
     /// Reads all chains and rules, but no set elements. Blocking.
     pub fn read() -> Result<Self, NftError> {
-        let mut firewall = Self::default();
-        for file in ["/proc/net/ip_tables_names", "/proc/net/ip6_tables_names"] {
-            firewall
-                .legacy_tables
-                .extend(fs::read_to_string(file).unwrap_or_default().lines().map(str::to_owned));
-        }
+        let mut firewall = Self { legacy_tables: legacy_tables(), ..Self::default() };
+        let mut calls = Calls::default();
         let (mut socket, all) = (Socket::open()?, Attributes::default());
         for (family, name) in FAMILIES {
-            socket.list(GET_CHAIN, family, &all, |chain| firewall.add_chain(name, chain))?;
-            socket.list(GET_RULE, family, &all, |rule| firewall.add_rule(name, rule))?;
+            socket.list(GET_CHAIN, family, &all, |chain| {
+                calls.add_chain(name, chain);
+                firewall.add_chain(name, chain)
+            })?;
+            socket
+                .list(GET_RULE, family, &all, |rule| firewall.add_rule(name, rule, &mut calls))?;
         }
+        firewall.invalid_drops.retain(|chain| calls.may_see_arrivals(chain));
         Ok(firewall)
     }
 
@@ -83,7 +96,12 @@ impl Firewall {
     }
 
     /// `NFTA_RULE_*`: 1 table, 2 chain, 4 expressions, each with 1 its name and 2 its data.
-    fn add_rule(&mut self, family: &str, rule: &[u8]) -> Result<(), DataPlaneError> {
+    fn add_rule(
+        &mut self,
+        family: &str,
+        rule: &[u8],
+        calls: &mut Calls,
+    ) -> Result<(), DataPlaneError> {
         let Some(chain) = chain_name(family, rule, 2) else { return Ok(()) };
         let (mut matches_invalid, mut drops) = (false, false);
         let mut previous = Loaded::Other;
@@ -107,7 +125,12 @@ impl Firewall {
                     (matches_invalid, drops) = (true, number(data, &[3]) == Some(0))
                 }
                 ("immediate", _) => {
-                    drops |= number(data, &[2, 2, 1]) == Some(DROP);
+                    // A jump commonly leads to a chain that logs and drops.
+                    let target = find(data, &[2, 2, 2]).map(text_of);
+                    drops |= number(data, &[2, 2, 1]) == Some(DROP) || target.is_some();
+                    if let Some(target) = target {
+                        calls.add(&chain, &target);
+                    }
                     loaded = native(data, &[2, 1]).map_or(Loaded::Other, Loaded::Constant);
                 }
                 ("reject", _) => drops = true,
@@ -144,6 +167,46 @@ impl Firewall {
     }
 }
 
+/// The jumps between chains, without those of verdict maps.
+#[derive(Default)]
+struct Calls {
+    callers: BTreeMap<String, BTreeSet<String>>,
+    /// Base chains that see only forwarded or outgoing packets.
+    elsewhere: BTreeSet<String>,
+}
+
+impl Calls {
+    fn add_chain(&mut self, family: &str, chain: &[u8]) {
+        if number(chain, &[4, 1]).is_some_and(|hook| ![HOOK_PREROUTING, HOOK_INPUT].contains(&hook))
+        {
+            self.elsewhere.extend(chain_name(family, chain, 3));
+        }
+    }
+
+    /// `target` is a chain's name within the table of `caller`.
+    fn add(&mut self, caller: &str, target: &str) {
+        let table = caller.rsplit_once(' ').map_or("", |(table, _)| table);
+        self.callers.entry(format!("{table} {target}")).or_default().insert(caller.to_owned());
+    }
+
+    fn may_see_arrivals(&self, chain: &str) -> bool {
+        let mut level = BTreeSet::from([chain]);
+        for _ in 0..MAX_DEPTH {
+            level.retain(|chain| !self.elsewhere.contains(*chain));
+            let callers: Option<Vec<_>> =
+                level.iter().map(|chain| self.callers.get(*chain)).collect();
+            let Some(callers) = callers else { return true };
+            level = callers.into_iter().flatten().map(String::as_str).collect();
+        }
+        false
+    }
+}
+
+fn legacy_tables() -> BTreeSet<String> {
+    let files = ["/proc/net/ip_tables_names", "/proc/net/ip6_tables_names"].map(fs::read_to_string);
+    files.iter().flatten().flat_map(|names| names.lines()).map(str::to_owned).collect()
+}
+
 /// The value that the previous expression of a rule left in its register.
 #[derive(Clone, Copy)]
 enum Loaded {
@@ -173,4 +236,22 @@ fn number(bytes: &[u8], path: &[u16]) -> Option<u32> {
 /// Register values are in native byte order.
 fn native(bytes: &[u8], path: &[u16]) -> Option<u32> {
     find(bytes, path)?.try_into().ok().map(u32::from_ne_bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn chain_sees_arrivals_unless_only_other_hooks_call_it() {
+        let mut calls =
+            Calls { elsewhere: ["ip filter FORWARD".to_owned()].into(), ..Calls::default() };
+        calls.add("ip filter FORWARD", "pods");
+        calls.add("ip filter pods", "state");
+        assert!(!calls.may_see_arrivals("ip filter state"));
+        calls.add("ip filter INPUT", "state");
+        assert!(
+            calls.may_see_arrivals("ip filter state") && !calls.may_see_arrivals("ip filter pods")
+        );
+    }
 }

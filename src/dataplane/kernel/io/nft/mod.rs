@@ -7,6 +7,7 @@ mod firewall;
 pub(crate) mod handover;
 mod keys;
 pub(crate) mod mss;
+pub(crate) mod one_way;
 pub mod probe_bypass;
 pub(crate) mod register;
 pub(crate) mod reply;
@@ -15,5 +16,6 @@ pub(crate) mod source_nat;
 pub(crate) mod tables;
 
 pub use batch::Batch;
-pub use firewall::{Admission, Firewall, PortRules};
+pub(crate) use firewall::FirewallWatch;
+pub use firewall::{Block, BlockReason, ConntrackState, Device, Firewall, Packet, Ruleset};
 pub use socket::{NftError, Socket};

@@ -46,11 +46,10 @@ enum Action {
     Accept,
     /// Masquerades if the packet goes to one of [`SERVERS`].
     Masquerade,
-    /// Has no effect on a packet that already has a conntrack entry.
     NoTrack,
 }
 
-const CHAINS: [Chain; 3] = [
+const CHAINS: [Chain; 2] = [
     // Services are tried in IPVS's order: by mark, by port, then those on all ports.
     Chain {
         name: "translate",
@@ -84,18 +83,6 @@ const CHAINS: [Chain; 3] = [
         rules: &[
             (&[Destination, Protocol, Port], "untracked-ports", Action::NoTrack),
             (&[Destination, Protocol], "untracked-vips", Action::NoTrack),
-        ],
-    },
-    // After the rules that set marks, before the firewall: invalid packets become untracked.
-    Chain {
-        name: "one-way",
-        kind: "filter",
-        hook: 1, // input
-        priority: -140,
-        rules: &[
-            (&[Mark], "one-way-marks", Action::NoTrack),
-            (&[Destination, Protocol, Port], "one-way-ports", Action::NoTrack),
-            (&[Destination, Protocol], "one-way-vips", Action::NoTrack),
         ],
     },
 ];
@@ -211,11 +198,7 @@ mod tests {
             let mark = ServiceKey::Mark { mark: 0x1_0002, family };
             let mut elements =
                 vec![Element::Server(server), Element::Translated(mark), Element::Translated(port)];
-            elements.extend(
-                [mark, port, all]
-                    .into_iter()
-                    .flat_map(|key| [Element::Plain(key, server), Element::OneWay(key)]),
-            );
+            elements.extend([mark, port, all].map(|key| Element::Plain(key, server)));
             elements.extend([port, all].map(Element::Untracked));
             let value = tables(&elements).remove(0).value;
             let sets = Sets::parse(&layouts(), family, &value).unwrap();
@@ -228,7 +211,7 @@ mod tests {
                 frames(&batch.bytes)
                     .filter(|frame| frame.as_ref().unwrap().kind == NEW_RULE)
                     .count(),
-                18
+                15
             );
         }
     }

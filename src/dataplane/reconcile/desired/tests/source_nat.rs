@@ -1,8 +1,11 @@
-//! The settings for source NAT and for a strict `rp_filter`.
+//! The settings for source NAT, for stateful firewalls and for a strict `rp_filter`.
 
 use super::{decide, decide_with, with_state};
 use crate::{
-    kernel::{KernelState, settings::source_nat::CONNTRACK},
+    kernel::{
+        KernelState,
+        settings::{director::DROPS_INVALID, source_nat::CONNTRACK},
+    },
     reconcile::{
         ReconcileInputs,
         desired::Desired,
@@ -95,10 +98,7 @@ fn a_marked_service_stays_tracked_and_is_not_rescheduled() {
     let desired = decide(&beside_ipv6_source_nat(|state| {
         add(state, "marked", Listener::Mark(7), host(21), ForwardMethod::Dr)
     }));
-    assert_eq!(
-        value(&desired, "source-nat/ipv4"),
-        Some("one-way-marks=7 untracked-ports=192.0.2.100,tcp,80")
-    );
+    assert_eq!(value(&desired, "source-nat/ipv4"), Some("untracked-ports=192.0.2.100,tcp,80"));
     assert_eq!(value(&desired, REUSE), None);
 }
 
@@ -137,4 +137,29 @@ fn only_a_strict_rp_filter_is_loosened() {
             "all={all} eth0={own}"
         );
     }
+}
+
+#[test]
+fn one_way_services_are_exempted_only_behind_a_firewall_that_drops_invalid() {
+    let inputs = with_state(director(), |state| {
+        add(state, "snat", port(81), host(21), ForwardMethod::SourceNat);
+        add(state, "nat", port(82), host(21), ForwardMethod::Nat);
+        add(state, "marked", Listener::Mark(7), host(21), ForwardMethod::Dr);
+        add(
+            state,
+            "dns",
+            Listener::Ports(Protocol::Udp, Ports::one(53)),
+            host(21),
+            ForwardMethod::Dr,
+        );
+    });
+    assert_eq!(value(&decide(&inputs), "one-way/ipv4"), None);
+    let settings = [(DROPS_INVALID.to_owned(), String::new())].into();
+    assert_eq!(
+        value(
+            &decide_with(&inputs, &KernelState { settings, ..KernelState::default() }),
+            "one-way/ipv4"
+        ),
+        Some("addresses=192.0.2.100 marks=7 ports=192.0.2.100,tcp,80 ports=192.0.2.100,tcp,82")
+    );
 }

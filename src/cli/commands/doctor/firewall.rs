@@ -1,0 +1,274 @@
+//! Finds the traffic that the firewall blocks, and the commands that admit it. No I/O.
+
+use super::{
+    facts::{FIREWALLD_SERVICE, Facts},
+    traffic::{ACK, FIN, Flow, Opening, Traffic, needed},
+};
+use lvs_dataplane::kernel::io::{Block, BlockReason, ConntrackState, Firewall, Packet, Ruleset};
+use lvs_model::{PortRange, Protocol, config::value::DEFAULT_PORT};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A problem and its fix.
+type Fault = (String, String);
+
+/// A program that writes the firewall's rules, and would undo a change made with nft.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+enum Manager {
+    Firewalld { zone: String },
+    Ufw,
+}
+
+impl Manager {
+    /// Recognises it by the names of the chains that a packet has passed.
+    fn of(block: &Block) -> Option<Self> {
+        block.path.iter().rev().find_map(|chain| {
+            let name = chain.rsplit(' ').next()?;
+            let zone = name.trim_start_matches("filter_").strip_prefix("IN_");
+            match zone.and_then(|zone| zone.strip_suffix("_allow")) {
+                Some(zone) if !zone.starts_with("policy_") => {
+                    Some(Self::Firewalld { zone: zone.to_owned() })
+                }
+                Some(_) | None => {
+                    ["ufw-user-input", "ufw6-user-input"].contains(&name).then_some(Self::Ufw)
+                }
+            }
+        })
+    }
+}
+
+/// All that keeps the node's traffic out.
+pub(super) fn faults(facts: &Facts, firewall: &Firewall, rules: &Ruleset) -> Vec<Fault> {
+    let (mut managed, mut others) = (BTreeMap::<Manager, Vec<Opening>>::new(), Vec::new());
+    for traffic in needed(facts) {
+        let (opening, blocks) = (traffic.opening, first_blocks(rules, traffic.packets()));
+        if blocks.is_empty() && traffic.flow == Flow::OneWay {
+            let blocks = first_blocks(rules, later_packets(&traffic, firewall));
+            others.extend(blocks.iter().map(|block| stateful(block, opening)));
+        }
+        for block in blocks {
+            match (block.reason, traffic.flow, Manager::of(&block)) {
+                (BlockReason::ReversePath, ..) => others.push(reverse_path(&block)),
+                (_, Flow::Responses, _) => others.push(responses(rules, &block, &traffic)),
+                (BlockReason::Default, _, Some(manager)) => {
+                    managed.entry(manager).or_default().push(opening)
+                }
+                (BlockReason::Default | BlockReason::Named, ..) => {
+                    others.push(closed(&block, opening))
+                }
+            }
+        }
+    }
+    let managed = managed.into_iter().map(|(manager, openings)| {
+        let names = unique(openings.iter().map(ToString::to_string)).join(", ");
+        let (name, commands) = match manager {
+            Manager::Firewalld { zone } => (
+                format!("firewalld's zone {zone}"),
+                firewalld_commands(&zone, &openings, facts.has_firewalld_service),
+            ),
+            Manager::Ufw => ("ufw".to_owned(), ufw_commands(&openings)),
+        };
+        (format!("{name} blocks {names}"), format!("run `{}`", commands.join(" && ")))
+    });
+    managed.chain(unique(others)).collect()
+}
+
+/// Keeps the order.
+fn unique<T: Ord + Clone>(items: impl IntoIterator<Item = T>) -> Vec<T> {
+    let mut seen = BTreeSet::new();
+    items.into_iter().filter(|item| seen.insert(item.clone())).collect()
+}
+
+/// The blocks of the first packet that has any.
+fn first_blocks(rules: &Ruleset, packets: impl Iterator<Item = Packet>) -> Vec<Block> {
+    packets
+        .map(|packet| rules.blocks(&packet))
+        .find(|blocks| !blocks.is_empty())
+        .unwrap_or_default()
+}
+
+/// The rest of a TCP connection, as conntrack sees it without the responses.
+fn later_packets(traffic: &Traffic, firewall: &Firewall) -> impl Iterator<Item = Packet> {
+    let is_exempted = !firewall.invalid_drops.is_empty();
+    let last = if is_exempted { ConntrackState::Untracked } else { ConntrackState::Invalid };
+    traffic.packets().filter(|first| first.protocol == 6).flat_map(move |first| {
+        [
+            Packet { tcp_flags: ACK, ..first.clone() },
+            Packet { tcp_flags: FIN | ACK, state: last, ..first },
+        ]
+    })
+}
+
+fn closed(block: &Block, opening: Opening) -> Fault {
+    let problem = match block.reason {
+        BlockReason::Named | BlockReason::ReversePath => "has a rule that drops",
+        BlockReason::Default => "drops by default, and no rule names",
+    };
+    (
+        format!("chain `{}` {problem} {opening}", block.chain),
+        by_nft("allow it", block, opening, 'd'),
+    )
+}
+
+fn stateful(block: &Block, opening: Opening) -> Fault {
+    let what = format!(
+        "connections to {opening} stall or never end: chain `{}` admits them by conntrack state, \
+         but a director sees only one direction",
+        block.chain
+    );
+    (what, by_nft("accept them in any state", block, opening, 'd'))
+}
+
+fn responses(rules: &Ruleset, block: &Block, traffic: &Traffic) -> Fault {
+    let tracked =
+        traffic.packets().map(|packet| Packet { state: ConntrackState::Established, ..packet });
+    let fix = if first_blocks(rules, tracked).is_empty() {
+        "set `conntrack = 1` under `[ipvs.sysctl]` in the cluster file; until the next boot: \
+         `sysctl -w net.ipv4.vs.conntrack=1`"
+            .to_owned()
+    } else {
+        by_nft("accept them", block, traffic.opening, 's')
+    };
+    (format!("chain `{}` drops the responses of NAT servers", block.chain), fix)
+}
+
+fn reverse_path(Block { chain, .. }: &Block) -> Fault {
+    let what = format!(
+        "chain `{chain}` drops clients' packets that arrive by a tunnel or a virtual MAC link, \
+         because responses leave another way"
+    );
+    let fix = if chain.starts_with("inet firewalld ") {
+        "run `sed -i -e '/^IPv6_rpfilter=/d' -e '$a IPv6_rpfilter=no' \
+         /etc/firewalld/firewalld.conf && firewall-cmd --reload`"
+    } else {
+        "exempt those interfaces from its `fib` rule"
+    };
+    (what, fix.to_owned())
+}
+
+/// `side` is `d` to match the destination, or `s` for the source.
+fn by_nft(action: &str, Block { chain, .. }: &Block, opening: Opening, side: char) -> String {
+    let selector = match opening {
+        Opening::Ports(protocol, ports) => format!("{protocol} {side}port {ports}"),
+        Opening::AllPorts(protocol, address) => {
+            let family = if address.is_ipv4() { "ip" } else { "ip6" };
+            format!("{family} {side}addr {address} meta l4proto {protocol}")
+        }
+        Opening::Protocol { number, .. } => format!("meta l4proto {number}"),
+    };
+    format!(
+        "{action} in your firewall's configuration; until its next reload: `nft insert rule \
+         {chain} {selector} accept`"
+    )
+}
+
+fn firewalld_commands(zone: &str, openings: &[Opening], has_service: bool) -> Vec<String> {
+    let in_service =
+        [(Protocol::Tcp, 0), (Protocol::Udp, 0), (Protocol::Udp, 1)].map(|(protocol, next)| {
+            Opening::Ports(
+                protocol,
+                PortRange { first: DEFAULT_PORT + next, last: DEFAULT_PORT + next },
+            )
+        });
+    // One call takes options of one kind only.
+    let mut options = BTreeMap::<&str, Vec<String>>::new();
+    for opening in openings {
+        let (kind, value) = match opening {
+            _ if has_service && in_service.contains(opening) => {
+                ("service", FIREWALLD_SERVICE.to_owned())
+            }
+            Opening::Ports(protocol, ports) => ("port", format!("{ports}/{protocol}")),
+            Opening::AllPorts(protocol, address) => {
+                let family = if address.is_ipv4() { "ipv4" } else { "ipv6" };
+                let rule = format!(
+                    "'rule family={family} destination address={address} \
+                     protocol value={protocol} accept'"
+                );
+                ("rich-rule", rule)
+            }
+            Opening::Protocol { number, .. } => ("protocol", number.to_string()),
+        };
+        options.entry(kind).or_default().push(format!("--add-{kind}={value}"));
+    }
+    let add =
+        |options| format!("firewall-cmd --permanent --zone={zone} {}", unique(options).join(" "));
+    options.into_values().map(add).chain(["firewall-cmd --reload".to_owned()]).collect()
+}
+
+/// ufw's commands know only a few protocols, depending on the version. Others go into its files.
+fn ufw_commands(openings: &[Opening]) -> Vec<String> {
+    let range = |ports: PortRange| ports.to_string().replace('-', ":");
+    let in_file = |is_ipv4: bool, rule: &str| {
+        let six = if is_ipv4 { "" } else { "6" };
+        format!(
+            "sed -i '/^# End required lines/a -A ufw{six}-before-input {rule} -j ACCEPT' \
+             /etc/ufw/before{six}.rules"
+        )
+    };
+    let mut commands = unique(openings.iter().flat_map(|opening| match *opening {
+        Opening::Ports(Protocol::Sctp, ports) => {
+            let rule = format!("-p sctp --dport {}", range(ports));
+            vec![in_file(true, &rule), in_file(false, &rule)]
+        }
+        Opening::AllPorts(Protocol::Sctp, address) => {
+            vec![in_file(address.is_ipv4(), &format!("-p sctp -d {address}"))]
+        }
+        Opening::Ports(protocol, ports) => vec![format!("ufw allow {}/{protocol}", range(ports))],
+        Opening::AllPorts(protocol, address) => {
+            vec![format!("ufw allow proto {protocol} to {address}")]
+        }
+        Opening::Protocol { number, is_ipv4 } => vec![in_file(is_ipv4, &format!("-p {number}"))],
+    }));
+    let edits_files = commands.iter().any(|command| command.starts_with("sed "));
+    commands.extend(edits_files.then(|| "ufw reload".to_owned()));
+    commands
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn openings() -> [Opening; 4] {
+        [
+            Opening::Ports(Protocol::Udp, PortRange { first: 7401, last: 7401 }),
+            Opening::Ports(Protocol::Tcp, PortRange { first: 80, last: 89 }),
+            Opening::AllPorts(Protocol::Udp, [192, 0, 2, 100].into()),
+            Opening::Protocol { number: 41, is_ipv4: false },
+        ]
+    }
+
+    #[test]
+    fn firewalld_gets_one_command_for_each_kind_of_option() {
+        assert_eq!(
+            firewalld_commands("dmz", &openings(), true)
+                .join("\n")
+                .replace("firewall-cmd --permanent --zone=dmz ", ""),
+            "--add-port=80-89/tcp\n--add-protocol=41\n--add-rich-rule='rule family=ipv4 \
+             destination address=192.0.2.100 protocol value=udp accept'\n\
+             --add-service=lvs-agent\nfirewall-cmd --reload"
+        );
+        assert!(firewalld_commands("dmz", &openings(), false)[0].contains("--add-port=7401/udp"));
+    }
+
+    #[test]
+    fn ufw_reloads_only_after_a_change_to_its_files() {
+        let ports =
+            ["ufw allow 7401/udp", "ufw allow 80:89/tcp", "ufw allow proto udp to 192.0.2.100"];
+        assert_eq!(ufw_commands(&openings()[..3]), ports);
+        let all = ufw_commands(&openings());
+        assert!(all[3].contains("ufw6-before-input -p 41") && all[4] == "ufw reload", "{all:?}");
+    }
+
+    #[test]
+    fn zone_is_the_last_one_on_the_path() {
+        let manager = |path: &str| {
+            let path = path.split(',').map(|name| format!("inet table {name}")).collect();
+            Manager::of(&Block { chain: String::new(), reason: BlockReason::Default, path })
+        };
+        assert_eq!(
+            manager("filter_INPUT,filter_IN_my_zone_allow,filter_IN_policy_late_allow"),
+            Some(Manager::Firewalld { zone: "my_zone".to_owned() })
+        );
+        assert_eq!(manager("INPUT,ufw6-user-input,ufw6-after-input"), Some(Manager::Ufw));
+        assert_eq!(manager("input"), None);
+    }
+}

@@ -1,0 +1,309 @@
+//! Lists the traffic that a node's firewall must admit. No I/O.
+
+use super::facts::{Deployment, Facts};
+use lvs_dataplane::kernel::{
+    Family,
+    io::{ConntrackState, Device, Packet, virtual_link_name},
+    tunnel_device,
+};
+use lvs_model::{
+    ForwardMethod, Listener, PortRange, Protocol, RealServer, Role, Service, Tunnel, state::RuleSet,
+};
+use lvs_vip::vrrp;
+use std::{
+    fmt,
+    net::{IpAddr, Ipv4Addr},
+};
+
+pub(super) const SYN: u8 = 0x02;
+pub(super) const ACK: u8 = 0x10;
+pub(super) const FIN: u8 = 0x01;
+
+/// What a firewall rule would have to name.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) enum Opening {
+    Ports(Protocol, PortRange),
+    /// With the address to which the rule should be limited.
+    AllPorts(Protocol, IpAddr),
+    Protocol {
+        number: u8,
+        is_ipv4: bool,
+    },
+}
+
+impl fmt::Display for Opening {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let name = |protocol: &Protocol| protocol.to_string().to_uppercase();
+        match self {
+            Self::Ports(protocol, ports) if ports.count() == 1 => {
+                write!(f, "{} port {ports}", name(protocol))
+            }
+            Self::Ports(protocol, ports) => write!(f, "{} ports {ports}", name(protocol)),
+            Self::AllPorts(protocol, address) => write!(f, "{} to {address}", name(protocol)),
+            Self::Protocol { number: vrrp::PROTOCOL, .. } => {
+                f.write_str("VRRP (for groups with [vip.vrrp])")
+            }
+            Self::Protocol { number, .. } => write!(f, "tunnels (IP protocol {number})"),
+        }
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Flow {
+    /// Conntrack sees both directions, or there are no connections.
+    Ordinary,
+    /// A director sees only the client's packets.
+    OneWay,
+    /// The responses of a NAT server, which a director forwards.
+    Responses,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Traffic {
+    pub(super) opening: Opening,
+    pub(super) flow: Flow,
+    /// Without ports.
+    packet: Packet,
+}
+
+impl Traffic {
+    /// The first packet of a connection, for each port.
+    pub(super) fn packets(&self) -> impl Iterator<Item = Packet> {
+        let ports: Vec<Option<u16>> = match self.opening {
+            Opening::Ports(_, ports) => (ports.first..=ports.last).map(Some).collect(),
+            Opening::AllPorts(..) => vec![Some(1), Some(u16::MAX)],
+            Opening::Protocol { .. } => vec![None],
+        };
+        ports.into_iter().map(|port| match self.flow {
+            Flow::Ordinary | Flow::OneWay => Packet { port, ..self.packet.clone() },
+            Flow::Responses => Packet { source_port: port, ..self.packet.clone() },
+        })
+    }
+
+    fn by(mut self, input: Device) -> Self {
+        (self.packet.input, self.packet.has_reverse_path) = (input, false);
+        self
+    }
+}
+
+/// The agent's own ports come first.
+pub(super) fn needed(facts: &Facts) -> Vec<Traffic> {
+    let own = facts.address.as_ref().map_or(Ipv4Addr::UNSPECIFIED.into(), |own| own.address);
+    let node = Node { facts, own };
+    let Deployment { rules, listeners, .. } = &facts.intent.deployment;
+    let mut all = Vec::from(facts.intent.ports().map(|port| {
+        let protocol = if port.is_tcp { Protocol::Tcp } else { Protocol::Udp };
+        node.sent_by_nodes(one_port(protocol, port.number), own)
+    }));
+    for listener in listeners.iter().filter(|listener| !listener.ip().is_loopback()) {
+        let address = if listener.ip().is_unspecified() { own } else { listener.ip() };
+        all.push(node.sent_by_clients(one_port(Protocol::Tcp, listener.port()), address));
+    }
+    let is_director = facts.intent.roles.has(Role::Director);
+    match rules {
+        None => all.extend(is_director.then(|| node.vrrp(own))),
+        Some(rules) => {
+            all.extend(is_director.then(|| node.between_directors(rules)).into_iter().flatten());
+            for service in rules.services.values() {
+                all.extend(
+                    is_director.then(|| node.forwarded(rules, service)).into_iter().flatten(),
+                );
+                let own = service.servers.values().filter(|server| node.runs(server));
+                all.extend(own.flat_map(|server| node.served(rules, service, server)));
+            }
+        }
+    }
+    all
+}
+
+fn one_port(protocol: Protocol, port: u16) -> Opening {
+    Opening::Ports(protocol, PortRange { first: port, last: port })
+}
+
+/// The service's ports at `address`, or `port` instead. The ports behind a mark are unknown.
+fn openings(service: &Service, address: IpAddr, port: Option<u16>) -> Vec<Opening> {
+    match (&service.listener, port) {
+        (Listener::Mark(_), _) => Vec::new(),
+        (Listener::Ports(protocol, _), Some(port @ 1..)) => vec![one_port(*protocol, port)],
+        (Listener::Ports(protocol, ports), _) if ports.is_all() => {
+            vec![Opening::AllPorts(*protocol, address)]
+        }
+        (Listener::Ports(protocol, ports), _) => {
+            ports.ranges().iter().map(|ports| Opening::Ports(*protocol, *ports)).collect()
+        }
+    }
+}
+
+struct Node<'a> {
+    facts: &'a Facts,
+    own: IpAddr,
+}
+
+impl Node<'_> {
+    fn runs(&self, server: &RealServer) -> bool {
+        let is_named = server.node.is_some() && server.node == self.facts.intent.deployment.node;
+        is_named || self.facts.networks.iter().any(|own| own.address == server.address)
+    }
+
+    fn between_directors(&self, rules: &RuleSet) -> Vec<Traffic> {
+        let routers = rules.vips.values().filter_map(|group| {
+            let excluded = group.vrrp.as_ref()?.excluded.as_ref();
+            group.addresses.iter().find(|vip| excluded.is_none_or(|all| !all.contains(*vip)))
+        });
+        let sync = rules.ipvs.sync.iter().map(|sync| {
+            let mut traffic = self.sent_by_nodes(one_port(Protocol::Udp, sync.port), sync.group);
+            if let Some(name) =
+                sync.interface.as_ref().filter(|name| self.facts.links.contains_key(*name))
+            {
+                traffic.packet.input = self.device(name);
+            }
+            traffic
+        });
+        routers.map(|vip| self.vrrp(*vip)).chain(sync).collect()
+    }
+
+    /// Advertisements in the network of `address`.
+    fn vrrp(&self, address: IpAddr) -> Traffic {
+        let opening = Opening::Protocol { number: vrrp::PROTOCOL, is_ipv4: address.is_ipv4() };
+        let mut traffic = self.sent_by_nodes(opening, address);
+        traffic.packet.destination = None;
+        traffic
+    }
+
+    /// The traffic of a service on a director.
+    fn forwarded(&self, rules: &RuleSet, service: &Service) -> Vec<Traffic> {
+        let servers = || service.servers.values();
+        let is_tracked = |server: &RealServer| match server.forward {
+            ForwardMethod::SourceNat => true,
+            ForwardMethod::Nat => self.facts.ipvs_uses_conntrack,
+            ForwardMethod::Dr | ForwardMethod::Tun(_) => false,
+        };
+        let flow = if servers().all(is_tracked) { Flow::Ordinary } else { Flow::OneWay };
+        let mut all = Vec::new();
+        for vip in rules.addresses_of(service) {
+            for opening in openings(service, vip, None) {
+                let traffic = Traffic { flow, ..self.sent_by_clients(opening, vip) };
+                all.extend(
+                    self.virtual_link(rules, service, vip).map(|link| traffic.clone().by(link)),
+                );
+                all.push(traffic);
+            }
+            let mut translated = servers().filter(|server| server.forward == ForwardMethod::Nat);
+            let Some(server) = translated.find(|server| server.can_serve(&vip)) else { continue };
+            for opening in openings(service, server.address, server.port) {
+                let ordinary = self.sent_by_clients(opening, server.address).packet;
+                let state = if is_tracked(server) {
+                    ConntrackState::Established
+                } else {
+                    ConntrackState::Invalid
+                };
+                let packet = Packet {
+                    source: Some(server.address),
+                    destination: None,
+                    tcp_flags: SYN | ACK,
+                    state: if ordinary.protocol == 17 && !is_tracked(server) {
+                        ConntrackState::New
+                    } else {
+                        state
+                    },
+                    output: Some(self.device_to(vip)),
+                    ..ordinary
+                };
+                all.push(Traffic { opening, flow: Flow::Responses, packet });
+            }
+        }
+        all
+    }
+
+    /// The traffic of a service on one of its servers.
+    fn served(&self, rules: &RuleSet, service: &Service, server: &RealServer) -> Vec<Traffic> {
+        let mut all = Vec::new();
+        for vip in rules.addresses_of(service).into_iter().filter(|vip| server.can_serve(vip)) {
+            let to = if server.forward.is_nat() { server.address } else { vip };
+            let requests = openings(service, to, server.port).into_iter().map(|opening| {
+                let mut traffic = self.sent_by_clients(opening, to);
+                traffic.packet.input = self.device_to(server.address);
+                traffic
+            });
+            let ForwardMethod::Tun(tunnel) = server.forward else {
+                all.extend(requests);
+                continue;
+            };
+            let device = self.device(&tunnel_device(tunnel, &server.address, Family::of(&vip)));
+            all.extend(requests.map(|traffic| traffic.by(device.clone())));
+            let protocol = |number| Opening::Protocol { number, is_ipv4: server.address.is_ipv4() };
+            let outer = match tunnel {
+                Tunnel::Ipip => protocol(if vip.is_ipv4() { 4 } else { 41 }),
+                Tunnel::Gre(_) => protocol(47),
+                Tunnel::Gue { port, .. } => one_port(Protocol::Udp, port),
+            };
+            all.push(self.sent_by_nodes(outer, server.address));
+        }
+        all.extend(service.checks_of(server).filter_map(|check| {
+            let protocol = check.kind.transport()?.name().parse().ok()?;
+            let port = check.port.unwrap_or(service.endpoint(server).port());
+            (port != 0).then(|| self.sent_by_nodes(one_port(protocol, port), server.address))
+        }));
+        all
+    }
+
+    /// The link that has the VIP while this director is its VRRP master.
+    fn virtual_link(&self, rules: &RuleSet, service: &Service, vip: IpAddr) -> Option<Device> {
+        let group = rules.vips.get(&service.vip)?;
+        let (mac, instance) = (group.virtual_mac()?, group.vrrp.as_ref()?);
+        let name = virtual_link_name(mac, self.device_to(vip).index);
+        let name = instance.virtual_mac_name.as_ref().unwrap_or(&name);
+        (mac == instance.mac(vip.is_ipv4())).then(|| self.device(name))
+    }
+
+    fn sent_by_clients(&self, opening: Opening, destination: IpAddr) -> Traffic {
+        let protocol = match opening {
+            Opening::Ports(protocol, _) | Opening::AllPorts(protocol, _) => match protocol {
+                Protocol::Tcp => 6,
+                Protocol::Udp => 17,
+                Protocol::Sctp => 132,
+            },
+            Opening::Protocol { number, .. } => number,
+        };
+        let packet = Packet {
+            is_ipv4: destination.is_ipv4(),
+            protocol,
+            source: None,
+            source_port: None,
+            destination: Some(destination),
+            port: None,
+            tcp_flags: SYN,
+            state: ConntrackState::New,
+            input: self.device_to(destination),
+            output: None,
+            has_reverse_path: true,
+        };
+        Traffic { opening, flow: Flow::Ordinary, packet }
+    }
+
+    /// Without a known peer, this node's own address stands for its neighbours'.
+    fn sent_by_nodes(&self, opening: Opening, destination: IpAddr) -> Traffic {
+        let mut traffic = self.sent_by_clients(opening, destination);
+        let mut sources =
+            self.facts.intent.deployment.peer.into_iter().chain([self.own, destination]);
+        traffic.packet.source = sources.find(|source| source.is_ipv4() == destination.is_ipv4());
+        traffic
+    }
+
+    /// The interface in the network of `address`, or else the one with the node's address.
+    fn device_to(&self, address: IpAddr) -> Device {
+        let networks = || self.facts.networks.iter().filter(|own| own.interface != "lo");
+        let found = networks()
+            .find(|own| !own.is_agents() && own.is_in_network(address))
+            .or_else(|| networks().find(|own| own.address == self.own));
+        found.map_or_else(
+            || self.device(""),
+            |own| Device { name: own.interface.clone(), index: own.index },
+        )
+    }
+
+    fn device(&self, name: &str) -> Device {
+        let found = self.facts.networks.iter().find(|own| own.interface == name);
+        Device { name: name.to_owned(), index: found.map_or(0, |own| own.index) }
+    }
+}

@@ -1,0 +1,53 @@
+//! Chooses the services whose packets a director's firewall must not see as invalid. No I/O.
+
+use super::{DesiredInput, service_keys};
+use crate::kernel::{
+    ServiceKey,
+    settings::{
+        Setting,
+        director::{DROPS_INVALID, one_way},
+    },
+};
+use lvs_model::{ForwardMethod, Protocol, Service};
+use std::collections::BTreeSet;
+
+/// Above this many VIP and port pairs, ports are left out: the table is read back twice a second.
+const MAX_PORTS: usize = 1024;
+/// IPVS gives a persistent service on this port the data connections too (`ip_vs_service_find`).
+const FTP: u16 = 21;
+
+/// Empty unless the firewall drops invalid packets. Does not depend on which VIPs the director
+/// holds, so that a failover needs no transaction.
+pub(super) fn settings(input: &DesiredInput<'_>) -> Vec<Setting> {
+    if !input.observed.settings.contains_key(DROPS_INVALID) {
+        return Vec::new();
+    }
+    let (mut keys, mut addresses) = (BTreeSet::new(), BTreeSet::new());
+    for service in input.state.rules.services.values().filter(|one| is_one_way(input, one)) {
+        addresses.extend(input.state.rules.addresses_of(service));
+        let is_ftp = |key: &ServiceKey| key.port() == FTP && service.persistence.is_some();
+        let own = service_keys(&input.state, service).into_iter();
+        // Conntrack calls a datagram invalid only if it is damaged.
+        let own =
+            own.filter(|key| !matches!(key, ServiceKey::Address { protocol: Protocol::Udp, .. }));
+        keys.extend(own.map(|key| if is_ftp(&key) { on_all_ports(key) } else { key }));
+    }
+    if keys.len() > MAX_PORTS {
+        keys = keys.into_iter().map(on_all_ports).collect();
+    }
+    one_way(&keys, &addresses)
+}
+
+/// IPVS keeps conntrack entries only for source NAT.
+fn is_one_way(input: &DesiredInput<'_>, service: &Service) -> bool {
+    input.state.destinations(service).any(|server| server.forward != ForwardMethod::SourceNat)
+}
+
+fn on_all_ports(key: ServiceKey) -> ServiceKey {
+    match key {
+        ServiceKey::Address { protocol, address, .. } => {
+            ServiceKey::Address { protocol, address, port: 0 }
+        }
+        ServiceKey::Mark { .. } => key,
+    }
+}
