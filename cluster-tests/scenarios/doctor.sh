@@ -25,6 +25,22 @@ on d1 iptables-nft -A INPUT -p udp --dport 7401 -j REJECT
 expect "an iptables rule is found" finds firewall "has a rule that drops UDP port 7401"
 on d1 sh -c 'iptables-nft -F && iptables-nft -A INPUT -p tcp --dport 7400 -j ACCEPT && iptables-nft -A INPUT -j REJECT'
 expect_eq "with a final reject" "$(found firewall what | grep -oE '(TCP|UDP) port 740.|VRRP' | xargs)" "UDP port 7400 UDP port 7401 VRRP"
+
+# blocked: the agent's ports that `doctor` reports. wall RULES [DEFINITIONS]: replaces the ruleset.
+blocked() { found firewall what --roles real-server | grep -oE '(TCP|UDP) port 740.' | xargs; }
+wall() { on d1 nft "flush ruleset; table inet wall { ${2:-} chain in { type filter hook input priority 0; policy drop; $1; }; }"; }
+on d1 iptables-nft -I INPUT -p udp -m multiport --dports 53,7000:7400,9000 -m conntrack --ctstate NEW -j ACCEPT
+expect_eq "with multiport" "$(blocked)" "UDP port 7401"
+wall 'tcp dport { 22, 7400 } accept; udp dport { 53, 7000-7400, 7402-65535 } accept'
+expect_eq "with anonymous sets" "$(blocked)" "UDP port 7401"
+wall 'meta l4proto { tcp, udp } th dport @open accept' 'set open { type inet_service; flags interval; elements = { 22, 7401-65535 }; };'
+expect_eq "with a named set" "$(blocked)" "TCP port 7400 UDP port 7400"
+wall 'ip protocol . th dport @open accept' 'set open { type inet_proto . inet_service; flags interval; elements = { tcp . 7400, udp . 7401-7410 }; };'
+expect_eq "with concatenations" "$(blocked)" "UDP port 7400"
+wall 'udp dport vmap { 7400 : drop, 7401 : jump ours }; tcp dport != { 23, 25 } accept' 'chain ours { accept; }; chain unused { udp dport 7400 accept; };'
+expect_eq "with a verdict map and an inverted set" "$(blocked)" "UDP port 7400"
+wall 'iif lo accept; ct state established accept; ip saddr 192.0.2.1 accept; ip saddr 10.0.0.0/24 meta l4proto udp accept'
+expect_eq "with trusted sources" "$(blocked)" "TCP port 7400"
 on d1 nft flush ruleset
 
 start squatter on d1 socat -u UDP-RECV:7401 /dev/null
