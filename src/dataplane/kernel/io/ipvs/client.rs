@@ -6,7 +6,7 @@ use super::{
     frame::{Attributes, KernelRefusal, Request},
     listing::{one_timeout, read_counters, read_listed_dest, read_timeouts},
     socket::{DumpStatus, RequestResult, Socket},
-    tracked,
+    tracked, tunnel_types,
     wire::{self, Listed, attribute, command, nested},
 };
 use crate::kernel::{
@@ -15,6 +15,7 @@ use crate::kernel::{
     hash_order::depends_on_order,
     io::table_size::{self, PROC_FILE},
     listing::{IpvsState, ListedService, Listing, Timeouts, WantedConnections, sort_key},
+    release::Release,
 };
 use lvs_base::errors::with_sources;
 use lvs_model::MODULE_PACKAGES;
@@ -139,7 +140,11 @@ impl Ipvs {
                 return steps.iter().map(|step| fail(step)).collect();
             }
         };
-        let mut failures = Vec::new();
+        let release = Release::parse(&rustix::system::uname().release().to_string_lossy());
+        let (mut failures, mut steps) = (Vec::new(), steps.to_vec());
+        steps.retain(|step| {
+            tunnel_types::refusal(step, release).map(|refusal| failures.push(refusal)).is_none()
+        });
         for run in
             steps.chunk_by(|one, next| !tracked::is_tracked(one) && !tracked::is_tracked(next))
         {
@@ -503,7 +508,9 @@ fn describe_missing_module(options: &ServiceOptions, is_loaded: impl Fn(&str) ->
 pub async fn load_modules() {
     for (module, loaded_marker) in [(IP_VS, PROC_FILE), ("fou", "/sys/module/fou")] {
         if !Path::new(loaded_marker).exists() {
-            tracing::debug!(module, said = modprobe(module).await, "ran modprobe");
+            // Not inside the macro, which evaluates its fields only at that log level.
+            let said = modprobe(module).await;
+            tracing::debug!(module, said, "ran modprobe");
         }
     }
 }

@@ -11,6 +11,7 @@ mod slices;
 pub(crate) mod socket;
 mod summary;
 mod tracked;
+mod tunnel_types;
 pub mod wire;
 
 pub use client::{Ipvs, load_modules};
