@@ -123,6 +123,9 @@ static_cargo() {
   local triple profile=() flags=$UNOPTIMISED_FLAGS
   triple=${TRIPLE:-$(host_triple)}
   [ "$1" = dev ] || profile=(--profile "$1") flags='-C target-feature=+crt-static'
+  # Static arm64 programs are never position-independent, and code compiled to be so overflows the
+  # 32 KB of global offset table that glibc can address.
+  [[ $triple != aarch64-* ]] || flags+=' -C relocation-model=static'
   (cd "$ROOT" && RUSTFLAGS="${RUSTFLAGS:-} $flags" cargo "$2" "${profile[@]}" --target "$triple" "${@:3}")
 }
 
