@@ -27,7 +27,7 @@ stage() {
 }
 
 make_deb() { # FILE
-  local tree maintainer size changelog=changelog.gz compression=xz
+  local tree maintainer size changelog=changelog.gz compression=(-Zxz)
   stage deb
   rm -r "$tree/usr/share/licenses"
   [ -z "$pages" ] || mv "$tree"/usr/share/zsh/{site-functions,vendor-completions}
@@ -50,8 +50,8 @@ make_deb() { # FILE
   size=$(du -sk --apparent-size --exclude=DEBIAN "$tree" | cut -f 1)
   sed -e '/^#/d' -e "s|@VERSION@|$version|" -e "s|@ARCH@|$arch|" -e "s|@SIZE@|$size|" scripts/debian/control >"$tree/DEBIAN/control"
   # Debian 11 cannot unpack zstd, which is the default on Ubuntu.
-  [ -z "$fast" ] || compression=none
-  dpkg-deb --root-owner-group -Z$compression --build "$tree" "$1"
+  [ -z "$fast" ] || compression=(-Zgzip -z1)
+  dpkg-deb --root-owner-group "${compression[@]}" --build "$tree" "$1"
 }
 
 # Prints RPM's VERSION-RELEASE. As in Debian, what follows the last hyphen numbers the packaging.
