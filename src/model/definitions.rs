@@ -98,3 +98,10 @@ pub struct Selection {
     /// The settings of each selected server. Its name and address are placeholders.
     pub template: RealServer,
 }
+
+impl Selection {
+    /// True if a node with these labels has all that the selection requires.
+    pub fn matches(&self, labels: &Labels) -> bool {
+        self.labels.iter().all(|(name, value)| labels.get(name) == Some(value))
+    }
+}

@@ -77,9 +77,7 @@ async fn rules(args: &Args, status: &Status) -> Option<RuleSet> {
     let mut rules = cluster::parse("the cluster's configuration", &exported).ok()?;
     let me = status.nodes.iter().find(|node| node.name == status.this)?;
     for service in rules.services.values_mut() {
-        if let Some(selection) = service.selection().filter(|pool| {
-            pool.labels.iter().all(|(name, value)| me.labels.get(name) == Some(value))
-        }) {
+        if let Some(selection) = service.selection().filter(|pool| pool.matches(&me.labels)) {
             let server = RealServer { address: me.address.ip(), ..selection.template.clone() };
             service.servers.insert(server.name.clone(), server);
         }

@@ -26,9 +26,8 @@ pub(super) fn reselect(
     let mut changed: Option<RuleSet> = None;
     for (service, selection) in selecting {
         let has_labels = |node: &&NodeRecord| {
-            let own = labels.get(&node.name);
-            let has = |(name, value)| own.and_then(|own| own.get(name)) == Some(value);
-            node.roles.has(Role::RealServer) && selection.labels.iter().all(has)
+            node.roles.has(Role::RealServer)
+                && selection.matches(labels.get(&node.name).unwrap_or(&Labels::new()))
         };
         let wanted: Vec<RealServer> = nodes
             .values()

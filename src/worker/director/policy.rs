@@ -10,10 +10,12 @@ use super::{
 use crate::{bgp::announces, replication::replica_task::Replica};
 use lvs_base::clock::BootInstant;
 use lvs_cluster::gossip::ClusterView;
-use lvs_dataplane::kernel::io::Restriction;
-use lvs_dataplane::reconcile::{
-    ReachInput, ReconcileReport, Unprogrammed, UnreachablePool, VipsReady, path_graces,
-    pools_found_down, unreachable_pools,
+use lvs_dataplane::{
+    kernel::io::Restriction,
+    reconcile::{
+        ReachInput, ReconcileReport, Unprogrammed, UnreachablePool, VipsReady, path_graces,
+        pools_found_down, unreachable_pools,
+    },
 };
 use lvs_health::{TrackStates, fitness_by_group};
 use lvs_model::{

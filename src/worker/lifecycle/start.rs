@@ -41,8 +41,7 @@ use lvs_cluster::{
     },
 };
 use lvs_dataplane::{
-    kernel::io::Linux,
-    kernel::io::Restriction,
+    kernel::io::{Linux, Restriction},
     reconcile::{self, InputSource, Owned},
 };
 use lvs_events::{MoveNotifier, MoveSources};

@@ -54,7 +54,7 @@ pub(in crate::commands) struct Intent {
     pub(in crate::commands) deployment: Deployment,
 }
 
-/// What is known about the node's place in its cluster.
+/// The node's name, listeners, peer and cluster configuration, where they are known.
 #[derive(Clone, Debug, Default)]
 pub(in crate::commands) struct Deployment {
     pub(in crate::commands) rules: Option<RuleSet>,

@@ -3,7 +3,7 @@
 use super::facts::{Deployment, Facts};
 use lvs_dataplane::kernel::{
     Family,
-    io::{ConntrackState, Device, Packet, virtual_link_name},
+    io::{ConntrackState, Device, Packet, protocol_byte, virtual_link_name},
     tunnel_device,
 };
 use lvs_model::{
@@ -19,7 +19,7 @@ pub(super) const SYN: u8 = 0x02;
 pub(super) const ACK: u8 = 0x10;
 pub(super) const FIN: u8 = 0x01;
 
-/// What a firewall rule would have to name.
+/// The ports or IP protocol that a firewall rule must allow.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Opening {
     Ports(Protocol, PortRange),
@@ -258,11 +258,7 @@ impl Node<'_> {
 
     fn sent_by_clients(&self, opening: Opening, destination: IpAddr) -> Traffic {
         let protocol = match opening {
-            Opening::Ports(protocol, _) | Opening::AllPorts(protocol, _) => match protocol {
-                Protocol::Tcp => 6,
-                Protocol::Udp => 17,
-                Protocol::Sctp => 132,
-            },
+            Opening::Ports(protocol, _) | Opening::AllPorts(protocol, _) => protocol_byte(protocol),
             Opening::Protocol { number, .. } => number,
         };
         let packet = Packet {

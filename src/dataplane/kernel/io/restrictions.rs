@@ -48,7 +48,7 @@ impl Restriction {
         }
     }
 
-    /// What it means for a node with these roles, if anything.
+    /// Returns the problem that this causes on a node with these roles, if any.
     pub fn problem(self, roles: &Roles) -> Option<Restricted> {
         let (is_director, is_server) = (roles.has(Role::Director), roles.has(Role::RealServer));
         let (severity, effect) = match self {

@@ -102,7 +102,7 @@ impl HandoverTable {
         Ok(())
     }
 
-    /// Whether the kernel lacks owned tables, or nftables altogether. It tries an empty table,
+    /// True if the kernel lacks owned tables, or nftables altogether. It tries an empty table,
     /// which ends with its socket. Blocks while another transaction runs.
     pub fn is_unsupported() -> bool {
         use libc::{EAFNOSUPPORT, EINVAL, EOPNOTSUPP, EPROTONOSUPPORT};

@@ -2,7 +2,7 @@
 
 pub(crate) mod accept;
 pub(crate) mod batch;
-mod fields;
+pub(crate) mod fields;
 mod firewall;
 pub(crate) mod handover;
 mod keys;

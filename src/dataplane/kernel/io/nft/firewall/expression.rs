@@ -44,7 +44,7 @@ pub(super) enum Field {
     State,
     /// The conntrack flags, such as `dnat`.
     Status,
-    /// Whether the route to the source leaves by the input interface.
+    /// True if the route to the source leaves by the input interface.
     ReversePath,
     Unknown,
 }

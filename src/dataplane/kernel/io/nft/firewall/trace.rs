@@ -93,7 +93,7 @@ impl Ruleset {
     }
 }
 
-/// How the conditions so far apply to the packet.
+/// The result of testing the packet against the conditions so far.
 #[derive(Clone, Copy)]
 struct Match {
     is_certain: bool,
@@ -193,7 +193,7 @@ impl Packet {
         None
     }
 
-    /// What a condition on this field says about a drop.
+    /// Returns the block reason of a rule that tests this field, if the field implies one.
     fn reason(&self, field: Field) -> Option<BlockReason> {
         let is_named = match (self.port, self.source_port) {
             (Some(_), _) => field == Field::Transport(2),
@@ -277,7 +277,7 @@ mod tests {
         [conditions.concat(), vec![Expression::Verdict(verdict)]].concat()
     }
 
-    /// Why a SYN from 10.0.0.12 to this port does not pass an input chain that drops by default.
+    /// The block reason for a SYN from 10.0.0.12 to this port. The input chain drops by default.
     fn reason(
         port: u16,
         input: &[Vec<Expression>],
