@@ -5,8 +5,8 @@
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib/systemd.sh"
 . "$(dirname "$0")/lib/package.sh"
+. "$(dirname "$0")/lib/packaged-cluster.sh"
 
-nodes=(r1 d2 d1) config=/etc/lvs-agent/agent.toml
 mkdir "$SCRATCH/old"
 git -C "$project" archive 0badd444 Cargo.toml scripts/debian | tar -x -C "$SCRATCH/old" || give_up "0badd444 is not in the history"
 build_package old "$SCRATCH/old" "$LVS_LAB_RELEASED_0badd444"
@@ -16,27 +16,19 @@ for name in old new; do VERSION[$name]=$(dpkg-deb --field "$SCRATCH/$name.deb" V
 
 expect_output() { expect "dpkg prints '$1'" grep -qF -- "$1" "$SCRATCH/last-output"; }
 installed() { debian "$1" dpkg-query -W -f '${Version}' lvs-agent; }
-running() { debian "$1" lvs-agent status --json | jq -r '"\(.version) \(.guard_version)"'; }
-in_service() { held && both sends_to r1; }
 
 echo "== A cluster is set up with the old package"
 for host in "${nodes[@]}"; do
   boot_debian "$host" && install_package "$host" old || give_up "the old package is not installed on $host"
-  role=director && [ "$host" != r1 ] || role=real-server
-  show_output debian "$host" lvs-agent configure --node "$host" --roles $role || give_up "$host is not configured"
-  on "$host" cat $config >"$SCRATCH/$host.toml"
+  configure_node "$host"
 done
-token=$(debian d1 lvs-agent init --json | jq -r .token.token)
-for host in d2 r1; do show_output debian $host lvs-agent join 10.0.0.11 --token "$token" || give_up "$host does not join"; done
-sed '/^name = "r2"/,$d' "$LVS_LAB_CLUSTER" | sed '$d' | show_output debian d1 lvs-agent apply - || give_up "the configuration is refused"
-expect "the cluster serves" wait_until 30 in_service
+form_packaged_cluster
 
 switch_to() { # PACKAGE HOST…
   local host
   for host in "${@:2}"; do
     expect "$host takes the $1 package" install_package "$host" "$1"
-    expect_eq "worker and guard of $host" "$(running "$host")" "${VERSION[$1]} ${VERSION[$1]}"
-    expect "agent.toml of $host is unchanged" on "$host" cmp -s - $config <"$SCRATCH/$host.toml"
+    expect_switched "$host" "$1"
   done
 }
 start probe on c probe http "http://$VIP/" --every 50 --for 900

@@ -5,8 +5,8 @@
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib/systemd.sh"
 . "$(dirname "$0")/lib/package.sh"
+. "$(dirname "$0")/lib/packaged-cluster.sh"
 
-nodes=(r1 d2 d1) config=/etc/lvs-agent/agent.toml
 pack old "$LVS_LAB_RELEASED_939d5086" rpm,tar && pack new "$agent" rpm,tar || give_up "the packages were not built"
 declare -A VERSION=([old]=0.2.0 [new]=$("$agent" version --json | jq -r .version))
 expect_eq "verified checksums" "$(cd "$SCRATCH/new" && sha256sum --check SHA256SUMS | grep -c ': OK$')" 2
@@ -27,8 +27,6 @@ take() {
   esac </dev/null
 }
 installed() { debian "$1" lvs-agent version --json | jq -r .version; }
-running() { debian "$1" lvs-agent status --json | jq -r '"\(.version) \(.guard_version)"'; }
-in_service() { held && both sends_to r1; }
 # Lists what the host has of lvs-agent in /usr and among the units.
 files() { inside "$1" find /run/usr /etc/systemd/system -path '*lvs-agent*' ! -type c; }
 
@@ -40,22 +38,16 @@ for host in d1 d2 r1; do
   expect "agent.toml of $host is the template" on "$host" cmp -s - $config <"$project/scripts/debian/agent.toml"
   # The hosts share /etc/passwd.
   [ $host != d1 ] || expect "the RPM creates the user for check scripts" inside d1 grep -q ^lvs-check: /etc/passwd
-  role=director && [ "$host" != r1 ] || role=real-server
-  show_output debian "$host" lvs-agent configure --node "$host" --roles $role || give_up "$host is not configured"
-  on "$host" cat $config >"$SCRATCH/$host.toml"
+  configure_node "$host"
 done
 refused "the installer beside the RPM" "use dnf" debian d1 sh -c "$project/scripts/install --remove"
-token=$(debian d1 lvs-agent init --json | jq -r .token.token)
-for host in d2 r1; do show_output debian $host lvs-agent join 10.0.0.11 --token "$token" || give_up "$host does not join"; done
-sed '/^name = "r2"/,$d' "$LVS_LAB_CLUSTER" | sed '$d' | show_output debian d1 lvs-agent apply - || give_up "the configuration is refused"
-expect "the cluster serves" wait_until 30 in_service
+form_packaged_cluster
 
 switch_to() { # PACKAGE HOST…
   local host
   for host in "${@:2}"; do
     expect "$host takes the $1 package" show_output take "$host" "$1"
-    expect_eq "worker and guard of $host" "$(running "$host")" "${VERSION[$1]} ${VERSION[$1]}"
-    expect "agent.toml of $host is unchanged" on "$host" cmp -s - $config <"$SCRATCH/$host.toml"
+    expect_switched "$host" "$1"
     expect "the service of $host stays enabled" debian "$host" systemctl is-enabled -q lvs-agent
   done
 }
