@@ -1,4 +1,4 @@
-# What happens to a node around an installation. The .deb's maintainer scripts, the RPM's scriptlets
+# The steps of installation, upgrade and removal. The .deb's maintainer scripts, the RPM's scriptlets
 # and the tarball's installer all contain this file, with the values between @ signs filled in.
 # It must have no percent sign, which rpmbuild would expand.
 # shellcheck shell=sh
