@@ -75,9 +75,7 @@ impl Rating {
 
 /// Returns true if the service has a healthy server that accepts new connections.
 pub(crate) fn has_usable_server(service: &ServiceStatus) -> bool {
-    service.servers.iter().any(|server| {
-        server.state == Rotation::In && server.verdict != VerdictStatus::Down && weight(server) > 0
-    })
+    service.servers.iter().any(ServerStatus::is_usable)
 }
 
 /// The conditions of a status, indexed for rating.

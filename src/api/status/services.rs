@@ -1,7 +1,7 @@
 //! Services and servers in the response of `GET /v1/status`.
 
 use super::{NodeStatus, traffic::Traffic};
-use crate::endpoints::servers::MaintenanceStatus;
+use crate::{describe::weight, endpoints::servers::MaintenanceStatus};
 use lvs_model::{
     Condition, NodeName, Protocol, Scheduler, Scope, ServerName, ServiceName, VipName,
 };
@@ -207,6 +207,11 @@ impl ServiceStatus {
 }
 
 impl ServerStatus {
+    /// Returns true if the server is not down and accepts new connections.
+    pub fn is_usable(&self) -> bool {
+        self.state == Rotation::In && self.verdict != VerdictStatus::Down && weight(self) > 0
+    }
+
     /// Returns true if the server runs on `node`. Older agents report only its address.
     pub fn runs_on(&self, node: &NodeStatus) -> bool {
         self.node.as_ref().map_or(self.address.ip() == node.address.ip(), |name| *name == node.name)
