@@ -22,6 +22,6 @@ stop-agent "$first"
 expect "the VIP is on $(other "$first")" wait_until 2 holds "$(other "$first")"
 collect probe
 figure handover_outage_ms "$(value outage_ms "$LINE")"
-expect_eq failed_during_handover "$(value failed "$LINE")" 0
+expect_eq "failed requests during handover" "$(value failed "$LINE")" 0
 collect watch
-expect_eq arp_macs_max "$(value arp_macs_max "$LINE")" 1
+expect_eq "most MACs that answer ARP" "$(value arp_macs_max "$LINE")" 1

@@ -35,7 +35,7 @@ echo "== d2 admits only its uplink, and no client sends"
 firewall 'iifname != { lo, eth0 } drop'
 sleep 6
 expect "d2 is not degraded" fitness_is r1 ""
-expect "status tells of the probes" has_condition "bgp_probes_blocked d2"
+expect "status mentions the probes" has_condition "bgp_probes_blocked d2"
 expect "health is OK" show_output on d1 lvs-agent health
 
 echo "== d2 admits only clients to the service"

@@ -21,7 +21,7 @@ power-off "$first"
 collect probe
 expect_le failover_outage_ms "$(value outage_ms "$LINE")" 500
 collect watch
-expect_eq holders_max "$(value holders_max "$LINE")" 1
+expect_eq "most holders at a time" "$(value holders_max "$LINE")" 1
 expect "the VIP has moved" holds "$(other "$first")"
 expect "it serves there" serves_client
 

@@ -19,8 +19,8 @@ cat "$SCRATCH/out"
 expect "the wrong scheduler is named with its place" grep -q "bad.toml:$wrong_scheduler" "$SCRATCH/out"
 expect "the wrong address is named with its place" grep -q "bad.toml:$wrong_address" "$SCRATCH/out"
 echo 'this is [not toml' >"$SCRATCH/worse.toml"
-expect "a file that is no TOML is refused" not on d1 lvs-agent apply "$SCRATCH/worse.toml"
-expect "a file that is not there is refused" not on d1 lvs-agent apply "$SCRATCH/none.toml"
+expect "a file that is not TOML is refused" not on d1 lvs-agent apply "$SCRATCH/worse.toml"
+expect "a missing file is refused" not on d1 lvs-agent apply "$SCRATCH/none.toml"
 # wrong NAME WORDS FILE: plan, plan --offline and apply all print WORDS and exit 2.
 wrong() {
   local how

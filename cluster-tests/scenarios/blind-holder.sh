@@ -32,7 +32,7 @@ collect probe
 figure failed_requests "$(value failed "$LINE")"
 figure outage_ms "$(value outage_ms "$LINE")"
 collect after
-expect_eq failed_afterwards "$(value failed "$LINE")" 0
+expect_eq "failed requests afterwards" "$(value failed "$LINE")" 0
 
 restore_path "$first"
 expect "$first is fit again" wait_until 20 fitness_is "$second" ""
@@ -56,7 +56,7 @@ first=$(holder)
 second=$(other "$first")
 gives_time() { on "$first" lvs-agent status --json | grep -q "it will be taken out after 3s"; }
 blind "$first" r1
-expect "$first reports that it gives r1 time" wait_until 3 gives_time
+expect "$first reports the grace period of r1" wait_until 3 gives_time
 expect "$first still has all servers in rotation" sends_to_all "$first"
 expect "$first excludes r1 after the grace period" wait_until 8 not sends_to "$first" r1
 expect_ge grace_ms "$WAITED" 1500
@@ -82,4 +82,4 @@ expect "the VIP is where it was" holds "$first"
 expect "no director was degraded" not logged "degraded for a VIP group" d1 d2
 end watch
 collect watch
-expect_eq arp_macs_max "$(value arp_macs_max "$LINE")" 1
+expect_eq "most MACs that answer ARP" "$(value arp_macs_max "$LINE")" 1

@@ -103,7 +103,7 @@ expect "udp: all servers are up" wait_until 15 verdicts up
 expect "udp: and in" wait-pool r1 d1 d2 --within 10
 now_ms BEGUN
 end answer-r1
-expect "udp: a server that has ended is out" wait-pool r1 d1 d2 --out --within 20
+expect "udp: a stopped server is out of rotation" wait-pool r1 d1 d2 --out --within 20
 now_ms NOW
 expect_le udp.isolated_ms $((NOW - BEGUN)) 100
 expect "udp: the reason is reported" wait_until 5 explains 'no process listens on 10\.0\.0\.21:5300'

@@ -23,7 +23,7 @@ expect "$first reports its clock in status" wait_until 3 problem "$first" "this 
 expect "$second names $first" wait_until 10 problem "$second" "clock of node n[0-9]+ runs [45][.][0-9]% slow"
 collect probe
 expect_le "outage_ms_of_the_hand_over" "$(value outage_ms "$LINE")" 50
-expect "$first has nothing against its clock once it runs right" wait_until 60 not problem "$first" "this node's clock"
+expect "$first reports no clock fault once its clock is correct" wait_until 60 not problem "$first" "this node's clock"
 expect "$second no longer reports the clock" wait_until 15 not problem "$second" "clock of node"
 expect "the VIP stays on $second" holds "$second"
 stop-agent "$second" || give_up "the agent of $second does not stop"
@@ -37,9 +37,9 @@ start probe on c probe http "http://$VIP/" --every 5 --for 40
 expect "the clock of r3 is fast from now on" skew r3 50 25
 expect "r3 reports its clock in status" wait_until 20 problem r3 "this node's clock runs [45][.][0-9]% faster than most voters' clocks"
 expect "$first names r3" wait_until 10 problem "$first" "clock of node n[0-9]+ runs [45][.][0-9]% fast"
-expect "r3 has nothing against its clock once it runs right" wait_until 30 not problem r3 "this node's clock"
+expect "r3 reports no clock fault once its clock is correct" wait_until 30 not problem r3 "this node's clock"
 collect probe
-expect_eq "requests_failed_with_a_voter_whose_clock_is_fast" "$(value failed "$LINE")" 0
+expect_eq "failed requests with a voter whose clock is fast" "$(value failed "$LINE")" 0
 expect "the VIP stays on $first" holds "$first"
 end skew_r3 || give_up "the clock of r3 was not skewed until here"
 expect "no agent panicked" no_panic

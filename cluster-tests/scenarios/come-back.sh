@@ -11,7 +11,7 @@ day() { sleep 65 && { clock-ahead 86400 || figure clock_not_set 1; } && sleep 5;
 
 power-off r3
 day
-expect "the cluster is well after a day" on d1 lvs-agent apply "$LVS_LAB_CLUSTER"
+expect "the cluster is healthy after a day" on d1 lvs-agent apply "$LVS_LAB_CLUSTER"
 power-on r3
 expect "r3 comes back by itself" wait_until 30 in_service
 figure old_disk_back_ms "$WAITED"

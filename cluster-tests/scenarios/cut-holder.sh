@@ -16,12 +16,12 @@ figure handover_ms "$WAITED"
 expect "$first has released the VIP" wait_until 3 logged "VIP released" "$first"
 # The guard locks the code that removes a VIP before it adds one, so it needs no disk read at the
 # deadline.
-expect_eq pages_to_map_for_the_removal "$(value page_faults "$(logged "VIP released" "$first")")" 0
+expect_eq "page faults during the removal" "$(value page_faults "$(logged "VIP released" "$first")")" 0
 collect probe
 expect_le outage_ms "$(value outage_ms "$LINE")" 500
 collect watch
 figure holders_max "$(value holders_max "$LINE")"
-expect_eq arp_macs_max "$(value arp_macs_max "$LINE")" 1
+expect_eq "most MACs that answer ARP" "$(value arp_macs_max "$LINE")" 1
 # The isolated director receives nothing, so it does not claim the VIP in fallback mode.
 expect "$second alone has the VIP" holds "$second"
 start probe on c probe http "http://$VIP/" --every 5 --for 6
@@ -32,5 +32,5 @@ start after watch-holders --every 5 --for 8
 collect probe
 expect_le outage_of_its_return_ms "$(value outage_ms "$LINE")" 200
 collect after
-expect_eq arp_macs_max_afterwards "$(value arp_macs_max "$LINE")" 1
+expect_eq "most MACs that answer ARP afterwards" "$(value arp_macs_max "$LINE")" 1
 expect "one director holds the VIP" held

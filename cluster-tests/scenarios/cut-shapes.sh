@@ -211,7 +211,7 @@ for ((n = 0; n < $(short_or_long 2 40); n++)); do any; done
 spoiled loss30 "$(short_or_long 15 70)" loss 16.33
 spoiled jitter200 "$(short_or_long 15 70)" delay 50 50
 
-expect_eq holders_max "$HOLDERS" 1
+expect_eq "most holders at a time" "$HOLDERS" 1
 for class in bridge leaves chain star one_way any; do
   case $class in
   any) missed $class.dark - 330 && missed $class.outage - 340 ;;

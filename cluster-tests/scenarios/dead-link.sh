@@ -51,7 +51,7 @@ lost() {
   expect "$name: a link that has just come back is waited for" problem "$first" "interface eth1 has been up for less than a second"
   expect "$name: $first reports no problem once the link is stable" wait_until 3 not problem "$first" "interface eth1"
   collect probe
-  expect_eq "${name}_failed_on_return" "$(value failed "$LINE")" 0
+  expect_eq "$name: failed requests when the link returns" "$(value failed "$LINE")" 0
   expect "$name: the second VIP stays on $second" second_by "$second"
 }
 set_here() { ip -n "$2" link set eth1 "$1"; }

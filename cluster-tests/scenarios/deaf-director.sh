@@ -26,7 +26,7 @@ mark
 start probe on c probe http "http://$VIP/" --every 20 --for 3
 deafen "$second"
 collect probe
-expect_eq failed_with_a_deaf_standby "$(value failed "$LINE")" 0
+expect_eq "failed requests with a deaf standby" "$(value failed "$LINE")" 0
 expect "the deaf standby claims nothing" not logged "VIP acquired" "$second"
 expect "it logs why" wait_until 2 logged "no host responds on the VIP's network" "$second"
 heal
@@ -52,7 +52,7 @@ expect "$second holds the VIP in fallback mode" wait_until 3 logged "VIP acquire
 deafen "$second"
 expect "deaf, it releases the VIP" wait_until 2 logged "nothing is received on the VIP's network" "$second"
 sleep 0.5
-expect_eq holders_while_deaf "$(holder)" ""
+expect_eq "holders while deaf" "$(holder)" ""
 
 # It restarts alone with a client, and has no gateway.
 heal

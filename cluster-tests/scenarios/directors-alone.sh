@@ -19,7 +19,7 @@ watching 6
 sleep 1
 agents_cut "$first"
 collect watch
-expect_eq arp_macs_max_one_alone "$(value arp_macs_max "$LINE")" 1
+expect_eq "most MACs that answer ARP with one director left" "$(value arp_macs_max "$LINE")" 1
 collect probe
 expect_le outage_ms_one_alone "$(value outage_ms "$LINE")" 600
 expect "$second holds the VIP" holds "$second"
@@ -28,7 +28,7 @@ watching 3
 sleep 1
 agents_heal
 collect watch
-expect_eq changes_one_back "$(value changes "$LINE")" 0
+expect_eq "changes of holder when the other returns" "$(value changes "$LINE")" 0
 collect probe
-expect_eq failed_one_back "$(value failed "$LINE")" 0
+expect_eq "failed requests when the other returns" "$(value failed "$LINE")" 0
 expect "no panic" no_panic

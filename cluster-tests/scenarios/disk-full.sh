@@ -24,7 +24,7 @@ while [ $applied -lt 60 ] && not complains; do
 done
 figure applied_until_full $applied
 expect "$node reports where it cannot write" complains
-expect "the others go on" on d1 lvs-agent apply "$LVS_LAB_CLUSTER"
+expect "the others continue" on d1 lvs-agent apply "$LVS_LAB_CLUSTER"
 expect "both directors have all servers in rotation" wait_until 5 both sends_to_all
 on $node rm /var/lib/lvs-agent/ballast
 agent-pids $node >/dev/null || start-agent $node
@@ -33,4 +33,4 @@ expect "$node catches up once there is room" wait_until 15 caught_up
 collect probe
 expect_eq failed "$(value failed "$LINE")" 0
 collect watch
-expect_eq changes_of_holder "$(value changes "$LINE")" 0
+expect_eq "changes of holder" "$(value changes "$LINE")" 0

@@ -28,6 +28,6 @@ for scheduler in wlc rr; do
     fi
   done
   collect watch
-  expect_eq "$scheduler.arp_macs_max" "$(value arp_macs_max "$LINE")" 1
-  expect_eq "$scheduler.arp_answered_by" "$(value arp "$LINE" | sed 's/:.*//')" "$director"
+  expect_eq "$scheduler: most MACs that answer ARP" "$(value arp_macs_max "$LINE")" 1
+  expect_eq "$scheduler: the host that answers ARP" "$(value arp "$LINE" | sed 's/:.*//')" "$director"
 done

@@ -56,7 +56,7 @@ expect_le "ms from the last connection's end to that of the drain" $((NOW - BEGU
 show_output on d1 lvs-agent apply "$SCRATCH/dns.toml"
 flows() { on "$(holder)" ipvsadm -Ln -u "$VIP:5300" | awk '$2 == "10.0.0.21:5300" { print $6 }'; }
 has_flows() { [ "$(flows)" = "$1" ]; }
-expect "UDP: the server is in" wait_until 10 has_flows 0
+expect "UDP: the server is in rotation" wait_until 10 has_flows 0
 start answer on r1 perl "$SCRATCH/answer.pl" r1 "udp,$VIP,5300"
 sleep 0.5
 start ask on c perl -MIO::Socket::INET -e '

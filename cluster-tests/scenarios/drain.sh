@@ -35,7 +35,7 @@ kill -STOP "$held"
 led_anew() { local now && now=$(leader) && [ -n "$now" ] && [ "$now" != "$former" ]; }
 expect "another node leads than $former" wait_until 8 led_anew
 kill -9 "$held" "$(worker d1)" 2>/dev/null
-expect "r1 is drained still" wait_until 10 state_is r1 "out drained 2"
+expect "r1 is still drained" wait_until 10 state_is r1 "out drained 2"
 expect "both directors give it nothing new" both weighs r1 0
 expect "the drain waits" kill -0 "${PIDS[drain]}"
 

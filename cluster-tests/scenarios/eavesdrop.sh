@@ -22,7 +22,7 @@ on d1 lvs-agent status >"$SCRATCH/status"
 power-off "$(holder)"
 expect "the other director takes over" wait_until 5 held
 collect capture
-expect_eq frames_lost "$(value lost "$LINE")" 0
+expect_eq "frames lost" "$(value lost "$LINE")" 0
 
 # Search for the middle of each private key on disk. Ed25519 in PKCS#8 ends with the 32-byte seed.
 hex=()
@@ -43,4 +43,4 @@ expect_eq readable "$(value readable "$LINE")" 0
 # Control: the same search finds the plaintext of HTTP health checks.
 start control eavesdrop "$SCRATCH/all.pcap" --ports 80 health-of-the-shop
 collect control
-expect_eq readable_on_port_80 "$(value readable "$LINE")" 1
+expect_eq "readable text on port 80" "$(value readable "$LINE")" 1

@@ -20,7 +20,7 @@ in_pool() { [ "$(on "$(holder)" ipvsadm -Sn | grep -c -- '-a ')" = "$1" ]; }
 # wrong NAME COUNT KEYS: all checks fail under traffic, and COUNT servers stay in rotation.
 wrong() {
   pool 80 "$3" "1 2 3"
-  expect "$1: all are in" wait_until 10 in_pool 3
+  expect "$1: all servers are in rotation" wait_until 10 in_pool 3
   start probe on c probe http "http://$VIP/" --every 10 --for 8
   pool 9 "$3" "1 2 3"
   expect "$1: $2 of 3 stay in" wait_until 8 in_pool "$2"
@@ -65,9 +65,9 @@ expect "sorry server: it goes when the others are back" wait_until 25 in_pool 2
 
 # Below `quorum` the sorry server takes over, although one server is healthy.
 pool 80 'quorum = 2\n[service.sorry_server]\naddress = "10.0.0.23"\nport = 80\nsource_nat = true' "1 2"
-expect "quorum: both servers are in" wait_until 10 in_pool 2
+expect "quorum: both servers are in rotation" wait_until 10 in_pool 2
 crash-web r2
-expect "quorum: with one server left the sorry server is in" wait_until 5 sorry
+expect "quorum: with one server left the sorry server is in rotation" wait_until 5 sorry
 expect "quorum: it is in alone" in_pool 1
 start probe on c probe http "http://$VIP/" --every 10 --for 2
 collect probe
@@ -80,7 +80,7 @@ start-web r2
 expect "quorum: both servers are back" wait_until 10 in_pool 2
 
 pool 80 'inhibit = true' "1 2 3"
-expect "inhibit: all are in" wait_until 10 in_pool 3
+expect "inhibit: all servers are in rotation" wait_until 10 in_pool 3
 crash-web r1
 inhibited() { on "$(holder)" ipvsadm -Ln | awk '$2 == "10.0.0.21:80" && $4 == 0 { found = 1 } END { exit !found }'; }
 expect "inhibit: r1 stays with weight 0" wait_until 5 inhibited

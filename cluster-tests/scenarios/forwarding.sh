@@ -118,7 +118,7 @@ expect_eq "dr: clients send segments of a whole packet" "$(segments)" " mss:1448
 } >"$SCRATCH/ranges.toml"
 expect "ranges are applied" show_output on d1 lvs-agent apply "$SCRATCH/ranges.toml"
 answered_on_each() { for n in 100 101 103; do on c curl -sf -m 0.3 -o /dev/null "http://10.0.0.$n/" || return; done; }
-expect "the port amid a range is answered on the first, a middle and the last address" wait_until 15 answered_on_each
+expect "a port inside a range is answered on the first, a middle and the last address" wait_until 15 answered_on_each
 expect "another port of the list answers, too" echoed 7
 
 # After all these methods, `leave` restores the server's original state.

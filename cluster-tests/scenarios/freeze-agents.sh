@@ -18,13 +18,13 @@ frozen() {
   collect probe
   expect_le "outage_ms_$name" "$(value outage_ms "$LINE")" "$OUTAGE"
   collect watch
-  expect_eq "arp_macs_max_$name" "$(value arp_macs_max "$LINE")" 1
+  expect_eq "$name: most MACs that answer ARP" "$(value arp_macs_max "$LINE")" 1
   sleep 7.5
   start watch watch-holders --every 2 --arp-every 2 --for 2
   sleep 0.5
   kill -CONT "${pids[@]}"
   collect watch
-  expect_eq "arp_macs_max_as_it_goes_on_$name" "$(value arp_macs_max "$LINE")" 1
+  expect_eq "$name: most MACs that answer ARP after it resumes" "$(value arp_macs_max "$LINE")" 1
   expect "the cluster serves again" wait_until 30 serves
 }
 

@@ -23,7 +23,7 @@ edit removal_of_the_service -D -t "$VIP:80"
 # takes it, and it is logged as drift.
 mark
 on "$director" ip addr del "$VIP/32" dev eth0 || give_up "the VIP stays"
-expect "removal of the VIP manually is restored" wait_until 3 holds "$director"
+expect "a VIP removed by hand is restored" wait_until 3 holds "$director"
 expect_le "removal_of_the_vip_back_ms" "$WAITED" 1000
 sleep 2
 since() { tail -n +$((MARK[$LVS_LAB_LOG/$1.agent.log] + 1)) "$LVS_LAB_LOG/$1.agent.log" | grep -cE -- "$2"; }
@@ -70,7 +70,7 @@ is_chosen() { [ "$(chosen "$1")" = "1 1200 " ]; }
 before=$(chosen "$standby")
 { cat "$LVS_LAB_CLUSTER" && printf '\n[ipvs]\ntcp_timeout = "1200s"\n\n  [ipvs.sysctl]\n  no_such_name = 1\n  sloppy_tcp = 1\n  sloppy_sctp = 1\n\n  [ipvs.node.%s.sysctl]\n  sloppy_sctp = 0\n' "$standby"; } >"$SCRATCH/chosen.toml"
 expect "a sysctl and a timeout are chosen" show_output on d1 lvs-agent apply "$SCRATCH/chosen.toml"
-expect "apply warns of a name that kernels have not" grep -qF "d1, d2 has no sysctl net.ipv4.vs.no_such_name" "$SCRATCH/last-output"
+expect "apply warns of a name that the kernels lack" grep -qF "d1, d2 has no sysctl net.ipv4.vs.no_such_name" "$SCRATCH/last-output"
 expect "both directors have them" wait_until 5 both is_chosen
 has_applied() { [ "$(status d1 ".cluster.revision as \$now | any(.nodes[]; .name == \"$1\" and .revision == \$now)")" = true ]; }
 expect "both directors have applied the revision" wait_until 5 both has_applied

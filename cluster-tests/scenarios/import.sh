@@ -44,7 +44,7 @@ import() { on d1 lvs-agent import keepalived "$@"; }
 code_of() { "$@" >"$SCRATCH/stdout" 2>"$SCRATCH/stderr" || echo $?; }
 { echo 'net_namespace blue' && cat "$fixtures/groups.conf"; } >"$SCRATCH/partly.conf"
 expect_eq "something unsupported" "$(code_of import "$SCRATCH/partly.conf")" 12
-expect "the cluster file is printed all the same" on d1 lvs-agent validate "$SCRATCH/stdout"
+expect "the cluster file is still printed" on d1 lvs-agent validate "$SCRATCH/stdout"
 expect "the report names the line" grep -q 'partly.conf:1: net_namespace blue' "$SCRATCH/stderr"
 expect_eq "another tool's file" "$(code_of import "$fixtures/services.cf")" 2
 expect "prints nothing" not test -s "$SCRATCH/stdout"

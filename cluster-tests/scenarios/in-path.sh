@@ -71,7 +71,7 @@ found "firewall" r2 drops drops_nothing "no response on $VIP:80 by direct routin
 
 show_output on d1 lvs-agent apply "$SCRATCH/others.toml"
 ALL=6
-expect "by UDP and by IPv6 all are in" wait_until 10 all_in
+expect "all UDP and IPv6 servers are in rotation" wait_until 10 all_in
 sleep 2
 found "no VIP of a service by UDP" r1 lacks_vip has_vip "no ping reply on $VIP by direct routing"
 PLACE=("$V6/128" dev lo) OWN="http://[2001:db8::2N]/"
@@ -81,7 +81,7 @@ for server in r1 r2 r3; do real $server dr stop && real $server "${TUNNEL[$serve
 show_output on d1 lvs-agent apply "$SCRATCH/tun.toml"
 ALL=3 PLACE=("$VIP/32" dev tunl0) OWN=http://10.0.0.2N/
 sleep 2
-expect "by tunnels all are in" all_in
+expect "all tunnelled servers are in rotation" all_in
 found "no VIP behind an IPIP tunnel" r3 lacks_vip has_vip "no response on $VIP:80 through its IPIP tunnel"
 found "no VIP behind a GUE tunnel" r1 lacks_vip has_vip "no response on $VIP:80 through its GUE tunnel"
 PLACE=("$VIP/32" dev gre0)

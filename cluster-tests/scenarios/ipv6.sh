@@ -24,7 +24,7 @@ answers_to_client() { for _ in 1 2 3 4 5 6; do on c curl -sf -m 0.3 -o /dev/null
 file 'forward = "dr"' >"$SCRATCH/dr.toml"
 expect "the cluster serves at first" wait_until 20 serves
 expect "a file with both families is applied" show_output on d1 lvs-agent apply "$SCRATCH/dr.toml"
-expect "six servers are in" wait_until 15 in_pool 6
+expect "six servers are in rotation" wait_until 15 in_pool 6
 expect "both VIPs serve" wait_until 10 answers_both
 expect_eq "problems of the holder" "$(status "$(holder)" '.problems[]')" ""
 expect_eq "why the holder's kernel has no fence" "$(status "$(holder)" .no_fence)" null
@@ -105,7 +105,7 @@ for server in r1 r2 r3; do power-off $server; done
 sleep 3
 expect_eq "directors that take the VIP which another machine has" "$(have_v6)" ""
 on c ip addr del $V6/128 dev eth0
-expect "one takes it when the other machine has it no more" wait_until 5 one_has_v6
+expect "a director takes it once the other machine releases it" wait_until 5 one_has_v6
 sleep 1
 expect "and one alone has it" one_has_v6
 expect_eq "in fallback mode" "$(status "$(have_v6)" '.vips[0].mode')" fallback

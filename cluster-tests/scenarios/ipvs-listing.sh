@@ -92,7 +92,7 @@ expect "the other's are not" are_counted 0 2
 on d2 sysctl -qw net.ipv4.vs.run_estimation=0 || give_up "estimation cannot be switched off"
 attempts 443 2
 sleep 3
-expect "the table is listed where the kernel adds up nothing any longer" show_output on d2 lvs-agent ipvs list --stats -n
+expect "the table is listed where the kernel no longer updates its counters" show_output on d2 lvs-agent ipvs list --stats -n
 expect "with a warning" grep -q "IPVS is not updating its counters" "$SCRATCH/last-output"
 expect "the counters have indeed stopped" are_counted 0 2
 
@@ -103,4 +103,4 @@ expect "the file is applied" show_output on d1 lvs-agent apply "$SCRATCH/cluster
 expect "and gives the director the same table" wait_until 10 has_table d1
 again() { on d1 lvs-agent ipvs save | diff "$RULES" - >&2; }
 expect "ipvs save prints the same table" again
-expect "no_panic" no_panic
+expect "no agent panicked" no_panic

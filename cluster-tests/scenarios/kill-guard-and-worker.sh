@@ -20,11 +20,11 @@ collect probe
 expect_le outage_ms "$(value outage_ms "$LINE")" "$([ "$no_fence" = null ] && echo 50 || echo 2000)"
 figure failed_requests "$(value failed "$LINE")"
 collect whole
-if [ "$no_fence" = null ]; then expect_eq arp_macs_max "$(value arp_macs_max "$LINE")" 1; else echo "arp_macs_max is not looked at: $no_fence"; fi
+if [ "$no_fence" = null ]; then expect_eq "most MACs that answer ARP" "$(value arp_macs_max "$LINE")" 1; else echo "arp_macs_max is not looked at: $no_fence"; fi
 figure addresses_max_at_once "$(value holders_max "$LINE")"
 start after watch-holders --for 20
 collect after
-expect_eq arp_macs_max_afterwards "$(value arp_macs_max "$LINE")" 1
-expect_eq arp_answered_by "$(value arp "$LINE" | sed 's/:.*//')" "$(other "$first")"
-expect_eq holders_max "$(value holders_max "$LINE")" 1
-expect_eq changes_of_holder "$(value changes "$LINE")" 0
+expect_eq "most MACs that answer ARP afterwards" "$(value arp_macs_max "$LINE")" 1
+expect_eq "the host that answers ARP" "$(value arp "$LINE" | sed 's/:.*//')" "$(other "$first")"
+expect_eq "most holders at a time" "$(value holders_max "$LINE")" 1
+expect_eq "changes of holder" "$(value changes "$LINE")" 0

@@ -18,5 +18,5 @@ figure worker_restart_ms "$WAITED"
 collect probe
 expect_eq failed "$(value failed "$LINE")" 0
 collect watch
-expect_eq changes_of_holder "$(value changes "$LINE")" 0
+expect_eq "changes of holder" "$(value changes "$LINE")" 0
 expect_eq holder "$(holder)" "$director"

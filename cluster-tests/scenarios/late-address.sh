@@ -29,7 +29,7 @@ sleep 4
 expect_eq "guard and worker of $late" "$(agent-pids "$late")" "$before"
 expect_eq "lines about it" "$(times "$late" 'waiting for this node.s address') $(times "$late" 'node cannot start')" "1 1"
 on "$late" ip addr add "$(address "$late")/24" dev eth0
-expect "$late goes on once the address is there" wait_until 5 started "$late"
+expect "$late starts once the address exists" wait_until 5 started "$late"
 expect_le "start_after_address_ms" "$WAITED" 2000
 expect "$late is reachable again" wait_until 10 sees_reachable "$director" "$late"
 expect_eq "guard and worker of $late, still" "$(agent-pids "$late")" "$before"
@@ -49,7 +49,7 @@ expect_eq "guard and worker of r1" "$(agent-pids r1)" "$before"
 expect_eq "lines about it" "$(times r1 'node cannot start')" 1
 expect "r1 keeps the VIP on lo" vip_on_lo r1
 renamed r1 r1
-expect "r1 starts by itself once its name is put right" wait_until 10 started r1
+expect "r1 starts by itself once its name is corrected" wait_until 10 started r1
 expect "r1 is reachable again" wait_until 10 sees_reachable "$director" r1
 undisturbed
 
@@ -65,7 +65,7 @@ expect "a second VIP network is applied" on "$director" lvs-agent apply "$SCRATC
 second_on() { on "$1" ip -o addr show dev eth1 2>/dev/null | grep -q ' 10.0.1.100/32 '; }
 expect "$director holds the second VIP on eth1" wait_until 10 second_on "$director"
 expect "$late reports what it lacks" wait_until 10 problem "$late" 'has no interface eth1, so it cannot serve VIP group web2'
-expect "$late reports that interface means nothing here" problem "$late" '`interface = "eth0"` in agent.toml'
+expect "$late reports that the interface key is ignored" problem "$late" '`interface = "eth0"` in agent.toml'
 on "$late" ip link add eth1 type veth peer name eth1p
 on "$late" ip link set eth1 up && on "$late" ip link set eth1p up
 expect "$late no longer reports eth1 once it exists" wait_until 5 not problem "$late" 'has no interface eth1'

@@ -190,8 +190,8 @@ undisturbed() {
   expect_eq failed "$(value failed "$LINE")" 0
   grep -v " ok" "$LVS_LAB_LOG/probe.log" | head -n 5
   collect watch
-  expect_eq changes_of_holder "$(value changes "$LINE")" 0
-  expect_eq holders_max "$(value holders_max "$LINE")" 1
+  expect_eq "changes of holder" "$(value changes "$LINE")" 0
+  expect_eq "most holders at a time" "$(value holders_max "$LINE")" 1
 }
 # five_voters: a cluster with two directors has three voters. Making r1 a witness too raises that to
 # five: d1, d2 and r1 to r3.

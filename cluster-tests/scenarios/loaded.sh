@@ -44,15 +44,15 @@ for profile in fast lan; do
   figure "$profile.machine_still_ms_max" "$still"
   figure "$profile.machine_still_over_25_ms" "$(value still_over_25_ms "$LINE")"
   figure "$profile.machine_stolen_ms" "$stolen"
-  expect_eq "$profile.clock_is_watched_in_real_time" "$(value real_time "$LINE")" yes
+  expect_eq "$profile: clock is watched in real time" "$(value real_time "$LINE")" yes
   if [ "${still:-0}" -gt "$(may_stand_still $profile)" ]; then
     echo "machine stood still $still ms, longer than the $(may_stand_still $profile) ms that a holder of $profile may: $changes changes of holder and $unheld ms without one say nothing of the guards"
   else
     expect_eq "$profile.changes" "$changes" 0
-    expect_eq "$profile.unheld_ms" "$unheld" 0
-    expect_eq "$profile.holders_max" "$(value holders_max "$holders")" 1
+    expect_eq "$profile: time without a holder (ms)" "$unheld" 0
+    expect_eq "$profile: most holders at a time" "$(value holders_max "$holders")" 1
   fi
   # Even after a pause, two directors must never answer.
-  expect_eq "$profile.arp_twice" "$(value arp_twice "$holders")" 0
+  expect_eq "$profile: duplicate ARP replies" "$(value arp_twice "$holders")" 0
 done
 expect "no agent panicked" no_panic

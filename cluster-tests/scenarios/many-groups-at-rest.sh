@@ -30,7 +30,7 @@ for ((n = 1; n <= $(short_or_long 1 3); n++)); do at_rest 1; done
 for many in $(short_or_long 20 "20 200"); do
   apply_groups "$many"
   for ((n = 1; n <= $(short_or_long 1 3); n++)); do at_rest "$many"; done
-  expect "all of $many groups are held still" all_held "$many" "${DIRECTORS[@]}"
+  expect "all of $many groups are still held" all_held "$many" "${DIRECTORS[@]}"
 done
 summary guards_us_per_s.groups_1 - -
 summary packets_per_s.groups_1 - -

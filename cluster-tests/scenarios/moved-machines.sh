@@ -20,7 +20,7 @@ start-agent r3
 expect "a copy that never saw the original counts as moved" wait_until 30 recorded d2 "$(address r3)"
 power-on d2
 POLL=1 expect "the original gets its place back" wait_until 60 recorded d2 "$(address d2)"
-expect "and the copy stands down" wait_until 10 problem r3 "clone of d2"
+expect "and the copy stops" wait_until 10 problem r3 "clone of d2"
 stop-agent r2 && stop-agent r3
 
 # renumber HOST:NUMBER…: the first is the only seed.

@@ -107,7 +107,7 @@ expect "a late reader gets the current state" wait_until 5 lines_are "$first" 'I
 expect "the route over IPv6 is here, too" wait_until 5 leads_six "$first"
 mapfile -t agents < <(agent-pids "$first" | awk '{ print $2 }')
 kill -9 "${agents[@]}"
-expect "the kernel takes the VIP off" wait_until 10 not holds "$first"
+expect "the kernel removes the VIP" wait_until 10 not holds "$first"
 expect_eq "the route that is left" "$(on "$first" ip route show 10.2.0.0/16)" ''
 expect "the IPv6 VIP ends" wait_until 10 not has_six "$first"
 expect "its route ends" wait_until 2 not leads_six "$first"

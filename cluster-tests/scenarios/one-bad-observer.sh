@@ -61,12 +61,12 @@ expect "$second reports that it runs late" wait_until 30 has_no_vote 'timers run
 kill $starved
 wait $starved
 signal CONT "$second"
-expect "$second has its vote again once it does not" wait_until 30 not has_no_vote
+expect "$second votes again once the fault ends" wait_until 30 not has_no_vote
 
 # Drop its packets to the web servers. Traffic between agents is unaffected.
 on "$second" tc qdisc replace dev eth0 clsact
 on "$second" tc filter add dev eth0 egress protocol ip flower ip_proto tcp dst_port 80 action drop
-expect "$second reports that it alone fails on all" wait_until 20 votes '^unable nearly all probes fail from this node only'
+expect "$second reports that only it fails to reach all servers" wait_until 20 votes '^unable nearly all probes fail from this node only'
 observers() { status "$first" '[.services[0].servers[] | select(.name == "r1") | .votes[] | select(.state == "up")] | length'; }
 has_observers() { [ "$(observers)" = 3 ]; }
 expect "another one observes in its place" wait_until 10 has_observers
@@ -83,7 +83,7 @@ on "$second" ip route add unreachable "$(address r1)"
 expect "$second reports that it has no route" wait_until 10 votes '^unable no route from this node'
 expect "another checker probes r1 in its place" wait_until 10 has_observers
 on "$second" ip route del unreachable "$(address r1)"
-expect "$second votes again once it has one" wait_until 30 votes '^up '
+expect "$second votes again once it has a route" wait_until 30 votes '^up '
 
 expect "requests ran to the end" end probe
 collect probe

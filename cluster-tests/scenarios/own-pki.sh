@@ -79,7 +79,7 @@ expires() { status d1 ".nodes[] | select(.name == \"$1\") | .certificate_expires
 before=$(expires r1)
 certificate ours r1 serverAuth,clientAuth 365 lvs-real-server
 later() { local now && now=$(expires r1) && [ "$now" -gt "$before" ] 2>/dev/null; }
-expect "r1's renewed certificate is taken up" wait_until 75 later
+expect "r1's renewed certificate is loaded" wait_until 75 later
 figure certificate_taken_up_ms "$WAITED"
 reload() { local host && for host in "$@"; do kill -HUP "$(agent-pids "$host" | awk '$1 == "guard" { print $2 }')"; done; }
 cat "$PKI/theirs.pem" >>"$PKI/ours.pem"
@@ -89,7 +89,7 @@ before=$(expires r2)
 certificate theirs r2 serverAuth,clientAuth 365 lvs-real-server
 reload r2
 later() { local now && now=$(expires r2) && [ "$now" -gt "$before" ] 2>/dev/null; }
-expect "r2's certificate of the other CA is taken up at SIGHUP" wait_until 5 later
+expect "r2's certificate of the other CA is loaded on SIGHUP" wait_until 5 later
 sleep 10
 all_reachable() { [ "$(unreachable_nodes d1)$(unreachable_nodes d2)" = "" ]; }
 expect "all nodes are reachable with two CAs" wait_until 5 all_reachable
@@ -108,7 +108,7 @@ expect_eq "the members, as d1 has them" "$(members d1)" "d1 d2 r1 r2"
 is_gone() { [ "$(members d2)" = "d1 d2 r1 r2" ]; }
 expect "d2 has the same members" wait_until 5 is_gone
 not_sent() { not sends_to "$1" r3; }
-expect "no director sends to r3, whose certificate is good" wait_until 5 both not_sent
+expect "no director sends to r3, whose certificate is valid" wait_until 5 both not_sent
 refused "rename-roles" "certificate" on d1 lvs-agent node rename-roles r2 --roles witness
 
 # A removed node is barred despite a valid certificate, until an administrator allows it.

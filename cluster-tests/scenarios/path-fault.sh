@@ -19,7 +19,7 @@ done
 expect_eq "r1's state for the cluster" "$(status "$partner" '.services[0].servers[] | select(.name == "r1") | .state')" in
 start after on c probe http "http://$VIP/" --every 10 --for 2 --log "$LVS_LAB_LOG/after.log"
 collect after
-expect_eq failed_once_excluded "$(value failed "$LINE")" 0
+expect_eq "failed requests once excluded" "$(value failed "$LINE")" 0
 told() { on "$partner" lvs-agent events --json --kind server-left-out,server-taken-in 2>/dev/null | jq -r '.node + " " + .kind + " " + .subject'; }
 tells() { told | grep -qx "$1"; }
 expect "the other nodes see that $director excludes r1" wait_until 5 tells "$director server-left-out http/r1"

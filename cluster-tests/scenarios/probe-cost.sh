@@ -74,7 +74,7 @@ measure unchecked 10
 AT_REST_US=$OUR_US
 # By default the agent also sends a path probe, which keepalived does not.
 beside_keepalived default
-expect_ge default.questions_for_the_vip "$QUESTIONS" $((OUR_PROBES * 9 / 10))
+expect_ge default.arp_requests_for_the_vip "$QUESTIONS" $((OUR_PROBES * 9 / 10))
 # Change all checks, in keepalived too. Neither program returns all the memory that a reload uses.
 sed -i 's/connect_timeout 1/connect_timeout 2/' "$SCRATCH/keepalived.conf"
 kill -HUP "$parent"

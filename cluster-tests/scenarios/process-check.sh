@@ -22,7 +22,7 @@ for n in 1 2 3; do begins r$n; done
 rules "pidfile = \"$PIDFILE\"" >"$SCRATCH/process.toml"
 expect "the configuration is applied" show_output on d1 lvs-agent apply "$SCRATCH/process.toml"
 expect "explain names the process" wait_until 5 explain_shows r1 "r1 (local): up .*the process of $PIDFILE is running"
-expect "all servers are in" wait_until 10 serves
+expect "all servers are in rotation" wait_until 10 serves
 
 # Kill the process at a different point of the check interval each time.
 worst=0
@@ -58,7 +58,7 @@ expect "a name is applied" show_output on d1 lvs-agent apply "$SCRATCH/name.toml
 expect "a process is found by its name" wait_until 5 explain_shows r2 "r2 (local): up .*web is running"
 rules 'name = "nobody"' >"$SCRATCH/nobody.toml"
 show_output on d1 lvs-agent apply "$SCRATCH/nobody.toml"
-expect "no process by a name is down" wait_until 5 is_judged r2 down
+expect "a missing process marks the server down" wait_until 5 is_judged r2 down
 expect "explain gives the reason" wait_until 5 explain_shows r2 "no process named nobody"
 sed '$a agentless = true' "$SCRATCH/name.toml" >"$SCRATCH/agentless.toml"
 refused "a server without an agent" 'agentless.toml:[0-9]+:[0-9]+: a process check needs an agent on the server' on d1 lvs-agent apply "$SCRATCH/agentless.toml"

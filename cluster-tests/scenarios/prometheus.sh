@@ -44,7 +44,7 @@ wait_until 60 is 'count(count_over_time(lvs_raft_quorum[1m]) >= 3)' 3 || give_up
 expect "no alert is pending in a healthy cluster" is 'count(ALERTS) or vector(0)' 0
 rate=$(query 'sum(rate(lvs_service_connections_total[15s]))' '.data.result[0].value[1] | tonumber | round')
 # The client opens five connections a second, and the VIP probes add a few.
-expect "the rate of $rate connections a second matches the client" test "$rate" -ge 4 -a "$rate" -le 8
+expect "the rate of $rate connections per second matches the client" test "$rate" -ge 4 -a "$rate" -le 8
 expect "a real server's status has the active director's traffic" test "$(status r3 '.services[0].traffic.connections')" -gt 20
 
 crash-web r2

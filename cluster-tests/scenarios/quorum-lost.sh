@@ -23,7 +23,7 @@ sleep 1
 lose_majority
 collect watch
 expect_le unheld_ms "$(value unheld_ms "$LINE")" 1500
-expect_eq arp_macs_max "$(value arp_macs_max "$LINE")" 1
+expect_eq "most MACs that answer ARP" "$(value arp_macs_max "$LINE")" 1
 collect probe
 expect_le outage_ms "$(value outage_ms "$LINE")" 1500
 figure failed_requests "$(value failed "$LINE")"
@@ -36,9 +36,9 @@ expect "status calls it a problem" problem "$second" "VIP group web (is|has been
 expect "the dead servers are out of both pools, though there is no quorum" wait_until 10 both uses_only_r4
 watching 3
 collect watch
-expect_eq changes_without_a_majority "$(value changes "$LINE")" 0
+expect_eq "changes of holder without a majority" "$(value changes "$LINE")" 0
 collect probe
-expect_eq failed_without_a_majority "$(value failed "$LINE")" 0
+expect_eq "failed requests without a majority" "$(value failed "$LINE")" 0
 
 # Kill the fallback holder's guard and worker. The fence blocks its VIP as it does with a lease, and
 # the other director takes over.
@@ -47,7 +47,7 @@ sleep 1
 # shellcheck disable=SC2046
 kill -9 $(agent-pids "$second" | cut -d' ' -f2)
 collect watch
-expect_eq arp_macs_max_when_its_guard_is_killed "$(value arp_macs_max "$LINE")" 1
+expect_eq "most MACs that answer ARP when its guard is killed" "$(value arp_macs_max "$LINE")" 1
 collect probe
 expect_le outage_ms_when_its_guard_is_killed "$(value outage_ms "$LINE")" 1500
 killed=$second
@@ -63,12 +63,12 @@ watching 8
 sleep 1
 regain_majority
 collect watch
-expect_eq changes_when_it_is_back "$(value changes "$LINE")" 0
-expect_eq arp_macs_max_when_it_is_back "$(value arp_macs_max "$LINE")" 1
+expect_eq "changes of holder when it is back" "$(value changes "$LINE")" 0
+expect_eq "most MACs that answer ARP when it is back" "$(value arp_macs_max "$LINE")" 1
 collect probe
-expect_eq failed_when_it_is_back "$(value failed "$LINE")" 0
+expect_eq "failed requests when it is back" "$(value failed "$LINE")" 0
 expect "$second holds the VIP by a lease" wait_until 5 mode_is "$second" lease
-expect_eq holder_when_it_is_back "$(holder)" "$second"
+expect_eq "holder when it is back" "$(holder)" "$second"
 expect "all serve again" wait_until 30 serves
 
 sed 's/^interface = .*/&\non_quorum_loss = "release"/' "$SCRATCH/four.toml" >"$SCRATCH/release.toml"
@@ -76,7 +76,7 @@ expect "on_quorum_loss = release is applied" show_output on d1 lvs-agent apply "
 expect "five nodes vote again" wait_until 30 eval '[ "$(voters)" = "d1 d2 r1 r2 r3" ]'
 lose_majority
 sleep 3
-expect_eq holders_with_release "$(holder)" ""
+expect_eq "holders with on_quorum_loss = release" "$(holder)" ""
 regain_majority
 expect "the VIP is held again" wait_until 20 held
 expect "no panic" no_panic

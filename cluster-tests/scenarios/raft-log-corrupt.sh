@@ -41,4 +41,4 @@ done
 collect probe
 expect_eq failed "$(value failed "$LINE")" 0
 collect watch
-expect_eq holders_max "$(value holders_max "$LINE")" 1
+expect_eq "most holders at a time" "$(value holders_max "$LINE")" 1

@@ -44,7 +44,7 @@ ufw d2 || give_up "ufw does not start"
 obey d2 "ufw blocks TCP port 7400.*VRRP.*TCP port 7$"
 firewalld r1 && obey r1 "IPv6_rpfilter=no"
 ufw r2 && obey r2 "TCP port 80, TCP port 7, tunnels .IP protocol 4., tunnels .IP protocol 41"
-POLL=1 expect "every server is in" wait_until 30 settled
+POLL=1 expect "every server is in rotation" wait_until 30 settled
 POLL=1 expect "the cluster is healthy" wait_until 30 eval 'on d1 lvs-agent health >/dev/null'
 expect_eq "VRRP masters" "$(holder 10.0.0.101 | wc -l)" 1
 expect "real servers have no table" not exempts r1

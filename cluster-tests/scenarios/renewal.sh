@@ -16,7 +16,7 @@ looks() { local host && for host in "$@"; do kill -HUP "$(agent-pids "$host" | a
 advance() { clock-ahead $(($1 * DAY)) || give_up "the clock cannot be set: this scenario needs a guest kernel"; }
 
 everybody=$(pids d1 d2 r1 r2 r3)
-expect "certificates are good for more than 29 days" good_for 29 d1 d2 r1 r2 r3
+expect "certificates are valid for more than 29 days" good_for 29 d1 d2 r1 r2 r3
 traffic 300
 sleep 1
 # Nothing is renewed before two thirds of the lifetime.
@@ -37,7 +37,7 @@ for _ in 1 2; do advance 21 && looks d1 d2 r1 r2; done
 expect "the others have renewed theirs meanwhile" wait_until 5 good_for 29 d1 d2 r1 r2
 power-on r3
 in_service() { sees_reachable d1 r3 && both sends_to r3; }
-expect "r3 comes back by itself, with a certificate that has ended" wait_until 60 in_service
+expect "r3 comes back by itself, with an expired certificate" wait_until 60 in_service
 figure back_after_42_days_ms "$WAITED"
 expect "r3 has another certificate" wait_until 10 good_for 29 r3
 # All nodes are off until every certificate has expired.

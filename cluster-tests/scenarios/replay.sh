@@ -15,7 +15,7 @@ stop-agent r3 && start-agent r3
 sleep 4
 heavier 1
 collect capture
-expect_eq frames_lost "$(value lost "$LINE")" 0
+expect_eq "frames lost" "$(value lost "$LINE")" 0
 
 again() { # NAME ARG…: replays the capture and compares the cluster before and after
   local before
@@ -54,9 +54,9 @@ wait_until 10 sees_reachable "$second" "$first"
 on c replay "$SCRATCH/all.pcap" --only lease
 sleep 2
 on c replay "$SCRATCH/all.pcap" --only lease
-expect "$second holds the VIP still" holds "$second"
+expect "$second still holds the VIP" holds "$second"
 collect watch
-expect_eq arp_macs_max "$(value arp_macs_max "$LINE")" 1
+expect_eq "most MACs that answer ARP" "$(value arp_macs_max "$LINE")" 1
 # A handover is two changes: both directors have the VIP, then only the new one.
 expect_le changes "$(value changes "$LINE")" 2
 expect_eq "the holder at the end" "$(value last "$LINE")" "$second"

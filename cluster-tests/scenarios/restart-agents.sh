@@ -14,9 +14,9 @@ for host in r1 r2 r3 d2 d1; do
 done
 expect "every server is in on both directors" wait_until 10 serves
 collect probe
-expect_eq failed_one_by_one "$(value failed "$LINE")" 0
+expect_eq "failed requests during the rolling restart" "$(value failed "$LINE")" 0
 collect watch
-expect_eq arp_macs_max "$(value arp_macs_max "$LINE")" 1
+expect_eq "most MACs that answer ARP" "$(value arp_macs_max "$LINE")" 1
 
 before=$(on d1 ipvsadm -Sn)
 start probe on c probe http "http://$VIP/" --every 10 --for 25

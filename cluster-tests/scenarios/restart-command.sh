@@ -81,6 +81,6 @@ expect_eq failed "$(value failed "$LINE")" 0
 grep -v " ok" "$LVS_LAB_LOG/probe2.log" | head -n 5
 collect watch
 # A handover is two changes: both directors have the VIP, then only the new one.
-expect_eq changes_of_holder "$(value changes "$LINE")" 2
-expect_eq arp_macs_max "$(value arp_macs_max "$LINE")" 1
+expect_eq "changes of holder" "$(value changes "$LINE")" 2
+expect_eq "most MACs that answer ARP" "$(value arp_macs_max "$LINE")" 1
 [ $BROKEN = 0 ] || tail -n 40 "$SCRATCH"/systemd.*.log

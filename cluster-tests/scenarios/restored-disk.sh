@@ -48,7 +48,7 @@ start watch watch-holders --every 10 --no-arp --for 100
 roll_back d1 d1-early
 catches_up d1 3
 end watch && collect watch
-expect_eq holders_max "$(value holders_max "$LINE")" 1
+expect_eq "most holders at a time" "$(value holders_max "$LINE")" 1
 
 # The quorum needs the restored voter, which must elect the up-to-date one.
 power-off r1 && power-off d1

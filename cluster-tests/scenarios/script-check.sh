@@ -85,7 +85,7 @@ weighs() { [ "$(weight "$1" "$2")" = "$3" ]; }
 sed 's/^script = .*/&\ndynamic_weight = true/' "$SCRATCH/cluster.toml" >"$SCRATCH/weights.toml"
 show_output on d1 lvs-agent apply "$SCRATCH/weights.toml"
 expect "apply shows it" grep -q 'check.dynamic_weight (unset) -> true' "$SCRATCH/last-output"
-expect "a script that ends with 0 leaves the weight of the file" wait_until 10 both weighs r1 1
+expect "a script that exits with 0 keeps the configured weight" wait_until 10 both weighs r1 1
 echo 12 >$BOARD/r1
 expect "a code of 12 is weight 10 on both directors" wait_until 10 both weighs r1 10
 show_output on r2 lvs-agent explain r1
@@ -108,9 +108,9 @@ echo 1 >$BOARD/r1
 in_no_table() { [ -z "$(weight "$1" r1)" ]; }
 expect "a code of 1 is down" wait_until 10 both in_no_table
 rm $BOARD/r[123]
-expect "r1 is back when the script ends with 0" is_in r1
+expect "r1 is back when the script exits with 0" is_in r1
 show_output on d1 lvs-agent apply "$SCRATCH/cluster.toml"
-expect "all are in without weights of the check" wait_until 10 both sends_to_all
+expect "all servers are in rotation without weights of the check" wait_until 10 both sends_to_all
 
 # A script that hangs.
 echo hang >$BOARD/r2
@@ -172,8 +172,8 @@ kill -9 "$(pid d2 runner)"
 expect "d2 reports that its runner is gone" wait_until 10 votes r1 d2 '^unable the script runner has exited: restart the agent'
 sleep 3
 log=$LVS_LAB_LOG/d2.agent.log
-expect_eq "errors logged of it" "$(tail -n +$((${MARK[$log]} + 1)) "$log" | grep -c 'script runner exited, script checks are unavailable')" 1
-expect "all servers stay in" both sends_to_all
+expect_eq "errors logged about it" "$(tail -n +$((${MARK[$log]} + 1)) "$log" | grep -c 'script runner exited, script checks are unavailable')" 1
+expect "all servers stay in rotation" both sends_to_all
 undisturbed
 
 # `plan` and `apply` warn about a director that has scripts turned off.

@@ -20,9 +20,9 @@ undisturbed_by() {
   undisturbed
   expect "requests to the other VIP ran to the end" end other watch_other
   collect other
-  expect_eq "failed_other_$1" "$(value failed "$LINE")" 0
+  expect_eq "$1: failed requests to the other VIP" "$(value failed "$LINE")" 0
   collect watch_other
-  expect_eq "changes_of_holder_other_$1" "$(value changes "$LINE")" 0
+  expect_eq "$1: changes of the other VIP's holder" "$(value changes "$LINE")" 0
 }
 
 expect "the cluster serves" wait_until 20 serves

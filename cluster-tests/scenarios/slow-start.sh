@@ -58,14 +58,14 @@ start-agent "$former"
 expect "$former has applied the configuration again" wait_until 10 is_ready "$former"
 expect_ge "the weight of r1 on $former after its restart" "$(weight "$former" r1)" "$stopped_at"
 expect_le "the weight of r1 on $former after its restart" "$(weight "$former" r1)" $((stopped_at + 2))
-expect "its whole weight comes at last" wait_until 20 weights "$next" "10 10 10"
+expect "it reaches its full weight" wait_until 20 weights "$next" "10 10 10"
 now_ms NOW
 expect_ge rise_ms $((NOW - BEGUN)) 18000
 expect_le rise_ms $((NOW - BEGUN)) 23000
 expect "and on $former" wait_until 20 weights "$former" "10 10 10"
 restart_former() { stop-agent "$former" && start-agent "$former" && wait_until 10 is_ready "$former"; }
 expect "$former's agent is restarted once more" restart_former
-expect "an agent that starts gives all their whole weights" weights "$former" "10 10 10"
+expect "an agent that starts gives all their full weights" weights "$former" "10 10 10"
 wait "${PIDS[risen]}"
 expect_eq "the weights of r1 there, in their order" "$(cat "$SCRATCH/risen")" "1 2 3 4 5 6 7 8 9 10 "
 

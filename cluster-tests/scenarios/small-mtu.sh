@@ -47,12 +47,12 @@ collect probe
 expect_le outage_ms "$(value outage_ms "$LINE")" 1500
 start after on c probe http "http://$VIP/" --every 50 --for 5
 collect after
-expect_eq failed_once_it_holds "$(value failed "$LINE")" 0
+expect_eq "failed requests once it holds" "$(value failed "$LINE")" 0
 
 collect capture
 count() { tcpdump -nr "$SCRATCH/lan.pcap" "$1" 2>/dev/null | wc -l; }
 expect_eq fragments "$(count 'ip[6:2] & 0x3fff != 0')" 0
-expect_eq long_datagrams "$(count 'udp and greater 1295')" 0
+expect_eq "long datagrams" "$(count 'udp and greater 1295')" 0
 expect_ge datagrams "$(count 'udp port 7400')" 100
-expect_eq datagrams_without_dont_fragment "$(count '(udp port 7400 or udp port 7401) and ip[6:2] & 0x4000 == 0')" 0
-expect no_panic no_panic
+expect_eq "datagrams without the DF flag" "$(count '(udp port 7400 or udp port 7401) and ip[6:2] & 0x4000 == 0')" 0
+expect "no agent panicked" no_panic

@@ -47,7 +47,7 @@ for host in d2 r1; do
 done
 expect_ok "health with three nodes" d1
 end watch && collect watch
-expect_eq changes_of_holder "$(value changes "$LINE")" 0
+expect_eq "changes of holder" "$(value changes "$LINE")" 0
 expect "doctor passes" show_output within d1 lvs-agent doctor --vip-only
 
 echo "== an API server that is not ready"

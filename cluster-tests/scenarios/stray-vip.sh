@@ -28,7 +28,7 @@ put() {
   on "$2" ip addr add "$VIP/$3" dev eth0 || give_up "$2 does not take the VIP"
   collect watch
   expect_le "$1_found_ms" "$(longest "$SCRATCH/$1.log" "$2")" 100
-  expect "$1: the VIP is off" not on_eth0 "$2"
+  expect "$1: the VIP is removed" not on_eth0 "$2"
   expect "$1: the log reports it" logged "removed a VIP that another program added.* interface=\"?eth0\"?" "$2"
   expect "$1: the status of $2 reports it" wait_until 3 problem "$2" "removed $VIP of VIP group web from eth0: another program added it"
   right_mac "$1"
@@ -44,7 +44,7 @@ own_problems() { status "$1" ".conditions[] | select(.node == \"$1\" and .severi
 # not answer ARP for it. A director would answer, so there it is removed.
 on_dummy() { on "$1" ip -o addr show dev old0 | grep -q " $VIP/32 "; }
 for host in r1 "$standby"; do on "$host" sh -c "ip link add old0 type dummy && ip link set old0 up && ip addr add $VIP/32 dev old0"; done
-expect "the VIP on a dummy interface of $standby is taken off" wait_until 3 not on_dummy "$standby"
+expect "the VIP on a dummy interface of $standby is removed" wait_until 3 not on_dummy "$standby"
 sleep 1
 expect "that of r1, a real server, stays" on_dummy r1
 expect "r1's status does not report it" eval '! own_problems r1 | grep -q old0'
@@ -62,7 +62,7 @@ on r3 sh -c "ip addr flush dev eth0 && ip addr add $VIP/24 dev eth0 && ip addr a
 expect "r3 has the VIP while no agent runs there" on_eth0 r3
 mark
 start-agent r3
-expect "it is taken off when the agent starts" wait_until 10 not on_eth0 r3
+expect "it is removed when the agent starts" wait_until 10 not on_eth0 r3
 expect "r3 keeps its own address" on r3 sh -c "ip -o addr show dev eth0 | grep -q ' $(address r3)/24 '"
 expect "the log reports it" logged "removed a VIP that another program added" r3
 expect "the cluster serves again" wait_until 20 serves
@@ -78,7 +78,7 @@ mark
 ) &
 contest=$!
 sleep 4
-expect "status reports that it comes again and again" wait_until 2 problem r2 "another program keeps adding $VIP of VIP group web to eth0"
+expect "status reports that it recurs" wait_until 2 problem r2 "another program keeps adding $VIP of VIP group web to eth0"
 log=$LVS_LAB_LOG/r2.agent.log
 times=$(tail -n +$((${MARK[$log]} + 1)) "$log" | grep -cE "removed a VIP that another program added|keeps adding the VIP; removed it")
 expect_ge removals_in_4_s "$times" 6
@@ -86,5 +86,5 @@ expect_le removals_in_4_s "$times" 10
 expect "so does the log" logged "another program keeps adding the VIP" r2
 touch "$SCRATCH/enough"
 wait $contest
-POLL=0.25 expect "the last one is taken off, too" wait_until 20 not on_eth0 r2
+POLL=0.25 expect "the last one is removed, too" wait_until 20 not on_eth0 r2
 expect "no panic" no_panic

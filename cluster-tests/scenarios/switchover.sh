@@ -56,7 +56,7 @@ refused "a real server as the holder" "r1 is not a director" on d1 lvs-agent swi
 refused "a switchover on a real server" "only directors can change the cluster" on r1 lvs-agent switchover web
 refused "a director that holds nothing, without a group" "no VIP group is active on .*: name the group" on "$(other "$successor")" lvs-agent switchover
 show_output on d1 lvs-agent switchover web --to "$successor"
-expect "a move to the current holder is no error" grep -q "web is already on $successor" "$SCRATCH/last-output"
+expect "a move to the current holder is not an error" grep -q "web is already on $successor" "$SCRATCH/last-output"
 
 # Evacuate the holder, alternately from the other director and from the holder itself.
 empty() { show_output on "$2" lvs-agent maintenance on "$1" --json && [ "$(moves .from)" = "$1" ]; }
@@ -76,7 +76,7 @@ refused "the last director" "no other director can take VIP group web from $succ
 
 stop-agent "$director" && start-agent "$director"
 expect "its agent is back" wait_until 20 sees_all "$director"
-expect "it is in maintenance still" in_maintenance "$director" "$director"
+expect "it is still in maintenance" in_maintenance "$director" "$director"
 refuses_it() { ! show_output on "$successor" lvs-agent switchover web --to "$director" && grep -q "$director cannot take VIP group web now: in maintenance" "$SCRATCH/last-output"; }
 expect "a switchover to it is refused, with the reason" wait_until 5 refuses_it
 expect "the VIP is where it was" holds "$successor"
@@ -97,8 +97,8 @@ outage_of back 1 75 3 switch "$successor" "$director" "$successor"
 expect "it holds the VIP" holds "$director"
 collect watch
 # Both kernels briefly have the VIP so that no packet is lost, but only one answers ARP.
-expect_eq unheld_ms "$(value unheld_ms "$LINE")" 0
-expect_eq arp_macs_max "$(value arp_macs_max "$LINE")" 1
+expect_eq "time without a holder (ms)" "$(value unheld_ms "$LINE")" 0
+expect_eq "most MACs that answer ARP" "$(value arp_macs_max "$LINE")" 1
 
 # The target is down when the command starts, and returns while it waits.
 stop-agent "$successor"
@@ -112,7 +112,7 @@ wait_healthy
 # Maintenance drains a real server. A server that was already drained stays drained afterwards.
 drained() { [ "$(status d1 '[.services[0].servers[] | select(.maintenance.state == "drained") | .name] | join(" ")')" = "$1" ]; }
 show_output on d1 lvs-agent drain r2
-expect "a real server empties itself" show_output on r1 lvs-agent maintenance on --wait
+expect "a real server drains itself" show_output on r1 lvs-agent maintenance on --wait
 expect "it is drained" wait_until 5 drained "r1 r2"
 show_output on d1 lvs-agent maintenance on r2
 show_output on d1 lvs-agent maintenance off r1

@@ -40,7 +40,7 @@ configure r3 real-server && configure d2 director --dry-run && configure d2 dire
 expect "a real server, --dry-run and --no-service write no size" not test -e $FILE
 echo 'options ip_vs conn_tab_bits=14' >/etc/modprobe.d/site.conf
 configure d2 director
-expect "an administrator's setting stands" not test -e $FILE
+expect "an administrator's setting is kept" not test -e $FILE
 rm /etc/modprobe.d/site.conf
 configure d2 director
 expect_eq "the setting for 1 GB" "$(grep -v '^#' $FILE)" "options ip_vs conn_tab_bits=19"

@@ -29,11 +29,11 @@ mark
 stop-agent "$second"
 start-agent "$second"
 expect "$second has all servers in rotation again" wait_until 20 sends_to_all "$second"
-expect "its tracks are looked at, and pass" wait_until 10 logged '"?track passes' "$second"
+expect "its tracks are checked, and pass" wait_until 10 logged '"?track passes' "$second"
 expect_eq "degraded directors" "$(less_fit "$first")" ""
 
 touch $BOARD/full
-expect "a script that fails costs its weight" wait_until 5 fitness_is "$first" "$second 800 track disk fails: exit 2: disk: /srv is full"
+expect "a failing script subtracts its weight" wait_until 5 fitness_is "$first" "$second 800 track disk fails: exit 2: disk: /srv is full"
 expect_le script_ms "$WAITED" 1500
 echo 25 >$BOARD/load
 expect "a number is multiplied by its weight" wait_until 5 fitness_is "$first" "$second 550 track disk fails: exit 2: disk: /srv is full; track load fails: file contains 25"

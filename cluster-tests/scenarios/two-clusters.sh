@@ -43,8 +43,8 @@ expect_eq "holder of the second VIP" "$(holder $OTHER)" d2
 undisturbed
 expect "the second cluster's probe and watcher were still running" end second watch_second
 collect second
-expect_eq failed_in_the_second "$(value failed "$LINE")" 0
-expect_eq servers_of_the_second "$(value servers "$LINE" | sed 's/:.*//')" r2
+expect_eq "failed requests in the second cluster" "$(value failed "$LINE")" 0
+expect_eq "servers of the second cluster" "$(value servers "$LINE" | sed 's/:.*//')" r2
 collect watch_second
-expect_eq changes_in_the_second "$(value changes "$LINE")" 0
+expect_eq "changes of holder in the second cluster" "$(value changes "$LINE")" 0
 expect "no agent panicked" no_panic

@@ -109,7 +109,7 @@ expect_eq failed "$(value failed "$LINE")" 0
 figure requests "$(value sent "$LINE")"
 expect "the NAT probe ran to the end" end nat
 collect nat
-expect_eq failed_nat "$(value failed "$LINE")" 0
+expect_eq "failed requests through NAT" "$(value failed "$LINE")" 0
 figure requests_nat "$(value sent "$LINE")"
 grep -v " ok" "$LVS_LAB_LOG"/{probe,nat}.log | head -n 10
 expect "no Raft stopped and no worker panicked" not grep -lE "raft stopped|panicked at" "$LVS_LAB_LOG"/*.agent.log

@@ -20,7 +20,7 @@ file() {
 in_pool() { [ "$(status "$(holder)" '[.services[0].servers[] | select(.state == "in")] | length')" = "$1" ]; }
 ALSO=", \"$V6\"" file '' '1 2' >"$SCRATCH/dr.toml"
 expect "an agentless server is configured" show_output on d1 lvs-agent apply "$SCRATCH/dr.toml"
-expect "all are in" wait_until 10 in_pool 3
+expect "all servers are in rotation" wait_until 10 in_pool 3
 expect "nothing is wrong" wait_until 10 show_output on r1 lvs-agent verify
 
 # finds NAME MACHINE WORDS: runs `verify` and expects this problem, with a fix. found: the same,
@@ -65,7 +65,7 @@ found "4 a second holder of the address of IPv6" "$second" "answers for $V6"
 on "$second" sh -c "ip addr del $VIP/32 dev eth0; ip addr del $V6/128 dev eth0"
 # shellcheck disable=SC2046
 kill -CONT $(agent-pids "$second" | awk '{ print $2 }')
-expect "the second director is there again" wait_until 20 sees_reachable "$(other "$second")" "$second"
+expect "the second director is back" wait_until 20 sees_reachable "$(other "$second")" "$second"
 
 on c ip addr add "$VIP/32" dev eth0
 finds "5 a stranger has the VIP" "$(mac c)" "a non-member answers for $VIP"
@@ -92,7 +92,7 @@ on r2 tc qdisc del dev eth0 clsact
 
 file 'protocol = "udp"\n' '1 2' >"$SCRATCH/udp.toml"
 show_output on d1 lvs-agent apply "$SCRATCH/udp.toml"
-expect "all are in, by UDP" wait_until 10 in_pool 3
+expect "all UDP servers are in rotation" wait_until 10 in_pool 3
 on r3 ip addr del "$VIP/32" dev lo
 finds "8 VIP missing on lo, for a service by UDP" r3 "does not answer an echo request to $VIP sent by direct routing"
 on r3 sh "$SCRATCH/real" start
@@ -109,7 +109,7 @@ on r2 ip link set eth0 mtu 1500
 on r3 sh "$SCRATCH/real" stop
 file 'forward = "nat"\n' '1 2' >"$SCRATCH/nat.toml"
 show_output on d1 lvs-agent apply "$SCRATCH/nat.toml"
-expect "all are in, by NAT" wait_until 10 in_pool 3
+expect "all NAT servers are in rotation" wait_until 10 in_pool 3
 finds "10 no way back to the director" r3 "do not return through the director"
 on d1 lvs-agent realserver-script --os linux --vip "$VIP" --forward nat >"$SCRATCH/nat"
 on r3 sh "$SCRATCH/nat" start
@@ -129,7 +129,7 @@ on r3 ip addr del $NOBODYS/32 dev lo
 on r1 lvs-agent verify
 expect_eq "exit status where there are problems" $? 1
 on r1 lvs-agent verify --node nobody
-expect_eq "exit status for a node that there is not" $? 2
+expect_eq "exit status for an unknown node" $? 2
 expect_ge "services in the tables of all directors" "$(on r1 lvs-agent ipvs list --all -n | grep -c "$VIP:80")" 1
 expect_eq "a director's table, fetched from another node" "$(on r1 lvs-agent ipvs save --node d1)" "$(on d1 lvs-agent ipvs save)"
 listed() { on r1 lvs-agent ipvs list "$1" -n --node d1; }

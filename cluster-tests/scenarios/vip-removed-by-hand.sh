@@ -18,7 +18,7 @@ for ((n = 1; n <= 5; n++)); do
   on "$director" ip addr del "$VIP/32" dev eth0 || give_up "the VIP stays"
   sleep 0.5
 done
-expect "the VIP is there" holds "$director"
+expect "the VIP is present" holds "$director"
 expect_ge announcements $(($(announced) - before)) 10
 expect_eq "lines that log it as drift" "$(since "$director" "restored a VIP that another program removed.* places=\"?$VIP on eth0\"? drifted=true")" 5
 expect "probe and watch ran to the end" end probe watch
@@ -42,7 +42,7 @@ times=$(($(since "$director" "restored a VIP that another program removed") - 5)
 expect_le put_back_per_s $((times * 1000 / (now - begun))) 25
 # It is restored at least every 100 ms, apart from the last partial interval.
 expect_ge times_put_back "$times" $(((now - begun) / 100 - 1))
-expect "the VIP is there after all of that" holds "$director"
+expect "the VIP is still held at the end" holds "$director"
 show_output on r1 lvs-agent events --kind drift
 expect "any node lists the event" grep -q "drift-put-back .*$director: reverted another program's change to the kernel (found nothing): add $VIP on eth0" "$SCRATCH/last-output"
 # `events --follow` exits when its reader closes the pipe, even if no event arrives.

@@ -24,7 +24,7 @@ weight=1
 applies() { sed "s/^weight = .*/weight = $weight/" "$LVS_LAB_CLUSTER" >"$SCRATCH/next.toml" && on "$(seen_by)" lvs-agent apply "$SCRATCH/next.toml" >"$SCRATCH/applied" 2>&1; }
 
 five_voters
-expect_eq voters_at_first "$(status d1 '.cluster.voters | length')" 5
+expect_eq "voters at first" "$(status d1 '.cluster.voters | length')" 5
 for round in 1 2 3 4; do
   victim=$(next_victim)
   [ -n "$victim" ] || give_up "no voter to kill in round $round"
@@ -37,7 +37,7 @@ for round in 1 2 3 4; do
   sleep 55
   POLL=3 expect "$victim is replaced as a voter, or cannot be" wait_until 60 settled "$victim"
   figure "settled_ms.$round" $((WAITED + 55000))
-  expect "there is a quorum then" quorum
+  expect "the quorum is back" quorum
   weight=$((weight + 1))
   expect "a configuration change succeeds" applies
   expect "the VIP is held" held
@@ -54,6 +54,6 @@ if [ "${any:-}" = yes ]; then expect_eq failed "$(value failed "$LINE")" 0; fi
 
 for host in d1 d2 r1 r2 r3 r4 r5; do case " $alive " in *" $host "*) ;; *) power-on $host ;; esac done
 five() { [ "$(status "$(seen_by)" '.cluster.voters | length')" = 5 ] && [ -z "$(unreachable_nodes "$(seen_by)")" ]; }
-POLL=2 expect "all come back, and five vote again" wait_until 120 five
+POLL=2 expect "all nodes return, and five vote again" wait_until 120 five
 figure five_again_ms "$WAITED"
 expect "no agent panicked" no_panic

@@ -67,7 +67,7 @@ expect "d1 takes part again" wait_until 20 holds d1
 expect "d1 answers a ping" wait_until 5 pings
 rules 'priorities = { d1 = 200 }' 'accept = false'
 expect "packets for IPVS alone are applied" show_output on d1 lvs-agent apply "$SCRATCH/cluster.toml"
-expect "d1 does not answer a ping any longer" wait_until 5 not pings
+expect "d1 no longer answers a ping" wait_until 5 not pings
 expect "clients are served" serves_client
 expect "the VIP has not moved" holds d1
 rules 'priorities = { d1 = 255 }' 'accept = false'

@@ -40,6 +40,6 @@ expect_ge back_after_ms $((back - begun)) 38000
 sleep 2
 expect "the client has spoken until here" end live
 collect live
-expect_eq "connections that live on" "$(value alive "$LINE")" 1
+expect_eq "surviving connections" "$(value alive "$LINE")" 1
 figure stall_ms "$(value stall_ms "$LINE")"
 expect "no agent panicked" no_panic

@@ -87,10 +87,10 @@ expect "the client learns the address" wait_until 10 is_virtual
 for ((n = 1; n <= TIMES; n++)); do
   outage_of agent_dies.use_vmac $n $PERIOD 3 power-off d1
   holds d2 || give_up "keepalived does not take over with use_vmac"
-  expect_eq mac_of_keepalived "$(mac_of_vip)" $VIRTUAL
+  expect_eq "keepalived's MAC" "$(mac_of_vip)" $VIRTUAL
   expect "keepalived has taken the IPv6 VIP" wait_until 5 has_six d2
   takes agent_comes_back.use_vmac d1 comes_back d1
-  expect_eq mac_of_agent "$(mac_of_vip)" $VIRTUAL
+  expect_eq "the agent's MAC" "$(mac_of_vip)" $VIRTUAL
   expect "d1 has taken back the IPv6 VIP" wait_until 10 six_on d1
 done
 nothing_wrong

@@ -40,7 +40,7 @@ expect_eq problems "$(problems d1)" ''
 keepalived_stops
 takes keepalived_comes d2 keepalived_joins 250 '  version 3'
 expect "d1 is backup, as r1 sees it" wait_until 5 vrrp_is r1 backup
-expect_eq other_master "$(vrrp r1 .other_master)" 10.0.0.12
+expect_eq "the other master" "$(vrrp r1 .other_master)" 10.0.0.12
 expect_eq problems "$(problems r1)" ''
 for ((n = 1; n <= TIMES; n++)); do
   outage_of keepalived_dies $n 1000 6 power-off d2
@@ -55,7 +55,7 @@ rules 'vrid = 51' 'sync = "pair"' 'priorities = { d1 = 200 }'
 expect "groups that move together are applied" show_output on d1 lvs-agent apply "$SCRATCH/cluster.toml"
 expect "d1 keeps both" six_on d1
 keepalived_joins 250 '  version 3'
-expect "keepalived takes the group for which it is better" wait_until 10 holds d2
+expect "keepalived takes the group for which it has the higher priority" wait_until 10 holds d2
 expect "d1 leaves it the other one" wait_until 2 six_on d2
 keepalived_stops
 expect "d1 takes both back" wait_until 5 six_on d1
@@ -128,10 +128,10 @@ expect "the client learns it" wait_until 10 is_virtual
 wait_until 5 holds d1 || give_up "d1 does not take the VIP with a MAC address of its own"
 outage_of one_of_two_agents_dies.virtual_mac 1 1000 6 power-off d1
 holds d2 || give_up "d2 does not take over with the virtual MAC address"
-expect_eq mac_after_take_over "$(mac_of_vip)" $VIRTUAL
+expect_eq "the MAC after the takeover" "$(mac_of_vip)" $VIRTUAL
 takes agent_comes_back.virtual_mac d1 comes_back d1
-expect_eq mac_when_it_is_back "$(mac_of_vip)" $VIRTUAL
-expect "d2 has no link with it any longer" wait_until 5 not has_link d2
+expect_eq "the MAC when it is back" "$(mac_of_vip)" $VIRTUAL
+expect "d2 is no longer connected to it" wait_until 5 not has_link d2
 expect_eq problems "$(problems d1)" ''
 
 summary agent_dies - 3625

@@ -20,7 +20,7 @@ on d1 lvs-agent status
 sleep 1
 start after on c probe http "http://$VIP/" --every 10 --for 2
 collect after
-expect_eq failed_once_isolated "$(value failed "$LINE")" 0
+expect_eq "failed requests once isolated" "$(value failed "$LINE")" 0
 collect probe
 figure failed_requests "$(value failed "$LINE")"
 
@@ -34,7 +34,7 @@ expect "explain shows since when it is up" grep -qE 'changed +[0-9a-z ]+ ago, [^
 expect "explain reports why it was down" grep -qE ' ago, [^ ]+: is down \(' "$SCRATCH/last-output"
 start after on c probe http "http://$VIP/" --every 10 --for 2
 collect after
-expect_eq failed_after_recovery "$(value failed "$LINE")" 0
+expect_eq "failed requests after recovery" "$(value failed "$LINE")" 0
 expect_ge requests_of_r1_after_recovery "$(requests r1 "$LINE")" 1
 
 reset=0
@@ -42,4 +42,4 @@ for n in 1 2 3 4 5 6; do
   collect "echo$n"
   if [ "$(value end "$LINE")" = reset ]; then reset=$((reset + 1)); else expect_le "stall_ms.echo$n" "$(value stall_ms "$LINE")" 50; fi
 done
-expect_eq reset_connections "$reset" "$on_r1"
+expect_eq "reset connections" "$reset" "$on_r1"

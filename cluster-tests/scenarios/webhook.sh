@@ -69,7 +69,7 @@ crash-web r2
 expect "r1 is down" wait_until 5 is_found r1 down
 expect "r2 is down" wait_until 5 is_found r2 down
 sleep 1
-expect_eq "events with one server left, which is one below the quorum" "$(service_events)" ""
+expect_eq "events with one server left, one below the quorum" "$(service_events)" ""
 crash-web r3
 has_event() { service_events | grep -qx "$1"; }
 expect "the loss of the quorum is an event" wait_until 5 has_event "service-short http: weight in rotation is 0 of 3, quorum is 2 ± 1"

@@ -33,7 +33,7 @@ expect "the VIP is off lo of r3" not vip_on_lo r3
 expect_eq "r3's sysctls" "$(sysctls r3)" "${BEFORE[r3]}"
 expect "no director sends to r3" not both sends_to r3
 expect "d1 knows it as withdrawn" is_withdrawn r3 d1
-expect "r3 reports how it comes back" reports_withdrawn r3
+expect "r3 reports how to rejoin" reports_withdrawn r3
 expect_eq "r3 is reachable" "$(unreachable_nodes d1)" ""
 expect "once more changes nothing" show_output on r3 lvs-agent withdraw --json
 expect_eq changes "$(jq .changes "$SCRATCH/last-output")" 0
@@ -52,9 +52,9 @@ kill -9 "$(agent-pids "$director" | sed -n 's/^worker //p')"
 expect "another worker answers" wait_until 10 reports_withdrawn "$director"
 expect "and is a member" wait_until 10 back "$director"
 sleep 2
-expect "it is withdrawn still" is_withdrawn "$director" r1
+expect "it is still withdrawn" is_withdrawn "$director" r1
 expect "its table is still empty" no_services "$director"
-expect "the other director holds the VIP still" holds "$(other "$director")"
+expect "the other director still holds the VIP" holds "$(other "$director")"
 
 for host in r3 "$director"; do expect "$host is back" restart "$host"; done
 expect "both serve again" wait_until 15 serves
@@ -67,8 +67,8 @@ undisturbed_but_once() {
   grep -v " ok" "$LVS_LAB_LOG/probe.log" | head -n 10
   collect watch
   # A handover is two changes: both directors have the VIP, then only the new one.
-  expect_eq changes_of_holder "$(value changes "$LINE")" 2
-  expect_eq arp_macs_max "$(value arp_macs_max "$LINE")" 1
+  expect_eq "changes of holder" "$(value changes "$LINE")" 2
+  expect_eq "most MACs that answer ARP" "$(value arp_macs_max "$LINE")" 1
 }
 expect "requests and watch ran to the end" undisturbed_but_once
 
@@ -97,7 +97,7 @@ expect "the crashed holder is cleaned up" show_output on "$director" lvs-agent w
 expect "its VIP is gone" not holds "$director"
 expect "its table is empty" no_services "$director"
 expect_eq "its sysctls" "$(sysctls "$director")" "${BEFORE[$director]}"
-expect "once more there is nothing to do" show_output on "$director" lvs-agent withdraw
+expect "a second run changes nothing" show_output on "$director" lvs-agent withdraw
 expect "it reports it" grep -q 'nothing to withdraw' "$SCRATCH/last-output"
 start-agent "$director"
 expect "it serves again" wait_until 20 both sends_to r3

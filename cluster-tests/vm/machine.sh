@@ -60,7 +60,7 @@ expect "its exposure is at most 3.0" awk -v exposure="$exposure" 'BEGIN { exit !
 sleep 5
 warnings=$(on d1 journalctl -q -u lvs-agent -o cat --no-pager --since "@$now" | grep -E '^[^ ]* *(WARN|ERROR) |\b(WARN|ERROR)\b' )
 expect_eq "warnings in the journal" "$warnings" ""
-expect "man pages are there" on d1 sh -c 'ls /usr/share/man/man8/lvs-agent.8.gz /usr/share/man/man5/agent.toml.5.gz /usr/share/man/man5/cluster.toml.5.gz || grep -rq path-exclude=/usr/share/man /etc/dpkg'
+expect "man pages are installed" on d1 sh -c 'ls /usr/share/man/man8/lvs-agent.8.gz /usr/share/man/man5/agent.toml.5.gz /usr/share/man/man5/cluster.toml.5.gz || grep -rq path-exclude=/usr/share/man /etc/dpkg'
 
 step "systemd-networkd is restarted, which may remove foreign addresses."
 on d1 systemctl restart systemd-networkd

@@ -31,7 +31,7 @@ send_requests() {
   local line server
   line=$(on c probe http "http://$VIP/" --every $EVERY --for 1)
   tell "$(value ok "$line") of $(value sent "$line") requests are answered: $(value servers "$line" | sed -E 's/([^,:]+):([0-9]+)/\2 by \1/g; s/,/, /g')."
-  expect_eq failed_requests "$(value failed "$line")" 0
+  expect_eq "failed requests" "$(value failed "$line")" 0
   for server in "$@"; do expect_ge "requests_to_$server" "$(requests "$server" "$line")" 1; done
 }
 
@@ -95,8 +95,8 @@ expect "the VIP was watched until the end" end watch
 collect watch >/dev/null
 holders_max=$(value holders_max "$LINE")
 arp_macs_max=$(value arp_macs_max "$LINE")
-expect_eq holders_max "$holders_max" 1
-expect_eq arp_macs_max "$arp_macs_max" 1
+expect_eq "most holders at a time" "$holders_max" 1
+expect_eq "most MACs that answer ARP" "$arp_macs_max" 1
 
 ok=$(if [ $BROKEN = 0 ]; then echo true; else echo false; fi)
 step "Results"

@@ -57,8 +57,8 @@ without_agents_network() {
   agents_cut "$@"
   collect watch
   expect_le "unheld_ms_$name" "$(value unheld_ms "$LINE")" 1500
-  expect_eq "arp_macs_max_$name" "$(value arp_macs_max "$LINE")" 1
-  expect_eq "holders_max_$name" "$(value holders_max "$LINE")" 1
+  expect_eq "$name: most MACs that answer ARP" "$(value arp_macs_max "$LINE")" 1
+  expect_eq "$name: most holders at a time" "$(value holders_max "$LINE")" 1
   collect probe
   expect_le "outage_ms_$name" "$(value outage_ms "$LINE")" 1500
   figure "failed_requests_$name" "$(value failed "$LINE")"
@@ -71,10 +71,10 @@ without_agents_network() {
   sleep "1.$(printf %03d $((phase * 3)))"
   agents_heal
   collect watch
-  expect_eq "arp_macs_max_${name}_healed" "$(value arp_macs_max "$LINE")" 1
-  expect_eq "changes_${name}_healed" "$(value changes "$LINE")" 0
+  expect_eq "$name: most MACs that answer ARP after healing" "$(value arp_macs_max "$LINE")" 1
+  expect_eq "$name: changes of holder after healing" "$(value changes "$LINE")" 0
   collect probe
-  expect_eq "failed_${name}_healed" "$(value failed "$LINE")" 0
-  expect_eq "holder_${name}_healed" "$(holder)" "$second"
+  expect_eq "$name: failed requests after healing" "$(value failed "$LINE")" 0
+  expect_eq "$name: holder after healing" "$(holder)" "$second"
   expect "$name: it holds it by a lease again" wait_until 5 mode_is "$second" lease
 }

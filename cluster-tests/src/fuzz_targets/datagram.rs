@@ -23,9 +23,17 @@ pub fn targets() -> Vec<Target> {
     let mut messages = Target::new("gossip-message", messages(), MAX_BULK_MESSAGE_BYTES, message);
     // Deltas are compressed, so the decompression limit bounds the memory.
     messages.memory = (200, 16 << 20);
-    let parcels =
-        Target::new("gossip-parts", vec![parts_of(3), parts_of(MAX_PARTS)], 1 << 16, reassemble);
-    vec![Target::new("link-datagram", datagrams, MAX_DATAGRAM_BYTES, open), messages, parcels]
+    let fragments = Target::new(
+        "gossip-fragments",
+        vec![parts_of(3), parts_of(MAX_PARTS)],
+        1 << 16,
+        reassemble,
+    );
+    vec![
+        Target::new("transport-datagram", datagrams, MAX_DATAGRAM_BYTES, open),
+        messages,
+        fragments,
+    ]
 }
 
 /// Feeds datagram bodies from three members, each prefixed by member and length. Checks the limits

@@ -41,7 +41,7 @@ pub fn targets() -> Vec<Target> {
         .expect("the runtime starts");
     let key = NodeKey::generate();
     let apply = move |bytes: &[u8]| runtime.block_on(run_attack(bytes, &key));
-    let mut applied = Target::new("gossip-applied", seeds(), 1 << 16, apply);
+    let mut applied = Target::new("gossip-exchange", seeds(), 1 << 16, apply);
     applied.memory = (400, 16 << 20);
     vec![applied]
 }

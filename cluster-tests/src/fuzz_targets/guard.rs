@@ -24,7 +24,7 @@ const MAX_MESSAGE_BYTES: usize = 8 << 10;
 
 pub fn targets() -> Vec<Target> {
     vec![
-        Target::new("vip-message", messages(), MAX_MESSAGE_BYTES, |bytes| {
+        Target::new("lease-message", messages(), MAX_MESSAGE_BYTES, |bytes| {
             round_trip::<(ClockStamp, Vec<LeaseMessage>)>(bytes, MAX_MESSAGE_BYTES)
         }),
         Target::new("guard-to-guard-frame", to_guard(), MAX_FRAME_BYTES, |bytes| {
@@ -33,7 +33,7 @@ pub fn targets() -> Vec<Target> {
         Target::new("guard-to-worker-frame", to_worker(), MAX_FRAME_BYTES, |bytes| {
             round_trip::<ToWorker>(bytes, MAX_FRAME_BYTES)
         }),
-        Target::new("health-script-order", script_requests(), MAX_RUN_BYTES, |bytes| {
+        Target::new("health-script-request", script_requests(), MAX_RUN_BYTES, |bytes| {
             round_trip::<ScriptRequest>(bytes, MAX_RUN_BYTES)
         }),
         Target::new("health-script-report", reports(), MAX_REPORT_BYTES, |bytes| {

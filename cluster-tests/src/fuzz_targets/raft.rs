@@ -43,16 +43,16 @@ pub fn targets() -> Vec<Target> {
         })
         .collect();
     vec![
-        Target::new("peer-hello", hellos(), MAX_HELLO_BYTES, |bytes| {
+        Target::new("rpc-hello", hellos(), MAX_HELLO_BYTES, |bytes| {
             round_trip::<Hello>(bytes, MAX_HELLO_BYTES)
         }),
-        Target::new("peer-welcome", welcomes(), MAX_HELLO_BYTES, |bytes| {
+        Target::new("rpc-accepted", acceptances(), MAX_HELLO_BYTES, |bytes| {
             round_trip::<Accepted>(bytes, MAX_HELLO_BYTES)
         }),
-        Target::new("peer-question", request_frames(&entries), MAX_FRAME_BYTES, |bytes| {
+        Target::new("rpc-request", request_frames(&entries), MAX_FRAME_BYTES, |bytes| {
             round_trip::<RpcRequest>(bytes, MAX_FRAME_BYTES)
         }),
-        Target::new("peer-reply", replies(), MAX_FRAME_BYTES, |bytes| {
+        Target::new("rpc-response", replies(), MAX_FRAME_BYTES, |bytes| {
             round_trip::<RpcResponse>(bytes, MAX_FRAME_BYTES)
         }),
         Target::new(
@@ -76,13 +76,13 @@ pub fn targets() -> Vec<Target> {
         Target::new("member-join", vec![encoded(&join())], MAX_FRAME_BYTES, |bytes| {
             round_trip::<SignedJoin>(bytes, MAX_FRAME_BYTES)
         }),
-        Target::new("member-joined", joined(), MAX_FRAME_BYTES, |bytes| {
+        Target::new("member-join-response", joined(), MAX_FRAME_BYTES, |bytes| {
             round_trip::<<SignedJoin as Rpc>::Response>(bytes, MAX_FRAME_BYTES)
         }),
-        Target::new("raft-answer", raft_answers(), MAX_FRAME_BYTES, |bytes| {
+        Target::new("raft-response", raft_responses(), MAX_FRAME_BYTES, |bytes| {
             round_trip::<RaftResponse>(bytes, MAX_FRAME_BYTES)
         }),
-        Target::new("raft-proposed", proposed(), MAX_FRAME_BYTES, |bytes| {
+        Target::new("raft-propose-response", proposed(), MAX_FRAME_BYTES, |bytes| {
             round_trip::<Proposed>(bytes, MAX_FRAME_BYTES)
         }),
         Target::new(
@@ -131,7 +131,7 @@ fn hellos() -> Vec<Vec<u8>> {
     vec![encoded(&member), encoded(&non_member)]
 }
 
-fn welcomes() -> Vec<Vec<u8>> {
+fn acceptances() -> Vec<Vec<u8>> {
     let refusals = [
         HelloRefusal::WrongVersion { theirs: 7 },
         HelloRefusal::WrongCluster { theirs: "blue".to_owned() },
@@ -231,7 +231,7 @@ fn applied(result: Result<Option<NodeId>, CommandRefusal>) -> AppliedEntry {
     AppliedEntry { index: 6, revision: 2, changed: false, result }
 }
 
-fn raft_answers() -> Vec<Vec<u8>> {
+fn raft_responses() -> Vec<Vec<u8>> {
     let vote = VoteResponse::new(Vote::new(2, 1), Some(log_id::<TypeConfig>(2, 1, 6)), true);
     let answers = [
         RaftResponse::Append(AppendEntriesResponse::Success),

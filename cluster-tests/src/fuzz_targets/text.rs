@@ -40,10 +40,10 @@ pub fn targets() -> Vec<Target> {
     targets.extend([
         cluster_file,
         agent_file,
-        Target::new("gossip-word", vec![node_state_entries()], 1 << 20, read_node_state),
+        Target::new("gossip-node-state", vec![node_state_entries()], 1 << 20, read_node_state),
         signature(),
         Target::new(
-            "link-token",
+            "transport-token",
             vec![JoinToken::generate(Fingerprint([9; 32])).text().as_bytes().to_vec()],
             1 << 10,
             |bytes| text(bytes, |text| parsed(text, |token: &JoinToken| token.text().to_string())),

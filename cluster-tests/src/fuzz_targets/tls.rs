@@ -28,34 +28,34 @@ pub fn targets() -> Vec<Target> {
     let authority_parts = (ca.certificate().to_vec(), ca.pkcs8());
     let signature = key.sign(Purpose::NodeState, b"word").0;
     vec![
-        Target::new("link-certificate", vec![der], MAX_CERTIFICATE_BYTES, |bytes| {
+        Target::new("transport-certificate", vec![der], MAX_CERTIFICATE_BYTES, |bytes| {
             Certificate::parse(bytes).into()
         }),
         Target::new(
-            "link-ca-certificate",
+            "transport-ca-certificate",
             vec![authority_parts.0],
             MAX_CERTIFICATE_BYTES,
             move |bytes| Authority::from_parts(bytes, &authority_parts.1).into(),
         ),
         Target::new(
-            "link-certificate-request",
+            "transport-certificate-request",
             vec![request],
             authority::MAX_REQUEST_BYTES,
             |bytes| authority::requested_key(bytes).into(),
         ),
-        Target::new("link-private-key", vec![key.pkcs8().to_vec()], MAX_FILE_BYTES, |bytes| {
+        Target::new("transport-private-key", vec![key.pkcs8().to_vec()], MAX_FILE_BYTES, |bytes| {
             NodeKey::from_pkcs8(bytes).into()
         }),
-        Target::new("link-certificates-file", vec![chain], MAX_FILE_BYTES, |bytes| {
+        Target::new("transport-certificates-file", vec![chain], MAX_FILE_BYTES, |bytes| {
             accepted_if(pem::certificates(bytes).is_some())
         }),
-        Target::new("link-key-file", vec![key_file.clone()], MAX_FILE_BYTES, |bytes| {
+        Target::new("transport-key-file", vec![key_file.clone()], MAX_FILE_BYTES, |bytes| {
             accepted_if(pem::decode_secret(bytes).is_some())
         }),
-        Target::new("link-external-key-file", vec![key_file], MAX_FILE_BYTES, |bytes| {
+        Target::new("transport-external-key-file", vec![key_file], MAX_FILE_BYTES, |bytes| {
             accepted_if(matches!(pem::private_key(bytes), pem::ParsedKey::Key(_)))
         }),
-        Target::new("link-signature", vec![signature], 1 << 10, move |bytes| {
+        Target::new("transport-signature", vec![signature], 1 << 10, move |bytes| {
             accepted_if(verify(
                 &key.public(),
                 Purpose::NodeState,
