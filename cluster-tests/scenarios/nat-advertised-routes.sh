@@ -49,5 +49,5 @@ expect_eq "routes after that" "$(learned)" "early late"
 applied "no NAT" < <(group "$VIP" $V6)
 expect "forwarding is off again" not forwards
 expect_eq "routes after NAT" "$(learned)" "early late"
-expect_eq accept_ra after NAT" "$(on d1 sysctl -n net.ipv6.conf.{default,early,deaf,late}.accept_ra | xargs)" "1 1 0 1"
+expect_eq "accept_ra after NAT" "$(on d1 sysctl -n net.ipv6.conf.{default,early,deaf,late}.accept_ra | xargs)" "1 1 0 1"
 expect "no agent panicked" no_panic

@@ -115,7 +115,7 @@ done
 
 expect "r1 withdraws" show_output on r1 lvs-agent withdraw
 expect_eq "the return path of r1" "$(return_path r1)" ""
-expect_eq rp_filter and fwmark_reflect of r1" "$(on r1 sysctl -n net.ipv4.conf.eth0.rp_filter net.ipv6.fwmark_reflect | xargs)" "0 0"
+expect_eq "rp_filter and fwmark_reflect of r1" "$(on r1 sysctl -n net.ipv4.conf.eth0.rp_filter net.ipv6.fwmark_reflect | xargs)" "0 0"
 
 # A table that another process owns makes the kernel refuse the agent's, as one without nftables
 # does.

@@ -33,7 +33,7 @@ memory_kb() { local field=$1 pid && shift && for pid in "$@"; do cat "/proc/$pid
 count() { # SIGN
   OUR_US=$((OUR_US + $1 * $(cpu_us "${agent[@]}"))) OUR_PROBES=$((OUR_PROBES + $1 * $(counted d1 ActiveOpens)))
   THEIR_US=$((THEIR_US + $1 * $(cpu_us "${keepalived[@]}"))) THEIR_PROBES=$((THEIR_PROBES + $1 * $(counted d2 ActiveOpens)))
-  QUESTIONS=$((QUESTIONS + $1 * $(asked | cut -d ' ' -f 2)))
+  PATH_PROBES=$((PATH_PROBES + $1 * $(asked | cut -d ' ' -f 2)))
 }
 # measure NAME SECONDS LINE…: applies a service with these lines, waits SECONDS, then measures CPU
 # time and probes of both programs.
@@ -41,7 +41,7 @@ measure() {
   apply_services 1 "${@:3}"
   sleep "$2"
   POLL=1 expect "$1: d1 has all servers" wait_until 60 all_in d1
-  OUR_US=0 OUR_PROBES=0 THEIR_US=0 THEIR_PROBES=0 QUESTIONS=0
+  OUR_US=0 OUR_PROBES=0 THEIR_US=0 THEIR_PROBES=0 PATH_PROBES=0
   count -1
   sleep "$SPAN"
   count 1
@@ -74,7 +74,7 @@ measure unchecked 10
 AT_REST_US=$OUR_US
 # By default the agent also sends a path probe, which keepalived does not.
 beside_keepalived default
-expect_ge default.arp_requests_for_the_vip "$QUESTIONS" $((OUR_PROBES * 9 / 10))
+expect_ge default.path_probes "$PATH_PROBES" $((OUR_PROBES * 9 / 10))
 # Change all checks, in keepalived too. Neither program returns all the memory that a reload uses.
 sed -i 's/connect_timeout 1/connect_timeout 2/' "$SCRATCH/keepalived.conf"
 kill -HUP "$parent"

@@ -29,7 +29,7 @@ for method in dr nat tun; do
   [ $method != dr ] || expect_eq "dr: rp_filter of all, eth0 and uplink on r1 and r2" "$(filters)" "1 2 0 0 2 1"
 done
 applied "no service" < <(group "$VIP")
-expect_eq rp_filter without a service" "$(filters)" "1 0 0 0 1 1"
+expect_eq "rp_filter without a service" "$(filters)" "1 0 0 0 1 1"
 
 # r3 publishes port 8000 of a container, and the client ignores ICMP errors.
 ip -n r3 link add pods type veth peer name eth0 netns container

@@ -37,7 +37,7 @@ SETTINGS
 on r2 sh -c "mount --bind '$SCRATCH/sysctl.d' /etc/sysctl.d && mount -t tmpfs lab /usr/lib/sysctl.d && { [ ! -e /etc/sysctl.conf ] || mount --bind /dev/null /etc/sysctl.conf; }" ||
   give_up "r2 has no settings of its own"
 on r2 sysctl -q --system
-expect_eq rp_filter of r2, by sysctl --system" "$(on r2 sysctl -n net.ipv4.conf.all.rp_filter)" 1
+expect_eq "rp_filter of r2, by sysctl --system" "$(on r2 sysctl -n net.ipv4.conf.all.rp_filter)" 1
 
 vips_alone >"$SCRATCH/vip.toml"
 form-cluster --hosts d1,d2,r1,r3 "$SCRATCH/vip.toml" || give_up "no cluster"
