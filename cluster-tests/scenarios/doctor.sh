@@ -17,14 +17,15 @@ for topic in kernel interfaces firewall ports programs; do expect_eq "problems w
 expect "the kernel's default table size is too small" finds connection-table "4096 buckets"
 
 on d1 nft 'add table inet filter; add chain inet filter input { type filter hook input priority 0; policy drop; }; add rule inet filter input udp dport 7400-7401 accept'
-expect_eq "with a drop policy" "$(found firewall what | grep -oE 'TCP port 7400|UDP port|VRRP' | xargs)" "TCP port 7400 VRRP"
+expect_eq "with a drop policy" "$(found firewall what | grep -oE 'TCP port 7400|UDP port|VRRP' | xargs)" "TCP port 7400"
+expect "it says that it does not know the services yet" eval 'on d1 lvs-agent doctor | grep -q "^skipped  firewall: .*ports of services"'
 run_fixes firewall
 expect_eq "after its fixes" "$(found firewall what)" ""
 on d1 nft flush ruleset
 on d1 iptables-nft -A INPUT -p udp --dport 7401 -j REJECT
 expect "an iptables rule is found" finds firewall "has a rule that drops UDP port 7401"
 on d1 sh -c 'iptables-nft -F && iptables-nft -A INPUT -p tcp --dport 7400 -j ACCEPT && iptables-nft -A INPUT -j REJECT'
-expect_eq "with a final reject" "$(found firewall what | grep -oE '(TCP|UDP) port 740.|VRRP' | xargs)" "UDP port 7400 UDP port 7401 VRRP"
+expect_eq "with a final reject" "$(found firewall what | grep -oE '(TCP|UDP) port 740.|VRRP' | xargs)" "UDP port 7400 UDP port 7401"
 
 # blocked: the agent's ports that `doctor` reports. wall RULES [DEFINITIONS]: replaces the ruleset.
 blocked() { found firewall what --roles real-server | grep -oE '(TCP|UDP) port 740.' | xargs; }

@@ -22,6 +22,9 @@ pub(crate) enum Topic {
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Grade {
     Ok,
+    /// The check could not run. Scripts take any other grade than `ok` for a problem.
+    #[serde(rename = "ok")]
+    Skipped,
     Warning,
     /// The agent cannot work.
     Error,
@@ -42,12 +45,21 @@ pub(crate) fn diagnosis(findings: &[Finding], palette: Palette) -> String {
     let plural = |count: usize| if count == 1 { "" } else { "s" };
     let (errors, warnings) = (count(Grade::Error), count(Grade::Warning));
     let lines: String = findings.iter().map(|one| finding(one, palette)).collect();
-    format!("{lines}{errors} error{}, {warnings} warning{}\n", plural(errors), plural(warnings))
+    let skipped = match count(Grade::Skipped) {
+        0 => String::new(),
+        skipped => format!(", {skipped} skipped"),
+    };
+    format!(
+        "{lines}{errors} error{}, {warnings} warning{}{skipped}\n",
+        plural(errors),
+        plural(warnings)
+    )
 }
 
 pub(super) fn finding(finding: &Finding, palette: Palette) -> String {
     let (tone, grade) = match finding.severity {
         Grade::Ok => (Tone::Good, "ok     "),
+        Grade::Skipped => (Tone::Faint, "skipped"),
         Grade::Warning => (Tone::Warn, "warning"),
         Grade::Error => (Tone::Bad, "error  "),
     };

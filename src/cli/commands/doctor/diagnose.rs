@@ -51,6 +51,11 @@ fn advice(what: impl Into<String>, fix: impl Into<String>) -> Fault {
     (Grade::Ok, what.into(), fix.into())
 }
 
+/// A check that could not run.
+fn skipped(what: &str) -> Fault {
+    (Grade::Skipped, format!("not checked: {what}"), String::new())
+}
+
 /// Returns the problems of each topic, or one finding that says why it has none.
 pub(in crate::commands) fn diagnose(facts: &Facts) -> Vec<Finding> {
     let is_director = facts.intent.roles.has(Role::Director);
@@ -70,7 +75,12 @@ pub(in crate::commands) fn diagnose(facts: &Facts) -> Vec<Finding> {
         if faults.is_empty() {
             findings.push(Finding { topic, severity: Grade::Ok, what: summary, fix: None });
         }
-        let finding = |(severity, what, fix)| Finding { topic, severity, what, fix: Some(fix) };
+        let finding = |(severity, what, fix)| Finding {
+            topic,
+            severity,
+            what,
+            fix: (severity != Grade::Skipped).then_some(fix),
+        };
         findings.extend(faults.into_iter().map(finding));
     }
     findings
@@ -208,7 +218,11 @@ fn clock(facts: &Facts) -> (String, Vec<Fault>) {
 fn firewall(facts: &Facts, is_director: bool) -> (String, Vec<Fault>) {
     let (firewall, rules) = match &facts.firewall {
         Ok(read) => read,
-        Err(_) if !facts.is_root || !is_director => return ("not checked".to_owned(), Vec::new()),
+        Err(_) if !facts.is_root => return (String::new(), vec![skipped("reading it needs root")]),
+        Err(_) if facts.is_network_hidden => {
+            return (String::new(), vec![skipped("reading it needs CAP_NET_ADMIN")]);
+        }
+        Err(reason) if !is_director => return (String::new(), vec![skipped(reason)]),
         Err(reason) => {
             let what = format!("the kernel fence needs nftables, which is unavailable: {reason}");
             return (String::new(), vec![advice(what, "run `modprobe nf_tables`")]);
@@ -220,6 +234,12 @@ fn firewall(facts: &Facts, is_director: bool) -> (String, Vec<Fault>) {
         faults.push(warning(
             "iptables-legacy is in use, and its rules were not read",
             "check that `iptables-legacy -S` allows the agent's ports",
+        ));
+    }
+    // Otherwise the summary says so.
+    if !faults.is_empty() && facts.intent.deployment.rules.is_none() {
+        faults.push(skipped(
+            "the ports of services, and VRRP; run this again once the cluster has its services",
         ));
     }
     let summary = match facts.intent.deployment.rules {
@@ -237,6 +257,10 @@ fn ports(facts: &Facts) -> (String, Vec<Fault>) {
     let [first, _, last] = facts.intent.ports().map(|port| port.number);
     if facts.is_agent_running {
         return (format!("{first} and {last} belong to the running agent"), Vec::new());
+    }
+    let is_agent = |process: &Process| process.name == "lvs-agent";
+    if !facts.is_root && !facts.busy_ports.is_empty() && facts.processes.iter().any(is_agent) {
+        return (String::new(), vec![skipped("only root can tell whether the agent has them")]);
     }
     let fault = |port: &Port| {
         error(
@@ -284,6 +308,11 @@ fn programs(facts: &Facts) -> (String, Vec<Fault>) {
             },
         ),
     );
+    if !facts.is_root {
+        faults.push(skipped("only root sees the IPVS table and other users' VRRP sockets"));
+    } else if uses_ipvs && facts.is_network_hidden {
+        faults.push(skipped("reading the IPVS table needs CAP_NET_ADMIN"));
+    }
     let shared = if uses_ipvs { "IPVS or VRRP" } else { "VRRP" };
     (format!("no other program uses {shared}"), faults)
 }

@@ -96,6 +96,8 @@ pub(super) enum IpvsSupport {
 pub(in crate::commands) struct Facts {
     pub(super) intent: Intent,
     pub(super) is_root: bool,
+    /// The kernel refuses to list nftables and IPVS, for lack of CAP_NET_ADMIN.
+    pub(super) is_network_hidden: bool,
     /// As `uname -r` prints it.
     pub(super) kernel: String,
     pub(super) ipvs: IpvsSupport,
@@ -150,10 +152,14 @@ impl Facts {
         };
         let is_busy = |port: &Port| own.is_some_and(|own| port.is_busy((own, port.number).into()));
         let firewall = Firewall::read().and_then(|summary| Ok((summary, Ruleset::read()?)));
-        let processes = processes::list();
+        let mut processes = processes::list();
+        processes.retain(|process| process.pid != std::process::id());
         let services = Ipvs::default().list_services().await.ok().flatten();
         Ok(Self {
             is_root: rustix::process::geteuid().is_root(),
+            is_network_hidden: firewall.as_ref().is_err_and(|error| {
+                error.errno().map(i32::abs) == Some(rustix::io::Errno::PERM.raw_os_error())
+            }),
             kernel: rustix::system::uname().release().to_string_lossy().into_owned(),
             ipvs: ipvs_support(),
             missing_modules: Modules::default().missing().clone(),

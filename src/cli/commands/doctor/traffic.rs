@@ -40,9 +40,7 @@ impl fmt::Display for Opening {
             }
             Self::Ports(protocol, ports) => write!(f, "{} ports {ports}", name(protocol)),
             Self::AllPorts(protocol, address) => write!(f, "{} to {address}", name(protocol)),
-            Self::Protocol { number: vrrp::PROTOCOL, .. } => {
-                f.write_str("VRRP (for groups with [vip.vrrp])")
-            }
+            Self::Protocol { number: vrrp::PROTOCOL, .. } => f.write_str("VRRP"),
             Self::Protocol { number, .. } => write!(f, "tunnels (IP protocol {number})"),
         }
     }
@@ -100,18 +98,12 @@ pub(super) fn needed(facts: &Facts) -> Vec<Traffic> {
         all.push(node.sent_by_clients(one_port(Protocol::Tcp, listener.port()), address));
     }
     let is_director = facts.intent.roles.has(Role::Director);
-    match rules {
-        None => all.extend(is_director.then(|| node.vrrp(own))),
-        Some(rules) => {
-            all.extend(is_director.then(|| node.between_directors(rules)).into_iter().flatten());
-            for service in rules.services.values() {
-                all.extend(
-                    is_director.then(|| node.forwarded(rules, service)).into_iter().flatten(),
-                );
-                let own = service.servers.values().filter(|server| node.runs(server));
-                all.extend(own.flat_map(|server| node.served(rules, service, server)));
-            }
-        }
+    let Some(rules) = rules else { return all };
+    all.extend(is_director.then(|| node.between_directors(rules)).into_iter().flatten());
+    for service in rules.services.values() {
+        all.extend(is_director.then(|| node.forwarded(rules, service)).into_iter().flatten());
+        let own = service.servers.values().filter(|server| node.runs(server));
+        all.extend(own.flat_map(|server| node.served(rules, service, server)));
     }
     all
 }

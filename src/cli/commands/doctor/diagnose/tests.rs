@@ -19,6 +19,7 @@ fn healthy() -> Facts {
             deployment: Default::default(),
         },
         is_root: true,
+        is_network_hidden: false,
         kernel: "6.1.0-18-amd64".to_owned(),
         ipvs: IpvsSupport::Loaded,
         missing_modules: [].into(),
@@ -99,7 +100,7 @@ fn each_fault_gives_one_finding_with_a_fix() {
         let mut facts = healthy();
         change(&mut facts);
         let mut found = diagnose(&facts);
-        found.retain(|finding| finding.severity != Grade::Ok);
+        found.retain(|finding| matches!(finding.severity, Warning | Error));
         let [finding] = found.as_slice() else { panic!("{text}: {found:?}") };
         assert!(finding.what.contains(text) && finding.fix.is_some(), "{finding:?}");
         assert_eq!(finding.severity, severity, "{text}");
@@ -125,6 +126,25 @@ fn missing_features_are_advice_where_they_are_needed() {
     assert!(with_fix(&facts).contains(&(Topic::Modules, Grade::Warning)));
     facts.intent.roles = Roles::new([Role::RealServer]).unwrap();
     assert_eq!(with_fix(&facts), []);
+}
+
+#[test]
+fn check_without_its_privilege_is_skipped() {
+    let hidden =
+        Facts { is_network_hidden: true, firewall: Err("refused".to_owned()), ..healthy() };
+    let busy_ports = hidden.intent.ports().to_vec();
+    let user =
+        Facts { is_root: false, processes: process("lvs-agent"), busy_ports, ..hidden.clone() };
+    for (facts, expected) in [
+        (hidden, &[Topic::Firewall, Topic::Programs][..]),
+        (user, &[Topic::Firewall, Topic::Ports, Topic::Programs]),
+    ] {
+        let found = diagnose(&facts);
+        let skipped = found.iter().filter(|finding| finding.severity == Grade::Skipped);
+        assert_eq!(skipped.map(|finding| finding.topic).collect::<Vec<_>>(), expected);
+        let json = serde_json::to_string(&found).unwrap();
+        assert!(!json.contains("modprobe") && !json.contains("skipped"), "{json}");
+    }
 }
 
 #[test]
