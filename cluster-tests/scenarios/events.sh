@@ -62,10 +62,10 @@ order=$(listed_events --kind server,vip-taken,node-silent,drift | tail -n 7 | in
 expect_eq "the events" "$order" \
   "server-down http/r3,server-up http/r3,vip-taken web,node-silent $former,drift-put-back $director,server-maintained r2,server-maintained r2,"
 expect "the unreachable node is named" grep -q "events from $former are missing: unreachable" "$SCRATCH/missing"
-expect "the server event has the reason" grep -q "server-down .*http/r3: is down (its agent on r3: no process listens" "$SCRATCH/last-output"
+expect "the server event has the reason" grep -q "server-down .*http/r3 is down (its agent on r3: no process listens" "$SCRATCH/last-output"
 expect "the failover event names both directors" grep -q "vip-taken .*web: $director took over from $former: $former is unreachable" "$SCRATCH/last-output"
-expect "there is an event for apply" grep -q "rules-applied .*revision 1: applied on d1: services http; VIP groups changed" "$SCRATCH/last-output"
-expect "there is an event for a join" grep -q "node-joined .*r3: has joined, as real-server" "$SCRATCH/last-output"
+expect "there is an event for apply" grep -q "rules-applied .*revision 1 by root on d1: added VIP web, service http" "$SCRATCH/last-output"
+expect "there is an event for a join" grep -q "node-joined .*r3 has joined, as real-server" "$SCRATCH/last-output"
 
 sleep 0.1
 on r3 lvs-agent events --follow --since 0s --json >"$SCRATCH/followed" 2>/dev/null &

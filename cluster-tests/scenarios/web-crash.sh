@@ -30,7 +30,7 @@ expect "r1 is back on both directors" wait_until 10 both sends_to r1
 now_ms now
 figure recovery_ms $((now - recovery))
 show_output on d1 lvs-agent explain r1
-expect "explain shows since when it is up" grep -qE 'changed +[0-9a-z ]+ ago, [^ ]+: is up \([0-9] of 3 checkers: ' "$SCRATCH/last-output"
+expect "explain shows since when it is up" grep -qE 'changed +[0-9a-z ]+ ago, [^ ]+: is up \(200 in ' "$SCRATCH/last-output"
 expect "explain reports why it was down" grep -qE ' ago, [^ ]+: is down \(' "$SCRATCH/last-output"
 start after on c probe http "http://$VIP/" --every 10 --for 2
 collect after

@@ -138,6 +138,22 @@ pub struct Event {
 }
 
 impl Event {
+    /// The subject and the text as one line, such as `http/web1 is down (connection refused)`.
+    pub fn headline(&self) -> String {
+        use EventKind::*;
+        let separator = match self.kind {
+            // These texts continue their subject.
+            ServerDown | ServerUp | RulesApplied | RulesConfirmed | NodeJoined | NodeChanged
+            | NodeMaintained | NodeLeft | NodeRemoved | NodeSilent | NodeHeard | LeaderElected => {
+                " "
+            }
+            ServerLeftOut | ServerTakenIn | ServerMaintained | ServiceShort | ServiceRestored
+            | VipTaken | VipReleased | VipMoved | DriftPutBack | ConditionRaised
+            | ConditionCleared | NotifyTest => ": ",
+        };
+        format!("{}{separator}{}", self.subject, self.text)
+    }
+
     /// Creates an event, replacing control characters and truncating long text.
     pub fn new(
         id: String,

@@ -181,15 +181,19 @@ fn list(state: &ClusterState, query: HistoryQuery) -> Result<History, AdminError
             "revision {wanted} is not in the history: see `lvs-agent history`"
         )));
     }
-    if query.changes {
-        let newest = revisions.first().map_or(0, |newest| newest.revision);
-        let back = state.rules_back().skip_while(|(number, _)| *number > newest);
-        let mut back = back.map(|(_, rules)| rules).peekable();
-        for entry in &mut revisions {
-            let Some((new, old)) = back.next().zip(back.peek()) else { break };
+    let newest = revisions.first().map_or(0, |newest| newest.revision);
+    let back = state.rules_back().skip_while(|(number, _)| *number > newest);
+    let mut back = back.map(|(_, rules)| rules).peekable();
+    for entry in &mut revisions {
+        let kept = state.revisions.iter().find(|kept| kept.number == entry.revision);
+        let (Some(kept), Some(new), Some(old)) = (kept, back.next(), back.peek()) else { break };
+        entry.summary = match &kept.note.source {
+            ChangeSource::Edit { .. } => kept.describe(old, &new),
+            source => format!("{source}: {}", kept.describe(old, &new)),
+        };
+        if query.changes {
             let mut changes = diff(old, &new);
-            let kept = state.revisions.iter().filter(|kept| kept.number == entry.revision);
-            changes.extend(kept.flat_map(|kept| kept.labels.differences()));
+            changes.extend(kept.labels.differences());
             entry.more_changes = changes.len().saturating_sub(MAX_CHANGES);
             changes.truncate(MAX_CHANGES);
             entry.changes = Some(changes);
@@ -231,10 +235,7 @@ fn entry(revision: &Revision) -> HistoryEntry {
         message,
         source: kind.to_owned(),
         rollback_to,
-        summary: match source {
-            ChangeSource::Edit { .. } => source.to_string(),
-            _ => format!("{source}: {}", revision.summary),
-        },
+        summary: format!("{source}: {}", revision.summary),
         changes: None,
         more_changes: 0,
     }

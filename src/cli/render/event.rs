@@ -10,12 +10,12 @@ use lvs_model::{Event, EventKind, NodeName};
 /// Renders one line: time, node, kind, subject, text and, if there are several, the nodes that saw
 /// it.
 pub(crate) fn event(event: &Event, palette: Palette) -> String {
-    let Event { unix_ms, node, kind, subject, text, seen_by, id: _, epoch: _ } = event;
+    let Event { unix_ms, node, kind, seen_by, .. } = event;
     let seen = seen_by.iter().map(NodeName::as_str).collect::<Vec<_>>().join(", ");
     let seen = if seen.is_empty() { seen } else { format!(" (seen by {seen})") };
     let time = palette.paint(Tone::Faint, &timestamp(*unix_ms));
     let kind = palette.paint(tone(*kind), &format!("{kind:<17}"));
-    format!("{time} {node:<6} {kind} {}: {}{seen}\n", clean(subject), clean(text))
+    format!("{time} {node:<6} {kind} {}{seen}\n", clean(&event.headline()))
 }
 
 pub(super) const fn tone(kind: EventKind) -> Tone {
@@ -76,14 +76,14 @@ mod tests {
             "is down: d1 refused",
         );
         let line =
-            "2026-12-20T00:00:00.007Z d1     server-down       http/r1: is down: d1 refused\n";
+            "2026-12-20T00:00:00.007Z d1     server-down       http/r1 is down: d1 refused\n";
         assert_eq!(event(&down, plain), line);
         let mut silent =
             Event::new("1".to_owned(), 0, &d1, EventKind::NodeSilent, "r1", "is unreachable");
         silent.seen_by.insert(name("d2"));
         assert!(
             event(&silent, plain)
-                .ends_with("node-silent       r1: is unreachable (seen by d1, d2)\n")
+                .ends_with("node-silent       r1 is unreachable (seen by d1, d2)\n")
         );
     }
 

@@ -3,7 +3,7 @@
 //! An alert follows a condition, not a pair of events: a server that is removed while it is down
 //! never gets its `server-up`, but its condition ends.
 
-use super::text::headline;
+use super::text::{event_headline, headline};
 use crate::alarms::NODE_UNREACHABLE;
 use lvs_model::{Condition, Event, EventKind, NodeName, NotifyTarget, Severity, short_digest};
 use serde::{Deserialize, Serialize};
@@ -100,7 +100,7 @@ impl Alert {
             node: Some(event.node.clone()),
             event: Some(event.id.clone()),
             severity: Severity::Info,
-            summary: headline(&event.subject, &event.text),
+            summary: event_headline(event),
             fix: None,
             since_unix_ms: event.unix_ms,
             is_covered: false,

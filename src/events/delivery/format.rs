@@ -2,7 +2,7 @@
 
 use super::{
     alert::AlertUpdate,
-    text::{clipped, headline},
+    text::{clipped, event_headline},
 };
 use data_encoding::BASE64;
 use lettre::{
@@ -52,7 +52,7 @@ pub(super) fn event(
     secret: Option<&str>,
     now_unix_ms: u64,
 ) -> Payload {
-    let summary = headline(&event.subject, &event.text);
+    let summary = event_headline(event);
     let chat = format!(
         "[lvs-agent] {}: {summary}\n{}, {}",
         event.kind,
@@ -155,8 +155,8 @@ fn pagerduty(AlertUpdate { alert, is_firing }: &AlertUpdate, routing_key: Option
 
 /// The mail for an event. Its `Message-ID` is the same on every attempt and node.
 pub(super) fn mail(email: &Email, event: &Event) -> Result<Vec<u8>, lettre::error::Error> {
-    let Event { id, unix_ms, node, kind, subject, text, .. } = event;
-    let summary = headline(subject, text);
+    let Event { id, unix_ms, node, kind, subject, .. } = event;
+    let summary = event_headline(event);
     let builder = Message::builder()
         .from(email.from.clone())
         .subject(clipped(&format!("[lvs-agent] {kind}: {summary}"), MAX_MAIL_SUBJECT_BYTES))
@@ -228,8 +228,7 @@ mod tests {
 
     #[test]
     fn default_body_is_the_event_and_names_its_subject() {
-        for (text, sent) in
-            [("is down", "http/r1: is down"), ("http/r1 is down", "http/r1 is down")]
+        for (text, sent) in [("is down", "http/r1 is down"), ("http/r1 is down", "http/r1 is down")]
         {
             assert_eq!(event(EventFormat::Json, &down(text), None, NOW).body, json!(down(sent)));
         }

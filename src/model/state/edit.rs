@@ -99,7 +99,8 @@ impl RulesEdit {
         after == *rules
     }
 
-    /// A one-line summary such as `services http, mail and 3 more; VIP groups`.
+    /// A one-line summary such as `services http, mail and 3 more; VIP groups`. It becomes part of
+    /// the replicated state, so every release must word it alike.
     pub(super) fn summary(&self) -> String {
         let names: Vec<&str> =
             self.services.keys().take(MAX_SUMMARY_SERVICES).map(ServiceName::as_str).collect();
@@ -140,7 +141,7 @@ impl ServiceEdit {
     }
 }
 
-fn differ_in_servers_only(one: &Service, other: &Service) -> bool {
+pub(super) fn differ_in_servers_only(one: &Service, other: &Service) -> bool {
     let settings = |service: &Service| Service { servers: BTreeMap::new(), ..service.clone() };
     settings(one) == settings(other)
 }

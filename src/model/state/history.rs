@@ -3,9 +3,9 @@
 mod losses;
 
 use super::{
-    ClusterState, Target, Verdict,
+    ClusterState, RuleSet, Target, Verdict,
+    change_summary::summarise_change,
     command::{Command, Joining, VerdictChange},
-    edit::RulesEdit,
     revisions::{ChangeNote, ChangeSource, Revise},
 };
 use crate::{
@@ -51,10 +51,8 @@ pub struct EventBaseline<'a> {
 
 enum Captured {
     Nothing,
-    /// The configuration delta and the old revision.
-    Rules(RulesEdit, u64),
-    /// The old revision.
-    Revision(u64),
+    /// The old configuration and its revision.
+    Rules(Shared<RuleSet>, u64),
     /// True if the revision awaited confirmation.
     Unconfirmed(bool),
     /// The previous verdict of each target, in command order.
@@ -71,11 +69,9 @@ impl<'a> EventBaseline<'a> {
     pub fn capture(state: &ClusterState, command: &'a Command) -> Self {
         let node = |name: &NodeName| Captured::Node(state.nodes.get(name).cloned());
         let captured = match command {
-            Command::Apply { rules, .. } => {
-                Captured::Rules(RulesEdit::between(&state.rules, rules), state.revision)
+            Command::Apply { .. } | Command::Edit { .. } | Command::Revise(_) => {
+                Captured::Rules(state.rules.clone(), state.revision)
             }
-            Command::Edit { edit, .. } => Captured::Rules(edit.clone(), state.revision),
-            Command::Revise(_) => Captured::Revision(state.revision),
             Command::Confirm { .. } => Captured::Unconfirmed(state.revisions.unconfirmed.is_some()),
             Command::Verdicts(changes) => {
                 let verdict = |change: &VerdictChange| {
@@ -107,18 +103,20 @@ impl<'a> EventBaseline<'a> {
     /// The events for the command. `state` is the state after it, and `index` its log index.
     pub fn events(self, state: &ClusterState, index: u64, origin: &Origin) -> Vec<Event> {
         let mut entries: Vec<(EventKind, String, String)> = match (self.command, self.captured) {
-            (Command::Apply { .. } | Command::Edit { .. }, Captured::Rules(edit, revision))
+            (Command::Apply { .. } | Command::Edit { .. }, Captured::Rules(old, revision))
                 if state.revision != revision =>
             {
-                let text = format!("applied on {}: {} changed", origin.node, edit.summary());
+                let text =
+                    format!("applied on {}: {}", origin.node, summarise_change(&old, &state.rules));
                 vec![(EventKind::RulesApplied, format!("revision {}", state.revision), text)]
             }
-            (Command::Revise(revise), Captured::Revision(revision))
+            (Command::Revise(revise), Captured::Rules(old, revision))
                 if state.revision != revision =>
             {
                 let subject = format!("revision {}", state.revision);
                 let newest = state.revisions.iter().next_back();
-                let text = revision_text(revise, newest.map_or("", |newest| &newest.summary));
+                let summary = newest.map(|newest| newest.describe(&old, &state.rules));
+                let text = revision_text(revise, &summary.unwrap_or_default());
                 let relabelled = newest.into_iter().flat_map(|newest| newest.labels.nodes());
                 let mut entries = vec![(EventKind::RulesApplied, subject, text)];
                 entries.extend(label_events(state, relabelled, &origin.node));
@@ -230,14 +228,16 @@ fn label_events<'n>(
 fn revision_text(revise: &Revise, summary: &str) -> String {
     let ChangeNote { author, node, message, source } = &revise.note;
     let how = match source {
-        ChangeSource::File => String::new(),
+        ChangeSource::File | ChangeSource::Edit { .. } | ChangeSource::Labels { .. } => {
+            String::new()
+        }
         source => format!(" ({source})"),
     };
     let deadline = revise.confirm_within.map_or_else(String::new, |within| {
         format!("; rolls back in {} unless confirmed", DurationText(within))
     });
     let message = message.as_ref().map_or_else(String::new, |message| format!("; \"{message}\""));
-    format!("applied on {node}: {summary} changed by {author}{how}{deadline}{message}")
+    format!("by {author} on {node}{how}: {summary}{deadline}{message}")
 }
 
 /// A new server's first `Up` verdict produces no event.

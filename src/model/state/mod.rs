@@ -2,6 +2,7 @@
 //! randomness.
 
 mod barred;
+mod change_summary;
 mod changed_keys;
 mod cluster_state;
 mod command;
@@ -29,6 +30,7 @@ mod verdicts;
 mod warning;
 
 pub use barred::{Barred, MAX_BARRED};
+pub use change_summary::summarise_change;
 pub use changed_keys::KeyChange;
 pub use cluster_state::{ClusterState, MAX_MEMBERS, NodeMaintenance, RemovedServer};
 pub use command::{Command, CommandRefusal, Joining, VerdictChange};

@@ -5,7 +5,10 @@
 
 mod recovery;
 
-use super::{edit::RulesEdit, label_changes::LabelChanges, rule_set::RuleSet};
+use super::{
+    change_summary::summarise_change, edit::RulesEdit, label_changes::LabelChanges,
+    rule_set::RuleSet,
+};
 use crate::{
     LabelName, Labels, Level, NodeName, codec::CodecError, level::is_default, packed,
     shared::Shared,
@@ -157,6 +160,15 @@ pub struct Revision {
 }
 
 impl Revision {
+    /// Describes the change in one line, given the configurations before and after it.
+    pub fn describe(&self, old: &RuleSet, new: &RuleSet) -> String {
+        let labels =
+            (!self.labels.is_empty()).then(|| format!("changed {}", self.labels.summary()));
+        let rules = Some(summarise_change(old, new)).filter(|rules| !rules.is_empty());
+        let parts: Vec<String> = labels.into_iter().chain(rules).collect();
+        if parts.is_empty() { self.summary.clone() } else { parts.join("; ") }
+    }
+
     /// Turns the configuration of this revision into that of the previous one.
     pub(super) fn undo(&self, rules: &mut RuleSet) -> Result<(), CodecError> {
         packed::unpack::<RulesEdit>(&self.undo.0, usize::MAX).map(|edit| edit.apply_to(rules))

@@ -3,7 +3,7 @@
 use super::{
     Ballot, ChosenObservers, HealthState, ObserverReports, TargetObservers, VoteOutcome, decide,
     fingerprint::{fingerprint_or_zero, target_fingerprint},
-    summary,
+    summary::change_reason,
 };
 use crate::{
     NodeName, RealServer, Service,
@@ -125,7 +125,7 @@ fn changes(
             (!current).then(|| VerdictChange {
                 target,
                 to,
-                why: summary(to, &ballots).unwrap_or_default().into(),
+                why: change_reason(to, &ballots).unwrap_or_default().into(),
             })
         })
         .collect()

@@ -45,6 +45,25 @@ pub fn summary(verdict: Verdict, ballots: &[Ballot<'_>]) -> Option<String> {
     Some(text)
 }
 
+/// The reason for a new verdict. A server comes up as soon as a majority has seen that, so the
+/// others are merely late: `200 in 1 ms; web3 has not seen it yet`.
+pub(super) fn change_reason(to: Verdict, ballots: &[Ballot<'_>]) -> Option<String> {
+    if to == Verdict::Down {
+        return summary(to, ballots);
+    }
+    let (up, late): (Vec<&Ballot<'_>>, Vec<_>) = ballots
+        .iter()
+        .filter(|ballot| ballot.counts())
+        .partition(|ballot| ballot.vote() == Some(to));
+    let late: Vec<_> = late.iter().map(|ballot| &ballot.observer).collect();
+    let result = commonest_result(&up)?;
+    Some(match late.len() {
+        0 => result,
+        1 => format!("{result}; {} has not seen it yet", late[0]),
+        _ => format!("{result}; {} have not seen it yet", join_abbreviated(&late)),
+    })
+}
+
 /// Explains why a server with the committed verdict "down" is out of rotation now. `committed` has
 /// the votes from the time of the verdict, and is shown if the current ones do not explain it.
 pub fn current_down_reason(committed: &VerdictReason, ballots: &[Ballot<'_>]) -> String {

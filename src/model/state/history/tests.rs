@@ -77,7 +77,7 @@ fn config_change_reports_revision_and_summary() {
     server_of(&mut rules, "r1").weight = Weight(9);
     let apply =
         |rules: &RuleSet| Command::Apply { base_revision: None, rules: rules.clone().into() };
-    let event = one(EventKind::RulesApplied, "revision 2", "applied on d1: services http changed");
+    let event = one(EventKind::RulesApplied, "revision 2", "applied on d1: changed server http/r1");
     assert_eq!(events_of(&mut state, &apply(&rules)), event);
     assert_eq!(events_of(&mut state, &apply(&rules)), [], "the same again");
 }
