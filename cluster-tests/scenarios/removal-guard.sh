@@ -77,7 +77,7 @@ expect "r2 is enabled" show_output on d1 lvs-agent enable r2
 director=$(holder) && standby=$(other "$director")
 expect "the standby is withdrawn" show_output on "$standby" lvs-agent withdraw
 expect "the holder knows" wait_until 10 problem "$director" "$standby is withdrawn"
-refused "leaving as the last able director" "vip web disappears" answer n "$director" leave
+refused "leaving as the last able director" "VIP web stops answering" answer n "$director" leave
 
 processes=$(agent-pids "$director")
 on "$director" cp /etc/lvs-agent/agent.toml "$SCRATCH/agent.toml"

@@ -15,15 +15,15 @@ start probe on c probe http "http://$VIP/" --every 50 --for 60
 expect "the connections are open" wait_until 5 has_connections r3 1
 exits 0 plan on r1 lvs-agent plan "$cut"
 said "effect on traffic: [34] open connections would end"
-said "service http disappears"
+said "service http stops answering"
 exits 5 "apply --strict" on d1 lvs-agent apply --strict "$cut"
 answer() { echo "$1" | on d1 script -qec "lvs-agent apply $2" /dev/null; }
 exits 1 "a declined apply" answer n "$cut"
-said "service http disappears.*open connections"
+said "service http stops answering.*open connections"
 expect "nothing has changed" has_lab_file d1
 
 exits 0 "apply without a terminal" on d2 env SUDO_USER=ann lvs-agent apply -m "tidy up" "$cut"
-said "warning: service http disappears.*open connections"
+said "warning: service http stops answering.*open connections"
 expect "the service is down" wait_until 2 not serves_client
 expect_eq "the entry" "$(newest r1 '[.revision, .author, .node, .message, .source] | join("|")')" "2|ann|d2|tidy up|apply"
 exits 0 diff on r2 lvs-agent diff 1 2

@@ -114,6 +114,9 @@ pub struct Removal {
     pub has_traffic: bool,
     /// A server keeps its connections for this many seconds.
     pub drain_s: Option<u64>,
+    /// The addresses that a VIP group loses. Empty from older agents.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub addresses: Vec<std::net::IpAddr>,
 }
 
 /// The kind of a [`Removal`].

@@ -21,7 +21,7 @@ pub(crate) fn plan(plan: &PlanResponse, palette: Palette) -> String {
     let count = plan.changes.len();
     let plural = if count == 1 { "" } else { "s" };
     format!(
-        "{}{count} change{plural} to revision {}\n{deadline}",
+        "{}{count} change{plural} (the cluster is at revision {})\n{deadline}",
         lines(&plan.changes, palette),
         plan.revision
     )
@@ -103,6 +103,14 @@ mod tests {
         assert_eq!(notes(&shown, &[]), "");
         let changes = [Difference::Remove { what: "vip web".to_owned() }];
         assert_eq!(notes(&shown, &changes), "note: real servers decide\n");
+    }
+
+    #[test]
+    fn plan_names_the_current_revision_as_such() {
+        let changes = [Difference::Remove { what: "vip web".to_owned() }];
+        let json = serde_json::json!({ "revision": 0, "changes": changes });
+        let text = plan(&serde_json::from_value(json).unwrap(), Palette { colours: false });
+        assert_eq!(text, "- vip web\n1 change (the cluster is at revision 0)\n");
     }
 
     #[test]

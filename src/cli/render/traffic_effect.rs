@@ -64,8 +64,15 @@ fn listed(mut removals: Vec<&Removal>, prefix: &str) -> String {
 fn line(removal: &Removal) -> String {
     let name = clean(&removal.name);
     let what = match (removal.kind, removal.drain_s) {
-        (RemovalKind::Vip, _) => format!("an address of vip {name} disappears"),
-        (RemovalKind::Service, _) => format!("service {name} disappears from its address and port"),
+        (RemovalKind::Vip, _) if removal.addresses.is_empty() => {
+            format!("VIP {name} stops answering")
+        }
+        (RemovalKind::Vip, _) => {
+            format!("VIP {name} stops answering at {}", join_abbreviated(&removal.addresses))
+        }
+        (RemovalKind::Service, _) => {
+            format!("service {name} stops answering at its address and port")
+        }
         (RemovalKind::AllServers, _) => format!("service {name} loses all its servers in rotation"),
         (RemovalKind::Server, None) => format!("server {name} is removed without draining"),
         (RemovalKind::Server, Some(seconds)) => {
@@ -75,7 +82,7 @@ fn line(removal: &Removal) -> String {
     match (removal.open_connections, removal.has_traffic) {
         (None, _) => format!("{what}: its traffic is unknown"),
         (Some(0), true) if removal.kind != RemovalKind::Server => {
-            format!("{what}: no open connections, but recent clients")
+            format!("{what}: clients used it recently")
         }
         (Some(count), _) => format!("{what}: {}", connections(count)),
     }
@@ -94,6 +101,22 @@ mod tests {
     use super::*;
 
     #[test]
+    fn lost_vip_is_named_by_its_address() {
+        let removal = Removal {
+            kind: RemovalKind::Vip,
+            name: "web".to_owned(),
+            open_connections: Some(0),
+            has_traffic: true,
+            drain_s: None,
+            addresses: vec![[10, 0, 0, 100].into()],
+        };
+        assert_eq!(
+            line(&removal),
+            "VIP web stops answering at 10.0.0.100: clients used it recently"
+        );
+    }
+
+    #[test]
     fn plan_lists_everything_and_warnings_only_the_harm() {
         let removal = |kind, name: &str, open: u64, drain_s| Removal {
             kind,
@@ -101,6 +124,7 @@ mod tests {
             open_connections: Some(open),
             has_traffic: open > 0,
             drain_s,
+            addresses: Vec::new(),
         };
         let removed = vec![
             removal(RemovalKind::Server, "mail/r1", 4, Some(300)),
@@ -113,14 +137,14 @@ mod tests {
             traffic_effect(&effect).lines().collect::<Vec<_>>(),
             [
                 "effect on traffic: 12 open connections would end",
-                "  service http disappears from its address and port: 12 open connections",
-                "  service old disappears from its address and port: no open connections",
+                "  service http stops answering at its address and port: 12 open connections",
+                "  service old stops answering at its address and port: no open connections",
                 "  server mail/r1 drains for 5m: 4 open connections",
             ]
         );
         assert_eq!(
             traffic_warnings(&effect),
-            "warning: service http disappears from its address and port: 12 open connections\n"
+            "warning: service http stops answering at its address and port: 12 open connections\n"
         );
     }
 }

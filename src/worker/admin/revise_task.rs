@@ -186,6 +186,16 @@ pub(super) async fn effect_between(
     (before, after): (Arc<ClusterState>, Arc<ClusterState>),
     drain: Option<Duration>,
 ) -> TrafficEffect {
+    let mut effect = measured_effect(member, (&before, &after), drain).await;
+    traffic_effect::add_addresses(&mut effect, &before.rules, &after.rules);
+    effect
+}
+
+async fn measured_effect(
+    member: &Member,
+    (before, after): (&Arc<ClusterState>, &Arc<ClusterState>),
+    drain: Option<Duration>,
+) -> TrafficEffect {
     let compare = |tables: Vec<Listing>| {
         let (before, after) = (before.clone(), after.clone());
         blocking(move || removed(&before, &after, &tables))
@@ -196,17 +206,17 @@ pub(super) async fn effect_between(
     }
     let Some(tables) = from_directors(member, MachineQuery::Ipvs, MachineResponse::ipvs).await
     else {
-        return traffic_effect::uncounted(&after, drain, &uncounted);
+        return traffic_effect::uncounted(after, drain, &uncounted);
     };
     let tables = tables.into_iter().filter_map(|(node, table)| Some((node, table?))).collect();
-    let found = compare(live_tables(&before, &member.view(), tables)).await;
+    let found = compare(live_tables(before, &member.view(), tables)).await;
     let is_unclear = found.iter().any(|one| {
         traffic_effect::stops_service(one)
             && one.open == 0
             && (1..=MAX_PROBE_ENTRIES).contains(&one.entries)
     });
     let connections = if is_unclear { all_connections(member).await } else { None };
-    traffic_effect::counted(&after, drain, &found, connections.as_deref())
+    traffic_effect::counted(after, drain, &found, connections.as_deref())
 }
 
 /// The directors' connection tables, unless they are too large to list.

@@ -5,8 +5,11 @@ use lvs_dataplane::{
     kernel::{Connection, ServiceKey, WantedConnections},
     reconcile::{Removed, RemovedPart},
 };
-use lvs_model::state::ClusterState;
-use std::{net::SocketAddr, time::Duration};
+use lvs_model::{
+    VipName,
+    state::{ClusterState, RuleSet},
+};
+use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
 
 /// False for a single server, whose new clients go to the others.
 pub(super) fn stops_service(removed: &Removed) -> bool {
@@ -60,6 +63,16 @@ pub(super) fn counted(
     }
 }
 
+/// Names the addresses that each VIP group of `effect` loses.
+pub(super) fn add_addresses(effect: &mut TrafficEffect, before: &RuleSet, after: &RuleSet) {
+    let kept: BTreeSet<_> = after.vips.values().flat_map(|group| &group.addresses).collect();
+    for removal in effect.removed.iter_mut().filter(|removal| removal.kind == RemovalKind::Vip) {
+        let group = removal.name.parse::<VipName>().ok().and_then(|name| before.vips.get(&name));
+        let had = group.into_iter().flat_map(|group| &group.addresses);
+        removal.addresses = had.filter(|address| !kept.contains(address)).copied().collect();
+    }
+}
+
 /// A removal whose traffic is unknown.
 fn removal(after: &ClusterState, drain: Option<Duration>, removed: &Removed) -> Removal {
     let (kind, name, drain) = match &removed.part {
@@ -80,7 +93,14 @@ fn removal(after: &ClusterState, drain: Option<Duration>, removed: &Removed) -> 
         }
     };
     let drain_s = drain.map(|time| time.as_secs());
-    Removal { kind, name, open_connections: None, has_traffic: true, drain_s }
+    Removal {
+        kind,
+        name,
+        open_connections: None,
+        has_traffic: true,
+        drain_s,
+        addresses: Vec::new(),
+    }
 }
 
 #[cfg(test)]

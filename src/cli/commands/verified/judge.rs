@@ -239,6 +239,7 @@ mod tests {
             open_connections: None,
             has_traffic: true,
             drain_s: None,
+            addresses: Vec::new(),
         };
         let effect = TrafficEffect { removed: vec![removal], ..TrafficEffect::default() };
         let judge = |prune| Judge::new(probes("http", Passed), &effect, prune);
