@@ -45,7 +45,7 @@ expect "the restart succeeds once the other director is back" show_output on "$d
 expect "the output reports that the guard still runs the old version" grep -q '^the worker now runs lvs-agent .*the guard still runs [0-9]' "$SCRATCH/last-output"
 # Without a running agent.
 stop-agent r3
-expect "without an agent it reports it" ends_with 3 'cannot reach the agent' on r3 lvs-agent restart
+expect "without an agent it reports it" ends_with 3 'the agent is not running' on r3 lvs-agent restart
 start-agent r3
 
 # Now systemd runs the agents of the holder and of one real server.

@@ -75,9 +75,9 @@ tmux resize-window -x 120 -y 30
 
 echo "== The agent stops"
 stop-agent "$second"
-shows "stale data is marked" '^STALE for [0-9]+s: cannot reach the agent'
+shows "stale data is marked" '^STALE for [0-9]+s: the agent is not running'
 press End d y
-shows "an action reports its error" '^error: cannot reach the agent'
+shows "an action reports its error" '^error: the agent is not running'
 start-agent "$second"
 shows "it recovers" '^(OK|WARNING): ' 30
 

@@ -29,11 +29,7 @@ pub enum AdminError {
     #[error("not in a cluster: run `lvs-agent init`, or `lvs-agent join SEED --token TOKEN`")]
     NotInCluster,
     /// This agent is in a cluster already.
-    #[error(
-        "this node is already in cluster {0}: run `lvs-agent leave` before joining another. If \
-         this node is no longer trusted because the CA was rotated while it was offline, pass \
-         `join` a token (`lvs-agent token create` on a director)"
-    )]
+    #[error("this node is already in cluster {0}")]
     InCluster(String),
     /// This agent is in a cluster, but its member cannot start.
     #[error("this node has not started: {0}")]

@@ -2,8 +2,9 @@
 
 use lvs_api::{ClientError, UNCONFIRMED};
 use lvs_base::errors::with_sources;
+use lvs_cluster::members::IdentityError;
 use lvs_model::config::{LoadError, Problems};
-use std::process::ExitCode;
+use std::{io::ErrorKind, process::ExitCode};
 
 /// The exit codes, as `--help` lists them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -29,7 +30,7 @@ pub enum Exit {
     Unsupported = 12,
     /// `apply --verify`, `--wait`: the change was rolled back.
     RolledBack = 13,
-    /// `apply --wait`: the change was not in force everywhere at the timeout.
+    /// `apply --wait`, `enable --wait`: the change was not in force everywhere at the timeout.
     NotInForce = 14,
 }
 
@@ -121,6 +122,21 @@ impl From<ClientError> for CommandFailure {
     }
 }
 
+impl From<IdentityError> for CommandFailure {
+    fn from(error: IdentityError) -> Self {
+        let line = match &error {
+            IdentityError::File(file) if file.source.kind() == ErrorKind::PermissionDenied => {
+                format!("run this as root: only root may read {}", file.path.display())
+            }
+            _ => format!(
+                "cannot determine whether this node is in a cluster: {}",
+                with_sources(&error)
+            ),
+        };
+        Self::new(Exit::Failed, line)
+    }
+}
+
 impl From<Problems> for CommandFailure {
     fn from(problems: Problems) -> Self {
         let mut lines = vec![problems.headline()];
@@ -147,6 +163,24 @@ mod tests {
     use std::{io, time::Duration};
 
     #[test]
+    fn missing_agent_is_reported_without_the_system_error() {
+        let cause = io::Error::from_raw_os_error(2);
+        assert_eq!(
+            CommandFailure::from(ClientError::NotReachable { socket: "/s".into(), cause }).lines,
+            ["the agent is not running (nothing listens on /s): see `systemctl status lvs-agent`"]
+        );
+    }
+
+    #[test]
+    fn unreadable_identity_asks_for_root() {
+        let source = io::ErrorKind::PermissionDenied.into();
+        let error =
+            lvs_base::io::durable::FileIoError { operation: "read", path: "/i".into(), source };
+        let failure = CommandFailure::from(IdentityError::File(error));
+        assert_eq!(failure.lines, ["run this as root: only root may read /i"]);
+    }
+
+    #[test]
     fn exit_codes_are_the_documented_ones() {
         let refused = |code| ClientError::Refused {
             code,
@@ -154,7 +188,7 @@ mod tests {
         };
         let not_found = io::Error::from(io::ErrorKind::NotFound);
         let cases = [
-            (ClientError::NotReachable { socket: "/s".into(), source: not_found }, 3),
+            (ClientError::NotReachable { socket: "/s".into(), cause: not_found }, 3),
             (ClientError::PermissionDenied("/s".into()), 3),
             (
                 ClientError::ServerNotReachable {

@@ -66,7 +66,7 @@ impl AgentEndpoint {
                     io::ErrorKind::PermissionDenied => {
                         ClientError::PermissionDenied(socket.clone())
                     }
-                    _ => ClientError::NotReachable { socket: socket.clone(), source },
+                    _ => ClientError::NotReachable { socket: socket.clone(), cause: source },
                 })?;
                 send_request(stream, request)
                     .await

@@ -1,21 +1,18 @@
 //! Errors of the admin API client.
 
 use crate::error::ErrorBody;
-use std::{io, path::PathBuf, time::Duration};
+use std::{
+    io,
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 /// A request failed or was refused.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
     /// No agent listens on the socket.
-    #[error(
-        "cannot reach the agent at {}: is `lvs-agent run` running? (systemctl status lvs-agent)",
-        socket.display()
-    )]
-    NotReachable {
-        socket: PathBuf,
-        #[source]
-        source: io::Error,
-    },
+    #[error("{}", not_reachable(socket, cause))]
+    NotReachable { socket: PathBuf, cause: io::Error },
     /// Only root and the members of `socket_group` may use the socket.
     #[error("permission denied on the agent's socket {}: run this as root, or for read-only access \
          join the group that `socket_group` names in agent.toml", .0.display())]
@@ -47,4 +44,15 @@ pub enum ClientError {
         code: u16,
         body: ErrorBody,
     },
+}
+
+fn not_reachable(socket: &Path, cause: &io::Error) -> String {
+    let socket = socket.display();
+    match cause.kind() {
+        io::ErrorKind::NotFound | io::ErrorKind::ConnectionRefused => format!(
+            "the agent is not running (nothing listens on {socket}): see `systemctl status \
+             lvs-agent`"
+        ),
+        _ => format!("cannot reach the agent at {socket}: {cause}"),
+    }
 }

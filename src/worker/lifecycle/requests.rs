@@ -203,7 +203,14 @@ pub fn triage_running(request: WorkerRequest, identity: &NodeIdentity) -> Member
             return MemberAction::Refresh { seeds, token, reply };
         }
         WorkerRequest::Init(_, reply) => drop(reply.send(Err(already()))),
-        WorkerRequest::Join { token: None, reply, .. } => drop(reply.send(Err(already()))),
+        WorkerRequest::Join { token: None, reply, .. } => {
+            let refusal = format!(
+                "{}: to join another, run `lvs-agent leave` first; to regain its trust after a CA \
+                 rotation, pass a token",
+                already()
+            );
+            drop(reply.send(Err(AdminError::Refused(refusal))))
+        }
     }
     MemberAction::Answered
 }

@@ -112,7 +112,7 @@ impl Survey {
         findings.retain(|finding| {
             let is_expected =
                 finding.topic == Topic::Programs && finding.what.starts_with("keepalived");
-            finding.severity != Grade::Ok && !is_expected
+            matches!(finding.severity, Grade::Warning | Grade::Error) && !is_expected
         });
         let mut unshared = Vec::new();
         if opts.cluster_file.is_some() {
@@ -351,8 +351,7 @@ async fn own_address(rules: &RuleSet, opts: &TakeoverArgs) -> Result<SocketAddr,
 
 /// Refuses a node that is already a member, or that lacks a role.
 fn check_node(files: &Files, config: &AgentConfig, is_server: bool) -> Result<(), CommandFailure> {
-    let identity = NodeIdentity::load(&config.data_dir)
-        .map_err(|error| failed("cannot determine whether this node is in a cluster", &error))?;
+    let identity = NodeIdentity::load(&config.data_dir)?;
     let needed = [Role::Director].into_iter().chain(is_server.then_some(Role::RealServer));
     let line = match (identity, needed.into_iter().find(|role| !config.roles.has(*role))) {
         (Some(identity), _) => format!(

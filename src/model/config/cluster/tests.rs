@@ -273,6 +273,16 @@ fn wrong_bracket_form_is_explained() {
 }
 
 #[test]
+fn address_in_place_of_its_group_gets_the_name() {
+    let file = "[[vip]]\nname = \"web\"\naddresses = [\"10.0.0.100\"]\ninterface = \"eth0\"\n\
+        [[service]]\nname = \"http\"\nvip = \"10.0.0.100\"\nport = 80\n";
+    assert_eq!(
+        parse("c.toml", file).unwrap_err().lines(),
+        ["c.toml:7:7: 10.0.0.100 belongs to VIP group web: write vip = \"web\""]
+    );
+}
+
+#[test]
 fn misplaced_tables_get_a_hint() {
     let check = "did you mean [service.check], below its [[service]]?";
     let unnamed = "a shared check needs a name in its header, as in [check.web]";

@@ -173,6 +173,19 @@ fn vip_references(draft: &Draft, problems: &mut ProblemCollector<'_>) {
         if known.contains(&vip.value) || problems.has_stopped() {
             continue;
         }
+        let owner = vip.value.as_str().parse::<IpAddr>().ok().and_then(|address| {
+            let mut groups = draft.vips.iter();
+            groups
+                .find(|group| group.addresses.iter().any(|own| own.value == address))?
+                .name
+                .as_ref()
+        });
+        if let Some(owner) = owner.map(|name| &name.value) {
+            let message =
+                format!("{} belongs to VIP group {owner}: write vip = \"{owner}\"", vip.value);
+            problems.add(vip.at, message);
+            continue;
+        }
         let hint = match closest(vip.value.as_str(), known.iter().map(|name| name.as_str())) {
             Some(near) => format!("did you mean `{near}`?"),
             None => format!("add a [[vip]] with name = \"{}\"", vip.value),
