@@ -26,13 +26,8 @@ fn plain(page: &str) -> String {
 
 /// Parses the command names out of `lvs-agent --help`.
 fn listed(help: &str) -> Vec<String> {
-    let commands = help
-        .split("Commands:\n")
-        .nth(1)
-        .expect("there are commands")
-        .split("\n\n")
-        .next()
-        .expect("split has one");
+    let (_, commands) = help.split_once("\nUsage:").expect("there is a usage line");
+    let (commands, _) = commands.split_once("\nGlobal options:").expect("there are options");
     let name = |line: &str| {
         line.strip_prefix("  ")
             .filter(|rest| !rest.starts_with(' '))

@@ -290,9 +290,7 @@ impl ServersAdmin for Fake {
             .iter()
             .flat_map(|service| service.servers.iter().map(move |server| (service, server)));
         let selected = all.filter(|(service, server)| {
-            request
-                .selectors()
-                .any(|of| of.matches(&service.name, &server.name, server.address.ip()))
+            request.selectors().any(|of| of.matches_at(&service.name, &server.name, server.address))
         });
         let servers: Vec<_> = selected
             .map(|(service, server)| ServerOfService {
@@ -314,6 +312,7 @@ impl ServersAdmin for Fake {
             warnings: Vec::new(),
             log_index: 0,
             drained_by_node: Vec::new(),
+            check_round_ms: 0,
         })
     }
 

@@ -15,6 +15,7 @@ mod ipvs;
 mod lifecycle;
 mod membership;
 mod moves;
+mod names;
 mod notify;
 mod parse;
 mod realserver;
@@ -23,12 +24,14 @@ mod security;
 mod servers;
 mod status;
 mod takeover;
+mod times;
+mod tips;
 
 pub use bgp::BgpConfigArgs;
 pub use changes::{ConfirmArgs, DiffArgs, HistoryArgs, RollbackArgs, whole_seconds};
 pub use configure::ConfigureArgs;
 pub use doctor::DoctorArgs;
-pub use edits::{EditCommand, PoolCommand, ServerCommand, ServiceCommand, VipCommand};
+pub use edits::{ItemCommand, ListArgs, PoolCommand, ServerCommand, ServiceCommand, VipCommand};
 pub use events::EventsArgs;
 pub use files::{ApplyArgs, ExportArgs, PlanArgs, ValidateArgs};
 pub use health::HealthArgs;
@@ -39,6 +42,7 @@ pub use ipvs::{
 pub use lifecycle::{BackupArgs, RecoverArgs, UpgradeCommand};
 pub use membership::{InitArgs, JoinArgs, LeaveArgs, RestartArgs, TokenText};
 pub use moves::{MaintenanceArgs, MaintenanceSwitch, SwitchoverArgs, WithdrawArgs};
+pub use names::parse_with_names;
 pub use notify::{NotifyCommand, NotifyTestArgs};
 pub use realserver::RealserverScriptArgs;
 pub use schema::{SchemaArgs, SchemaKind};
@@ -46,9 +50,12 @@ pub use security::{
     CaCommand, IdentityCommand, IdentityCreateArgs, KeysCommand, NodeCommand, NodeLabelArgs,
     NodeRemoveArgs, NodeRolesArgs, RotateArgs, TokenCommand, TokenCreateArgs,
 };
-pub use servers::{CheckArgs, DrainArgs, ExplainArgs, ObjectKind, ServersArgs, WeightArgs};
+pub use servers::{
+    CheckArgs, DrainArgs, EnableArgs, ExplainArgs, ObjectKind, ServersArgs, WeightArgs,
+};
 pub use status::{StatusArgs, TopArgs, VerifyArgs, VersionArgs};
 pub use takeover::TakeoverArgs;
+pub use tips::correct_tips;
 
 use clap::{Args as ClapArgs, Parser, Subcommand, ValueEnum};
 use lvs_base::build_info;
@@ -59,11 +66,9 @@ use std::{ffi::OsString, path::PathBuf};
 const GLOBAL_OPTIONS: &str = "Global options";
 
 /// Cluster agent for Linux Virtual Server (IPVS) load balancers.
-///
-/// Runs on directors, which hold the VIPs and forward traffic with IPVS, and on real servers. Most
-/// commands talk to the agent on this node, or to a remote one with --server.
 #[derive(Clone, PartialEq, Eq, Debug, Parser)]
 #[command(name = "lvs-agent", version = build_info::version(), max_term_width = 100)]
+#[command(before_help = help::FIRST_STEPS, help_template = help::overview_template())]
 #[command(after_help = help::OVERVIEW_HELP, mut_subcommands = help::lead_with_examples)]
 pub struct Args {
     /// Path of agent.toml [default: /etc/lvs-agent/agent.toml].
@@ -186,7 +191,7 @@ pub enum CliCommand {
     /// Watch services, servers, traffic and events live, and drain or switch over.
     #[command(after_help = status::TOP_HELP)]
     Top(TopArgs),
-    /// Show connection, packet and byte counters per service and server.
+    /// Show the totals of connections, packets and bytes, like ipvsadm --stats.
     #[command(after_help = ipvs::STATS_HELP)]
     Stats(StatsArgs),
     /// Print a one-line health summary, with Nagios exit codes.
@@ -209,7 +214,7 @@ pub enum CliCommand {
     Disable(ServersArgs),
     /// Return a drained or disabled real server to service.
     #[command(after_help = servers::ENABLE_HELP, visible_alias = "undrain")]
-    Enable(ServersArgs),
+    Enable(EnableArgs),
     /// Override a real server's weight.
     #[command(after_help = servers::WEIGHT_HELP)]
     Weight(WeightArgs),
@@ -234,16 +239,16 @@ pub enum CliCommand {
     /// Print the cluster configuration as a cluster file.
     #[command(after_help = files::EXPORT_HELP)]
     Export(ExportArgs),
-    /// Add, change or remove one real server.
+    /// List, add, change or remove real servers.
     #[command(subcommand, after_help = edits::SERVER_HELP)]
     Server(ServerCommand),
-    /// Add, change or remove one service.
+    /// List, add, change or remove services.
     #[command(subcommand, after_help = edits::SERVICE_HELP)]
     Service(ServiceCommand),
-    /// Add, change or remove one pool of real servers.
+    /// List, add, change or remove pools of real servers.
     #[command(subcommand, after_help = edits::POOL_HELP)]
     Pool(PoolCommand),
-    /// Add, change or remove one VIP group.
+    /// List, add, change or remove VIP groups.
     #[command(subcommand, after_help = edits::VIP_HELP)]
     Vip(VipCommand),
     /// List the revisions of the cluster configuration.

@@ -4,7 +4,7 @@
 //! - `commands`: one file per command. Most call the agent through the admin API.
 //! - `render`: pure functions that turn responses into text.
 //! - `top`: the state of `lvs-agent top`, and what its keys do.
-//! - `terminal`, `exit`: escaped output, prompts, progress and exit codes.
+//! - `terminal`, `progress`, `exit`: escaped output, prompts, progress and exit codes.
 //! - `import`: converts ipvsadm rules to a cluster file.
 //! - `realserver`: setup scripts for servers without an agent.
 //! - `bgp`: the configuration of a director's routing daemon.
@@ -16,6 +16,7 @@ mod commands;
 mod exit;
 mod import;
 pub mod log;
+mod progress;
 mod realserver;
 mod render;
 mod terminal;
@@ -25,6 +26,7 @@ pub use args::{Args, CliCommand, LogArgs};
 pub use commands::run;
 pub use exit::{CommandFailure, Exit};
 
+use commands::ParseError;
 use lvs_base::text::characters::is_unsafe;
 use std::process::ExitCode;
 
@@ -33,16 +35,21 @@ use std::process::ExitCode;
 /// # Errors
 /// The exit code, after printing the help or a usage error.
 pub fn parse_args() -> Result<Args, ExitCode> {
-    let args = <Args as clap::Parser>::try_parse().map_err(|error| usage_error(&error))?;
-    terminal::use_json(args.json);
-    Ok(args)
+    let words: Vec<_> = std::env::args_os().collect();
+    commands::parse(&words).map_err(|error| match error {
+        ParseError::Usage(error) => usage_error(error),
+        ParseError::Agent(failure) => fail(&failure),
+    })
 }
 
-fn usage_error(error: &clap::Error) -> ExitCode {
+fn usage_error(mut error: clap::Error) -> ExitCode {
     // clap stops at the first error, which may precede the option.
     let is_json = std::env::args_os().take_while(|arg| arg != "--").any(|arg| arg == "--json");
     let parsed = <Args as clap::CommandFactory>::command().ignore_errors(true).try_get_matches();
-    if error.use_stderr() && parsed.is_ok_and(|parsed| parsed.subcommand_name() == Some("health")) {
+    let command = parsed.as_ref().ok().and_then(clap::ArgMatches::subcommand_name);
+    args::correct_tips(&mut error, command.is_none());
+    let error = &error;
+    if error.use_stderr() && command == Some("health") {
         return commands::health::usage_error(error, is_json);
     }
     if error.use_stderr() && is_json {

@@ -10,10 +10,7 @@ use std::{
     os::fd::AsFd,
     sync::atomic::{AtomicBool, Ordering},
 };
-use tokio::{
-    io::{Interest, unix::AsyncFd},
-    time::Instant,
-};
+use tokio::io::{Interest, unix::AsyncFd};
 
 static IS_JSON: AtomicBool = AtomicBool::new(false);
 
@@ -102,6 +99,18 @@ pub(super) fn warn(lines: &str) {
     }
 }
 
+/// Prints a line for people on stderr, unless that must hold only JSON.
+pub(super) fn note(line: &str) {
+    if takes_notes() {
+        write_err(&format!("{line}\n"));
+    }
+}
+
+/// False if a program reads stderr as JSON.
+pub(super) fn takes_notes() -> bool {
+    !IS_JSON.load(Ordering::Relaxed) || stderr().is_terminal()
+}
+
 /// Converts text with any number of warnings to one line of JSON for each.
 fn warnings_as_json(lines: &str) -> String {
     let text = format!("\n{lines}");
@@ -138,38 +147,6 @@ pub(super) fn confirm(question: &str, hint: &str) -> Result<bool, CommandFailure
         CommandFailure::new(Exit::Failed, format!("cannot prompt for confirmation: {error}"))
     })?;
     Ok(matches!(answer.trim().to_ascii_lowercase().as_str(), "y" | "yes"))
-}
-
-/// Prints the steps of a long operation with elapsed times, if stderr is a terminal.
-pub(super) struct Progress {
-    started: Instant,
-    shown: bool,
-    last: String,
-}
-
-impl Progress {
-    pub(super) fn begin() -> Self {
-        Self { started: Instant::now(), shown: stderr().is_terminal(), last: String::new() }
-    }
-
-    pub(super) fn is_shown(&self) -> bool {
-        self.shown
-    }
-
-    /// Prints a step unless it repeats the previous one.
-    pub(super) fn step(&mut self, message: &str) {
-        if self.last != message {
-            self.repeat(message);
-            message.clone_into(&mut self.last);
-        }
-    }
-
-    /// Prints a step even if it repeats the previous one.
-    pub(super) fn repeat(&self, message: &str) {
-        if self.shown {
-            write_err(&format!("[{:6.1} s] {message}\n", self.started.elapsed().as_secs_f64()));
-        }
-    }
 }
 
 #[cfg(test)]

@@ -6,7 +6,11 @@ use super::{
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize, Serializer};
-use std::{fmt, net::IpAddr, str::FromStr};
+use std::{
+    fmt,
+    net::{IpAddr, Ipv6Addr, SocketAddr},
+    str::FromStr,
+};
 
 /// How a server is kept from receiving new connections.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
@@ -79,7 +83,9 @@ fn set_if_changed<T: PartialEq>(current: &mut Option<Since<T>>, value: T, unix_s
     }
 }
 
-/// Selects real servers: `r1` or `10.0.0.21` in every service, `http/r1` in one.
+/// Selects real servers: `web1`, `10.0.0.21` or `10.0.0.21:80` in every service, `http/web1` in
+/// one.
+// Earlier releases cannot decode one with a port, so those must stay out of the Raft log.
 #[derive(Clone, PartialEq, Eq, Debug, Deserialize, JsonSchema)]
 #[serde(try_from = "String")]
 #[schemars(into = "String")]
@@ -95,12 +101,37 @@ struct ServerIdentity {
     text: String,
     name: Option<ServerName>,
     address: Option<IpAddr>,
+    port: Option<u16>,
 }
 
 impl ServerSelector {
     /// The server as typed, without the service.
     pub fn server(&self) -> &str {
         &self.server.text
+    }
+
+    /// The address, if one was given instead of a name.
+    pub fn address(&self) -> Option<IpAddr> {
+        self.server.address
+    }
+
+    /// The port that follows the address.
+    pub fn port(&self) -> Option<u16> {
+        self.server.port
+    }
+
+    /// True if it gives the address of `endpoint`, and no other port.
+    pub fn is_at(&self, endpoint: SocketAddr) -> bool {
+        self.address() == Some(endpoint.ip()) && self.allows_port(endpoint.port())
+    }
+
+    /// Like [`Self::matches`], but also compares the port.
+    pub fn matches_at(&self, service: &ServiceName, name: &ServerName, at: SocketAddr) -> bool {
+        self.matches(service, name, at.ip()) && self.allows_port(at.port())
+    }
+
+    fn allows_port(&self, port: u16) -> bool {
+        self.port().is_none_or(|selected| selected == port)
     }
 
     /// Restricts the selector to one service.
@@ -132,14 +163,16 @@ impl FromStr for ServerSelector {
             }
             None => (None, text),
         };
-        let (name, address) = (server.parse::<ServerName>(), server.parse().ok());
+        let unbracketed = server.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
+        let server =
+            unbracketed.filter(|inner| inner.parse::<Ipv6Addr>().is_ok()).unwrap_or(server);
+        let (name, endpoint) = (server.parse::<ServerName>(), server.parse::<SocketAddr>().ok());
+        let address = server.parse().ok().or(endpoint.map(|endpoint| endpoint.ip()));
         if let (Err(why), None) = (&name, address) {
-            return Err(format!("{why}, or give the server's address"));
+            return Err(format!("{why}, or give an address such as 10.0.0.21 or 10.0.0.21:80"));
         }
-        Ok(Self {
-            service,
-            server: ServerIdentity { text: server.to_owned(), name: name.ok(), address },
-        })
+        let (text, port) = (server.to_owned(), endpoint.map(|endpoint| endpoint.port()));
+        Ok(Self { service, server: ServerIdentity { text, name: name.ok(), address, port } })
     }
 }
 
@@ -193,6 +226,26 @@ mod tests {
         );
         current.change(MaintenanceChange::ResetWeight, 6);
         assert!(current.is_empty());
+    }
+
+    #[test]
+    fn selector_with_a_port_matches_only_that_port() {
+        let (http, r1) = ("http".parse().unwrap(), "r1".parse().unwrap());
+        for (text, at, expected) in [
+            ("10.0.0.21:80", "10.0.0.21:80", true),
+            ("10.0.0.21:80", "10.0.0.21:443", false),
+            ("mail/10.0.0.21:80", "10.0.0.21:80", false),
+            ("http/[fd00::21]:80", "[fd00::21]:80", true),
+            ("[fd00::21]", "[fd00::21]:443", true),
+        ] {
+            let selector: ServerSelector = text.parse().unwrap();
+            assert_eq!(selector.matches_at(&http, &r1, at.parse().unwrap()), expected, "{text}");
+        }
+        // Earlier releases read only this form.
+        assert_eq!("[fd00::21]".parse::<ServerSelector>().unwrap().to_string(), "fd00::21");
+        for invalid in ["10.0.0.21:", "10.0.0.21:65536", "r1:80", "[r1]", "[10.0.0.21]"] {
+            assert!(invalid.parse::<ServerSelector>().is_err(), "{invalid}");
+        }
     }
 
     #[test]

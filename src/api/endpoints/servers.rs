@@ -44,8 +44,8 @@ pub(crate) fn routes() -> Vec<Route<dyn ServersAdmin>> {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct MaintenanceRequest {
-    /// `r1` or `10.0.0.21` in every service that has it, `http/r1` in one. A name that no
-    /// server has stands for the servers of the member with that name.
+    /// `web1`, `10.0.0.21` or `10.0.0.21:80` in every service that has it, `http/web1` in one. A
+    /// name or address that no server has stands for the servers of the member that has it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub server: Option<ServerSelector>,
     /// Further servers, in the same form. Nothing changes unless each one matches.
@@ -84,6 +84,9 @@ pub struct MaintenanceResponse {
     /// The servers that stay drained until the maintenance of their node ends.
     #[serde(default)]
     pub drained_by_node: Vec<ServerOfService>,
+    /// The time after which each health check of the servers has a newer result than this change.
+    #[serde(default)]
+    pub check_round_ms: u64,
 }
 
 /// One real server of one service.

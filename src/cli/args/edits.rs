@@ -1,10 +1,29 @@
-//! Arguments and help of `server`, `service`, `pool` and `vip`, which edit one item.
+//! Arguments and help of `server`, `service`, `pool` and `vip`, which list items or edit one.
 
 use super::changes::{ChangeArgs, WaitArgs};
 use clap::{Args as ClapArgs, Subcommand};
 use lvs_api::EditRequest;
-use lvs_model::config::cluster::{EditAction, ItemKind};
+use lvs_model::{
+    ServiceName,
+    config::cluster::{EditAction, ItemKind},
+};
 use std::collections::BTreeMap;
+
+/// A subcommand of any kind of item.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum ItemCommand {
+    /// With the only service whose servers are listed.
+    List(ListArgs, Option<ServiceName>),
+    Edit(Box<EditCommand>),
+}
+
+/// Arguments of `list`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, ClapArgs)]
+pub struct ListArgs {
+    /// Print a JSON array.
+    #[arg(long)]
+    pub json: bool,
+}
 
 /// An edit of any kind of item.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -130,6 +149,15 @@ pub struct OfServer<A: ClapArgs> {
 /// Subcommands of `server`.
 #[derive(Clone, PartialEq, Eq, Debug, Subcommand)]
 pub enum ServerCommand {
+    /// List the real servers with their state.
+    #[command(after_help = SERVER_LIST_HELP)]
+    List {
+        /// Only the servers of this service.
+        #[arg(long, value_name = "NAME")]
+        service: Option<ServiceName>,
+        #[command(flatten)]
+        args: ListArgs,
+    },
     /// Add a real server to a service or pool.
     #[command(after_help = SERVER_ADD_HELP)]
     Add(OfServer<AddArgs>),
@@ -142,21 +170,30 @@ pub enum ServerCommand {
 }
 
 impl ServerCommand {
-    pub fn edit(&self) -> (ItemKind, EditCommand) {
+    pub fn split(&self) -> (ItemKind, ItemCommand) {
         let (is_in_pool, edit) = match self.clone() {
+            Self::List { service, args } => {
+                return (ItemKind::Server, ItemCommand::List(args, service));
+            }
             Self::Add(OfServer { args, pool }) => (pool, EditCommand::Add(args)),
             Self::Set(OfServer { args, pool }) => (pool, EditCommand::Set(args)),
             Self::Remove(OfServer { args, pool }) => (pool, EditCommand::Remove(args)),
         };
-        (if is_in_pool { ItemKind::PoolServer } else { ItemKind::Server }, edit)
+        (
+            if is_in_pool { ItemKind::PoolServer } else { ItemKind::Server },
+            ItemCommand::Edit(edit.into()),
+        )
     }
 }
 
 /// Defines the subcommands of an item that has no options of its own. They differ only in their help.
 macro_rules! subcommands {
-    ($name:ident, $kind:ident, $noun:literal, $add:ident, $set:ident, $remove:ident) => {
+    ($name:ident, $kind:ident, $noun:literal,
+     $list:ident, $add:ident, $set:ident, $remove:ident) => {
         #[derive(Clone, PartialEq, Eq, Debug, Subcommand)]
         pub enum $name {
+            #[command(about = concat!("List the ", $noun, "s"), after_help = $list)]
+            List(ListArgs),
             #[command(about = concat!("Add a ", $noun), after_help = $add)]
             Add(AddArgs),
             #[command(about = concat!("Change keys of a ", $noun), after_help = $set)]
@@ -166,13 +203,14 @@ macro_rules! subcommands {
         }
 
         impl $name {
-            pub fn edit(&self) -> (ItemKind, EditCommand) {
+            pub fn split(&self) -> (ItemKind, ItemCommand) {
                 let edit = match self.clone() {
+                    Self::List(args) => return (ItemKind::$kind, ItemCommand::List(args, None)),
                     Self::Add(args) => EditCommand::Add(args),
                     Self::Set(args) => EditCommand::Set(args),
                     Self::Remove(args) => EditCommand::Remove(args),
                 };
-                (ItemKind::$kind, edit)
+                (ItemKind::$kind, ItemCommand::Edit(edit.into()))
             }
         }
     };
@@ -182,58 +220,94 @@ subcommands!(
     ServiceCommand,
     Service,
     "service",
+    SERVICE_LIST_HELP,
     SERVICE_ADD_HELP,
     SERVICE_SET_HELP,
     SERVICE_REMOVE_HELP
 );
-subcommands!(PoolCommand, Pool, "pool", POOL_ADD_HELP, POOL_SET_HELP, POOL_REMOVE_HELP);
-subcommands!(VipCommand, Vip, "VIP group", VIP_ADD_HELP, VIP_SET_HELP, VIP_REMOVE_HELP);
+subcommands!(
+    PoolCommand,
+    Pool,
+    "pool",
+    POOL_LIST_HELP,
+    POOL_ADD_HELP,
+    POOL_SET_HELP,
+    POOL_REMOVE_HELP
+);
+subcommands!(
+    VipCommand,
+    Vip,
+    "VIP group",
+    VIP_LIST_HELP,
+    VIP_ADD_HELP,
+    VIP_SET_HELP,
+    VIP_REMOVE_HELP
+);
 
 pub(super) const SERVER_HELP: &str = "\
-Adds, changes or removes one real server without a cluster file. Each edit is validated like a \
-file and makes one revision. Concurrent edits never overwrite each other.
+Lists real servers, or adds, changes or removes one without a cluster file. Each edit is validated \
+like a file and makes one revision. Concurrent edits never overwrite each other.
 
 Examples:
-  lvs-agent server add http/r4 10.0.0.24 weight=2
-  lvs-agent server set http/r4 weight=5
-  lvs-agent server remove http/r4 --drain 5m
+  lvs-agent server list
+  lvs-agent server add http/web3 10.0.0.23 weight=2
+  lvs-agent server set http/web3 weight=5
+  lvs-agent server remove http/web3 --drain 5m
 
 Make the same change in your cluster file, or the next `apply` undoes it; `plan` warns about that.";
+
+const SERVER_LIST_HELP: &str = "\
+Lists the real servers of every service, with their weight, open connections and state. Works on \
+any node.
+
+Examples:
+  lvs-agent server list
+  lvs-agent server list --service http
+  lvs-agent server list --json | jq -r '.[] | select(.state == \"out\") | .name'";
 
 const SERVER_ADD_HELP: &str = "\
 Adds a real server with the keys of [[service.server]]. The first may be the bare address. Adding \
 an identical server again changes nothing.
 
 Examples:
-  lvs-agent server add http/r4 10.0.0.24
-  lvs-agent server add http/r5 address=10.0.0.25 weight=2 check.port=8080
-  lvs-agent server add --pool web/r6 10.0.0.26 --wait";
+  lvs-agent server add http/web3 10.0.0.23
+  lvs-agent server add http/web3 address=10.0.0.23 weight=2 check.port=8080
+  lvs-agent server add --pool app/web3 10.0.0.23 --wait";
 
 const SERVER_SET_HELP: &str = "\
 Changes keys of [[service.server]], and keeps the others. For a temporary weight, use `lvs-agent \
 weight`.
 
 Examples:
-  lvs-agent server set http/r4 weight=5 -m 'new hardware'
-  lvs-agent server set http/r4 --unset upper_threshold
-  lvs-agent server set --pool web/r6 address=10.0.0.36";
+  lvs-agent server set http/web3 weight=5 -m 'new hardware'
+  lvs-agent server set http/web3 --unset upper_threshold
+  lvs-agent server set --pool app/web3 address=10.0.0.33";
 
 const SERVER_REMOVE_HELP: &str = "\
 Removes a real server from the configuration. That ends its connections, unless --drain or the \
 service's `drain_removed` gives them time.
 
 Examples:
-  lvs-agent server remove http/r4 --drain 5m
-  lvs-agent server remove --pool web/r6 --if-exists";
+  lvs-agent server remove http/web3 --drain 5m
+  lvs-agent server remove --pool app/web3 --if-exists";
 
 pub(super) const SERVICE_HELP: &str = "\
-Adds, changes or removes one service without a cluster file. Each edit is validated like a file \
-and makes one revision.
+Lists services, or adds, changes or removes one without a cluster file. Each edit is validated \
+like a file and makes one revision.
 
 Examples:
+  lvs-agent service list
   lvs-agent service add https vip=web port=443 check.type=tcp
   lvs-agent service set http scheduler=wrr
   lvs-agent service remove https";
+
+const SERVICE_LIST_HELP: &str = "\
+Lists the services, with their VIP group, ports and the number of servers in rotation. Works on \
+any node.
+
+Examples:
+  lvs-agent service list
+  lvs-agent service list --json | jq -r '.[].name'";
 
 const SERVICE_ADD_HELP: &str = "\
 Adds a service with the keys of [[service]]. Give it a pool, or add servers with `lvs-agent server \
@@ -258,13 +332,22 @@ Example:
   lvs-agent service remove https -m 'moved to the CDN'";
 
 pub(super) const POOL_HELP: &str = "\
-Adds, changes or removes one pool of real servers without a cluster file. `lvs-agent server add \
---pool` lists a server in it.
+Lists pools of real servers, or adds, changes or removes one without a cluster file. `lvs-agent \
+server add --pool` adds a server to a pool.
 
 Examples:
+  lvs-agent pool list
   lvs-agent pool add web select.role=web
   lvs-agent pool set web weight=10
   lvs-agent pool remove web";
+
+const POOL_LIST_HELP: &str = "\
+Lists the pools, with the labels that they select, their servers and the services that use them. \
+Works on any node.
+
+Examples:
+  lvs-agent pool list
+  lvs-agent pool list --json | jq -r '.[].servers[]'";
 
 const POOL_ADD_HELP: &str = "\
 Adds a pool with the keys of [[pool]]. Services use it through their key `pool`.
@@ -286,13 +369,22 @@ Example:
   lvs-agent pool remove app";
 
 pub(super) const VIP_HELP: &str = "\
-Adds, changes or removes one VIP group without a cluster file. Each edit is validated like a file \
-and makes one revision.
+Lists VIP groups, or adds, changes or removes one without a cluster file. Each edit is validated \
+like a file and makes one revision.
 
 Examples:
+  lvs-agent vip list
   lvs-agent vip add mail addresses=10.0.0.101 interface=eth0
-  lvs-agent vip set mail 'prefer=[d2,d1]'
+  lvs-agent vip set mail 'prefer=[lb2,lb1]'
   lvs-agent vip remove mail";
+
+const VIP_LIST_HELP: &str = "\
+Lists the VIP groups, with their addresses and their active and standby directors. Works on any \
+node.
+
+Examples:
+  lvs-agent vip list
+  lvs-agent vip list --json | jq -r '.[].holder'";
 
 const VIP_ADD_HELP: &str = "\
 Adds a VIP group with the keys of [[vip]]. A director activates it at once.

@@ -137,7 +137,7 @@ not mention is removed. Applying the same file again changes nothing.
 Examples:
   lvs-agent apply cluster.toml
   lvs-agent apply vips.toml services/            # several files, or a folder
-  lvs-agent apply --verify -m 'add r4' cluster.toml
+  lvs-agent apply --verify -m 'add web3' cluster.toml
   lvs-agent apply --confirm-within 2m cluster.toml
   lvs-agent apply --strict cluster.toml          # refuse if there are warnings
   lvs-agent export | sed 's/weight = 1$/weight = 2/' | lvs-agent apply -

@@ -3,9 +3,46 @@
 //! A command's help is one text, given as its `after_help`: a description, then `Examples:`, then
 //! any details and exit codes.
 
-use clap::Command;
+use super::CliCommand;
+use clap::{Command, Subcommand, builder::StyledStr};
+use std::fmt::Write;
+
+/// The commands by task, as `lvs-agent --help` lists them.
+const GROUPS: [(&str, &[&str]); 9] = [
+    ("See what is happening", &["status", "top", "explain", "events", "health", "stats", "verify"]),
+    (
+        "Take servers and nodes in and out of service",
+        &["drain", "enable", "disable", "weight", "switchover", "maintenance", "withdraw"],
+    ),
+    ("Change the cluster file", &["validate", "check", "plan", "apply", "export", "schema"]),
+    ("List or change single items", &["server", "service", "pool", "vip", "node"]),
+    ("Review or undo changes", &["history", "diff", "rollback", "confirm"]),
+    (
+        "Set up a node",
+        &["doctor", "configure", "init", "join", "realserver-script", "bgp-config", "notify"],
+    ),
+    ("Migrate from keepalived or ipvsadm", &["takeover", "import", "ipvs"]),
+    (
+        "Run, upgrade and recover",
+        &["run", "restart", "version", "upgrade", "backup", "recover", "leave"],
+    ),
+    ("Control access", &["token", "identity", "keys", "ca"]),
+];
+
+pub(super) const FIRST_STEPS: &str = "\
+First steps:
+  lvs-agent configure --roles director         on every node, with that node's roles
+  lvs-agent init                               on one director; prints the join command
+  lvs-agent join 10.0.0.11 --token lvs1_...    on every other node
+  lvs-agent apply cluster.toml --wait          on a director
+  lvs-agent status                             on any node";
 
 pub(super) const OVERVIEW_HELP: &str = "\
+The agent runs on directors, which hold the VIPs and forward traffic with IPVS, and on real \
+servers. Most commands talk to the agent on this node, or to a remote one with --server. Wherever \
+they take a name, they also take an address as `status` prints it. `lvs-agent help COMMAND` has \
+examples.
+
 Exit codes:
   0   success
   1   failure
@@ -18,19 +55,12 @@ Exit codes:
   11  drain --wait, maintenance on --wait: connections remained at the timeout
   12  import: the output is written, but something in the input is unsupported
   13  apply --verify, --wait: the change was rolled back
-  14  apply --wait, rollback --wait: the change was not in force everywhere at the timeout
+  14  apply, rollback or enable --wait: the change was not in force everywhere at the timeout
 
 Files:
   /etc/lvs-agent/agent.toml   this node's configuration
   /var/lib/lvs-agent          its state and keys
-  /run/lvs-agent/agent.sock   the admin socket (root, or `socket_group` read-only)
-
-First steps:
-  lvs-agent configure --roles director         on every node, with that node's roles
-  lvs-agent init                               on one director; prints the join command
-  lvs-agent join 10.0.0.11 --token lvs1_...    on every other node
-  lvs-agent apply cluster.toml                 on a director
-  lvs-agent status                             on any node";
+  /run/lvs-agent/agent.sock   the admin socket (root, or `socket_group` read-only)";
 
 pub(super) const RUN_HELP: &str = "\
 Runs the agent in the foreground, for a service manager. Needs root.
@@ -47,6 +77,26 @@ are otherwise reloaded within a minute.
 Minimal agent.toml:
   roles = [\"director\"]
   address = \"10.0.0.11\"";
+
+/// The layout of `lvs-agent --help`. clap can list commands only under one heading.
+pub(super) fn overview_template() -> StyledStr {
+    let root = CliCommand::augment_subcommands(Command::new("lvs-agent"));
+    let (heading, literal) = (root.get_styles().get_header(), root.get_styles().get_literal());
+    let names = GROUPS.iter().flat_map(|(_, names)| *names);
+    let width = names.map(|name| name.len()).max().unwrap_or_default();
+    let mut text = String::from("{about}\n\n{before-help}{usage-heading} {usage}\n");
+    for (title, names) in GROUPS {
+        let _ = writeln!(text, "\n{heading}{title}:{heading:#}");
+        for command in names.iter().filter_map(|name| root.find_subcommand(name)) {
+            let (name, about) =
+                (command.get_name(), command.get_about().cloned().unwrap_or_default());
+            let aliases: String =
+                command.get_visible_aliases().map(|alias| format!(" [alias: {alias}]")).collect();
+            let _ = writeln!(text, "  {literal}{name:width$}{literal:#}  {about}{aliases}");
+        }
+    }
+    format!("{text}\n{heading}Global options:{heading:#}\n{{options}}{{after-help}}").into()
+}
 
 /// Moves the description and examples of `command` and its subcommands above the usage line. The
 /// details stay below the options, and the one-line summary appears only in the parent's list.

@@ -210,13 +210,14 @@ impl StatsArgs {
 }
 
 pub(super) const STATS_HELP: &str = "\
-Shows the connections, packets and bytes of each service and server, summed over all directors. It \
-is short for `lvs-agent ipvs list --stats --all -n`.
+Shows the total connections, packets and bytes of each service and server, summed over all \
+directors. It is short for `lvs-agent ipvs list --stats --all -n`. For open connections, by name, \
+use `lvs-agent top` or `lvs-agent server list`.
 
 Examples:
   lvs-agent stats
   lvs-agent stats --rate
-  lvs-agent stats -t 10.0.0.100:80 --node d1
+  lvs-agent stats -t 10.0.0.100:80 --node lb1
 
 The kernel updates the counters every two seconds, and `lvs-agent ipvs zero --all` resets them. \
 With direct routing and tunnels, responses bypass the director, so the outgoing counters stay 0.";

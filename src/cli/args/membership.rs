@@ -120,7 +120,7 @@ used.
 Examples:
   lvs-agent join 10.0.0.11 --token lvs1_4f0k...
   lvs-agent join 10.0.0.11,10.0.0.12:7400 --token-file token.txt
-  ssh d1 lvs-agent token create --json | jq -r .token | lvs-agent join 10.0.0.11 --token-file -
+  ssh lb1 lvs-agent token create --json | jq -r .token | lvs-agent join 10.0.0.11 --token-file -
   lvs-agent join --timeout 600     # seeds from agent.toml, keys restored from a backup
 
 The token comes from `lvs-agent init` or `lvs-agent token create`, and authenticates both sides. \

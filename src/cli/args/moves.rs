@@ -77,8 +77,8 @@ group only after the target has agreed to take it. Run it on any director.
 Examples:
   lvs-agent switchover                      # all groups active on this node
   lvs-agent switchover web
-  lvs-agent switchover web --to d2
-  lvs-agent switchover web --to d2 --wait --timeout 5m     # d2 is still booting
+  lvs-agent switchover web --to lb2
+  lvs-agent switchover web --to lb2 --wait --timeout 5m     # lb2 is still booting
   lvs-agent switchover web --json | jq '.moves[].outage_us'
 
 Open connections are copied to the new director and survive, except those that use `source_nat`. \
@@ -108,9 +108,9 @@ other directors and its real servers are drained. This persists across agent res
 
 Examples:
   lvs-agent maintenance on     # this node
-  lvs-agent maintenance on d1 --wait && ssh d1 reboot
-  lvs-agent maintenance off d1 --wait
-  lvs-agent maintenance on d1 --json | jq '.moves'
+  lvs-agent maintenance on lb1 --wait && ssh lb1 reboot
+  lvs-agent maintenance off lb1 --wait
+  lvs-agent maintenance on lb1 --json | jq '.moves'
 
 The node keeps its Raft vote and its IPVS table. An unreachable node can be put in maintenance \
 too, and stays out of service when it returns. A director can change any node; other nodes only \

@@ -159,7 +159,7 @@ impl NodeLabelArgs {
             self.words.iter().map(String::as_str).partition(|word| word.contains('='));
         if nodes.is_empty() || (labels.is_empty() && self.remove.is_empty()) {
             return Err(
-                "name a node and a label, as in `lvs-agent node label r1 role=web`".to_owned()
+                "name a node and a label, as in `lvs-agent node label web1 role=web`".to_owned()
             );
         }
         let nodes = nodes.into_iter().map(lower_case_name).collect::<Result<_, _>>()?;
@@ -281,10 +281,10 @@ Lists the cluster's members and manages other nodes.
 
 Examples:
   lvs-agent node list
-  lvs-agent node remove r7
-  lvs-agent node allow r7
-  lvs-agent node label r1 role=web
-  lvs-agent node set-roles r3 --roles real-server,witness";
+  lvs-agent node remove web3
+  lvs-agent node allow web3
+  lvs-agent node label web1 role=web
+  lvs-agent node set-roles web3 --roles real-server,witness";
 
 const NODE_LIST_HELP: &str = "\
 Lists each member's address, roles, reachability, Raft voter status and certificate expiry. \
@@ -300,8 +300,8 @@ certificate is revoked immediately, and the keys that it knows are rotated. For 
 includes the CA, so create new backups, join tokens and remote identities afterwards.
 
 Examples:
-  lvs-agent node remove r7
-  lvs-agent node remove r7 --yes     # no prompt, for scripts
+  lvs-agent node remove web3
+  lvs-agent node remove web3 --yes     # no prompt, for scripts
 
 All names are validated before the first node is removed. The command is refused if the remaining \
 nodes would lose quorum. The agent's changes on a removed machine remain until you run `lvs-agent \
@@ -315,8 +315,8 @@ Lifts the bar on a removed node in a cluster with an external CA ([tls] in agent
 node's certificate stays valid, so `node remove` bars its name instead.
 
 Examples:
-  lvs-agent node allow r7
-  lvs-agent node allow r7 --json
+  lvs-agent node allow web3
+  lvs-agent node allow web3 --json
 
 Then run `lvs-agent join SEED` on the node, after `lvs-agent leave` if it still has the cluster's \
 data. `lvs-agent node list` shows barred names. With the built-in CA, a removed node rejoins with \
@@ -329,8 +329,8 @@ Demoting a director replaces the CA, as removing one does. Setting the same role
 the new zone of a node that is not a director.
 
 Examples:
-  lvs-agent node set-roles r3 --roles director,real-server
-  lvs-agent node set-roles d3 --roles witness";
+  lvs-agent node set-roles web3 --roles director,real-server
+  lvs-agent node set-roles lb2 --roles witness";
 
 const NODE_LABEL_HELP: &str = "\
 Sets or removes labels of members, and keeps their other labels. A real server enters or leaves \
@@ -338,8 +338,8 @@ every pool whose `select` matches, at once. New nodes get their labels from the 
 can never label itself. From cluster level 4 the change makes a revision, which `rollback` undoes.
 
 Examples:
-  lvs-agent node label r1 r2 role=web
-  lvs-agent node label r2 --remove role
+  lvs-agent node label web1 web2 role=web
+  lvs-agent node label web2 --remove role
   lvs-agent node list --json | jq '.[] | {name, labels}'";
 
 pub(super) const TOKEN_HELP: &str = "\
@@ -380,7 +380,7 @@ A remote identity is a client certificate with which a person or program uses th
 
 Examples:
   lvs-agent identity create grafana --read-only
-  lvs-agent --server d1:7443 --cert grafana.pem status
+  lvs-agent --server lb1:7443 --cert grafana.pem status
   lvs-agent identity revoke grafana
 
 To enable the remote API on a node, add this to its agent.toml:
@@ -395,7 +395,7 @@ the cluster's CA to one file that only you can read. The key is stored nowhere e
 Examples:
   lvs-agent identity create grafana     # writes grafana.pem
   lvs-agent identity create ann --admin --ttl 90d --output ann.pem
-  lvs-agent --server d1:7443 --cert ann.pem apply cluster.toml
+  lvs-agent --server lb1:7443 --cert ann.pem apply cluster.toml
 
 A read-only identity (the default) can run status, explain, events, plan, export and similar \
 commands, but cannot list tokens or identities. An admin identity can do everything that the \

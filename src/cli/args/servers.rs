@@ -49,8 +49,8 @@ pub struct CheckArgs {
 /// Selects the servers to change.
 #[derive(Clone, PartialEq, Eq, Debug, ClapArgs)]
 pub struct ServersArgs {
-    /// Server names, node names or addresses in all services, or SERVICE/SERVER in one. Separate
-    /// them with spaces or commas.
+    /// Server names, node names, addresses or ADDRESS:PORT in all services, or SERVICE/SERVER in
+    /// one. Separate them with spaces or commas.
     #[arg(value_name = "SERVER", value_delimiter = ',', required_unless_present = "node")]
     pub servers: Vec<ServerSelector>,
     /// All servers that run on these nodes, whatever their names.
@@ -109,6 +109,19 @@ pub struct DrainArgs {
     pub timeout: Option<Duration>,
 }
 
+/// Arguments of `enable`.
+#[derive(Clone, PartialEq, Eq, Debug, ClapArgs)]
+pub struct EnableArgs {
+    #[command(flatten)]
+    pub of: ServersArgs,
+    /// Wait until the server has passed a new health check and gets new connections.
+    #[arg(long)]
+    pub wait: bool,
+    /// Timeout for --wait, such as 30s or 5m. The server stays enabled [default: 2m].
+    #[arg(long, value_name = "TIME", requires = "wait", value_parser = timeout)]
+    pub timeout: Option<Duration>,
+}
+
 /// Arguments of `weight`.
 #[derive(Clone, PartialEq, Eq, Debug, ClapArgs)]
 #[command(override_usage = "lvs-agent weight [OPTIONS] <SERVER>... <WEIGHT>\n       \
@@ -150,11 +163,11 @@ Explains why a real server is in or out of rotation, why a VIP group is on its c
 whether a service is served, or what a node does.
 
 Examples:
-  lvs-agent explain r1
+  lvs-agent explain web1
   lvs-agent explain web     # a VIP group
-  lvs-agent explain http/r1
+  lvs-agent explain http/web1
   lvs-agent explain http    # a service
-  lvs-agent explain r1 --only node
+  lvs-agent explain web1 --only node
   lvs-agent explain 10.0.0.21 --json | jq -r '.[].why'
 
 For a server, it shows the weight, health state, health check, each checker's result and its age, \
@@ -174,7 +187,7 @@ duration. It needs no agent or cluster and changes nothing, so use it to test a 
 
 Examples:
   lvs-agent check cluster.toml
-  lvs-agent check cluster.toml http/r1
+  lvs-agent check cluster.toml http/web1
   lvs-agent export | lvs-agent check -
   lvs-agent check cluster.toml --json | jq -r '.[] | select(.result != \"passed\") | .reason'
 
@@ -193,11 +206,11 @@ every director until `lvs-agent enable`. This persists across restarts, leader c
 `lvs-agent apply`, as long as the server stays in the configuration.
 
 Examples:
-  lvs-agent drain r1
-  lvs-agent drain r1 r2 10.0.0.23     # all of them, or none if one is unknown
-  lvs-agent drain --node r1           # every server on that node
-  lvs-agent drain r1 --wait --timeout 30m && ssh r1 reboot
-  lvs-agent drain http/r1 --wait --until-conns 10
+  lvs-agent drain web1
+  lvs-agent drain web1 10.0.0.22:80     # all of them, or none if one is unknown
+  lvs-agent drain --node web1           # every server on that node
+  lvs-agent drain web1 --wait --timeout 30m && ssh web1 reboot
+  lvs-agent drain http/web1 --wait --until-conns 10
   lvs-agent drain 10.0.0.21 --json | jq -r '.servers[].service'
 
 A drained server does not count towards `floor`. If no other server remains, the sorry server \
@@ -223,18 +236,28 @@ still health-checked, and stays out until `lvs-agent enable`. To let connections
 `lvs-agent drain`.
 
 Examples:
-  lvs-agent disable r1
-  lvs-agent drain r1 --wait; lvs-agent disable r1     # cut what remains after 10 minutes
-  lvs-agent disable r1 --service http";
+  lvs-agent disable web1
+  lvs-agent drain web1 --wait; lvs-agent disable web1     # cut what remains after 10 minutes
+  lvs-agent disable web1 --service http";
 
 pub(super) const ENABLE_HELP: &str = "\
 Reverses `lvs-agent drain` or `disable`. The server gets new connections as soon as it is healthy. \
 A weight override stays in effect.
 
 Examples:
-  lvs-agent enable r1 r2
-  lvs-agent undrain r1     # an alias
-  lvs-agent enable http/r1";
+  lvs-agent enable web1 web2
+  lvs-agent undrain web1     # an alias
+  lvs-agent enable http/web1
+  lvs-agent drain web1 --wait && ssh web1 ./deploy && lvs-agent enable web1 --wait
+
+--wait returns once the server is in rotation and the active director's IPVS table has it. It \
+takes at least one round of health checks, so that no result from before a deploy counts.
+
+Exit codes:
+  0   enabled; with --wait, back in rotation
+  2   no such server
+  5   refused; with --wait, its node is in maintenance or its weight is 0
+  14  not back in rotation at the timeout; the server stays enabled";
 
 pub(super) const WEIGHT_HELP: &str = "\
 Overrides the configured weight of real servers until --reset, without changing the cluster \
@@ -243,6 +266,6 @@ configuration. WEIGHT is 0 to 65535; at 0 a server gets no new connections.
 The override survives renaming the server, or removing it for less than an hour.
 
 Examples:
-  lvs-agent weight r1 10
-  lvs-agent weight http/r1 http/r2 10
-  lvs-agent weight r1 --reset";
+  lvs-agent weight web1 10
+  lvs-agent weight http/web1 http/web2 10
+  lvs-agent weight web1 --reset";

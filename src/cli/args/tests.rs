@@ -34,12 +34,35 @@ fn help_lists_all_commands_within_100_columns() {
     check_help(&mut definition, "lvs-agent");
 }
 
+#[test]
+fn help_opens_with_the_first_steps_and_groups_every_command() {
+    let help = Args::command().render_long_help().to_string();
+    assert_eq!(help.lines().nth(2), Some("First steps:"), "{help}");
+    let (_, groups) = help.split_once("\nUsage:").unwrap();
+    let (groups, _) = groups.split_once("\nGlobal options:").unwrap();
+    let mut listed: Vec<&str> =
+        groups.lines().filter_map(|line| line.strip_prefix("  ")?.split(' ').next()).collect();
+    let definition = Args::command();
+    let visible = definition.get_subcommands().filter(|command| !command.is_hide_set());
+    let mut visible: Vec<&str> = visible.map(clap::Command::get_name).collect();
+    listed.sort_unstable();
+    visible.sort_unstable();
+    assert_eq!(listed, visible, "put each command into one of the groups in help.rs");
+    assert!(groups.split("\n\n").all(|group| group.lines().count() <= 10), "{groups}");
+    assert!(help.lines().all(|line| line.chars().count() <= 100), "{help}");
+}
+
 /// Asserts that every command's help starts with a description and examples, and fits the terminal.
 fn check_help(definition: &mut clap::Command, path: &str) {
     for sub in definition.get_subcommands_mut() {
         let path = format!("{path} {}", sub.get_name());
         let text = sub.clone().term_width(100).render_long_help().to_string();
         assert!(text.lines().all(|line| line.chars().count() <= 100), "{text}");
+        let is_lab_name = |word: &str| matches!(word.as_bytes(), [b'd' | b'r', b'0'..=b'9']);
+        assert!(
+            !text.split(|c: char| !c.is_alphanumeric()).any(is_lab_name),
+            "{path} must use the manual's names, such as lb1 and web1:\n{text}"
+        );
         if !sub.is_hide_set() && sub.get_name() != "help" {
             let (lead, _) = text.split_once("\n\nUsage:").unwrap_or_default();
             assert!(lead.contains("\n\nExample"), "{path} has no description and example:\n{text}");
@@ -127,6 +150,10 @@ fn weight_and_drain_reject_conflicting_options() {
         ("drain r1 --timeout 5m", false),
         ("drain r1 --wait --timeout soon", false),
         ("drain r+1", false),
+        ("weight 10.0.0.22:80 [fd00::22]:80 5", true),
+        ("enable r1 --wait --timeout 5m", true),
+        ("enable r1 --timeout 5m", false),
+        ("events web --until 02:00 --follow", false),
     ] {
         let is_accepted = match command(&format!("lvs-agent {line}")) {
             Ok(CliCommand::Weight(args)) => args.split().is_ok(),

@@ -94,8 +94,9 @@ pub(super) async fn run(args: &Args, opts: &CheckArgs) -> Result<Exit, CommandFa
 
 fn select_checks<'a>(rules: &'a RuleSet, selector: Option<&ServerSelector>) -> Vec<CheckJob<'a>> {
     let selected = rules.checked_targets().filter(|(_, service, server)| {
-        selector
-            .is_none_or(|selector| selector.matches(&service.name, &server.name, server.address))
+        selector.is_none_or(|selector| {
+            selector.matches_at(&service.name, &server.name, service.endpoint(server))
+        })
     });
     let select_checks = selected.flat_map(|(target, service, server)| {
         let has_several = service.checks_of(server).count() > 1;

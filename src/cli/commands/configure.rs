@@ -10,7 +10,7 @@ use crate::{
     Args, CommandFailure, Exit,
     args::ConfigureArgs,
     render::{self, Configured, ServiceOutcome},
-    terminal::{self, Progress},
+    terminal,
 };
 use file::ExistingFile;
 use lvs_api::Client;
@@ -80,7 +80,7 @@ pub(super) async fn run(args: &Args, opts: &ConfigureArgs) -> Result<Exit, Comma
         if is_default_path && !opts.vip_only {
             done.warnings.extend(prepare_kernel(&opts.roles));
         }
-        match service::start(&client, is_default_path, done.written, &mut Progress::begin()).await {
+        match service::start(&client, is_default_path, done.written).await {
             Ok((outcome, not_started)) => (done.service, reason) = (outcome, not_started),
             Err(mut failure) => {
                 if done.written {
@@ -174,12 +174,7 @@ fn current_cluster(
 ) -> Result<Option<String>, CommandFailure> {
     let data_dir = existing
         .map_or_else(|| PathBuf::from(DEFAULT_DATA_DIR), |existing| existing.data_dir.clone());
-    let identity = NodeIdentity::load(&data_dir).map_err(|error| {
-        CommandFailure::new(
-            Exit::Failed,
-            format!("cannot determine whether this node is in a cluster: {}", with_sources(&error)),
-        )
-    })?;
+    let identity = NodeIdentity::load(&data_dir)?;
     let Some(identity) = identity else { return Ok(None) };
     let (name, id) = (&identity.name, &identity.cluster_id);
     if *name != config.node {

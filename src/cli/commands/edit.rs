@@ -1,14 +1,20 @@
 //! `lvs-agent server|service|pool|vip add|set|remove`: changes one item of the configuration.
 
-use super::{palette, rollout};
-use crate::{CommandFailure, Exit, args::EditCommand, render, terminal};
+use super::{list, palette, rollout};
+use crate::{CommandFailure, Exit, args::ItemCommand, render, terminal};
 use lvs_api::Client;
 use lvs_model::config::{Files, cluster::ItemKind};
 
 pub(super) async fn run(
     client: &Client,
-    (kind, command): (ItemKind, EditCommand),
+    (kind, command): (ItemKind, ItemCommand),
 ) -> Result<Exit, CommandFailure> {
+    let command = match command {
+        ItemCommand::List(args, service) => {
+            return list::run(client, kind, args, service.as_ref()).await;
+        }
+        ItemCommand::Edit(command) => command,
+    };
     let request =
         command.request(kind).map_err(|reason| CommandFailure::new(Exit::Invalid, reason))?;
     let response = client.edit(&request).await?;

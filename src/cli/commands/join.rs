@@ -4,13 +4,13 @@ use super::print_change;
 use crate::{
     CommandFailure, Exit,
     args::{JoinArgs, TokenText},
-    terminal::{self, Progress},
+    progress, terminal,
 };
 use lvs_api::{Client, ClientError, JoinClusterRequest, JoinClusterResponse, Status};
 use lvs_model::config::read_text;
 use lvs_transport::token::{BadToken, JoinToken};
 use std::{fs::File, io::stdin, net::SocketAddr, path::Path, time::Duration};
-use tokio::time::{Instant, interval, sleep};
+use tokio::time::{Instant, sleep};
 use zeroize::Zeroizing;
 
 const POLL: Duration = Duration::from_millis(250);
@@ -24,20 +24,19 @@ const MAX_TOKEN_FILE_BYTES: u64 = 4096;
 pub(super) async fn run(client: &Client, args: &JoinArgs) -> Result<Exit, CommandFailure> {
     let token = read_token(args.token_file.as_deref(), args.token.as_ref())?;
     let request = JoinClusterRequest { seeds: args.seeds.clone(), token };
-    let mut progress = Progress::begin();
     let seeds: Vec<String> = args.seeds.iter().map(ToString::to_string).collect();
     let targets =
         if seeds.is_empty() { "the seeds in agent.toml".to_owned() } else { seeds.join(", ") };
-    progress.step(&format!("contacting {targets}"));
+    progress::step(&format!("contacting {targets}"));
     let existing =
         if args.if_needed { membership(&client.status().await?, &args.seeds)? } else { None };
     let (changed, timeout) = (existing.is_none(), Duration::from_secs(args.timeout.into()));
     let joined = match existing {
         Some(existing) => existing,
-        None => get_admitted(client, &request, timeout, &mut progress).await?,
+        None => get_admitted(client, &request, timeout).await?,
     };
-    progress.step(&format!("admitted to cluster {} as {}", joined.cluster_id, joined.node));
-    let revision = wait_for_rules(client, timeout, &mut progress).await?;
+    progress::step(&format!("admitted to cluster {} as {}", joined.cluster_id, joined.node));
+    let revision = wait_for_rules(client, timeout).await?;
     let JoinClusterResponse { cluster_id, node } = joined;
     if args.json {
         print_change(
@@ -103,15 +102,14 @@ async fn get_admitted(
     client: &Client,
     request: &JoinClusterRequest,
     timeout: Duration,
-    progress: &mut Progress,
 ) -> Result<JoinClusterResponse, CommandFailure> {
     let deadline = Instant::now() + timeout;
     loop {
-        let interrupted = match send_join(client, request, progress).await {
+        let interrupted = match client.join(request).await {
             Err(error @ ClientError::Protocol(_)) => error,
             result => return Ok(result?),
         };
-        progress.step("lost the connection to the agent; waiting for it");
+        progress::step("lost the connection to the agent; waiting for it");
         loop {
             sleep(POLL).await;
             if Instant::now() >= deadline {
@@ -145,29 +143,7 @@ async fn poll(client: &Client) -> Result<Option<Status>, ClientError> {
     }
 }
 
-async fn send_join(
-    client: &Client,
-    request: &JoinClusterRequest,
-    progress: &mut Progress,
-) -> Result<JoinClusterResponse, ClientError> {
-    let response = client.join(request);
-    tokio::pin!(response);
-    let mut reminder = interval(Duration::from_secs(5));
-    reminder.tick().await;
-    loop {
-        // Cancel-safe: the request is pinned outside the loop, and a tick carries no data.
-        tokio::select! {
-            response = &mut response => return response,
-            _ = reminder.tick() => progress.repeat("still trying"),
-        }
-    }
-}
-
-async fn wait_for_rules(
-    client: &Client,
-    timeout: Duration,
-    progress: &mut Progress,
-) -> Result<u64, CommandFailure> {
+async fn wait_for_rules(client: &Client, timeout: Duration) -> Result<u64, CommandFailure> {
     let deadline = Instant::now() + timeout;
     loop {
         let begun = Instant::now();
@@ -176,7 +152,7 @@ async fn wait_for_rules(
             .map_or(JoinProgress::WaitingForAgent, |status| JoinProgress::from_status(&status));
         match &stage {
             JoinProgress::Done { revision } => return Ok(*revision),
-            waiting => progress.step(&waiting.to_string()),
+            waiting => progress::step(&waiting.to_string()),
         }
         if Instant::now() >= deadline {
             let line = format!(

@@ -1,12 +1,7 @@
 //! `lvs-agent leave`: removes this node from its cluster.
 
 use super::{member_status, print_change, traffic_guard};
-use crate::{
-    CommandFailure, Exit,
-    args::LeaveArgs,
-    render,
-    terminal::{self, Progress},
-};
+use crate::{CommandFailure, Exit, args::LeaveArgs, progress, render, terminal};
 use lvs_api::{Client, ClientError, LeaveRequest, MemberPlanRequest, UNCONFIRMED};
 
 pub(super) async fn run(client: &Client, args: &LeaveArgs) -> Result<Exit, CommandFailure> {
@@ -16,8 +11,7 @@ pub(super) async fn run(client: &Client, args: &LeaveArgs) -> Result<Exit, Comma
     let change =
         MemberPlanRequest { remove: [node.clone()].into(), ..MemberPlanRequest::default() };
     let traffic = traffic_guard::check(client, change, yes, "Leave anyway?").await?;
-    let mut progress = Progress::begin();
-    progress.step(if force {
+    progress::step(if force {
         "reverting local changes without notifying the cluster"
     } else {
         "handing over and reverting local changes"

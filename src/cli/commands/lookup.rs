@@ -6,8 +6,8 @@ use lvs_api::{
     Client, ClientError, MaintenanceStatus, ServerOfService,
     status::{NodeStatus, ServerStatus, ServiceStatus, Status, VipStatus},
 };
-use lvs_model::{Halt, ServerSelector, ServiceName};
-use std::{net::IpAddr, time::Duration};
+use lvs_model::{Halt, ServerSelector, ServiceName, state::join_abbreviated};
+use std::time::Duration;
 use tokio::time::timeout;
 
 /// The HTTP status for an unknown service.
@@ -97,25 +97,47 @@ impl<'a> Found<'a> {
                 && (kind == ObjectKind::Server || selector.service.is_none())
         };
         let is_name = |name: &str| name.eq_ignore_ascii_case(selector.server());
-        let is_address = |address: &IpAddr| selector.server().parse() == Ok(*address);
         let servers = status.servers().filter(|(service, server)| {
             wants(ObjectKind::Server)
-                && selector.matches(&service.name, &server.name, server.address.ip())
+                && selector.matches_at(&service.name, &server.name, server.address)
         });
+        // An address with a port is a service, and one without is a group, by default.
+        let is_address_of =
+            |kind, has_port| only == Some(kind) || selector.port().is_some() == has_port;
+        let has_address =
+            |vip: &&VipStatus| selector.address().is_some_and(|at| vip.addresses.contains(&at));
+        let at_address = status.vips.iter().find(has_address);
+        let vip = status.vips.iter().find(|vip| is_name(vip.name.as_str()));
+        let vip = vip.or(at_address.filter(|_| is_address_of(ObjectKind::Vip, false)));
+        let services = || status.services.iter().filter(|_| wants(ObjectKind::Service));
+        let mut service = services().find(|service| is_name(service.name.as_str()));
+        if let Some(vip) =
+            at_address.filter(|_| service.is_none() && is_address_of(ObjectKind::Service, true))
+        {
+            let listening: Vec<&ServiceStatus> = services()
+                .filter(|service| service.vip == vip.name)
+                .filter(|service| selector.port().is_none_or(|port| listens_on(service, port)))
+                .collect();
+            if listening.len() > 1 {
+                let names: Vec<_> = listening.iter().map(|service| &service.name).collect();
+                return Err(format!(
+                    "{selector} is the address of {}: name one",
+                    join_abbreviated(&names)
+                ));
+            }
+            service = listening.first().copied();
+        }
+        let nodes = || status.nodes.iter().filter(|_| wants(ObjectKind::Node));
+        // The address of a server also stands for its node, if only a node will do.
+        let is_at = |node: &&NodeStatus| {
+            selector.is_at(node.address)
+                || only.is_some() && selector.address() == Some(node.address.ip())
+        };
         let found = Self {
             servers: servers.collect(),
-            vip: status.vips.iter().find(|vip| {
-                wants(ObjectKind::Vip)
-                    && (is_name(vip.name.as_str()) || vip.addresses.iter().any(is_address))
-            }),
-            service: status
-                .services
-                .iter()
-                .find(|service| wants(ObjectKind::Service) && is_name(service.name.as_str())),
-            node: status.nodes.iter().find(|node| {
-                wants(ObjectKind::Node)
-                    && (is_name(node.name.as_str()) || is_address(&node.address.ip()))
-            }),
+            vip: vip.filter(|_| wants(ObjectKind::Vip)),
+            service,
+            node: nodes().find(|node| is_name(node.name.as_str())).or_else(|| nodes().find(is_at)),
         };
         match found {
             Self { ref servers, vip: None, service: None, node: None } if servers.is_empty() => {
@@ -124,6 +146,17 @@ impl<'a> Found<'a> {
             _ => Ok(found),
         }
     }
+}
+
+fn listens_on(service: &ServiceStatus, port: u16) -> bool {
+    // `port` has only the lowest one. `listens` ends with them all, as in `80,8000-8080`.
+    let mut ranges = service.listens.rsplit(' ').next().unwrap_or_default().split(',');
+    let has_port = |range: &str| {
+        let (first, last) = range.split_once('-').unwrap_or((range, range));
+        first.parse().is_ok_and(|first: u16| first <= port)
+            && last.parse().is_ok_and(|last: u16| port <= last)
+    };
+    service.port.is_some_and(|lowest| lowest == 0 || ranges.any(has_port))
 }
 
 fn not_found(status: &Status, selector: &ServerSelector, only: Option<ObjectKind>) -> String {
@@ -147,6 +180,9 @@ fn not_found(status: &Status, selector: &ServerSelector, only: Option<ObjectKind
                  others: use SERVICE/{name}"
             )
         }
+        _ if selector.address().is_some() => {
+            format!("no {kind} has the address {selector}: see `lvs-agent status`")
+        }
         _ => format!("no {kind} named {selector}: see `lvs-agent status`"),
     }
 }
@@ -155,6 +191,16 @@ fn not_found(status: &Status, selector: &ServerSelector, only: Option<ObjectKind
 mod tests {
     use super::*;
     use lvs_api::status::sample;
+
+    #[test]
+    fn service_is_found_by_each_of_its_ports() {
+        let mut service = sample::status().services.remove(0);
+        service.listens = "tcp ports 80,443,8000-8080".to_owned();
+        let found = [80, 81, 443, 8080].map(|port| listens_on(&service, port));
+        assert_eq!(found, [true, false, true, true]);
+        (service.listens, service.port) = ("mark 80".to_owned(), None);
+        assert!(!listens_on(&service, 80));
+    }
 
     #[test]
     fn name_or_address_finds_every_kind_of_object() {
@@ -179,11 +225,18 @@ mod tests {
             ("web", None, "vip web"),
             ("10.0.0.100", None, "vip web"),
             ("HTTP", None, "service http"),
+            ("10.0.0.21:80", None, "server r1"),
+            ("10.0.0.21:7400", None, "node r1"),
+            ("10.0.0.21:80", Some(ObjectKind::Node), "node r1"),
+            ("10.0.0.100:80", None, "service http"),
+            ("10.0.0.100:80", Some(ObjectKind::Vip), "vip web"),
+            ("10.0.0.100", Some(ObjectKind::Service), "service http"),
         ] {
             assert_eq!(find(name, only).as_deref(), Ok(expected));
         }
         for (name, only, expected) in [
             ("r9", None, "no server, VIP group, service or node named r9"),
+            ("10.0.0.100:81", None, "no server, VIP group, service or node has the address"),
             ("http/web", None, "service http has no server web"),
             ("another/r1", None, "service another has no server r1"),
             ("d1", Some(ObjectKind::Service), "no service named d1"),

@@ -8,8 +8,7 @@ use super::{
 use crate::{
     CommandFailure, Exit,
     args::{MaintenanceArgs, MaintenanceSwitch},
-    render,
-    terminal::{self, Progress},
+    progress, render, terminal,
 };
 use lvs_api::{Client, NodeMaintenanceRequest, NodeMaintenanceResponse, ServerOfService, Status};
 use lvs_model::{DurationText, NodeName, Role};
@@ -24,7 +23,7 @@ pub(super) async fn run(client: &Client, args: &MaintenanceArgs) -> Result<Exit,
     let node = args.node.as_ref();
     let groups = if on { held_by(client, node).await? } else { 0 };
     let response = client.maintain_node(&request, groups);
-    let response = with_progress(client, node, groups, &mut Progress::begin(), response).await?;
+    let response = with_progress(client, node, groups, response).await?;
     terminal::warn(&render::warning_lines(&response.warnings));
     if args.json {
         print_json(&response)?
@@ -70,7 +69,7 @@ async fn wait_until_ready(
     node: &NodeName,
     timeout: Duration,
 ) -> Result<(), CommandFailure> {
-    let (started, mut progress) = (Instant::now(), Progress::begin());
+    let started = Instant::now();
     loop {
         // The worker may be restarting, so retry any error until the timeout.
         if client.status().await.is_ok_and(|status| is_ready(&status, node)) {
@@ -84,7 +83,7 @@ async fn wait_until_ready(
             );
             return Err(CommandFailure::new(Exit::NoQuorum, line));
         }
-        progress.step(&message);
+        progress::step(&message);
         sleep(POLL).await;
     }
 }

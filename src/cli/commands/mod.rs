@@ -1,5 +1,6 @@
 //! Command dispatch and helpers shared by the commands.
 
+mod addresses;
 mod apply;
 mod backup;
 mod bgp_config;
@@ -7,6 +8,7 @@ mod check;
 mod configure;
 mod doctor;
 mod edit;
+mod enable;
 mod events;
 mod explain;
 mod export;
@@ -19,6 +21,7 @@ mod input;
 mod ipvs;
 mod join;
 mod leave;
+mod list;
 mod lookup;
 mod maintenance;
 mod node;
@@ -47,10 +50,12 @@ mod verify;
 mod version;
 mod withdraw;
 
+pub(super) use addresses::{ParseError, parse};
+
 use super::{
     Args, CliCommand, CommandFailure, Exit,
     args::{CaCommand, KeysCommand, NotifyCommand, RealserverScriptArgs},
-    fail,
+    fail, progress,
     realserver::{ScriptSpec, script},
     render::Palette,
     terminal,
@@ -63,19 +68,45 @@ use lvs_model::config::{
     load_agent,
 };
 use output::{output_private_text, output_text, print_change, print_json};
-use std::{io::stdout, path::PathBuf, process::ExitCode};
+use std::{
+    io::{IsTerminal, stdout},
+    path::PathBuf,
+    process::ExitCode,
+};
 
 /// Runs a command and returns its exit code.
 pub fn run(args: &Args) -> ExitCode {
-    let result = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .map_err(|error| CommandFailure::new(Exit::Failed, format!("cannot start: {error}")))
-        .and_then(|runtime| match &args.command {
-            CliCommand::Health(opts) => Ok(runtime.block_on(health::run(args, opts))),
-            _ => runtime.block_on(dispatch(args)).map(ExitCode::from),
-        });
+    let result = block_on(async {
+        match (&args.command, first_step(&args.command)) {
+            (CliCommand::Health(opts), _) => Ok(health::run(args, opts).await),
+            (_, Some(step)) => progress::report(step, dispatch(args)).await.map(ExitCode::from),
+            (_, None) => dispatch(args).await.map(ExitCode::from),
+        }
+    });
     result.unwrap_or_else(|failure| fail(&failure))
+}
+
+fn block_on<T>(work: impl Future<Output = Result<T, CommandFailure>>) -> Result<T, CommandFailure> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    runtime
+        .map_err(|error| CommandFailure::new(Exit::Failed, format!("cannot start: {error}")))?
+        .block_on(work)
+}
+
+/// The cause of a command's delay until it names a step. `None` if it runs until it is interrupted.
+fn first_step(command: &CliCommand) -> Option<&'static str> {
+    Some(match command {
+        CliCommand::Top(_) => return None,
+        CliCommand::Status(opts) if opts.watch.is_some() => return None,
+        CliCommand::Events(opts) if opts.follow => return None,
+        CliCommand::Check(_) => "running the health checks",
+        CliCommand::Notify(_) => "waiting for the receivers",
+        CliCommand::Verify(_) => "waiting for the results of the nodes",
+        CliCommand::Doctor(_) | CliCommand::Takeover(_) | CliCommand::Configure(_) => {
+            "examining this machine"
+        }
+        _ => progress::WAITING_FOR_AGENT,
+    })
 }
 
 async fn dispatch(args: &Args) -> Result<Exit, CommandFailure> {
@@ -112,19 +143,31 @@ async fn dispatch(args: &Args) -> Result<Exit, CommandFailure> {
             require_local(args, "ipvs")?;
             ipvs::run(command, None).await
         }
-        CliCommand::Stats(opts) => ipvs::run(&opts.to_ipvs_command(), Some(&client(args)?)).await,
+        CliCommand::Stats(opts) => {
+            let exit = ipvs::run(&opts.to_ipvs_command(), Some(&client(args)?)).await?;
+            if !opts.json && stdout().is_terminal() {
+                terminal::note("for open connections, by name, see `lvs-agent top`");
+            }
+            Ok(exit)
+        }
         CliCommand::Init(init) => init::run(&local_client(args, "init")?, init).await,
         CliCommand::Join(join) => join::run(&local_client(args, "join")?, join).await,
         CliCommand::Leave(leave) => leave::run(&local_client(args, "leave")?, leave).await,
         CliCommand::Withdraw(withdraw) => {
-            let (client, data_dir) = local_client_lenient(args, "withdraw")?;
+            let (client, data_dir, warning) = local_client_lenient(args, "withdraw")?;
+            terminal::warn(&warning);
             withdraw::run(&client, &data_dir, withdraw).await
         }
         CliCommand::Switchover(opts) => switchover::run(&client(args)?, opts).await,
         CliCommand::Maintenance(opts) => maintenance::run(&client(args)?, opts).await,
         CliCommand::Restart(restart) => {
-            let (client, data_dir) = local_client_lenient(args, "restart")?;
-            restart::run(&client, &data_dir, args, restart).await
+            let (client, data_dir, warning) = local_client_lenient(args, "restart")?;
+            let result = restart::run(&client, &data_dir, args, restart).await;
+            // A refusal lists the problems of agent.toml itself.
+            if !result.as_ref().is_err_and(|failure| failure.exit == Exit::Refused) {
+                terminal::warn(&warning);
+            }
+            result
         }
         CliCommand::Upgrade(command) => upgrade::run(&client(args)?, command).await,
         CliCommand::Backup(opts) => backup::run(&local_client(args, "backup")?, opts).await,
@@ -135,7 +178,7 @@ async fn dispatch(args: &Args) -> Result<Exit, CommandFailure> {
         CliCommand::Explain(opts) => explain::run(&client(args)?, opts).await,
         CliCommand::Drain(opts) => servers::drain(&client(args)?, opts).await,
         CliCommand::Disable(selection) => servers::disable(&client(args)?, selection).await,
-        CliCommand::Enable(selection) => servers::enable(&client(args)?, selection).await,
+        CliCommand::Enable(opts) => enable::run(&client(args)?, opts).await,
         CliCommand::Weight(opts) => servers::weight(&client(args)?, opts).await,
         CliCommand::Verify(opts) => verify::run(&client(args)?, opts).await,
         CliCommand::Plan(plan) => plan::run(&client(args)?, plan).await,
@@ -145,10 +188,10 @@ async fn dispatch(args: &Args) -> Result<Exit, CommandFailure> {
         CliCommand::Diff(opts) => history::diff(&client(args)?, opts).await,
         CliCommand::Rollback(opts) => history::rollback(&client(args)?, opts).await,
         CliCommand::Confirm(opts) => history::confirm(&client(args)?, opts).await,
-        CliCommand::Server(command) => edit::run(&client(args)?, command.edit()).await,
-        CliCommand::Service(command) => edit::run(&client(args)?, command.edit()).await,
-        CliCommand::Pool(command) => edit::run(&client(args)?, command.edit()).await,
-        CliCommand::Vip(command) => edit::run(&client(args)?, command.edit()).await,
+        CliCommand::Server(command) => edit::run(&client(args)?, command.split()).await,
+        CliCommand::Service(command) => edit::run(&client(args)?, command.split()).await,
+        CliCommand::Pool(command) => edit::run(&client(args)?, command.split()).await,
+        CliCommand::Vip(command) => edit::run(&client(args)?, command.split()).await,
         CliCommand::Node(command) => node::run(&client(args)?, command).await,
         CliCommand::Token(command) => token::run(&client(args)?, command).await,
         CliCommand::Identity(command) => identity::run(&client(args)?, command).await,
@@ -217,8 +260,12 @@ fn socket(args: &Args) -> Result<PathBuf, CommandFailure> {
 }
 
 /// Returns the local client and data directory for commands that package scripts run. These must
-/// work even with a broken agent.toml, so this warns and falls back to the default paths.
-fn local_client_lenient(args: &Args, command: &str) -> Result<(Client, PathBuf), CommandFailure> {
+/// work even with a broken agent.toml, so this then returns the default paths and a warning.
+fn local_client_lenient(
+    args: &Args,
+    command: &str,
+) -> Result<(Client, PathBuf, String), CommandFailure> {
+    let mut warning = String::new();
     let (socket, data_dir) = match load_agent(&args.config_path()) {
         Ok(config) => (config.socket, config.data_dir),
         Err(LoadError::Read { .. }) if args.config.is_none() => {
@@ -226,16 +273,16 @@ fn local_client_lenient(args: &Args, command: &str) -> Result<(Client, PathBuf),
         }
         Err(error) if args.config.is_none() => {
             let lines = CommandFailure::from(error).lines.join("\n  ");
-            terminal::warn(&format!(
+            warning = format!(
                 "warning: {lines}\nwarning: falling back to {DEFAULT_SOCKET} and \
                  {DEFAULT_DATA_DIR}\n"
-            ));
+            );
             (DEFAULT_SOCKET.into(), DEFAULT_DATA_DIR.into())
         }
         Err(error) => return Err(error.into()),
     };
     let given = Args { socket: Some(args.socket.clone().unwrap_or(socket)), ..args.clone() };
-    Ok((local_client(&given, command)?, data_dir))
+    Ok((local_client(&given, command)?, data_dir, warning))
 }
 
 /// Returns the agent's status. Fails unless the agent is a running cluster member.

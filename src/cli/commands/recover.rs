@@ -1,12 +1,7 @@
 //! `lvs-agent recover`: rebuilds a cluster that has lost quorum.
 
 use super::{print_change, upgrade::too_old};
-use crate::{
-    CommandFailure, Exit,
-    args::RecoverArgs,
-    render,
-    terminal::{self, Progress},
-};
+use crate::{CommandFailure, Exit, args::RecoverArgs, progress, render, terminal};
 use lvs_api::{Client, ClientError, RecoverRequest, RecoverResponse, Status};
 use lvs_cluster::members::{Backup, MAX_BACKUP_BYTES};
 use lvs_model::NodeName;
@@ -49,14 +44,13 @@ pub(super) async fn run(client: &Client, args: &RecoverArgs) -> Result<Exit, Com
         return Ok(Exit::Ok);
     }
     let shown = if args.yes { String::new() } else { confirm(client, file, &source).await? };
-    let mut progress = Progress::begin();
-    progress.step(&format!("recovering from {source}"));
+    progress::step(&format!("recovering from {source}"));
     let response = client.recover(&RecoverRequest::confirmed(file)).await.map_err(too_old)?;
     let effects = render::recovery_effects(&response);
     if !args.json && effects != shown {
         terminal::print(&effects)?;
     }
-    progress.step("waiting for the other nodes");
+    progress::step("waiting for the other nodes");
     let missing = missing_nodes(client).await?;
     if args.json {
         print_json(&response, &missing, true)?;

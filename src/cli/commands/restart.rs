@@ -6,11 +6,7 @@ mod preflight;
 mod service;
 
 use super::{print_change, traffic_guard};
-use crate::{
-    Args, CommandFailure, Exit,
-    args::RestartArgs,
-    terminal::{self, Progress},
-};
+use crate::{Args, CommandFailure, Exit, args::RestartArgs, progress, terminal};
 use decide::{
     RestartSafety, check_compatible, check_guard_channel, not_ready, restart_safety,
     rollback_advice,
@@ -49,7 +45,6 @@ pub(super) async fn run(
         args,
         agent,
         before,
-        progress: Progress::begin(),
         steps: Vec::new(),
         replaced: false,
         traffic: None,
@@ -65,7 +60,7 @@ pub(super) async fn run(
         match check_guard_channel(&this, &restart.agent) {
             Ok(()) => restart.replace_worker().await?,
             Err(reason) => {
-                restart.progress.step(&format!("cannot restart the worker separately: {reason}"))
+                progress::step(&format!("cannot restart the worker separately: {reason}"))
             }
         }
     }
@@ -80,7 +75,7 @@ pub(super) async fn run(
             restart.restart_guard().await?;
         }
         Err(reason) if restart.replaced => {
-            restart.progress.step(&format!("not restarting the guard: {reason}"))
+            progress::step(&format!("not restarting the guard: {reason}"))
         }
         Err(reason) => {
             let line = format!(
@@ -124,7 +119,6 @@ struct Restart<'a> {
     agent: Version,
     /// Its status before the restart.
     before: Status,
-    progress: Progress,
     /// Completed steps and their durations.
     steps: Vec<(&'static str, Duration)>,
     /// True once the worker has been restarted.
@@ -168,7 +162,7 @@ impl Restart<'_> {
                 );
                 return Err(CommandFailure::new(Exit::NoQuorum, line));
             }
-            self.progress.step(&format!("waiting for {last}"));
+            progress::step(&format!("waiting for {last}"));
             sleep(POLL).await;
         }
         self.record_step("waited until the restart was safe", started);
@@ -217,7 +211,7 @@ impl Restart<'_> {
     async fn replace_worker(&mut self) -> Result<(), CommandFailure> {
         self.note_worker().await;
         let started = Instant::now();
-        self.progress.step("restarting the worker; the guard keeps its VIPs");
+        progress::step("restarting the worker; the guard keeps its VIPs");
         match self.client.restart_worker().await {
             // A worker that is stopping or gone is replaced as well.
             Ok(()) | Err(ClientError::NotReachable { .. } | ClientError::Protocol(_)) => {}
@@ -228,7 +222,7 @@ impl Restart<'_> {
                 }
             }
             Err(ClientError::Refused { code: NOT_FOUND, .. }) => {
-                self.progress.step("the agent is too old to restart its worker separately");
+                progress::step("the agent is too old to restart its worker separately");
                 return Ok(());
             }
             Err(error) => return Err(error.into()),
@@ -275,7 +269,7 @@ impl Restart<'_> {
         if held == 0 || status.services.is_empty() {
             return;
         }
-        self.progress.step("moving the VIPs to other directors");
+        progress::step("moving the VIPs to other directors");
         match self
             .client
             .switch_over(&SwitchoverRequest { group: None, to: None, force: false }, held)
@@ -283,7 +277,7 @@ impl Restart<'_> {
         {
             Ok(_) => sleep(CONNECTION_COPY_TIME).await,
             Err(error) => {
-                self.progress.step(&format!("the VIPs will move when the agent stops: {error}"))
+                progress::step(&format!("the VIPs will move when the agent stops: {error}"))
             }
         }
     }
@@ -291,7 +285,7 @@ impl Restart<'_> {
     async fn restart_guard(&mut self) -> Result<(), CommandFailure> {
         self.note_worker().await;
         let started = Instant::now();
-        self.progress.step("restarting the service; it hands its VIPs over first");
+        progress::step("restarting the service; it hands its VIPs over first");
         let failed = |reason: String| {
             let line = format!(
                 "the agent did not come back: {reason}; see `systemctl status lvs-agent` and \
@@ -321,7 +315,7 @@ impl Restart<'_> {
             if started.elapsed() >= self.timeout() {
                 return Err(last);
             }
-            self.progress.step(&format!("waiting: {last}"));
+            progress::step(&format!("waiting: {last}"));
             sleep(POLL).await;
         }
     }

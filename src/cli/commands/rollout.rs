@@ -1,10 +1,7 @@
 //! `--wait`: follows a committed change until it is in force, and ends the command's output.
 
 use super::{print_json, verified::Verified};
-use crate::{
-    CommandFailure, Exit, render,
-    terminal::{self, Progress},
-};
+use crate::{CommandFailure, Exit, progress, render, terminal};
 use lvs_api::{ApplyResponse, Client, PendingPart, Rollout};
 use lvs_model::DurationText;
 use serde::Serialize;
@@ -75,7 +72,7 @@ pub(super) async fn finish(
 /// Waits until `revision` is in force or undone, at most for `limit`. The agent may restart
 /// meanwhile.
 async fn wait(client: &Client, revision: u64, limit: Duration) -> Rollout {
-    let (started, mut progress) = (Instant::now(), Progress::begin());
+    let started = Instant::now();
     loop {
         let rollout = client.rollout(revision).await.unwrap_or_else(|error| {
             let why = CommandFailure::from(error).lines.join("; ");
@@ -84,7 +81,7 @@ async fn wait(client: &Client, revision: u64, limit: Duration) -> Rollout {
         });
         match rollout.pending.first() {
             Some(first) if rollout.undone_by.is_none() && started.elapsed() < limit => {
-                progress.step(&format!("waiting for {}: {}", first.subject, first.why));
+                progress::step(&format!("waiting for {}: {}", first.subject, first.why));
             }
             _ => return rollout,
         }

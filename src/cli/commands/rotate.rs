@@ -1,11 +1,7 @@
 //! `lvs-agent keys rotate` and `ca rotate`: start a rotation and show its progress.
 
 use super::{member_status, print_change};
-use crate::{
-    CommandFailure, Exit,
-    args::RotateArgs,
-    terminal::{self, Progress},
-};
+use crate::{CommandFailure, Exit, args::RotateArgs, progress, terminal};
 use lvs_api::{Client, ClientError, IdentityStatus, status::SecurityStatus};
 use lvs_model::state::join_abbreviated;
 use std::{
@@ -104,7 +100,6 @@ async fn watch(
     args: &RotateArgs,
 ) -> Result<SecurityStatus, CommandFailure> {
     let deadline = Instant::now() + Duration::from_secs(args.timeout.into());
-    let mut progress = Progress::begin();
     loop {
         let last = match client.status().await {
             Ok(status) => {
@@ -128,7 +123,7 @@ async fn watch(
                 ));
             }
         };
-        progress.step(&last);
+        progress::step(&last);
         if Instant::now() >= deadline {
             return Err(stopped_waiting(
                 subject,

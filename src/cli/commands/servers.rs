@@ -1,11 +1,10 @@
-//! `lvs-agent drain`, `disable`, `enable` and `weight`: overrides for real servers.
+//! `lvs-agent drain`, `disable` and `weight`: overrides for real servers.
 
 use super::print_json;
 use crate::{
     CommandFailure, Exit,
     args::{DrainArgs, ServersArgs, WeightArgs},
-    render,
-    terminal::{self, Progress},
+    progress, render, terminal,
 };
 use lvs_api::{Client, MaintainedServer, MaintenanceList, MaintenanceResponse, ServerOfService};
 use lvs_model::{DurationText, MaintenanceChange, Weight};
@@ -57,7 +56,7 @@ pub(super) async fn wait_until_drained(
     timeout: Duration,
     is_json: bool,
 ) -> Result<Exit, CommandFailure> {
-    let (started, mut progress) = (Instant::now(), Progress::begin());
+    let started = Instant::now();
     loop {
         let polled_at = Instant::now();
         let left = match client.list_maintenance().await {
@@ -80,7 +79,7 @@ pub(super) async fn wait_until_drained(
             // The worker may be restarting, so retry any error until the timeout.
             Err(error) => error.to_string(),
         };
-        progress.step(&left);
+        progress::step(&left);
         let time_left = timeout.saturating_sub(started.elapsed());
         if time_left.is_zero() {
             let line = format!(
@@ -99,17 +98,6 @@ pub(super) async fn disable(client: &Client, args: &ServersArgs) -> Result<Exit,
     report(args, &response, "is disabled and removed from IPVS")
 }
 
-pub(super) async fn enable(client: &Client, args: &ServersArgs) -> Result<Exit, CommandFailure> {
-    let response = change(client, args, MaintenanceChange::Enable).await?;
-    report_each(args, &response, |server| {
-        if response.drained_by_node.contains(server) {
-            "stays drained while its node is in maintenance: see `lvs-agent maintenance off`"
-        } else {
-            "is enabled: it gets new connections once it is healthy"
-        }
-    })
-}
-
 pub(super) async fn weight(client: &Client, args: &WeightArgs) -> Result<Exit, CommandFailure> {
     let (of, weight) = args.split().map_err(|reason| CommandFailure::new(Exit::Invalid, reason))?;
     let (change_to, done) = match weight {
@@ -124,7 +112,7 @@ pub(super) async fn weight(client: &Client, args: &WeightArgs) -> Result<Exit, C
 }
 
 /// Makes the change and prints its warnings immediately, before any `--wait`.
-async fn change(
+pub(super) async fn change(
     client: &Client,
     args: &ServersArgs,
     change: MaintenanceChange,
@@ -144,7 +132,7 @@ fn report(
     report_each(args, response, |_| done)
 }
 
-fn report_each<'a>(
+pub(super) fn report_each<'a>(
     args: &ServersArgs,
     response: &MaintenanceResponse,
     done: impl Fn(&ServerOfService) -> &'a str,

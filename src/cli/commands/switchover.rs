@@ -1,12 +1,7 @@
 //! `lvs-agent switchover`: moves VIP groups to another director.
 
 use super::print_change;
-use crate::{
-    CommandFailure, Exit,
-    args::SwitchoverArgs,
-    render,
-    terminal::{self, Progress},
-};
+use crate::{CommandFailure, Exit, args::SwitchoverArgs, progress, render, terminal};
 use lvs_api::{Client, ClientError, MovedGroup, SwitchoverRequest};
 use lvs_model::NodeName;
 use std::{pin::pin, time::Duration};
@@ -25,22 +20,13 @@ pub(super) async fn run(client: &Client, args: &SwitchoverArgs) -> Result<Exit, 
     let request =
         SwitchoverRequest { group: args.group.clone(), to: args.to.clone(), force: args.force };
     let groups = if args.group.is_some() { 1 } else { held_by(client, None).await? };
-    let (started, timeout, mut progress) =
-        (Instant::now(), args.timeout.unwrap_or(TIMEOUT), Progress::begin());
+    let (started, timeout) = (Instant::now(), args.timeout.unwrap_or(TIMEOUT));
     let response = loop {
-        match with_progress(
-            client,
-            None,
-            groups,
-            &mut progress,
-            client.switch_over(&request, groups),
-        )
-        .await
-        {
+        match with_progress(client, None, groups, client.switch_over(&request, groups)).await {
             Err(ClientError::Refused { code, body })
                 if args.wait && RETRYABLE.contains(&code) && started.elapsed() < timeout =>
             {
-                progress.step(&body.error);
+                progress::step(&body.error);
                 sleep(POLL).await;
             }
             result => break result?,
@@ -65,16 +51,15 @@ pub(super) async fn held_by(
     Ok(status.vips.iter().filter(|vip| vip.holder.as_ref() == Some(node)).count())
 }
 
-/// Awaits `moved`. Moving many groups takes minutes, so on a terminal this shows how many are left.
+/// Awaits `moved`. Moving many groups takes minutes, so this shows how many are left.
 pub(super) async fn with_progress<T>(
     client: &Client,
     node: Option<&NodeName>,
     groups: usize,
-    progress: &mut Progress,
     moved: impl Future<Output = T>,
 ) -> T {
     let mut moved = pin!(moved);
-    if groups < 2 || !progress.is_shown() {
+    if groups < 2 || !terminal::takes_notes() {
         return moved.await;
     }
     loop {
@@ -89,7 +74,7 @@ pub(super) async fn with_progress<T>(
         };
         // Ignore errors here: the move request reports them.
         if let Ok(left) = left {
-            progress.step(&format!("VIP groups left to move: {left}"));
+            progress::step(&format!("VIP groups left to move: {left}"));
         }
     }
 }

@@ -31,8 +31,9 @@ use super::{join, palette, print_change, require_local};
 use crate::{
     Args, CommandFailure, Exit,
     args::TakeoverArgs,
+    progress,
     render::{self, NextJoin, Takeover},
-    terminal::{self, Progress},
+    terminal,
 };
 use lvs_api::{
     ApplyRequest, ChangeOptions, InitRequest, JoinClusterRequest, Status, status::VerdictStatus,
@@ -128,7 +129,6 @@ async fn take_over(
     let files = &survey.files;
     let agent = Agent::find(&files.config, survey.config.clone()).await;
     let record = survey.record(&agent).await;
-    let mut progress = Progress::begin();
     let mut frozen = None;
     let steps = async {
         // The file comes first: with a record but no file, the agent has the kernel.
@@ -137,12 +137,12 @@ async fn take_over(
         survey.install()?;
         // The rollback handles a preparation that was cancelled at any point.
         let (rules, running) = tokio::select! {
-            prepared = prepare(survey, &agent, opts, token, summary, &mut progress) => prepared?,
+            prepared = prepare(survey, &agent, opts, token, summary) => prepared?,
             _ = interrupt.recv() => return Err(failure("interrupted")),
             _ = terminate.recv() => return Err(failure("terminated")),
             _ = hangup.recv() => return Err(failure("the terminal was closed")),
         };
-        progress.step("replacing keepalived");
+        progress::step("replacing keepalived");
         let swapped = swap((survey, &running), &agent, &rules, opts.force, &mut frozen).await?;
         summary.master_of = swapped.master_of;
         summary.warnings.extend(swapped.warnings);
@@ -158,7 +158,7 @@ async fn take_over(
         survey.keepalived.disable_at_boot().await
     };
     let Err(mut failure) = steps.await else { return Ok(()) };
-    progress.step("rolling back");
+    progress::step("rolling back");
     (summary.next_join, summary.only_voter) = (None, None);
     match undo::restore(&record, files, &agent, frozen).await {
         Ok(warnings) => {
@@ -186,24 +186,23 @@ async fn prepare(
     opts: &TakeoverArgs,
     token: Option<Zeroizing<String>>,
     summary: &mut Takeover,
-    progress: &mut Progress,
 ) -> Result<(RuleSet, Running), CommandFailure> {
-    progress.step("starting the agent beside keepalived");
+    progress::step("starting the agent beside keepalived");
     agent.restart().await?;
     let deadline = Instant::now() + Duration::from_secs(opts.timeout.into());
     let (rules, tracks) = if opts.join.is_empty() {
-        progress.step("creating the cluster");
+        progress::step("creating the cluster");
         let created = agent.client.init(&InitRequest::default()).await?;
         let token = created.token.map(|created| created.token.as_str().to_owned());
         summary.next_join = Some(NextJoin { seed: created.seed, token });
         apply(agent, survey.cluster_file.clone(), None).await?;
         (survey.rules.clone(), survey.config.tracks.clone())
     } else {
-        progress.step("joining the cluster");
+        progress::step("joining the cluster");
         agent.client.join(&JoinClusterRequest { seeds: opts.join.clone(), token }).await?;
         merge_into_cluster(survey, agent, opts.force, deadline, summary).await?
     };
-    progress.step("waiting for the first health check results");
+    progress::step("waiting for the first health check results");
     let (mut running, mut obstacles) = (survey.running.clone(), Vec::new());
     for _ in 0..COMPARISONS {
         sleep(START_TIME).await;

@@ -165,6 +165,28 @@ async fn drain_wait_has_its_own_timeout_exit_code() {
 }
 
 #[tokio::test]
+async fn lists_events_and_enable_exit_codes() {
+    let (dir, fake) = (SocketDir::new("lists"), Arc::new(Fake::default()));
+    serve(&dir, &fake);
+    for (line, code) in [
+        ("server list --json", Exit::Ok),
+        ("service list", Exit::Ok),
+        ("vip list", Exit::Ok),
+        ("pool list", Exit::Ok),
+        ("events 10.0.0.100:80 --since yesterday --until 1m", Exit::Ok),
+        ("events nothing", Exit::Invalid),
+        ("events --since 1h --until 2h", Exit::Invalid),
+        ("drain 10.0.0.22:80", Exit::Ok),
+        ("drain 10.0.0.22:81", Exit::Invalid),
+        ("enable r2 --wait --timeout 0s", Exit::NotInForce),
+        // It is healthy, but no director has it in IPVS.
+        ("enable r1 --wait --timeout 0s", Exit::NotInForce),
+    ] {
+        assert_eq!(exit(&dir, line).await, code, "{line}");
+    }
+}
+
+#[tokio::test]
 async fn switchover_and_maintenance_exit_codes() {
     let (dir, fake) = (SocketDir::new("switchover"), Arc::new(Fake::default()));
     serve(&dir, &fake);

@@ -5,10 +5,7 @@
 
 mod judge;
 
-use crate::{
-    CommandFailure, Exit,
-    terminal::{self, Progress},
-};
+use crate::{CommandFailure, Exit, progress, terminal};
 use judge::{Judge, MAX_SETTLING, Verdict};
 use lvs_api::{
     ApplyResponse, ChangeOptions, Client, ConfirmRequest, ProbeResult, RollbackRequest,
@@ -48,7 +45,7 @@ impl Verified {
 
 /// Probes the services before the change, and warns about those that cannot be verified fully.
 pub(super) async fn baseline(client: &Client) -> Result<ServiceProbes, CommandFailure> {
-    Progress::begin().step("probing the services before the change");
+    progress::step("probing the services before the change");
     let before = client.probes().await?;
     let warn = |results: &[ProbeResult], consequence: &str| {
         let found = before.services.iter().filter(|(_, probe)| results.contains(&probe.result));
@@ -94,7 +91,7 @@ pub(super) async fn verify(
             DurationText(CONFIRM_WITHIN)
         ));
     }
-    Progress::begin().step("probing the services after the change");
+    progress::step("probing the services after the change");
     let failed = loop {
         let elapsed = started.elapsed();
         let after = client.probes().await.map_err(|error| undecided(error.into()))?;
@@ -119,6 +116,7 @@ pub(super) async fn verify(
             Verdict::Broken(failed) => break failed,
         }
     };
+    terminal::note("verification failed: rolling back");
     let names: Vec<_> = failed.keys().take(3).collect();
     let message = format!("--verify: service {} failed", join_abbreviated(&names));
     let request = RollbackRequest {

@@ -2,11 +2,7 @@
 //! records in the data directory.
 
 use super::print_json;
-use crate::{
-    CommandFailure, Exit,
-    args::WithdrawArgs,
-    terminal::{self, Progress},
-};
+use crate::{CommandFailure, Exit, args::WithdrawArgs, progress, terminal};
 use lvs_api::{Client, ClientError, WithdrawResponse};
 use lvs_base::errors::with_sources;
 use lvs_dataplane::reconcile;
@@ -26,8 +22,7 @@ pub(super) async fn run(
     data_dir: &Path,
     args: &WithdrawArgs,
 ) -> Result<Exit, CommandFailure> {
-    let mut progress = Progress::begin();
-    progress.step("taking this node out of service and reverting the agent's changes");
+    progress::step("taking this node out of service and reverting the agent's changes");
     let deadline = Instant::now() + WORKER_TIMEOUT;
     let (agent, changes) = loop {
         match client.withdraw().await {
@@ -42,7 +37,7 @@ pub(super) async fn run(
                 return Err(no_worker(&guard));
             }
             LocalCleanup::GuardRuns(_) => {
-                progress.step("the guard is running; waiting for its worker")
+                progress::step("the guard is running; waiting for its worker")
             }
         }
         sleep(POLL).await;

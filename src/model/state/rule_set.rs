@@ -101,7 +101,7 @@ impl RuleSet {
         });
         let servers = services.flat_map(|service| targets_of(service));
         let is_selected = |(_, service, server): &(Target, &Service, &RealServer)| {
-            selector.matches(&service.name, &server.name, server.address)
+            selector.matches_at(&service.name, &server.name, service.endpoint(server))
         };
         servers.filter(is_selected).map(|(target, _, _)| target)
     }

@@ -1,6 +1,6 @@
 //! Handles administrators' requests to drain, disable or reweight real servers.
 
-use super::live_tables::live_tables;
+use super::{live_tables::live_tables, security};
 use crate::{
     lifecycle::member::Member,
     machine::{MachineQuery, MachineResponse},
@@ -13,13 +13,33 @@ use lvs_api::{
 use lvs_base::clock::{BootClock, Clock};
 use lvs_dataplane::reconcile::connections;
 use lvs_model::{
-    Level, NodeName, Problem, ServerSelector, ServiceName,
+    Level, MaintenanceChange, NodeName, Problem, ServerSelector, ServiceName,
     state::{ClusterState, Command, CommandRefusal, Target, join_abbreviated},
 };
 use std::collections::BTreeSet;
 
 /// From this level on, one log entry can change the servers of several selectors.
 const SEVERAL_FROM: Level = Level(3);
+
+/// Fails unless this node is a director. A real server is told how to drain itself instead.
+pub fn require_director(
+    state: &ClusterState,
+    me: &NodeName,
+    change: MaintenanceChange,
+) -> Result<(), AdminError> {
+    let Err(refusal) = security::require_director(state, me) else { return Ok(()) };
+    let alternative = match change {
+        _ if state.servers_of(me).is_empty() => return Err(refusal),
+        MaintenanceChange::Drain | MaintenanceChange::Disable => {
+            "to drain this machine, run `lvs-agent maintenance on --wait`"
+        }
+        MaintenanceChange::Enable => {
+            "to end this machine's maintenance, run `lvs-agent maintenance off`"
+        }
+        MaintenanceChange::Weight(_) | MaintenanceChange::ResetWeight => return Err(refusal),
+    };
+    Err(AdminError::Refused(format!("{refusal}; {alternative}")))
+}
 
 /// Commits the change, and returns the affected servers and warnings about the impact on clients.
 pub async fn change(
@@ -59,8 +79,12 @@ pub async fn change(
         before.maintenance.get(target) != state.maintenance.get(target)
             || before.drained_by_node(target) != state.drained_by_node(target)
     });
+    let checks = servers.iter().filter_map(|target| state.rules.server(target));
+    let checks = checks.flat_map(|(service, server)| service.checks_of(server));
+    let check_round = checks.map(|check| check.interval + check.timeout).max().unwrap_or_default();
     Ok(MaintenanceResponse {
         changed,
+        check_round_ms: u64::try_from(check_round.as_millis()).unwrap_or(u64::MAX),
         servers: servers.into_iter().map(Into::into).collect(),
         warnings,
         log_index,
@@ -76,12 +100,19 @@ fn selectors(
     let is_alone = request.selectors().count() + request.nodes.len() == 1;
     let mut all = Vec::new();
     for of in request.selectors() {
-        let node = of.server().to_ascii_lowercase().parse::<NodeName>().ok();
-        match node.filter(|node| state.nodes.contains_key(node)) {
-            _ if state.rules.select(of).next().is_some() => all.push(of.clone()),
-            Some(node) => all.extend(servers_of_node(state, &node, of.service.as_ref())?),
+        let mut selected = state.rules.select(of).peekable();
+        let node = state.nodes.values().find(|node| {
+            node.name.as_str().eq_ignore_ascii_case(of.server()) || of.is_at(node.addr)
+        });
+        match node {
+            // Earlier releases cannot decode a selector with a port.
+            _ if selected.peek().is_some() && of.port().is_some() => {
+                all.extend(selected.map(|target| selector(&target)))
+            }
+            _ if selected.peek().is_some() => all.push(of.clone()),
+            Some(node) => all.extend(servers_of_node(state, &node.name, of.service.as_ref())?),
             // The leader decides, since it may know of a server that this node does not yet.
-            None if is_alone => all.push(of.clone()),
+            None if is_alone && of.port().is_none() => all.push(of.clone()),
             None => return Err(CommandRefusal::NoSuchServer(of.clone()).into()),
         }
     }
@@ -91,6 +122,10 @@ fn selectors(
     Ok(all)
 }
 
+fn selector(target: &Target) -> ServerSelector {
+    target.to_string().parse().expect("a target is a valid selector")
+}
+
 fn servers_of_node(
     state: &ClusterState,
     node: &NodeName,
@@ -98,10 +133,12 @@ fn servers_of_node(
 ) -> Result<Vec<ServerSelector>, AdminError> {
     let is_wanted =
         |target: &Target| service.is_none_or(|service| service.matches(&target.service));
-    let selector =
-        |target: Target| target.to_string().parse().expect("a target is a valid selector");
-    let selectors: Vec<ServerSelector> =
-        state.servers_of(node).into_iter().filter(is_wanted).map(selector).collect();
+    let selectors: Vec<ServerSelector> = state
+        .servers_of(node)
+        .into_iter()
+        .filter(is_wanted)
+        .map(|target| selector(&target))
+        .collect();
     if selectors.is_empty() {
         let scope = service.map(|service| format!(" of service {service}")).unwrap_or_default();
         return Err(AdminError::Invalid(format!(
@@ -146,9 +183,19 @@ pub async fn list(member: &Member) -> Result<MaintenanceList, AdminError> {
 mod tests {
     use super::*;
     use lvs_model::{
-        MaintenanceChange, RealServer,
+        RealServer,
         state::fixture::{cluster, host, name, service},
     };
+
+    #[test]
+    fn real_server_is_told_how_to_drain_itself() {
+        let refusal = |node, change| {
+            require_director(&cluster(), &name(node), change).err().map(|why| why.to_string())
+        };
+        assert_eq!(refusal("d1", MaintenanceChange::Drain), None);
+        assert!(refusal("r1", MaintenanceChange::Drain).unwrap().contains("maintenance on --wait"));
+        assert!(refusal("r1", MaintenanceChange::ResetWeight).unwrap().ends_with("certificate"));
+    }
 
     #[test]
     fn servers_are_named_by_name_node_or_address() {
@@ -168,6 +215,11 @@ mod tests {
         };
         assert_eq!(resolve(&["r1", "r2"], &[]).unwrap(), "r1, http/www");
         assert_eq!(resolve(&["192.0.2.22"], &["r1"]).unwrap(), "192.0.2.22, http/r1");
+        assert_eq!(
+            resolve(&["192.0.2.22:80", "192.0.2.21:7400"], &[]).unwrap(),
+            "http/www, http/r1"
+        );
+        assert!(resolve(&["192.0.2.22:81"], &[]).is_err());
         assert!(resolve(&["r1", "r9"], &[]).is_err() && resolve(&[], &["d1"]).is_err());
     }
 }

@@ -270,7 +270,9 @@ impl ServersAdmin for Agent {
         &self,
         request: MaintenanceRequest,
     ) -> Result<MaintenanceResponse, AdminError> {
-        maintenance::change(&*self.director()?, request).await
+        let member = self.member()?;
+        maintenance::require_director(&member.state(), &self.config.node, request.change)?;
+        maintenance::change(&member, request).await
     }
 
     async fn list_maintenance(&self) -> Result<MaintenanceList, AdminError> {

@@ -1,7 +1,7 @@
 //! Enables and starts lvs-agent.service, then waits for the agent to respond.
 
 use super::super::systemctl::{self, UNIT, has_systemd, property};
-use crate::{CommandFailure, Exit, render::ServiceOutcome, terminal::Progress};
+use crate::{CommandFailure, Exit, progress, render::ServiceOutcome};
 use lvs_api::{Client, ClientError};
 use lvs_base::errors::with_sources;
 use std::time::Duration;
@@ -23,7 +23,6 @@ pub(super) async fn start(
     client: &Client,
     is_default_path: bool,
     changed: bool,
-    progress: &mut Progress,
 ) -> Result<(ServiceOutcome, Option<String>), CommandFailure> {
     if !has_systemd() {
         return Ok((ServiceOutcome::NoSystemd, None));
@@ -48,16 +47,16 @@ pub(super) async fn start(
     };
     match outcome {
         ServiceOutcome::Started => {
-            progress.step("starting lvs-agent");
+            progress::step("starting lvs-agent");
             run_systemctl(&["start", UNIT]).await?;
         }
         ServiceOutcome::Restarted => {
-            progress.step("restarting lvs-agent; it hands its VIPs over first");
+            progress::step("restarting lvs-agent; it hands its VIPs over first");
             run_systemctl(&["restart", UNIT]).await?;
         }
         _ => {}
     }
-    progress.step("waiting for the agent to respond");
+    progress::step("waiting for the agent to respond");
     Ok((outcome, wait_for_agent(client).await?))
 }
 
