@@ -52,6 +52,9 @@ pub enum AdminError {
     /// The request has consequences that were not confirmed.
     #[error("{0}")]
     Unconfirmed(String),
+    /// The change was made, and undone before the response.
+    #[error("{0}")]
+    RolledBack(String),
     /// No seed could be reached.
     #[error("no seed responded")]
     NoSeed(

@@ -35,6 +35,7 @@ impl From<AdminError> for FailureResponse {
             | AdminError::InCluster(_)
             | AdminError::Refused(_)
             | AdminError::Warned(_) => StatusCode::CONFLICT,
+            AdminError::RolledBack(_) => StatusCode::GONE,
             AdminError::NotStarted(_) => StatusCode::FAILED_DEPENDENCY,
             AdminError::Invalid(_) => StatusCode::UNPROCESSABLE_ENTITY,
             AdminError::Unconfirmed(_) => StatusCode::PRECONDITION_REQUIRED,

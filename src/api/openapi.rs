@@ -18,12 +18,13 @@ The admin API of lvs-agent. Every node serves it on a Unix socket, and over mutu
 remove them.";
 
 /// The error statuses that any route may return.
-const ERRORS: [(u16, &str); 13] = [
+const ERRORS: [(u16, &str); 14] = [
     (400, "The request is malformed."),
     (401, "The client presented no certificate."),
     (403, "The client may not make this request."),
     (408, "The request body did not arrive in time."),
     (409, "The cluster's state does not allow the request."),
+    (410, "The change was made, but undone before the response."),
     (413, "The request is too large."),
     (422, "A value or a file is invalid."),
     (424, "The node is in a cluster, but has not started."),

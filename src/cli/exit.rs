@@ -28,7 +28,7 @@ pub enum Exit {
     ConnectionsRemain = 11,
     /// `import`: the output is written, but something in the input is unsupported.
     Unsupported = 12,
-    /// `apply --verify`, `--wait`: the change was rolled back.
+    /// The change was rolled back: by `--verify`, or while the command waited.
     RolledBack = 13,
     /// `apply --wait`, `enable --wait`: the change was not in force everywhere at the timeout.
     NotInForce = 14,
@@ -109,6 +109,7 @@ impl From<ClientError> for CommandFailure {
             ClientError::Refused { code, .. } => match *code {
                 400 | 413 | 422 | UNCONFIRMED => Exit::Invalid,
                 401 | 403 | 409 => Exit::Refused,
+                410 => Exit::RolledBack,
                 424 => Exit::NotStarted,
                 502..=504 => Exit::NoQuorum,
                 _ => Exit::Failed,
@@ -206,6 +207,7 @@ mod tests {
             (refused(409), 5),
             (refused(413), 2),
             (refused(422), 2),
+            (refused(410), 13),
             (refused(424), 6),
             (refused(428), 2),
             (refused(500), 1),

@@ -376,8 +376,7 @@ impl Proposer {
                 let mut state = self.state.clone();
                 let seen =
                     timeout_at(until, state.wait_for(|state| state.revision >= *current)).await;
-                matches!(seen, Ok(Ok(state)) if state.revisions.contains(revise)
-                    && revise.edit.is_applied_in(&state.rules))
+                matches!(seen, Ok(Ok(state)) if state.has_made(revise))
             }
             (
                 Command::NodeLeft(_) | Command::NodeRemoved(_),

@@ -599,6 +599,15 @@ impl ClusterState {
         })
     }
 
+    /// True if `revise` is in the history, even if a later revision has changed or undone it.
+    pub fn has_made(&self, revise: &Revise) -> bool {
+        // Two different edits of one service have the same undo data.
+        let is_applied = |rules: RuleSet| revise.edit.is_applied_in(&rules);
+        let following = self.rules_back().take_while(|(number, _)| *number > revise.base_revision);
+        self.revisions.contains(revise)
+            && following.map(|(_, rules)| rules).last().is_some_and(is_applied)
+    }
+
     /// The oldest revision that [`Self::rules_at`] returns.
     pub fn oldest_revision(&self) -> u64 {
         self.revisions.iter().next().map_or(self.revision, Revision::previous)

@@ -20,7 +20,7 @@ use lvs_model::{
     NodeName,
     state::{
         ChangeNote, ClusterState, Command, CommandRefusal, HISTORY_LEVEL, Revise, RuleSet,
-        RulesEdit,
+        RulesEdit, Standing,
     },
 };
 use std::{sync::Arc, time::Duration};
@@ -57,6 +57,7 @@ pub(super) async fn revise(
                 // After a retry, the result may name a later revision than this change made.
                 let revision = if changed { state.next_revision() } else { state.revision };
                 let confirm_within_s = if changed {
+                    check_in_force(&member.state(), revision)?;
                     change.confirm_within.map(|within| within.as_secs())
                 } else {
                     // The newer state knows of a confirmation, but not of a deadline that has passed.
@@ -68,6 +69,18 @@ pub(super) async fn revise(
                 return Ok(ApplyOutcome { revision, changed, confirm_within_s });
             }
         }
+    }
+}
+
+/// Fails if `revision` was undone while its result was on the way, as by its own deadline.
+fn check_in_force(state: &ClusterState, revision: u64) -> Result<(), AdminError> {
+    match state.standing(revision) {
+        Standing::Pending(_) | Standing::Settled => Ok(()),
+        Standing::Undone { by } => Err(AdminError::RolledBack(format!(
+            "the change is not in force: it became revision {revision}, but revision {} has \
+             already undone it ({}); see `lvs-agent history`",
+            by.number, by.note.source
+        ))),
     }
 }
 
@@ -262,6 +275,17 @@ mod tests {
         };
         assert!(matches!(with(None), Ok(Command::Edit { base_revision: 1, .. })));
         assert!(with(MINUTE).unwrap_err().to_string().contains("upgrade finish"));
+    }
+
+    #[test]
+    fn change_undone_before_its_result_is_reported() {
+        let (mut state, d1) = (ClusterState { level: HISTORY_LEVEL, ..cluster() }, name("d1"));
+        let first = command(&state, &RuleSet::default(), &change(ChangeSource::File, MINUTE), &d1);
+        state.apply(&first.unwrap()).unwrap();
+        assert_eq!(check_in_force(&state, 2), Ok(()));
+        let undo = command(&state, &web(), &change(ChangeSource::Rollback { to: 1 }, None), &d1);
+        state.apply(&undo.unwrap()).unwrap();
+        assert!(matches!(check_in_force(&state, 2), Err(AdminError::RolledBack(_))));
     }
 
     #[test]

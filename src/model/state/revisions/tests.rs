@@ -137,3 +137,16 @@ fn confirmation_and_expiry_exclude_each_other() {
     assert_eq!((state.revision, &*state.rules, state.revisions.unconfirmed), (3, &web(), None));
     assert!(state.apply(&Command::Confirm { revision: 2 }).is_err());
 }
+
+#[test]
+fn retry_recognises_its_change_after_a_rollback() {
+    let mut state = state();
+    let (own, rival) = (revise(&state, &weighted(2)), revise(&state, &weighted(3)));
+    assert!(!state.has_made(&own));
+    commit(&mut state, own.clone());
+    for later in [web(), weighted(3)] {
+        assert!(state.has_made(&own) && !state.has_made(&rival));
+        change(&mut state, &later);
+    }
+    assert!(state.has_made(&own) && !state.has_made(&rival));
+}
