@@ -2,14 +2,29 @@
 //!
 //! The result is a pair of states, which are compared like those of `apply`.
 
-use crate::status::could_hold;
 use lvs_cluster::gossip::ClusterView;
 use lvs_dataplane::reconcile::{RemovedPart, removed};
 use lvs_model::{
-    NodeName, RealServer, ServiceName, VipGroup, VipName, Weight,
+    Holding, NodeName, RealServer, ServiceName, VipGroup, VipName, Weight,
     state::{ClusterState, Command, RuleSet, Target},
 };
 use std::{collections::BTreeSet, net::IpAddr};
+
+/// The directors that could take the group now.
+pub fn could_hold(state: &ClusterState, view: &ClusterView, group: &VipGroup) -> Vec<NodeName> {
+    let could = |name: &NodeName| {
+        view.nodes.get(name).is_some_and(|node| {
+            let in_service = node.live && node.info.as_ref().is_some_and(|info| !info.withdrawn);
+            // A director that has just started has not reported on the group yet.
+            let free = matches!(
+                node.holding.get(&group.name),
+                Some(Holding::NotHeld | Holding::Backup { .. })
+            );
+            in_service && free && !node.hold_blockers.contains_key(&group.name)
+        })
+    };
+    state.directors().map(|node| &node.name).filter(|name| could(name)).cloned().collect()
+}
 
 /// The cluster before and after a change, each reduced to the servers that IPVS may use.
 pub struct Impact {

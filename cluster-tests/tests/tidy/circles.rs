@@ -1,4 +1,4 @@
-//! Finds files of one crate that import each other in a circle.
+//! Finds files of one crate, or its top-level modules, that import each other in a circle.
 //!
 //! An import is a path that starts with `crate`, `super`, `self` or a child module. Re-exporting a
 //! name is not an import; using it counts as an import of the file that defines it. Test code is
@@ -21,17 +21,32 @@ struct Module {
 
 /// Returns one list per circle, with a line `FILE -> FILES THAT IT IMPORTS` for each of its files.
 pub fn find(sources: &[Source]) -> BTreeSet<Vec<String>> {
+    find_among(sources, usize::MAX)
+}
+
+/// Like [`find`], but each top-level module counts as one file.
+pub fn find_between_modules(sources: &[Source]) -> BTreeSet<Vec<String>> {
+    find_among(sources, 2)
+}
+
+/// Merges the modules whose paths agree in their first `segments`.
+fn find_among(sources: &[Source], segments: usize) -> BTreeSet<Vec<String>> {
     let modules: BTreeMap<ModulePath, Module> = sources
         .iter()
         .filter_map(|source| module_path(source).map(|path| (path.clone(), parse(source, &path))))
         .collect();
-    let graph: Graph<'_> = modules
-        .iter()
-        .map(|(path, module)| {
-            let targets = module.imports.iter().filter_map(|import| resolve(&modules, import, 0));
-            (path, targets.filter(|target| *target != path).collect())
-        })
-        .collect();
+    let merged = |path: &ModulePath| {
+        modules.get_key_value(&path[..path.len().min(segments)]).map(|(path, _)| path)
+    };
+    let mut graph = Graph::new();
+    for (path, module) in modules.iter().filter_map(|(path, module)| Some((merged(path)?, module)))
+    {
+        let targets = module.imports.iter().filter_map(|import| resolve(&modules, import, 0));
+        graph
+            .entry(path)
+            .or_default()
+            .extend(targets.filter_map(merged).filter(|target| *target != path));
+    }
     let closure: Graph<'_> = graph.keys().map(|path| (*path, reachable(&graph, path))).collect();
     let describe = |path: &ModulePath| {
         let circle: BTreeSet<_> =
@@ -42,7 +57,7 @@ pub fn find(sources: &[Source]) -> BTreeSet<Vec<String>> {
         };
         circle.iter().map(line).collect()
     };
-    modules.keys().filter(|path| closure[path].contains(path)).map(describe).collect()
+    graph.keys().copied().filter(|path| closure[path].contains(path)).map(describe).collect()
 }
 
 fn reachable<'a>(graph: &Graph<'a>, from: &ModulePath) -> BTreeSet<&'a ModulePath> {
@@ -206,4 +221,15 @@ fn parent_and_child_form_a_circle_in_cluster_tests_too() {
         Source::new("cluster-tests/src/t/u.rs", "use super::T;\n"),
     ];
     assert_eq!(find(&sources).len(), 1);
+}
+
+#[test]
+fn modules_form_a_circle_through_different_files() {
+    let sources = [
+        Source::new("src/a/b/mod.rs", "mod low;\nuse crate::c::C;\n"),
+        Source::new("src/a/b/low.rs", "pub struct Low;\n"),
+        Source::new("src/a/c.rs", "use crate::b::low::Low;\n"),
+    ];
+    assert!(find(&sources).is_empty());
+    assert_eq!(find_between_modules(&sources).len(), 1);
 }

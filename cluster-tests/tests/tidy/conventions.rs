@@ -27,8 +27,9 @@ const ASYNC_CODE: &[(&str, &str)] = &[
     ("src/vip/guard/executor.rs", "carries out the state machines' effects"),
     ("src/vip/guard/mod.rs", "starts and stops the guard"),
     ("src/worker/admin", "API handlers"),
-    ("src/worker/lifecycle", "starts and stops the worker and its member"),
-    ("src/worker/monitors/condition_board.rs", "publishes on a watch channel"),
+    ("src/worker/lifecycle", "starts and stops the member"),
+    ("src/worker/process.rs", "the worker's main loop"),
+    ("src/worker/condition_board.rs", "publishes on a watch channel"),
     ("src/worker/dispatch/wait.rs", "timers of the dispatch tasks"),
 ];
 

@@ -89,6 +89,15 @@ fn no_import_circles() {
 }
 
 #[test]
+fn no_circles_between_the_workers_modules() {
+    let mut worker = sources(".rs");
+    worker.retain(|source| source.path.starts_with("src/worker/"));
+    assert_none(
+        circles::find_between_modules(&worker).iter().map(|circle| circle.join("\n") + "\n"),
+    );
+}
+
+#[test]
 fn every_condition_code_is_documented() {
     let manual = read("docs/conditions.md");
     let mut codes = Vec::new();

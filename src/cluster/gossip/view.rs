@@ -5,7 +5,7 @@ use lvs_base::clock::BootInstant;
 use lvs_model::{
     Condition, DegradedGroups, HoldBlockers, Holding, NeighbourReport, NodeName, NodeNetwork,
     TrackName, TrackReport, VipName, VipProbeReport,
-    bgp::Announcement,
+    bgp::{Announcement, Route},
     shared::Shared,
     state::Target,
     verdict::{Observation, ObserverReport, ObserverReports, TargetIndex, UpBitmap},
@@ -86,6 +86,13 @@ pub struct NodeView {
     pub informed: bool,
     /// Its state exceeds the size limit, so the view is incomplete.
     pub is_oversized: bool,
+}
+
+impl NodeView {
+    /// True if routers have an ordinary route for the group from this node.
+    pub fn announces(&self, vip: &VipName) -> bool {
+        self.announcements.get(vip).is_some_and(|own| own.offers(Route::Announced))
+    }
 }
 
 /// The view of all nodes, including this one.

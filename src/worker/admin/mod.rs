@@ -3,13 +3,11 @@
 
 pub mod authorisation;
 mod edit_task;
-pub mod errors;
 mod live_tables;
 mod maintenance;
 mod members_task;
 mod monitor;
 mod node_maintenance_task;
-pub mod remote_task;
 mod renamed_groups;
 mod revise_task;
 mod security;
@@ -20,6 +18,7 @@ mod vip_conflicts;
 
 use crate::{
     lifecycle::{
+        admin_errors::proposal_error,
         member::{Member, Stage},
         recovery_task,
         requests::WorkerRequest,
@@ -28,7 +27,6 @@ use crate::{
     status::{self, conditions::node::LocalProblem, rollout::rollout, warnings::warnings},
 };
 use async_trait::async_trait;
-use errors::proposal_error;
 use lvs_api::{
     AdminError, ApplyOutcome, ApplyResponse, BackupResponse, Change, CreatedIdentity, CreatedToken,
     FinishResponse, IdentityRequest, IdentityStatus, InitResponse, JoinClusterResponse,

@@ -3,9 +3,9 @@
 use super::switchover_task::carry_out;
 use crate::{
     bgp::DRAIN_WAIT,
-    director::withdrawal::traffic_remains,
     lifecycle::member::Member,
     status::{maintenance::consequences, switchover::moves_off},
+    withdrawal::traffic_remains,
 };
 use lvs_api::{AdminError, MovedGroup, NodeMaintenanceRequest, NodeMaintenanceResponse};
 use lvs_base::clock::{BootClock, Clock};

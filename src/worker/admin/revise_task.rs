@@ -1,9 +1,9 @@
 //! Commits configuration changes, and reports on their effect.
 
-use super::{errors::proposal_error, live_tables::live_tables, traffic_effect};
+use super::{live_tables::live_tables, traffic_effect};
 use crate::{
     impact::Impact,
-    lifecycle::member::Member,
+    lifecycle::{admin_errors::proposal_error, member::Member},
     machine::{MachineQuery, MachineResponse},
 };
 use lvs_api::{AdminError, ApplyOutcome, CHANGE_DEADLINE, Change, TrafficEffect};

@@ -1,8 +1,7 @@
 //! Handles administrators' changes to tokens, members, keys, CAs and remote identities. Each is one
 //! Raft proposal.
 
-use super::errors::refusal_from;
-use crate::lifecycle::member::Member;
+use crate::lifecycle::{admin_errors::refusal_from, member::Member};
 use lvs_api::{
     AdminError, CreatedIdentity, CreatedToken, IdentityRequest, IdentityStatus, TokenRequest,
     TokenStatus,

@@ -1,9 +1,11 @@
 //! Carries out switchovers: asks the holders to hand over, and waits for confirmation.
 
 use crate::{
-    director::local_vips_task::{MoveVip, VipMoved, vrrp_delay},
     lifecycle::member::Member,
-    machine::{MachineQuery, MachineResponse, OpenConnections},
+    machine::{
+        MachineQuery, MachineResponse, OpenConnections,
+        local_vips_task::{MoveVip, VipMoved, vrrp_delay},
+    },
     status::switchover::{ManualMove, moves, successor},
 };
 use futures_util::future::join_all;

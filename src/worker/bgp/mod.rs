@@ -18,7 +18,6 @@ mod duty;
 mod evidence;
 mod forwarding;
 mod io;
-mod on_link;
 mod probe_task;
 mod problem;
 mod sessions;
@@ -27,14 +26,5 @@ mod traffic;
 mod traffic_task;
 
 pub use duty::{Duties, DutyTracker};
-pub use on_link::on_link;
 pub use probe_task::run as run_probes;
 pub use task::{BgpControl, BgpInputs, BgpReport, DRAIN_WAIT, HANDOVER_TIME, run};
-
-use lvs_cluster::gossip::NodeView;
-use lvs_model::{VipName, bgp::Route};
-
-/// Returns true if routers have an ordinary route for the group from this node.
-pub fn announces(node: &NodeView, vip: &VipName) -> bool {
-    node.announcements.get(vip).is_some_and(|own| own.offers(Route::Announced))
-}

@@ -14,7 +14,7 @@ use super::{
     traffic::{Flow, Flows},
     traffic_task::{self, Offers},
 };
-use crate::{director::withdrawal::WITHDRAWN, monitors::condition_board::ConditionBoard};
+use crate::{condition_board::ConditionBoard, withdrawal::WITHDRAWN};
 use lvs_base::{
     clock::{BootClock, Clock},
     errors::with_sources,

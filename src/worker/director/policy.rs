@@ -4,10 +4,12 @@ use super::{
     fitness::{Evidence, FitnessTracker},
     path_grace::PathGrace,
     readiness::{Readiness, has_informed_director},
-    resources::{UnitStates, is_given_up},
     sync_restarts::{FirstSyncRound, SyncRestarts},
 };
-use crate::{bgp::announces, replication::replica_task::Replica};
+use crate::{
+    replication::replica_task::Replica,
+    resources::{UnitStates, is_given_up},
+};
 use lvs_base::clock::BootInstant;
 use lvs_cluster::gossip::ClusterView;
 use lvs_dataplane::{
@@ -244,7 +246,7 @@ fn unsynced_groups(inputs: &PolicyInputs<'_>, is_first_sync_round: bool) -> Vec<
             && !view.is_held_by_another(&config.node, vip)
     };
     let is_announced_by = |node: &NodeName, vip: &VipName| {
-        view.nodes.get(node).is_some_and(|node| announces(node, vip))
+        view.nodes.get(node).is_some_and(|node| node.announces(vip))
     };
     let is_unsynced = |vip: &VipName| {
         pending.iter().any(|holder| view.holds(holder, vip) || is_announced_by(holder, vip))
@@ -290,6 +292,6 @@ fn has_fitter_director(
             // A director that has just started has not reported on the group yet.
             let could_hold =
                 node.holding.contains_key(group) && !node.hold_blockers.contains_key(group);
-            in_service && (could_hold || announces(node, group)) && theirs > fitness
+            in_service && (could_hold || node.announces(group)) && theirs > fitness
         })
 }

@@ -5,9 +5,11 @@
 //! The taker sends the holder the same request as a switchover, and nothing moves unless it can
 //! take the group.
 
-use super::local_vips_task::{MoveVip, OwnVips};
 use crate::{
-    machine::Machine,
+    machine::{
+        Machine,
+        local_vips_task::{MoveVip, OwnVips},
+    },
     status::relocation::{
         Move, PendingMoves, degraded_master_moves, placements, remembers_move, wanted_moves,
     },

@@ -1,11 +1,8 @@
 //! With `[ipvs.sync]`: exchanges beacons with the other directors, reports sync that has stopped
 //! flowing, and copies the missed connections once it flows again.
 
-use super::{
-    handover::Handovers,
-    sync_flow::{SyncFlow, SyncProblem},
-};
-use crate::machine::Machine;
+use super::sync_flow::{SyncFlow, SyncProblem};
+use crate::machine::{Machine, handover::Handovers};
 use futures_util::future::join_all;
 use lvs_base::{
     clock::{BootClock, BootInstant, Clock},

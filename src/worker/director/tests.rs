@@ -4,8 +4,8 @@ use super::{
     groups::*,
     interfaces::{local_names, unused_interface},
     readiness::{has_informed_director, not_ready_reason},
-    withdrawal::*,
 };
+use crate::withdrawal::*;
 use lvs_cluster::gossip::{ClusterView, NodeInfo, NodeState, NodeView};
 use lvs_dataplane::{kernel::fence::Packets, reconcile::ReconcileReport};
 use lvs_health::{TrackState, TrackStates};

@@ -15,10 +15,10 @@ use crate::{
         interfaces,
         policy::{Decisions, Policy, PolicyInputs},
         readiness::not_ready_reason,
-        resources::UnitStates,
         sync_restarts::SyncRestarts,
     },
     replication::replica_task::Replica,
+    resources::UnitStates,
 };
 use lvs_base::{
     clock::{BootClock, Clock},

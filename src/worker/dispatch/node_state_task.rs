@@ -2,10 +2,8 @@
 
 use super::{checks_task::CheckResults, director_task::VipReport, wait::debounced};
 use crate::{
-    bgp::BgpReport,
-    director::withdrawal,
-    monitors::{condition_board::LocalConditions, track_task},
-    replication::replica_task::Replica,
+    bgp::BgpReport, condition_board::LocalConditions, monitors::track_task,
+    replication::replica_task::Replica, withdrawal,
 };
 use lvs_base::tasks::send_if_changed;
 use lvs_cluster::gossip::{KeyInventory, NodeInfo, NodeState};

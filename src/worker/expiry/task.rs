@@ -1,7 +1,7 @@
 //! The leader removes real servers that have been unreachable for `remove_servers_after`.
 
 use super::{Decision, Expiry, Held};
-use crate::monitors::condition_board::ConditionBoard;
+use crate::condition_board::ConditionBoard;
 use lvs_base::{
     clock::{BootClock, Clock},
     tasks::blocking,

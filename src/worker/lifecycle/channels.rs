@@ -2,10 +2,10 @@
 
 use crate::{
     bgp::{BgpControl, Duties},
-    director::{handover::Handovers, local_vips_task::OwnVips, sync_restarts::SyncRestarts},
+    condition_board::ConditionBoard,
+    director::sync_restarts::SyncRestarts,
     dispatch::{checks_task::CheckResults, director_task::VipReport, projections},
-    machine::Machine,
-    monitors::condition_board::ConditionBoard,
+    machine::{Machine, handover::Handovers, local_vips_task::OwnVips},
     replication::replica_task::Replica,
     vip_probe::VipProber,
 };

@@ -3,27 +3,24 @@
 mod condition_task;
 
 use super::{
+    admin_errors::proposal_error,
     channels::{Channels, GuardMembership},
     member_error::MemberError,
+    remote_task::{self, RemoteApi},
     running::Running,
     start::Parts,
 };
 use crate::{
-    admin::{
-        errors::proposal_error,
-        remote_task::{self, RemoteApi},
-    },
-    director::{
-        handover::Handovers,
-        interfaces::interface_problems,
-        local_vips_task::{MoveVip, VipMoved},
-        resources::without_subject,
-    },
+    director::interfaces::interface_problems,
     event_log::history_task::history,
     machine::{
-        Machine, MachineQuery, MachineResponse, counters_task::ZeroCounters,
+        Machine, MachineQuery, MachineResponse,
+        counters_task::ZeroCounters,
+        handover::Handovers,
+        local_vips_task::{MoveVip, VipMoved},
         table_cache_task::TableCache,
     },
+    resources::without_subject,
     status::{
         self, StatusInput,
         conditions::{self, StartTimes, node::LocalProblem, start_times},

@@ -1,13 +1,14 @@
-//! Starts and stops the worker and its cluster member.
+//! Starts and stops the worker's cluster member.
 //!
-//! `process` is the main loop. `member` and `start` build a member and spawn its tasks, `running`
-//! supervises them, and `requests` serves init, join and leave.
+//! `member` and `start` build a member and spawn its tasks, `running` supervises them, and
+//! `requests` serves init, join and leave.
 
+pub mod admin_errors;
 pub mod channels;
 pub mod member;
 pub mod member_error;
-pub mod process;
 pub mod recovery_task;
+pub mod remote_task;
 pub mod requests;
 pub mod running;
 pub mod start;

@@ -1,6 +1,6 @@
 //! The worker's side of `backup` and `recover`.
 
-use crate::admin::errors::refusal_from;
+use super::admin_errors::refusal_from;
 use lvs_api::{AdminError, BackupResponse, RecoverResponse};
 use lvs_base::{
     clock::{BootClock, Clock},

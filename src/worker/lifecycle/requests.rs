@@ -1,8 +1,7 @@
 //! Requests that only the worker's main loop can serve: init, join, leave, withdraw, recover and
 //! restart.
 
-use super::{recovery_task::recover_outside, withdraw_task};
-use crate::admin::errors::refusal_from;
+use super::{admin_errors::refusal_from, recovery_task::recover_outside, withdraw_task};
 use lvs_api::{
     AdminError, CreatedToken, InitResponse, JOIN_DEADLINE, JoinClusterResponse, LeaveRequest,
     RecoverResponse, TokenStatus, WithdrawResponse,

@@ -1,19 +1,17 @@
 //! Supervises a running member until the worker stops, the node leaves, or a task fails.
 
 use super::{
+    admin_errors::{proposal_error, refusal_from},
     member_error::MemberError,
     recovery_task,
     requests::{self, MemberAction, WorkerRequest},
     withdraw_task::restore_kernel,
 };
 use crate::{
-    admin::errors::{proposal_error, refusal_from},
     bgp::{BgpControl, DRAIN_WAIT, HANDOVER_TIME},
-    director::{
-        handover::{self, Handovers},
-        resources_task::Resources,
-        withdrawal::{last_director_warning, traffic_remains},
-    },
+    machine::handover::{self, Handovers},
+    resources::task::Resources,
+    withdrawal::{last_director_warning, traffic_remains},
 };
 use lvs_api::{AdminError, CHANGE_DEADLINE, JOIN_DEADLINE, LeaveRequest, WithdrawResponse};
 use lvs_base::{errors::with_sources, tasks::Tasks};

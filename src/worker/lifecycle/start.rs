@@ -7,8 +7,7 @@ use super::{
 use crate::{
     bgp::{self, BgpInputs},
     director::{
-        connection_resync_task::ConnectionResync, handover, relocation_task::Relocation,
-        resources_task::ResourcesTask, sync_flow_task,
+        connection_resync_task::ConnectionResync, relocation_task::Relocation, sync_flow_task,
     },
     dispatch::{
         checks_task::{ChecksInputs, ChecksOutputs, ChecksTask},
@@ -19,14 +18,16 @@ use crate::{
     },
     event_log::{self, EventSources, notify_task::Notifications},
     expiry,
-    machine::{self, Machine},
+    machine::{self, Machine, handover},
     monitors::{
         interface_task, mark_task, network_task, stall_task, table_load_task, threshold_task,
         track_task,
     },
     neighbours::{self, NeighbourInputs},
-    replication::{bulk_message_task, discarded_task, replica_task::ReplicaWatch, verdict_task},
+    replication::{bulk_message_task, discarded_task, replica_task::ReplicaWatch},
+    resources::task::ResourcesTask,
     served::{self, ServedInputs},
+    verdict_task,
     vip_probe::{ProbeInputs, run_holder, run_prober},
 };
 use lvs_base::{

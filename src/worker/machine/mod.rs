@@ -2,7 +2,9 @@
 
 mod connections;
 pub mod counters_task;
+pub mod handover;
 mod lanes_task;
+pub mod local_vips_task;
 mod open;
 mod open_task;
 mod query;

@@ -4,19 +4,16 @@
 use super::{
     connections::PackedConnections,
     counters_task::{ZeroCounters, zero},
+    handover::{Handovers, message::Handover, table_addresses},
     lanes_task::{Work, serve},
+    local_vips_task::{MoveVip, OwnVips, VipMoved},
     open::OpenCount,
     open_task::open_connections,
     query::{MachineQuery, MachineResponse},
     responses::restrict,
 };
 use crate::{
-    bgp::announces,
-    director::{
-        handover::{Handovers, message::Handover, table_addresses},
-        local_vips_task::{MoveVip, OwnVips, VipMoved},
-    },
-    monitors::condition_board::ConditionBoard,
+    condition_board::ConditionBoard,
     verify::{
         VerifyInput, evaluate_probes, examine, examine_tables, io::causes, probe_results,
         probe_servers,
@@ -170,7 +167,7 @@ impl Machine {
         let (state, view) = (self.state.borrow(), self.view.borrow());
         let own = view.nodes.get(&self.me);
         let is_active = |group: &&VipName| {
-            view.holds(&self.me, group) || own.is_some_and(|own| announces(own, group))
+            view.holds(&self.me, group) || own.is_some_and(|own| own.announces(group))
         };
         table_addresses(&state, &state.rules.vips.keys().filter(is_active).cloned().collect())
     }

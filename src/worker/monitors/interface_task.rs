@@ -1,8 +1,7 @@
 //! Reports interface settings with which this director could not add or announce a VIP. The guard
 //! would meet them only during a failover, so they also lower the director's fitness.
 
-use super::condition_board::ConditionBoard;
-use crate::director::interfaces::look_up;
+use crate::{condition_board::ConditionBoard, director::interfaces::look_up};
 use lvs_base::tasks::send_if_changed;
 use lvs_model::{
     Degraded, Fitness, GroupMode, Problem, Severity, Subject, VipName, config::AgentConfig,

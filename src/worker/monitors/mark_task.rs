@@ -3,7 +3,7 @@
 //! Their packets never reach IPVS, so its counters stay silent, and such a service may have no port
 //! that could be probed.
 
-use crate::{bgp::announces, machine::Machine};
+use crate::machine::Machine;
 use lvs_base::tasks::{blocking, cpu_time_of};
 use lvs_dataplane::kernel::{
     ServiceKey,
@@ -73,7 +73,7 @@ async fn never_hit(machine: &Machine) -> Vec<MarkRuleMissing> {
     let by_mark = state.rules.services.values().filter_map(|service| match service.listener {
         Listener::Mark(mark)
             if view.holds(&machine.me, &service.vip)
-                || view.nodes.get(&machine.me).is_some_and(|own| announces(own, &service.vip)) =>
+                || view.nodes.get(&machine.me).is_some_and(|own| own.announces(&service.vip)) =>
         {
             Some(MarkRuleMissing { service: service.name.clone(), mark })
         }

@@ -1,6 +1,5 @@
-//! Watches this machine for problems, and collects the conditions that its tasks post.
+//! Watches this machine for problems.
 
-pub mod condition_board;
 pub mod interface_task;
 pub mod mark_task;
 pub mod network_task;

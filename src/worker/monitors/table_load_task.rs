@@ -1,6 +1,6 @@
 //! Reports an overloaded IPVS connection table and a nearly full conntrack table as conditions.
 
-use super::condition_board::ConditionBoard;
+use crate::condition_board::ConditionBoard;
 use lvs_base::tasks::Tasks;
 use lvs_dataplane::kernel::{io::table_size, table_size::TableProblem};
 use lvs_model::state::ClusterState;

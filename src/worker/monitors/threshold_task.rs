@@ -3,7 +3,7 @@
 //! IPVS then refuses new clients although every health check passes. A VIP probe notices that only
 //! by chance, since it takes the place of any connection that has just ended.
 
-use crate::{bgp::announces, machine::Machine};
+use crate::machine::Machine;
 use lvs_dataplane::{
     kernel::{DestKey, ListedDest, ListedService, ServiceKey, io::Ipvs},
     reconcile::listed_services,
@@ -59,7 +59,7 @@ async fn poll(machine: &Machine, full: &mut Full) -> Vec<ServiceName> {
     let is_limited = |service: &&Service| {
         service.servers.values().any(|server| server.thresholds.upper != 0)
             && (view.holds(&machine.me, &service.vip)
-                || view.nodes.get(&machine.me).is_some_and(|own| announces(own, &service.vip)))
+                || view.nodes.get(&machine.me).is_some_and(|own| own.announces(&service.vip)))
     };
     let limited: Vec<&Service> =
         state.rules.services.values().map(|service| &**service).filter(is_limited).collect();

@@ -1,6 +1,6 @@
 //! Reports the state of each track, and a failing one as a condition whatever its weight.
 
-use super::condition_board::ConditionBoard;
+use crate::condition_board::ConditionBoard;
 use lvs_health::{TrackState, TrackStates, priority_delta_of};
 use lvs_model::{Problem, Severity, Subject, Track, TrackHealth, TrackName, TrackReport};
 use std::{collections::BTreeMap, sync::Arc};

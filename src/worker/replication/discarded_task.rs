@@ -1,6 +1,6 @@
 //! Reports the changes that this node has discarded, until they are made again or given up.
 
-use crate::monitors::condition_board::ConditionBoard;
+use crate::condition_board::ConditionBoard;
 use lvs_base::{errors::with_sources, tasks::blocking};
 use lvs_cluster::raft::Discarded;
 use lvs_model::{

@@ -1,7 +1,6 @@
-//! Commits verdicts, checks this node's replica of the cluster state, and relays bulk gossip.
+//! Checks this node's replica of the cluster state, and relays bulk gossip.
 
 pub mod bulk_message_task;
 pub mod discarded_task;
 mod divergence;
 pub mod replica_task;
-pub mod verdict_task;

@@ -3,7 +3,6 @@
 //! Any response decides as usual, and so does a check of another port: operators use both to take
 //! out a server that still accepts connections.
 
-use crate::bgp::announces;
 use lvs_cluster::gossip::ClusterView;
 use lvs_model::{
     Listener, NodeName, Protocol, RealServer, Service,
@@ -78,7 +77,7 @@ pub fn reported(me: &NodeName, state: &ClusterState, view: &ClusterView) -> BTre
 /// Whether clients of a service are sent to this director.
 pub fn forwards(view: &ClusterView, director: &NodeName, service: &Service) -> bool {
     view.holds(director, &service.vip)
-        || view.nodes.get(director).is_some_and(|node| announces(node, &service.vip))
+        || view.nodes.get(director).is_some_and(|node| node.announces(&service.vip))
 }
 
 /// This node's results, with the refutable failures of `serving` servers replaced.

@@ -1,7 +1,7 @@
 //! Describes the directors of VIP groups that are announced by BGP.
 
 use super::{StatusInput, unheld::join_limited};
-use crate::director::withdrawal::WITHDRAWN;
+use crate::withdrawal::WITHDRAWN;
 use lvs_api::status::{BgpDirector, VipMode, VipStatus};
 use lvs_model::{
     GroupMode, NodeName, VipGroup,

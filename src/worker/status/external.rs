@@ -1,7 +1,7 @@
 //! Describes VIP groups whose addresses something else manages.
 
 use super::{StatusInput, unheld::join_limited};
-use crate::director::withdrawal::WITHDRAWN;
+use crate::withdrawal::WITHDRAWN;
 use lvs_api::status::{VipMode, VipStatus};
 use lvs_model::NodeName;
 

@@ -6,6 +6,7 @@ mod degraded;
 mod external;
 pub(crate) mod maintenance;
 mod majority;
+mod on_link;
 pub(crate) mod relocation;
 pub mod rollout;
 mod security;
@@ -20,8 +21,7 @@ mod vip_probe;
 mod vrrp;
 pub(crate) mod warnings;
 
-pub(crate) use unheld::could_hold;
-
+use crate::impact::could_hold;
 use lvs_api::status::{ClusterStatus, MissingVip, NodeStatus, Status, VipMode, VipStatus};
 use lvs_base::clock::unix_ms;
 use lvs_cluster::{gossip::ClusterView, raft::RaftView};

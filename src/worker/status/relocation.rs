@@ -1,10 +1,8 @@
 //! Decides which VIP groups move automatically, and explains why a group is not on its preferred
 //! director.
 
-use super::{
-    StatusInput, conditions::note::Note, switchover::hindrance, unheld::could_hold,
-    warnings::holder,
-};
+use super::{StatusInput, conditions::note::Note, switchover::hindrance, warnings::holder};
+use crate::impact::could_hold;
 use lvs_api::status::{VipMode, VipStatus};
 use lvs_base::clock::BootInstant;
 use lvs_cluster::gossip::ClusterView;

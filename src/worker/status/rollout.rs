@@ -1,6 +1,6 @@
 //! Finds the nodes, VIP groups and services that do not have a revision in force. Pure.
 
-use crate::{bgp::announces, vip_probe::target};
+use crate::vip_probe::target;
 use lvs_api::{PendingPart, Rollout};
 use lvs_cluster::gossip::ClusterView;
 use lvs_model::{
@@ -20,8 +20,7 @@ pub fn rollout(state: &ClusterState, view: &ClusterView, revision: u64) -> Rollo
     let vips = state.rules.vips.values().filter(|group| {
         let is_held =
             view.nodes.iter().any(|(node, peer)| peer.live && view.holds(node, &group.name));
-        let is_announced =
-            view.nodes.values().any(|peer| peer.live && announces(peer, &group.name));
+        let is_announced = view.nodes.values().any(|peer| peer.live && peer.announces(&group.name));
         group.needs_lease() && !is_held || group.mode.uses_bgp() && !is_announced
     });
     let vips = vips.map(|group| PendingPart {

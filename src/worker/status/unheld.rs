@@ -1,8 +1,7 @@
-//! Explains why a VIP group has no holder, and which directors could take it over.
+//! Explains why a VIP group has no holder, and why directors cannot take it over.
 
 use super::StatusInput;
-use lvs_cluster::gossip::ClusterView;
-use lvs_model::{Holding, NodeName, VipGroup, state::ClusterState};
+use lvs_model::{Holding, NodeName, VipGroup};
 use std::collections::BTreeMap;
 
 /// Maximum directors named in one line.
@@ -31,26 +30,6 @@ pub(super) fn why(input: &StatusInput<'_>, group: &VipGroup) -> String {
         .map(|director| format!("{director}: {}", director_state(input, director, group)))
         .collect();
     voters.into_iter().chain([join_limited(&each, "; ")]).collect::<Vec<_>>().join("; ")
-}
-
-/// The directors that could take the group now.
-pub(crate) fn could_hold(
-    state: &ClusterState,
-    view: &ClusterView,
-    group: &VipGroup,
-) -> Vec<NodeName> {
-    let could = |name: &NodeName| {
-        view.nodes.get(name).is_some_and(|node| {
-            let in_service = node.live && node.info.as_ref().is_some_and(|info| !info.withdrawn);
-            // A director that has just started has not reported on the group yet.
-            let free = matches!(
-                node.holding.get(&group.name),
-                Some(Holding::NotHeld | Holding::Backup { .. })
-            );
-            in_service && free && !node.hold_blockers.contains_key(&group.name)
-        })
-    };
-    state.directors().map(|node| &node.name).filter(|name| could(name)).cloned().collect()
 }
 
 /// The directors that neither hold the group nor could take it, each with the reason.

@@ -3,7 +3,7 @@
 //! Nothing is reported about nodes whose state is unknown. The agent evaluates `--strict` together
 //! with the change, since the cluster may change between a client's `plan` and `apply`.
 
-use crate::bgp::on_link;
+use super::on_link::on_link;
 use lvs_cluster::gossip::{ClusterView, NodeView};
 use lvs_model::{
     Check, CheckKind, ForwardMethod, Holding, NodeName, NodeNetwork, NodeRecord, Preference,

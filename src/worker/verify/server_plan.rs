@@ -3,7 +3,6 @@
 //! A probe through the VIP reaches only one server, and a health check may use another port.
 
 use super::{paths::Path, touched::Touched};
-use crate::bgp::announces;
 use lvs_cluster::gossip::ClusterView;
 use lvs_health::path_probe::ProbeDestination;
 use lvs_model::{
@@ -32,7 +31,7 @@ pub fn active_directors<'a>(
 ) -> impl Iterator<Item = &'a NodeName> {
     state.directors().map(|record| &record.name).filter(move |node| {
         let peer = view.nodes.get(*node).filter(|peer| peer.live);
-        peer.is_some_and(|peer| view.holds(node, vip) || announces(peer, vip))
+        peer.is_some_and(|peer| view.holds(node, vip) || peer.announces(vip))
     })
 }
 

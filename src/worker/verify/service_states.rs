@@ -4,9 +4,8 @@ use super::{
     server_states::{ServerEvidence, ServerResults},
     touched::Touched,
 };
-use crate::{
-    bgp::announces,
-    vip_probe::{Conclusion, ProbeMode, Probed, Unprobed, endpoints, healthy_servers, target},
+use crate::vip_probe::{
+    Conclusion, ProbeMode, Probed, Unprobed, endpoints, healthy_servers, target,
 };
 use lvs_api::{ProbeResult, ServiceProbe, ServiceProbes};
 use lvs_cluster::gossip::ClusterView;
@@ -72,7 +71,7 @@ fn evaluate(
     results: &[ProbeResults],
 ) -> (ProbeResult, String) {
     let mut holders = view.nodes.iter().filter(|(node, peer)| {
-        peer.live && (view.holds(node, &service.vip) || announces(peer, &service.vip))
+        peer.live && (view.holds(node, &service.vip) || peer.announces(&service.vip))
     });
     let uses_bgp = state.rules.mode_of(&service.vip).uses_bgp();
     let needs_lease = state.rules.vips.get(&service.vip).is_some_and(VipGroup::needs_lease);

@@ -1,7 +1,7 @@
 //! Tests a member with a real Raft when one of its tasks exits.
 
 use super::*;
-use crate::{dispatch::observers_task::SharedObservers, replication::verdict_task};
+use crate::{dispatch::observers_task::SharedObservers, verdict_task};
 use lvs_base::io::scratch::Scratch;
 use lvs_cluster::{
     members::{InitSettings, MemberSettings, init, renewal_task},

@@ -8,7 +8,7 @@ use super::{
     groups::Forwarded,
     transits::{Groups, Transits},
 };
-use crate::{director::resources_task::Resources, monitors::condition_board::ConditionBoard};
+use crate::{condition_board::ConditionBoard, resources::task::Resources};
 use lvs_base::{
     clock::{BootClock, Clock},
     errors::with_sources,

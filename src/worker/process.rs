@@ -12,14 +12,17 @@
 //!     └─────────────────────── leave ────────────────────┘
 //! ```
 
-use super::{
-    member::{Member, Stage},
-    member_error::MemberError,
-    requests::{self, PendingEntry, WorkerRequest},
-    running::{Ended, Running},
-    start_retry::{Next, NotStarted, Reread, StartRetry},
+use crate::{
+    admin::{Agent, WorkerState, authorisation},
+    lifecycle::{
+        member::{Member, Stage},
+        member_error::MemberError,
+        remote_task::RemoteApi,
+        requests::{self, PendingEntry, WorkerRequest},
+        running::{Ended, Running},
+        start_retry::{Next, NotStarted, Reread, StartRetry},
+    },
 };
-use crate::admin::{Agent, WorkerState, authorisation, remote_task::RemoteApi};
 use lvs_base::{
     build_info,
     errors::with_sources,

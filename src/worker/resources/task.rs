@@ -3,7 +3,7 @@
 //! A planned move first calls [`Resources::pause`]. A move for lack of fitness waits because the
 //! guard is not told until the units have stopped.
 
-use super::resources::{Situation, Started, UnitAction, UnitStates, UnitSupervisor};
+use super::{Situation, Started, UnitAction, UnitStates, UnitSupervisor};
 use futures_util::future::{join, join_all};
 use lvs_base::{
     clock::{BootClock, Clock},

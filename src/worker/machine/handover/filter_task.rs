@@ -1,6 +1,6 @@
 //! Maintains the handover rules in nftables, and reports a kernel that rejects them.
 
-use crate::monitors::condition_board::ConditionBoard;
+use crate::condition_board::ConditionBoard;
 use lvs_base::{errors::with_sources, tasks::blocking};
 use lvs_dataplane::kernel::io::{HandoverRules, HandoverTable};
 use lvs_model::{Problem, Severity, Subject};

@@ -1,6 +1,6 @@
 //! Serves the admin API remotely, over mutual TLS.
 
-use crate::lifecycle::member_error::MemberError;
+use super::member_error::MemberError;
 use lvs_base::tasks::Tasks;
 use lvs_model::config::AgentConfig;
 use lvs_transport::tls::Credentials;

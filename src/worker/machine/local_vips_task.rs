@@ -1,6 +1,6 @@
 //! Hands over a VIP group that this node holds, at a director's request.
 
-use super::resources_task::Resources;
+use crate::resources::task::Resources;
 use lvs_cluster::rpc::{Method, Rpc};
 use lvs_model::{Holding, NodeId, Ownership, TimingProfile, VipGroup, VipName};
 use lvs_vip::{guard::GuardHandle, lease::OFFERS_WITHIN_TTLS};

@@ -1,6 +1,7 @@
 //! The state of this director's `[[resource]]` units, and its effect on fitness. No I/O.
 
 mod supervisor;
+pub mod task;
 
 pub use supervisor::{Situation, Started, UnitAction, UnitSupervisor};
 
