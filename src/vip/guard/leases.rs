@@ -79,6 +79,8 @@ pub struct Leases {
     /// See [`LeaseEvent::Links`].
     blocked_links: HoldBlockers,
     clock: OwnClock,
+    /// Time of the next message that lets a wrong clock be compared with the voters'.
+    compare_clock_at: Option<BootInstant>,
     retiring: bool,
     /// Group states may need to be created or retired.
     groups_changed: bool,
@@ -166,6 +168,7 @@ impl Leases {
             worker_alive: true,
             blocked_links: HoldBlockers::new(),
             clock: OwnClock::Good,
+            compare_clock_at: None,
             retiring: false,
             groups_changed: false,
             transfer_until: None,
@@ -367,7 +370,8 @@ impl Leases {
     /// Recomputes the deadline and the earliest expiry in one pass, and renews the fence if that
     /// expiry changed.
     fn update_deadlines(&mut self, step: &mut Step) {
-        (self.deadline, self.in_fallback) = (self.transfer_until, false);
+        self.deadline = earlier(self.transfer_until, self.compare_clock_at);
+        self.in_fallback = false;
         let mut first_expiry = None;
         for state in self.groups.values() {
             self.deadline = earlier(self.deadline, state.deadline());
@@ -398,6 +402,9 @@ impl Leases {
         }
         self.tick_fallbacks(&due, step);
         self.tick_routers(&due, step);
+        if is_due(self.compare_clock_at, now) {
+            self.compare_clock(step);
+        }
         self.drain_queue(step);
         let from = step.effects.len();
         step.effects
@@ -714,9 +721,27 @@ impl Leases {
     /// A node with a wrong clock holds no lease. With a fast clock it also grants none.
     fn set_clock(&mut self, clock: OwnClock, step: &mut Step) {
         self.clock = clock;
+        self.compare_clock_at = (!clock.may_hold()).then_some(step.at.now + MAX_PAUSE);
         self.voter.set_clock_is_fast(!clock.may_grant());
         self.update_blockers();
         self.broadcast_readiness(step);
+    }
+
+    /// Makes every voter respond. A node with a wrong clock requests no lease, so it would
+    /// otherwise have no timestamps to compare: it would forget the fault, or never see it end.
+    fn compare_clock(&mut self, step: &mut Step) {
+        self.compare_clock_at = Some(step.at.now + MAX_PAUSE);
+        let Some(membership) = &self.membership else { return };
+        // Voters refuse this round number, and the batch is empty.
+        let refused = LeaseMessage::Renew {
+            round: Round::MAX,
+            membership: membership.id,
+            ttl: self.timing.ttl,
+            batch: BatchHasher::default().id(),
+        };
+        for voter in membership.all_voters().filter(|voter| *voter != self.me) {
+            step.post(self.me, &self.peers, voter, refused.clone());
+        }
     }
 
     fn broadcast_readiness(&self, step: &mut Step) {

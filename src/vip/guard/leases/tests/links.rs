@@ -128,6 +128,23 @@ fn wrong_clock_hands_over_until_corrected() {
 }
 
 #[test]
+fn wrong_clock_is_still_compared_with_every_voter() {
+    let mut world = World::new(&[D1, D2, WITNESS]);
+    world.run_ms(1000);
+    world.event(D1, LeaseEvent::Clock(OwnClock::Slow { ppm: 31_000 }));
+    world.run_ms(500);
+    let responses = |world: &mut World| {
+        world.nodes.get_mut(&WITNESS).unwrap().log.clear();
+        world.run_ms(5000);
+        let is_response = |effect: &&Effect| matches!(effect, Effect::Send { to, message: LeaseMessage::NotRenewed { .. } } if *to == address(D1));
+        world.node(WITNESS).log.iter().filter(is_response).count()
+    };
+    assert_eq!((responses(&mut world), world.holders()), (5, vec![D2]));
+    world.event(D1, LeaseEvent::Clock(OwnClock::Good));
+    assert_eq!((responses(&mut world), world.holders()), (0, vec![D2]));
+}
+
+#[test]
 fn fast_voter_refuses_and_slow_voter_grants() {
     for (clock, grants) in
         [(OwnClock::Fast { ppm: 31_000 }, false), (OwnClock::Slow { ppm: 31_000 }, true)]
