@@ -52,6 +52,7 @@ echo gateway >"$CLOUD/hetzner.fault"
 expect "and a response that is not JSON" wait_until 10 reports d2 'did not respond with an action'
 echo action >"$CLOUD/hetzner.fault"
 expect "and an action that fails later" wait_until 15 reports d2 action_failed
+expect "the script names a missing tool" grep -q '^curl is not installed' <<<"$(PATH=/nowhere /bin/sh "$EXAMPLES/hetzner-floating-ip" INSTANCE floating MASTER)"
 rm "$CLOUD/hetzner.fault"
 expect "a retry moves the address" wait_until 20 owner_is floating 2
 expect "the problem ends" wait_until 5 is_quiet d2

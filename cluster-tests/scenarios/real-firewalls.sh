@@ -63,6 +63,12 @@ move() { holds "$1" || on "$1" lvs-agent switchover web --to "$1" --wait >/dev/n
 move d1 && finishes "through firewalld"
 on d1 firewall-cmd --reload && finishes "after its reload"
 
+echo "== A zone for the nodes' addresses"
+on d1 sh -c 'firewall-cmd -q --permanent --zone=work --add-source=10.0.0.12 --add-source=10.0.0.11 --add-source=10.0.0.16/28 && firewall-cmd -q --reload'
+obey d1 "zone work blocks TCP port 7400.*TCP port 80"
+expect "a node reaches the VIP" wait_until 5 on r3 curl -sf -m 1 -o /dev/null "http://$VIP/"
+POLL=1 wait_until 40 settled && move d1
+
 echo "== What the firewall closes stays closed"
 on d1 nft 'table ip witness { chain input { type filter hook input priority 20; ip saddr 10.0.0.10 counter; }; }'
 admitted() { on d1 nft list table ip witness | sed -n 's/.*packets \([0-9]*\).*/\1/p'; }
@@ -100,6 +106,9 @@ echo "== NAT"
 obey d1 "drops the responses of NAT servers"
 expect "NAT serves" wait_until 10 on c curl -sf -m 1 -o /dev/null "http://$VIP:8080/"
 finishes "with conntrack"
+on d1 nft 'table ip containers { chain forward { type filter hook forward priority 0; policy drop; }; }'
+obey d1 "containers forward ip saddr 10.0.0.11/24 tcp sport 80 accept"
+expect "NAT serves past a forward chain that drops" wait_until 10 on c curl -sf -m 1 -o /dev/null "http://$VIP:8080/"
 
 end_daemon d1 firewalld
 POLL=1 expect "the table goes with the firewall" wait_until 10 not exempts d1

@@ -10,6 +10,9 @@ services:
     # Time to hand over the VIPs and to stop the worker.
     stop_grace_period: 15s
     oom_score_adj: -900
+    # Each running health check needs a socket.
+    ulimits:
+      nofile: 65536
     read_only: true
     cap_drop: [ALL]
     cap_add:

@@ -2,11 +2,14 @@
 
 use super::{
     facts::{FIREWALLD_SERVICE, Facts},
-    traffic::{ACK, FIN, Flow, Opening, Traffic, needed},
+    traffic::{ACK, FIN, Flow, Opening, Traffic, needed, network_of},
 };
 use lvs_dataplane::kernel::io::{Block, BlockReason, ConntrackState, Firewall, Packet, Ruleset};
 use lvs_model::{PortRange, Protocol, config::value::DEFAULT_PORT};
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+};
 
 /// A problem and its fix.
 type Fault = (String, String);
@@ -48,7 +51,7 @@ pub(super) fn faults(facts: &Facts, firewall: &Firewall, rules: &Ruleset) -> Vec
         for block in blocks {
             match (block.reason, traffic.flow, Manager::of(&block)) {
                 (BlockReason::ReversePath, ..) => others.push(reverse_path(&block)),
-                (_, Flow::Responses, _) => others.push(responses(rules, &block, &traffic)),
+                (_, Flow::Responses, _) => others.push(responses(facts, rules, &block, &traffic)),
                 (BlockReason::Default, _, Some(manager)) => {
                     managed.entry(manager).or_default().push(opening)
                 }
@@ -105,7 +108,7 @@ fn closed(block: &Block, opening: Opening) -> Fault {
     };
     (
         format!("chain `{}` {problem} {opening}", block.chain),
-        by_nft("allow it", block, opening, 'd'),
+        by_nft("allow it", block, &selector(opening, 'd')),
     )
 }
 
@@ -115,10 +118,10 @@ fn stateful(block: &Block, opening: Opening) -> Fault {
          but a director sees only one direction",
         block.chain
     );
-    (what, by_nft("accept them in any state", block, opening, 'd'))
+    (what, by_nft("accept them in any state", block, &selector(opening, 'd')))
 }
 
-fn responses(rules: &Ruleset, block: &Block, traffic: &Traffic) -> Fault {
+fn responses(facts: &Facts, rules: &Ruleset, block: &Block, traffic: &Traffic) -> Fault {
     let tracked =
         traffic.packets().map(|packet| Packet { state: ConntrackState::Established, ..packet });
     let fix = if first_blocks(rules, tracked).is_empty() {
@@ -126,7 +129,11 @@ fn responses(rules: &Ruleset, block: &Block, traffic: &Traffic) -> Fault {
          `sysctl -w net.ipv4.vs.conntrack=1`"
             .to_owned()
     } else {
-        by_nft("accept them", block, traffic.opening, 's')
+        // A source port alone would let anybody past the rules for forwarded packets.
+        let servers = traffic.source().map_or_else(String::new, |server| {
+            format!("{} saddr {} ", family(server), network_of(facts, server))
+        });
+        by_nft("accept them", block, &(servers + &selector(traffic.opening, 's')))
     };
     (format!("chain `{}` drops the responses of NAT servers", block.chain), fix)
 }
@@ -145,16 +152,23 @@ fn reverse_path(Block { chain, .. }: &Block) -> Fault {
     (what, fix.to_owned())
 }
 
+fn family(address: IpAddr) -> &'static str {
+    if address.is_ipv4() { "ip" } else { "ip6" }
+}
+
 /// `side` is `d` to match the destination, or `s` for the source.
-fn by_nft(action: &str, Block { chain, .. }: &Block, opening: Opening, side: char) -> String {
-    let selector = match opening {
+fn selector(opening: Opening, side: char) -> String {
+    match opening {
         Opening::Ports(protocol, ports) => format!("{protocol} {side}port {ports}"),
+        Opening::AllPorts(protocol, _) if side == 's' => format!("meta l4proto {protocol}"),
         Opening::AllPorts(protocol, address) => {
-            let family = if address.is_ipv4() { "ip" } else { "ip6" };
-            format!("{family} {side}addr {address} meta l4proto {protocol}")
+            format!("{} daddr {address} meta l4proto {protocol}", family(address))
         }
         Opening::Protocol { number, .. } => format!("meta l4proto {number}"),
-    };
+    }
+}
+
+fn by_nft(action: &str, Block { chain, .. }: &Block, selector: &str) -> String {
     format!(
         "{action} in your firewall's configuration; until its next reload: `nft insert rule \
          {chain} {selector} accept`"

@@ -11,6 +11,7 @@ use lvs_model::{
 };
 use lvs_vip::vrrp;
 use std::{
+    collections::BTreeMap,
     fmt,
     net::{IpAddr, Ipv4Addr},
 };
@@ -65,6 +66,10 @@ pub(super) struct Traffic {
 }
 
 impl Traffic {
+    pub(super) fn source(&self) -> Option<IpAddr> {
+        self.packet.source
+    }
+
     /// The first packet of a connection, for each port.
     pub(super) fn packets(&self) -> impl Iterator<Item = Packet> {
         let ports: Vec<Option<u16>> = match self.opening {
@@ -106,6 +111,12 @@ pub(super) fn needed(facts: &Facts) -> Vec<Traffic> {
         all.extend(own.flat_map(|server| node.served(rules, service, server)));
     }
     all
+}
+
+/// The network of this node that has `address`, as nft reads it, or else the address alone.
+pub(super) fn network_of(facts: &Facts, address: IpAddr) -> String {
+    let own = facts.networks.iter().find(|own| !own.is_agents() && own.is_in_network(address));
+    own.map_or_else(|| address.to_string(), |own| format!("{}/{}", own.address, own.prefix))
 }
 
 fn one_port(protocol: Protocol, port: u16) -> Opening {
@@ -174,15 +185,27 @@ impl Node<'_> {
         let mut all = Vec::new();
         for vip in rules.addresses_of(service) {
             for opening in openings(service, vip, None) {
-                let traffic = Traffic { flow, ..self.sent_by_clients(opening, vip) };
-                all.extend(
-                    self.virtual_link(rules, service, vip).map(|link| traffic.clone().by(link)),
-                );
-                all.push(traffic);
+                // Nodes probe the VIP, and a firewall may have other rules for their addresses.
+                for sent in [self.sent_by_clients(opening, vip), self.sent_by_nodes(opening, vip)] {
+                    let traffic = Traffic { flow, ..sent };
+                    all.extend(
+                        self.virtual_link(rules, service, vip).map(|link| traffic.clone().by(link)),
+                    );
+                    all.push(traffic);
+                }
             }
-            let mut translated = servers().filter(|server| server.forward == ForwardMethod::Nat);
-            let Some(server) = translated.find(|server| server.can_serve(&vip)) else { continue };
-            for opening in openings(service, server.address, server.port) {
+            let translated = servers()
+                .filter(|server| server.forward == ForwardMethod::Nat && server.can_serve(&vip));
+            // One server stands for the others in its network.
+            let by_network: BTreeMap<_, _> = translated
+                .map(|server| ((network_of(self.facts, server.address), server.port), server))
+                .collect();
+            let responses = by_network.into_values().flat_map(|server| {
+                openings(service, server.address, server.port)
+                    .into_iter()
+                    .map(move |of| (server, of))
+            });
+            for (server, opening) in responses {
                 let ordinary = self.sent_by_clients(opening, server.address).packet;
                 let state = if is_tracked(server) {
                     ConntrackState::Established

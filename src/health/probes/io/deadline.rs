@@ -85,14 +85,11 @@ impl ProbeError {
     /// Classifies a system error. The probe is skipped if this node is out of descriptors, ports or
     /// memory.
     pub(super) fn from_io_error(error: &Error) -> Self {
-        let local_errors = [
-            libc::EMFILE,
-            libc::ENFILE,
-            libc::ENOBUFS,
-            libc::ENOMEM,
-            libc::EADDRNOTAVAIL,
-            libc::EAGAIN,
-        ];
+        if error.raw_os_error() == Some(libc::EMFILE) {
+            return Self::skipped("too many open files: raise the agent's limit (nofile) to 65536");
+        }
+        let local_errors =
+            [libc::ENFILE, libc::ENOBUFS, libc::ENOMEM, libc::EADDRNOTAVAIL, libc::EAGAIN];
         if error.raw_os_error().is_some_and(|code| local_errors.contains(&code)) {
             return Self::skipped(error);
         }
