@@ -221,7 +221,8 @@ fn node_cells(node: &NodeStatus, cluster: &ClusterStatus) -> Vec<Cell> {
 
 fn node_notes(node: &NodeStatus) -> Vec<Cell> {
     let why = clean(&node.voter_why);
-    let why = (!why.is_empty()).then(|| Cell::new(Tone::Faint, why));
+    // The reason of an unreachable node says what becomes of its vote.
+    let why = (!node.reachable && !why.is_empty()).then(|| Cell::new(Tone::Faint, why));
     labels_note(&node.labels).into_iter().chain(why).collect()
 }
 

@@ -130,8 +130,19 @@ fn voter_reason(
         |other: &NodeRecord| precedence(other) > precedence(node) && !voters.contains(&other.id);
     match (alone_in_zone, input.nodes.values().any(idle)) {
         (Some(zone), _) => format!("{role}, zone {zone} has no other voter"),
-        (None, false) => format!("{role}, there are not enough directors"),
+        (None, false) => seat(input, voters, node),
         (None, true) => role.to_owned(),
+    }
+}
+
+/// Names the seat that a node fills after the directors: `third voter`.
+fn seat(input: &MembershipInput, voters: &BTreeSet<NodeId>, node: &NodeRecord) -> String {
+    let is_ahead =
+        |other: &&NodeRecord| (precedence(other), &node.name) > (precedence(node), &other.name);
+    let ahead = voters.iter().filter_map(|id| record(input, *id)).filter(is_ahead).count();
+    match ["first", "second", "third", "fourth", "fifth"].get(ahead) {
+        Some(nth) => format!("{nth} voter"),
+        None => format!("voter number {}", ahead + 1),
     }
 }
 
@@ -165,7 +176,7 @@ fn enough_others(input: &MembershipInput, voters: &BTreeSet<NodeId>, node: &Node
     };
     let full = voters.len() >= wanted_voters(input);
     if full && wanted_voters(input) < max_voters_for(input.nodes.len()) {
-        return format!("{others}, and with more voters the quorum would depend on real servers");
+        return format!("{others}, which is enough");
     }
     match (full, input.on_probation.contains(&node.name)) {
         (false, true) => format!("{others}, and it only recently came back"),

@@ -541,8 +541,8 @@ fn voter_reasons_are_explained() {
     let six =
         Case { nodes: "d1 d2 r3 w4 r5 r6", voters: &[&[1, 2, 3, 4, 5]], learners: &[6], ..STABLE };
     assert_eq!(reason(&six, 1), "votes: director");
-    assert_eq!(reason(&six, 3), "votes: real server, there are not enough directors");
-    assert_eq!(reason(&six, 4), "votes: witness, there are not enough directors");
+    assert_eq!(reason(&six, 3), "votes: fourth voter");
+    assert_eq!(reason(&six, 4), "votes: third voter");
     assert_eq!(
         reason(&six, 6),
         "does not vote: five others do, and one more would not tolerate more failures"
