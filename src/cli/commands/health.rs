@@ -23,7 +23,7 @@ struct Report {
 pub(super) async fn run(args: &Args, opts: &HealthArgs) -> ExitCode {
     let report = match status(args, opts).await {
         Ok(status) => Report::from_status(status, opts.service.as_ref()),
-        Err(failure) => Report::unknown(failure.lines.join("; ")),
+        Err(failure) => Report::from_failure(&failure),
     };
     report.print(opts.json)
 }
@@ -67,6 +67,12 @@ impl Report {
 
     fn unknown(summary: String) -> Self {
         Self { health: Health::Unknown, summary, conditions: Vec::new() }
+    }
+
+    /// Leaves out the excerpts of a file, which need lines of their own.
+    fn from_failure(failure: &CommandFailure) -> Self {
+        let lines = failure.lines.iter().filter_map(|text| text.lines().next());
+        Self::unknown(lines.collect::<Vec<_>>().join("; "))
     }
 
     fn from_status(mut status: Status, service: Option<&ServiceName>) -> Self {
@@ -131,6 +137,14 @@ mod tests {
             let has_totals = report.summary.starts_with("5 nodes");
             assert_eq!(has_totals, report.health == Health::Ok, "{name}: {}", report.summary);
         }
+    }
+
+    #[test]
+    fn broken_agent_file_is_reported_without_its_excerpt() {
+        let lines = ["a.toml has 1 problem", "a.toml:1:1: unknown key\n  sokcet = 1\n  ^"];
+        let failure = CommandFailure { exit: Exit::Invalid, lines: lines.map(String::from).into() };
+        let summary = Report::from_failure(&failure).summary;
+        assert_eq!(summary, "a.toml has 1 problem; a.toml:1:1: unknown key");
     }
 
     #[test]

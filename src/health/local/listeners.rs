@@ -90,8 +90,7 @@ impl ListenerStates {
                 (Some(false), Some(SocketState::Listening)) => {
                     let report = Observation {
                         state: HealthState::Down,
-                        reason: format!("no process listens on {} any more", service.addresses[0])
-                            .into(),
+                        reason: format!("no process listens on {}", service.addresses[0]).into(),
                         weight: None,
                         since_unix_ms: unix_ms(now.unix),
                         fingerprint: service.fingerprint,
