@@ -26,7 +26,7 @@ expect "$first logs its new fitness" logged 'director is degraded for a VIP grou
 expect "$first still has all servers in rotation" sends_to_all "$first"
 expect "$second has all servers in rotation" sends_to_all "$second"
 expect_eq "verdicts" "$(status "$second" '[.services[0].servers[].verdict] | join(" ")')" "up up up"
-show_output on "$first" lvs-agent status
+show_output on "$first" lvs-agent status --verbose
 expect "its status reports it" grep -q "$first is degraded (fitness 1 of 1000): reaches 0 of 3 servers of http" "$SCRATCH/last-output"
 collect probe
 figure failed_requests "$(value failed "$LINE")"

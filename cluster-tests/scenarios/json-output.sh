@@ -28,7 +28,7 @@ echo "== Traffic and names"
 start probe on c probe http "http://$VIP/" --every 50 --for 60
 start long on c probe tcp "$VIP:80" --connections 6 --every 1000 --for 60
 sleep 6
-show_output on r1 lvs-agent status
+show_output on r1 lvs-agent status --verbose
 expect "status shows a server's connections and rate" grep -qE '^  r2 .* ready +[1-9][0-9]* +[1-9][0-9]* +[0-9.]+ k?B' last-output
 expect "and the service's" grep -qE '^  traffic: [6-9] connections, [1-9][0-9]* new/s' last-output
 prints '[.nodes[].name, .services[].servers[].name] == ["r2", "r2"]' d1 status r2

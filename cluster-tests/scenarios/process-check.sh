@@ -21,7 +21,7 @@ expect "the cluster serves" wait_until 20 serves
 for n in 1 2 3; do begins r$n; done
 rules "pidfile = \"$PIDFILE\"" >"$SCRATCH/process.toml"
 expect "the configuration is applied" show_output on d1 lvs-agent apply "$SCRATCH/process.toml"
-expect "explain names the process" wait_until 5 explain_shows r1 "r1 (local): up .*the process of $PIDFILE is running"
+expect "explain names the process" wait_until 5 explain_shows r1 "r1 (its own agent): up .*the process of $PIDFILE is running"
 expect "all servers are in rotation" wait_until 10 serves
 
 # Kill the process at a different point of the check interval each time.
@@ -43,7 +43,7 @@ for victim in r1 r2 r3; do
     sleep 3
     expect "stopping the agent does not clear the verdict" is_judged r1 down
     start-agent r1
-    expect "a restarted agent reports it down again" wait_until 10 explain_shows r1 "r1 (local): down"
+    expect "a restarted agent reports it down again" wait_until 10 explain_shows r1 "r1 (its own agent): down"
     expect "and r1 is still down" is_judged r1 down
   fi
   begins $victim
@@ -55,7 +55,7 @@ expect_le isolated_ms.max $worst 100
 # Lookup by name, and an invalid configuration.
 rules 'name = "web"' >"$SCRATCH/name.toml"
 expect "a name is applied" show_output on d1 lvs-agent apply "$SCRATCH/name.toml"
-expect "a process is found by its name" wait_until 5 explain_shows r2 "r2 (local): up .*web is running"
+expect "a process is found by its name" wait_until 5 explain_shows r2 "r2 (its own agent): up .*web is running"
 rules 'name = "nobody"' >"$SCRATCH/nobody.toml"
 show_output on d1 lvs-agent apply "$SCRATCH/nobody.toml"
 expect "a missing process marks the server down" wait_until 5 is_judged r2 down

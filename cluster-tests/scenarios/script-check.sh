@@ -71,7 +71,7 @@ is_in() { wait-pool "$1" d1 d2 --within 40; }
 echo fail >$BOARD/r1
 expect "r1 is isolated when its script fails" is_out r1
 sleep 1
-show_output on d2 lvs-agent status
+show_output on d2 lvs-agent status --verbose
 expect "status shows the script's first line" grep -q 'exit 2: replica is 40 s behind' "$SCRATCH/last-output"
 expect "status shows the check" grep -q 'script check-web --depth <redacted> every 1s' "$SCRATCH/last-output"
 rm $BOARD/r1
@@ -151,7 +151,7 @@ on d2 chmod g+w /etc/lvs-agent/checks/check-web
 decided_without_d2 "not safe" 'is writable by users other than root: chmod go-w'
 on d2 sh -c 'chmod g-w /etc/lvs-agent/checks/check-web && mv /etc/lvs-agent/checks/check-web /etc/lvs-agent/checks/elsewhere'
 decided_without_d2 "missing" 'put the script there'
-show_output on d1 lvs-agent status
+show_output on d1 lvs-agent status --verbose
 expect "status names the checker that cannot run it" grep -qE 'd2 cannot run the check for [0-9a-z ]+: /etc/lvs-agent/checks/check-web does not exist' "$SCRATCH/last-output"
 # If only one checker can run it, that one decides.
 for host in r1 r3; do on $host mv /etc/lvs-agent/checks/check-web /etc/lvs-agent/checks/elsewhere; done

@@ -26,7 +26,7 @@ follows drain r1 0
 start drained on c probe http "http://$VIP/" --every 20 --for 2
 collect drained
 expect_eq "requests to a drained server" "$(requests r1 "$LINE")" 0
-expect "explain names the file" wait_until 5 explain_shows r1 "r1 .local.: up .*drained by /run/lvs-agent/serving"
+expect "explain names the file" wait_until 5 explain_shows r1 "r1 .its own agent.: up .*drained by /run/lvs-agent/serving"
 expect "explain shows the weight" explain_shows r1 "0 set by its own agent, 10 in the cluster file"
 on d1 lvs-agent status
 set_override r1 serving "weight 30%"

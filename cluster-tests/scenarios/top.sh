@@ -60,7 +60,13 @@ crash-web r2
 shows "its state" '^ +r2 .* out +down'
 shows "the problem" '^WARNING: .*r2'
 shows "the event" 'server-down +http/r2'
+shows "it comes first" 'Services, problems first'
+expect_eq "the first server" "$(screen | awk '/10.0.0.2[123]:80 +(in|out)/ { print $1; exit }')" r2
 screen
+press f
+shows "a folded service names it" '\+ http .* down: r2'
+expect "and hides its servers" not has '10.0.0.23:80'
+press f
 press / r 2 Enter
 shows "the filter" 'Services, matching r2'
 expect "it hides the other servers" not has '10.0.0.23:80'

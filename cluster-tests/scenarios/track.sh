@@ -43,7 +43,7 @@ rm $BOARD/full $BOARD/load
 on "$second" ip link set uplink up
 touch $BOARD/drain
 expect "without a weight it is the last resort, at once" wait_until 5 fitness_is "$first" "$second 1 track drain fails: $BOARD/drain exists"
-show_output on "$second" lvs-agent status
+show_output on "$second" lvs-agent status --verbose
 expect "its status reports it" grep -q "$second is degraded (fitness 1 of 1000): track drain fails" "$SCRATCH/last-output"
 rm $BOARD/drain
 expect "it is fit again" wait_until 20 fitness_is "$first" ""

@@ -395,6 +395,10 @@ pub struct DegradedDirector {
     pub fitness: u16,
     /// The reasons, in one line.
     pub why: String,
+    /// True if it is only copying the open connections, and has not been at it for longer than
+    /// usual.
+    #[serde(default)]
+    pub starting: bool,
 }
 
 /// A real server that lacks a VIP it should have.

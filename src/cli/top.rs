@@ -11,7 +11,7 @@ use lvs_api::{
 };
 use lvs_model::{Event, VipName};
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
-use rows::RowId;
+use rows::{Folds, RowId};
 use std::{collections::VecDeque, time::Duration};
 
 /// More than any terminal shows.
@@ -75,6 +75,7 @@ pub(crate) struct Top {
     pub(crate) order: Order,
     pub(crate) mode: Mode,
     pub(crate) notice: Option<Notice>,
+    folds: Folds,
     interval: Duration,
     updated_at: Duration,
     /// The error of the last update, if it failed.
@@ -87,12 +88,13 @@ pub(crate) struct Top {
 impl Top {
     pub(crate) fn new(status: Status, interval: Duration) -> Self {
         Self {
+            folds: Folds::new(&status),
             status,
             rates: VecDeque::new(),
             events: Vec::new(),
             events_caveat: None,
             filter: String::new(),
-            order: Order::Name,
+            order: Order::Problems,
             mode: Mode::Table,
             notice: None,
             interval,
@@ -139,11 +141,15 @@ impl Top {
 
     /// Returns the VIP groups, then the services with their servers, and the selected index.
     pub(crate) fn rows(&self) -> (Vec<Row<'_>>, usize) {
-        let rows = rows::list(&self.status, &self.filter, self.order);
+        let rows = rows::list(&self.status, &self.filter, self.order, &self.folds);
         let found =
             self.selected.as_ref().and_then(|id| rows.iter().position(|row| row.id() == *id));
         let cursor = found.unwrap_or(self.position.min(rows.len().saturating_sub(1)));
         (rows, cursor)
+    }
+
+    pub(crate) fn is_folded(&self, service: &ServiceStatus) -> bool {
+        self.folds.hides(&service.name, &self.filter)
     }
 
     pub(crate) fn press(&mut self, key: KeyEvent) -> Option<Effect> {
@@ -179,7 +185,7 @@ impl Top {
                 self.mode = Mode::Filter;
                 self.filter.pop();
             }
-            (Mode::Filter, KeyCode::Esc) => self.filter.clear(),
+            (Mode::Filter, KeyCode::Esc) => self.clear_filter(),
             (Mode::Filter | Mode::Help | Mode::Explain { .. }, _) => {}
         }
         None
@@ -211,9 +217,13 @@ impl Top {
                 let next = rows.iter().enumerate().position(is_next);
                 self.select(|_| next.unwrap_or_default());
             }
+            KeyCode::Char(' ') => self.fold(|is_folded| !is_folded),
+            KeyCode::Left => self.fold(|_| true),
+            KeyCode::Right => self.fold(|_| false),
+            KeyCode::Char('f') => self.fold_all(),
             KeyCode::Enter => self.mode = Mode::Explain { scroll: 0 },
             KeyCode::Char('/') => self.mode = Mode::Filter,
-            KeyCode::Esc => self.filter.clear(),
+            KeyCode::Esc => self.clear_filter(),
             KeyCode::Char('o') => self.order = self.order.next(),
             KeyCode::Char('?' | 'h') | KeyCode::F(1) => self.mode = Mode::Help,
             KeyCode::Char('d') => self.ask(propose_drain),
@@ -222,6 +232,46 @@ impl Top {
             _ => {}
         }
         None
+    }
+
+    /// Folds or unfolds the selected row's service.
+    fn fold(&mut self, next: fn(bool) -> bool) {
+        let (rows, cursor) = self.rows();
+        if let Some(Row::Service(service) | Row::Server(service, _)) = rows.get(cursor) {
+            let (name, is_folded) = (service.name.clone(), next(self.is_folded(service)));
+            self.change_folds(|folds| folds.set(name, is_folded));
+        }
+    }
+
+    /// Folds all services, or unfolds them if all are folded.
+    fn fold_all(&mut self) {
+        let is_any_open = self.status.services.iter().any(|service| !self.is_folded(service));
+        self.change_folds(|folds| folds.set_all(is_any_open));
+    }
+
+    /// Keeps the selection. That of a server which gets hidden moves to its service.
+    fn change_folds(&mut self, change: impl FnOnce(&mut Folds)) {
+        if !self.filter.is_empty() {
+            let text = "a filter shows all servers that it finds: clear it with Esc";
+            self.notice = Some(Notice::Failed(text.to_owned()));
+            return;
+        }
+        self.step(0);
+        change(&mut self.folds);
+        if let Some(RowId::Server(service, _)) = &self.selected
+            && self.folds.hides(service, &self.filter)
+        {
+            self.selected = Some(RowId::Service(service.clone()));
+        }
+        self.step(0);
+    }
+
+    /// Keeps a server that the filter has found in view.
+    fn clear_filter(&mut self) {
+        if let Some(RowId::Server(service, _)) = &self.selected {
+            self.folds.set(service.clone(), false);
+        }
+        self.filter.clear();
     }
 
     fn step(&mut self, rows: isize) {

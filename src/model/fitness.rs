@@ -35,6 +35,12 @@ pub struct Degraded {
     pub reason: String,
 }
 
+impl Degraded {
+    /// The reason of a director that lacks the active director's connections. Gossip carries only
+    /// this text, so other releases recognise it by its wording.
+    pub const UNSYNCED: &str = "open connections are not synced yet";
+}
+
 /// The groups for which a director is degraded.
 pub type DegradedGroups = BTreeMap<VipName, Degraded>;
 

@@ -2,7 +2,7 @@
 
 use super::{Explanation, server};
 use crate::{
-    describe::{date, traffic, traffic_caveat},
+    describe::{date, traffic, traffic_caveat, voter_reason},
     status::{NodeStatus, ObservationStatus, Ratings, Rotation, Status, VipStatus},
 };
 
@@ -54,7 +54,10 @@ fn raft(status: &Status, node: &NodeStatus) -> String {
         true => "voter",
         false => "non-voter",
     };
-    if node.voter_why.is_empty() { part.to_owned() } else { format!("{part} ({})", node.voter_why) }
+    match voter_reason(node) {
+        "" => part.to_owned(),
+        reason => format!("{part} ({reason})"),
+    }
 }
 
 /// Describes the node's part in a VIP group, if it has one.

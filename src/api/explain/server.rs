@@ -2,9 +2,12 @@
 
 use super::Explanation;
 use crate::{
-    describe::{age, for_duration, halted, slow_start, traffic, weight, weight_override},
+    describe::{
+        age, down_reason, for_duration, halted, slow_start, traffic, weight, weight_override,
+    },
     status::{
-        ObservationStatus, Rating, Rotation, ServerStatus, ServiceStatus, VerdictStatus, VoteStatus,
+        LocalView, ObservationStatus, Rating, Rotation, ServerStatus, ServiceStatus, VerdictStatus,
+        VoteStatus,
     },
 };
 
@@ -19,11 +22,11 @@ pub fn server(service: &ServiceStatus, server: &ServerStatus) -> Explanation {
         [[weight].into_iter().chain(slow_start(server)).collect::<Vec<_>>().join(", ")],
     );
     out.add("traffic", server.traffic.as_ref().map(traffic));
-    out.add("health", [verdict(service, server)]);
+    out.add("health", [verdict(server)]);
+    out.add("check", server.own_check.clone().or_else(|| service.check.clone()));
     out.add("VIP", [vip(server).to_owned()]);
-    let local = server.local.iter();
-    out.add("local", local.map(|local| format!("{}: {}", observation(local.state), local.reason)));
     out.add("checkers", server.votes.iter().map(|vote| vote_line(server, vote)));
+    out.add("seen from", own_view(server));
     out.add("needs", (server.state == Rotation::Out).then(|| missing(service, server)));
     out
 }
@@ -46,21 +49,32 @@ fn state(server: &ServerStatus) -> String {
 pub(super) fn summary(server: &ServerStatus) -> String {
     match (Rating::of_server(server).0, server.state) {
         (Rating::Critical, _) | (Rating::Warning, Rotation::Out) => {
-            format!("{}: {}", state(server), server.why)
+            let reason = down_reason(server).unwrap_or_else(|| server.why.clone());
+            format!("{}: {reason}", state(server))
         }
         (Rating::Warning | Rating::Paused | Rating::Ok, _) => state(server),
     }
 }
 
-fn verdict(service: &ServiceStatus, server: &ServerStatus) -> String {
-    let check = server.own_check.as_deref().or(service.check.as_deref()).unwrap_or_default();
+fn verdict(server: &ServerStatus) -> String {
     let since = for_duration(server.verdict_age_ms);
     match server.verdict {
-        VerdictStatus::Up => format!("up{since}; check: {check}"),
-        VerdictStatus::Down => format!("down{since}; check: {check}"),
-        VerdictStatus::Undecided => format!("no result yet; check: {check}"),
+        VerdictStatus::Up => format!("up{since}"),
+        VerdictStatus::Down => format!("down{since}"),
+        VerdictStatus::Undecided => "no result yet".to_owned(),
         VerdictStatus::Unchecked => "no health check, so assumed healthy".to_owned(),
     }
+}
+
+/// Describes the responding director's own result, unless its vote already does.
+fn own_view(server: &ServerStatus) -> Option<String> {
+    let LocalView { observer, state, reason } = server.local.as_ref()?;
+    let is_same = |vote: &VoteStatus| {
+        !vote.own && Some(&vote.observer) == observer.as_ref() && vote.state == *state
+    };
+    let name = observer.as_ref().map_or("this node", |node| node.as_str());
+    (!server.votes.iter().any(is_same))
+        .then(|| format!("{name}: {}: {reason}", observation(*state)))
 }
 
 const fn vip(server: &ServerStatus) -> &'static str {
@@ -88,7 +102,11 @@ fn vote_line(server: &ServerStatus, vote: &VoteStatus) -> String {
         VoteStatus { replaced: true, .. } if server.has_deciding_observers() => " (not counted)",
         VoteStatus { .. } => "",
     };
-    format!("{}: {}{since}{stale}: {}", vote.voter(), observation(vote.state), vote.reason)
+    let result = format!("{}: {}{since}{stale}", vote.voter(), observation(vote.state));
+    match vote.state {
+        ObservationStatus::Unknown => result,
+        _ => format!("{result}: {}", vote.reason),
+    }
 }
 
 fn is_up(vote: &VoteStatus) -> bool {

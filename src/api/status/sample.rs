@@ -21,10 +21,11 @@ fn node(text: &str, last: u8, role: Role, reachable: bool) -> NodeStatus {
         roles: Roles::new([role]).expect("one role"),
         version: reachable.then(|| "0.1.0".to_owned()),
         reachable,
-        voter_why: if role == Role::Director {
-            "votes: director"
-        } else {
-            "votes: real server, there are not enough directors"
+        voter_why: match last {
+            21 => "votes: third voter",
+            22 => "votes: fourth voter",
+            23 => "votes: fifth voter",
+            _ => "votes: director",
         }
         .to_owned(),
         zone: None,
@@ -87,7 +88,11 @@ fn server(text: &str, last: u8, votes: Vec<VoteStatus>) -> ServerStatus {
         maintenance: None,
         slow_start: None,
         traffic: None,
-        local: Some(LocalView { state: ObservationStatus::Up, reason: "200 in 1 ms".to_owned() }),
+        local: Some(LocalView {
+            observer: Some(name("d1")),
+            state: ObservationStatus::Up,
+            reason: "200 in 1 ms".to_owned(),
+        }),
         votes,
     }
 }
@@ -102,6 +107,7 @@ pub fn status() -> Status {
     let refused = "connection refused";
     let r1 = ServerStatus {
         local: Some(LocalView {
+            observer: Some(name("d1")),
             state: ObservationStatus::Down,
             reason: "timeout after 500ms".to_owned(),
         }),
@@ -120,7 +126,11 @@ pub fn status() -> Status {
         verdict: VerdictStatus::Down,
         verdict_age_ms: Some(133_000),
         why: "2 of 3 checkers report down: connection refused".to_owned(),
-        local: Some(LocalView { state: ObservationStatus::Down, reason: refused.to_owned() }),
+        local: Some(LocalView {
+            observer: Some(name("d1")),
+            state: ObservationStatus::Down,
+            reason: refused.to_owned(),
+        }),
         ..server(
             "r2",
             22,
@@ -185,6 +195,7 @@ pub fn status() -> Status {
                 node: name("d2"),
                 fitness: 333,
                 why: "reaches 1 of 3 servers of http".to_owned(),
+                starting: false,
             }],
             traffic: [].into(),
             in_place: vec![name("r1"), name("r2")],

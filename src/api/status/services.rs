@@ -163,6 +163,9 @@ pub struct ServerStatus {
 /// A director's own observation of a server.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct LocalView {
+    /// The responding node. `None` from older agents.
+    #[serde(default)]
+    pub observer: Option<NodeName>,
     pub state: ObservationStatus,
     /// The result of the last probe.
     pub reason: String,
@@ -226,6 +229,10 @@ impl ServerStatus {
 impl VoteStatus {
     /// The source of the vote, for display.
     pub fn voter(&self) -> String {
-        if self.own { format!("{} (local)", self.observer) } else { self.observer.to_string() }
+        if self.own {
+            format!("{} (its own agent)", self.observer)
+        } else {
+            self.observer.to_string()
+        }
     }
 }

@@ -13,7 +13,8 @@ pub struct State {
     pub ratings: [Rating; 4],
 }
 
-fn healthy() -> Status {
+/// Five nodes and one service, without any problem.
+pub fn healthy() -> Status {
     let mut status = sample::status();
     status.nodes.iter_mut().for_each(|node| node.reachable = true);
     status.nodes[3..].iter_mut().for_each(|node| node.voter = false);

@@ -18,6 +18,10 @@ pub struct StatusArgs {
     /// Show each checker's result for each server, as a table.
     #[arg(long, conflicts_with = "json")]
     pub matrix: bool,
+    /// Also show each checker's vote, the health checks, the reason why each node votes, the Raft
+    /// term, key IDs and advice.
+    #[arg(short, long)]
+    pub verbose: bool,
     /// Also show advice on the cluster's design and on its kernels.
     #[arg(long)]
     pub advice: bool,
@@ -69,14 +73,17 @@ pub struct VersionArgs {
 }
 
 pub(super) const STATUS_HELP: &str = "\
-Shows the cluster as this node sees it: members, active directors, services, servers, traffic, \
-health check votes, Raft voters and keys. Works on any node, with or without quorum. The first line \
-summarises the cluster's health. For a matching exit code, use `lvs-agent health`.
+Shows the cluster as this node sees it: its health, then problems, VIP groups, services and nodes. \
+Works on any node, with or without quorum. The first line starts with OK, WARNING, CRITICAL or \
+UNKNOWN, or with STARTING while a new service or director gets ready. For a matching exit code, use \
+`lvs-agent health`.
 
 Examples:
   lvs-agent status
   lvs-agent status http     # a service
-  lvs-agent status d1       # a node
+  lvs-agent status lb1      # a node
+  lvs-agent status 10.0.0.22:80
+  lvs-agent status --verbose
   lvs-agent status --watch
   lvs-agent status --watch 0.5
   lvs-agent status --json | jq -r '.vips[] | .name + \" \" + .holder'
@@ -95,9 +102,9 @@ Examples:
   lvs-agent top http --interval 5
   lvs-agent --server 10.0.0.11:7443 --cert alice.pem top
 
-Select a row with the arrow keys. Enter explains it, d drains a server, e enables it, and s moves \
-a VIP group to another director. Each change asks for confirmation first. ? lists all keys, and q \
-quits.";
+Problems come first. Select a row with the arrow keys. Enter explains it, Space folds or unfolds a \
+service, d drains a server, e enables it, and s moves a VIP group to another director. Each change \
+asks for confirmation first. ? lists all keys, and q quits.";
 
 pub(super) const VERIFY_HELP: &str = "\
 Checks the network setup of every node, without changing anything. Each problem names the machine \
@@ -105,7 +112,7 @@ and the fix.
 
 Examples:
   lvs-agent verify
-  lvs-agent verify --node d2
+  lvs-agent verify --node lb2
   lvs-agent verify --json | jq -r '.problems[] | .on + \": \" + .what'
 
 Checks:

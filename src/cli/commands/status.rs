@@ -9,6 +9,7 @@ use super::{
 use crate::{CommandFailure, Exit, args::StatusArgs, render, terminal};
 use lvs_api::{Client, Status};
 use lvs_model::ServerSelector;
+use ratatui::crossterm::terminal::window_size;
 use std::{
     io::{IsTerminal, stdout},
     pin::pin,
@@ -54,8 +55,19 @@ fn render_text(status: &Status, args: &StatusArgs) -> String {
     if args.matrix && status.cluster.is_some() {
         render::matrix(status, palette())
     } else {
-        render::status(status, args.advice, palette())
+        let view = render::StatusView {
+            verbose: args.verbose,
+            advice: args.advice || args.verbose,
+            ..render::StatusView::new(terminal_columns(), palette())
+        };
+        render::status(status, view)
     }
+}
+
+fn terminal_columns() -> Option<usize> {
+    let size = stdout().is_terminal().then(window_size)?.ok()?;
+    // A serial line reports no size.
+    Some(size.columns.into()).filter(|columns| *columns > 0)
 }
 
 async fn follow_json(

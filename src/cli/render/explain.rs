@@ -168,8 +168,8 @@ mod tests {
             "{rendered}"
         );
         assert!(rendered.ends_with("  needs     `lvs-agent enable http/r1`\n"), "{rendered}");
-        let shown = super::super::status(&status, false, Palette { colours: false });
-        assert!(shown.lines().any(|line| line.trim() == "drained, 3 connections"), "{shown}");
+        let shown = crate::render::status(&status, crate::render::StatusView::new(None, PLAIN));
+        assert!(shown.lines().any(|line| line.ends_with(":80  drained, 3 connections")), "{shown}");
     }
 
     #[test]

@@ -21,7 +21,8 @@ impl<T: Into<String>> From<T> for Cell {
     }
 }
 
-/// A row of cells, with notes printed below it.
+/// A row of cells, with notes printed below it. If it has fewer cells than the table has columns,
+/// the last one spans the rest, and is not clipped.
 #[derive(Clone, Debug)]
 pub(super) struct Row {
     pub(super) cells: Vec<Cell>,
@@ -43,6 +44,17 @@ const NOTE_INDENT: usize = 2;
 impl Grid {
     /// Renders the table, indented by `indent` and at most `width` columns wide.
     pub(super) fn lines(&self, indent: usize, width: usize, palette: Palette) -> Vec<String> {
+        self.lines_with_notes(indent, width, width, palette)
+    }
+
+    /// Like [`Grid::lines`], but wraps the notes to their own width.
+    pub(super) fn lines_with_notes(
+        &self,
+        indent: usize,
+        width: usize,
+        note_width: usize,
+        palette: Palette,
+    ) -> Vec<String> {
         let widths = self.widths(width - indent);
         let header: Vec<Cell> =
             self.headers.iter().map(|header| Cell::new(Tone::Faint, *header)).collect();
@@ -50,15 +62,16 @@ impl Grid {
         for row in &self.rows {
             lines.push(line(&row.cells, &widths, indent, palette));
             for note in &row.notes {
-                lines.extend(note_lines(note, indent + NOTE_INDENT, width, palette));
+                lines.extend(note_lines(note, indent + NOTE_INDENT, note_width, palette));
             }
         }
         lines
     }
 
-    /// Returns true if no cell needs clipping in `width` columns.
-    pub(super) fn fits(&self, width: usize) -> bool {
-        self.widths(width) == self.widths(usize::MAX)
+    /// Returns the position at which a column starts in [`Grid::lines`].
+    pub(super) fn start_of(&self, column: usize, indent: usize, width: usize) -> usize {
+        let before = self.widths(width - indent).into_iter().take(column);
+        indent + before.map(|width| width + GAP).sum::<usize>()
     }
 
     fn widths(&self, available: usize) -> Vec<usize> {
@@ -67,6 +80,7 @@ impl Grid {
                 let cells = self
                     .rows
                     .iter()
+                    .filter(|row| !spans(&row.cells, column, self.headers.len()))
                     .filter_map(|row| row.cells.get(column))
                     .map(|cell| columns(&cell.text));
                 cells.chain([columns(self.headers[column])]).max().unwrap_or_default()
@@ -81,6 +95,10 @@ impl Grid {
         }
         widths
     }
+}
+
+fn spans(cells: &[Cell], column: usize, columns: usize) -> bool {
+    column + 1 == cells.len() && cells.len() < columns
 }
 
 /// Wraps a note with a hanging indent.
@@ -101,6 +119,10 @@ pub(super) fn note_lines(
 fn line(cells: &[Cell], widths: &[usize], indent: usize, palette: Palette) -> String {
     let mut line = " ".repeat(indent);
     for (number, (cell, width)) in cells.iter().zip(widths).enumerate() {
+        if spans(cells, number, widths.len()) {
+            line.push_str(&palette.paint(cell.tone, &cell.text));
+            break;
+        }
         let shown = clip(&cell.text, *width);
         let padding = width - columns(&shown);
         line.push_str(&palette.paint(cell.tone, &shown));

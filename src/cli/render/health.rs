@@ -1,15 +1,15 @@
-//! Shows overall health and conditions, for `status` and `health`.
+//! Words the overall health, for `status`, `health` and `top`.
 
 use super::{
-    WIDTH,
-    grid::{Cell, note_lines},
-    text::{Palette, Tone, clean, clip},
+    grid::Cell,
+    text::{Tone, clean, clip_words, columns},
 };
-use lvs_api::status::{Health, PoolCounts, Rating, Status};
-use lvs_model::{Condition, NodeName, Severity};
+use lvs_api::{
+    describe::starting,
+    status::{Health, PoolCounts, Rating, Status},
+};
+use lvs_model::{Condition, NodeName, Severity, state::join_abbreviated};
 use std::collections::BTreeSet;
-
-const INDENT: usize = 2;
 
 pub(super) fn label(health: Health) -> (&'static str, Tone) {
     match health {
@@ -28,44 +28,78 @@ pub(super) const fn rating_tone(rating: Rating) -> Tone {
     }
 }
 
+pub(super) fn severity_tone(severity: Severity) -> Tone {
+    if severity == Severity::Critical { Tone::Bad } else { Tone::Warn }
+}
+
 /// Summarises the worst condition and the number of others, or the cluster's totals if healthy.
 pub(crate) fn health_summary(status: &Status) -> String {
-    let mut problems =
-        status.conditions.iter().filter(|condition| condition.severity > Severity::Info);
-    match (problems.next(), problems.count()) {
-        (Some(worst), 0) => worst.message.clone(),
-        (Some(worst), more) => format!("{} (and {more} more)", worst.message),
-        (None, _) if status.health == Health::Unknown => {
-            format!(
-                "the agent of {} (version {}) does not report health: upgrade it",
-                status.this, status.version
-            )
+    match starting(status) {
+        Some(awaited) => format!("starting: {awaited}"),
+        None => worst(status) + &others(status),
+    }
+}
+
+/// The first line of `status` and `top`. A long message is cut, but never the count after it.
+pub(super) fn headline(status: &Status, width: usize) -> Cell {
+    let ((label, tone), message, count) = match starting(status) {
+        Some(awaited) => (("STARTING", Tone::Warn), awaited, String::new()),
+        None => (label(status.health), worst(status), others(status)),
+    };
+    let room = width.saturating_sub(columns(label) + ": ".len() + columns(&count));
+    Cell::new(tone, format!("{label}: {}{count}", clip_words(&clean(&message), room)))
+}
+
+fn problems(status: &Status) -> impl Iterator<Item = &Condition> {
+    status.conditions.iter().filter(|condition| condition.severity > Severity::Info)
+}
+
+fn others(status: &Status) -> String {
+    match problems(status).count() {
+        0 | 1 => String::new(),
+        count => format!(" (and {} more)", count - 1),
+    }
+}
+
+fn worst(status: &Status) -> String {
+    let unheld = status.vips.iter().filter(|vip| vip.why_unheld.is_some());
+    let unheld: Vec<_> = unheld.map(|vip| &vip.name).collect();
+    match problems(status).next() {
+        Some(worst) => worst.message.clone(),
+        None if status.health == Health::Unknown => format!(
+            "the agent of {} (version {}) does not report health: upgrade it",
+            status.this, status.version
+        ),
+        // The condition is not a problem before a failover has had its time.
+        None if !unheld.is_empty() => {
+            format!("waiting for a director to take VIP {}", join_abbreviated(&unheld))
         }
-        (None, _) => {
-            let PoolCounts { services, servers, servers_in } = status.counts;
-            let plural = |count: usize, noun: &str| {
-                format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
-            };
-            let (nodes, groups) =
-                (plural(status.nodes.len(), "node"), plural(status.vips.len(), "VIP group"));
-            let totals = if status.is_vip_only() {
-                format!("{nodes}, {groups}")
-            } else {
-                format!(
-                    "{nodes}, {groups}, {}, {servers_in} of {} in rotation",
-                    plural(services, "service"),
-                    plural(servers, "server")
-                )
-            };
-            let bgp_groups = status.vips.iter().filter(|vip| !vip.bgp.is_empty());
-            let announcing: BTreeSet<_> =
-                bgp_groups.flat_map(|vip| &vip.holders).map(NodeName::as_str).collect();
-            if announcing.is_empty() {
-                totals
-            } else {
-                format!("{totals}, announced by {}", Vec::from_iter(announcing).join(" "))
-            }
-        }
+        None => totals(status),
+    }
+}
+
+fn totals(status: &Status) -> String {
+    let PoolCounts { services, servers, servers_in } = status.counts;
+    let plural =
+        |count: usize, noun: &str| format!("{count} {noun}{}", if count == 1 { "" } else { "s" });
+    let (nodes, groups) =
+        (plural(status.nodes.len(), "node"), plural(status.vips.len(), "VIP group"));
+    let totals = if services == 0 && status.services.is_empty() {
+        format!("{nodes}, {groups}")
+    } else {
+        format!(
+            "{nodes}, {groups}, {}, {servers_in} of {} in rotation",
+            plural(services, "service"),
+            plural(servers, "server")
+        )
+    };
+    let bgp_groups = status.vips.iter().filter(|vip| !vip.bgp.is_empty());
+    let announcing: BTreeSet<_> =
+        bgp_groups.flat_map(|vip| &vip.holders).map(NodeName::as_str).collect();
+    if announcing.is_empty() {
+        totals
+    } else {
+        format!("{totals}, announced by {}", Vec::from_iter(announcing).join(" "))
     }
 }
 
@@ -84,44 +118,6 @@ pub(crate) fn plugin_line(health: Health, summary: &str, conditions: &[Condition
     format!("{}: {}{data}\n", label(health).0, clean(summary).replace('|', "/"))
 }
 
-/// The first line of `status`, cut to the width of the tables.
-pub(super) fn first_line(status: &Status, palette: Palette) -> String {
-    let (label, tone) = label(status.health);
-    palette.paint(tone, &clip(&format!("{label}: {}", clean(&health_summary(status))), WIDTH))
-}
-
-/// The lines of the section PROBLEMS.
-pub(super) fn problem_lines(status: &Status, palette: Palette) -> Vec<String> {
-    if status.conditions.is_empty() {
-        return status.problems.iter().flat_map(|text| lines(Tone::Bad, text, palette)).collect();
-    }
-    let problems = status.conditions.iter().filter(|condition| condition.severity > Severity::Info);
-    let tone = |condition: &Condition| {
-        if condition.severity == Severity::Critical { Tone::Bad } else { Tone::Warn }
-    };
-    problems
-        .flat_map(|problem| {
-            lines(tone(problem), &format!("{}: {problem}", problem.severity), palette)
-        })
-        .collect()
-}
-
-/// The lines of the section NOTES. Standing advice is shown only on request.
-pub(super) fn info_lines(status: &Status, with_advice: bool, palette: Palette) -> Vec<String> {
-    if status.conditions.is_empty() {
-        return status.notes.iter().flat_map(|text| lines(Tone::Plain, text, palette)).collect();
-    }
-    let notes = status.conditions.iter().filter(|condition| condition.severity == Severity::Info);
-    notes
-        .filter(|note| with_advice || !note.advice)
-        .flat_map(|note| lines(Tone::Plain, &note.to_string(), palette))
-        .collect()
-}
-
-fn lines(tone: Tone, text: &str, palette: Palette) -> Vec<String> {
-    note_lines(&Cell::new(tone, clean(text)), INDENT, WIDTH, palette)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -138,10 +134,16 @@ mod tests {
     }
 
     #[test]
-    fn advice_is_shown_on_request() {
-        let shown = |with_advice| {
-            info_lines(&sample::status(), with_advice, Palette { colours: false }).concat()
-        };
-        assert!(shown(false).is_empty() && shown(true).contains("quorum depends on real servers"));
+    fn long_headline_ends_between_words_and_keeps_its_count() {
+        let mut status = sample::status();
+        status.conditions[0].message = "service http fails through its VIP: timeout".to_owned();
+        status.conditions.extend(vec![status.conditions[0].clone(); 2]);
+        for (width, expected) in [
+            (65, "WARNING: service http fails through its VIP: timeout (and 2 more)"),
+            (64, "WARNING: service http fails through its VIP… (and 2 more)"),
+            (46, "WARNING: service http fails… (and 2 more)"),
+        ] {
+            assert_eq!(headline(&status, width).text, expected);
+        }
     }
 }

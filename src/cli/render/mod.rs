@@ -41,7 +41,7 @@ pub(super) use plan::{applied, deadline, notes, plan, warnings};
 pub(super) use security::{
     barred, cluster_created, director_gone, identities, identity, nodes, replaces_ca, token, tokens,
 };
-pub(super) use status::status;
+pub(super) use status::{StatusView, status};
 pub(super) use switchover::moves;
 pub(super) use takeover::{KernelDifference, NextJoin, Takeover, takeover_plan, takeover_result};
 pub(super) use text::Palette;

@@ -66,6 +66,19 @@ pub(super) fn clip(text: &str, width: usize) -> String {
     format!("{}…", &text[..end.unwrap_or(0)])
 }
 
+/// Like [`clip`], but cuts between words, unless even the first is too long.
+pub(super) fn clip_words(text: &str, width: usize) -> String {
+    if columns(text) <= width {
+        return text.to_owned();
+    }
+    let gaps =
+        text.match_indices(' ').map(|(at, _)| text[..at].trim_end_matches([' ', ':', ';', ',']));
+    match gaps.take_while(|start| columns(start) < width).last() {
+        Some(start) if !start.is_empty() => format!("{start}…"),
+        _ => clip(text, width),
+    }
+}
+
 /// Wraps `text` to `width` columns. Longer words are clipped.
 pub(super) fn wrap(text: &str, width: usize) -> Vec<String> {
     let mut lines: Vec<String> = Vec::new();

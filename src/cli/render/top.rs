@@ -3,16 +3,16 @@
 use super::{
     event,
     grid::Cell,
-    health::{health_summary, label, rating_tone},
+    health::{headline, label, rating_tone, severity_tone},
     status::{TRAFFIC_HEADERS, state_cells, traffic_cells},
     text::{Palette, Tone, age, clean, clip, columns, timestamp, wrap},
 };
 use crate::top::{MAX_RATES, Mode, Notice, Order, Row, Top};
 use lvs_api::{
     Status,
-    describe::{bytes, joined, traffic, traffic_caveat, weight},
+    describe::{bytes, down_reason, joined, traffic, traffic_caveat, weight},
     explain::{self, Explanation},
-    status::{Rotation, VerdictStatus},
+    status::{Rating, Rotation, ServiceStatus, VerdictStatus},
 };
 use lvs_model::{Event, Severity};
 use ratatui::{
@@ -22,7 +22,7 @@ use ratatui::{
     text::{Line, Span},
     widgets::{Block, Borders, Clear, Padding, Paragraph, Sparkline},
 };
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 /// The smallest screen that fits a question and a few rows.
 const MIN_SIZE: (u16, u16) = (60, 14);
@@ -33,19 +33,31 @@ const LABEL_WIDTH: usize = 12;
 /// No column is clipped below this.
 const MIN_COLUMN: usize = 8;
 
-const FOOTER: &str =
-    "? help  q quit  Enter explain  d drain  e enable  s switchover  / filter  o sort";
+/// The footer shows as many of these as fit.
+const HINTS: [&str; 9] = [
+    "? help",
+    "q quit",
+    "Enter explain",
+    "Space fold",
+    "d drain",
+    "e enable",
+    "/ filter",
+    "o sort",
+    "s switchover",
+];
 
-const KEYS: [(&str, &str); 10] = [
+const KEYS: [(&str, &str); 12] = [
     ("Up, Down", "select a row; also k and j, Page Up and Page Down, Home and End"),
     ("Tab", "select the next service"),
     ("Enter", "explain the selected VIP group, service or server"),
+    ("Space", "fold or unfold the selected service; also Left and Right"),
+    ("f", "fold or unfold all services"),
     ("d", "drain the selected server"),
     ("e", "enable the selected server"),
     ("s", "move the selected row's VIP group to another director"),
     ("/", "filter by name or address"),
     ("Esc", "clear the filter"),
-    ("o", "sort by name, by problems or by traffic"),
+    ("o", "sort by problems, by traffic or by name"),
     ("q", "quit"),
 ];
 
@@ -73,7 +85,11 @@ pub(crate) fn top(frame: &mut Frame<'_>, top: &Top, now: Duration, palette: Pale
     let [head, problems_area, vips_area, services_area, events_area, footer_area] =
         Layout::vertical(heights.map(|height| Constraint::Length(to_u16(height)))).areas(area);
     screen.header(head, now);
-    let inner = screen.pane(problems_area, &format!("Problems ({})", problems.len()));
+    let title = match problems_height.saturating_sub(1) {
+        shown if shown < problems.len() => format!("Problems ({shown} of {})", problems.len()),
+        all => format!("Problems ({all})"),
+    };
+    let inner = screen.pane(problems_area, &title);
     screen.lines(inner, problems.into_iter().map(|problem| vec![problem]));
     screen.table(
         vips_area,
@@ -113,23 +129,29 @@ impl Screen<'_, '_> {
         }
     }
 
-    /// All text from the agent passes through here, and is made harmless.
-    fn line(&self, cells: Vec<Cell>) -> Line<'static> {
-        cells
-            .into_iter()
-            .map(|cell| Span::styled(clean(&cell.text), self.style(cell.tone)))
-            .collect()
+    /// All text from the agent passes through here, and is made harmless. A line that exceeds
+    /// `width` ends in `…`.
+    fn line(&self, cells: Vec<Cell>, width: u16) -> Line<'static> {
+        let texts: Vec<String> = cells.iter().map(|cell| clean(&cell.text)).collect();
+        let shown = clip(texts.concat().trim_end(), width.into());
+        let mut rest = shown.chars();
+        let span = |(text, cell): (&String, &Cell)| {
+            let part: String = rest.by_ref().take(text.chars().count()).collect();
+            Span::styled(part, self.style(cell.tone))
+        };
+        texts.iter().zip(&cells).map(span).collect()
     }
 
     fn lines(&mut self, area: Rect, lines: impl IntoIterator<Item = Vec<Cell>>) {
         for (row, cells) in area.rows().zip(lines) {
-            self.frame.render_widget(self.line(cells), row);
+            self.frame.render_widget(self.line(cells, row.width), row);
         }
     }
 
     /// Draws a rule with a title, and returns the area below it.
     fn pane(&mut self, area: Rect, title: &str) -> Rect {
-        let title = self.line(vec![Cell::new(Tone::Strong, format!("{title} "))]);
+        let mut title = self.line(vec![Cell::new(Tone::Strong, title)], area.width);
+        title.push_span(" ");
         let block = Block::new().borders(Borders::TOP).title(title);
         let inner = block.inner(area);
         self.frame.render_widget(block, area);
@@ -143,10 +165,7 @@ impl Screen<'_, '_> {
                 let since = age(since.as_secs().max(1) * 1000);
                 Cell::new(Tone::Bad, format!("STALE for {since}: {reason}"))
             }
-            None => {
-                let (name, tone) = label(status.health);
-                Cell::new(tone, format!("{name}: {}", health_summary(status)))
-            }
+            None => headline(status, area.width.into()),
         };
         let [first_row, second_row, third_row] =
             Layout::vertical([Constraint::Length(1); 3]).areas(area);
@@ -198,12 +217,12 @@ impl Screen<'_, '_> {
         let headers = headers.iter().chain(&TRAFFIC_HEADERS).chain(&["OUT/S", ""]);
         let mut table: Vec<Vec<Cell>> =
             vec![headers.map(|header| Cell::new(Tone::Faint, *header)).collect()];
-        table.extend(shown.iter().map(|row| cells(&self.top.status, row)));
+        table.extend(shown.iter().map(|row| cells(self.top, row)));
         align(&mut table, usize::from(inner.width).saturating_sub(2));
         for (nth, (row, cells)) in inner.rows().zip(table).enumerate() {
             let is_selected = nth > 0 && cursor == Some(first + nth - 1);
             let marker = Cell::from(if is_selected { "> " } else { "  " });
-            let line = self.line([marker].into_iter().chain(cells).collect());
+            let line = self.line([marker].into_iter().chain(cells).collect(), row.width);
             let highlight = if is_selected { Modifier::REVERSED } else { Modifier::empty() };
             self.frame.render_widget(line.style(highlight), row);
         }
@@ -260,9 +279,11 @@ impl Screen<'_, '_> {
         let height = Constraint::Length(to_u16(lines.len() + 2));
         let [area] = Layout::vertical([height]).flex(Flex::Center).areas(screen);
         let [area] = Layout::horizontal([Constraint::Length(width)]).flex(Flex::Center).areas(area);
+        let mut title = self.line(vec![" ".into(), title], width - 3);
+        title.push_span(" ");
         let block = Block::bordered()
             .padding(Padding::horizontal(1))
-            .title(self.line(vec![" ".into(), title, " ".into()]))
+            .title(title)
             .title_bottom(format!(" {keys} "));
         let inner = block.inner(area);
         self.frame.render_widget(Clear, area);
@@ -313,8 +334,9 @@ fn cluster_line(status: &Status) -> Vec<Cell> {
 
 fn problems(status: &Status) -> Vec<Cell> {
     let problems = status.conditions.iter().filter(|condition| condition.severity > Severity::Info);
-    let tone = |severity| if severity == Severity::Critical { Tone::Bad } else { Tone::Warn };
-    problems.map(|one| Cell::new(tone(one.severity), format!("{}: {one}", one.severity))).collect()
+    problems
+        .map(|of| Cell::new(severity_tone(of.severity), format!("{}: {of}", of.severity)))
+        .collect()
 }
 
 fn services_title(top: &Top) -> String {
@@ -339,7 +361,11 @@ fn footer(top: &Top, width: usize) -> Vec<Cell> {
     const MAX_LINES: usize = 3;
     let (tone, text) = match &top.notice {
         _ if top.mode == Mode::Filter => return vec![format!("filter: {}_", top.filter).into()],
-        None => return vec![Cell::new(Tone::Faint, FOOTER)],
+        None => {
+            let lines = (1..=HINTS.len()).map(|count| HINTS[..count].join("  "));
+            let line = lines.take_while(|line| columns(line) <= width).last();
+            return vec![Cell::new(Tone::Faint, line.unwrap_or_default())];
+        }
         Some(Notice::Working) => (Tone::Warn, "waiting for the agent".to_owned()),
         Some(Notice::Done(text)) => (Tone::Strong, text.clone()),
         Some(Notice::Failed(text)) => (Tone::Bad, format!("error: {text}")),
@@ -351,57 +377,74 @@ const VIP_HEADERS: [&str; 4] = ["NAME", "ADDRESSES", "STATE", "HELD FOR"];
 const SERVICE_HEADERS: [&str; 5] = ["NAME", "ADDRESS", "STATE", "HEALTH", "WEIGHT"];
 
 /// Returns the cells under a table's own headers, then the traffic, then a remark.
-fn cells(status: &Status, row: &Row<'_>) -> Vec<Cell> {
-    let (mut cells, remark): (Vec<Cell>, Option<&str>) = match row {
+fn cells(top: &Top, row: &Row<'_>) -> Vec<Cell> {
+    let status = &top.status;
+    let (mut cells, remark): (Vec<Cell>, Option<String>) = match row {
         Row::Vip(vip) => {
             let Explanation { state, rating, .. } = explained(status, row);
             let held = vip.held_ms.map_or_else(|| "-".to_owned(), age);
             let state = Cell::new(rating_tone(rating), state);
             let name = Cell::new(Tone::Strong, vip.name.as_str());
-            (
-                vec![name, joined(&vip.addresses).into(), state, held.into()],
-                vip.why_unheld.as_deref(),
-            )
+            (vec![name, joined(&vip.addresses).into(), state, held.into()], vip.why_unheld.clone())
         }
         Row::Service(service) => {
             let (health, tone) = label(explained(status, row).health);
+            let is_folded = top.is_folded(service);
+            let marker = if is_folded { '+' } else { '-' };
             let cells = vec![
-                Cell::new(Tone::Strong, service.name.as_str()),
+                Cell::new(Tone::Strong, format!("{marker} {}", service.name)),
                 service.listens.as_str().into(),
                 Cell::new(tone, format!("{}/{} in", service.servers_in(), service.servers.len())),
                 Cell::new(tone, health.to_ascii_lowercase()),
-                service.scheduler.to_string().into(),
+                "".into(),
             ];
-            (cells, None)
+            (cells, is_folded.then(|| hidden_problems(service)))
         }
         Row::Server(_, server) => {
             let [state, health] = state_cells(server);
-            let (name, address) = (format!("  {}", server.name), server.address.to_string());
+            let (name, address) = (format!("    {}", server.name), server.address.to_string());
             let has_problem =
                 server.state == Rotation::Out || server.verdict == VerdictStatus::Down;
             let cells =
                 vec![name.into(), address.into(), state, health, weight(server).to_string().into()];
-            (cells, has_problem.then_some(server.why.as_str()))
+            (cells, has_problem.then(|| down_reason(server).unwrap_or_else(|| server.why.clone())))
         }
     };
     cells.extend(traffic_cells(row.traffic()));
     let out = row.traffic().map(|traffic| traffic.out_bytes_per_s).filter(|out| *out > 0);
     cells.push(out.map_or_else(|| Cell::new(Tone::Faint, "-"), |out| bytes(out).into()));
-    cells.push(clean(remark.unwrap_or_default()).into());
+    cells.push(clean(&remark.unwrap_or_default()).into());
     cells
 }
 
-/// Pads the cells into columns. The remark takes what is left, and the widest columns shrink if the
-/// others do not fit.
+/// Names the servers of a folded service that are not well: `down: r2, r3; drained: r4`.
+fn hidden_problems(service: &ServiceStatus) -> String {
+    let mut by_state = BTreeMap::<_, Vec<_>>::new();
+    for server in &service.servers {
+        by_state.entry(Rating::of_server(server)).or_default().push(&server.name);
+    }
+    let unwell = by_state.iter().filter(|((rating, _), _)| *rating != Rating::Ok);
+    let parts = unwell.map(|((_, state), names)| format!("{state}: {}", joined(names)));
+    parts.collect::<Vec<_>>().join("; ")
+}
+
+/// Pads the cells into columns. The remark takes what is left. If the others do not fit, the byte
+/// rates go first, and then the widest columns shrink.
 fn align(table: &mut [Vec<Cell>], width: usize) {
     /// The traffic columns have fixed widths, so that they stay in place when the numbers change.
     const TRAFFIC_WIDTHS: [usize; 4] = [5, 5, 7, 7];
+    const KEPT_TRAFFIC: usize = 2;
     const GAP: usize = 2;
     let own = table[0].len() - TRAFFIC_WIDTHS.len() - 1;
     let widest =
         |column: usize| table.iter().map(|row| columns(&row[column].text)).max().unwrap_or(0);
     let mut widths: Vec<usize> = (0..own).map(widest).chain(TRAFFIC_WIDTHS).collect();
     while widths.iter().map(|width| width + GAP).sum::<usize>() > width + GAP {
+        if widths.len() > own + KEPT_TRAFFIC {
+            widths.pop();
+            table.iter_mut().for_each(|row| drop(row.remove(widths.len())));
+            continue;
+        }
         match widths.iter_mut().max() {
             Some(widest) if *widest > MIN_COLUMN => *widest -= 1,
             _ => break,
@@ -418,90 +461,4 @@ fn align(table: &mut [Vec<Cell>], width: usize) {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use lvs_api::status::{sample, states};
-    use lvs_model::EventKind;
-    use ratatui::{Terminal, backend::TestBackend, crossterm::event::KeyCode};
-
-    const SECOND: Duration = Duration::from_secs(1);
-
-    fn after(status: Status, keys: &str) -> Top {
-        let (node, mut state) = (status.this.clone(), Top::new(status, SECOND));
-        let (at, kind) = (1_797_724_800_007, EventKind::ServerDown);
-        state.add_events(vec![Event::new("1".to_owned(), at, &node, kind, "http/r2", "is down")]);
-        for key in keys.chars() {
-            state.press(if key == '\n' { KeyCode::Enter } else { KeyCode::Char(key) }.into());
-        }
-        state
-    }
-
-    fn screen(state: &Top, width: u16, height: u16) -> String {
-        let mut terminal = Terminal::new(TestBackend::new(width, height)).unwrap();
-        terminal.draw(|frame| top(frame, state, SECOND, Palette { colours: true })).unwrap();
-        let lines = terminal.backend().buffer().content().chunks(width.into());
-        let lines = lines.map(|cells| cells.iter().map(|cell| cell.symbol()).collect::<String>());
-        lines.map(|line| format!("{}\n", line.trim_end())).collect()
-    }
-
-    #[test]
-    fn table_question_and_explanation() {
-        let shown = |keys, width| screen(&after(sample::status_with_traffic(), keys), width, 24);
-        insta::assert_snapshot!([shown("", 120), shown("jjd", 80), shown("jjj\n", 80)].join("\n"));
-    }
-
-    #[test]
-    fn rows_show_the_one_rating() {
-        for states::State { name, status, ratings: [vip, service, server, _] } in states::all() {
-            let state = after(status, "");
-            let (rows, _) = state.rows();
-            let cell = |row: usize, column: usize| cells(&state.status, &rows[row]).remove(column);
-            let tones = [cell(0, 2).tone, cell(1, 3).tone, cell(2, 2).tone];
-            assert_eq!(tones, [vip, service, server].map(rating_tone), "{name}");
-            assert_eq!(cell(1, 3).text, label(service.health()).0.to_lowercase(), "{name}");
-        }
-    }
-
-    #[test]
-    fn every_mode_fits_every_size() {
-        let outside = Status::not_in_cluster("d9".parse().unwrap());
-        for status in [sample::status_with_long_names(), outside] {
-            for keys in ["", "G\njjj", "Gd", "d", "?", "/x"] {
-                let state = after(status.clone(), keys);
-                for (width, height) in [(1, 1), (59, 30), (60, 14), (80, 24), (250, 70)] {
-                    assert_eq!(screen(&state, width, height).lines().count(), usize::from(height));
-                }
-            }
-        }
-    }
-
-    #[test]
-    fn selection_scrolls_into_view() {
-        let mut status = sample::status();
-        let first = status.services[0].servers[0].clone();
-        status.services[0].servers = vec![first; 5000];
-        for (number, server) in status.services[0].servers.iter_mut().enumerate() {
-            server.name = format!("s{number}").parse().unwrap();
-        }
-        for (width, height) in [(80, 24), MIN_SIZE] {
-            let shown = screen(&after(status.clone(), "G"), width, height);
-            assert!(shown.contains(">   s4999 ") && shown.contains("to 5001 of 5001"), "{shown}");
-        }
-    }
-
-    #[test]
-    fn server_text_cannot_control_the_terminal() {
-        let mut status = sample::status();
-        status.services[0].servers[1].why = "a\x1b[2J\u{202e}b".to_owned();
-        for keys in ["", "jjj\n"] {
-            assert!(screen(&after(status.clone(), keys), 160, 24).contains("a?[2J?b"));
-        }
-    }
-
-    #[test]
-    fn stale_status_replaces_the_health() {
-        let mut state = after(sample::status(), "");
-        state.update(Err("cannot reach the agent".to_owned()), SECOND);
-        assert!(screen(&state, 80, 24).starts_with("STALE for 1s: cannot reach the agent\n"));
-    }
-}
+mod tests;

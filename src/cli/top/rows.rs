@@ -4,7 +4,10 @@ use lvs_api::status::{
     Rating, Ratings, Rotation, ServerStatus, ServiceStatus, Status, Traffic, VipStatus,
 };
 use lvs_model::{ServerName, ServiceName, VipName};
-use std::cmp::Reverse;
+use std::{cmp::Reverse, collections::BTreeMap};
+
+/// Several services with more servers than this start folded.
+const UNFOLDED_SERVERS: usize = 20;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Row<'a> {
@@ -46,6 +49,34 @@ impl Order {
                 Reverse(row.traffic().map(|traffic| (traffic.connections_per_s, traffic.open)))
             }),
         }
+    }
+}
+
+/// The services whose servers are hidden.
+#[derive(Debug)]
+pub(super) struct Folds {
+    all: bool,
+    /// The services that were folded or unfolded one by one.
+    chosen: BTreeMap<ServiceName, bool>,
+}
+
+impl Folds {
+    pub(super) fn new(status: &Status) -> Self {
+        let all = status.services.len() > 1 && status.servers().count() > UNFOLDED_SERVERS;
+        Self { all, chosen: BTreeMap::new() }
+    }
+
+    /// A filter shows the servers that it finds.
+    pub(super) fn hides(&self, service: &ServiceName, filter: &str) -> bool {
+        self.chosen.get(service).copied().unwrap_or(self.all) && filter.is_empty()
+    }
+
+    pub(super) fn set(&mut self, service: ServiceName, is_folded: bool) {
+        self.chosen.insert(service, is_folded);
+    }
+
+    pub(super) fn set_all(&mut self, is_folded: bool) {
+        *self = Self { all: is_folded, chosen: BTreeMap::new() };
     }
 }
 
@@ -97,8 +128,13 @@ impl Row<'_> {
 }
 
 /// Lists the VIP groups that match the filter or have a service that does, then those services,
-/// each followed by its matching servers.
-pub(super) fn list<'a>(status: &'a Status, filter: &str, order: Order) -> Vec<Row<'a>> {
+/// each followed by its matching servers unless it is folded.
+pub(super) fn list<'a>(
+    status: &'a Status,
+    filter: &str,
+    order: Order,
+    folds: &Folds,
+) -> Vec<Row<'a>> {
     let ratings = Ratings::new(status);
     let mut services: Vec<Row<'_>> = status.services.iter().map(Row::Service).collect();
     order.sort(&mut services, &ratings);
@@ -108,9 +144,11 @@ pub(super) fn list<'a>(status: &'a Status, filter: &str, order: Order) -> Vec<Ro
         let servers = service.servers.iter().map(|server| Row::Server(service, server));
         let mut servers: Vec<Row<'_>> = servers.filter(|server| server.matches(filter)).collect();
         if row.matches(filter) || !servers.is_empty() {
-            order.sort(&mut servers, &ratings);
             below.push(row);
-            below.append(&mut servers);
+            if !folds.hides(&service.name, filter) {
+                order.sort(&mut servers, &ratings);
+                below.append(&mut servers);
+            }
             groups.push(&service.vip);
         }
     }

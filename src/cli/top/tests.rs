@@ -1,12 +1,12 @@
 //! Tests of the keys of `top`.
 
 use super::*;
-use lvs_api::status::sample;
+use lvs_api::status::{sample, states};
 
 const SECOND: Duration = Duration::from_secs(1);
 
 fn top() -> Top {
-    Top::new(sample::status_with_traffic(), SECOND)
+    Top { order: Order::Name, ..Top::new(sample::status_with_traffic(), SECOND) }
 }
 
 /// Presses one key per character, with a newline for Enter.
@@ -114,4 +114,37 @@ fn status_is_stale_after_an_error_or_silence() {
     assert_eq!(top.staleness(SECOND), Some((SECOND, "refused")));
     top.update(Ok(sample::status()), 9 * SECOND);
     assert_eq!(top.staleness(10 * SECOND), None);
+}
+
+/// Ten healthy services, and `http` with its problems in the last place by name.
+fn large() -> Top {
+    let (mut status, healthy) = (sample::status(), states::healthy().services.remove(0));
+    let app = |nth| ServiceStatus { name: format!("a{nth}").parse().unwrap(), ..healthy.clone() };
+    status.services.splice(..0, (0..10).map(app));
+    Top::new(status, SECOND)
+}
+
+#[test]
+fn opens_on_the_problems() {
+    assert_eq!(shown(&Top::new(sample::status(), SECOND)), ">web http r2 r3 r1");
+    assert_eq!(shown(&large()), ">web http a0 a1 a2 a3 a4 a5 a6 a7 a8 a9");
+}
+
+#[test]
+fn folding_keeps_the_selection_in_its_service() {
+    let mut top = large();
+    let mut after = |keys| (press(&mut top, keys), shown(&top)).1;
+    assert!(after("j jj").starts_with("web http r2 >r3 r1 a0 a1 "));
+    assert!(after(" ").starts_with("web >http a0 a1 "));
+    assert!(after("jf").starts_with("web http r2 r3 r1 >a0 r1 r2 r3 a1 r1 "));
+    assert!(after("jjf").starts_with("web http >a0 a1 "));
+}
+
+#[test]
+fn filter_finds_a_folded_server() {
+    let mut top = large();
+    press(&mut top, "/a1/r2\n");
+    assert_eq!(shown(&top), "web a1 >r2");
+    top.press(KeyCode::Esc.into());
+    assert!(shown(&top).starts_with("web http a0 a1 r1 >r2 r3 a2 "));
 }

@@ -220,7 +220,7 @@ fn penalties(inputs: &PolicyInputs<'_>, is_first_sync_round: bool) -> Vec<Penalt
     penalties.extend(fitness_by_group(&inputs.config.tracks, inputs.tracks, groups.values()));
     penalties.extend(inputs.units.penalties(&inputs.state.rules));
     for vip in unsynced_groups(inputs, is_first_sync_round) {
-        penalties.push((vip, UNSYNCED, "open connections are not synced yet".to_owned()));
+        penalties.push((vip, UNSYNCED, Degraded::UNSYNCED.to_owned()));
     }
     if let Some((fitness, reason)) = outdated(inputs.replica) {
         penalties.extend(groups.keys().map(|vip| (vip.clone(), fitness, reason.to_owned())));

@@ -110,14 +110,19 @@ pub(super) fn note_of_nodes(state: &ClusterState) -> Option<Note> {
 
 /// The note on drained and disabled servers.
 pub(super) fn note(state: &ClusterState) -> Option<Note> {
-    let halted: Vec<String> = state
-        .maintenance
-        .iter()
-        .filter_map(|(target, entry)| entry.halt.map(|halt| format!("{target} is {}", halt.value)))
-        .collect();
-    let more = halted.len().saturating_sub(NAMED);
-    (!halted.is_empty())
-        .then(|| Note::ServersOutOfService { named: halted[..halted.len() - more].to_vec(), more })
+    let all =
+        || state.maintenance.iter().filter_map(|(target, set)| Some((target, set.halt?.value)));
+    let named: Vec<String> =
+        all().take(NAMED).map(|(target, halt)| format!("{target} is {halt}")).collect();
+    let halted = all().filter(|(target, _)| state.drained_by_node(target).is_none());
+    let nodes: BTreeSet<_> =
+        all().filter_map(|(target, _)| state.drained_by_node(target)).collect();
+    (!named.is_empty()).then(|| Note::ServersOutOfService {
+        more: all().count() - named.len(),
+        named,
+        halted: halted.take(NAMED).map(|(target, _)| target.to_string()).collect(),
+        nodes: nodes.into_iter().map(ToString::to_string).collect(),
+    })
 }
 
 /// Notes for `plan` and `apply`: the overrides that hide a weight which `rules` change, and those

@@ -122,7 +122,9 @@ mod tests {
         )
         .unwrap();
         assert!(
-            found.ends_with(": d6, w7 could vote instead; `lvs-agent node list` gives the reason"),
+            found.ends_with(
+                ": d6, w7 could vote instead; `lvs-agent status --verbose` gives the reason"
+            ),
             "{found}"
         );
     }

@@ -94,6 +94,7 @@ fn with_services(
     };
     vip_probe::add_results(input, &mut status.services);
     conditions::add_to(&mut status, input, pools);
+    degraded::mark_starting(input, &mut status);
     status
 }
 

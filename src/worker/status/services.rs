@@ -219,6 +219,7 @@ fn server_status(
         slow_start: decision.slow_start,
         traffic: None,
         local: input.own.get(target).map(|result| LocalView {
+            observer: Some(input.me.clone()),
             state: seen(result.state),
             reason: result.reason.to_string(),
         }),

@@ -1,19 +1,105 @@
 //! Snapshot and width tests for `status`.
 
 use super::*;
-use lvs_api::status::sample;
+use crate::render::text::columns;
+use lvs_api::status::{
+    Health, ObservationStatus, PoolCounts, Rotation, VerdictStatus, sample, states,
+};
+use lvs_model::{Condition, Scope, Severity, TrackHealth};
 
 const PLAIN: Palette = Palette { colours: false };
+const BRIEF: StatusView =
+    StatusView { verbose: false, advice: false, width: WIDTH, palette: PLAIN };
+const VERBOSE: StatusView = StatusView { verbose: true, advice: true, ..BRIEF };
+
+fn healthy() -> Status {
+    let (mut healthy, busy) = (states::healthy(), sample::status_with_traffic());
+    healthy.services[0].traffic = busy.services[0].traffic;
+    for server in &mut healthy.services[0].servers {
+        (server.traffic, server.votes) = (busy.services[0].traffic, Vec::new());
+    }
+    healthy.counts.servers_in = 3;
+    Status { foreign: Vec::new(), notes: Vec::new(), no_fence: None, ..healthy }
+}
+
+fn on_a_small_screen(shown: &Status) -> String {
+    let text = status(shown, StatusView::new(Some(80), PLAIN));
+    assert!(text.lines().count() < 24 && text.lines().all(|line| columns(line) <= 80), "{text}");
+    text
+}
+
+fn condition(code: &str, severity: Severity, scope: Scope, subject: &str) -> Condition {
+    let (message, code, subject) = (format!("{code} {subject}"), code.into(), subject.into());
+    Condition { code, severity, scope, subject, message, ..sample::status().conditions.remove(0) }
+}
+
+#[test]
+fn healthy_cluster_fits_a_small_screen() {
+    insta::assert_snapshot!(on_a_small_screen(&healthy()));
+}
+
+#[test]
+fn dead_server_takes_one_line() {
+    let mut shown = healthy();
+    let lines = on_a_small_screen(&shown).lines().count();
+    let mut dead = sample::status().services.remove(0).servers.remove(1);
+    dead.votes[1].state = ObservationStatus::Down;
+    shown.services[0].servers[1] = dead;
+    let text = on_a_small_screen(&shown);
+    assert_eq!(text.lines().count(), lines);
+    assert!(text.contains("10.0.0.22:80  out: connection refused (2 of 3 checkers)\n"), "{text}");
+    shown.services[0].servers[1].votes.iter_mut().for_each(|vote| vote.reason = "no ".repeat(50));
+    assert_eq!(on_a_small_screen(&shown).lines().count(), lines);
+}
+
+#[test]
+fn starting_cluster_says_so_and_gives_no_advice() {
+    let mut shown = healthy();
+    for server in &mut shown.services[0].servers {
+        (server.state, server.verdict) = (Rotation::Out, VerdictStatus::Undecided);
+        server.why = "waiting for the first health check results".to_owned();
+    }
+    shown.conditions = vec![
+        condition("service_starting", Severity::Info, Scope::Service, "http"),
+        condition("vip_not_in_place", Severity::Info, Scope::Vip, "web"),
+    ];
+    let text = on_a_small_screen(&shown);
+    assert!(text.starts_with("STARTING: waiting for the first health checks of http\n\nVIPS\n"));
+    shown.conditions.insert(0, condition("service_down", Severity::Critical, Scope::Service, "a"));
+    shown.health = Health::Critical;
+    assert!(status(&shown, BRIEF).starts_with("CRITICAL: service_down a\n\nPROBLEMS\n"));
+}
+
+#[test]
+fn effects_stand_below_their_cause() {
+    let covered = |code, cause: &str| Condition {
+        covered_by: Some(cause.to_owned()),
+        ..condition(code, Severity::Warning, Scope::Vip, "web")
+    };
+    let mut shown = sample::status();
+    shown.conditions.extend([covered("orphan", "not listed"), covered("b", "node_unreachable r3")]);
+    let expected = "\nPROBLEMS\n  warning: node r3 is unreachable: check the machine\n    also: b \
+                    web\n  warning: orphan web: check the machine\n\n";
+    assert!(status(&shown, BRIEF).contains(expected), "{}", status(&shown, BRIEF));
+}
+
+#[test]
+fn internals_and_advice_are_shown_on_request() {
+    let (brief, verbose) = (status(&sample::status(), BRIEF), status(&sample::status(), VERBOSE));
+    for part in ["term 3", "gossip key", "r1 (third voter)", "epoch 4", "quorum depends on real"] {
+        assert!(verbose.contains(part) && !brief.contains(part), "{part}");
+    }
+}
 
 #[test]
 fn degraded_cluster() {
-    insta::assert_snapshot!(status(&sample::status(), true, PLAIN));
+    insta::assert_snapshot!(status(&sample::status(), BRIEF));
 }
 
 #[test]
 fn long_names_fit_the_terminal() {
-    let text = status(&sample::status_with_long_names(), true, PLAIN);
-    for line in text.lines() {
+    let text = status(&sample::status_with_long_names(), BRIEF);
+    for line in text.lines().chain(status(&sample::status_with_long_names(), VERBOSE).lines()) {
         assert!(columns(line) <= WIDTH, "{} columns: {line}", columns(line));
     }
     insta::assert_snapshot!(text);
@@ -31,15 +117,16 @@ fn zones_and_key_rotation() {
     security.rotating = Some("gossip key k2 is being distributed".to_owned());
     sample.services.clear();
     sample.vips.clear();
-    insta::assert_snapshot!(status(&sample, true, PLAIN));
+    insta::assert_snapshot!(status(&sample, VERBOSE));
     sample.cluster.as_mut().unwrap().security.authority = None;
-    assert!(status(&sample, true, PLAIN).contains("external CA"));
+    assert!(status(&sample, VERBOSE).contains("external CA"));
 }
 
 #[test]
 fn colours_change_no_text() {
     for sample in [sample::status(), sample::status_with_long_names()] {
-        let coloured = status(&sample, true, Palette { colours: true });
+        let coloured =
+            status(&sample, StatusView { palette: Palette { colours: true }, ..VERBOSE });
         assert!(coloured.contains("\x1b[31mout\x1b[0m"));
         let mut bare = coloured;
         for code in ["0", "1", "2", "31", "32", "33"] {
@@ -47,7 +134,7 @@ fn colours_change_no_text() {
         }
         let strip_ends =
             |text: &str| text.lines().map(str::trim_end).collect::<Vec<_>>().join("\n");
-        assert_eq!(strip_ends(&bare), strip_ends(&status(&sample, true, PLAIN)));
+        assert_eq!(strip_ends(&bare), strip_ends(&status(&sample, VERBOSE)));
     }
 }
 
@@ -58,7 +145,7 @@ fn vip_only_cluster_shows_tracks_and_no_ipvs() {
     let track =
         lvs_model::TrackReport { state: TrackHealth::Passing, weight: Some(2), priority_change: 2 };
     shown.nodes[0].tracks.insert("proxy".parse().unwrap(), track);
-    let text = status(&shown, true, PLAIN);
+    let text = status(&shown, VERBOSE);
     let has_row =
         text.lines().any(|line| line.split_whitespace().eq(["proxy", "d1", "passing", "+2"]));
     assert!(has_row && !shown.foreign.is_empty() && !text.contains("IPVS"), "{text}");
@@ -66,7 +153,7 @@ fn vip_only_cluster_shows_tracks_and_no_ipvs() {
 
 #[test]
 fn status_outside_a_cluster_gives_the_next_step() {
-    let text = status(&Status::not_in_cluster("d9".parse().unwrap()), true, PLAIN);
+    let text = status(&Status::not_in_cluster("d9".parse().unwrap()), VERBOSE);
     let expected = format!(
         "UNKNOWN: not in a cluster\nno cluster, as seen by d9, lvs-agent {}\n\n\
          PROBLEMS\n  warning: not in a cluster: run `lvs-agent init`, or `lvs-agent join SEED \
@@ -79,11 +166,11 @@ fn status_outside_a_cluster_gives_the_next_step() {
 #[test]
 fn failed_start_differs_from_no_cluster() {
     let why = lvs_api::AdminError::NotStarted("set `node = \"d1\"` in agent.toml".to_owned());
-    let text = status(&Status::without_member("d9".parse().unwrap(), &why), true, PLAIN);
+    let text = status(&Status::without_member("d9".parse().unwrap(), &why), VERBOSE);
     let expected = format!(
         "UNKNOWN: this node has not started: set `node = \"d1\"` in agent.toml\n\
          NOT STARTED, as seen by d9, lvs-agent {}\n\nPROBLEMS\n  critical: this node has not \
-         started: set `node = \"d1\"` in agent.toml: the agent keeps retrying;\n    see \
+         started: set `node = \"d1\"` in agent.toml\n    the agent keeps retrying; see \
          `journalctl -u lvs-agent`\n",
         lvs_base::build_info::version()
     );
@@ -99,7 +186,7 @@ fn lost_quorum_and_vip_conflicts_stand_out() {
     (vip.holder, vip.epoch, vip.held_ms) = (None, None, None);
     vip.holders = ["d1", "d2"].map(|name| name.parse().unwrap()).to_vec();
     vip.why_unheld = Some("d1: no interface eth9; d2: unreachable".to_owned());
-    let text = status(&sample, true, PLAIN);
+    let text = status(&sample, VERBOSE);
     for part in [
         "NO QUORUM",
         "leader none",
@@ -115,7 +202,7 @@ fn lost_quorum_and_vip_conflicts_stand_out() {
 fn a_probe_result_cannot_move_the_cursor() {
     let mut sample = sample::status();
     sample.services[0].servers[1].why = "\x1b[2J\nall is well".to_owned();
-    let text = status(&sample, true, PLAIN);
+    let text = status(&sample, VERBOSE);
     assert!(!text.contains('\x1b') && text.contains("out: ?[2J?all is well"), "{text}");
 }
 
@@ -129,21 +216,21 @@ fn large_cluster_shows_only_affected_services() {
     sample.services.push(healthy.clone());
     let mut wide = sample.services[0].clone();
     wide.name = "wide".parse().unwrap();
-    wide.servers = vec![wide.servers[1].clone(); SHOWN_SERVERS];
+    wide.servers = vec![wide.servers[1].clone(); services::SHOWN_SERVERS];
     sample.services.push(wide);
-    let text = status(&sample, true, PLAIN);
+    let text = status(&sample, VERBOSE);
     let shown: Vec<&str> = text.lines().filter(|line| line.starts_with("SERVICE")).collect();
     assert_eq!(shown, ["SERVICE http: tcp port 80 on web (10.0.0.100), wlc, dr", "SERVICES"]);
     let summary = "  65536 services, 262140 of 262144 servers in rotation; 1 more have servers out";
     assert!(text.contains(summary), "{text}");
     // A requested service is shown even if it is healthy.
     sample.services = vec![healthy];
-    assert!(status(&sample, true, PLAIN).contains("SERVICE well: "));
+    assert!(status(&sample, VERBOSE).contains("SERVICE well: "));
 }
 
 #[test]
 fn traffic_is_shown_for_groups_services_and_servers() {
     let mut busy = sample::status_with_traffic();
     busy.traffic[0].counters_frozen = true;
-    insta::assert_snapshot!(status(&busy, false, Palette { colours: false }));
+    insta::assert_snapshot!(status(&busy, VERBOSE));
 }

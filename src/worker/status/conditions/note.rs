@@ -23,7 +23,14 @@ pub enum Note {
     )]
     NodesInMaintenance(Vec<String>),
     #[error("{}{}", named.join(", "), and_more(*more))]
-    ServersOutOfService { named: Vec<String>, more: usize },
+    ServersOutOfService {
+        named: Vec<String>,
+        more: usize,
+        /// The first servers that `enable` restores, as `SERVICE/SERVER`.
+        halted: Vec<String>,
+        /// The nodes whose maintenance has drained the others.
+        nodes: Vec<String>,
+    },
     #[error("VIP group {group} is on {holder}, but prefers {}", preferred.join(", "))]
     VipNotOnPreferred { group: VipName, holder: NodeName, preferred: Vec<String> },
     #[error("every node supports compatibility level {0}")]
@@ -40,6 +47,13 @@ pub enum Note {
 
 fn and_more(more: usize) -> String {
     if more > 0 { format!(" and {more} more servers are out of service") } else { String::new() }
+}
+
+fn maintenance_off(nodes: &[String]) -> String {
+    match nodes {
+        [node] => format!("`lvs-agent maintenance off {node}`"),
+        _ => "`lvs-agent maintenance off NODE` for each node".to_owned(),
+    }
 }
 
 impl Problem for Note {
@@ -70,7 +84,7 @@ impl Problem for Note {
         match self {
             Self::RealServersDecide { lacking: 0, idle, .. } => {
                 format!(
-                    "{} could vote instead; `lvs-agent node list` gives the reason",
+                    "{} could vote instead; `lvs-agent status --verbose` gives the reason",
                     idle.join(", ")
                 )
             }
@@ -80,10 +94,13 @@ impl Problem for Note {
             Self::RealServersDecide { lacking, .. } => {
                 format!("add {lacking} more nodes with the director or witness role")
             }
-            Self::NodesInMaintenance(_) => {
-                "end it with `lvs-agent maintenance off NODE`".to_owned()
+            Self::NodesInMaintenance(nodes) => format!("end it with {}", maintenance_off(nodes)),
+            Self::ServersOutOfService { halted, nodes, .. } if halted.is_empty() => {
+                format!("restore with {}", maintenance_off(nodes))
             }
-            Self::ServersOutOfService { .. } => "restore with `lvs-agent enable SERVER`".to_owned(),
+            Self::ServersOutOfService { halted, .. } => {
+                format!("restore with `lvs-agent enable {}`", halted.join(" "))
+            }
             Self::VipNotOnPreferred { group, .. } => format!("see `lvs-agent explain {group}`"),
             Self::ChangeUnconfirmed(Unconfirmed { revision, .. }) => format!(
                 "keep it with `lvs-agent confirm {revision}`, or undo it now with `lvs-agent \

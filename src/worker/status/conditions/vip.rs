@@ -2,7 +2,7 @@
 
 use crate::status::{StatusInput, warnings::warnings};
 use lvs_api::status::{DegradedDirector, MissingVip, VipMode, VipStatus};
-use lvs_model::{NodeName, Problem, Severity, Subject, VipName, state::Warning};
+use lvs_model::{Degraded, NodeName, Problem, Severity, Subject, VipName, state::Warning};
 use std::time::Duration;
 
 /// Covers a failover or an `apply`, during which the nodes' reports disagree for a moment.
@@ -34,6 +34,8 @@ pub(super) enum VipProblem {
         director.why
     )]
     Degraded { group: VipName, director: DegradedDirector },
+    #[error("a failover of VIP {group} would reset open connections: {node} is still copying them")]
+    Copying { group: VipName, node: NodeName },
 }
 
 fn names(nodes: &[NodeName]) -> String {
@@ -46,7 +48,8 @@ impl VipProblem {
         | Self::Fallback { group, .. }
         | Self::SeveralHolders { group, .. }
         | Self::NotInPlace { group, .. }
-        | Self::Degraded { group, .. }) = self;
+        | Self::Degraded { group, .. }
+        | Self::Copying { group, .. }) = self;
         group
     }
 }
@@ -58,16 +61,17 @@ impl Problem for VipProblem {
             Self::Fallback { .. } => "vip_fallback",
             Self::SeveralHolders { .. } => "vip_several_holders",
             Self::NotInPlace { .. } => "vip_not_in_place",
-            Self::Degraded { .. } => "director_less_fit",
+            Self::Degraded { .. } | Self::Copying { .. } => "director_less_fit",
         }
     }
 
     fn severity(&self) -> Severity {
         match self {
             Self::Unheld { .. } | Self::SeveralHolders { .. } => Severity::Critical,
-            Self::Fallback { .. } | Self::NotInPlace { .. } | Self::Degraded { .. } => {
-                Severity::Warning
-            }
+            Self::Fallback { .. }
+            | Self::NotInPlace { .. }
+            | Self::Degraded { .. }
+            | Self::Copying { .. } => Severity::Warning,
         }
     }
 
@@ -79,6 +83,9 @@ impl Problem for VipProblem {
         match self {
             Self::Unheld { .. } | Self::Degraded { .. } => {
                 format!("see `lvs-agent explain {}`", self.group())
+            }
+            Self::Copying { node, .. } => {
+                format!("wait a few seconds; if it lasts a minute, see the log of {node}")
             }
             Self::Fallback { .. } => "restore a majority of the voters".to_owned(),
             Self::SeveralHolders { .. } => {
@@ -96,13 +103,14 @@ impl Problem for VipProblem {
             Self::Fallback { holder, .. } => Some(holder.clone()),
             Self::NotInPlace { missing, .. } => Some(missing.node.clone()),
             Self::Degraded { director, .. } => Some(director.node.clone()),
+            Self::Copying { node, .. } => Some(node.clone()),
         }
     }
 
     fn grace(&self) -> Duration {
         match self {
             Self::Unheld { .. } | Self::SeveralHolders { .. } | Self::NotInPlace { .. } => GRACE,
-            Self::Fallback { .. } | Self::Degraded { .. } => Duration::ZERO,
+            Self::Fallback { .. } | Self::Degraded { .. } | Self::Copying { .. } => Duration::ZERO,
         }
     }
 }
@@ -138,12 +146,12 @@ pub(super) fn problems(input: &StatusInput<'_>, vips: &[VipStatus]) -> Vec<VipPr
             missing
                 .map(|missing| VipProblem::NotInPlace { group: group(), missing: missing.clone() }),
         );
-        problems.extend(
-            vip.less_fit.iter().map(|director| VipProblem::Degraded {
-                group: group(),
-                director: director.clone(),
-            }),
-        );
+        problems.extend(vip.less_fit.iter().map(|director| match director.why.as_str() {
+            Degraded::UNSYNCED => {
+                VipProblem::Copying { group: group(), node: director.node.clone() }
+            }
+            _ => VipProblem::Degraded { group: group(), director: director.clone() },
+        }));
     }
     problems
 }

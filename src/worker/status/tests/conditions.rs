@@ -181,3 +181,24 @@ fn summary_has_the_conditions_of_the_full_status() {
     let summary = world.with_input(summary);
     assert_eq!((summary.conditions, summary.services.len()), (world.status().conditions, 0));
 }
+
+#[test]
+fn new_service_is_starting_unless_anything_else_is_wrong() {
+    let starting = |change: fn(&mut World)| {
+        let mut world = World::healthy();
+        world.state.verdicts.clear();
+        change(&mut world);
+        lvs_api::describe::starting(&world.status())
+    };
+    let waiting = Some("waiting for the first health checks of http".to_owned());
+    assert_eq!(starting(|_| {}), waiting);
+    assert_eq!(starting(|world| world.node("d1").holding.clear()), waiting);
+    assert_eq!(starting(|world| world.lasts(6_000)), None, "it takes too long");
+    assert_eq!(starting(|world| world.set_verdict("r1", Verdict::Down)), None);
+    assert_eq!(starting(|world| world.node("d2").live = false), None);
+    assert_eq!(starting(|world| world.raft.quorum = false), None);
+    let with_unheld_group = |world: &mut World| {
+        world.state.rules.vips.insert(name("inner"), fixture::vip("inner", 9));
+    };
+    assert_eq!(starting(with_unheld_group), None);
+}

@@ -1,6 +1,7 @@
 //! Tests of the status of degraded directors.
 
 use super::*;
+use lvs_api::describe::starting;
 use lvs_model::{Degraded, Fitness};
 
 #[test]
@@ -29,4 +30,28 @@ fn degraded_director_is_listed_while_reachable() {
     );
     world.node("d1").live = false;
     assert_eq!(world.vip().less_fit, []);
+}
+
+#[test]
+fn copying_standby_is_starting_for_a_while_and_stays_a_warning() {
+    let mut world = World::healthy();
+    let degrade = |world: &mut World, reason: String| {
+        let degraded = Degraded { fitness: Fitness(500), reason };
+        world.node("d2").degraded = [(name("front"), degraded)].into();
+    };
+    degrade(&mut world, Degraded::UNSYNCED.to_owned());
+    assert_eq!(world.alarms(), ["warning director_less_fit front"]);
+    let mut status = world.status();
+    assert_eq!(starting(&status).unwrap(), "d2 is copying open connections (a few seconds)");
+
+    status.vips[0].less_fit[0].starting = false;
+    let a_minute_later = Duration::from_millis(NOW_MS + 60_000);
+    world.with_input(|input| {
+        let input = StatusInput { unix_now: a_minute_later, ..*input };
+        crate::status::degraded::mark_starting(&input, &mut status);
+    });
+    assert_eq!(starting(&status), None);
+
+    degrade(&mut world, format!("{}; track uplink fails", Degraded::UNSYNCED));
+    assert_eq!(starting(&world.status()), None);
 }

@@ -26,7 +26,7 @@ fn drained_server_is_out_with_a_note() {
         (r1.state, maintenance.state, maintenance.since_unix_s, maintenance.connections),
         (Rotation::Out, Some(Halt::Drained), Some(5), None)
     );
-    assert_eq!(status.notes, ["http/r1 is drained: restore with `lvs-agent enable SERVER`"]);
+    assert_eq!(status.notes, ["http/r1 is drained: restore with `lvs-agent enable http/r1`"]);
     assert_eq!(status.problems, [""; 0]);
 }
 

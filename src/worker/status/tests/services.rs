@@ -142,7 +142,11 @@ fn local_decisions_override_derived_ones() {
     world.own.insert(target("http", "r1"), result);
     assert_eq!(
         world.server("r1").local,
-        Some(LocalView { state: ObservationStatus::Down, reason: "refused".to_owned() })
+        Some(LocalView {
+            observer: Some(name("d1")),
+            state: ObservationStatus::Down,
+            reason: "refused".to_owned()
+        })
     );
     assert_eq!(world.server("r2").local, None);
 }

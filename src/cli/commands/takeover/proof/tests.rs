@@ -22,7 +22,8 @@ fn status(state: VrrpState, priority: u8, hears: bool) -> Status {
 
 fn degrade(status: &mut Status, fitness: Fitness) {
     let (node, why) = (status.this.clone(), "track proxy fails".to_owned());
-    status.vips[0].less_fit = vec![DegradedDirector { node, fitness: fitness.0, why }];
+    status.vips[0].less_fit =
+        vec![DegradedDirector { node, fitness: fitness.0, why, starting: false }];
 }
 
 /// The weight and limit in milliseconds of each doubt, right after the swap.
