@@ -232,13 +232,13 @@ impl Screen<'_, '_> {
         let top = self.top;
         let caveat = top.events_caveat.as_ref().map(|text| format!("; {text}")).unwrap_or_default();
         let inner = self.pane(area, &format!("Events, newest first (UTC){caveat}"));
-        let line = |Event { unix_ms, kind, subject, text, .. }: &Event| {
+        let line = |one @ Event { unix_ms, kind, .. }: &Event| {
             // MM-DD hh:mm:ss
             let time = timestamp(*unix_ms).get(5..19).unwrap_or_default().replace('T', " ");
             vec![
                 Cell::new(Tone::Faint, time),
                 Cell::new(event::tone(*kind), format!(" {kind:<17} ")),
-                format!("{subject}: {text}").into(),
+                one.headline().into(),
             ]
         };
         self.lines(inner, top.events.iter().rev().map(line));
