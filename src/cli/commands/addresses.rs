@@ -2,7 +2,7 @@
 
 use super::{block_on, client, lookup::Found};
 use crate::{
-    Args, CliCommand, CommandFailure,
+    Args, CliCommand, CommandFailure, Exit,
     args::{ObjectKind, parse_with_names},
     progress, terminal,
 };
@@ -15,6 +15,7 @@ use std::{
         atomic::{AtomicBool, Ordering},
     },
 };
+use tokio::time::timeout;
 
 /// A command line that cannot be run.
 #[derive(Debug)]
@@ -39,16 +40,19 @@ pub(crate) fn parse(words: &[OsString]) -> Result<Args, ParseError> {
     if !has_address.load(Ordering::Relaxed) {
         return Ok(args);
     }
-    let status = block_on(progress::report(progress::WAITING_FOR_AGENT, async {
-        Ok(client(&args)?.status().await?)
-    }));
-    let status = match status {
-        // `health` reports every failure as unknown, as it does a usage error.
-        Err(failure) if !matches!(args.command, CliCommand::Health(_)) => {
-            return Err(ParseError::Agent(failure));
+    let fetch = async { Ok::<_, CommandFailure>(client(&args)?.status().await?) };
+    let status = Arc::new(match &args.command {
+        // `health` keeps to its timeout, and reports any failure as it does a usage error.
+        CliCommand::Health(opts) => block_on(async {
+            let late = CommandFailure::new(Exit::NoQuorum, "the agent did not respond in time");
+            timeout(opts.timeout, fetch).await.unwrap_or(Err(late))
+        })
+        .map_err(|failure| failure.lines.into_iter().next().unwrap_or_default()),
+        _ => {
+            let reported = progress::report(progress::WAITING_FOR_AGENT, fetch);
+            Ok(block_on(reported).map_err(ParseError::Agent)?)
         }
-        status => Arc::new(status.map_err(|failure| failure.lines.join("; "))),
-    };
+    });
     parse_with_names(words, move |kind, address| name_of(status.as_ref().as_ref()?, kind, address))
         .map_err(ParseError::Usage)
 }
