@@ -174,7 +174,7 @@ mod tests {
 
     #[test]
     fn unreadable_identity_asks_for_root() {
-        let source = io::ErrorKind::PermissionDenied.into();
+        let source = ErrorKind::PermissionDenied.into();
         let error =
             lvs_base::io::durable::FileIoError { operation: "read", path: "/i".into(), source };
         let failure = CommandFailure::from(IdentityError::File(error));
@@ -187,14 +187,14 @@ mod tests {
             code,
             body: ErrorBody { error: "no".to_owned(), details: vec!["why".to_owned()] },
         };
-        let not_found = io::Error::from(io::ErrorKind::NotFound);
+        let not_found = io::Error::from(ErrorKind::NotFound);
         let cases = [
             (ClientError::NotReachable { socket: "/s".into(), cause: not_found }, 3),
             (ClientError::PermissionDenied("/s".into()), 3),
             (
                 ClientError::ServerNotReachable {
                     server: "d1:1".to_owned(),
-                    source: io::ErrorKind::TimedOut.into(),
+                    source: ErrorKind::TimedOut.into(),
                 },
                 3,
             ),

@@ -419,7 +419,7 @@ fn every_command(file: &str, output: &str) -> Vec<String> {
         1h --kind server --json;drain r1;drain r1 --wait --json;disable r1;enable r1 --json;weight \
         r1 5;switchover web;maintenance on;verify;verify --node d2 --json;ipvs list --all;ipvs \
         save --node d1;ipvs zero --all;version;version --json;top r1 --json;history;diff;rollback;\
-        confirm";
+        confirm;server list;service list --json;pool list;vip list;events r1;enable r1 --wait";
     lines.split(';').map(|line| line.replace("FILE", file).replace("OUTPUT", output)).collect()
 }
 

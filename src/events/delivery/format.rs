@@ -242,7 +242,7 @@ mod tests {
             "&lt;!channel&gt; @\u{200b}here *a* &amp; &lt;at user_id=\"all\"&gt; [a]\u{200b}(b)";
         assert_eq!(
             slack["text"],
-            format!("[lvs-agent] server-down: http/r1: {escaped}\nd1, 2027-01-15T08:00:00Z")
+            format!("[lvs-agent] server-down: http/r1 {escaped}\nd1, 2027-01-15T08:00:00Z")
         );
         assert_eq!(slack["mrkdwn"], false);
         for format in [EventFormat::DingTalk, EventFormat::WeCom, EventFormat::Feishu] {

@@ -216,7 +216,7 @@ mod tests {
         assert_eq!(resolve(&["r1", "r2"], &[]).unwrap(), "r1, http/www");
         assert_eq!(resolve(&["192.0.2.22"], &["r1"]).unwrap(), "192.0.2.22, http/r1");
         assert_eq!(
-            resolve(&["192.0.2.22:80", "192.0.2.21:7400"], &[]).unwrap(),
+            resolve(&["192.0.2.22:80", "192.0.2.21:7420"], &[]).unwrap(),
             "http/www, http/r1"
         );
         assert!(resolve(&["192.0.2.22:81"], &[]).is_err());
