@@ -54,6 +54,7 @@ expect "a firewall replaces the ruleset" on "$active" nft -f "$SCRATCH/firewall.
 fenced_again "flush ruleset"
 expect "the log reports it" logged "table lvs-agent was removed or changed" "$active"
 quiet "behind default-drop policies" 2
+expect "renewals have moved in front of the firewall" logged "moving their chain to the output hook" "$active"
 
 printf '*filter\n:INPUT DROP\n:FORWARD DROP\n:OUTPUT DROP\n-A INPUT -i eth0 -j ACCEPT\n-A OUTPUT -o eth0 -j ACCEPT\nCOMMIT\n' >"$SCRATCH/iptables"
 expect "iptables-restore loads" on "$active" iptables-nft-restore "$SCRATCH/iptables"

@@ -56,6 +56,13 @@ pub struct Elements {
     pub closed: Vec<Element>,
 }
 
+/// All elements before and after a transaction. They decide which chains and rules exist.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Contents {
+    pub before: Elements,
+    pub after: Elements,
+}
+
 /// One transaction.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum FenceChange {
@@ -80,11 +87,22 @@ pub enum Families {
     Both,
 }
 
+/// The place where the IP tables receive their renewal packets.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum RenewalHook {
+    /// On input, after IPVS has taken the clients' packets. The firewall sees renewals first.
+    #[default]
+    AfterIpvs,
+    /// On output, where no firewall can interfere. Every packet that IPVS forwards passes it too.
+    BeforeFirewall,
+}
+
 /// Determines the tables and their rules.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Layout {
     /// The IPv6 tables stay once there has been an IPv6 VIP.
     pub families: Families,
+    pub renewal_hook: RenewalHook,
     /// Timeouts only grow.
     pub timeouts: Timeouts,
 }
@@ -201,9 +219,20 @@ impl FenceState {
         self.wanted.vips.is_empty()
     }
 
-    /// Returns true if the kernel is believed to have tables.
+    /// Returns true if the kernel is believed to have tables with a VIP. Others have no hooks.
     pub fn is_installed(&self) -> bool {
-        self.in_kernel.is_some()
+        self.in_kernel.as_ref().is_some_and(|tables| !tables.vips.is_empty())
+    }
+
+    /// Moves the hook for renewal packets, which takes new tables.
+    pub fn set_renewal_hook(&mut self, hook: RenewalHook) {
+        self.wanted.layout.renewal_hook = hook;
+    }
+
+    /// The elements around the next [`FenceState::change`].
+    pub fn contents(&self) -> Contents {
+        let before = self.editable().map(Tables::elements).unwrap_or_default();
+        Contents { before, after: self.wanted.elements() }
     }
 
     /// The desired tables and rules.
@@ -218,11 +247,10 @@ impl FenceState {
 
     /// The transaction that brings the kernel up to date, if one is needed.
     pub fn change(&self) -> Option<FenceChange> {
-        let (mut remove, mut add) = (Elements::default(), Elements::default());
         let Some(in_kernel) = self.editable() else {
-            self.wanted.vips.iter().for_each(|(vip, fenced)| add.insert(*vip, *fenced));
-            return Some(FenceChange::Replace(add));
+            return Some(FenceChange::Replace(self.wanted.elements()));
         };
+        let (mut remove, mut add) = (Elements::default(), Elements::default());
         for vip in &self.dirty {
             let (was, wanted) = (in_kernel.vips.get(vip), self.wanted.vips.get(vip));
             if was != wanted {
@@ -239,7 +267,7 @@ impl FenceState {
     pub fn mark_applied(&mut self) {
         let dirty = std::mem::take(&mut self.dirty);
         match &mut self.in_kernel {
-            Some(in_kernel) if in_kernel.layout.families == self.wanted.layout.families => {
+            Some(in_kernel) if in_kernel.can_become(&self.wanted) => {
                 // New timeouts restart the timers.
                 self.renewed = self.renewed.filter(|_| in_kernel.layout == self.wanted.layout);
                 in_kernel.layout = self.wanted.layout;
@@ -277,9 +305,24 @@ impl FenceState {
     }
 
     fn editable(&self) -> Option<&Tables> {
-        self.in_kernel
-            .as_ref()
-            .filter(|tables| tables.layout.families == self.wanted.layout.families)
+        self.in_kernel.as_ref().filter(|tables| tables.can_become(&self.wanted))
+    }
+}
+
+impl Tables {
+    /// Returns true if an edit is enough. Tables without VIPs lack the rule by which a saved copy
+    /// is recognised, so the first VIP replaces them.
+    fn can_become(&self, other: &Tables) -> bool {
+        let shape = |Tables { vips, layout }: &Tables| {
+            (layout.families, layout.renewal_hook, vips.is_empty())
+        };
+        shape(self) == shape(other)
+    }
+
+    fn elements(&self) -> Elements {
+        let mut elements = Elements::default();
+        self.vips.iter().for_each(|(vip, fenced)| elements.insert(*vip, *fenced));
+        elements
     }
 }
 

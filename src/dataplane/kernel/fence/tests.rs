@@ -93,7 +93,7 @@ fn a_closed_vip_stays_until_it_is_forgotten() {
     assert_eq!(fence.change(), edit(elements(&[VIP], &[]), elements(&[VIP], &[VIP])));
     fence.mark_applied();
     fence.forget(VIP);
-    assert_eq!(fence.change(), edit(elements(&[VIP], &[VIP]), Elements::default()));
+    assert_eq!(fence.change(), Some(FenceChange::Replace(Elements::default())));
     fence.mark_applied();
     fence.close(VIP, Closed::All);
     fence.renew(at(600), at(300));
@@ -113,12 +113,23 @@ fn a_handover_stops_only_claims() {
 
 #[test]
 fn expired_addresses_are_swept() {
-    for (now, expected) in [(2999, None), (3000, edit(elements(&[VIP], &[]), Elements::default()))]
-    {
+    for (now, expected) in [(2999, None), (3000, Some(FenceChange::Replace(Elements::default())))] {
         let mut fence = held();
         fence.sweep(at(now));
         assert_eq!(fence.change(), expected);
     }
+}
+
+#[test]
+fn a_first_vip_or_another_hook_rebuilds_the_tables() {
+    let mut fence = held();
+    let rebuild = Some(FenceChange::Replace(elements(&[VIP], &[])));
+    fence.set_renewal_hook(RenewalHook::BeforeFirewall);
+    assert_eq!(fence.change(), rebuild);
+    fence.forget(VIP);
+    fence.mark_applied();
+    fence.open(VIP, at(300), at(3000), Packets::Stop, at(0));
+    assert_eq!(fence.change(), rebuild);
 }
 
 #[test]

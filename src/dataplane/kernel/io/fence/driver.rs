@@ -6,7 +6,7 @@ use super::{
     wire::{self, Lease},
 };
 use crate::kernel::{
-    fence::{Closed, Families, FenceChange, FenceState, Packets},
+    fence::{Closed, Families, FenceChange, FenceState, Packets, RenewalHook},
     io::nft::{Batch, NftError, Socket, batch::NEW_RULE},
 };
 use lvs_base::{
@@ -186,7 +186,26 @@ impl Fence {
         Ok(())
     }
 
+    /// Moves the hook in front of the firewall, for good, once IP packets fail to reach it.
     fn renew_by_packets(&mut self) -> Result<(), RenewalError> {
+        let is_behind_firewall = self.state.layout().renewal_hook == RenewalHook::AfterIpvs;
+        match self.send_renewals() {
+            // A flush just before the renewal says nothing about the firewall.
+            Err(error) if is_behind_firewall && error.concerns_ip() && !self.is_overwritten() => {
+                self.state.set_renewal_hook(RenewalHook::BeforeFirewall);
+                self.update_tables()?;
+                let result = self.send_renewals();
+                tracing::info!(
+                    error = %with_sources(&error),
+                    "renewals of the fence do not cross lo, moving their chain to the output hook"
+                );
+                result
+            }
+            result => result,
+        }
+    }
+
+    fn send_renewals(&mut self) -> Result<(), RenewalError> {
         let mut renewer = self.renewer.take().map_or_else(Renewer::open, Ok)?;
         let result = renewer.renew(self.state.layout(), self.secret, self.state.lease_end());
         // After a failed query, a stale response may be waiting in the socket.
@@ -220,7 +239,9 @@ impl Fence {
         while let Some(change) = self.state.change() {
             attempts += 1;
             let (layout, secret, lease) = (self.state.layout(), rand::random(), self.lease());
-            match self.commit(|first| wire::change(&change, layout, secret, lease, first)) {
+            let contents = self.state.contents();
+            let batch = |first| wire::change(&change, &contents, layout, secret, lease, first);
+            match self.commit(batch) {
                 Ok(()) => {
                     self.secret = secret;
                     break;

@@ -44,6 +44,16 @@ pub enum RenewalError {
     Query(#[from] NftError),
 }
 
+impl RenewalError {
+    /// Returns true if a firewall for IP may be the cause.
+    pub fn concerns_ip(&self) -> bool {
+        match self {
+            Self::Send(protocol, _) | Self::NoEffect(protocol) => *protocol != Protocol::Arp,
+            Self::Query(_) => false,
+        }
+    }
+}
+
 /// The sockets for renewals, in the network namespace of the thread that opened them.
 pub struct Renewer {
     queries: nft::Socket,
@@ -52,6 +62,8 @@ pub struct Renewer {
     /// Opened on first use: a kernel may have no IPv6.
     ipv6: Option<Socket>,
     last_ticket: u16,
+    /// An IP packet that has had no effect by this time is not waited for.
+    ip_deadline: BootInstant,
 }
 
 impl Renewer {
@@ -64,6 +76,7 @@ impl Renewer {
                 .map_err(|error| RenewalError::Send(Protocol::Ipv4, error))?,
             ipv6: None,
             last_ticket: rand::random(),
+            ip_deadline: BootInstant::default(),
         })
     }
 
@@ -87,6 +100,8 @@ impl Renewer {
         until: BootInstant,
     ) -> Result<(), RenewalError> {
         let deadline = table.stops.deadline(until);
+        // All attempts share one wait, because a new VIP waits while a firewall drops them.
+        self.ip_deadline = BootClock.now() + TICKET_LIFETIME;
         for _ in 0..ATTEMPTS {
             let Some(ticket) = self.request_ticket(table, secret)? else { continue };
             let now = BootClock.now();
@@ -123,8 +138,8 @@ impl Renewer {
             .then_some(ticket))
     }
 
-    /// Whether `accepts` the remaining time of an element. An IP packet passes its hook within
-    /// `send`, but a busy kernel may leave ARP to ksoftirqd.
+    /// Returns true once `accepts` the remaining time of an element. A packet usually reaches its
+    /// hook within `send`, but a busy kernel may leave it to ksoftirqd.
     fn poll(
         &mut self,
         table: Table,
@@ -132,15 +147,18 @@ impl Renewer {
         key: &[u8],
         accepts: impl Fn(Option<Duration>) -> bool,
     ) -> Result<bool, NftError> {
-        let (query, give_up) =
-            (wire::element_query(table, set, key), BootClock.now() + TICKET_LIFETIME);
+        let query = wire::element_query(table, set, key);
+        let give_up = match table.protocol {
+            Protocol::Arp => BootClock.now() + TICKET_LIFETIME,
+            Protocol::Ipv4 | Protocol::Ipv6 => self.ip_deadline,
+        };
         loop {
             if accepts(
                 self.queries.get(GET_ELEMENTS, table.family(), &query)?.and_then(wire::expiration),
             ) {
                 return Ok(true);
             }
-            if table.protocol != Protocol::Arp || BootClock.now() >= give_up {
+            if BootClock.now() >= give_up {
                 return Ok(false);
             }
             thread::sleep(POLL_INTERVAL);
@@ -181,7 +199,7 @@ fn raw_socket(domain: Domain) -> io::Result<Socket> {
     Ok(socket)
 }
 
-/// The table drops the packet after use, which the sender sees as `EPERM`.
+/// The table drops the packet after use, which on output the sender sees as `EPERM`.
 fn send_ip(socket: &Socket, to: IpAddr, payload: &[u8]) -> io::Result<()> {
     match socket.send_to(payload, &SocketAddr::new(to, 0).into()) {
         Err(error) if error.raw_os_error() != Some(libc::EPERM) => Err(error),

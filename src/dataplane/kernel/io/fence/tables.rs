@@ -1,6 +1,6 @@
 //! The fence's nftables tables, and the format of the packets that renew them.
 
-use crate::kernel::fence::{Families, Stops};
+use crate::kernel::fence::{Element, Families, Stops};
 use std::time::Duration;
 
 /// VIPs that may be on an interface.
@@ -70,7 +70,7 @@ pub const ND: Table = table("lvs-agent-nd", Protocol::Ipv6, Stops::Claims, 8);
 /// Matches the destination address (RFC 8200).
 const IP6: Table = table("lvs-agent", Protocol::Ipv6, Stops::Packets, 24);
 
-/// The tables in renewal order. The IP table is first because its absence is detected at once.
+/// The tables in renewal order.
 pub const fn tables(families: Families) -> &'static [Table] {
     match families {
         Families::V4 => &[IP, ARP],
@@ -86,6 +86,12 @@ impl Table {
             Protocol::Ipv4 => 2,
             Protocol::Ipv6 => 10,
         }
+    }
+
+    /// Returns true if the element belongs in this table's sets.
+    pub fn lists(self, element: &Element) -> bool {
+        element.vip.is_ipv6() == (self.protocol == Protocol::Ipv6)
+            && (self.stops == Stops::Claims || element.stops_packets)
     }
 
     /// The key in `renewed` and `armed`, which matches every packet that the table sees.

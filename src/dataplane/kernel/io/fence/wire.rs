@@ -13,7 +13,7 @@
 //!         ip daddr @closed meta protocol @armed drop
 //!     }
 //!     chain control {
-//!         type filter hook output priority -2147483647;
+//!         type filter hook input priority 101;    # or output, priority -2147483647
 //!         meta mark 0x6c760000 @th,64,64 SECRET goto renew
 //!     }
 //!     chain renew {
@@ -27,8 +27,11 @@
 //!     }
 //! }
 //! ```
-//! The `arp` table has `fence` on `output` and matches `arp saddr ip`. Its `control` is on `input`
-//! and also requires `iif lo`. Incoming ARP about the VIP passes, so this node learns who has it.
+//! Every packet pays for a chain on its hook, so `fence` exists only while `guarded` has elements,
+//! its second rule only while `closed` has, and `control` only while some table guards a VIP.
+//!
+//! The `arp` table has `fence` on `output` and matches `arp saddr ip`. Its `control` is first on
+//! `input` and also requires `iif lo`. Incoming ARP passes, so this node learns who has the VIP.
 //! `ip6 lvs-agent` mirrors the table above. `ip6 lvs-agent-nd` stops outgoing neighbour
 //! advertisements for the VIP, and solicitations from it (RFC 4861 §7.2.3).
 
@@ -38,7 +41,8 @@ use super::tables::{
 };
 use crate::kernel::{
     fence::{
-        Element, Elements, Families, FenceChange, Layout, Stops, TICK, TICKET_LIFETIME, Timeouts,
+        Contents, Element, Elements, Families, FenceChange, Layout, RenewalHook, Stops, TICK,
+        TICKET_LIFETIME, Timeouts,
     },
     io::{
         ipvs::frame::{Attributes, attributes_of},
@@ -59,6 +63,7 @@ const FENCE: &str = "fence";
 const CONTROL: &str = "control";
 const RENEW: &str = "renew";
 
+const DELETE_CHAIN: u16 = NEW_CHAIN + 2; // NFT_MSG_DELCHAIN
 const DELETE_RULES: u16 = NEW_RULE + 2; // NFT_MSG_DELRULE
 /// The number of elements per message, which fits a 64 KiB attribute.
 const ELEMENTS_PER_MESSAGE: usize = 1000;
@@ -70,6 +75,8 @@ const ETHER_TYPE: [u32; 2] = [10, 2];
 /// Before every chain of a firewall, and before connection tracking.
 const FIRST_PRIORITY: i32 = i32::MIN + 1;
 const RAW_PRIORITY: i32 = -300; // NF_IP_PRI_RAW
+/// IPVS takes its packets at 99 (`ip_vs_ops4` in net/netfilter/ipvs/ip_vs_core.c).
+const AFTER_IPVS: i32 = 101;
 const ARP_IN: u32 = 0; // NF_ARP_*
 const ARP_OUT: u32 = 1;
 const LOCAL_IN: u32 = 1; // NF_INET_*
@@ -99,12 +106,13 @@ pub struct Lease {
 /// the fence must not drop a client's packet.
 pub fn change(
     change: &FenceChange,
+    contents: &Contents,
     layout: Layout,
     secret: u64,
     lease: Lease,
     first: u32,
 ) -> Batch {
-    let mut batch = Batch::begin(first);
+    let (mut batch, has_vips) = (Batch::begin(first), !contents.after.guarded.is_empty());
     for &table in tables(layout.families) {
         let mut writer = Writer { batch: &mut batch, table };
         match change {
@@ -123,10 +131,16 @@ pub fn change(
                     writer.stop_timers();
                     writer.first_timers(layout.timeouts, lease);
                 }
-                writer.flush_chain(CONTROL);
             }
         }
-        writer.control_rule(secret);
+        writer.fence_chain(contents);
+        if has_vips {
+            match change {
+                FenceChange::Replace(_) => writer.control_chain(layout.renewal_hook),
+                FenceChange::Edit { .. } => writer.flush_chain(CONTROL),
+            }
+            writer.control_rule(secret);
+        }
     }
     batch.end()
 }
@@ -196,22 +210,11 @@ impl Writer<'_> {
         self.message(DELETE_RULES, 0, &in_table(self.table.name).put_text(2, chain));
     }
 
-    /// Creates the table with its sets and chains, and fills the chain `fence`.
+    /// Creates the table with its sets and the chain `renew`.
     fn replace_table(&mut self) {
         let table @ Table { name, vip, .. } = self.table;
         self.batch.remove_table(table.family(), name);
         self.batch.create_table(table.family(), name);
-        let ((hook, priority), control_hook) = match (table.protocol, table.stops) {
-            (Protocol::Arp, _) => ((ARP_OUT, 0), ARP_IN),
-            (_, Stops::Claims) => ((LOCAL_OUT, 0), LOCAL_OUT),
-            (_, Stops::Packets) => ((LOCAL_IN, RAW_PRIORITY), LOCAL_OUT),
-        };
-        self.message(NEW_CHAIN, NLM_F_CREATE, &chain(name, FENCE, "filter", hook, priority));
-        self.message(
-            NEW_CHAIN,
-            NLM_F_CREATE,
-            &chain(name, CONTROL, "filter", control_hook, FIRST_PRIORITY),
-        );
         self.message(NEW_CHAIN, NLM_F_CREATE, &in_table(name).put_text(3, RENEW));
         for set in [GUARDED, CLOSED] {
             self.message(NEW_SET, NLM_F_CREATE, &new_set(table, set, 0, [vip.kind, vip.length]));
@@ -227,23 +230,66 @@ impl Writer<'_> {
                 &new_set(table, set, DYNAMIC_SET_FLAGS, key).nest(9, &size),
             );
         }
+    }
+
+    fn base_chain(&mut self, name: &str, (hook, priority): (u32, i32)) {
+        let attributes = chain(self.table.name, name, "filter", hook, priority);
+        self.message(NEW_CHAIN, NLM_F_CREATE, &attributes);
+    }
+
+    /// Creates, refills or deletes the chain `fence`. A chain that stays is never recreated: a
+    /// packet could pass the new one before the commit, and the old one after it.
+    fn fence_chain(&mut self, Contents { before, after }: &Contents) {
+        let table = self.table;
+        let has_any = |elements: &[Element]| elements.iter().any(|element| table.lists(element));
+        let (exists, is_needed) = (has_any(&before.guarded), has_any(&after.guarded));
+        if exists {
+            self.flush_chain(FENCE);
+        }
+        match (exists, is_needed) {
+            (false, false) => return,
+            (true, false) => {
+                return self.message(DELETE_CHAIN, 0, &in_table(table.name).put_text(3, FENCE));
+            }
+            (false, true) => self.base_chain(
+                FENCE,
+                match (table.protocol, table.stops) {
+                    (Protocol::Arp, _) => (ARP_OUT, 0),
+                    (_, Stops::Claims) => (LOCAL_OUT, 0),
+                    (_, Stops::Packets) => (LOCAL_IN, RAW_PRIORITY),
+                },
+            ),
+            (true, true) => (),
+        }
+        let has_closed = has_any(&after.closed);
         if table == ND {
             for kind in [ADVERTISEMENT, SOLICITATION] {
-                self.fence_rules(&icmp(REGISTER, ICMPV6, kind));
+                self.fence_rules(&icmp(REGISTER, ICMPV6, kind), has_closed);
             }
         } else {
-            self.fence_rules(&[]);
+            self.fence_rules(&[], has_closed);
         }
     }
 
     /// While the lease runs, a packet leaves each rule at its first lookup.
-    fn fence_rules(&mut self, selector: &[Attributes]) {
+    fn fence_rules(&mut self, selector: &[Attributes], has_closed: bool) {
         let vip = self.table.vip;
         let drop_if_armed = [meta(REGISTER, META_PROTOCOL), is_in(ARMED), verdict(DROP)];
         let expired =
             [meta(REGISTER, META_PROTOCOL), is_not_in(RENEWED), field(vip), is_in(GUARDED)];
         self.rule(FENCE, &[selector, &expired, &drop_if_armed]);
-        self.rule(FENCE, &[selector, &[field(vip), is_in(CLOSED)], &drop_if_armed]);
+        if has_closed {
+            self.rule(FENCE, &[selector, &[field(vip), is_in(CLOSED)], &drop_if_armed]);
+        }
+    }
+
+    fn control_chain(&mut self, hook: RenewalHook) {
+        let place = match (self.table.protocol, hook) {
+            (Protocol::Arp, _) => (ARP_IN, FIRST_PRIORITY),
+            (_, RenewalHook::AfterIpvs) => (LOCAL_IN, AFTER_IPVS),
+            (_, RenewalHook::BeforeFirewall) => (LOCAL_OUT, FIRST_PRIORITY),
+        };
+        self.base_chain(CONTROL, place);
     }
 
     fn control_rule(&mut self, secret: u64) {
@@ -287,12 +333,8 @@ impl Writer<'_> {
 
     fn elements(&mut self, kind: u16, Elements { guarded, closed }: &Elements) {
         let table = self.table;
-        let belongs = |element: &&Element| {
-            element.vip.is_ipv6() == (table.protocol == Protocol::Ipv6)
-                && (table.stops == Stops::Claims || element.stops_packets)
-        };
         for (set, elements) in [(GUARDED, guarded), (CLOSED, closed)] {
-            let elements: Vec<&Element> = elements.iter().filter(belongs).collect();
+            let elements: Vec<&Element> = elements.iter().filter(|one| table.lists(one)).collect();
             for chunk in elements.chunks(ELEMENTS_PER_MESSAGE) {
                 let list =
                     element_list(table, set, chunk.iter().map(|one| element(&octets(one.vip))));
@@ -412,10 +454,15 @@ mod tests {
         added.filter(|frame| names_set(frame.payload)).map(|frame| frame.payload[0]).collect()
     }
 
+    fn replacement(after: Elements, layout: Layout) -> Batch {
+        let replace = FenceChange::Replace(after.clone());
+        change(&replace, &Contents { after, ..Contents::default() }, layout, 1, lease(294), 0)
+    }
+
     #[test]
     fn new_tables_pass_packets_but_no_claims() {
         let layout = Layout { families: Families::Both, ..Layout::default() };
-        let batch = change(&FenceChange::Replace(Elements::default()), layout, 1, lease(294), 0);
+        let batch = replacement(Elements::default(), layout);
         assert_eq!(
             (filled(&batch, RENEWED), filled(&batch, ARMED)),
             (vec![2, 10], vec![2, 3, 10, 10])
@@ -437,13 +484,7 @@ mod tests {
             stops_packets: bits < 1000,
         });
         let elements = Elements { guarded: guarded.collect(), closed: Vec::new() };
-        assert_eq!(
-            filled(
-                &change(&FenceChange::Replace(elements), Layout::default(), 1, lease(294), 0),
-                GUARDED
-            ),
-            [2, 3, 3, 3]
-        );
+        assert_eq!(filled(&replacement(elements, Layout::default()), GUARDED), [2, 3, 3, 3]);
     }
 
     #[test]

@@ -5,11 +5,13 @@ use crate::kernel::{
     fence::TICKET_LIFETIME,
     io::{
         fence::tables::{Protocol, tables},
-        nft::batch::NEW_CHAIN,
+        ipvs::frame::{attributes_of, text_of},
+        nft::batch::{DROP, NEW_CHAIN, chain, in_table, rule, verdict},
         packet::arp_socket,
         tests::lab::{lab, run},
     },
 };
+use netlink_packet_core::{NLM_F_CREATE, NLM_F_REQUEST};
 use socket2::{Domain, Type};
 use std::{
     io::Read as _,
@@ -213,6 +215,78 @@ fn falls_back_to_transactions_without_loopback() {
     thread::sleep(RETRY_INTERVAL);
     renew(&mut fence, 300);
     assert_eq!((answers_arp(), fence.fallback()), (true, None));
+}
+
+/// The base chains of one table, each with its hook and number of rules.
+fn hooks(family: u8) -> Vec<(String, u32, usize)> {
+    let find = |bytes: &[u8], kind| {
+        attributes_of(bytes).flatten().find(|found| found.0 == kind).map(|found| found.1.to_vec())
+    };
+    let (mut socket, mut chains) = (Socket::open().unwrap(), Vec::new());
+    let listed = socket.list(NEW_CHAIN + 1, family, &Default::default(), |chain| {
+        if let Some(hook) = find(chain, 4) {
+            let number = u32::from_be_bytes(find(&hook, 1).unwrap().try_into().unwrap());
+            chains.push((text_of(&find(chain, 3).unwrap()), number, 0));
+        }
+        Ok(())
+    });
+    listed.unwrap();
+    for (name, _, rules) in &mut chains {
+        let query = in_table("lvs-agent").put_text(2, name);
+        let count = |_: &[u8]| {
+            *rules += 1;
+            Ok(())
+        };
+        socket.list(NEW_RULE + 1, family, &query, count).unwrap();
+    }
+    chains.sort();
+    chains
+}
+
+#[test]
+fn only_needed_rules_are_hooked() {
+    const INPUT: u32 = 1;
+    let Some(mut fence) = fence_with_lease("fence-hooks") else { return };
+    let ip_hooks_after = |fence: &mut Fence| {
+        renew(fence, 300);
+        hooks(2)
+    };
+    let (control, rules) = (("control".to_owned(), INPUT, 1), |n| ("fence".to_owned(), INPUT, n));
+    fence.open(SERVED, after(300), after(5000), Packets::Take);
+    assert_eq!(ip_hooks_after(&mut fence), [control.clone(), rules(1)]);
+    fence.close(VIP, Closed::All);
+    assert_eq!(ip_hooks_after(&mut fence), [control.clone(), rules(2)]);
+    fence.forget(VIP);
+    assert_eq!(ip_hooks_after(&mut fence), std::slice::from_ref(&control));
+    fence.open(VIP, after(300), after(5000), Packets::Stop);
+    assert_eq!(ip_hooks_after(&mut fence), [control, rules(1)]);
+    sleep_until(after(1300));
+    assert_eq!((answers_arp(), arrives(VIP)), (false, false), "the new chain works");
+    [VIP, SERVED].into_iter().for_each(|vip| fence.forget(vip));
+    assert_eq!((ip_hooks_after(&mut fence), hooks(3)), (vec![], vec![]));
+}
+
+#[test]
+fn renews_on_output_if_loopback_drops_ip() {
+    let Some(mut fence) = fence_with_lease("fence-output") else { return };
+    let firewall = |first| {
+        let mut batch = Batch::begin(first);
+        let create = NLM_F_REQUEST | NLM_F_CREATE;
+        batch.create_table(2, "firewall");
+        batch.put(NEW_CHAIN, create, 2, &chain("firewall", "input", "filter", 1, 0));
+        batch.put(NEW_RULE, create, 2, &rule("firewall", "input", &[verdict(DROP)]));
+        batch.end()
+    };
+    Socket::open().unwrap().commit(firewall).unwrap();
+    sleep_until(after(100));
+    renew(&mut fence, 300);
+    let before = generation();
+    sleep_until(after(100));
+    let until = renew(&mut fence, 300);
+    assert_eq!((answers_arp(), fence.fallback(), generation()), (true, None, before));
+    assert_eq!(fence.state.layout().renewal_hook, RenewalHook::BeforeFirewall);
+    sleep_until(until);
+    assert!(!answers_arp());
 }
 
 #[test]
