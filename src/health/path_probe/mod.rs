@@ -5,6 +5,7 @@
 //! drops packets from that address. One task serves all health checks of a node; `verify` sends its
 //! own probes.
 
+mod demand;
 mod destinations;
 mod io;
 mod pacing;

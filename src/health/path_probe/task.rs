@@ -1,6 +1,7 @@
 //! Sends the path probes of all health checks of this node over one socket.
 
 use super::{
+    demand::Demand,
     destinations::{self, Destination, DestinationTable},
     io::{
         reply_socket::ReplySocket,
@@ -86,7 +87,8 @@ impl PathProber {
 pub async fn run(mut probes: mpsc::Receiver<Request>, shutdown: CancellationToken) {
     let (mut exchange, mut requests) = (Exchange::new(), Vec::new());
     loop {
-        let next = exchange.due.first().map(|(at, _)| *at);
+        let close_at = exchange.close_if_idle();
+        let next = exchange.due.first().map(|(at, _)| *at).or(close_at);
         // All arms are cancel-safe. Replies come first, so that a stall of this node does not turn
         // them into timeouts.
         tokio::select! {
@@ -125,8 +127,9 @@ impl PendingProbe {
 }
 
 struct Exchange {
-    /// Opened on first use, since many members never need it.
+    /// Open only while `demand` or a pending probe needs it.
     socket: Option<ReplySocket>,
+    demand: Demand,
     netlink: Option<Addresses>,
     links: LocalLinks,
     /// When the local addresses were last read.
@@ -147,6 +150,7 @@ impl Exchange {
     fn new() -> Self {
         Self {
             socket: None,
+            demand: Demand::default(),
             netlink: None,
             links: LocalLinks::default(),
             links_read_at: None,
@@ -159,6 +163,16 @@ impl Exchange {
             replied_vips: BTreeSet::new(),
             log_throttle: LogThrottles::default(),
         }
+    }
+
+    /// Closes the socket if nothing needs it. Returns the time to try again, if it stays for later
+    /// probes.
+    fn close_if_idle(&mut self) -> Option<Instant> {
+        let close_at = self.began + self.demand.open_until();
+        if self.waiting.is_empty() && Instant::now() >= close_at {
+            self.socket = None;
+        }
+        (self.waiting.is_empty() && self.socket.is_some()).then_some(close_at)
     }
 
     /// Sends new probes, draining `requests`.
@@ -282,6 +296,9 @@ impl Exchange {
             }
         }
         let (sent, count) = (Instant::now(), sent_probes.len());
+        if count > 0 && self.waiting.is_empty() {
+            self.demand.record_burst(sent - self.began);
+        }
         for (probe, route, reply_to) in sent_probes {
             self.last_serial += 1;
             let (number, waiting) = (

@@ -45,7 +45,7 @@ const JITTER: Duration = Duration::from_millis(200);
 #[derive(Default)]
 struct Prober {
     /// Opened on first use, since most clusters have no BGP group.
-    sockets: Option<(IngressProber, PacketSocket, Addresses)>,
+    sockets: Option<(PacketSocket, Addresses)>,
     forwarding: Forwarding,
     /// The position of the next service in turn.
     next: usize,
@@ -94,10 +94,10 @@ impl Prober {
             Some(sockets) => sockets,
             None => {
                 let netlink = Addresses::open().map_err(io::Error::other)?;
-                (IngressProber::open()?, PacketSocket::open()?, netlink)
+                (PacketSocket::open()?, netlink)
             }
         };
-        let (tcp, udp, netlink) = self.sockets.insert(sockets);
+        let (udp, netlink) = self.sockets.insert(sockets);
         let own = own_addresses(netlink).await?;
         // Any firewall must admit this port. If it is silent, the way of the probes is shut.
         let control = syn(config.address.ip(), config.address);
@@ -126,8 +126,9 @@ impl Prober {
             results.push(of_service);
         }
         let started = BootClock.now();
-        let (answered, expired) =
-            tokio::try_join!(tcp.probe(&syns, TIMEOUT), expiring(udp, &datagrams))?;
+        // Its socket costs every client packet something, so it lasts only for these probes.
+        let tcp = async { IngressProber::open()?.probe(&syns, TIMEOUT).await };
+        let (answered, expired) = tokio::try_join!(tcp, expiring(udp, &datagrams))?;
         for result in results.iter_mut().flatten() {
             result.is_answered = if result.protocol == Protocol::Tcp {
                 answered.contains(&syn(result.source, result.address).sequence)

@@ -31,7 +31,7 @@ impl IngressProber {
     ///
     /// # Errors
     /// The interfaces are missing, or the socket has failed.
-    pub async fn probe(&self, syns: &[Segment], time_limit: Duration) -> io::Result<BTreeSet<u32>> {
+    pub async fn probe(self, syns: &[Segment], time_limit: Duration) -> io::Result<BTreeSet<u32>> {
         let index = interface_index(PROBE_INTERFACE).map_err(io::Error::other)?;
         let receiver = fs::read_to_string(format!("/sys/class/net/{SERVING_INTERFACE}/address"))?;
         let receiver: Mac = receiver.trim().parse().map_err(io::Error::other)?;
@@ -40,8 +40,6 @@ impl IngressProber {
             let frame = frame(SENDER, receiver, &packet);
             self.0.socket().send_to(&frame, &link_address(index, 0)?).map(drop)
         };
-        // Late replies of the previous call.
-        while self.0.try_receive()?.is_some() {}
         syns.iter().try_for_each(|syn| send(syn.packet_from(PORT, 0)))?;
         let (deadline, mut answered) = (Instant::now() + time_limit, BTreeSet::new());
         while answered.len() < syns.len()
