@@ -462,13 +462,15 @@ impl Builder<'_> {
     /// Addresses the responses to this machine's own requests to it again.
     fn postrouting(&mut self) {
         let packet = self.packet(View::Response);
-        let restore = |own: &IpAddr| {
-            [packet.is(Field::ClientAddress, alias(*own)), packet.set(Field::ClientAddress, *own)]
-                .concat()
-        };
-        self.chain("leaving", None, self.filter.own_addresses.iter().map(restore).collect());
-        let entry = self.for_services(View::Response, |_| true, &goto("leaving"));
-        self.chain("postrouting", Some(POSTROUTING), entry);
+        let own = &self.filter.own_addresses;
+        let to_alias = |own: &IpAddr| packet.is(Field::ClientAddress, alias(*own));
+        let restore = |own| [to_alias(own), packet.set(Field::ClientAddress, *own)].concat();
+        self.chain("leaving", None, own.iter().map(restore).collect());
+        let from_service = self.for_services(View::Response, |_| true, &goto("leaving"));
+        self.chain("to-alias", None, from_service);
+        // Comparing first spares every response to a client the lookup of its service.
+        let entry = own.iter().map(|own| [to_alias(own), goto("to-alias")].concat());
+        self.chain("postrouting", Some(POSTROUTING), entry.collect());
     }
 
     /// Rules that run `action` on the packets of the selected services.
