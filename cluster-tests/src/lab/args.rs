@@ -293,9 +293,15 @@ pub enum ProbeKind {
         /// Timed rounds
         #[arg(long)]
         rounds: u32,
-        /// Batches of 250 datagrams to each target in a round
+        /// Batches of 250 datagrams, or 50 round trips, to each target in a round
         #[arg(long, default_value_t = 100)]
         batches: u32,
+        /// Send TCP segments, which the server answers with resets, and time both directions
+        #[arg(long)]
+        round_trips: bool,
+        /// Wait before the first round: since Linux 7.1 IPVS resizes its table in the background
+        #[arg(long, value_name = "SECONDS", default_value = "3", value_parser = seconds)]
+        settle: Duration,
     },
     /// Print the generation of this host's nftables ruleset, which each transaction raises by one
     Generation,

@@ -10,7 +10,9 @@ use super::{
     init,
     job::Job,
     namespaces::{self, HostNamespaces},
-    pauses, pool, power, probe, relay, report, skew, stall, supervise, wall_clock, watch, web,
+    pauses, pool, power,
+    probe::{self, flows::Traffic},
+    relay, report, skew, stall, supervise, wall_clock, watch, web,
 };
 use anyhow::{Context, Result, bail};
 use clap::Parser;
@@ -79,8 +81,16 @@ fn dispatch(command: LabCommand) -> Result<i32> {
             connections: Some(connections),
             from,
         }) => report::line(probe::tcp_many::run(target, connections, &from, &plan.into())?),
-        LabCommand::Probe(ProbeKind::Flows { targets, flows, rounds, batches }) => {
-            report::line(probe::flows::run(&targets, flows, rounds, batches)?)
+        LabCommand::Probe(ProbeKind::Flows {
+            targets,
+            flows,
+            rounds,
+            batches,
+            round_trips,
+            settle,
+        }) => {
+            let traffic = if round_trips { Traffic::RoundTrips } else { Traffic::Datagrams };
+            report::line(probe::flows::run(&targets, traffic, flows, (rounds, batches), settle)?)
         }
         LabCommand::Probe(ProbeKind::Generation) => {
             report::line(probe::generation::run()?.to_string())
