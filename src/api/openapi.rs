@@ -1,6 +1,7 @@
 //! Generates the OpenAPI 3.1 document from the route table and the types of its handlers.
 
 mod signature;
+mod variants;
 
 pub(crate) use signature::Documented;
 
@@ -55,7 +56,7 @@ pub(crate) fn document<'a>(topics: impl Iterator<Item = (&'a str, &'a [Operation
             paths[operation.path][method] = operation.to_json(topic, &mut schemas);
         }
     }
-    let error = json_content(&schemas.responses.subschema_for::<ErrorBody>());
+    let error = json_content(schemas.responses.subschema_for::<ErrorBody>());
     let errors = ERRORS.map(|(status, description)| {
         (format!("Error{status}"), json!({ "description": description, "content": error }))
     });
@@ -103,7 +104,7 @@ impl Operation {
             parameters.extend(query_parameters(schema(&mut schemas.requests).as_value()));
         }
         let content = match response {
-            Some(schema) => json_content(&schema(&mut schemas.responses)),
+            Some(schema) => json_content(schema(&mut schemas.responses)),
             None => json!({ "text/plain": { "schema": { "type": "string" } } }),
         };
         let mut responses = json!({ "200": { "description": "Success.", "content": content } });
@@ -126,7 +127,7 @@ impl Operation {
             "responses": responses,
         });
         if let Some(schema) = body {
-            let content = json_content(&schema(&mut schemas.requests));
+            let content = json_content(schema(&mut schemas.requests));
             operation["requestBody"] = json!({ "required": true, "content": content });
         }
         operation
@@ -161,11 +162,14 @@ impl Schemas {
     fn into_definitions(mut self) -> Map<String, Value> {
         let mut definitions = self.responses.take_definitions(true);
         definitions.extend(self.requests.take_definitions(true));
+        variants::name_variants(&mut definitions);
         definitions
     }
 }
 
-fn json_content(schema: &Schema) -> Value {
+fn json_content(mut schema: Schema) -> Value {
+    // Client generators reject `true`, which allows any value just as `{}` does.
+    schema.ensure_object();
     json!({ "application/json": { "schema": schema } })
 }
 
@@ -239,6 +243,20 @@ mod tests {
                 assert_eq!(in_path.count(), path.matches('{').count(), "{path}");
             }
         }
+    }
+
+    #[test]
+    fn schemas_suit_client_generators() {
+        let document = openapi_document();
+        let schemas = document["components"]["schemas"].as_object().unwrap();
+        for (name, schema) in schemas {
+            let mut variants = schema["oneOf"].as_array().into_iter().flatten();
+            assert!(variants.all(|variant| variant["type"] != "object"), "{name}");
+        }
+        assert_eq!(schemas["ServiceKeyMark"]["required"], json!(["Mark"]));
+        assert!(schemas.contains_key("WarningServerIsNoMember"));
+        let any = &document["paths"]["/v1/openapi.json"]["get"]["responses"]["200"]["content"];
+        assert_eq!(any["application/json"]["schema"], json!({}));
     }
 
     #[test]
