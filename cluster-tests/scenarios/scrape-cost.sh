@@ -26,7 +26,7 @@ figure series "$(grep -c '^lvs_' "$SCRATCH/metrics")"
 figure scrape_kb $(($(wc -c <"$SCRATCH/metrics") / 1000))
 sleep 2
 figure scrape_ms "$(median_ms /metrics)"
-page='/data/overview?conditions=5&vips=3&services=6&servers=20&nodes=10'
+page='/data/overview?conditions=3&vips=5&services=100&pool=50&nodes=10&brief=true'
 figure page_ms "$(median_ms "$page")"
 figure page_kb $(($(on c curl -sf "$url$page" | wc -c) / 1000))
 

@@ -16,4 +16,4 @@ mod page;
 mod source;
 
 pub use io::listener::serve;
-pub use source::{GossipLosses, Readings, Scrape, Source, TableLoad};
+pub use source::{CheckTimes, GossipLosses, Readings, Scrape, Source, TableLoad};

@@ -4,6 +4,11 @@ use async_trait::async_trait;
 use lvs_api::Status;
 use lvs_events::{EventCounts, EventHistory};
 use lvs_health::ProbeCounts;
+use lvs_model::state::Target;
+use std::{collections::BTreeMap, time::Duration};
+
+/// The duration of this node's latest probe of each server that it checks.
+pub type CheckTimes = BTreeMap<Target, Duration>;
 
 /// The listener's view of the agent. All methods are called on the worker's runtime.
 #[async_trait]
@@ -14,6 +19,9 @@ pub trait Source: Send + Sync + 'static {
     /// The status with all services, and with the traffic of the active directors.
     async fn status(&self) -> Status;
 
+    /// Empty outside a cluster.
+    async fn check_times(&self) -> CheckTimes;
+
     /// The data of `/metrics`.
     async fn scrape(&self) -> Scrape;
 
@@ -22,6 +30,15 @@ pub trait Source: Send + Sync + 'static {
 
     /// True if this node should sample traffic for the page's charts while no page is open.
     fn samples_traffic(&self) -> bool;
+}
+
+/// The data of the web page.
+#[derive(Debug)]
+pub(crate) struct Snapshot {
+    pub status: Status,
+    pub check_times: CheckTimes,
+    /// The time at which the status was taken.
+    pub unix_ms: u64,
 }
 
 /// The data of `/metrics`.

@@ -1,8 +1,12 @@
 //! Fetches the data of all routes from the worker, through caches.
 
 use super::cache::Cache;
-use crate::{compression::Compressed, metrics, page::history::History, source::Source};
-use lvs_api::Status;
+use crate::{
+    compression::Compressed,
+    metrics,
+    page::history::History,
+    source::{Snapshot, Source},
+};
 use lvs_base::{
     clock::{BootClock, Clock, unix_ms},
     tasks::blocking,
@@ -52,12 +56,6 @@ impl Worker {
             Err(_) => pending().await,
         }
     }
-}
-
-/// A status, and the Unix time in milliseconds at which it was taken.
-pub struct Snapshot {
-    pub status: Status,
-    pub unix_ms: u64,
 }
 
 pub struct Backend {
@@ -117,7 +115,9 @@ async fn liveness(worker: Worker) -> bool {
 async fn snapshot((worker, history): (Worker, Arc<Mutex<History>>)) -> Snapshot {
     let status = worker.call(|source| async move { source.status().await }).await;
     lock(&history).record(&status, BootClock.now());
-    Snapshot { status, unix_ms: unix_ms(BootClock.unix_now()) }
+    let unix_ms = unix_ms(BootClock.unix_now());
+    let check_times = worker.call(|source| async move { source.check_times().await }).await;
+    Snapshot { status, check_times, unix_ms }
 }
 
 async fn scrape((worker, expiry): (Worker, watch::Receiver<Option<u64>>)) -> Compressed {

@@ -7,6 +7,7 @@ use crate::{
     page::{
         assets::{ASSETS, CONTENT_SECURITY_POLICY},
         details::{self, EventsQuery, Selection},
+        history::ChartQuery,
         overview::{self, OverviewQuery},
     },
 };
@@ -60,6 +61,7 @@ impl Routes {
             .route(HEALTHZ, get(healthz))
             .route("/metrics", get(scrape))
             .route("/data/overview", get(page_overview))
+            .route("/data/chart", get(chart))
             .route("/data/explain", get(explain))
             .route("/data/events", get(events));
         for &(path, content_type, content) in ASSETS {
@@ -162,9 +164,12 @@ async fn page_overview(
     Query(query): Query<OverviewQuery>,
 ) -> Result<Response, Failure> {
     let snapshot = fetch(&backend.snapshot, DATA_DEADLINE).await?;
-    let status = (&snapshot.status, snapshot.unix_ms);
-    let page = overview::overview(status, &query, &backend.history(), BootClock.now());
+    let page = overview::overview(&snapshot, &query, &backend.history(), BootClock.now());
     Ok(Json(page).into_response())
+}
+
+async fn chart(State(backend): State<Arc<Backend>>, Query(query): Query<ChartQuery>) -> Response {
+    Json(backend.history().chart(&query, BootClock.now())).into_response()
 }
 
 /// Responds with `null` for an unknown object, which an open page expects after a removal.

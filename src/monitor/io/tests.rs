@@ -3,7 +3,7 @@
 use super::listener::serve;
 use crate::{
     page::assets::ASSETS,
-    source::{Readings, Scrape, Source},
+    source::{CheckTimes, Readings, Scrape, Source},
 };
 use async_trait::async_trait;
 use lvs_api::status::{Status, sample};
@@ -34,6 +34,10 @@ impl Source for FakeSource {
 
     async fn status(&self) -> Status {
         sample::status()
+    }
+
+    async fn check_times(&self) -> CheckTimes {
+        CheckTimes::new()
     }
 
     async fn scrape(&self) -> Scrape {
@@ -91,8 +95,13 @@ impl Server {
 }
 
 fn paths() -> impl Iterator<Item = &'static str> {
-    let data =
-        ["/metrics", "/data/overview", "/data/events", "/data/explain?scope=vip&subject=web"];
+    let data = [
+        "/metrics",
+        "/data/overview",
+        "/data/chart",
+        "/data/events",
+        "/data/explain?scope=vip&subject=web",
+    ];
     ASSETS.iter().map(|(path, ..)| *path).chain(data)
 }
 
@@ -110,6 +119,7 @@ async fn routes_are_read_only_and_check_the_host() {
     }
     assert_eq!(server.send("GET /v1/rules", "Host: d1").await.0, 404);
     assert_eq!(server.send("GET /data/overview?servers=x", "Host: d1").await.0, 400);
+    assert_eq!(server.send("GET /data/overview?sort=colour", "Host: d1").await.0, 400);
 }
 
 #[tokio::test]

@@ -1,6 +1,6 @@
 //! The page's timeline, and its explanations of single servers, services, VIP groups and nodes.
 
-use super::overview::Search;
+use super::list::Search;
 use lvs_api::{
     explain::{self, Explanation},
     status::{NodeStatus, ServerStatus, ServiceStatus, Status, VipStatus},

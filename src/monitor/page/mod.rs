@@ -4,7 +4,14 @@
 pub mod assets;
 pub mod details;
 pub mod history;
+mod list;
+mod order;
 pub mod overview;
+mod servers;
+mod services;
+mod state;
+mod tally;
+mod vips;
 
 #[cfg(test)]
 mod tests;

@@ -3,13 +3,36 @@
 use super::{
     details::{EventsQuery, Selection, explanation, timeline},
     history::History,
+    order::Column,
     overview::{OverviewQuery, overview},
 };
-use lvs_api::status::{ServerStatus, Status, sample, states};
+use crate::source::{CheckTimes, Snapshot};
+use lvs_api::{
+    MaintenanceStatus,
+    status::{
+        Rotation, ServerStatus, ServiceStatus, Status, Traffic, VerdictStatus, sample, states,
+    },
+};
 use lvs_base::clock::BootInstant;
 use lvs_events::EventHistory;
-use lvs_model::{Event, EventKind, Scope, state::fixture::name};
+use lvs_model::{
+    Event, EventKind, Halt, Scope,
+    state::{Target, fixture::name},
+};
 use serde_json::{Value, json};
+use std::time::Duration;
+
+/// The page's data 100 s after 1970, on a node whose last probe of `http/r1` took 1.5 ms.
+fn data(status: &Status, query: &OverviewQuery) -> Value {
+    let r1 = Target { service: name("http"), server: name("r1") };
+    let check_times = CheckTimes::from([(r1, Duration::from_micros(1500))]);
+    let snapshot = Snapshot { status: status.clone(), check_times, unix_ms: 100_000 };
+    json!(overview(&snapshot, query, &History::default(), BootInstant::default()))
+}
+
+fn table() -> OverviewQuery {
+    OverviewQuery { vips: 9, services: 100, pool: 50, brief: true, ..OverviewQuery::default() }
+}
 
 fn search(status: &Status, q: &str, rows: usize) -> Value {
     let q = q.to_owned();
@@ -20,8 +43,9 @@ fn search(status: &Status, q: &str, rows: usize) -> Value {
         services: rows,
         servers: rows,
         nodes: rows,
+        ..OverviewQuery::default()
     };
-    json!(overview((status, 0), &query, &History::default(), BootInstant::default()))
+    data(status, &query)
 }
 
 fn column(list: &Value, pointer: &str) -> Value {
@@ -73,7 +97,7 @@ fn search_narrows_everything_but_conditions() {
 }
 
 #[test]
-fn diagram_shows_every_active_director() {
+fn vip_shows_every_active_director() {
     let mut status = sample::status();
     let states = |status: &Status| {
         let directors = search(status, "", 9)["vips"]["items"][0]["directors"].clone();
@@ -141,5 +165,138 @@ fn lists_and_details_show_the_one_rating() {
             explanation(&status, &Selection { scope, subject: subject.to_owned() }).unwrap().rating
         });
         assert_eq!(explained, ratings, "{name}");
+    }
+}
+
+/// Services `app1` to `app50` with 20 servers each. `appN` has N connections, and the last `down`
+/// have no healthy server.
+fn fifty(down: usize) -> Status {
+    let mut status = states::all().remove(0).status;
+    let model = status.services.remove(0);
+    status.services.extend((1..=50).map(|nth| {
+        let server = |n| {
+            let mut server =
+                ServerStatus { name: name(&format!("s{n}")), ..model.servers[0].clone() };
+            if nth + down > 50 {
+                (server.state, server.verdict) = (Rotation::Out, VerdictStatus::Down);
+            }
+            server
+        };
+        ServiceStatus {
+            name: name(&format!("app{nth}")),
+            servers: (1..=20).map(server).collect(),
+            traffic: (nth != 7).then(|| Traffic { open: nth as u64, ..Traffic::default() }),
+            ..model.clone()
+        }
+    }));
+    status.services.sort_by(|a, b| a.name.cmp(&b.name));
+    // As above 20 failed services, which conditions only count.
+    let counted = states::all().into_iter().find(|of| of.name == "all down, but only counted");
+    Status { conditions: counted.unwrap().status.conditions, ..status }
+}
+
+#[test]
+fn every_failing_service_is_named_despite_a_search() {
+    for down in [1, 10, 50] {
+        let page = data(&fifty(down), &OverviewQuery { q: "nothing".to_owned(), ..table() });
+        let names: Vec<_> = (51 - down..=50).map(|nth| format!("app{nth}")).collect();
+        assert_eq!(
+            page["states"]["services"][0],
+            json!({ "tone": "critical", "state": "down", "names": { "items": names, "total": down } })
+        );
+        assert_eq!(page["totals"]["servers_usable"], 1000 - 20 * down);
+    }
+}
+
+#[test]
+fn table_of_fifty_services_is_complete_and_small() {
+    let page = data(&fifty(50), &table());
+    assert_eq!(column(&page["services"], "/pool"), json!(vec![Value::Null; 50]));
+    assert!(page.to_string().len() < 40_000, "{}", page.to_string().len());
+}
+
+#[test]
+fn table_sorts_by_a_column_with_empty_cells_last() {
+    let ends = |sort, descending| {
+        let page = data(&fifty(1), &OverviewQuery { sort, descending, ..table() });
+        let names = column(&page["services"], "/name");
+        json!([names[0], names[1], names[2], names[49]])
+    };
+    assert_eq!(ends(Column::State, false), json!(["app50", "app1", "app2", "app49"]));
+    assert_eq!(ends(Column::Name, true), json!(["app50", "app49", "app48", "app1"]));
+    assert_eq!(ends(Column::Up, true), json!(["app1", "app2", "app3", "app50"]));
+    assert_eq!(ends(Column::Open, true), json!(["app50", "app49", "app48", "app7"]));
+    assert_eq!(ends(Column::Open, false), json!(["app1", "app2", "app3", "app7"]));
+}
+
+#[test]
+fn few_servers_start_unfolded_and_a_toggle_inverts_that() {
+    let unfolded = |status: &Status, q: &str, toggled: &str| {
+        let query = OverviewQuery { q: q.to_owned(), toggled: toggled.to_owned(), ..table() };
+        let page = data(status, &query);
+        let rows = page["services"]["items"].as_array().unwrap().iter();
+        rows.filter(|row| !row["pool"].is_null()).map(|row| row["name"].clone()).collect::<Value>()
+    };
+    assert_eq!(unfolded(&sample::status(), "", ""), json!(["http"]));
+    assert_eq!(unfolded(&sample::status(), "", "http"), json!([]));
+    assert_eq!(unfolded(&fifty(0), "", "app10,app2"), json!(["app2", "app10"]));
+    assert_eq!(unfolded(&fifty(0), "app33", ""), json!(["app33"]));
+}
+
+#[test]
+fn unfolded_services_share_one_limit() {
+    let mut status = large();
+    status.services.push(ServiceStatus { name: name("more"), ..status.services[0].clone() });
+    let page =
+        data(&status, &OverviewQuery { pool: 600, toggled: "http,more".to_owned(), ..table() });
+    let rows =
+        |nth: usize| page["services"]["items"][nth]["pool"]["items"].as_array().unwrap().len();
+    assert_eq!([rows(0), rows(1)], [600, 400]);
+}
+
+#[test]
+fn servers_have_weight_time_check_and_reason() {
+    let mut status = sample::status();
+    status.services[0].servers[2].maintenance = Some(MaintenanceStatus {
+        state: Some(Halt::Drained),
+        since_unix_s: Some(40),
+        weight: Some(5),
+        ..MaintenanceStatus::default()
+    });
+    let page = data(&status, &OverviewQuery { sort: Column::Name, ..table() });
+    let http = &page["services"]["items"][0];
+    let refused = "connection refused (1 of 3 checkers)";
+    assert_eq!(column(&http["pool"], "/weight"), json!([1, 1, 5]));
+    assert_eq!(column(&http["pool"], "/state_ms"), json!([null, 133_000, 60_000]));
+    assert_eq!(column(&http["pool"], "/check_us"), json!([1500, null, null]));
+    assert_eq!(
+        column(&http["pool"], "/reason"),
+        json!(["timeout after 500ms (1 of 3 checkers)", refused, null])
+    );
+    assert_eq!(
+        json!([http["servers_usable"], http["weight"], http["check_us"], http["first_failure"]]),
+        json!([1, 1, 1500, format!("r2: {refused}")])
+    );
+}
+
+#[test]
+fn states_say_what_clients_get() {
+    let expected = [
+        ("healthy", "up", "up"),
+        ("one server drained", "up", "up"),
+        ("all weights 0", "up", "down"),
+        ("one server down", "up", "partly up"),
+        ("all down, `floor` keeps one", "up", "down"),
+        ("failover", "waiting", "waiting"),
+        ("VIP down", "down", "down"),
+        ("address conflict", "failing", "failing"),
+        ("no quorum", "at risk", "at risk"),
+        ("standby dead", "at risk", "at risk"),
+    ];
+    let all = states::all();
+    for (name, vip, service) in expected {
+        let page = data(&all.iter().find(|of| of.name == name).unwrap().status, &table());
+        let states = ["vips", "services"].map(|list| page[list]["items"][0]["state"].clone());
+        assert_eq!(states, [vip, service], "{name}");
     }
 }

@@ -1,8 +1,9 @@
 // The panel with what `lvs-agent explain` says about one object.
 
+import { chart, measureChoice } from "./chart.js";
 import { html } from "./dom.js";
 import { eventList } from "./events.js";
-import { badge, note, prose } from "./widgets.js";
+import { badge, note, prose, withoutDetour } from "./widgets.js";
 
 /** @typedef {{ scope: string, subject: string }} Selected */
 
@@ -24,15 +25,16 @@ export function parseSelection(fragment) {
  * @param {Selected} selected
  * @param {Explanation | null | undefined} explanation null if the object does not exist
  * @param {Timeline | undefined} timeline
- * @param {{ now: number, isStale: boolean }} page
+ * @param {{ now: number, isStale: boolean, traffic: Chart | undefined, measure: Measure }} page
  */
-export function details({ scope, subject }, explanation, timeline, { now, isStale }) {
+export function details({ scope, subject }, explanation, timeline, page) {
+  const { now, isStale, traffic, measure } = page;
   const entries = explanation?.entries.flatMap(({ label, lines }) => [
     html("dt", {}, label),
     html(
       "dd",
       {},
-      lines.map((line) => html("p", {}, prose(line))),
+      lines.map((line) => html("p", {}, prose(withoutDetour(line)))),
     ),
   ]);
   return html(
@@ -50,6 +52,7 @@ export function details({ scope, subject }, explanation, timeline, { now, isStal
       note(`The cluster has no such ${scope === "vip" ? "VIP group" : scope}.`),
     explanation && [
       html("p", {}, badge(explanation.rating, explanation.state)),
+      scope === "service" && html("div", {}, measureChoice(measure), chart(traffic, measure, now)),
       html("dl", {}, entries),
       html("h3", {}, "Recent events"),
       timeline

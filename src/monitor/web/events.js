@@ -12,6 +12,8 @@ const TONES = {
   "server-down": "critical",
   "node-silent": "critical",
   "condition-raised": "critical",
+  "vip-taken": "failover",
+  "vip-moved": "failover",
   "server-left-out": "warning",
   "service-short": "warning",
   "drift-put-back": "warning",

@@ -17,11 +17,25 @@ export function plural(number, noun) {
   return `${count(number)} ${noun}${number === 1 ? "" : "s"}`;
 }
 
+/**
+ * Uses decimal units, as `top` and `explain` do.
+ * @param {number} number
+ */
+export function bytes(number) {
+  const rounded = Number(number.toPrecision(3));
+  const power = Math.min(Math.floor(Math.log10(Math.max(rounded, 1)) / 3), 6);
+  return `${rounded / 1000 ** power} ${["", "k", "M", "G", "T", "P", "E"][power]}B`;
+}
+
 /** @param {number} bytesPerSecond */
-export function bitRate(bytesPerSecond) {
-  const bits = bytesPerSecond * 8;
-  const power = Math.min(Math.floor(Math.log10(Math.max(bits, 1)) / 3), 4);
-  return `${Number((bits / 1000 ** power).toPrecision(3))} ${["", "k", "M", "G", "T"][power]}bit/s`;
+export function byteRate(bytesPerSecond) {
+  return `${bytes(bytesPerSecond)}/s`;
+}
+
+/** @param {number} micros */
+export function millis(micros) {
+  if (micros < 100) return "<0.1 ms";
+  return `${micros < 9950 ? (micros / 1000).toFixed(1) : count(Math.round(micros / 1000))} ms`;
 }
 
 /** @param {number} ms */

@@ -1,14 +1,16 @@
 // Polls the agent, handles input, and renders the sections.
 
+import { HEALTH } from "./banner.js";
+import { chart, measureChoice } from "./chart.js";
 import { details, parseSelection } from "./details.js";
-import { diagram, drawWires } from "./diagram.js";
 import { html, update } from "./dom.js";
 import { events } from "./events.js";
 import { clock, duration } from "./format.js";
-import { matrix } from "./matrix.js";
-import { services } from "./services.js";
-import { HEALTH, nodes, summary } from "./summary.js";
-import { MAX_ROWS, badge, icon } from "./widgets.js";
+import { nodes } from "./nodes.js";
+import { nextOrder, services } from "./services.js";
+import { summary } from "./summary.js";
+import { vips } from "./vips.js";
+import { MAX_ROWS, badge, heading, icon } from "./widgets.js";
 
 const POLL_MS = 2000;
 const TIMEOUT_MS = 20_000;
@@ -16,6 +18,8 @@ const TIMEOUT_MS = 20_000;
 const STALE_MS = 8000;
 const TYPING_PAUSE_MS = 150;
 const DETAIL_EVENTS = 10;
+/** As many characters of a cluster's ID as tell two clusters apart. */
+const SHORT_ID = 8;
 
 /**
  * The latest response of a URL that is polled while the page is visible.
@@ -32,7 +36,7 @@ class Feed {
 
   /**
    * @param {string} path
-   * @param {() => Record<string, string | number> | undefined} query undefined pauses the feed
+   * @param {() => Record<string, string | number | boolean> | undefined} query undefined pauses the feed
    */
   constructor(path, query) {
     this.path = path;
@@ -88,22 +92,40 @@ const dialog = /** @type {HTMLDialogElement} */ (byId("details"));
 const main = /** @type {HTMLElement} */ (document.querySelector("main"));
 
 /** @type {Record<ListName, number>} */
-const limits = { conditions: 5, vips: 3, services: 6, servers: 20, nodes: 10, events: 10 };
+const limits = { conditions: 3, vips: 5, services: 100, pool: 50, nodes: 10, events: 10 };
+/** @type {Order} */
+let order = { sort: "state", descending: false };
+/** The services that the user has folded or unfolded since the search last changed. */
+const toggled = new Set();
 /** @type {Measure} */
 let measure = "connections_per_s";
 let selected = parseSelection(location.hash);
 
 /** @type {Feed<Overview>} */
-const overview = new Feed("data/overview", () => ({ q: search.value, ...limits }));
+const overview = new Feed("data/overview", () => ({
+  q: search.value,
+  ...limits,
+  ...order,
+  toggled: [...toggled].join(),
+  brief: true,
+}));
+/** @type {Feed<Chart>} */
+const traffic = new Feed("data/chart", () => ({}));
 /** @type {Feed<Timeline>} */
 const timeline = new Feed("data/events", () => ({ q: search.value, limit: limits.events }));
 /** @type {Feed<Explanation | null>} */
 const explanation = new Feed("data/explain", () => selected);
 /** @type {Feed<Timeline>} */
 const changes = new Feed("data/events", () => selected && { ...selected, limit: DETAIL_EVENTS });
+/** @type {Feed<Chart>} */
+const serviceTraffic = new Feed("data/chart", () =>
+  selected?.scope === "service" ? { service: selected.subject } : undefined,
+);
 
 function refresh() {
-  for (const feed of [overview, timeline, explanation, changes]) void feed.refresh();
+  for (const feed of [overview, traffic, timeline, explanation, changes, serviceTraffic]) {
+    void feed.refresh();
+  }
 }
 
 function renderFreshness() {
@@ -123,25 +145,31 @@ function renderFreshness() {
   );
   const outdated = document.hidden ? "Paused" : "Stale";
   if (data)
-    document.title = `${isStale ? outdated : HEALTH[data.health][0]} · ${data.node} · lvs-agent`;
+    document.title = `${isStale ? outdated : HEALTH[data.health]} · ${data.node} · lvs-agent`;
 }
 
 function render() {
   renderFreshness();
   const { data, isStale } = overview;
   if (selected) {
-    const page = { now: data?.unix_ms ?? Date.now(), isStale: explanation.isStale };
+    const page = {
+      now: data?.unix_ms ?? Date.now(),
+      isStale: explanation.isStale,
+      traffic: serviceTraffic.data,
+      measure,
+    };
     update(dialog, details(selected, explanation.data, changes.data, page));
   }
   if (!data) return;
   main.hidden = false;
   main.classList.toggle("outside", !data.cluster);
-  update(byId("node"), `as seen by ${data.node}`);
+  const name = data.cluster && `cluster ${data.cluster.id.slice(0, SHORT_ID)} `;
+  update(byId("node"), html("span", { class: "wide-only" }, name), `as seen by ${data.node}`);
   update(byId("summary"), summary(data, isStale));
-  update(byId("diagram"), ...diagram(data));
-  drawWires(byId("diagram"));
-  update(byId("services"), ...services(data, measure));
-  update(byId("matrix"), ...matrix(data));
+  update(byId("vips"), ...vips(data));
+  const plot = html("div", { class: "card" }, chart(traffic.data, measure, data.unix_ms));
+  update(byId("traffic"), heading("Traffic", measureChoice(measure)), plot);
+  update(byId("services"), ...services(data, order));
   update(byId("nodes"), ...nodes(data));
   update(byId("events"), ...events(timeline.data, data.unix_ms, timeline.isStale && !isStale));
   const cluster =
@@ -154,6 +182,7 @@ function followFragment() {
   selected = parseSelection(location.hash);
   explanation.restart();
   changes.restart();
+  serviceTraffic.restart();
   render();
   if (!selected) dialog.close();
   else if (!dialog.open) dialog.showModal();
@@ -162,6 +191,7 @@ function followFragment() {
 /** @type {ReturnType<typeof setTimeout> | undefined} */
 let typingTimer;
 search.addEventListener("input", () => {
+  toggled.clear();
   clearTimeout(typingTimer);
   typingTimer = setTimeout(refresh, TYPING_PAUSE_MS);
 });
@@ -185,6 +215,14 @@ document.addEventListener("click", (event) => {
     const list = /** @type {ListName} */ (button.more);
     limits[list] = Math.min(limits[list] * 3, MAX_ROWS);
     refresh();
+  } else if (button.sort) {
+    order = nextOrder(order, /** @type {Column} */ (button.sort));
+    void overview.refresh();
+  } else if (button.fold) {
+    if (!toggled.delete(button.fold)) toggled.add(button.fold);
+    void overview.refresh();
+  } else if (button.goto) {
+    byId(button.goto).scrollIntoView();
   } else if (button.measure) {
     measure = /** @type {Measure} */ (button.measure);
     render();
@@ -200,7 +238,6 @@ dialog.addEventListener("close", () => {
 });
 
 addEventListener("hashchange", followFragment);
-addEventListener("resize", () => drawWires(byId("diagram")));
 document.addEventListener("visibilitychange", refresh);
 
 // A request that hangs triggers no rendering, so the age needs a timer of its own.
@@ -210,5 +247,6 @@ setInterval(() => {
 }, 1000);
 
 void overview.refresh();
+void traffic.refresh();
 void timeline.refresh();
 followFragment();

@@ -1,38 +1,25 @@
-// The top of the page: overall health, totals and conditions. Also the list of nodes.
+// The top of the page: the banner, the tiles and the conditions.
 
+import { banner } from "./banner.js";
 import { html } from "./dom.js";
-import { bitRate, count, duration, plural } from "./format.js";
-import { badge, heading, icon, link, listEnd, prose } from "./widgets.js";
+import { byteRate, count, duration } from "./format.js";
+import { badge, icon, link, listEnd, prose, withoutDetour } from "./widgets.js";
 
-/** @type {Record<Overview["health"], [string, string]>} */
-export const HEALTH = {
-  ok: ["Healthy", "Clients are served, and nothing needs attention."],
-  warning: ["Warning", "Clients are served, but redundancy is reduced or a failure is coming."],
-  critical: ["Critical", "Clients fail, or the cluster cannot react to failures."],
-  unknown: ["Unknown", "This node is not running as a member of a cluster."],
-};
+/** @import { Child } from "./dom.js" */
 
 /**
  * @param {Overview} data
  * @param {boolean} isStale
  */
 export function summary(data, isStale) {
-  const [title, meaning] = HEALTH[data.health];
-  const tone = isStale ? "unknown" : data.health;
   const conditions = data.conditions.items.map((item) => condition(item, data.unix_ms));
   return html(
     "div",
-    { class: `card summary ${tone}` },
-    html(
-      "div",
-      { class: "verdict", role: "status" },
-      icon(tone),
-      html("h2", {}, isStale ? `Last known: ${title}` : title),
-      html("p", {}, isStale ? "The cluster may have changed since." : meaning),
-    ),
+    { class: "card" },
+    banner(data, isStale),
+    data.cluster && tiles(data, data.cluster.quorum),
     conditions.length > 0 && html("ul", { class: "conditions" }, conditions),
     listEnd("conditions", data.conditions),
-    data.cluster && totals(data, data.cluster),
   );
 }
 
@@ -41,20 +28,19 @@ export function summary(data, isStale) {
  * @param {number} now
  */
 function condition({ code, severity, scope, subject, node, message, fix, since_unix_ms }, now) {
-  const text = prose(message);
   return html(
     "li",
     { "data-key": `${code} ${subject} ${node}` },
     badge(severity, severity),
     html(
-      "div",
+      "p",
       {},
-      html(
-        "p",
-        { class: "message" },
-        scope === "cluster" ? text : link(scope, subject, {}, ...text),
-      ),
-      html("p", { class: "muted" }, prose(fix)),
+      html("span", { class: "message" }, prose(message)),
+      " ",
+      html("span", { class: "muted" }, prose(withoutDetour(fix))),
+      " ",
+      scope !== "cluster" &&
+        link(scope, subject, { "aria-label": `Explain ${subject}` }, "Explain"),
     ),
     html("span", { class: "muted since" }, `for ${duration(now - since_unix_ms)}`),
   );
@@ -62,75 +48,87 @@ function condition({ code, severity, scope, subject, node, message, fix, since_u
 
 /**
  * @param {Overview} data
- * @param {NonNullable<Overview["cluster"]>} cluster
+ * @param {boolean} hasQuorum
  */
-function totals({ totals, traffic }, cluster) {
-  const known = traffic.flatMap((director) => director.traffic ?? []);
-  const sum = (/** @type {Measure} */ measure, format = count) =>
-    known.length > 0 ? format(known.reduce((total, of) => total + of[measure], 0)) : "–";
-  const share = (/** @type {number} */ part, /** @type {number} */ whole) => [
-    count(part),
-    html("small", {}, ` /\u00a0${count(whole)}`),
-  ];
-  let rateNote = `${sum("in_bytes_per_s", bitRate)} in`;
-  if (traffic.some((director) => director.counters_frozen)) rateNote = "run_estimation is off";
-  const silent = traffic.filter((director) => !director.traffic).map((director) => director.node);
-  if (silent.length > 0) rateNote = `no data from ${silent.join(", ")}`;
-  const raft = cluster.quorum ? `leader ${cluster.leader ?? "unknown"}` : "no quorum";
-  /** @type {[string, string | (string | Node)[], string][]} */
-  const tiles = [
-    ["VIP groups", share(totals.vips_held, totals.vips), "active"],
-    ["Servers", share(totals.servers_in, totals.servers), "in rotation"],
-    ["Nodes", share(totals.nodes_reachable, totals.nodes), raft],
-    ["Open connections", sum("open"), `in ${plural(totals.services, "service")}`],
-    ["Connections/s", sum("connections_per_s"), rateNote],
-  ];
+function tiles({ totals, states, traffic }, hasQuorum) {
+  const serving = (/** @type {Tally[]} */ tallies) =>
+    sum(tallies.filter(({ state }) => !["down", "failing", "waiting"].includes(state)));
+  const vips = serving(states.vips);
+  const services = serving(states.services);
+  const isStopped = totals.vips > 0 && totals.vips_held === 0;
   return html(
     "dl",
     { class: "totals" },
-    tiles.map(([label, value, detail]) =>
-      html(
-        "div",
-        {},
-        html("dt", {}, label),
-        html("dd", { class: "figure" }, value),
-        html("dd", { class: "muted" }, detail),
-      ),
-    ),
+    share("VIP groups", vips, states.vips, "up", true),
+    share("Services", services, states.services, "up", true),
+    share("Servers", totals.servers_usable, states.servers, "up", services < totals.services),
+    hasQuorum
+      ? share("Nodes", totals.nodes_reachable, states.nodes, "reachable", isStopped)
+      : tile("Nodes", "critical", ratio(totals.nodes_reachable, totals.nodes), "no quorum"),
+    trafficTile(traffic, isStopped),
   );
 }
 
-/** @param {Overview} data */
-export function nodes({ nodes, cluster }) {
-  const row = (/** @type {NodeRow} */ { node, tone, state }) => {
-    const raft = node.name === cluster?.leader ? "leader" : node.voter ? "voter" : "–";
-    return html(
-      "tr",
-      { "data-key": node.name },
-      html("th", { scope: "row" }, link("node", node.name, {}, node.name)),
-      html("td", {}, badge(tone, state)),
-      html("td", {}, node.roles.join(", ")),
-      html("td", { class: "wide-only" }, node.address),
-      html("td", { class: "wide-only" }, raft),
-      html("td", { class: "wide-only" }, node.version ?? "–"),
-    );
-  };
-  const titles = ["Node", "State", "Roles", "Address", "Raft", "Version"].map((title, nth) =>
-    html("th", { scope: "col", class: nth > 2 && "wide-only" }, title),
+/** @param {Tally[]} tallies */
+function sum(tallies) {
+  return tallies.reduce((total, tally) => total + tally.names.total, 0);
+}
+
+/**
+ * @param {number} part
+ * @param {number} whole
+ */
+function ratio(part, whole) {
+  return [count(part), html("small", {}, ` /\u00a0${count(whole)}`)];
+}
+
+/**
+ * A tile with the number of objects that work, and the states of the others.
+ * @param {string} label
+ * @param {number} working
+ * @param {Tally[]} tallies
+ * @param {string} normal the word for objects without a problem
+ * @param {boolean} mayBeCritical false while the others make up for the failed ones
+ */
+function share(label, working, tallies, normal, mayBeCritical) {
+  if (tallies.length === 0) return tile(label, "unknown", ["0"], "none configured");
+  const unusual = tallies.filter(({ state }) => state !== normal);
+  const has = (/** @type {Tone} */ tone) => tallies.some((tally) => tally.tone === tone);
+  let tone = /** @type {const} */ (["critical", "warning", "paused"]).find(has);
+  if (tone === "critical" && !mayBeCritical) tone = "warning";
+  const detail = unusual.map(({ state, names }) => `${count(names.total)} ${state}`).join(" · ");
+  return tile(label, tone ?? "ok", ratio(working, sum(tallies)), detail || `all ${normal}`);
+}
+
+/**
+ * @param {Overview["traffic"]} directors
+ * @param {boolean} isStopped
+ */
+function trafficTile(directors, isStopped) {
+  const known = directors.flatMap((director) => director.traffic ?? []);
+  const total = (/** @type {Measure} */ of) => known.reduce((sum, one) => sum + one[of], 0);
+  const rate = [known.length > 0 ? count(total("connections_per_s")) : "–"];
+  const silent = directors.filter((director) => !director.traffic).map(({ node }) => node);
+  const state = (/** @type {Tone | undefined} */ tone, /** @type {string} */ detail) =>
+    tile("Connections/s", tone, rate, detail);
+  if (isStopped) return state("critical", "no active director");
+  if (silent.length > 0) return state("unknown", `no data from ${silent.join(", ")}`);
+  if (directors.some((of) => of.counters_frozen)) return state("unknown", "run_estimation is off");
+  return state(undefined, `${count(total("open"))} open · ${byteRate(total("in_bytes_per_s"))} in`);
+}
+
+/**
+ * @param {string} label
+ * @param {Tone | undefined} tone
+ * @param {Child[]} figure
+ * @param {string} detail
+ */
+function tile(label, tone, figure, detail) {
+  return html(
+    "div",
+    { class: tone, "data-key": label },
+    html("dt", {}, label),
+    html("dd", { class: "figure" }, figure),
+    html("dd", { class: "detail" }, tone && icon(tone, tone), detail),
   );
-  const table = html(
-    "table",
-    {},
-    html("thead", {}, html("tr", {}, titles)),
-    html("tbody", {}, nodes.items.map(row)),
-  );
-  return [
-    heading("Nodes", null),
-    html(
-      "div",
-      { class: "card" },
-      nodes.total > 0 && html("div", { class: "scroll" }, table),
-      listEnd("nodes", nodes, "No matching nodes."),
-    ),
-  ];
 }

@@ -1,16 +1,23 @@
 // The JSON of src/monitor/page, as far as the page reads it. Used only by the type checker.
 
-type Tone = "critical" | "warning" | "paused" | "ok" | "info" | "unknown";
+type Tone = "critical" | "warning" | "paused" | "ok" | "info" | "unknown" | "failover";
 type Scope = "cluster" | "node" | "vip" | "service" | "server";
-type ListName = "conditions" | "vips" | "services" | "servers" | "nodes" | "events";
+type ListName = "conditions" | "vips" | "services" | "pool" | "nodes" | "events";
 type Measure = "connections_per_s" | "open" | "in_bytes_per_s";
+type Column =
+  "name" | "address" | "state" | "up" | "state_ms" | "weight" | "check_us" | keyof Traffic;
+
+interface Order {
+  sort: Column;
+  descending: boolean;
+}
 
 interface List<T> {
   items: T[];
   total: number;
 }
 
-type Traffic = Record<Measure, number>;
+type Traffic = Record<Measure | "out_bytes_per_s" | "connections" | "in_bytes", number>;
 
 interface Condition {
   code: string;
@@ -29,38 +36,50 @@ interface Rated {
   state: string;
 }
 
-interface PoolRow {
-  name: string;
-  listens: string;
+interface Tally {
   tone: Tone;
-  servers: List<Rated>;
+  state: string;
+  names: List<string>;
 }
 
-interface VipRow {
-  name: string;
-  tone: Tone;
+interface VipRow extends Rated {
+  reason: string | null;
   addresses: string[];
   mode: string;
   held_ms: number | null;
-  why_unheld: string | null;
   vrrp: { other_master: string | null } | null;
-  traffic: Record<string, Traffic | undefined>;
   directors: (Rated & { active: boolean })[];
-  services: List<PoolRow>;
 }
 
-interface ServiceRow {
-  name: string;
+interface Figures {
+  state_ms: number | null;
+  weight: number;
+  check_us: number | null;
+  traffic: Traffic | null;
+}
+
+interface ServiceRow extends Rated, Figures {
+  reason: string | null;
+  first_failure: string | null;
   vip: string;
   listens: string;
   scheduler: string;
   forward: string[];
-  tone: Tone;
   servers: number;
-  servers_in: number;
+  servers_usable: number;
   vip_probe: { state: string } | null;
-  traffic: Traffic | null;
-  history: (Traffic & { age_s: number })[];
+  pool: List<ServerRow> | null;
+}
+
+interface Failover {
+  age_s: number;
+  vip: string;
+  to: string[];
+}
+
+interface Chart {
+  points: Record<Measure | "age_s", number>[];
+  failovers: Failover[];
 }
 
 interface Vote {
@@ -71,11 +90,12 @@ interface Vote {
   own: boolean;
 }
 
-interface ServerRow {
+interface ServerRow extends Omit<Figures, "traffic"> {
+  reason: string | null;
   service: string;
   tone: Tone;
   state: string;
-  server: { name: string; address: string; why: string; traffic: Traffic | null; votes: Vote[] };
+  server: { name: string; address: string; traffic: Traffic | null; votes: Vote[] };
 }
 
 interface NodeRow {
@@ -91,9 +111,10 @@ interface Overview {
   health: "ok" | "warning" | "critical" | "unknown";
   cluster: { id: string; revision: number; leader: string | null; quorum: boolean } | null;
   totals: Record<
-    "services" | "servers" | "servers_in" | "nodes" | "nodes_reachable" | "vips" | "vips_held",
+    "services" | "servers" | "servers_usable" | "nodes" | "nodes_reachable" | "vips" | "vips_held",
     number
   >;
+  states: Record<"vips" | "services" | "servers" | "nodes", Tally[]>;
   traffic: { node: string; traffic: Traffic | null; counters_frozen: boolean }[];
   conditions: List<Condition>;
   vips: List<VipRow>;

@@ -20,6 +20,7 @@ const ICONS = {
   critical: ["M4.9 .5h6.2l4.4 4.4v6.2l-4.4 4.4H4.9L.5 11.1V4.9z", "M5.5 5.5l5 5M10.5 5.5l-5 5"],
   paused: [CIRCLE, "M6.2 5.3v5.4M9.8 5.3v5.4"],
   info: [CIRCLE, "M8 7.5v4M8 4.6v.1"],
+  failover: [CIRCLE, "M4.5 6h7L9.7 4.2M11.5 10h-7l1.8 1.8"],
   unknown: [CIRCLE, "M6 6.2a2 2 0 1 1 3 1.7c-.7.4-1 .7-1 1.3M8 11.7v.1"],
 };
 
@@ -67,6 +68,14 @@ export function prose(text) {
 }
 
 /**
+ * Drops a next step that only sends the reader to a shell for what this page shows as well.
+ * @param {string} text
+ */
+export function withoutDetour(text) {
+  return text.replace(/(^|: )see `lvs-agent (explain|status)\b[^`]*`$/, "");
+}
+
+/**
  * @param {string} title
  * @param {Child} aside
  */
@@ -77,6 +86,17 @@ export function heading(title, aside) {
 /** @param {string} text */
 export function note(text) {
   return html("p", { class: "note" }, text);
+}
+
+/**
+ * A row of its own for the reason behind the row above, so that no column cuts it off.
+ * @param {string | null} reason
+ * @param {number} columns
+ */
+export function reasonRow(reason, columns, subject = "") {
+  if (!reason) return null;
+  const cell = html("td", { colspan: columns }, html("p", {}, prose(reason)));
+  return html("tr", { class: "reason", "data-key": `reason ${subject}` }, cell);
 }
 
 /** The longest list that the agent returns. */
@@ -91,12 +111,13 @@ export const MAX_ROWS = 1000;
 export function listEnd(name, { items, total }, ifEmpty) {
   if (total === 0) return ifEmpty && html("p", { class: "empty" }, ifEmpty);
   if (items.length === total) return null;
+  const label = `Show more ${name === "pool" ? "servers" : name}`;
   return html(
     "p",
     { class: "list-end" },
     `Showing ${count(items.length)} of ${count(total)}.`,
     items.length < MAX_ROWS
-      ? html("button", { "data-more": name, "aria-label": `Show more ${name}` }, "Show more")
+      ? html("button", { "data-more": name, "aria-label": label }, "Show more")
       : " Search to find the others.",
   );
 }

@@ -17,7 +17,7 @@ use lvs_base::{
 use lvs_dataplane::kernel::{Listing, io::Ipvs};
 use lvs_events::EventHistory;
 use lvs_model::{NodeName, Role};
-use lvs_monitor::{Readings, Scrape, Source, TableLoad};
+use lvs_monitor::{CheckTimes, Readings, Scrape, Source, TableLoad};
 use std::sync::{Arc, Mutex, PoisonError};
 
 /// Above this many servers, a status is too costly to build for charts that no one may look at.
@@ -44,6 +44,11 @@ impl Source for Agent {
 
     async fn status(&self) -> Status {
         self.status_with_traffic(Member::complete_status).await
+    }
+
+    async fn check_times(&self) -> CheckTimes {
+        let Ok(member) = self.member() else { return CheckTimes::new() };
+        blocking(move || member.readings().probes.latest).await
     }
 
     async fn scrape(&self) -> Scrape {

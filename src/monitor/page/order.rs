@@ -1,0 +1,100 @@
+//! The order of the table of services, and of the servers within each.
+
+use lvs_api::status::Traffic;
+use serde::Deserialize;
+use std::cmp::Ordering;
+
+/// A column of the table.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Column {
+    Name,
+    /// A service's VIP group and port, or a server's address.
+    Address,
+    /// Ascends from the worst state.
+    #[default]
+    State,
+    StateMs,
+    /// The share of a service's servers that are usable, or of a server's checkers that find it up.
+    Up,
+    Weight,
+    CheckUs,
+    Open,
+    ConnectionsPerS,
+    InBytesPerS,
+    OutBytesPerS,
+    Connections,
+    InBytes,
+}
+
+/// The values by which a row is sorted.
+pub(super) struct Cells<'a, Address, State> {
+    pub name: &'a str,
+    pub address: Address,
+    pub state: State,
+    pub state_ms: Option<u64>,
+    /// A part and its whole.
+    pub up: (usize, usize),
+    pub weight: u64,
+    pub check_us: Option<u64>,
+    pub traffic: Option<&'a Traffic>,
+}
+
+impl<Address: Ord, State: Ord> Cells<'_, Address, State> {
+    /// Compares by a column, and then by name. Empty cells come last in both directions.
+    pub fn compare(&self, other: &Self, column: Column, descending: bool) -> Ordering {
+        let directed = |order: Ordering| if descending { order.reverse() } else { order };
+        let number = |cell: &dyn Fn(&Self) -> Option<u64>| match (cell(self), cell(other)) {
+            (Some(ours), Some(theirs)) => directed(ours.cmp(&theirs)),
+            (ours, theirs) => theirs.is_some().cmp(&ours.is_some()),
+        };
+        let traffic = |cell: fn(&Traffic) -> u64| number(&|row| row.traffic.map(cell));
+        let order = match column {
+            Column::Name => directed(by_name(self.name, other.name)),
+            Column::Address => directed(self.address.cmp(&other.address)),
+            Column::State => directed(self.state.cmp(&other.state)),
+            Column::StateMs => number(&|row| row.state_ms),
+            Column::Up => number(&|row| (row.up.0 as u64 * 1_000_000).checked_div(row.up.1 as u64)),
+            Column::Weight => number(&|row| Some(row.weight)),
+            Column::CheckUs => number(&|row| row.check_us),
+            Column::Open => traffic(|of| of.open),
+            Column::ConnectionsPerS => traffic(|of| of.connections_per_s),
+            Column::InBytesPerS => traffic(|of| of.in_bytes_per_s),
+            Column::OutBytesPerS => traffic(|of| of.out_bytes_per_s),
+            Column::Connections => traffic(|of| of.connections),
+            Column::InBytes => traffic(|of| of.in_bytes),
+        };
+        order.then_with(|| by_name(self.name, other.name))
+    }
+}
+
+/// Compares names with their numbers by value, so that `app2` comes before `app10`.
+pub(super) fn by_name(left: &str, right: &str) -> Ordering {
+    parts(left).cmp(parts(right)).then_with(|| left.cmp(right))
+}
+
+/// Splits a name into text and numbers. A number compares by its length, and then by its digits.
+fn parts(name: &str) -> impl Iterator<Item = (usize, &[u8])> {
+    name.as_bytes().chunk_by(|a, b| a.is_ascii_digit() == b.is_ascii_digit()).map(|part| {
+        if !part[0].is_ascii_digit() {
+            return (usize::MAX, part);
+        }
+        let digits = &part[part.iter().take_while(|digit| **digit == b'0').count()..];
+        (digits.len(), digits)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn numbers_in_names_sort_by_value() {
+        let long = format!("app{}", "9".repeat(60));
+        let sorted = ["9a", "api", "app", "app02", "app2", "app2-b", "app10", &long, "db1"];
+        let mut names = sorted;
+        names.reverse();
+        names.sort_by(|a, b| by_name(a, b));
+        assert_eq!(names, sorted);
+    }
+}

@@ -1,0 +1,95 @@
+//! The rows of servers.
+
+use super::{order::Cells, state::Assessor};
+use crate::source::CheckTimes;
+use lvs_api::{
+    describe::weight,
+    status::{ObservationStatus, Rating, ServerStatus, VerdictStatus, VoteStatus},
+};
+use lvs_model::{ServiceName, state::Target};
+use serde::Serialize;
+use std::net::SocketAddr;
+
+#[derive(Clone, Copy, Debug, Serialize)]
+pub(super) struct ServerRow<'a> {
+    service: &'a ServiceName,
+    pub tone: Rating,
+    pub state: &'static str,
+    state_ms: Option<u64>,
+    /// With overrides, but without slow start.
+    weight: u16,
+    /// The duration of this node's latest probe, if it checks the server.
+    pub check_us: Option<u64>,
+    pub server: &'a ServerStatus,
+}
+
+/// A row with its reason, which is worded only for the rows that are sent.
+#[derive(Debug, Serialize)]
+pub(super) struct ExplainedServer<'a> {
+    #[serde(flatten)]
+    row: ServerRow<'a>,
+    reason: Option<String>,
+}
+
+impl<'a> ServerRow<'a> {
+    pub fn new(
+        service: &'a ServiceName,
+        server: &'a ServerStatus,
+        assessor: &Assessor<'_>,
+        check_times: &CheckTimes,
+    ) -> Self {
+        let (tone, state) = Rating::of_server(server);
+        let target = Target { service: service.clone(), server: server.name.clone() };
+        let check_us = check_times.get(&target).and_then(|took| took.as_micros().try_into().ok());
+        let state_ms = assessor.time_in_state(server);
+        Self { service, tone, state, state_ms, weight: weight(server), check_us, server }
+    }
+
+    pub fn cells(&self) -> Cells<'a, SocketAddr, Rating> {
+        let up = self.checkers().filter(|of| of.fresh && of.state == ObservationStatus::Up);
+        Cells {
+            name: self.server.name.as_str(),
+            address: self.server.address,
+            state: self.tone,
+            state_ms: self.state_ms,
+            up: (up.count(), self.checkers().count()),
+            weight: self.weight.into(),
+            check_us: self.check_us,
+            traffic: self.server.traffic.as_ref(),
+        }
+    }
+
+    pub fn explained(self) -> ExplainedServer<'a> {
+        ExplainedServer { row: self, reason: self.reason() }
+    }
+
+    /// Says what is wrong, with the probe's result first: `connection refused (2 of 3 checkers)`.
+    pub fn reason(&self) -> Option<String> {
+        let server = self.server;
+        let is_failure = |vote: &&VoteStatus| {
+            vote.fresh && matches!(vote.state, ObservationStatus::Down | ObservationStatus::Unable)
+        };
+        let failures: Vec<_> = self.checkers().filter(is_failure).collect();
+        let alike =
+            |vote: &&&VoteStatus| failures.iter().filter(|of| of.reason == vote.reason).count();
+        let by_checkers = failures.iter().rev().max_by_key(alike).map(|vote| {
+            let all = self.checkers().count();
+            let plural = if all == 1 { "" } else { "s" };
+            format!("{} ({} of {all} checker{plural})", vote.reason, failures.len())
+        });
+        let own = server.votes.iter().filter(is_failure).find(|vote| vote.own);
+        let failure = own.map(|vote| format!("{} (its own agent)", vote.reason)).or(by_checkers);
+        let is_by_probes = server.verdict == VerdictStatus::Down || server.is_usable();
+        match self.tone {
+            Rating::Critical | Rating::Warning => {
+                Some(failure.filter(|_| is_by_probes).unwrap_or_else(|| server.why.clone()))
+            }
+            Rating::Paused | Rating::Ok => None,
+        }
+    }
+
+    fn checkers(&self) -> impl Iterator<Item = &'a VoteStatus> + use<'a> {
+        let has_others = self.server.has_deciding_observers();
+        self.server.votes.iter().filter(move |vote| !(vote.own || (vote.replaced && has_others)))
+    }
+}
