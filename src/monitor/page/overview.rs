@@ -46,6 +46,8 @@ pub struct Overview<'a> {
     /// The agent's clock when it built the status.
     unix_ms: u64,
     health: Health,
+    /// Set while the cluster waits for something that needs no action.
+    starting: Option<String>,
     cluster: Option<&'a ClusterStatus>,
     totals: Totals,
     /// Not narrowed by the search.
@@ -94,6 +96,7 @@ pub fn overview<'a>(
         version: &status.version,
         unix_ms: *unix_ms,
         health: status.health,
+        starting: lvs_api::describe::starting(status),
         cluster: status.cluster.as_ref(),
         totals: Totals {
             pools: status.counts,

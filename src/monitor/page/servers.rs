@@ -3,8 +3,8 @@
 use super::{order::Cells, state::Assessor};
 use crate::source::CheckTimes;
 use lvs_api::{
-    describe::weight,
-    status::{ObservationStatus, Rating, ServerStatus, VerdictStatus, VoteStatus},
+    describe::{down_reason, weight},
+    status::{ObservationStatus, Rating, ServerStatus, VoteStatus},
 };
 use lvs_model::{ServiceName, state::Target};
 use serde::Serialize;
@@ -66,23 +66,14 @@ impl<'a> ServerRow<'a> {
     /// Says what is wrong, with the probe's result first: `connection refused (2 of 3 checkers)`.
     pub fn reason(&self) -> Option<String> {
         let server = self.server;
-        let is_failure = |vote: &&VoteStatus| {
-            vote.fresh && matches!(vote.state, ObservationStatus::Down | ObservationStatus::Unable)
+        let dissent = || {
+            let fails = [ObservationStatus::Down, ObservationStatus::Unable];
+            let vote = server.votes.iter().find(|of| of.fresh && fails.contains(&of.state))?;
+            server.is_usable().then(|| format!("{} (from {})", vote.reason, vote.observer))
         };
-        let failures: Vec<_> = self.checkers().filter(is_failure).collect();
-        let alike =
-            |vote: &&&VoteStatus| failures.iter().filter(|of| of.reason == vote.reason).count();
-        let by_checkers = failures.iter().rev().max_by_key(alike).map(|vote| {
-            let all = self.checkers().count();
-            let plural = if all == 1 { "" } else { "s" };
-            format!("{} ({} of {all} checker{plural})", vote.reason, failures.len())
-        });
-        let own = server.votes.iter().filter(is_failure).find(|vote| vote.own);
-        let failure = own.map(|vote| format!("{} (its own agent)", vote.reason)).or(by_checkers);
-        let is_by_probes = server.verdict == VerdictStatus::Down || server.is_usable();
         match self.tone {
             Rating::Critical | Rating::Warning => {
-                Some(failure.filter(|_| is_by_probes).unwrap_or_else(|| server.why.clone()))
+                Some(down_reason(server).or_else(dissent).unwrap_or_else(|| server.why.clone()))
             }
             Rating::Paused | Rating::Ok => None,
         }

@@ -10,7 +10,8 @@ use crate::source::{CheckTimes, Snapshot};
 use lvs_api::{
     MaintenanceStatus,
     status::{
-        Rotation, ServerStatus, ServiceStatus, Status, Traffic, VerdictStatus, sample, states,
+        ObservationStatus, Rotation, ServerStatus, ServiceStatus, Status, Traffic, VerdictStatus,
+        sample, states,
     },
 };
 use lvs_base::clock::BootInstant;
@@ -257,6 +258,7 @@ fn unfolded_services_share_one_limit() {
 #[test]
 fn servers_have_weight_time_check_and_reason() {
     let mut status = sample::status();
+    status.services[0].servers[1].votes[1].state = ObservationStatus::Down;
     status.services[0].servers[2].maintenance = Some(MaintenanceStatus {
         state: Some(Halt::Drained),
         since_unix_s: Some(40),
@@ -265,13 +267,13 @@ fn servers_have_weight_time_check_and_reason() {
     });
     let page = data(&status, &OverviewQuery { sort: Column::Name, ..table() });
     let http = &page["services"]["items"][0];
-    let refused = "connection refused (1 of 3 checkers)";
+    let refused = "connection refused (2 of 3 checkers)";
     assert_eq!(column(&http["pool"], "/weight"), json!([1, 1, 5]));
     assert_eq!(column(&http["pool"], "/state_ms"), json!([null, 133_000, 60_000]));
     assert_eq!(column(&http["pool"], "/check_us"), json!([1500, null, null]));
     assert_eq!(
         column(&http["pool"], "/reason"),
-        json!(["timeout after 500ms (1 of 3 checkers)", refused, null])
+        json!(["timeout after 500ms (from d1)", refused, null])
     );
     assert_eq!(
         json!([http["servers_usable"], http["weight"], http["check_us"], http["first_failure"]]),

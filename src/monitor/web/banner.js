@@ -34,8 +34,9 @@ const FAULTS = [
  * @param {boolean} isStale
  */
 export function banner(data, isStale) {
-  const tone = isStale ? "unknown" : data.health;
-  const title = isStale ? `Last known: ${HEALTH[data.health]}` : HEALTH[data.health];
+  const tone = isStale ? "unknown" : data.starting ? "info" : data.health;
+  const health = data.starting ? "Starting" : HEALTH[data.health];
+  const title = isStale ? `Last known: ${health}` : health;
   const faults = FAULTS.flatMap(([scope, noun, states]) =>
     data.states[`${/** @type {Exclude<Scope, "cluster">} */ (scope)}s`]
       .filter((tally) => states.includes(tally.state))
@@ -67,7 +68,13 @@ export function banner(data, isStale) {
     "div",
     { class: `verdict ${tone}` },
     icon(tone),
-    html("h2", { role: "status" }, html("strong", {}, title), " ", headline(data, faults, outages)),
+    html(
+      "h2",
+      { role: "status" },
+      html("strong", {}, title),
+      " ",
+      data.starting ?? headline(data, faults, outages),
+    ),
     lists.length > 0 && html("dl", { class: "failing" }, lists.flatMap(names)),
   );
 }

@@ -109,6 +109,7 @@ interface Overview {
   version: string;
   unix_ms: number;
   health: "ok" | "warning" | "critical" | "unknown";
+  starting: string | null;
   cluster: { id: string; revision: number; leader: string | null; quorum: boolean } | null;
   totals: Record<
     "services" | "servers" | "servers_usable" | "nodes" | "nodes_reachable" | "vips" | "vips_held",
