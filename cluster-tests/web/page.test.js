@@ -254,7 +254,8 @@ const STAGES = {
       await toggle.click();
       await shows("tbody[data-key=app49] .service + .server", /^m20/);
       await shows(`${serverRow("app49/m20")} .weight`, /^3$/);
-      await shows(`${serverRow("app49/m20")} .check_us`, /ms$/);
+      // This node checks only some of the servers.
+      await shows("tbody[data-key=app49] .server .check_us", /ms$/);
       assert.equal(await page.locator(".server").count(), 20);
       await screenshots("unfolded");
       await toggle.click();

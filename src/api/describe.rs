@@ -1,5 +1,6 @@
 //! Phrases about the status that several views share.
 
+mod names;
 mod overrides;
 mod servers;
 mod starting;
@@ -7,7 +8,9 @@ mod times;
 mod traffic;
 mod vips;
 
-pub use overrides::{halted, slow_start, weight, weight_override};
+pub use crate::status::weight;
+pub use names::by_name;
+pub use overrides::{halted, slow_start, weight_override};
 pub use servers::down_reason;
 pub use starting::starting;
 pub use times::{age, date, day, for_duration, timestamp};

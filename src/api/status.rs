@@ -14,7 +14,7 @@ pub use bgp::BgpDirector;
 pub use rating::{Rating, Ratings};
 pub use services::{
     LocalView, ObservationStatus, PoolCounts, Rotation, ServerStatus, ServiceStatus, VerdictStatus,
-    VipProbeState, VipProbeStatus, VoteStatus,
+    VipProbeState, VipProbeStatus, VoteStatus, weight,
 };
 pub use traffic::{DirectorTraffic, Traffic};
 pub use vrrp::{VrrpRouterStatus, VrrpState, VrrpStatus};
@@ -89,6 +89,11 @@ impl Status {
     /// True if the cluster only moves addresses, so that IPVS is none of its concern.
     pub fn is_vip_only(&self) -> bool {
         !self.vips.is_empty() && self.services.is_empty() && self.counts.services == 0
+    }
+
+    /// The warnings and critical conditions, the worst first.
+    pub fn problem_conditions(&self) -> impl DoubleEndedIterator<Item = &Condition> {
+        self.conditions.iter().filter(|condition| condition.severity > Severity::Info)
     }
 
     /// The status of an agent that is in no cluster.

@@ -25,6 +25,7 @@ mod top;
 pub use args::{Args, CliCommand, LogArgs};
 pub use commands::run;
 pub use exit::{CommandFailure, Exit};
+pub use terminal::fail;
 
 use commands::ParseError;
 use lvs_base::text::characters::is_unsafe;
@@ -64,10 +65,4 @@ fn usage_error(mut error: clap::Error) -> ExitCode {
         return Exit::Invalid.into();
     }
     error.exit()
-}
-
-/// Prints a failure on stderr and returns its exit code.
-pub fn fail(failure: &CommandFailure) -> ExitCode {
-    terminal::print_failure(failure);
-    failure.exit.into()
 }

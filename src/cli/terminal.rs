@@ -123,8 +123,14 @@ fn write_err(lines: &str) {
     let _ = stderr().lock().write_all(printable(lines, false).as_bytes());
 }
 
+/// Prints a failure on stderr and returns its exit code.
+pub fn fail(failure: &CommandFailure) -> std::process::ExitCode {
+    print_failure(failure);
+    failure.exit.into()
+}
+
 /// Prints a command's failure on stderr.
-pub(super) fn print_failure(failure: &CommandFailure) {
+fn print_failure(failure: &CommandFailure) {
     match IS_JSON.load(Ordering::Relaxed) {
         true => write_err(&format!("{}\n", failure.to_json())),
         false => write_err(&format!("lvs-agent: {}\n", failure.lines.join("\n"))),

@@ -1,7 +1,10 @@
 //! Describes a server's overrides and effective weight.
 
 use super::date;
-use crate::{MaintenanceStatus, status::ServerStatus};
+use crate::{
+    MaintenanceStatus,
+    status::{ServerStatus, weight},
+};
 use lvs_model::Halt;
 
 /// Renders `drained since 2026-12-20 09:30 UTC, 3 connections`, or `None` if the server is in
@@ -37,13 +40,6 @@ pub fn weight_override(server: &ServerStatus) -> Option<String> {
         server.check_weight.map(|weight| format!("{weight} set by its health check"))
     })?;
     Some(format!("{text}, {} in the cluster file", server.weight))
-}
-
-/// Returns the effective weight, ignoring slow start.
-pub fn weight(server: &ServerStatus) -> u16 {
-    let manual = server.maintenance.as_ref().and_then(|maintenance| maintenance.weight);
-    let weight = manual.or(server.check_weight).unwrap_or(server.weight);
-    server.own_weight.map_or(weight, |own| own.min(weight))
 }
 
 /// Describes a slow start in progress.

@@ -1,13 +1,13 @@
 //! Describes a cluster that is starting to serve.
 
 use crate::status::{Health, Status, VipStatus};
-use lvs_model::{Condition, Scope, Severity, state::join_abbreviated};
+use lvs_model::{Condition, Scope, state::join_abbreviated};
 use std::collections::BTreeSet;
 
 /// Says what the cluster is waiting for, if that is all that is wrong with it. Any other warning,
 /// a lost quorum, or a running service without an active director gives `None`.
 pub fn starting(status: &Status) -> Option<String> {
-    let mut problems = status.conditions.iter().filter(|of| of.severity > Severity::Info);
+    let mut problems = status.problem_conditions();
     let has_quorum = status.cluster.as_ref().is_some_and(|cluster| cluster.quorum);
     if status.health == Health::Unknown || !has_quorum || !problems.all(|of| is_copying(status, of))
     {

@@ -1,7 +1,7 @@
 //! Services and servers in the response of `GET /v1/status`.
 
 use super::{NodeStatus, traffic::Traffic};
-use crate::{describe::weight, endpoints::servers::MaintenanceStatus};
+use crate::endpoints::servers::MaintenanceStatus;
 use lvs_model::{
     Condition, NodeName, Protocol, Scheduler, Scope, ServerName, ServiceName, VipName,
 };
@@ -207,6 +207,13 @@ impl ServiceStatus {
             Scope::Cluster | Scope::Node => false,
         }
     }
+}
+
+/// Returns the effective weight, ignoring slow start.
+pub fn weight(server: &ServerStatus) -> u16 {
+    let manual = server.maintenance.as_ref().and_then(|maintenance| maintenance.weight);
+    let weight = manual.or(server.check_weight).unwrap_or(server.weight);
+    server.own_weight.map_or(weight, |own| own.min(weight))
 }
 
 impl ServerStatus {

@@ -1,6 +1,6 @@
 //! `lvs-agent enable`: returns real servers to service, and waits until clients reach them.
 
-use super::servers::{change, report_each};
+use super::servers::{change, pause_after, report_each};
 use crate::{CommandFailure, Exit, args::EnableArgs, progress};
 use lvs_api::{
     Client, ClientError, MaintenanceResponse, NodeTable, ServerOfService, Status,
@@ -18,8 +18,6 @@ use tokio::time::{Instant, sleep};
 const TIMEOUT: Duration = Duration::from_secs(120);
 /// Minimum pause between polls.
 const POLL: Duration = Duration::from_millis(250);
-/// Large tables are slow to read, so pause for this multiple of the last poll's duration.
-const BACKOFF_FACTOR: u32 = 4;
 /// Time for a checker's result to reach the responding node.
 const GOSSIP_TIME: Duration = Duration::from_millis(500);
 
@@ -84,7 +82,7 @@ async fn wait(
             });
         }
         progress::step(&format!("waiting for {server}: {why}"));
-        sleep(POLL.max(polled_at.elapsed() * BACKOFF_FACTOR).min(time_left)).await;
+        sleep(pause_after(polled_at, POLL).min(time_left)).await;
     }
 }
 

@@ -55,7 +55,7 @@ pub(super) use addresses::{ParseError, parse};
 use super::{
     Args, CliCommand, CommandFailure, Exit,
     args::{CaCommand, KeysCommand, NotifyCommand, RealserverScriptArgs},
-    fail, progress,
+    progress,
     realserver::{ScriptSpec, script},
     render::Palette,
     terminal,
@@ -83,7 +83,7 @@ pub fn run(args: &Args) -> ExitCode {
             (_, None) => dispatch(args).await.map(ExitCode::from),
         }
     });
-    result.unwrap_or_else(|failure| fail(&failure))
+    result.unwrap_or_else(|failure| terminal::fail(&failure))
 }
 
 fn block_on<T>(work: impl Future<Output = Result<T, CommandFailure>>) -> Result<T, CommandFailure> {

@@ -138,7 +138,10 @@ impl Restart<'_> {
 
     async fn wait_until_safe(&mut self) -> Result<(), CommandFailure> {
         let started = Instant::now();
-        while !self.args.force {
+        loop {
+            if self.args.force {
+                break;
+            }
             let last = match self.client.status().await {
                 Ok(status) => match restart_safety(&status, started.elapsed()) {
                     RestartSafety::Safe => break,

@@ -89,8 +89,13 @@ pub(super) async fn wait_until_drained(
             );
             return Err(CommandFailure::new(Exit::ConnectionsRemain, line));
         }
-        sleep(POLL.max(polled_at.elapsed() * BACKOFF_FACTOR).min(time_left)).await;
+        sleep(pause_after(polled_at, POLL).min(time_left)).await;
     }
+}
+
+/// The pause after a poll of the directors that began at `polled_at`.
+pub(super) fn pause_after(polled_at: Instant, minimum: Duration) -> Duration {
+    minimum.max(polled_at.elapsed() * BACKOFF_FACTOR)
 }
 
 pub(super) async fn disable(client: &Client, args: &ServersArgs) -> Result<Exit, CommandFailure> {

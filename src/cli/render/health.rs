@@ -50,12 +50,8 @@ pub(super) fn headline(status: &Status, width: usize) -> Cell {
     Cell::new(tone, format!("{label}: {}{count}", clip_words(&clean(&message), room)))
 }
 
-fn problems(status: &Status) -> impl Iterator<Item = &Condition> {
-    status.conditions.iter().filter(|condition| condition.severity > Severity::Info)
-}
-
 fn others(status: &Status) -> String {
-    match problems(status).count() {
+    match status.problem_conditions().count() {
         0 | 1 => String::new(),
         count => format!(" (and {} more)", count - 1),
     }
@@ -64,7 +60,7 @@ fn others(status: &Status) -> String {
 fn worst(status: &Status) -> String {
     let unheld = status.vips.iter().filter(|vip| vip.why_unheld.is_some());
     let unheld: Vec<_> = unheld.map(|vip| &vip.name).collect();
-    match problems(status).next() {
+    match status.problem_conditions().next() {
         Some(worst) => worst.message.clone(),
         None if status.health == Health::Unknown => format!(
             "the agent of {} (version {}) does not report health: upgrade it",

@@ -14,7 +14,7 @@ use lvs_api::{
     explain::{self, Explanation},
     status::{Rating, Rotation, ServiceStatus, VerdictStatus},
 };
-use lvs_model::{Event, Severity};
+use lvs_model::Event;
 use ratatui::{
     Frame,
     layout::{Constraint, Flex, Layout, Rect},
@@ -333,7 +333,7 @@ fn cluster_line(status: &Status) -> Vec<Cell> {
 }
 
 fn problems(status: &Status) -> Vec<Cell> {
-    let problems = status.conditions.iter().filter(|condition| condition.severity > Severity::Info);
+    let problems = status.problem_conditions();
     problems
         .map(|of| Cell::new(severity_tone(of.severity), format!("{}: {of}", of.severity)))
         .collect()

@@ -30,7 +30,6 @@ mod verdicts;
 mod warning;
 
 pub use barred::{Barred, MAX_BARRED};
-pub use change_summary::summarise_change;
 pub use changed_keys::KeyChange;
 pub use cluster_state::{ClusterState, MAX_MEMBERS, NodeMaintenance, RemovedServer};
 pub use command::{Command, CommandRefusal, Joining, VerdictChange};

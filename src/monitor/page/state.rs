@@ -60,7 +60,7 @@ pub(super) struct Assessor<'a> {
 impl<'a> Assessor<'a> {
     pub fn new(status: &'a Status, unix_ms: u64) -> Self {
         // Conditions are sorted, and the last one inserted stays.
-        let problems = status.conditions.iter().rev().filter(|of| of.severity > Severity::Info);
+        let problems = status.problem_conditions().rev();
         Self {
             ratings: Ratings::new(status),
             unix_ms,

@@ -26,7 +26,7 @@ fn problems(status: &Status, view: StatusView) -> Vec<String> {
     if status.conditions.is_empty() {
         return status.problems.iter().flat_map(|text| view.text(Tone::Bad, text)).collect();
     }
-    let all = || status.conditions.iter().filter(|condition| condition.severity > Severity::Info);
+    let all = || status.problem_conditions();
     // A status that is narrowed to one name may lack the cause.
     let names: BTreeSet<String> = all().map(Condition::name).collect();
     let (mut effects, faults): (Vec<&Condition>, Vec<&Condition>) =
