@@ -165,10 +165,7 @@ impl Machine {
     /// The addresses whose traffic reaches this director: it holds or announces their group.
     fn active_vips(&self) -> BTreeSet<IpAddr> {
         let (state, view) = (self.state.borrow(), self.view.borrow());
-        let own = view.nodes.get(&self.me);
-        let is_active = |group: &&VipName| {
-            view.holds(&self.me, group) || own.is_some_and(|own| own.announces(group))
-        };
+        let is_active = |group: &&VipName| view.is_active(&self.me, group);
         table_addresses(&state, &state.rules.vips.keys().filter(is_active).cloned().collect())
     }
 

@@ -71,10 +71,7 @@ pub async fn run(machine: Machine, shutdown: CancellationToken) {
 async fn never_hit(machine: &Machine) -> Vec<MarkRuleMissing> {
     let (state, view) = (machine.state.borrow().clone(), machine.view.borrow().clone());
     let by_mark = state.rules.services.values().filter_map(|service| match service.listener {
-        Listener::Mark(mark)
-            if view.holds(&machine.me, &service.vip)
-                || view.nodes.get(&machine.me).is_some_and(|own| own.announces(&service.vip)) =>
-        {
+        Listener::Mark(mark) if view.is_active(&machine.me, &service.vip) => {
             Some(MarkRuleMissing { service: service.name.clone(), mark })
         }
         _ => None,

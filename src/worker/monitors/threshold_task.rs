@@ -58,8 +58,7 @@ async fn poll(machine: &Machine, full: &mut Full) -> Vec<ServiceName> {
     let before = std::mem::take(full);
     let is_limited = |service: &&Service| {
         service.servers.values().any(|server| server.thresholds.upper != 0)
-            && (view.holds(&machine.me, &service.vip)
-                || view.nodes.get(&machine.me).is_some_and(|own| own.announces(&service.vip)))
+            && view.is_active(&machine.me, &service.vip)
     };
     let limited: Vec<&Service> =
         state.rules.services.values().map(|service| &**service).filter(is_limited).collect();

@@ -76,8 +76,7 @@ pub fn reported(me: &NodeName, state: &ClusterState, view: &ClusterView) -> BTre
 
 /// Whether clients of a service are sent to this director.
 pub fn forwards(view: &ClusterView, director: &NodeName, service: &Service) -> bool {
-    view.holds(director, &service.vip)
-        || view.nodes.get(director).is_some_and(|node| node.announces(&service.vip))
+    view.is_active(director, &service.vip)
 }
 
 /// This node's results, with the refutable failures of `serving` servers replaced.

@@ -30,8 +30,7 @@ pub fn active_directors<'a>(
     vip: &'a VipName,
 ) -> impl Iterator<Item = &'a NodeName> {
     state.directors().map(|record| &record.name).filter(move |node| {
-        let peer = view.nodes.get(*node).filter(|peer| peer.live);
-        peer.is_some_and(|peer| view.holds(node, vip) || peer.announces(vip))
+        view.nodes.get(*node).is_some_and(|peer| peer.live) && view.is_active(node, vip)
     })
 }
 

@@ -70,9 +70,8 @@ fn evaluate(
     service: &Shared<Service>,
     results: &[ProbeResults],
 ) -> (ProbeResult, String) {
-    let mut holders = view.nodes.iter().filter(|(node, peer)| {
-        peer.live && (view.holds(node, &service.vip) || peer.announces(&service.vip))
-    });
+    let mut holders =
+        view.nodes.iter().filter(|(node, peer)| peer.live && view.is_active(node, &service.vip));
     let uses_bgp = state.rules.mode_of(&service.vip).uses_bgp();
     let needs_lease = state.rules.vips.get(&service.vip).is_some_and(VipGroup::needs_lease);
     if holders.clone().next().is_none() && (needs_lease || uses_bgp) {
