@@ -22,11 +22,10 @@ pub fn server(service: &ServiceStatus, server: &ServerStatus) -> Explanation {
         [[weight].into_iter().chain(slow_start(server)).collect::<Vec<_>>().join(", ")],
     );
     out.add("traffic", server.traffic.as_ref().map(traffic));
-    out.add("health", [verdict(server)]);
-    out.add("check", server.own_check.clone().or_else(|| service.check.clone()));
+    out.add("health", [verdict(service, server)]);
     out.add("VIP", [vip(server).to_owned()]);
+    out.add("local", server.local.as_ref().map(own_view));
     out.add("checkers", server.votes.iter().map(|vote| vote_line(server, vote)));
-    out.add("seen from", own_view(server));
     out.add("needs", (server.state == Rotation::Out).then(|| missing(service, server)));
     out
 }
@@ -56,25 +55,21 @@ pub(super) fn summary(server: &ServerStatus) -> String {
     }
 }
 
-fn verdict(server: &ServerStatus) -> String {
+fn verdict(service: &ServiceStatus, server: &ServerStatus) -> String {
+    let check = server.own_check.as_deref().or(service.check.as_deref()).unwrap_or_default();
     let since = for_duration(server.verdict_age_ms);
     match server.verdict {
-        VerdictStatus::Up => format!("up{since}"),
-        VerdictStatus::Down => format!("down{since}"),
-        VerdictStatus::Undecided => "no result yet".to_owned(),
+        VerdictStatus::Up => format!("up{since}; check: {check}"),
+        VerdictStatus::Down => format!("down{since}; check: {check}"),
+        VerdictStatus::Undecided => format!("no result yet; check: {check}"),
         VerdictStatus::Unchecked => "no health check, so assumed healthy".to_owned(),
     }
 }
 
-/// Describes the responding director's own result, unless its vote already does.
-fn own_view(server: &ServerStatus) -> Option<String> {
-    let LocalView { observer, state, reason } = server.local.as_ref()?;
-    let is_same = |vote: &VoteStatus| {
-        !vote.own && Some(&vote.observer) == observer.as_ref() && vote.state == *state
-    };
+/// Describes the responding director's own result.
+fn own_view(LocalView { observer, state, reason }: &LocalView) -> String {
     let name = observer.as_ref().map_or("this node", |node| node.as_str());
-    (!server.votes.iter().any(is_same))
-        .then(|| format!("{name}: {}: {reason}", observation(*state)))
+    format!("from {name}: {}: {reason}", observation(*state))
 }
 
 const fn vip(server: &ServerStatus) -> &'static str {
