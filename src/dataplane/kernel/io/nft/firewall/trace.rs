@@ -71,14 +71,20 @@ impl Ruleset {
         let hooks =
             [HOOK_PREROUTING, if packet.output.is_some() { HOOK_FORWARD } else { HOOK_INPUT }];
         let other_family = if packet.is_ipv4 { "ip6 " } else { "ip " };
-        // The source is only an example, so a rule that admits the port from elsewhere counts too.
-        let from_anywhere = Packet { source: None, ..packet.clone() };
         let chains = self.chains.iter().filter(|(name, chain)| {
             chain.hook.is_some_and(|hook| hooks.contains(&hook)) && !name.starts_with(other_family)
         });
         let block =
-            |name| self.block(name, packet).filter(|_| self.block(name, &from_anywhere).is_some());
+            |name| self.block(name, packet).filter(|_| !self.admits_listed_sources(name, packet));
         chains.filter_map(|(name, _)| block(name)).collect()
+    }
+
+    /// The packet's source is one node of many, so a rule that admits the port from others counts
+    /// too. A rule for everybody does not: this source has been singled out, as by a firewalld zone.
+    fn admits_listed_sources(&self, base: &str, packet: &Packet) -> bool {
+        let packet = &Packet { source: None, ..packet.clone() };
+        let end = Trace { ruleset: self, packet, path: Vec::new() }.run(base, Match::ALWAYS, 0);
+        matches!(end, Some(End::Accepted { is_certain: false }))
     }
 
     fn block(&self, base: &str, packet: &Packet) -> Option<Block> {
@@ -86,7 +92,7 @@ impl Ruleset {
         let (chain, reason) = match trace.run(base, Match::ALWAYS, 0) {
             Some(End::Dropped(chain, reason)) => (chain, reason),
             None if self.chains.get(base)?.drops_by_default => (base, BlockReason::Default),
-            Some(End::Accepted) | None => return None,
+            Some(End::Accepted { .. }) | None => return None,
         };
         let path = trace.path.into_iter().map(str::to_owned).collect();
         Some(Block { chain: chain.to_owned(), reason, path })
@@ -105,7 +111,7 @@ impl Match {
 }
 
 enum End<'a> {
-    Accepted,
+    Accepted { is_certain: bool },
     Dropped(&'a str, BlockReason),
 }
 
@@ -135,9 +141,8 @@ impl<'a> Trace<'a> {
                 reason: if own.reason == BlockReason::Default { entry.reason } else { own.reason },
             };
             let end = match verdict {
-                Verdict::Accept => {
-                    (here.is_certain || here.reason == BlockReason::Named).then_some(End::Accepted)
-                }
+                Verdict::Accept => (here.is_certain || here.reason == BlockReason::Named)
+                    .then_some(End::Accepted { is_certain: here.is_certain }),
                 Verdict::Drop => here.is_certain.then_some(End::Dropped(name, here.reason)),
                 Verdict::Jump(next) | Verdict::Goto(next) => self.run(next, here, depth + 1),
                 Verdict::Return => None,
@@ -329,5 +334,15 @@ mod tests {
         assert!(passes(&[rule(&[&from(99), &port], Verdict::Accept)]));
         let limited = rule(&[&port, &[Expression::Unknown]], Verdict::Drop);
         assert!(passes(&[limited, rule(&[], Verdict::Accept)]));
+    }
+
+    #[test]
+    fn zone_of_the_source_blocks_a_port_that_is_open_to_others() {
+        let port = test(Field::Transport(2), &[(&[0, 80], &[0, 80])]);
+        let nodes = test(Field::Network(12), &[(&[10, 0, 0, 0], &[10, 0, 0, 255])]);
+        let input =
+            [rule(&[&nodes], Verdict::Goto("other".to_owned())), rule(&[&port], Verdict::Accept)];
+        assert_eq!(reason(80, &input, &[]), Some(BlockReason::Default));
+        assert_eq!(reason(80, &input, &input[1..]), None);
     }
 }
