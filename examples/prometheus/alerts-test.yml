@@ -159,6 +159,12 @@ tests:
         values: 1x20
       - series: lvs_vip_bgp_route{job="lvs", vip="web", director="d2", route="announced"}
         values: 0x20
+      - series: lvs_vip_bgp_route{job="lvs", vip="web", director="excluded", route="announced"}
+        values: 0x20
+      - series: lvs_vip_bgp_session_up{job="lvs", vip="web", director="excluded"}
+        values: 0x20
+      - series: lvs_vip_bgp_excluded{job="lvs", vip="web", director="excluded"}
+        values: 1x20
       - series: lvs_vip_info{job="lvs", vip="db", mode="routed"}
         values: 1x20
       - series: lvs_vip_bgp_route{job="lvs", vip="db", director="d2", route="announced"}

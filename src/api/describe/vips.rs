@@ -13,7 +13,8 @@ use lvs_model::{
 /// group's incoming packets. Open connections would mislead, because sync copies them.
 pub fn bgp_routes(vip: &VipStatus) -> Vec<String> {
     let total: u64 = vip.traffic.values().map(|traffic| traffic.in_packets_per_s).sum();
-    let line = |BgpDirector { node, route, session_up, evidence, draining, why }: &BgpDirector| {
+    let line = |director: &BgpDirector| {
+        let BgpDirector { node, route, session_up, evidence, draining, why, .. } = director;
         let mut line = match route {
             Some(Route::Announced) if !session_up || !evidence.counts() => {
                 format!("{node} cannot announce it")

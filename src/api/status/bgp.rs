@@ -22,4 +22,7 @@ pub struct BgpDirector {
     pub draining: bool,
     /// The reason why routers have no ordinary route from it.
     pub why: Option<String>,
+    /// True if the cluster file keeps it from announcing: by `only`, or as a server of the group.
+    #[serde(default)]
+    pub excluded: bool,
 }

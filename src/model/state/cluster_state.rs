@@ -20,7 +20,7 @@ use super::{
 use crate::{
     Halt, LabelName, Labels, Level, Listener, MAX_LABELS, Maintenance, MaintenanceChange, NodeId,
     NodeName, NodeRecord, PoolQuorum, RealServer, Role, Roles, ServerSelector, Service,
-    ServiceName, TimingProfile, VipGroup, ZoneName, level::is_default, shared::Shared,
+    ServiceName, TimingProfile, VipGroup, VipName, ZoneName, level::is_default, shared::Shared,
 };
 use serde::{Deserialize, Serialize};
 use std::{
@@ -161,6 +161,19 @@ impl ClusterState {
     pub fn is_server_at(&self, server: &RealServer, own: IpAddr) -> bool {
         let named = server.node.as_ref().and_then(|name| self.nodes.get(name));
         named.map_or(server.address, |node| node.addr.ip()) == own
+    }
+
+    /// True if the node has the group's VIPs on `lo` as a real server, and so suppresses ARP.
+    pub fn is_local_server(&self, node: &NodeName, group: &VipName) -> bool {
+        let Some(node) = self.nodes.get(node).filter(|node| node.roles.has(Role::RealServer))
+        else {
+            return false;
+        };
+        let is_here = |server: &RealServer| {
+            server.forward.needs_vip() && self.is_server_at(server, node.addr.ip())
+        };
+        let mut services = self.rules.services.values().filter(|service| service.vip == *group);
+        services.any(|service| self.connected_servers(service).any(is_here))
     }
 
     /// The servers of `service` that may have connections: the configured and the draining ones.

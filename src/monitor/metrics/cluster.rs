@@ -198,6 +198,12 @@ pub fn directors(out: &mut Writer<'_>, status: &Status) -> fmt::Result {
         }),
     )?;
     out.gauge(
+        "lvs_vip_bgp_excluded",
+        "1 if the cluster file keeps the director from announcing the group.",
+        ["vip", "director"],
+        reachable.clone().map(|(vip, of)| ([vip, of.node.as_str()], u64::from(of.excluded))),
+    )?;
+    out.gauge(
         "lvs_vip_bgp_session_up",
         "1 if the routing daemon of the director has the sessions that the group needs.",
         ["vip", "director"],

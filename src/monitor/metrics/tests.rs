@@ -24,6 +24,7 @@ fn scrape(node: &str) -> Scrape {
         session_up: true,
         draining: false,
         why: None,
+        excluded: false,
     }];
     let service = &mut status.services[0];
     service.traffic = traffic;

@@ -1,7 +1,7 @@
 //! Decides whether this director may announce each BGP group.
 
 use crate::director::{
-    groups::{NOT_ALLOWED, in_maintenance, is_local_server},
+    groups::{NOT_ALLOWED, in_maintenance},
     policy::PolicyInputs,
     readiness::not_ready_reason,
 };
@@ -135,7 +135,7 @@ fn exclusion(inputs: &PolicyInputs<'_>, group: &VipGroup) -> Option<Standing> {
     let (state, me) = (inputs.state, &inputs.config.node);
     if inputs.replica.removed || !state.is_director(me) {
         Some(Standing::Excluded("it is no longer a director".to_owned()))
-    } else if is_local_server(state, me, &group.name) {
+    } else if state.is_local_server(me, &group.name) {
         Some(Standing::Excluded("it is a real server of the group".to_owned()))
     } else if !group.preference.allows(me) {
         Some(Standing::Leaving(NOT_ALLOWED.to_owned()))

@@ -3,8 +3,8 @@
 use lvs_dataplane::kernel::fence::Packets;
 use lvs_health::{TrackStates, priority_delta_of};
 use lvs_model::{
-    GroupMode, HoldBlockers, Holding, NodeId, NodeName, OnQuorumLoss, Ownership, RealServer, Role,
-    SyncName, Track, VipGroup, VipName, state::ClusterState,
+    GroupMode, HoldBlockers, Holding, NodeId, NodeName, OnQuorumLoss, Ownership, Role, SyncName,
+    Track, VipGroup, VipName, state::ClusterState,
 };
 use lvs_vip::guard::protocol::GroupSpec;
 use std::collections::{BTreeMap, BTreeSet};
@@ -49,7 +49,7 @@ pub fn group_specs(
             let priority = priority.unwrap_or_default();
             directors.sort_by_key(|(_, name)| group.preference.rank(name));
             let may = |name: &NodeName| {
-                let is_server = group.mode.uses_bgp() && is_local_server(state, name, &group.name);
+                let is_server = group.mode.uses_bgp() && state.is_local_server(name, &group.name);
                 group.preference.allows(name) && !state.is_in_maintenance(name) && !is_server
             };
             let mut candidates: Vec<NodeId> =
@@ -68,7 +68,7 @@ pub fn group_specs(
                 candidates.retain(|id| Some(*id) != own);
             }
             let packets = packets(state, me, &group.name);
-            let is_silent = is_local_server(state, me, &group.name);
+            let is_silent = state.is_local_server(me, &group.name);
             GroupSpec { group, candidates, packets, is_silent, priority }
         })
         .collect()
@@ -136,18 +136,6 @@ fn packets(state: &ClusterState, me: &NodeName, group: &VipName) -> Packets {
         (_, true) | (false, false) => Packets::Stop,
         (true, false) => Packets::Forward,
     }
-}
-
-/// Returns true if this node has the group's VIPs on `lo` as a real server, and so suppresses ARP.
-pub fn is_local_server(state: &ClusterState, me: &NodeName, group: &VipName) -> bool {
-    let Some(node) = state.nodes.get(me).filter(|node| node.roles.has(Role::RealServer)) else {
-        return false;
-    };
-    let is_here = |server: &RealServer| {
-        server.forward.needs_vip() && state.is_server_at(server, node.addr.ip())
-    };
-    let mut services = state.rules.services.values().filter(|service| service.vip == *group);
-    services.any(|service| state.connected_servers(service).any(is_here))
 }
 
 /// The reasons why this director cannot take each group: `only`, an `absent` interface, the guard's

@@ -61,6 +61,7 @@ fn director(input: &StatusInput<'_>, group: &VipGroup, node: &NodeName) -> BgpDi
         evidence: own.map_or(Evidence::Pending, |own| own.evidence),
         draining: own.is_some_and(|own| own.is_draining),
         why,
+        excluded: !group.preference.allows(node) || input.state.is_local_server(node, &group.name),
     }
 }
 

@@ -71,8 +71,9 @@ fn vip_notes(vip: &VipStatus) -> Vec<Cell> {
         notes.push(Cell::new(Tone::Bad, "fallback mode: held without quorum"));
     }
     for (director, line) in vip.bgp.iter().zip(bgp_routes(vip)) {
-        let is_expected =
-            director.why.is_none() || vip.mode != VipMode::Anycast && director.session_up;
+        let is_expected = director.why.is_none()
+            || director.excluded
+            || vip.mode != VipMode::Anycast && director.session_up;
         notes.push(Cell::new(if is_expected { Tone::Faint } else { Tone::Warn }, clean(&line)));
     }
     if vip.holders.len() > 1 && !vip.mode.is_shared() {
