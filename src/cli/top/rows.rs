@@ -1,7 +1,8 @@
 //! The rows of `top`: which are listed, and in which order.
 
-use lvs_api::status::{
-    Rating, Ratings, Rotation, ServerStatus, ServiceStatus, Status, Traffic, VipStatus,
+use lvs_api::{
+    describe::by_name,
+    status::{Rating, Ratings, Rotation, ServerStatus, ServiceStatus, Status, Traffic, VipStatus},
 };
 use lvs_model::{ServerName, ServiceName, VipName};
 use std::{cmp::Reverse, collections::BTreeMap};
@@ -40,8 +41,9 @@ impl Order {
         }
     }
 
-    /// The status lists everything by name, and a stable sort keeps that among equals.
+    /// Equal rows are ordered by name.
     fn sort(self, rows: &mut [Row<'_>], ratings: &Ratings<'_>) {
+        rows.sort_by(|a, b| by_name(a.name(), b.name()));
         match self {
             Order::Name => {}
             Order::Problems => rows.sort_by_cached_key(|row| row.rank(ratings)),
@@ -88,6 +90,14 @@ impl Row<'_> {
             Row::Server(service, server) => {
                 RowId::Server(service.name.clone(), server.name.clone())
             }
+        }
+    }
+
+    fn name(&self) -> &str {
+        match self {
+            Row::Vip(vip) => vip.name.as_str(),
+            Row::Service(service) => service.name.as_str(),
+            Row::Server(_, server) => server.name.as_str(),
         }
     }
 
@@ -160,4 +170,24 @@ pub(super) fn list<'a>(
     order.sort(&mut rows, &ratings);
     rows.append(&mut below);
     rows
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use lvs_api::status::sample;
+    use lvs_model::state::fixture::name;
+
+    #[test]
+    fn numbers_in_names_sort_by_value() {
+        let mut status = sample::status();
+        let named = |text| ServiceStatus { name: name(text), ..status.services[0].clone() };
+        status.services = ["app10", "app2"].map(named).into();
+        let folds = Folds { all: true, chosen: BTreeMap::new() };
+        for order in [Order::Name, Order::Problems, Order::Traffic] {
+            let rows = list(&status, "app", order, &folds);
+            let services = rows.iter().filter(|row| matches!(row, Row::Service(_)));
+            assert_eq!(services.map(Row::name).collect::<Vec<_>>(), ["app2", "app10"]);
+        }
+    }
 }

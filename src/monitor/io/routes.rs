@@ -8,7 +8,8 @@ use crate::{
         assets::{ASSETS, CONTENT_SECURITY_POLICY},
         details::{self, EventsQuery, Selection},
         history::ChartQuery,
-        overview::{self, OverviewQuery},
+        overview,
+        query::OverviewQuery,
     },
 };
 use axum::{

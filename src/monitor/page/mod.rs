@@ -7,6 +7,7 @@ pub mod history;
 mod list;
 mod order;
 pub mod overview;
+pub mod query;
 mod servers;
 mod services;
 mod state;

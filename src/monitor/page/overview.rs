@@ -3,7 +3,7 @@
 use super::{
     history::History,
     list::{List, Search},
-    order::{Column, by_name},
+    query::OverviewQuery,
     servers::{ExplainedServer, ServerRow},
     services::{self, ServiceRow},
     state::Assessor,
@@ -11,32 +11,15 @@ use super::{
     vips::{self, VipRow},
 };
 use crate::source::Snapshot;
-use lvs_api::status::{
-    ClusterStatus, DirectorTraffic, Health, NodeStatus, PoolCounts, Rating, Ratings, Status,
+use lvs_api::{
+    describe::by_name,
+    status::{
+        ClusterStatus, DirectorTraffic, Health, NodeStatus, PoolCounts, Rating, Ratings, Status,
+    },
 };
 use lvs_base::clock::BootInstant;
 use lvs_model::{Condition, NodeName, Role};
-use serde::{Deserialize, Serialize};
-
-/// A search, the length of each list, and the layout of the table of services.
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(default)]
-pub struct OverviewQuery {
-    pub q: String,
-    pub conditions: usize,
-    pub vips: usize,
-    pub services: usize,
-    pub servers: usize,
-    pub nodes: usize,
-    /// The servers to list for each unfolded service.
-    pub pool: usize,
-    /// The services, separated by commas, that the user has folded or unfolded.
-    pub toggled: String,
-    pub sort: Column,
-    pub descending: bool,
-    /// Leaves out the history of each service, and the services of each VIP group.
-    pub brief: bool,
-}
+use serde::Serialize;
 
 /// The response of `/data/overview`.
 #[derive(Debug, Serialize)]

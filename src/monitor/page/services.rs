@@ -4,10 +4,9 @@ use super::{
     history::Point,
     list::{List, MAX_ROWS, Search},
     order::{Cells, Column},
-    overview::OverviewQuery,
+    query::{OverviewQuery, vip_text},
     servers::{ExplainedServer, ServerRow},
     state::{Assessment, Assessor, State},
-    vips::vip_text,
 };
 use crate::source::CheckTimes;
 use lvs_api::{

@@ -2,10 +2,12 @@
 
 use super::{
     list::List,
-    order::by_name,
     state::{Assessment, Assessor, State},
 };
-use lvs_api::status::{Rating, Status};
+use lvs_api::{
+    describe::by_name,
+    status::{Rating, Status},
+};
 use serde::Serialize;
 use std::{collections::BTreeMap, fmt::Display};
 

@@ -4,7 +4,8 @@ use super::{
     details::{EventsQuery, Selection, explanation, timeline},
     history::History,
     order::Column,
-    overview::{OverviewQuery, overview},
+    overview::overview,
+    query::OverviewQuery,
 };
 use crate::source::{CheckTimes, Snapshot};
 use lvs_api::{

@@ -2,12 +2,14 @@
 
 use super::{
     list::{List, Search},
-    order::by_name,
-    overview::OverviewQuery,
+    query::{OverviewQuery, vip_text},
     services::FoundService,
     state::{Assessment, Assessor},
 };
-use lvs_api::status::{NodeStatus, Rating, Ratings, Status, VipMode, VipStatus};
+use lvs_api::{
+    describe::by_name,
+    status::{NodeStatus, Rating, Ratings, Status, VipMode, VipStatus},
+};
 use lvs_model::{NodeName, Role, ServerName, ServiceName, VipName, bgp::Route};
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -81,11 +83,6 @@ pub(super) fn table<'a>(
     })
 }
 
-pub(super) fn vip_text(vip: &VipStatus) -> String {
-    let addresses = vip.addresses.iter().map(ToString::to_string);
-    addresses.chain([vip.name.to_string()]).collect::<Vec<_>>().join(" ")
-}
-
 fn directors<'a>(
     status: &'a Status,
     vip: &VipStatus,
@@ -99,6 +96,7 @@ fn directors<'a>(
         let route = bgp.and_then(|director| director.route);
         let (tone, state) = match ratings.of_node(node) {
             (Rating::Critical, state) => (Rating::Critical, if active { "active" } else { state }),
+            (tone, _) if !active && bgp.is_some_and(|of| of.excluded) => (tone, "excluded"),
             (tone, _) if tone != Rating::Paused && bgp.is_some_and(|of| !of.session_up) => {
                 (Rating::Warning, "no BGP session")
             }
