@@ -55,8 +55,9 @@ fn shell_examples_parse() {
     for block in pages::blocks("sh") {
         for words in invocations(&block.text) {
             count += 1;
-            // The only variable that needs a certain form.
-            let expanded = words.iter().map(|word| word.replace("$revision", "8"));
+            // These variables need a certain form.
+            let expand = |word: &String| word.replace("$revision", "8").replace("$server", "web1");
+            let expanded = words.iter().map(expand);
             let Err(error) = Args::try_parse_from(expanded) else { continue };
             if !matches!(error.kind(), ErrorKind::DisplayHelp | ErrorKind::DisplayVersion) {
                 let error = error.to_string();
