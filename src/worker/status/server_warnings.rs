@@ -145,8 +145,8 @@ pub(super) enum ServerWarning {
     )]
     Unchecked { service: ServiceName, servers: String, why: String },
     #[error(
-        "service {service}: {servers} would keep getting clients after a loss of power: its UDP \
-         check expects no reply"
+        "service {service}: {servers} would keep getting clients for a minute or more after a loss \
+         of power: its UDP check expects no reply"
     )]
     Silent { service: ServiceName, servers: String },
     #[error("{0} more groups of servers have similar problems")]

@@ -6,6 +6,7 @@ use super::{
     tls,
 };
 use crate::probes::secrets::masked;
+use lvs_base::io::datagram;
 use lvs_model::{
     check::{
         pattern::{BytePattern, compile},
@@ -282,10 +283,14 @@ impl<'a> ProbeConnection<'a> {
     }
 
     /// Without an expected response, a UDP server is up unless its host sends ICMP "port
-    /// unreachable".
+    /// unreachable", or the request cannot be delivered.
     async fn not_refused(&mut self) -> Result<&'static str, ProbeError> {
         let Channel::Datagrams(socket) = &self.channel else { return Ok("connected") };
+        datagram::report_unreachable(socket, self.local.is_ipv6()).map_err(ProbeError::skipped)?;
         match timeout_at(self.context.deadline.until, socket.recv(&mut [0; 1])).await {
+            Err(_) if datagram::has_unsent(socket) => {
+                Err(ProbeError::from_cause(Cause::HostUnreachable))
+            }
             Err(_) => Ok("not refused"),
             Ok(Ok(_)) => Ok("responded"),
             Ok(Err(error)) => Err(self.classify(&error)),
