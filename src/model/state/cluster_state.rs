@@ -543,6 +543,7 @@ impl ClusterState {
             self.verdicts.remove(&target);
         }
         self.carry_overrides(&before, unix_s);
+        self.carry_evictions(&before);
         self.prune_vacated();
         self.sync_node_drains();
     }

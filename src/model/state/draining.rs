@@ -86,11 +86,8 @@ impl Draining {
         for (name, new) in &rules.services {
             // A service on other ports is another IPVS service, without the old connections.
             let old = before.services.get(name).filter(|old| old.listener == new.listener);
-            let renamed = || {
-                gone.iter().copied().find(|old| {
-                    old.listener == new.listener && shares_address((before, old), (rules, new))
-                })
-            };
+            let renamed =
+                || gone.iter().copied().find(|old| is_same_in_ipvs((before, old), (rules, new)));
             let Some(old) = old.or_else(renamed) else { continue };
             let mut servers = self.0.get(&old.name).cloned().unwrap_or_default();
             let time = drain.or(new.drain_removed);
@@ -116,13 +113,17 @@ impl Draining {
     }
 }
 
-/// True if some VIP belongs to both services.
-fn shares_address<'a>(one: (&'a RuleSet, &'a Service), other: (&'a RuleSet, &'a Service)) -> bool {
+/// True if both services listen on the same ports of some VIP.
+pub(super) fn is_same_in_ipvs<'a>(
+    one: (&'a RuleSet, &'a Service),
+    other: (&'a RuleSet, &'a Service),
+) -> bool {
     let addresses = |(rules, service): (&'a RuleSet, &'a Service)| {
         let all = rules.vips.get(&service.vip).into_iter().flat_map(|group| &group.addresses);
         all.filter(|vip| service.addresses.is_empty() || service.addresses.contains(vip))
     };
-    addresses(one).any(|vip| addresses(other).any(|same| same == vip))
+    one.1.listener == other.1.listener
+        && addresses(one).any(|vip| addresses(other).any(|same| same == vip))
 }
 
 /// The items whose server has an address and port that no server of `service` has.

@@ -5,6 +5,7 @@
 
 use super::{
     cluster_state::ClusterState,
+    draining::is_same_in_ipvs,
     revisions::Revise,
     rule_set::{RuleSet, Target},
 };
@@ -29,12 +30,13 @@ impl ClusterState {
             return;
         }
         let mut used = BTreeSet::new();
-        for (_, undone) in before.rules_back().take_while(|(revision, _)| *revision > to) {
-            let weighted = undone.targets().filter(|(.., server)| server.weight.0 > 0);
-            used.extend(
-                weighted
-                    .map(|(target, service, server)| (target.service, service.endpoint(server))),
-            );
+        for (revision, undone) in before.rules_back().take_while(|(revision, _)| *revision > to) {
+            let undone = before.select_at(revision, undone);
+            for service in undone.services.values() {
+                let Some(now) = successor((&undone, service), &rules) else { continue };
+                let weighted = service.servers.values().filter(|server| server.weight.0 > 0);
+                used.extend(weighted.map(|server| (now.name.clone(), service.endpoint(server))));
+            }
         }
         let was_used = |service: &Service, server: &RealServer| {
             used.contains(&(service.name.clone(), service.endpoint(server)))
@@ -42,6 +44,20 @@ impl ClusterState {
         self.draining.end_where(&rules, was_used);
         let rejected = idle.into_iter().filter(|(_, service, server)| was_used(service, server));
         self.evicted.extend(rejected.map(|(target, ..)| target));
+    }
+
+    /// Keeps servers evicted when they or their service have other names than in `before`.
+    pub(super) fn carry_evictions(&mut self, before: &RuleSet) {
+        let renamed = |target: &Target| {
+            let (old, server) = before.server(target)?;
+            let service = successor((before, old), &self.rules)?;
+            let is_same = |new: &&RealServer| service.endpoint(new) == old.endpoint(server);
+            let new = service.servers.values().find(is_same)?;
+            Some(Target { service: service.name.clone(), server: new.name.clone() })
+        };
+        let gone = self.evicted.iter().filter(|target| self.rules.server(target).is_none());
+        let carried: Vec<Target> = gone.filter_map(renamed).collect();
+        self.evicted.extend(carried);
     }
 
     /// Ends the eviction of servers that have a weight again, so that they can drain as usual.
@@ -54,6 +70,12 @@ impl ClusterState {
             is_idle(&self.rules, target) && set.is_none_or(|weight| weight.value.0 == 0)
         });
     }
+}
+
+/// The service of `rules` that continues `old`, under its name or another.
+fn successor<'a>(old: (&RuleSet, &Service), rules: &'a RuleSet) -> Option<&'a Service> {
+    let renamed = || rules.services.values().find(|new| is_same_in_ipvs(old, (rules, new)));
+    rules.services.get(&old.1.name).or_else(renamed).map(|service| &**service)
 }
 
 #[cfg(test)]
@@ -141,5 +163,26 @@ mod tests {
         assert_eq!(state.evicted, [target("http", "r2")].into());
         weigh(&mut state, "r2", 1);
         assert!(state.evicted.is_empty());
+    }
+
+    #[test]
+    fn eviction_follows_a_renamed_service() {
+        let rename = |state: &mut ClusterState, from: &str, to: &str| {
+            change(state, |rules| {
+                let mut service = rules.services.remove(&name(from)).unwrap();
+                service.name = name(to);
+                rules.services.insert(name(to), service);
+            });
+        };
+        let mut state = ClusterState { level: EVICTION_LEVEL, ..cluster() };
+        change(&mut state, |rules| server_of(rules, "r2").weight = Weight(0));
+        rename(&mut state, "http", "www");
+        change(&mut state, |rules| {
+            rules.services.get_mut(&name("www")).unwrap().servers.insert(name("r2"), server(2));
+        });
+        let mut state = after(&state, rollback(&state, ChangeSource::Rollback { to: 2 }));
+        assert_eq!(state.evicted, [target("http", "r2")].into());
+        rename(&mut state, "http", "web");
+        assert_eq!(state.evicted, [target("web", "r2")].into());
     }
 }

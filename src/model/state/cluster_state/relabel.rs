@@ -29,7 +29,7 @@ impl ClusterState {
     }
 
     /// Fills the pools of `rules` by the labels of `revision`.
-    pub(super) fn select_at(&self, revision: u64, rules: RuleSet) -> RuleSet {
+    pub(in crate::state) fn select_at(&self, revision: u64, rules: RuleSet) -> RuleSet {
         reselect(&rules, &self.nodes, &self.labels_at(revision)).unwrap_or(rules)
     }
 
@@ -127,6 +127,18 @@ mod tests {
         assert_eq!((state.revision, &state.rules, &state.labels), (5, &good.rules, &good.labels));
         roll_back(&mut state, 4);
         assert_eq!(state.rules.targets().count(), 0, "a rollback can be undone too");
+    }
+
+    #[test]
+    fn rollback_ends_the_drain_of_a_member_that_only_undone_labels_selected() {
+        let mut state = selecting();
+        for role in ["db", "web", "db"] {
+            state.apply(&label(&state, &["r2"], role)).unwrap();
+        }
+        state.apply(&label(&state, &["r1"], "db")).unwrap();
+        assert!(state.draining.next_end_unix_s().is_some());
+        roll_back(&mut state, 4);
+        assert_eq!(state.draining.next_end_unix_s(), None);
     }
 
     #[test]
