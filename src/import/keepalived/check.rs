@@ -251,6 +251,12 @@ fn request(url: Node<'_>, host: Option<Found<&str>>) -> Option<Table> {
     let flags = if flags.is_empty() { flags } else { format!("(?{flags})") };
     let key = if url.has("regex_no_match") { "body_not" } else { "body" };
     let pattern = url.value("regex", |node| quoted_words(node.text())?.into_iter().nth(1));
+    if pattern.is_some() {
+        url.ledger.note(
+            "HTTP checks search only the first 64 KB of a body. Try them with `lvs-agent check \
+             cluster.toml`.",
+        );
+    }
     keys.put(
         key,
         pattern.map(|found| found.map(|pattern| from_perl_whole_text(&(flags + &pattern)))),

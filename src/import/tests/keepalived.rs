@@ -68,6 +68,7 @@ fn checkers_inherit_timing() {
     assert_has(&import, "interval = \"7s\"\ntimeout = \"2s\"\nretry = \"3s\"\nfall = 5");
     assert_has(&import, "type = \"tcp\"\ninterval = \"7s\"\ntimeout = \"2s\"\nfall = 1");
     assert_outcome(&import, "nb_get_retry", Ignored, "only HTTP_GET");
+    assert!(everything(&import).contains("only the first 64 KB"));
     assert_sound(&import);
 }
 
