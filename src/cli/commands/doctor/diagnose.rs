@@ -276,8 +276,21 @@ fn ports(facts: &Facts) -> (String, Vec<Fault>) {
         return (format!("{first} and {last} belong to the running agent"), Vec::new());
     }
     let is_agent = |process: &Process| process.name == "lvs-agent";
-    if !facts.is_root && !facts.busy_ports.is_empty() && facts.processes.iter().any(is_agent) {
+    let has_agent = facts.processes.iter().any(is_agent);
+    if !facts.is_root && !facts.busy_ports.is_empty() && has_agent {
         return (String::new(), vec![skipped("only root can tell whether the agent has them")]);
+    }
+    if has_agent && facts.busy_ports == facts.intent.ports() {
+        let fault = error(
+            format!(
+                "{first} and {last} are in use, probably by an agent that does not have its data \
+                 in {}",
+                facts.intent.data_dir.display()
+            ),
+            "if that directory was deleted, see `lvs-agent status`; otherwise pass that agent's \
+             --config",
+        );
+        return (String::new(), vec![fault]);
     }
     let fault = |port: &Port| {
         error(

@@ -156,6 +156,14 @@ fn check_without_its_privilege_is_skipped() {
 }
 
 #[test]
+fn ports_of_an_agent_without_its_data_are_not_blamed_on_another_program() {
+    let mut facts = Facts { processes: process("lvs-agent"), ..healthy() };
+    facts.busy_ports = facts.intent.ports().to_vec();
+    let json = serde_json::to_string(&diagnose(&facts)).unwrap();
+    assert!(json.contains("does not have its data") && !json.contains("ss -lntup"), "{json}");
+}
+
+#[test]
 fn running_agent_and_real_server_raise_no_alarm() {
     let mut facts = Facts {
         is_agent_running: true,
