@@ -11,18 +11,18 @@ pub enum GuardProblem {
     #[error("interface {interface} {state}")]
     InterfaceDown { group: VipName, interface: String, state: String },
     #[error(
-        "removed {address} of VIP group {group} from {interface}: another program added it, but \
-         this node is not the active director"
+        "removed {address} of VIP group {group} from {interface}: another program added it, \
+         and it does not belong there"
     )]
     StrayRemoved { group: VipName, address: IpAddr, interface: String },
     #[error(
-        "another program keeps adding {address} of VIP group {group} to {interface}, but this \
-         node is not the active director (removed {attempts} times, now backing off)"
+        "another program keeps adding {address} of VIP group {group} to {interface}, where it \
+         does not belong (removed {attempts} times, now backing off)"
     )]
     StrayReturns { group: VipName, address: IpAddr, interface: String, attempts: u32 },
     #[error(
         "cannot remove {address} of VIP group {group}, which another program added to \
-         {interface} although this node is not the active director: {error}"
+         {interface}, where it does not belong: {error}"
     )]
     StrayStuck { group: VipName, address: IpAddr, interface: String, error: String },
     #[error("this node's clock {deviation}, so this node leaves VIPs to other directors")]
@@ -104,7 +104,9 @@ impl Problem for GuardProblem {
                      {interface}"
                 )
             }
-            Self::StrayReturns { .. } => "stop that program, for example keepalived".to_owned(),
+            Self::StrayReturns { .. } => {
+                "stop that program, such as keepalived or kube-proxy".to_owned()
+            }
             Self::StrayStuck { address, interface, .. } => {
                 format!("run `ip address del {address} dev {interface}`")
             }

@@ -213,7 +213,7 @@ mod tests {
                 .next()
                 .unwrap()
                 .to_string()
-                .ends_with("not the active director: not permitted")
+                .ends_with("does not belong: not permitted")
         );
         assert_eq!(tracker.deadline(), Some(at(1000)));
         assert_eq!(tracker.update(&[entry()], at(999)), []);
