@@ -83,8 +83,6 @@ pub enum JoinError {
     Unavailable {
         /// Each seed with its error.
         tried: Vec<(SocketAddr, String)>,
-        /// False if the seeds have only rate-limited this node.
-        is_transient: bool,
     },
     /// The seeds are not in the token's cluster, or have replaced the CA that this node trusts.
     #[error(
@@ -134,12 +132,12 @@ pub enum JoinError {
 }
 
 impl JoinError {
-    /// Returns true if a busy cluster can cause this error. Failures under load count towards the
-    /// seeds' rate limit, so a retry also waits that out.
+    /// Returns true if a busy cluster can cause this error. That includes the seeds' rate limit,
+    /// which also counts connections that broke under load, or while this node was leaving.
     fn is_transient(&self, is_retry: bool) -> bool {
         match self {
             Self::Unreachable { is_transient, .. } => *is_transient,
-            Self::Unavailable { is_transient, .. } => *is_transient || is_retry,
+            Self::Unavailable { .. } => true,
             Self::NoCertificate { why } => matches!(why, CertifyError::AllFailed(_)),
             // Each attempt gets a new ID, and a director that lags still signs for an earlier one.
             Self::Contradiction { .. } => is_retry,
@@ -386,7 +384,6 @@ impl JoinAttempt<'_> {
                 // Another member may have a newer state.
                 Ok(Err(refusal)) if refusal.is_transient() => {
                     any_responded = true;
-                    is_transient |= !matches!(refusal, JoinRefusal::TooOften { .. });
                     refusal.to_string()
                 }
                 Ok(Err(refusal)) => return Err(JoinError::Refused { seed, refusal }),
@@ -412,7 +409,7 @@ impl JoinAttempt<'_> {
             return Err(JoinError::Untrusted { with_token: self.settings.token.is_some(), tried });
         }
         Err(if any_responded {
-            JoinError::Unavailable { tried, is_transient }
+            JoinError::Unavailable { tried }
         } else {
             JoinError::Unreachable { tried, is_transient, has_connected }
         })

@@ -92,7 +92,7 @@ async fn anonymous_client_may_only_join_and_certify() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn repeated_refusals_are_rate_limited() {
+async fn repeated_refusals_are_rate_limited_and_a_join_waits_that_out() {
     let cluster = Cluster::with_nodes(1).await;
     let trusted = files::trusted(cluster.members[0].dir.path()).unwrap();
     let peers = Peers::for_non_member(Credentials::new(None, Trust::Authorities(trusted)).unwrap());
@@ -113,6 +113,10 @@ async fn repeated_refusals_are_rate_limited() {
         matches!(responses.last(), Some(JoinRefusal::TooOften { wait_s: 1..=3 })),
         "{responses:?}"
     );
+    let newcomer = Member::new("n2");
+    let (seeds, settings) = ([cluster.members[0].addr], newcomer.settings(Some(&cluster.token)));
+    let identity = crate::members::join_with_retries(&seeds, settings, TIMEOUT).await.unwrap();
+    assert_eq!(identity.node_id, NodeId(2));
     cluster.stop().await;
 }
 
