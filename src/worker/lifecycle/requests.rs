@@ -205,7 +205,7 @@ pub fn triage_running(request: WorkerRequest, identity: &NodeIdentity) -> Member
         WorkerRequest::Join { token: None, reply, .. } => {
             let refusal = format!(
                 "{}: to join another, run `lvs-agent leave` first; to regain its trust after a CA \
-                 rotation, pass a token",
+                 rotation, pass --token from `lvs-agent token create` on a director",
                 already()
             );
             drop(reply.send(Err(AdminError::Refused(refusal))))
