@@ -19,7 +19,7 @@ expect "both are fit" wait_until 20 all_fit
 first=$(holder)
 second=$(other "$first")
 start idle on c probe tcp "$VIP:80" --every 50000 --for 55
-start live on c probe tcp "$VIP:80" --every 40 --for 8
+start live on c probe tcp "$VIP:80" --every 20 --for 8
 sleep 4
 power-off "$first"
 collect live
