@@ -1,5 +1,5 @@
 #!/bin/bash
-# Two directors and two real servers are rebooted, powered off and upgraded in turn, under
+# Two directors and two real servers are upgraded, rebooted and powered off in turn, under
 # continuous client traffic.
 . "$(dirname "$0")/lib.sh"
 DIRECTORS='d1 d2' SERVERS='r1 r2' NODES='d1 d2 r1 r2'
@@ -39,8 +39,11 @@ called $NODES
 figure boot_ms "$(($(date +%s%3N) - BEGIN))"
 
 step "The package is installed on each; configure; init on d1, join elsewhere."
-install_on() { copy_to "$1" "$VM_DEB" && on "$1" env DEBIAN_FRONTEND=noninteractive apt-get install -y -q --no-install-recommends "/var/tmp/$(basename "$VM_DEB")" >"$VM_WORK/install.$1" 2>&1; }
-for name in $NODES; do expect "installed on $name" install_on "$name"; done
+install_on() { # NAME FILE
+  copy_to "$1" "$2" && on "$1" env DEBIAN_FRONTEND=noninteractive apt-get install -y -q --no-install-recommends --allow-downgrades "/var/tmp/$(basename "$2")" 2>&1
+}
+first=$(if part upgrade; then echo "$VM_DEB_PREVIOUS"; else echo "$VM_DEB"; fi)
+for name in $NODES; do expect "installed on $name" show_output install_on "$name" "$first"; done
 for name in $SERVERS; do on "$name" sh -c "hostname >/var/www/html/index.html; systemctl enable -q --now nginx" 2>/dev/null; done
 for name in $NODES; do expect "configure on $name" show_output on "$name" lvs-agent configure --roles "$(roles "$name")" --timing $TIMING; done
 token=$(on d1 lvs-agent init --json | jq -r .token.token)
@@ -61,6 +64,27 @@ expect "a token for later" show_output on d2 lvs-agent token create --roles real
 expect "all tokens are revoked" show_output on d2 sh -c 'for id in $(lvs-agent token list --json | jq -r ".[].id"); do lvs-agent token revoke "$id" || exit; done'
 under_traffic at-rest sleep 10
 expect_eq "failed at rest" "$(value failed "$LINE")" 0
+
+if part upgrade; then
+  step "The package is upgraded from the last release, one machine after the other."
+  wanted=$(dpkg-deb -f "$VM_DEB" Version)
+  upgrade_of() { expect "$1 takes the package" show_output install_on "$1" "$VM_DEB"; }
+  for name in r1 r2 "$(partner "$(holder)")" "$(holder)"; do
+    under_traffic "upgrade-$name" upgrade_of "$name"
+    expect_eq "failed while $name was upgraded" "$(value failed "$LINE")" 0
+    expect_eq "the version that runs on $name" "$(status "$name" .version)" "$wanted"
+    settle
+  done
+  under_traffic finish expect "the upgrade is finished" show_output on d1 lvs-agent upgrade finish
+  expect_eq "failed while the upgrade was finished" "$(value failed "$LINE")" 0
+  expect "the cluster is healthy" wait_until $((10 * SLOW)) show_output on d1 lvs-agent health
+
+  step "The last release no longer supports the cluster's level. It is refused before anything stops."
+  pid=$(on r1 systemctl show lvs-agent -p MainPID --value)
+  refused "a package of a lower level" "cannot work together" install_on r1 "$VM_DEB_PREVIOUS"
+  expect_eq "the guard's process" "$(on r1 systemctl show lvs-agent -p MainPID --value)" "$pid"
+  expect_eq "the installed version" "$(on r1 dpkg-query -W -f '${Version}' lvs-agent)" "$wanted"
+fi
 
 if part reboots; then
   step "Each machine is rebooted in turn, under traffic."
@@ -118,30 +142,6 @@ NFT
   expect_eq "failed behind a firewall" "$(value failed "$LINE")" 0
   settle
   for name in $NODES; do on "$name" nft delete table inet filter; done
-fi
-
-if part upgrade && [ -n "$VM_DEB_NEXT" ]; then
-  step "The package is upgraded to another version, one machine after the other."
-  upgrade_of() { on "$1" env DEBIAN_FRONTEND=noninteractive apt-get install -y -q --no-install-recommends "/var/tmp/$(basename "$VM_DEB_NEXT")" >"$VM_WORK/upgrade.$1" 2>&1 || { tail -n 20 "$VM_WORK/upgrade.$1" && return 1; }; }
-  wanted=$(dpkg-deb -f "$VM_DEB_NEXT" Version)
-  for name in r1 r2 "$(partner "$(holder)")" "$(holder)"; do
-    copy_to "$name" "$VM_DEB_NEXT"
-    under_traffic "upgrade-$name" upgrade_of "$name"
-    sed 's/^/    | /' "$VM_WORK/upgrade.$name" | grep -E 'lvs-agent|restart|wait|worker|guard' | head -n 20
-    expect_eq "failed while $name was upgraded" "$(value failed "$LINE")" 0
-    expect_eq "the version that runs on $name" "$(status "$name" .version)" "$wanted"
-    settle
-  done
-
-  step "A version that does not support the cluster's level is refused, before anything stops."
-  mkdir "$VM_WORK/other" && dpkg-deb -R "$VM_DEB_NEXT" "$VM_WORK/other"
-  sed -i -e 's/^max_level=.*/max_level=0/' "$VM_WORK/other/DEBIAN/preinst" && sed -i 's/^Version: .*/&.other/' "$VM_WORK/other/DEBIAN/control"
-  dpkg-deb --root-owner-group -b "$VM_WORK/other" "$VM_WORK/other.deb" >/dev/null
-  copy_to r1 "$VM_WORK/other.deb"
-  pid=$(on r1 systemctl show lvs-agent -p MainPID --value)
-  refused "a package of a lower level" "cannot work together" on r1 env DEBIAN_FRONTEND=noninteractive apt-get install -y -q /var/tmp/other.deb
-  expect_eq "the guard's process" "$(on r1 systemctl show lvs-agent -p MainPID --value)" "$pid"
-  expect_eq "the installed version" "$(on r1 dpkg-query -W -f '${Version}' lvs-agent)" "$wanted"
 fi
 
 if part late; then

@@ -3,7 +3,7 @@
 # shellcheck shell=bash
 #
 # scripts/vm-test sets $VM_WORK (scratch directory), $VM_IMAGE (disk image), $VM_ACCEL (kvm or tcg),
-# $VM_KEY (ssh key), $VM_DEB and $VM_DEB_NEXT (packages) and $VM_CPUS. The test runs in the LAN's
+# $VM_KEY (ssh key), $VM_DEB and $VM_DEB_PREVIOUS (packages) and $VM_CPUS. The test runs in the LAN's
 # namespace, where this machine is the client at 10.77.0.1. Figures and checks come from the
 # scenario library.
 # shellcheck source=../scenarios/lib.sh
