@@ -163,7 +163,8 @@ tests:
         values: 0x20
       - series: lvs_vip_bgp_session_up{job="lvs", vip="web", director="excluded"}
         values: 0x20
-      - series: lvs_vip_bgp_excluded{job="lvs", vip="web", director="excluded"}
+      # Only an upgraded node reports this.
+      - series: lvs_vip_bgp_excluded{job="lvs", instance="new", vip="web", director="excluded"}
         values: 1x20
       - series: lvs_vip_info{job="lvs", vip="db", mode="routed"}
         values: 1x20

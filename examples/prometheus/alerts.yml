@@ -256,13 +256,13 @@ groups:
         expr: |
           max by (job, cluster, env, vip, director) (
             lvs_vip_bgp_session_up
-            unless lvs_vip_bgp_excluded == 1
+            unless on (job, cluster, env, vip, director) lvs_vip_bgp_excluded == 1
             unless on (job, cluster, env, instance) instance:lvs_raft_quorum:outvoted
           ) == 0
           or max by (job, cluster, env, vip, director) (
             lvs_vip_bgp_route{route="announced"}
             and on (job, cluster, env, vip) lvs_vip_info{mode="anycast"}
-            unless ignoring (route) lvs_vip_bgp_excluded == 1
+            unless on (job, cluster, env, vip, director) lvs_vip_bgp_excluded == 1
             unless on (job, cluster, env, instance) instance:lvs_raft_quorum:outvoted
           ) == 0
         for: 10m
