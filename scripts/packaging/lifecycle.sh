@@ -92,6 +92,8 @@ purge() {
     # If it is a mount point, only its contents can be removed.
     rm -rf $folder 2>/dev/null || find $folder -mindepth 1 -delete
   done
+  # systemd created it as a mount point for the unit.
+  rmdir /run/lvs-agent-modules 2>/dev/null || true
   rm -f /etc/modules-load.d/lvs-agent.conf /etc/modprobe.d/00-lvs-agent.conf
   disable_service
   reload_units
