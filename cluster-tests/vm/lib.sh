@@ -63,10 +63,9 @@ copy_to() { # NAME FILE: into /var/tmp, which survives a reboot
   tar -C "$(dirname "$2")" -c "$(basename "$2")" | on "$1" tar -C /var/tmp -x --no-same-owner
 }
 
-reached() { ssh "${SSH[@]}" "$(place "$1")" true 2>/dev/null; }
 boot_id() { on "$1" cat /proc/sys/kernel/random/boot_id; }
 # is_up NAME [BOOT]: true if ssh works and the boot ID differs from BOOT.
-is_up() { reached "$1" && [ "$(boot_id "$1")" != "${2:-}" ]; }
+is_up() { local id && id=$(boot_id "$1" 2>/dev/null) && [ "$id" != "${2:-}" ]; }
 up() { # NAME…: waits until they have booted
   local name
   for name in "$@"; do POLL=1 wait_until $((90 * SLOW)) is_up "$name" || give_up "$name does not boot: $(tail -c 300 "$VM_WORK/$name.console")"; done

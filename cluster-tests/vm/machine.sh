@@ -5,17 +5,21 @@
 DIRECTORS=d1
 
 # Prints the state that a purge must restore: files, addresses, sysctls, IPVS, users and units.
-# Omits what Debian writes on any installation.
+# Omits what Debian writes on any installation, and the size of the connection table, which stays
+# until the module is reloaded.
 picture() {
   on d1 sh -c '
     find / -xdev \( -path /proc -o -path /sys -o -path /run -o -path /tmp -o -path /var/log -o -path /var/cache -o -path /var/lib/dpkg -o -path /var/lib/apt -o -path /var/lib/systemd -o -path /var/tmp -o -path "/root*" -o -path "/home*" \) -prune -o -type f -printf "%p %m %s\n" -o -type l -printf "%p %l\n" -o -type d -printf "%p/ %m\n" | grep -v -e "^/etc/\(passwd\|group\|shadow\|gshadow\)-* " -e "^/etc/\.pwd\.lock" -e /lost+found -e "^/etc/ld.so.cache" | sort
     ip -o addr show | sed "s/valid_lft.*//" | sort
     sysctl -a 2>/dev/null | grep -E "^net\.ipv4\.(conf\.(all|lo|default|e[a-z0-9]*)|vs)\." | sort
-    cat /proc/net/ip_vs
+    tail -n +2 /proc/net/ip_vs
     cut -d: -f1,3 /etc/passwd | sort; cut -d: -f1,3 /etc/group | sort
     systemctl list-unit-files --no-legend --plain | grep lvs
     ls -d /run/lvs* 2>/dev/null; true'
 }
+
+# The configuration's servers do not exist, so the agent is right to report the service.
+unexpected() { grep -vE 'code="service_(starting|down)"'; }
 
 lan d1
 disk d1
@@ -59,7 +63,7 @@ figure exposure "$exposure"
 expect "its exposure is at most 3.0" awk -v exposure="$exposure" 'BEGIN { exit !(exposure != "" && exposure <= 3.0) }'
 sleep 5
 warnings=$(on d1 journalctl -q -u lvs-agent -o cat --no-pager --since "@$now" | grep -E '^[^ ]* *(WARN|ERROR) |\b(WARN|ERROR)\b' )
-expect_eq "warnings in the journal" "$warnings" ""
+expect_eq "warnings in the journal" "$(unexpected <<<"$warnings")" ""
 expect "man pages are installed" on d1 sh -c 'ls /usr/share/man/man8/lvs-agent.8.gz /usr/share/man/man5/agent.toml.5.gz /usr/share/man/man5/cluster.toml.5.gz || grep -rq path-exclude=/usr/share/man /etc/dpkg'
 
 step "systemd-networkd is restarted, which may remove foreign addresses."
@@ -72,7 +76,7 @@ expect "it is back" reboot_of d1
 expect "d1 holds the VIP again, by itself" wait_until $((30 * SLOW)) holds d1
 figure holds_after_reboot_ms "$WAITED"
 journal d1 >"$VM_WORK/journal-after-reboot"
-expect_eq "warnings in the journal after the reboot" "$(cat "$VM_WORK/journal-after-reboot")" ""
+expect_eq "warnings in the journal after the reboot" "$(unexpected <"$VM_WORK/journal-after-reboot")" ""
 
 step "The demo, on this machine's own ip_vs."
 on d1 systemctl stop lvs-agent
