@@ -149,6 +149,21 @@ tests:
           - labels: '{alertname="LvsVipNoStandby", severity="warning", vip="web"}'
             value: 1
 
+  - name: two conditions that differ only in their node
+    interval: 1m
+    input_series:
+      - *job_is_up
+      - series: lvs_condition{job="lvs", instance="r1", code="bgp_session_down", severity="warning", scope="vip", subject="web", node="d1"}
+        values: 1x5
+      - series: lvs_condition{job="lvs", instance="r1", code="bgp_session_down", severity="warning", scope="vip", subject="web", node="d2"}
+        values: 1x5
+    promql_expr_test:
+      - expr: count(job:lvs_condition:max)
+        eval_time: 2m
+        exp_samples:
+          - labels: "{}"
+            value: 2
+
   - name: a withdrawn anycast director, and standbys of a routed group with and without a session
     interval: 1m
     input_series:

@@ -38,8 +38,10 @@ groups:
         expr: |
           max by (job, cluster, env, code, severity, subject, node, covered_by) (
             (
-              label_replace(lvs_condition, "node", "$1", "exported_node", "(.*)")
-              and on (job, cluster, env, instance) lvs_node_info{exported_node!=""}
+              label_replace(
+                lvs_condition and on (job, cluster, env, instance) lvs_node_info{exported_node!=""},
+                "node", "$1", "exported_node", "(.*)"
+              )
               or label_replace(lvs_condition, "node", "$1", "exported_node", "(.+)")
               unless on (job, cluster, env, instance) lvs_node_info{exported_node!=""}
             )
