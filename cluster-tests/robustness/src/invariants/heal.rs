@@ -157,7 +157,7 @@ fn settle(run: &mut Run) -> Result<(), Difference> {
     Ok(())
 }
 
-/// Applies the manual's fix, once each, for the conditions that are documented to stay.
+/// Applies the manual's fix for one of the conditions that are documented to stay, once for each.
 fn remedy(run: &mut Run, remedied: &mut BTreeSet<(String, Host)>) -> Result<()> {
     let conditions = run
         .topology
@@ -187,7 +187,8 @@ fn remedy(run: &mut Run, remedied: &mut BTreeSet<(String, Host)>) -> Result<()> 
         run.report.say(format!("  remedied {code} on {node}"));
         run.report.count("remedies");
         remedied.insert((code.to_owned(), node));
-        run.finish_jobs()?;
+        // The next fix may depend on this one, as a join does on its seed's new certificate.
+        return run.finish_jobs();
     }
     Ok(())
 }

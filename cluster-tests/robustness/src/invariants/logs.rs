@@ -11,10 +11,11 @@ use std::collections::{BTreeMap, BTreeSet};
 const FLOOD: usize = 200;
 
 /// Part of an ERROR line, and what must have happened to its machine.
-const EXPLAINED: [(&str, Cause); 4] = [
+const EXPLAINED: [(&str, Cause); 5] = [
     ("agent failed", Cause::FullDisk),
     ("node cannot start", Cause::FullDisk),
     ("No space left on device", Cause::FullDisk),
+    ("waiting for address", Cause::PowerLoss),
     ("no longer a member", Cause::Departed),
 ];
 

@@ -93,6 +93,7 @@ pub fn power_off(run: &mut Run, host: Host) -> Result<bool> {
         return Ok(false);
     }
     (machine.is_off, machine.guard) = (true, None);
+    machine.causes.insert(Cause::PowerLoss);
     system::run(&["power-off", host.name()])?;
     // Otherwise the lab would start the agent before the machine is set up.
     let _ = fs::remove_file(system::disk(host).join("agent-enabled"));

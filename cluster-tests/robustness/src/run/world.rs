@@ -11,6 +11,8 @@ use std::{
 /// Something that has happened to a machine since the last `heal`, and may explain its log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Cause {
+    /// The lab removes the addresses just before it kills the processes.
+    PowerLoss,
     KilledGuard,
     Frozen,
     FullDisk,
