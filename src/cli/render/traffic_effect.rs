@@ -76,7 +76,7 @@ fn line(removal: &Removal) -> String {
         (RemovalKind::AllServers, _) => format!("service {name} loses all its servers in rotation"),
         (RemovalKind::Server, None) if removal.changes_method => {
             format!(
-                "server {name} changes its forwarding, so its connections hang unless it drains first"
+                "server {name} changes its forwarding, so its connections break unless it drains first"
             )
         }
         (RemovalKind::Server, None) => format!("server {name} is removed without draining"),

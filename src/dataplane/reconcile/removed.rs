@@ -134,12 +134,8 @@ fn changed_methods(
         })
         .collect();
     let of_server = |server: &RealServer| {
-        // Direct routing needs only the VIP on `lo`.
-        let lasts = |new: &ForwardMethod| {
-            *new == server.forward || (server.forward == ForwardMethod::Dr && new.needs_vip())
-        };
         let ends = |key: &ServiceKey| {
-            methods.get(&(*key, dest_key(server, key))).is_some_and(|new| !lasts(new))
+            methods.get(&(*key, dest_key(server, key))).is_some_and(|new| *new != server.forward)
         };
         let keys: Vec<_> = changed.iter().map(|(key, _)| *key).filter(ends).collect();
         let target = || Target { service: service.name.clone(), server: server.name.clone() };
@@ -232,11 +228,13 @@ mod tests {
     }
 
     #[test]
-    fn change_from_direct_routing_to_nat_ends_connections() {
-        let found = removed_by(|rules| {
-            service(rules).servers.get_mut(&name("r2")).unwrap().forward = ForwardMethod::Nat;
-        });
-        assert_eq!(found, [(RemovedPart::Method(target("r2")), 50)]);
+    fn change_of_method_ends_connections() {
+        for method in [ForwardMethod::Nat, ForwardMethod::Tun(lvs_model::Tunnel::Ipip)] {
+            let found = removed_by(|rules| {
+                service(rules).servers.get_mut(&name("r2")).unwrap().forward = method;
+            });
+            assert_eq!(found, [(RemovedPart::Method(target("r2")), 50)]);
+        }
     }
 
     #[test]

@@ -3,7 +3,7 @@
 
 use super::{
     address::{AddressError, Addresses, InstalledAddress, LOOPBACK},
-    ipvs::{HashTables, Ipvs, MIN_SLICE, Slices, Summary, size},
+    ipvs::{HashTables, Ipvs, MIN_SLICE, Slices, Summary, end_old_connections, size},
     nft::{FirewallWatch, one_way, reply},
     reply_routes::{ReplyFilters, add_reply_route, remove_reply_route, reply_routes},
     settings::{Settings, setting_of_table},
@@ -297,6 +297,10 @@ impl DataPlane for Linux {
                     let run: Vec<&IpvsStep> =
                         std::iter::once(first).chain(after.iter().map_while(Step::ipvs)).collect();
                     rest = &after[run.len() - 1..];
+                    if let Some(cached) = &self.cached {
+                        let taken = end_old_connections(&mut self.ipvs, &run, cached).await;
+                        self.hash_tables.record(&taken.iter().collect::<Vec<_>>());
+                    }
                     let failed = self.ipvs.change(&run).await;
                     self.hash_tables.record(&run);
                     self.cached =

@@ -14,7 +14,9 @@ use crate::kernel::{
     StepError, StepFailure, SyncDaemon,
     hash_order::depends_on_order,
     io::table_size::{self, PROC_FILE},
-    listing::{IpvsState, ListedService, Listing, Timeouts, WantedConnections, sort_key},
+    listing::{
+        IpvsState, ListedDest, ListedService, Listing, Timeouts, WantedConnections, sort_key,
+    },
     release::Release,
 };
 use lvs_base::errors::with_sources;
@@ -216,12 +218,7 @@ impl Ipvs {
         let Some((mut socket, family)) = self.connect_if_loaded().await? else { return Ok(None) };
         let mut services = services_with_counters(&mut socket, family).await?;
         for service in &mut services {
-            let key = service.key;
-            let listed = |payload: &[u8]| {
-                service.dests.push(read_listed_dest(payload, &key)?);
-                Ok(())
-            };
-            socket.dump(&wire::dump_dests(family, &key), listed).await?;
+            service.dests = dests_with_counters(&mut socket, family, &service.key).await?;
             service.dests.sort_by_key(|dest| dest.key);
         }
         services.sort_by_key(|service| sort_key(&service.key));
@@ -241,6 +238,17 @@ impl Ipvs {
         let services = services_with_counters(&mut socket, family).await?;
         self.put_back(socket, family);
         Ok(Some(services))
+    }
+
+    /// Lists the destinations of one service with their counters.
+    pub(super) async fn list_dests(
+        &mut self,
+        key: &ServiceKey,
+    ) -> Result<Vec<ListedDest>, DataPlaneError> {
+        let (mut socket, family) = self.connect().await?;
+        let dests = dests_with_counters(&mut socket, family, key).await?;
+        self.put_back(socket, family);
+        Ok(dests)
     }
 
     /// The idle connection timeouts. `None` if IPVS is not loaded.
@@ -365,6 +373,20 @@ async fn services_with_counters(
     };
     socket.dump(&wire::dump_services(family), listed).await?;
     Ok(services)
+}
+
+async fn dests_with_counters(
+    socket: &mut Socket,
+    family: u16,
+    key: &ServiceKey,
+) -> Result<Vec<ListedDest>, DataPlaneError> {
+    let mut dests = Vec::new();
+    let listed = |payload: &[u8]| {
+        dests.push(read_listed_dest(payload, key)?);
+        Ok(())
+    };
+    socket.dump(&wire::dump_dests(family, key), listed).await?;
+    Ok(dests)
 }
 
 async fn resolve(socket: &mut Socket) -> Result<Option<u16>, DataPlaneError> {
