@@ -155,12 +155,14 @@ start_probe() {
   in_group probe "$1"
   PROBE=$!
   exec 8>"$SCRATCH/$1.end"
+  # An emulated client takes seconds to start it.
+  wait_until "$PATIENCE" grep -qsx started "$SCRATCH/$1" || give_up "the probe $1 does not start on the client"
 }
 end_probe() {
   exec 8>&-
   wait "$PROBE" || say "the probe $1 failed: $(tail -n 1 "$SCRATCH/$1")"
   PROBE=''
-  LINE=$(cat "$SCRATCH/$1") && echo "$1: $LINE"
+  LINE=$(tail -n 1 "$SCRATCH/$1") && echo "$1: $LINE"
 }
 value() { sed -n "s/.*\b$1=\([^ ]*\).*/\1/p" <<<"$2"; }
 requests() { local count && count=$(value servers "$2" | tr ',' '\n' | sed -n "s/^$1://p") && echo "${count:-0}"; }

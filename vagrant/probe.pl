@@ -1,7 +1,7 @@
 #!/usr/bin/perl
 # Sends HTTP requests at a fixed rate, each on a new connection. Needs only Debian's base Perl.
-# Usage: probe.pl ADDRESS PORT EVERY_MS TIMEOUT_MS. When its standard input closes, it prints one
-# line like the lab's `probe http`, where outage_ms is the longest time without a response:
+# Usage: probe.pl ADDRESS PORT EVERY_MS TIMEOUT_MS. It prints "started", and when its standard input
+# closes, a line like the lab's `probe http`, where outage_ms is the longest time without a response:
 #     sent=N ok=N failed=N outage_ms=N outage_at_ms=N servers=web1:N,…
 use strict;
 use warnings;
@@ -13,6 +13,7 @@ use Time::HiRes qw(clock_gettime CLOCK_MONOTONIC);
 my ($address, $port, $every, $timeout) = @ARGV;
 die "usage: probe.pl ADDRESS PORT EVERY_MS TIMEOUT_MS\n" unless defined $timeout;
 my $target = pack_sockaddr_in($port, inet_aton($address));
+syswrite(STDOUT, "started\n");
 my $begun = clock_gettime(CLOCK_MONOTONIC);
 sub now { return (clock_gettime(CLOCK_MONOTONIC) - $begun) * 1000 }
 
