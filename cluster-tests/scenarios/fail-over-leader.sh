@@ -7,23 +7,15 @@
 
 leader() { status d1 '.cluster.leader // ""'; }
 # leader_is holder|other: makes d2 the leader, with or without the VIP. A stopping leader hands over
-# to the up-to-date voter with the highest node ID, which is d2 because it joins last. A stopping
-# holder hands the VIP to the other director.
+# to the other director.
 leader_is() {
-  local tries
-  for ((tries = 0; tries < 12; tries++)); do
-    wait_until 10 has_leader || give_up "there is no leader"
-    if [ "$(leader)" != d2 ]; then
-      restart "$(leader)"
-    elif [ "$1" = holder ]; then
-      if holds d2; then return; else restart d1; fi
-    elif holds d1; then
-      return
-    else
-      restart d2
-    fi
-  done
-  give_up "after $tries tries $(leader) leads, and $(holder) holds the VIP"
+  local wanted=d1
+  [ "$1" = other ] || wanted=d2
+  wait_until 10 has_leader || give_up "there is no leader"
+  [ "$(leader)" = d2 ] || restart d1
+  holds $wanted || on d1 lvs-agent switchover web >/dev/null || give_up "the switchover fails"
+  wait_healthy
+  [ "$(leader) $(holder)" = "d2 $wanted" ] || give_up "$(leader) leads, and $(holder) holds the VIP"
 }
 has_leader() { [ -n "$(leader)" ]; }
 
