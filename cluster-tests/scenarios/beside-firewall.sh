@@ -52,7 +52,7 @@ quiet "at rest" 5
 mark
 expect "a firewall replaces the ruleset" on "$active" nft -f "$SCRATCH/firewall.nft"
 fenced_again "flush ruleset"
-expect "the log reports it" logged "table lvs-agent was removed or changed" "$active"
+expect "the log reports it" logged "rebuilding nftables table lvs-agent" "$active"
 quiet "behind default-drop policies" 2
 expect "renewals have moved in front of the firewall" logged "moving their chain to the output hook" "$active"
 

@@ -186,6 +186,10 @@ pub trait DataPlane: Send + 'static {
     ) -> impl Future<Output = Result<(), StepError>> + Send {
         async { Ok(()) }
     }
+
+    /// Describes harm to clients that executed steps have left behind, and that
+    /// [`DataPlane::observe`] cannot see.
+    fn hidden_fault(&self) -> Option<String>;
 }
 
 /// Returns a `Skipped` failure for `step` if it depends on one of `failures`.

@@ -40,6 +40,7 @@ struct Inner {
     delay: Duration,
     /// Duration of `execute`.
     step_delay: Duration,
+    hidden_fault: Option<String>,
 }
 
 /// A freshly booted kernel with IPVS.
@@ -95,6 +96,10 @@ impl FakeDataPlane {
 
     pub fn set_step_delay(&self, delay: Duration) {
         self.lock().step_delay = delay;
+    }
+
+    pub fn set_hidden_fault(&self, fault: Option<&str>) {
+        self.lock().hidden_fault = fault.map(str::to_owned);
     }
 
     /// Replaces the set of steps that always fail.
@@ -165,6 +170,10 @@ impl DataPlane for FakeDataPlane {
             Some(known) => Ok(known),
             None => self.observe(ipvs).await,
         }
+    }
+
+    fn hidden_fault(&self) -> Option<String> {
+        self.lock().hidden_fault.clone()
     }
 
     async fn check_drift(&mut self) -> DriftCheck {

@@ -347,6 +347,7 @@ impl<P: DataPlane> Reconciler<P> {
                 .err()
                 .map(|error| error.to_string()),
         );
+        problems.extend(self.plane.hidden_fault());
         let is_done = |step: &&Step| !failures.iter().any(|failure| failure.step == **step);
         self.report.sync_starts +=
             steps.iter().filter(|step| step.starts_backup_daemon()).filter(is_done).count();
@@ -460,7 +461,8 @@ impl<P: DataPlane> Reconciler<P> {
                     == (&wanted.reply_routes, &wanted.reply_filters)
                 && settled.settings == wanted.settings
         };
-        let drifted = self.settled.as_ref().is_some_and(same);
+        // After a fast-path change, the steps may undo the agent's own work.
+        let drifted = self.handled.is_some() && self.settled.as_ref().is_some_and(same);
         // Rejected steps are not drift: that state never existed.
         let others: Vec<&Step> = steps.iter().filter(|step| !self.refused.contains(step)).collect();
         self.log.steps(&mut self.report, &others, observed, drifted, now);

@@ -3,7 +3,7 @@
 
 use super::{
     address::{AddressError, Addresses, InstalledAddress, LOOPBACK},
-    ipvs::{HashTables, Ipvs, MIN_SLICE, Slices, Summary, end_old_connections, size},
+    ipvs::{HashTables, Ipvs, MIN_SLICE, MethodChanges, Slices, Summary, size},
     nft::{FirewallWatch, one_way, reply},
     reply_routes::{ReplyFilters, add_reply_route, remove_reply_route, reply_routes},
     settings::{Settings, setting_of_table},
@@ -50,6 +50,7 @@ pub struct Linux {
     /// Selects the services that the next drift check reads in full.
     slices: Slices,
     hash_tables: HashTables,
+    method_changes: MethodChanges,
 }
 
 /// All services with their destinations, shared copy-on-write with callers.
@@ -85,6 +86,7 @@ impl Linux {
             last_checked_host: None,
             slices: Slices::default(),
             hash_tables: HashTables::default(),
+            method_changes: MethodChanges::default(),
         })
     }
 
@@ -279,6 +281,10 @@ impl DataPlane for Linux {
         Err(StepError::Failed(StepFailure::summary(&failures)))
     }
 
+    fn hidden_fault(&self) -> Option<String> {
+        self.method_changes.fault()
+    }
+
     async fn execute(&mut self, steps: &[Step]) -> Vec<StepFailure> {
         let mut failures = Vec::new();
         let mut rest = steps;
@@ -298,11 +304,15 @@ impl DataPlane for Linux {
                         std::iter::once(first).chain(after.iter().map_while(Step::ipvs)).collect();
                     rest = &after[run.len() - 1..];
                     if let Some(cached) = &self.cached {
-                        let taken = end_old_connections(&mut self.ipvs, &run, cached).await;
+                        let taken = self
+                            .method_changes
+                            .end_old_connections(&mut self.ipvs, &run, cached)
+                            .await;
                         self.hash_tables.record(&taken.iter().collect::<Vec<_>>());
                     }
                     let failed = self.ipvs.change(&run).await;
                     self.hash_tables.record(&run);
+                    self.method_changes.record(&run);
                     self.cached =
                         self.cached.take().and_then(|cached| changed(cached, &run, &failed));
                     if let Some(cached) = &self.cached {

@@ -167,6 +167,18 @@ async fn matching_kernel_is_adopted_without_steps() {
 }
 
 #[tokio::test]
+async fn hidden_fault_is_reported_while_it_lasts() {
+    let fake = FakeDataPlane::default();
+    fake.set_hidden_fault(Some("new connections may hang"));
+    let mut rig = Rig::new("hidden", &fake, director());
+    let report = rig.until(|report| report.ready).await;
+    assert_eq!(report.error.as_deref(), Some("new connections may hang"));
+    fake.set_hidden_fault(None);
+    rig.until(|report| report.error.is_none()).await;
+    rig.stop().await;
+}
+
+#[tokio::test]
 async fn drift_is_reverted_and_foreign_services_stay() {
     let fake = FakeDataPlane::default();
     let foreign = ServiceKey::Address { protocol: Protocol::Tcp, address: host(200), port: 80 };

@@ -50,7 +50,7 @@ pub struct Fence {
     fallback: Option<Failure>,
     /// True once this node may hold VIPs. Other nodes never touch nftables.
     in_use: bool,
-    /// Throttles the warning that another program removed the tables.
+    /// Throttles the warning that the tables are rebuilt.
     rebuild_log: LogThrottle,
 }
 
@@ -265,11 +265,8 @@ impl Fence {
 
     fn log_rebuild(&mut self, cause: &(dyn Error + 'static)) {
         if let Some(times) = self.rebuild_log.due(BootClock.now()) {
-            tracing::warn!(
-                error = %with_sources(cause),
-                times,
-                "nftables table lvs-agent was removed or changed, rebuilding it"
-            );
+            // Only the cause may blame another program: a stall of this machine also fails a renewal.
+            tracing::warn!(error = %with_sources(cause), times, "rebuilding nftables table lvs-agent");
         }
     }
 

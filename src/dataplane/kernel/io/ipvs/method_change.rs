@@ -6,8 +6,11 @@
 //! other, directly routed packets wait for the MAC address of the VIP, and never leave.
 
 use super::client::Ipvs;
-use crate::kernel::{Dest, DestKey, IpvsService, IpvsStep, ServiceKey};
-use std::{collections::BTreeMap, time::Duration};
+use crate::kernel::{Dest, DestKey, Forward, IpvsService, IpvsStep, ServiceKey};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 use tokio::time::sleep;
 
 /// How long a destination stays out in each round. With `expire_nodest_conn` the kernel sweeps its
@@ -17,36 +20,95 @@ const SWEEPS_MS: [u64; 6] = [20, 40, 80, 160, 320, 640];
 /// Destinations with their new method and weight 0, by service.
 type Paused = BTreeMap<ServiceKey, BTreeMap<DestKey, Dest>>;
 
-/// Prepares those of `steps` that change a method in `tables`: their destinations are left with
-/// weight 0 and without connections. Returns the steps that it took. A failure is not reported,
-/// because the caller's step for that destination meets it too.
-pub async fn end_old_connections(
-    ipvs: &mut Ipvs,
-    steps: &[&IpvsStep],
-    tables: &BTreeMap<ServiceKey, IpvsService>,
-) -> Vec<IpvsStep> {
-    let mut paused = changing(steps, tables);
-    let mut taken = change(ipvs, &paused, IpvsStep::EditDest).await;
-    for sweep in SWEEPS_MS {
-        keep_connected(ipvs, &mut paused).await;
-        if paused.is_empty() {
-            return taken;
+/// Carries out changes of method, and remembers those that may make new connections hang.
+#[derive(Default)]
+pub struct MethodChanges {
+    /// Directly routed destinations that may have kept connections with another method. The cached
+    /// route outlives those connections, so only a removal clears an entry.
+    mixed: BTreeSet<(ServiceKey, DestKey)>,
+}
+
+impl MethodChanges {
+    /// Prepares those of `steps` that change a method in `tables`: their destinations are left with
+    /// weight 0 and without connections. Returns the steps that it took. A rejected step is not
+    /// reported, because the caller's step for that destination is rejected too.
+    pub async fn end_old_connections(
+        &mut self,
+        ipvs: &mut Ipvs,
+        steps: &[&IpvsStep],
+        tables: &BTreeMap<ServiceKey, IpvsService>,
+    ) -> Vec<IpvsStep> {
+        let mut paused = changing(steps, tables);
+        for (service, dests) in &paused {
+            self.mixed.retain(|(key, dest)| key != service || !dests.contains_key(dest));
         }
-        taken.extend(change(ipvs, &paused, IpvsStep::RemoveDest).await);
-        sleep(Duration::from_millis(sweep)).await;
-        // The kernel revives the removed object, with the connections that the sweep has missed.
-        taken.extend(change(ipvs, &paused, IpvsStep::AddDest).await);
+        let mut taken = change(ipvs, &paused, IpvsStep::EditDest).await;
+        for sweep in SWEEPS_MS {
+            self.keep_connected(ipvs, &mut paused).await;
+            if paused.is_empty() {
+                return taken;
+            }
+            taken.extend(change(ipvs, &paused, IpvsStep::RemoveDest).await);
+            sleep(Duration::from_millis(sweep)).await;
+            // The kernel revives the removed object, with the connections that the sweep missed.
+            taken.extend(change(ipvs, &paused, IpvsStep::AddDest).await);
+        }
+        self.keep_connected(ipvs, &mut paused).await;
+        paused.iter().for_each(|(service, dests)| self.give_up(service, dests));
+        taken
     }
-    keep_connected(ipvs, &mut paused).await;
-    for (service, dests) in paused {
-        tracing::warn!(
-            %service,
-            servers = dests.len(),
-            "new connections may hang, because IPVS keeps some with the old forwarding method: \
-             check that net.ipv4.vs.expire_nodest_conn is 1, then disable and enable the servers"
-        );
+
+    /// Forgets the destinations that these steps remove, or add after another program removed them.
+    pub fn record(&mut self, steps: &[&IpvsStep]) {
+        for step in steps {
+            match step {
+                IpvsStep::RemoveDest(service, dest, _) | IpvsStep::AddDest(service, dest, _) => {
+                    self.mixed.remove(&(*service, *dest));
+                }
+                IpvsStep::RemoveService(service) => self.mixed.retain(|(key, _)| key != service),
+                IpvsStep::AddService(..) | IpvsStep::EditService(..) | IpvsStep::EditDest(..) => {}
+            }
+        }
     }
-    taken
+
+    /// Tells the operator where new connections may hang, and what to do.
+    pub fn fault(&self) -> Option<String> {
+        let (service, dest) = self.mixed.first()?;
+        let others = match self.mixed.len() - 1 {
+            0 => String::new(),
+            others => format!(" and {others} more"),
+        };
+        Some(format!(
+            "new connections to {dest} in {service}{others} may hang, because those with the old \
+             forwarding method could not be ended: run `lvs-agent disable`, then `lvs-agent \
+             enable`, for each server"
+        ))
+    }
+
+    /// Keeps the destinations that still have connections, unless the kernel refused their new
+    /// method.
+    async fn keep_connected(&mut self, ipvs: &mut Ipvs, paused: &mut Paused) {
+        for (service, dests) in paused.iter_mut() {
+            let listed = ipvs.list_dests(service).await.unwrap_or_else(|_| {
+                // Another round could lose a destination whose new method the kernel refuses.
+                self.give_up(service, dests);
+                Vec::new()
+            });
+            let connected = listed.iter().filter(|listed| listed.active > 0 || listed.inactive > 0);
+            *dests = connected
+                .filter_map(|listed| {
+                    let to = dests.get(&listed.key)?;
+                    (listed.dest.forward == to.forward).then_some((listed.key, *to))
+                })
+                .collect();
+        }
+        paused.retain(|_, dests| !dests.is_empty());
+    }
+
+    fn give_up(&mut self, service: &ServiceKey, dests: &BTreeMap<DestKey, Dest>) {
+        let direct = dests.iter().filter(|(_, to)| to.forward == Forward::Direct);
+        self.mixed.extend(direct.map(|(dest, _)| (*service, *dest)));
+    }
 }
 
 /// The destinations whose method `steps` change. The type of a tunnel is not part of a connection.
@@ -76,19 +138,4 @@ async fn change(
         ipvs.change(&steps.iter().collect::<Vec<_>>()).await;
     }
     steps
-}
-
-/// Keeps the destinations that still have connections, unless the kernel refused their new method.
-async fn keep_connected(ipvs: &mut Ipvs, paused: &mut Paused) {
-    for (service, dests) in paused.iter_mut() {
-        let listed = ipvs.list_dests(service).await.unwrap_or_default();
-        let connected = listed.iter().filter(|listed| listed.active > 0 || listed.inactive > 0);
-        *dests = connected
-            .filter_map(|listed| {
-                let to = dests.get(&listed.key)?;
-                (listed.dest.forward == to.forward).then_some((listed.key, *to))
-            })
-            .collect();
-    }
-    paused.retain(|_, dests| !dests.is_empty());
 }

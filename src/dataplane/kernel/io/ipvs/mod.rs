@@ -20,6 +20,6 @@ pub use connections::{connections, sample_connections};
 pub(crate) use hash_tables::HashTables;
 pub use import::{ImportResult, connections_to, import_connections};
 pub(crate) use listing::TIMEOUT_ATTRIBUTES;
-pub(crate) use method_change::end_old_connections;
+pub(crate) use method_change::MethodChanges;
 pub(crate) use slices::{MIN_SLICE, Slices, size};
 pub(crate) use summary::Summary;

@@ -112,6 +112,28 @@ async fn undone_fast_path_change_is_reverted() {
     rig.stop().await;
 }
 
+/// Gossip changes together with the recovery, so a pass puts the server back, not the fast path.
+#[tokio::test(start_paused = true)]
+async fn undone_fast_path_change_is_not_drift() {
+    let fake = FakeDataPlane::default();
+    let mut rig = Rig::new("own", &fake, director());
+    rig.until(|report| report.ready).await;
+    fake.set_step_delay(PASS_GAP * 2);
+    let up = rig.state.borrow().verdicts[&target("r1")].clone();
+    rig.change_state(|state| drop(state.verdicts.insert(target("r1"), down())));
+    sleep(PASS_GAP / 2).await;
+    rig.inputs.send_modify(|inputs| {
+        Arc::make_mut(&mut inputs.vips_ready).insert("other".parse().unwrap(), Default::default());
+    });
+    rig.change_state(|state| {
+        state.verdicts.insert(target("r1"), up);
+        state.revision = 50;
+    });
+    let report = rig.until(|report| report.applied_revision == 50).await;
+    assert_eq!((pool(&fake), report.last_step_count, report.drift_count), (3, 1, 0));
+    rig.stop().await;
+}
+
 #[tokio::test]
 async fn burst_of_changes_is_batched() {
     let fake = FakeDataPlane::default();
