@@ -73,4 +73,6 @@ async fn surviving_connections_are_reported_until_the_server_is_removed() {
         change_in_use(&mut linux, method).await;
         assert_eq!((connections(), linux.hidden_fault()), (0, None));
     }
+    // Before Linux 7.1 all namespaces share one table, and a deleted one lingers for a moment.
+    execute_ok(&mut linux, &[Step::Ipvs(IpvsStep::RemoveService(service()))]).await;
 }
