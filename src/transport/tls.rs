@@ -230,7 +230,7 @@ fn signing_key(der: &[u8]) -> Result<Arc<dyn rustls::sign::SigningKey>, TlsError
         .map_err(|_| TlsError(format!("the private key has an unsupported type: {KINDS}")))
 }
 
-/// Returns the last second at which [`verify`] accepts `chain`. An intermediate may expire before
+/// Returns the last second at which [`verify()`] accepts `chain`. An intermediate may expire before
 /// the leaf, and the chain may contain one that is not needed.
 pub fn valid_until(chain: &[Vec<u8>], authorities: &[Vec<u8>]) -> Option<u64> {
     check_count(chain).ok()?;
