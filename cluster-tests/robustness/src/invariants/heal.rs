@@ -50,7 +50,7 @@ pub fn heal(run: &mut Run) -> Result<bool> {
     let has_healed = loop {
         let waited = now() - start;
         let Some(found) = inspect(run)? else { break true };
-        if waited > CONVERGENCE + if may_be_damped(run) { DAMPING } else { Duration::ZERO } {
+        if waited > CONVERGENCE + DAMPING * waits_in_a_row(run) {
             run.report.violation(found.0, found.1);
             break false;
         }
@@ -72,12 +72,13 @@ pub fn heal(run: &mut Run) -> Result<bool> {
     Ok(has_healed)
 }
 
-fn may_be_damped(run: &Run) -> bool {
+/// The minute until an old CA is dropped begins only when expired certificates have been renewed.
+fn waits_in_a_row(run: &Run) -> u32 {
     let status = http::api(Host::D1, "status");
     let mut servers = items(&status["services"]).iter().flat_map(|it| items(&it["servers"]));
-    run.world.any_had(Cause::ClockStep)
-        || run.world.any_had(Cause::FormerDirector)
-        || servers.any(|server| !server["steady_ms"].is_null())
+    let had = |cause| u32::from(run.world.any_had(cause));
+    let is_damped = servers.any(|server| !server["steady_ms"].is_null());
+    (had(Cause::ClockStep) + had(Cause::FormerDirector)).max(is_damped.into())
 }
 
 /// Joins the nodes that have left. Returns true once all are members.
