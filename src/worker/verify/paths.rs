@@ -1,9 +1,10 @@
 //! Selects the real servers that a director probes for a VIP, and interprets the results.
 
 use lvs_api::verification::Finding;
+use lvs_cluster::gossip::ClusterView;
 use lvs_dataplane::reconcile::{OutReason, Presence, ReconcileReport};
 use lvs_health::path_probe::{ProbeDestination, describe_path, probe_destinations};
-use lvs_model::{ForwardMethod, NodeName, VipName, state::ClusterState};
+use lvs_model::{ForwardMethod, NodeName, state::ClusterState};
 use std::{collections::BTreeMap, net::IpAddr};
 
 /// Maximum servers probed across all services, so that the replies arrive within a second.
@@ -42,12 +43,14 @@ pub enum PathResult {
 }
 
 /// The paths to all servers that get traffic, or would if they were up, and the number of servers
-/// skipped. NAT paths are probed only where this node `holds` the VIP, since responses return only
-/// to the holder.
+/// skipped. NAT paths are probed only where this node holds the VIP, since responses return only to
+/// the holder. A server that is the active director is left to itself, since it would forward the
+/// probe like a client's packet.
 pub fn paths(
+    me: &NodeName,
     state: &ClusterState,
+    view: &ClusterView,
     report: &ReconcileReport,
-    holds: impl Fn(&VipName) -> bool,
 ) -> (Vec<Path>, usize) {
     let present: BTreeMap<_, _> =
         report.decisions.iter().map(|decision| (&decision.target, &decision.presence)).collect();
@@ -67,17 +70,20 @@ pub fn paths(
         if to.is_empty() && server.forward == ForwardMethod::Nat && server.agentless {
             to.push(ProbeDestination::Echo(server.address));
         }
-        if to.is_empty() || (server.forward == ForwardMethod::Nat && !holds(&service.vip)) {
+        let node = state.node_of(server).map(|node| &node.name);
+        let can_probe = match server.forward {
+            ForwardMethod::Nat => view.holds(me, &service.vip),
+            _ => node.is_none_or(|node| node == me || !view.is_active(node, &service.vip)),
+        };
+        if to.is_empty() || !can_probe {
             continue;
         }
         if paths.len() >= MAX_PATHS {
             skipped += 1;
             continue;
         }
-        let on = state.node_of(server).map_or_else(
-            || format!("{} ({})", server.name, server.address),
-            |node| node.name.to_string(),
-        );
+        let on = node
+            .map_or_else(|| format!("{} ({})", server.name, server.address), ToString::to_string);
         let path = |to| Path {
             on: on.clone(),
             server: server.address,
@@ -182,15 +188,28 @@ pub fn evaluate(me: &NodeName, path: &Path, result: &PathResult) -> Option<Findi
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::vip_probe::fixture::{healthy, node};
     use lvs_dataplane::reconcile::Decision;
     use lvs_model::{
         Listener, Ports, Protocol, RealServer, ServiceName, Weight,
-        state::fixture::{cluster, host, name, target},
+        state::fixture::{host, name, target},
     };
+
+    fn all_in<'a>(servers: impl IntoIterator<Item = &'a str>) -> ReconcileReport {
+        let decision = |server| Decision {
+            target: target("http", server),
+            presence: Presence::In { weight: Weight(1) },
+            reason: "".into(),
+            remarks: "".into(),
+            slow_start: None,
+        };
+        let decisions = servers.into_iter().map(decision).collect();
+        ReconcileReport { decisions, ..ReconcileReport::default() }
+    }
 
     #[test]
     fn servers_in_rotation_are_probed_and_silence_reported() {
-        let state = cluster();
+        let (state, view) = healthy();
         let decision = |server: &str, presence| Decision {
             target: target("http", server),
             presence,
@@ -206,7 +225,7 @@ mod tests {
             decisions: decisions.into_iter().collect(),
             ..ReconcileReport::default()
         };
-        let (paths, skipped) = paths(&state, &report, |_| true);
+        let (paths, skipped) = paths(&name("d1"), &state, &view, &report);
         assert_eq!(skipped, 0);
         let listed: Vec<String> =
             paths.iter().map(|path| format!("{} {} {}", path.on, path.server, path.to)).collect();
@@ -237,23 +256,28 @@ mod tests {
     }
 
     #[test]
+    fn server_that_holds_the_vip_is_left_to_itself() {
+        let (state, mut view) = healthy();
+        node(&mut view, "r1").holding = std::mem::take(&mut node(&mut view, "d1").holding);
+        let report = all_in(["r1", "r2"]);
+        let probed_by = |me| {
+            let (found, _) = paths(&name(me), &state, &view, &report);
+            found.into_iter().map(|path| path.on).collect::<Vec<_>>()
+        };
+        assert_eq!(probed_by("d1"), ["r2"]);
+        assert_eq!(probed_by("r1"), ["r1", "r2"]);
+    }
+
+    #[test]
     fn agentless_udp_nat_server_is_probed_by_echo() {
-        let mut state = cluster();
+        let (mut state, view) = healthy();
         let service = state.rules.services.get_mut(&name::<ServiceName>("http")).unwrap();
         service.listener = Listener::Ports(Protocol::Udp, Ports::one(53));
         for server in service.servers.values_mut() {
             (server.forward, server.agentless) = (ForwardMethod::Nat, server.address == host(22));
         }
-        let decision = |server: &str| Decision {
-            target: target("http", server),
-            presence: Presence::In { weight: Weight(1) },
-            reason: "".into(),
-            remarks: "".into(),
-            slow_start: None,
-        };
-        let decisions = [decision("r1"), decision("r2")].into_iter().collect();
-        let report = ReconcileReport { decisions, ..ReconcileReport::default() };
-        let (found, _) = paths(&state, &report, |_| true);
+        let report = all_in(["r1", "r2"]);
+        let (found, _) = paths(&name("d1"), &state, &view, &report);
         assert_eq!(
             found.iter().map(|path| path.to).collect::<Vec<_>>(),
             [ProbeDestination::Echo(host(22))],
@@ -265,12 +289,16 @@ mod tests {
                 && silent.fix.ends_with("echo requests"),
             "{silent:?}"
         );
-        assert_eq!(paths(&state, &report, |_| false).0, [], "only the holder sees the responses");
+        assert_eq!(
+            paths(&name("d2"), &state, &view, &report).0,
+            [],
+            "only the holder sees the responses"
+        );
     }
 
     #[test]
     fn non_tcp_service_uses_echo_and_excess_is_counted() {
-        let mut state = cluster();
+        let (mut state, view) = healthy();
         let service = state.rules.services.get_mut(&name::<ServiceName>("http")).unwrap();
         service.listener = Listener::Mark(8);
         let server = service.servers.values().next().unwrap().clone();
@@ -280,16 +308,8 @@ mod tests {
             service.servers.insert(more.name.clone(), more);
         }
         let servers: Vec<String> = service.servers.keys().map(ToString::to_string).collect();
-        let decision = |server: &String| Decision {
-            target: target("http", server),
-            presence: Presence::In { weight: Weight(1) },
-            reason: "".into(),
-            remarks: "".into(),
-            slow_start: None,
-        };
-        let decisions = servers.iter().map(decision).collect();
-        let (paths, skipped) =
-            paths(&state, &ReconcileReport { decisions, ..ReconcileReport::default() }, |_| true);
+        let report = all_in(servers.iter().map(String::as_str));
+        let (paths, skipped) = paths(&name("d1"), &state, &view, &report);
         assert_eq!((paths.len(), skipped), (MAX_PATHS, servers.len() - MAX_PATHS));
         assert_eq!(paths[0].to.to_string(), "192.0.2.100");
         let found = evaluate(&name("d1"), &paths[0], &PathResult::NoReply).unwrap();

@@ -56,7 +56,7 @@ pub async fn examine(input: VerifyInput<'_>) -> Examined {
             }
         }
     }
-    let (paths, left_out) = paths::paths(state, report, |vip| view.holds(me, vip));
+    let (paths, left_out) = paths::paths(me, state, view, report);
     match io::probe_paths(&paths, &addresses, &vips).await {
         Ok(results) => findings.extend(
             paths
