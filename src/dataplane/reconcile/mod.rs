@@ -228,6 +228,8 @@ pub struct ReconcileReport {
     pub recent_drift: Vec<Drift>,
     /// The reason why the kernel differs from the desired state, in one line.
     pub error: Option<String>,
+    /// Harm to clients that earlier steps have left behind, and that no retry repairs.
+    pub hidden_fault: Option<String>,
 }
 
 impl ReconcileReport {

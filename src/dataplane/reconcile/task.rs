@@ -347,7 +347,7 @@ impl<P: DataPlane> Reconciler<P> {
                 .err()
                 .map(|error| error.to_string()),
         );
-        problems.extend(self.plane.hidden_fault());
+        self.report.hidden_fault = self.plane.hidden_fault();
         let is_done = |step: &&Step| !failures.iter().any(|failure| failure.step == **step);
         self.report.sync_starts +=
             steps.iter().filter(|step| step.starts_backup_daemon()).filter(is_done).count();

@@ -438,6 +438,15 @@ fn reconcile_error_is_a_problem() {
 }
 
 #[test]
+fn hidden_fault_needs_the_operator() {
+    let mut world = World::healthy();
+    world.report.hidden_fault = Some("new connections may hang".to_owned());
+    let problem = world.with_input(super::conditions::node::kernel_problem).unwrap();
+    assert_eq!((problem.code(), problem.severity()), ("kernel_not_programmed", Severity::Warning));
+    assert!(problem.fix().starts_with("run `lvs-agent disable`"), "{}", problem.fix());
+}
+
+#[test]
 fn informational_guard_condition_is_a_note() {
     let mut world = World::healthy();
     let before = world.status().notes;

@@ -303,16 +303,13 @@ impl DataPlane for Linux {
                     let run: Vec<&IpvsStep> =
                         std::iter::once(first).chain(after.iter().map_while(Step::ipvs)).collect();
                     rest = &after[run.len() - 1..];
-                    if let Some(cached) = &self.cached {
-                        let taken = self
-                            .method_changes
-                            .end_old_connections(&mut self.ipvs, &run, cached)
-                            .await;
-                        self.hash_tables.record(&taken.iter().collect::<Vec<_>>());
-                    }
+                    let cached = self.cached.as_deref();
+                    let taken =
+                        self.method_changes.end_old_connections(&mut self.ipvs, &run, cached).await;
+                    self.hash_tables.record(&taken.iter().collect::<Vec<_>>());
                     let failed = self.ipvs.change(&run).await;
                     self.hash_tables.record(&run);
-                    self.method_changes.record(&run);
+                    self.method_changes.record(&run, &failed);
                     self.cached =
                         self.cached.take().and_then(|cached| changed(cached, &run, &failed));
                     if let Some(cached) = &self.cached {

@@ -172,9 +172,11 @@ async fn hidden_fault_is_reported_while_it_lasts() {
     fake.set_hidden_fault(Some("new connections may hang"));
     let mut rig = Rig::new("hidden", &fake, director());
     let report = rig.until(|report| report.ready).await;
-    assert_eq!(report.error.as_deref(), Some("new connections may hang"));
+    assert_eq!(report.hidden_fault.as_deref(), Some("new connections may hang"));
+    assert_eq!(report.error, None, "nothing is retried");
     fake.set_hidden_fault(None);
-    rig.until(|report| report.error.is_none()).await;
+    rig.change_state(|state| state.revision += 1);
+    rig.until(|report| report.hidden_fault.is_none()).await;
     rig.stop().await;
 }
 

@@ -129,6 +129,8 @@ pub enum LocalProblem {
     HookFailed { receiver: String, error: String },
     #[error("{error}")]
     KernelRefuses { error: String, affects_held_vip: bool },
+    #[error("{0}")]
+    OldConnections(String),
     #[error("the guard process runs version {guard}, but the worker runs {program}")]
     OldGuard { guard: String, program: String },
     #[error("the [http] listener has failed: {0}")]
@@ -150,7 +152,7 @@ impl Problem for LocalProblem {
             Self::InterfaceUnused { .. } => "interface_key_unused",
             Self::RenewalFailed(_) => "certificate_renewal_failed",
             Self::HookFailed { .. } => "notification_failed",
-            Self::KernelRefuses { .. } => "kernel_not_programmed",
+            Self::KernelRefuses { .. } | Self::OldConnections(_) => "kernel_not_programmed",
             Self::OldGuard { .. } => "guard_outdated",
             Self::HttpFailed(_) => "http_listener_failed",
             Self::Withdrawn => "node_withdrawn",
@@ -205,6 +207,9 @@ impl Problem for LocalProblem {
             }
             Self::RenewalFailed(_) | Self::KernelRefuses { .. } => {
                 "the agent retries; see `journalctl -u lvs-agent`".to_owned()
+            }
+            Self::OldConnections(_) => {
+                "run `lvs-agent disable`, then `lvs-agent enable`, for each server".to_owned()
             }
             Self::HookFailed { .. } => {
                 "see [[notify]], [[hook]] and [[resource]] in agent.toml of this node".to_owned()
@@ -340,9 +345,12 @@ pub(super) fn own_problems(input: &StatusInput<'_>) -> Vec<LocalProblem> {
     roles.into_iter().chain(cut_off).chain(lost_address(input)).collect()
 }
 
-/// The last failure to program this node's kernel.
+/// The last failure to program this node's kernel, or else what an earlier change has left behind.
 pub fn kernel_problem(input: &StatusInput<'_>) -> Option<LocalProblem> {
     let affects_held_vip =
         input.report.unprogrammed.keys().any(|vip| input.view.holds(input.me, vip));
-    input.report.error.clone().map(|error| LocalProblem::KernelRefuses { error, affects_held_vip })
+    let refused = input.report.error.clone();
+    refused
+        .map(|error| LocalProblem::KernelRefuses { error, affects_held_vip })
+        .or_else(|| input.report.hidden_fault.clone().map(LocalProblem::OldConnections))
 }

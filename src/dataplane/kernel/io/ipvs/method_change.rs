@@ -6,12 +6,13 @@
 //! other, directly routed packets wait for the MAC address of the VIP, and never leave.
 
 use super::client::Ipvs;
-use crate::kernel::{Dest, DestKey, Forward, IpvsService, IpvsStep, ServiceKey};
+use crate::kernel::{Dest, DestKey, Forward, IpvsService, IpvsStep, ServiceKey, StepFailure};
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
 };
 use tokio::time::sleep;
+use tracing::warn;
 
 /// How long a destination stays out in each round. With `expire_nodest_conn` the kernel sweeps its
 /// table in the background, which takes longer the more connections there are.
@@ -24,24 +25,21 @@ type Paused = BTreeMap<ServiceKey, BTreeMap<DestKey, Dest>>;
 #[derive(Default)]
 pub struct MethodChanges {
     /// Directly routed destinations that may have kept connections with another method. The cached
-    /// route outlives those connections, so only a removal clears an entry.
+    /// route outlives those connections, so only a removal or another method clears an entry.
     mixed: BTreeSet<(ServiceKey, DestKey)>,
 }
 
 impl MethodChanges {
-    /// Prepares those of `steps` that change a method in `tables`: their destinations are left with
-    /// weight 0 and without connections. Returns the steps that it took. A rejected step is not
-    /// reported, because the caller's step for that destination is rejected too.
+    /// Prepares those of `steps` that change a method: their destinations are left with weight 0
+    /// and without connections. Returns the steps that it took. A rejected step is not reported,
+    /// because the caller's step for that destination is rejected too.
     pub async fn end_old_connections(
         &mut self,
         ipvs: &mut Ipvs,
         steps: &[&IpvsStep],
-        tables: &BTreeMap<ServiceKey, IpvsService>,
+        cached: Option<&BTreeMap<ServiceKey, IpvsService>>,
     ) -> Vec<IpvsStep> {
-        let mut paused = changing(steps, tables);
-        for (service, dests) in &paused {
-            self.mixed.retain(|(key, dest)| key != service || !dests.contains_key(dest));
-        }
+        let mut paused = changing(ipvs, steps, cached).await;
         let mut taken = change(ipvs, &paused, IpvsStep::EditDest).await;
         for sweep in SWEEPS_MS {
             self.keep_connected(ipvs, &mut paused).await;
@@ -58,10 +56,18 @@ impl MethodChanges {
         taken
     }
 
-    /// Forgets the destinations that these steps remove, or add after another program removed them.
-    pub fn record(&mut self, steps: &[&IpvsStep]) {
+    /// Forgets the destinations that the successful `steps` remove, add after another program
+    /// removed them, or take off direct routing. Failures are in step order.
+    pub fn record(&mut self, steps: &[&IpvsStep], failed: &[StepFailure]) {
+        let mut failed = failed.iter().peekable();
         for step in steps {
+            if failed.next_if(|failure| failure.step.ipvs() == Some(*step)).is_some() {
+                continue;
+            }
             match step {
+                IpvsStep::EditDest(service, dest, to) if to.forward != Forward::Direct => {
+                    self.mixed.remove(&(*service, *dest));
+                }
                 IpvsStep::RemoveDest(service, dest, _) | IpvsStep::AddDest(service, dest, _) => {
                     self.mixed.remove(&(*service, *dest));
                 }
@@ -71,7 +77,7 @@ impl MethodChanges {
         }
     }
 
-    /// Tells the operator where new connections may hang, and what to do.
+    /// Tells the operator where new connections may hang.
     pub fn fault(&self) -> Option<String> {
         let (service, dest) = self.mixed.first()?;
         let others = match self.mixed.len() - 1 {
@@ -80,8 +86,7 @@ impl MethodChanges {
         };
         Some(format!(
             "new connections to {dest} in {service}{others} may hang, because those with the old \
-             forwarding method could not be ended: run `lvs-agent disable`, then `lvs-agent \
-             enable`, for each server"
+             forwarding method could not be ended"
         ))
     }
 
@@ -107,21 +112,39 @@ impl MethodChanges {
 
     fn give_up(&mut self, service: &ServiceKey, dests: &BTreeMap<DestKey, Dest>) {
         let direct = dests.iter().filter(|(_, to)| to.forward == Forward::Direct);
-        self.mixed.extend(direct.map(|(dest, _)| (*service, *dest)));
+        for (dest, _) in direct {
+            warn!(%service, %dest, "new connections may hang: some with the old method remain");
+            self.mixed.insert((*service, *dest));
+        }
     }
 }
 
 /// The destinations whose method `steps` change. The type of a tunnel is not part of a connection.
-fn changing(steps: &[&IpvsStep], tables: &BTreeMap<ServiceKey, IpvsService>) -> Paused {
-    let mut paused = Paused::new();
+async fn changing(
+    ipvs: &mut Ipvs,
+    steps: &[&IpvsStep],
+    cached: Option<&BTreeMap<ServiceKey, IpvsService>>,
+) -> Paused {
+    let mut edited = Paused::new();
     for step in steps {
-        let IpvsStep::EditDest(service, dest, new) = step else { continue };
-        let old = tables.get(service).and_then(|service| service.dests.get(dest));
-        if old.is_some_and(|old| old.forward.number() != new.forward.number()) {
-            paused.entry(*service).or_default().insert(*dest, Dest { weight: 0, ..*new });
+        if let IpvsStep::EditDest(service, dest, new) = step {
+            edited.entry(*service).or_default().insert(*dest, Dest { weight: 0, ..*new });
         }
     }
-    paused
+    for (service, dests) in &mut edited {
+        let mut listed = BTreeMap::new();
+        if cached.is_none() {
+            let all = ipvs.list_dests(service).await.unwrap_or_default();
+            listed.extend(all.into_iter().map(|listed| (listed.key, listed.dest)));
+        }
+        let known = cached.and_then(|tables| tables.get(service));
+        dests.retain(|dest, new| {
+            let old = known.map_or_else(|| listed.get(dest), |known| known.dests.get(dest));
+            old.is_some_and(|old| old.forward.number() != new.forward.number())
+        });
+    }
+    edited.retain(|_, dests| !dests.is_empty());
+    edited
 }
 
 /// Takes this step for each destination, and returns the steps.

@@ -59,6 +59,12 @@ async fn surviving_connections_are_reported_until_the_server_is_removed() {
     let fault = linux.hidden_fault().unwrap();
     assert!(fault.starts_with("new connections to 192.0.2.21:80 in "), "{fault}");
 
+    // The kernel rejects a lower threshold above the upper one, so the method stays.
+    let refused = Dest { upper_threshold: 1, lower_threshold: 2, ..with(ForwardMethod::Nat) };
+    let step = Step::Ipvs(IpvsStep::EditDest(service(), dest(21), refused));
+    assert_eq!(linux.execute(&[step]).await.len(), 1);
+    assert_eq!(linux.hidden_fault().as_ref(), Some(&fault));
+
     // The advice: disable and enable the server.
     execute_ok(&mut linux, &set(&RESCHEDULING)).await;
     assert_eq!(linux.hidden_fault(), Some(fault));
@@ -73,6 +79,16 @@ async fn surviving_connections_are_reported_until_the_server_is_removed() {
         change_in_use(&mut linux, method).await;
         assert_eq!((connections(), linux.hidden_fault()), (0, None));
     }
+
+    // A failed step empties the cache, and a new instance has none.
+    UdpSocket::bind("192.0.2.1:0").unwrap().send_to(b"x", (vip(), 80)).unwrap();
+    assert_eq!(connections(), 1);
+    drop(linux);
+    let mut linux = Linux::open(&dir).unwrap();
+    let step = Step::Ipvs(IpvsStep::EditDest(service(), dest(21), with(ForwardMethod::Nat)));
+    execute_ok(&mut linux, &[step]).await;
+    assert_eq!(connections(), 0);
+
     // Before Linux 7.1 all namespaces share one table, and a deleted one lingers for a moment.
     execute_ok(&mut linux, &[Step::Ipvs(IpvsStep::RemoveService(service()))]).await;
 }
