@@ -38,10 +38,10 @@ expect "the connection was open until here" end echo
 collect echo
 expect_eq "an open connection after a rule change" "$(value end "$LINE")" alive
 
-expect "a request from a fixed port" from_port "$active" 40001
+expect "a request from a fixed port" from_port "$active" 20001
 expect "the VIP moves" show_output on d1 lvs-agent switchover web --wait
 sleep 2
-expect "the former holder uses that port again" from_port "$active" 40001
+expect "the former holder uses that port again" from_port "$active" 20001
 reaches "after the move"
 
 applied tun < <(rules 'forward = "tun"')

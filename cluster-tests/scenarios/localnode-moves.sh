@@ -38,7 +38,8 @@ sleep 6
 expect "the VIP stays" holds "$to"
 
 # Another service has the standby run sync daemons. Eleven client ports are used twice, so that the
-# holder's new choice of server contradicts the standby's entry.
+# holder's new choice of server contradicts the standby's entry. They are below the ephemeral range,
+# where earlier connections are still in TIME_WAIT.
 { file && service echo "$VIP" 'port = 7\nserver = [{ name = "r1", address = "10.0.0.21" }]' && echo '[ipvs.sync]'; } | show_output on d1 lvs-agent apply -
 wait_until 30 all_in && sleep 7
 on c sysctl -qw net.ipv4.tcp_max_tw_buckets=0
@@ -53,9 +54,9 @@ reused() { # NAME FIRST_PORT
   expect "$1: the standby has entries" eval "on $from ipvsadm -Lnc | grep -q ':$2 '"
 }
 on "$from" nft flush ruleset && marks "$from" 10.0.0.102 7
-reused running 41000
+reused running 21000
 stop-agent "$from"
-reused stopped 42000
+reused stopped 22000
 start-agent "$from"
 expect "backup_only is off again" wait_until 10 eval '[ "$(on $from sysctl -n net.ipv4.vs.backup_only)" = 0 ]'
 expect "no agent panicked" no_panic

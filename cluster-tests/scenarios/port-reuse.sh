@@ -70,19 +70,19 @@ expect "every server of three services is in" wait_until 20 all_in 9
 
 # Eject the server that persistence has chosen for the client.
 URL=http://$VIP:7/
-request 42000
+request 22000
 kept=$SERVER
-request 42001
+request 22001
 expect_eq "the server for a returning client" "$SERVER" "$kept"
-for ((flow = 43000; flow < 43010; flow++)); do if [ "$(by_udp $flow)" = "$kept" ]; then break; fi; done
+for ((flow = 23000; flow < 23010; flow++)); do if [ "$(by_udp $flow)" = "$kept" ]; then break; fi; done
 expect_eq "the server for the same UDP port" "$(by_udp $flow)" "$kept"
 URL=http://$VIP/
-ports_of "$kept" 40000
+ports_of "$kept" 20000
 expect_ge entries "$(entries "$kept")" 6
 cut "$director" "$kept"
 expect "$director excludes $kept" wait_until 10 not has "$kept"
 reuse after_isolation "$kept"
-URL=http://$VIP:7/ PORTS=(42002 42003 42004)
+URL=http://$VIP:7/ PORTS=(22002 22003 22004)
 reuse after_isolation_with_persistence "$kept"
 URL=http://$VIP/
 instead=$(by_udp $flow)
@@ -94,7 +94,7 @@ heal
 expect "$director sends to $kept again" wait_until 10 sends_to "$director" "$kept"
 end answer-r1 answer-r2 answer-r3
 
-ports_of r3 41000
+ports_of r3 21000
 expect "r3 leaves" on r3 lvs-agent leave
 expect "$director excludes r3" wait_until 5 not sends_to "$director" r3
 reuse after_leave r3

@@ -22,7 +22,7 @@ firewall() {
 peer() { on c timeout 1 socat -u "TCP:$1:$2" - | sed 's/.*:0*//; s/]//'; }
 sees() { [ "$(peer "$1" "$2")" = "$3" ]; }
 # The slowest of three requests from ports that were just used, in milliseconds.
-NEXT_PORT=40000
+NEXT_PORT=20000
 reused() {
   local round port
   for round in first second; do
