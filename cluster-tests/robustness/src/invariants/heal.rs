@@ -78,7 +78,8 @@ fn waits_in_a_row(run: &Run) -> u32 {
     let mut servers = items(&status["services"]).iter().flat_map(|it| items(&it["servers"]));
     let had = |cause| u32::from(run.world.any_had(cause));
     let is_damped = servers.any(|server| !server["steady_ms"].is_null());
-    (had(Cause::ClockStep) + had(Cause::FormerDirector)).max(is_damped.into())
+    let in_a_row = had(Cause::ExpiredCertificates) + had(Cause::FormerDirector);
+    in_a_row.max(had(Cause::ClockStep)).max(is_damped.into())
 }
 
 /// Joins the nodes that have left. Returns true once all are members.

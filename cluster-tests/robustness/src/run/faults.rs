@@ -232,11 +232,15 @@ fn set_disk_full(run: &mut Run, host: Host, full: bool) -> Result<bool> {
 }
 
 fn step_clock(run: &mut Run, seconds: i64) -> Result<bool> {
+    const CERTIFICATE_LIFETIME_S: i64 = 30 * 86_400;
     let is_guest = std::env::var("LVS_LAB_GUEST").is_ok_and(|guest| guest == "yes");
     ensure!(is_guest, "the clock can be stepped only in a guest kernel");
     let mut time = clock_gettime(ClockId::Realtime);
     time.tv_sec += seconds;
     clock_settime(ClockId::Realtime, time)?;
     run.world.blame_all(Cause::ClockStep);
+    if seconds >= CERTIFICATE_LIFETIME_S {
+        run.world.blame_all(Cause::ExpiredCertificates);
+    }
     Ok(true)
 }

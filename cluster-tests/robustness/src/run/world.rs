@@ -18,6 +18,8 @@ pub enum Cause {
     FullDisk,
     Departed,
     ClockStep,
+    /// A clock step was longer than the lifetime of node certificates.
+    ExpiredCertificates,
     CaRotation,
     /// A director has left, which revokes credentials and replaces the CA.
     FormerDirector,
