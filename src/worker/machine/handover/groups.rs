@@ -6,7 +6,7 @@ use lvs_model::{
     ForwardMethod, Listener, NodeName, RealServer, Role, Service, VipName, state::ClusterState,
 };
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     net::{IpAddr, SocketAddr},
 };
 
@@ -17,6 +17,8 @@ pub struct Forwarded {
     pub all: Groups,
     /// Those whose VIPs it also has on `lo`, as one of their real servers.
     pub served: Groups,
+    /// The addresses and ports of services with `source_nat`, by group. Port 0 stands for all.
+    masqueraded: BTreeMap<VipName, BTreeSet<SocketAddr>>,
 }
 
 impl Forwarded {
@@ -31,19 +33,28 @@ impl Forwarded {
         let served = services().filter(|service| {
             node.roles.has(Role::RealServer) && state.destinations(service).any(is_here)
         });
+        let mut masqueraded = BTreeMap::<_, BTreeSet<_>>::new();
+        for service in services() {
+            if state.destinations(service).any(|to| to.forward == ForwardMethod::SourceNat) {
+                masqueraded.entry(service.vip.clone()).or_default().extend(ends(state, service));
+            }
+        }
         Self {
+            masqueraded,
             all: services().map(|service| service.vip.clone()).collect(),
             served: served.map(|service| service.vip.clone()).collect(),
         }
     }
 
     /// A standby that is a real server must reset connections as any server does, so it is quiet
-    /// only while a group arrives.
+    /// only while a group arrives. `active` includes the held groups, so that their rules are in
+    /// place at the moment of a release.
     pub fn rules(
         &self,
         state: &ClusterState,
         standby: &Groups,
         arriving: &Groups,
+        active: &Groups,
     ) -> HandoverRules {
         let quiet = standby
             .difference(&self.served)
@@ -51,7 +62,9 @@ impl Forwarded {
             .filter(|group| self.all.contains(*group));
         let nat_servers = services_of(state, arriving)
             .flat_map(|service| reached_by(state, service, ForwardMethod::Nat));
+        let unrouted = active.iter().filter_map(|group| self.masqueraded.get(group)).flatten();
         HandoverRules {
+            unrouted: unrouted.copied().collect(),
             quiet: vips(state, quiet),
             nat_servers: nat_servers.collect(),
             local: vips(state, standby.intersection(&self.served)),
@@ -98,6 +111,16 @@ pub fn retain_movable(
     });
 }
 
+/// Where clients reach a service. A mark may stand for any port.
+fn ends(state: &ClusterState, service: &Service) -> Vec<SocketAddr> {
+    let ports: Vec<u16> = match &service.listener {
+        Listener::Ports(_, ports) => ports.iter().collect(),
+        Listener::Mark(_) => vec![0],
+    };
+    let on = |vip| ports.iter().map(move |port| SocketAddr::new(vip, *port));
+    state.rules.addresses_of(service).into_iter().flat_map(on).collect()
+}
+
 fn vips<'a>(state: &ClusterState, groups: impl Iterator<Item = &'a VipName>) -> BTreeSet<IpAddr> {
     groups
         .filter_map(|group| state.rules.vips.get(group))
@@ -137,7 +160,7 @@ fn reached_by<'a>(
 mod tests {
     use super::*;
     use lvs_model::{
-        Protocol, Roles,
+        Protocol, Roles, ServiceName,
         state::fixture::{cluster, name, server_of},
     };
 
@@ -147,7 +170,7 @@ mod tests {
 
     /// The sizes of the sets on d1: quiet VIPs, NAT servers, local VIPs.
     fn sizes(state: &ClusterState, standby: &Groups, arriving: &Groups) -> [usize; 3] {
-        let rules = Forwarded::new(state, &name("d1")).rules(state, standby, arriving);
+        let rules = Forwarded::new(state, &name("d1")).rules(state, standby, arriving, arriving);
         [rules.quiet.len(), rules.nat_servers.len(), rules.local.len()]
     }
 
@@ -170,6 +193,22 @@ mod tests {
         assert_eq!(sizes(&state, &web(), &none), [0, 0, 1]);
         assert_eq!(sizes(&state, &web(), &web()), [1, 0, 1]);
         assert_eq!(sizes(&state, &none, &web()), [1, 0, 0]);
+    }
+
+    #[test]
+    fn only_an_active_group_with_source_nat_is_unrouted() {
+        let (mut state, none) = (cluster(), Groups::new());
+        let unrouted = |state: &ClusterState, active: &Groups| {
+            let rules = Forwarded::new(state, &name("d1")).rules(state, &none, &none, active);
+            rules.unrouted.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")
+        };
+        assert_eq!(unrouted(&state, &web()), "");
+        server_of(&mut state.rules, "r2").forward = ForwardMethod::SourceNat;
+        assert_eq!(unrouted(&state, &web()), "192.0.2.100:80");
+        assert_eq!(unrouted(&state, &none), "", "a standby may be the clients' router");
+        let service = state.rules.services.get_mut(&name::<ServiceName>("http")).unwrap();
+        service.listener = Listener::Mark(7);
+        assert_eq!(unrouted(&state, &web()), "192.0.2.100:0");
     }
 
     #[test]

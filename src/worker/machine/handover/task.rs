@@ -47,12 +47,13 @@ pub async fn run(
             copies.spawn(copy(handovers.clone(), from, taken));
         }
         let now = transits.borrow_and_update().clone();
-        let (arriving, mut in_transit) = (now.arriving(), &now.active() & &forwarded.served);
+        let (arriving, active) = (now.arriving(), now.active());
+        let mut in_transit = &active & &forwarded.served;
         if *withdrawn.borrow_and_update() {
             standby.retain(|group| in_transit.contains(group));
         }
         let has_moves = !forwarded.all.is_empty() && state.directors().nth(1).is_some();
-        if !filter.set(forwarded.rules(&state, &standby, &arriving), has_moves).await {
+        if !filter.set(forwarded.rules(&state, &standby, &arriving, &active), has_moves).await {
             in_transit.clear();
         }
         send_if_changed(&handovers.in_transit, in_transit);

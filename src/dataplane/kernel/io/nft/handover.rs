@@ -7,6 +7,10 @@
 //!         ip saddr @quiet tcp flags rst drop    # also SCTP ABORT and ICMP "protocol unreachable"
 //!     }
 //!     chain untranslated { hook forward priority 110; ip saddr . th sport @servers drop }
+//!     chain unrouted { hook forward priority 0;
+//!         ip daddr . th dport @unrouted-ports drop
+//!         ip daddr @unrouted-vips drop
+//!     }
 //!     chain hide-in { hook input priority 97; ip daddr @local  FLIP }
 //!     chain show-in { hook input priority 100; ip daddr @hidden FLIP }
 //!     (the same pair around IPVS on output)
@@ -61,6 +65,9 @@ pub struct HandoverRules {
     /// Responses of these NAT servers are dropped unless IPVS has translated them. A client would
     /// answer them with a reset.
     pub nat_servers: BTreeSet<SocketAddr>,
+    /// Packets for these services are not routed while the VIP is missing; port 0 stands for all.
+    /// Conntrack would record them as needing no NAT, and keep to that once the VIP is here.
+    pub unrouted: BTreeSet<SocketAddr>,
     /// Packets for these VIPs pass IPVS untouched and reach this machine's own server.
     pub local: BTreeSet<IpAddr>,
 }
@@ -76,7 +83,9 @@ impl HandoverTable {
     /// Replaces the rules in one transaction. Blocks while another transaction runs.
     pub fn set(&mut self, rules: &HandoverRules) -> Result<(), NftError> {
         let used = |family: &Family| {
-            rules.quiet.iter().chain(&rules.local).any(|vip| Family::of(vip) == *family)
+            let vips = rules.quiet.iter().chain(&rules.local).copied();
+            vips.chain(rules.unrouted.iter().map(SocketAddr::ip))
+                .any(|vip| Family::of(&vip) == *family)
         };
         let families: Vec<Family> = [Family::V4, Family::V6].into_iter().filter(used).collect();
         // On error the socket is dropped, which removes the tables in whatever state they are.
@@ -187,9 +196,7 @@ fn add_table(batch: &mut Batch, family: Family, rules: &HandoverRules) {
         table.chain("quiet", (OUTPUT, 0), &drops);
     }
     let servers = rules.nat_servers.iter().filter(|server| Family::of(&server.ip()) == family);
-    let servers: Vec<_> = servers
-        .map(|at| [octets(at.ip()), at.port().to_be_bytes().to_vec(), vec![0; 2]].concat())
-        .collect();
+    let servers: Vec<_> = servers.map(address_and_port).collect();
     if !servers.is_empty() {
         let drop = vec![
             load(REGISTER, NETWORK, source, address_bytes),
@@ -200,17 +207,38 @@ fn add_table(batch: &mut Batch, family: Family, rules: &HandoverRules) {
         // IPVS translates responses at priority 100.
         table.chain("untranslated", (FORWARD, 110), &[drop]);
     }
+    let destination = source + address_bytes;
+    let unrouted = rules.unrouted.iter().filter(|service| Family::of(&service.ip()) == family);
+    let (whole, by_port): (Vec<_>, Vec<_>) = unrouted.partition(|service| service.port() == 0);
+    let (to_vip, mut drops) = (load(REGISTER, NETWORK, destination, address_bytes), Vec::new());
+    if !by_port.is_empty() {
+        let keys: Vec<_> = by_port.into_iter().map(address_and_port).collect();
+        let port = load(REGISTER + address_bytes / 4, TRANSPORT, 2, 2);
+        let is_in = table.set("unrouted-ports", kind << 6 | 13, &keys);
+        drops.push(vec![to_vip.clone(), port, is_in, verdict(DROP)]);
+    }
+    if !whole.is_empty() {
+        let keys: Vec<_> = whole.iter().map(|service| octets(service.ip())).collect();
+        drops.push(vec![to_vip, table.set("unrouted-vips", kind, &keys), verdict(DROP)]);
+    }
+    if !drops.is_empty() {
+        table.chain("unrouted", (FORWARD, 0), &drops);
+    }
     if !local.is_empty() {
         let hidden: Vec<Vec<u8>> =
             local.iter().map(|vip| [&[vip[0] ^ ADDRESS_FLIP], &vip[1..]].concat()).collect();
         let (hide, show) = (table.set("local", kind, &local), table.set("hidden", kind, &hidden));
-        let flip = |set: &Attributes| [flip(source + address_bytes, address_bytes, set.clone())];
+        let flip = |set: &Attributes| [flip(destination, address_bytes, set.clone())];
         // IPVS schedules at priority 99 on input and at -98 on output.
         table.chain("hide-in", (INPUT, 97), &flip(&hide));
         table.chain("show-in", (INPUT, 100), &flip(&show));
         table.chain("hide-out", (OUTPUT, -99), &flip(&hide));
         table.chain("show-out", (OUTPUT, -97), &flip(&show));
     }
+}
+
+fn address_and_port(at: &SocketAddr) -> Vec<u8> {
+    [octets(at.ip()), at.port().to_be_bytes().to_vec(), vec![0; 2]].concat()
 }
 
 /// A table under construction.

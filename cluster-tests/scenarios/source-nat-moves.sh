@@ -1,0 +1,55 @@
+#!/bin/bash
+# With source_nat, a client port that was in use while the VIP moved works afterwards, on the new
+# director and again on the old one: by port and by mark, by IPv4 and IPv6, with a lease and VRRP.
+# lab: --both-kernels --packages nft:nftables
+. "$(dirname "$0")/lib.sh"
+. "$(dirname "$0")/lib/services.sh"
+. "$(dirname "$0")/lib/open.sh"
+
+for host in c d1 d2 r1 r2 r3; do add_v6_address $host; done
+for host in d1 d2; do marks $host 10.0.0.101 7; done
+# unconnected FIRST_PORT SECONDS: connects from 300 ports within 0.6 s, to each VIP in turn. Prints
+# how many are not connected SECONDS later, and resets all.
+unconnected() {
+  on c perl -MSocket=:all -MIO::Socket::IP -MTime::HiRes=sleep -e '
+    my ($first, $wait, @vips) = @ARGV;
+    my @sockets = map {
+      sleep 0.002;
+      IO::Socket::IP->new(PeerHost => $vips[$_ % @vips], PeerPort => 80, LocalPort => $first + $_, Blocking => 0,
+        Sockopts => [[SOL_SOCKET, SO_LINGER, pack("ii", 1, 0)]]) or die "port ", $first + $_, ": $@"
+    } 0 .. 299;
+    sleep $wait;
+    print scalar(grep { !getpeername $_ } @sockets), "\n"' "$@" "$VIP" "$V6" 10.0.0.101
+}
+file() { # GROUP_LINE
+  local snat=('forward = "nat"' 'source_nat = true')
+  group "$VIP" 10.0.0.101 && echo "$1"
+  group $V6 | sed 's/"web"/"six"/' && echo "${1/51/52}"
+  service four 'port = 80' "addresses = [\"$VIP\"]" "${snat[@]}" && server r1
+  service marked 'mark = 7' 'addresses = ["10.0.0.101"]' "${snat[@]}" && server r2 'port = 80'
+  service six 'port = 80' "addresses = [\"$V6\"]" "${snat[@]}" | sed 's/"web"/"six"/' && server6 r1
+}
+# moves NAME FIRST_PORT: moves both groups away while the ports are used, and back while they are not.
+moves() {
+  local from=d1 to=d2
+  on d1 lvs-agent maintenance on $to >/dev/null && on d1 lvs-agent maintenance off $to >/dev/null
+  wait_until 30 could_take $to || give_up "$to is not ready"
+  { sleep 0.1 && on d1 lvs-agent maintenance on $from >/dev/null; } &
+  unconnected "$2" 0.1 >/dev/null
+  wait $! && sleep 0.2
+  expect "$1: $to holds the VIP" wait_until 2 holds $to
+  expect_eq "$1: ports that hang on the new director" "$(unconnected "$2" 2.5)" 0
+  on d1 lvs-agent maintenance off $from >/dev/null
+  wait_until 30 could_take $from || give_up "$from is not ready"
+  expect "$1: the VIPs move back" on d1 lvs-agent maintenance on $to
+  wait_until 2 holds $from && sleep 0.2
+  expect_eq "$1: ports that hang on the old director" "$(unconnected "$2" 2.5)" 0
+  on d1 lvs-agent maintenance off $to >/dev/null
+}
+
+applied "a lease" < <(file '')
+moves lease 20000
+applied VRRP < <(file 'vrrp = { vrid = 51, interval = "200ms" }')
+sleep 5
+moves VRRP 21000
+expect "no agent panicked" no_panic
