@@ -15,5 +15,6 @@ mod reannounce;
 mod schedule;
 mod task;
 
+pub use io::own_cache::{forget_former_holders, forget_taken};
 pub use lookup::{Holder, holders, owner};
 pub use task::{NeighbourInputs, start};

@@ -121,7 +121,11 @@ fn ends(state: &ClusterState, service: &Service) -> Vec<SocketAddr> {
     state.rules.addresses_of(service).into_iter().flat_map(on).collect()
 }
 
-fn vips<'a>(state: &ClusterState, groups: impl Iterator<Item = &'a VipName>) -> BTreeSet<IpAddr> {
+/// The addresses of these groups.
+pub fn vips<'a>(
+    state: &ClusterState,
+    groups: impl Iterator<Item = &'a VipName>,
+) -> BTreeSet<IpAddr> {
     groups
         .filter_map(|group| state.rules.vips.get(group))
         .flat_map(|group| &group.addresses)

@@ -5,10 +5,12 @@ use super::{
     copy_task::Handovers,
     ended::ActiveBefore,
     filter_task::Filter,
-    groups::Forwarded,
+    groups::{Forwarded, vips},
     transits::{Groups, Transits},
 };
-use crate::{condition_board::ConditionBoard, resources::task::Resources};
+use crate::{
+    condition_board::ConditionBoard, neighbours::forget_taken, resources::task::Resources,
+};
 use lvs_base::{
     clock::{BootClock, Clock},
     errors::with_sources,
@@ -39,10 +41,17 @@ pub async fn run(
         (CachedGroups::default(), Filter::new(conditions), JoinSet::new());
     // A killed worker may have left its private daemon.
     let (mut may_have_daemon, mut prepared) = (true, handovers.prepared.subscribe());
+    let (mut held_before, mut cleanups) = (Groups::new(), JoinSet::new());
     loop {
         let (state, seen) = (states.borrow_and_update().clone(), view.borrow_and_update().clone());
         let forwarded = groups.get(&state, &handovers.me);
         let (held, mut standby) = split(&ownership.borrow_and_update(), forwarded);
+        if held != held_before {
+            if !held.is_subset(&held_before) {
+                cleanups.spawn(forget_taken(vips(&state, held.difference(&held_before))));
+            }
+            held_before.clone_from(&held);
+        }
         for (from, taken) in step(&handovers, held, (&state, &seen)) {
             copies.spawn(copy(handovers.clone(), from, taken));
         }
@@ -81,6 +90,7 @@ pub async fn run(
             Ok(()) = prepared.changed() => may_have_daemon = true,
             Ok(()) = view.changed(), if directs => {}
             Some(_) = copies.join_next() => {}
+            Some(_) = cleanups.join_next() => {}
             () = due => {}
         }
     }

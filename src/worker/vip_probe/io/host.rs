@@ -8,7 +8,7 @@ use lvs_dataplane::kernel::{
         probe_bypass,
     },
 };
-use lvs_model::{Mac, state::RuleSet};
+use lvs_model::state::RuleSet;
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
@@ -86,18 +86,6 @@ impl Host {
         }
         self.is_failing = has_failed;
         self.remove_bypasses(|needed_at| now >= needed_at + LINGER).await;
-    }
-
-    /// Drops this machine's neighbour entries that send VIPs elsewhere than to their `holder`. It may
-    /// have missed the announcements, and the resets of path probes keep such an entry confirmed.
-    pub async fn forget_former_holders(&self, vips: impl Iterator<Item = IpAddr>, holder: &[Mac]) {
-        let Ok(netlink) = Addresses::open() else { return };
-        for vip in vips {
-            if let Some(own) = self.origin.addresses.iter().find(|own| own.is_in_network(vip)) {
-                // It fails if there is no entry.
-                let _ = netlink.forget_wrong_neighbour(own.index, vip, holder).await;
-            }
-        }
     }
 
     pub async fn remove_bypasses(&mut self, is_due: impl Fn(Instant) -> bool) {

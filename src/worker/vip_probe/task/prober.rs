@@ -4,6 +4,7 @@ use super::{
     inputs::{CachedRosters, ProbeInputs},
     on_demand::{self, Request, VipProber},
 };
+use crate::neighbours::forget_former_holders;
 use crate::vip_probe::{
     diagnosis::{Conclusion, TICK},
     io::{host::Host, probe},
@@ -183,7 +184,8 @@ impl Prober {
             };
             let own = holder.neighbours.lans.values().map(|lan| lan.mac);
             let macs: Vec<_> = own.chain(group.virtual_mac()).collect();
-            self.host.forget_former_holders(group.routable_addresses(), &macs).await;
+            let addresses = &self.host.origin.addresses;
+            forget_former_holders(addresses, group.routable_addresses(), &macs).await;
         }
     }
 

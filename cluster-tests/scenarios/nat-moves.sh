@@ -1,6 +1,7 @@
 #!/bin/bash
-# With source_nat, a client port that was in use while the VIP moved works afterwards, on the new
-# director and again on the old one: by port and by mark, by IPv4 and IPv6, with a lease and VRRP.
+# Directors with NAT route packets that arrive while the VIP moves. Those client ports work
+# afterwards on both directors, and no packet circles between them: with and without source_nat, by
+# port and by mark, by IPv4 and IPv6, with a lease and VRRP.
 # lab: --both-kernels --packages nft:nftables
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib/services.sh"
@@ -21,13 +22,13 @@ unconnected() {
     sleep $wait;
     print scalar(grep { !getpeername $_ } @sockets), "\n"' "$@" "$VIP" "$V6" 10.0.0.101
 }
-file() { # GROUP_LINE
-  local snat=('forward = "nat"' 'source_nat = true')
+file() { # GROUP_LINE SOURCE_NAT
+  local nat=('forward = "nat"' "source_nat = $2")
   group "$VIP" 10.0.0.101 && echo "$1"
   group $V6 | sed 's/"web"/"six"/' && echo "${1/51/52}"
-  service four 'port = 80' "addresses = [\"$VIP\"]" "${snat[@]}" && server r1
-  service marked 'mark = 7' 'addresses = ["10.0.0.101"]' "${snat[@]}" && server r2 'port = 80'
-  service six 'port = 80' "addresses = [\"$V6\"]" "${snat[@]}" | sed 's/"web"/"six"/' && server6 r1
+  service four 'port = 80' "addresses = [\"$VIP\"]" "${nat[@]}" && server r1
+  service marked 'mark = 7' 'addresses = ["10.0.0.101"]' "${nat[@]}" && server r2 'port = 80'
+  service six 'port = 80' "addresses = [\"$V6\"]" "${nat[@]}" | sed 's/"web"/"six"/' && server6 r1
 }
 # moves NAME FIRST_PORT: moves both groups away while the ports are used, and back while they are not.
 moves() {
@@ -47,9 +48,13 @@ moves() {
   on d1 lvs-agent maintenance off $to >/dev/null
 }
 
-applied "a lease" < <(file '')
+applied "a lease" < <(file '' true)
 moves lease 20000
-applied VRRP < <(file 'vrrp = { vrid = 51, interval = "200ms" }')
+vrrp='vrrp = { vrid = 51, interval = "200ms" }'
+applied VRRP < <(file "$vrrp" true)
 sleep 5
 moves VRRP 21000
+applied "plain NAT" < <(file "$vrrp" false)
+moves "plain NAT" 22000
+expect_eq "packets that ran out of hops" "$(on c nstat -asz IcmpInTimeExcds Icmp6InTimeExcds | awk '/^Icmp/ { print $2 }' | xargs)" "0 0"
 expect "no agent panicked" no_panic
