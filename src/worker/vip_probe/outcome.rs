@@ -2,7 +2,7 @@
 
 use super::{
     plan::{self, ProbeMode, Unprobed},
-    probers::{Candidates, can_probe, may_probe},
+    probers::{Candidates, PROBING_LEVEL, can_probe, may_probe},
     roster::{Bits, Rosters},
 };
 use crate::neighbours::{Holder, holders};
@@ -254,11 +254,23 @@ impl<'a> Outcomes<'a> {
         match if reports.clone().any(disputes) {
             Some(Doubt::Disputed)
         } else {
-            doubt(failure, passed_before, evidence)
+            let is_deaf = || evidence.is_none() && self.is_deaf(holder.node, failure);
+            doubt(failure, passed_before, evidence).filter(|_| !is_deaf())
         } {
             Some(doubt) => Outcome::Doubtful(confirmed_failure, doubt),
             None => Outcome::Failing(confirmed_failure),
         }
+    }
+
+    /// Whether a holder without evidence receives nothing: its version would give some, and it does
+    /// not answer ARP for the VIP either.
+    fn is_deaf(&self, holder: &NodeName, failure: &ProbeFailure) -> bool {
+        let info = self.view.nodes.get(holder).and_then(|holder| holder.info.as_ref());
+        let live = self.view.nodes.values().filter(|node| node.live);
+        let mut answers =
+            live.filter_map(|node| node.neighbours.answers.get(&failure.address.ip()));
+        info.is_some_and(|info| info.build.max_level >= PROBING_LEVEL)
+            && answers.any(BTreeSet::is_empty)
     }
 
     /// The reason why no member probes a service, if that is the case.
@@ -375,6 +387,20 @@ mod tests {
         assert_eq!(blames(&view), None);
         reports(&state, &mut view, "d2", Some(failure(Layer::Forwarding)));
         assert_eq!(blames(&view), Some(true));
+    }
+
+    #[test]
+    fn probe_that_never_passed_counts_if_the_holder_is_deaf() {
+        let (state, mut view) = healthy();
+        let failure = ProbeFailure { passed_before: false, ..failure(Layer::Forwarding) };
+        let vip = failure.address.ip();
+        reports(&state, &mut view, "d2", Some(failure));
+        assert_eq!(outcome(&state, &view), "NeverPassed");
+        node(&mut view, "r1").neighbours.answers.insert(vip, BTreeSet::new());
+        assert_eq!(outcome(&state, &view), "fails through d1");
+        let evidence = HolderEvidence { clients: Clients::Earlier, ..HolderEvidence::default() };
+        node(&mut view, "d1").vip_probes.evidence.insert(name("http"), evidence);
+        assert_eq!(outcome(&state, &view), "NeverPassed", "the switch may isolate the nodes");
     }
 
     #[test]

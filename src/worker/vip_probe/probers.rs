@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 /// More than one, so that a prober's own fault is outvoted.
 const PROBERS: usize = 3;
 /// Builds that support this level run probes, whatever the cluster's level is.
-const PROBING_LEVEL: Level = Level(3);
+pub(super) const PROBING_LEVEL: Level = Level(3);
 
 /// A VIP group that this node probes.
 #[derive(Clone, PartialEq, Eq, Debug)]
