@@ -8,6 +8,9 @@
 . "$(dirname "$0")/lib/open.sh"
 
 for host in c d1 d2 r1 r2 r3; do add_v6_address $host; done
+# An IPv6 address becomes local a moment after it is announced. Without any latency, a packet would
+# use up its hops in that moment.
+delay d2 1
 for host in d1 d2; do marks $host 10.0.0.101 7; done
 # unconnected FIRST_PORT SECONDS: connects from 300 ports within 0.6 s, to each VIP in turn. Prints
 # how many are not connected SECONDS later, and resets all.
