@@ -79,7 +79,12 @@ fn waits_in_a_row(run: &Run) -> u32 {
     let had = |cause| u32::from(run.world.any_had(cause));
     let is_damped = servers.any(|server| !server["steady_ms"].is_null());
     let in_a_row = had(Cause::ExpiredCertificates) + had(Cause::FormerDirector);
-    in_a_row.max(had(Cause::ClockStep)).max(is_damped.into())
+    // The last release leaves a server out for a minute if it dies before a probe's reset.
+    let has_old_probe = run.topology.directors().into_iter().any(|director| {
+        let machine = &run.world[director];
+        machine.is_old && machine.causes.contains(&Cause::KilledGuard)
+    });
+    in_a_row.max(had(Cause::ClockStep)).max((is_damped || has_old_probe).into())
 }
 
 /// Joins the nodes that have left. Returns true once all are members.

@@ -8,7 +8,7 @@ use crate::{
         step::Invariant,
         topology::Host,
     },
-    run::state::Run,
+    run::{state::Run, world::Cause},
 };
 use anyhow::Result;
 use std::time::Duration;
@@ -44,7 +44,9 @@ pub fn judge(run: &mut Run, dwell: Duration) -> Result<()> {
             None => run.report.violation(Invariant::Service, text),
         }
         run.report.count("outages");
-        truth::judge_outage(run, group, is_split(run))?;
+        // Restarted nodes of the last release only warn of a deaf master.
+        let is_missed = run.world.any_had(Cause::OldBuild) && has_deaf_master(run, group);
+        truth::judge_outage(run, group, is_split(run) || is_missed)?;
     }
     Ok(())
 }
@@ -54,6 +56,24 @@ fn is_split(run: &Run) -> bool {
     let mut directors = run.topology.directors();
     directors.retain(|&director| run.world.connects(Host::C, director));
     directors.iter().any(|&a| directors.iter().any(|&b| run.world.is_cut(a, b)))
+}
+
+/// True if a VRRP master of the group still advertises, but receives from no other host.
+fn has_deaf_master(run: &Run, group: Group) -> bool {
+    let (directors, cuts) = (run.topology.directors(), &run.world.cuts);
+    let is_deaf = |&director: &Host| {
+        let mut others = directors.iter().chain(&[Host::C]).filter(|&&other| other != director);
+        others.all(|&other| cuts.contains(&(other, director)) && !cuts.contains(&(director, other)))
+    };
+    let is_master = |&director: &Host| {
+        let status = http::api(director, "status");
+        http::items(&status["vips"]).iter().any(|vip| {
+            vip["name"] == group.name()
+                && http::items(&vip["holders"]).iter().any(|holder| holder == director.name())
+        })
+    };
+    run.ledger.may(group, |config| config.mode == Mode::Vrrp)
+        && directors.iter().any(|director| is_deaf(director) && is_master(director))
 }
 
 /// Returns the reason why the manual allows the group to fail now.
@@ -94,6 +114,8 @@ fn excuse(run: &Run, group: Group) -> Option<&'static str> {
         Some("a NAT server without a running agent has lost its return path")
     } else if is_split(run) && ledger.may(group, |config| config.mode != Mode::Release) {
         Some("the VIP's network is split")
+    } else if has_deaf_master(run, group) {
+        Some("a VRRP master that cannot receive keeps the VIP")
     } else {
         None
     }
