@@ -24,6 +24,7 @@ refused "a backup that was cut short" "cut.backup does not match its checksum" o
 refused "a cluster file" "is not a backup" on r4 lvs-agent recover --from "$CLUSTER_FILE" --yes
 refused "a recovery beside a live director" "is alive at" on r4 lvs-agent recover --from "$file" --yes
 apply_weight d1 9
+expect "the real servers have a later revision" wait_until 2 have_revision "$(status d1 .cluster.revision)" r1 r2 r3
 power-off d1 && power-off d2
 expect "a new machine recovers the cluster" show_output on r4 lvs-agent recover --from "$file" --yes
 expect "it names the revision that the backup lacks" grep -qE "revision [0-9]+: apply .*reported by r" "$SCRATCH/last-output"

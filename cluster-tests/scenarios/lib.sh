@@ -99,6 +99,9 @@ status() { on "$1" lvs-agent status --json 2>/dev/null | jq -r "$2"; }
 # (an extended regular expression).
 problems() { status "$1" '.problems | join("; ")'; }
 problem() { status "$1" '.problems[]' | grep -qE -- "$2"; }
+# have_revision N HOST…: true if each host's copy of the state is at revision N. A change returns
+# before all nodes have it.
+have_revision() { local host && for host in "${@:2}"; do [ "$(status "$host" .cluster.revision)" = "$1" ] || return 1; done; }
 vip_on_lo() { on "$1" ip -o addr show dev lo | grep -q " $VIP/32 "; }
 # True if there is one holder and every server is in both kernels.
 serves() { held && both sends_to_all; }

@@ -61,7 +61,7 @@ snapshot_to() {
   sleep 2
   mark
   start-agent "$1"
-  expect "$1 (${RUNS[$1]}) catches up with $leader (${RUNS[$leader]})" wait_until 30 revision_is "$1" "$revision"
+  expect "$1 (${RUNS[$1]}) catches up with $leader (${RUNS[$leader]})" wait_until 30 have_revision "$revision" "$1"
   expect_eq "the leader meanwhile" "$(status d1 .cluster.leader)" "$leader"
   # Events come from applied entries, so a node that got a snapshot has none for this revision.
   expect "it did so by a snapshot" not on "$1" grep -qs "revision $revision\"" $DATA/events.jsonl

@@ -6,7 +6,6 @@ CLUSTER_FILE=$(readlink -f "$(dirname "$0")/../cluster.toml")
 
 voters() { status "$1" '.cluster.voters | join(" ")'; }
 has_quorum() { [ "$(status "$1" .cluster.quorum)" = true ]; }
-revision_is() { [ "$(status "$1" .cluster.revision)" = "$2" ]; }
 # agree HOST COUNT: true if HOST has a quorum and reaches COUNT nodes, all with the same log index
 # and state hash.
 agree() {
