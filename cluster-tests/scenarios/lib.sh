@@ -121,6 +121,8 @@ restore_path() { on "$1" tc qdisc del dev eth0 clsact; }
 # fitness_is HOST TEXT compares that with TEXT.
 less_fit() { status "$1" '[.vips[0].less_fit[] | "\(.node) \(.fitness) \(.why)"] | join("; ")'; }
 fitness_is() { [ "$(less_fit "$1")" = "$2" ]; }
+# sees_all_fit HOST: true if HOST answers, and knows of no degraded director in any VIP group.
+sees_all_fit() { [ "$(status "$1" '[.vips[].less_fit[]] | length')" = 0 ]; }
 
 # show_output CMD…: runs CMD, shows its output and saves it in $SCRATCH/last-output. Returns its
 # exit status.

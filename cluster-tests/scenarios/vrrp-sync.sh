@@ -21,9 +21,8 @@ for host in c d1 d2 r1 r2 r3; do add_v6_address $host; done
 GLOBAL_DEFS=('  lvs_sync_daemon eth0 inst web port 8850 group 224.0.0.82')
 MORE_INSTANCES=$(virtual_server $V6 2001:db8::21 2001:db8::22 2001:db8::23)
 
-# runs HOST master|backup: true if that sync daemon runs. is_fit: true if d1 is not degraded.
+# runs HOST master|backup: true if that sync daemon runs.
 runs() { on "$1" ipvsadm -L --daemon | grep -q "^$2 sync daemon .*syncid=51"; }
-is_fit() { [ "$(status d1 '[.vips[].less_fit[]] | length')" = 0 ]; }
 # outlive MASTER BACKUP: expects connections through MASTER to survive its power loss.
 outlive() {
   local family
@@ -41,7 +40,7 @@ outlive() {
 
 form-cluster --hosts d1,r1,r2,r3 "$SCRATCH/cluster.toml" || give_up "no cluster"
 wait_until 20 holds d1 || give_up "d1 does not become master"
-expect "d1 is fit" wait_until 60 is_fit
+expect "d1 is fit" wait_until 60 sees_all_fit d1
 # The first packet to each server waits for neighbour discovery.
 for n in 1 2 3; do
   expect "request $n is answered over IPv6" wait_until 10 on c curl -sf -m 2 -o /dev/null "http://[$V6]/"

@@ -9,4 +9,3 @@ learning() { logged "resynced connections from the other directors" "$1"; }
 learned() { learning "$1" >/dev/null; }
 # True if no director is degraded. Each is asked itself too, since r1 hears of a change later.
 all_fit() { both sees_all_fit && sees_all_fit r1; }
-sees_all_fit() { [ "$(status "$1" '[.vips[].less_fit[]] | length')" = 0 ]; }
