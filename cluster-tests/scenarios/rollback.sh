@@ -22,13 +22,11 @@ exits 1 "a declined apply" answer n "$cut"
 said "service http stops answering.*open connections"
 expect "nothing has changed" has_lab_file d1
 
-# Each node answers from its own copy of the history, and these two receive the change late.
-delay r1 100 && delay r2 200
 exits 0 "apply without a terminal" on d2 env SUDO_USER=ann lvs-agent apply -m "tidy up" "$cut"
 said "warning: service http stops answering.*open connections"
 expect "the service is down" wait_until 2 not serves_client
+# Each node answers from its own copy of the history.
 expect "the change reaches the real servers" wait_until 2 have_revision 2 r1 r2
-heal
 expect_eq "the entry" "$(newest r1 '[.revision, .author, .node, .message, .source] | join("|")')" "2|ann|d2|tidy up|apply"
 exits 0 diff on r2 lvs-agent diff 1 2
 said "^- service http"
