@@ -50,6 +50,25 @@ quietly() {
   return $status
 }
 
+# start_job CMD…: runs CMD beside the script, and stops it when the script exits. Its exit status goes
+# to a file: the job may end minutes before the script asks, and bash forgets a child's status once
+# another child gets the same pid.
+start_job() {
+  JOB_FOLDER=$(mktemp -d)
+  in_background "$JOB_FOLDER/log" record_status "$JOB_FOLDER/status" "$@"
+  JOB=$!
+  trap 'job_has_ended || kill -- -$JOB 2>/dev/null || :; rm -rf "$JOB_FOLDER"' EXIT
+}
+record_status() { if ("${@:2}"); then echo 0 >"$1"; else echo $? >"$1"; fi; } # FILE CMD…
+job_has_ended() { [ -s "$JOB_FOLDER/status" ] || ! kill -0 "$JOB" 2>/dev/null; }
+await_job() { until job_has_ended; do sleep 0.2; done; }
+
+# finish_job WHAT: waits for that job. If it failed, shows the end of its output and fails too.
+finish_job() {
+  quietly "$1" await_job
+  [ "$(cat "$JOB_FOLDER/status" 2>/dev/null)" = 0 ] || { tail -n 25 "$JOB_FOLDER/log" >&2 && return 1; }
+}
+
 need_root() { [ "$(id -u)" = 0 ] || die 98 "run this script as root (it creates namespaces and may install packages)"; }
 
 # install_missing COMMAND:PACKAGE…: installs the Debian packages whose command is missing. A
