@@ -270,8 +270,9 @@ async fn stopping_node_says_goodbye() {
         chitchat.subscribe_event(keys::BYE, move |_| notified.notify_one()).forever();
     })
     .await;
-    // The bare peer has no signed state, so it is absent from b's view.
-    let mut b = Node::start(settings("b", "blue", two, 1, INTERVAL), &[one], members);
+    // The bare peer has no signed state, so it is absent from b's view, and b may stop before it
+    // pushes to it. With a longer interval, b lingers for several of the peer's rounds.
+    let mut b = Node::start(settings("b", "blue", two, 1, 3 * INTERVAL), &[one], members);
     b.wait_for("itself", live("b")).await;
     let b_id = ChitchatId::new("b", 1, two);
     timeout(TIMEOUT, async {
