@@ -23,7 +23,9 @@ mod result;
 pub mod script_runner;
 mod tracks;
 
-pub use local::{LocalNode, SelfReports, watch_listeners, watch_overrides, watch_processes};
+pub use local::{
+    LocalDrain, LocalNode, SelfReports, watch_listeners, watch_overrides, watch_processes,
+};
 pub use observer::{
     Abstention, AbstentionInputs, Alarm, Assignment, Assignments, HealthInputs, NetworkProber,
     PROBE_BUCKETS_S, ProbeCounts, ProbeStats, ServiceProbes, assignments, peer_alarms, run,

@@ -1,8 +1,9 @@
 //! A real server's reports on itself, which can take it out of rotation without a vote.
 //!
-//! There are three sources, each with its own task: closed listening sockets, `process` checks and
-//! override files. [`SelfReports`] merges them.
+//! Three sources have a task each: closed listening sockets, `process` checks and override files.
+//! The fourth is the drain before a node withdraws or leaves. [`SelfReports`] merges them.
 
+mod drain;
 pub(crate) mod io;
 mod listeners;
 mod listeners_task;
@@ -12,6 +13,7 @@ pub(crate) mod processes;
 mod processes_task;
 mod self_reports;
 
+pub use drain::LocalDrain;
 pub use listeners_task::watch_listeners;
 pub use overrides_task::{LocalNode, watch_overrides};
 pub use processes_task::watch_processes;

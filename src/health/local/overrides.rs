@@ -64,6 +64,24 @@ pub struct LocalServer {
     fingerprint: u32,
 }
 
+impl LocalServer {
+    /// The state in a report that only lowers the weight. It must not vouch for a process check.
+    fn state_in_service(&self) -> HealthState {
+        if self.check == CheckClass::Process { HealthState::Unable } else { HealthState::Up }
+    }
+
+    /// A report that keeps new connections from this server.
+    pub fn drained(&self, reason: Reason, unix: Duration) -> Observation {
+        Observation {
+            state: self.state_in_service(),
+            reason,
+            weight: Some(Weight(0)),
+            since_unix_ms: unix_ms(unix),
+            fingerprint: self.fingerprint,
+        }
+    }
+}
+
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum CheckClass {
     None,
@@ -112,9 +130,7 @@ pub fn self_reports(
         std::path::Display<'_>,
         &Result<LocalOverride, String>,
     )| {
-        // An override must not vouch for a process check.
-        let in_service =
-            if server.check == CheckClass::Process { HealthState::Unable } else { HealthState::Up };
+        let in_service = server.state_in_service();
         let (health, weight, reason) = match parsed {
             // An unchecked server has no verdict, so `stop` falls back to draining.
             Ok(LocalOverride::Stop) if server.check != CheckClass::None => {

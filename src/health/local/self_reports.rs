@@ -16,6 +16,8 @@ pub struct SelfReports {
     pub processes: Arc<BTreeMap<Target, Observation>>,
     /// Servers with a local override.
     pub overrides: Arc<BTreeMap<Target, Observation>>,
+    /// Servers that are drained because this node is about to go out of service.
+    pub drained: Arc<BTreeMap<Target, Observation>>,
 }
 
 impl SelfReports {
@@ -25,7 +27,7 @@ impl SelfReports {
         let found = self.processes.iter().chain(self.sockets.iter());
         let mut all: BTreeMap<Target, Observation> =
             found.map(|(target, found)| (target.clone(), found.clone())).collect();
-        for (target, overridden) in self.overrides.iter() {
+        for (target, overridden) in self.overrides.iter().chain(self.drained.iter()) {
             match all.get_mut(target) {
                 None => drop(all.insert(target.clone(), overridden.clone())),
                 Some(found) if found.state == HealthState::Down => {}

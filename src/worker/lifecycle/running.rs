@@ -14,13 +14,18 @@ use crate::{
     withdrawal::{last_director_warning, traffic_remains},
 };
 use lvs_api::{AdminError, CHANGE_DEADLINE, JOIN_DEADLINE, LeaveRequest, WithdrawResponse};
-use lvs_base::{errors::with_sources, tasks::Tasks};
+use lvs_base::{
+    clock::{BootClock, Clock},
+    errors::with_sources,
+    tasks::Tasks,
+};
 use lvs_cluster::{
     gossip::ClusterView,
     members::{ClusterMember, NodeIdentity, RemovalCheck},
     raft::Replacement,
 };
 use lvs_dataplane::reconcile::ReconcileReport;
+use lvs_health::LocalDrain;
 use lvs_model::config::AgentConfig;
 use lvs_transport::{files, token::JoinToken};
 use lvs_vip::guard::GuardHandle;
@@ -35,8 +40,12 @@ use tokio_util::sync::CancellationToken;
 /// The time that tasks other than Raft get to stop.
 const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The time that a node keeps serving after it has left or announced its withdrawal.
+/// The time that requests get to finish, after the directors have learnt of a drain.
 const DRAIN_TIME: Duration = Duration::from_secs(1);
+
+/// The time that a node keeps serving after it has left or announced its withdrawal, so that the
+/// directors and routers have stopped sending to it.
+const NOTICE_TIME: Duration = Duration::from_secs(1);
 
 /// The way in which a member stopped.
 pub enum Ended {
@@ -90,6 +99,7 @@ pub struct Running {
     pub(super) view: watch::Receiver<Arc<ClusterView>>,
     pub(super) reconciler: ReconcileTask,
     pub(super) withdrawn: watch::Sender<bool>,
+    pub(super) drain: LocalDrain,
     pub(super) tasks: Tasks,
     pub(super) guard: GuardHandle,
     pub(super) key_files: Arc<Mutex<()>>,
@@ -178,6 +188,7 @@ impl Running {
                         break Ok(Ended::Left { reply, answer });
                     }
                     Err(NotLeft { error, has_released }) => {
+                        self.drain.end();
                         let _ = reply.send(Err(error));
                         if has_released {
                             // The guard competes for VIPs again once the next worker greets it.
@@ -237,6 +248,7 @@ impl Running {
     async fn withdraw(&mut self) -> Result<WithdrawResponse, AdminError> {
         let node = self.config.node.clone();
         tracing::info!(%node, "withdrawn by an administrator");
+        self.drain_servers().await;
         let _units_stopped = self.resources.pause(None).await;
         self.handovers.prepare_successors(&node).await;
         let is_first = !self.withdrawn.send_replace(true);
@@ -247,10 +259,10 @@ impl Running {
         let ((), has_left) = tokio::join!(self.handovers.linger(), self.bgp.withdraw());
         warnings.extend((!has_left).then(|| traffic_remains(&node)));
         if is_first {
-            // As when leaving, let requests finish. Directors do not report what they still
-            // forward.
-            tokio::time::sleep(DRAIN_TIME).await;
+            // Directors do not report what they still forward.
+            tokio::time::sleep(NOTICE_TIME).await;
         }
+        self.drain.end();
         self.bgp.end().await;
         let changes = self.reconciler.stop_and_restore(&self.config).await?;
         Ok(WithdrawResponse {
@@ -273,6 +285,7 @@ impl Running {
             self.check_may_leave(alone, confirmed)
                 .map_err(|error| NotLeft { error, has_released: false })?;
         }
+        self.drain_servers().await;
         let _units_stopped = self.resources.pause(None).await;
         if !alone && !force {
             // Members ignore a removed node, so its handover and its connections would be lost.
@@ -292,9 +305,19 @@ impl Running {
         }
         self.release_vips().await?;
         self.bgp.withdraw().await;
-        // The directors learn of it with the next heartbeat; let requests in progress finish.
-        tokio::time::sleep(DRAIN_TIME).await;
+        // The directors learn of it with the next heartbeat.
+        tokio::time::sleep(NOTICE_TIME).await;
         Ok(())
+    }
+
+    /// Lets the requests to this node's servers finish. The directors remove the servers of a node
+    /// that has withdrawn or left, which resets their connections.
+    async fn drain_servers(&self) {
+        let state = self.cluster.raft().state().borrow().clone();
+        let is_in_service = !*self.withdrawn.borrow();
+        if is_in_service && self.drain.start(&state, BootClock.unix_now()) {
+            tokio::time::sleep(self.identity.timing.gossip_interval() + DRAIN_TIME).await;
+        }
     }
 
     fn holds_a_vip(&self) -> bool {

@@ -47,7 +47,7 @@ use lvs_dataplane::{
 };
 use lvs_events::{MoveNotifier, MoveSources};
 use lvs_health::{
-    LocalNode, NetworkProber, ScriptRunner,
+    LocalDrain, LocalNode, NetworkProber, ScriptRunner,
     path_probe::{self, PathProber},
     watch_listeners, watch_overrides, watch_processes, watch_tracks,
 };
@@ -136,6 +136,7 @@ impl Parts {
         let running = (!*withdrawn.borrow()).then(|| tasks.spawn("reconcile", &stop, reconcile));
         let (view, kernel, ending) =
             (channels.view.1, ReconcileTask { running, stop, report }, channels.ending);
+        let drain = LocalDrain { address: config.address.ip(), reports: channels.self_reports.0 };
         Running {
             config,
             identity,
@@ -143,6 +144,7 @@ impl Parts {
             view,
             reconciler: kernel,
             withdrawn,
+            drain,
             tasks,
             guard,
             key_files,
