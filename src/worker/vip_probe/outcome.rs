@@ -254,7 +254,7 @@ impl<'a> Outcomes<'a> {
         match if reports.clone().any(disputes) {
             Some(Doubt::Disputed)
         } else {
-            let is_deaf = || evidence.is_none() && self.is_deaf(holder.node, failure);
+            let is_deaf = || evidence.is_none() && self.is_deaf(holder.node, prober.node, failure);
             doubt(failure, passed_before, evidence).filter(|_| !is_deaf())
         } {
             Some(doubt) => Outcome::Doubtful(confirmed_failure, doubt),
@@ -263,14 +263,18 @@ impl<'a> Outcomes<'a> {
     }
 
     /// Whether a holder without evidence receives nothing: its version would give some, and it does
-    /// not answer ARP for the VIP either.
-    fn is_deaf(&self, holder: &NodeName, failure: &ProbeFailure) -> bool {
+    /// not answer ARP for the VIP either. One real server's word on that is not enough, unless it is
+    /// the `prober`. A director's cannot be required, since few members probe by ARP.
+    fn is_deaf(&self, holder: &NodeName, prober: &NodeName, failure: &ProbeFailure) -> bool {
         let info = self.view.nodes.get(holder).and_then(|holder| holder.info.as_ref());
-        let live = self.view.nodes.values().filter(|node| node.live);
-        let mut answers =
-            live.filter_map(|node| node.neighbours.answers.get(&failure.address.ip()));
+        let vip = failure.address.ip();
+        let witnesses = self.view.nodes.iter().filter(|(_, node)| {
+            node.live && node.neighbours.answers.get(&vip).is_some_and(BTreeSet::is_empty)
+        });
+        let is_trusted = |name: &NodeName| name == prober || self.state.is_director(name);
         info.is_some_and(|info| info.build.max_level >= PROBING_LEVEL)
-            && answers.any(BTreeSet::is_empty)
+            && (witnesses.clone().count() > 1
+                || witnesses.clone().any(|(name, _)| is_trusted(name)))
     }
 
     /// The reason why no member probes a service, if that is the case.
@@ -397,6 +401,13 @@ mod tests {
         reports(&state, &mut view, "d2", Some(failure));
         assert_eq!(outcome(&state, &view), "NeverPassed");
         node(&mut view, "r1").neighbours.answers.insert(vip, BTreeSet::new());
+        assert_eq!(outcome(&state, &view), "NeverPassed", "a real server may be lying");
+        node(&mut view, "r2").neighbours.answers.insert(vip, BTreeSet::new());
+        assert_eq!(outcome(&state, &view), "fails through d1");
+        for server in ["r1", "r2"] {
+            node(&mut view, server).neighbours.answers.clear();
+        }
+        node(&mut view, "d2").neighbours.answers.insert(vip, BTreeSet::new());
         assert_eq!(outcome(&state, &view), "fails through d1");
         let evidence = HolderEvidence { clients: Clients::Earlier, ..HolderEvidence::default() };
         node(&mut view, "d1").vip_probes.evidence.insert(name("http"), evidence);
