@@ -109,6 +109,16 @@ impl StepFailure {
         }
     }
 
+    /// Those of `steps` that did not fail. `failures` must be in step order.
+    pub(crate) fn successful<'a>(
+        steps: &'a [&'a IpvsStep],
+        failures: &'a [Self],
+    ) -> impl Iterator<Item = &'a IpvsStep> {
+        let mut failures = failures.iter().peekable();
+        let steps = steps.iter().copied();
+        steps.filter(move |step| failures.next_if(|one| one.step.ipvs() == Some(*step)).is_none())
+    }
+
     /// Returns true if this failure suggests that the cached `tables` are stale: a cached entry was
     /// missing, an uncached one existed, or the outcome is unknown.
     pub(crate) fn invalidates_cache(&self, tables: &BTreeMap<ServiceKey, IpvsService>) -> bool {

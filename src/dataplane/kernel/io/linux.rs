@@ -333,12 +333,8 @@ impl DataPlane for Linux {
 /// Applies the successful steps to the cached tables. Returns `None` if a failure invalidates the
 /// cache.
 fn changed(mut tables: Tables, steps: &[&IpvsStep], failed: &[StepFailure]) -> Option<Tables> {
-    // Failures are in step order.
-    let mut pending_failures = failed.iter().peekable();
-    for step in steps {
-        if pending_failures.next_if(|failure| failure.step.ipvs() == Some(*step)).is_none() {
-            step.apply_to(&mut tables);
-        }
+    for step in StepFailure::successful(steps, failed) {
+        step.apply_to(&mut tables);
     }
     (!failed.iter().any(|failure| failure.invalidates_cache(&tables))).then_some(tables)
 }

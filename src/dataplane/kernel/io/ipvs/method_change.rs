@@ -57,13 +57,9 @@ impl MethodChanges {
     }
 
     /// Forgets the destinations that the successful `steps` remove, add after another program
-    /// removed them, or take off direct routing. Failures are in step order.
+    /// removed them, or take off direct routing.
     pub fn record(&mut self, steps: &[&IpvsStep], failed: &[StepFailure]) {
-        let mut failed = failed.iter().peekable();
-        for step in steps {
-            if failed.next_if(|failure| failure.step.ipvs() == Some(*step)).is_some() {
-                continue;
-            }
+        for step in StepFailure::successful(steps, failed) {
             match step {
                 IpvsStep::EditDest(service, dest, to) if to.forward != Forward::Direct => {
                     self.mixed.remove(&(*service, *dest));
