@@ -6,7 +6,6 @@
 
 # late CMD…: runs CMD as a job, and asks for the result after another child has had its pid.
 late() (
-  set -e
   start_job "$@"
   while kill -0 "$JOB" 2>/dev/null; do sleep 0.05; done
   echo $((JOB - 1)) >/proc/sys/kernel/ns_last_pid

@@ -28,7 +28,7 @@ expect "the others continue" on d1 lvs-agent apply "$LVS_LAB_CLUSTER"
 expect "both directors have all servers in rotation" wait_until 5 both sends_to_all
 on $node rm /var/lib/lvs-agent/ballast
 agent-pids $node >/dev/null || start-agent $node
-caught_up() { [ "$(status $node .cluster.revision)" = "$(status d1 .cluster.revision)" ]; }
+caught_up() { have_revision "$(status d1 .cluster.revision)" $node; }
 expect "$node catches up once there is room" wait_until 15 caught_up
 collect probe
 expect_eq failed "$(value failed "$LINE")" 0

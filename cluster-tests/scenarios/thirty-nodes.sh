@@ -39,7 +39,7 @@ now_ms now
 figure all_serve_ms $((now - begun))
 revision=$(status d1 .cluster.revision)
 behind=''
-for server in $servers; do [ "$(status "$server" .cluster.revision)" = "$revision" ] || behind+=" $server"; done
+for server in $servers; do have_revision "$revision" "$server" || behind+=" $server"; done
 expect_eq "nodes at another revision" "$behind" ""
 three() { [ "$(status d1 '[.nodes[] | select(.voter) | .zone] | [length, (unique | length)] | @csv')" = 3,3 ]; }
 POLL=1 expect "three nodes vote" wait_until 60 three
