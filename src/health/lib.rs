@@ -24,7 +24,7 @@ pub mod script_runner;
 mod tracks;
 
 pub use local::{
-    LocalDrain, LocalNode, SelfReports, watch_listeners, watch_overrides, watch_processes,
+    LocalNode, SelfReports, drain_reports, watch_listeners, watch_overrides, watch_processes,
 };
 pub use observer::{
     Abstention, AbstentionInputs, Alarm, Assignment, Assignments, HealthInputs, NetworkProber,

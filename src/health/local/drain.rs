@@ -1,69 +1,52 @@
-//! Drains all servers on this node, whatever their override files say.
+//! Drains all servers on this node, whatever their override files say. No I/O.
 
-use super::{overrides::local_servers, self_reports::SelfReports};
-use lvs_model::{state::ClusterState, verdict::Reason};
-use std::{net::IpAddr, sync::Arc, time::Duration};
-use tokio::sync::watch;
+use super::overrides::local_servers;
+use lvs_model::{
+    state::{ClusterState, Target},
+    verdict::{Observation, Reason},
+};
+use std::{collections::BTreeMap, net::IpAddr, time::Duration};
 
-/// Asks the directors to send no new connections to this node. It needs no quorum, and is no
-/// event: the caller reports what it does next.
-pub struct LocalDrain {
-    pub address: IpAddr,
-    pub reports: watch::Sender<SelfReports>,
-}
-
-impl LocalDrain {
-    /// Reports weight 0 for the servers on this node. Returns false if there are none.
-    pub fn start(&self, state: &ClusterState, unix: Duration) -> bool {
-        let reason = Reason::from("drained because its node is going out of service");
-        let servers = local_servers(state, self.address);
-        let drained = servers
-            .iter()
-            .map(|(target, server)| (target.clone(), server.drained(reason.clone(), unix)));
-        self.reports.send_modify(|reports| reports.drained = Arc::new(drained.collect()));
-        !servers.is_empty()
-    }
-
-    pub fn end(&self) {
-        self.reports.send_modify(|reports| reports.drained = Arc::default());
-    }
+/// Reports that ask the directors to send no new connections to the servers at `own`.
+pub fn drain_reports(
+    state: &ClusterState,
+    own: IpAddr,
+    unix: Duration,
+) -> BTreeMap<Target, Observation> {
+    let reason = Reason::from("drained because its node is going out of service");
+    let servers = local_servers(state, own).into_iter();
+    servers.map(|(target, server)| (target, server.drained(reason.clone(), unix))).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::SelfReports;
     use lvs_model::{
         Weight,
         state::fixture::{cluster, server_of, target},
-        verdict::{HealthState, Observation},
+        verdict::HealthState,
     };
-    use std::collections::BTreeMap;
+    use std::sync::Arc;
 
     #[test]
-    fn drain_outweighs_an_override_until_it_ends() {
-        let mut state = cluster();
-        let address = server_of(&mut state.rules, "r1").address;
-        let drain = LocalDrain { address, reports: watch::Sender::default() };
-        let merged = || drain.reports.borrow().merged();
-        assert!(drain.start(&state, Duration::ZERO));
-        let drained = merged()[&target("http", "r1")].clone();
-        assert_eq!((merged().len(), drained.weight), (1, Some(Weight(0))));
+    fn drain_outweighs_an_override_but_revives_nothing() {
+        let (mut state, target) = (cluster(), target("http", "r1"));
+        let own = server_of(&mut state.rules, "r1").address;
+        let drained = Arc::new(drain_reports(&state, own, Duration::ZERO));
+        assert_eq!((drained.len(), drained[&target].weight), (1, Some(Weight(0))));
         for (health, weight) in [(HealthState::Up, Some(Weight(3))), (HealthState::Down, None)] {
-            let report = Observation { state: health, weight, ..drained.clone() };
-            let overrides = BTreeMap::from([(target("http", "r1"), report)]);
-            drain.reports.send_modify(|reports| reports.overrides = Arc::new(overrides.clone()));
-            drain.start(&state, Duration::ZERO);
-            let found = merged()[&target("http", "r1")].clone();
+            let report = Observation { state: health, weight, ..drained[&target].clone() };
+            let overrides = Arc::new(BTreeMap::from([(target.clone(), report)]));
+            let all = SelfReports { overrides, drained: drained.clone(), ..SelfReports::default() };
+            let found = &all.merged()[&target];
             assert_eq!((found.state, found.weight), (health, weight.map(|_| Weight(0))));
-            drain.end();
-            assert_eq!(merged(), overrides);
         }
     }
 
     #[test]
     fn node_without_servers_has_nothing_to_drain() {
-        let address = IpAddr::from([192, 0, 2, 250]);
-        let drain = LocalDrain { address, reports: watch::Sender::default() };
-        assert!(!drain.start(&cluster(), Duration::ZERO));
+        let own = IpAddr::from([192, 0, 2, 250]);
+        assert_eq!(drain_reports(&cluster(), own, Duration::ZERO), BTreeMap::new());
     }
 }

@@ -13,7 +13,7 @@ pub(crate) mod processes;
 mod processes_task;
 mod self_reports;
 
-pub use drain::LocalDrain;
+pub use drain::drain_reports;
 pub use listeners_task::watch_listeners;
 pub use overrides_task::{LocalNode, watch_overrides};
 pub use processes_task::watch_processes;

@@ -25,7 +25,7 @@ use lvs_cluster::{
     raft::Replacement,
 };
 use lvs_dataplane::reconcile::ReconcileReport;
-use lvs_health::LocalDrain;
+use lvs_health::{SelfReports, drain_reports};
 use lvs_model::config::AgentConfig;
 use lvs_transport::{files, token::JoinToken};
 use lvs_vip::guard::GuardHandle;
@@ -99,7 +99,7 @@ pub struct Running {
     pub(super) view: watch::Receiver<Arc<ClusterView>>,
     pub(super) reconciler: ReconcileTask,
     pub(super) withdrawn: watch::Sender<bool>,
-    pub(super) drain: LocalDrain,
+    pub(super) self_reports: watch::Sender<SelfReports>,
     pub(super) tasks: Tasks,
     pub(super) guard: GuardHandle,
     pub(super) key_files: Arc<Mutex<()>>,
@@ -188,7 +188,7 @@ impl Running {
                         break Ok(Ended::Left { reply, answer });
                     }
                     Err(NotLeft { error, has_released }) => {
-                        self.drain.end();
+                        self.end_drain();
                         let _ = reply.send(Err(error));
                         if has_released {
                             // The guard competes for VIPs again once the next worker greets it.
@@ -262,7 +262,7 @@ impl Running {
             // Directors do not report what they still forward.
             tokio::time::sleep(NOTICE_TIME).await;
         }
-        self.drain.end();
+        self.end_drain();
         self.bgp.end().await;
         let changes = self.reconciler.stop_and_restore(&self.config).await?;
         Ok(WithdrawResponse {
@@ -314,10 +314,16 @@ impl Running {
     /// that has withdrawn or left, which resets their connections.
     async fn drain_servers(&self) {
         let state = self.cluster.raft().state().borrow().clone();
-        let is_in_service = !*self.withdrawn.borrow();
-        if is_in_service && self.drain.start(&state, BootClock.unix_now()) {
-            tokio::time::sleep(self.identity.timing.gossip_interval() + DRAIN_TIME).await;
+        let drained = drain_reports(&state, self.config.address.ip(), BootClock.unix_now());
+        if drained.is_empty() || *self.withdrawn.borrow() {
+            return;
         }
+        self.self_reports.send_modify(|reports| reports.drained = Arc::new(drained));
+        tokio::time::sleep(self.identity.timing.gossip_interval() + DRAIN_TIME).await;
+    }
+
+    fn end_drain(&self) {
+        self.self_reports.send_modify(|reports| reports.drained = Arc::default());
     }
 
     fn holds_a_vip(&self) -> bool {

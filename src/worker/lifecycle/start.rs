@@ -47,7 +47,7 @@ use lvs_dataplane::{
 };
 use lvs_events::{MoveNotifier, MoveSources};
 use lvs_health::{
-    LocalDrain, LocalNode, NetworkProber, ScriptRunner,
+    LocalNode, NetworkProber, ScriptRunner,
     path_probe::{self, PathProber},
     watch_listeners, watch_overrides, watch_processes, watch_tracks,
 };
@@ -136,7 +136,6 @@ impl Parts {
         let running = (!*withdrawn.borrow()).then(|| tasks.spawn("reconcile", &stop, reconcile));
         let (view, kernel, ending) =
             (channels.view.1, ReconcileTask { running, stop, report }, channels.ending);
-        let drain = LocalDrain { address: config.address.ip(), reports: channels.self_reports.0 };
         Running {
             config,
             identity,
@@ -144,7 +143,7 @@ impl Parts {
             view,
             reconciler: kernel,
             withdrawn,
-            drain,
+            self_reports: channels.self_reports.0,
             tasks,
             guard,
             key_files,

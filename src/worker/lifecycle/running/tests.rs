@@ -84,7 +84,7 @@ async fn task_exit_stops_the_member_and_names_the_task() {
             report.subscribe(),
         ),
         replacements: mpsc::channel(1).1,
-        drain: LocalDrain { address: config.address.ip(), reports: watch::Sender::default() },
+        self_reports: watch::Sender::default(),
         config,
         identity,
         cluster,
