@@ -187,6 +187,9 @@ fn remedy(run: &mut Run, remedied: &mut BTreeSet<(String, Host)>) -> Result<()> 
                 let via = if node == Host::D1 { Host::D2 } else { Host::D1 };
                 lifecycle::join(run, node, via, Manner::default())?;
             }
+            "ca_key_lost" if run.world.any_had(Cause::OldCaRotation) => {
+                run.command(Host::D1, "ca rotate --timeout 10", Effect::Other)?;
+            }
             // A rollback can leave a service with only the servers that were set aside.
             "service_down" if enable_all(run)? => {}
             _ => continue,

@@ -21,6 +21,8 @@ pub enum Cause {
     /// A clock step was longer than the lifetime of node certificates.
     ExpiredCertificates,
     CaRotation,
+    /// The last release has created a CA here. A crash just afterwards loses its key.
+    OldCaRotation,
     /// A director has left, which revokes credentials and replaces the CA.
     FormerDirector,
     OldBuild,
