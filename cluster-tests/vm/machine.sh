@@ -23,7 +23,10 @@ unexpected() { grep -vE 'code="service_(starting|down)"'; }
 
 lan d1
 disk d1
-VM_CPUS=2 VM_MEMORY=1536 power_on d1
+# The demo runs six hosts in this one machine, which is more than emulation can do in real time:
+# the agents' timers run late and Raft loses its leader. So an emulated machine's clock advances by
+# a nanosecond per instruction instead.
+if [ "$VM_ACCEL" = tcg ]; then VM_MEMORY=1536 power_on d1 -icount shift=0; else VM_CPUS=2 VM_MEMORY=1536 power_on d1; fi
 step "The machine boots."
 up d1
 called d1
@@ -82,7 +85,8 @@ step "The demo, on this machine's own ip_vs."
 on d1 systemctl stop lvs-agent
 tar -C "$VM_ROOT" -cz Cargo.toml scripts cluster-tests -C "$(dirname "$VM_LAB")" lvs-lab lvs-agent | on d1 sh -c 'mkdir -p /opt/lvs-agent && tar -C /opt/lvs-agent -xz'
 for run in $(seq "$VM_DEMOS"); do
-  if on d1 env LVS_LAB_BIN=/opt/lvs-agent LVS_LAB_KERNEL=none /opt/lvs-agent/scripts/demo --time real --json >"$VM_WORK/demo.$run" 2>&1; then held=yes; else held=no; fi
+  if on d1 env LVS_LAB_BIN=/opt/lvs-agent LVS_LAB_KERNEL=none "LVS_LAB_OUT=/opt/lvs-agent/logs.$run" /opt/lvs-agent/scripts/demo --time real --json >"$VM_WORK/demo.$run" 2>&1; then held=yes; else held=no; fi
+  on d1 tar -C /opt/lvs-agent -c "logs.$run" | tar -C "$VM_WORK" -x
   tail -n 12 "$VM_WORK/demo.$run"
   verdict $held "the demo holds, run $run of $VM_DEMOS"
 done
