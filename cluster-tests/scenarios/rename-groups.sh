@@ -60,16 +60,9 @@ undisturbed_by split 10 0 www=$VIP shop=$OTHER
 undisturbed_by merge 10 0 shop=$VIP,$OTHER
 undisturbed_by move_to_another_group 10 0 shop=$VIP www=$OTHER
 
-# Merge two groups that are on different directors. A group's position in name order decides which
-# director requests it first, so try a name on each side of "shop".
-for name in blog wiki; do
-  applied shop=$VIP
-  # Until the deleted group's lease has expired, only its holder can win the address.
-  sleep 0.5
-  applied shop=$VIP "$name=$OTHER"
-  wait_until 10 has_host $OTHER || give_up "no director has $OTHER"
-  [ "$(on_host $OTHER)" = "$(on_host $VIP)" ] || break
-done
+# Merge two groups that are on different directors.
+expect "www moves" show_output on d1 lvs-agent switchover www --wait
+wait_until 10 has_host $OTHER || give_up "not exactly one director has $OTHER"
 expect "they are on two directors" not [ "$(on_host $OTHER)" = "$(on_host $VIP)" ]
 wait_until 20 serves_at $OTHER || give_up "$OTHER is not served"
 undisturbed_by merge_across 10 1 both=$VIP,$OTHER
