@@ -68,15 +68,13 @@ has_vips() { vip_on_lo r2 && on r2 ip -6 -o addr show dev lo | grep -q " $V6/128
 is_silent() { [ "$(on r2 sysctl -n net.ipv4.conf.{all,lo}.arp_{ignore,announce} | tr '\n' ' ')" = "1 2 1 2 " ]; }
 in_every_kernel() { [ "$(status d1 '.cluster.revision as $new | [.nodes[].revision == $new] | all')" = true ]; }
 is_back() { [ "$(status r2 .cluster.quorum)" = true ] && sees_reachable d1 r2; }
-# True once duplicate address detection has finished.
-is_settled() { ! on r2 ip -6 addr | grep -q tentative; }
 as_before() { diff "$SCRATCH/before" <(machine r2) >"$SCRATCH/left"; }
 
 # serves_by NAME KEYS [FAMILY]
 serves_by() {
   local has_vip=yes arp_replies
   [ "$1" != nat ] || has_vip=no
-  wait_until 5 is_settled
+  wait_until 5 v6_is_ready r2
   machine r2 >"$SCRATCH/before"
   show_output on r2 lvs-agent join 10.0.0.11 --token "$(token d1)" || give_up "$1: r2 does not join"
   file "${@:2}" >"$SCRATCH/$1.toml"
