@@ -275,7 +275,7 @@ fn outdated(replica: Replica) -> Option<(Fitness, &'static str)> {
 }
 
 /// Returns true if another director with a higher fitness could take the group now.
-fn has_fitter_director(
+pub(super) fn has_fitter_director(
     state: &ClusterState,
     view: &ClusterView,
     me: &NodeName,
