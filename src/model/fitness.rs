@@ -1,6 +1,6 @@
 //! A director's fitness to hold a VIP group.
 
-use super::name::VipName;
+use super::name::{ServiceName, VipName};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, fmt};
 
@@ -27,18 +27,104 @@ impl Fitness {
     }
 }
 
-/// A fitness below [`Fitness::FULL`], with its cause.
+/// A reason for a fitness below [`Fitness::FULL`].
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum Penalty {
+    /// Most servers of a pool are unreachable from this director only.
+    #[error(
+        "reaches {reached} of {servers} {} of {service}",
+        if *servers == 1 { "server" } else { "servers" }
+    )]
+    Unreachable { service: ServiceName, reached: usize, servers: usize },
+    #[error("{failed} of {services} IPVS services could not be programmed: {why}")]
+    Unprogrammed { failed: usize, services: usize, why: String },
+    /// The fitness depends on how many of the group's services still work.
+    #[error("service {service} fails through this director")]
+    ProbeFails { service: ServiceName, fitness: Fitness },
+    /// The fitness depends on the weights of the failing tracks.
+    #[error("{why}")]
+    Tracks { fitness: Fitness, why: String },
+    /// A setting keeps the interface from announcing some of the group's addresses.
+    #[error("{obstacle} on {interface}")]
+    Interface { interface: String, obstacle: String },
+    #[error("its default route is gone")]
+    NoDefaultRoute,
+    /// A routed group could not be announced.
+    #[error("{0}")]
+    NoBgpSession(String),
+    /// The agent lacks a privilege that the group needs.
+    #[error("{0}")]
+    Restricted(String),
+    /// A `[[resource]]` unit has failed or could not start.
+    #[error("{0}")]
+    UnitFailed(String),
+    /// It lacks the active director's connections. Other releases rely on this wording.
+    #[error("open connections are not synced yet")]
+    Unsynced,
+    #[error("its copy of the cluster state is out of date")]
+    Outdated,
+    #[error("removed from the cluster")]
+    Removed,
+    /// Another director's penalties, of which gossip carries only the text.
+    #[error("{why}")]
+    Reported { fitness: Fitness, why: String },
+}
+
+impl Penalty {
+    /// The fitness that it leaves.
+    pub fn fitness(&self) -> Fitness {
+        match self {
+            Self::Unreachable { reached, servers, .. } => Fitness::share(*reached, *servers),
+            Self::Unprogrammed { failed, services, .. } => {
+                Fitness::share(services.saturating_sub(*failed), *services)
+            }
+            Self::ProbeFails { fitness, .. }
+            | Self::Tracks { fitness, .. }
+            | Self::Reported { fitness, .. } => *fitness,
+            // It still takes over from a director that reaches fewer than half of its servers.
+            Self::Unsynced => Fitness(500),
+            Self::Interface { .. }
+            | Self::NoDefaultRoute
+            | Self::NoBgpSession(_)
+            | Self::UnitFailed(_)
+            | Self::Outdated => Fitness::LAST_RESORT,
+            Self::Restricted(_) | Self::Removed => Fitness::NONE,
+        }
+    }
+}
+
+/// Penalties, each with the group that it affects.
+pub type Penalties = Vec<(VipName, Penalty)>;
+
+/// A fitness below [`Fitness::FULL`], with its causes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Degraded {
+    /// The lowest that any of the penalties leaves.
     pub fitness: Fitness,
-    /// The reasons, in one line.
-    pub reason: String,
+    /// The worst first.
+    pub penalties: Vec<Penalty>,
 }
 
 impl Degraded {
-    /// The reason of a director that lacks the active director's connections. Gossip carries only
-    /// this text, so other releases recognise it by its wording.
-    pub const UNSYNCED: &str = "open connections are not synced yet";
+    /// Reads what a director has gossiped. This is the only place that looks at the wording.
+    pub fn reported(fitness: Fitness, why: &str) -> Self {
+        let penalty = if why == Penalty::Unsynced.to_string() {
+            Penalty::Unsynced
+        } else {
+            Penalty::Reported { fitness, why: why.to_owned() }
+        };
+        Self { fitness, penalties: vec![penalty] }
+    }
+
+    /// The penalties in one line.
+    pub fn reason(&self) -> String {
+        self.penalties.iter().map(Penalty::to_string).collect::<Vec<_>>().join("; ")
+    }
+
+    /// Whether nothing is wrong, except that the director is still copying open connections.
+    pub fn is_only_copying(&self) -> bool {
+        self.penalties == [Penalty::Unsynced]
+    }
 }
 
 /// The groups for which a director is degraded.

@@ -66,7 +66,7 @@ pub use condition::{Condition, ConditionKey, Problem, Scope, Severity, Subject};
 pub use definitions::{Definitions, Keys, NamedPool, Selection, WrittenService};
 pub use duration::DurationText;
 pub use event::{Event, EventKind, KindSelector};
-pub use fitness::{Degraded, DegradedGroups, Fitness};
+pub use fitness::{Degraded, DegradedGroups, Fitness, Penalties, Penalty};
 pub use forward::{ForwardMethod, Tunnel, TunnelChecksum};
 pub use group_move::{FifoLines, GroupMove, MoveReceiver, MoveState, MoveSubject, MoveTarget};
 pub use hook::{Hook, HookSubject, MAX_HOOKS, NO_HOOK_TIMEOUT, Trigger};

@@ -7,7 +7,8 @@ pub mod task;
 pub use supervisor::{Situation, Started, UnitAction, UnitSupervisor};
 
 use lvs_model::{
-    DegradedGroups, Fitness, HookSubject, ServiceName, VipName, config::AgentConfig, state::RuleSet,
+    DegradedGroups, Fitness, HookSubject, Penalties, Penalty, ServiceName, VipName,
+    config::AgentConfig, state::RuleSet,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,10 +23,10 @@ pub struct UnitStates {
 
 impl UnitStates {
     /// A director whose units do not start is a last resort.
-    pub fn penalties(&self, rules: &RuleSet) -> Vec<(VipName, Fitness, String)> {
+    pub fn penalties(&self, rules: &RuleSet) -> Penalties {
         let penalty = |(vip, why): (&VipName, &String)| {
             let vip = rules.vips.keys().find(|known| known.matches(vip))?;
-            Some((vip.clone(), Fitness::LAST_RESORT, why.clone()))
+            Some((vip.clone(), Penalty::UnitFailed(why.clone())))
         };
         self.failed.iter().filter_map(penalty).collect()
     }
@@ -91,7 +92,7 @@ mod tests {
         let mut state = cluster();
         let told = |running: &[&str], fitness, rules: &RuleSet| {
             let running = running.iter().map(|vip| name(vip)).collect();
-            let degraded = [(name("front"), Degraded { fitness, reason: String::new() })].into();
+            let degraded = [(name("front"), Degraded::reported(fitness, ""))].into();
             !UnitStates { running, ..UnitStates::default() }.for_guard(&degraded, rules).is_empty()
         };
         assert!(

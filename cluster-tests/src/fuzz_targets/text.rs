@@ -205,7 +205,7 @@ fn read_node_state(bytes: &[u8]) -> Outcome {
         "contains control characters"
     );
     assert!(
-        received.view.degraded.values().all(|less| !less.reason.chars().any(char::is_control)),
+        received.view.degraded.values().all(|less| !less.reason().chars().any(char::is_control)),
         "contains control characters"
     );
     let NodeView {
@@ -331,7 +331,7 @@ fn node_state_entries() -> Vec<u8> {
         hold_blockers: BTreeMap::from([(sample::name("db"), "no interface eth9".to_owned())]),
         degraded: BTreeMap::from([(
             sample::name("web"),
-            Degraded { fitness: Fitness(333), reason: "reaches 1 of 3 servers of http".to_owned() },
+            Degraded::reported(Fitness(333), "reaches 1 of 3 servers of http"),
         )]),
         moved_off: [sample::name("db")].into(),
         network: Some(NodeNetwork {

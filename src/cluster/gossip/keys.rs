@@ -328,14 +328,14 @@ fn read_hold(text: &str) -> Option<(Holding, Option<String>)> {
     }
 }
 
-fn fit_text(Degraded { fitness, reason: why }: &Degraded) -> String {
-    format!("{fitness} {}", one_line(why))
+fn fit_text(degraded: &Degraded) -> String {
+    format!("{} {}", degraded.fitness, one_line(&degraded.reason()))
 }
 
 fn read_fit(text: &str) -> Option<Degraded> {
     let (fitness, why) = text.split_once(' ')?;
     let fitness = Fitness(fitness.parse().ok()?);
-    (fitness < Fitness::FULL).then(|| Degraded { fitness, reason: one_line(why) })
+    (fitness < Fitness::FULL).then(|| Degraded::reported(fitness, &one_line(why)))
 }
 
 fn announcement_text(announcement: &Announcement) -> String {

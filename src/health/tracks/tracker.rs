@@ -1,7 +1,7 @@
 //! Turns the poll results of this node's tracks into their effect on its fitness or VRRP priority.
 
 use crate::{hysteresis::Hysteresis, result::ProbeOutcome};
-use lvs_model::{Fitness, Track, TrackName, VipGroup, VipName};
+use lvs_model::{Fitness, Penalties, Penalty, Track, TrackName, VipGroup};
 use std::collections::BTreeMap;
 
 /// The result of polling a track once.
@@ -132,13 +132,13 @@ impl Tracker {
     }
 }
 
-/// The remaining fitness and the reasons for each group that has failing tracks. For a VRRP group
+/// The penalty for each group that has failing tracks. For a VRRP group
 /// only outright faults count here; weights go through [`priority_delta_of`].
 pub fn fitness_by_group<'a>(
     tracks: &[Track],
     states: &TrackStates,
     groups: impl Iterator<Item = &'a VipGroup>,
-) -> Vec<(VipName, Fitness, String)> {
+) -> Penalties {
     let failing = tracks.iter().filter_map(|track| match states.get(&track.name)? {
         TrackState::Passes { .. } | TrackState::Refused { .. } => None,
         TrackState::Fails { cost, priority_delta, why } => {
@@ -163,13 +163,15 @@ pub fn fitness_by_group<'a>(
             Some(_) => Fitness::NONE,
             None => u16::try_from(left).map_or(Fitness::FULL, Fitness).max(Fitness::LAST_RESORT),
         };
-        (!reasons.is_empty()).then(|| (name.clone(), fitness, reasons.join("; ")))
+        (!reasons.is_empty())
+            .then(|| (name.clone(), Penalty::Tracks { fitness, why: reasons.join("; ") }))
     };
     let refusal = |group: &VipGroup| {
         let mut concerned = tracks.iter().filter(|track| track.applies_to(&group.name));
         concerned.find_map(|Track { name, .. }| {
             let TrackState::Refused { why } = states.get(name)? else { return None };
-            Some((group.name.clone(), Fitness::LAST_RESORT, format!("track {name} is {why}")))
+            let why = format!("track {name} is {why}");
+            Some((group.name.clone(), Penalty::Tracks { fitness: Fitness::LAST_RESORT, why }))
         })
     };
     groups.flat_map(|group| [of_group(group), refusal(group)]).flatten().collect()
@@ -223,6 +225,15 @@ mod tests {
         Some(TrackState::Passes { priority_delta })
     }
 
+    fn fitness_and_reasons<'a>(
+        tracks: &[Track],
+        states: &TrackStates,
+        groups: impl Iterator<Item = &'a VipGroup>,
+    ) -> Vec<(lvs_model::VipName, Fitness, String)> {
+        let penalties = fitness_by_group(tracks, states, groups).into_iter();
+        penalties.map(|(vip, penalty)| (vip, penalty.fitness(), penalty.to_string())).collect()
+    }
+
     #[test]
     fn track_follows_fall_and_rise() {
         let (passed, failed) = (TrackResult::Passed, TrackResult::Failed("exit 2".to_owned()));
@@ -253,7 +264,7 @@ mod tests {
             let states = [(track.name.clone(), tracker.state().unwrap())].into();
             assert_eq!(priority_delta_of([&track].into_iter(), &states), 0);
             assert_eq!(
-                fitness_by_group(&[track], &states, [&group].into_iter()),
+                fitness_and_reasons(&[track], &states, [&group].into_iter()),
                 [(group.name.clone(), Fitness::LAST_RESORT, "track a is not run".to_owned())]
             );
         }
@@ -325,7 +336,7 @@ mod tests {
         .map(|(name, state)| (name.parse().unwrap(), state))
         .into();
         let groups = ["db", "mail", "web"].map(|name| vip(name, 1));
-        let fitness: Vec<_> = fitness_by_group(&tracks, &states, groups.iter());
+        let fitness: Vec<_> = fitness_and_reasons(&tracks, &states, groups.iter());
         let expected = [
             ("db", 1, "track a fails: x; track c fails: z"),
             ("mail", 800, "track a fails: x"),
@@ -339,7 +350,7 @@ mod tests {
                 why.to_owned()
             ))
         );
-        assert_eq!(fitness_by_group(&tracks, &TrackStates::new(), groups.iter()), []);
+        assert_eq!(fitness_and_reasons(&tracks, &TrackStates::new(), groups.iter()), []);
     }
 
     #[test]
@@ -363,7 +374,7 @@ mod tests {
         let effects = |states: &TrackStates| {
             (
                 priority_delta_of(tracks[..2].iter(), states),
-                fitness_by_group(&tracks, states, std::iter::once(&group)),
+                fitness_and_reasons(&tracks, states, std::iter::once(&group)),
             )
         };
         assert_eq!(effects(&TrackStates::new()), (-10, vec![]), "no results yet");

@@ -151,7 +151,7 @@ fn aim(situation: &Situation<'_>) -> (Aim, String) {
         }
         Standing::Eligible => match &duty.degraded {
             Some(own) if !is_routed && rivals(peers).any(|peer| peer.fitness > own.fitness) => {
-                (Aim::Yield, own.reason.clone())
+                (Aim::Yield, own.reason())
             }
             Some(_) | None => (Aim::Announce, String::new()),
         },

@@ -2,7 +2,7 @@
 
 use lvs_base::clock::BootInstant;
 use lvs_dataplane::kernel::Connection;
-use lvs_model::{Degraded, Fitness, Protocol, ServiceName, VipName};
+use lvs_model::{Fitness, Penalty, Protocol, ServiceName, VipName};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::{IpAddr, SocketAddr},
@@ -45,7 +45,7 @@ pub struct Round<'a> {
 /// The state of the forwarding, by group.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ForwardingReport {
-    pub faults: BTreeMap<VipName, Degraded>,
+    pub faults: BTreeMap<VipName, Penalty>,
     /// The groups whose probes are all answered.
     pub passing: BTreeSet<VipName>,
     /// The services whose probes are kept out, although their clients may not be.
@@ -201,8 +201,8 @@ impl Forwarding {
             } else if let Some((service, _)) = all.iter().find(|(_, history)| history.is_confirmed)
             {
                 let fitness = Fitness::share(answered, all.len()).clamp(FITNESS.0, FITNESS.1);
-                let reason = format!("service {service} fails through this director");
-                report.faults.insert(vip.clone(), Degraded { fitness, reason });
+                let service = (*service).clone();
+                report.faults.insert(vip.clone(), Penalty::ProbeFails { service, fitness });
             }
         }
         report

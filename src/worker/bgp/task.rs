@@ -27,7 +27,7 @@ use lvs_dataplane::kernel::io::{
     bgp_addresses, set_bgp_addresses,
 };
 use lvs_model::{
-    Degraded, Fitness, NodeName, VipName,
+    Fitness, NodeName, Penalties, Penalty, VipName,
     bgp::{Announcement, Evidence, Route},
     config::AgentConfig,
     state::ClusterState,
@@ -80,7 +80,7 @@ pub struct BgpReport {
     /// For gossip.
     pub announcements: BTreeMap<VipName, Announcement>,
     /// Reasons for a lower fitness.
-    pub faults: Vec<(VipName, Degraded)>,
+    pub faults: Penalties,
     /// The groups whose addresses the kernel accepts.
     pub served: BTreeSet<VipName>,
     /// The phase for which all traffic that can leave has left.
@@ -275,8 +275,7 @@ impl Task {
             // Only a lease must be moved. Routers drop an anycast director by themselves.
             let must_move = !announcement.has_session && duties[name].group.needs_lease();
             if let Some(problem) = problems.first().filter(|_| must_move) {
-                let reason = problem.to_string();
-                faults.push((name.clone(), Degraded { fitness: Fitness::LAST_RESORT, reason }));
+                faults.push((name.clone(), Penalty::NoBgpSession(problem.to_string())));
             }
         }
         problems.extend(route_problems(&announcements, &findings, probes));

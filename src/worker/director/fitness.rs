@@ -4,7 +4,8 @@
 use lvs_base::{clock::BootInstant, debounce::debounce_interval};
 use lvs_dataplane::reconcile::UnreachablePool;
 use lvs_model::{
-    Degraded, DegradedGroups, Fitness, ServiceName, TimingProfile, VipName, state::ClusterState,
+    Degraded, DegradedGroups, Fitness, Penalties, Penalty, ServiceName, TimingProfile, VipName,
+    state::ClusterState,
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -28,8 +29,8 @@ pub struct Evidence<'a> {
     pub lost: &'a BTreeMap<ServiceName, UnreachablePool>,
     /// The pools in which this director finds most servers down, regardless of other observers.
     pub down: &'a BTreeSet<ServiceName>,
-    /// Other penalties, each with the fitness that it leaves.
-    pub penalties: &'a [(VipName, Fitness, String)],
+    /// The penalties that need no time to settle.
+    pub penalties: &'a [(VipName, Penalty)],
     /// True if another node is reachable.
     pub has_peers: bool,
 }
@@ -206,27 +207,19 @@ impl FitnessTracker {
             .lost
             .iter()
             .filter(|(service, _)| self.pools.get(service).is_some_and(|loss| loss.is_settled));
-        let of_pools = settled.filter_map(|(name, UnreachablePool { reached, servers })| {
-            let vip = &evidence.state.rules.services.get(name)?.vip;
-            let noun = if *servers == 1 { "server" } else { "servers" };
-            Some((
-                vip.clone(),
-                Fitness::share(*reached, *servers),
-                format!("reaches {reached} of {servers} {noun} of {name}"),
-            ))
+        let of_pools = settled.filter_map(|(name, &UnreachablePool { reached, servers })| {
+            let vip = evidence.state.rules.services.get(name)?.vip.clone();
+            Some((vip, Penalty::Unreachable { service: name.clone(), reached, servers }))
         });
-        let mut all: Vec<(VipName, Fitness, String)> =
-            of_pools.chain(evidence.penalties.iter().cloned()).collect();
-        all.retain(|(vip, fitness, _)| {
-            *fitness < Fitness::FULL && evidence.state.rules.vips.contains_key(vip)
+        let mut all: Penalties = of_pools.chain(evidence.penalties.iter().cloned()).collect();
+        all.retain(|(vip, penalty)| {
+            penalty.fitness() < Fitness::FULL && evidence.state.rules.vips.contains_key(vip)
         });
-        all.sort_by(|a, b| (&a.0, a.1).cmp(&(&b.0, b.1)));
+        all.sort_by_key(|(_, penalty)| penalty.fitness());
         let mut current = DegradedGroups::new();
-        for (vip, fitness, why) in all {
-            current
-                .entry(vip)
-                .and_modify(|entry| entry.reason += &format!("; {why}"))
-                .or_insert(Degraded { fitness, reason: why });
+        for (vip, penalty) in all {
+            let first = Degraded { fitness: penalty.fitness(), penalties: Vec::new() };
+            current.entry(vip).or_insert(first).penalties.push(penalty);
         }
         current
     }

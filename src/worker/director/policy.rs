@@ -21,20 +21,13 @@ use lvs_dataplane::{
 };
 use lvs_health::{TrackStates, fitness_by_group};
 use lvs_model::{
-    Degraded, DegradedGroups, Fitness, Holding, NodeName, Ownership, ServiceName, TimingProfile,
-    VipName, VipProbeReport,
+    DegradedGroups, Fitness, Holding, NodeName, Ownership, Penalties, Penalty, ServiceName,
+    TimingProfile, VipName, VipProbeReport,
     config::AgentConfig,
     state::{ClusterState, Target},
     verdict::{Leaderless, Observation, ObserverReports},
 };
 use std::collections::{BTreeMap, BTreeSet};
-
-/// Fitness of a director that would break open connections. At half, it still takes over from a
-/// director that reaches fewer than half of its servers.
-const UNSYNCED: Fitness = Fitness(500);
-
-/// A reason for reduced fitness, with the group that it affects and the fitness that it leaves.
-type Penalty = (VipName, Fitness, String);
 
 /// Everything that a director's decisions depend on.
 #[derive(Clone, Copy)]
@@ -58,9 +51,9 @@ pub struct PolicyInputs<'a> {
     pub resynced: &'a SyncRestarts,
     pub vip_probes: &'a VipProbeReport,
     /// The faults that keep this director from serving BGP groups.
-    pub bgp_faults: &'a [(VipName, Degraded)],
+    pub bgp_faults: &'a [(VipName, Penalty)],
     /// The groups that an interface's settings keep this director from announcing.
-    pub interface_faults: &'a [(VipName, Degraded)],
+    pub interface_faults: &'a [(VipName, Penalty)],
     pub restrictions: &'a [Restriction],
 }
 
@@ -193,37 +186,30 @@ impl Policy {
 }
 
 /// The reasons for reduced fitness other than unreachable servers.
-fn penalties(inputs: &PolicyInputs<'_>, is_first_sync_round: bool) -> Vec<Penalty> {
+fn penalties(inputs: &PolicyInputs<'_>, is_first_sync_round: bool) -> Penalties {
     let groups = &inputs.state.rules.vips;
     let mut penalties = Vec::new();
     for (vip, Unprogrammed { failed, services, why }) in inputs.report.unprogrammed.iter() {
-        let reason = format!("{failed} of {services} IPVS services could not be programmed: {why}");
-        let fitness = Fitness::share(services.saturating_sub(*failed), *services);
-        penalties.push((vip.clone(), fitness, reason));
+        let (failed, services, why) = (*failed, *services, why.clone());
+        penalties.push((vip.clone(), Penalty::Unprogrammed { failed, services, why }));
     }
     let suspicions = inputs.vip_probes.suspicions.iter();
     for (vip, suspicion) in suspicions.filter(|(_, suspicion)| suspicion.yields) {
-        let reason = format!("service {} fails through this director", suspicion.service);
-        penalties.push((vip.clone(), suspicion.fitness(), reason));
+        let (service, fitness) = (suspicion.service.clone(), suspicion.fitness());
+        penalties.push((vip.clone(), Penalty::ProbeFails { service, fitness }));
     }
-    for (vip, Degraded { fitness, reason }) in
-        [inputs.bgp_faults, inputs.interface_faults].into_iter().flatten()
-    {
-        penalties.push((vip.clone(), *fitness, reason.clone()));
-    }
+    penalties.extend(inputs.bgp_faults.iter().chain(inputs.interface_faults).cloned());
     for restriction in inputs.restrictions {
         let ruled_out = groups.values().filter(|group| restriction.rules_out(group));
-        penalties.extend(
-            ruled_out.map(|group| (group.name.clone(), Fitness::NONE, restriction.to_string())),
-        );
+        let penalty = Penalty::Restricted(restriction.to_string());
+        penalties.extend(ruled_out.map(|group| (group.name.clone(), penalty.clone())));
     }
     penalties.extend(fitness_by_group(&inputs.config.tracks, inputs.tracks, groups.values()));
     penalties.extend(inputs.units.penalties(&inputs.state.rules));
-    for vip in unsynced_groups(inputs, is_first_sync_round) {
-        penalties.push((vip, UNSYNCED, Degraded::UNSYNCED.to_owned()));
-    }
-    if let Some((fitness, reason)) = outdated(inputs.replica) {
-        penalties.extend(groups.keys().map(|vip| (vip.clone(), fitness, reason.to_owned())));
+    let unsynced = unsynced_groups(inputs, is_first_sync_round);
+    penalties.extend(unsynced.into_iter().map(|vip| (vip, Penalty::Unsynced)));
+    if let Some(penalty) = outdated(inputs.replica) {
+        penalties.extend(groups.keys().map(|vip| (vip.clone(), penalty.clone())));
     }
     penalties
 }
@@ -264,13 +250,11 @@ fn unsynced_groups(inputs: &PolicyInputs<'_>, is_first_sync_round: bool) -> Vec<
         .collect()
 }
 
-/// A director with an outdated configuration holds a VIP only as a last resort.
-fn outdated(replica: Replica) -> Option<(Fitness, &'static str)> {
+fn outdated(replica: Replica) -> Option<Penalty> {
     if replica.removed {
-        Some((Fitness::NONE, "removed from the cluster"))
+        Some(Penalty::Removed)
     } else {
-        (replica.info.behind || replica.info.differs)
-            .then_some((Fitness::LAST_RESORT, "its copy of the cluster state is out of date"))
+        (replica.info.behind || replica.info.differs).then_some(Penalty::Outdated)
     }
 }
 

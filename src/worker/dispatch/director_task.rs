@@ -32,7 +32,7 @@ use lvs_dataplane::{
 use lvs_events::VrrpPriorities;
 use lvs_health::TrackStates;
 use lvs_model::{
-    Degraded, DegradedGroups, HoldBlockers, Holding, NodeName, Ownership, Role, Roles,
+    DegradedGroups, HoldBlockers, Holding, NodeName, Ownership, Penalties, Role, Roles,
     TimingProfile, VipName, VipProbeReport,
     config::AgentConfig,
     state::{ClusterState, Target},
@@ -91,7 +91,7 @@ pub struct DirectorInputs {
     pub resynced: watch::Receiver<SyncRestarts>,
     pub vip_probes: watch::Receiver<VipProbeReport>,
     pub bgp: watch::Receiver<BgpReport>,
-    pub interface_faults: watch::Receiver<Vec<(VipName, Degraded)>>,
+    pub interface_faults: watch::Receiver<Penalties>,
     pub restrictions: Vec<Restriction>,
 }
 

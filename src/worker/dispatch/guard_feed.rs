@@ -103,7 +103,7 @@ impl GuardFeed {
         for (vip, entry) in degraded {
             let (from, to) = (before.get(vip).copied().unwrap_or(Fitness::FULL), entry.fitness);
             if from != to {
-                let why = &entry.reason;
+                let why = entry.reason();
                 tracing::warn!(%vip, %from, %to, why, "director is degraded for a VIP group");
             }
         }
@@ -137,8 +137,7 @@ mod tests {
             UnixStream::from_std(guard).unwrap(),
         );
         let web: VipName = "web".parse().unwrap();
-        let degraded =
-            [(web.clone(), Degraded { fitness: Fitness(500), reason: String::new() })].into();
+        let degraded = [(web.clone(), Degraded::reported(Fitness(500), ""))].into();
         GuardFeed::new(channel.handle.clone())
             .send_fitness_and_readiness(Some(&degraded), Some(true))
             .unwrap();

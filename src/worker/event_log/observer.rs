@@ -189,8 +189,9 @@ fn not_holding_reason(node: &NodeView, vip: &VipName) -> Option<String> {
         return Some("unreachable".to_owned());
     }
     let blocker = node.hold_blockers.get(vip).map(|why| why.to_string());
-    blocker
-        .or_else(|| node.degraded.get(vip).map(|degraded| format!("degraded: {}", degraded.reason)))
+    blocker.or_else(|| {
+        node.degraded.get(vip).map(|degraded| format!("degraded: {}", degraded.reason()))
+    })
 }
 
 #[cfg(test)]

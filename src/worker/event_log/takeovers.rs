@@ -250,7 +250,7 @@ impl Pending {
 fn stated_reason(from: &NodeName, node: &NodeView, vip: &VipName) -> Option<String> {
     let blocker = node.hold_blockers.get(vip).map(|why| format!("{from} is unavailable: {why}"));
     let by_hand = || node.moved_off.contains(vip).then(|| "an administrator moved it".to_owned());
-    let degraded = || Some(format!("{from} is degraded: {}", node.degraded.get(vip)?.reason));
+    let degraded = || Some(format!("{from} is degraded: {}", node.degraded.get(vip)?.reason()));
     blocker.or_else(by_hand).or_else(degraded)
 }
 

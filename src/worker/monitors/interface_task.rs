@@ -6,7 +6,7 @@ use super::routing_task::{Routing, RoutingFault};
 use crate::{condition_board::ConditionBoard, director::interfaces::look_up};
 use lvs_base::tasks::send_if_changed;
 use lvs_model::{
-    Degraded, Fitness, GroupMode, Problem, Severity, Subject, VipName, config::AgentConfig,
+    GroupMode, Penalties, Penalty, Problem, Severity, Subject, VipName, config::AgentConfig,
     state::ClusterState,
 };
 use std::{collections::BTreeSet, fs, sync::Arc, time::Duration};
@@ -110,9 +110,9 @@ fn problems(state: &ClusterState, config: &AgentConfig) -> BTreeSet<Unusable> {
 }
 
 /// The director stays a last resort, since the group's other addresses may work.
-fn fault(problem: &Unusable) -> (VipName, Degraded) {
-    let reason = format!("{} on {}", problem.obstacle, problem.interface);
-    (problem.group.clone(), Degraded { fitness: Fitness::LAST_RESORT, reason })
+fn fault(problem: &Unusable) -> (VipName, Penalty) {
+    let (interface, obstacle) = (problem.interface.clone(), problem.obstacle.to_string());
+    (problem.group.clone(), Penalty::Interface { interface, obstacle })
 }
 
 /// Runs until `shutdown`.
@@ -120,7 +120,7 @@ pub async fn run(
     config: Arc<AgentConfig>,
     state: watch::Receiver<Arc<ClusterState>>,
     board: ConditionBoard,
-    faults: watch::Sender<Vec<(VipName, Degraded)>>,
+    faults: watch::Sender<Penalties>,
     shutdown: CancellationToken,
 ) {
     let mut routing = Routing::default();
@@ -138,10 +138,7 @@ pub async fn run(
         let of_routing =
             if is_director { routing.faults(&current, &config).await } else { Vec::new() };
         let unrouted = of_routing.iter().filter_map(|fault| match fault {
-            RoutingFault::NoDefaultRoute(vip) => {
-                let reason = "its default route is gone".to_owned();
-                Some((vip.clone(), Degraded { fitness: Fitness::LAST_RESORT, reason }))
-            }
+            RoutingFault::NoDefaultRoute(vip) => Some((vip.clone(), Penalty::NoDefaultRoute)),
             RoutingFault::Filtered(_) => None,
         });
         let unusable = found.iter().filter(fails_over).map(fault);

@@ -3,7 +3,7 @@
 use super::StatusInput;
 use lvs_api::status::{DegradedDirector, Status};
 use lvs_base::clock::unix_ms;
-use lvs_model::{Degraded, VipGroup};
+use lvs_model::{Degraded, NodeName, VipGroup, VipName};
 use std::time::Duration;
 
 /// The longest normal time to copy the open connections: one round of IPVS sync (33 s), and the
@@ -14,9 +14,9 @@ const COPYING: Duration = Duration::from_secs(40);
 pub(super) fn directors(input: &StatusInput<'_>, group: &VipGroup) -> Vec<DegradedDirector> {
     let degraded = input.state.directors().filter_map(|node| {
         let peer = input.view.nodes.get(&node.name).filter(|peer| peer.live)?;
-        let Degraded { fitness, reason: why } = peer.degraded.get(&group.name)?;
-        let (node, why) = (node.name.clone(), why.clone());
-        Some(DegradedDirector { node, fitness: fitness.0, why, starting: false })
+        let degraded = peer.degraded.get(&group.name)?;
+        let (node, fitness, why) = (node.name.clone(), degraded.fitness.0, degraded.reason());
+        Some(DegradedDirector { node, fitness, why, starting: false })
     });
     degraded.collect()
 }
@@ -28,10 +28,17 @@ pub(super) fn mark_starting(input: &StatusInput<'_>, status: &mut Status) {
         condition.code == "director_less_fit" && condition.since_unix_ms >= earliest
     });
     for condition in recent {
-        let groups = status.vips.iter_mut().filter(|vip| vip.name.as_str() == condition.subject);
-        let directors = groups.flat_map(|vip| &mut vip.less_fit);
-        for director in directors.filter(|of| condition.node.as_ref() == Some(&of.node)) {
-            director.starting = director.why == Degraded::UNSYNCED;
+        for vip in status.vips.iter_mut().filter(|vip| vip.name.as_str() == condition.subject) {
+            let named =
+                vip.less_fit.iter_mut().find(|of| condition.node.as_ref() == Some(&of.node));
+            if let Some(director) = named {
+                director.starting = is_only_copying(input, &director.node, &vip.name);
+            }
         }
     }
+}
+
+pub(super) fn is_only_copying(input: &StatusInput<'_>, director: &NodeName, vip: &VipName) -> bool {
+    let degraded = input.view.nodes.get(director).and_then(|peer| peer.degraded.get(vip));
+    degraded.is_some_and(Degraded::is_only_copying)
 }

@@ -109,7 +109,7 @@ fn bgp_findings(me: &NodeName, own: &NodeView) -> Vec<Finding> {
     let eligible =
         own.announcements.iter().filter(|(_, route)| route.is_eligible && route.has_session);
     let of_groups = eligible.filter_map(|(vip, _)| {
-        let what = format!("degraded for VIP group {vip}: {}", own.degraded.get(vip)?.reason);
+        let what = format!("degraded for VIP group {vip}: {}", own.degraded.get(vip)?.reason());
         Some(Finding::new(me, what, format!("see `lvs-agent explain {vip}`")))
     });
     of_daemon.chain(of_groups).collect()

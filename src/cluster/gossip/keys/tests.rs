@@ -47,7 +47,7 @@ prop_compose! {
         };
         let obstacle = |(vip, held): (&String, &Option<_>)| Some((vip.parse().unwrap(), why.clone().filter(|_| held.is_none())?));
         let hold_blockers = held.iter().filter_map(obstacle).collect();
-        let less = |(fitness, why)| Degraded { fitness: Fitness(fitness), reason: why };
+        let less = |(fitness, why): (u16, String)| Degraded::reported(Fitness(fitness), &why);
         NodeState {
             hold_blockers,
             degraded: degraded.into_iter().map(|(vip, of)| (vip.parse().unwrap(), less(of))).collect(),

@@ -70,7 +70,7 @@ impl Cluster {
         let director = &mut self.directors[index];
         match event {
             Event::Fitness(fitness) => {
-                let degraded = Degraded { fitness: Fitness(fitness), reason: "a fault".to_owned() };
+                let degraded = Degraded::reported(Fitness(fitness), "a fault");
                 director.duty.degraded = (fitness < 1000).then_some(degraded);
             }
             Event::Ready(true) => director.duty.standing = Standing::Eligible,

@@ -42,12 +42,14 @@ impl Fixture {
     fn reported(&mut self, ms: u64) -> Option<(u16, String)> {
         let down = self.down.iter().chain(self.lost.keys()).cloned().collect();
         let (state, lost, has_peers) = (&self.state, &self.lost, self.has_peers);
-        let evidence = Evidence { state, lost, down: &down, penalties: &self.penalties, has_peers };
+        let penalty = |(vip, fitness, why)| (vip, Penalty::Tracks { fitness, why });
+        let penalties: Penalties = self.penalties.iter().cloned().map(penalty).collect();
+        let evidence = Evidence { state, lost, down: &down, penalties: &penalties, has_peers };
         self.fitness.step(&evidence, at_ms(ms));
         let reported = self.fitness.degraded().unwrap_or_default();
         reported
             .get(&name::<VipName>("front"))
-            .map(|degraded| (degraded.fitness.0, degraded.reason.clone()))
+            .map(|degraded| (degraded.fitness.0, degraded.reason()))
     }
 
     fn kept_pools(&self) -> usize {

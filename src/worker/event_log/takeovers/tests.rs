@@ -61,7 +61,7 @@ impl Director {
 fn every_kind_of_takeover_names_the_former_holders_state_once() {
     let released = d1(Holding::NotHeld);
     let hold_blockers = [(name("web"), "eth0 has no carrier".to_owned())].into();
-    let degraded = Degraded { fitness: Fitness(1), reason: "track uplink fails".to_owned() };
+    let degraded = Degraded::reported(Fitness(1), "track uplink fails");
     let degraded = [(name("web"), degraded)].into();
     let causes = [
         (NodeView { live: false, ..d1(HELD) }, "d1 is unreachable"),

@@ -1,8 +1,8 @@
 //! Problems of VIP groups: their holders, and the real servers that need their addresses.
 
-use crate::status::{StatusInput, warnings::warnings};
+use crate::status::{StatusInput, degraded::is_only_copying, warnings::warnings};
 use lvs_api::status::{DegradedDirector, MissingVip, VipMode, VipStatus};
-use lvs_model::{Degraded, NodeName, Problem, Severity, Subject, VipName, state::Warning};
+use lvs_model::{NodeName, Problem, Severity, Subject, VipName, state::Warning};
 use std::time::Duration;
 
 /// Covers a failover or an `apply`, during which the nodes' reports disagree for a moment.
@@ -148,11 +148,12 @@ pub(super) fn problems(input: &StatusInput<'_>, vips: &[VipStatus]) -> Vec<VipPr
             missing
                 .map(|missing| VipProblem::NotInPlace { group: group(), missing: missing.clone() }),
         );
-        problems.extend(vip.less_fit.iter().map(|director| match director.why.as_str() {
-            Degraded::UNSYNCED => {
+        problems.extend(vip.less_fit.iter().map(|director| {
+            if is_only_copying(input, &director.node, &vip.name) {
                 VipProblem::Copying { group: group(), node: director.node.clone() }
+            } else {
+                VipProblem::Degraded { group: group(), director: director.clone() }
             }
-            _ => VipProblem::Degraded { group: group(), director: director.clone() },
         }));
     }
     problems

@@ -2,13 +2,13 @@
 
 use super::*;
 use lvs_api::describe::starting;
-use lvs_model::{Degraded, Fitness};
+use lvs_model::{Degraded, Fitness, Penalty};
 
 #[test]
 fn degraded_director_is_listed_while_reachable() {
     let mut world = World::healthy();
     assert_eq!(world.vip().less_fit, []);
-    let degraded = |why: &str| Degraded { fitness: Fitness(333), reason: why.to_owned() };
+    let degraded = |why: &str| Degraded::reported(Fitness(333), why);
     world.node("d1").degraded = [
         (name("front"), degraded("reaches 1 of 3 servers of http")),
         (name("gone"), degraded("of no group")),
@@ -36,10 +36,10 @@ fn degraded_director_is_listed_while_reachable() {
 fn copying_standby_is_starting_for_a_while_and_stays_a_warning() {
     let mut world = World::healthy();
     let degrade = |world: &mut World, reason: String| {
-        let degraded = Degraded { fitness: Fitness(500), reason };
+        let degraded = Degraded::reported(Fitness(500), &reason);
         world.node("d2").degraded = [(name("front"), degraded)].into();
     };
-    degrade(&mut world, Degraded::UNSYNCED.to_owned());
+    degrade(&mut world, Penalty::Unsynced.to_string());
     assert_eq!(world.alarms(), ["warning director_less_fit front"]);
     let mut status = world.status();
     assert_eq!(starting(&status).unwrap(), "d2 is copying open connections (a few seconds)");
@@ -52,6 +52,6 @@ fn copying_standby_is_starting_for_a_while_and_stays_a_warning() {
     });
     assert_eq!(starting(&status), None);
 
-    degrade(&mut world, format!("{}; track uplink fails", Degraded::UNSYNCED));
+    degrade(&mut world, format!("{}; track uplink fails", Penalty::Unsynced));
     assert_eq!(starting(&world.status()), None);
 }

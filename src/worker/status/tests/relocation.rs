@@ -39,10 +39,7 @@ fn note_explains_why_group_is_not_on_preferred() {
         "an administrator moved it away: `lvs-agent switchover front --to d2` moves it back";
     assert_eq!((note(&world).as_str(), goes_to(&world)), (by_hand, vec![]));
     world.node("d2").moved_off.clear();
-    let degraded = Degraded {
-        fitness: Fitness(500),
-        reason: "open connections are not synced yet".to_owned(),
-    };
+    let degraded = Degraded::reported(Fitness(500), "open connections are not synced yet");
     world.node("d2").degraded.insert(name("front"), degraded);
     let unsynced = "fitness 500 of 1000, open connections are not synced yet";
     assert_eq!((note(&world).as_str(), goes_to(&world)), (unsynced, vec![]));
@@ -82,8 +79,7 @@ fn degraded_vrrp_master_yields_without_preempt() {
         moves.map(|it| format!("{}: {} -> {}", it.group, it.from, it.to)).collect()
     };
     assert_eq!(goes(&world), [""; 0], "the MASTER is healthy");
-    let degraded =
-        Degraded { fitness: Fitness(1), reason: "reaches 0 of 3 servers of http".to_owned() };
+    let degraded = Degraded::reported(Fitness(1), "reaches 0 of 3 servers of http");
     world.node("d1").degraded.insert(name("inner"), degraded.clone());
     assert_eq!(goes(&world), ["front: d1 -> d2"], "the other group moves along");
     world.node("d2").degraded.insert(name("front"), degraded);

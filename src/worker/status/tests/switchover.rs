@@ -54,8 +54,7 @@ fn group_goes_to_requested_or_available_director() {
 fn unavailable_or_degraded_target_is_refused() {
     let mut world = World::healthy();
     world.is_free("d2", "front");
-    let degraded =
-        Degraded { fitness: Fitness(333), reason: "reaches 1 of 3 servers of http".to_owned() };
+    let degraded = Degraded::reported(Fitness(333), "reaches 1 of 3 servers of http");
     world.node("d2").degraded.insert(name("front"), degraded);
     let refused = |world: &World, to| match world.moves(Some("front"), to) {
         Err(AdminError::Refused(why)) => why,

@@ -49,7 +49,7 @@ fn act_as_director(state: &mut NodeState) {
     state.holding.insert(front, Holding::Held { epoch: 9, since_unix_ms: 1 });
     state.holding.insert(back.clone(), Holding::NotHeld);
     state.hold_blockers.insert(back.clone(), "busy".to_owned());
-    state.degraded.insert(back.clone(), Degraded { fitness: Fitness(1), reason: "x".to_owned() });
+    state.degraded.insert(back.clone(), Degraded::reported(Fitness(1), "x"));
     state.moved_off.insert(back.clone());
     state.announcements.insert(back.clone(), Default::default());
     state.informed = true;
