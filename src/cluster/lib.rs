@@ -1,11 +1,13 @@
 //! Communication and membership between the nodes of a cluster.
 //!
 //! - [`gossip`] spreads each node's state and health check results (chitchat).
+//! - [`directors`] says who holds a VIP group, and who could take it.
 //! - [`rpc`] carries requests between nodes over mutual TLS.
 //! - [`raft`] replicates the cluster state and selects the voters (openraft).
 //! - [`members`] bootstraps a cluster, admits and removes nodes, and renews certificates.
 
 mod allowances;
+pub mod directors;
 pub mod gossip;
 pub mod members;
 mod overrides;

@@ -2,29 +2,14 @@
 //!
 //! The result is a pair of states, which are compared like those of `apply`.
 
+use lvs_cluster::directors::Directors;
 use lvs_cluster::gossip::ClusterView;
 use lvs_dataplane::reconcile::{RemovedPart, removed};
 use lvs_model::{
-    Holding, NodeName, RealServer, ServiceName, VipGroup, VipName, Weight,
+    NodeName, RealServer, ServiceName, VipGroup, VipName, Weight,
     state::{ClusterState, Command, RuleSet, Target},
 };
 use std::{collections::BTreeSet, net::IpAddr};
-
-/// The directors that could take the group now.
-pub fn could_hold(state: &ClusterState, view: &ClusterView, group: &VipGroup) -> Vec<NodeName> {
-    let could = |name: &NodeName| {
-        view.nodes.get(name).is_some_and(|node| {
-            let in_service = node.live && node.info.as_ref().is_some_and(|info| !info.withdrawn);
-            // A director that has just started has not reported on the group yet.
-            let free = matches!(
-                node.holding.get(&group.name),
-                Some(Holding::NotHeld | Holding::Backup { .. })
-            );
-            in_service && free && !node.hold_blockers.contains_key(&group.name)
-        })
-    };
-    state.directors().map(|node| &node.name).filter(|name| could(name)).cloned().collect()
-}
 
 /// The cluster before and after a change, each reduced to the servers that IPVS may use.
 pub struct Impact {
@@ -90,10 +75,10 @@ impl Impact {
     /// holds none.
     pub fn with_vips(mut self, view: &ClusterView, stopped: Option<&NodeName>) -> Self {
         let has_director = |state: &ClusterState, group: &VipGroup, except: Option<&NodeName>| {
-            let able = could_hold(state, view, group);
+            let able: Vec<_> = Directors::of(state, view).standbys(group).collect();
             let mut names = state.directors().map(|node| &node.name);
             names.any(|name| {
-                Some(name) != except && (able.contains(name) || view.holds(name, &group.name))
+                Some(name) != except && (able.contains(&name) || view.holds(name, &group.name))
             })
         };
         let groups = self.before.rules.vips.values().filter(|group| !group.is_external());

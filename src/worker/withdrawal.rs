@@ -1,10 +1,8 @@
 //! The effects of withdrawing a node from service.
 
+use lvs_cluster::directors::Unable;
 use lvs_cluster::gossip::{ClusterView, NodeInfo, NodeState, NodeView};
 use lvs_model::{NodeName, Role, config::AgentConfig, state::ClusterState};
-
-/// The reason that a withdrawn node gives for taking neither traffic nor VIPs.
-pub const WITHDRAWN: &str = "withdrawn by an administrator";
 
 /// Adjusts a withdrawn node's state: no VIP is ready, it takes none, and it has no health results.
 pub fn withdrawn(node_state: NodeState, state: &ClusterState, config: &AgentConfig) -> NodeState {
@@ -17,8 +15,8 @@ pub fn withdrawn(node_state: NodeState, state: &ClusterState, config: &AgentConf
     let directs = node_state.info.roles.has(Role::Director);
     let groups = state.rules.vips.keys().filter(|_| directs);
     NodeState {
-        in_place: served.map(|vip| (vip, Err(WITHDRAWN.to_owned()))).collect(),
-        hold_blockers: groups.map(|vip| (vip.clone(), WITHDRAWN.to_owned())).collect(),
+        in_place: served.map(|vip| (vip, Err(Unable::Withdrawn.to_string()))).collect(),
+        hold_blockers: groups.map(|vip| (vip.clone(), Unable::Withdrawn.to_string())).collect(),
         vip_probes: Default::default(),
         conditions: Vec::new(),
         informed: false,

@@ -4,7 +4,6 @@
 use crate::{
     lifecycle::member::Member,
     machine::{MachineQuery, MachineResponse},
-    neighbours::holders,
     status::warnings::warnings,
     verify::{active_directors, add_causes, service_states, with_services},
     vip_probe::Candidates,
@@ -15,6 +14,7 @@ use lvs_api::{
     verification::{Finding, Problem, Verification},
 };
 use lvs_base::tasks::blocking;
+use lvs_cluster::directors::Directors;
 use lvs_model::{
     Condition, Level, NodeName, Scope, Severity,
     state::{HISTORY_LEVEL, Warning},
@@ -99,7 +99,7 @@ pub(super) async fn probe_services(member: &Member) -> Result<ServiceProbes, Adm
     }
     let probers: BTreeSet<NodeName> = {
         let candidates = Candidates::of(&state, &view);
-        let held = holders(&state, &view);
+        let held = Directors::of(&state, &view).sole_holders();
         let probers = held.iter().flat_map(|(vip, holder)| candidates.probers(vip, holder.node));
         probers.map(|node| node.name.clone()).collect()
     };

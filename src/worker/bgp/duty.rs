@@ -1,11 +1,8 @@
 //! Decides whether this director may announce each BGP group.
 
-use crate::director::{
-    groups::{NOT_ALLOWED, in_maintenance},
-    policy::PolicyInputs,
-    readiness::not_ready_reason,
-};
+use crate::director::{policy::PolicyInputs, readiness::not_ready_reason};
 use lvs_base::clock::BootInstant;
+use lvs_cluster::directors::Unable;
 use lvs_dataplane::reconcile::{Decision, OutReason, Presence};
 use lvs_model::{
     Degraded, DegradedGroups, Fitness, GroupMode, Holding, Service, VipGroup, VipName,
@@ -133,15 +130,11 @@ impl DutyTracker {
 
 fn exclusion(inputs: &PolicyInputs<'_>, group: &VipGroup) -> Option<Standing> {
     let (state, me) = (inputs.state, &inputs.config.node);
-    if inputs.replica.removed || !state.is_director(me) {
-        Some(Standing::Excluded("it is no longer a director".to_owned()))
-    } else if state.is_local_server(me, &group.name) {
-        Some(Standing::Excluded("it is a real server of the group".to_owned()))
-    } else if !group.preference.allows(me) {
-        Some(Standing::Leaving(NOT_ALLOWED.to_owned()))
-    } else {
-        in_maintenance(state, me).map(Standing::Leaving)
-    }
+    let removed = inputs.replica.removed.then_some(Unable::NoDirector);
+    let unable = removed.or_else(|| Unable::by_state(state, me, group))?;
+    let can_forward = matches!(unable, Unable::NotAllowed | Unable::InMaintenance(_));
+    let why = unable.to_string();
+    Some(if can_forward { Standing::Leaving(why) } else { Standing::Excluded(why) })
 }
 
 fn advance(

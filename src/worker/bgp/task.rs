@@ -14,12 +14,13 @@ use super::{
     traffic::{Flow, Flows},
     traffic_task::{self, Offers},
 };
-use crate::{condition_board::ConditionBoard, withdrawal::WITHDRAWN};
+use crate::condition_board::ConditionBoard;
 use lvs_base::{
     clock::{BootClock, Clock},
     errors::with_sources,
     tasks::{blocking, send_if_changed, sleep_until_some},
 };
+use lvs_cluster::directors::{Directors, Unable};
 use lvs_cluster::gossip::ClusterView;
 use lvs_dataplane::kernel::io::{
     Arrivals, BgpAddresses, RouteChoice,
@@ -27,7 +28,7 @@ use lvs_dataplane::kernel::io::{
     bgp_addresses, set_bgp_addresses,
 };
 use lvs_model::{
-    Fitness, NodeName, Penalties, Penalty, VipName,
+    NodeName, Penalties, Penalty, VipName,
     bgp::{Announcement, Evidence, Route},
     config::AgentConfig,
     state::ClusterState,
@@ -240,7 +241,7 @@ impl Task {
     async fn update(&mut self, mut duties: Duties, phase: Phase, probes: &ForwardingReport) {
         if matches!(phase, Phase::Withdrawing | Phase::Withdrawn) {
             for duty in duties.values_mut() {
-                duty.standing = Standing::Excluded(WITHDRAWN.to_owned());
+                duty.standing = Standing::Excluded(Unable::Withdrawn.to_string());
             }
         }
         let answer = if duties.is_empty() { None } else { self.poll_daemon().await };
@@ -528,7 +529,7 @@ fn peers<'a>(
 ) -> Vec<Peer<'a>> {
     let directors = view.others(me).filter(|(node, _)| state.is_director(node));
     let peers = directors.filter_map(|(node, peer)| {
-        let fitness = peer.degraded.get(group).map_or(Fitness::FULL, |degraded| degraded.fitness);
+        let fitness = Directors::of(state, view).fitness(node, group);
         Some(Peer { node, announcement: peer.announcements.get(group)?, fitness })
     });
     peers.collect()

@@ -1,5 +1,6 @@
 //! Derives the VIP groups that the guard should compete for, and the reasons why it cannot.
 
+use lvs_cluster::directors::Unable;
 use lvs_dataplane::kernel::fence::Packets;
 use lvs_health::{TrackStates, priority_delta_of};
 use lvs_model::{
@@ -8,9 +9,6 @@ use lvs_model::{
 };
 use lvs_vip::guard::protocol::GroupSpec;
 use std::collections::{BTreeMap, BTreeSet};
-
-/// The reason that a director gives for a group whose `only` excludes it.
-pub const NOT_ALLOWED: &str = "not listed in the group's `only`";
 
 /// Returns every VIP group with its candidate directors, best first: the preferred ones, then the
 /// rest. Each group starts at a different director to spread the VIPs, except groups in one VRRP
@@ -48,10 +46,7 @@ pub fn group_specs(
                 .map(|instance| instance.priority_of(me, &named.collect::<Vec<_>>()));
             let priority = priority.unwrap_or_default();
             directors.sort_by_key(|(_, name)| group.preference.rank(name));
-            let may = |name: &NodeName| {
-                let is_server = group.mode.uses_bgp() && state.is_local_server(name, &group.name);
-                group.preference.allows(name) && !state.is_in_maintenance(name) && !is_server
-            };
+            let may = |name: &NodeName| Unable::by_state(state, name, group).is_none();
             let mut candidates: Vec<NodeId> =
                 directors.into_iter().filter(|(_, name)| may(name)).map(|(id, _)| id).collect();
             let mut group = group.with_interfaces(|configured| {
@@ -156,14 +151,12 @@ pub fn hold_blockers(
         .iter()
         .flat_map(|why| groups.iter().map(|spec| (spec.group.name.clone(), why.clone())));
     let others = groups.iter().filter(|spec| !spec.group.preference.allows(me));
-    let others = others.map(|spec| (spec.group.name.clone(), NOT_ALLOWED.to_owned()));
+    let others = others.map(|spec| (spec.group.name.clone(), Unable::NotAllowed.to_string()));
     // Later entries replace earlier ones, so the most specific cause wins.
     not_ready_reason.chain(from_guard).chain(lacking).chain(others).collect()
 }
 
 /// The reason to report if this director is in maintenance.
 pub fn in_maintenance(state: &ClusterState, me: &NodeName) -> Option<String> {
-    state
-        .is_in_maintenance(me)
-        .then(|| format!("in maintenance until `lvs-agent maintenance off {me}`"))
+    state.is_in_maintenance(me).then(|| Unable::InMaintenance(me).to_string())
 }

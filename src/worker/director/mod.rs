@@ -10,8 +10,6 @@ mod fitness;
 pub mod groups;
 pub mod interfaces;
 mod path_grace;
-#[cfg(test)]
-mod pinned_answers;
 pub mod policy;
 pub mod readiness;
 pub mod relocation_task;

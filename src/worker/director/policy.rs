@@ -11,6 +11,7 @@ use crate::{
     resources::{UnitStates, is_given_up},
 };
 use lvs_base::clock::BootInstant;
+use lvs_cluster::directors::Directors;
 use lvs_cluster::gossip::ClusterView;
 use lvs_dataplane::{
     kernel::io::Restriction,
@@ -100,7 +101,8 @@ impl Policy {
         self.first_sync_round.step(report.sync_starts, now);
         let (degraded, kept_whole) = self.step_fitness(inputs, now);
         let yielding = degraded.iter().flatten().filter(|(vip, entry)| {
-            let has_fitter = || has_fitter_director(state, view, &config.node, vip, entry.fitness);
+            let has_fitter =
+                || Directors::of(state, view).has_fitter(&config.node, vip, entry.fitness);
             !config.resources.is_empty()
                 && is_given_up(&state.rules, vip, entry.fitness, has_fitter)
         });
@@ -178,7 +180,7 @@ impl Policy {
         let others_do_better = |service: &ServiceName, pool: UnreachablePool| {
             let fitness = Fitness::share(pool.reached, pool.servers);
             let vip = state.rules.services.get(service).map(|service| &service.vip);
-            vip.is_some_and(|vip| has_fitter_director(state, view, me, vip, fitness))
+            vip.is_some_and(|vip| Directors::of(state, view).has_fitter(me, vip, fitness))
         };
         let kept = self.fitness.lost().filter(|(service, pool)| others_do_better(service, *pool));
         (self.fitness.degraded(), kept.map(|(service, _)| service.clone()).collect())
@@ -256,26 +258,4 @@ fn outdated(replica: Replica) -> Option<Penalty> {
     } else {
         (replica.info.behind || replica.info.differs).then_some(Penalty::Outdated)
     }
-}
-
-/// Returns true if another director with a higher fitness could take the group now.
-pub(super) fn has_fitter_director(
-    state: &ClusterState,
-    view: &ClusterView,
-    me: &NodeName,
-    group: &VipName,
-    fitness: Fitness,
-) -> bool {
-    view.nodes
-        .iter()
-        .filter(|(name, node)| *name != me && node.live && state.is_director(name))
-        .any(|(_, node)| {
-            let in_service = node.info.as_ref().is_some_and(|info| !info.withdrawn);
-            let theirs =
-                node.degraded.get(group).map_or(Fitness::FULL, |degraded| degraded.fitness);
-            // A director that has just started has not reported on the group yet.
-            let could_hold =
-                node.holding.contains_key(group) && !node.hold_blockers.contains_key(group);
-            in_service && (could_hold || node.announces(group)) && theirs > fitness
-        })
 }

@@ -128,7 +128,10 @@ fn prefer_orders_and_only_restricts_candidates() {
     assert_eq!(specs(&state), ["a: [n1, n2, n3]", "b: [n3, n1]"]);
     let specs = group_specs(&state, &name("d2"), &BTreeMap::new(), &BTreeSet::new());
     let reported = hold_blockers(&specs, &name("d2"), &BTreeSet::new(), HoldBlockers::new(), None);
-    assert_eq!(reported, [(name("b"), NOT_ALLOWED.to_owned())].into());
+    assert_eq!(
+        reported,
+        [(name("b"), lvs_cluster::directors::Unable::NotAllowed.to_string())].into()
+    );
 }
 
 #[test]
@@ -389,7 +392,7 @@ fn withdrawn_node_reports_all_vips_unavailable() {
     };
     let reported = withdrawn(node_state(&[Role::Director]), &state, &here);
     assert!(reported.info.withdrawn && !reported.informed);
-    let why = || WITHDRAWN.to_owned();
+    let why = || lvs_cluster::directors::Unable::Withdrawn.to_string();
     assert_eq!(reported.hold_blockers, [(name("a"), why()), (name("b"), why())].into());
     assert_eq!(
         reported.in_place,

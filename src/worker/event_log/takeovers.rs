@@ -1,8 +1,9 @@
 //! Works out from whom this director took over a VIP group, and why. Pure.
 
 use lvs_base::clock::BootInstant;
+use lvs_cluster::directors::Directors;
 use lvs_cluster::gossip::{ClusterView, NodeView};
-use lvs_model::{Event, EventKind, Holding, NodeName, Ownership, VipGroup, VipName};
+use lvs_model::{Event, EventKind, Holding, NodeName, Ownership, VipName, state::ClusterState};
 use std::{collections::BTreeMap, fmt, net::IpAddr, time::Duration};
 
 /// A group moves faster than gossip, so the cause is known only once gossip shows the former holder
@@ -71,7 +72,7 @@ pub struct TakeoverInput<'a> {
     pub me: &'a NodeName,
     pub ownership: &'a Ownership,
     pub view: &'a ClusterView,
-    pub vips: &'a BTreeMap<VipName, VipGroup>,
+    pub state: &'a ClusterState,
     pub now: BootInstant,
 }
 
@@ -157,11 +158,9 @@ impl Takeovers {
 impl Group {
     fn note_holder(&mut self, vip: &VipName, own: Holding, input: TakeoverInput<'_>) {
         let master = if let Holding::Backup { master, .. } = own { master } else { None };
-        let claims = input.view.others(input.me).filter_map(|(name, node)| {
-            node.holding.get(vip).filter(|of| of.is_held()).map(|holding| (holding.epoch(), name))
-        });
-        match (claims.max(), master) {
-            (Some((_, name)), _) => self.holder = Some(Holder::Director(name.clone())),
+        let directors = Directors::of(input.state, input.view);
+        match (directors.latest_holder_besides(input.me, vip), master) {
+            (Some(name), _) => self.holder = Some(Holder::Director(name.clone())),
             (None, Some(address)) if master != self.master => {
                 self.holder = Some(Holder::Router(address));
             }
@@ -219,9 +218,9 @@ impl Pending {
         from: &NodeName,
         node: &NodeView,
         vip: &VipName,
-        TakeoverInput { me, vips, .. }: TakeoverInput<'_>,
+        TakeoverInput { me, state, .. }: TakeoverInput<'_>,
     ) -> String {
-        let group = vips.get(vip);
+        let group = state.rules.vips.get(vip);
         if let Holding::Master { priority: own, .. } = self.holding {
             let preempts = group
                 .and_then(|of| of.vrrp.as_ref())

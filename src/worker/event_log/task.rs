@@ -58,8 +58,8 @@ pub async fn run(sources: EventSources, record: EventLog, shutdown: Cancellation
         let (gossip, held) =
             (view.borrow_and_update().clone(), ownership.borrow_and_update().clone());
         let taken = {
-            let vips = &state.borrow().rules.vips;
-            takeovers.step(TakeoverInput { me: &me, ownership: &held, view: &gossip, vips, now })
+            let state = &state.borrow().clone();
+            takeovers.step(TakeoverInput { me: &me, ownership: &held, view: &gossip, state, now })
         };
         for Takeover { vip, from, cause: why, .. } in &taken {
             if let Some(from) = from {

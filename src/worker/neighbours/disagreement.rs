@@ -1,7 +1,8 @@
 //! Derives conditions from neighbours' reports: address conflicts, unanswered VIPs and stale
 //! gateway entries.
 
-use super::lookup::{holders, owner};
+use super::lookup::owner;
+use lvs_cluster::directors::Directors;
 use lvs_cluster::gossip::{ClusterView, NodeView};
 use lvs_model::{
     Mac, NodeName, Problem, Severity, Subject, VipGroup, VipName, state::ClusterState,
@@ -58,7 +59,7 @@ pub fn disagreements(state: &ClusterState, view: &ClusterView) -> Vec<Disagreeme
     if reporters.is_empty() {
         return Vec::new();
     }
-    let holders = holders(state, view);
+    let holders = Directors::of(state, view).sole_holders();
     let held =
         state.rules.vips.values().filter_map(|group| Some((group, holders.get(&group.name)?.node)));
     let held: BTreeMap<IpAddr, (&VipName, &NodeName)> = held

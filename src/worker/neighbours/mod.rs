@@ -16,5 +16,5 @@ mod schedule;
 mod task;
 
 pub use io::own_cache::{forget_former_holders, forget_taken};
-pub use lookup::{Holder, holders, owner};
+pub use lookup::owner;
 pub use task::{NeighbourInputs, start};

@@ -1,6 +1,6 @@
 //! Chooses the members that probe a VIP: a few on its network that do not hold it.
 
-use super::lookup::{Holder, holders};
+use lvs_cluster::directors::Directors;
 use lvs_cluster::gossip::{ClusterView, NodeView};
 use lvs_dataplane::kernel::Family;
 use lvs_model::{
@@ -41,11 +41,12 @@ pub fn assignments(
     view: &ClusterView,
 ) -> BTreeMap<GroupPart, Assignment> {
     let Some(own) = view.nodes.get(me) else { return BTreeMap::new() };
-    let (known, one_interface) = (holders(state, view), state.rules.is_on_one_interface());
+    let (known, one_interface) =
+        (Directors::of(state, view).sole_holders(), state.rules.is_on_one_interface());
     let assignment = |group: &VipGroup, on: &str, family: Family| {
         let addresses: BTreeSet<IpAddr> =
             group.addresses_on(on).filter(|vip| Family::of(vip) == family).collect();
-        let Holder { node: holder, tenure } = *known.get(&group.name)?;
+        let (holder, tenure) = known.get(&group.name).map(|claim| (claim.node, claim.tenure()))?;
         let lans = view.nodes.get(holder)?.neighbours.lans.values();
         let expected: BTreeSet<Mac> = lans.map(|lan| lan.mac).chain(group.virtual_mac()).collect();
         if holder == me || addresses.is_empty() || expected.is_empty() {

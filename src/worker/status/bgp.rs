@@ -1,8 +1,8 @@
 //! Describes the directors of VIP groups that are announced by BGP.
 
 use super::{StatusInput, unheld::join_limited};
-use crate::withdrawal::WITHDRAWN;
 use lvs_api::status::{BgpDirector, VipMode, VipStatus};
+use lvs_cluster::directors::Unable;
 use lvs_model::{
     GroupMode, NodeName, VipGroup,
     bgp::{Announcement, Evidence, Route},
@@ -46,11 +46,11 @@ fn director(input: &StatusInput<'_>, group: &VipGroup, node: &NodeName) -> BgpDi
     let peer = input.view.nodes.get(node).filter(|peer| peer.live);
     let own = peer.and_then(|peer| peer.announcements.get(&group.name));
     let why = match (peer, own) {
-        (None, _) => Some("unreachable".to_owned()),
+        (None, _) => Some(Unable::Unreachable.to_string()),
         (Some(_), None) => {
             let is_withdrawn =
                 peer.and_then(|peer| peer.info.as_ref()).is_some_and(|info| info.withdrawn);
-            Some(if is_withdrawn { WITHDRAWN } else { "no report yet" }.to_owned())
+            Some(if is_withdrawn { Unable::Withdrawn } else { Unable::Unreported }.to_string())
         }
         (Some(_), Some(own)) => own.why.clone().or_else(|| obstacle(own).map(str::to_owned)),
     };
@@ -61,7 +61,10 @@ fn director(input: &StatusInput<'_>, group: &VipGroup, node: &NodeName) -> BgpDi
         evidence: own.map_or(Evidence::Pending, |own| own.evidence),
         draining: own.is_some_and(|own| own.is_draining),
         why,
-        excluded: !group.preference.allows(node) || input.state.is_local_server(node, &group.name),
+        excluded: matches!(
+            Unable::by_state(input.state, node, group),
+            Some(Unable::NotAllowed | Unable::OwnServer)
+        ),
     }
 }
 

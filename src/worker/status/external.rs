@@ -1,8 +1,8 @@
 //! Describes VIP groups whose addresses something else manages.
 
 use super::{StatusInput, unheld::join_limited};
-use crate::withdrawal::WITHDRAWN;
 use lvs_api::status::{VipMode, VipStatus};
+use lvs_cluster::directors::Unable;
 use lvs_model::NodeName;
 
 /// Every director in service has the group's services, so each counts as a holder.
@@ -10,8 +10,8 @@ pub(super) fn complete(input: &StatusInput<'_>, status: &mut VipStatus) {
     let obstacle = |name: &NodeName| {
         let peer = input.view.nodes.get(name).filter(|peer| peer.live);
         match peer.and_then(|peer| peer.info.as_ref()) {
-            None => Some("unreachable"),
-            Some(info) => info.withdrawn.then_some(WITHDRAWN),
+            None => Some(Unable::Unreachable),
+            Some(info) => info.withdrawn.then_some(Unable::Withdrawn),
         }
     };
     let directors = || input.state.directors().map(|node| &node.name);
@@ -19,7 +19,7 @@ pub(super) fn complete(input: &StatusInput<'_>, status: &mut VipStatus) {
     status.holders = directors().filter(|name| obstacle(name).is_none()).cloned().collect();
     status.could_hold = Some(status.holders.clone());
     status.cannot_hold =
-        directors().filter_map(|name| Some((name.clone(), obstacle(name)?.to_owned()))).collect();
+        directors().filter_map(|name| Some((name.clone(), obstacle(name)?.to_string()))).collect();
     let lines: Vec<String> =
         status.cannot_hold.iter().map(|(node, why)| format!("{node}: {why}")).collect();
     status.why_unheld = status.holders.is_empty().then(|| match lines.as_slice() {

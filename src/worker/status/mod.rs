@@ -21,13 +21,13 @@ mod vip_probe;
 mod vrrp;
 pub(crate) mod warnings;
 
-use crate::impact::could_hold;
 use lvs_api::status::{ClusterStatus, MissingVip, NodeStatus, Status, VipMode, VipStatus};
 use lvs_base::clock::unix_ms;
+use lvs_cluster::directors::{Claim, Directors};
 use lvs_cluster::{gossip::ClusterView, raft::RaftView};
 use lvs_dataplane::reconcile::ReconcileReport;
 use lvs_model::{
-    Condition, Holding, NodeId, NodeName, Roles, ServiceName, VipGroup,
+    Condition, NodeId, NodeName, Roles, ServiceName, VipGroup,
     state::{ClusterState, Target},
     verdict::Observation,
 };
@@ -55,6 +55,12 @@ pub struct StatusInput<'a> {
     pub unix_now: Duration,
     /// Limits the status to this service.
     pub service: Option<&'a ServiceName>,
+}
+
+impl<'a> StatusInput<'a> {
+    pub const fn directors(&self) -> Directors<'a> {
+        Directors::of(self.state, self.view)
+    }
 }
 
 /// The status of a member.
@@ -152,45 +158,24 @@ fn node_status(input: &StatusInput<'_>, name: &NodeName, id: NodeId) -> NodeStat
 }
 
 fn vip_status(input: &StatusInput<'_>, group: &VipGroup, has_one_interface: bool) -> VipStatus {
-    let live = input
-        .view
-        .nodes
-        .iter()
-        .filter(|(name, node)| node.live && input.state.nodes.contains_key(*name));
-    // A lease outranks a fallback claim, which has no epoch.
-    let mut claims: Vec<(Option<u64>, u64, &NodeName)> = live
-        .filter_map(|(name, node)| match node.holding.get(&group.name) {
-            Some(Holding::Held { epoch, since_unix_ms }) => {
-                Some((Some(*epoch), *since_unix_ms, name))
-            }
-            Some(Holding::Fallback { since_unix_ms } | Holding::Master { since_unix_ms, .. }) => {
-                Some((None, *since_unix_ms, name))
-            }
-            Some(Holding::Backup { .. } | Holding::NotHeld) | None => None,
-        })
-        .collect();
-    // The latest claim wins: the new holder's gossip may arrive before the former holder's.
-    claims.sort_by(|a, b| b.cmp(a));
-    // A later lease proves that earlier ones have ended. A director that receives nothing still
-    // sends heartbeats, but cannot retract its claim, because peers must request its changes.
-    let last_epoch = claims.first().and_then(|(epoch, ..)| *epoch);
-    claims.retain(|(epoch, ..)| epoch.is_none() || *epoch == last_epoch);
+    let directors = input.directors();
+    let claims = directors.claims(&group.name);
     let newest = claims.first();
     let (in_place, missing) = placement(input, group);
     let vrrp = vrrp::status(input, group);
     let mode = match newest {
         _ if vrrp.is_some() => VipMode::Vrrp,
-        Some((None, ..)) => VipMode::Fallback,
-        Some((Some(_), ..)) | None => VipMode::Lease,
+        Some(Claim { epoch: None, .. }) => VipMode::Fallback,
+        Some(_) | None => VipMode::Lease,
     };
     let is_elsewhere = vrrp.as_ref().is_some_and(|vrrp| vrrp.other_master.is_some());
-    let could_hold = could_hold(input.state, input.view, group);
+    let could_hold = directors.standbys(group).cloned().collect::<Vec<_>>();
     let moved_off = input
         .view
         .nodes
         .iter()
         .filter(|(_, node)| node.live && node.moved_off.contains(&group.name));
-    let network = newest.and_then(|(.., name)| input.view.nodes.get(*name)?.network.as_ref());
+    let network = newest.and_then(|claim| input.view.nodes.get(claim.node)?.network.as_ref());
     let local = |configured: &str| {
         network
             .map_or(configured, |of| of.local_interface(configured, has_one_interface))
@@ -203,10 +188,10 @@ fn vip_status(input: &StatusInput<'_>, group: &VipGroup, has_one_interface: bool
         interface: local(&group.interface),
         elsewhere: group.elsewhere.iter().map(|(address, on)| (*address, local(on))).collect(),
         mode,
-        holder: newest.map(|(_, _, name)| (*name).clone()),
-        holders: claims.iter().map(|(_, _, name)| (*name).clone()).collect(),
-        epoch: newest.and_then(|(epoch, ..)| *epoch),
-        held_ms: newest.map(|(_, since, _)| unix_ms(input.unix_now).saturating_sub(*since)),
+        holder: newest.map(|claim| claim.node.clone()),
+        holders: claims.iter().map(|claim| claim.node.clone()).collect(),
+        epoch: newest.and_then(|claim| claim.epoch),
+        held_ms: newest.map(|claim| unix_ms(input.unix_now).saturating_sub(claim.since_unix_ms)),
         why_unheld: (newest.is_none() && !is_elsewhere).then(|| unheld::why(input, group)),
         cannot_hold: unheld::cannot_hold(input, group, &could_hold),
         could_hold: Some(could_hold),

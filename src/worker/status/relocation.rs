@@ -1,10 +1,10 @@
 //! Decides which VIP groups move automatically, and explains why a group is not on its preferred
 //! director.
 
-use super::{StatusInput, conditions::note::Note, switchover::hindrance, warnings::holder};
-use crate::impact::could_hold;
+use super::{StatusInput, conditions::note::Note, switchover::hindrance};
 use lvs_api::status::{VipMode, VipStatus};
 use lvs_base::clock::BootInstant;
+use lvs_cluster::directors::Directors;
 use lvs_cluster::gossip::ClusterView;
 use lvs_model::{
     DurationText, Holding, NodeName, Preference, Rebalance, VipGroup, VipName, VrrpInstance,
@@ -54,14 +54,12 @@ pub fn placements(state: &ClusterState, view: &ClusterView) -> Vec<Placement> {
     let groups =
         state.rules.vips.values().filter(|group| all || group.preference.preempt_after.is_some());
     let placement = groups.filter_map(|group| {
-        let holder = holder(state, view, group)?;
+        let holder = Directors::of(state, view).latest_holder(&group.name)?;
         let holding = view.nodes.get(holder)?.holding.get(&group.name)?;
         let is_healthy = |name: &NodeName| {
             view.nodes.get(name).is_some_and(|node| !node.degraded.contains_key(&group.name))
         };
-        let others = could_hold(state, view, group).into_iter();
-        let others = others
-            .filter(|name| name != holder && is_healthy(name) && !state.is_in_maintenance(name));
+        let others = Directors::of(state, view).standbys(group).filter(|name| is_healthy(name));
         let is_moved_off = |name: &NodeName| {
             view.nodes.get(name).is_some_and(|node| node.moved_off.contains(&group.name))
         };
@@ -69,7 +67,7 @@ pub fn placements(state: &ClusterState, view: &ClusterView) -> Vec<Placement> {
             group: group.name.clone(),
             preference: group.preference.clone(),
             holder: holder.clone(),
-            others: others.map(|name| (name.clone(), is_moved_off(&name))).collect(),
+            others: others.map(|name| (name.clone(), is_moved_off(name))).collect(),
         })
     });
     placement.collect()
@@ -115,7 +113,7 @@ fn degraded_master_move(
     };
     // The first group of a sync group takes the others along.
     let is_first = together.first().is_some_and(|(name, _)| **name == group.name);
-    let holder = holder(state, view, group).filter(|_| is_first)?;
+    let holder = Directors::of(state, view).latest_holder(&group.name).filter(|_| is_first)?;
     let holding = |name: &NodeName| view.nodes.get(name)?.holding.get(&group.name);
     let is_healthy = |name: &NodeName| {
         let degraded = view.nodes.get(name).map(|node| &node.degraded);
@@ -127,10 +125,8 @@ fn degraded_master_move(
     if *priority == OWNER || is_healthy(holder) {
         return None;
     }
-    let others = could_hold(state, view, group)
-        .into_iter()
-        .filter(|name| is_healthy(name) && !state.is_in_maintenance(name));
-    let backups = others.filter_map(|name| match holding(&name)? {
+    let others = Directors::of(state, view).standbys(group).filter(|name| is_healthy(name));
+    let backups = others.filter_map(|name| match holding(name)? {
         Holding::Backup { priority, .. } => Some((*priority, name)),
         Holding::Held { .. }
         | Holding::Fallback { .. }
@@ -139,10 +135,10 @@ fn degraded_master_move(
     });
     // The BACKUP with the highest priority takes over first.
     let (_, to) = backups.max()?;
-    if together.iter().all(|(_, instance)| instance.preemption_of(&to) == Some(Duration::ZERO)) {
+    if together.iter().all(|(_, instance)| instance.preemption_of(to) == Some(Duration::ZERO)) {
         return None;
     }
-    let what = Move { group: group.name.clone(), from: holder.clone(), to };
+    let what = Move { group: group.name.clone(), from: holder.clone(), to: to.clone() };
     Some(WantedMove { what, after: DEGRADED_MASTER_DELAY, unless_moved: BTreeMap::new() })
 }
 

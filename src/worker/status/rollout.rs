@@ -2,6 +2,7 @@
 
 use crate::vip_probe::target;
 use lvs_api::{PendingPart, Rollout};
+use lvs_cluster::directors::Directors;
 use lvs_cluster::gossip::ClusterView;
 use lvs_model::{
     Holding, NodeRecord, Role,
@@ -18,8 +19,7 @@ pub fn rollout(state: &ClusterState, view: &ClusterView, revision: u64) -> Rollo
         Some(PendingPart { subject: format!("node {}", node.name), why })
     });
     let vips = state.rules.vips.values().filter(|group| {
-        let is_held =
-            view.nodes.iter().any(|(node, peer)| peer.live && view.holds(node, &group.name));
+        let is_held = Directors::of(state, view).latest_holder(&group.name).is_some();
         let is_announced = view.nodes.values().any(|peer| peer.live && peer.announces(&group.name));
         // The master of a VRRP group may be outside the cluster.
         let hears_master = view.nodes.values().filter(|peer| peer.live).any(|peer| {

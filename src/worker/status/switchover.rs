@@ -270,8 +270,7 @@ fn best(
 }
 
 fn fitness(input: &StatusInput<'_>, vip: &VipStatus, director: &NodeName) -> Fitness {
-    let node = input.view.nodes.get(director);
-    node.and_then(|node| node.degraded.get(&vip.name)).map_or(Fitness::FULL, |entry| entry.fitness)
+    input.directors().fitness(director, &vip.name)
 }
 
 /// The reason why a director is degraded or cannot take the group.

@@ -8,7 +8,7 @@ use lvs_api::status::ServerStatus;
 use lvs_cluster::gossip::{NodeInfo, NodeView};
 use lvs_dataplane::reconcile::{Decision, Presence};
 use lvs_model::{
-    Fingerprint, KeyId, Problem, Role, Secret, Severity,
+    Fingerprint, Holding, KeyId, Problem, Role, Secret, Severity,
     state::{
         Command, SecurityChange, Verdict,
         fixture::{self, host, joined, name, server_of, service, target, verdict_change},

@@ -54,19 +54,19 @@ pub(super) fn director_state(
     director: &NodeName,
     group: &VipGroup,
 ) -> String {
-    let Some(node) = input.view.nodes.get(director).filter(|node| node.live) else {
-        return "unreachable".to_owned();
-    };
-    match (node.holding.get(&group.name), node.hold_blockers.get(&group.name)) {
-        (_, Some(why)) => why.clone(),
-        (Some(Holding::Held { .. } | Holding::Fallback { .. } | Holding::Master { .. }), None) => {
-            "has just taken over".to_owned()
-        }
-        (Some(Holding::Backup { .. }), None) => "BACKUP, no MASTER seen yet".to_owned(),
-        (Some(Holding::NotHeld), None) if group.vrrp.is_some() => "VRRP not started yet".to_owned(),
-        (Some(Holding::NotHeld), None) => "requesting the lease".to_owned(),
-        (None, None) => "no report yet".to_owned(),
+    if let Some(unable) = input.directors().unable(director, group) {
+        return unable.to_string();
     }
+    let peer = input.view.nodes.get(director);
+    match peer.and_then(|peer| peer.holding.get(&group.name)) {
+        Some(Holding::Held { .. } | Holding::Fallback { .. } | Holding::Master { .. }) | None => {
+            "has just taken over"
+        }
+        Some(Holding::Backup { .. }) => "BACKUP, no MASTER seen yet",
+        Some(Holding::NotHeld) if group.vrrp.is_some() => "VRRP not started yet",
+        Some(Holding::NotHeld) => "requesting the lease",
+    }
+    .to_owned()
 }
 
 pub(super) fn join_limited(items: &[String], separator: &str) -> String {

@@ -4,10 +4,11 @@
 //! with the change, since the cluster may change between a client's `plan` and `apply`.
 
 use super::on_link::on_link;
+use lvs_cluster::directors::Directors;
 use lvs_cluster::gossip::{ClusterView, NodeView};
 use lvs_model::{
-    Check, CheckKind, ForwardMethod, Holding, NodeName, NodeNetwork, NodeRecord, Preference,
-    ProbeAddress, RealServer, Role, Service, ServiceName, VipGroup,
+    Check, CheckKind, ForwardMethod, NodeName, NodeNetwork, NodeRecord, Preference, ProbeAddress,
+    RealServer, Role, Service, ServiceName, VipGroup,
     config::{closest, mysql_port},
     ipvs::TIMEOUTS,
     state::{ClusterState, MAX_EXAMINED, MissingInterface, RuleSet, Warning},
@@ -76,25 +77,6 @@ pub fn warnings(rules: &RuleSet, state: &ClusterState, view: &ClusterView) -> Ve
     found
 }
 
-/// The holder of a group, according to the reachable nodes.
-pub fn holder<'a>(
-    state: &ClusterState,
-    view: &'a ClusterView,
-    group: &VipGroup,
-) -> Option<&'a NodeName> {
-    let members =
-        view.nodes.iter().filter(|(name, node)| node.live && state.nodes.contains_key(*name));
-    let claims = members.filter_map(|(name, node)| match node.holding.get(&group.name)? {
-        Holding::Held { epoch, since_unix_ms } => Some((*epoch, *since_unix_ms, name)),
-        Holding::Fallback { since_unix_ms } | Holding::Master { since_unix_ms, .. } => {
-            Some((0, *since_unix_ms, name))
-        }
-        Holding::Backup { .. } | Holding::NotHeld => None,
-    });
-    // The latest claim wins: the new holder's gossip may arrive before the former holder's.
-    claims.max().map(|(_, _, name)| name)
-}
-
 struct WarningInput<'a> {
     state: &'a ClusterState,
     view: &'a ClusterView,
@@ -137,7 +119,8 @@ impl<'a> WarningInput<'a> {
         if lacking.is_empty() {
             return None;
         }
-        let holder = holder(self.state, self.view, group)
+        let holder = Directors::of(self.state, self.view)
+            .latest_holder(&group.name)
             .filter(|holder| lacking.iter().any(|lacks| lacks.node == **holder));
         let (vip, holder, directors) = (group.name.clone(), holder.cloned(), lacking);
         Some(if having {

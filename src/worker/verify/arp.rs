@@ -1,7 +1,8 @@
 //! Compares the hosts that answer for a VIP with its holder.
 
-use crate::neighbours::{holders, owner};
+use crate::neighbours::owner;
 use lvs_api::verification::Finding;
+use lvs_cluster::directors::Directors;
 use lvs_cluster::gossip::ClusterView;
 use lvs_model::{Mac, NodeName, VipGroup, VipName, state::ClusterState};
 use std::{
@@ -18,7 +19,7 @@ pub fn groups_to_probe<'a>(
     state: &'a ClusterState,
     view: &ClusterView,
 ) -> Vec<&'a VipGroup> {
-    let holders = holders(state, view);
+    let holders = Directors::of(state, view).sole_holders();
     state
         .rules
         .vips
@@ -35,7 +36,10 @@ pub fn evaluate(
     group: &VipGroup,
     replies: &Replies,
 ) -> Vec<Finding> {
-    let holder = holders(state, view).get(&group.name).map(|holder| holder.node.clone());
+    let holder = Directors::of(state, view)
+        .sole_holders()
+        .get(&group.name)
+        .map(|holder| holder.node.clone());
     let expected: BTreeSet<Mac> = holder
         .iter()
         .filter_map(|node| view.nodes.get(node))

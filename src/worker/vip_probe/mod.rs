@@ -31,6 +31,4 @@ pub use outcome::{ConfirmedFailure, Doubt, Outcome, Outcomes, is_quiet};
 pub use plan::{ProbeMode, Unprobed, endpoints, healthy_servers, isolation_time, target};
 pub use probers::{Candidates, is_absent_prober, may_probe};
 pub use roster::Rosters;
-#[cfg(test)]
-pub(crate) use suspicion::{Situation, Suspicions};
 pub use task::{ProbeInputs, Probed, VipProber, run_holder, run_prober};

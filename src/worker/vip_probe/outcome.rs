@@ -5,7 +5,7 @@ use super::{
     probers::{Candidates, PROBING_LEVEL, can_probe, may_probe},
     roster::{Bits, Rosters},
 };
-use crate::neighbours::{Holder, holders};
+use lvs_cluster::directors::{Claim, Directors};
 use lvs_cluster::gossip::ClusterView;
 use lvs_model::{
     Caveat, Clients, HolderEvidence, Layer, NodeName, ProbeFailure, ProbeObstacle, Service,
@@ -86,7 +86,7 @@ pub struct Outcomes<'a> {
     state: &'a ClusterState,
     view: &'a ClusterView,
     rosters: &'a Rosters,
-    holders: BTreeMap<&'a VipName, Holder<'a>>,
+    holders: BTreeMap<&'a VipName, Claim<'a>>,
     reports: BTreeMap<&'a VipName, Vec<ProberReport<'a>>>,
     candidates: Candidates<'a>,
 }
@@ -94,7 +94,7 @@ pub struct Outcomes<'a> {
 impl<'a> Outcomes<'a> {
     /// `rosters` must belong to the configuration in `state`.
     pub fn new(state: &'a ClusterState, view: &'a ClusterView, rosters: &'a Rosters) -> Self {
-        let holders = holders(state, view);
+        let holders = Directors::of(state, view).sole_holders();
         let mut reports = BTreeMap::<_, Vec<_>>::new();
         for (node, peer) in view
             .nodes
@@ -102,7 +102,10 @@ impl<'a> Outcomes<'a> {
             .filter(|(node, peer)| can_probe(peer) && state.nodes.contains_key(*node))
         {
             for (vip, group) in &peer.vip_probes.groups {
-                if holders.get(vip) == Some(&Holder { node: &group.holder, tenure: group.tenure }) {
+                if holders
+                    .get(vip)
+                    .is_some_and(|of| (of.node, of.tenure()) == (&group.holder, group.tenure))
+                {
                     let passing = rosters
                         .group(vip)
                         .filter(|roster| roster.hash == group.roster)
@@ -133,7 +136,7 @@ impl<'a> Outcomes<'a> {
     }
 
     /// The active director of a group.
-    pub fn holder(&self, vip: &VipName) -> Option<Holder<'a>> {
+    pub fn holder(&self, vip: &VipName) -> Option<Claim<'a>> {
         self.holders.get(vip).copied()
     }
 

@@ -1,6 +1,6 @@
 //! Chooses the members that probe a VIP group. Pure.
 
-use crate::neighbours::holders;
+use lvs_cluster::directors::Directors;
 use lvs_cluster::gossip::{ClusterView, NodeView};
 use lvs_model::{
     ForwardMethod, Level, NodeName, NodeRecord, Role, Service, VipName, state::ClusterState,
@@ -78,7 +78,7 @@ pub fn may_probe(state: &ClusterState, node: &NodeRecord, service: &Service) -> 
 
 pub fn duties(me: &NodeName, state: &ClusterState, view: &ClusterView) -> Duties {
     let candidates = Candidates::of(state, view);
-    let mine = holders(state, view).into_iter().filter(|(vip, holder)| {
+    let mine = Directors::of(state, view).sole_holders().into_iter().filter(|(vip, holder)| {
         candidates.probers(vip, holder.node).iter().any(|node| node.name == *me)
     });
     mine.map(|(vip, holder)| {
@@ -86,7 +86,7 @@ pub fn duties(me: &NodeName, state: &ClusterState, view: &ClusterView) -> Duties
             .nodes
             .get(holder.node)
             .is_some_and(|peer| peer.informed && peer.revision >= state.revision);
-        (vip.clone(), Duty { holder: holder.node.clone(), tenure: holder.tenure, is_ready })
+        (vip.clone(), Duty { holder: holder.node.clone(), tenure: holder.tenure(), is_ready })
     })
     .collect()
 }

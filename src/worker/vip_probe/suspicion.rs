@@ -4,7 +4,7 @@
 //! or until the service passes through it again.
 
 use lvs_base::clock::BootInstant;
-use lvs_cluster::gossip::{ClusterView, NodeView};
+use lvs_cluster::{directors::Directors, gossip::ClusterView};
 use lvs_model::{NodeName, ServiceName, Suspicion, VipName, WorkingShare, state::ClusterState};
 use std::{collections::BTreeMap, time::Duration};
 
@@ -106,19 +106,13 @@ impl Suspicions {
         view: &ClusterView,
     ) -> BTreeMap<VipName, Suspicion> {
         let report = |(vip, record): (&VipName, &Record)| {
-            let may_do_better = |(node, peer): (&NodeName, &NodeView)| {
-                let can_hold = state.is_director(node)
-                    && !state.is_in_maintenance(node)
-                    && !peer.hold_blockers.contains_key(vip);
-                can_hold
-                    && peer
-                        .vip_probes
-                        .suspicions
-                        .get(vip)
-                        .is_none_or(|theirs| theirs.working > record.working)
+            let may_do_better = |other: &NodeName| {
+                let theirs = view.nodes.get(other).and_then(|of| of.vip_probes.suspicions.get(vip));
+                other != me && theirs.is_none_or(|theirs| theirs.working > record.working)
             };
-            let yields =
-                !record.holds || (record.lost_at.is_none() && view.others(me).any(may_do_better));
+            let group = state.rules.vips.get(vip);
+            let mut able = group.into_iter().flat_map(|of| Directors::of(state, view).able(of));
+            let yields = !record.holds || (record.lost_at.is_none() && able.any(may_do_better));
             (
                 vip.clone(),
                 Suspicion {
@@ -153,6 +147,7 @@ mod tests {
                 Suspicion { service: name("http"), working, yields: true, failed_retest: false },
             )
         });
+        node(&mut view, "d2").holding.insert(name("front"), lvs_model::Holding::NotHeld);
         node(&mut view, "d2").vip_probes.suspicions.extend(theirs);
         own.step(&name("front"), situation, START + Duration::from_secs(60 * minute));
         own.report(&name("d1"), &state, &view).get(&name("front")).map(|suspicion| suspicion.yields)

@@ -2,8 +2,8 @@
 
 use super::*;
 use lvs_model::{
-    Degraded, Fitness,
-    state::fixture::{host, name, vip},
+    Degraded, Fitness, VipGroup,
+    state::fixture::{cluster, host, name, vip},
 };
 
 const HELD: Holding = Holding::Held { epoch: 4, since_unix_ms: 100 };
@@ -42,11 +42,13 @@ impl Director {
     }
 
     fn events(&mut self, own: Holding, d1: NodeView, seconds: u64) -> Vec<Event> {
+        let mut state = cluster();
+        state.rules.vips = [(name("web"), self.group.clone())].into();
         let input = TakeoverInput {
             me: &name("d2"),
             ownership: &[(name("web"), own)].into(),
             view: &ClusterView { nodes: [(name("d1"), d1)].into() },
-            vips: &[(name("web"), self.group.clone())].into(),
+            state: &state,
             now: at(seconds),
         };
         self.takeovers.step(input).iter().filter_map(|of| of.event(input.me)).collect()

@@ -6,12 +6,12 @@ use crate::neighbours::{
     disagreement::{Disagreement, DisagreementKind, disagreements},
     gateway_caches::{Batch, BatchResults, CacheEntry, GatewayCaches, Held},
     io::echo,
-    lookup::tenure,
     partitions::Partitions,
     reannounce::Reannouncer,
 };
 use futures_util::StreamExt as _;
 use lvs_base::clock::{BootClock, Clock};
+use lvs_cluster::directors::Claim;
 use lvs_cluster::gossip::ClusterView;
 use lvs_dataplane::kernel::io::{gateways, own_ipv6_addresses};
 use lvs_model::{NeighbourReport, NodeName, VipGroup, VipName, state::ClusterState};
@@ -88,7 +88,7 @@ fn held(me: &NodeName, state: &ClusterState, view: &ClusterView) -> BTreeMap<Vip
     let Some(network) = &own.network else { return BTreeMap::new() };
     let one_interface = state.rules.is_on_one_interface();
     let held = |group: &VipGroup| {
-        let tenure = tenure(own.holding.get(&group.name)?)?;
+        let tenure = Claim::of(me, own.holding.get(&group.name)?)?.tenure();
         let interface = network.local_interface(&group.interface, one_interface).to_owned();
         // A cached virtual MAC is correct on whichever director holds the group.
         let virtual_mac = group.virtual_mac();

@@ -6,6 +6,7 @@ use crate::{
     vip_probe::{Outcome, Outcomes, ProbeMode, Rosters},
 };
 use lvs_api::status::VipStatus;
+use lvs_cluster::directors::Unable;
 use lvs_cluster::gossip::NodeView;
 use lvs_model::{
     IpPrefix, Lan, NodeName, Problem, Severity, Subject, VipGroup, VipName, state::join_abbreviated,
@@ -93,7 +94,6 @@ impl Problem for ReadinessProblem {
 struct Candidate<'a> {
     name: &'a NodeName,
     peer: &'a NodeView,
-    is_active: bool,
 }
 
 pub(super) fn problems(input: &StatusInput<'_>, vips: &[VipStatus]) -> Vec<ReadinessProblem> {
@@ -108,32 +108,30 @@ pub(super) fn problems(input: &StatusInput<'_>, vips: &[VipStatus]) -> Vec<Readi
     for vip in vips.iter().filter(|vip| vip.why_unheld.is_none() && !vip.mode.is_shared()) {
         let Some(group) = rules.vips.get(&vip.name) else { continue };
         let mut able = Vec::new();
-        for director in candidates(input, group) {
-            match director.peer.hold_blockers.get(&group.name).filter(|_| !director.is_active) {
-                Some(why) => problems.push(ReadinessProblem::StandbyUnable {
-                    group: group.name.clone(),
-                    node: director.name.clone(),
-                    why: why.clone(),
-                }),
-                None => able.push(director),
+        for name in input.state.directors().map(|node| &node.name) {
+            let Some(peer) = input.view.nodes.get(name) else { continue };
+            match input.directors().unable(name, group) {
+                Some(Unable::Blocked(why)) if !input.view.holds(name, &group.name) => {
+                    let (group, node, why) = (group.name.clone(), name.clone(), why.to_owned());
+                    problems.push(ReadinessProblem::StandbyUnable { group, node, why });
+                }
+                None | Some(Unable::Blocked(_) | Unable::Lagging | Unable::Unreported) => {
+                    able.push(Candidate { name, peer });
+                }
+                // It is not meant to hold the group, or another condition names it.
+                Some(
+                    Unable::NoDirector
+                    | Unable::Unreachable
+                    | Unable::Withdrawn
+                    | Unable::NotAllowed
+                    | Unable::OwnServer
+                    | Unable::InMaintenance(_),
+                ) => {}
             }
         }
         problems.extend(subnets.problems(input, group, &able));
     }
     problems
-}
-
-fn candidates<'a>(input: &StatusInput<'a>, group: &VipGroup) -> Vec<Candidate<'a>> {
-    let (state, view) = (input.state, input.view);
-    let names = state.directors().map(|node| &node.name);
-    let names =
-        names.filter(|name| group.preference.allows(name) && !state.is_in_maintenance(name));
-    let candidate = |name: &'a NodeName| {
-        let peer = view.nodes.get(name).filter(|peer| peer.live)?;
-        let is_active = view.holds(name, &group.name);
-        (!peer.info.as_ref()?.withdrawn).then_some(Candidate { name, peer, is_active })
-    };
-    names.filter_map(candidate).collect()
 }
 
 /// Compares VIPs with the networks of the directors' interfaces.

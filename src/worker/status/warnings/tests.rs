@@ -3,7 +3,7 @@
 use super::*;
 use lvs_cluster::gossip::{KeyInventory, NodeInfo};
 use lvs_model::{
-    ConnectionSync, Lan, Mac, NodeNetwork, Roles, Scheduler, Tunnel, TunnelChecksum,
+    ConnectionSync, Holding, Lan, Mac, NodeNetwork, Roles, Scheduler, Tunnel, TunnelChecksum,
     state::fixture::{cluster, host, joined, name, server_of, service, web},
 };
 

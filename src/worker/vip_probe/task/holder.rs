@@ -109,7 +109,7 @@ impl Director {
             outcomes
                 .holder(vip)
                 .filter(|holder| *holder.node == inputs.me)
-                .map(|holder| holder.tenure)
+                .map(|holder| holder.tenure())
         };
         let suspects = outcomes
             .suspect_services()
