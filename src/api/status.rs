@@ -25,7 +25,7 @@ use lvs_base::{
     clock::{BootClock, Clock, unix_ms},
 };
 use lvs_model::{
-    Condition, Fingerprint, KeyId, Labels, Level, NodeName, Problem, Roles, Scope, Severity,
+    Code, Condition, Fingerprint, KeyId, Labels, Level, NodeName, Problem, Roles, Scope, Severity,
     Subject, TrackName, TrackReport, VipName, ZoneName,
 };
 use schemars::JsonSchema;
@@ -197,11 +197,11 @@ impl fmt::Display for NoMember<'_> {
 }
 
 impl Problem for NoMember<'_> {
-    fn code(&self) -> &'static str {
+    fn code(&self) -> Code {
         if matches!(self.0, AdminError::NotInCluster) {
-            "not_in_cluster"
+            Code::NotInCluster
         } else {
-            "member_not_started"
+            Code::MemberNotStarted
         }
     }
 

@@ -3,7 +3,7 @@
 //! An alarm is a critical condition or an unreachable member. Each node keeps its own record in
 //! step with what it sees, also across restarts.
 
-use lvs_model::{Condition, Event, EventKind, NodeName, Severity};
+use lvs_model::{Code, Condition, Event, EventKind, NodeName, Severity};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -17,8 +17,6 @@ const SETTLE: Duration = Duration::from_secs(10);
 const MEMORY_MS: u64 = 24 * 3600 * 1000;
 /// A condition may outlast its cause by this long without paging, as a failed probe does.
 const AFTERMATH: Duration = Duration::from_secs(5);
-/// The code of the condition that names an unreachable member.
-pub(crate) const NODE_UNREACHABLE: &str = "node_unreachable";
 
 /// Identifies an alarm on all nodes: the family of its events, and their subject.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
@@ -237,7 +235,7 @@ impl Alarms {
         now: Duration,
     ) -> Option<Vec<Condition>> {
         conditions.retain(|condition| {
-            condition.code != NODE_UNREACHABLE
+            !condition.is(Code::NodeUnreachable)
                 || self.seen.contains_key(&AlarmKey::new(EventKind::NodeSilent, &condition.subject))
         });
         for condition in &mut conditions {
@@ -308,7 +306,7 @@ pub(crate) mod tests {
         let mut alarms = Alarms::new(name("d1"), &[]);
         let mut subjects = |second, silent: &[&str]| {
             let unreachable = |node: &&str| Condition {
-                code: NODE_UNREACHABLE.to_owned(),
+                code: Code::NodeUnreachable.name().to_owned(),
                 ..down(node, Severity::Warning, "")
             };
             let mut conditions = vec![down("http", Severity::Critical, "")];

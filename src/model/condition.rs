@@ -1,5 +1,11 @@
 //! Conditions: the problems and notes that `status`, `health` and events report.
 
+mod catalogue;
+mod relations;
+
+pub use catalogue::{Cause, Code};
+pub use relations::{Effect, Related, Topic};
+
 use super::name::{NodeName, ServerName, ServiceName, VipName};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -8,8 +14,7 @@ use std::{fmt, time::Duration};
 /// A typed problem or note. Its `Display` is the message: one sentence that states the fault and
 /// names its subject, without the fix.
 pub trait Problem: fmt::Display {
-    /// A stable `snake_case` name. Released codes never change; docs/conditions.md lists them.
-    fn code(&self) -> &'static str;
+    fn code(&self) -> Code;
 
     fn severity(&self) -> Severity;
 
@@ -141,7 +146,7 @@ impl Condition {
             Subject::Server(service, server) => (Scope::Server, format!("{service}/{server}")),
         };
         Self {
-            code: problem.code().to_owned(),
+            code: problem.code().name().to_owned(),
             severity: problem.severity(),
             scope,
             subject,
@@ -160,6 +165,15 @@ impl Condition {
     pub fn local(problem: &dyn Problem, node: &NodeName, now_unix_ms: u64) -> Self {
         let condition = Self::new(problem, node, now_unix_ms);
         Self { node: condition.node.or_else(|| Some(node.clone())), ..condition }
+    }
+
+    /// `None` for a code of a later release.
+    pub fn known_code(&self) -> Option<Code> {
+        Code::from_name(&self.code)
+    }
+
+    pub fn is(&self, code: Code) -> bool {
+        self.code == code.name()
     }
 
     /// Returns `CODE SUBJECT`. Conditions that differ only in their node share it.

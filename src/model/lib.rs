@@ -62,7 +62,10 @@ pub mod vrrp_router;
 
 pub use address_options::AddressOptions;
 pub use check::{Check, CheckKind, ProbeAddress, ProbeSource, http::StatusRange};
-pub use condition::{Condition, ConditionKey, Problem, Scope, Severity, Subject};
+pub use condition::{
+    Cause as ConditionCause, Code, Condition, ConditionKey, Effect, Problem, Related, Scope,
+    Severity, Subject, Topic,
+};
 pub use definitions::{Definitions, Keys, NamedPool, Selection, WrittenService};
 pub use duration::DurationText;
 pub use event::{Event, EventKind, KindSelector};

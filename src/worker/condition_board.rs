@@ -54,15 +54,15 @@ impl ConditionBoard {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use lvs_model::{Severity, Subject};
+    use lvs_model::{Code, Severity, Subject};
 
     #[derive(Debug, thiserror::Error)]
     #[error("the table is {0}% full")]
     struct Full(u8, u64);
 
     impl Problem for Full {
-        fn code(&self) -> &'static str {
-            "full"
+        fn code(&self) -> Code {
+            Code::ConntrackNearlyFull
         }
         fn severity(&self) -> Severity {
             Severity::Warning

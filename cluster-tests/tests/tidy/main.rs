@@ -1,6 +1,7 @@
 //! Checks the conventions of the repository that neither the compiler nor clippy can.
 
 mod circles;
+mod conditions;
 mod conventions;
 mod documents;
 mod scenarios;
@@ -97,19 +98,16 @@ fn no_circles_between_the_workers_modules() {
     );
 }
 
+/// `UPDATE_DOCS=1` rewrites the tables.
 #[test]
-fn every_condition_code_is_documented() {
+fn conditions_in_the_manual_match_the_catalogue() {
     let manual = read("docs/conditions.md");
-    let mut codes = Vec::new();
-    for source in sources(".rs").iter().filter(|source| source.path.starts_with("src/")) {
-        for method in source.production_code().split("fn code(&self) -> &'static str {").skip(1) {
-            let body = method.split("\n    }").next().unwrap_or_default();
-            codes.extend(body.split('"').skip(1).step_by(2).map(str::to_owned));
-        }
+    let generated = conditions::with_current_tables(&manual);
+    if std::env::var_os("UPDATE_DOCS").is_some() {
+        fs::write(repository_root().join("docs/conditions.md"), generated).unwrap();
+    } else {
+        assert!(manual == generated, "docs/conditions.md is stale: run `scripts/fix`");
     }
-    assert!(codes.len() > 40, "found only {codes:?}");
-    codes.retain(|code| !manual.contains(&format!("`{code}`")));
-    assert_none(codes.iter().map(|code| format!("{code} is missing from docs/conditions.md")));
 }
 
 #[test]

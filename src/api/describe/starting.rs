@@ -1,7 +1,7 @@
 //! Describes a cluster that is starting to serve.
 
 use crate::status::{Health, Status, VipStatus};
-use lvs_model::{Condition, Scope, state::join_abbreviated};
+use lvs_model::{Code, Condition, Scope, state::join_abbreviated};
 use std::collections::BTreeSet;
 
 /// Says what the cluster is waiting for, if that is all that is wrong with it. Any other warning,
@@ -13,7 +13,7 @@ pub fn starting(status: &Status) -> Option<String> {
     {
         return None;
     }
-    let new = status.conditions.iter().filter(|of| of.code == "service_starting");
+    let new = status.conditions.iter().filter(|of| of.is(Code::ServiceStarting));
     let new: Vec<&str> = new.map(|of| of.subject.as_str()).collect();
     let is_new = |vip: &VipStatus| {
         let mut services = status.services.iter().filter(|of| of.vip == vip.name).peekable();
@@ -37,6 +37,6 @@ fn is_copying(status: &Status, condition: &Condition) -> bool {
     let is_subject =
         |vip: &&VipStatus| condition.scope == Scope::Vip && vip.name.as_str() == condition.subject;
     let mut degraded = status.vips.iter().filter(is_subject).flat_map(|vip| &vip.less_fit);
-    condition.code == "director_less_fit"
+    condition.is(Code::DirectorLessFit)
         && degraded.any(|of| of.starting && condition.node.as_ref() == Some(&of.node))
 }

@@ -12,14 +12,14 @@ use super::{
     VerdictStatus, VipStatus,
 };
 use crate::describe::weight;
-use lvs_model::{Condition, Halt, NodeName, Role, Scope, Severity, VipName};
+use lvs_model::{Code, Condition, Halt, NodeName, Role, Scope, Severity, VipName};
 use schemars::JsonSchema;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The codes of cluster conditions that count the services and servers which are not named.
-const COUNTS: [&str; 4] =
-    ["service_down", "service_below_quorum", "server_down", "more_server_warnings"];
+const COUNTS: [Code; 4] =
+    [Code::ServiceDown, Code::ServiceBelowQuorum, Code::ServerDown, Code::MoreServerWarnings];
 
 /// How much attention something needs, the most first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, JsonSchema)]
@@ -208,7 +208,7 @@ impl<'a> Ratings<'a> {
 }
 
 fn is_count(condition: &Condition) -> bool {
-    condition.scope == Scope::Cluster && COUNTS.contains(&condition.code.as_str())
+    condition.scope == Scope::Cluster && COUNTS.into_iter().any(|code| condition.is(code))
 }
 
 fn server_nodes(service: &ServiceStatus) -> impl Iterator<Item = &str> {

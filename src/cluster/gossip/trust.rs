@@ -5,7 +5,8 @@
 use super::view::{ClusterView, NodeView};
 use lvs_base::{allowance::Allowance, clock::BootInstant};
 use lvs_model::{
-    Condition, Mac, NodeName, Scope, ServiceName, Severity, VipName, state::security::PeerKeys,
+    Code, Condition, Mac, NodeName, Scope, ServiceName, Severity, VipName,
+    state::security::PeerKeys,
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -22,7 +23,7 @@ const CLAIM_COST: Duration = Duration::from_secs(10);
 const CLAIM_BURST: Duration = CLAIM_COST.saturating_mul(128);
 const MAX_CODE_BYTES: usize = 64;
 /// The only condition of a node's own machine whose subject is a VIP group.
-const STRAY_VIP: &str = "stray_vip";
+const STRAY_VIP: Code = Code::StrayVip;
 
 /// The members, as the replicated state describes them.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -160,7 +161,7 @@ fn restrict(name: &NodeName, node: &mut NodeView) {
     conditions.retain(|condition| is_code(&condition.code));
     for condition in conditions {
         condition.node = Some(name.clone());
-        if condition.code != STRAY_VIP || condition.subject.parse::<VipName>().is_err() {
+        if !condition.is(STRAY_VIP) || condition.subject.parse::<VipName>().is_err() {
             (condition.scope, condition.subject) = (Scope::Node, name.to_string());
         }
     }

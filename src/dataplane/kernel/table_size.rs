@@ -3,7 +3,7 @@
 //! IPVS looks up every packet in a hash table of `2^conn_tab_bits` buckets. The module parameter
 //! is fixed at load time. Since Linux 7.1 the table grows on demand, with that size as its limit.
 
-use lvs_model::{Problem, Severity, Subject};
+use lvs_model::{Code, Problem, Severity, Subject};
 use std::fmt;
 
 /// The module parameter.
@@ -125,10 +125,10 @@ impl fmt::Display for TableProblem {
 }
 
 impl Problem for TableProblem {
-    fn code(&self) -> &'static str {
+    fn code(&self) -> Code {
         match self {
-            Self::IpvsOverloaded { .. } => "ipvs_table_overloaded",
-            Self::ConntrackNearlyFull { .. } => "conntrack_nearly_full",
+            Self::IpvsOverloaded { .. } => Code::IpvsTableOverloaded,
+            Self::ConntrackNearlyFull { .. } => Code::ConntrackNearlyFull,
         }
     }
 

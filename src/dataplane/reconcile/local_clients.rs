@@ -1,7 +1,7 @@
 //! The condition of a director whose kernel refuses the nftables table for local clients.
 
 use crate::kernel::{KernelState, settings::director::LOCAL_CLIENTS_REFUSED};
-use lvs_model::{Problem, Severity, Subject};
+use lvs_model::{Code, Problem, Severity, Subject};
 
 /// The kernel's refusal of the table.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -15,8 +15,8 @@ impl LocalClientsRefused {
 }
 
 impl Problem for LocalClientsRefused {
-    fn code(&self) -> &'static str {
-        "local_clients_unsupported"
+    fn code(&self) -> Code {
+        Code::LocalClientsUnsupported
     }
 
     /// Other clients are not affected.

@@ -1,7 +1,7 @@
 //! The conditions of a NAT server whose kernel lacks a feature that the return path needs.
 
 use crate::kernel::FilterLimit;
-use lvs_model::{Problem, Severity, Subject};
+use lvs_model::{Code, Problem, Severity, Subject};
 use std::fmt;
 
 /// A limit of the kernel that affects this node's NAT services.
@@ -28,10 +28,10 @@ impl fmt::Display for ReturnLimit {
 }
 
 impl Problem for ReturnLimit {
-    fn code(&self) -> &'static str {
+    fn code(&self) -> Code {
         match self.0 {
-            FilterLimit::NoNftables(_) => "nat_return_without_nftables",
-            FilterLimit::NoConntrack(_) => "nat_return_without_conntrack",
+            FilterLimit::NoNftables(_) => Code::NatReturnWithoutNftables,
+            FilterLimit::NoConntrack(_) => Code::NatReturnWithoutConntrack,
         }
     }
 

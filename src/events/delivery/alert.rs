@@ -4,8 +4,9 @@
 //! never gets its `server-up`, but its condition ends.
 
 use super::text::{event_headline, headline};
-use crate::alarms::NODE_UNREACHABLE;
-use lvs_model::{Condition, Event, EventKind, NodeName, NotifyTarget, Severity, short_digest};
+use lvs_model::{
+    Code, Condition, Event, EventKind, NodeName, NotifyTarget, Severity, short_digest,
+};
 use serde::{Deserialize, Serialize};
 
 /// The alert of an event without an end, such as a failover, fires for this long.
@@ -17,12 +18,6 @@ const MAX_KEY_BYTES: usize = 255;
 
 /// The events that mark the start and the end of a critical condition.
 const CRITICAL: [EventKind; 2] = [EventKind::ConditionRaised, EventKind::ConditionCleared];
-/// The codes of the warnings that have events of their own.
-const WARNINGS: [(&str, [EventKind; 2]); 3] = [
-    ("server_down", [EventKind::ServerDown, EventKind::ServerUp]),
-    ("service_below_quorum", [EventKind::ServiceShort, EventKind::ServiceRestored]),
-    (NODE_UNREACHABLE, [EventKind::NodeSilent, EventKind::NodeHeard]),
-];
 
 /// A fault that lasts for some time. All nodes derive the same labels for it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -53,10 +48,7 @@ impl Alert {
         let is_wanted = |condition: &&Condition| {
             let kinds = match condition.severity {
                 Severity::Critical => Some(CRITICAL),
-                Severity::Warning => WARNINGS
-                    .iter()
-                    .find(|(code, _)| *code == condition.code)
-                    .map(|(_, kinds)| *kinds),
+                Severity::Warning => condition.known_code().and_then(|code| code.entry().events),
                 Severity::Info => None,
             };
             kinds.into_iter().flatten().any(|kind| target.wants(kind))
@@ -84,7 +76,8 @@ impl Alert {
         events: impl DoubleEndedIterator<Item = &'a Event>,
     ) -> Vec<Self> {
         let has_condition = |kind| {
-            CRITICAL.contains(kind) || WARNINGS.iter().any(|(_, kinds)| kinds.contains(kind))
+            let mut own = Code::ALL.iter().filter_map(|code| code.entry().events);
+            CRITICAL.contains(kind) || own.any(|kinds| kinds.contains(kind))
         };
         let wanted = events.filter(|event| {
             !target.kinds.is_empty() && target.wants(event.kind) && !has_condition(&event.kind)

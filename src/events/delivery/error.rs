@@ -1,6 +1,6 @@
 //! Delivery errors, and the condition that reports them.
 
-use lvs_model::{Problem, Severity, Subject};
+use lvs_model::{Code, Problem, Severity, Subject};
 use std::time::Duration;
 
 /// A failed attempt. The reason contains no secrets.
@@ -37,8 +37,8 @@ pub struct NotifyFailed {
 }
 
 impl Problem for NotifyFailed {
-    fn code(&self) -> &'static str {
-        "notification_failed"
+    fn code(&self) -> Code {
+        Code::NotificationFailed
     }
 
     fn severity(&self) -> Severity {

@@ -4,7 +4,7 @@
 //! everything. The state says what clients get, so that the page can name what is down.
 
 use lvs_api::status::{Rating, Ratings, Rotation, ServerStatus, ServiceStatus, Status, VipStatus};
-use lvs_model::{Condition, Scope, Severity, VipName};
+use lvs_model::{Code, Condition, Scope, Severity, VipName};
 use serde::Serialize;
 use std::collections::BTreeMap;
 
@@ -97,7 +97,7 @@ impl<'a> Assessor<'a> {
         let problem = self.problems.get(&(Scope::Service, name));
         let own = if !servers().any(ServerStatus::is_usable) {
             by_pool(outage(tone), Some("no healthy server accepts connections"))
-        } else if problem.is_some_and(|of| of.code == "service_down") {
+        } else if problem.is_some_and(|of| of.is(Code::ServiceDown)) {
             Assessment { state: State::Down, ..own }
         } else if own.state == State::Failing {
             own

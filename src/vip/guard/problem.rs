@@ -1,6 +1,6 @@
 //! Problems that the guard finds with interfaces, clocks, the fence and VRRP.
 
-use lvs_model::{NodeId, Problem, Severity, Subject, VipName};
+use lvs_model::{Code, NodeId, Problem, Severity, Subject, VipName};
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 
@@ -55,17 +55,17 @@ pub enum GuardProblem {
 }
 
 impl Problem for GuardProblem {
-    fn code(&self) -> &'static str {
+    fn code(&self) -> Code {
         match self {
-            Self::InterfaceDown { .. } => "interface_down",
+            Self::InterfaceDown { .. } => Code::InterfaceDown,
             Self::StrayRemoved { .. } | Self::StrayReturns { .. } | Self::StrayStuck { .. } => {
-                "stray_vip"
+                Code::StrayVip
             }
-            Self::OwnClock { .. } | Self::PeerClock { .. } => "clock_rate",
-            Self::VrrpUnsent { .. } => "vrrp_send_failed",
-            Self::VrrpMismatch { .. } => "vrrp_mismatch",
-            Self::VrrpOtherId { .. } => "vrrp_other_router",
-            Self::FenceFallback { .. } => "fence_fallback",
+            Self::OwnClock { .. } | Self::PeerClock { .. } => Code::ClockRate,
+            Self::VrrpUnsent { .. } => Code::VrrpSendFailed,
+            Self::VrrpMismatch { .. } => Code::VrrpMismatch,
+            Self::VrrpOtherId { .. } => Code::VrrpOtherRouter,
+            Self::FenceFallback { .. } => Code::FenceFallback,
         }
     }
 

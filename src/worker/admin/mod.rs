@@ -68,7 +68,7 @@ pub struct Agent {
     worker: WorkerState,
     requests: mpsc::Sender<WorkerRequest>,
     /// Start times, by condition code, of the problems that last as long as this worker.
-    first_seen: Mutex<BTreeMap<&'static str, u64>>,
+    first_seen: Mutex<BTreeMap<lvs_model::Code, u64>>,
     /// The traffic counters of `/metrics`.
     totals: Arc<Mutex<status::totals::TrafficTotals>>,
 }

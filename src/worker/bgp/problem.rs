@@ -1,7 +1,7 @@
 //! The problems of a director's routing daemon, of its routes and of its interfaces for BGP.
 
 use super::{daemon::Obstacle, datagram::ROUTE_PORT};
-use lvs_model::{Problem, ServiceName, Severity, Subject, bgp::SERVING_INTERFACE};
+use lvs_model::{Code, Problem, ServiceName, Severity, Subject, bgp::SERVING_INTERFACE};
 use std::{collections::BTreeSet, fmt::Display, net::IpAddr};
 
 const MAX_LISTED: usize = 4;
@@ -56,18 +56,18 @@ fn joined(items: impl IntoIterator<Item = impl Display>) -> String {
 }
 
 impl Problem for BgpProblem {
-    fn code(&self) -> &'static str {
+    fn code(&self) -> Code {
         match self {
-            Self::DaemonDown | Self::DaemonStuck | Self::ZebraDown => "bgp_daemon_down",
-            Self::Unasked(_) => "bgp_daemon_unasked",
-            Self::NoSession | Self::SessionsDown(_) => "bgp_session_down",
-            Self::BfdDown(_) => "bgp_bfd_down",
-            Self::NoNeighbor(_) => "bgp_neighbor_missing",
-            Self::NotExported(_) => "bgp_route_missing",
-            Self::StillExported(_) => "bgp_route_stale",
-            Self::Unused(_) => "bgp_route_unused",
-            Self::ProbesBlocked(_) => "bgp_probes_blocked",
-            Self::Kernel(_) => "bgp_interfaces_failed",
+            Self::DaemonDown | Self::DaemonStuck | Self::ZebraDown => Code::BgpDaemonDown,
+            Self::Unasked(_) => Code::BgpDaemonUnasked,
+            Self::NoSession | Self::SessionsDown(_) => Code::BgpSessionDown,
+            Self::BfdDown(_) => Code::BgpBfdDown,
+            Self::NoNeighbor(_) => Code::BgpNeighborMissing,
+            Self::NotExported(_) => Code::BgpRouteMissing,
+            Self::StillExported(_) => Code::BgpRouteStale,
+            Self::Unused(_) => Code::BgpRouteUnused,
+            Self::ProbesBlocked(_) => Code::BgpProbesBlocked,
+            Self::Kernel(_) => Code::BgpInterfacesFailed,
         }
     }
 

@@ -1,7 +1,7 @@
 //! Uses beacons to decide whether connection sync reaches this director.
 
 use lvs_base::clock::BootInstant;
-use lvs_model::{NodeName, Problem, Severity, Subject};
+use lvs_model::{Code, NodeName, Problem, Severity, Subject};
 use std::{collections::BTreeMap, net::SocketAddr, time::Duration};
 
 /// Beacons are sent once a second, so ten in a row must be lost.
@@ -27,10 +27,10 @@ pub enum SyncProblem {
 }
 
 impl Problem for SyncProblem {
-    fn code(&self) -> &'static str {
+    fn code(&self) -> Code {
         match self {
-            Self::DaemonsDown => "sync_daemon_down",
-            Self::Silent { .. } => "sync_not_flowing",
+            Self::DaemonsDown => Code::SyncDaemonDown,
+            Self::Silent { .. } => Code::SyncNotFlowing,
         }
     }
 

@@ -8,7 +8,7 @@ pub mod task;
 use crate::impact::Impact;
 use lvs_base::clock::BootInstant;
 use lvs_model::{
-    NodeName, NodeRecord, Problem, Role, ServiceName, Severity, Subject,
+    Code, NodeName, NodeRecord, Problem, Role, ServiceName, Severity, Subject,
     state::{ClusterState, Command, FailureKind, Target, Verdict, join_abbreviated},
 };
 use std::{
@@ -41,10 +41,10 @@ enum Held {
 }
 
 impl Problem for Held {
-    fn code(&self) -> &'static str {
+    fn code(&self) -> Code {
         match self {
-            Self::Many(_) => "many_servers_silent",
-            Self::Single(_) => "silent_server_kept",
+            Self::Many(_) => Code::ManyServersSilent,
+            Self::Single(_) => Code::SilentServerKept,
         }
     }
 

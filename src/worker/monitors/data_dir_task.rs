@@ -3,7 +3,7 @@
 
 use crate::condition_board::ConditionBoard;
 use lvs_base::tasks::blocking;
-use lvs_model::{Problem, Severity, Subject};
+use lvs_model::{Code, Problem, Severity, Subject};
 use lvs_transport::files;
 use std::{path::PathBuf, time::Duration};
 use tokio::time::sleep;
@@ -16,8 +16,8 @@ const PERIOD: Duration = Duration::from_secs(10);
 struct DataDeleted(PathBuf);
 
 impl Problem for DataDeleted {
-    fn code(&self) -> &'static str {
-        "data_deleted"
+    fn code(&self) -> Code {
+        Code::DataDeleted
     }
 
     fn severity(&self) -> Severity {

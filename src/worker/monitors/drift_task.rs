@@ -4,7 +4,7 @@
 use crate::condition_board::ConditionBoard;
 use lvs_base::clock::{BootClock, BootInstant, Clock};
 use lvs_dataplane::reconcile::{Drift, ReconcileReport};
-use lvs_model::{Problem, Severity, Subject};
+use lvs_model::{Code, Problem, Severity, Subject};
 use std::time::Duration;
 use tokio::{sync::watch, time::sleep};
 use tokio_util::sync::CancellationToken;
@@ -22,8 +22,8 @@ const QUIET: Duration = Duration::from_secs(40);
 struct Contested(String);
 
 impl Problem for Contested {
-    fn code(&self) -> &'static str {
-        "kernel_contested"
+    fn code(&self) -> Code {
+        Code::KernelContested
     }
 
     fn severity(&self) -> Severity {

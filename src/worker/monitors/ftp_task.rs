@@ -4,7 +4,7 @@
 
 use crate::machine::Machine;
 use lvs_model::{
-    ForwardMethod, Listener, Problem, Protocol, Service, ServiceName, Severity, Subject,
+    Code, ForwardMethod, Listener, Problem, Protocol, Service, ServiceName, Severity, Subject,
 };
 use std::{fs, time::Duration};
 use tokio::time::sleep;
@@ -23,8 +23,8 @@ struct HelperMissing {
 }
 
 impl Problem for HelperMissing {
-    fn code(&self) -> &'static str {
-        "ftp_helper_missing"
+    fn code(&self) -> Code {
+        Code::FtpHelperMissing
     }
 
     fn severity(&self) -> Severity {

@@ -6,7 +6,7 @@ use super::routing_task::{Routing, RoutingFault};
 use crate::{condition_board::ConditionBoard, director::interfaces::look_up};
 use lvs_base::tasks::send_if_changed;
 use lvs_model::{
-    GroupMode, Penalties, Penalty, Problem, Severity, Subject, VipName, config::AgentConfig,
+    Code, GroupMode, Penalties, Penalty, Problem, Severity, Subject, VipName, config::AgentConfig,
     state::ClusterState,
 };
 use std::{collections::BTreeSet, fs, sync::Arc, time::Duration};
@@ -39,8 +39,8 @@ struct Unusable {
 }
 
 impl Problem for Unusable {
-    fn code(&self) -> &'static str {
-        "interface_unusable"
+    fn code(&self) -> Code {
+        Code::InterfaceUnusable
     }
 
     fn severity(&self) -> Severity {

@@ -9,7 +9,7 @@ use lvs_dataplane::kernel::{
     ServiceKey,
     io::{Firewall, Ipvs},
 };
-use lvs_model::{Listener, Problem, ServiceName, Severity, Subject};
+use lvs_model::{Code, Listener, Problem, ServiceName, Severity, Subject};
 use std::{collections::BTreeSet, time::Duration};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
@@ -26,8 +26,8 @@ struct MarkRuleMissing {
 }
 
 impl Problem for MarkRuleMissing {
-    fn code(&self) -> &'static str {
-        "mark_rule_missing"
+    fn code(&self) -> Code {
+        Code::MarkRuleMissing
     }
 
     fn severity(&self) -> Severity {

@@ -4,7 +4,9 @@
 use crate::director::interfaces::look_up;
 use lvs_dataplane::kernel::io::address::Addresses;
 use lvs_health::path_probe::address_towards;
-use lvs_model::{Problem, Severity, Subject, VipName, config::AgentConfig, state::ClusterState};
+use lvs_model::{
+    Code, Problem, Severity, Subject, VipName, config::AgentConfig, state::ClusterState,
+};
 use std::{
     collections::BTreeSet,
     fs::{self, File},
@@ -30,10 +32,10 @@ pub(super) enum RoutingFault {
 }
 
 impl Problem for RoutingFault {
-    fn code(&self) -> &'static str {
+    fn code(&self) -> Code {
         match self {
-            Self::NoDefaultRoute(_) => "default_route_lost",
-            Self::Filtered(_) => "clients_filtered",
+            Self::NoDefaultRoute(_) => Code::DefaultRouteLost,
+            Self::Filtered(_) => Code::ClientsFiltered,
         }
     }
 

@@ -8,7 +8,7 @@
 use lvs_cluster::gossip::ClusterView;
 use lvs_dataplane::kernel::{Connection, Counters, Timeouts};
 use lvs_model::{
-    Listener, Problem, Protocol, Service, ServiceName, Severity, Subject, VipName,
+    Code, Listener, Problem, Protocol, Service, ServiceName, Severity, Subject, VipName,
     state::ClusterState,
 };
 use std::{
@@ -41,8 +41,8 @@ pub fn may_stall(before: &Counters, now: &Counters) -> bool {
 pub struct Stall(pub ServiceName);
 
 impl Problem for Stall {
-    fn code(&self) -> &'static str {
-        "connections_stall"
+    fn code(&self) -> Code {
+        Code::ConnectionsStall
     }
 
     fn severity(&self) -> Severity {

@@ -8,7 +8,7 @@ use lvs_dataplane::{
     kernel::{DestKey, ListedDest, ListedService, ServiceKey, io::Ipvs},
     reconcile::listed_services,
 };
-use lvs_model::{Problem, Service, ServiceName, Severity, Subject};
+use lvs_model::{Code, Problem, Service, ServiceName, Severity, Subject};
 use std::{collections::BTreeSet, time::Duration};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
@@ -20,8 +20,8 @@ const PERIOD: Duration = Duration::from_secs(3);
 struct ServiceFull(ServiceName);
 
 impl Problem for ServiceFull {
-    fn code(&self) -> &'static str {
-        "service_full"
+    fn code(&self) -> Code {
+        Code::ServiceFull
     }
 
     fn severity(&self) -> Severity {

@@ -2,7 +2,7 @@
 
 use crate::condition_board::ConditionBoard;
 use lvs_health::{TrackState, TrackStates, priority_delta_of};
-use lvs_model::{Problem, Severity, Subject, Track, TrackHealth, TrackName, TrackReport};
+use lvs_model::{Code, Problem, Severity, Subject, Track, TrackHealth, TrackName, TrackReport};
 use std::{collections::BTreeMap, sync::Arc};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -16,8 +16,8 @@ enum TrackProblem {
 }
 
 impl Problem for TrackProblem {
-    fn code(&self) -> &'static str {
-        "track_failing"
+    fn code(&self) -> Code {
+        Code::TrackFailing
     }
 
     fn severity(&self) -> Severity {

@@ -5,7 +5,7 @@ use super::lookup::owner;
 use lvs_cluster::directors::Directors;
 use lvs_cluster::gossip::{ClusterView, NodeView};
 use lvs_model::{
-    Mac, NodeName, Problem, Severity, Subject, VipGroup, VipName, state::ClusterState,
+    Code, Mac, NodeName, Problem, Severity, Subject, VipGroup, VipName, state::ClusterState,
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -129,11 +129,11 @@ fn classify(
 }
 
 impl Problem for Disagreement {
-    fn code(&self) -> &'static str {
+    fn code(&self) -> Code {
         match self.kind {
-            DisagreementKind::OtherHost { .. } => "vip_address_conflict",
-            DisagreementKind::Unanswered => "vip_unanswered",
-            DisagreementKind::StaleGateway(_) => "gateway_entry_stale",
+            DisagreementKind::OtherHost { .. } => Code::VipAddressConflict,
+            DisagreementKind::Unanswered => Code::VipUnanswered,
+            DisagreementKind::StaleGateway(_) => Code::GatewayEntryStale,
         }
     }
 

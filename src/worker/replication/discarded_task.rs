@@ -4,7 +4,7 @@ use crate::condition_board::ConditionBoard;
 use lvs_base::{errors::with_sources, tasks::blocking};
 use lvs_cluster::raft::Discarded;
 use lvs_model::{
-    Problem, Severity, Subject,
+    Code, Problem, Severity, Subject,
     state::{ClusterState, join_abbreviated},
 };
 use std::{
@@ -46,8 +46,8 @@ impl ChangesDiscarded {
 }
 
 impl Problem for ChangesDiscarded {
-    fn code(&self) -> &'static str {
-        "changes_discarded"
+    fn code(&self) -> Code {
+        Code::ChangesDiscarded
     }
 
     fn severity(&self) -> Severity {

@@ -3,7 +3,7 @@
 use super::StatusInput;
 use lvs_api::status::{DegradedDirector, Status};
 use lvs_base::clock::unix_ms;
-use lvs_model::{Degraded, NodeName, VipGroup, VipName};
+use lvs_model::{Code, Degraded, NodeName, VipGroup, VipName};
 use std::time::Duration;
 
 /// The longest normal time to copy the open connections: one round of IPVS sync (33 s), and the
@@ -25,7 +25,7 @@ pub(super) fn directors(input: &StatusInput<'_>, group: &VipGroup) -> Vec<Degrad
 pub(super) fn mark_starting(input: &StatusInput<'_>, status: &mut Status) {
     let earliest = unix_ms(input.unix_now.saturating_sub(COPYING));
     let recent = status.conditions.iter().filter(|condition| {
-        condition.code == "director_less_fit" && condition.since_unix_ms >= earliest
+        condition.is(Code::DirectorLessFit) && condition.since_unix_ms >= earliest
     });
     for condition in recent {
         for vip in status.vips.iter_mut().filter(|vip| vip.name.as_str() == condition.subject) {

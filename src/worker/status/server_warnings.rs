@@ -5,7 +5,8 @@
 use super::StatusInput;
 use lvs_dataplane::reconcile::takes_new;
 use lvs_model::{
-    Check, CheckKind, ForwardMethod, NodeName, Problem, Service, ServiceName, Severity, Subject,
+    Check, CheckKind, Code, ForwardMethod, NodeName, Problem, Service, ServiceName, Severity,
+    Subject,
     check::steps::{Step, Transport},
     state::{Target, Verdict, join_abbreviated},
     verdict::{
@@ -202,14 +203,14 @@ pub(super) enum ServerWarning {
 }
 
 impl Problem for ServerWarning {
-    fn code(&self) -> &'static str {
+    fn code(&self) -> Code {
         match self {
-            Self::Certificate { .. } => "server_certificate_expiring",
-            Self::NoReturnPath { .. } => "nat_no_return_path",
-            Self::Unchecked { .. } => "check_cannot_run",
-            Self::Silent { .. } => "check_passes_in_silence",
-            Self::WrongAddress { .. } => "server_not_listening",
-            Self::More(_) => "more_server_warnings",
+            Self::Certificate { .. } => Code::ServerCertificateExpiring,
+            Self::NoReturnPath { .. } => Code::NatNoReturnPath,
+            Self::Unchecked { .. } => Code::CheckCannotRun,
+            Self::Silent { .. } => Code::CheckPassesInSilence,
+            Self::WrongAddress { .. } => Code::ServerNotListening,
+            Self::More(_) => Code::MoreServerWarnings,
         }
     }
 

@@ -443,7 +443,10 @@ fn hidden_fault_needs_the_operator() {
     let mut world = World::healthy();
     world.report.hidden_fault = Some("new connections may hang".to_owned());
     let problem = world.with_input(super::conditions::node::kernel_problem).unwrap();
-    assert_eq!((problem.code(), problem.severity()), ("kernel_not_programmed", Severity::Warning));
+    assert_eq!(
+        (problem.code().name(), problem.severity()),
+        ("kernel_not_programmed", Severity::Warning)
+    );
     assert!(problem.fix().starts_with("run `lvs-agent disable`"), "{}", problem.fix());
 }
 

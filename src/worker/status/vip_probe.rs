@@ -8,7 +8,7 @@ use crate::vip_probe::{
 use lvs_api::status::{ServiceStatus, VipProbeState, VipProbeStatus};
 use lvs_cluster::gossip::ClusterView;
 use lvs_model::{
-    Layer, NodeName, ProbeFailure, ProbeObstacle, Problem, ServerName, Service, ServiceName,
+    Code, Layer, NodeName, ProbeFailure, ProbeObstacle, Problem, ServerName, Service, ServiceName,
     Severity, Subject, VipName,
     shared::Shared,
     state::{ClusterState, join_abbreviated},
@@ -139,20 +139,20 @@ impl fmt::Display for VipProbeProblem {
 }
 
 impl Problem for VipProbeProblem {
-    fn code(&self) -> &'static str {
+    fn code(&self) -> Code {
         match self {
-            Self::Fails { doubt: None, .. } => "vip_probe_failed",
-            Self::Fails { doubt: Some(Doubt::Disputed), .. } => "vip_probe_disputed",
+            Self::Fails { doubt: None, .. } => Code::VipProbeFailed,
+            Self::Fails { doubt: Some(Doubt::Disputed), .. } => Code::VipProbeDisputed,
             Self::Fails {
                 doubt: Some(Doubt::ClientsServed | Doubt::SingledOut | Doubt::TurnedAway),
                 ..
-            } => "vip_probe_blocked",
-            Self::Fails { doubt: Some(Doubt::NeverPassed), .. } => "vip_probe_never_passed",
-            Self::Partial { .. } => "vip_probe_partial",
-            Self::Suspected { .. } => "director_suspected",
-            Self::Slowed { .. } => "vip_probe_slowed",
-            Self::Unprobed { .. } => "service_unprobed",
-            Self::CheckBlocked { .. } => "check_blocked",
+            } => Code::VipProbeBlocked,
+            Self::Fails { doubt: Some(Doubt::NeverPassed), .. } => Code::VipProbeNeverPassed,
+            Self::Partial { .. } => Code::VipProbePartial,
+            Self::Suspected { .. } => Code::DirectorSuspected,
+            Self::Slowed { .. } => Code::VipProbeSlowed,
+            Self::Unprobed { .. } => Code::ServiceUnprobed,
+            Self::CheckBlocked { .. } => Code::CheckBlocked,
         }
     }
 

@@ -7,7 +7,7 @@ use lvs_dataplane::{
     kernel::io::address::{InstalledAddress, LOOPBACK},
     reconcile::ReconcileReport,
 };
-use lvs_model::{NodeName, Severity, VipGroup, host_prefix, state::ClusterState};
+use lvs_model::{NodeName, Severity, Topic, VipGroup, host_prefix, state::ClusterState};
 use std::{collections::BTreeMap, net::IpAddr, time::Duration};
 
 /// Drift is reported for this long after it was last seen.
@@ -102,7 +102,8 @@ pub fn evaluate(machine: &Machine<'_>) -> (usize, Vec<Finding>) {
 /// The problems of this director's routing daemon, and the faults that cost it a route.
 fn bgp_findings(me: &NodeName, own: &NodeView) -> Vec<Finding> {
     let of_daemon = own.conditions.iter().filter(|condition| {
-        condition.code.starts_with("bgp_") && condition.severity > Severity::Info
+        condition.known_code().is_some_and(|code| code.entry().topic == Topic::Bgp)
+            && condition.severity > Severity::Info
     });
     let of_daemon =
         of_daemon.map(|found| Finding::new(me, found.message.clone(), found.fix.clone()));

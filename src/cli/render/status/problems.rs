@@ -10,7 +10,7 @@ use lvs_api::{
     describe::{starting, traffic_caveat},
     status::Status,
 };
-use lvs_model::{Condition, Severity};
+use lvs_model::{Code, Condition, Severity};
 use std::collections::BTreeSet;
 
 pub(super) fn sections(status: &Status, view: StatusView) -> Vec<String> {
@@ -49,8 +49,9 @@ fn problems(status: &Status, view: StatusView) -> Vec<String> {
 
 fn notes(status: &Status, is_starting: bool, view: StatusView) -> Vec<String> {
     let is_shown = |note: &&Condition| {
-        let is_of_start =
-            ["service_starting", "vip_not_in_place", "vip_unheld"].contains(&note.code.as_str());
+        let is_of_start = [Code::ServiceStarting, Code::VipNotInPlace, Code::VipUnheld]
+            .into_iter()
+            .any(|code| note.is(code));
         note.severity == Severity::Info
             && (view.advice || !note.advice)
             && !(is_starting && is_of_start)

@@ -1,7 +1,7 @@
 //! Finds what a container or sandbox withholds from this process, and rates it for a node's roles.
 
 use super::packet::PacketSocket;
-use lvs_model::{GroupMode, Problem, Role, Roles, Severity, Subject, VipGroup};
+use lvs_model::{Code, GroupMode, Problem, Role, Roles, Severity, Subject, VipGroup};
 use rustix::{
     fs::{Access, access},
     io::Errno,
@@ -77,10 +77,10 @@ pub struct Restricted {
 }
 
 impl Problem for Restricted {
-    fn code(&self) -> &'static str {
+    fn code(&self) -> Code {
         match self.restriction {
-            Restriction::NoNetAdmin | Restriction::NoNetRaw => "capability_missing",
-            Restriction::ReadOnlySysctls => "sysctls_read_only",
+            Restriction::NoNetAdmin | Restriction::NoNetRaw => Code::CapabilityMissing,
+            Restriction::ReadOnlySysctls => Code::SysctlsReadOnly,
         }
     }
 

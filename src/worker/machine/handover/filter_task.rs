@@ -3,7 +3,7 @@
 use crate::condition_board::ConditionBoard;
 use lvs_base::{errors::with_sources, tasks::blocking};
 use lvs_dataplane::kernel::io::{HandoverRules, HandoverTable};
-use lvs_model::{Problem, Severity, Subject};
+use lvs_model::{Code, Problem, Severity, Subject};
 use std::mem::take;
 
 pub(super) struct Filter {
@@ -98,8 +98,8 @@ fn install(table: &mut HandoverTable, rules: &HandoverRules) -> Result<(), Rules
 }
 
 impl Problem for RulesRefused {
-    fn code(&self) -> &'static str {
-        "handover_rules_missing"
+    fn code(&self) -> Code {
+        Code::HandoverRulesMissing
     }
 
     fn severity(&self) -> Severity {

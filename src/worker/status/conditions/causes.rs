@@ -1,41 +1,38 @@
-//! Decides which conditions report the same fault, so that only one of them pages.
+//! Decides which conditions report the same fault, so that only one of them pages. The catalogue
+//! names the possible causes of each code, and this file finds them.
 
 use super::cluster::released_groups;
 use crate::status::StatusInput;
 use lvs_api::status::VipStatus;
-use lvs_model::{Condition, NodeName, Scope, ServerName, Service, ServiceName, Severity, VipName};
+use lvs_model::{
+    Code, Condition, ConditionCause, NodeName, Related, Scope, ServerName, Service, ServiceName,
+    Severity, VipName,
+};
 use std::collections::{BTreeMap, BTreeSet};
-
-/// The faults of a VIP group that fail the probes of its services, the most basic first.
-const OF_ADDRESS: [&str; 4] =
-    ["vip_several_holders", "stray_vip", "vip_address_conflict", "gateway_entry_stale"];
-/// The faults of a service that fail its probe.
-const OF_POOL: [&str; 7] = [
-    "service_down",
-    "service_fails_open",
-    "service_full",
-    "dead_server_in_pool",
-    "mark_rule_missing",
-    "nat_no_return_path",
-    "server_not_listening",
-];
 
 /// Selects the conditions that may cover another.
 #[derive(Clone, Copy)]
 struct Pattern<'a> {
-    code: &'static str,
+    code: Code,
     scope: Scope,
     subject: &'a str,
     /// `None` matches every node.
     node: Option<&'a NodeName>,
 }
 
-const fn any<'a>(code: &'static str, scope: Scope, subject: &'a str) -> Pattern<'a> {
-    Pattern { code, scope, subject, node: None }
-}
-
-const fn of_cluster(code: &'static str) -> Pattern<'static> {
-    any(code, Scope::Cluster, "cluster")
+/// The causes that every condition of a scope has, also one of a later release.
+fn common_causes(effect: &Condition) -> &'static [ConditionCause] {
+    match effect.scope {
+        Scope::Vip | Scope::Service if !effect.is(Code::VipUnheld) => {
+            &[(Code::VipUnheld, Related::Group)]
+        }
+        Scope::Server => &[
+            (Code::ServiceDown, Related::Service),
+            (Code::DeadServerInPool, Related::Service),
+            (Code::NodeUnreachable, Related::Node),
+        ],
+        Scope::Cluster | Scope::Node | Scope::Vip | Scope::Service => &[],
+    }
 }
 
 /// What the rules need to know about the cluster.
@@ -79,7 +76,7 @@ impl<'a> Causes<'a> {
         let cause = |effect: &Condition| {
             let patterns = Some(effect).filter(|of| of.severity > Severity::Info);
             patterns.into_iter().flat_map(|of| self.patterns(of)).find_map(|pattern| {
-                let found = by_name.get(&(pattern.code, pattern.scope, pattern.subject))?;
+                let found = by_name.get(&(pattern.code.name(), pattern.scope, pattern.subject))?;
                 found.iter().copied().find(|index| {
                     let cause = &conditions[*index];
                     cause.severity >= effect.severity
@@ -88,7 +85,7 @@ impl<'a> Causes<'a> {
             })
         };
         let direct: Vec<Option<usize>> = conditions.iter().map(cause).collect();
-        // The rules have no circle. If one were added, its conditions would all page.
+        // The catalogue has no circle. If one were added, its conditions would all page.
         let root = |first: &Option<usize>| {
             let chain = std::iter::successors(*first, |index| direct[*index]);
             chain.take(direct.len()).find(|index| direct[*index].is_none())
@@ -98,117 +95,70 @@ impl<'a> Causes<'a> {
 
     /// Lists what can cover `effect`, the most basic fault first.
     fn patterns<'c>(&'c self, effect: &'c Condition) -> Vec<Pattern<'c>> {
-        match effect.scope {
-            Scope::Cluster => self.of_cluster(effect),
-            Scope::Node => self.of_node(effect),
-            Scope::Vip => self.of_vip(effect),
-            Scope::Service => self.of_service(effect),
-            Scope::Server => self.of_server(effect),
-        }
+        let own = effect.known_code().into_iter().flat_map(|code| code.entry().causes());
+        let causes = common_causes(effect).iter().copied().chain(own);
+        causes.flat_map(|cause| self.locate(cause, effect)).collect()
     }
 
-    /// A node that the others reject sees the whole cluster fail.
-    fn rejected(&self) -> Vec<Pattern<'_>> {
-        let codes = ["node_refused", "node_untrusted", "node_address_lost"].into_iter();
-        let codes = codes.filter(|_| !self.input.raft.quorum);
-        codes.map(|code| any(code, Scope::Node, self.input.me.as_str())).collect()
-    }
-
-    fn without_directors(&self) -> Vec<Pattern<'_>> {
-        [self.rejected(), vec![of_cluster("no_director"), of_cluster("directors_down")]].concat()
-    }
-
-    fn of_cluster(&self, effect: &Condition) -> Vec<Pattern<'_>> {
-        match effect.code.as_str() {
-            "directors_down" => self.rejected(),
-            "no_quorum" | "ca_key_lost" | "service_down" => self.without_directors(),
-            _ => Vec::new(),
-        }
-    }
-
-    fn of_node<'c>(&'c self, effect: &'c Condition) -> Vec<Pattern<'c>> {
-        let StatusInput { state, raft, .. } = self.input;
-        let Some(node) = effect.node.as_ref().and_then(|name| state.nodes.get(name)) else {
-            return Vec::new();
+    /// The subjects that a cause of `effect` can have.
+    fn locate<'c>(&'c self, (code, on): ConditionCause, effect: &'c Condition) -> Vec<Pattern<'c>> {
+        let StatusInput { me, state, raft, view, .. } = self.input;
+        let any = |scope, subject: &'c str| Pattern { code, scope, subject, node: None };
+        let of_node = |node: &'c NodeName| any(Scope::Node, node.as_str());
+        let of_group = |vip: &'c VipName| any(Scope::Vip, vip.as_str());
+        let on_same_node = |vip| Pattern { node: effect.node.as_ref(), ..of_group(vip) };
+        // A named service is covered through its VIP group instead.
+        let is_named_service = matches!(effect.scope, Scope::Service | Scope::Server);
+        let cluster_if = |applies: bool| {
+            Vec::from_iter((applies && !is_named_service).then(|| any(Scope::Cluster, "cluster")))
         };
-        match effect.code.as_str() {
-            "node_unreachable" => {
-                let directors = state.is_director(&node.name).then(|| of_cluster("directors_down"));
-                let voters = raft.voters.contains(&node.id).then(|| of_cluster("no_quorum"));
-                self.rejected().into_iter().chain(directors).chain(voters).collect()
+        let member = effect.node.as_ref().and_then(|name| state.nodes.get(name));
+        let is_director = member.is_some_and(|node| state.is_director(&node.name));
+        let group = || self.group_of(effect).into_iter();
+        match on {
+            Related::Cluster => cluster_if(true),
+            Related::ClusterIfDirector => cluster_if(is_director),
+            Related::ClusterIfVoter => {
+                cluster_if(member.is_some_and(|node| raft.voters.contains(&node.id)))
             }
-            "track_failing" => {
-                let degraded = self.input.view.nodes.get(&node.name).map(|peer| &peer.degraded);
-                let pattern = |vip: &'c VipName| Pattern {
-                    node: Some(&node.name),
-                    ..any("director_less_fit", Scope::Vip, vip.as_str())
-                };
-                degraded.into_iter().flat_map(BTreeMap::keys).map(pattern).collect()
+            Related::ClusterIfReleased => cluster_if(group().any(|of| self.released.contains(of))),
+            Related::RespondingNode => {
+                Vec::from_iter((!raft.quorum && !is_named_service).then(|| of_node(me)))
             }
-            code if code.starts_with("bgp_") && state.is_director(&node.name) => {
-                let groups = self.unannounced.iter();
-                groups.map(|vip| any("vip_unheld", Scope::Vip, vip.as_str())).collect()
+            Related::Node => Vec::from_iter(self.node_of(effect).map(of_node)),
+            Related::ActiveDirector => {
+                group().filter_map(|vip| self.holders.get(vip)).map(of_node).collect()
             }
-            _ => Vec::new(),
+            Related::Group => group().map(of_group).collect(),
+            Related::GroupOnNode => group().map(on_same_node).collect(),
+            Related::GroupsOfDegradedNode => {
+                let peer = member.and_then(|node| view.nodes.get(&node.name));
+                peer.into_iter().flat_map(|peer| peer.degraded.keys()).map(on_same_node).collect()
+            }
+            Related::UnannouncedGroups => {
+                self.unannounced.iter().filter(|_| is_director).map(of_group).collect()
+            }
+            Related::Service => {
+                Vec::from_iter(service_of(effect).map(|of| any(Scope::Service, of)))
+            }
         }
     }
 
-    fn of_vip<'c>(&'c self, effect: &'c Condition) -> Vec<Pattern<'c>> {
-        let of_group = |code| any(code, Scope::Vip, &effect.subject);
-        let node = effect.node.as_ref();
-        let own = match effect.code.as_str() {
-            "vip_unheld" => {
-                let is_released = self.released.iter().any(|vip| vip.as_str() == effect.subject);
-                let quorum = is_released.then(|| of_cluster("no_quorum"));
-                return self.without_directors().into_iter().chain(quorum).collect();
-            }
-            "vip_fallback" => vec![of_cluster("no_quorum")],
-            "vip_address_conflict" => vec![of_group("vip_several_holders"), of_group("stray_vip")],
-            "vip_not_in_place" | "service_unprobed" => {
-                Vec::from_iter(node.map(|of| any("node_unreachable", Scope::Node, of.as_str())))
-            }
-            "director_less_fit" => ["standby_unable", "interface_unusable", "default_route_lost"]
-                .map(|code| Pattern { node, ..of_group(code) })
-                .into(),
-            "interface_down" | "interface_missing" => {
-                vec![Pattern { node, ..of_group("standby_unable") }]
-            }
-            _ => Vec::new(),
-        };
-        [vec![of_group("vip_unheld")], own].concat()
-    }
-
-    fn of_service<'c>(&'c self, effect: &'c Condition) -> Vec<Pattern<'c>> {
-        let Some(service) = self.service(&effect.subject) else { return Vec::new() };
-        let of_group = |code| any(code, Scope::Vip, service.vip.as_str());
-        let of_service = |code| any(code, Scope::Service, &effect.subject);
-        let mut patterns = vec![of_group("vip_unheld")];
-        let code = effect.code.as_str();
-        if code.starts_with("vip_probe_") || code == "connections_stall" {
-            let holder = self.holders.get(&service.vip);
-            patterns.extend(OF_ADDRESS.map(of_group));
-            patterns
-                .extend(holder.map(|of| any("kernel_not_programmed", Scope::Node, of.as_str())));
-            patterns.extend(OF_POOL.map(of_service));
-            patterns.extend((code == "connections_stall").then(|| of_service("vip_probe_failed")));
-        } else if code == "service_below_quorum" {
-            patterns.push(of_service("service_down"));
+    fn group_of(&self, effect: &Condition) -> Option<&VipName> {
+        if effect.scope == Scope::Vip {
+            let vips = &self.input.state.rules.vips;
+            return vips.get(&effect.subject.parse::<VipName>().ok()?).map(|group| &group.name);
         }
-        patterns
+        self.service(service_of(effect)?).map(|service| &service.vip)
     }
 
-    fn of_server<'c>(&'c self, effect: &'c Condition) -> Vec<Pattern<'c>> {
-        let Some((name, server)) = effect.subject.split_once('/') else { return Vec::new() };
-        let node = || {
-            let server = self.service(name)?.servers.get(&server.parse::<ServerName>().ok()?)?;
-            Some(any(
-                "node_unreachable",
-                Scope::Node,
-                self.input.state.node_of(server)?.name.as_str(),
-            ))
-        };
-        let pool = ["service_down", "dead_server_in_pool"];
-        pool.map(|code| any(code, Scope::Service, name)).into_iter().chain(node()).collect()
+    fn node_of<'c>(&'c self, effect: &'c Condition) -> Option<&'c NodeName> {
+        if effect.scope != Scope::Server {
+            return effect.node.as_ref();
+        }
+        let (service, server) = effect.subject.split_once('/')?;
+        let server = self.service(service)?.servers.get(&server.parse::<ServerName>().ok()?)?;
+        self.input.state.node_of(server).map(|node| &node.name)
     }
 
     fn service(&self, name: &str) -> Option<&Service> {
@@ -218,5 +168,14 @@ impl<'a> Causes<'a> {
             .services
             .get(&name.parse::<ServiceName>().ok()?)
             .map(|service| &**service)
+    }
+}
+
+/// The name of a condition's service, or that of its server.
+fn service_of(effect: &Condition) -> Option<&str> {
+    match effect.scope {
+        Scope::Service => Some(&effect.subject),
+        Scope::Server => effect.subject.split_once('/').map(|(service, _)| service),
+        Scope::Cluster | Scope::Node | Scope::Vip => None,
     }
 }

@@ -5,7 +5,7 @@ use crate::status::StatusInput;
 use lvs_api::status::VipStatus;
 use lvs_cluster::{gossip::NodeView, members::RemovalCheck};
 use lvs_model::{
-    Fingerprint, GroupMode, NodeName, NodeRecord, OnQuorumLoss, Problem, Severity, Subject,
+    Code, Fingerprint, GroupMode, NodeName, NodeRecord, OnQuorumLoss, Problem, Severity, Subject,
     VipGroup, VipName,
     state::{TRUST_LEVEL, join_abbreviated},
 };
@@ -109,13 +109,13 @@ impl Unelectable {
 }
 
 impl Problem for ClusterProblem {
-    fn code(&self) -> &'static str {
+    fn code(&self) -> Code {
         match self {
-            Self::DirectorsDown { .. } => "directors_down",
-            Self::NoQuorum { .. } | Self::NoLeader(_) => "no_quorum",
-            Self::AuthorityExposed { .. } => "ca_exposed",
-            Self::NoDirector { .. } => "no_director",
-            Self::IssuingKeyLost(_) | Self::UpcomingKeyLost(_) => "ca_key_lost",
+            Self::DirectorsDown { .. } => Code::DirectorsDown,
+            Self::NoQuorum { .. } | Self::NoLeader(_) => Code::NoQuorum,
+            Self::AuthorityExposed { .. } => Code::CaExposed,
+            Self::NoDirector { .. } => Code::NoDirector,
+            Self::IssuingKeyLost(_) | Self::UpcomingKeyLost(_) => Code::CaKeyLost,
         }
     }
 

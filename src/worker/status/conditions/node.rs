@@ -2,7 +2,7 @@
 
 use crate::status::StatusInput;
 use lvs_api::status::{NodeStatus, Status};
-use lvs_model::{NodeName, Problem, Roles, Severity, Subject, VipName};
+use lvs_model::{Code, NodeName, Problem, Roles, Severity, Subject, VipName};
 use std::time::Duration;
 
 /// A certificate lasts 30 days and is renewed after 20, so one that expires this soon is overdue.
@@ -59,18 +59,18 @@ impl MemberFault {
 }
 
 impl Problem for MemberProblem {
-    fn code(&self) -> &'static str {
+    fn code(&self) -> Code {
         match self.fault {
-            MemberFault::Unreachable => "node_unreachable",
-            MemberFault::GossipOverflow => "gossip_overflow",
-            MemberFault::Withdrawn => "node_withdrawn",
-            MemberFault::StateDiffers => "replica_differs",
-            MemberFault::StateBehind(_) | MemberFault::MissedRotation => "replica_behind",
-            MemberFault::SlowDisk(_) => "slow_disk",
-            MemberFault::SmallMtu { .. } => "mtu_differs",
-            MemberFault::SameMac { .. } => "mac_duplicated",
+            MemberFault::Unreachable => Code::NodeUnreachable,
+            MemberFault::GossipOverflow => Code::GossipOverflow,
+            MemberFault::Withdrawn => Code::NodeWithdrawn,
+            MemberFault::StateDiffers => Code::ReplicaDiffers,
+            MemberFault::StateBehind(_) | MemberFault::MissedRotation => Code::ReplicaBehind,
+            MemberFault::SlowDisk(_) => Code::SlowDisk,
+            MemberFault::SmallMtu { .. } => Code::MtuDiffers,
+            MemberFault::SameMac { .. } => Code::MacDuplicated,
             MemberFault::CertificateExpires(_) | MemberFault::CertificateExpired => {
-                "node_certificate_expiring"
+                Code::NodeCertificateExpiring
             }
         }
     }
@@ -142,20 +142,20 @@ pub enum LocalProblem {
 }
 
 impl Problem for LocalProblem {
-    fn code(&self) -> &'static str {
+    fn code(&self) -> Code {
         match self {
-            Self::RolesDiffer { .. } => "roles_differ",
-            Self::AddressLost(_) => "node_address_lost",
-            Self::Refused(_) => "node_refused",
-            Self::Untrusted { .. } => "node_untrusted",
-            Self::InterfaceMissing { .. } => "interface_missing",
-            Self::InterfaceUnused { .. } => "interface_key_unused",
-            Self::RenewalFailed(_) => "certificate_renewal_failed",
-            Self::HookFailed { .. } => "notification_failed",
-            Self::KernelRefuses { .. } | Self::OldConnections(_) => "kernel_not_programmed",
-            Self::OldGuard { .. } => "guard_outdated",
-            Self::HttpFailed(_) => "http_listener_failed",
-            Self::Withdrawn => "node_withdrawn",
+            Self::RolesDiffer { .. } => Code::RolesDiffer,
+            Self::AddressLost(_) => Code::NodeAddressLost,
+            Self::Refused(_) => Code::NodeRefused,
+            Self::Untrusted { .. } => Code::NodeUntrusted,
+            Self::InterfaceMissing { .. } => Code::InterfaceMissing,
+            Self::InterfaceUnused { .. } => Code::InterfaceKeyUnused,
+            Self::RenewalFailed(_) => Code::CertificateRenewalFailed,
+            Self::HookFailed { .. } => Code::NotificationFailed,
+            Self::KernelRefuses { .. } | Self::OldConnections(_) => Code::KernelNotProgrammed,
+            Self::OldGuard { .. } => Code::GuardOutdated,
+            Self::HttpFailed(_) => Code::HttpListenerFailed,
+            Self::Withdrawn => Code::NodeWithdrawn,
         }
     }
 

@@ -1,7 +1,7 @@
 //! Conditions that need no action.
 
 use lvs_model::{
-    DurationText, Level, NodeName, Problem, Severity, Subject, VipName,
+    Code, DurationText, Level, NodeName, Problem, Severity, Subject, VipName,
     state::{Unconfirmed, join_abbreviated},
 };
 
@@ -57,15 +57,15 @@ fn maintenance_off(nodes: &[String]) -> String {
 }
 
 impl Problem for Note {
-    fn code(&self) -> &'static str {
+    fn code(&self) -> Code {
         match self {
-            Self::RealServersDecide { .. } => "voters_are_real_servers",
-            Self::NodesInMaintenance(_) => "node_in_maintenance",
-            Self::ServersOutOfService { .. } => "server_out_of_service",
-            Self::VipNotOnPreferred { .. } => "vip_not_on_preferred",
-            Self::UpgradeUnfinished(_) => "upgrade_unfinished",
-            Self::ChangeUnconfirmed(_) => "change_unconfirmed",
-            Self::RemovedServersDraining(_) => "removed_server_draining",
+            Self::RealServersDecide { .. } => Code::VotersAreRealServers,
+            Self::NodesInMaintenance(_) => Code::NodeInMaintenance,
+            Self::ServersOutOfService { .. } => Code::ServerOutOfService,
+            Self::VipNotOnPreferred { .. } => Code::VipNotOnPreferred,
+            Self::UpgradeUnfinished(_) => Code::UpgradeUnfinished,
+            Self::ChangeUnconfirmed(_) => Code::ChangeUnconfirmed,
+            Self::RemovedServersDraining(_) => Code::RemovedServerDraining,
         }
     }
 

@@ -9,7 +9,8 @@ use lvs_api::status::VipStatus;
 use lvs_cluster::directors::Unable;
 use lvs_cluster::gossip::NodeView;
 use lvs_model::{
-    IpPrefix, Lan, NodeName, Problem, Severity, Subject, VipGroup, VipName, state::join_abbreviated,
+    Code, IpPrefix, Lan, NodeName, Problem, Severity, Subject, VipGroup, VipName,
+    state::join_abbreviated,
 };
 use std::{collections::BTreeSet, net::IpAddr, time::Duration};
 
@@ -37,10 +38,10 @@ pub(super) enum ReadinessProblem {
 }
 
 impl Problem for ReadinessProblem {
-    fn code(&self) -> &'static str {
+    fn code(&self) -> Code {
         match self {
-            Self::StandbyUnable { .. } => "standby_unable",
-            Self::WrongInterface { .. } | Self::WrongSubnet { .. } => "vip_outside_subnet",
+            Self::StandbyUnable { .. } => Code::StandbyUnable,
+            Self::WrongInterface { .. } | Self::WrongSubnet { .. } => Code::VipOutsideSubnet,
         }
     }
 

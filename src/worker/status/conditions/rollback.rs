@@ -3,7 +3,7 @@
 use crate::impact::emptied_by_rollback;
 use lvs_cluster::gossip::ClusterView;
 use lvs_model::{
-    Problem, ServiceName, Severity, Subject,
+    Code, Problem, ServiceName, Severity, Subject,
     state::{ClusterState, join_abbreviated},
 };
 
@@ -26,8 +26,8 @@ impl RollbackUnsafe {
 }
 
 impl Problem for RollbackUnsafe {
-    fn code(&self) -> &'static str {
-        "rollback_unsafe"
+    fn code(&self) -> Code {
+        Code::RollbackUnsafe
     }
 
     fn severity(&self) -> Severity {

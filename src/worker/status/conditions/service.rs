@@ -4,7 +4,7 @@ use super::LONGEST_GRACE;
 use crate::status::StatusInput;
 use lvs_dataplane::reconcile::{Decision, OutReason, Presence};
 use lvs_model::{
-    Problem, ServerName, Service, ServiceName, Severity, Subject,
+    Code, Problem, ServerName, Service, ServiceName, Severity, Subject,
     state::{ClusterState, FailureKind, Target, Verdict, join_abbreviated},
     verdict::{Ballot, HealthState, current_down_reason},
 };
@@ -63,14 +63,14 @@ fn names(servers: &[ServerName]) -> String {
 }
 
 impl Problem for ServiceProblem {
-    fn code(&self) -> &'static str {
+    fn code(&self) -> Code {
         match self {
-            Self::NoHealthyServer { .. } | Self::MoreServicesDown(_) => "service_down",
-            Self::Starting(_) => "service_starting",
-            Self::DeadServersKept { .. } => "dead_server_in_pool",
-            Self::FailsOpen { .. } => "service_fails_open",
-            Self::BelowQuorum { .. } | Self::MoreBelowQuorum(_) => "service_below_quorum",
-            Self::ServerDown { .. } | Self::MoreServersDown(_) => "server_down",
+            Self::NoHealthyServer { .. } | Self::MoreServicesDown(_) => Code::ServiceDown,
+            Self::Starting(_) => Code::ServiceStarting,
+            Self::DeadServersKept { .. } => Code::DeadServerInPool,
+            Self::FailsOpen { .. } => Code::ServiceFailsOpen,
+            Self::BelowQuorum { .. } | Self::MoreBelowQuorum(_) => Code::ServiceBelowQuorum,
+            Self::ServerDown { .. } | Self::MoreServersDown(_) => Code::ServerDown,
         }
     }
 

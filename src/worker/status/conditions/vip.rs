@@ -2,7 +2,7 @@
 
 use crate::status::{StatusInput, degraded::is_only_copying, warnings::warnings};
 use lvs_api::status::{DegradedDirector, MissingVip, VipMode, VipStatus};
-use lvs_model::{NodeName, Problem, Severity, Subject, VipName, state::Warning};
+use lvs_model::{Code, NodeName, Problem, Severity, Subject, VipName, state::Warning};
 use std::time::Duration;
 
 /// Covers a failover or an `apply`, during which the nodes' reports disagree for a moment.
@@ -55,13 +55,13 @@ impl VipProblem {
 }
 
 impl Problem for VipProblem {
-    fn code(&self) -> &'static str {
+    fn code(&self) -> Code {
         match self {
-            Self::Unheld { .. } => "vip_unheld",
-            Self::Fallback { .. } => "vip_fallback",
-            Self::SeveralHolders { .. } => "vip_several_holders",
-            Self::NotInPlace { .. } => "vip_not_in_place",
-            Self::Degraded { .. } | Self::Copying { .. } => "director_less_fit",
+            Self::Unheld { .. } => Code::VipUnheld,
+            Self::Fallback { .. } => Code::VipFallback,
+            Self::SeveralHolders { .. } => Code::VipSeveralHolders,
+            Self::NotInPlace { .. } => Code::VipNotInPlace,
+            Self::Degraded { .. } | Self::Copying { .. } => Code::DirectorLessFit,
         }
     }
 
@@ -163,13 +163,13 @@ pub(super) fn problems(input: &StatusInput<'_>, vips: &[VipStatus]) -> Vec<VipPr
 #[derive(Debug, thiserror::Error)]
 #[error("{}", warning.fault())]
 pub(super) struct RuleProblem {
-    code: &'static str,
+    code: Code,
     subject: Subject,
     warning: Warning,
 }
 
 impl Problem for RuleProblem {
-    fn code(&self) -> &'static str {
+    fn code(&self) -> Code {
         self.code
     }
 
@@ -202,17 +202,17 @@ pub(super) fn rule_problems(input: &StatusInput<'_>, vips: &[VipStatus]) -> Vec<
             | Warning::SomeDirectorsLackInterface { vip, directors, .. }
                 if is_held(vip) && directors.iter().any(|lacks| lacks.node != *input.me) =>
             {
-                ("interface_missing", Subject::Vip(vip.clone()))
+                (Code::InterfaceMissing, Subject::Vip(vip.clone()))
             }
             Warning::VipIsAHostsAddress { vip, .. } => {
-                ("vip_is_host_address", Subject::Vip(vip.clone()))
+                (Code::VipIsHostAddress, Subject::Vip(vip.clone()))
             }
             Warning::NodesLackModule { service, .. } => {
-                ("kernel_module_missing", Subject::Service(service.clone()))
+                (Code::KernelModuleMissing, Subject::Service(service.clone()))
             }
-            Warning::DirectorsLackSysctl { .. } => ("ipvs_sysctl_missing", Subject::Cluster),
+            Warning::DirectorsLackSysctl { .. } => (Code::IpvsSysctlMissing, Subject::Cluster),
             Warning::DirectorsLackSyncInterface { .. } => {
-                ("sync_interface_missing", Subject::Cluster)
+                (Code::SyncInterfaceMissing, Subject::Cluster)
             }
             // The rest may be intended, such as a director that is still to join, or shows up as
             // another condition or in the votes.

@@ -1,0 +1,982 @@
+//! The catalogue of conditions: each code with its effect on clients, its causes and its explanation.
+//!
+//! The messages, fixes and severities stay beside the code that finds the fault. The tables of
+//! docs/conditions.md are generated from here.
+
+use super::relations::{
+    Effect,
+    Related::{
+        self, ActiveDirector, Cluster, ClusterIfDirector, ClusterIfReleased, ClusterIfVoter, Group,
+        GroupOnNode, GroupsOfDegradedNode, Node, RespondingNode, Service, UnannouncedGroups,
+    },
+    Topic,
+};
+use crate::event::EventKind;
+#[expect(clippy::enum_glob_use, reason = "the table names codes as causes")]
+use Code::*;
+use std::fmt;
+
+/// A condition that may report the same fault more directly, and where to look for it.
+pub type Cause = (Code, Related);
+
+/// What the catalogue says about a code.
+#[derive(Clone, Copy, Debug)]
+pub struct Entry {
+    pub topic: Topic,
+    pub effect: Effect,
+    /// The severities that it can have, for the manual.
+    pub severity: &'static str,
+    /// Its meaning, in the manual's Markdown.
+    pub explanation: &'static str,
+    /// Goes in front of a critical message that states only a machine's fault. `{}` is the subject.
+    pub lead: Option<&'static str>,
+    /// The events that start and end it, if it has its own.
+    pub events: Option<[EventKind; 2]>,
+    causes: &'static [&'static [Cause]],
+}
+
+impl Entry {
+    /// The conditions that cover it, the most basic fault first. Besides these, `vip_unheld` covers
+    /// everything about a group and its services, and the fault of a pool or a node covers its
+    /// servers.
+    pub fn causes(&self) -> impl Iterator<Item = Cause> + use<> {
+        self.causes.iter().copied().flatten().copied()
+    }
+}
+
+/// Declares [`Code`]. Only `lead` and `events` may be left out.
+macro_rules! catalogue {
+    ($($code:ident = $name:literal {
+        topic: $topic:ident,
+        effect: $effect:ident,
+        causes: [$($causes:expr),*],
+        severity: $severity:literal,
+        explanation: $explanation:literal,
+        $(lead: $lead:literal,)?
+        $(events: [$start:ident, $end:ident],)?
+    })*) => {
+        /// The kind of a condition.
+        #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+        pub enum Code {
+            $($code,)*
+        }
+
+        impl Code {
+            pub const ALL: &[Self] = &[$(Self::$code,)*];
+
+            /// The name in JSON, events and metrics. A released one never changes.
+            pub const fn name(self) -> &'static str {
+                match self {
+                    $(Self::$code => $name,)*
+                }
+            }
+
+            /// `None` for a code of a later release.
+            pub fn from_name(name: &str) -> Option<Self> {
+                match name {
+                    $($name => Some(Self::$code),)*
+                    _ => None,
+                }
+            }
+
+            pub fn entry(self) -> Entry {
+                match self {
+                    $(Self::$code => Entry {
+                        topic: Topic::$topic,
+                        effect: Effect::$effect,
+                        causes: const { &[$($causes),*] },
+                        severity: $severity,
+                        explanation: $explanation,
+                        lead: None$(.or(Some($lead)))?,
+                        events: None$(.or(Some([EventKind::$start, EventKind::$end])))?,
+                    },)*
+                }
+            }
+        }
+    };
+}
+
+impl fmt::Display for Code {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(self.name())
+    }
+}
+
+/// A node that the others reject sees the whole cluster fail.
+const REJECTED: &[Cause] = &[
+    (NodeRefused, RespondingNode),
+    (NodeUntrusted, RespondingNode),
+    (NodeAddressLost, RespondingNode),
+];
+
+const NO_DIRECTORS: &[Cause] = &[(NoDirector, Cluster), (DirectorsDown, Cluster)];
+
+/// The faults that fail the probe of a service: of its address, its director, and its pool.
+const FAILS_PROBES: &[Cause] = &[
+    (VipSeveralHolders, Group),
+    (StrayVip, Group),
+    (VipAddressConflict, Group),
+    (GatewayEntryStale, Group),
+    (KernelNotProgrammed, ActiveDirector),
+    (ServiceDown, Service),
+    (ServiceFailsOpen, Service),
+    (ServiceFull, Service),
+    (DeadServerInPool, Service),
+    (MarkRuleMissing, Service),
+    (NatNoReturnPath, Service),
+    (ServerNotListening, Service),
+];
+
+catalogue! {
+    ServiceDown = "service_down" {
+        topic: Services,
+        effect: ServiceDown,
+        causes: [REJECTED, NO_DIRECTORS],
+        severity: "critical",
+        explanation: "no healthy server accepts new connections, even if `floor` or `fail_open` \
+            keeps failed ones in rotation or the sorry server is active",
+    }
+    ServiceFailsOpen = "service_fails_open" {
+        topic: Services,
+        effect: SomeFail,
+        causes: [],
+        severity: "warning if they are only slow, else critical",
+        explanation: "[most servers fail their check](health-checks.md#when-most-servers-fail), \
+            and `fail_open` keeps them in rotation",
+    }
+    ServiceStarting = "service_starting" {
+        topic: Services,
+        effect: SomeFail,
+        causes: [],
+        severity: "critical after 5 s",
+        explanation: "the pool is empty until the first health check results arrive",
+    }
+    ServiceFull = "service_full" {
+        topic: Services,
+        effect: ServiceDown,
+        causes: [],
+        severity: "critical",
+        explanation: "every server in rotation has reached its `upper_threshold`; with `sh`, `mh` \
+            or `dh` and no fallback, one is enough",
+    }
+    DeadServerInPool = "dead_server_in_pool" {
+        topic: Services,
+        effect: SomeFail,
+        causes: [],
+        severity: "critical",
+        explanation: "`floor` keeps a failed server in rotation beside healthy ones",
+    }
+    VipProbeFailed = "vip_probe_failed" {
+        topic: Services,
+        effect: ServiceDown,
+        causes: [FAILS_PROBES],
+        severity: "critical",
+        explanation: "the service fails when [probed through its VIP](health-checks.md#vip-probes)",
+    }
+    VipProbePartial = "vip_probe_partial" {
+        topic: Services,
+        effect: SomeFail,
+        causes: [FAILS_PROBES],
+        severity: "warning",
+        explanation: "some connections through the VIP fail, although the servers pass their \
+            checks",
+    }
+    VipProbeSlowed = "vip_probe_slowed" {
+        topic: Services,
+        effect: Unaffected,
+        causes: [FAILS_PROBES],
+        severity: "info",
+        explanation: "the VIP probe runs every 10 s, because of a [rate \
+            limit](health-checks.md#rate-limits-and-firewalls)",
+    }
+    CheckBlocked = "check_blocked" {
+        topic: Services,
+        effect: AtRisk,
+        causes: [],
+        severity: "warning",
+        explanation: "health checks cannot connect to servers that serve clients, which therefore \
+            count as up",
+    }
+    VipProbeDisputed = "vip_probe_disputed" {
+        topic: Services,
+        effect: SomeFail,
+        causes: [FAILS_PROBES],
+        severity: "warning or info",
+        explanation: "the VIP probe fails, but another prober passes",
+    }
+    VipProbeNeverPassed = "vip_probe_never_passed" {
+        topic: Services,
+        effect: SomeFail,
+        causes: [FAILS_PROBES],
+        severity: "warning or info",
+        explanation: "the VIP probe has never passed, and may differ from clients' traffic",
+    }
+    VipProbeBlocked = "vip_probe_blocked" {
+        topic: Services,
+        effect: AtRisk,
+        causes: [FAILS_PROBES],
+        severity: "warning or info",
+        explanation: "the VIP probe is kept out while others get through",
+    }
+    ConnectionsStall = "connections_stall" {
+        topic: Services,
+        effect: SomeFail,
+        causes: [FAILS_PROBES, &[(VipProbeFailed, Service)]],
+        severity: "critical",
+        explanation: "clients start connections that never complete: see [stalled \
+            connections](#stalled-connections)",
+    }
+    MarkRuleMissing = "mark_rule_missing" {
+        topic: Services,
+        effect: ServiceDown,
+        causes: [],
+        severity: "critical",
+        explanation: "no firewall rule on the active director sets the service's `mark`, and IPVS \
+            has never seen a packet for it",
+        lead: "service {} is down",
+    }
+    FtpHelperMissing = "ftp_helper_missing" {
+        topic: Services,
+        effect: SomeFail,
+        causes: [],
+        severity: "critical on the active director, else warning",
+        explanation: "an [FTP service](forwarding.md#ftp) with NAT and several servers has neither \
+            `ip_vs_ftp` nor persistence",
+    }
+    NatNoReturnPath = "nat_no_return_path" {
+        topic: Services,
+        effect: SomeFail,
+        causes: [],
+        severity: "critical after 3 s",
+        explanation: "a NAT server's responses to other networks bypass the active director",
+    }
+    NatReturnWithoutNftables = "nat_return_without_nftables" {
+        topic: Services,
+        effect: AtRisk,
+        causes: [],
+        severity: "warning",
+        explanation: "a NAT server's kernel rejects nftables, so it routes responses by source \
+            port: see [forwarding](forwarding.md)",
+    }
+    NatReturnWithoutConntrack = "nat_return_without_conntrack" {
+        topic: Services,
+        effect: SomeFail,
+        causes: [],
+        severity: "warning",
+        explanation: "a NAT server's kernel lacks `nft_ct`, so responses from containers bypass \
+            the director",
+    }
+    CheckPassesInSilence = "check_passes_in_silence" {
+        topic: Services,
+        effect: AtRisk,
+        causes: [],
+        severity: "info",
+        explanation: "an agentless server has only `udp` checks that expect no reply",
+    }
+    CheckCannotRun = "check_cannot_run" {
+        topic: Services,
+        effect: AtRisk,
+        causes: [],
+        severity: "warning after 5 s",
+        explanation: "no node can run a server's health check, so it keeps its last state",
+    }
+    ServerDown = "server_down" {
+        topic: Services,
+        effect: AtRisk,
+        causes: [],
+        severity: "warning",
+        explanation: "a server fails its health check, and is not a standby, drained, disabled or \
+            kept in rotation by `fail_open`",
+        events: [ServerDown, ServerUp],
+    }
+    ServerNotListening = "server_not_listening" {
+        topic: Services,
+        effect: SomeFail,
+        causes: [],
+        severity: "warning after 3 s",
+        explanation: "a server's own agent finds that its program listens only on the VIP, which \
+            fails its check; or that a UDP server passes its check but does not listen where \
+            clients arrive, unless `in_path = false`",
+    }
+    ServiceBelowQuorum = "service_below_quorum" {
+        topic: Services,
+        effect: SomeFail,
+        causes: [&[(ServiceDown, Service)]],
+        severity: "warning",
+        explanation: "the healthy servers' total weight is below the service's `quorum`",
+        events: [ServiceShort, ServiceRestored],
+    }
+    ServerCertificateExpiring = "server_certificate_expiring" {
+        topic: Services,
+        effect: SomeFail,
+        causes: [],
+        severity: "warning; critical once invalid",
+        explanation: "a server's certificate expires within its check's `expiry`, or has expired \
+            on the service's own port",
+    }
+    MoreServerWarnings = "more_server_warnings" {
+        topic: Services,
+        effect: SomeFail,
+        causes: [],
+        severity: "warning",
+        explanation: "counts further services with certificate or return path problems",
+    }
+    KernelModuleMissing = "kernel_module_missing" {
+        topic: Services,
+        effect: SomeFail,
+        causes: [],
+        severity: "warning",
+        explanation: "a node cannot load a module that the service needs",
+    }
+    ServerOutOfService = "server_out_of_service" {
+        topic: Services,
+        effect: Unaffected,
+        causes: [],
+        severity: "info",
+        explanation: "servers are drained or disabled",
+    }
+    VipUnheld = "vip_unheld" {
+        topic: Groups,
+        effect: VipDown,
+        causes: [REJECTED, NO_DIRECTORS, &[(NoQuorum, ClusterIfReleased)]],
+        severity: "critical after 3 s",
+        explanation: "the group has no active director",
+    }
+    VipSeveralHolders = "vip_several_holders" {
+        topic: Groups,
+        effect: SomeFail,
+        causes: [],
+        severity: "critical after 3 s",
+        explanation: "the group is active on more than one director; a lease that a later one has \
+            replaced does not count",
+    }
+    VipAddressConflict = "vip_address_conflict" {
+        topic: Groups,
+        effect: SomeFail,
+        causes: [&[(VipSeveralHolders, Group), (StrayVip, Group)]],
+        severity: "critical after 2 s",
+        explanation: "another machine answers ARP or neighbour discovery for a VIP",
+        lead: "VIP {} may fail for some clients",
+    }
+    GatewayEntryStale = "gateway_entry_stale" {
+        topic: Groups,
+        effect: SomeFail,
+        causes: [],
+        severity: "critical after 2 s",
+        explanation: "a gateway sends a VIP's packets to the wrong MAC address",
+        lead: "VIP {} may fail for some clients",
+    }
+    StrayVip = "stray_vip" {
+        topic: Groups,
+        effect: SomeFail,
+        causes: [],
+        severity: "warning; critical if it stays or returns",
+        explanation: "another program adds a VIP to a standby director, or to another interface",
+        lead: "VIP {} may fail for some clients",
+    }
+    VipUnanswered = "vip_unanswered" {
+        topic: Groups,
+        effect: SomeFail,
+        causes: [],
+        severity: "warning after 2 s",
+        explanation: "a member gets no ARP or neighbour discovery reply for a VIP",
+    }
+    VipNotInPlace = "vip_not_in_place" {
+        topic: Groups,
+        effect: AtRisk,
+        causes: [&[(NodeUnreachable, Node)]],
+        severity: "warning after 3 s",
+        explanation: "a real server is not configured to accept the group's packets",
+    }
+    VipFallback = "vip_fallback" {
+        topic: Groups,
+        effect: AtRisk,
+        causes: [&[(NoQuorum, Cluster)]],
+        severity: "warning",
+        explanation: "the group is active in fallback mode, without quorum",
+    }
+    StandbyUnable = "standby_unable" {
+        topic: Groups,
+        effect: AtRisk,
+        causes: [],
+        severity: "warning after 5 s",
+        explanation: "a reachable director could not take the group over, although `only` allows \
+            it and it is in service",
+    }
+    DefaultRouteLost = "default_route_lost" {
+        topic: Groups,
+        effect: SomeFail,
+        causes: [],
+        severity: "warning",
+        explanation: "a director with NAT services has lost the IPv4 default route that it had, so \
+            other directors go first. Not watched if a group has routes of its own",
+    }
+    InterfaceUnusable = "interface_unusable" {
+        topic: Groups,
+        effect: AtRisk,
+        causes: [],
+        severity: "warning",
+        explanation: "a director could not add or announce a VIP: its interface has IPv6 or ARP \
+            turned off, so other directors go first",
+    }
+    VipOutsideSubnet = "vip_outside_subnet" {
+        topic: Groups,
+        effect: SomeFail,
+        causes: [],
+        severity: "warning after 5 s; info if a VIP probe shows that it is routed",
+        explanation: "a VIP is outside the networks of its interface on a director: see \
+            [troubleshooting](troubleshooting.md#a-failover-would-not-work)",
+    }
+    DirectorLessFit = "director_less_fit" {
+        topic: Groups,
+        effect: AtRisk,
+        causes: [&[
+            (StandbyUnable, GroupOnNode),
+            (InterfaceUnusable, GroupOnNode),
+            (DefaultRouteLost, GroupOnNode),
+        ]],
+        severity: "warning",
+        explanation: "a director is degraded by a failed track or path, or is still copying open \
+            connections",
+    }
+    ServiceUnprobed = "service_unprobed" {
+        topic: Groups,
+        effect: AtRisk,
+        causes: [&[(NodeUnreachable, Node)]],
+        severity: "warning after 5 s",
+        explanation: "services of the group have lost their last [VIP \
+            prober](health-checks.md#vip-probes)",
+    }
+    DirectorSuspected = "director_suspected" {
+        topic: Groups,
+        effect: AtRisk,
+        causes: [],
+        severity: "warning",
+        explanation: "a director lost the group because a VIP probe failed",
+    }
+    InterfaceDown = "interface_down" {
+        topic: Groups,
+        effect: AtRisk,
+        causes: [&[(StandbyUnable, GroupOnNode)]],
+        severity: "warning",
+        explanation: "the group's interface is down or has no carrier on a director",
+    }
+    InterfaceMissing = "interface_missing" {
+        topic: Groups,
+        effect: AtRisk,
+        causes: [&[(StandbyUnable, GroupOnNode)]],
+        severity: "warning",
+        explanation: "a director lacks the group's interface",
+    }
+    VipIsHostAddress = "vip_is_host_address" {
+        topic: Groups,
+        effect: SomeFail,
+        causes: [],
+        severity: "warning",
+        explanation: "a VIP is a member's own address",
+    }
+    VrrpSendFailed = "vrrp_send_failed" {
+        topic: Groups,
+        effect: SomeFail,
+        causes: [],
+        severity: "warning",
+        explanation: "a director cannot send VRRP advertisements",
+    }
+    VrrpMismatch = "vrrp_mismatch" {
+        topic: Groups,
+        effect: SomeFail,
+        causes: [],
+        severity: "warning",
+        explanation: "another router uses the group's VRRP id with different settings",
+    }
+    VrrpOtherRouter = "vrrp_other_router" {
+        topic: Groups,
+        effect: Unaffected,
+        causes: [],
+        severity: "info",
+        explanation: "a VRRP id that belongs to no group is in use on the network",
+    }
+    VipNotOnPreferred = "vip_not_on_preferred" {
+        topic: Groups,
+        effect: Unaffected,
+        causes: [],
+        severity: "info",
+        explanation: "the group is not on its preferred director",
+    }
+    BgpDaemonDown = "bgp_daemon_down" {
+        topic: Bgp,
+        effect: AtRisk,
+        causes: [&[(VipUnheld, UnannouncedGroups)]],
+        severity: "warning",
+        explanation: "the routing daemon of an [anycast or routed](anycast.md) director does not \
+            run or respond",
+    }
+    BgpSessionDown = "bgp_session_down" {
+        topic: Bgp,
+        effect: AtRisk,
+        causes: [&[(VipUnheld, UnannouncedGroups)]],
+        severity: "warning",
+        explanation: "the routing daemon lacks a BGP session",
+    }
+    BgpBfdDown = "bgp_bfd_down" {
+        topic: Bgp,
+        effect: AtRisk,
+        causes: [&[(VipUnheld, UnannouncedGroups)]],
+        severity: "warning",
+        explanation: "BFD is configured for a session but not up, so a dead director would keep \
+            its traffic until BGP times out",
+    }
+    BgpRouteMissing = "bgp_route_missing" {
+        topic: Bgp,
+        effect: AtRisk,
+        causes: [&[(VipUnheld, UnannouncedGroups)]],
+        severity: "warning",
+        explanation: "the routing daemon does not export a route that the director offers",
+    }
+    BgpRouteStale = "bgp_route_stale" {
+        topic: Bgp,
+        effect: SomeFail,
+        causes: [&[(VipUnheld, UnannouncedGroups)]],
+        severity: "warning",
+        explanation: "the routing daemon still exports a withdrawn route",
+    }
+    BgpRouteUnused = "bgp_route_unused" {
+        topic: Bgp,
+        effect: AtRisk,
+        causes: [&[(VipUnheld, UnannouncedGroups)]],
+        severity: "warning",
+        explanation: "no packet arrives by an announced route, not even a [route \
+            probe](anycast.md#evidence)",
+    }
+    BgpDaemonUnasked = "bgp_daemon_unasked" {
+        topic: Bgp,
+        effect: Unaffected,
+        causes: [&[(VipUnheld, UnannouncedGroups)]],
+        severity: "info",
+        explanation: "the agent cannot use the routing daemon's control socket, so only packets \
+            confirm its routes",
+    }
+    BgpProbesBlocked = "bgp_probes_blocked" {
+        topic: Bgp,
+        effect: AtRisk,
+        causes: [&[(VipUnheld, UnannouncedGroups)]],
+        severity: "info",
+        explanation: "a firewall or rate limit stops a director's [probes of its own \
+            services](anycast.md#service-probes)",
+    }
+    BgpNeighborMissing = "bgp_neighbor_missing" {
+        topic: Bgp,
+        effect: AtRisk,
+        causes: [&[(VipUnheld, UnannouncedGroups)]],
+        severity: "warning",
+        explanation: "`[bgp]` has no neighbor of the address family of a VIP",
+    }
+    BgpInterfacesFailed = "bgp_interfaces_failed" {
+        topic: Bgp,
+        effect: AtRisk,
+        causes: [&[(VipUnheld, UnannouncedGroups)]],
+        severity: "warning",
+        explanation: "the kernel rejects the interfaces or addresses that the routing daemon \
+            announces",
+    }
+    MemberNotStarted = "member_not_started" {
+        topic: Nodes,
+        effect: AtRisk,
+        causes: [],
+        severity: "critical",
+        explanation: "the agent is running, but cannot start as a cluster member",
+    }
+    NodeRefused = "node_refused" {
+        topic: Nodes,
+        effect: AtRisk,
+        causes: [],
+        severity: "critical",
+        explanation: "the other members reject this node",
+    }
+    NodeUntrusted = "node_untrusted" {
+        topic: Nodes,
+        effect: AtRisk,
+        causes: [],
+        severity: "critical",
+        explanation: "this node and the other members do not trust each other's certificates",
+    }
+    NodeAddressLost = "node_address_lost" {
+        topic: Nodes,
+        effect: AtRisk,
+        causes: [],
+        severity: "critical",
+        explanation: "this node's `address` was removed from the machine",
+    }
+    DataDeleted = "data_deleted" {
+        topic: Nodes,
+        effect: AtRisk,
+        causes: [],
+        severity: "critical",
+        explanation: "the files in a running member's `data_dir` are gone",
+    }
+    MacDuplicated = "mac_duplicated" {
+        topic: Nodes,
+        effect: SomeFail,
+        causes: [],
+        severity: "warning",
+        explanation: "two directors have the same MAC address on a VIP's network",
+    }
+    MtuDiffers = "mtu_differs" {
+        topic: Nodes,
+        effect: SomeFail,
+        causes: [],
+        severity: "warning",
+        explanation: "a director has a smaller MTU than another on the network of its `address` \
+            and VIPs",
+    }
+    ClientsFiltered = "clients_filtered" {
+        topic: Nodes,
+        effect: SomeFail,
+        causes: [],
+        severity: "warning",
+        explanation: "a director's strict `rp_filter` keeps dropping packets, and its default \
+            route does not use the interface on which clients arrive",
+    }
+    KernelContested = "kernel_contested" {
+        topic: Nodes,
+        effect: SomeFail,
+        causes: [],
+        severity: "warning",
+        explanation: "the agent has reverted the same change three times, last within 40 s",
+    }
+    KernelNotProgrammed = "kernel_not_programmed" {
+        topic: Nodes,
+        effect: ForwardingFails,
+        causes: [],
+        severity: "warning; critical on an active director",
+        explanation: "the kernel rejects a change that the configuration needs; a warning if it \
+            keeps connections after a [change of method](forwarding.md#changing-the-method)",
+        lead: "clients of {} may fail",
+    }
+    CapabilityMissing = "capability_missing" {
+        topic: Nodes,
+        effect: AtRisk,
+        causes: [],
+        severity: "warning; info if only probes need it",
+        explanation: "the agent lacks `CAP_NET_ADMIN` or `CAP_NET_RAW`; such a director takes no \
+            VIP",
+    }
+    SysctlsReadOnly = "sysctls_read_only" {
+        topic: Nodes,
+        effect: AtRisk,
+        causes: [],
+        severity: "info",
+        explanation: "`/proc/sys` is read-only, so the host must set what `kernel_not_programmed` \
+            names; a director takes no group with a virtual MAC",
+    }
+    SyncDaemonDown = "sync_daemon_down" {
+        topic: Nodes,
+        effect: AtRisk,
+        causes: [],
+        severity: "warning",
+        explanation: "connection sync has stopped",
+    }
+    SyncNotFlowing = "sync_not_flowing" {
+        topic: Nodes,
+        effect: AtRisk,
+        causes: [],
+        severity: "warning",
+        explanation: "another director's sync messages have not arrived for 10 s",
+    }
+    HandoverRulesMissing = "handover_rules_missing" {
+        topic: Nodes,
+        effect: AtRisk,
+        causes: [],
+        severity: "warning; info, advice before Linux 5.12",
+        explanation: "a director's kernel rejects the nftables rules that protect connections \
+            during a planned move",
+    }
+    LocalClientsUnsupported = "local_clients_unsupported" {
+        topic: Nodes,
+        effect: AtRisk,
+        causes: [],
+        severity: "info, advice",
+        explanation: "a director's kernel rejects the nftables table that lets local programs use \
+            its VIPs",
+    }
+    IpvsTableOverloaded = "ipvs_table_overloaded" {
+        topic: Nodes,
+        effect: AtRisk,
+        causes: [],
+        severity: "warning",
+        explanation: "IPVS has over 4 connections [per \
+            bucket](forwarding.md#connection-table-size)",
+    }
+    ConntrackNearlyFull = "conntrack_nearly_full" {
+        topic: Nodes,
+        effect: SomeFail,
+        causes: [],
+        severity: "warning",
+        explanation: "conntrack is above 80% of `nf_conntrack_max`",
+    }
+    FenceFallback = "fence_fallback" {
+        topic: Nodes,
+        effect: Unaffected,
+        causes: [],
+        severity: "warning",
+        explanation: "the node's [fence](internals/guard.md) is renewed by nftables transactions, \
+            which slows `nft list ruleset`",
+    }
+    TrackFailing = "track_failing" {
+        topic: Nodes,
+        effect: AtRisk,
+        causes: [&[(DirectorLessFit, GroupsOfDegradedNode)]],
+        severity: "warning",
+        explanation: "a `[[track]]` of the node fails, whatever its weight",
+    }
+    NodeUnreachable = "node_unreachable" {
+        topic: Nodes,
+        effect: AtRisk,
+        causes: [REJECTED, &[(DirectorsDown, ClusterIfDirector), (NoQuorum, ClusterIfVoter)]],
+        severity: "warning",
+        explanation: "a member's gossip has stopped",
+        events: [NodeSilent, NodeHeard],
+    }
+    ManyServersSilent = "many_servers_silent" {
+        topic: Nodes,
+        effect: AtRisk,
+        causes: [],
+        severity: "warning",
+        explanation: "`remove_servers_after` \
+            [keeps](operations.md#remove-dead-servers-automatically) nodes whose time is up, \
+            because too many are silent at once",
+    }
+    SilentServerKept = "silent_server_kept" {
+        topic: Nodes,
+        effect: Unaffected,
+        causes: [],
+        severity: "warning",
+        explanation: "`remove_servers_after` \
+            [keeps](operations.md#remove-dead-servers-automatically) one node whose time is up",
+    }
+    NodeWithdrawn = "node_withdrawn" {
+        topic: Nodes,
+        effect: AtRisk,
+        causes: [],
+        severity: "warning",
+        explanation: "an administrator has withdrawn the node",
+    }
+    NotInCluster = "not_in_cluster" {
+        topic: Nodes,
+        effect: Unaffected,
+        causes: [],
+        severity: "warning",
+        explanation: "the agent has not created or joined a cluster",
+    }
+    ReplicaBehind = "replica_behind" {
+        topic: Nodes,
+        effect: AtRisk,
+        causes: [],
+        severity: "warning",
+        explanation: "the node's copy of the cluster state lags",
+    }
+    ReplicaDiffers = "replica_differs" {
+        topic: Nodes,
+        effect: AtRisk,
+        causes: [],
+        severity: "warning",
+        explanation: "the node's copy of the cluster state differs from the leader's",
+    }
+    ChangesDiscarded = "changes_discarded" {
+        topic: Nodes,
+        effect: AtRisk,
+        causes: [],
+        severity: "warning",
+        explanation: "a recovery or a restored disk has [discarded](upgrade.md#discarded-changes) \
+            revisions or overrides that the node had",
+    }
+    SlowDisk = "slow_disk" {
+        topic: Nodes,
+        effect: AtRisk,
+        causes: [],
+        severity: "warning",
+        explanation: "slow Raft log writes delay elections and changes",
+    }
+    ClockRate = "clock_rate" {
+        topic: Nodes,
+        effect: AtRisk,
+        causes: [],
+        severity: "warning",
+        explanation: "the node's clock runs at a different rate from the others",
+    }
+    GossipOverflow = "gossip_overflow" {
+        topic: Nodes,
+        effect: AtRisk,
+        causes: [],
+        severity: "warning",
+        explanation: "the node checks more servers than gossip can carry",
+    }
+    NodeCertificateExpiring = "node_certificate_expiring" {
+        topic: Nodes,
+        effect: AtRisk,
+        causes: [],
+        severity: "warning",
+        explanation: "the node's certificate expires within five days",
+    }
+    CertificateRenewalFailed = "certificate_renewal_failed" {
+        topic: Nodes,
+        effect: AtRisk,
+        causes: [],
+        severity: "warning",
+        explanation: "the node's certificate cannot be renewed",
+    }
+    NotificationFailed = "notification_failed" {
+        topic: Nodes,
+        effect: Unaffected,
+        causes: [],
+        severity: "warning",
+        explanation: "a [receiver](notifications.md), [hook or unit](commands.md) fails, or names \
+            nothing in the cluster file",
+    }
+    RolesDiffer = "roles_differ" {
+        topic: Nodes,
+        effect: Unaffected,
+        causes: [],
+        severity: "warning",
+        explanation: "the roles in the node's agent.toml are not those that the cluster granted",
+    }
+    InterfaceKeyUnused = "interface_key_unused" {
+        topic: Nodes,
+        effect: Unaffected,
+        causes: [],
+        severity: "warning",
+        explanation: "`interface` in the node's agent.toml is ignored, because the groups use \
+            several interfaces",
+    }
+    HttpListenerFailed = "http_listener_failed" {
+        topic: Nodes,
+        effect: Unaffected,
+        causes: [],
+        severity: "warning",
+        explanation: "the `[http]` listener cannot bind its address or load its files; only its \
+            own node reports it",
+    }
+    GuardOutdated = "guard_outdated" {
+        topic: Nodes,
+        effect: Unaffected,
+        causes: [],
+        severity: "warning",
+        explanation: "the node's guard process still runs the previous version",
+    }
+    DirectorsDown = "directors_down" {
+        topic: Cluster,
+        effect: VipDown,
+        causes: [REJECTED],
+        severity: "critical after 3 s",
+        explanation: "every director is unreachable, so every VIP is down, unless the responding \
+            node is the one that is cut off",
+    }
+    NoQuorum = "no_quorum" {
+        topic: Cluster,
+        effect: AtRisk,
+        causes: [REJECTED, NO_DIRECTORS],
+        severity: "critical after 5 s",
+        explanation: "the configuration and health states are frozen; the message says whether \
+            VIPs stay active. Either most voters are unreachable, or [no director can \
+            lead](troubleshooting.md#no-leader)",
+    }
+    CaExposed = "ca_exposed" {
+        topic: Cluster,
+        effect: AtRisk,
+        causes: [],
+        severity: "warning",
+        explanation: "a former director has the key of a CA that is [still being \
+            replaced](security.md#remove-or-demote-a-director)",
+    }
+    NoDirector = "no_director" {
+        topic: Cluster,
+        effect: VipDown,
+        causes: [],
+        severity: "critical; warning without VIPs",
+        explanation: "no member has the director role",
+    }
+    CaKeyLost = "ca_key_lost" {
+        topic: Cluster,
+        effect: AtRisk,
+        causes: [REJECTED, NO_DIRECTORS],
+        severity: "warning",
+        explanation: "no reachable director has the CA key",
+    }
+    IpvsSysctlMissing = "ipvs_sysctl_missing" {
+        topic: Cluster,
+        effect: AtRisk,
+        causes: [],
+        severity: "warning; info, advice for a newer kernel's sysctl",
+        explanation: "a director's kernel lacks a sysctl of `[ipvs]`",
+    }
+    SyncInterfaceMissing = "sync_interface_missing" {
+        topic: Cluster,
+        effect: AtRisk,
+        causes: [],
+        severity: "warning",
+        explanation: "a director lacks the interface for connection sync",
+    }
+    NodeInMaintenance = "node_in_maintenance" {
+        topic: Cluster,
+        effect: Unaffected,
+        causes: [],
+        severity: "info",
+        explanation: "nodes are in maintenance",
+    }
+    RollbackUnsafe = "rollback_unsafe" {
+        topic: Cluster,
+        effect: AtRisk,
+        causes: [],
+        severity: "warning",
+        explanation: "the rollback of the unconfirmed change would leave a service without a \
+            server in rotation",
+    }
+    ChangeUnconfirmed = "change_unconfirmed" {
+        topic: Cluster,
+        effect: Unaffected,
+        causes: [],
+        severity: "info",
+        explanation: "the last change is [rolled back](changes.md) unless `confirm` follows",
+    }
+    RemovedServerDraining = "removed_server_draining" {
+        topic: Cluster,
+        effect: Unaffected,
+        causes: [],
+        severity: "info",
+        explanation: "removed servers still have their connections",
+    }
+    UpgradeUnfinished = "upgrade_unfinished" {
+        topic: Cluster,
+        effect: Unaffected,
+        causes: [],
+        severity: "info",
+        explanation: "`upgrade finish` can be run",
+    }
+    VotersAreRealServers = "voters_are_real_servers" {
+        topic: Cluster,
+        effect: AtRisk,
+        causes: [],
+        severity: "info, advice",
+        explanation: "Raft quorum depends on real servers",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_code_causes_itself() {
+        for code in Code::ALL {
+            let causes_of = |code: &Code| code.entry().causes().map(|(cause, _)| cause);
+            let (mut found, mut next) = (Vec::new(), Vec::from_iter(causes_of(code)));
+            while let Some(cause) = next.pop() {
+                assert_ne!(cause, *code);
+                if !found.contains(&cause) {
+                    found.push(cause);
+                    next.extend(causes_of(&cause));
+                }
+            }
+        }
+    }
+}
