@@ -1,6 +1,6 @@
 //! Small utilities shared by all other crates. Nothing here knows about clusters or IPVS.
 //!
-//! - Time: [`clock`] and [`debounce`].
+//! - Time: [`clock`], [`debounce`] and [`budget`].
 //! - Tasks: [`tasks`] supervises them.
 //! - Limits per peer: [`allowance`], [`host`], [`per_source`] and [`rate_limit`].
 //! - Messages: [`errors`] formats error chains, and [`repeats`] throttles log lines.
@@ -9,6 +9,7 @@
 //! - [`build_info`] has the version and commit.
 
 pub mod allowance;
+pub mod budget;
 pub mod build_info;
 pub mod clock;
 pub mod debounce;

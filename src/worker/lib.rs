@@ -27,6 +27,7 @@ mod director;
 mod dispatch;
 mod event_log;
 mod expiry;
+mod host;
 mod impact;
 mod lifecycle;
 mod machine;

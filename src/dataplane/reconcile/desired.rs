@@ -360,7 +360,7 @@ pub(super) fn options(service: &Service, decisions: &[Decision], family: Family)
 }
 
 /// One IPVS service per address and port, or per family for a mark service.
-pub(super) fn service_keys(state: &ClusterState, service: &Service) -> BTreeSet<ServiceKey> {
+pub fn service_keys(state: &ClusterState, service: &Service) -> BTreeSet<ServiceKey> {
     let addresses = state.rules.addresses_of(service);
     match &service.listener {
         // Without a VIP, the servers determine the families.

@@ -245,3 +245,4 @@ impl ReconcileReport {
         self.local_clients = LocalClientsRefused::of(kernel);
     }
 }
+pub use desired::service_keys;

@@ -25,6 +25,7 @@ use crate::kernel::{
 };
 use harmful_drains::HarmfulDrains;
 use lvs_base::{
+    budget::Budget,
     clock::{BootInstant, Clock, thread_cpu_us},
     errors::with_sources,
     tasks::{blocking, send_if_changed, with_cpu_time},
@@ -37,8 +38,6 @@ use tracing::{debug, info, trace};
 
 /// The polling interval, which bounds how long an external change lasts.
 pub const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// When idle, drift checks may use 1% of a CPU, whatever the size of the tables.
-const IDLE_FACTOR: u32 = 100;
 /// The minimum interval between the starts of two passes, to batch bursts of changes. The fast path
 /// does not wait for it.
 const PASS_GAP: Duration = Duration::from_millis(20);
@@ -205,7 +204,7 @@ impl<P: DataPlane> Reconciler<P> {
 
     /// The interval between drift checks when idle.
     fn idle_interval(&self) -> Duration {
-        POLL_INTERVAL.max(self.check_cost * IDLE_FACTOR)
+        POLL_INTERVAL.max(Budget::BACKGROUND.pause_after(self.check_cost))
     }
 
     /// Returns true if a pass is needed although the inputs are unchanged.

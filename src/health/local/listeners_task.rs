@@ -8,6 +8,7 @@ use super::{
     self_reports::{ConfigCache, SelfReports},
 };
 use lvs_base::{
+    budget::Budget,
     clock::{BootInstant, BothClocks, Clock},
     repeats::LogThrottles,
 };
@@ -21,7 +22,7 @@ use tokio_util::sync::CancellationToken;
 const POLL_INTERVAL: Duration = Duration::from_millis(40);
 /// The pause between polls is at least this multiple of a poll's duration, which limits them to
 /// 0.5% of the time.
-const IDLE_FACTOR: u32 = 200;
+const BUDGET: Budget = Budget::one_part_in(200);
 /// Wrong addresses only raise a warning, which is not urgent.
 const ADDRESS_INTERVAL: Duration = Duration::from_secs(1);
 /// Retry delay after a sock_diag error.
@@ -103,7 +104,7 @@ pub async fn watch_listeners(
                 RETRY_DELAY
             }
             None if services.value.is_empty() => ADDRESS_INTERVAL,
-            None => POLL_INTERVAL.max(clock.now().saturating_since(start) * IDLE_FACTOR),
+            None => POLL_INTERVAL.max(BUDGET.pause_after(clock.now().saturating_since(start))),
         };
         let is_idle = services.value.is_empty() && served.value.is_empty();
         // All arms are cancel-safe: the next pass polls everything again.

@@ -10,6 +10,7 @@ use super::{
 };
 use futures_util::future::select_all;
 use lvs_base::{
+    budget::Budget,
     clock::{BootInstant, Clock},
     tasks::blocking,
 };
@@ -26,10 +27,6 @@ use std::{
 };
 use tokio::{sync::watch, time::sleep};
 use tokio_util::sync::CancellationToken;
-
-/// The pause between searches is at least this multiple of a search's duration, which limits them
-/// to 1% of the time.
-const IDLE_FACTOR: u32 = 100;
 
 /// Publishes the results of this node's process checks on `out`.
 pub async fn watch_processes(
@@ -119,7 +116,8 @@ impl Processes {
             .filter(|(process, _)| !self.running.contains_key(process));
         let interval = missing.map(|(_, interval)| *interval).min();
         let took = clock.now().saturating_since(start);
-        let next = interval.map(|interval| start + interval.max(took * IDLE_FACTOR));
+        let next =
+            interval.map(|interval| start + interval.max(Budget::BACKGROUND.pause_after(took)));
         // Wakeups for other reasons do not postpone the search.
         self.next_search = next.map(|next| {
             self.next_search.filter(|due| *due > start).map_or(next, |due| due.min(next))

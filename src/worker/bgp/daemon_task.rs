@@ -7,6 +7,7 @@ use super::{
     },
     io::read_sockets,
 };
+use lvs_base::budget::Budget;
 use lvs_base::tasks::{blocking, send_if_changed};
 use std::{
     collections::BTreeSet,
@@ -28,7 +29,7 @@ const SHORT_INTERVAL: Duration = Duration::from_millis(50);
 /// A daemon that takes longer is stuck.
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// A daemon with a large table is left alone this many times as long as it took to answer.
-const REST_FACTOR: u32 = 10;
+const BUDGET: Budget = Budget::one_part_in(10);
 const MAX_REPLY_BYTES: usize = 4 << 20;
 
 /// How often the daemon is asked.
@@ -63,7 +64,7 @@ pub async fn run(mut pace: watch::Receiver<Pace>, answers: watch::Sender<Option<
             None => Answer::Unasked(Obstacle::NoSocket),
         };
         send_if_changed(&answers, Some(answer));
-        sleep((started.elapsed() * REST_FACTOR).clamp(SHORT_INTERVAL, TIMEOUT)).await;
+        sleep(BUDGET.pause_after(started.elapsed()).clamp(SHORT_INTERVAL, TIMEOUT)).await;
         let _ = timeout(INTERVAL, pace.wait_for(|pace| *pace == Pace::Eager)).await.map(drop);
     }
 }

@@ -16,10 +16,7 @@ use lvs_base::{
     tasks::{blocking, send_if_changed},
 };
 use lvs_cluster::gossip::ClusterView;
-use lvs_dataplane::kernel::io::{
-    PacketSocket,
-    address::{Addresses, InstalledAddress},
-};
+use lvs_dataplane::kernel::io::{PacketSocket, address::InstalledAddress};
 use lvs_health::path_probe::{IngressProber, ProbeDestination, Segment, source};
 use lvs_model::{
     ForwardMethod, Listener, Protocol, Service, VipName, config::AgentConfig, shared::Shared,
@@ -45,7 +42,7 @@ const JITTER: Duration = Duration::from_millis(200);
 #[derive(Default)]
 struct Prober {
     /// Opened on first use, since most clusters have no BGP group.
-    sockets: Option<(PacketSocket, Addresses)>,
+    socket: Option<PacketSocket>,
     forwarding: Forwarding,
     /// The position of the next service in turn.
     next: usize,
@@ -68,9 +65,10 @@ pub async fn run(mut inputs: BgpInputs, control: BgpControl, shutdown: Cancellat
                 continue;
             }
             let (state, view) = (inputs.state.borrow().clone(), inputs.view.borrow().clone());
-            if let Err(error) = prober.round(&inputs.config, &state, &view, &served).await {
+            let own = own_addresses(&inputs.host.borrow());
+            if let Err(error) = prober.round(&inputs.config, &state, &view, &own, &served).await {
                 tracing::debug!(error = with_sources(&error), "cannot probe the local forwarding");
-                prober.sockets = None;
+                prober.socket = None;
             }
             send_if_changed(&control.forwarding, prober.forwarding.report());
         }
@@ -84,21 +82,15 @@ impl Prober {
         config: &AgentConfig,
         state: &ClusterState,
         view: &ClusterView,
+        own: &[InstalledAddress],
         served: &BTreeSet<VipName>,
     ) -> io::Result<()> {
         let services = self.due(state, served);
         if services.is_empty() {
             return Ok(());
         }
-        let sockets = match self.sockets.take() {
-            Some(sockets) => sockets,
-            None => {
-                let netlink = Addresses::open().map_err(io::Error::other)?;
-                (PacketSocket::open()?, netlink)
-            }
-        };
-        let (udp, netlink) = self.sockets.insert(sockets);
-        let own = own_addresses(netlink).await?;
+        let udp = self.socket.take().map_or_else(PacketSocket::open, Ok)?;
+        let udp = self.socket.insert(udp);
         // Any firewall must admit this port. If it is silent, the way of the probes is shut.
         let control = syn(config.address.ip(), config.address);
         let (mut syns, mut datagrams, mut results) = (vec![control], Vec::new(), Vec::new());
@@ -109,7 +101,7 @@ impl Prober {
             // A drain pauses the probes, but must not make a failing director look repaired.
             let is_suspect = self.forwarding.suspects().any(|name| *name == service.name);
             let mode = if is_suspect { ProbeMode::OnDemand } else { ProbeMode::Continuous };
-            let probes = plan(state, view, service, &own, mode);
+            let probes = plan(state, view, service, own, mode);
             let mut of_service = Vec::new();
             for Probe { protocol, from, to, isolation_time } in probes {
                 if protocol == Protocol::Tcp {

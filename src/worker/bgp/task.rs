@@ -15,6 +15,7 @@ use super::{
     traffic_task::{self, Offers},
 };
 use crate::condition_board::ConditionBoard;
+use crate::host::HostFacts;
 use lvs_base::{
     clock::{BootClock, Clock},
     errors::with_sources,
@@ -138,6 +139,7 @@ pub struct BgpInputs {
     /// `None` until they are known. The kernel is left alone meanwhile.
     pub duties: watch::Receiver<Option<Duties>>,
     pub report: watch::Receiver<BgpReport>,
+    pub host: watch::Receiver<Arc<HostFacts>>,
 }
 
 /// Groups whose routes are withdrawn, while their packets may still arrive.
@@ -187,6 +189,7 @@ pub async fn run(
     let ((pace, paces), (answer, answers)) = (watch::channel(Pace::Never), watch::channel(None));
     let (offers, flow) = (watch::Sender::default(), watch::Sender::default());
     let (offered, flows) = (offers.subscribe(), flow.subscribe());
+    let host = inputs.host.clone();
     let task = Task {
         sessions: Sessions::new(inputs.config.bgp.as_ref().map_or(&[][..], |bgp| &bgp.neighbors)),
         inputs,
@@ -205,7 +208,7 @@ pub async fn run(
     tokio::select! {
         () = task.run(&shutdown) => {}
         () = daemon_task::run(paces, answer) => {}
-        () = traffic_task::run(offered, flow) => {}
+        () = traffic_task::run(offered, host, flow) => {}
     }
     Ok(())
 }

@@ -5,6 +5,7 @@ use super::{
     io::{interface_mac, own_addresses, send_frame},
     traffic::{Flows, Traffic},
 };
+use crate::host::HostFacts;
 use lvs_base::{
     clock::{BootClock, Clock},
     tasks::{send_if_changed, sleep_until_some},
@@ -19,6 +20,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     io,
     net::{IpAddr, SocketAddr},
+    sync::Arc,
     time::Duration,
 };
 use tokio::{sync::watch, time::Instant};
@@ -41,7 +43,11 @@ pub struct Offers {
 }
 
 /// Runs until `offers` is closed.
-pub async fn run(mut offers: watch::Receiver<Offers>, flows: watch::Sender<Flows>) {
+pub async fn run(
+    mut offers: watch::Receiver<Offers>,
+    host: watch::Receiver<Arc<HostFacts>>,
+    flows: watch::Sender<Flows>,
+) {
     let (mut traffic, mut sender) = (Traffic::default(), Sender::default());
     // Open only while an address needs a packet, since it costs time for every packet.
     let mut arrivals: Option<(BTreeSet<IpAddr>, Arrivals)> = None;
@@ -59,7 +65,8 @@ pub async fn run(mut offers: watch::Receiver<Offers>, flows: watch::Sender<Flows
         });
         let due = traffic.due_probes(now);
         if !due.is_empty() {
-            let sent = sender.probe(&due, &current).await.unwrap_or_else(|error| {
+            let own = own_addresses(&host.borrow());
+            let sent = sender.probe(&due, &current, &own).await.unwrap_or_else(|error| {
                 tracing::debug!(%error, "cannot send route probes");
                 BTreeSet::new()
             });
@@ -99,14 +106,19 @@ struct Sender {
 
 impl Sender {
     /// Returns the addresses for which a probe has left.
-    async fn probe(&mut self, due: &[IpAddr], offers: &Offers) -> io::Result<BTreeSet<IpAddr>> {
+    async fn probe(
+        &mut self,
+        due: &[IpAddr],
+        offers: &Offers,
+        own: &[InstalledAddress],
+    ) -> io::Result<BTreeSet<IpAddr>> {
         let (socket, netlink) = match self.sockets.take() {
             Some(sockets) => sockets,
             None => (PacketSocket::open()?, Addresses::open().map_err(io::Error::other)?),
         };
-        let (own, mut sent) = (own_addresses(&netlink).await?, BTreeSet::new());
+        let mut sent = BTreeSet::new();
         for router in &offers.routers {
-            let Some(via) = link_to(&own, *router) else { continue };
+            let Some(via) = link_to(own, *router) else { continue };
             let receiver = netlink.neighbour(via.index, *router).await.ok().flatten();
             let (Some(receiver), Ok(sender)) = (receiver, interface_mac(&via.interface)) else {
                 continue;
@@ -117,7 +129,7 @@ impl Sender {
                     || offers.routers.iter().all(|other| other.is_ipv4() != vip.is_ipv4())
             };
             for vip in due.iter().filter(serves) {
-                let from = source(&own, ForwardMethod::Dr, *router, *vip);
+                let from = source(own, ForwardMethod::Dr, *router, *vip);
                 let (Some(from), Some(rivals)) = (from, offers.probed.get(vip)) else { continue };
                 for _ in 0..=rivals * PROBES_PER_RIVAL {
                     self.count += 1;

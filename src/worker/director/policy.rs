@@ -52,9 +52,9 @@ pub struct PolicyInputs<'a> {
     pub resynced: &'a SyncRestarts,
     pub vip_probes: &'a VipProbeReport,
     /// The faults that keep this director from serving BGP groups.
-    pub bgp_faults: &'a [(VipName, Penalty)],
-    /// The groups that an interface's settings keep this director from announcing.
-    pub interface_faults: &'a [(VipName, Penalty)],
+    pub bgp_penalties: &'a [(VipName, Penalty)],
+    /// The penalties that the monitors have found on this machine.
+    pub host_penalties: &'a [(VipName, Penalty)],
     pub restrictions: &'a [Restriction],
 }
 
@@ -200,7 +200,7 @@ fn penalties(inputs: &PolicyInputs<'_>, is_first_sync_round: bool) -> Penalties 
         let (service, fitness) = (suspicion.service.clone(), suspicion.fitness());
         penalties.push((vip.clone(), Penalty::ProbeFails { service, fitness }));
     }
-    penalties.extend(inputs.bgp_faults.iter().chain(inputs.interface_faults).cloned());
+    penalties.extend(inputs.bgp_penalties.iter().chain(inputs.host_penalties).cloned());
     for restriction in inputs.restrictions {
         let ruled_out = groups.values().filter(|group| restriction.rules_out(group));
         let penalty = Penalty::Restricted(restriction.to_string());

@@ -2,9 +2,10 @@
 
 use super::{
     groups::*,
-    interfaces::{local_names, unused_interface},
+    interfaces::unused_interface,
     readiness::{has_informed_director, not_ready_reason},
 };
+use crate::host::local_names;
 use crate::withdrawal::*;
 use lvs_cluster::gossip::{ClusterView, NodeInfo, NodeState, NodeView};
 use lvs_dataplane::{kernel::fence::Packets, reconcile::ReconcileReport};

@@ -17,6 +17,7 @@ use crate::{
         readiness::not_ready_reason,
         sync_restarts::SyncRestarts,
     },
+    host::{HostFacts, local_names},
     replication::replica_task::Replica,
     resources::UnitStates,
 };
@@ -49,12 +50,10 @@ use std::{
 };
 use tokio::{
     sync::watch::{self, error::RecvError},
-    time::{Interval, MissedTickBehavior, interval, sleep},
+    time::sleep,
 };
 use tokio_util::sync::CancellationToken;
 
-/// Poll interval for the presence of the VIP groups' interfaces.
-const INTERFACE_POLL: Duration = Duration::from_millis(500);
 /// Poll interval for the end of a takeover. Once keepalived is stopped, no router advertises.
 const TAKEOVER_POLL: Duration = Duration::from_millis(10);
 /// The reason why a director holds nothing while it waits for that.
@@ -91,7 +90,8 @@ pub struct DirectorInputs {
     pub resynced: watch::Receiver<SyncRestarts>,
     pub vip_probes: watch::Receiver<VipProbeReport>,
     pub bgp: watch::Receiver<BgpReport>,
-    pub interface_faults: watch::Receiver<Penalties>,
+    pub host_penalties: watch::Receiver<Penalties>,
+    pub host: watch::Receiver<Arc<HostFacts>>,
     pub restrictions: Vec<Restriction>,
 }
 
@@ -112,6 +112,7 @@ impl DirectorInputs {
             blockers: self.blockers.borrow_and_update().clone(),
             tracks: self.tracks.borrow_and_update().clone(),
             units: self.units.borrow_and_update().clone(),
+            host: self.host.borrow().clone(),
         }
     }
 
@@ -138,7 +139,7 @@ impl DirectorInputs {
             changed = self.resynced.changed() => changed,
             changed = self.vip_probes.changed() => changed,
             changed = self.bgp.changed() => changed,
-            changed = self.interface_faults.changed() => changed,
+            changed = self.host_penalties.changed() => changed,
         }
     }
 }
@@ -157,6 +158,7 @@ struct Snapshot {
     blockers: HoldBlockers,
     tracks: Arc<TrackStates>,
     units: UnitStates,
+    host: Arc<HostFacts>,
 }
 
 impl Snapshot {
@@ -197,8 +199,10 @@ struct LocalGroups {
 
 impl LocalGroups {
     /// Derives the groups again, and logs interfaces that have disappeared or returned.
-    fn refresh(&mut self, state: Arc<ClusterState>, config: &AgentConfig) {
-        let (node, (names, missing)) = (&config.node, interfaces::look_up(&state, config));
+    fn refresh(&mut self, state: Arc<ClusterState>, config: &AgentConfig, host: &HostFacts) {
+        let (node, missing) = (&config.node, host.missing_interfaces(&state, config));
+        let names =
+            if state.is_director(node) { local_names(&state, config) } else { BTreeMap::new() };
         for interface in missing.difference(&self.missing_interfaces) {
             tracing::warn!(
                 %node,
@@ -214,15 +218,16 @@ impl LocalGroups {
     }
 
     /// Waits until an interface appears or disappears. Cancel-safe.
-    async fn interfaces_changed(&self, config: &AgentConfig, poll: &mut Interval) {
-        if !self.state.is_director(&config.node) {
-            return pending().await;
-        }
-        loop {
-            poll.tick().await;
-            if interfaces::look_up(&self.state, config).1 != self.missing_interfaces {
-                return;
-            }
+    async fn interfaces_changed(
+        &self,
+        config: &AgentConfig,
+        host: &mut watch::Receiver<Arc<HostFacts>>,
+    ) {
+        let differs = |host: &Arc<HostFacts>| {
+            host.missing_interfaces(&self.state, config) != self.missing_interfaces
+        };
+        if host.wait_for(differs).await.is_err() {
+            pending().await
         }
     }
 }
@@ -269,8 +274,7 @@ impl DirectorTask {
 
     /// Runs until `shutdown`, or until the sender of an input is dropped.
     pub async fn run(mut self, shutdown: CancellationToken) -> Result<(), GuardGone> {
-        let mut poll = interval(INTERFACE_POLL);
-        poll.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut hosts = self.inputs.host.clone();
         loop {
             self.update().await?;
             tokio::select! {
@@ -280,9 +284,10 @@ impl DirectorTask {
                 groups = adopted_groups(&self.config), if self.is_beside_keepalived => {
                     self.adopt(groups)?;
                 }
-                () = self.groups.interfaces_changed(&self.config, &mut poll) => {
+                () = self.groups.interfaces_changed(&self.config, &mut hosts) => {
                     let state = self.inputs.state.borrow().clone();
-                    self.groups.refresh(state, &self.config);
+                    let host = self.inputs.host.borrow().clone();
+                    self.groups.refresh(state, &self.config, &host);
                 }
             }
         }
@@ -307,7 +312,7 @@ impl DirectorTask {
         let decisions = self.decide(&current, &reports);
         self.update_reconciler(&current, &reports, &decisions).await;
         if !Arc::ptr_eq(&current.state, &self.groups.state) {
-            self.groups.refresh(current.state.clone(), &self.config);
+            self.groups.refresh(current.state.clone(), &self.config, &current.host);
         }
         let report = self.vip_report(&current, &decisions);
         send_if_changed(&self.outputs.vip_report, Some(report));
@@ -358,8 +363,8 @@ impl DirectorTask {
             units: &current.units,
             resynced: &self.inputs.resynced.borrow_and_update(),
             vip_probes: &self.inputs.vip_probes.borrow_and_update(),
-            bgp_faults: &self.inputs.bgp.borrow_and_update().faults,
-            interface_faults: &self.inputs.interface_faults.borrow_and_update(),
+            bgp_penalties: &self.inputs.bgp.borrow_and_update().faults,
+            host_penalties: &self.inputs.host_penalties.borrow_and_update(),
             restrictions: &self.inputs.restrictions,
         };
         let now = BootClock.now();
@@ -403,7 +408,7 @@ impl DirectorTask {
             kept_whole: decisions.kept_whole.clone(),
             in_grace: decisions.in_grace.clone(),
             sync_interface: interfaces::sync_interface(state, config),
-            virtual_mac_parents: interfaces::virtual_mac_parents(state, config),
+            virtual_mac_parents: interfaces::virtual_mac_parents(state, config, &current.host),
             directors: projections::director_links(&roles, state, &current.view),
             roles,
         };

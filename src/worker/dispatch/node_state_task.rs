@@ -2,7 +2,7 @@
 
 use super::{checks_task::CheckResults, director_task::VipReport, wait::debounced};
 use crate::{
-    bgp::BgpReport, condition_board::LocalConditions, monitors::track_task,
+    bgp::BgpReport, condition_board::LocalConditions, host::HostFacts, monitors::track_reports,
     replication::replica_task::Replica, withdrawal,
 };
 use lvs_base::tasks::send_if_changed;
@@ -24,8 +24,7 @@ pub struct NodeStateTask {
     pub check_results: watch::Receiver<CheckResults>,
     /// The state of the servers on this machine.
     pub self_reports: watch::Receiver<SelfReports>,
-    /// This node's interfaces and addresses; `None` before the first poll.
-    pub network: watch::Receiver<Option<NodeNetwork>>,
+    pub host: watch::Receiver<Arc<HostFacts>>,
     pub neighbours: watch::Receiver<Arc<NeighbourReport>>,
     /// The groups that an administrator has moved away from this director.
     pub moved_off: watch::Receiver<BTreeSet<VipName>>,
@@ -57,6 +56,7 @@ impl NodeStateTask {
         let results = self.check_results.borrow_and_update();
         let mut observations = results.records.clone();
         self.self_reports.borrow_and_update().add_to(&mut observations);
+        let host = self.host.borrow_and_update().clone();
         let node_state = NodeState {
             info: NodeInfo {
                 roles: vips.roles,
@@ -71,11 +71,14 @@ impl NodeStateTask {
             hold_blockers: vips.hold_blockers,
             degraded: vips.degraded,
             moved_off: self.moved_off.borrow_and_update().clone(),
-            network: self.network.borrow_and_update().as_ref().map(NodeNetwork::for_gossip),
-            neighbours: NeighbourReport::clone(&self.neighbours.borrow_and_update()),
+            network: host.network.as_ref().map(NodeNetwork::for_gossip),
+            neighbours: NeighbourReport {
+                lans: host.lans.clone(),
+                ..NeighbourReport::clone(&self.neighbours.borrow_and_update())
+            },
             vip_probes: self.vip_probes.borrow_and_update().clone(),
             announcements: self.bgp.borrow_and_update().announcements.clone(),
-            tracks: track_task::reports(&self.config.tracks, &self.tracks.borrow_and_update()),
+            tracks: track_reports(&self.config.tracks, &self.tracks.borrow_and_update()),
             conditions: self.conditions.borrow_and_update().values().flatten().cloned().collect(),
             revision: vips.applied_revision,
             informed: vips.has_server_state,
@@ -95,7 +98,7 @@ impl NodeStateTask {
             changed = self.vip_report.changed() => changed,
             changed = self.check_results.changed() => changed,
             changed = self.self_reports.changed() => changed,
-            changed = self.network.changed() => changed,
+            changed = self.host.changed() => changed,
             changed = self.neighbours.changed() => changed,
             changed = self.moved_off.changed() => changed,
             changed = self.key_inventory.changed() => changed,

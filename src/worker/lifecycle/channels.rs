@@ -5,6 +5,7 @@ use crate::{
     condition_board::ConditionBoard,
     director::sync_restarts::SyncRestarts,
     dispatch::{checks_task::CheckResults, director_task::VipReport, projections},
+    host::HostFacts,
     machine::{Machine, handover::Handovers, local_vips_task::OwnVips},
     replication::replica_task::Replica,
     vip_probe::VipProber,
@@ -17,7 +18,7 @@ use lvs_dataplane::reconcile::{ReconcileInputs, ReconcileReport};
 use lvs_events::{EventLog, NotifyErrors, ProgressByReceiver, VrrpPriorities};
 use lvs_health::{HealthInputs, ProbeStats, SelfReports, TrackStates};
 use lvs_model::{
-    Condition, HoldBlockers, LeaseMembership, Ownership, VipProbeReport,
+    Condition, HoldBlockers, LeaseMembership, Ownership, Penalties, VipProbeReport,
     config::AgentConfig,
     state::Target,
     verdict::{Observation, TargetIndexes},
@@ -38,6 +39,9 @@ pub struct Channels {
     pub view: Watch<Arc<ClusterView>>,
     pub observations: Watch<Arc<BTreeMap<Target, Observation>>>,
     pub self_reports: Watch<SelfReports>,
+    pub host: watch::Receiver<Arc<HostFacts>>,
+    /// The penalties that the monitors find.
+    pub host_penalties: Watch<Penalties>,
     pub runs_late: Watch<bool>,
     pub probe_stats: ProbeStats,
     pub gossip_losses: Arc<LossCounters>,
@@ -86,6 +90,7 @@ impl Channels {
         config: &AgentConfig,
         raft: &RaftNode,
         node_info: NodeInfo,
+        host: watch::Receiver<Arc<HostFacts>>,
         guard: &GuardChannel,
         withdrawn: &watch::Sender<bool>,
     ) -> Self {
@@ -141,6 +146,8 @@ impl Channels {
             view,
             observations: watch::channel(Arc::default()),
             self_reports: watch::channel(SelfReports::default()),
+            host,
+            host_penalties: watch::channel(Vec::new()),
             runs_late: watch::channel(false),
             report,
             tracks: watch::channel(Arc::default()),

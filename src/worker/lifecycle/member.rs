@@ -13,6 +13,7 @@ use super::{
 use crate::{
     director::interfaces::interface_problems,
     event_log::history_task::history,
+    host::{HostFacts, HostWatch},
     machine::{
         Machine, MachineQuery, MachineResponse,
         counters_task::ZeroCounters,
@@ -101,6 +102,7 @@ pub struct Member {
     view: watch::Receiver<Arc<ClusterView>>,
     observations: watch::Receiver<Arc<BTreeMap<Target, Observation>>>,
     report: watch::Receiver<ReconcileReport>,
+    host: watch::Receiver<Arc<HostFacts>>,
     renewal_errors: watch::Receiver<Vec<String>>,
     guard_problems: watch::Receiver<Vec<GuardProblem>>,
     hook_errors: watch::Receiver<NotifyErrors>,
@@ -325,6 +327,7 @@ impl Member {
         // Cloned, because a borrow would block the tasks that send new values.
         let (state, view, own) = (self.state(), self.view(), self.observations.borrow().clone());
         let (mut raft, report) = (self.raft_view.borrow().clone(), self.report());
+        let host = self.host.borrow().clone();
         raft.refused.take_if(|_| self.raft().is_leaving());
         let start_times = self.start_times.lock().unwrap_or_else(PoisonError::into_inner).clone();
         build(&StatusInput {
@@ -336,7 +339,7 @@ impl Member {
             own: &own,
             voters_why: &self.raft().voter_reasons(),
             configured: &self.config.roles,
-            interfaces: &interface_problems(&state, &self.config),
+            interfaces: &interface_problems(&state, &self.config, &host),
             posted: &self.machine.conditions.all(),
             start_times: &start_times,
             unix_now: BootClock.unix_now(),
@@ -437,7 +440,9 @@ impl Member {
             build,
             replica: Default::default(),
         };
-        let channels = Channels::new(&config, &raft, info.clone(), guard, withdrawn);
+        let host = HostWatch::start(config.clone(), raft.state()).await;
+        let channels =
+            Channels::new(&config, &raft, info.clone(), host.subscribe(), guard, withdrawn);
         let member = Arc::new(Self {
             config: config.clone(),
             cluster: cluster.clone(),
@@ -446,6 +451,7 @@ impl Member {
             view: channels.view.1.clone(),
             observations: channels.observations.1.clone(),
             report: channels.report.1.clone(),
+            host: channels.host.clone(),
             renewal_errors: channels.renewal_errors.1.clone(),
             guard_problems: guard.problems.clone(),
             hook_errors: channels.hook_errors.1.clone(),
@@ -487,6 +493,6 @@ impl Member {
                 parts.shutdown.child_token(),
             ),
         );
-        Ok((member, parts.start(channels, generation)))
+        Ok((member, parts.start(channels, host, generation)))
     }
 }

@@ -18,11 +18,9 @@ use crate::{
     },
     event_log::{self, EventSources, notify_task::Notifications},
     expiry,
+    host::HostWatch,
     machine::{self, Machine, handover},
-    monitors::{
-        data_dir_task, drift_task, ftp_task, interface_task, mark_task, network_task, stall_task,
-        table_load_task, threshold_task, track_task,
-    },
+    monitors::{MonitorInputs, run_monitors},
     neighbours::{self, NeighbourInputs},
     replication::{bulk_message_task, discarded_task, replica_task::ReplicaWatch},
     resources::task::ResourcesTask,
@@ -84,13 +82,14 @@ pub struct Parts {
 
 impl Parts {
     /// Starts every task. Channel ends that no task has taken are closed on return.
-    pub fn start(self, channels: Channels, generation: u64) -> Running {
+    pub fn start(self, channels: Channels, host: HostWatch, generation: u64) -> Running {
         let observers = SharedObservers::default();
         let machine = channels.machine(&self.config, self.cluster.raft());
         self.start_events(&channels, &machine);
         self.start_machine(&channels, machine);
         self.start_gossip(&channels, generation);
         self.start_health(&channels);
+        self.start_monitors(&channels, host);
         self.start_vip_probes(&channels);
         self.start_bgp(&channels);
         self.start_membership(&channels);
@@ -226,7 +225,7 @@ impl Parts {
         });
     }
 
-    /// Starts the machine RPCs, handovers, relocation and the director's monitors.
+    /// Starts the machine RPCs, handovers, relocation and the upkeep of connection sync.
     fn start_machine(&self, channels: &Channels, machine: Machine) {
         let raft = self.cluster.raft();
         let inbound = self.cluster.request_inbox().clone();
@@ -259,10 +258,6 @@ impl Parts {
         };
         self.run("resources", |stop| resources.run(self.config.resources.clone(), stop));
         self.run("sync flow", |stop| sync_flow_task::run(machine.clone(), stop));
-        self.run("stalled connections", |stop| stall_task::run(machine.clone(), stop));
-        self.run("mark rules", |stop| mark_task::run(machine.clone(), stop));
-        self.run("ftp", |stop| ftp_task::run(machine.clone(), stop));
-        self.run("thresholds", |stop| threshold_task::run(machine.clone(), stop));
         let relocation = Relocation { machine: machine.clone(), raft: raft.clone() };
         self.run("relocation", |stop| relocation.run(stop));
         let (report, resynced) = (channels.report.1.clone(), channels.resynced.0.clone());
@@ -334,12 +329,27 @@ impl Parts {
         });
     }
 
+    fn start_monitors(&self, channels: &Channels, host: HostWatch) {
+        self.run("host", |stop| host.run(stop));
+        let inputs = MonitorInputs {
+            config: self.config.clone(),
+            state: self.cluster.raft().state(),
+            view: channels.view.1.clone(),
+            host: channels.host.clone(),
+            reconciled: channels.report.1.clone(),
+            tracks: channels.tracks.1.clone(),
+        };
+        let (board, penalties) = (channels.conditions.clone(), channels.host_penalties.0.clone());
+        self.run("monitors", |stop| run_monitors(inputs, board, penalties, stop));
+    }
+
     fn start_vip_probes(&self, channels: &Channels) {
         let (me, state) = (self.config.node.clone(), self.cluster.raft().state());
         let inputs = ProbeInputs {
             me,
             state,
             view: channels.view.1.clone(),
+            host: channels.host.clone(),
             report: channels.vip_probes.0.clone(),
         };
         self.run("vip probes", |stop| {
@@ -355,6 +365,7 @@ impl Parts {
             view: channels.view.1.clone(),
             duties: channels.bgp_duties.1.clone(),
             report: channels.bgp.reports(),
+            host: channels.host.clone(),
         };
         let (control, conditions) = (channels.bgp.clone(), channels.conditions.clone());
         self.run("bgp probes", |stop| bgp::run_probes(inputs.clone(), control.clone(), stop));
@@ -402,14 +413,12 @@ impl Parts {
         };
         self.run("peers", |stop| peers.run(stop));
 
-        let (restrictions, board) = (Restriction::find(), channels.conditions.clone());
-        board.set("restrictions", restrictions.iter().filter_map(|one| one.problem(&config.roles)));
-        let (faults, interface_faults) = watch::channel(Vec::new());
-        self.run("interfaces", |stop| {
-            interface_task::run(config.clone(), raft.state(), board, faults, stop)
-        });
+        let restrictions = Restriction::find();
+        let problems = restrictions.iter().filter_map(|one| one.problem(&config.roles));
+        channels.conditions.set("restrictions", problems);
         let inputs = DirectorInputs {
-            interface_faults,
+            host: channels.host.clone(),
+            host_penalties: channels.host_penalties.1.clone(),
             restrictions,
             state: raft.state(),
             raft: raft.view(),
@@ -454,18 +463,11 @@ impl Parts {
         self.run("checks", |stop| checks.run(stop));
     }
 
-    /// Starts the task that assembles this node's gossip, and the monitors that feed only it.
+    /// Starts the task that assembles this node's gossip, and the probes of its neighbours.
     fn start_node_state(&self, channels: &Channels) {
         let (config, raft) = (&self.config, self.cluster.raft());
         let (me, state, view) = (config.node.clone(), raft.state(), channels.view.1.clone());
         let neighbours = NeighbourInputs { me, state, view, guard: self.guard.clone() };
-        let board = || channels.conditions.clone();
-        table_load_task::start(&self.tasks, raft.state(), board(), &self.shutdown);
-        self.run("drift", |stop| drift_task::run(channels.report.1.clone(), board(), stop));
-        self.run("data directory", |stop| {
-            data_dir_task::run(config.data_dir.clone(), board(), stop)
-        });
-        self.run("track report", |stop| track_task::run(channels.tracks.1.clone(), board(), stop));
         let task = NodeStateTask {
             config: config.clone(),
             node_info: self.node_info.clone(),
@@ -473,7 +475,7 @@ impl Parts {
             vip_report: channels.vip_report.1.clone(),
             check_results: channels.check_results.1.clone(),
             self_reports: channels.self_reports.1.clone(),
-            network: network_task::start(&self.tasks, config.clone(), &self.shutdown),
+            host: channels.host.clone(),
             neighbours: neighbours::start(&self.tasks, neighbours, &self.shutdown),
             moved_off: channels.vips.moved_off.subscribe(),
             key_inventory: channels.key_inventory.1.clone(),

@@ -1,14 +1,22 @@
-//! Watches this machine for problems.
+//! Watches this machine for faults that probes miss.
+//!
+//! Each file is one [`monitor::Monitor`]: a pure function from facts and readings to problems.
+//! `task` lists them, and owns their timers, their CPU budget and the board. `io` makes the
+//! readings.
 
-pub mod data_dir_task;
-pub mod drift_task;
-pub mod ftp_task;
-pub mod interface_task;
-pub mod mark_task;
-pub mod network_task;
-mod routing_task;
-pub mod stall_task;
+mod data_dir;
+mod drift;
+mod ftp;
+mod interfaces;
+mod io;
+mod marks;
+mod monitor;
+mod routing;
 mod stalls;
-pub mod table_load_task;
-pub mod threshold_task;
-pub mod track_task;
+mod table_load;
+mod task;
+mod thresholds;
+mod tracks;
+
+pub use task::{MonitorInputs, run as run_monitors};
+pub use tracks::reports as track_reports;

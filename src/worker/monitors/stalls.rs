@@ -5,8 +5,9 @@
 //! than the last packet of any completed connection. So neither a SYN flood beside real traffic nor
 //! one dead server among others counts.
 
+use super::monitor::{Fact, Facts, Monitor, Reading, Readings};
 use lvs_cluster::gossip::ClusterView;
-use lvs_dataplane::kernel::{Connection, Counters, Timeouts};
+use lvs_dataplane::kernel::{Connection, Counters, ServiceKey, Timeouts};
 use lvs_model::{
     Code, Listener, Problem, Protocol, Service, ServiceName, Severity, Subject, VipName,
     state::ClusterState,
@@ -14,6 +15,7 @@ use lvs_model::{
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::{IpAddr, SocketAddr},
+    time::Duration,
 };
 
 /// Linux sends a SYN up to 11 times.
@@ -28,7 +30,7 @@ const WINDOW_S: u32 = 30;
 const RECENT_S: u32 = 10;
 
 /// Whether the connections between two readings of a service's counters could be SYNs alone.
-pub fn may_stall(before: &Counters, now: &Counters) -> bool {
+fn may_stall(before: &Counters, now: &Counters) -> bool {
     let connections = now.connections.saturating_sub(before.connections);
     let packets = now.in_packets.saturating_sub(before.in_packets);
     let bytes = now.in_bytes.saturating_sub(before.in_bytes);
@@ -60,6 +62,52 @@ impl Problem for Stall {
     }
 }
 
+#[derive(Default)]
+pub(super) struct Stalls {
+    counters: BTreeMap<ServiceKey, Counters>,
+    /// The previous check was suspicious, or found a stall. Handshakes that began then count as
+    /// stuck only now.
+    needs_sample: bool,
+}
+
+impl Stalls {
+    fn is_suspicious(&self, readings: &Readings) -> bool {
+        let has_handshakes = |key: &ServiceKey| match key {
+            ServiceKey::Address { protocol, .. } => *protocol == Protocol::Tcp,
+            ServiceKey::Mark { .. } => true,
+        };
+        readings.counters.iter().filter(|now| has_handshakes(&now.key)).any(|now| {
+            self.counters.get(&now.key).is_some_and(|before| may_stall(before, &now.counters))
+        })
+    }
+}
+
+impl Monitor for Stalls {
+    type Problem = Stall;
+    const PERIOD: Option<Duration> = Some(Duration::from_secs(2));
+    const FOLLOWS: &[Fact] = &[Fact::State, Fact::View];
+
+    fn applies(facts: &Facts) -> bool {
+        facts.active_services().next().is_some()
+    }
+
+    fn needs(&self, _: &Facts, so_far: &Readings) -> Vec<Reading> {
+        let sample =
+            (self.needs_sample || self.is_suspicious(so_far)).then_some(Reading::Connections);
+        [Reading::Counters].into_iter().chain(sample).collect()
+    }
+
+    fn check(&mut self, facts: &Facts, readings: &Readings) -> Vec<Stall> {
+        let found = readings.connections.as_ref().map_or_else(Vec::new, |(sample, timeouts)| {
+            let active = facts.active_services().map(|service| service.vip.clone()).collect();
+            stalls(&facts.state, &facts.view, &active, *timeouts, sample)
+        });
+        self.needs_sample = self.is_suspicious(readings) || !found.is_empty();
+        self.counters = readings.counters.iter().map(|it| (it.key, it.counters)).collect();
+        found
+    }
+}
+
 /// The idle times, in seconds, of one service's connections.
 #[derive(Default)]
 struct IdleTimes {
@@ -67,15 +115,15 @@ struct IdleTimes {
     newest_completed: Option<u32>,
 }
 
-/// The stalls in a sample of the connection table, among the services of the `held` VIP groups.
-pub fn stalls(
+/// The stalls in a sample of the connection table, among the services of the `active` VIP groups.
+fn stalls(
     state: &ClusterState,
     view: &ClusterView,
-    held: &BTreeSet<VipName>,
+    active: &BTreeSet<VipName>,
     timeouts: Timeouts,
     sample: &[Connection],
 ) -> Vec<Stall> {
-    let services = ServicesByAddress::new(state, held);
+    let services = ServicesByAddress::new(state, active);
     // Probes through the VIP come from members, and may pass where clients fail.
     let further = view
         .nodes
@@ -138,9 +186,10 @@ fn idle_s(connection: &Connection, timeouts: Timeouts) -> Option<u32> {
 struct ServicesByAddress<'a>(BTreeMap<IpAddr, Vec<&'a Service>>);
 
 impl<'a> ServicesByAddress<'a> {
-    fn new(state: &'a ClusterState, held: &BTreeSet<VipName>) -> Self {
+    fn new(state: &'a ClusterState, active: &BTreeSet<VipName>) -> Self {
         let mut services = BTreeMap::<IpAddr, Vec<&Service>>::new();
-        for service in state.rules.services.values().filter(|service| held.contains(&service.vip)) {
+        for service in state.rules.services.values().filter(|service| active.contains(&service.vip))
+        {
             state
                 .rules
                 .addresses_of(service)

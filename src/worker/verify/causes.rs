@@ -21,7 +21,7 @@ pub struct Causes {
 }
 
 impl Causes {
-    /// `strict_interfaces` are those with a strict reverse path filter, if the node has several.
+    /// `strict_interfaces` are those whose reverse path filter can drop clients.
     pub fn detect(
         me: &NodeName,
         state: &ClusterState,

@@ -45,6 +45,12 @@ pub fn healthy() -> (ClusterState, ClusterView) {
     (state, view)
 }
 
+/// The agent.toml of d1.
+pub fn agent_config() -> lvs_model::config::AgentConfig {
+    let text = "node = \"d1\"\nroles = [\"director\"]\naddress = \"10.0.0.11\"";
+    lvs_model::config::AgentConfig::parse("agent.toml", text, "d1").unwrap()
+}
+
 /// A node's view, to be edited.
 pub fn node<'a>(view: &'a mut ClusterView, node: &str) -> &'a mut NodeView {
     view.nodes.get_mut(&name(node)).unwrap()

@@ -16,6 +16,7 @@ pub mod changes;
 #[cfg(test)]
 mod contract;
 pub mod fence;
+mod ipv4_routes;
 mod ipv6_tables;
 mod ipvs;
 pub mod lans;
@@ -46,6 +47,7 @@ pub use arrivals::Arrivals;
 pub use bgp_links::{
     BgpAddresses, RouteChoice, bgp_addresses, delete_bgp_links, set_bgp_addresses,
 };
+pub use ipv4_routes::{Ipv4Route, ipv4_routes};
 pub use ipv6_tables::{ipv6_routes, own_ipv6_addresses};
 pub use ipvs::{
     ImportResult, Ipvs, connections, connections_to, import_connections, load_modules,

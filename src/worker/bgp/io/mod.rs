@@ -4,11 +4,12 @@ use super::{
     datagram::{Datagram, expired},
     sessions::Sockets,
 };
+use crate::host::HostFacts;
 use lvs_dataplane::kernel::{
     Connection,
     io::{
         PacketSocket,
-        address::{Addresses, InstalledAddress, interface_index},
+        address::{InstalledAddress, interface_index},
         is_own, link_address,
     },
 };
@@ -52,8 +53,8 @@ pub fn local_connections(limit: usize) -> Vec<Option<Connection>> {
     lines("/proc/self/net/ip_vs_conn_sync").skip(1).take(limit).map(parse).collect()
 }
 
-pub async fn own_addresses(netlink: &Addresses) -> io::Result<Vec<InstalledAddress>> {
-    Ok(netlink.list().await.map_err(io::Error::other)?.into_iter().filter(is_own).collect())
+pub fn own_addresses(host: &HostFacts) -> Vec<InstalledAddress> {
+    host.addresses.iter().filter(|address| is_own(address)).cloned().collect()
 }
 
 pub fn interface_mac(interface: &str) -> io::Result<Mac> {

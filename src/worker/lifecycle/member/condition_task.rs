@@ -7,6 +7,7 @@ use futures_util::{
     stream::{self, BoxStream},
 };
 use lvs_base::{
+    budget::Budget,
     clock::{BootClock, Clock, unix_ms},
     tasks::{blocking, cpu_time_of, send_if_changed},
 };
@@ -23,7 +24,7 @@ use tokio_util::sync::CancellationToken;
 const DEBOUNCE: Duration = Duration::from_millis(250);
 /// An evaluation walks all servers. Pausing for this multiple of its cost keeps the task at 2% of a
 /// processor, up to [`LONGEST_PAUSE`].
-const PAUSE_PER_COST: u32 = 50;
+const BUDGET: Budget = Budget::one_part_in(50);
 const LONGEST_PAUSE: Duration = Duration::from_secs(10);
 /// Some conditions start without any input changing, such as an expiring certificate.
 const IDLE: Duration = Duration::from_secs(60);
@@ -52,7 +53,7 @@ pub async fn run(
             let may_escalate = conditions.iter().flatten().any(|of| is_in_grace(of, unix_ms));
             send_if_changed(&out, conditions.and_then(|all| alarms.confirmed(all, now)));
             let idle = if may_escalate { DEBOUNCE } else { alarms.next_due(now).unwrap_or(IDLE) };
-            sleep((cost * PAUSE_PER_COST).clamp(DEBOUNCE, LONGEST_PAUSE)).await;
+            sleep(BUDGET.pause_after(cost).clamp(DEBOUNCE, LONGEST_PAUSE)).await;
             // Cancel-safe: a change that is not seen now is seen by the next call.
             tokio::select! {
                 () = changes.next() => {}

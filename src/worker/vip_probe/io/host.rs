@@ -1,14 +1,15 @@
 //! Keeps this machine ready for probes: knows its addresses, and keeps the IPVS bypass in place.
 
+use crate::host::HostFacts;
 use lvs_base::{errors::with_sources, tasks::blocking};
 use lvs_dataplane::kernel::{
     Family,
     io::{
-        address::{Addresses, InstalledAddress, LOOPBACK},
+        address::{InstalledAddress, LOOPBACK},
         probe_bypass,
     },
 };
-use lvs_model::state::RuleSet;
+use lvs_model::state::ClusterState;
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
@@ -17,8 +18,6 @@ use std::{
 };
 use tokio::time::Instant;
 
-/// Cache lifetime of the local addresses.
-const ADDRESS_CACHE_TTL: Duration = Duration::from_secs(5);
 /// An unused bypass is removed after this time, because its hooks cost every forwarded packet
 /// something. It outlasts `verify`, and keeps the transaction out of a failover.
 const LINGER: Duration = Duration::from_secs(10);
@@ -38,7 +37,8 @@ pub struct Origin {
 #[derive(Debug, Default)]
 pub struct Host {
     pub origin: Origin,
-    listed_at: Option<Instant>,
+    /// The reading and the version of the rules from which the addresses were chosen.
+    basis: Option<(Arc<HostFacts>, u64)>,
     /// When each bypass that may exist was last needed.
     needed_at: BTreeMap<Family, Instant>,
     is_failing: bool,
@@ -53,13 +53,13 @@ impl Host {
     /// Gets ready to probe these families. Also restores a bypass that `nft flush ruleset` removed.
     pub async fn prepare(
         &mut self,
-        rules: &RuleSet,
+        (state, facts): (&ClusterState, Arc<HostFacts>),
         is_director: bool,
         families: &BTreeSet<Family>,
     ) {
         let now = Instant::now();
-        if !families.is_empty() && self.listed_at.is_none_or(|at| now >= at + ADDRESS_CACHE_TTL) {
-            self.list_addresses(rules).await;
+        if !families.is_empty() {
+            self.choose_addresses(state, facts);
         }
         if is_director && !self.origin.is_director {
             // A killed agent may have left them behind.
@@ -103,8 +103,12 @@ impl Host {
         }
     }
 
-    async fn list_addresses(&mut self, rules: &RuleSet) {
-        let Ok(mut addresses) = async { Addresses::open()?.list().await }.await else { return };
+    fn choose_addresses(&mut self, state: &ClusterState, facts: Arc<HostFacts>) {
+        let basis = (facts, state.rules_version());
+        if self.basis.as_ref() == Some(&basis) {
+            return;
+        }
+        let (mut addresses, rules) = (basis.0.addresses.clone(), &state.rules);
         let vips: BTreeSet<&IpAddr> =
             rules.vips.values().flat_map(|group| &group.addresses).collect();
         addresses.retain(|own| {
@@ -112,6 +116,6 @@ impl Host {
                 matches!(own.address, IpAddr::V6(address) if address.is_unicast_link_local());
             own.interface != LOOPBACK && !is_link_local && !vips.contains(&own.address)
         });
-        (self.origin.addresses, self.listed_at) = (Arc::new(addresses), Some(Instant::now()));
+        (self.origin.addresses, self.basis) = (Arc::new(addresses), Some(basis));
     }
 }

@@ -1,6 +1,6 @@
 //! The channels that both tasks use.
 
-use crate::vip_probe::roster::Rosters;
+use crate::{host::HostFacts, vip_probe::roster::Rosters};
 use lvs_cluster::gossip::ClusterView;
 use lvs_model::{NodeName, VipProbeReport, state::ClusterState};
 use std::sync::Arc;
@@ -15,6 +15,7 @@ pub struct ProbeInputs {
     pub me: NodeName,
     pub state: watch::Receiver<Arc<ClusterState>>,
     pub view: watch::Receiver<Arc<ClusterView>>,
+    pub host: watch::Receiver<Arc<HostFacts>>,
     /// This node's report, for gossip and for its fitness.
     pub report: watch::Sender<VipProbeReport>,
 }

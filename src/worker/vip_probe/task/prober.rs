@@ -12,6 +12,7 @@ use crate::vip_probe::{
     tracker::{Key, Plan, Tracker},
 };
 use lvs_base::{
+    budget::Budget,
     clock::{BootClock, Clock},
     tasks::{blocking, sleep_until_some},
 };
@@ -29,8 +30,8 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-/// Concurrent diagnoses at full pace, and again at a slower one. Each makes up to 20 attempts a
-/// second.
+/// Maximum concurrent diagnoses, since each makes up to 20 attempts a second. Services with a long
+/// interval have as many slots of their own.
 const DIAGNOSES: usize = 4;
 /// The least time between two plans. It grows with the time that planning takes.
 const REPLAN: Duration = Duration::from_millis(200);
@@ -167,7 +168,8 @@ impl Prober {
                 .collect(),
         );
         self.tracker.learn(&view, BootClock.now());
-        self.replan_at = Instant::now() + REPLAN.max(started.elapsed() * 20);
+        self.replan_at =
+            Instant::now() + REPLAN.max(Budget::one_part_in(20).pause_after(started.elapsed()));
         if !is_current {
             let previous = std::mem::take(&mut self.families);
             self.families =
@@ -192,8 +194,9 @@ impl Prober {
     /// Gets the machine ready for the planned probes, and for `more` families.
     async fn prepare(&mut self, more: &BTreeSet<Family>) {
         let state = self.inputs.state.borrow().clone();
+        let facts = self.inputs.host.borrow().clone();
         self.host
-            .prepare(&state.rules, state.is_director(&self.inputs.me), &(&self.families | more))
+            .prepare((&state, facts), state.is_director(&self.inputs.me), &(&self.families | more))
             .await;
         self.upkeep_at = Instant::now() + UPKEEP;
     }

@@ -214,9 +214,18 @@ impl Ipvs {
 
     /// Lists all services with their counters, in ipvsadm's order. `None` if IPVS is not loaded.
     pub async fn list(&mut self) -> Result<Option<Listing>, DataPlaneError> {
+        self.list_only(|_| true).await
+    }
+
+    /// Like [`Self::list`], but spares the kernel the servers of other services.
+    pub async fn list_only(
+        &mut self,
+        is_wanted: impl Fn(&ServiceKey) -> bool,
+    ) -> Result<Option<Listing>, DataPlaneError> {
         let Some(info) = self.info().await? else { return Ok(None) };
         let Some((mut socket, family)) = self.connect_if_loaded().await? else { return Ok(None) };
         let mut services = services_with_counters(&mut socket, family).await?;
+        services.retain(|service| is_wanted(&service.key));
         for service in &mut services {
             service.dests = dests_with_counters(&mut socket, family, &service.key).await?;
             service.dests.sort_by_key(|dest| dest.key);

@@ -6,6 +6,7 @@
 use super::{Firewall, NftError, Socket, legacy_tables, number};
 use crate::kernel::io::{ipvs::frame::Attributes, table_size::conntrack};
 use futures_util::FutureExt;
+use lvs_base::budget::Budget;
 use lvs_base::tasks::cpu_time_of;
 use std::time::Duration;
 use tokio::{
@@ -14,8 +15,6 @@ use tokio::{
 };
 
 const GET_GENERATION: u16 = 10 << 8 | 16; // NFT_MSG_GETGEN
-/// A pause of this many times the cost of a reading keeps the watch at 1% of a processor.
-const PAUSE_PER_COST: u32 = 100;
 /// A firewall that reloads has no rules for a moment.
 const RELOAD_TIME: Duration = Duration::from_secs(5);
 
@@ -53,7 +52,7 @@ impl FirewallWatch {
             match finished.now_or_never() {
                 Some(Ok((Ok(firewall), cost))) => {
                     self.drops = Some(!firewall.invalid_drops.is_empty());
-                    self.next_reading = Some(now + cost * PAUSE_PER_COST);
+                    self.next_reading = Some(now + Budget::BACKGROUND.pause_after(cost));
                 }
                 Some(Ok((Err(_), _)) | Err(_)) | None => {
                     (self.generation, self.next_reading) = (None, Some(now + RELOAD_TIME));

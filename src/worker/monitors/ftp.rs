@@ -2,22 +2,17 @@
 //!
 //! The control connection then works and so do all checks, but data connections reach any server.
 
-use crate::machine::Machine;
+use super::monitor::{Fact, Facts, Monitor, Reading, Readings};
 use lvs_model::{
     Code, ForwardMethod, Listener, Problem, Protocol, Service, ServiceName, Severity, Subject,
 };
-use std::{fs, time::Duration};
-use tokio::time::sleep;
-use tokio_util::sync::CancellationToken;
+use std::time::Duration;
 
-const PERIOD: Duration = Duration::from_secs(5);
 const FTP_PORT: u16 = 21;
-/// Lists the application helpers of IPVS.
-const HELPERS: &str = "/proc/net/ip_vs_app";
 
 #[derive(Debug, thiserror::Error)]
 #[error("FTP transfers of service {service} fail through this director: ip_vs_ftp is not loaded")]
-struct HelperMissing {
+pub(super) struct HelperMissing {
     service: ServiceName,
     is_active: bool,
 }
@@ -42,32 +37,32 @@ impl Problem for HelperMissing {
     }
 }
 
-/// Runs until `shutdown`.
-pub async fn run(machine: Machine, shutdown: CancellationToken) {
-    let watching = async {
-        loop {
-            machine.conditions.set("ftp", missing(&machine));
-            sleep(PERIOD).await;
-        }
-    };
-    shutdown.run_until_cancelled(watching).await;
-}
+#[derive(Default)]
+pub(super) struct FtpHelper;
 
-fn missing(machine: &Machine) -> Vec<HelperMissing> {
-    let (state, view) = (machine.state.borrow().clone(), machine.view.borrow().clone());
-    let mut services =
-        state.rules.services.values().filter(|service| needs_helper(service)).peekable();
-    // The reconciler reports a kernel without IPVS.
-    let lacks_it = || fs::read_to_string(HELPERS).is_ok_and(|list| !list.contains("ftp"));
-    if !(state.is_director(&machine.me) && services.peek().is_some() && lacks_it()) {
-        return Vec::new();
+impl Monitor for FtpHelper {
+    type Problem = HelperMissing;
+    const PERIOD: Option<Duration> = Some(Duration::from_secs(5));
+    const FOLLOWS: &[Fact] = &[Fact::State];
+
+    fn applies(facts: &Facts) -> bool {
+        facts.is_director() && facts.state.rules.services.values().any(|it| needs_helper(it))
     }
-    services
-        .map(|service| HelperMissing {
-            service: service.name.clone(),
-            is_active: view.is_active(&machine.me, &service.vip),
-        })
-        .collect()
+
+    fn needs(&self, _: &Facts, _: &Readings) -> Vec<Reading> {
+        vec![Reading::FtpHelper]
+    }
+
+    fn check(&mut self, facts: &Facts, readings: &Readings) -> Vec<HelperMissing> {
+        let services = facts.state.rules.services.values();
+        services
+            .filter(|service| readings.has_ftp_helper == Some(false) && needs_helper(service))
+            .map(|service| HelperMissing {
+                service: service.name.clone(),
+                is_active: facts.is_active_for(service),
+            })
+            .collect()
+    }
 }
 
 /// With persistence or a single server, data connections find their server without the helper.

@@ -3,21 +3,17 @@
 //! IPVS then refuses new clients although every health check passes. A VIP probe notices that only
 //! by chance, since it takes the place of any connection that has just ended.
 
-use crate::machine::Machine;
+use super::monitor::{Fact, Facts, Monitor, Reading, Readings};
 use lvs_dataplane::{
-    kernel::{DestKey, ListedDest, ListedService, ServiceKey, io::Ipvs},
-    reconcile::listed_services,
+    kernel::{DestKey, ListedDest, ListedService, ServiceKey},
+    reconcile::{listed_services, service_keys},
 };
 use lvs_model::{Code, Problem, Service, ServiceName, Severity, Subject};
 use std::{collections::BTreeSet, time::Duration};
-use tokio::time::sleep;
-use tokio_util::sync::CancellationToken;
-
-const PERIOD: Duration = Duration::from_secs(3);
 
 #[derive(Debug, thiserror::Error)]
 #[error("service {0} refuses new clients: its servers have reached `upper_threshold`")]
-struct ServiceFull(ServiceName);
+pub(super) struct ServiceFull(ServiceName);
 
 impl Problem for ServiceFull {
     fn code(&self) -> Code {
@@ -39,44 +35,44 @@ impl Problem for ServiceFull {
     }
 }
 
-/// Runs until `shutdown`.
-pub async fn run(machine: Machine, shutdown: CancellationToken) {
-    let watching = async {
-        let mut full = Full::default();
-        loop {
-            let refusing = poll(&machine, &mut full).await;
-            machine.conditions.set("thresholds", refusing.into_iter().map(ServiceFull));
-            sleep(PERIOD).await;
+#[derive(Default)]
+pub(super) struct Thresholds(Full);
+
+impl Monitor for Thresholds {
+    type Problem = ServiceFull;
+    const PERIOD: Option<Duration> = Some(Duration::from_secs(3));
+    const FOLLOWS: &[Fact] = &[Fact::State, Fact::View];
+
+    fn applies(facts: &Facts) -> bool {
+        limited(facts).next().is_some()
+    }
+
+    fn needs(&self, facts: &Facts, _: &Readings) -> Vec<Reading> {
+        let keys = limited(facts).flat_map(|service| service_keys(&facts.state, service));
+        vec![Reading::Servers(keys.collect())]
+    }
+
+    fn check(&mut self, facts: &Facts, readings: &Readings) -> Vec<ServiceFull> {
+        let before = std::mem::take(&mut self.0);
+        let Some(table) = &readings.servers else { return Vec::new() };
+        let mut refusing = Vec::new();
+        for service in limited(facts) {
+            let is_hashed =
+                service.scheduler.rejects_clients_at_weight_zero(service.scheduler_flags);
+            let mut refuses = false;
+            for listed in listed_services(&facts.state, service, table) {
+                refuses |= self.0.record(listed, is_hashed, &before);
+            }
+            refusing.extend(refuses.then(|| ServiceFull(service.name.clone())));
         }
-    };
-    shutdown.run_until_cancelled(watching).await;
+        refusing
+    }
 }
 
-/// Returns the held services that refuse clients. Reads the kernel only if one has a threshold.
-async fn poll(machine: &Machine, full: &mut Full) -> Vec<ServiceName> {
-    let (state, view) = (machine.state.borrow().clone(), machine.view.borrow().clone());
-    let before = std::mem::take(full);
-    let is_limited = |service: &&Service| {
-        service.servers.values().any(|server| server.thresholds.upper != 0)
-            && view.is_active(&machine.me, &service.vip)
-    };
-    let limited: Vec<&Service> =
-        state.rules.services.values().map(|service| &**service).filter(is_limited).collect();
-    if limited.is_empty() {
-        return Vec::new();
-    }
-    // The reconciler reports an unreadable kernel.
-    let Ok(Some(table)) = Ipvs::default().list().await else { return Vec::new() };
-    let mut refusing = Vec::new();
-    for service in limited {
-        let is_hashed = service.scheduler.rejects_clients_at_weight_zero(service.scheduler_flags);
-        let mut refuses = false;
-        for listed in listed_services(&state, service, &table) {
-            refuses |= full.record(listed, is_hashed, &before);
-        }
-        refusing.extend(refuses.then(|| service.name.clone()));
-    }
-    refusing
+fn limited(facts: &Facts) -> impl Iterator<Item = &Service> {
+    let has_threshold =
+        |service: &&Service| service.servers.values().any(|server| server.thresholds.upper != 0);
+    facts.active_services().filter(has_threshold)
 }
 
 /// The destinations that get no new connections. The kernel does not show its own flag for that.

@@ -1,14 +1,12 @@
 //! Reports the state of each track, and a failing one as a condition whatever its weight.
 
-use crate::condition_board::ConditionBoard;
+use super::monitor::{Fact, Facts, Monitor, Readings};
 use lvs_health::{TrackState, TrackStates, priority_delta_of};
 use lvs_model::{Code, Problem, Severity, Subject, Track, TrackHealth, TrackName, TrackReport};
-use std::{collections::BTreeMap, sync::Arc};
-use tokio::sync::watch;
-use tokio_util::sync::CancellationToken;
+use std::{collections::BTreeMap, time::Duration};
 
 #[derive(Debug, thiserror::Error)]
-enum TrackProblem {
+pub(super) enum TrackProblem {
     #[error("track {0} fails: {1}")]
     Fails(TrackName, String),
     #[error("track {0} is {1}")]
@@ -56,22 +54,21 @@ pub fn reports(tracks: &[Track], states: &TrackStates) -> BTreeMap<TrackName, Tr
     tracks.iter().map(|track| (track.name.clone(), report(track))).collect()
 }
 
-/// Runs until `shutdown`.
-pub async fn run(
-    mut states: watch::Receiver<Arc<TrackStates>>,
-    board: ConditionBoard,
-    shutdown: CancellationToken,
-) {
-    let follow = async {
-        loop {
-            let current = states.borrow_and_update().clone();
-            board.set("tracks", problems(&current));
-            if states.changed().await.is_err() {
-                return shutdown.cancelled().await;
-            }
-        }
-    };
-    shutdown.run_until_cancelled(follow).await;
+#[derive(Default)]
+pub(super) struct Tracks;
+
+impl Monitor for Tracks {
+    type Problem = TrackProblem;
+    const PERIOD: Option<Duration> = None;
+    const FOLLOWS: &[Fact] = &[Fact::Tracks];
+
+    fn applies(facts: &Facts) -> bool {
+        !facts.tracks.is_empty()
+    }
+
+    fn check(&mut self, facts: &Facts, _: &Readings) -> Vec<TrackProblem> {
+        problems(&facts.tracks).collect()
+    }
 }
 
 #[cfg(test)]

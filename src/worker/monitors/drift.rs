@@ -1,15 +1,12 @@
 //! Reports a program that keeps undoing the agent's work. Each repair is quick, so no probe notices,
 //! but connections end every time.
 
-use crate::condition_board::ConditionBoard;
-use lvs_base::clock::{BootClock, BootInstant, Clock};
-use lvs_dataplane::reconcile::{Drift, ReconcileReport};
+use super::monitor::{Fact, Facts, Monitor, Readings};
+use lvs_base::clock::BootInstant;
+use lvs_dataplane::reconcile::Drift;
 use lvs_model::{Code, Problem, Severity, Subject};
 use std::time::Duration;
-use tokio::{sync::watch, time::sleep};
-use tokio_util::sync::CancellationToken;
 
-const PERIOD: Duration = Duration::from_secs(3);
 /// The same change must have been reverted this often.
 const TIMES: u64 = 3;
 /// Longer than the 30 s after which kube-proxy cleans up again.
@@ -19,7 +16,7 @@ const QUIET: Duration = Duration::from_secs(40);
 #[error(
     "connections may fail: another program keeps changing the kernel, and the agent had to {0}"
 )]
-struct Contested(String);
+pub(super) struct Contested(String);
 
 impl Problem for Contested {
     fn code(&self) -> Code {
@@ -46,20 +43,21 @@ fn contested(drifts: &[Drift], now: BootInstant) -> Option<Contested> {
     Some(Contested(repeated.step.clone()))
 }
 
-/// Runs until `shutdown`.
-pub async fn run(
-    report: watch::Receiver<ReconcileReport>,
-    board: ConditionBoard,
-    shutdown: CancellationToken,
-) {
-    let watching = async {
-        loop {
-            let found = contested(&report.borrow().recent_drift, BootClock.now());
-            board.set("drift", found);
-            sleep(PERIOD).await;
-        }
-    };
-    shutdown.run_until_cancelled(watching).await;
+#[derive(Default)]
+pub(super) struct RepeatedDrift;
+
+impl Monitor for RepeatedDrift {
+    type Problem = Contested;
+    const PERIOD: Option<Duration> = Some(Duration::from_secs(3));
+    const FOLLOWS: &[Fact] = &[Fact::Drift];
+
+    fn applies(facts: &Facts) -> bool {
+        contested(&facts.drift, facts.now).is_some()
+    }
+
+    fn check(&mut self, facts: &Facts, _: &Readings) -> Vec<Contested> {
+        Vec::from_iter(contested(&facts.drift, facts.now))
+    }
 }
 
 #[cfg(test)]

@@ -1,0 +1,6 @@
+//! Reads this machine's network settings from the kernel.
+
+mod reverse_path;
+pub(super) mod settings;
+
+pub use reverse_path::{ReversePath, filter_drops, filtered_interfaces};

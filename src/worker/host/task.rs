@@ -1,0 +1,170 @@
+//! Keeps [`HostFacts`] current. The kernel announces changes of links and addresses; sysctls, routes
+//! and modules are polled.
+
+use super::{
+    facts::HostFacts,
+    io::settings::{obstacles, relevant_lans},
+};
+use lvs_base::{
+    budget::Budget,
+    clock::{BootClock, Clock},
+    errors::with_sources,
+    repeats::LogThrottles,
+    tasks::{send_if_changed, with_cpu_time},
+};
+use lvs_dataplane::kernel::io::{
+    Modules,
+    address::{AddressError, Addresses},
+    changes::{Change, Drained, LinkEvents},
+    ipv4_routes, ipvs_sysctls, node_network,
+};
+use lvs_model::{NodeNetwork, Role, config::AgentConfig, state::ClusterState};
+use std::{future::pending, sync::Arc, time::Duration};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep, sleep_until},
+};
+use tokio_util::sync::CancellationToken;
+
+/// A manual change of a sysctl just before `plan` may be missed for this long.
+const POLL: Duration = Duration::from_secs(2);
+/// Links are also read without an event, since IPv6 networks come from routes.
+const LINKS_MAX_AGE: Duration = Duration::from_secs(5);
+/// The least time between two readings. One change causes a burst of events.
+const DEBOUNCE: Duration = Duration::from_millis(50);
+/// A host that starts containers has events all the time.
+const BUDGET: Budget = Budget::one_part_in(20);
+
+/// The task that reads the machine.
+pub struct HostWatch {
+    config: Arc<AgentConfig>,
+    state: watch::Receiver<Arc<ClusterState>>,
+    out: watch::Sender<Arc<HostFacts>>,
+    /// `None` if the kernel refuses the subscription. Links are then read with every poll.
+    events: Option<LinkEvents>,
+    netlink: Option<Addresses>,
+    modules: Modules,
+    links_read_at: Option<Instant>,
+    failing: LogThrottles<()>,
+}
+
+impl HostWatch {
+    /// Makes the first reading, so that no task starts without one.
+    pub async fn start(
+        config: Arc<AgentConfig>,
+        state: watch::Receiver<Arc<ClusterState>>,
+    ) -> Self {
+        let mut watch = Self {
+            config,
+            state,
+            out: watch::Sender::default(),
+            events: LinkEvents::open().ok(),
+            netlink: None,
+            modules: Modules::default(),
+            links_read_at: None,
+            failing: LogThrottles::default(),
+        };
+        watch.read().await;
+        watch
+    }
+
+    pub fn subscribe(&self) -> watch::Receiver<Arc<HostFacts>> {
+        self.out.subscribe()
+    }
+
+    /// Runs until `shutdown`.
+    pub async fn run(mut self, shutdown: CancellationToken) {
+        let watching = async {
+            loop {
+                let (poll_at, basis) =
+                    (Instant::now() + POLL, basis(&self.state.borrow(), &self.config));
+                let known = self.out.borrow().clone();
+                // All arms are cancel-safe: unread events stay in the socket.
+                let are_links_stale = tokio::select! {
+                    () = sleep_until(poll_at) => self.events.is_none(),
+                    () = next_change(&mut self.events, &known) => true,
+                    Ok(_) = self.state.wait_for(|now| self::basis(now, &self.config) != basis) => true,
+                };
+                self.links_read_at.take_if(|_| are_links_stale);
+                let ((), cost) = with_cpu_time(self.read()).await;
+                if are_links_stale {
+                    sleep(BUDGET.pause_after(cost).clamp(DEBOUNCE, POLL)).await;
+                }
+            }
+        };
+        // It only reads, so it can be cancelled anywhere.
+        shutdown.run_until_cancelled(watching).await;
+    }
+
+    async fn read(&mut self) {
+        let (state, config) = (self.state.borrow().clone(), self.config.clone());
+        let mut facts = HostFacts::clone(&self.out.borrow());
+        if self.links_read_at.is_none_or(|at| at.elapsed() >= LINKS_MAX_AGE) {
+            facts.lans = relevant_lans(&state, &config);
+            match self.read_links(&mut facts).await {
+                Ok(()) => self.links_read_at = Some(Instant::now()),
+                Err(error) => self.log(&error),
+            }
+        }
+        if let Some(network) = &mut facts.network {
+            network.missing_modules.clone_from(self.modules.missing());
+            if config.roles.has(Role::Director) {
+                network.ipvs_sysctls = ipvs_sysctls();
+            }
+        }
+        let is_director = state.is_director(&config.node);
+        facts.obstacles = if is_director { obstacles(&state, &config) } else { Default::default() };
+        let routes = (is_director && !state.rules.services.is_empty()).then(ipv4_routes);
+        facts.has_default_route =
+            routes.and_then(Result::ok).map(|mut all| all.next().is_some_and(|it| it.is_default));
+        send_if_changed(&self.out, Arc::new(facts));
+    }
+
+    async fn read_links(&mut self, facts: &mut HostFacts) -> Result<(), AddressError> {
+        let netlink = self.netlink.take().map_or_else(Addresses::open, Ok)?;
+        let (netlink, own) = (self.netlink.insert(netlink), self.config.address.ip());
+        facts.network = Some(NodeNetwork {
+            off_network: !netlink.is_on_network(own).await?,
+            mtu: netlink.mtu_at(own).await?,
+            vips_on: self.config.interface.clone(),
+            called: self.config.interfaces.clone(),
+            ..node_network(netlink).await?
+        });
+        facts.addresses = netlink.list().await?;
+        for address in &mut facts.addresses {
+            let rounded = if address.is_agents() { 0 } else { u32::MAX };
+            address.valid_lft = address.valid_lft.map(|_| rounded);
+        }
+        Ok(())
+    }
+
+    fn log(&mut self, error: &AddressError) {
+        if let Some(times) = self.failing.due(&(), &error.to_string(), BootClock.now()) {
+            let error = with_sources(error);
+            tracing::warn!(error, times, "cannot read this node's network configuration");
+        }
+    }
+}
+
+/// The part of the state that decides what is read.
+fn basis(state: &ClusterState, config: &AgentConfig) -> (u64, bool) {
+    (state.rules_version(), state.is_director(&config.node))
+}
+
+/// Waits for an event that `known` does not reflect. The renewal of a VIP's lifetime is none.
+async fn next_change(events: &mut Option<LinkEvents>, known: &HostFacts) {
+    let is_news = |change: &Change| match change {
+        Change::Address { index, address, gone: false, .. } => {
+            !known.addresses.iter().any(|own| (own.index, own.address) == (*index, *address))
+        }
+        Change::Address { gone: true, .. } | Change::Link { .. } | Change::LinkGone { .. } => true,
+    };
+    let Some(events) = events else { return pending().await };
+    while events.readable().await.is_ok() {
+        match events.take() {
+            Drained::All(changes) | Drained::Partial(changes) if !changes.iter().any(is_news) => {}
+            Drained::All(_) | Drained::Partial(_) | Drained::Lost => return,
+        }
+    }
+    pending().await
+}

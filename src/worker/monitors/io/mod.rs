@@ -1,0 +1,94 @@
+//! Makes the readings that monitors ask for. Slow ones run on the blocking pool, so that one monitor
+//! does not delay another.
+
+use super::monitor::{Facts, IpvsLoad, Reading, Readings};
+use crate::host::{filter_drops, filtered_interfaces};
+use lvs_base::tasks::{blocking, cpu_time_of};
+use lvs_dataplane::kernel::{
+    ListedService,
+    io::{Firewall, Ipvs, sample_connections, table_size},
+};
+use lvs_transport::files;
+use std::{
+    fs,
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
+use tokio::{sync::OnceCell, time::Instant};
+
+/// Lists the application helpers of IPVS.
+const HELPERS: &str = "/proc/net/ip_vs_app";
+/// Monitors that ask within this time share one listing of the counters.
+const SHARED_FOR: Duration = Duration::from_millis(500);
+
+type SharedCounters = Arc<OnceCell<Arc<Vec<ListedService>>>>;
+
+#[derive(Default)]
+pub(super) struct Reader {
+    counters: Mutex<Option<(Instant, SharedCounters)>>,
+}
+
+impl Reader {
+    /// Adds one reading. Returns the CPU time that it took on another thread.
+    pub async fn read(&self, reading: &Reading, facts: &Facts, into: &mut Readings) -> Duration {
+        let mut cost = Duration::ZERO;
+        match reading {
+            Reading::Counters => into.counters = self.counters().await,
+            Reading::Servers(keys) => {
+                let listed = Ipvs::default().list_only(|key| keys.contains(key)).await;
+                into.servers = listed.ok().flatten();
+            }
+            Reading::Connections => {
+                let timeouts = Ipvs::default().timeouts().await.ok().flatten();
+                into.connections =
+                    slow(&mut cost, || sample_connections(4096).ok()).await.zip(timeouts);
+            }
+            Reading::Firewall => into.firewall = slow(&mut cost, Firewall::read).await.ok(),
+            Reading::FilterDrops => into.filter_drops = filter_drops(),
+            Reading::Filters(also) => {
+                let also = also.clone();
+                into.filters = slow(&mut cost, move || filtered_interfaces(&also)).await;
+            }
+            Reading::FtpHelper => {
+                into.has_ftp_helper =
+                    fs::read_to_string(HELPERS).ok().map(|all| all.contains("ftp"));
+            }
+            Reading::IpvsLoad => into.ipvs_load = ipvs_load().await,
+            Reading::ConntrackLoad => into.conntrack_load = table_size::conntrack(),
+            Reading::IdentityFile => {
+                let file = facts.config.data_dir.join(files::IDENTITY);
+                into.has_identity_file = slow(&mut cost, move || file.try_exists().ok()).await;
+            }
+        }
+        cost
+    }
+
+    async fn counters(&self) -> Arc<Vec<ListedService>> {
+        let shared = {
+            let mut last = self.counters.lock().unwrap_or_else(PoisonError::into_inner);
+            last.take_if(|(at, _)| at.elapsed() >= SHARED_FOR);
+            last.get_or_insert_with(|| (Instant::now(), Arc::default())).1.clone()
+        };
+        let list = || async {
+            Arc::new(Ipvs::default().list_services().await.ok().flatten().unwrap_or_default())
+        };
+        shared.get_or_init(list).await.clone()
+    }
+}
+
+async fn slow<T: Send + 'static>(
+    cost: &mut Duration,
+    read: impl FnOnce() -> T + Send + 'static,
+) -> T {
+    let (found, took) = blocking(|| cpu_time_of(read)).await;
+    *cost += took;
+    found
+}
+
+async fn ipvs_load() -> Option<IpvsLoad> {
+    Some(IpvsLoad {
+        table: table_size::loaded()?,
+        connections: table_size::ipvs_connections().await?,
+        machine_bits: table_size::machine_bits(),
+    })
+}

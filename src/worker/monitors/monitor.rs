@@ -1,0 +1,129 @@
+//! What a monitor is, and what it can look at.
+
+use crate::host::{HostFacts, ReversePath};
+use lvs_base::clock::BootInstant;
+use lvs_cluster::gossip::ClusterView;
+use lvs_dataplane::{
+    kernel::{
+        Connection, ListedService, Listing, ServiceKey, Timeouts, io::Firewall,
+        table_size::LoadedTable,
+    },
+    reconcile::Drift,
+};
+use lvs_health::TrackStates;
+use lvs_model::{Penalty, Problem, Service, VipName, config::AgentConfig, state::ClusterState};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
+
+/// Looks for one kind of fault. Its value is its memory, which is reset while it does not apply.
+pub trait Monitor: Default {
+    type Problem: Problem;
+
+    /// The time between checks while it applies. `None` checks whenever `FOLLOWS` changes.
+    const PERIOD: Option<Duration>;
+    /// The facts whose change it waits for, if it has no period or does not apply.
+    const FOLLOWS: &[Fact];
+
+    /// While this is false, the monitor has no timer and reads nothing.
+    fn applies(facts: &Facts) -> bool;
+
+    /// The readings that `check` needs. It is asked again until it names no new one, so a costly
+    /// reading can depend on a cheap one.
+    fn needs(&self, _facts: &Facts, _so_far: &Readings) -> Vec<Reading> {
+        Vec::new()
+    }
+
+    fn check(&mut self, facts: &Facts, readings: &Readings) -> Vec<Self::Problem>;
+
+    /// What a problem does to this director's fitness.
+    fn penalty(_facts: &Facts, _problem: &Self::Problem) -> Option<(VipName, Penalty)> {
+        None
+    }
+}
+
+/// Names a part of [`Facts`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Fact {
+    State,
+    View,
+    Host,
+    Drift,
+    Tracks,
+}
+
+/// What the worker knows without asking the kernel.
+pub struct Facts {
+    pub now: BootInstant,
+    pub config: Arc<AgentConfig>,
+    pub state: Arc<ClusterState>,
+    pub view: Arc<ClusterView>,
+    pub host: Arc<HostFacts>,
+    /// The outside changes that the reconciler has reverted lately.
+    pub drift: Vec<Drift>,
+    pub tracks: Arc<TrackStates>,
+}
+
+impl Facts {
+    pub fn is_director(&self) -> bool {
+        self.state.is_director(&self.config.node)
+    }
+
+    /// Whether clients of the service are sent to this director, by a VIP or by a route.
+    pub fn is_active_for(&self, service: &Service) -> bool {
+        self.view.is_active(&self.config.node, &service.vip)
+    }
+
+    pub fn active_services(&self) -> impl Iterator<Item = &Service> {
+        let services = self.state.rules.services.values().map(|service| &**service);
+        services.filter(|service| self.is_active_for(service))
+    }
+}
+
+/// Names a part of [`Readings`].
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Reading {
+    Counters,
+    /// Of these services.
+    Servers(BTreeSet<ServiceKey>),
+    Connections,
+    Firewall,
+    FilterDrops,
+    /// Of the routed interfaces, and of these.
+    Filters(BTreeSet<String>),
+    FtpHelper,
+    IpvsLoad,
+    ConntrackLoad,
+    IdentityFile,
+}
+
+/// The readings of one check. One that was not asked for, or has failed, is empty. The reconciler
+/// reports an unreadable kernel.
+#[derive(Default)]
+pub struct Readings {
+    /// IPVS's services, without their servers.
+    pub counters: Arc<Vec<ListedService>>,
+    pub servers: Option<Listing>,
+    /// A sample of IPVS's connection table, and the timeouts of its entries.
+    pub connections: Option<(Vec<Connection>, Timeouts)>,
+    pub firewall: Option<Firewall>,
+    /// The packets that reverse path filters have dropped.
+    pub filter_drops: Option<u64>,
+    pub filters: BTreeMap<String, ReversePath>,
+    pub has_ftp_helper: Option<bool>,
+    pub ipvs_load: Option<IpvsLoad>,
+    /// The entries of conntrack, and their limit.
+    pub conntrack_load: Option<(u64, u64)>,
+    pub has_identity_file: Option<bool>,
+}
+
+/// The size and use of IPVS's connection table.
+#[derive(Clone, Copy)]
+pub struct IpvsLoad {
+    pub table: LoadedTable,
+    pub connections: u64,
+    /// The size that suits this machine's memory.
+    pub machine_bits: u32,
+}

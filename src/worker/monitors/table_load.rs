@@ -1,0 +1,38 @@
+//! Reports an overloaded IPVS connection table and a nearly full conntrack table.
+
+use super::monitor::{Fact, Facts, IpvsLoad, Monitor, Reading, Readings};
+use lvs_dataplane::kernel::table_size::TableProblem;
+use std::time::Duration;
+
+/// A reported problem ends only well below the limit at which it began.
+#[derive(Default)]
+pub(super) struct TableLoad {
+    ipvs: Option<TableProblem>,
+    conntrack: Option<TableProblem>,
+}
+
+impl Monitor for TableLoad {
+    type Problem = TableProblem;
+    const PERIOD: Option<Duration> = Some(Duration::from_secs(5));
+    const FOLLOWS: &[Fact] = &[];
+
+    fn applies(_: &Facts) -> bool {
+        true
+    }
+
+    fn needs(&self, facts: &Facts, _: &Readings) -> Vec<Reading> {
+        // Without services, any connections are another program's.
+        let ipvs = (!facts.state.rules.services.is_empty()).then_some(Reading::IpvsLoad);
+        [Reading::ConntrackLoad].into_iter().chain(ipvs).collect()
+    }
+
+    fn check(&mut self, _: &Facts, readings: &Readings) -> Vec<TableProblem> {
+        self.ipvs = readings.ipvs_load.and_then(|IpvsLoad { table, connections, machine_bits }| {
+            TableProblem::check_ipvs(table, connections, machine_bits, self.ipvs.is_some())
+        });
+        self.conntrack = readings.conntrack_load.and_then(|(entries, limit)| {
+            TableProblem::check_conntrack(entries, limit, self.conntrack.is_some())
+        });
+        self.ipvs.into_iter().chain(self.conntrack).collect()
+    }
+}

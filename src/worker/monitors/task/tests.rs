@@ -1,0 +1,82 @@
+//! The runner's schedule, with a monitor that counts its checks.
+
+use super::*;
+use crate::vip_probe::fixture::{agent_config, healthy};
+use lvs_model::{Code, Penalty, Problem, Severity, Subject, VipName, state::fixture::name};
+use tokio::time::sleep;
+
+#[derive(Default)]
+struct Counter(u32);
+
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct Checks(u32);
+
+impl Problem for Checks {
+    fn code(&self) -> Code {
+        Code::DefaultRouteLost
+    }
+    fn severity(&self) -> Severity {
+        Severity::Warning
+    }
+    fn subject(&self) -> Subject {
+        Subject::ThisNode
+    }
+    fn fix(&self) -> String {
+        String::new()
+    }
+}
+
+impl Monitor for Counter {
+    type Problem = Checks;
+    const PERIOD: Option<Duration> = Some(Duration::from_secs(10));
+    const FOLLOWS: &[Fact] = &[Fact::View];
+
+    fn applies(facts: &Facts) -> bool {
+        facts.active_services().next().is_some()
+    }
+
+    fn check(&mut self, _: &Facts, _: &Readings) -> Vec<Checks> {
+        self.0 += 1;
+        vec![Checks(self.0)]
+    }
+
+    fn penalty(_: &Facts, _: &Checks) -> Option<(VipName, Penalty)> {
+        Some((name("front"), Penalty::NoDefaultRoute))
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn monitor_runs_only_while_it_applies_and_then_starts_afresh() {
+    let (state, active) = healthy();
+    let (view, board) = (watch::Sender::default(), ConditionBoard::new(name("d1")));
+    let inputs = MonitorInputs {
+        config: Arc::new(agent_config()),
+        state: watch::channel(Arc::new(state)).1,
+        view: view.subscribe(),
+        host: watch::channel(Arc::default()).1,
+        reconciled: watch::channel(ReconcileReport::default()).1,
+        tracks: watch::channel(Arc::default()).1,
+    };
+    let (out, reader, penalties) = Default::default();
+    let runner = Runner { inputs, board, out, reader, penalties, started: Instant::now() };
+    let after = async |seconds| {
+        sleep(Duration::from_secs(seconds)).await;
+        let messages: String = runner.board.all().into_iter().map(|of| of.message).collect();
+        (messages, runner.out.borrow().len())
+    };
+    let story = async {
+        assert_eq!(after(3).await, (String::new(), 0));
+        view.send_replace(Arc::new(active.clone()));
+        assert_eq!(after(2).await, ("1".to_owned(), 1), "it does not wait for its period");
+        assert_eq!(after(20).await, ("3".to_owned(), 1));
+        view.send_replace(Arc::default());
+        assert_eq!(after(10).await, (String::new(), 0));
+        view.send_replace(Arc::new(active));
+        assert_eq!(after(2).await, ("1".to_owned(), 1));
+    };
+    tokio::select! {
+        () = runner.run::<Counter>() => unreachable!(),
+        () = story => {}
+    }
+}
