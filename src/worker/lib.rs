@@ -22,6 +22,7 @@
 
 mod admin;
 mod bgp;
+mod clients;
 mod condition_board;
 mod director;
 mod dispatch;

@@ -1,7 +1,7 @@
 //! Turns the results of a director's probes through its own VIPs into faults.
 
+use crate::clients::{Members, Table};
 use lvs_base::clock::BootInstant;
-use lvs_dataplane::kernel::Connection;
 use lvs_model::{Fitness, Penalty, Protocol, ServiceName, VipName};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -16,8 +16,6 @@ const FITNESS: (Fitness, Fitness) = (Fitness(100), Fitness(300));
 /// A probe that clients have refuted may have hit a rate limit. It slows down to this interval,
 /// and its silence means nothing until it has had this many answers in a row.
 const DISTRUST: (Duration, u32) = (Duration::from_secs(10), 6);
-/// The number of entries of IPVS's table in which to look for clients.
-pub const SAMPLE: usize = 4096;
 
 /// The result of one probe.
 #[derive(Clone, Debug)]
@@ -38,8 +36,9 @@ pub struct Round<'a> {
     pub started: BootInstant,
     /// The agent's own port has answered a probe that came the same way.
     pub is_way_open: bool,
-    /// The start of IPVS's table, if a probe was not answered. Other directors' entries are `None`.
-    pub connections: &'a [Option<Connection>],
+    /// The start of IPVS's table, if a probe was not answered.
+    pub table: &'a Table,
+    pub members: &'a Members,
 }
 
 /// The state of the forwarding, by group.
@@ -83,7 +82,7 @@ impl History {
             *self = Self { has_passed: true, has_own_way, distrust, ..Self::default() };
             return;
         }
-        let (clients, served) = clients(result, round.connections);
+        let (clients, served) = clients(result, round);
         let silence = match self.silence.take() {
             None => Silence { since: round.started, count: 1, clients, is_refuted: false },
             Some(Silence { since, count, clients: before, is_refuted }) => {
@@ -107,30 +106,19 @@ impl History {
     }
 }
 
-/// The clients of the probed address in a sample, and those of them that were served: a TCP client
-/// has completed its handshake, and a UDP client has passed the firewall.
+/// This director's own clients of the probed address, and those of them that were served.
 fn clients(
     result: &ProbeResult,
-    sample: &[Option<Connection>],
+    round: &Round<'_>,
 ) -> (BTreeSet<SocketAddr>, BTreeSet<SocketAddr>) {
     let (mut all, mut served) = (BTreeSet::new(), BTreeSet::new());
-    let protocol = result.protocol.to_string();
-    for (position, entry) in sample.iter().enumerate() {
-        let Some(Connection { ends: [client, service, _], protocol: by, state, .. }) = entry else {
-            continue;
-        };
-        if *service != result.address
-            || !by.eq_ignore_ascii_case(&protocol)
-            || client.ip() == result.source
-        {
-            continue;
-        }
-        all.insert(*client);
-        // An entry near the end of a sample may merely have been beyond the previous one.
-        if position < SAMPLE / 2
-            && ["ESTABLISHED", "FIN_WAIT", "TIME_WAIT", "UDP"].contains(&state.as_str())
-        {
-            served.insert(*client);
+    for entry in round.table.entries.iter().filter(|entry| !entry.is_synced) {
+        let (opening, client) = (entry.opening, entry.opening.client);
+        // The probe may use an address that gossip does not list.
+        let is_client = round.members.is_client(client) && client.ip() != result.source;
+        if is_client && (opening.service, opening.protocol) == (result.address, result.protocol) {
+            all.insert(client);
+            served.extend((entry.is_early && entry.is_completed()).then_some(client));
         }
     }
     (all, served)
@@ -212,6 +200,7 @@ impl Forwarding {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use lvs_dataplane::kernel::Connection;
     use lvs_model::state::fixture::{host, name};
 
     /// Probes once a second. `+` is answered and `-` is not. With `w` and `W` likewise, but the way
@@ -239,7 +228,8 @@ mod tests {
             let round = Round {
                 started: BootInstant::from_boot(Duration::from_secs(second.into())),
                 is_way_open: !"wW".contains(answer),
-                connections: &[client],
+                table: &Table::new(client.map(|client| (client, false))),
+                members: &Members::default(),
             };
             forwarding.record((&name("http"), &name("web")), &[result], &round);
             match forwarding.report() {
@@ -278,7 +268,12 @@ mod tests {
     fn service_is_due_after_its_interval() {
         let (mut forwarding, service) = (Forwarding::default(), name("http"));
         let at = |second| BootInstant::from_boot(Duration::from_secs(second));
-        let round = Round { started: at(0), is_way_open: true, connections: &[] };
+        let round = Round {
+            started: at(0),
+            is_way_open: true,
+            table: &Table::default(),
+            members: &Members::default(),
+        };
         forwarding.record((&service, &name("web")), &[], &round);
         let is_due = |second| forwarding.is_due(&service, Duration::from_secs(5), at(second));
         assert_eq!([is_due(4), is_due(5)], [false, true]);

@@ -5,10 +5,11 @@
 
 use super::{
     datagram::{Datagram, source_port},
-    forwarding::{Forwarding, ForwardingReport, ProbeResult, Round, SAMPLE},
-    io::{expiring, local_connections, own_addresses},
+    forwarding::{Forwarding, ForwardingReport, ProbeResult, Round},
+    io::{expiring, own_addresses},
     task::{BgpControl, BgpInputs},
 };
+use crate::clients::{Members, Table, read_table};
 use crate::vip_probe::{ProbeMode, Unprobed, endpoints, healthy_servers};
 use lvs_base::{
     clock::{BootClock, Clock},
@@ -131,13 +132,14 @@ impl Prober {
                 expired.contains(&result.address)
             };
         }
-        let connections = if results.iter().flatten().all(|result| result.is_answered) {
-            Vec::new()
+        let table = if results.iter().flatten().all(|result| result.is_answered) {
+            Table::default()
         } else {
-            blocking(|| local_connections(SAMPLE)).await
+            blocking(read_table).await
         };
         let is_way_open = answered.contains(&control.sequence);
-        let round = Round { started, is_way_open, connections: &connections };
+        let round =
+            Round { started, is_way_open, table: &table, members: &Members::of(state, view) };
         for (service, results) in services.iter().zip(&results) {
             self.forwarding.record((&service.name, &service.vip), results, &round);
         }

@@ -2,6 +2,7 @@
 
 use crate::{
     bgp::{BgpControl, Duties},
+    clients::ClientTap,
     condition_board::ConditionBoard,
     director::sync_restarts::SyncRestarts,
     dispatch::{checks_task::CheckResults, director_task::VipReport, projections},
@@ -42,6 +43,7 @@ pub struct Channels {
     pub host: watch::Receiver<Arc<HostFacts>>,
     /// The penalties that the monitors find.
     pub host_penalties: Watch<Penalties>,
+    pub client_tap: ClientTap,
     pub runs_late: Watch<bool>,
     pub probe_stats: ProbeStats,
     pub gossip_losses: Arc<LossCounters>,
@@ -148,6 +150,7 @@ impl Channels {
             self_reports: watch::channel(SelfReports::default()),
             host,
             host_penalties: watch::channel(Vec::new()),
+            client_tap: ClientTap::default(),
             runs_late: watch::channel(false),
             report,
             tracks: watch::channel(Arc::default()),

@@ -1,13 +1,11 @@
 //! What a monitor is, and what it can look at.
 
+use crate::clients::Table;
 use crate::host::{HostFacts, ReversePath};
 use lvs_base::clock::BootInstant;
 use lvs_cluster::gossip::ClusterView;
 use lvs_dataplane::{
-    kernel::{
-        Connection, ListedService, Listing, ServiceKey, Timeouts, io::Firewall,
-        table_size::LoadedTable,
-    },
+    kernel::{ListedService, Listing, ServiceKey, Timeouts, io::Firewall, table_size::LoadedTable},
     reconcile::Drift,
 };
 use lvs_health::TrackStates;
@@ -107,7 +105,7 @@ pub struct Readings {
     pub counters: Arc<Vec<ListedService>>,
     pub servers: Option<Listing>,
     /// A sample of IPVS's connection table, and the timeouts of its entries.
-    pub connections: Option<(Vec<Connection>, Timeouts)>,
+    pub connections: Option<(Table, Timeouts)>,
     pub firewall: Option<Firewall>,
     /// The packets that reverse path filters have dropped.
     pub filter_drops: Option<u64>,

@@ -6,8 +6,9 @@
 //! one dead server among others counts.
 
 use super::monitor::{Fact, Facts, Monitor, Reading, Readings};
+use crate::clients::{Members, Table};
 use lvs_cluster::gossip::ClusterView;
-use lvs_dataplane::kernel::{Connection, Counters, ServiceKey, Timeouts};
+use lvs_dataplane::kernel::{Counters, ServiceKey, Timeouts};
 use lvs_model::{
     Code, Listener, Problem, Protocol, Service, ServiceName, Severity, Subject, VipName,
     state::ClusterState,
@@ -121,34 +122,27 @@ fn stalls(
     view: &ClusterView,
     active: &BTreeSet<VipName>,
     timeouts: Timeouts,
-    sample: &[Connection],
+    sample: &Table,
 ) -> Vec<Stall> {
     let services = ServicesByAddress::new(state, active);
-    // Probes through the VIP come from members, and may pass where clients fail.
-    let further = view
-        .nodes
-        .values()
-        .filter_map(|node| node.network.as_ref())
-        .flat_map(|network| &network.addresses);
-    let members: BTreeSet<IpAddr> =
-        state.nodes.values().map(|node| node.addr.ip()).chain(further.copied()).collect();
-    let mut by_service = BTreeMap::<&ServiceName, IdleTimes>::new();
-    for connection in sample.iter().filter(|connection| connection.protocol == "TCP") {
-        let [client, vip, _] = connection.ends;
-        let (Some(service), Some(idle)) = (services.at(vip), idle_s(connection, timeouts)) else {
+    let (members, mut by_service) =
+        (Members::of(state, view), BTreeMap::<&ServiceName, IdleTimes>::new());
+    for entry in sample.entries.iter().filter(|entry| members.is_client(entry.opening.client)) {
+        let (Some(service), Some(idle)) =
+            (services.at(entry.opening.service), entry.idle_s(timeouts))
+        else {
             continue;
         };
-        if members.contains(&client.ip()) {
+        // With BGP, other directors serve their own clients. Otherwise this one has taken them over.
+        if entry.is_synced && state.rules.mode_of(&service.vip).uses_bgp() {
             continue;
         }
         let times = by_service.entry(&service.name).or_default();
-        match connection.state.as_str() {
+        if entry.is_completed() {
+            times.newest_completed = Some(times.newest_completed.map_or(idle, |it| it.min(idle)));
+        } else {
             // A handshake that is under way has been idle for less than a second.
-            "SYN_RECV" => times.stuck.extend((1..=WINDOW_S).contains(&idle).then_some(idle)),
-            _ => {
-                times.newest_completed =
-                    Some(times.newest_completed.map_or(idle, |newest| newest.min(idle)))
-            }
+            times.stuck.extend((1..=WINDOW_S).contains(&idle).then_some(idle));
         }
     }
     let is_stalled = |times: &IdleTimes| {
@@ -165,21 +159,6 @@ fn stalls(
         .filter(|(_, times)| is_stalled(times))
         .map(|(service, _)| Stall(service.clone()))
         .collect()
-}
-
-/// Whole seconds since an entry's last packet (`tcp_timeouts` in `ip_vs_proto_tcp.c`). `None` for
-/// persistence templates, and for a reset, which may end a handshake or a completed connection.
-fn idle_s(connection: &Connection, timeouts: Timeouts) -> Option<u32> {
-    let timeout = match connection.state.as_str() {
-        "ESTABLISHED" => timeouts.tcp,
-        "FIN_WAIT" => timeouts.tcp_fin,
-        "TIME_WAIT" => 120,
-        "SYN_RECV" | "CLOSE_WAIT" => 60,
-        "LAST_ACK" => 30,
-        _ => return None,
-    };
-    // The kernel rounds the remaining time down.
-    Some(timeout.saturating_sub(connection.expires_s + 1))
 }
 
 /// Finds the service of a connection. An entry shows the address and port, but no firewall mark.
@@ -220,10 +199,13 @@ impl<'a> ServicesByAddress<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::vip_probe::fixture::{START, agent_config, healthy, node};
     use lvs_cluster::gossip::NodeView;
+    use lvs_dataplane::kernel::Connection;
     use lvs_model::{
-        NodeNetwork,
-        state::fixture::{cluster, name},
+        GroupMode, NodeNetwork,
+        bgp::{Announcement, Evidence, Route},
+        state::fixture::{cluster, host, name},
     };
 
     const TIMEOUTS: Timeouts = Timeouts { tcp: 900, tcp_fin: 120, udp: 300 };
@@ -254,8 +236,8 @@ mod tests {
                 engine: None,
             }
         };
-        let sample: Vec<_> =
-            [(false, "SYN_RECV", 59 - idle); STUCK].into_iter().chain(other).map(entry).collect();
+        let sample = [(false, "SYN_RECV", 59 - idle); STUCK].into_iter().chain(other).map(entry);
+        let sample = Table::new(sample.map(|connection| (connection, false)));
         stalls(&state, &view, &[service.vip.clone()].into(), TIMEOUTS, &sample).len()
     }
 
@@ -271,6 +253,44 @@ mod tests {
         assert_eq!(found(3, Some((false, "FIN_WAIT", 110))), 1, "it is older");
         assert_eq!(found(3, Some((true, "FIN_WAIT", 119))), 1, "it is a probe");
         assert_eq!(found(3, Some((false, "NONE", 300))), 1, "it is a template");
+    }
+
+    #[test]
+    fn director_that_announces_a_group_watches_its_own_clients() {
+        let (mut state, mut view) = healthy();
+        state.rules.vips.get_mut(&name("front")).unwrap().mode = GroupMode::Anycast;
+        let announcement = Announcement {
+            route: Route::Announced,
+            has_session: true,
+            evidence: Evidence::Received,
+            ..Announcement::default()
+        };
+        node(&mut view, "d1").holding.clear();
+        node(&mut view, "d1").announcements.insert(name("front"), announcement);
+        let facts = Facts {
+            now: START,
+            config: agent_config().into(),
+            state: state.into(),
+            view: view.into(),
+            host: Default::default(),
+            drift: Vec::new(),
+            tracks: Default::default(),
+        };
+        assert!(Stalls::applies(&facts));
+        let stalls_beside = |is_synced| {
+            let entry = |state: &str, expires_s| Connection {
+                protocol: "TCP".to_owned(),
+                expires_s,
+                state: state.to_owned(),
+                ends: [(host(200), 4000).into(), (host(100), 80).into(), (host(21), 80).into()],
+                engine: None,
+            };
+            let mut entries = vec![(entry("SYN_RECV", 56), false); STUCK];
+            entries.push((entry("ESTABLISHED", 899), is_synced));
+            let connections = Some((Table::new(entries), TIMEOUTS));
+            Stalls::default().check(&facts, &Readings { connections, ..Readings::default() }).len()
+        };
+        assert_eq!([false, true].map(stalls_beside), [0, 1]);
     }
 
     #[test]

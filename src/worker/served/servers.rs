@@ -1,6 +1,6 @@
 //! Decides whether a server serves clients at the addresses where its checks cannot connect. Pure.
 
-use super::attempts::{Attempt, Fate, Sample};
+use crate::clients::{Attempt, Fate, Members, Sample};
 use lvs_base::clock::BootInstant;
 use lvs_model::Protocol;
 use std::{
@@ -65,13 +65,13 @@ impl ServerWatch {
         self.began.is_some()
     }
 
-    pub fn observe(&mut self, sample: &Sample, members: &BTreeSet<IpAddr>) {
+    pub fn observe(&mut self, sample: &Sample, members: &Members) {
         let began = *self.began.get_or_insert(sample.at);
         let is_relevant = |attempt: &&Attempt| {
             attempt.after >= began
                 && attempt.opening.protocol == Protocol::Tcp
                 && self.vips.contains(&attempt.opening.service)
-                && !members.contains(&attempt.opening.client.ip())
+                && members.is_client(attempt.opening.client)
         };
         let (mut gained, mut lost) = (self.credit, self.debt);
         for attempt in sample.attempts.iter().filter(is_relevant) {

@@ -1,11 +1,10 @@
 //! Stands between the health checks and their consumers, and excuses servers that serve clients.
 
 use super::{
-    attempts::member_addresses,
     excuses::{Observations, excused, forwards, refutable, reported},
-    io::sampler::Sampler,
     servers::ServerWatch,
 };
+use crate::clients::{ClientTap, Members};
 use lvs_base::{
     clock::{BootClock, Clock},
     tasks::{send_if_changed, sleep_until_some},
@@ -44,6 +43,7 @@ pub struct ServedInputs {
     pub state: watch::Receiver<Arc<ClusterState>>,
     pub view: watch::Receiver<Arc<ClusterView>>,
     pub reconciled: watch::Receiver<ReconcileReport>,
+    pub tap: ClientTap,
     /// This node's results, as the health checks found them.
     pub found: watch::Receiver<Observations>,
 }
@@ -93,7 +93,7 @@ async fn observe(
     serving: watch::Sender<BTreeSet<Target>>,
     report: watch::Sender<VipProbeReport>,
 ) {
-    let (mut watches, mut sampler) = (BTreeMap::new(), Sampler::default());
+    let (mut watches, mut sampler) = (BTreeMap::new(), inputs.tap.sampler());
     let (mut new_until, mut sample_at) = (Instant::now(), Instant::now());
     loop {
         let found = inputs.found.borrow_and_update().clone();
@@ -101,11 +101,11 @@ async fn observe(
         let has_failures = update(&mut watches, &inputs, &state, &view, &found);
         let is_new = watches.values().any(|watch| !watch.has_begun());
         if watches.is_empty() {
-            sampler = Sampler::default();
+            sampler.pause();
         } else if is_new || sample_at <= Instant::now() {
             let ports = watches.values().flat_map(ServerWatch::ports).collect();
             if let Some(sample) = sampler.sample(ports, is_new).await {
-                let members = member_addresses(&state, &view);
+                let members = Members::of(&state, &view);
                 watches.values_mut().for_each(|watch| watch.observe(&sample, &members));
             }
             let now = Instant::now();

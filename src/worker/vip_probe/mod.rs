@@ -5,12 +5,14 @@
 //! |---|---|---|
 //! | choose the probers, and the probe of each service | `probers`, `plan`, `route` | |
 //! | probe, and confirm a failure | `diagnosis`, `tracker`, `limits` | `io/`, `task/prober` |
-//! | look for real clients on the active director | `clients` | `task/holder` |
+//! | look for real clients on the active director | `filter`, `arrivals`, `clients` | `task/holder` |
 //! | combine all nodes' reports | `roster`, `outcome` | |
-//! | lower a director's fitness | `suspicion` | `task/holder` |
+//! | lower a director's fitness | `reaction`, `suspicion` | `task/holder` |
 
+mod arrivals;
 mod clients;
 mod diagnosis;
+mod filter;
 #[cfg(test)]
 pub(crate) mod fixture;
 mod io;
@@ -19,6 +21,7 @@ mod misses;
 mod outcome;
 mod plan;
 mod probers;
+mod reaction;
 mod roster;
 mod route;
 mod suspicion;

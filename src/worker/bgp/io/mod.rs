@@ -5,13 +5,10 @@ use super::{
     sessions::Sockets,
 };
 use crate::host::HostFacts;
-use lvs_dataplane::kernel::{
-    Connection,
-    io::{
-        PacketSocket,
-        address::{InstalledAddress, interface_index},
-        is_own, link_address,
-    },
+use lvs_dataplane::kernel::io::{
+    PacketSocket,
+    address::{InstalledAddress, interface_index},
+    is_own, link_address,
 };
 use lvs_model::{
     Mac,
@@ -42,15 +39,6 @@ pub fn read_sockets() -> Sockets {
     let all = lines("/proc/self/net/tcp").chain(lines("/proc/self/net/tcp6"));
     all.for_each(|line| sockets.add_line(&line));
     sockets
-}
-
-/// The first entries of IPVS's table. Those that other directors have synced are `None`.
-pub fn local_connections(limit: usize) -> Vec<Option<Connection>> {
-    let parse = |line: String| {
-        let (before, after) = line.split_once(" LOCAL ")?;
-        format!("{before} {after}").parse().ok()
-    };
-    lines("/proc/self/net/ip_vs_conn_sync").skip(1).take(limit).map(parse).collect()
 }
 
 pub fn own_addresses(host: &HostFacts) -> Vec<InstalledAddress> {

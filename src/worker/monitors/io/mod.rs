@@ -2,11 +2,12 @@
 //! does not delay another.
 
 use super::monitor::{Facts, IpvsLoad, Reading, Readings};
+use crate::clients::read_table;
 use crate::host::{filter_drops, filtered_interfaces};
 use lvs_base::tasks::{blocking, cpu_time_of};
 use lvs_dataplane::kernel::{
     ListedService,
-    io::{Firewall, Ipvs, sample_connections, table_size},
+    io::{Firewall, Ipvs, table_size},
 };
 use lvs_transport::files;
 use std::{
@@ -40,8 +41,7 @@ impl Reader {
             }
             Reading::Connections => {
                 let timeouts = Ipvs::default().timeouts().await.ok().flatten();
-                into.connections =
-                    slow(&mut cost, || sample_connections(4096).ok()).await.zip(timeouts);
+                into.connections = Some(slow(&mut cost, read_table).await).zip(timeouts);
             }
             Reading::Firewall => into.firewall = slow(&mut cost, Firewall::read).await.ok(),
             Reading::FilterDrops => into.filter_drops = filter_drops(),

@@ -1,7 +1,10 @@
 //! The active director's evidence, from scripted samples.
 
 use super::*;
-use crate::vip_probe::fixture::{START, failure};
+use crate::{
+    clients::{Attempt, Table},
+    vip_probe::fixture::{START, failure},
+};
 use lvs_dataplane::kernel::Connection;
 use lvs_health::path_probe::{Opening, stand_in_address};
 use lvs_model::{Layer, state::fixture::host};
@@ -38,6 +41,7 @@ impl Script {
             let after = self.now;
             self.now = after + Duration::from_millis(500);
             let mut sample = Sample { at: self.now, ..Sample::default() };
+            let mut connections = Vec::new();
             for letter in word.chars().filter(|letter| *letter != '.') {
                 self.port += 1;
                 let from = |last| SocketAddr::new(host(last), self.port);
@@ -52,7 +56,7 @@ impl Script {
                     'f' => (from(12), Some("FIN_WAIT"), None),
                     _ => ((stand_in_address(host(100), 1), 7402).into(), Some("SYN_RECV"), None),
                 };
-                sample.connections.extend(state.map(|state| Connection {
+                connections.extend(state.map(|state| Connection {
                     protocol: protocol.to_string().to_uppercase(),
                     expires_s: 60,
                     state: state.to_owned(),
@@ -62,6 +66,7 @@ impl Script {
                 let opening = Opening { client, service: address, protocol };
                 sample.attempts.extend(fate.map(|fate| Attempt { opening, after, fate }));
             }
+            sample.table = Table::new(connections.into_iter().map(|entry| (entry, false)));
             self.watch.observe(&sample, &[host(13)].into());
         }
         self.watch.result(self.now).unwrap()

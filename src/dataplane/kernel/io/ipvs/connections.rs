@@ -14,6 +14,8 @@ use std::{
 use tokio_util::sync::CancellationToken;
 
 const CONNECTIONS: &str = "/proc/net/ip_vs_conn";
+/// The same table, with `LOCAL` or `SYNC` after the state.
+const CONNECTIONS_WITH_ORIGIN: &str = "/proc/net/ip_vs_conn_sync";
 /// Connection limit per response, about 2 MiB. Before Linux 6.13 the cost per connection grows with
 /// the size of the table.
 const MAX_CONNECTIONS: usize = 20_000;
@@ -54,14 +56,17 @@ pub(super) fn first_connections(
     }
 }
 
-/// The first `limit` connections. The table is in hash order, so they are a random sample.
-pub fn sample_connections(limit: usize) -> Result<Vec<Connection>, DataPlaneError> {
-    let mut sample = Vec::new();
-    let read = connections::<Option<DataPlaneError>>(|connection| {
-        sample.push(connection);
-        if sample.len() < limit { Ok(()) } else { Err(None) }
-    });
-    read.err().flatten().map_or(Ok(sample), Err)
+/// The first `limit` entries, each with whether another director has synced it. The table is in
+/// hash order, so they are a random sample. Empty if the table cannot be read.
+pub fn sample_connections(limit: usize) -> Vec<(Connection, bool)> {
+    let Ok(file) = File::open(CONNECTIONS_WITH_ORIGIN) else { return Vec::new() };
+    let parse = |line: String| {
+        let is_synced = line.contains(" SYNC ");
+        let without_origin = line.replacen(if is_synced { " SYNC " } else { " LOCAL " }, " ", 1);
+        Some((without_origin.parse().ok()?, is_synced))
+    };
+    let lines = BufReader::new(file).lines().map_while(Result::ok);
+    lines.skip(1).take(limit).filter_map(parse).collect()
 }
 
 /// The matching connections that can be listed quickly: all of a small table, a sample of a large

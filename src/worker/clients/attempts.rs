@@ -3,26 +3,19 @@
 //! Neither is evidence alone. A SYN arrives whether or not it is answered, and the table also has
 //! old connections, those of other directors, and with `sloppy_tcp` those of stray packets.
 
+use super::table::{Entry, Table};
 use lvs_base::clock::BootInstant;
-use lvs_cluster::gossip::ClusterView;
-use lvs_dataplane::kernel::Connection;
-use lvs_health::path_probe::{Opening, is_stand_in};
-use lvs_model::{Protocol, state::ClusterState};
+use lvs_health::path_probe::Opening;
 use std::{
     collections::{BTreeMap, BTreeSet},
-    net::{IpAddr, SocketAddr},
+    net::SocketAddr,
     time::Duration,
 };
 
-/// The sample size, in entries from the start of the table.
-pub const SAMPLE: usize = 4096;
 /// An attempt counts as unanswered after this time.
 const OVERDUE: Duration = Duration::from_millis(450);
 /// A distant client's attempt may still complete until then.
 const FORGOTTEN: Duration = Duration::from_secs(2);
-/// States that follow a completed handshake (net/netfilter/ipvs/ip_vs_proto_tcp.c and _sctp.c).
-const COMPLETED: [&str; 6] =
-    ["ESTABLISHED", "FIN_WAIT", "TIME_WAIT", "CLOSE_WAIT", "LAST_ACK", "SHUTDOWN"];
 
 /// What became of an attempt.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -48,7 +41,7 @@ pub struct Attempt {
 #[derive(Clone, Debug, Default)]
 pub struct Sample {
     pub at: BootInstant,
-    pub connections: Vec<Connection>,
+    pub table: Table,
     pub attempts: Vec<Attempt>,
 }
 
@@ -85,66 +78,38 @@ impl Attempts {
         self.pending.is_empty()
     }
 
-    pub fn resolve(&mut self, table: &[Connection], now: BootInstant) -> Vec<Attempt> {
-        let is_whole = table.len() < SAMPLE;
-        // An entry near the end of a sample may merely have been beyond the previous one.
-        let reliable = if is_whole { table } else { &table[..SAMPLE / 2] };
-        let entries: BTreeMap<Opening, &Connection> =
-            reliable.iter().filter_map(|entry| Some((opening_of(entry)?, entry))).collect();
+    pub fn resolve(&mut self, table: &Table, now: BootInstant) -> Vec<Attempt> {
+        let reliable = table.entries.iter().filter(|entry| entry.is_early || !table.is_partial);
+        let entries: BTreeMap<Opening, &Entry> =
+            reliable.map(|entry| (entry.opening, entry)).collect();
         let mut attempts = Vec::new();
         self.pending.retain(|opening, pending| {
             let entry = entries.get(opening);
             let fate = match entry {
-                Some(entry) if is_done(entry) => Fate::Completed(entry.ends[2]),
+                Some(entry) if entry.is_completed() => Fate::Completed(entry.server),
                 // A reset may have refused the connection, or ended it.
-                Some(entry) if entry.state == "CLOSE" => return false,
+                Some(entry) if entry.is_reset() => return false,
                 _ if pending.is_reported || now < pending.seen + OVERDUE => {
                     return now < pending.seen + FORGOTTEN;
                 }
-                None if !is_whole => Fate::Unseen,
-                _ => Fate::Unanswered(entry.map(|entry| entry.ends[2])),
+                None if table.is_partial => Fate::Unseen,
+                _ => Fate::Unanswered(entry.map(|entry| entry.server)),
             };
-            if !is_stand_in(opening.client) {
-                attempts.push(Attempt { opening: *opening, after: pending.after, fate });
-            }
+            attempts.push(Attempt { opening: *opening, after: pending.after, fate });
             pending.is_reported = true;
             matches!(fate, Fate::Unanswered(_))
         });
-        self.completed =
-            table.iter().filter(|entry| is_done(entry)).filter_map(opening_of).collect();
+        let completed = table.entries.iter().filter(|entry| entry.is_completed());
+        self.completed = completed.map(|entry| entry.opening).collect();
         attempts
     }
-}
-
-/// Whether a TCP or SCTP connection has got past its handshake.
-pub fn is_completed(connection: &Connection) -> bool {
-    COMPLETED.iter().any(|state| connection.state.starts_with(state))
-}
-
-fn is_done(connection: &Connection) -> bool {
-    connection.protocol == "UDP" || is_completed(connection)
-}
-
-fn opening_of(connection: &Connection) -> Option<Opening> {
-    let protocol = match connection.protocol.as_str() {
-        "TCP" => Protocol::Tcp,
-        "UDP" => Protocol::Udp,
-        _ => return None,
-    };
-    Some(Opening { client: connection.ends[0], service: connection.ends[1], protocol })
-}
-
-/// The addresses that probes may come from, and that are therefore no real clients.
-pub fn member_addresses(state: &ClusterState, view: &ClusterView) -> BTreeSet<IpAddr> {
-    let networks = view.nodes.values().filter_map(|peer| peer.network.as_ref());
-    let others = networks.flat_map(|network| network.addresses.iter().copied());
-    state.nodes.values().map(|node| node.addr.ip()).chain(others).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use lvs_model::state::fixture::host;
+    use lvs_dataplane::kernel::Connection;
+    use lvs_model::{Protocol, state::fixture::host};
 
     /// The fates of a SYN that arrives, or not, after the first of these states of its entry.
     fn fates(arrives: bool, states: [Option<&str>; 4]) -> Vec<Fate> {
@@ -161,8 +126,12 @@ mod tests {
                 engine: None,
             });
             attempts.add((arrives && second == 1).then_some(opening).into_iter(), now);
-            fates
-                .extend(attempts.resolve(entry.as_slice(), now).iter().map(|attempt| attempt.fate));
+            fates.extend(
+                attempts
+                    .resolve(&Table::new(entry.map(|entry| (entry, false))), now)
+                    .iter()
+                    .map(|attempt| attempt.fate),
+            );
         }
         fates
     }

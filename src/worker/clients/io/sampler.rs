@@ -1,0 +1,129 @@
+//! Shares one tap of arriving connections, and samples IPVS's connection table.
+//!
+//! Each judge has its own pace, since some of their rules count samples. A sample is valid only for
+//! the SYNs that arrived before it, so each reads the table itself.
+
+use crate::clients::{
+    attempts::{Attempts, Sample},
+    table::{SAMPLE, Table},
+};
+use lvs_base::{
+    clock::{BootClock, Clock},
+    tasks::blocking,
+};
+use lvs_dataplane::kernel::io::sample_connections;
+use lvs_health::path_probe::{Opening, OpeningTap};
+use lvs_model::Protocol;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
+
+/// Openings that are kept for one sampler. Under load they are the earliest since its last sample.
+const MAX_QUEUED: usize = 1024;
+
+type Ports = BTreeSet<(Protocol, u16)>;
+
+/// Reads the start of the table. Call this on the blocking pool.
+pub fn read_table() -> Table {
+    Table::new(sample_connections(SAMPLE))
+}
+
+/// A handle to this director's tap.
+#[derive(Clone, Debug, Default)]
+pub struct ClientTap(Arc<Mutex<Shared>>);
+
+#[derive(Debug, Default)]
+struct Shared {
+    /// Costs every packet of a director something, so it is closed while no port is watched.
+    socket: Option<OpeningTap>,
+    /// The ports of each sampler, and the openings that it has yet to take.
+    queues: BTreeMap<u64, (Ports, Vec<Opening>)>,
+    next_id: u64,
+}
+
+impl ClientTap {
+    pub fn sampler(&self) -> Sampler {
+        let mut shared = self.lock();
+        shared.next_id += 1;
+        let (ports, attempts) = Default::default();
+        Sampler { tap: self.clone(), id: shared.next_id, ports, attempts }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Shared> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Shared {
+    /// Returns what has arrived for a sampler since it last asked.
+    fn take(&mut self, id: u64) -> Vec<Opening> {
+        for opening in self.socket.iter().flat_map(OpeningTap::take) {
+            for (ports, queue) in self.queues.values_mut() {
+                let is_wanted = ports.contains(&(opening.protocol, opening.service.port()));
+                queue.extend((is_wanted && queue.len() < MAX_QUEUED).then_some(opening));
+            }
+        }
+        self.queues.get_mut(&id).map(|(_, queue)| std::mem::take(queue)).unwrap_or_default()
+    }
+
+    fn set_ports(&mut self, id: u64, ports: Ports) {
+        self.queues.entry(id).or_default().0 = ports;
+        self.queues.retain(|_, (ports, _)| !ports.is_empty());
+        let all: Ports = self.queues.values().flat_map(|(ports, _)| ports).copied().collect();
+        self.socket.take_if(|_| all.is_empty());
+        let set = match &self.socket {
+            Some(socket) => socket.set_ports(&all),
+            None if all.is_empty() => Ok(()),
+            None => OpeningTap::open(&all).map(|socket| self.socket = Some(socket)),
+        };
+        if let Err(error) = set {
+            tracing::warn!(%error, "cannot watch clients, so failing probes decide alone");
+        }
+    }
+}
+
+/// One judge's subscription to the attempts on some ports.
+#[derive(Debug)]
+pub struct Sampler {
+    tap: ClientTap,
+    id: u64,
+    ports: Ports,
+    attempts: Attempts,
+}
+
+impl Sampler {
+    /// Returns `None`, and spares the table, if nobody tries these ports and `is_forced` is false.
+    pub async fn sample(&mut self, ports: Ports, is_forced: bool) -> Option<Sample> {
+        let (openings, now) = (self.tap.lock().take(self.id), BootClock.now());
+        let is_new = self.set_ports(ports);
+        self.attempts.add(openings.into_iter(), now);
+        if !is_forced && !is_new && self.attempts.is_idle() {
+            return None;
+        }
+        let table = blocking(read_table).await;
+        Some(Sample { attempts: self.attempts.resolve(&table, now), table, at: now })
+    }
+
+    /// Watches no port until the next sample, and forgets the attempts.
+    pub fn pause(&mut self) {
+        self.set_ports(Ports::new());
+        self.attempts = Attempts::default();
+    }
+
+    /// Returns whether they have changed.
+    fn set_ports(&mut self, ports: Ports) -> bool {
+        let is_new = ports != self.ports;
+        if is_new {
+            self.tap.lock().set_ports(self.id, ports.clone());
+            self.ports = ports;
+        }
+        is_new
+    }
+}
+
+impl Drop for Sampler {
+    fn drop(&mut self) {
+        self.pause();
+    }
+}
