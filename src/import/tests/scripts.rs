@@ -97,6 +97,8 @@ fn every_way_to_stop_keepalived_is_found() {
         "case $1 in\n a) exit ;;\n *) start-stop-daemon --stop --name keepalived ;;\nesac",
         ". \"$(dirname \"$0\")/lib.sh\"",
         "#!/usr/bin/env python3\nsubprocess.call(['systemctl', 'stop', 'keepalived'])",
+        "#!/usr/bin/tclsh\nexec systemctl stop keepalived",
+        "((mask = 1 << $bits))\nn=$((1 << n))\nkillall keepalived",
         "#!/usr/bin/perl\nsystem(\"/etc/init.d/keepalived stop\") unless $up;",
     ];
     assert_tracks(&scripts, Unsupported, "Replace it with `exit 1`");
@@ -137,6 +139,13 @@ fn comments_messages_and_namesakes_raise_no_alarm() {
         "#!/usr/bin/python3\n\"\"\"\nRun 'killall keepalived'\n\"\"\"\n# 'killall keepalived'\n\
          log.info('killall keepalived')\nname = 'keepalived'",
     ];
+    assert_tracks(&scripts, Carried, "");
+}
+
+#[test]
+fn tag_or_user_named_keepalived_raises_no_alarm() {
+    let scripts =
+        ["echo up | systemd-cat -t keepalived", "su - keepalived", "setpriv --reuid keepalived"];
     assert_tracks(&scripts, Carried, "");
 }
 

@@ -178,6 +178,39 @@ fn program_is_found_anywhere_in_a_line() {
 }
 
 #[test]
+fn text_that_may_be_code_is_checked() {
+    let Some(tree) = Tree::new() else { return };
+    let deep = format!("{}@/bad", "echo $(".repeat(32));
+    for line in [
+        "sh <<E\n@/bad\nE",
+        "cat <<E\n$(@/bad)\nE",
+        "true &>/dev/null @/bad",
+        "true >|/dev/null; @/bad",
+        "echo $((@/bad) )",
+        "echo $((1 + $(@/bad)))",
+        "a=($(@/bad))",
+        "true; @/bad)",
+        "true \r# ; @/bad",
+        "1000>/dev/null @/bad",
+        "time -p @/bad",
+        &deep,
+    ] {
+        assert_eq!(tree.run(line), tree.owned("bad"), "{line}");
+    }
+}
+
+#[test]
+fn wrappers_own_arguments_are_skipped() {
+    let Some(tree) = Tree::new() else { return };
+    for line in ["env -C @ ./bad", "env -S 'sh @/bad'", "env PATH=@ bad", "command -p @/bad"] {
+        assert_eq!(tree.run(line), tree.owned("bad"), "{line}");
+    }
+    for line in ["command -v @/bad", "flock @/bad true", "nice echo @/bad", "ssh d2 @/bad"] {
+        assert_eq!(tree.run(line), Ok(()), "{line}");
+    }
+}
+
+#[test]
 fn data_and_other_users_commands_are_not_programs() {
     let Some(tree) = Tree::new() else { return };
     let lines = r#"tool @/bad

@@ -94,3 +94,21 @@ fn unterminated_quote_reports_its_line() {
         assert!(matches!(try_read(text), Err(Some((3, _)))), "{text}");
     }
 }
+
+#[test]
+fn unterminated_substitution_reports_its_first_line() {
+    for text in ["a\nb $(c\nd", "a \"\n${b\nc\"", "a\nb $((1\n+ (2))"] {
+        assert_eq!(try_read(text), Err(Some((2, "unterminated substitution"))), "{text}");
+    }
+}
+
+#[test]
+fn pasted_text_is_tolerated() {
+    assert_eq!(read("a\u{a0}b \\\n# it's\nc <d> # it's\ne \\"), ["1: a|b", "3: c", "4: e"]);
+}
+
+#[test]
+fn substitution_stays_one_word() {
+    let script = "a `# it's` $(cat <<E\nit's\nE\n) $((1 << n))\nb";
+    assert_eq!(read(script), ["1: a|`# it's`|$(cat <<E\nit's\nE\n)|$((1 << n))", "5: b"]);
+}
