@@ -4,7 +4,7 @@
 //! - Tasks: [`tasks`] supervises them.
 //! - Limits per peer: [`allowance`], [`host`], [`per_source`] and [`rate_limit`].
 //! - Messages: [`errors`] formats error chains, and [`repeats`] throttles log lines.
-//! - Input: [`text`] decodes files and detects pasting mistakes.
+//! - Input: [`text`] decodes files and detects pasting mistakes. [`shell`] reads shell code.
 //! - The operating system: [`io`] has durable files, privileges and memory locking.
 //! - [`build_info`] has the version and commit.
 
@@ -19,5 +19,6 @@ pub mod io;
 pub mod per_source;
 pub mod rate_limit;
 pub mod repeats;
+pub mod shell;
 pub mod tasks;
 pub mod text;

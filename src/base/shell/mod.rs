@@ -1,0 +1,10 @@
+//! Reads shell code without running it. No I/O.
+//!
+//! [`Lexer`] knows quotes, escapes, comments, expansions and operators. Its callers build commands
+//! from the tokens, since each needs another part of the grammar.
+
+mod lexer;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
+
+pub use lexer::{Lexer, Syntax, Token};
