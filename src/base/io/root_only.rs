@@ -3,12 +3,12 @@
 //! A path is resolved one component at a time, as the kernel does, and every directory on the way
 //! is checked. So only root can replace the file between the check and its use.
 //!
-//! `words` splits a command line, and `programs` finds the files that it runs.
+//! `commands` splits a command line, and `programs` finds the files that it runs.
 
+mod commands;
 mod programs;
 #[cfg(test)]
 mod tests;
-mod words;
 
 use glob::Pattern;
 use std::{

@@ -6,9 +6,9 @@
 
 use super::{
     Exposure, Writers,
-    words::{self, Simple, UNKNOWN, VARIABLE},
+    commands::{self, Simple, UNKNOWN, VARIABLE},
 };
-use crate::io::plain_file;
+use crate::{io::plain_file, shell::Syntax};
 use std::{
     collections::BTreeMap,
     io::Read,
@@ -87,7 +87,7 @@ struct Shell<'a> {
 
 impl Shell<'_> {
     fn line(&mut self, line: &str) -> Result<(), Exposure> {
-        for command in words::split(line) {
+        for command in commands::split(line, Syntax::Basic) {
             let mut used = command.words.iter().flat_map(|word| word.split(VARIABLE).skip(1));
             let Some((name, values)) = used.find_map(|name| self.loops.get_key_value(name)) else {
                 self.simple(&command)?;

@@ -193,6 +193,7 @@ fn text_that_may_be_code_is_checked() {
         "true \r# ; @/bad",
         "1000>/dev/null @/bad",
         "time -p @/bad",
+        "echo `(`; @/bad",
         &deep,
     ] {
         assert_eq!(tree.run(line), tree.owned("bad"), "{line}");
