@@ -42,18 +42,25 @@ const MAX_DEPTH: usize = 16;
 /// The limit on the text that variables add to a word.
 const MAX_VALUE_BYTES: usize = 4096;
 
+/// Checks the line in both syntaxes. The basic one also finds the programs in text that looks like
+/// data. That of bash finds those behind such text, as after a here-document with an apostrophe.
 pub(super) fn check(writers: Writers, line: &str, search_path: &str) -> Result<(), Exposure> {
-    let mut shell = Shell {
-        writers,
-        search_path,
-        variables: [("PATH".to_owned(), writers.safe_part(search_path))].into(),
-        loops: BTreeMap::new(),
-        directory: PathBuf::from("/"),
-        piped: Vec::new(),
-        depth: 0,
-    };
     writers.check_file(Path::new("/bin/sh"))?;
-    shell.line(line)
+    let safe_path = writers.safe_part(search_path);
+    for syntax in [Syntax::Basic, Syntax::Bash] {
+        let mut shell = Shell {
+            writers,
+            syntax,
+            search_path,
+            variables: [("PATH".to_owned(), safe_path.clone())].into(),
+            loops: BTreeMap::new(),
+            directory: PathBuf::from("/"),
+            piped: Vec::new(),
+            depth: 0,
+        };
+        shell.line(line)?;
+    }
+    Ok(())
 }
 
 fn is_in(list: &str, word: &str) -> bool {
@@ -74,6 +81,7 @@ fn has_option(word: &str, letters: &[char]) -> bool {
 /// What the line has set up so far.
 struct Shell<'a> {
     writers: Writers,
+    syntax: Syntax,
     /// Includes the directories that `PATH` lacks.
     search_path: &'a str,
     variables: BTreeMap<String, String>,
@@ -87,7 +95,7 @@ struct Shell<'a> {
 
 impl Shell<'_> {
     fn line(&mut self, line: &str) -> Result<(), Exposure> {
-        for command in commands::split(line, Syntax::Basic) {
+        for command in commands::split(line, self.syntax) {
             let mut used = command.words.iter().flat_map(|word| word.split(VARIABLE).skip(1));
             let Some((name, values)) = used.find_map(|name| self.loops.get_key_value(name)) else {
                 self.simple(&command)?;

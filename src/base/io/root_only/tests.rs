@@ -201,6 +201,20 @@ fn text_that_may_be_code_is_checked() {
 }
 
 #[test]
+fn program_behind_a_continuation_comment_or_document_is_checked() {
+    let Some(tree) = Tree::new() else { return };
+    for line in [
+        "true && \\\n  @/bad",
+        "sudo -u \\\n  root @/bad",
+        "sh -c 'true; \\\n  @/bad'",
+        "echo `# a comment`; @/bad",
+        "cat <<E\nit's\nE\n@/bad",
+    ] {
+        assert_eq!(tree.run(line), tree.owned("bad"), "{line}");
+    }
+}
+
+#[test]
 fn wrappers_own_arguments_are_skipped() {
     let Some(tree) = Tree::new() else { return };
     for line in ["env -C @ ./bad", "env -S 'sh @/bad'", "env PATH=@ bad", "command -p @/bad"] {
