@@ -1,13 +1,11 @@
-//! Splits a shell script into pipelines of commands. No I/O.
+//! Groups the tokens of a shell script into pipelines of commands. No I/O.
 //!
-//! Control flow is dropped, so every command counts, whether or not it would run. Unlike the check
-//! of root's programs, this keeps pipes, substitutions and the source text, and knows
-//! here-documents.
+//! Control flow is dropped, so every command counts, whether or not it would run.
+
+use lvs_base::shell::{Lexer, Syntax, Token};
 
 /// Words that may precede a command.
 const KEYWORDS: [&str; 9] = ["!", "if", "then", "elif", "else", "while", "until", "do", "time"];
-/// Deeper substitutions are read as if they stood on their own.
-const MAX_DEPTH: usize = 16;
 
 #[derive(Debug, Default)]
 pub(super) struct Pipeline<'a> {
@@ -53,11 +51,11 @@ impl Simple<'_> {
 }
 
 impl Word<'_> {
-    fn push(&mut self, c: char) {
+    fn push(&mut self, more: &str) {
         match self.parts.last_mut() {
-            Some(Part::Text(text)) => text.push(c),
+            Some(Part::Text(text)) => text.push_str(more),
             Some(Part::Variable(_) | Part::Output(_)) | None => {
-                self.parts.push(Part::Text(c.into()))
+                self.parts.push(Part::Text(more.to_owned()))
             }
         }
     }
@@ -68,114 +66,95 @@ impl Word<'_> {
 }
 
 pub(super) fn parse(script: &str) -> Vec<Pipeline<'_>> {
-    Parser { script, at: 0, depth: 0, delimiter: None }.list(None)
+    Parser::list(Lexer::new(script, Syntax::Bash))
 }
 
 struct Parser<'a> {
-    script: &'a str,
+    lexer: Lexer<'a>,
+    /// The next token to parse. The lexer is already behind it.
+    token: Option<Token<'a>>,
+    /// The offset of `token`.
     at: usize,
-    depth: usize,
-    /// The end of the here-document that starts on the next line.
-    delimiter: Option<String>,
 }
 
 impl<'a> Parser<'a> {
-    fn rest(&self) -> &'a str {
-        &self.script[self.at..]
-    }
-
-    fn peek(&self) -> Option<char> {
-        self.rest().chars().next()
-    }
-
-    fn next_if(&mut self, wanted: impl FnOnce(char) -> bool) -> Option<char> {
-        let c = self.peek().filter(|c| wanted(*c))?;
-        self.at += c.len_utf8();
-        Some(c)
-    }
-
-    fn take(&mut self, text: &str) -> bool {
-        let is_next = self.rest().starts_with(text);
-        self.at += if is_next { text.len() } else { 0 };
-        is_next
-    }
-
-    fn take_while(&mut self, wanted: impl Fn(char) -> bool) -> &'a str {
-        let rest = self.rest();
-        let length = rest.find(|c| !wanted(c)).unwrap_or(rest.len());
-        self.at += length;
-        &rest[..length]
-    }
-
-    /// Returns the text before `end`, and skips both.
-    fn take_through(&mut self, end: &str) -> &'a str {
-        let (text, after) = self.rest().split_once(end).unwrap_or((self.rest(), ""));
-        self.at = self.script.len() - after.len();
-        text
-    }
-
-    /// Reads pipelines up to and including `end`.
-    fn list(&mut self, end: Option<char>) -> Vec<Pipeline<'a>> {
+    /// Reads all pipelines.
+    fn list(mut lexer: Lexer<'a>) -> Vec<Pipeline<'a>> {
+        let mut parser = Self { token: lexer.next(), lexer, at: 0 };
         let (mut found, mut open) = (Vec::<Pipeline<'a>>::new(), 0_usize);
         loop {
-            let pipeline = self.pipeline(end);
-            let next = self.next_if(|_| true);
-            let is_end = next.is_none() || next == end && (open == 0 || end == Some('`'));
-            let is_pattern = !is_end && next == Some(')') && open == 0;
+            let pipeline = parser.pipeline();
+            let end = parser.advance();
+            let is_pattern = end == Some(Token::Operator(')')) && open == 0;
             if !pipeline.commands.is_empty() && !is_pattern {
                 found.push(pipeline);
             }
-            match next {
-                _ if is_end => return found,
-                Some('(') => open += 1,
-                Some(')') => open = open.saturating_sub(1),
-                Some('\n') => {
-                    if let Some((document, last)) = self.document().zip(found.last_mut()) {
+            match end {
+                None => return found,
+                Some(Token::Operator('(')) => open += 1,
+                Some(Token::Operator(')')) => open = open.saturating_sub(1),
+                Some(Token::Newline { document: Some(document) }) => {
+                    if let Some(last) = found.last_mut() {
                         last.document = document;
                     }
                 }
-                Some(_) | None => {}
+                Some(_) => {}
             }
         }
     }
 
+    /// Moves on by one token, and returns the one that it leaves.
+    fn advance(&mut self) -> Option<Token<'a>> {
+        self.at = self.lexer.offset();
+        std::mem::replace(&mut self.token, self.lexer.next())
+    }
+
+    fn skip_blanks(&mut self) {
+        while matches!(self.token, Some(Token::Blank | Token::Continuation)) {
+            self.advance();
+        }
+    }
+
     /// Reads up to the next operator other than `|`.
-    fn pipeline(&mut self, end: Option<char>) -> Pipeline<'a> {
+    fn pipeline(&mut self) -> Pipeline<'a> {
         let (mut pipeline, mut command) = (Pipeline::default(), Simple::default());
-        while let Some(c) = self.peek().filter(|c| Some(*c) != end) {
-            let (start, is_new) = (self.at, command.words.is_empty() && command.inputs.is_empty());
+        loop {
+            self.skip_blanks();
+            let is_new = command.words.is_empty() && command.inputs.is_empty();
             if is_new && pipeline.commands.is_empty() {
-                pipeline.start = start;
+                pipeline.start = self.at;
             }
-            if self.take("\\\n") || !self.take_while(|c| " \t\r".contains(c)).is_empty() {
-                continue;
-            }
-            match c {
-                '#' => {
-                    self.take_while(|c| c != '\n');
-                    continue;
+            let following = self.lexer.rest().chars().next();
+            match self.token {
+                // The line ends with `|`.
+                Some(Token::Newline { document }) if is_new && !pipeline.commands.is_empty() => {
+                    pipeline.document = document.unwrap_or(pipeline.document);
+                    self.advance();
                 }
-                '\n' if is_new && !pipeline.commands.is_empty() => self.at += 1,
-                '|' if self.rest().starts_with("||") => {
-                    self.at += 1;
-                    break;
-                }
-                '|' => {
-                    self.at += 1;
+                Some(Token::Operator('|')) => {
+                    self.advance();
+                    if following == Some('|') {
+                        break;
+                    }
                     pipeline.commands.push(std::mem::take(&mut command));
                 }
-                '<' | '>' => self.redirection(&mut command, end),
-                '&' if self.rest().starts_with("&>") => self.redirection(&mut command, end),
-                '(' if !is_new && self.take("()") => {
+                // The start of `&>`.
+                Some(Token::Operator('&')) if following == Some('>') => {
+                    self.advance();
+                }
+                Some(Token::Operator('(')) if following == Some(')') && !is_new => {
+                    self.advance();
+                    self.advance();
                     if command.words.first().is_some_and(|word| word.literal() != "function") {
                         let parts = vec![Part::Text("function".to_owned())];
                         command.words.insert(0, Word { parts, is_quoted: false });
                     }
                 }
-                ';' | '&' | '\n' | '(' | ')' => break,
-                _ => {
-                    let word = self.word(end);
-                    let is_descriptor = matches!(self.peek(), Some('<' | '>'))
+                Some(Token::Operator(_) | Token::Newline { .. }) | None => break,
+                Some(Token::Redirection(operator)) => self.redirection(operator, &mut command),
+                Some(_) => {
+                    let word = self.word();
+                    let is_descriptor = matches!(self.token, Some(Token::Redirection(_)))
                         && word.literal().parse::<u8>().is_ok();
                     let is_keyword = is_new && KEYWORDS.contains(&word.literal());
                     if !is_descriptor && !is_keyword {
@@ -186,7 +165,7 @@ impl<'a> Parser<'a> {
                     }
                 }
             }
-            pipeline.text = &self.script[pipeline.start..self.at];
+            pipeline.text = &self.lexer.since(0)[pipeline.start..self.at];
         }
         if !command.words.is_empty() || !command.inputs.is_empty() {
             pipeline.commands.push(command);
@@ -194,82 +173,38 @@ impl<'a> Parser<'a> {
         pipeline
     }
 
-    fn redirection(&mut self, command: &mut Simple<'a>, end: Option<char>) {
-        let operator = self.take_while(|c| "<>&".contains(c));
-        if operator == "<<" {
-            self.take("-");
-        }
-        self.take_while(|c| " \t".contains(c));
-        let target = self.word(end);
+    fn redirection(&mut self, operator: &str, command: &mut Simple<'a>) {
+        self.advance();
+        self.skip_blanks();
+        let target = self.word();
         match operator {
-            "<<" => self.delimiter = Some(target.literal().to_owned()),
+            "<<" => {}
             "<" | "<<<" => command.inputs.push(target),
             _ => command.outputs.push(target),
         }
     }
 
-    /// Reads the pending here-document. `<<` is a shift if the delimiter is a number.
-    fn document(&mut self) -> Option<&'a str> {
-        let delimiter = self.delimiter.take();
-        let delimiter = delimiter.filter(|it| !it.is_empty() && it.parse::<u32>().is_err())?;
-        let start = self.at;
+    fn word(&mut self) -> Word<'a> {
+        let mut word = Word::default();
         loop {
-            let end = self.at;
-            if self.peek().is_none() || self.take_through("\n").trim() == delimiter {
-                return Some(&self.script[start..end]);
-            }
-        }
-    }
-
-    fn word(&mut self, end: Option<char>) -> Word<'a> {
-        let (mut word, mut in_quotes) = (Word::default(), false);
-        let is_boundary = |c: char| " \t\r\n;&|()<>".contains(c) || Some(c) == end;
-        while let Some(c) = self.next_if(|c| in_quotes || !is_boundary(c)) {
-            match c {
-                '"' => (in_quotes, word.is_quoted) = (!in_quotes, true),
-                '\'' if !in_quotes => {
-                    word.is_quoted = true;
-                    self.take_through("'").chars().for_each(|c| word.push(c));
+            match self.token {
+                Some(Token::Text(text)) => {
+                    word.push(text);
+                    // An array's elements, as one value.
+                    if let Some(elements) = self.lexer.array() {
+                        word.push(&elements.replace(['\'', '"'], ""));
+                    }
                 }
-                '\\' => match self.next_if(|c| !in_quotes || "$`\"\\\n".contains(c)) {
-                    Some('\n') => {}
-                    escaped => word.push(escaped.unwrap_or(c)),
-                },
-                // An array's elements, as one value.
-                '=' if !in_quotes && self.take("(") => {
-                    word.push('=');
-                    let elements = self.take_through(")").chars();
-                    elements.filter(|c| !"'\"".contains(*c)).for_each(|c| word.push(c));
+                Some(Token::Quote) => word.is_quoted = true,
+                Some(Token::Variable(name)) => word.parts.push(Part::Variable(name)),
+                Some(Token::Substitution(code)) => {
+                    let pipelines = self.lexer.nested(code).map(Self::list);
+                    word.parts.push(Part::Output(pipelines.unwrap_or_default()));
                 }
-                '`' => word.parts.push(self.substitution('`')),
-                '$' if self.take("((") => word.parts.push(Part::Variable(self.take_through("))"))),
-                '$' if self.take("(") => word.parts.push(self.substitution(')')),
-                '$' if self.take("{") => word.parts.push(Part::Variable(self.take_through("}"))),
-                '$' => match self.name() {
-                    "" => word.push('$'),
-                    name => word.parts.push(Part::Variable(name)),
-                },
-                _ => word.push(c),
+                Some(Token::Continuation) => {}
+                Some(_) | None => return word,
             }
+            self.advance();
         }
-        word
-    }
-
-    fn name(&mut self) -> &'a str {
-        let start = self.at;
-        if self.next_if(|c| c.is_ascii_digit() || "@*#?$!-".contains(c)).is_none() {
-            self.take_while(|c| c.is_ascii_alphanumeric() || c == '_');
-        }
-        &self.script[start..self.at]
-    }
-
-    fn substitution(&mut self, end: char) -> Part<'a> {
-        if self.depth == MAX_DEPTH {
-            return Part::Output(Vec::new());
-        }
-        self.depth += 1;
-        let pipelines = self.list(Some(end));
-        self.depth -= 1;
-        Part::Output(pipelines)
     }
 }
