@@ -1,12 +1,13 @@
-//! Splits a sh(1) script into commands. Supports what ipvsadm scripts need: quotes, comments, line
-//! continuations, variables, redirections and here-documents.
+//! Groups the tokens of a sh(1) script into commands, one command at a time. Supports what ipvsadm
+//! scripts need: variables, blocks, pipes and here-documents.
 
 use super::{
     blocks::{Blocks, Branch},
     program,
     variables::{Variables, assignment},
 };
-use std::{mem::take, ops::ControlFlow, str::Chars};
+use lvs_base::shell::{Lexer, Syntax, Token};
+use std::{mem::take, ops::ControlFlow};
 
 /// One command of a script, or one line of a file for `ipvsadm -R`.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -54,7 +55,7 @@ impl Script<'_> {
     fn read(&mut self, text: &str, line: usize) -> Result<(), Stop> {
         Reader {
             script: self,
-            chars: text.chars(),
+            lexer: Lexer::new(text, Syntax::Bash),
             line,
             command: Partial::default(),
             piped: None,
@@ -78,18 +79,19 @@ impl Script<'_> {
 
 /// The command being parsed.
 #[derive(Default)]
-struct Partial {
+struct Partial<'t> {
     line: usize,
     words: Vec<String>,
     word: Option<String>,
     /// The redirection operator that the current or next word belongs to.
-    redirection: Option<String>,
+    redirection: Option<&'t str>,
     here_string: Option<String>,
     has_document: bool,
     has_prefix: bool,
 }
 
 /// A here-document that begins after the current line.
+#[derive(Default)]
 struct Document {
     delimiter: String,
     /// True if it is the input of `ipvsadm -R`.
@@ -98,9 +100,9 @@ struct Document {
 
 struct Reader<'s, 'r, 't> {
     script: &'s mut Script<'r>,
-    chars: Chars<'t>,
+    lexer: Lexer<'t>,
     line: usize,
-    command: Partial,
+    command: Partial<'t>,
     /// The command before a `|`, held back until the next command is known.
     piped: Option<Command>,
     document: Option<Document>,
@@ -108,29 +110,39 @@ struct Reader<'s, 'r, 't> {
     is_chained: bool,
 }
 
-impl Reader<'_, '_, '_> {
+impl<'t> Reader<'_, '_, 't> {
     fn read(mut self) -> Result<(), Stop> {
-        while let Some(char) = self.chars.next() {
-            match char {
-                '\\' => self.escaped(),
-                '$' | '`' => self.expand(char, false)?,
-                '\'' | '"' => self.quoted(char)?,
-                '#' if self.command.word.is_none() => {
-                    while self.next_if(|char| char != '\n').is_some() {}
+        let mut last_quote_line = self.line;
+        loop {
+            let start = self.lexer.offset();
+            let Some(token) = self.lexer.next() else { break };
+            match token {
+                Token::Text(text) if self.lexer.is_quoted() => self.push_lines(text),
+                Token::Text(text) => self.word().push_str(text),
+                Token::Quote => {
+                    self.word();
+                    last_quote_line = self.line;
                 }
-                '<' | '>' => self.redirect(char),
-                '\n' | ';' | '&' | '|' | '(' | ')' => self.operator(char)?,
-                _ if char.is_whitespace() => self.end_word(),
-                _ => self.word().push(char),
+                Token::Variable(_) | Token::Substitution(_) => {
+                    self.expand(self.lexer.since(start))?
+                }
+                Token::Continuation => self.line += 1,
+                Token::Blank => self.end_word(),
+                Token::Redirection(sign) => self.redirect(sign),
+                Token::Operator(sign) => self.operator(sign)?,
+                Token::Newline { document } => self.end_line(document)?,
             }
         }
-        self.operator('\n')?;
+        if self.lexer.is_quoted() {
+            return Err(Some((last_quote_line, "unterminated quote")));
+        }
+        self.end_line(None)?;
         self.piped.map_or(Ok(()), |command| self.script.emit(command))
     }
 
-    fn next_if(&mut self, wanted: impl Fn(char) -> bool) -> Option<char> {
-        self.chars.clone().next().filter(|char| wanted(*char))?;
-        self.chars.next()
+    /// Skips the operator `sign` and returns true if it comes next.
+    fn skip(&mut self, sign: char) -> bool {
+        self.lexer.rest().starts_with(sign) && self.lexer.next().is_some()
     }
 
     fn word(&mut self) -> &mut String {
@@ -140,99 +152,42 @@ impl Reader<'_, '_, '_> {
         self.command.word.get_or_insert_default()
     }
 
-    /// Handles a backslash: it quotes the next character, or continues the line.
-    fn escaped(&mut self) {
-        match self.chars.next() {
-            Some('\n') => self.line += 1,
-            Some(char) => self.word().push(char),
-            None => {}
-        }
-    }
-
-    fn quoted(&mut self, quote: char) -> Result<(), Stop> {
-        let unclosed = Some((self.line, "unterminated quote"));
-        self.word();
-        loop {
-            match self.chars.next().ok_or(unclosed)? {
-                char if char == quote => return Ok(()),
-                '\\' if quote == '"'
-                    && self.chars.as_str().starts_with(['$', '`', '"', '\\', '\n']) =>
-                {
-                    self.escaped()
-                }
-                char @ ('$' | '`') if quote == '"' => self.expand(char, true)?,
-                char => {
-                    self.word().push(char);
-                    self.line += usize::from(char == '\n');
-                }
-            }
-        }
+    /// Appends text that may span lines to the word.
+    fn push_lines(&mut self, text: &str) {
+        self.word().push_str(text);
+        self.line += text.bytes().filter(|byte| *byte == b'\n').count();
     }
 
     /// Expands a variable. Without quotes, its value may split into several words.
-    fn expand(&mut self, first: char, is_quoted: bool) -> Result<(), Stop> {
-        let written =
-            self.reference(first).ok_or(Some((self.line, "unterminated substitution")))?;
-        let Some(value) = self.script.variables.expand(&written, &self.script.blocks) else {
-            self.word().push_str(&written);
-            self.line += written.matches('\n').count();
+    fn expand(&mut self, written: &str) -> Result<(), Stop> {
+        if self.lexer.has_open_expansion() {
+            return Err(Some((self.line, "unterminated substitution")));
+        }
+        let Some(value) = self.script.variables.expand(written, &self.script.blocks) else {
+            self.push_lines(written);
             return Ok(());
         };
-        let is_whole = is_quoted || self.command.word.as_deref().and_then(assignment).is_some();
+        let is_whole =
+            self.lexer.is_quoted() || self.command.word.as_deref().and_then(assignment).is_some();
         for char in value.chars() {
             if char.is_whitespace() && !is_whole { self.end_word() } else { self.word().push(char) }
         }
         Ok(())
     }
 
-    /// Reads the rest of a variable reference or command substitution that starts with `first`.
-    fn reference(&mut self, first: char) -> Option<String> {
-        let mut written = String::from(first);
-        let (open, close) = match self.chars.clone().next() {
-            _ if first == '`' => ('`', '`'),
-            Some('{') => ('{', '}'),
-            Some('(') => ('(', ')'),
-            _ => {
-                written.extend(std::iter::from_fn(|| {
-                    self.next_if(|char| char.is_ascii_alphanumeric() || char == '_')
-                }));
-                return Some(written);
-            }
-        };
-        let mut depth = usize::from(first == '`');
-        loop {
-            let char = self.chars.next()?;
-            written.push(char);
-            if char == close {
-                depth -= 1;
-            } else if char == open {
-                depth += 1;
-            }
-            if depth == 0 {
-                return Some(written);
-            }
-        }
-    }
-
-    /// Handles `<` or `>`. A digit directly before it is a file descriptor.
-    fn redirect(&mut self, first: char) {
+    /// Starts a redirection. A digit directly before it is a file descriptor.
+    fn redirect(&mut self, sign: &'t str) {
         self.command
             .word
             .take_if(|word| word.len() == 1 && word.bytes().all(|byte| byte.is_ascii_digit()));
         self.end_word();
-        let mut sign = String::from(first);
-        sign.extend(std::iter::from_fn(|| self.next_if(|char| matches!(char, '<' | '>' | '&'))));
-        // `<<-` ignores tabs before the delimiter.
-        if sign == "<<" {
-            self.next_if(|char| char == '-');
-        }
         self.command.redirection = Some(sign);
     }
 
     fn end_word(&mut self) {
         let Some(word) = self.command.word.take() else { return };
         let (words, blocks) = (&mut self.command.words, &mut self.script.blocks);
-        match (self.command.redirection.take().as_deref(), words.as_mut_slice()) {
+        match (self.command.redirection.take(), words.as_mut_slice()) {
             (Some("<<"), _) => {
                 self.document = Some(Document { delimiter: word, has_rules: false });
                 self.command.has_document = true;
@@ -264,8 +219,8 @@ impl Reader<'_, '_, '_> {
 
     fn operator(&mut self, sign: char) -> Result<(), Stop> {
         self.end_word();
-        let is_double = sign != '\n' && self.next_if(|next| next == sign).is_some();
-        let is_function = sign == '(' && self.next_if(|next| next == ')').is_some();
+        let is_double = self.skip(sign);
+        let is_function = sign == '(' && self.skip(')');
         match sign {
             '(' | '|' if self.script.blocks.expects_pattern => {}
             ')' if self.script.blocks.expects_pattern => {
@@ -280,12 +235,23 @@ impl Reader<'_, '_, '_> {
         match sign {
             '&' | '|' if is_double => self.is_chained = true,
             ';' if is_double => self.script.blocks.end_arm(),
-            '\n' => {
-                self.line += 1;
-                self.read_document()?;
-            }
             _ => {}
         }
+        self.check_depth()
+    }
+
+    fn end_line(&mut self, body: Option<&str>) -> Result<(), Stop> {
+        self.end_word();
+        self.end_command(false)?;
+        self.line += 1;
+        let document = self.document.take();
+        if let Some(body) = body {
+            self.read_document(document.unwrap_or_default(), body)?;
+        }
+        self.check_depth()
+    }
+
+    fn check_depth(&self) -> Result<(), Stop> {
         if self.script.blocks.is_too_deep() {
             Err(Some((self.line, "the script is nested too deeply")))
         } else {
@@ -295,16 +261,8 @@ impl Reader<'_, '_, '_> {
 
     /// Parses a here-document as rules if it goes to `ipvsadm -R`. Otherwise reports any rule in
     /// it, which would be lost.
-    fn read_document(&mut self) -> Result<(), Stop> {
-        let Some(Document { delimiter, has_rules }) = self.document.take() else { return Ok(()) };
-        let rest = self.chars.as_str();
-        let bytes = rest
-            .split_inclusive('\n')
-            .take_while(|line| line.trim() != delimiter)
-            .map(str::len)
-            .sum();
-        let (body, rest) = rest.split_at(bytes);
-        self.chars = rest.split_once('\n').map_or("", |(_, rest)| rest).chars();
+    fn read_document(&mut self, document: Document, body: &str) -> Result<(), Stop> {
+        let Document { delimiter, has_rules } = document;
         let first = self.line;
         self.line += body.matches('\n').count() + 1;
         if has_rules {

@@ -112,3 +112,9 @@ fn substitution_stays_one_word() {
     let script = "a `# it's` $(cat <<E\nit's\nE\n) $((1 << n))\nb";
     assert_eq!(read(script), ["1: a|`# it's`|$(cat <<E\nit's\nE\n)|$((1 << n))", "5: b"]);
 }
+
+#[test]
+fn quoted_parenthesis_and_shift_end_nothing() {
+    let script = "a $(b ')') >| c\n((d = 1 << 2))\ne";
+    assert_eq!(read(script), ["1: a|$(b ')')", "2: d|=|1", "3: e"]);
+}
