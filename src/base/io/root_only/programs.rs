@@ -8,7 +8,10 @@ use super::{
     Exposure, Writers,
     commands::{self, Simple, UNKNOWN, VARIABLE},
 };
-use crate::{io::plain_file, shell::Syntax};
+use crate::{
+    io::plain_file,
+    shell::{Runner, Syntax},
+};
 use std::{
     collections::BTreeMap,
     io::Read,
@@ -20,21 +23,8 @@ use std::{
 const KEYWORDS: &str = "! { if then elif else while until do";
 /// Commands of the shell that run no file.
 const BUILT_IN: &str = ": [ [[ } case done echo esac exit false fi kill printf read set test true";
-const SHELLS: &str = ". source sh ash bash dash ksh mksh zsh csh tcsh fish";
-/// Names without version numbers, each with the options that replace a script file.
-const INTERPRETERS: [(&str, &[char]); 5] = [
-    ("python pypy", &['c', 'm']),
-    ("perl", &['e', 'E']),
-    ("ruby node nodejs lua luajit Rscript", &['e']),
-    ("php", &['r']),
-    ("tclsh expect", &['c']),
-];
 /// These take their script file behind an option.
 const FILTERS: &str = "awk gawk mawk sed make java";
-/// These run the command that follows their own arguments.
-const WRAPPERS: &str = "busybox chrt command daemonize doas env exec flock ionice nice nohup \
-    nsenter prlimit runuser setpriv setsid stdbuf su sudo systemd-cat systemd-run taskset time \
-    timeout unshare xargs";
 /// The kernel reads this much of a `#!` line.
 const MAX_HEADER_BYTES: u64 = 256;
 /// The limit on commands within commands, which also ends a loop of interpreters.
@@ -187,13 +177,22 @@ impl Shell<'_> {
     }
 
     fn arguments(&mut self, name: &str, args: &[String]) -> Result<(), Exposure> {
-        let unversioned = name.trim_end_matches(|c: char| c.is_ascii_digit() || c == '.');
-        if let Some((_, inline)) = INTERPRETERS.iter().find(|(all, _)| is_in(all, unversioned)) {
-            return self.script(args, Some(inline));
+        match Runner::of(name) {
+            Some(Runner::Shell | Runner::Source) => self.script(args, None),
+            Some(Runner::Interpreter { inline_options }) => self.script(args, Some(inline_options)),
+            // A shell such as dash lacks `builtin`, so the command behind it sets no variable.
+            Some(Runner::Wrapper { .. }) if name == "builtin" && self.syntax == Syntax::Basic => {
+                Ok(())
+            }
+            Some(Runner::Wrapper { is_local: true, .. }) => self.wrapped(name, args),
+            Some(Runner::Wrapper { is_local: false, .. }) => Ok(()),
+            None => self.tool_arguments(name, args),
         }
+    }
+
+    /// Checks the arguments of the tools that run code in a way of their own.
+    fn tool_arguments(&mut self, name: &str, args: &[String]) -> Result<(), Exposure> {
         match name {
-            _ if is_in(SHELLS, name) => self.script(args, None),
-            _ if is_in(WRAPPERS, name) => self.wrapped(name, args),
             _ if is_in(FILTERS, name) => {
                 let mut files = args.windows(2).filter(|pair| is_in("-f --file -jar", &pair[0]));
                 files.try_for_each(|pair| self.file(&pair[1]))

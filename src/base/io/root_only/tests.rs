@@ -159,6 +159,8 @@ fn program_is_found_anywhere_in_a_line() {
         su - root -c @/bad
         ip netns exec blue @/bad
         eval '@/bad x'
+        builtin source @/bad
+        PATH=@; builtin export PATH=/bin; bad
         trap @/bad EXIT
         cd @ && ./bad
         d=@; "$d/bad"
