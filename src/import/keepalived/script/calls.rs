@@ -1,5 +1,7 @@
 //! Recognises the commands that depend on keepalived or change IPVS. No I/O.
 
+use lvs_base::shell::Runner;
+
 /// Stands for text that is known only when the script runs.
 pub(super) const UNKNOWN: &str = "\u{0}";
 /// Stands for the ID of a keepalived process, or for output that contains it.
@@ -12,15 +14,6 @@ const STOP_VERBS: &str = "stop force-stop kill down mask disable rm pause";
 const START_VERBS: &str = "start enable up restart try-restart condrestart reload force-reload \
     reload-or-restart try-reload-or-restart";
 const QUERY_VERBS: &str = "status is-active is-failed show";
-/// These run the command that follows their options and this many operands.
-const WRAPPERS: [(&str, usize); 2] = [
-    (
-        "builtin busybox command doas env exec ionice nice nohup nsenter runuser setsid stdbuf \
-         sudo systemd-run timeout xargs",
-        0,
-    ),
-    ("chroot flock ssh", 1),
-];
 
 /// Something that a command does, and that has another effect once keepalived is gone.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -80,12 +73,17 @@ pub(super) fn has_option(word: &str, letter: char) -> bool {
 
 /// Returns the command behind a wrapper such as `sudo`.
 pub(super) fn wrapped<'a>(name: &str, mut args: &'a [String]) -> Option<&'a [String]> {
-    let (_, mut operands) = *WRAPPERS.iter().find(|(names, _)| is_in(names, name))?;
+    let Some(Runner::Wrapper { mut operands, .. }) = Runner::of(name) else { return None };
     let with_value = match name {
         "ssh" => "-i -l -o -p -F -J",
         "timeout" => "-s -k",
         "xargs" => "-I -d",
         "nsenter" => "-t",
+        "daemonize" => "-c -e -E -l -o -p -u",
+        "setpriv" => "--reuid --regid --groups",
+        "su" => "-g -G -s --shell",
+        "systemd-cat" => "-p -t --identifier --priority",
+        "time" => "-f -o",
         _ => "-u -g --user --unit",
     };
     while let Some((word, rest)) = args.split_first() {

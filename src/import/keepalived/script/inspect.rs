@@ -8,14 +8,12 @@ use super::{
     calls::{self, Call, PID, UNKNOWN, file_name, has_option, is_in},
     shell::{self, Part, Pipeline, Simple, Word},
 };
+use lvs_base::shell::Runner;
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::{Path, PathBuf},
 };
 
-const SHELLS: &str = "sh ash bash dash ksh mksh zsh";
-/// Without version numbers.
-const INTERPRETERS: &str = "python perl ruby php lua node expect";
 const BUILT_IN: &str = ": [ [[ case cd done esac exit false fi return set shift test true";
 /// Parts of the names of functions and variables for messages, in other languages.
 const PRINTERS: &str = "print log echo puts say warn die write raise exit error info debug msg";
@@ -266,7 +264,8 @@ impl Inspector<'_> {
             }
             return has_pid;
         }
-        let is_shell = is_in(SHELLS, name);
+        let runner = Runner::of(name);
+        let is_shell = runner == Some(Runner::Shell);
         let takes_line = is_shell || is_in("su runuser flock", name);
         let option = args.iter().position(|word| has_option(word, 'c') || word == "--command");
         let operand = args.iter().position(|word| !word.starts_with('-'));
@@ -291,7 +290,7 @@ impl Inspector<'_> {
             self.script(args.first().map_or("", String::as_str), None);
         } else if name == "at" || is_shell && operand.is_none() {
             self.script(input, None);
-        } else if is_shell || is_in(". source", name) || is_interpreter(name) {
+        } else if is_shell || runner == Some(Runner::Source) || is_interpreter(name) {
             if let Some([file, rest @ ..]) = operand.map(|at| &args[at..]) {
                 self.file(file, rest, is_interpreter(name));
             }
@@ -360,6 +359,7 @@ impl Inspector<'_> {
     }
 }
 
+/// Scripts for tclsh count as shell code, because `exec systemctl stop keepalived` has no quotes.
 fn is_interpreter(name: &str) -> bool {
-    is_in(INTERPRETERS, name.trim_end_matches(|c: char| c.is_ascii_digit() || c == '.'))
+    matches!(Runner::of(name), Some(Runner::Interpreter { .. })) && !name.starts_with("tclsh")
 }
