@@ -310,35 +310,80 @@ impl Shell<'_> {
         self.piped.iter().try_for_each(|word| self.file(word))
     }
 
-    /// Skips a wrapper's own arguments. The command is the first word that names a program.
-    fn wrapped(&mut self, name: &str, args: &[String]) -> Result<(), Exposure> {
-        if name == "command" && args.first().is_some_and(|word| has_option(word, &['v', 'V'])) {
+    /// Checks the command behind a wrapper. The wrapper's options are not known one by one, so the
+    /// command starts at the first operand that names a program.
+    fn wrapped(&mut self, wrapper: &str, args: &[String]) -> Result<(), Exposure> {
+        let only_looks_up =
+            wrapper == "command" && args.first().is_some_and(|word| has_option(word, &['v', 'V']));
+        if only_looks_up {
             return Ok(());
         }
-        let mut has_lock_file = name == "flock";
+        let mut expects_lock_file = wrapper == "flock";
         for (index, word) in args.iter().enumerate() {
-            let (before, rest) = (index.checked_sub(1).map_or("", |at| &args[at]), &args[index..]);
-            let takes_line = is_in("flock runuser su", name) && is_in("-c --command", before)
-                || name == "env" && before == "-S";
-            if is_other_user(name, before, word, args) {
-                return Ok(());
-            } else if takes_line {
-                return self.line(&rest.join(" "));
-            } else if word.starts_with('-') || word.parse::<f64>().is_ok() {
-                continue;
-            } else if assignment(word).is_some() {
-                self.assign(&rest[..1]);
-            } else if has_lock_file {
-                has_lock_file = false;
-            } else if self.directory.join(word).is_dir() && word.contains('/') {
-                if name == "env" {
-                    self.directory.push(word);
+            let rest = &args[index..];
+            match WrapperArgument::classify(wrapper, args, index) {
+                WrapperArgument::OtherUser => return Ok(()),
+                WrapperArgument::Line => return self.line(&rest.join(" ")),
+                WrapperArgument::Setting => {}
+                WrapperArgument::Assignment => self.assign(&rest[..1]),
+                WrapperArgument::Operand if expects_lock_file => expects_lock_file = false,
+                WrapperArgument::Operand if self.names_directory(word) => {
+                    // `env -C DIRECTORY`
+                    if wrapper == "env" {
+                        self.directory.push(word);
+                    }
                 }
-            } else if word.contains('/') || is_in(BUILT_IN, word) || self.find(word)?.is_some() {
-                return self.command(rest);
+                WrapperArgument::Operand if self.names_program(word)? => return self.command(rest),
+                // The value of an option, as in `timeout -s KILL`.
+                WrapperArgument::Operand => {}
             }
         }
         Ok(())
+    }
+
+    fn names_directory(&self, word: &str) -> bool {
+        word.contains('/') && self.directory.join(word).is_dir()
+    }
+
+    /// A path counts even if it is missing, since another user might create it.
+    fn names_program(&self, word: &str) -> Result<bool, Exposure> {
+        Ok(word.contains('/') || is_in(BUILT_IN, word) || self.find(word)?.is_some())
+    }
+}
+
+/// The meaning of a wrapper's argument, as far as the text shows it.
+enum WrapperArgument {
+    /// The command does not run as root, as in `sudo -u ann`.
+    OtherUser,
+    /// The start of a shell line, as in `su -c LINE`.
+    Line,
+    /// An option or a number, as in `nice -n 5`.
+    Setting,
+    /// `NAME=VALUE`
+    Assignment,
+    /// Any other word. It may be the command.
+    Operand,
+}
+
+impl WrapperArgument {
+    fn classify(wrapper: &str, args: &[String], index: usize) -> Self {
+        let (before, word) = (args[..index].last().map_or("", String::as_str), &args[index]);
+        let is_line = match wrapper {
+            "flock" | "runuser" | "su" => is_in("-c --command", before),
+            "env" => before == "-S",
+            _ => false,
+        };
+        if is_other_user(wrapper, before, word, args) {
+            Self::OtherUser
+        } else if is_line {
+            Self::Line
+        } else if word.starts_with('-') || word.parse::<f64>().is_ok() {
+            Self::Setting
+        } else if assignment(word).is_some() {
+            Self::Assignment
+        } else {
+            Self::Operand
+        }
     }
 }
 
