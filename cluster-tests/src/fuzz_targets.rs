@@ -9,6 +9,7 @@ mod import;
 mod kernel;
 mod raft;
 mod sample;
+mod shell;
 mod text;
 mod tls;
 mod vrrp;
@@ -80,6 +81,7 @@ pub fn targets() -> Vec<Target> {
         import::targets(),
         raft::targets(),
         kernel::targets(),
+        shell::targets(),
         text::targets(),
         tls::targets(),
         vrrp::targets(),
