@@ -52,6 +52,12 @@ impl Round<'_> {
     fn is_gone(&self, key: &AlarmKey) -> bool {
         key.member().is_some_and(|node| !self.members.contains(&node))
     }
+
+    /// The ledgers that the nodes other than `me` keep for a receiver.
+    fn other_ledgers(&self, me: &NodeName, receiver: &str) -> impl Iterator<Item = &AlarmLedger> {
+        let others = self.reports.iter().filter(move |(node, _)| *node != me);
+        others.filter_map(move |(_, report)| report.ledgers.get(receiver))
+    }
 }
 
 /// The delivery result of queued alarm events.
@@ -63,6 +69,15 @@ pub enum Outcome {
     Dropped(Event),
     /// Unknown events were lost before they reached the queue, or with it.
     Lost,
+}
+
+/// What a round does about one alarm. [`Announcer::due`] has the table.
+#[derive(Clone, Copy, Debug)]
+enum Step {
+    Nothing,
+    Withhold,
+    Send { is_raised: bool },
+    StandBy { is_raised: bool, since: Duration },
 }
 
 /// This node's alarm state for one receiver.
@@ -79,7 +94,10 @@ pub struct Announcer {
     unconfirmed: BTreeMap<AlarmKey, (Event, Duration)>,
     /// The time at which each of this standby's own messages became outdated.
     outdated: BTreeMap<AlarmKey, Duration>,
-    is_waiting: bool,
+    /// The last round found that a later one may have a message to send.
+    expects_news: bool,
+    /// Since the last round, a message has left the queue without settling its alarm.
+    needs_retry: bool,
     /// False after a start, until this node has seen the ledger of a sender.
     is_current: bool,
 }
@@ -107,7 +125,8 @@ impl Announcer {
             witnesses: Witnesses::default(),
             unconfirmed,
             outdated: BTreeMap::new(),
-            is_waiting: false,
+            expects_news: false,
+            needs_retry: false,
             is_current: false,
         };
         announcer.record(Outcome::Lost, unix_ms);
@@ -121,83 +140,79 @@ impl Announcer {
 
     /// Returns true if a message may become due without any event on this node.
     pub fn is_waiting(&self) -> bool {
-        self.is_waiting
+        self.expects_news || self.needs_retry
     }
 
-    /// Returns the events to queue.
+    /// Returns the events to queue. Each alarm takes the step of the first row that applies.
+    ///
+    /// | the alarm | this node | step |
+    /// |---|---|---|
+    /// | its state is not known yet | any | nothing |
+    /// | its state is told or queued | any | nothing |
+    /// | it follows from another, and silence misleads nobody | any | withhold |
+    /// | its message is outdated | is the sender, or has it in its queue | send |
+    /// | its message has been outdated for `HANDOVER` | sent that message | send |
+    /// | its message is outdated | any other | stand by |
     pub fn due(&mut self, round: &Round<'_>, is_sender: bool) -> Vec<Event> {
         // Nobody would clear the alarms of a node that has left.
         let is_member = round.members.contains(&self.me);
         self.learn(round, is_sender && is_member);
+        (self.ledger.withheld)
+            .retain(|key| self.witnesses.is_raised(key, round.live, round.now).is_none());
         let (raised, history) = (self.witnesses.raised(), last_events(round.events));
-        let own = round.reports.get(&self.me).map(|report| &report.seen.raised);
         let keys: BTreeSet<AlarmKey> = (raised.keys().chain(self.ledger.told.keys()))
             .filter(|key| is_member && self.wants(key) && !round.is_gone(key))
             .cloned()
             .collect();
-        (self.ledger.withheld)
-            .retain(|key| self.witnesses.is_raised(key, round.live, round.now).is_none());
-        let (outdated, mut due) = (std::mem::take(&mut self.outdated), Vec::new());
+        let must_watch =
+            keys.iter().any(|key| self.must_watch(key, raised.contains_key(key), round));
+
+        let (mut due, mut outdated) = (Vec::new(), BTreeMap::new());
         for key in keys {
-            let queued = self.ledger.queued.get(&key).map(|entry| is_raise(&entry.event));
-            let is_on_duty = self.ledger.is_sender || queued.is_some();
-            // The sender settles a message that may not have arrived, if it reads this ledger.
-            let is_settled_by_sender =
-                |status| status == Status::Queued && round.directors.contains(&self.me);
-            let is_author = (self.ledger.told.get(&key))
-                .is_some_and(|entry| entry.by == self.me && !is_settled_by_sender(entry.status));
-            let is_told = |is_raised| {
-                queued.map_or_else(|| self.ledger.has_told(&key, is_raised), |of| of == is_raised)
-            };
-            // No event on this node marks the end of an alarm that it does not see.
-            let is_seen = own.is_some_and(|own| own.contains_key(&key));
-            self.is_waiting |= (is_on_duty || is_author)
-                && (!is_told(is_seen) || raised.contains_key(&key) != is_seen);
-            let state = self.witnesses.is_raised(&key, round.live, round.now);
-            let Some(is_raised) = state.filter(|is_raised| !is_told(*is_raised)) else { continue };
-            if self.witnesses.is_covered(&key)
-                && queued.is_none()
-                && !self.unconfirmed.contains_key(&key)
-                && self.ledger.may_withhold(&key, round.unix_ms)
-            {
-                self.ledger.withheld.insert(key);
-                continue;
-            }
             let known = [history.get(&key).copied(), raised.get(&key)];
-            let event = self.message(&key, is_raised, known, round.unix_ms);
-            let since = outdated.get(&key).copied().unwrap_or(round.now);
-            if is_on_duty || is_author && round.now >= since + HANDOVER {
-                due.extend(self.queue(key, event, round.unix_ms));
-            } else {
-                // The sender may be unable to deliver it, and step aside.
-                self.is_waiting |= round.directors.contains(&self.me);
-                self.outdated.insert(key.clone(), since);
-                self.unconfirmed.insert(key, (event, round.now));
+            match self.step(&key, round) {
+                Step::Nothing => {}
+                Step::Withhold => {
+                    self.ledger.withheld.insert(key);
+                }
+                Step::Send { is_raised } => {
+                    let event = self.message(&key, is_raised, known, round.unix_ms);
+                    due.extend(self.queue(key, event, round.unix_ms));
+                }
+                Step::StandBy { is_raised, since } => {
+                    let event = self.message(&key, is_raised, known, round.unix_ms);
+                    outdated.insert(key.clone(), since);
+                    self.unconfirmed.insert(key, (event, round.now));
+                }
             }
         }
         self.ledger.forget_old(|key| round.is_gone(key));
+
+        // The sender may be unable to deliver a message, and step aside.
+        let may_take_over = !outdated.is_empty() && round.directors.contains(&self.me);
+        self.outdated = outdated;
+        self.expects_news = must_watch || may_take_over || self.awaits_peers(round);
+        self.needs_retry = false;
         due
     }
 
     /// Records what became of queued events.
     pub fn record(&mut self, outcome: Outcome, unix_ms: u64) {
-        let (event, status) = match outcome {
-            Outcome::Answered(event) => (event, Status::Delivered),
-            Outcome::Dropped(event) => (event, Status::Queued),
-            Outcome::Lost => {
-                for (key, entry) in std::mem::take(&mut self.ledger.queued) {
-                    self.ledger.write(&key, (entry.event, Status::Queued), &self.me, unix_ms);
-                    self.is_waiting = true;
-                }
-                return;
-            }
+        self.needs_retry |= match outcome {
+            Outcome::Answered(event) => self.dequeue(event, Status::Delivered, unix_ms),
+            Outcome::Dropped(event) => self.dequeue(event, Status::Queued, unix_ms),
+            Outcome::Lost => self.dequeue_all(unix_ms),
         };
-        let Some(key) = AlarmKey::of(&event) else { return };
+    }
+
+    /// Returns true if the receiver may still lack the event's state, and no later event is queued.
+    fn dequeue(&mut self, event: Event, status: Status, unix_ms: u64) -> bool {
+        let Some(key) = AlarmKey::of(&event) else { return false };
         let is_raised = is_raise(&event);
         match self.ledger.queued.remove(&key) {
             Some(later) if later.event.id != event.id => {
                 self.ledger.queued.insert(key, later);
-                return;
+                return false;
             }
             // It follows only what was known when it was queued.
             Some(mut entry) => {
@@ -208,19 +223,91 @@ impl Announcer {
             }
             None => drop(self.ledger.write(&key, (event, Status::Disputed), &self.me, unix_ms)),
         }
-        self.is_waiting |= !self.ledger.has_told(&key, is_raised);
+        !self.ledger.has_told(&key, is_raised)
+    }
+
+    /// Returns true if any event was queued.
+    fn dequeue_all(&mut self, unix_ms: u64) -> bool {
+        let had_events = !self.ledger.queued.is_empty();
+        for (key, entry) in std::mem::take(&mut self.ledger.queued) {
+            self.ledger.write(&key, (entry.event, Status::Queued), &self.me, unix_ms);
+        }
+        had_events
+    }
+
+    fn step(&self, key: &AlarmKey, round: &Round<'_>) -> Step {
+        let Some(is_raised) = self.witnesses.is_raised(key, round.live, round.now) else {
+            return Step::Nothing;
+        };
+        let since = self.outdated.get(key).copied().unwrap_or(round.now);
+        let is_overdue = round.now >= since + HANDOVER;
+        if self.is_told_or_queued(key, is_raised) {
+            Step::Nothing
+        } else if self.may_withhold(key, round) {
+            Step::Withhold
+        } else if self.is_on_duty(key) || is_overdue && self.is_author(key, round) {
+            Step::Send { is_raised }
+        } else {
+            Step::StandBy { is_raised, since }
+        }
+    }
+
+    /// Returns true if the receiver has this state once the queue is empty.
+    fn is_told_or_queued(&self, key: &AlarmKey, is_raised: bool) -> bool {
+        match self.ledger.queued.get(key) {
+            Some(entry) => is_raise(&entry.event) == is_raised,
+            None => self.ledger.has_told(key, is_raised),
+        }
+    }
+
+    fn may_withhold(&self, key: &AlarmKey, round: &Round<'_>) -> bool {
+        let may_be_under_way =
+            self.ledger.queued.contains_key(key) || self.unconfirmed.contains_key(key);
+        self.witnesses.is_covered(key)
+            && !may_be_under_way
+            && self.ledger.may_withhold(key, round.unix_ms)
+    }
+
+    /// A former sender stays on duty for the alarms in its queue.
+    fn is_on_duty(&self, key: &AlarmKey) -> bool {
+        self.ledger.is_sender || self.ledger.queued.contains_key(key)
+    }
+
+    /// Returns true if this node sent the last message, and may have to correct it.
+    fn is_author(&self, key: &AlarmKey, round: &Round<'_>) -> bool {
+        // The sender settles a message that may not have arrived, if it reads this ledger.
+        let is_settled_by_sender =
+            |status| status == Status::Queued && round.directors.contains(&self.me);
+        (self.ledger.told.get(key))
+            .is_some_and(|entry| entry.by == self.me && !is_settled_by_sender(entry.status))
+    }
+
+    /// Returns true if this node answers for an alarm, and the receiver or the cluster differs from
+    /// what it sees. No event on this node marks the end of an alarm that it does not see.
+    fn must_watch(&self, key: &AlarmKey, is_seen_anywhere: bool, round: &Round<'_>) -> bool {
+        let own = round.reports.get(&self.me);
+        let is_seen_here = own.is_some_and(|report| report.seen.raised.contains_key(key));
+        let all_agree =
+            is_seen_anywhere == is_seen_here && self.is_told_or_queued(key, is_seen_here);
+        !all_agree && (self.is_on_duty(key) || self.is_author(key, round))
+    }
+
+    /// Returns true for a sender that lacks a reachable member's report, or that sees another node
+    /// still sending.
+    fn awaits_peers(&self, round: &Round<'_>) -> bool {
+        let mut reachable = round.live.intersection(round.members);
+        let lacks_report = reachable.any(|node| !round.reports.contains_key(node));
+        let is_sending = |other: &AlarmLedger| other.is_sender || !other.queued.is_empty();
+        self.ledger.is_sender
+            && (lacks_report || round.other_ledgers(&self.me, &self.receiver).any(is_sending))
     }
 
     /// Takes in the other nodes' reports, and this node's role.
     fn learn(&mut self, round: &Round<'_>, is_sender: bool) {
         let seen = round.reports.iter().map(|(node, report)| (node, &report.seen));
         self.witnesses.update(&self.me, seen, round.live, round.now);
-        let mut reachable = round.live.intersection(round.members);
-        self.is_waiting = is_sender && reachable.any(|node| !round.reports.contains_key(node));
-        let others = round.reports.iter().filter(|(node, _)| **node != self.me);
-        for other in others.filter_map(|(_, report)| report.ledgers.get(&self.receiver)) {
+        for other in round.other_ledgers(&self.me, &self.receiver) {
             other.told.iter().for_each(|(key, entry)| self.ledger.merge(key, entry));
-            self.is_waiting |= is_sender && (other.is_sender || !other.queued.is_empty());
             if other.is_sender {
                 self.unconfirmed.clear();
                 self.is_current = true;
