@@ -1,7 +1,6 @@
 //! The replicated cluster state and the Raft commands that change it. Deterministic: no clock, no
 //! randomness.
 
-mod barred;
 mod change_summary;
 mod changed_keys;
 mod cluster_state;
@@ -29,7 +28,6 @@ mod undone_edits;
 mod verdicts;
 mod warning;
 
-pub use barred::{Barred, MAX_BARRED};
 pub use changed_keys::KeyChange;
 pub use cluster_state::{ClusterState, MAX_MEMBERS, NodeMaintenance, RemovedServer};
 pub use command::{Command, CommandRefusal, Joining, VerdictChange};
@@ -44,7 +42,7 @@ pub use revisions::{
     Revisions, Unconfirmed,
 };
 pub use rule_set::{RuleSet, Target};
-pub use security::{Security, SecurityChange, SecurityRefusal};
+pub use security::{Barred, MAX_BARRED, Security, SecurityChange, SecurityRefusal};
 pub use standing::{Standing, StandingRefusal};
 pub use trust::TRUST_LEVEL;
 pub use undone_edits::undone_edits;

@@ -1,7 +1,6 @@
 //! The security part of the replicated state: CAs, the gossip keyring, join tokens, remote
 //! identities, barred names.
 
-use super::barred::Barred;
 use crate::{
     Access, Fingerprint, IdentityName, KeyId, Labels, NodeId, NodeName, PublicKey, Roles, Secret,
     TokenId, level::is_default,
@@ -10,10 +9,12 @@ use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, net::SocketAddr};
 
 mod authorities;
+mod barred;
 mod keyring;
 mod refusal;
 
 pub use authorities::{Authorities, MAX_AUTHORITIES};
+pub use barred::{Barred, MAX_BARRED};
 pub use keyring::{KeyRing, MAX_KEYS};
 pub use refusal::SecurityRefusal;
 

@@ -1,7 +1,7 @@
 //! Barred node names. With an external CA, a removed node's certificate stays valid, so its name is
 //! barred instead. The built-in CA needs no bars: a removed node gets no new certificate.
 
-use super::security::SecurityRefusal;
+use super::refusal::SecurityRefusal;
 use crate::NodeName;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -24,7 +24,7 @@ impl Barred {
         self.0.iter()
     }
 
-    pub(super) fn add(&mut self, name: &NodeName) -> Result<(), SecurityRefusal> {
+    pub(in crate::state) fn add(&mut self, name: &NodeName) -> Result<(), SecurityRefusal> {
         if self.0.len() >= MAX_BARRED && !self.contains(name) {
             return Err(SecurityRefusal::TooManyBarred(MAX_BARRED));
         }
