@@ -3,6 +3,7 @@
 use super::{
     ReconcileInputs,
     claims::Claims,
+    decision::{Decision, Decisions},
     slow_start::{SlowStart, weight_in_kernel},
 };
 use crate::kernel::{
@@ -31,7 +32,6 @@ use std::{
 
 mod cache;
 mod decide;
-mod decision;
 mod drain;
 mod fail_open;
 mod one_way;
@@ -44,7 +44,6 @@ mod reverse_path;
 mod source_nat;
 
 pub use cache::ServiceCache;
-pub use decision::{Decision, Decisions, Drain, OutReason, Presence};
 pub use predicted::PredictedDecisions;
 pub use real_server::Requirements;
 

@@ -1,8 +1,8 @@
 //! Describes how the IPVS tables differ from the last decisions. No I/O.
 
-use super::desired::{
-    Decision, Decisions, OutReason, Presence, dest_key, draining_dests, options, service_keys,
-    wanted_dest,
+use super::{
+    decision::{Decision, Decisions, OutReason, Presence},
+    desired::{dest_key, draining_dests, options, service_keys, wanted_dest},
 };
 use crate::kernel::{
     Dest, DestKey, Family, ServiceKey, ServiceOptions,

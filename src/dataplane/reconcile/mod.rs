@@ -1,13 +1,14 @@
 //! The reconciler: keeps this node's kernel in line with the cluster configuration.
 //!
 //! - `desired` computes the desired state. `desired/decide.rs` takes servers in and out of
-//!   rotation, with `weight`, `slow_start` and `reachability`.
+//!   rotation, with `weight`, `slow_start` and `reachability`. `decision` is its result.
 //! - `plan` computes the steps from the observed to the desired state.
 //! - `task` is the loop that executes them, fed by an [`InputSource`].
 //! - `io` records which VIPs the agent owns, and withdraws a node.
 
 mod claims;
 mod connections;
+mod decision;
 mod desired;
 mod differences;
 mod director_link;
@@ -35,10 +36,8 @@ pub use connections::{
     ServerConnections, clear_connections, connections, listed_dest, listed_services,
     open_connections,
 };
-pub use desired::{
-    Decision, Decisions, Desired, Drain, OutReason, PredictedDecisions, Presence, ServiceCache,
-    VipsReady,
-};
+pub use decision::{Decision, Decisions, Drain, OutReason, Presence};
+pub use desired::{Desired, PredictedDecisions, ServiceCache, VipsReady};
 pub use differences::differences;
 pub use director_link::DirectorLink;
 pub use full_table::full_table;

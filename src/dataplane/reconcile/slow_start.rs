@@ -1,6 +1,6 @@
 //! Ramps up the weight of a recovered server (`slow_start`). No I/O.
 
-use super::desired::{Decision, Decisions, OutReason, Presence};
+use super::decision::{Decision, Decisions, OutReason, Presence};
 use lvs_base::clock::BootInstant;
 use lvs_model::{
     Service, Weight,

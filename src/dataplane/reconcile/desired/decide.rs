@@ -1,13 +1,10 @@
 //! Decides which real servers of a service this director forwards to, and why. No I/O.
 
-use super::{
-    DesiredInput,
-    decision::{Decision, OutReason, Presence},
-    dest_key, drain, fail_open, pool, target,
-};
+use super::{DesiredInput, dest_key, drain, fail_open, pool, target};
 use crate::{
     kernel::ServiceKey,
     reconcile::{
+        decision::{Decision, OutReason, Presence},
         slow_start::{percent_from_kernel, weight_from_kernel},
         weight,
     },

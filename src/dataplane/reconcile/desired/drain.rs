@@ -8,12 +8,11 @@
 //!       ▲────────────────────────── returns ─────────────────────┘
 //! ```
 
-use super::{
-    DesiredInput,
-    decision::{Decision, Drain, OutReason, Presence},
-    pool,
+use super::{DesiredInput, pool};
+use crate::{
+    kernel::settings::EXPIRE_TEMPLATES,
+    reconcile::decision::{Decision, Drain, OutReason, Presence},
 };
-use crate::kernel::settings::EXPIRE_TEMPLATES;
 use lvs_model::{RealServer, Scheduler, Service, state::FailureKind};
 use std::time::Duration;
 

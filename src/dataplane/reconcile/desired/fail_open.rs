@@ -5,9 +5,9 @@
 
 use super::{
     DesiredInput,
-    decision::{Decision, Presence},
     pool::{self, Failure},
 };
+use crate::reconcile::decision::{Decision, Presence};
 use lvs_model::{Service, Weight, state::FailureKind};
 use std::time::Duration;
 

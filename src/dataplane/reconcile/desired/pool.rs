@@ -1,11 +1,10 @@
 //! Handles failing pools: the minimum number of active servers, and the sorry server. No I/O.
 
-use super::{
-    DesiredInput,
+use super::{DesiredInput, target};
+use crate::reconcile::{
     decision::{Decision, OutReason, Presence},
-    target,
+    weight::{share, with_dynamic},
 };
-use crate::reconcile::weight::{share, with_dynamic};
 use lvs_model::{
     RealServer, Service, Weight,
     state::FailureKind,

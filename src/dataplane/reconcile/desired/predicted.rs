@@ -1,12 +1,13 @@
 //! Predicts the directors' decisions on a node that does not forward. No I/O.
 
-use super::{
-    DesiredInput, VipsReady, decide,
-    decision::{Decision, OutReason, Presence},
-};
+use super::{DesiredInput, VipsReady, decide};
 use crate::{
     kernel::KernelState,
-    reconcile::{ReconcileInputs, slow_start::SlowStart},
+    reconcile::{
+        ReconcileInputs,
+        decision::{Decision, OutReason, Presence},
+        slow_start::SlowStart,
+    },
 };
 use lvs_base::clock::BootInstant;
 use lvs_model::{NodeName, Service, state::ClusterState, verdict::DynamicWeights};

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::reconcile::{
-    ReconcileInputs,
+    OutReason, Presence, ReconcileInputs,
     fixture::{
         all_vips_ready, cluster, dest, director, down, host, http, name, own, roles, target, up,
         vip, vip_name,
