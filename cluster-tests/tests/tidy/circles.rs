@@ -1,8 +1,8 @@
 //! Finds files of one crate, or its top-level modules, that import each other in a circle.
 //!
 //! An import is a path that starts with `crate`, `super`, `self` or a child module. Re-exporting a
-//! name is not an import; using it counts as an import of the file that defines it. Test code is
-//! ignored.
+//! name is not an import; using it counts as an import of the file that defines it. From outside a
+//! module, it also counts as an import of the file that re-exports it. Test code is ignored.
 
 use crate::source::Source;
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,9 +39,10 @@ fn find_among(sources: &[Source], segments: usize) -> BTreeSet<Vec<String>> {
         modules.get_key_value(&path[..path.len().min(segments)]).map(|(path, _)| path)
     };
     let mut graph = Graph::new();
-    for (path, module) in modules.iter().filter_map(|(path, module)| Some((merged(path)?, module)))
-    {
-        let targets = module.imports.iter().filter_map(|import| resolve(&modules, import, 0));
+    for (importer, module) in &modules {
+        let Some(path) = merged(importer) else { continue };
+        let targets =
+            module.imports.iter().flat_map(|import| resolve(&modules, importer, import, 0));
         graph
             .entry(path)
             .or_default()
@@ -82,19 +83,27 @@ fn module_path(source: &Source) -> Option<ModulePath> {
     Some([folder].into_iter().chain(segments).map(str::to_owned).collect())
 }
 
-/// Finds the module that defines `import`, following re-exports.
+/// Lists the modules that `importer` depends on for `import`: the one that defines it, and those
+/// that re-export it on the way. A module's own files may use its re-exports freely.
 fn resolve<'a>(
     modules: &'a BTreeMap<ModulePath, Module>,
+    importer: &ModulePath,
     import: &ModulePath,
     depth: usize,
-) -> Option<&'a ModulePath> {
-    let length =
-        (1..=import.len()).rev().find(|length| modules.contains_key(&import[..*length]))?;
-    let (path, module) = modules.get_key_value(&import[..length])?;
-    match import.get(length).and_then(|name| module.reexports.get(name)).filter(|_| depth < 8) {
-        Some(origin) => resolve(modules, origin, depth + 1).or(Some(path)),
-        None => Some(path),
+) -> Vec<&'a ModulePath> {
+    let mut prefixes = (1..=import.len()).rev().map(|length| &import[..length]);
+    let Some((path, module)) = prefixes.find_map(|prefix| modules.get_key_value(prefix)) else {
+        return Vec::new();
+    };
+    let origin = import.get(path.len()).and_then(|name| module.reexports.get(name));
+    let mut found = match origin {
+        Some(origin) if depth < 8 => resolve(modules, importer, origin, depth + 1),
+        Some(_) | None => Vec::new(),
+    };
+    if found.is_empty() || !importer.starts_with(path) {
+        found.push(path);
     }
+    found
 }
 
 fn parse(source: &Source, path: &ModulePath) -> Module {
@@ -212,6 +221,21 @@ fn circles_are_found_through_groups_reexports_and_inline_paths() {
     for c in ["fn f() { super::b::g() }", "#[cfg(test)]\nmod tests;\nuse crate::b::B;"] {
         assert_eq!(circles(c), [["src/a/b.rs -> src/a/c.rs", "src/a/c.rs -> src/a/b.rs"]], "{c}");
     }
+}
+
+#[test]
+fn reexport_forms_a_circle_only_with_files_outside_its_module() {
+    let circles = |user: &str| {
+        find(&[
+            Source::new("src/a/b.rs", "mod low;\nuse crate::c::C;\npub use low::Low;\n"),
+            Source::new("src/a/b/low.rs", "pub struct Low;\n"),
+            Source::new("src/a/c.rs", "pub use crate::b::user::C;\n"),
+            Source::new("src/a/b/user.rs", "pub struct C;\n"),
+            Source::new(user, "use crate::b::Low;\n"),
+        ])
+    };
+    assert_eq!(circles("src/a/c.rs").len(), 1);
+    assert!(circles("src/a/b/user.rs").is_empty());
 }
 
 #[test]
