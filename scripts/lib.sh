@@ -211,11 +211,31 @@ web_tools() {
     quietly "installing the web page's test tools" npm --prefix "$folder" ci --ignore-scripts --no-audit --no-fund
 }
 
+# A scenario is the file TOPIC/NAME.sh. The file `topics` names and describes the topics, and the
+# other folders hold libraries and fixtures.
+SCENARIOS=$ROOT/cluster-tests/scenarios
+topics() { cut -d ' ' -f 1 "$SCENARIOS/topics"; }
+
+scenarios_of() { # TOPIC…: prints the names of their scenarios
+  local topic
+  for topic in "$@"; do basename -s .sh "$SCENARIOS/$topic"/*.sh; done
+}
+# shellcheck disable=SC2046
+all_scenarios() { scenarios_of $(topics) | LC_ALL=C sort; }
+
+scenario_file() { # NAME: prints the scenario's path
+  local topic
+  while read -r topic _; do
+    if [[ $1 != */* && -r $SCENARIOS/$topic/$1.sh ]]; then echo "$SCENARIOS/$topic/$1.sh" && return; fi
+  done <"$SCENARIOS/topics"
+  die 2 "no scenario $1 (scripts/lab scenario --list)"
+}
+
 # wishes NAME: sets WISHES to the options in a scenario's "# lab:" line. Text after " -- " is a
 # comment.
 wishes() {
-  local file=$ROOT/cluster-tests/scenarios/$1.sh
-  [ -r "$file" ] || die 2 "no scenario $1 (scripts/lab scenario --list)"
+  local file
+  file=$(scenario_file "$1") || exit
   read -ra WISHES <<<"$(sed -n 's/^# lab: *//p' "$file" | sed 's/\(^\| \)-- .*//')"
 }
 

@@ -2,7 +2,7 @@
 # `health`, `status`, `explain`, the page and the metrics give a service the same rating, from lost
 # protection to the loss of every director. An outage has one condition that pages.
 # lab: --cluster none -- it waits out several grace periods
-. "$(dirname "$0")/lib.sh"
+. "$(dirname "$0")/../lib.sh"
 
 BOARD=/run/one-rating
 mkdir -p $BOARD && chmod 755 $BOARD
@@ -16,7 +16,7 @@ done
 setting d2 '[[track]]' 'name = "proxy"' 'type = "file"' "path = \"$BOARD/dead\"" 'expects = "absent"' \
   'weight = 2' 'vips = ["side"]' 'interval = "200ms"'
 {
-  cat "$(dirname "$0")/../cluster.toml"
+  cat "$(dirname "$0")/../../cluster.toml"
   printf '%s\n' '' '[[vip]]' 'name = "side"' 'addresses = ["192.0.2.100"]' 'interface = "front"' \
     'vrrp = { vrid = 51, interval = "200ms", priorities = { d1 = 200 } }'
 } >"$SCRATCH/cluster.toml"

@@ -2,9 +2,9 @@
 # Debian's Prometheus scrapes the cluster over TLS with a password. The metrics pass promtool, every
 # dashboard query returns data, and a killed server and a killed director each fire their own alert.
 # lab: --ci --cluster none --packages prometheus:prometheus,openssl:openssl -- alerts fire only after 30 s
-. "$(dirname "$0")/lib.sh"
+. "$(dirname "$0")/../lib.sh"
 
-EXAMPLES=$(readlink -f "$(dirname "$0")/../../examples")
+EXAMPLES=$(readlink -f "$(dirname "$0")/../../../examples")
 HOSTS_SCRAPED=(d1 d2 r1)
 openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 90 -subj /CN=lab -keyout "$SCRATCH/key" -out "$SCRATCH/crt" \
   -addext subjectAltName=DNS:lb.example.org,IP:10.0.0.11,IP:10.0.0.12,IP:10.0.0.21 2>/dev/null
@@ -13,7 +13,7 @@ for host in "${HOSTS_SCRAPED[@]}"; do
   setting "$host" '[http]' 'listen = "0.0.0.0:7480"' "certificate = '$SCRATCH/crt'" "key = '$SCRATCH/key'" "password_file = '$SCRATCH/password'"
 done
 setting r2 '[http]' 'listen = "127.0.0.1:7480"' "password_file = '$SCRATCH/missing'"
-form-cluster "$(dirname "$0")/../cluster.toml" >/dev/null || give_up "the cluster could not be formed"
+form-cluster "$(dirname "$0")/../../cluster.toml" >/dev/null || give_up "the cluster could not be formed"
 
 # get HOST PATH [OPTION…]: requests a path without the password. code prints the status instead.
 get() { on c curl -sS -m 10 --cacert "$SCRATCH/crt" "${@:3}" "https://$(address "$1"):7480$2"; }

@@ -2,14 +2,14 @@
 # Measures a scrape of 10,000 checked servers, and how soon a failed server leaves IPVS while clients
 # scrape without pause and others never read their response.
 # lab: --figures --time real --cluster none --real-servers 4 --memory 2048 --timeout 600 -- it measures CPU time
-. "$(dirname "$0")/lib.sh"
-. "$(dirname "$0")/lib/many-servers.sh"
+. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../lib/many-servers.sh"
 
 many_servers 500 d1 d2 r1 r2 r3
 for host in d1 d2; do setting $host '[http]' 'listen = "0.0.0.0:7480"' 'allow_insecure = true'; done
 form-cluster --hosts d1,d2,r1,r2,r3 "$SCRATCH/none.toml" >/dev/null || give_up "the cluster could not be formed"
 # All services share the probes of port 80. The lab's own service is added for the fault.
-sed 's/^port = 80/port = 7/' "$(dirname "$0")/../cluster.toml" >"$SCRATCH/none.toml"
+sed 's/^port = 80/port = 7/' "$(dirname "$0")/../../cluster.toml" >"$SCRATCH/none.toml"
 apply_services 20 'vip_probe = false' '[service.check]' 'type = "tcp"' 'port = 80' 'interval = "10s"' 'timeout = "5s"' 'in_path = false'
 POLL=2 wait_until 120 both all_in || give_up "the servers are not in rotation"
 sleep 10

@@ -1,9 +1,9 @@
 #!/bin/bash
 # In Chromium, the web page follows a failover, explains a failed server, shows markup as text, names
 # every failing one of 50 services on its first screen, stays usable with 5,000 servers, and says when
-# it is stale. ../web/page.test.js has the checks.
+# it is stale. cluster-tests/web/page.test.js has the checks.
 # lab: --cluster none --alone --timeout 900 --packages chromium:chromium,npm:npm --beside cluster-tests/web/browser.sh -- it waits for a browser in real time
-. "$(dirname "$0")/lib.sh"
+. "$(dirname "$0")/../lib.sh"
 
 # in_browser STAGE: has the browser check the page of $viewer, and reports its results.
 in_browser() {
@@ -65,7 +65,7 @@ for host in d1 d2 r1 r2 r3; do
 SCRIPT
   setting $host '[scripts]' 'user = "nobody"'
 done
-cp "$(dirname "$0")/../cluster.toml" "$SCRATCH/cluster.toml"
+cp "$(dirname "$0")/../../cluster.toml" "$SCRATCH/cluster.toml"
 service api 7 "check = { type = 'tcp' }"
 form-cluster "$SCRATCH/cluster.toml" >/dev/null || give_up "the cluster could not be formed"
 active=$(holder)

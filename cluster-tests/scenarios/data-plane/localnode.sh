@@ -2,13 +2,13 @@
 # Two nodes are both director and real server. Both serve clients by direct routing, NAT and tunnel,
 # over IPv4 and IPv6, also while the VIPs move back and forth.
 # lab: --cluster none -- three forwarding methods, with two switchovers each
-. "$(dirname "$0")/lib.sh"
+. "$(dirname "$0")/../lib.sh"
 
 V6=2001:db8::100
 # The checkers need IPv6 to reach the servers.
 for host in c d1 d2 r1 r2 r3; do add_v6_address $host; done
 for host in d1 d2; do set_roles $host 'director", "real-server'; done
-form-cluster "$(dirname "$0")/../cluster.toml" || give_up "no cluster"
+form-cluster "$(dirname "$0")/../../cluster.toml" || give_up "no cluster"
 for host in d1 d2; do start web-$host on $host web $host 80; done
 
 # service METHOD PORT NAME ADDRESS: prints a service without its servers.

@@ -2,9 +2,9 @@
 # The real firewalld runs on d1 and r1, and the real ufw on d2 and r2. The commands that `doctor`
 # prints make direct routing, tunnels, VRRP, sync and NAT work, and finished connections end.
 # lab: --host-daemons --packages socat:socat,iptables-nft:iptables --timeout 600 -- runs two real firewalls on four hosts
-. "$(dirname "$0")/lib.sh"
-. "$(dirname "$0")/lib/services.sh"
-. "$(dirname "$0")/lib/host-daemons.sh"
+. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../lib/services.sh"
+. "$(dirname "$0")/../lib/host-daemons.sh"
 
 for host in c d1 d2 r1 r2 r3; do add_v6_address $host; done
 rules() {
@@ -19,7 +19,7 @@ exempts() { on "$1" nft list tables | grep -q lvs-agent-one-way; }
 expect "there is no table without a firewall" not exempts d1
 
 firewalld() {
-  on "$1" cp "$(dirname "$0")/../../scripts/firewalld/lvs-agent.xml" /etc/firewalld/services/
+  on "$1" cp "$(dirname "$0")/../../../scripts/firewalld/lvs-agent.xml" /etc/firewalld/services/
   daemon "$1" firewalld firewalld --nofork --nopid --log-target console
   POLL=0.5 wait_until 30 on "$1" sh -c 'nft list chain inet firewalld filter_IN_public >/dev/null 2>&1'
 }

@@ -2,8 +2,8 @@
 # Links between five voters are cut in many topologies. There are never two holders, the VIP is held
 # whenever a director reaches a majority, and `apply` works again.
 # lab: --figures --cluster none --real-servers 5 --timeout 600 -- a dozen partitions, each observed for five seconds
-. "$(dirname "$0")/lib.sh"
-. "$(dirname "$0")/lib/phases.sh"
+. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../lib/phases.sh"
 
 VOTERS=(d1 d2 r1 r2 r3)
 # Two agentless servers carry the traffic, so a partition affects the client only through the VIP.
@@ -17,7 +17,7 @@ rules() {
   sed '/^\[\[service.server\]\]/,$d; s/^interface = .*/&\non_quorum_loss = "release"/' "$LVS_LAB_CLUSTER_FILE"
   for server in r4 r5; do printf '[[service.server]]\nname = "%s"\naddress = "%s"\nweight = %d\nagentless = true\n' $server "$(address $server)" "$1"; done
 }
-LVS_LAB_CLUSTER_FILE=$(dirname "$0")/../cluster.toml
+LVS_LAB_CLUSTER_FILE=$(dirname "$0")/../../cluster.toml
 rules 1 >"$SCRATCH/rules.toml"
 form-cluster --hosts d1,d2,r1,r2,r3 "$SCRATCH/rules.toml" || give_up "no cluster"
 five_voters

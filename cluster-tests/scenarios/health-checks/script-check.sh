@@ -3,7 +3,7 @@
 # timeout, and survive a worker restart. Unsafe scripts are not run. A checker that cannot run its
 # script is named, and the others decide, even if only one is left.
 # lab: --cluster none -- every probe starts a script
-. "$(dirname "$0")/lib.sh"
+. "$(dirname "$0")/../lib.sh"
 
 # $BOARD/SERVER controls the script's behaviour for a server. The script records its environment in
 # $BOARD.
@@ -29,7 +29,7 @@ for host in d1 d2 r1 r2 r3; do
   setting $host '[scripts]' 'user = "lvs-check"'
   on $host sh -c 'chmod 755 /etc/lvs-agent && mkdir -p /etc/lvs-agent/checks && cat >/etc/lvs-agent/checks/check-web && chmod 755 /etc/lvs-agent/checks/check-web' < <(check $host)
 done
-sed -e 's/^type = "http"/type = "script"\nscript = "check-web"\nargs = ["--depth", "two words"]/' -e '/^path = /d' -e '/^status = /d' "$(dirname "$0")/../cluster.toml" >"$SCRATCH/cluster.toml"
+sed -e 's/^type = "http"/type = "script"\nscript = "check-web"\nargs = ["--depth", "two words"]/' -e '/^path = /d' -e '/^status = /d' "$(dirname "$0")/../../cluster.toml" >"$SCRATCH/cluster.toml"
 
 # Unacceptable users.
 for user in root nobody-knows; do

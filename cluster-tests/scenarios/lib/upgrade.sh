@@ -2,10 +2,10 @@
 # that release's binary in $OLD_PROGRAM and its version in $OLD_VERSION. It forms the old cluster from
 # $SCRATCH/cluster.toml.
 # shellcheck shell=bash
-. "$(dirname "$0")/lib/lifecycle.sh"
-. "$(dirname "$0")/lib/nat.sh"
+. "$(dirname "${BASH_SOURCE[0]}")/lifecycle.sh"
+. "$(dirname "${BASH_SOURCE[0]}")/nat.sh"
 DIRECTORS="d1 d2"
-. "$(dirname "$0")/lib/bgp.sh"
+. "$(dirname "${BASH_SOURCE[0]}")/bgp.sh"
 
 # The lab starts the program at this path. Each host has its own /run/lvs-agent, so a link there
 # chooses its build.

@@ -2,10 +2,10 @@
 # A real server that withdraws or leaves lets its requests in progress finish, also if it is a
 # standby director. One whose `leave` fails gets new connections again.
 # lab: --cluster none -- four departures under traffic
-. "$(dirname "$0")/lib.sh"
+. "$(dirname "$0")/../lib.sh"
 
 for host in d1 d2; do set_roles $host 'director", "real-server'; done
-form-cluster "$(dirname "$0")/../cluster.toml" || give_up "no cluster"
+form-cluster "$(dirname "$0")/../../cluster.toml" || give_up "no cluster"
 wait_until 20 serves || give_up "the servers are not in rotation"
 # With this delay, every server has requests in progress at any moment.
 delay c 50

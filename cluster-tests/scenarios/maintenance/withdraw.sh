@@ -2,7 +2,7 @@
 # `withdraw` takes a real server or the holder out of service under traffic and restores its kernel
 # state. The node serves again after a restart. `withdraw` also cleans up after a crashed agent.
 # lab: --cluster none --both-kernels -- agents stop and start one by one
-. "$(dirname "$0")/lib.sh"
+. "$(dirname "$0")/../lib.sh"
 
 sysctls() { on "$1" sysctl net.ipv4.conf.{all,lo}.{arp_ignore,arp_announce} net.ipv4.vs.{expire_nodest_conn,conn_reuse_mode} 2>/dev/null | tr '\n' ' '; }
 services() { on "$1" ipvsadm -Sn; }
@@ -22,7 +22,7 @@ expect "before there is a cluster" wait_until 10 answers r3
 expect "a node in no cluster has nothing to withdraw" show_output on r3 lvs-agent withdraw
 expect "it reports it" grep -q 'nothing to withdraw: this node is not in a cluster' "$SCRATCH/last-output"
 stop-agent r3
-form-cluster "$(dirname "$0")/../cluster.toml" || give_up "no cluster"
+form-cluster "$(dirname "$0")/../../cluster.toml" || give_up "no cluster"
 expect "the VIP is on lo of r3" vip_on_lo r3
 
 start probe on c probe http "http://$VIP/" --every 10 --for 60 --log "$LVS_LAB_LOG/probe.log"

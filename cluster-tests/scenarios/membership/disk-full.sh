@@ -1,7 +1,7 @@
 #!/bin/bash
 # One node's disk fills up. The node logs the path, traffic and the other nodes are unaffected, and
 # it catches up afterwards.
-. "$(dirname "$0")/lib.sh"
+. "$(dirname "$0")/../lib.sh"
 
 node=r2
 start probe on c probe http "http://$VIP/" --every 10 --for 40

@@ -1,7 +1,7 @@
 #!/bin/bash
 # One `join` succeeds although the worker restarts during it, or the cluster's state arrives late.
 # lab: --cluster none --packages nftables
-. "$(dirname "$0")/lib.sh"
+. "$(dirname "$0")/../lib.sh"
 
 kill_worker() { agent-pids "$1" | awk '$1 == "worker" { print $2 }' | xargs kill -9; }
 # block HOST: it can reach the others, but accepts no connection, so it gets no Raft log.

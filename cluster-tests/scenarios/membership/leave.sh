@@ -1,12 +1,12 @@
 #!/bin/bash
 # `leave` on a real server removes the VIP from lo and restores the original ARP sysctls.
 # lab: --gate --cluster none --both-kernels --real-too
-. "$(dirname "$0")/lib.sh"
+. "$(dirname "$0")/../lib.sh"
 
 arp() { on r3 sysctl net.ipv4.conf.{all,lo}.{arp_ignore,arp_announce} | tr '\n' ' '; }
 on r3 sysctl -qw net.ipv4.conf.lo.arp_announce=1
 before=$(arp)
-form-cluster "$(dirname "$0")/../cluster.toml" || give_up "no cluster"
+form-cluster "$(dirname "$0")/../../cluster.toml" || give_up "no cluster"
 expect "the VIP is on lo of r3" vip_on_lo r3
 expect_eq "r3's arp_ignore" "$(on r3 sysctl -n net.ipv4.conf.all.arp_ignore)" 1
 

@@ -3,12 +3,12 @@
 # gives the page's cluster file, both directors are taken over and then move to a lease, and clients
 # notice nothing. In between, one takeover is undone.
 # lab: --cluster none -- boots systemd on two hosts
-. "$(dirname "$0")/lib.sh"
-. "$(dirname "$0")/lib/open.sh"
-. "$(dirname "$0")/lib/systemd.sh"
-. "$(dirname "$0")/lib/takeover.sh"
+. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../lib/open.sh"
+. "$(dirname "$0")/../lib/systemd.sh"
+. "$(dirname "$0")/../lib/takeover.sh"
 
-PAGE=$(dirname "$0")/../../docs/from-keepalived.md
+PAGE=$(dirname "$0")/../../../docs/from-keepalived.md
 # block FIRST_LINE: prints the page's code block that starts with this line.
 block() { awk -v first="$1" '$0 == first { found = 1 } found && /^```/ { exit } found' "$PAGE"; }
 # follow HOST FIRST_LINE: runs such a block on the host, with the real token.

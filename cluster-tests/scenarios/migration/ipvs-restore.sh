@@ -1,9 +1,9 @@
 #!/bin/bash
 # ipvsadm rule files and scripts in various styles convert to cluster files that produce the same
 # table as ipvsadm does. A table survives save and restore.
-. "$(dirname "$0")/lib.sh"
+. "$(dirname "$0")/../lib.sh"
 
-here=$(realpath "$(dirname "$0")")
+here=$(realpath "$(dirname "$0")/..")
 # Take d2 out of the cluster, so that the agent leaves its table alone.
 show_output on d2 lvs-agent leave --yes || give_up "d2 does not leave"
 

@@ -2,10 +2,10 @@
 # Follows docs/two-nodes.md under systemd, with the page's own commands and a real nginx: from
 # keepalived and from nothing to a failover, through the loss of the only voter, and on to a lease.
 # lab: --cluster none --packages nginx:nginx -- boots systemd on two hosts
-. "$(dirname "$0")/lib.sh"
-. "$(dirname "$0")/lib/systemd.sh"
+. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../lib/systemd.sh"
 
-PAGE=$(dirname "$0")/../../docs/two-nodes.md
+PAGE=$(dirname "$0")/../../../docs/two-nodes.md
 # block FIRST_LINE: prints the page's code block that starts with this line, with the real token.
 block() { awk -v first="$1" '$0 == first { found = 1 } found && /^```/ { exit } found' "$PAGE" | sed "s/lvs1_\.\.\./${TOKEN:-}/"; }
 # follow HOST FIRST_LINE: runs such a block on the host, and collects its output.

@@ -2,9 +2,9 @@
 # The playbooks of examples/ansible install a .deb or an .rpm, form a cluster, change nothing on a
 # second run, and deploy without a failed request.
 # lab: --cluster none --memory 3072 --timeout 900 --packages ansible-playbook:ansible-core,/usr/lib/python3/dist-packages/apt:python3-apt,rpmbuild:rpm,dnf:dnf,strip:binutils -- each task starts Python
-. "$(dirname "$0")/lib.sh"
-. "$(dirname "$0")/lib/systemd.sh"
-. "$(dirname "$0")/lib/package.sh"
+. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../lib/systemd.sh"
+. "$(dirname "$0")/../lib/package.sh"
 
 examples=$project/examples/ansible
 declare -A HOST=([lb1]=d1 [lb2]=d2 [web1]=r1 [web2]=r2)

@@ -4,8 +4,8 @@
 # run, orphans are reaped, and faults elsewhere leave a container healthy. A missing capability and a
 # read-only /proc/sys are named.
 # lab: --cluster none --alone --real-servers 2 --memory 1536 --timeout 600 --images --released 939d5086 --packages runc:runc,/usr/lib/python3/dist-packages/yaml:python3-yaml -- runc starts for every command
-. "$(dirname "$0")/lib.sh"
-. "$(dirname "$0")/lib/runc.sh"
+. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../lib/runc.sh"
 
 NEW=$LVS_LAB_BUNDLE OLD=$LVS_LAB_BUNDLE_939d5086
 use_compose
@@ -26,7 +26,7 @@ for host in d1 d2 r1 r2; do start_container $host "$OLD"; done
 expect "a container is healthy before it has joined" wait_until 10 is_healthy d1
 within d1 lvs-agent init >/dev/null || give_up "no cluster"
 for host in d2 r1 r2; do wait_until 10 responds $host && join_within $host d1 || give_up "$host does not join"; done
-head -n -5 "$(dirname "$0")/../cluster.toml" | within d1 lvs-agent apply - >/dev/null || give_up "the file is not applied"
+head -n -5 "$(dirname "$0")/../../cluster.toml" | within d1 lvs-agent apply - >/dev/null || give_up "the file is not applied"
 has_pool() { sends_to "$1" r1 && sends_to "$1" r2; }
 wait_until 20 eval 'held && both has_pool && serves_client' || give_up "the cluster does not serve"
 

@@ -2,10 +2,10 @@
 # Runs every command of docs/getting-started.md in order, under systemd and with a real nginx. The
 # page's samples appear in the output, and its client is served through both faults.
 # lab: --cluster none --memory 2048 --packages nginx:nginx -- boots systemd on five hosts, each with a copy of the agent
-. "$(dirname "$0")/lib.sh"
-. "$(dirname "$0")/lib/systemd.sh"
+. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../lib/systemd.sh"
 
-PAGE=$(dirname "$0")/../../docs/getting-started.md
+PAGE=$(dirname "$0")/../../../docs/getting-started.md
 declare -A HOST=([lb1]=d1 [lb2]=d2 [web1]=r1 [web2]=r2 [web3]=r3)
 # block LANGUAGE N: prints the page's Nth code block in that language.
 block() { awk -v fence="\`\`\`$1" -v n="$2" '/^```/ { inside = $0 == fence && ++count == n; next } inside' "$PAGE"; }
@@ -52,7 +52,7 @@ start_machine() {
 }
 for host in r1 r2 r3; do crash-web $host; done
 for name in "${!HOST[@]}"; do
-  on "${HOST[$name]}" sh -c 'cat >/etc/lvs-agent/agent.toml' <"$(dirname "$0")/../../scripts/debian/agent.toml"
+  on "${HOST[$name]}" sh -c 'cat >/etc/lvs-agent/agent.toml' <"$(dirname "$0")/../../../scripts/debian/agent.toml"
   start_machine "$name"
 done
 

@@ -2,9 +2,9 @@
 # A cluster of commit 2ff94a5 is stopped and started with this build: members, keys, tokens and
 # rules stay, and leave restores the sysctls.
 # lab: --cluster none --alone --released 2ff94a5
-. "$(dirname "$0")/lib.sh"
+. "$(dirname "$0")/../lib.sh"
 
-root=$(readlink -f "$(dirname "$0")/../..")
+root=$(readlink -f "$(dirname "$0")/../../..")
 hosts=(d1 d2 r1 r2 r3)
 data=/var/lib/lvs-agent
 

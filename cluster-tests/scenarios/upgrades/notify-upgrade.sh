@@ -2,8 +2,8 @@
 # Nodes of commit 0badd444 and of this build share a webhook during an upgrade: each event arrives
 # once, and the stored token is removed.
 # lab: --cluster none --alone --released 0badd444 --packages json_pp:perl
-. "$(dirname "$0")/lib.sh"
-. "$(dirname "$0")/lib/notify.sh"
+. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../lib/notify.sh"
 
 # The lab starts the program at this path.
 agent=$(readlink -f "$(command -v lvs-agent)")

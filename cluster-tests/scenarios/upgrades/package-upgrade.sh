@@ -2,10 +2,10 @@
 # dpkg upgrades a cluster from the 0.1.0 package and back, with no failed request and no prompt;
 # after the finish it refuses to go back.
 # lab: --cluster none --memory 3072 --rarely --timeout 900 --released 0badd444 --released 2ff94a5 --packages git:git,strip:binutils -- three hosts get four packages each
-. "$(dirname "$0")/lib.sh"
-. "$(dirname "$0")/lib/systemd.sh"
-. "$(dirname "$0")/lib/package.sh"
-. "$(dirname "$0")/lib/packaged-cluster.sh"
+. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../lib/systemd.sh"
+. "$(dirname "$0")/../lib/package.sh"
+. "$(dirname "$0")/../lib/packaged-cluster.sh"
 
 mkdir "$SCRATCH/old"
 git -C "$project" archive 0badd444 Cargo.toml scripts/debian | tar -x -C "$SCRATCH/old" || give_up "0badd444 is not in the history"

@@ -2,10 +2,10 @@
 # rpm, dnf and the tarball's installer upgrade a cluster from 0.2.0 with no failed request, refuse to
 # go back after the finish, and remove the agent.
 # lab: --cluster none --memory 3072 --rarely --timeout 900 --released 939d5086 --packages rpmbuild:rpm,dnf:dnf,strip:binutils -- three hosts get four packages each
-. "$(dirname "$0")/lib.sh"
-. "$(dirname "$0")/lib/systemd.sh"
-. "$(dirname "$0")/lib/package.sh"
-. "$(dirname "$0")/lib/packaged-cluster.sh"
+. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../lib/systemd.sh"
+. "$(dirname "$0")/../lib/package.sh"
+. "$(dirname "$0")/../lib/packaged-cluster.sh"
 
 pack old "$LVS_LAB_RELEASED_939d5086" rpm,tar && pack new "$agent" rpm,tar || give_up "the packages were not built"
 declare -A VERSION=([old]=0.2.0 [new]=$("$agent" version --json | jq -r .version))

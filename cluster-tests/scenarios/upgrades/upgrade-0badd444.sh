@@ -2,9 +2,9 @@
 # A cluster of the real 0badd444 binary is upgraded node by node under DR and NAT traffic, goes
 # back, and is finished: no request fails, with either build as leader.
 # lab: --cluster none --alone --released 0badd444 --timeout 1500 --packages nft:nftables -- twenty restarts, and twice 600 log entries so that snapshots are sent
-. "$(dirname "$0")/lib.sh"
-. "$(dirname "$0")/lib/lifecycle.sh"
-. "$(dirname "$0")/lib/nat.sh"
+. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../lib/lifecycle.sh"
+. "$(dirname "$0")/../lib/nat.sh"
 
 # The lab starts the program at this path. Each host has its own /run/lvs-agent, so a link there
 # chooses its build.

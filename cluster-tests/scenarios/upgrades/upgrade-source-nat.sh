@@ -2,8 +2,8 @@
 # Directors of commit 0badd444 with source_nat by IPv4 and NAT by IPv6 are upgraded under traffic,
 # and end as if the new build had set them up.
 # lab: --cluster none --alone --released 0badd444 --packages nft:nftables,socat:socat
-. "$(dirname "$0")/lib.sh"
-. "$(dirname "$0")/lib/services.sh"
+. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../lib/services.sh"
 
 # The lab starts the program at this path.
 agent=$(readlink -f "$(command -v lvs-agent)")

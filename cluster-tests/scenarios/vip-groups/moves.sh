@@ -3,7 +3,7 @@
 # blocks on neither. Routes and policy rules exist only on the holder, and go with the VIP even if
 # the agent is killed.
 # lab: --cluster none
-. "$(dirname "$0")/lib.sh"
+. "$(dirname "$0")/../lib.sh"
 
 BOARD=/run/moves V6=2001:db8::100
 mkdir -p $BOARD && chmod 1777 $BOARD
@@ -20,7 +20,7 @@ done
 both enable_v6
 printf '%s\n' '[[vip.route]]' 'to = "10.2.0.0/16"' 'via = "10.0.0.23"' '[[vip.rule]]' 'table = 100' >"$SCRATCH/routing"
 {
-  sed "/^interface = /r $SCRATCH/routing" "$(dirname "$0")/../cluster.toml"
+  sed "/^interface = /r $SCRATCH/routing" "$(dirname "$0")/../../cluster.toml"
   printf '%s\n' '' '[[vip]]' 'name = "six"' "addresses = [\"$V6\"]" 'interface = "eth0"' '[[vip.route]]' 'to = "2001:db8:2::/48"' 'via = "2001:db8::23"'
 } >"$SCRATCH/cluster.toml"
 form-cluster "$SCRATCH/cluster.toml" || give_up "no cluster"
@@ -119,7 +119,7 @@ expect_eq "rules that are there twice" "$(on "$first" ip rule | sort | uniq -d)"
 together() { printf '%s\n' '[vip.vrrp]' "vrid = $1" 'sync = "gateway"' 'priorities = { d1 = 200 }'; }
 together 51 >"$SCRATCH/vrrp"
 {
-  sed "/^interface = /r $SCRATCH/vrrp" "$(dirname "$0")/../cluster.toml"
+  sed "/^interface = /r $SCRATCH/vrrp" "$(dirname "$0")/../../cluster.toml"
   printf '%s\n' '' '[[vip]]' 'name = "inner"' 'addresses = ["10.0.0.101"]' 'interface = "eth0"'
   together 52
 } >"$SCRATCH/together.toml"

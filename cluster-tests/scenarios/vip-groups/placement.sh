@@ -3,7 +3,7 @@
 # rebalanced. A group without addresses is reported to a script, and a manual move sticks. Finally
 # one command hands over all groups of a director.
 # lab: --cluster none
-. "$(dirname "$0")/lib.sh"
+. "$(dirname "$0")/../lib.sh"
 
 BOARD=/run/placement
 mkdir -p $BOARD && chmod 1777 $BOARD
@@ -17,7 +17,7 @@ SCRIPT
 done
 printf '%s\n' 'prefer = ["d2", "d1"]' 'preempt = true' 'preempt_delay = "5s"' >"$SCRATCH/prefer"
 {
-  sed "/^interface = /r $SCRATCH/prefer" "$(dirname "$0")/../cluster.toml"
+  sed "/^interface = /r $SCRATCH/prefer" "$(dirname "$0")/../../cluster.toml"
   printf '%s\n' '' '[placement]' 'rebalance = "5s"' '' '[[vip]]' 'name = "cloud"' 'addresses = []'
   for n in 1 2; do printf '\n[[vip]]\nname = "a%d"\naddresses = ["10.0.0.10%d"]\ninterface = "eth0"\n' $n $n; done
 } >"$SCRATCH/cluster.toml"

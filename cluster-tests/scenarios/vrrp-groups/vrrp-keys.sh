@@ -2,9 +2,9 @@
 # VRRP options with keepalived as the peer: excluded addresses, weighted and fault tracks, `accept =
 # false`, IPv6 unicast, IPv6 without a link-local address, and an address owner.
 # lab: --cluster none
-. "$(dirname "$0")/lib.sh"
-. "$(dirname "$0")/lib/keepalived.sh"
-. "$(dirname "$0")/lib/vrrp.sh"
+. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../lib/keepalived.sh"
+. "$(dirname "$0")/../lib/vrrp.sh"
 
 GLOBAL=2001:db8::102
 BOARD=/run/vrrp-keys
@@ -15,7 +15,7 @@ rules() {
   printf '%s\n' '[vip.vrrp]' 'vrid = 51' 'excluded = ["10.0.0.101", "2001:db8::101"]' "$@" >"$SCRATCH/vrrp"
   {
     sed -e "/^interface = /r $SCRATCH/vrrp" -e "s/^addresses = .*/addresses = [\"$VIP\", \"10.0.0.101\", \"2001:db8::101\"]/" \
-      -e "s/^port = 80/&\naddresses = [\"$VIP\"]/" "$(dirname "$0")/../cluster.toml"
+      -e "s/^port = 80/&\naddresses = [\"$VIP\"]/" "$(dirname "$0")/../../cluster.toml"
     printf '%s\n' '' '[[vip]]' 'name = "six"' "addresses = [\"$V6\"]" 'interface = "eth0"' '[vip.vrrp]' 'vrid = 52' 'link_local = "fe80::52"' \
       'priorities = { d1 = 200 }' 'peers = ["2001:db8::11", "2001:db8::12"]' \
       '' '[[vip]]' 'name = "global"' "addresses = [\"$GLOBAL\"]" 'interface = "eth0"' '[vip.vrrp]' 'vrid = 53' 'priorities = { d1 = 200 }'
