@@ -1,7 +1,7 @@
 #!/bin/bash
 # A truncated file is refused by --strict and questioned on a terminal. Once applied, `rollback`
 # undoes it. The history names author and reason, and survives restarts and a backup.
-# lab: --ci --packages script:bsdutils
+# lab: --packages script:bsdutils
 . "$(dirname "$0")/../lib.sh"
 . "$(dirname "$0")/../lib/changes.sh"
 

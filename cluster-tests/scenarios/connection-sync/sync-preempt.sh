@@ -1,7 +1,7 @@
 #!/bin/bash
 # With [ipvs.sync], a returning director preempts a VRRP VIP and a leased VIP only after it has
 # resynced their connections, so idle connections survive.
-# lab: --ci -- a connection to each VIP is idle for 30 s while the director returns
+# lab: -- a connection to each VIP is idle for 30 s while the director returns
 . "$(dirname "$0")/../lib.sh"
 . "$(dirname "$0")/../lib/sync.sh"
 

@@ -1,7 +1,7 @@
 #!/bin/bash
 # IPv4 and IPv6 connections survive a failover from an agent to keepalived with lvs_sync_daemon, and
 # back. Both use the same non-default sync ID, multicast group and port.
-# lab: --cluster none
+# lab: --ci --cluster none
 . "$(dirname "$0")/../lib.sh"
 . "$(dirname "$0")/../lib/keepalived.sh"
 . "$(dirname "$0")/../lib/vrrp.sh"

@@ -1,5 +1,6 @@
 #!/bin/bash
 # At boot a real server has its VIP, with ARP suppressed, before the services that follow the network.
+# lab: --ci
 . "$(dirname "$0")/../lib.sh"
 . "$(dirname "$0")/../lib/systemd.sh"
 

@@ -2,7 +2,7 @@
 # A VIP move between an agent and keepalived, in either role, causes no longer an outage than
 # between two keepalived instances. The master loses power, returns, stops and starts. Runs
 # keepalived's default (VRRPv2 over IPv4, no password) and VRRPv3 over IPv6 together.
-# lab: --ci --cluster none --timeout 1800 -- three router pairs, each with failovers of three seconds
+# lab: --cluster none --timeout 1800 -- three router pairs, each with failovers of three seconds
 . "$(dirname "$0")/../lib.sh"
 TIMES=${TIMES:-$(short_or_long 1 20)}
 . "$(dirname "$0")/../lib/phases.sh"
