@@ -7,6 +7,8 @@ pub struct Tree<'a> {
     pub documents: &'a [Source],
     /// Rust code, scripts and configuration files.
     pub code: &'a [Source],
+    /// The names of the scenarios.
+    pub scenarios: &'a [&'a str],
     /// Returns true if a path, relative to the root, is a file or folder.
     pub exists: &'a dyn Fn(&str) -> bool,
 }
@@ -34,7 +36,7 @@ pub fn check(tree: &Tree<'_>) -> Vec<String> {
             }
         }
         for name in scenarios(&text) {
-            if !(tree.exists)(&format!("cluster-tests/scenarios/{name}.sh")) {
+            if !tree.scenarios.contains(&name) {
                 report(format!("scenario {name} does not exist"));
             }
         }
@@ -135,9 +137,10 @@ fn broken_references_are_reported() {
     let violations = |text: &str, code: &str| {
         let documents =
             [Source::new("docs/internals/a.md", text), Source::new("README.md", "# Try it: two\n")];
-        let files = ["README.md", "docs/internals/a.md", "cluster-tests/scenarios/leave.sh"];
+        let files = ["README.md", "docs/internals/a.md", "cluster-tests/job-tests.sh"];
         let code = [Source::new("src/a/lib.rs", code)];
-        check(&Tree { documents: &documents, code: &code, exists: &|path| files.contains(&path) })
+        let exists = |path: &str| files.contains(&path);
+        check(&Tree { documents: &documents, code: &code, scenarios: &["leave"], exists: &exists })
             .len()
     };
     for (text, expected) in [
@@ -148,7 +151,7 @@ fn broken_references_are_reported() {
         ("the test `it_is_so`; the scenario\n`leave`", 0),
         ("the tests `it_is_so` and `it_was_so`", 1),
         ("the scenario `arrive`", 1),
-        ("`cluster-tests/scenarios/leave.sh`, `src/NAME.rs`, `scripts/fuzz x`, `elsewhere/x`", 0),
+        ("`cluster-tests/job-tests.sh`, `src/NAME.rs`, `scripts/fuzz x`, `elsewhere/x`", 0),
         ("in `src/gone.rs`", 1),
         ("```\n[a](nowhere)\n```", 0),
     ] {

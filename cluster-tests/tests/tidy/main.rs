@@ -76,12 +76,14 @@ fn no_executables_are_committed() {
 
 #[test]
 fn slow_scenarios_give_a_reason() {
-    let scenario = |source: Source| {
-        let name = source.path.strip_prefix("cluster-tests/scenarios/")?.strip_suffix(".sh")?;
-        (name != "lib" && !name.contains('/')).then(|| (name.to_owned(), source.text.clone()))
-    };
-    let all: Vec<_> = sources(".sh").into_iter().filter_map(scenario).collect();
-    assert_none(scenarios::check(&all, &read("cluster-tests/scenarios/seconds")));
+    let seconds = read("cluster-tests/scenarios/seconds");
+    assert_none(scenarios::check_durations(&scenarios::find(&sources(".sh")), &seconds));
+}
+
+#[test]
+fn scenarios_lie_in_topics_that_ci_covers() {
+    let topics = read("cluster-tests/scenarios/topics");
+    assert_none(scenarios::check_topics(&scenarios::find(&sources(".sh")), &topics));
 }
 
 #[test]
@@ -114,9 +116,11 @@ fn conditions_in_the_manual_match_the_catalogue() {
 fn references_to_files_and_headings_resolve() {
     let code: Vec<Source> = [".rs", ".sh", ".toml"].into_iter().flat_map(sources).collect();
     let exists = |path: &str| repository_root().join(path).exists();
+    let names: Vec<&str> = scenarios::find(&code).iter().map(|scenario| scenario.name).collect();
     assert_none(documents::check(&documents::Tree {
         documents: &sources(".md"),
         code: &code,
+        scenarios: &names,
         exists: &exists,
     }));
 }

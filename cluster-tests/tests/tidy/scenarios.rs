@@ -1,5 +1,11 @@
-//! Checks that slow scenarios, and those with a long timeout, give a reason.
+//! Checks that scenarios lie in topics that CI covers, and that slow ones give a reason.
 
+use crate::source::Source;
+
+/// What is no scenario in cluster-tests/scenarios: the libraries, and the story of `scripts/demo`.
+const NOT_SCENARIOS: [&str; 3] = ["lib.sh", "lib/", "demo/"];
+/// The tags of the scenarios that `.ci/run` includes.
+const CI_TAGS: [&str; 2] = ["--gate", "--ci"];
 /// A scenario that takes longer must give a reason.
 const SLOW_SECONDS: u64 = 60;
 /// Budget for the scenarios with `--gate`, and for those with `--ci`. Two run at a time, and
@@ -7,6 +13,70 @@ const SLOW_SECONDS: u64 = 60;
 const GATE_SECONDS: u64 = 480;
 /// The default of `scripts/lab`.
 const DEFAULT_TIMEOUT: u64 = 300;
+
+pub struct Scenario<'a> {
+    /// Its folder below cluster-tests/scenarios, which is empty at the top.
+    topic: &'a str,
+    pub name: &'a str,
+    /// Its `# lab:` line, which is empty if it has none.
+    lab: &'a str,
+}
+
+impl<'a> Scenario<'a> {
+    fn parse(source: &'a Source) -> Option<Self> {
+        let path = source.path.strip_prefix("cluster-tests/scenarios/")?;
+        if NOT_SCENARIOS.iter().any(|other| path.starts_with(other)) {
+            return None;
+        }
+        let (topic, file) = path.rsplit_once('/').unwrap_or(("", path));
+        let lab = source.text.lines().find(|line| line.starts_with("# lab:")).unwrap_or("");
+        Some(Self { topic, name: file.strip_suffix(".sh")?, lab })
+    }
+
+    fn has_tag(&self, tag: &str) -> bool {
+        self.lab.split(' ').take_while(|word| *word != "--").any(|word| word == tag)
+    }
+
+    /// `scripts/test` leaves out measurements and very slow scenarios, whatever their other tags.
+    fn runs_in_ci(&self) -> bool {
+        let has_any = |tags: [&str; 2]| tags.iter().any(|tag| self.has_tag(tag));
+        has_any(CI_TAGS) && !has_any(["--figures", "--rarely"])
+    }
+}
+
+/// Picks the scenarios from the repository's files.
+pub fn find(sources: &[Source]) -> Vec<Scenario<'_>> {
+    sources.iter().filter_map(Scenario::parse).collect()
+}
+
+/// Checks scenarios against the list of topics (lines of `TOPIC DESCRIPTION`).
+pub fn check_topics(scenarios: &[Scenario<'_>], topics: &str) -> Vec<String> {
+    let topics: Vec<(&str, &str)> =
+        topics.lines().map(|line| line.split_once(' ').unwrap_or((line, ""))).collect();
+    let mut violations = Vec::new();
+    for &(topic, description) in &topics {
+        if description.trim().is_empty() {
+            violations.push(format!("topics: {topic} has no description"));
+        }
+        if !scenarios.iter().any(|scenario| scenario.topic == topic && scenario.runs_in_ci()) {
+            violations.push(format!("`.ci/run` has no scenario of {topic}: tag one with --ci"));
+        }
+    }
+    let is_topic = |word: &str| topics.iter().any(|(topic, _)| *topic == word);
+    for (at, Scenario { topic, name, .. }) in scenarios.iter().enumerate() {
+        if !is_topic(topic) {
+            violations.push(format!(
+                "{name}.sh lies in no topic: move it to a folder that \
+                 cluster-tests/scenarios/topics lists"
+            ));
+        }
+        // `scripts/test` takes both topics and scenarios by their bare names.
+        if is_topic(name) || scenarios[..at].iter().any(|other| other.name == *name) {
+            violations.push(format!("{topic}/{name}.sh: a topic or another scenario has its name"));
+        }
+    }
+    violations
+}
 
 /// Returns the text after ` -- ` in a scenario's `# lab:` line.
 fn reason(lab: &str) -> Option<&str> {
@@ -19,8 +89,8 @@ fn timeout(lab: &str) -> Option<u64> {
     lab.split_once("--timeout ")?.1.split(' ').next()?.parse().ok()
 }
 
-/// Checks scenarios (name, text) against their recorded durations (lines of `NAME SECONDS`).
-pub fn check(scenarios: &[(String, String)], seconds: &str) -> Vec<String> {
+/// Checks scenarios against their recorded durations (lines of `NAME SECONDS`).
+pub fn check_durations(scenarios: &[Scenario<'_>], seconds: &str) -> Vec<String> {
     let durations: Vec<(&str, u64)> = seconds
         .lines()
         .filter_map(|line| line.split_once(' '))
@@ -28,18 +98,17 @@ pub fn check(scenarios: &[(String, String)], seconds: &str) -> Vec<String> {
         .collect();
     let mut violations: Vec<String> = durations
         .iter()
-        .filter(|(name, _)| !scenarios.iter().any(|(known, _)| known == name))
+        .filter(|(name, _)| !scenarios.iter().any(|scenario| scenario.name == *name))
         .map(|(name, _)| format!("seconds: scenario {name} does not exist"))
         .collect();
-    let mut totals = [("--gate", 0), ("--ci", 0)];
-    for (name, text) in scenarios {
-        let lab = text.lines().find(|line| line.starts_with("# lab:")).unwrap_or("");
+    let mut totals = CI_TAGS.map(|tag| (tag, 0));
+    for scenario @ Scenario { name, lab, .. } in scenarios {
         let Some(&(_, duration)) = durations.iter().find(|(known, _)| known == name) else {
             violations
                 .push(format!("seconds: {name} is missing; run `scripts/test --record {name}`"));
             continue;
         };
-        for (_, total) in totals.iter_mut().filter(|(tag, _)| lab.contains(tag)) {
+        for (_, total) in totals.iter_mut().filter(|(tag, _)| scenario.has_tag(tag)) {
             *total += duration;
         }
         let is_slow = duration > SLOW_SECONDS || timeout(lab) > Some(DEFAULT_TIMEOUT);
@@ -74,7 +143,34 @@ fn slow_and_unmeasured_scenarios_are_reported() {
         ("", "", 1),
         ("", "a 6\nb 6\n", 1),
     ] {
-        let scenario = ("a".to_owned(), format!("#!/bin/bash\n# proves it\n{lab}\n"));
-        assert_eq!(check(&[scenario], seconds).len(), expected, "{lab} {seconds}");
+        let scenario = Scenario { topic: "bgp", name: "a", lab };
+        assert_eq!(check_durations(&[scenario], seconds).len(), expected, "{lab} {seconds}");
+    }
+}
+
+#[test]
+fn misplaced_scenarios_and_uncovered_topics_are_reported() {
+    let file = |path: &str, options: &str| {
+        let text = format!("#!/bin/bash\n# proves it\n# lab: {options}\n");
+        Source::new(&format!("cluster-tests/scenarios/{path}"), &text)
+    };
+    let (one, two) = ("bgp routes\n", "bgp routes\nalerts pages\n");
+    for (path, options, topics, expected) in [
+        ("bgp/b.sh", "", one, 0),
+        ("lib.sh", "", one, 0),
+        ("lib/a.sh", "", one, 0),
+        ("b.sh", "", one, 1),
+        ("alerts/b.sh", "", one, 1),
+        ("bgp/deeper/b.sh", "", one, 1),
+        ("bgp/bgp.sh", "", one, 1),
+        ("bgp/b.sh", "", "bgp\n", 1),
+        ("alerts/b.sh", "--ci", two, 0),
+        ("alerts/a.sh", "--ci", two, 1),
+        ("alerts/b.sh", "", two, 1),
+        ("alerts/b.sh", "--ci --rarely", two, 1),
+        ("alerts/b.sh", "-- too slow for --ci", two, 1),
+    ] {
+        let files = [file("bgp/a.sh", "--gate"), file(path, options)];
+        assert_eq!(check_topics(&find(&files), topics).len(), expected, "{path} {options}");
     }
 }
