@@ -62,7 +62,7 @@ impl Round<'_> {
 
 /// The delivery result of queued alarm events.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Outcome {
+pub enum SendReport {
     /// The receiver accepted this event, or refused it for good.
     Answered(Event),
     /// The queue gave this event up.
@@ -129,7 +129,7 @@ impl Announcer {
             needs_retry: false,
             is_current: false,
         };
-        announcer.record(Outcome::Lost, unix_ms);
+        announcer.record(SendReport::Lost, unix_ms);
         announcer
     }
 
@@ -197,11 +197,11 @@ impl Announcer {
     }
 
     /// Records what became of queued events.
-    pub fn record(&mut self, outcome: Outcome, unix_ms: u64) {
+    pub fn record(&mut self, outcome: SendReport, unix_ms: u64) {
         self.needs_retry |= match outcome {
-            Outcome::Answered(event) => self.dequeue(event, Status::Delivered, unix_ms),
-            Outcome::Dropped(event) => self.dequeue(event, Status::Queued, unix_ms),
-            Outcome::Lost => self.dequeue_all(unix_ms),
+            SendReport::Answered(event) => self.dequeue(event, Status::Delivered, unix_ms),
+            SendReport::Dropped(event) => self.dequeue(event, Status::Queued, unix_ms),
+            SendReport::Lost => self.dequeue_all(unix_ms),
         };
     }
 

@@ -30,7 +30,7 @@ mod responders;
 mod seen;
 
 pub use alarms::{Alarms, SeenAlarms, condition_subject};
-pub use announcer::{AlarmLedger, AlarmReport, Announcer, Outcome, Round};
+pub use announcer::{AlarmLedger, AlarmReport, Announcer, Round, SendReport};
 pub use io::record_file::{EventCounts, EventLog, delete_event_log};
 pub use merge::{EventHistory, MissingNode};
 pub use moves::{TrackedRouter, VrrpPriorities};

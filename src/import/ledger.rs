@@ -1,7 +1,7 @@
 //! Records what becomes of each line of the input, and enforces the limits on its size.
 
 use crate::{
-    Entry, Files, ImportError, Line, Options, Outcome, Report, Suggestion, Summary,
+    Entry, Files, ImportError, Line, Options, Report, Suggestion, Summary, Treatment,
     files::MAX_FILES,
 };
 use lvs_base::text::{Format, characters::visible, decode};
@@ -83,7 +83,7 @@ pub(crate) struct Ledger {
     tool: &'static str,
     files: RefCell<Vec<InputFile>>,
     numbers: RefCell<BTreeMap<String, usize>>,
-    findings: RefCell<BTreeMap<(At, Outcome), Vec<String>>>,
+    findings: RefCell<BTreeMap<(At, Treatment), Vec<String>>>,
     differences: RefCell<Vec<String>>,
     notes: RefCell<Vec<String>>,
     /// The parts that are not written, each with the equal one that stands for it.
@@ -225,25 +225,25 @@ impl Ledger {
 
     /// A change concerns only the first line of a block: the others have their own outcomes.
     pub fn change(&self, at: At, note: impl AsRef<str>) {
-        self.record(at.first_line(), Outcome::Changed, note.as_ref());
+        self.record(at.first_line(), Treatment::Changed, note.as_ref());
     }
 
     pub fn ignore(&self, at: At, note: impl AsRef<str>) {
-        self.record(at, Outcome::Ignored, note.as_ref());
+        self.record(at, Treatment::Ignored, note.as_ref());
     }
 
     pub fn refuse(&self, at: At, note: impl AsRef<str>) {
-        self.record(at, Outcome::Unsupported, note.as_ref());
+        self.record(at, Treatment::Unsupported, note.as_ref());
     }
 
     /// True if a line within `block` is unsupported.
     pub fn has_refusal(&self, block: At) -> bool {
         let findings = self.findings.borrow();
-        let later = findings.range((block.first_line(), Outcome::Carried)..).map(|(key, _)| key);
-        later.take_while(|(at, _)| block.covers(*at)).any(|(_, it)| *it == Outcome::Unsupported)
+        let later = findings.range((block.first_line(), Treatment::Carried)..).map(|(key, _)| key);
+        later.take_while(|(at, _)| block.covers(*at)).any(|(_, it)| *it == Treatment::Unsupported)
     }
 
-    pub fn record(&self, at: At, outcome: Outcome, note: &str) {
+    pub fn record(&self, at: At, outcome: Treatment, note: &str) {
         self.carry(at);
         let mut findings = self.findings.borrow_mut();
         let notes = findings.entry((at, outcome)).or_default();
@@ -292,7 +292,7 @@ impl Ledger {
         }
         Report {
             tool: self.tool,
-            complete: findings.iter().all(|entry| entry.outcome != Outcome::Unsupported),
+            complete: findings.iter().all(|entry| entry.outcome != Treatment::Unsupported),
             summary: Summary::of(&lines),
             lines,
             findings,
@@ -304,7 +304,7 @@ impl Ledger {
 }
 
 impl InputFile {
-    fn entry(&self, texts: &[&str], at: At, outcome: Outcome, note: String) -> Entry {
+    fn entry(&self, texts: &[&str], at: At, outcome: Treatment, note: String) -> Entry {
         let text = at.line.checked_sub(1).and_then(|index| texts.get(index));
         let text = text.map(|text| excerpt(text)).unwrap_or_default();
         let (line, last_line) = (at.line, at.last_line);
@@ -327,9 +327,9 @@ impl InputFile {
             let (outcome, note) = match (*state, worst.get(&line)) {
                 (LineState::Blank, _) => continue,
                 (_, Some(index)) => (entries[*index].outcome, Some(entries[*index].note.clone())),
-                (LineState::Carried, None) => (Outcome::Carried, None),
-                (LineState::Skipped(reason), None) => (Outcome::Ignored, Some(reason.to_owned())),
-                (LineState::Unread, None) => (Outcome::Unsupported, Some(UNREAD.to_owned())),
+                (LineState::Carried, None) => (Treatment::Carried, None),
+                (LineState::Skipped(reason), None) => (Treatment::Ignored, Some(reason.to_owned())),
+                (LineState::Unread, None) => (Treatment::Unsupported, Some(UNREAD.to_owned())),
             };
             if let Some(note) = note.clone().filter(|_| !worst.contains_key(&line)) {
                 entries.push(self.entry(texts, At::new(0, line), outcome, note));

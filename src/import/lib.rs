@@ -35,7 +35,7 @@ pub use input::{ImportError, Options, Source};
 pub use keepalived::import as keepalived;
 pub use ldirectord::import as ldirectord;
 pub use output::{Director, Import};
-pub use report::{Entry, Line, Outcome, Report, Suggestion, Summary};
+pub use report::{Entry, Line, Report, Suggestion, Summary, Treatment};
 
 #[cfg(test)]
 mod tests;

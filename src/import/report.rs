@@ -6,7 +6,7 @@ use std::fmt;
 /// The outcome for a line. A line with several findings has the last of their outcomes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Outcome {
+pub enum Treatment {
     /// The result has the same behaviour.
     Carried,
     /// The purpose is served in another way.
@@ -24,7 +24,7 @@ pub struct Line {
     pub line: usize,
     /// Without passwords.
     pub text: String,
-    pub outcome: Outcome,
+    pub outcome: Treatment,
     /// Why, and what to do. Absent for lines that are carried over.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub note: Option<String>,
@@ -39,7 +39,7 @@ pub struct Entry {
     pub last_line: usize,
     /// The first line, without passwords.
     pub text: String,
-    pub outcome: Outcome,
+    pub outcome: Treatment,
     pub note: String,
 }
 
@@ -82,10 +82,10 @@ impl Summary {
     pub(crate) fn of(lines: &[Line]) -> Self {
         let count = |outcome| lines.iter().filter(|line| line.outcome == outcome).count();
         Self {
-            carried: count(Outcome::Carried),
-            changed: count(Outcome::Changed),
-            ignored: count(Outcome::Ignored),
-            unsupported: count(Outcome::Unsupported),
+            carried: count(Treatment::Carried),
+            changed: count(Treatment::Changed),
+            ignored: count(Treatment::Ignored),
+            unsupported: count(Treatment::Unsupported),
         }
     }
 }
@@ -111,10 +111,10 @@ impl Report {
     }
 
     pub fn unsupported(&self) -> impl Iterator<Item = &Entry> {
-        self.with_outcome(Outcome::Unsupported)
+        self.with_outcome(Treatment::Unsupported)
     }
 
-    fn with_outcome(&self, outcome: Outcome) -> impl Iterator<Item = &Entry> {
+    fn with_outcome(&self, outcome: Treatment) -> impl Iterator<Item = &Entry> {
         self.findings.iter().filter(move |entry| entry.outcome == outcome)
     }
 
@@ -123,7 +123,7 @@ impl Report {
         let of_file = |lines: &[Line]| {
             let runs = lines.chunk_by(|one, next| one.outcome == next.outcome);
             let ranges: Vec<String> = runs
-                .filter(|run| run[0].outcome == Outcome::Carried)
+                .filter(|run| run[0].outcome == Treatment::Carried)
                 .map(|run| range(run[0].line, run[run.len() - 1].line))
                 .collect();
             (!ranges.is_empty()).then(|| format!("{}: lines {}", lines[0].file, ranges.join(", ")))
@@ -132,7 +132,7 @@ impl Report {
     }
 
     /// Lists the findings, with each note once below all lines that it applies to.
-    fn explained(&self, outcome: Outcome) -> Vec<String> {
+    fn explained(&self, outcome: Treatment) -> Vec<String> {
         let mut entries: Vec<&Entry> = self.with_outcome(outcome).collect();
         entries.sort_by(|one, other| one.note.cmp(&other.note));
         let mut groups: Vec<&[&Entry]> =
@@ -161,12 +161,12 @@ impl fmt::Display for Report {
         let ignored = format!("Ignored by {} too", self.tool);
         let sections: [(&str, Vec<String>); 7] = [
             ("Carried over", self.carried()),
-            (&ignored, self.explained(Outcome::Ignored)),
-            ("Changed", self.explained(Outcome::Changed)),
+            (&ignored, self.explained(Treatment::Ignored)),
+            ("Changed", self.explained(Treatment::Changed)),
             (suggestions, self.suggestions.iter().map(|each| bullet(each.text)).collect()),
             ("Before you apply", self.notes.iter().map(|note| bullet(note)).collect()),
             ("Differences", self.differences.iter().map(|text| bullet(text)).collect()),
-            ("Unsupported", self.explained(Outcome::Unsupported)),
+            ("Unsupported", self.explained(Treatment::Unsupported)),
         ];
         for (title, items) in sections.iter().filter(|(_, items)| !items.is_empty()) {
             writeln!(f, "{title}:\n  {}\n", items.join("\n  "))?;

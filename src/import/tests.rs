@@ -10,7 +10,7 @@ mod preprocess;
 mod properties;
 mod scripts;
 
-use crate::{Import, ImportError, MemoryFiles, Options, Outcome, Source};
+use crate::{Import, ImportError, MemoryFiles, Options, Source, Treatment};
 use lvs_model::config::cluster;
 
 const MASTER: &str = include_str!("tests/master.conf");
@@ -87,7 +87,7 @@ fn assert_has(import: &Import, lines: &str) {
 
 /// Asserts the outcome of the first line that starts with `text`, and a part of its note.
 #[track_caller]
-fn assert_outcome(import: &Import, text: &str, outcome: Outcome, note: &str) {
+fn assert_outcome(import: &Import, text: &str, outcome: Treatment, note: &str) {
     let line = import.report.lines.iter().find(|line| line.text.starts_with(text)).unwrap();
     let has_note = line.note.as_deref().unwrap_or_default().contains(note);
     assert!(line.outcome == outcome && has_note, "{line:?}\n{}", everything(import));

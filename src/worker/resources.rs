@@ -4,7 +4,7 @@ mod monitor;
 mod supervisor;
 pub mod task;
 
-pub use supervisor::{Situation, Started, UnitAction, UnitSupervisor};
+pub use supervisor::{Started, UnitAction, UnitInput, UnitSupervisor};
 
 use lvs_model::{
     DegradedGroups, Fitness, HookSubject, Penalties, Penalty, ServiceName, VipName,

@@ -31,7 +31,7 @@ pub(crate) enum Grade {
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-pub(crate) struct Finding {
+pub(crate) struct Diagnosis {
     pub(crate) topic: Topic,
     pub(crate) severity: Grade,
     pub(crate) what: String,
@@ -40,7 +40,7 @@ pub(crate) struct Finding {
 }
 
 /// Renders all findings and a summary.
-pub(crate) fn diagnosis(findings: &[Finding], palette: Palette) -> String {
+pub(crate) fn diagnosis(findings: &[Diagnosis], palette: Palette) -> String {
     let count = |grade| findings.iter().filter(|finding| finding.severity == grade).count();
     let plural = |count: usize| if count == 1 { "" } else { "s" };
     let (errors, warnings) = (count(Grade::Error), count(Grade::Warning));
@@ -56,7 +56,7 @@ pub(crate) fn diagnosis(findings: &[Finding], palette: Palette) -> String {
     )
 }
 
-pub(super) fn finding(finding: &Finding, palette: Palette) -> String {
+pub(super) fn finding(finding: &Diagnosis, palette: Palette) -> String {
     let (tone, grade) = match finding.severity {
         Grade::Ok => (Tone::Good, "ok     "),
         Grade::Skipped => (Tone::Faint, "skipped"),

@@ -1,7 +1,7 @@
 //! Renders the plan and the result of `takeover`.
 
 use super::{
-    doctor::{Finding, finding},
+    doctor::{Diagnosis, finding},
     text::{Palette, Tone, clean},
 };
 use lvs_import::Report;
@@ -23,7 +23,7 @@ pub(crate) struct Takeover {
     pub(crate) report: Report,
     pub(crate) differences: Vec<KernelDifference>,
     /// The warnings and errors of `doctor`.
-    pub(crate) findings: Vec<Finding>,
+    pub(crate) findings: Vec<Diagnosis>,
     /// The VIP groups that this machine holds.
     pub(crate) master_of: BTreeSet<VipName>,
     /// Holds the report.

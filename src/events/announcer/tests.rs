@@ -158,7 +158,8 @@ impl World {
         let worker = self.nodes[n].worker.as_mut()?;
         let event = worker.queue.pop_front()?;
         self.received.extend(arrives.then(|| event.clone()));
-        let outcome = if arrives { Outcome::Answered(event) } else { Outcome::Dropped(event) };
+        let outcome =
+            if arrives { SendReport::Answered(event) } else { SendReport::Dropped(event) };
         worker.announcer.record(outcome, unix_ms);
         Some(())
     }

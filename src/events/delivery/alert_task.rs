@@ -19,7 +19,7 @@ const TICK: Duration = Duration::from_secs(10);
 
 /// This node's role for a receiver, as decided in the last event exchange.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Duty {
+pub struct AlertOrders {
     /// True if this node sends to the receiver while the others stand by.
     pub is_sender: bool,
     /// The alerts of recent events.
@@ -32,7 +32,7 @@ pub struct AlertInputs {
     pub cluster: String,
     /// The conditions of `status` that are [confirmed](crate::Alarms::confirmed).
     pub conditions: watch::Receiver<Option<Vec<Condition>>>,
-    pub duty: watch::Receiver<Option<Duty>>,
+    pub duty: watch::Receiver<Option<AlertOrders>>,
 }
 
 impl AlertInputs {

@@ -20,7 +20,7 @@ mod test_task;
 mod text;
 
 pub use alert::Alert;
-pub use alert_task::{AlertInputs, Duty, run as deliver_alerts};
+pub use alert_task::{AlertInputs, AlertOrders, run as deliver_alerts};
 pub use error::{NotifyFailed, SendError};
 pub use io::sender::Sender;
 pub use queue::CAPACITY as QUEUE_CAPACITY;

@@ -7,7 +7,7 @@ use super::{
     error::SendError,
     retry::{Pacer, Retry},
 };
-use crate::Outcome;
+use crate::SendReport;
 use lvs_model::Event;
 use std::{
     collections::{BTreeSet, VecDeque},
@@ -43,7 +43,7 @@ pub(super) struct Queue {
     /// The time of the latest event that has left the queue.
     latest_unix_ms: u64,
     dropped: u64,
-    outcomes: Vec<Outcome>,
+    outcomes: Vec<SendReport>,
 }
 
 impl Queue {
@@ -73,7 +73,7 @@ impl Queue {
         if self.waiting.len() == CAPACITY {
             self.dropped += 1;
             let routine = self.waiting.iter().position(|waiting| !waiting.is_alarm());
-            self.remove(routine.unwrap_or(0), Outcome::Dropped);
+            self.remove(routine.unwrap_or(0), SendReport::Dropped);
         }
         self.waiting.push_back(Waiting {
             event,
@@ -107,14 +107,14 @@ impl Queue {
     pub(super) fn record(&mut self, at: usize, result: &Result<(), SendError>, now: Duration) {
         let Err(error) = result else {
             self.pacer.succeeded(now);
-            return self.remove(at, Outcome::Answered);
+            return self.remove(at, SendReport::Answered);
         };
         let waiting = &mut self.waiting[at];
         waiting.retry = self.pacer.failed(waiting.retry, error, now);
         let is_refused = matches!(error, SendError::Refused(_));
         if is_refused || now >= *waiting.first_attempt.get_or_insert(now) + GIVE_UP {
             self.dropped += 1;
-            self.remove(at, if is_refused { Outcome::Answered } else { Outcome::Dropped });
+            self.remove(at, if is_refused { SendReport::Answered } else { SendReport::Dropped });
         }
     }
 
@@ -134,11 +134,11 @@ impl Queue {
     }
 
     /// Returns the outcomes of the alarm events that have left the queue since the last call.
-    pub(super) fn take_outcomes(&mut self) -> Vec<Outcome> {
+    pub(super) fn take_outcomes(&mut self) -> Vec<SendReport> {
         std::mem::take(&mut self.outcomes)
     }
 
-    fn remove(&mut self, at: usize, outcome: fn(Event) -> Outcome) {
+    fn remove(&mut self, at: usize, outcome: fn(Event) -> SendReport) {
         let Some(Waiting { event, .. }) = self.waiting.remove(at) else { return };
         self.latest_unix_ms = self.latest_unix_ms.max(event.unix_ms);
         if event.kind.is_observed_independently() {

@@ -5,7 +5,7 @@ use super::{
     queue::Queue,
     status_task::{Delivery, Reporter},
 };
-use crate::Outcome;
+use crate::SendReport;
 use lvs_model::{Event, NotifyTarget};
 use tokio::{
     sync::{
@@ -21,7 +21,7 @@ pub async fn run(
     mut sender: EventSender,
     mut events: broadcast::Receiver<Event>,
     out: watch::Sender<Delivery>,
-    outcomes: mpsc::Sender<Outcome>,
+    outcomes: mpsc::Sender<SendReport>,
 ) {
     let mut queue = Queue::new(sender.gap(), out.borrow().done_unix_ms);
     let (mut reporter, start) = (Reporter::new(target.receiver.to_string(), out), Instant::now());
@@ -36,7 +36,7 @@ pub async fn run(
                 Ok(event) => queue.push(event, start.elapsed()),
                 Err(RecvError::Lagged(count)) => {
                     reporter.dropped(count);
-                    lost = Some(Outcome::Lost);
+                    lost = Some(SendReport::Lost);
                 }
                 Err(RecvError::Closed) => std::future::pending().await,
             },

@@ -31,7 +31,7 @@ const NOT_ABOUT_THE_EVENT: [StatusCode; 6] = [
 
 /// The outcome of a response that is not a failure.
 #[derive(PartialEq, Eq, Debug)]
-pub(super) enum Outcome {
+pub(super) enum Acceptance {
     Accepted,
     /// Repeat the request at this URL.
     Redirect(WebhookUrl),
@@ -44,18 +44,18 @@ pub(super) fn classify(
     response: &Response<Vec<u8>>,
     secrets: &Secrets,
     now: Duration,
-) -> Result<Outcome, SendError> {
+) -> Result<Acceptance, SendError> {
     let status = response.status();
     if status.is_redirection() {
         return redirect(url, response)
-            .map(Outcome::Redirect)
+            .map(Acceptance::Redirect)
             .map_err(|why| SendError::Refused(format!("status {status}: {why}")));
     }
     let text = String::from_utf8_lossy(response.body());
     let (text, json) = (text.trim(), serde_json::from_str(&text).unwrap_or(Value::Null));
     let code = robot_code(format, &json);
     if status.is_success() && is_acceptance(format, text, &json, code.map(|(_, code)| code)) {
-        return Ok(Outcome::Accepted);
+        return Ok(Acceptance::Accepted);
     }
     let parts = [
         Some(format!("status {status}")),
@@ -186,7 +186,7 @@ mod tests {
         status: u16,
         header: Option<(&str, &str)>,
         body: &str,
-    ) -> Result<Outcome, SendError> {
+    ) -> Result<Acceptance, SendError> {
         let builder = header
             .into_iter()
             .fold(Response::builder().status(status), |builder, (name, value)| {
@@ -305,7 +305,9 @@ mod tests {
             ("https://h/a", 307, "ftp://h/TOKEN", None),
         ] {
             match (classified("json", from, status, Some(("location", location)), ""), followed) {
-                (found, Some(to)) => assert_eq!(found, Ok(Outcome::Redirect(to.parse().unwrap()))),
+                (found, Some(to)) => {
+                    assert_eq!(found, Ok(Acceptance::Redirect(to.parse().unwrap())))
+                }
                 (found, None) => assert!(
                     matches!(&found, Err(SendError::Refused(reason)) if !reason.contains("TOKEN")),
                     "{found:?}"

@@ -1,7 +1,7 @@
 //! Tests in which the real server r1 responds to a poll with lies.
 
 use super::*;
-use crate::{Alarms, Announcer, Notifier, Outcome, Round, alarms::tests::down};
+use crate::{Alarms, Announcer, Notifier, Round, SendReport, alarms::tests::down};
 use lvs_model::{
     Severity,
     config::AgentConfig,
@@ -165,7 +165,7 @@ fn announced(me: &str, reports: &[(&str, AlarmReport)]) -> (Vec<String>, crate::
             Round { reports, events: &[], members, directors, live: members, now, unix_ms: NOW_MS };
         for event in announcer.due(&round, true) {
             subjects.push(event.subject.clone());
-            announcer.record(Outcome::Answered(event), NOW_MS);
+            announcer.record(SendReport::Answered(event), NOW_MS);
         }
     }
     (subjects, announcer.ledger().clone())

@@ -1,7 +1,7 @@
 //! Translates heartbeat's ha.cf.
 
 use crate::{
-    Outcome,
+    Treatment,
     ledger::{At, Found},
     lookup::Lookup,
     plan::Track,
@@ -14,37 +14,37 @@ use std::net::IpAddr;
 const PING_WEIGHT: i32 = -100;
 
 /// Directives without a translation, with their outcome and its reason.
-const UNTRANSLATED: [(&str, Outcome, &str); 7] = [
+const UNTRANSLATED: [(&str, Treatment, &str); 7] = [
     (
         "keepalive deadtime warntime initdead deadping",
-        Outcome::Changed,
+        Treatment::Changed,
         "a failed director is noticed after the 2 s of `timing = \"wan\"`",
     ),
     (
         "bcast mcast mcast6 ucast ucast6 udp udpport serial baud hopfudge rds",
-        Outcome::Changed,
+        Treatment::Changed,
         "nodes talk over one path, between the addresses in their agent.toml",
     ),
     (
         "logfile debugfile logfacility use_logd debug syslogmsgfmt log_badpack conn_logd_time \
          coredumps",
-        Outcome::Changed,
+        Treatment::Changed,
         "dropped: lvs-agent logs to the journal",
     ),
     (
         "apiauth realtime rtprio msgfmt compression compression_threshold traditional_compression \
          uuidfrom hbgenmethod normalpoll max_rexmit_delay memreserve env autojoin record_config_changes \
          record_pengine_inputs enable_config_writes",
-        Outcome::Changed,
+        Treatment::Changed,
         "dropped: it tunes heartbeat's own processes",
     ),
-    ("watchdog", Outcome::Changed, "dropped: the kernel releases the VIPs of a hung agent"),
+    ("watchdog", Treatment::Changed, "dropped: the kernel releases the VIPs of a hung agent"),
     (
         "stonith stonith_host",
-        Outcome::Unsupported,
+        Treatment::Unsupported,
         "lvs-agent does not power nodes off. Its lease protects VIPs, but not shared data",
     ),
-    ("quorum_server cluster", Outcome::Unsupported, "join a node with the role witness instead"),
+    ("quorum_server cluster", Treatment::Unsupported, "join a node with the role witness instead"),
 ];
 
 #[derive(Default)]

@@ -2,7 +2,7 @@
 
 use super::{syntax::Statement, words};
 use crate::{
-    Outcome,
+    Treatment,
     ledger::{At, Found, Ledger},
 };
 use std::{net::IpAddr, ops::RangeInclusive, time::Duration};
@@ -59,12 +59,12 @@ impl<'a> Node<'a> {
 
     /// Reports that keepalived ignores the statement and its block.
     pub fn ignore(self, note: impl AsRef<str>) {
-        self.statement.dismiss(Outcome::Ignored, note.as_ref(), self.ledger);
+        self.statement.dismiss(Treatment::Ignored, note.as_ref(), self.ledger);
     }
 
     /// Reports the statement and its block as unsupported.
     pub fn refuse(self, note: impl AsRef<str>) {
-        self.statement.dismiss(Outcome::Unsupported, note.as_ref(), self.ledger);
+        self.statement.dismiss(Treatment::Unsupported, note.as_ref(), self.ledger);
     }
 
     pub fn all(self, names: &'static str) -> impl Iterator<Item = Node<'a>> + use<'a> {

@@ -11,7 +11,7 @@ use super::{
     words::words,
 };
 use crate::{
-    Outcome,
+    Treatment,
     ledger::{At, Ledger},
 };
 use lvs_base::text::characters::Suspect;
@@ -33,7 +33,7 @@ pub(super) struct Statement {
 
 impl Statement {
     /// Gives the statement and all of its block this outcome.
-    pub fn dismiss(&self, outcome: Outcome, note: &str, ledger: &Ledger) {
+    pub fn dismiss(&self, outcome: Treatment, note: &str, ledger: &Ledger) {
         ledger.record(self.at, outcome, note);
         for inner in self.body.iter().filter(|inner| !self.at.covers(inner.at)) {
             inner.dismiss(outcome, note, ledger);
@@ -157,9 +157,9 @@ impl Parser<'_> {
         }
         match known.fate {
             Fate::Translated => return Some(statement),
-            Fate::Dropped(reason) => statement.dismiss(Outcome::Changed, reason, self.ledger),
+            Fate::Dropped(reason) => statement.dismiss(Treatment::Changed, reason, self.ledger),
             Fate::Unsupported(advice) => {
-                statement.dismiss(Outcome::Unsupported, advice, self.ledger)
+                statement.dismiss(Treatment::Unsupported, advice, self.ledger)
             }
         }
         None

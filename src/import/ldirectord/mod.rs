@@ -5,7 +5,7 @@ mod service;
 mod syntax;
 
 use crate::{
-    Files, Import, ImportError, Options, Outcome, Source, comments,
+    Files, Import, ImportError, Options, Source, Treatment, comments,
     ledger::{Found, Ledger},
     lookup::Lookup,
     merge::merge,
@@ -18,17 +18,21 @@ use std::{collections::BTreeSet, path::Path};
 use syntax::{Config, Section};
 
 /// Settings without a translation, with their outcome and its reason.
-const UNTRANSLATED: [(&str, Outcome, &str); 10] = [
-    ("autoreload callback", Outcome::Changed, "dropped: `lvs-agent apply` updates all nodes"),
-    ("logfile", Outcome::Changed, "dropped: lvs-agent logs to the journal"),
-    ("fork supervised", Outcome::Changed, "dropped: checks run concurrently, under systemd"),
-    ("cleanstop", Outcome::Changed, "dropped: `lvs-agent withdraw` removes the services"),
-    ("readdquiescent", Outcome::Changed, "dropped: a returning server gets its weight back"),
-    ("comment", Outcome::Changed, "dropped: it only appears in ldirectord's mails"),
-    ("load", Outcome::Ignored, "ldirectord does not use it"),
-    ("execute", Outcome::Unsupported, "append that file's services to this one, and import again"),
-    ("maintenancedir", Outcome::Unsupported, "use `lvs-agent drain` or `disable` instead"),
-    ("monitorfile", Outcome::Unsupported, "no file is touched: monitor with `lvs-agent health`"),
+const UNTRANSLATED: [(&str, Treatment, &str); 10] = [
+    ("autoreload callback", Treatment::Changed, "dropped: `lvs-agent apply` updates all nodes"),
+    ("logfile", Treatment::Changed, "dropped: lvs-agent logs to the journal"),
+    ("fork supervised", Treatment::Changed, "dropped: checks run concurrently, under systemd"),
+    ("cleanstop", Treatment::Changed, "dropped: `lvs-agent withdraw` removes the services"),
+    ("readdquiescent", Treatment::Changed, "dropped: a returning server gets its weight back"),
+    ("comment", Treatment::Changed, "dropped: it only appears in ldirectord's mails"),
+    ("load", Treatment::Ignored, "ldirectord does not use it"),
+    (
+        "execute",
+        Treatment::Unsupported,
+        "append that file's services to this one, and import again",
+    ),
+    ("maintenancedir", Treatment::Unsupported, "use `lvs-agent drain` or `disable` instead"),
+    ("monitorfile", Treatment::Unsupported, "no file is touched: monitor with `lvs-agent health`"),
 ];
 
 /// Imports the files of one or more directors as one cluster.

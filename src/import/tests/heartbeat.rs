@@ -1,7 +1,7 @@
 //! Tests of the translation of ha.cf and haresources.
 
 use super::*;
-use crate::Outcome::{Ignored, Unsupported};
+use crate::Treatment::{Ignored, Unsupported};
 
 #[test]
 fn sample_is_imported_whole() {

@@ -1,7 +1,7 @@
 //! Tests of the translation of keepalived's keywords and defaults.
 
 use super::*;
-use crate::Outcome::{Carried, Changed, Ignored, Unsupported};
+use crate::Treatment::{Carried, Changed, Ignored, Unsupported};
 
 /// A TCP service with these lines, and one real server with those.
 fn service(own: &str, server: &str) -> Import {

@@ -3,7 +3,7 @@
 use super::*;
 use crate::{
     Files,
-    Outcome::{Changed, Ignored, Unsupported},
+    Treatment::{Changed, Ignored, Unsupported},
 };
 use std::{
     io,

@@ -1,7 +1,7 @@
 //! Tests of merging the files of several directors.
 
 use super::*;
-use crate::Outcome::Unsupported;
+use crate::Treatment::Unsupported;
 
 fn pair(backup: &str) -> Import {
     let files = MemoryFiles::default().with("master", MASTER).with("backup", backup);

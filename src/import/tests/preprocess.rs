@@ -1,7 +1,7 @@
 //! Tests of includes, conditions, parameters, braces and their limits.
 
 use super::*;
-use crate::Outcome::{Changed, Ignored, Unsupported};
+use crate::Treatment::{Changed, Ignored, Unsupported};
 
 const SERVER: &str = "virtual_server 10.0.0.100 80 {\nreal_server 10.0.0.21 80 {\n}\n}\n";
 

@@ -2,9 +2,8 @@
 
 use super::{MAIN, assert_has, assert_outcome, from_keepalived, instance};
 use crate::{
-    Files, Import, MemoryFiles, Options,
-    Outcome::{Carried, Changed, Unsupported},
-    Source,
+    Files, Import, MemoryFiles, Options, Source,
+    Treatment::{Carried, Changed, Unsupported},
 };
 use proptest::prelude::*;
 use std::{
@@ -55,7 +54,7 @@ fn tracking(lines: &str) -> String {
 
 /// Asserts the outcome of a track with each of these scripts, and a part of its note.
 #[track_caller]
-fn assert_tracks(scripts: &[&str], outcome: crate::Outcome, note: &str) {
+fn assert_tracks(scripts: &[&str], outcome: crate::Treatment, note: &str) {
     for script in scripts {
         let import = on_director(&tracking("script /opt/check"), script);
         let line = &import.report.lines[1];

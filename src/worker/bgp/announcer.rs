@@ -1,6 +1,6 @@
 //! Chooses the route that this director offers for one BGP group.
 
-use super::duty::{Duty, Standing};
+use super::mandate::{Mandate, Standing};
 use lvs_model::{
     Fitness, GroupMode, NodeName, OnQuorumLoss,
     bgp::{Announcement, Evidence, Route},
@@ -24,9 +24,9 @@ impl Peer<'_> {
 
 /// Everything that the choice depends on.
 #[derive(Clone, Copy, Debug)]
-pub struct Situation<'a> {
+pub struct AnnouncerInput<'a> {
     pub me: &'a NodeName,
-    pub duty: &'a Duty,
+    pub mandate: &'a Mandate,
     pub peers: &'a [Peer<'a>],
     pub has_session: bool,
     /// Packets may still arrive by its last-resort route.
@@ -44,7 +44,7 @@ enum Aim {
     /// Withdraw, once the traffic has left.
     Leave,
     /// Offer a last-resort route, since no director has any.
-    StandIn,
+    Substitute,
     /// Withdraw, even as the last director.
     Withdraw,
 }
@@ -81,12 +81,13 @@ impl Announcer {
 
     /// Returns the state to put into the kernel, and then to gossip. `unique` is a number that no
     /// director has used as a request.
-    pub fn step(&mut self, situation: &Situation<'_>, unique: u64) -> Announcement {
-        let Situation { duty, peers, has_session, is_reached, is_stopping, .. } = *situation;
+    pub fn step(&mut self, situation: &AnnouncerInput<'_>, unique: u64) -> Announcement {
+        let AnnouncerInput { mandate, peers, has_session, is_reached, is_stopping, .. } =
+            *situation;
         let (aim, why) = aim(situation);
         // A director that `only` has just admitted is not able yet, but soon will be.
         let is_last =
-            !peers.iter().any(Peer::is_able) && duty.group.preference.allows(situation.me);
+            !peers.iter().any(Peer::is_able) && mandate.group.preference.allows(situation.me);
         let is_granted = self.request.is_some_and(|request| {
             announcing(peers).any(|Peer { announcement: theirs, .. }| {
                 theirs.granted.contains(&request)
@@ -101,7 +102,7 @@ impl Announcer {
             (Aim::Leave, Route::LastResort) if is_granted || !is_reached => Route::Withdrawn,
             // The administrator has forced the last director out.
             (Aim::Leave, Route::Announced) if is_last => Route::Withdrawn,
-            (Aim::Yield | Aim::Leave | Aim::StandIn, _) => Route::LastResort,
+            (Aim::Yield | Aim::Leave | Aim::Substitute, _) => Route::LastResort,
         };
         self.request = (self.route == Route::LastResort).then(|| self.request.unwrap_or(unique));
         let requests = peers.iter().filter_map(|peer| peer.announcement.request);
@@ -110,7 +111,7 @@ impl Announcer {
             route: self.route,
             why: (!is_announced).then_some(why),
             has_session,
-            is_eligible: duty.standing == Standing::Eligible && !is_stopping,
+            is_eligible: mandate.standing == Standing::Eligible && !is_stopping,
             request: self.request,
             granted: if is_announced && has_session { requests.collect() } else { BTreeSet::new() },
             ..Announcement::default()
@@ -132,24 +133,24 @@ fn rivals<'a>(peers: &'a [Peer<'a>]) -> impl Iterator<Item = &'a Peer<'a>> {
 }
 
 /// The aim, and the reason to give unless the route is announced.
-fn aim(situation: &Situation<'_>) -> (Aim, String) {
-    let Situation { duty, peers, is_stopping, .. } = *situation;
-    let is_routed = duty.group.mode == GroupMode::Routed;
-    match &duty.standing {
+fn aim(situation: &AnnouncerInput<'_>) -> (Aim, String) {
+    let AnnouncerInput { mandate, peers, is_stopping, .. } = *situation;
+    let is_routed = mandate.group.mode == GroupMode::Routed;
+    match &mandate.standing {
         Standing::Excluded(why) => (Aim::Withdraw, why.clone()),
-        Standing::Leaving(why) if must_release(duty) => (Aim::Withdraw, why.clone()),
+        Standing::Leaving(why) if must_release(mandate) => (Aim::Withdraw, why.clone()),
         Standing::Leaving(why) => (Aim::Leave, why.clone()),
-        _ if is_routed && duty.has_lease == Some(false) => {
+        _ if is_routed && mandate.has_lease == Some(false) => {
             (without_lease(situation), "it does not hold the lease".to_owned())
         }
         // The guard keeps a lease while only the worker restarts.
         _ if is_stopping && !is_routed => (Aim::Yield, "its agent is stopping".to_owned()),
         Standing::Unready(why) => (Aim::Yield, why.clone()),
         Standing::Starting => (Aim::Wait, "waiting for the first health check results".to_owned()),
-        Standing::Eligible if is_routed && duty.has_lease.is_none() => {
+        Standing::Eligible if is_routed && mandate.has_lease.is_none() => {
             (Aim::Wait, "waiting for the lease".to_owned())
         }
-        Standing::Eligible => match &duty.degraded {
+        Standing::Eligible => match &mandate.degraded {
             Some(own) if !is_routed && rivals(peers).any(|peer| peer.fitness > own.fitness) => {
                 (Aim::Yield, own.reason())
             }
@@ -158,27 +159,28 @@ fn aim(situation: &Situation<'_>) -> (Aim, String) {
     }
 }
 
-fn must_release(duty: &Duty) -> bool {
-    duty.group.on_quorum_loss == OnQuorumLoss::Release && !duty.has_quorum
+fn must_release(mandate: &Mandate) -> bool {
+    mandate.group.on_quorum_loss == OnQuorumLoss::Release && !mandate.has_quorum
 }
 
 /// The best standby of a routed group stands in while the lease cannot bring a route about.
-fn without_lease(situation: &Situation<'_>) -> Aim {
-    let Situation { me, duty, peers, has_session, is_stopping, .. } = *situation;
-    if must_release(duty) {
+fn without_lease(situation: &AnnouncerInput<'_>) -> Aim {
+    let AnnouncerInput { me, mandate, peers, has_session, is_stopping, .. } = *situation;
+    if must_release(mandate) {
         return Aim::Withdraw;
     }
     let states = || peers.iter().map(|peer| peer.announcement);
     let has_route = states().any(|peer| {
         peer.has_session && peer.route != Route::Withdrawn && !peer.evidence.is_adverse()
     });
-    let is_lease_useless = !duty.has_quorum || states().any(|peer| peer.route == Route::Announced);
-    let rank = |fitness, node| (Reverse(fitness), duty.group.preference.rank(node), node);
+    let is_lease_useless =
+        !mandate.has_quorum || states().any(|peer| peer.route == Route::Announced);
+    let rank = |fitness, node| (Reverse(fitness), mandate.group.preference.rank(node), node);
     let mut rivals =
         peers.iter().filter(|peer| peer.is_able() && !peer.announcement.evidence.is_adverse());
-    let is_best = rivals.all(|peer| rank(duty.fitness(), me) < rank(peer.fitness, peer.node));
-    let is_able = duty.standing == Standing::Eligible && has_session && !is_stopping;
-    if is_able && is_best && is_lease_useless && !has_route { Aim::StandIn } else { Aim::Yield }
+    let is_best = rivals.all(|peer| rank(mandate.fitness(), me) < rank(peer.fitness, peer.node));
+    let is_able = mandate.standing == Standing::Eligible && has_session && !is_stopping;
+    if is_able && is_best && is_lease_useless && !has_route { Aim::Substitute } else { Aim::Yield }
 }
 
 #[cfg(test)]

@@ -27,7 +27,7 @@ pub struct Facts<'a> {
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Finding {
+pub struct Assessment {
     pub evidence: Evidence,
     /// The addresses for which the daemon tells a router something else than the route.
     pub mismatches: BTreeSet<IpAddr>,
@@ -46,7 +46,7 @@ pub struct Witness {
 }
 
 impl Witness {
-    pub fn step(&mut self, facts: &Facts<'_>, now: BootInstant) -> Finding {
+    pub fn step(&mut self, facts: &Facts<'_>, now: BootInstant) -> Assessment {
         let Facts { addresses, route, has_session, report, flows, .. } = *facts;
         let mismatches: BTreeSet<IpAddr> =
             addresses.iter().copied().filter(|address| is_mismatch(facts, *address)).collect();
@@ -81,7 +81,7 @@ impl Witness {
         };
         self.was_confirmed = evidence.counts() && evidence != Evidence::Unreported;
         let unused = if is_exported == Some(false) { BTreeSet::new() } else { unused };
-        Finding { evidence, mismatches, is_overdue, unused }
+        Assessment { evidence, mismatches, is_overdue, unused }
     }
 }
 
@@ -118,7 +118,12 @@ mod tests {
 
     /// Judges the same facts at the start, and after the daemon's time. `exported` is `None` if the
     /// daemon cannot be asked.
-    fn judge(route: Route, exported: Option<Route>, flow: Flow, probes_work: bool) -> [Finding; 2] {
+    fn judge(
+        route: Route,
+        exported: Option<Route>,
+        flow: Flow,
+        probes_work: bool,
+    ) -> [Assessment; 2] {
         let report = exported.map(|exported| {
             let export = (IpPrefix { address: VIP, length: 32 }, exported);
             let exports = [export].into_iter().filter(|_| exported != Route::Withdrawn).collect();

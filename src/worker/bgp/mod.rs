@@ -3,7 +3,7 @@
 //!
 //! | step | pure | I/O |
 //! |---|---|---|
-//! | decide whether this director may announce a group | `duty` | |
+//! | decide whether this director may announce a group | `mandate` | |
 //! | choose its route, never withdrawing the last one | `announcer` | `task` |
 //! | watch the daemon's sessions and routes | `sessions`, `daemon` | `task`, `daemon_task` |
 //! | watch packets arrive, and probe the routes | `traffic`, `datagram` | `traffic_task` |
@@ -14,10 +14,10 @@ mod announcer;
 mod daemon;
 mod daemon_task;
 mod datagram;
-mod duty;
 mod evidence;
 mod forwarding;
 mod io;
+mod mandate;
 mod probe_task;
 mod problem;
 mod sessions;
@@ -25,6 +25,6 @@ mod task;
 mod traffic;
 mod traffic_task;
 
-pub use duty::{Duties, DutyTracker};
+pub use mandate::{MandateTracker, Mandates};
 pub use probe_task::run as run_probes;
 pub use task::{BgpControl, BgpInputs, BgpReport, DRAIN_WAIT, HANDOVER_TIME, run};

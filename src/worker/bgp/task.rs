@@ -2,13 +2,13 @@
 //! them.
 
 use super::{
-    announcer::{Announcer, Peer, Situation},
+    announcer::{Announcer, AnnouncerInput, Peer},
     daemon::Answer,
     daemon_task::{self, Pace},
-    duty::{Duties, Standing},
-    evidence::{Facts, Finding, Witness, is_reached},
+    evidence::{Assessment, Facts, Witness, is_reached},
     forwarding::ForwardingReport,
     io::read_sockets,
+    mandate::{Mandates, Standing},
     problem::BgpProblem,
     sessions::Sessions,
     traffic::{Flow, Flows},
@@ -137,7 +137,7 @@ pub struct BgpInputs {
     pub state: watch::Receiver<Arc<ClusterState>>,
     pub view: watch::Receiver<Arc<ClusterView>>,
     /// `None` until they are known. The kernel is left alone meanwhile.
-    pub duties: watch::Receiver<Option<Duties>>,
+    pub mandates: watch::Receiver<Option<Mandates>>,
     pub report: watch::Receiver<BgpReport>,
     pub host: watch::Receiver<Arc<HostFacts>>,
 }
@@ -160,7 +160,7 @@ struct Sources {
 }
 
 type Announcements = BTreeMap<VipName, Announcement>;
-type Findings = BTreeMap<VipName, Finding>;
+type Assessments = BTreeMap<VipName, Assessment>;
 
 struct Task {
     inputs: BgpInputs,
@@ -218,19 +218,19 @@ impl Task {
         let mut phases = self.control.phase.subscribe();
         let mut probes = self.control.forwarding.subscribe();
         loop {
-            let (duties, phase) =
-                (self.inputs.duties.borrow_and_update().clone(), *phases.borrow_and_update());
+            let (mandates, phase) =
+                (self.inputs.mandates.borrow_and_update().clone(), *phases.borrow_and_update());
             let forwarding = probes.borrow_and_update().clone();
-            let has_groups = duties.as_ref().is_some_and(|duties| !duties.is_empty());
-            if let Some(duties) = duties {
-                self.update(duties, phase, &forwarding).await;
+            let has_groups = mandates.as_ref().is_some_and(|mandates| !mandates.is_empty());
+            if let Some(mandates) = mandates {
+                self.update(mandates, phase, &forwarding).await;
             }
             let drain_at = self.drain.as_ref().map(|_| Instant::now() + QUIET_POLL);
             let due = drain_at.into_iter().chain([self.poll_at, self.renew_at]).min();
             // All arms are cancel-safe. A closed watch means that the worker is ending.
             tokio::select! {
                 () = shutdown.cancelled() => return,
-                Ok(()) = self.inputs.duties.changed() => {}
+                Ok(()) = self.inputs.mandates.changed() => {}
                 Ok(()) = self.inputs.view.changed(), if has_groups => {}
                 Ok(()) = self.sources.answers.changed() => {}
                 Ok(()) = self.sources.flows.changed() => {}
@@ -241,18 +241,18 @@ impl Task {
         }
     }
 
-    async fn update(&mut self, mut duties: Duties, phase: Phase, probes: &ForwardingReport) {
+    async fn update(&mut self, mut mandates: Mandates, phase: Phase, probes: &ForwardingReport) {
         if matches!(phase, Phase::Withdrawing | Phase::Withdrawn) {
-            for duty in duties.values_mut() {
-                duty.standing = Standing::Excluded(Unable::Withdrawn.to_string());
+            for mandate in mandates.values_mut() {
+                mandate.standing = Standing::Excluded(Unable::Withdrawn.to_string());
             }
         }
-        let answer = if duties.is_empty() { None } else { self.poll_daemon().await };
-        self.adopt(&duties).await;
+        let answer = if mandates.is_empty() { None } else { self.poll_daemon().await };
+        self.adopt(&mandates).await;
         let view = self.inputs.view.borrow_and_update().clone();
         let (mut announcements, findings, can_leave) =
-            self.decide(&duties, phase, &view, answer.as_ref());
-        self.follow_drain(&duties, &mut announcements);
+            self.decide(&mandates, phase, &view, answer.as_ref());
+        self.follow_drain(&mandates, &mut announcements);
         for (own, finding) in announcements.values_mut().zip(findings.values()) {
             // Clients are served for as long as the daemon attracts them.
             own.is_draining |= own.route == Route::Withdrawn && !finding.mismatches.is_empty();
@@ -260,24 +260,24 @@ impl Task {
         let (served, wanted) = match phase {
             Phase::Withdrawn => Default::default(),
             Phase::Serving | Phase::Stopping | Phase::Withdrawing => {
-                served(&duties, &announcements)
+                served(&mandates, &announcements)
             }
         };
         let refused = self.write(wanted, &findings).await;
-        let is_changing = |found: &Finding| !found.mismatches.is_empty() && !found.is_overdue;
+        let is_changing = |found: &Assessment| !found.mismatches.is_empty() && !found.is_overdue;
         let pace = match findings.values().map(is_changing).max() {
             None => Pace::Never,
             Some(false) => Pace::Steady,
             Some(true) => Pace::Eager,
         };
         send_if_changed(&self.sources.pace, pace);
-        let mut problems = self.daemon_problems(&duties, refused.clone(), answer.as_ref());
+        let mut problems = self.daemon_problems(&mandates, refused.clone(), answer.as_ref());
         let mut faults: Vec<_> = probes.faults.clone().into_iter().collect();
         for (name, announcement) in &mut announcements {
             announcement.probes_pass = probes.passing.contains(name);
             announcement.has_session &= refused.is_none();
             // Only a lease must be moved. Routers drop an anycast director by themselves.
-            let must_move = !announcement.has_session && duties[name].group.needs_lease();
+            let must_move = !announcement.has_session && mandates[name].group.needs_lease();
             if let Some(problem) = problems.first().filter(|_| must_move) {
                 faults.push((name.clone(), Penalty::NoBgpSession(problem.to_string())));
             }
@@ -314,14 +314,14 @@ impl Task {
 
     /// Starts each new group with the route that the kernel has for it, so that neither a new
     /// worker nor a new name withdraws a route.
-    async fn adopt(&mut self, duties: &Duties) {
-        self.announcers.retain(|name, _| duties.contains_key(name));
-        if self.announcers.len() == duties.len() {
+    async fn adopt(&mut self, mandates: &Mandates) {
+        self.announcers.retain(|name, _| mandates.contains_key(name));
+        if self.announcers.len() == mandates.len() {
             return;
         }
         let present = bgp_addresses(&self.netlink).await.unwrap_or_default();
-        for (name, duty) in duties {
-            let route = duty.group.addresses.iter().find_map(|address| present.get(address));
+        for (name, mandate) in mandates {
+            let route = mandate.group.addresses.iter().find_map(|address| present.get(address));
             let announcer = Announcer::new(route.copied().unwrap_or_default());
             self.announcers.entry(name.clone()).or_insert((announcer, Witness::default()));
         }
@@ -331,28 +331,29 @@ impl Task {
     /// returns the groups whose traffic another director can take.
     fn decide(
         &mut self,
-        duties: &Duties,
+        mandates: &Mandates,
         phase: Phase,
         view: &ClusterView,
         answer: Option<&Answer>,
-    ) -> (Announcements, Findings, BTreeSet<VipName>) {
+    ) -> (Announcements, Assessments, BTreeSet<VipName>) {
         let (me, state) = (&self.inputs.config.node, self.inputs.state.borrow().clone());
-        let (mut announcements, mut findings) = (Announcements::new(), Findings::new());
-        let (mut can_leave, watched) = (BTreeSet::new(), sample(duties));
+        let (mut announcements, mut findings) = (Announcements::new(), Assessments::new());
+        let (mut can_leave, watched) = (BTreeSet::new(), sample(mandates));
         let mut offers =
             Offers { routers: self.sessions.established().clone(), ..Offers::default() };
         let mut flows = self.sources.flows.borrow_and_update().clone();
         for address in &watched {
             flows.addresses.entry(*address).or_insert((Route::Withdrawn, Flow::Pending));
         }
-        let unprobed = unprobed_groups(&state, duties);
-        for ((name, duty), (announcer, witness)) in duties.iter().zip(self.announcers.values_mut())
+        let unprobed = unprobed_groups(&state, mandates);
+        for ((name, mandate), (announcer, witness)) in
+            mandates.iter().zip(self.announcers.values_mut())
         {
-            let (peers, addresses) = (peers(me, &state, view, name), &duty.group.addresses);
-            let has_session = self.sessions.can_announce(&duty.group);
-            let situation = Situation {
+            let (peers, addresses) = (peers(me, &state, view, name), &mandate.group.addresses);
+            let has_session = self.sessions.can_announce(&mandate.group);
+            let situation = AnnouncerInput {
                 me,
-                duty,
+                mandate,
                 peers: &peers,
                 has_session,
                 is_reached: is_reached(&flows, addresses),
@@ -385,7 +386,7 @@ impl Task {
                 let is_probed = has_session && !unprobed.contains(name);
                 offers.probed.extend(is_probed.then_some((*address, rivals)));
             }
-            if duty.has_lease != Some(true) && peers.iter().any(Peer::is_able) {
+            if mandate.has_lease != Some(true) && peers.iter().any(Peer::is_able) {
                 can_leave.insert(name.clone());
             }
             announcements.insert(name.clone(), own);
@@ -399,7 +400,7 @@ impl Task {
     /// packets.
     fn follow_drain(
         &mut self,
-        duties: &Duties,
+        mandates: &Mandates,
         announcements: &mut BTreeMap<VipName, Announcement>,
     ) {
         let now = Instant::now();
@@ -410,7 +411,7 @@ impl Task {
         let groups: BTreeSet<VipName> = draining.map(|(name, _)| name.clone()).collect();
         if groups != watched {
             self.drain = (!groups.is_empty()).then(|| {
-                let vips = groups.iter().flat_map(|name| &duties[name].group.addresses).copied();
+                let vips = groups.iter().flat_map(|name| &mandates[name].group.addresses).copied();
                 let arrivals = Arrivals::watch(vips)
                     .inspect_err(|error| tracing::warn!(%error, "cannot watch the traffic leave"));
                 Drain { groups, arrivals: arrivals.ok(), began: now, last_packet: now }
@@ -429,7 +430,7 @@ impl Task {
 
     /// Updates the kernel if the addresses have changed or are due for renewal. Returns the
     /// problem of the last attempt.
-    async fn write(&mut self, wanted: BgpAddresses, findings: &Findings) -> Option<BgpProblem> {
+    async fn write(&mut self, wanted: BgpAddresses, findings: &Assessments) -> Option<BgpProblem> {
         let now = Instant::now();
         let is_current = self.written.as_ref().is_some_and(|(written, _)| *written == wanted);
         if !is_current || now >= self.renew_at {
@@ -450,24 +451,25 @@ impl Task {
     /// needs no session.
     fn daemon_problems(
         &self,
-        duties: &Duties,
+        mandates: &Mandates,
         refused: Option<BgpProblem>,
         answer: Option<&Answer>,
     ) -> Vec<BgpProblem> {
-        let active = duties.values().filter(|duty| !duty.standing.is_out_of_service());
+        let active = mandates.values().filter(|mandate| !mandate.standing.is_out_of_service());
         let mut problems = Vec::from_iter(refused);
         if active.clone().next().is_some() {
             problems.extend(self.sessions.problems(answer, BootClock.now()));
         }
-        problems
-            .extend(self.sessions.missing_family(active.flat_map(|duty| &duty.group.addresses)));
+        problems.extend(
+            self.sessions.missing_family(active.flat_map(|mandate| &mandate.group.addresses)),
+        );
         problems
     }
 }
 
 fn route_problems(
     announcements: &Announcements,
-    findings: &Findings,
+    findings: &Assessments,
     probes: &ForwardingReport,
 ) -> Vec<BgpProblem> {
     let (mut missing, mut stale, mut unused) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
@@ -487,8 +489,9 @@ fn route_problems(
 
 /// The addresses whose packets are watched. Each group gives one in turn, alternately its first and
 /// its last, which covers both families.
-fn sample(duties: &Duties) -> BTreeSet<IpAddr> {
-    let mut groups: Vec<_> = duties.values().map(|duty| duty.group.addresses.iter()).collect();
+fn sample(mandates: &Mandates) -> BTreeSet<IpAddr> {
+    let mut groups: Vec<_> =
+        mandates.values().map(|mandate| mandate.group.addresses.iter()).collect();
     let mut sample = Vec::new();
     for turn in 0..Arrivals::MAX_ADDRESSES {
         groups.retain_mut(|rest| {
@@ -501,9 +504,9 @@ fn sample(duties: &Duties) -> BTreeSet<IpAddr> {
 }
 
 /// The groups whose services all have `vip_probe = false`.
-fn unprobed_groups<'a>(state: &'a ClusterState, duties: &Duties) -> BTreeSet<&'a VipName> {
+fn unprobed_groups<'a>(state: &'a ClusterState, mandates: &Mandates) -> BTreeSet<&'a VipName> {
     let mut is_unprobed = BTreeMap::new();
-    for service in state.rules.services.values().filter(|it| duties.contains_key(&it.vip)) {
+    for service in state.rules.services.values().filter(|it| mandates.contains_key(&it.vip)) {
         *is_unprobed.entry(&service.vip).or_insert(true) &= service.no_vip_probe;
     }
     is_unprobed.into_iter().filter_map(|(name, is)| is.then_some(name)).collect()
@@ -511,14 +514,15 @@ fn unprobed_groups<'a>(state: &'a ClusterState, duties: &Duties) -> BTreeSet<&'a
 
 /// The groups whose packets this director accepts, and their addresses.
 fn served(
-    duties: &Duties,
+    mandates: &Mandates,
     announcements: &BTreeMap<VipName, Announcement>,
 ) -> (BTreeSet<VipName>, BgpAddresses) {
     let (mut groups, mut addresses) = (BTreeSet::new(), BgpAddresses::new());
-    for ((name, duty), own) in duties.iter().zip(announcements.values()) {
-        if own.is_draining || own.route != Route::Withdrawn || !duty.standing.is_out_of_service() {
+    for ((name, mandate), own) in mandates.iter().zip(announcements.values()) {
+        if own.is_draining || own.route != Route::Withdrawn || !mandate.standing.is_out_of_service()
+        {
             groups.insert(name.clone());
-            addresses.extend(duty.group.addresses.iter().map(|address| (*address, own.route)));
+            addresses.extend(mandate.group.addresses.iter().map(|address| (*address, own.route)));
         }
     }
     (groups, addresses)

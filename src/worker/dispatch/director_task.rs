@@ -9,7 +9,7 @@ use super::{
     wait::{debounced, earliest},
 };
 use crate::{
-    bgp::{BgpReport, Duties, DutyTracker},
+    bgp::{BgpReport, MandateTracker, Mandates},
     director::{
         groups::{group_specs, hold_blockers, in_maintenance},
         interfaces,
@@ -172,7 +172,7 @@ pub struct DirectorOutputs {
     /// `None` before the first pass.
     pub vip_report: watch::Sender<Option<VipReport>>,
     /// `None` until the kernel has a configuration.
-    pub bgp_duties: watch::Sender<Option<Duties>>,
+    pub bgp_mandates: watch::Sender<Option<Mandates>>,
     /// See [`Decisions::yielding`].
     pub yielding: watch::Sender<BTreeSet<VipName>>,
     pub priorities: watch::Sender<Arc<VrrpPriorities>>,
@@ -239,7 +239,7 @@ pub struct DirectorTask {
     guard: GuardFeed,
     observers: SharedObservers,
     policy: Policy,
-    bgp_duties: DutyTracker,
+    bgp_mandates: MandateTracker,
     groups: LocalGroups,
     cache: Cache,
     /// keepalived still manages the kernel, so the reconciler and the guard get no configuration.
@@ -265,7 +265,7 @@ impl DirectorTask {
             guard,
             observers,
             policy,
-            bgp_duties: DutyTracker::default(),
+            bgp_mandates: MandateTracker::default(),
             groups,
             cache,
             is_beside_keepalived,
@@ -280,7 +280,7 @@ impl DirectorTask {
             tokio::select! {
                 () = shutdown.cancelled() => return Ok(()),
                 changed = self.inputs.changed() => if changed.is_err() { return Ok(()) },
-                () = earliest([self.policy.deadline(), self.bgp_duties.deadline()]) => {}
+                () = earliest([self.policy.deadline(), self.bgp_mandates.deadline()]) => {}
                 groups = adopted_groups(&self.config), if self.is_beside_keepalived => {
                     self.adopt(groups)?;
                 }
@@ -371,8 +371,8 @@ impl DirectorTask {
         let decisions = self.policy.step(&inputs, now);
         if current.is_loaded {
             let verdict = (decisions.ready, decisions.degraded.as_ref());
-            let duties = self.bgp_duties.step(&inputs, &current.state, verdict, now);
-            send_if_changed(&self.outputs.bgp_duties, duties);
+            let mandates = self.bgp_mandates.step(&inputs, &current.state, verdict, now);
+            send_if_changed(&self.outputs.bgp_mandates, mandates);
         }
         decisions
     }

@@ -11,10 +11,10 @@ use lvs_base::{
 };
 use lvs_cluster::{gossip::ClusterView, raft::RaftNode};
 use lvs_events::{
-    AlarmLedger, Announcer, EventQuery, EventQuota, Notifier, Outcome, Poll, Poller,
-    ProgressByReceiver, Responders, Round,
+    AlarmLedger, Announcer, EventQuery, EventQuota, Notifier, Poll, Poller, ProgressByReceiver,
+    Responders, Round, SendReport,
     delivery::{
-        Alert, AlertInputs, Delivery, Duty, NotifyFailed, QUEUE_CAPACITY, SendError, Sender,
+        Alert, AlertInputs, AlertOrders, Delivery, NotifyFailed, QUEUE_CAPACITY, SendError, Sender,
         deliver_alerts, deliver_events,
     },
     proof,
@@ -84,7 +84,7 @@ struct Receiver {
 
 enum Feed {
     Events(Box<EventFeed>),
-    Alerts(watch::Sender<Option<Duty>>),
+    Alerts(watch::Sender<Option<AlertOrders>>),
 }
 
 struct EventFeed {
@@ -92,7 +92,7 @@ struct EventFeed {
     /// The events to queue once the ledger is saved.
     due: Vec<Event>,
     queue: broadcast::Sender<Event>,
-    outcomes: mpsc::Receiver<Outcome>,
+    outcomes: mpsc::Receiver<SendReport>,
 }
 
 impl Receiver {
@@ -226,7 +226,7 @@ impl Notifications {
                     let momentary = Alert::from_events(target, &self.cluster_id, recent);
                     send_if_changed(
                         duty,
-                        Some(Duty { is_sender: notifier.is_sender(), momentary }),
+                        Some(AlertOrders { is_sender: notifier.is_sender(), momentary }),
                     );
                 }
             }

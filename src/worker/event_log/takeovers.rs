@@ -17,19 +17,19 @@ const REASON_TIMEOUT: Duration = Duration::from_secs(1);
 pub struct Takeover {
     pub vip: VipName,
     pub holding: Holding,
-    pub from: Option<Holder>,
+    pub from: Option<Predecessor>,
     pub cause: String,
 }
 
 /// Another machine that held a group.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Holder {
+pub enum Predecessor {
     Director(NodeName),
     /// A VRRP router that is not known as a member.
     Router(IpAddr),
 }
 
-impl fmt::Display for Holder {
+impl fmt::Display for Predecessor {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Director(name) => name.fmt(f),
@@ -91,7 +91,7 @@ pub struct Takeovers {
 struct Group {
     own: Option<Holding>,
     /// The last holder since this director had the group.
-    holder: Option<Holder>,
+    holder: Option<Predecessor>,
     /// The source of that holder's advertisements.
     master: Option<IpAddr>,
     pending: Option<Pending>,
@@ -103,7 +103,7 @@ struct Pending {
     holding: Holding,
     /// This director's state before.
     before: Option<Holding>,
-    from: Option<Holder>,
+    from: Option<Predecessor>,
     at: BootInstant,
     /// It happened while this worker was not running.
     is_inherited: bool,
@@ -160,9 +160,9 @@ impl Group {
         let master = if let Holding::Backup { master, .. } = own { master } else { None };
         let directors = Directors::of(input.state, input.view);
         match (directors.latest_holder_besides(input.me, vip), master) {
-            (Some(name), _) => self.holder = Some(Holder::Director(name.clone())),
+            (Some(name), _) => self.holder = Some(Predecessor::Director(name.clone())),
             (None, Some(address)) if master != self.master => {
-                self.holder = Some(Holder::Router(address));
+                self.holder = Some(Predecessor::Router(address));
             }
             (None, _) => {}
         }
@@ -180,22 +180,27 @@ impl Pending {
     ) -> Option<Takeover> {
         let cause = match &self.from {
             None => self.cause_without_holder().to_owned(),
-            Some(Holder::Router(_)) => "it stopped advertising, or has a lower priority".to_owned(),
-            Some(Holder::Director(from)) => match input.view.nodes.get(from).filter(|of| of.live) {
-                None if input.view.holds(from, vip) => format!("{from} is unreachable"),
-                None => format!("{from} released it and went offline"),
-                Some(node) if input.view.holds(from, vip) => {
-                    let claim = match node.holding.get(vip) {
-                        Some(Holding::Held { .. }) => "renewing its lease",
-                        Some(Holding::Master { .. }) => "advertising",
-                        _ => "answering for the addresses",
-                    };
-                    (waited >= CAUSE_TIMEOUT).then(|| format!("{from} stopped {claim}"))?
+            Some(Predecessor::Router(_)) => {
+                "it stopped advertising, or has a lower priority".to_owned()
+            }
+            Some(Predecessor::Director(from)) => {
+                match input.view.nodes.get(from).filter(|of| of.live) {
+                    None if input.view.holds(from, vip) => format!("{from} is unreachable"),
+                    None => format!("{from} released it and went offline"),
+                    Some(node) if input.view.holds(from, vip) => {
+                        let claim = match node.holding.get(vip) {
+                            Some(Holding::Held { .. }) => "renewing its lease",
+                            Some(Holding::Master { .. }) => "advertising",
+                            _ => "answering for the addresses",
+                        };
+                        (waited >= CAUSE_TIMEOUT).then(|| format!("{from} stopped {claim}"))?
+                    }
+                    Some(node) => stated_reason(from, node, vip).or_else(|| {
+                        (waited >= REASON_TIMEOUT)
+                            .then(|| self.inferred_reason(from, node, vip, input))
+                    })?,
                 }
-                Some(node) => stated_reason(from, node, vip).or_else(|| {
-                    (waited >= REASON_TIMEOUT).then(|| self.inferred_reason(from, node, vip, input))
-                })?,
-            },
+            }
         };
         Some(Takeover { vip: vip.clone(), holding: self.holding, from: self.from.clone(), cause })
     }

@@ -1,7 +1,7 @@
 //! The channels between a member's tasks, with their initial values.
 
 use crate::{
-    bgp::{BgpControl, Duties},
+    bgp::{BgpControl, Mandates},
     clients::ClientTap,
     condition_board::ConditionBoard,
     director::sync_restarts::SyncRestarts,
@@ -75,7 +75,7 @@ pub struct Channels {
     pub vip_probes: Watch<VipProbeReport>,
     pub vip_prober: VipProber,
     pub bgp: BgpControl,
-    pub bgp_duties: Watch<Option<Duties>>,
+    pub bgp_mandates: Watch<Option<Mandates>>,
     pub priorities: Watch<Arc<VrrpPriorities>>,
     pub conditions: ConditionBoard,
     pub handed_over: Watch<ProgressByReceiver>,
@@ -183,7 +183,7 @@ impl Channels {
             vip_probes: watch::channel(VipProbeReport::default()),
             vip_prober: VipProber::default(),
             bgp: BgpControl::default(),
-            bgp_duties: watch::channel(None),
+            bgp_mandates: watch::channel(None),
             priorities: watch::channel(Arc::default()),
             conditions: ConditionBoard::new(config.node.clone()),
             handed_over: watch::channel(ProgressByReceiver::new()),

@@ -366,7 +366,7 @@ impl Parts {
             config: self.config.clone(),
             state: self.cluster.raft().state(),
             view: channels.view.1.clone(),
-            duties: channels.bgp_duties.1.clone(),
+            mandates: channels.bgp_mandates.1.clone(),
             report: channels.bgp.reports(),
             host: channels.host.clone(),
         };
@@ -440,7 +440,7 @@ impl Parts {
         let outputs = DirectorOutputs {
             reconcile: channels.reconcile.0.clone(),
             vip_report: channels.vip_report.0.clone(),
-            bgp_duties: channels.bgp_duties.0.clone(),
+            bgp_mandates: channels.bgp_mandates.0.clone(),
             yielding: channels.vips.resources.yielding.clone(),
             priorities: channels.priorities.0.clone(),
         };

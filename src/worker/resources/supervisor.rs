@@ -14,7 +14,7 @@ const YIELD_BACKOFF: Duration = Duration::from_secs(300);
 
 /// The situation of the resource's VIP group on this director.
 #[derive(Clone, Copy, Debug)]
-pub struct Situation {
+pub struct UnitInput {
     /// `None` if the guard does not know the group.
     pub is_held: Option<bool>,
     /// A planned move is waiting for the units to stop.
@@ -23,7 +23,7 @@ pub struct Situation {
     pub is_unfit: bool,
 }
 
-impl Situation {
+impl UnitInput {
     /// True if a start that began in the situation `begun` must be cancelled.
     pub fn interrupts(self, begun: Self) -> bool {
         self.is_held != Some(true) || self.is_paused || (self.is_unfit && !begun.is_unfit)
@@ -75,7 +75,7 @@ pub struct UnitSupervisor {
 }
 
 impl UnitSupervisor {
-    pub fn next(&mut self, situation: Situation, now: BootInstant) -> UnitAction {
+    pub fn next(&mut self, situation: UnitInput, now: BootInstant) -> UnitAction {
         let is_within = |since: BootInstant, time: Duration| now < since + time;
         let is_held = situation.is_held == Some(true);
         let wants_to_yield = is_held && situation.is_unfit;
@@ -127,8 +127,8 @@ impl UnitSupervisor {
 mod tests {
     use super::{UnitAction::*, *};
 
-    const HELD: Situation = Situation { is_held: Some(true), is_paused: false, is_unfit: false };
-    const STANDBY: Situation = Situation { is_held: Some(false), ..HELD };
+    const HELD: UnitInput = UnitInput { is_held: Some(true), is_paused: false, is_unfit: false };
+    const STANDBY: UnitInput = UnitInput { is_held: Some(false), ..HELD };
 
     fn at(seconds: u64) -> BootInstant {
         BootInstant::from_boot(Duration::from_secs(seconds))
@@ -143,29 +143,29 @@ mod tests {
 
     fn actions<const N: usize>(
         supervisor: &mut UnitSupervisor,
-        steps: [(Situation, u64); N],
+        steps: [(UnitInput, u64); N],
     ) -> [UnitAction; N] {
         steps.map(|(situation, seconds)| supervisor.next(situation, at(seconds)))
     }
 
     #[test]
     fn standby_stops_units_once_the_group_is_known() {
-        let steps = [(Situation { is_held: None, ..HELD }, 0), (STANDBY, 1), (STANDBY, 1)];
+        let steps = [(UnitInput { is_held: None, ..HELD }, 0), (STANDBY, 1), (STANDBY, 1)];
         assert_eq!(actions(&mut UnitSupervisor::default(), steps), [Wait(None), Stop, Wait(None)]);
     }
 
     #[test]
     fn loss_pause_and_new_unfitness_interrupt_a_start() {
-        let unfit = Situation { is_unfit: true, ..HELD };
+        let unfit = UnitInput { is_unfit: true, ..HELD };
         let (paused, removed) =
-            (Situation { is_paused: true, ..HELD }, Situation { is_held: None, ..HELD });
+            (UnitInput { is_paused: true, ..HELD }, UnitInput { is_held: None, ..HELD });
         assert!([STANDBY, removed, paused, unfit].iter().all(|now| now.interrupts(HELD)));
         assert!([HELD, unfit].iter().all(|now| !now.interrupts(unfit)));
     }
 
     #[test]
     fn abandoned_switchover_restarts_the_units() {
-        let paused = Situation { is_paused: true, ..HELD };
+        let paused = UnitInput { is_paused: true, ..HELD };
         let steps = [(HELD, 1), (paused, 2), (paused, 3), (HELD, 4)];
         let expected = [Wait(None), Stop, Wait(None), Start];
         assert_eq!(actions(&mut after_start(Started::All), steps), expected);
@@ -174,7 +174,7 @@ mod tests {
     #[test]
     fn units_return_if_no_fitter_director_takes_over() {
         let (unfit, mut supervisor) =
-            (Situation { is_unfit: true, ..HELD }, after_start(Started::All));
+            (UnitInput { is_unfit: true, ..HELD }, after_start(Started::All));
         let steps = [(unfit, 1), (unfit, 5), (unfit, 15)];
         assert_eq!(actions(&mut supervisor, steps), [Stop, Wait(Some(at(15))), Start]);
         supervisor.started(Started::All, at(16));

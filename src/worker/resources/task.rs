@@ -3,7 +3,7 @@
 //! A planned move first calls [`Resources::pause`]. A move for lack of fitness waits because the
 //! guard is not told until the units have stopped.
 
-use super::{Situation, Started, UnitAction, UnitStates, UnitSupervisor, monitor::UnitMonitor};
+use super::{Started, UnitAction, UnitInput, UnitStates, UnitSupervisor, monitor::UnitMonitor};
 use futures_util::future::{join, join_all};
 use lvs_base::{
     clock::{BootClock, Clock},
@@ -157,7 +157,7 @@ impl ResourcesTask {
         &self,
         resource: &Resource,
         group: &mut GroupWatch<'_>,
-        begun: Situation,
+        begun: UnitInput,
     ) -> Started {
         let vip = &resource.vip;
         self.update(|states| states.running.insert(vip.clone()));
@@ -230,13 +230,13 @@ struct GroupWatch<'a> {
 }
 
 impl GroupWatch<'_> {
-    fn situation(&mut self) -> Situation {
+    fn situation(&mut self) -> UnitInput {
         let is_it = |group: &VipName| group.matches(self.vip);
         let is_held = |ownership: &Ownership| {
             ownership.iter().find(|(group, _)| is_it(group)).map(|(_, holding)| holding.is_held())
         };
         let is_paused = |group: &Option<VipName>| group.as_ref().is_none_or(is_it);
-        Situation {
+        UnitInput {
             is_held: is_held(&self.ownership.borrow_and_update()),
             is_paused: self.pauses.borrow_and_update().iter().any(is_paused),
             is_unfit: self.yielding.borrow_and_update().iter().any(is_it),

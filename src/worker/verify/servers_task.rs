@@ -28,7 +28,7 @@ const MAX_CONCURRENT: usize = 128;
 /// The wait for the ICMP error that a closed UDP port returns.
 const REFUSAL_TIMEOUT: Duration = Duration::from_millis(300);
 
-type Outcome = (Target, Result<(), String>);
+type ServerResult = (Target, Result<(), String>);
 
 /// Tests the servers once. A server passes if all its addresses and ports do.
 pub async fn probe_servers(
@@ -53,7 +53,7 @@ pub async fn probe_servers(
         })
         .buffer_unordered(MAX_CONCURRENT)
         .take_until(sleep_until(until))
-        .collect::<Vec<Option<Outcome>>>();
+        .collect::<Vec<Option<ServerResult>>>();
     let (of_paths, direct) = tokio::join!(probe_by_path(me, &state, by_path, until), direct);
     let mut servers = BTreeMap::<_, BTreeMap<_, _>>::new();
     for (target, result) in of_paths.into_iter().chain(direct.into_iter().flatten()) {
@@ -71,7 +71,7 @@ async fn probe_by_path(
     state: &ClusterState,
     tests: Vec<(Target, Path)>,
     until: Instant,
-) -> Vec<Outcome> {
+) -> Vec<ServerResult> {
     // Services may share a server, which would take a second SYN for part of the first connection.
     let mut shared = BTreeMap::<_, (Path, Vec<Target>)>::new();
     for (target, path) in tests {

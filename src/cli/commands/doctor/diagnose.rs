@@ -4,7 +4,7 @@ use super::{
     super::processes::Process,
     facts::{Facts, IpvsSupport, Port},
 };
-use crate::render::{Finding, Grade, Topic};
+use crate::render::{Diagnosis, Grade, Topic};
 use lvs_dataplane::kernel::{io::changes::LinkState, release::Release, table_size::TableProblem};
 use lvs_model::{PersistenceEngine, Problem, Role, Scheduler, state::RuleSet};
 use std::collections::{BTreeMap, BTreeSet};
@@ -57,7 +57,7 @@ fn skipped(what: &str) -> Fault {
 }
 
 /// Returns the problems of each topic, or one finding that says why it has none.
-pub(in crate::commands) fn diagnose(facts: &Facts) -> Vec<Finding> {
+pub(in crate::commands) fn diagnose(facts: &Facts) -> Vec<Diagnosis> {
     let is_director = facts.intent.roles.has(Role::Director);
     let forwards = is_director && facts.intent.uses_ipvs;
     let topics = [
@@ -73,9 +73,9 @@ pub(in crate::commands) fn diagnose(facts: &Facts) -> Vec<Finding> {
     let mut findings = Vec::new();
     for (topic, (summary, faults)) in topics.into_iter().flatten() {
         if faults.is_empty() {
-            findings.push(Finding { topic, severity: Grade::Ok, what: summary, fix: None });
+            findings.push(Diagnosis { topic, severity: Grade::Ok, what: summary, fix: None });
         }
-        let finding = |(severity, what, fix)| Finding {
+        let finding = |(severity, what, fix)| Diagnosis {
             topic,
             severity,
             what,

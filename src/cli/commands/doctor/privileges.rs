@@ -1,18 +1,22 @@
 //! Examines what a container or sandbox would withhold from the agent.
 
-use crate::render::{Finding, Grade, Topic};
+use crate::render::{Diagnosis, Grade, Topic};
 use lvs_base::io::privilege::{SCRIPT_RUNNER, missing};
 use lvs_dataplane::kernel::io::Restriction;
 use lvs_model::{Problem, Roles, Severity, config::AgentConfig};
 
 /// Returns nothing on an ordinary machine, or for another user than root, whose privileges are not
 /// the agent's.
-pub(super) fn diagnose_privileges(roles: &Roles, config: Option<&AgentConfig>) -> Vec<Finding> {
+pub(super) fn diagnose_privileges(roles: &Roles, config: Option<&AgentConfig>) -> Vec<Diagnosis> {
     if !rustix::process::geteuid().is_root() {
         return Vec::new();
     }
-    let finding =
-        |severity, what, fix| Finding { topic: Topic::Privileges, severity, what, fix: Some(fix) };
+    let finding = |severity, what, fix| Diagnosis {
+        topic: Topic::Privileges,
+        severity,
+        what,
+        fix: Some(fix),
+    };
     let restricted = Restriction::find().into_iter().filter_map(|one| one.problem(roles));
     let restricted = restricted.map(|problem| {
         let is_advice = problem.severity() == Severity::Info;

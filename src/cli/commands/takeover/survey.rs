@@ -18,7 +18,7 @@ use super::{
 use crate::{
     CommandFailure, Exit,
     args::TakeoverArgs,
-    render::{Finding, Grade, KernelDifference, Takeover, Topic},
+    render::{Diagnosis, Grade, KernelDifference, Takeover, Topic},
 };
 use lvs_base::text::{Format, decode};
 use lvs_cluster::members::NodeIdentity;
@@ -60,7 +60,7 @@ pub(super) struct Survey {
     mismatches: Vec<Mismatch>,
     router_differences: Vec<Difference>,
     unshared: Vec<Unshared>,
-    findings: Vec<Finding>,
+    findings: Vec<Diagnosis>,
     pub(super) files: Files,
 }
 

@@ -204,7 +204,7 @@ fn exclude_path_faults(input: &DesiredInput<'_>, service: &Service, decisions: &
     let keeps_all = input.kept_whole.contains(&service.name);
     let any_remain =
         decisions.iter().any(|decision| decision.takes_new() && fault(decision).is_none())
-            || decisions.iter().any(|decision| pool::can_stand_in(input, service, decision));
+            || decisions.iter().any(|decision| pool::can_substitute(input, service, decision));
     for decision in decisions.iter_mut().filter(|decision| decision.presence.weight().is_some()) {
         let Some(reason) = fault(decision) else { continue };
         if keeps_all {

@@ -43,7 +43,7 @@ pub(super) fn spread_load(input: &DesiredInput<'_>, service: &Service, decisions
         return;
     }
     kept.extend(failed_together(service, of_kind(FailureKind::Unhealthy)));
-    let has_better = || decisions.iter().any(|of| pool::can_stand_in(input, service, of));
+    let has_better = || decisions.iter().any(|of| pool::can_substitute(input, service, of));
     if passing == 0 && kept.is_empty() && !has_better() {
         let kinds = [FailureKind::Unhealthy, FailureKind::Unready, FailureKind::Hung];
         kept = kinds.map(of_kind).into_iter().find(|found| !found.is_empty()).unwrap_or_default();

@@ -99,7 +99,7 @@ pub(super) fn keep_floor(
     };
     let mut candidates: Vec<(&mut Decision, Weight)> = decisions
         .iter_mut()
-        .filter(|decision| has_failed(decision) || can_stand_in(input, service, decision))
+        .filter(|decision| has_failed(decision) || can_substitute(input, service, decision))
         .filter(|decision| is_safe(decision))
         .filter_map(|decision| {
             floor_weight(input, service, decision).map(|weight| (decision, weight))
@@ -116,7 +116,7 @@ pub(super) fn keep_floor(
         let is_out = matches!(decision.presence, Presence::Out(_));
         (
             is_out,
-            is_out && !can_stand_in(input, service, decision),
+            is_out && !can_substitute(input, service, decision),
             // Dead servers are all alike.
             kind(decision).map_or(FailureKind::Stopped, |kind| kind.min(FailureKind::Stopped)),
             !in_kernel(&service.servers[&decision.target.server]),
@@ -131,7 +131,7 @@ pub(super) fn keep_floor(
 
 /// Returns true if a server is down or has no verdict, but passes this director's own probe. That
 /// probe may be older than the loss of a role.
-pub(super) fn can_stand_in(
+pub(super) fn can_substitute(
     input: &DesiredInput<'_>,
     service: &Service,
     decision: &Decision,

@@ -6,7 +6,7 @@ use crate::delivery::{
     error::SendError,
     format::Payload,
     redact::Secrets,
-    reply::{Outcome, classify},
+    reply::{Acceptance, classify},
 };
 use hyper::HeaderMap;
 use lvs_base::clock::{BootClock, Clock, unix_ms};
@@ -58,8 +58,8 @@ impl WebhookClient {
             match response.and_then(|response| {
                 classify(self.webhook.format, &url, &response, &secrets, BootClock.unix_now())
             }) {
-                Ok(Outcome::Accepted) => return Ok(()),
-                Ok(Outcome::Redirect(next)) => url = next,
+                Ok(Acceptance::Accepted) => return Ok(()),
+                Ok(Acceptance::Redirect(next)) => url = next,
                 Err(error) => {
                     self.dialer.demote();
                     return Err(error);

@@ -2,7 +2,7 @@
 //!
 //! Every replacement also works under keepalived, so it can be made and tested before a takeover.
 
-use super::{calls::Call, inspect::Finding};
+use super::{calls::Call, inspect::ScriptUse};
 use crate::keepalived::node::Node;
 use std::collections::BTreeSet;
 
@@ -20,7 +20,7 @@ pub(super) enum Purpose {
 }
 
 /// Returns false if the script is unsupported.
-pub(super) fn report(node: Node<'_>, purpose: Purpose, findings: &BTreeSet<Finding>) -> bool {
+pub(super) fn report(node: Node<'_>, purpose: Purpose, findings: &BTreeSet<ScriptUse>) -> bool {
     let acts = findings.iter().any(|it| matches!(it.call, Call::Stop | Call::Control));
     let (mut is_supported, mut reported) = (true, BTreeSet::new());
     for finding in findings {
@@ -69,7 +69,7 @@ pub(super) fn report(node: Node<'_>, purpose: Purpose, findings: &BTreeSet<Findi
     is_supported
 }
 
-fn describe(Finding { place, text, .. }: &Finding) -> String {
+fn describe(ScriptUse { place, text, .. }: &ScriptUse) -> String {
     let mut chars = text.chars();
     let mut quoted: String = chars.by_ref().take(MAX_QUOTED_CHARS).collect();
     quoted.extend(chars.next().map(|_| '…'));

@@ -26,7 +26,7 @@ const MAX_BYTES: usize = 8 << 20;
 pub(super) type Reader<'a> = &'a dyn Fn(&str) -> Option<(PathBuf, Vec<u8>)>;
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) struct Finding {
+pub(super) struct ScriptUse {
     pub call: Call,
     /// The script and the line in it. `None` for the command line itself.
     pub place: Option<(PathBuf, usize)>,
@@ -35,7 +35,7 @@ pub(super) struct Finding {
 }
 
 /// Returns the findings, the gravest first.
-pub(super) fn inspect(line: &str, read: Reader<'_>) -> BTreeSet<Finding> {
+pub(super) fn inspect(line: &str, read: Reader<'_>) -> BTreeSet<ScriptUse> {
     let mut inspector = Inspector {
         read,
         variables: [("PPID".to_owned(), PID.to_owned())].into(),
@@ -68,7 +68,7 @@ struct Inspector<'a> {
     visited: BTreeSet<(PathBuf, Vec<String>)>,
     place: Option<(PathBuf, usize)>,
     text: String,
-    found: BTreeSet<Finding>,
+    found: BTreeSet<ScriptUse>,
     depth: usize,
     spent_bytes: usize,
 }
@@ -183,7 +183,7 @@ impl Inspector<'_> {
     }
 
     fn record(&mut self, call: Call) {
-        self.found.insert(Finding { call, place: self.place.clone(), text: self.text.clone() });
+        self.found.insert(ScriptUse { call, place: self.place.clone(), text: self.text.clone() });
     }
 
     /// Sets a variable, if `word` is an assignment.

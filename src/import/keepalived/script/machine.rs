@@ -1,7 +1,7 @@
 //! The users and programs of the machine on which the scripts would run.
 
 use super::{
-    inspect::{Finding, inspect},
+    inspect::{ScriptUse, inspect},
     is_system_tool,
 };
 use crate::{Files, Options, ledger::Ledger};
@@ -60,7 +60,7 @@ impl<'a> Machine<'a> {
     }
 
     /// Examines a line and its scripts, and notes if one that it names cannot be read.
-    pub(super) fn inspect(self, line: &str, ledger: &Ledger) -> BTreeSet<Finding> {
+    pub(super) fn inspect(self, line: &str, ledger: &Ledger) -> BTreeSet<ScriptUse> {
         inspect(line, &|program| {
             let script = self.script(program);
             if script.is_none() && !self.is_director() && !is_system_tool(program) {

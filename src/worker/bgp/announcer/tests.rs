@@ -11,7 +11,7 @@ const DIRECTORS: usize = 4;
 
 struct Director {
     node: NodeName,
-    duty: Duty,
+    mandate: Mandate,
     is_stopping: bool,
     is_reached: bool,
     evidence: Evidence,
@@ -46,7 +46,7 @@ impl Cluster {
     fn new(mode: GroupMode) -> Self {
         let director = |index: usize| Director {
             node: name(&format!("d{index}")),
-            duty: Duty {
+            mandate: Mandate {
                 group: VipGroup { mode, ..vip("web", 1) },
                 standing: Standing::Eligible,
                 degraded: None,
@@ -71,16 +71,18 @@ impl Cluster {
         match event {
             Event::Fitness(fitness) => {
                 let degraded = Degraded::reported(Fitness(fitness), "a fault");
-                director.duty.degraded = (fitness < 1000).then_some(degraded);
+                director.mandate.degraded = (fitness < 1000).then_some(degraded);
             }
-            Event::Ready(true) => director.duty.standing = Standing::Eligible,
-            Event::Ready(false) => director.duty.standing = Standing::Unready(String::new()),
-            Event::Lease(has) => director.duty.has_lease = director.duty.has_lease.map(|_| has),
-            Event::Quorum(has) => director.duty.has_quorum = has,
+            Event::Ready(true) => director.mandate.standing = Standing::Eligible,
+            Event::Ready(false) => director.mandate.standing = Standing::Unready(String::new()),
+            Event::Lease(has) => {
+                director.mandate.has_lease = director.mandate.has_lease.map(|_| has)
+            }
+            Event::Quorum(has) => director.mandate.has_quorum = has,
             Event::Stopping(is) => director.is_stopping = is,
             Event::Restart => {
                 director.announcer = Announcer::new(director.announcer.route());
-                director.duty.standing = Standing::Starting;
+                director.mandate.standing = Standing::Starting;
             }
             Event::Receive(from, count) => {
                 let received = director.received[from].0.saturating_add(count);
@@ -102,9 +104,9 @@ impl Cluster {
                 Some(Peer { node: &other.node, announcement, fitness: *fitness })
             })
             .collect();
-        let situation = Situation {
+        let situation = AnnouncerInput {
             me: &director.node,
-            duty: &director.duty,
+            mandate: &director.mandate,
             peers: &peers,
             has_session: true,
             is_reached: director.is_reached,
@@ -112,7 +114,8 @@ impl Cluster {
         };
         let mut announcer = director.announcer;
         let own = announcer.step(&situation, self.steps);
-        let state = (Announcement { evidence: director.evidence, ..own }, director.duty.fitness());
+        let state =
+            (Announcement { evidence: director.evidence, ..own }, director.mandate.fitness());
         let director = &mut self.directors[index];
         director.announcer = announcer;
         if director.published.last() != Some(&state) {
@@ -175,7 +178,7 @@ fn directors_that_stop_together_keep_their_routes() {
 fn administrator_can_withdraw_the_last_route() {
     let mut cluster = Cluster::new(GroupMode::Anycast);
     for director in &mut cluster.directors {
-        director.duty.standing = Standing::Excluded("in maintenance".to_owned());
+        director.mandate.standing = Standing::Excluded("in maintenance".to_owned());
     }
     cluster.settle();
     assert_eq!(cluster.routes(), "----");
@@ -222,7 +225,7 @@ fn maintenance_waits_until_another_director_gets_packets() {
     let mut cluster = Cluster::new(GroupMode::Anycast);
     cluster.directors.iter_mut().for_each(|director| director.evidence = Evidence::Exported);
     cluster.settle();
-    cluster.directors[0].duty.standing = Standing::Leaving("in maintenance".to_owned());
+    cluster.directors[0].mandate.standing = Standing::Leaving("in maintenance".to_owned());
     cluster.settle();
     assert_eq!(cluster.routes(), "LAAA");
     cluster.directors[3].evidence = Evidence::Received;
@@ -244,7 +247,7 @@ fn one_standby_stands_in_without_quorum() {
 fn release_policy_withdraws_without_quorum() {
     let mut cluster = Cluster::new(GroupMode::Routed);
     for director in &mut cluster.directors {
-        director.duty.group.on_quorum_loss = OnQuorumLoss::Release;
+        director.mandate.group.on_quorum_loss = OnQuorumLoss::Release;
     }
     cluster.apply(0, Event::Lease(false));
     cluster.apply_to_all(Event::Quorum(false));
@@ -283,7 +286,7 @@ proptest! {
         cluster.apply_to_all(Event::Ready(true));
         cluster.apply_to_all(Event::Stopping(false));
         cluster.settle();
-        let fitness = || cluster.directors.iter().map(|director| director.duty.fitness());
+        let fitness = || cluster.directors.iter().map(|director| director.mandate.fitness());
         let letter = |own| if Some(own) == fitness().max() { 'A' } else { '-' };
         prop_assert_eq!(cluster.routes(), fitness().map(letter).collect::<String>());
     }
@@ -294,8 +297,8 @@ fn director_that_only_excludes_keeps_a_route_until_its_successor_has_one() {
     let mut cluster = Cluster::new(GroupMode::Anycast);
     let director = &mut cluster.directors[0];
     director.received = [(0, false); DIRECTORS];
-    director.duty.group.preference.only = [name("d1")].into();
-    director.duty.standing = Standing::Leaving(String::new());
+    director.mandate.group.preference.only = [name("d1")].into();
+    director.mandate.standing = Standing::Leaving(String::new());
     cluster.step(0);
     assert_eq!(cluster.directors[0].announcer.route(), Route::LastResort);
     cluster.settle();

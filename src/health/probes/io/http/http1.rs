@@ -1,7 +1,7 @@
 //! One HTTP/1 exchange. hyper is not used because it rejects responses that curl accepts.
 
 use super::{
-    Outcome,
+    Exchange,
     client::TRUNCATED,
     framing::Framing,
     head::{Head, HeadError, HeadParser},
@@ -29,7 +29,7 @@ pub(super) async fn exchange(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     version: HttpVersion,
     hop: &Hop<'_>,
-) -> Result<Outcome, ProbeError> {
+) -> Result<Exchange, ProbeError> {
     let (request, mut buffer) = (&*hop.request, Vec::with_capacity(READ_BYTES));
     let requesting = async {
         stream

@@ -35,7 +35,7 @@ impl Standing {
 
 /// The input of this director's decision on one group.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Duty {
+pub struct Mandate {
     /// The group, as of the last configuration that reached the kernel.
     pub group: VipGroup,
     pub standing: Standing,
@@ -45,13 +45,13 @@ pub struct Duty {
     pub has_quorum: bool,
 }
 
-impl Duty {
+impl Mandate {
     pub fn fitness(&self) -> Fitness {
         self.degraded.as_ref().map_or(Fitness::FULL, |degraded| degraded.fitness)
     }
 }
 
-pub type Duties = BTreeMap<VipName, Duty>;
+pub type Mandates = BTreeMap<VipName, Mandate>;
 
 /// The progress of a group's first health checks.
 #[derive(Clone, Copy, Debug)]
@@ -63,13 +63,13 @@ enum Checks {
 }
 
 #[derive(Default)]
-pub struct DutyTracker {
+pub struct MandateTracker {
     /// The last state that the reconciler has worked on.
     programmed: Option<Arc<ClusterState>>,
     checks: BTreeMap<VipName, Checks>,
 }
 
-impl DutyTracker {
+impl MandateTracker {
     /// Returns `None` until the reconciler has run. `ready` and `degraded` are the policy's.
     pub fn step(
         &mut self,
@@ -77,18 +77,18 @@ impl DutyTracker {
         state: &Arc<ClusterState>,
         (ready, degraded): (Option<bool>, Option<&DegradedGroups>),
         now: BootInstant,
-    ) -> Option<Duties> {
+    ) -> Option<Mandates> {
         let (report, me) = (inputs.report, &inputs.config.node);
         // A former director still has routes to withdraw.
         if !state.is_director(me) && self.programmed.is_none() {
-            return Some(Duties::new());
+            return Some(Mandates::new());
         }
         if report.applied_revision >= state.revision || report.error.is_some() {
             self.programmed = Some(state.clone());
         }
         let programmed = self.programmed.clone()?;
         let previous = std::mem::take(&mut self.checks);
-        let mut duties = Duties::new();
+        let mut mandates = Mandates::new();
         for group in programmed.rules.vips.values().filter(|group| group.mode.uses_bgp()) {
             let standing = exclusion(inputs, group).unwrap_or_else(|| {
                 let first = Checks::WaitingUntil(now + CHECKS_TIMEOUT);
@@ -106,16 +106,16 @@ impl DutyTracker {
                     _ => Standing::Starting,
                 }
             });
-            let duty = Duty {
+            let mandate = Mandate {
                 group: group.clone(),
                 standing,
                 degraded: degraded.and_then(|degraded| degraded.get(&group.name)).cloned(),
                 has_lease: inputs.ownership.get(&group.name).map(Holding::is_held),
                 has_quorum: inputs.has_quorum,
             };
-            duties.insert(group.name.clone(), duty);
+            mandates.insert(group.name.clone(), mandate);
         }
-        Some(duties)
+        Some(mandates)
     }
 
     /// The time at which [`Self::step`] must run even if nothing changes.
