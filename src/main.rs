@@ -6,7 +6,7 @@ use lvs_base::{
     io::{
         init, memory,
         privilege::{AGENT, drop_privileges, join_groups, raise_open_file_limit},
-        resolver,
+        resolver, write_behind,
     },
 };
 use lvs_cli::{Args, CliCommand, CommandFailure, Exit, LogArgs};
@@ -19,7 +19,10 @@ use lvs_model::{
 };
 use lvs_vip::guard::{self, GuardOptions, RunnerCommand, SdNotify, ServiceManager, WorkerCommand};
 use lvs_worker::AgentError;
-use std::{ffi::OsString, path::Path, process::ExitCode};
+use std::{ffi::OsString, path::Path, process::ExitCode, time::Duration};
+
+/// The time that a process waits at its end for the disk to take its last records and log lines.
+const FLUSH_TIME: Duration = Duration::from_secs(2);
 
 fn main() -> ExitCode {
     resolver::use_built_in_sources();
@@ -88,8 +91,8 @@ fn start_worker(config: AgentConfig, args: &Args) -> anyhow::Result<()> {
         memory::split_program_mappings();
         memory::drop_program_pages();
     }
-    // One thread: the worker mostly waits, and two would wake each other for every datagram. Disk
-    // I/O has its own threads.
+    write_behind::start().context("cannot start a thread")?;
+    // Each thread has its own runtime. Threads that share one wake each other for every datagram.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let (path, socket) = (args.config_path(), args.socket.clone());
     restrict_check_files(&config, &path);
@@ -137,7 +140,7 @@ fn run_process(
         }
     };
     lvs_cli::log::start(log, &config.log);
-    match process(config) {
+    let code = match process(config) {
         Ok(()) => Exit::Ok.into(),
         Err(error) => {
             if error.downcast_ref().is_some_and(AgentError::is_guard_lost) {
@@ -150,5 +153,7 @@ fn run_process(
                 Some(_) | None => Exit::Failed.into(),
             }
         }
-    }
+    };
+    write_behind::flush(FLUSH_TIME);
+    code
 }

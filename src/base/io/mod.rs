@@ -14,3 +14,4 @@ pub mod root_only;
 pub mod runner_channel;
 #[cfg(any(test, feature = "testing"))]
 pub mod scratch;
+pub mod write_behind;

@@ -2,11 +2,18 @@
 //! or log shipper would stop failovers and changes to IPVS.
 
 use crate::terminal;
-use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use lvs_base::io::write_behind;
+use rustix::{
+    event::{PollFd, PollFlags, Timespec, poll},
+    fs::{FileType, fstat},
+};
 use std::{
     io::{self, Write, stderr},
     os::fd::AsFd,
-    sync::atomic::{AtomicU64, Ordering},
+    sync::{
+        LazyLock,
+        atomic::{AtomicU64, Ordering},
+    },
 };
 
 /// The time that a reader gets to make room, once. It is less than a lease's renewal interval.
@@ -18,6 +25,7 @@ const SURE_ROOM: usize = 4096;
 static DROPPED: AtomicU64 = AtomicU64::new(0);
 
 /// Escapes control characters in fields. Each write is one event.
+#[derive(Clone, Copy)]
 pub(super) struct Stderr {
     pub(super) colours: bool,
     pub(super) is_json: bool,
@@ -52,9 +60,26 @@ impl Stderr {
     }
 }
 
+/// A file is always reported as ready for writing, also while its disk is stalled.
+fn is_regular_file() -> bool {
+    static IS_FILE: LazyLock<bool> = LazyLock::new(|| {
+        fstat(stderr()).is_ok_and(|found| FileType::from_raw_mode(found.st_mode).is_file())
+    });
+    *IS_FILE
+}
+
 impl Write for Stderr {
     fn write(&mut self, event: &[u8]) -> io::Result<usize> {
-        self.write_to(&mut stderr().lock(), &DROPPED, event).map(|()| event.len())
+        if !is_regular_file() {
+            return self.write_to(&mut stderr().lock(), &DROPPED, event).map(|()| event.len());
+        }
+        let (writer, line) = (*self, event.to_vec());
+        if !write_behind::submit(move || {
+            drop(writer.write_to(&mut stderr().lock(), &DROPPED, &line))
+        }) {
+            DROPPED.fetch_add(1, Ordering::Relaxed);
+        }
+        Ok(event.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {

@@ -1,5 +1,5 @@
-//! Stores a node's event record in two files, one JSON event per line. A restart loses no events; a
-//! power cut loses only the latest.
+//! Stores a node's event record in two files, one JSON event per line. They are written in the
+//! background, so a crash or a power cut loses only the latest.
 
 use crate::{
     AlarmLedger, AlarmReport, EventQuery, SeenAlarms,
@@ -8,7 +8,7 @@ use crate::{
 use lvs_base::{
     clock::{BootClock, Clock},
     errors::with_sources,
-    io::durable,
+    io::{durable, write_behind},
     repeats::LogThrottles,
 };
 use lvs_model::{Event, EventKind};
@@ -19,6 +19,7 @@ use std::{
     os::unix::fs::OpenOptionsExt,
     path::{Path, PathBuf},
     sync::{Arc, Mutex, MutexGuard},
+    time::Duration,
 };
 use tokio::sync::watch;
 
@@ -29,6 +30,9 @@ const OLDER: &str = "events.old.jsonl";
 /// A larger file cannot be ours, and is not read.
 const MAX_BYTES: u64 = 2 * HALF_BYTES as u64;
 
+/// The time that queued events get to reach the files before those are read or deleted.
+const FLUSH_TIME: Duration = Duration::from_secs(2);
+
 /// A shared handle to this node's event record.
 #[derive(Clone)]
 pub struct EventLog(Arc<Inner>);
@@ -38,6 +42,8 @@ struct Inner {
     /// The first line of each file, which names the cluster.
     header: String,
     state: Mutex<State>,
+    /// Locked only by the thread that writes.
+    output: Mutex<Output>,
     /// Number of events added since startup.
     count: watch::Sender<u64>,
 }
@@ -45,11 +51,15 @@ struct Inner {
 #[derive(Default)]
 struct State {
     record: Record,
+    counts: EventCounts,
+    alarms: AlarmReport,
+}
+
+#[derive(Default)]
+struct Output {
     /// The newer half, open for writing.
     file: Option<File>,
     failing: LogThrottles<()>,
-    counts: EventCounts,
-    alarms: AlarmReport,
 }
 
 /// The number of events recorded since the log was opened.
@@ -65,12 +75,14 @@ impl EventLog {
     /// never stop a node from starting.
     pub fn open(data_dir: &Path, cluster_id: &str) -> Self {
         let header = format!("{{\"cluster\":\"{cluster_id}\"}}\n");
+        write_behind::flush(FLUSH_TIME);
         let [older, newer] = [OLDER, NEWER].map(|name| read(&data_dir.join(name), &header));
         let state = State { record: Record::from_halves(older, newer), ..State::default() };
         Self(Arc::new(Inner {
             data_dir: data_dir.to_owned(),
             header,
             state: Mutex::new(state),
+            output: Mutex::default(),
             count: watch::channel(0).0,
         }))
     }
@@ -78,26 +90,17 @@ impl EventLog {
     /// Records an event unless it is a duplicate.
     pub fn add(&self, event: Event) {
         let mut state = self.state();
-        let State { record, file, failing, counts, .. } = &mut *state;
+        let State { record, counts, .. } = &mut *state;
         let (kind, subject) = (event.kind, event.subject.clone());
         let Some(operation) = record.add(event) else { return };
         *counts.by_kind.entry(kind).or_default() += 1;
         if kind == EventKind::VipTaken {
             *counts.takeovers.entry(subject).or_default() += 1;
         }
-        if let Err(error) = self.write(file, &operation) {
-            // Reopen the file for the next event.
-            *file = None;
-            if let Some(times) = failing.due(&(), &error.to_string(), BootClock.now()) {
-                let path = self.0.data_dir.join(NEWER);
-                tracing::warn!(
-                    error = %with_sources(&error),
-                    path = %path.display(),
-                    times,
-                    "cannot write events to disk; they are kept only until the next restart"
-                );
-            }
-        }
+        // Queued under the lock, so that the files keep the order of the record. An event that does
+        // not fit into the queue is kept only in memory.
+        let log = self.clone();
+        write_behind::submit(move || log.save(&operation));
         drop(state);
         self.0.count.send_modify(|count| *count += 1);
     }
@@ -132,6 +135,24 @@ impl EventLog {
 
     fn state(&self) -> MutexGuard<'_, State> {
         self.0.state.lock().expect("no holder of this lock panics")
+    }
+
+    fn save(&self, operation: &RecordWrite) {
+        let mut output = self.0.output.lock().expect("no holder of this lock panics");
+        let Output { file, failing } = &mut *output;
+        if let Err(error) = self.write(file, operation) {
+            // Reopen the file for the next event.
+            *file = None;
+            if let Some(times) = failing.due(&(), &error.to_string(), BootClock.now()) {
+                let path = self.0.data_dir.join(NEWER);
+                tracing::warn!(
+                    error = %with_sources(&error),
+                    path = %path.display(),
+                    times,
+                    "cannot write events to disk; they are kept only until the next restart"
+                );
+            }
+        }
     }
 
     fn write(&self, file: &mut Option<File>, operation: &RecordWrite) -> io::Result<()> {
@@ -193,6 +214,7 @@ fn read(path: &Path, header: &str) -> Vec<Event> {
 /// # Errors
 /// A file cannot be removed.
 pub fn delete_event_log(data_dir: &Path) -> Result<(), durable::FileIoError> {
+    write_behind::flush(FLUSH_TIME);
     [NEWER, OLDER].into_iter().try_for_each(|name| durable::remove(&data_dir.join(name)))
 }
 

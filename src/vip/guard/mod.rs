@@ -122,8 +122,9 @@ async fn guard(options: GuardOptions) -> Result<(), GuardError> {
         may_have_fence: vip_file::exists(&options.data_dir),
     });
     let mut executor = Executor::start(socket, leftovers)?;
-    // The file writer thread and the worker must not be real-time.
+    // The threads that write files and the worker must not be real-time.
     privilege::stop_inheriting_priority();
+    lvs_base::io::write_behind::start().map_err(GuardError::Runtime)?;
     let vip_file = VipFile::open(&options.data_dir, recorded).map_err(GuardError::Runtime)?;
     executor.listen().await?;
     let event_loop = EventLoop::new(options, executor, vip_file).map_err(GuardError::Runtime)?;

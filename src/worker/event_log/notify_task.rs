@@ -6,7 +6,7 @@ use futures_util::FutureExt;
 use lvs_base::{
     clock::{BootClock, Clock, unix_ms},
     errors::with_sources,
-    io::durable,
+    io::write_behind,
     tasks::{Tasks, blocking, send_if_changed},
 };
 use lvs_cluster::{gossip::ClusterView, raft::RaftNode};
@@ -355,24 +355,20 @@ impl Notifications {
     }
 
     fn load<T: DeserializeOwned + Default>(&self, file: &str) -> T {
-        let read = durable::read(&self.config.data_dir.join(file), MAX_FILE_BYTES).unwrap_or_else(
-            |error| {
+        let read = write_behind::read(&self.config.data_dir.join(file), MAX_FILE_BYTES)
+            .unwrap_or_else(|error| {
                 tracing::warn!(error = %with_sources(&error), "cannot read the notification state");
                 None
-            },
-        );
+            });
         read.and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default()
     }
 
-    /// An empty map needs no file.
+    /// An empty map needs no file. A stalled disk does not hold notifications back.
     async fn save<V: Serialize>(&self, file: &str, content: &BTreeMap<String, V>) {
         let path = self.config.data_dir.join(file);
         let json = (!content.is_empty())
             .then(|| serde_json::to_vec(content).expect("strings and numbers always serialise"));
-        let saved = blocking(move || {
-            json.map_or_else(|| durable::remove(&path), |json| durable::write(&path, &json))
-        })
-        .await;
+        let saved = blocking(move || write_behind::replace(&path, json)).await;
         if let Err(error) = saved {
             tracing::warn!(error = %with_sources(&error), "cannot save the notification state");
         }

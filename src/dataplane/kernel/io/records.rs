@@ -3,7 +3,7 @@
 
 use lvs_base::{
     errors::with_sources,
-    io::durable::{self, FileIoError},
+    io::{durable::FileIoError, write_behind},
 };
 use std::{
     collections::BTreeMap,
@@ -21,14 +21,17 @@ pub(super) struct Records(Arc<Mutex<Unsaved>>);
 impl Records {
     pub fn read(&self, path: &Path, limit: u64) -> Result<Option<Vec<u8>>, FileIoError> {
         let unsaved = self.unsaved().get(path).cloned();
-        unsaved.map_or_else(|| durable::read(path, limit), Ok)
+        unsaved.map_or_else(|| write_behind::read(path, limit), Ok)
     }
 
     /// Replaces or removes a record. Returns true if the change is on disk.
     pub fn set(&self, path: &Path, content: Option<Vec<u8>>) -> bool {
-        let Err(error) = store(path, content.as_deref()) else {
-            self.unsaved().remove(path);
-            return true;
+        let error = match write_behind::replace(path, content.clone()) {
+            Ok(is_on_disk) => {
+                self.unsaved().remove(path);
+                return is_on_disk;
+            }
+            Err(error) => error,
         };
         if self.unsaved().insert(path.to_owned(), content).is_none() {
             tracing::warn!(
@@ -42,14 +45,11 @@ impl Records {
 
     /// Tries again to save what is only in memory.
     pub fn retry(&self) {
-        self.unsaved().retain(|path, content| store(path, content.as_deref()).is_err());
+        self.unsaved()
+            .retain(|path, content| write_behind::replace(path, content.clone()).is_err());
     }
 
     fn unsaved(&self) -> MutexGuard<'_, Unsaved> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
-}
-
-fn store(path: &Path, content: Option<&[u8]>) -> Result<(), FileIoError> {
-    content.map_or_else(|| durable::remove(path), |content| durable::write(path, content))
 }

@@ -2,7 +2,7 @@
 //! kernel state later.
 
 use crate::{kernel::DataPlaneError, reconcile::claims::Claims};
-use lvs_base::io::durable;
+use lvs_base::io::write_behind;
 use serde::{Deserialize, Serialize};
 use std::{
     collections::BTreeSet,
@@ -41,7 +41,7 @@ impl Owned {
     /// any VIP that was removed from the configuration while the agent was down.
     pub fn open(data_dir: &Path) -> Result<Self, DataPlaneError> {
         let path = data_dir.join(RECORD);
-        let (claims, lo_vips) = match durable::read(&path, RECORD_BYTES)? {
+        let (claims, lo_vips) = match write_behind::read(&path, RECORD_BYTES)? {
             None => Default::default(),
             Some(content) => parse(&path, &content).map(|read| (read.claims, read.lo_vips))?,
         };
@@ -52,7 +52,8 @@ impl Owned {
         &self.claims
     }
 
-    /// Durably replaces the record, unless it is unchanged. On error the old record stays.
+    /// Replaces the record, unless it is unchanged. On error the old record stays. A stalled disk
+    /// gets it later.
     pub fn set(&mut self, claims: Claims) -> Result<(), DataPlaneError> {
         if claims == self.claims { Ok(()) } else { self.write(claims, self.lo_vips.clone()) }
     }
@@ -69,7 +70,7 @@ impl Owned {
     fn write(&mut self, claims: Claims, lo_vips: BTreeSet<IpAddr>) -> Result<(), DataPlaneError> {
         let content = Content { version: VERSION, claims, lo_vips };
         let text = serde_json::to_vec(&content).expect("addresses and numbers are JSON");
-        durable::write(&self.path, &text)?;
+        write_behind::replace(&self.path, Some(text))?;
         (self.claims, self.lo_vips) = (content.claims, content.lo_vips);
         Ok(())
     }

@@ -14,7 +14,7 @@ use crate::kernel::{
     },
     own_address::is_link_local,
 };
-use lvs_base::{errors::with_sources, io::durable};
+use lvs_base::{errors::with_sources, io::write_behind};
 use std::{
     collections::BTreeMap,
     fs,
@@ -40,7 +40,7 @@ impl ReplyFilters {
     /// Reads the record. Without one, an installed table counts as unknown and is rewritten.
     pub fn open(data_dir: &Path) -> Self {
         let record = data_dir.join(RECORD);
-        let content = durable::read(&record, RECORD_BYTES).ok().flatten().unwrap_or_default();
+        let content = write_behind::read(&record, RECORD_BYTES).ok().flatten().unwrap_or_default();
         let filters: Vec<(Family, Arc<ReplyFilter>)> =
             serde_json::from_slice(&content).unwrap_or_default();
         let written = filters
@@ -108,18 +108,13 @@ impl ReplyFilters {
         Ok(())
     }
 
-    /// A full disk must not break the return path.
+    /// A full or stalled disk must not break the return path.
     fn save(&self) {
         let filters: Vec<(&Family, &Arc<ReplyFilter>)> =
             self.written.iter().map(|(family, (_, filter))| (family, filter)).collect();
-        let saved = match filters.is_empty() {
-            true => durable::remove(&self.record),
-            false => durable::write(
-                &self.record,
-                &serde_json::to_vec(&filters).expect("all keys of maps are strings"),
-            ),
-        };
-        if let Err(error) = saved {
+        let content = (!filters.is_empty())
+            .then(|| serde_json::to_vec(&filters).expect("all keys of maps are strings"));
+        if let Err(error) = write_behind::replace(&self.record, content) {
             warn!(error = with_sources(&error), "cannot record the reply filter");
         }
     }
