@@ -21,11 +21,13 @@ use crate::{
         requests::{self, PendingEntry, WorkerRequest},
         running::{Ended, Running},
         start_retry::{Next, NotStarted, Reread, StartRetry},
+        threads::Threads,
     },
 };
 use lvs_base::{
     build_info,
     errors::with_sources,
+    io::task_thread::TaskThread,
     tasks::{TaskFault, Tasks},
 };
 use lvs_cluster::{
@@ -64,6 +66,8 @@ pub enum AgentError {
     Api(#[from] lvs_api::BindError),
     #[error("cannot install signal handlers")]
     Signals(#[source] std::io::Error),
+    #[error("cannot start a thread")]
+    Thread(#[source] std::io::Error),
     /// A process-wide task ended.
     #[error(transparent)]
     Task(#[from] TaskFault),
@@ -89,8 +93,6 @@ impl AgentError {
 }
 
 /// Runs the worker until the guard or a signal stops it. `reread` reloads agent.toml.
-///
-/// All tasks share one thread: with two, the threads woke each other for every datagram.
 pub async fn run(config: AgentConfig, reread: Reread) -> Result<(), AgentError> {
     let guard_version = guard_version()?;
     // Bind first: once the guard receives a message from this worker, it reports the node as ready.
@@ -99,10 +101,9 @@ pub async fn run(config: AgentConfig, reread: Reread) -> Result<(), AgentError> 
     if let Some(Err(error)) = config.socket_group.as_ref().map(|name| listener.admit_group(name)) {
         tracing::error!(%error, "`socket_group` has no effect, so only root can use the socket");
     }
-    let tasks = Tasks::default();
-    let guard = GuardChannel::from_inherited(&tasks)?;
+    let (tasks, threads) = (Tasks::default(), Threads::start().map_err(AgentError::Thread)?);
+    let (guard, scripts) = connect(&config, &tasks, &threads)?;
     let stop = guard.stop.clone();
-    let scripts = ScriptRunner::from_inherited(&config, &tasks, &stop)?;
     stop_on_signals(&tasks, stop.clone())?;
     reload_on_signals(&tasks, guard.reload.clone(), stop.clone())?;
     let config = Arc::new(config);
@@ -125,6 +126,8 @@ pub async fn run(config: AgentConfig, reread: Reread) -> Result<(), AgentError> 
     if let Some(http) = config.http.clone() {
         let (node, source) = (config.node.clone(), agent.clone());
         let serve = lvs_monitor::serve(http, node, source.clone(), report_http, stop.clone());
+        let thread = Threads::start_http().map_err(AgentError::Thread)?;
+        let _entered = thread.enter();
         tasks.spawn("http", &stop, async move {
             source.start_counting().await;
             serve.await;
@@ -145,6 +148,7 @@ pub async fn run(config: AgentConfig, reread: Reread) -> Result<(), AgentError> 
         build,
         guard,
         scripts,
+        threads,
         remote,
         withdrawn,
         requests: requests_rx,
@@ -166,12 +170,27 @@ pub async fn run(config: AgentConfig, reread: Reread) -> Result<(), AgentError> 
     ended
 }
 
+/// Serves the channels to the guard and to the script runner on the deciding thread.
+fn connect(
+    config: &AgentConfig,
+    tasks: &Tasks,
+    threads: &Threads,
+) -> Result<(GuardChannel, ScriptRunner), AgentError> {
+    let watching = threads.clone().watch(TaskThread::current());
+    let _entered = threads.decisions.enter();
+    let guard = GuardChannel::from_inherited(tasks)?;
+    let scripts = ScriptRunner::from_inherited(config, tasks, &guard.stop)?;
+    tasks.spawn("thread watch", &guard.stop, watching);
+    Ok((guard, scripts))
+}
+
 /// The resources of one worker process.
 struct Worker {
     config: Arc<AgentConfig>,
     build: BuildInfo,
     guard: GuardChannel,
     scripts: ScriptRunner,
+    threads: Threads,
     remote: RemoteApi,
     /// True while an administrator has withdrawn this node. Reset by a guard restart or by `leave`.
     withdrawn: watch::Sender<bool>,
@@ -263,6 +282,7 @@ impl Worker {
                 identity_and_build,
                 &mut self.guard,
                 &self.scripts,
+                &self.threads,
                 &self.remote,
                 &self.withdrawn,
             )

@@ -14,4 +14,5 @@ pub mod root_only;
 pub mod runner_channel;
 #[cfg(any(test, feature = "testing"))]
 pub mod scratch;
+pub mod task_thread;
 pub mod write_behind;

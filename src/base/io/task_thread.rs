@@ -1,12 +1,6 @@
 //! A named thread with a runtime of its own, whose tasks no other thread can delay.
 
-use std::{
-    future::pending,
-    io,
-    panic::resume_unwind,
-    thread,
-    time::Duration,
-};
+use std::{future::pending, io, panic::resume_unwind, thread, time::Duration};
 use tokio::{
     runtime::{Builder, EnterGuard, Handle},
     time::{sleep, timeout},
@@ -48,7 +42,10 @@ impl TaskThread {
     }
 
     /// Runs `work` on this thread, and waits for it. Propagates panics.
-    pub async fn run<T: Send + 'static>(&self, work: impl Future<Output = T> + Send + 'static) -> T {
+    pub async fn run<T: Send + 'static>(
+        &self,
+        work: impl Future<Output = T> + Send + 'static,
+    ) -> T {
         self.0.spawn(work).await.unwrap_or_else(|panicked| resume_unwind(panicked.into_panic()))
     }
 
@@ -79,6 +76,9 @@ mod tests {
         thread.stuck().await;
         assert_eq!(began.elapsed(), PING * MISSED_PINGS);
         drop(release);
-        assert_eq!(thread.run(async { thread::current().name().map(str::to_owned) }).await.unwrap(), "blocked");
+        assert_eq!(
+            thread.run(async { thread::current().name().map(str::to_owned) }).await.unwrap(),
+            "blocked"
+        );
     }
 }

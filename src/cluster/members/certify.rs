@@ -212,7 +212,7 @@ impl Certifier {
         }
         let key = authority::requested_key(csr)
             .map_err(|error| CertifyRefusal::Request(error.to_string()))?;
-        let authority = self.issuing_authority()?;
+        let authority = self.issuing_authority().await?;
         let mut published = self.raft.published();
         let is_known = timeout(
             ADMISSION_TIMEOUT,
@@ -244,7 +244,7 @@ impl Certifier {
         Ok(vec![certificate.der, authority.certificate().to_vec()])
     }
 
-    fn issuing_authority(&self) -> Result<Authority, CertifyRefusal> {
+    async fn issuing_authority(&self) -> Result<Authority, CertifyRefusal> {
         let state = self.raft.published().borrow().state.clone();
         let authorities = &state.security.authorities;
         let uses_external_ca = !state.cluster_id.is_empty() && authorities.issuing.is_none();
@@ -252,14 +252,20 @@ impl Certifier {
             return Err(CertifyRefusal::NotOurs);
         }
         let certificate = authorities.issuing.and_then(|issuing| authorities.trusted.get(&issuing));
-        match certificate.map(|certificate| files::authority(&self.data_dir, certificate)) {
-            Some(Ok(Some(authority))) => Ok(authority),
-            Some(Err(error)) => {
-                tracing::error!(%error, "the CA key cannot be used");
-                Err(self.no_key_refusal(&state))
-            }
-            Some(Ok(None)) | None => Err(self.no_key_refusal(&state)),
-        }
+        let Some(certificate) = certificate else { return Err(self.no_key_refusal(&state)) };
+        let loaded = self.load_authority(certificate).await;
+        let usable =
+            loaded.inspect_err(|error| tracing::error!(%error, "the CA key cannot be used"));
+        usable.ok().flatten().ok_or_else(|| self.no_key_refusal(&state))
+    }
+
+    /// Requests are served on Raft's thread, which must not wait for the disk.
+    async fn load_authority(
+        &self,
+        certificate: &[u8],
+    ) -> Result<Option<Authority>, files::FileError> {
+        let (data_dir, certificate) = (self.data_dir.clone(), certificate.to_vec());
+        lvs_base::tasks::blocking(move || files::authority(&data_dir, &certificate)).await
     }
 
     fn no_key_refusal(&self, state: &ClusterState) -> CertifyRefusal {
@@ -269,7 +275,7 @@ impl Certifier {
     }
 
     /// A CA's private key, for another director.
-    pub(super) fn authority_key(
+    pub(super) async fn authority_key(
         &self,
         fingerprint: &Fingerprint,
     ) -> Result<Zeroizing<Vec<u8>>, String> {
@@ -280,7 +286,7 @@ impl Certifier {
             .trusted
             .get(fingerprint)
             .ok_or_else(|| format!("CA {fingerprint} is not trusted"))?;
-        match files::authority(&self.data_dir, certificate) {
+        match self.load_authority(certificate).await {
             Ok(Some(authority)) => Ok(authority.pkcs8()),
             Ok(None) => Err(format!("this node does not have the key of CA {fingerprint}")),
             Err(error) => Err(error.to_string()),

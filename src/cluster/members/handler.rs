@@ -112,7 +112,7 @@ impl MemberHandler {
             Method::AuthorityKey => {
                 let key_request: FetchAuthorityKey = request.decode()?;
                 Ok(RpcResponse::from_result::<FetchAuthorityKey>(
-                    self.export_authority_key(&status, &key_request),
+                    self.export_authority_key(&status, &key_request).await,
                 ))
             }
             Method::Locate => Ok(RpcResponse::encode::<Locate>(&handle_locate(
@@ -140,7 +140,7 @@ impl MemberHandler {
         }
     }
 
-    fn export_authority_key(
+    async fn export_authority_key(
         &self,
         status: &PeerStatus,
         FetchAuthorityKey(authority): &FetchAuthorityKey,
@@ -148,7 +148,7 @@ impl MemberHandler {
         let PeerStatus::Member { record, director: true } = status else {
             return Err("only directors may fetch the CA key".to_owned());
         };
-        let key = self.certifier.authority_key(authority)?;
+        let key = self.certifier.authority_key(authority).await?;
         tracing::info!(node = %record.name, %authority, "sent the CA key to a director");
         Ok(key)
     }

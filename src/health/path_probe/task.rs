@@ -365,9 +365,10 @@ impl Exchange {
         };
         let netlink = self.netlink.insert(netlink);
         if self.links_read_at.is_none_or(|read| read.elapsed() >= ADDRESS_CACHE_TTL) {
-            self.links = LocalLinks::new(
+            let links = LocalLinks::new(
                 netlink.list().await.map_err(system)?.into_iter().filter(is_own).collect(),
             );
+            self.links = lvs_base::tasks::blocking(|| links.with_interfaces()).await;
             self.links_read_at = Some(Instant::now());
         }
         let PathProbe { server, forward, .. } = *probe;

@@ -178,8 +178,11 @@ pub async fn rotate_authority(member: &Member, config: &AgentConfig) -> Result<(
         drop(lock);
         return finish_replacement(member).await;
     }
-    let added = rotation_task::new_authority(&member.state().cluster_id, &config.data_dir)
-        .map_err(|error| AdminError::Internal(with_sources(&error)))?;
+    let (cluster_id, data_dir) = (member.state().cluster_id.clone(), config.data_dir.clone());
+    let added =
+        lvs_base::tasks::blocking(move || rotation_task::new_authority(&cluster_id, &data_dir))
+            .await
+            .map_err(|error| AdminError::Internal(with_sources(&error)))?;
     change(member, added).await
 }
 

@@ -23,7 +23,8 @@ use crate::{
 };
 use lvs_base::{
     clock::{BootClock, Clock},
-    tasks::send_if_changed,
+    io::write_behind,
+    tasks::{blocking, send_if_changed},
 };
 use lvs_cluster::{gossip::ClusterView, raft::RaftView};
 use lvs_dataplane::{
@@ -297,20 +298,23 @@ impl DirectorTask {
         tracing::info!(master_of = ?groups, "taking over from keepalived");
         self.guard.adopt(groups)?;
         self.is_beside_keepalived = false;
-        if let Err(error) = TakeoverStage::remove(&self.config.data_dir) {
-            tracing::error!(%error, "cannot delete the file `takeover` in the data directory");
-        }
+        let config = self.config.clone();
+        write_behind::submit(move || {
+            if let Err(error) = TakeoverStage::remove(&config.data_dir) {
+                tracing::error!(%error, "cannot delete the file `takeover` in the data directory");
+            }
+        });
         Ok(())
     }
 
-    /// Updates all outputs. The reconciler comes first, since it affects traffic.
+    /// Updates all outputs.
     async fn update(&mut self) -> Result<(), GuardGone> {
         let mut current = self.inputs.snapshot();
         current.is_loaded &= !self.is_beside_keepalived;
         let reports = current.view.observer_reports();
         self.refresh_cache(&current, &reports).await;
         let decisions = self.decide(&current, &reports);
-        self.update_reconciler(&current, &reports, &decisions).await;
+        let for_reconciler = self.reconcile_inputs(&current, &reports, &decisions).await;
         if !Arc::ptr_eq(&current.state, &self.groups.state) {
             self.groups.refresh(current.state.clone(), &self.config, &current.host);
         }
@@ -318,7 +322,6 @@ impl DirectorTask {
         send_if_changed(&self.outputs.vip_report, Some(report));
         // An incomplete configuration would make the guard release its VIPs.
         if current.is_loaded {
-            // Sent before the reconciler runs, since a VIP must be removed before its services.
             let (groups, tracks) = (&self.groups.specs, &self.config.tracks);
             self.guard.send_groups(groups, tracks, &current.tracks, &current.ownership)?;
             let degraded = decisions.degraded.as_ref();
@@ -330,6 +333,8 @@ impl DirectorTask {
             );
             send_if_changed(&self.outputs.yielding, decisions.yielding.clone());
         }
+        // After the guard, since a VIP must be removed before its services.
+        send_if_changed(&self.outputs.reconcile, for_reconciler);
         Ok(())
     }
 
@@ -377,12 +382,12 @@ impl DirectorTask {
         decisions
     }
 
-    async fn update_reconciler(
+    async fn reconcile_inputs(
         &mut self,
         current: &Snapshot,
         reports: &ObserverReports<'_>,
         decisions: &Decisions,
-    ) {
+    ) -> ReconcileInputs {
         let (state, config) = (&current.state, &self.config);
         if !decisions.use_local_verdicts {
             self.cache.local_verdicts = None;
@@ -393,7 +398,7 @@ impl DirectorTask {
             self.cache.local_verdicts = Some(Arc::new(verdicts));
         }
         let roles = current.roles(config);
-        let inputs = ReconcileInputs {
+        ReconcileInputs {
             loaded: current.is_loaded,
             address: config.address.ip(),
             state: state.clone(),
@@ -411,8 +416,7 @@ impl DirectorTask {
             virtual_mac_parents: interfaces::virtual_mac_parents(state, config, &current.host),
             directors: projections::director_links(&roles, state, &current.view),
             roles,
-        };
-        send_if_changed(&self.outputs.reconcile, inputs);
+        }
     }
 
     fn vip_report(&self, current: &Snapshot, decisions: &Decisions) -> VipReport {
@@ -444,7 +448,8 @@ impl DirectorTask {
 /// Waits until `lvs-agent takeover` has stopped keepalived. Cancel-safe.
 async fn adopted_groups(config: &AgentConfig) -> BTreeSet<VipName> {
     loop {
-        match TakeoverStage::read(&config.data_dir) {
+        let data_dir = config.data_dir.clone();
+        match blocking(move || TakeoverStage::read(&data_dir)).await {
             Some(TakeoverStage::Wait) => sleep(TAKEOVER_POLL).await,
             Some(TakeoverStage::Adopt(groups)) => return groups,
             None => return BTreeSet::new(),

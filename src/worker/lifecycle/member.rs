@@ -9,6 +9,7 @@ use super::{
     remote_task::{self, RemoteApi},
     running::Running,
     start::Parts,
+    threads::Threads,
 };
 use crate::{
     director::interfaces::interface_problems,
@@ -386,6 +387,7 @@ impl Member {
         (identity, build): (NodeIdentity, BuildInfo),
         guard: &mut GuardChannel,
         scripts: &ScriptRunner,
+        threads: &Threads,
         remote: &RemoteApi,
         withdrawn: &watch::Sender<bool>,
     ) -> Result<(Arc<Self>, Running), MemberError> {
@@ -405,7 +407,9 @@ impl Member {
         )?;
         let credentials = renewal_task::load(&config).map_err(MemberError::Credentials)?;
         refuse_clone(&config, &credentials).await?;
-        let data_plane = Linux::open(&config.data_dir)?;
+        // Its sockets must belong to the thread that uses them.
+        let data_dir = config.data_dir.clone();
+        let data_plane = threads.kernel.run(async move { Linux::open(&data_dir) }).await?;
         let owned = Owned::open(&config.data_dir)?;
         let unix_ms = unix_ms(BootClock.unix_now());
         let generation = files::next_session(&config.data_dir, "gossip", unix_ms)?;
@@ -425,9 +429,9 @@ impl Member {
         // This is the last fallible step, because it would have to be undone. Raft outlives the
         // tasks that use it, so it has its own token.
         let membership_observer = Arc::new(GuardMembership(guard.handle.clone()));
-        let cluster =
-            ClusterMember::start(settings, membership_observer, live, CancellationToken::new())
-                .await?;
+        let starting =
+            ClusterMember::start(settings, membership_observer, live, CancellationToken::new());
+        let cluster = threads.decisions.run(starting).await?;
         let raft = cluster.raft().clone();
         let info = NodeInfo {
             roles: config.roles.clone(),
@@ -478,6 +482,7 @@ impl Member {
             guard: guard.handle.clone(),
             scripts: scripts.clone(),
             withdrawn: withdrawn.clone(),
+            threads: threads.clone(),
             tasks: Tasks::default(),
             shutdown,
         };

@@ -14,4 +14,5 @@ pub mod requests;
 pub mod running;
 pub mod start;
 pub mod start_retry;
+pub mod threads;
 pub mod withdraw_task;

@@ -3,6 +3,7 @@
 use super::{
     channels::Channels,
     running::{ReconcileTask, Running},
+    threads::Threads,
 };
 use crate::{
     bgp::{self, BgpInputs},
@@ -30,6 +31,7 @@ use crate::{
 };
 use lvs_base::{
     clock::{BootClock, Clock},
+    io::task_thread::TaskThread,
     tasks::{TaskOutput, Tasks},
 };
 use lvs_cluster::{
@@ -76,6 +78,7 @@ pub struct Parts {
     pub guard: GuardHandle,
     pub scripts: ScriptRunner,
     pub withdrawn: watch::Sender<bool>,
+    pub threads: Threads,
     pub tasks: Tasks,
     pub shutdown: CancellationToken,
 }
@@ -94,7 +97,7 @@ impl Parts {
         self.start_bgp(&channels);
         self.start_membership(&channels);
         let (raft, view) = (self.cluster.raft(), &channels.view.1);
-        self.run("verdicts", |stop| {
+        self.run_on(&self.threads.decisions, "verdicts", |stop| {
             verdict_task::run(raft.clone(), view.clone(), observers.clone(), stop)
         });
         // The task sends one log and ends.
@@ -105,8 +108,8 @@ impl Parts {
             replica: channels.replica.0.clone(),
             replace,
         };
-        self.run("replica", |stop| replica.run(stop));
-        self.run("discarded changes", |stop| {
+        self.run_on(&self.threads.decisions, "replica", |stop| replica.run(stop));
+        self.run_on(&self.threads.files, "discarded changes", |stop| {
             let data_dir = self.config.data_dir.clone();
             discarded_task::run(data_dir, raft.state(), channels.conditions.clone(), stop)
         });
@@ -122,6 +125,7 @@ impl Parts {
             owned,
             guard,
             withdrawn,
+            threads,
             tasks,
             shutdown,
             ..
@@ -132,7 +136,10 @@ impl Parts {
         let reconcile =
             reconcile::run(data_plane, owned, inputs, report.clone(), BootClock, stop.clone());
         // A withdrawn node does not program the kernel.
-        let running = (!*withdrawn.borrow()).then(|| tasks.spawn("reconcile", &stop, reconcile));
+        let running = (!*withdrawn.borrow()).then(|| {
+            let _entered = threads.kernel.enter();
+            tasks.spawn("reconcile", &stop, reconcile)
+        });
         let (view, kernel, ending) =
             (channels.view.1, ReconcileTask { running, stop, report }, channels.ending);
         Running {
@@ -156,13 +163,23 @@ impl Parts {
         }
     }
 
-    /// Spawns one task, passing it a cancellation token.
+    /// Spawns one task on the main thread, passing it a cancellation token.
     fn run<O: TaskOutput, F: Future<Output = O> + Send + 'static>(
         &self,
         name: &'static str,
         task: impl FnOnce(CancellationToken) -> F,
     ) {
         self.tasks.spawn(name, &self.shutdown, task(self.shutdown.child_token()));
+    }
+
+    fn run_on<O: TaskOutput, F: Future<Output = O> + Send + 'static>(
+        &self,
+        thread: &TaskThread,
+        name: &'static str,
+        task: impl FnOnce(CancellationToken) -> F,
+    ) {
+        let _entered = thread.enter();
+        self.run(name, task);
     }
 
     /// Starts event recording, notifications and VIP hooks.
@@ -284,9 +301,13 @@ impl Parts {
             target_indexes: channels.target_indexes.1.clone(),
         };
         let view = channels.view.0.clone();
-        self.run("gossip", |stop| gossip::run(settings, inputs, view, bulk_queues, stop));
+        self.run_on(&self.threads.decisions, "gossip", |stop| {
+            gossip::run(settings, inputs, view, bulk_queues, stop)
+        });
         let raft = self.cluster.raft().clone();
-        self.run("bulk messages", |stop| bulk_message_task::run(raft, sent, stop));
+        self.run_on(&self.threads.decisions, "bulk messages", |stop| {
+            bulk_message_task::run(raft, sent, stop)
+        });
     }
 
     /// Starts health checks, the local watchers and tracks.
@@ -294,9 +315,13 @@ impl Parts {
         let (config, raft, scripts) = (&self.config, self.cluster.raft(), &self.scripts);
         let clock: Arc<dyn Clock> = Arc::new(BootClock);
         let (tracks, found) = (Arc::new(config.tracks.clone()), channels.tracks.0.clone());
-        self.run("tracks", |stop| watch_tracks(tracks, scripts.clone(), found, stop));
+        self.run_on(&self.threads.kernel, "tracks", |stop| {
+            watch_tracks(tracks, scripts.clone(), found, stop)
+        });
         let (path_prober, path_probes) = PathProber::new();
-        self.run("path probes", |stop| path_probe::run(path_probes, stop));
+        self.run_on(&self.threads.decisions, "path probes", |stop| {
+            path_probe::run(path_probes, stop)
+        });
         let stats = config.http.is_some().then(|| channels.probe_stats.clone());
         let prober = NetworkProber::new(scripts.clone(), path_prober, stats);
         let (inputs, runs_late) = (channels.health.1.clone(), channels.runs_late.0.clone());
@@ -310,22 +335,24 @@ impl Parts {
             found,
         };
         let (results, evidence) = (channels.observations.0.clone(), channels.vip_probes.0.clone());
-        self.run("served clients", |stop| served::run(served, results, evidence, stop));
-        self.run("health", |stop| {
+        self.run_on(&self.threads.decisions, "served clients", |stop| {
+            served::run(served, results, evidence, stop)
+        });
+        self.run_on(&self.threads.decisions, "health", |stop| {
             lvs_health::run(prober, inputs, own, runs_late, clock.clone(), stop)
         });
         let (address, self_reports) = (config.address.ip(), &channels.self_reports.0);
-        self.run("listener watch", |stop| {
+        self.run_on(&self.threads.kernel, "listener watch", |stop| {
             watch_listeners(address, raft.state(), self_reports.clone(), clock.clone(), stop)
         });
-        self.run("process watch", |stop| {
+        self.run_on(&self.threads.kernel, "process watch", |stop| {
             watch_processes(address, raft.state(), self_reports.clone(), clock.clone(), stop)
         });
         let machine =
             LocalNode { node: config.node.clone(), address, directory: runtime_dir(config) };
         let record = channels.events.clone();
         let record_event = move |event| record.add(event);
-        self.run("local overrides", |stop| {
+        self.run_on(&self.threads.kernel, "local overrides", |stop| {
             watch_overrides(machine, raft.state(), self_reports.clone(), record_event, clock, stop)
         });
     }
@@ -372,21 +399,25 @@ impl Parts {
         };
         let (control, conditions) = (channels.bgp.clone(), channels.conditions.clone());
         self.run("bgp probes", |stop| bgp::run_probes(inputs.clone(), control.clone(), stop));
-        self.run("bgp", |stop| bgp::run(inputs, control, conditions, stop));
+        self.run_on(&self.threads.kernel, "bgp", |stop| {
+            bgp::run(inputs, control, conditions, stop)
+        });
     }
 
     /// Starts the upkeep of addresses, keys and certificates.
     fn start_membership(&self, channels: &Channels) {
         let (config, raft) = (&self.config, self.cluster.raft());
         self.run("address update", |stop| address_task::run(config.clone(), raft.clone(), stop));
-        self.run("timing check", |stop| {
+        self.run_on(&self.threads.files, "timing check", |stop| {
             timing_task::run(config.data_dir.clone(), self.identity.clone(), raft.clone(), stop)
         });
-        self.run("change deadlines", |stop| deadline_task::run(raft.clone(), stop));
+        self.run_on(&self.threads.decisions, "change deadlines", |stop| {
+            deadline_task::run(raft.clone(), stop)
+        });
         let board = channels.conditions.clone();
         self.run("server expiry", |stop| expiry::task::run(raft.clone(), board, stop));
         let view = channels.view.1.clone();
-        self.run("rotation", |stop| {
+        self.run_on(&self.threads.files, "rotation", |stop| {
             rotation_task::run(config.clone(), self.key_files.clone(), raft.clone(), view, stop)
         });
         let renewal = Renewal {
@@ -398,7 +429,7 @@ impl Parts {
             key_files: self.key_files.clone(),
             poll_now: self.renew_now.clone(),
         };
-        self.run("certificate renewal", |stop| renewal.run(stop));
+        self.run_on(&self.threads.files, "certificate renewal", |stop| renewal.run(stop));
     }
 
     /// Starts the tasks that derive the other tasks' inputs.
@@ -414,7 +445,7 @@ impl Parts {
             seeds: channels.seeds.0.clone(),
             live: self.live.clone(),
         };
-        self.run("peers", |stop| peers.run(stop));
+        self.run_on(&self.threads.decisions, "peers", |stop| peers.run(stop));
 
         let restrictions = Restriction::find();
         let problems = restrictions.iter().filter_map(|one| one.problem(&config.roles));
@@ -447,7 +478,7 @@ impl Parts {
         let (timing, guard) = (self.identity.timing, self.guard.clone());
         let director =
             DirectorTask::new(config.clone(), timing, inputs, outputs, guard, observers.clone());
-        self.run("director", |stop| director.run(stop));
+        self.run_on(&self.threads.decisions, "director", |stop| director.run(stop));
 
         let inputs = ChecksInputs {
             state: raft.state(),
@@ -463,7 +494,7 @@ impl Parts {
             results: channels.check_results.0.clone(),
         };
         let checks = ChecksTask::new(config.node.clone(), inputs, outputs, observers);
-        self.run("checks", |stop| checks.run(stop));
+        self.run_on(&self.threads.decisions, "checks", |stop| checks.run(stop));
     }
 
     /// Starts the task that assembles this node's gossip, and the probes of its neighbours.
@@ -489,7 +520,9 @@ impl Parts {
             conditions: channels.conditions.subscribe(),
             withdrawn: channels.withdrawn.clone(),
         };
-        self.run("node state", |stop| task.run(channels.node_state.0.clone(), stop));
+        self.run_on(&self.threads.decisions, "node state", |stop| {
+            task.run(channels.node_state.0.clone(), stop)
+        });
     }
 }
 

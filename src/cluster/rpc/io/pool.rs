@@ -100,6 +100,8 @@ pub struct Peers {
 }
 
 struct Inner {
+    /// Connections are shared with Raft, so they must not depend on the thread of a slow caller.
+    runtime: Option<tokio::runtime::Handle>,
     local: LocalSide,
     /// `None` disables all calls.
     credentials: Option<Credentials>,
@@ -134,6 +136,7 @@ impl Peers {
         let (idle, connecting, refusals, removal_reports, required_level) = Default::default();
         let (removed, untrusted) = (watch::channel(None).0, watch::channel(None).0);
         let inner = Inner {
+            runtime: tokio::runtime::Handle::try_current().ok(),
             local,
             credentials,
             idle,
@@ -309,15 +312,17 @@ impl Peers {
         };
         let (done, connected) = oneshot::channel();
         let peers = self.clone();
-        tokio::spawn(async move {
-            let connected = timeout(CONNECT_TIMEOUT, peers.connect(key)).await;
-            drop(permit);
-            let connected =
-                connected.unwrap_or(Err(CallError::Timeout { addr, within: CONNECT_TIMEOUT }));
-            if let Err(Ok(connected)) = done.send(connected) {
-                peers.put_idle(key, PooledConnection::new(connected));
-            }
-        });
+        self.inner.runtime.clone().unwrap_or_else(tokio::runtime::Handle::current).spawn(
+            async move {
+                let connected = timeout(CONNECT_TIMEOUT, peers.connect(key)).await;
+                drop(permit);
+                let connected =
+                    connected.unwrap_or(Err(CallError::Timeout { addr, within: CONNECT_TIMEOUT }));
+                if let Err(Ok(connected)) = done.send(connected) {
+                    peers.put_idle(key, PooledConnection::new(connected));
+                }
+            },
+        );
         connected.await.unwrap_or(Err(CallError::Closed { addr }))
     }
 

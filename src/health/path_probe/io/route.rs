@@ -67,6 +67,15 @@ impl LocalLinks {
         Self { addresses, interfaces: BTreeMap::new() }
     }
 
+    /// Reads the interfaces of all addresses now, so that no probe has to.
+    pub fn with_interfaces(mut self) -> Self {
+        for own in &self.addresses {
+            // The probe that needs the interface reports the error.
+            let _ = interface(&mut self.interfaces, &own.interface);
+        }
+        self
+    }
+
     pub fn addresses(&self) -> &[InstalledAddress] {
         &self.addresses
     }
