@@ -103,6 +103,55 @@ impl Receiver {
     }
 }
 
+/// Why the members are polled.
+#[derive(Clone, Copy)]
+enum PollReason {
+    Start,
+    /// An event was recorded here, a group has moved, or a member has come or gone.
+    News,
+    /// An announcer waits for a member or a receiver.
+    Waiting,
+    Routine,
+}
+
+impl PollReason {
+    /// The age of the oldest events that the poll asks for.
+    const fn lookback(self) -> Duration {
+        match self {
+            Self::Start => MAX_EVENT_AGE,
+            Self::News | Self::Routine => MAX_EVENT_DELAY,
+            Self::Waiting => RECENT,
+        }
+    }
+
+    /// `None` for an extra poll, which does not postpone the next full one.
+    const fn pause_until_full_poll(self) -> Option<Duration> {
+        match self {
+            Self::Start | Self::News => Some(POLL_AGAIN),
+            Self::Routine => Some(POLL),
+            Self::Waiting => None,
+        }
+    }
+}
+
+/// The channels whose changes are a reason to poll.
+struct News {
+    written: watch::Receiver<u64>,
+    view: watch::Receiver<Arc<ClusterView>>,
+}
+
+impl News {
+    fn mark_seen(&mut self) -> Arc<ClusterView> {
+        self.written.mark_unchanged();
+        self.view.borrow_and_update().clone()
+    }
+}
+
+struct Timers {
+    full_poll_at: Instant,
+    is_waiting_for_members: bool,
+}
+
 /// The task that drives the receivers of agent.toml.
 pub struct Notifications {
     pub config: Arc<AgentConfig>,
@@ -140,60 +189,66 @@ impl Notifications {
         let mut receivers: Vec<Receiver> = self.config.notify.iter().map(start).collect();
         // The other members learn at once that this node has these receivers too.
         self.publish(&mut receivers, &mut saved).await;
-        let (mut written, mut view) = (self.machine.events.count(), self.machine.view.clone());
-        let all_reachable = |view: &Arc<ClusterView>| {
-            self.machine
-                .state
-                .borrow()
-                .nodes
-                .keys()
-                .all(|name| view.nodes.get(name).is_some_and(|node| node.live))
-        };
-        let _ = timeout(PEER_TIMEOUT, view.wait_for(all_reachable)).await;
+        let mut news =
+            News { written: self.machine.events.count(), view: self.machine.view.clone() };
+        self.await_members().await;
         let (started, mut responders) = (Instant::now(), Responders::default());
-        let mut quota = EventQuota::default();
-        let (mut lookback, mut pause, mut again) = (MAX_EVENT_AGE, POLL_AGAIN, started);
+        let (mut quota, mut reason, mut full_poll_at) =
+            (EventQuota::default(), PollReason::Start, started);
         loop {
-            let snapshot = view.borrow_and_update().clone();
-            let (held, live) = (projections::held(&snapshot), snapshot.live());
-            written.borrow_and_update();
-            let begin = receivers
-                .iter()
-                .map(|receiver| receiver.notifier.query_from_unix_ms())
-                .min()
-                .unwrap_or_default();
-            let late = unix_ms(BootClock.unix_now().saturating_sub(lookback));
-            let mut poll = history(&self.machine, &self.raft, begin.max(late)).await;
+            let view = news.mark_seen();
+            let begin = receivers.iter().map(|it| it.notifier.query_from_unix_ms()).min();
+            let earliest = unix_ms(BootClock.unix_now().saturating_sub(reason.lookback()));
+            let mut poll =
+                history(&self.machine, &self.raft, earliest.max(begin.unwrap_or_default())).await;
             quota.apply(&mut poll, &self.machine.state.borrow(), BootClock.now());
             let missing = poll.history.unheard.iter().map(|missing| &missing.node);
-            let responding = responders.update(&live, missing, started.elapsed());
+            let responding = responders.update(&view.live(), missing, started.elapsed());
             self.decide(&mut receivers, poll, &responding, started.elapsed());
             self.publish(&mut receivers, &mut saved).await;
             sleep(MIN_POLL_GAP).await;
-            if lookback != RECENT {
-                again = Instant::now() + pause;
+            if let Some(pause) = reason.pause_until_full_poll() {
+                full_poll_at = Instant::now() + pause;
             }
-            let extra = Instant::now() + POLL_AGAIN;
-            (pause, lookback) = loop {
-                self.publish(&mut receivers, &mut saved).await;
-                let is_waiting = extra < again
-                    && (responders.is_waiting() || receivers.iter().any(Receiver::is_waiting));
-                let deliveries =
-                    receivers.iter_mut().map(|receiver| Box::pin(receiver.delivery.changed()));
-                let delivered = futures_util::future::select_all(deliveries);
-                // A new holder has recorded an event, and a returning node may have sent some.
-                let has_news = |view: &Arc<ClusterView>| {
-                    projections::held(view) != held || view.live() != live
-                };
-                // All arms are cancel-safe, since a watch keeps unseen changes.
-                tokio::select! {
-                    () = sleep_until(again) => break (POLL, MAX_EVENT_DELAY),
-                    () = sleep_until(extra), if is_waiting => break (pause, RECENT),
-                    _ = written.changed() => break (POLL_AGAIN, MAX_EVENT_DELAY),
-                    _ = view.wait_for(has_news) => break (POLL_AGAIN, MAX_EVENT_DELAY),
-                    _ = delivered => {}
-                }
-            };
+            let timers = Timers { full_poll_at, is_waiting_for_members: responders.is_waiting() };
+            reason = self.next_poll(&mut receivers, &mut saved, (&mut news, &view), timers).await;
+        }
+    }
+
+    async fn await_members(&self) {
+        let all_reachable = |view: &Arc<ClusterView>| {
+            let state = self.machine.state.borrow();
+            state.nodes.keys().all(|name| view.nodes.get(name).is_some_and(|node| node.live))
+        };
+        let _ = timeout(PEER_TIMEOUT, self.machine.view.clone().wait_for(all_reachable)).await;
+    }
+
+    /// Publishes the receivers' progress until there is a reason to poll. `seen` is the view of the
+    /// last poll.
+    async fn next_poll(
+        &self,
+        receivers: &mut [Receiver],
+        saved: &mut Saved,
+        (news, seen): (&mut News, &ClusterView),
+        Timers { full_poll_at, is_waiting_for_members }: Timers,
+    ) -> PollReason {
+        let (held, live, extra_at) =
+            (projections::held(seen), seen.live(), Instant::now() + POLL_AGAIN);
+        // A new holder has recorded an event, and a returning node may have sent some.
+        let has_news =
+            |view: &Arc<ClusterView>| projections::held(view) != held || view.live() != live;
+        loop {
+            self.publish(receivers, saved).await;
+            let is_waiting = is_waiting_for_members || receivers.iter().any(Receiver::is_waiting);
+            let deliveries = receivers.iter_mut().map(|it| Box::pin(it.delivery.changed()));
+            // All arms are cancel-safe, since a watch keeps unseen changes.
+            tokio::select! {
+                () = sleep_until(full_poll_at) => return PollReason::Routine,
+                () = sleep_until(extra_at), if is_waiting && extra_at < full_poll_at => return PollReason::Waiting,
+                _ = news.written.changed() => return PollReason::News,
+                _ = news.view.wait_for(has_news) => return PollReason::News,
+                _ = futures_util::future::select_all(deliveries) => {}
+            }
         }
     }
 
