@@ -16,8 +16,13 @@ use tracing_subscriber::EnvFilter;
 const QUIET: &str = "openraft=off,chitchat=warn,chitchat::state=error,netlink_proto=error";
 
 /// Filters may name a component as `lvs_agent::COMPONENT`, whichever crate it lives in. Released
-/// configuration files use these names, so they must not change.
-const COMPONENTS: [(&str, &str); 27] = [
+/// configuration files use these names, so they must not change. One may have several modules.
+const COMPONENTS: [(&str, &str); 32] = [
+    ("agent", "lvs_anycast"),
+    ("agent", "lvs_director"),
+    ("agent", "lvs_faults"),
+    ("agent", "lvs_machine"),
+    ("agent", "lvs_status"),
     ("agent", "lvs_worker"),
     ("api", "lvs_api"),
     ("base", "lvs_base"),
@@ -32,18 +37,18 @@ const COMPONENTS: [(&str, &str); 27] = [
     ("kernel", "lvs_dataplane::kernel"),
     ("link", "lvs_transport"),
     ("members", "lvs_cluster::members"),
-    ("neighbours", "lvs_worker::neighbours"),
+    ("neighbours", "lvs_faults::neighbours"),
     ("peers", "lvs_cluster::rpc"),
     ("raft", "lvs_cluster::raft"),
     ("reconcile", "lvs_dataplane::reconcile"),
     ("repeats", "lvs_base::repeats"),
     ("rules", "lvs_model::state"),
-    ("status", "lvs_worker::status"),
+    ("status", "lvs_status"),
     ("tasks", "lvs_base::tasks"),
     ("verdict", "lvs_model::verdict"),
-    ("verify", "lvs_worker::verify"),
+    ("verify", "lvs_faults::verify"),
     ("vip", "lvs_vip::lease"),
-    ("vip_probe", "lvs_worker::vip_probe"),
+    ("vip_probe", "lvs_faults::vip_probe"),
     ("vrrp", "lvs_vip::vrrp"),
 ];
 
@@ -76,8 +81,10 @@ fn resolve_components(filter: &str) -> String {
         let rest = directive.trim_start().strip_prefix("lvs_agent")?;
         let Some(path) = rest.strip_prefix("::") else { return Some(format!("lvs_{rest}")) };
         let (name, rest) = path.split_at(path.find([':', '=', '[']).unwrap_or(path.len()));
-        let (_, module) = COMPONENTS.iter().find(|(component, _)| *component == name)?;
-        Some(format!("{module}{rest}"))
+        let modules = COMPONENTS.iter().filter(|(component, _)| *component == name);
+        modules
+            .map(|(_, module)| format!("{module}{rest}"))
+            .reduce(|all, one| format!("{all},{one}"))
     };
     let directives = filter.split(',').map(|part| resolve(part).unwrap_or_else(|| part.to_owned()));
     directives.collect::<Vec<_>>().join(",")
@@ -99,6 +106,7 @@ mod tests {
         assert!(!logs_debug("info,lvs_agent::guard=debug", "lvs_vip::lease"));
         assert!(logs_debug("lvs_agent::raft::io=debug", "lvs_cluster::raft::io::disk"));
         assert!(!logs_debug("lvs_agent::raft::io=debug", "lvs_cluster::raft::task"));
+        assert!(logs_debug("lvs_agent::agent=debug", "lvs_faults::monitors"));
         assert!(logs_debug("lvs_vip::guard=debug", "lvs_vip::guard"));
     }
 

@@ -14,9 +14,9 @@ use lvs_cluster::{
     rpc::{Accepted, BulkRequest, Hello, Rpc, RpcRequest, RpcResponse},
 };
 use lvs_dataplane::kernel::SyncedConnection;
+use lvs_machine::{Handover, MachineQuery, MoveVip, ZeroCounters};
 use lvs_model::{Level, codec, state::Command};
 use lvs_vip::{guard::ClockStamp, lease::LeaseMessage};
-use lvs_worker::{Handover, MachineQuery, MoveVip, ZeroCounters};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::Value;
 

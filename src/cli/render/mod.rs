@@ -28,7 +28,7 @@ pub(super) use check::{CheckResult, check_results, outcome};
 pub(super) use configure::{
     Configured, ServiceOutcome, chosen_settings, configured, warning_lines,
 };
-pub(super) use doctor::{Finding, Grade, Topic, diagnosis};
+pub(super) use doctor::{Diagnosis, Grade, Topic, diagnosis};
 pub(super) use event::{event, missing_events};
 pub(super) use explain::{changes, explanation};
 pub(super) use health::{health_summary, plugin_line};

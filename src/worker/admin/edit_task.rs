@@ -5,7 +5,7 @@ use super::{
     revise_task::{outage_effect, revise},
     vip_conflicts::vip_conflicts,
 };
-use crate::{lifecycle::member::Member, status::warnings::warnings};
+use crate::lifecycle::member::Member;
 use lvs_api::{AdminError, ApplyOutcome, ApplyResponse, Change, TrafficEffect};
 use lvs_base::tasks::blocking;
 use lvs_model::{
@@ -17,6 +17,7 @@ use lvs_model::{
     shared::Shared,
     state::{ClusterState, RuleSet, diff},
 };
+use lvs_status::warnings;
 
 /// An edit's result for one configuration.
 struct Attempt {

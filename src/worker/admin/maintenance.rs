@@ -1,21 +1,19 @@
 //! Handles administrators' requests to drain, disable or reweight real servers.
 
 use super::{live_tables::live_tables, security};
-use crate::{
-    lifecycle::member::Member,
-    machine::{MachineQuery, MachineResponse},
-    status::{conditions::rollback::RollbackUnsafe, maintenance::consequences},
-};
+use crate::lifecycle::member::Member;
 use lvs_api::{
     AdminError, MaintainedServer, MaintenanceList, MaintenanceRequest, MaintenanceResponse,
     MaintenanceStatus,
 };
 use lvs_base::clock::{BootClock, Clock};
 use lvs_dataplane::reconcile::connections;
+use lvs_machine::{MachineQuery, MachineResponse};
 use lvs_model::{
     Level, MaintenanceChange, NodeName, Problem, ServerSelector, ServiceName,
     state::{ClusterState, Command, CommandRefusal, Target, join_abbreviated},
 };
+use lvs_status::{RollbackUnsafe, consequences};
 use std::collections::BTreeSet;
 
 /// From this level on, one log entry can change the servers of several selectors.

@@ -1,16 +1,14 @@
 //! Changes the labels of members, and previews what a change of members does to clients.
 
 use super::revise_task::{effect_between, revise};
-use crate::{
-    impact::{Impact, emptied_by_rollback},
-    lifecycle::member::Member,
-};
+use crate::lifecycle::member::Member;
 use lvs_api::{AdminError, Change, LabelRequest, LabelResponse, MemberPlanRequest, TrafficEffect};
 use lvs_base::tasks::blocking;
 use lvs_model::{
     NodeName,
     state::{ClusterState, Command, LABEL_HISTORY_LEVEL, RuleSet},
 };
+use lvs_status::{Impact, emptied_by_rollback};
 use std::{collections::BTreeMap, sync::Arc};
 
 /// Changes the labels of members, and with them the pools that select by label.

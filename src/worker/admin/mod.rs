@@ -16,15 +16,11 @@ mod traffic_effect;
 mod verify_task;
 mod vip_conflicts;
 
-use crate::{
-    lifecycle::{
-        admin_errors::proposal_error,
-        member::{Member, Stage},
-        recovery_task,
-        requests::WorkerRequest,
-    },
-    machine::{MachineQuery, MachineResponse, counters_task::ZeroCounters},
-    status::{self, conditions::node::LocalProblem, rollout::rollout, warnings::warnings},
+use crate::lifecycle::{
+    admin_errors::proposal_error,
+    member::{Member, Stage},
+    recovery_task,
+    requests::WorkerRequest,
 };
 use async_trait::async_trait;
 use lvs_api::{
@@ -45,12 +41,14 @@ use lvs_base::{
 use lvs_cluster::{members::Backup, raft::Discarded};
 use lvs_dataplane::kernel::{IpvsState, WantedConnections};
 use lvs_events::EventHistory;
+use lvs_machine::{MachineQuery, MachineResponse, ZeroCounters};
 use lvs_model::{
     IdentityName, Level, NodeName, Problem, Roles, ServiceName, TokenId, VipName, codec,
     config::{AgentConfig, cluster::SingleEdit},
     shared::Shared,
     state::{ClusterState, Command, RuleSet, SecurityChange, Warning},
 };
+use lvs_status::{LocalProblem, rollout, warnings};
 use lvs_transport::token::JoinToken;
 use std::{
     collections::BTreeMap,
@@ -70,7 +68,7 @@ pub struct Agent {
     /// Start times, by condition code, of the problems that last as long as this worker.
     first_seen: Mutex<BTreeMap<lvs_model::Code, u64>>,
     /// The traffic counters of `/metrics`.
-    totals: Arc<Mutex<status::totals::TrafficTotals>>,
+    totals: Arc<Mutex<lvs_status::TrafficTotals>>,
 }
 
 /// The worker state that the admin API reads.
@@ -177,15 +175,14 @@ impl RulesAdmin for Agent {
     }
 
     async fn overrides(&self) -> Vec<String> {
-        self.member()
-            .map_or_else(|_| Vec::new(), |member| status::maintenance::overrides(&member.state()))
+        self.member().map_or_else(|_| Vec::new(), |member| lvs_status::overrides(&member.state()))
     }
 
     async fn override_notes(&self, rules: &RuleSet) -> Vec<String> {
         let unix_s = BootClock.unix_now().as_secs();
         let Ok(member) = self.member() else { return Vec::new() };
         let state = member.state();
-        let mut notes = status::maintenance::override_notes(&state, rules, unix_s);
+        let mut notes = lvs_status::override_notes(&state, rules, unix_s);
         let renamed = renamed_groups::RenamedGroup::find(member.config(), &state.rules, rules);
         notes.extend(renamed.iter().map(ToString::to_string));
         notes
@@ -368,7 +365,7 @@ impl LifecycleAdmin for Agent {
 
     async fn upgrade_status(&self) -> Result<UpgradeStatus, AdminError> {
         let member = self.member()?;
-        Ok(status::upgrade::status(&member.state(), &member.view()))
+        Ok(lvs_status::upgrade_status(&member.state(), &member.view()))
     }
 
     async fn finish_upgrade(&self) -> Result<FinishResponse, AdminError> {

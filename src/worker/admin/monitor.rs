@@ -1,13 +1,7 @@
 //! Provides the data of the `[http]` listener.
 
 use super::Agent;
-use crate::{
-    lifecycle::member::Member,
-    status::{
-        totals::TrafficTotals,
-        traffic::{TableResult, add_share, add_table},
-    },
-};
+use crate::lifecycle::member::Member;
 use async_trait::async_trait;
 use lvs_api::Status;
 use lvs_base::{
@@ -18,6 +12,7 @@ use lvs_dataplane::kernel::{Listing, io::Ipvs};
 use lvs_events::EventHistory;
 use lvs_model::{NodeName, Role};
 use lvs_monitor::{CheckTimes, Readings, Scrape, Source, TableLoad};
+use lvs_status::{TableResult, TrafficTotals, add_share, add_table};
 use std::sync::{Arc, Mutex, PoisonError};
 
 /// Above this many servers, a status is too costly to build for charts that no one may look at.

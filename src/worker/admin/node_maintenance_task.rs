@@ -1,20 +1,18 @@
 //! Puts a node into maintenance, evacuating it first, and takes it out again.
 
 use super::switchover_task::carry_out;
-use crate::{
-    bgp::DRAIN_WAIT,
-    lifecycle::member::Member,
-    status::{maintenance::consequences, switchover::moves_off},
-    withdrawal::traffic_remains,
-};
+use crate::lifecycle::member::Member;
+use lvs_anycast::DRAIN_WAIT;
 use lvs_api::{AdminError, MovedGroup, NodeMaintenanceRequest, NodeMaintenanceResponse};
 use lvs_base::clock::{BootClock, Clock};
 use lvs_cluster::gossip::ClusterView;
+use lvs_director::{moves_off, traffic_remains};
 use lvs_model::{
     NodeName,
     bgp::{Announcement, Route},
     state::{Command, Target},
 };
+use lvs_status::consequences;
 use std::time::Duration;
 use tokio::time::timeout;
 

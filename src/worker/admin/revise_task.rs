@@ -1,11 +1,7 @@
 //! Commits configuration changes, and reports on their effect.
 
 use super::{live_tables::live_tables, traffic_effect};
-use crate::{
-    impact::Impact,
-    lifecycle::{admin_errors::proposal_error, member::Member},
-    machine::{MachineQuery, MachineResponse},
-};
+use crate::lifecycle::{admin_errors::proposal_error, member::Member};
 use lvs_api::{AdminError, ApplyOutcome, CHANGE_DEADLINE, Change, TrafficEffect};
 use lvs_base::{
     clock::{BootClock, Clock},
@@ -16,6 +12,7 @@ use lvs_dataplane::{
     kernel::{Connection, Listing, WantedConnections},
     reconcile::removed,
 };
+use lvs_machine::{MachineQuery, MachineResponse};
 use lvs_model::{
     NodeName,
     state::{
@@ -23,6 +20,7 @@ use lvs_model::{
         RulesEdit, Standing,
     },
 };
+use lvs_status::Impact;
 use std::{sync::Arc, time::Duration};
 use tokio::time::{Instant, timeout, timeout_at};
 

@@ -1,19 +1,14 @@
 //! Carries out switchovers: asks the holders to hand over, and waits for confirmation.
 
-use crate::{
-    lifecycle::member::Member,
-    machine::{
-        MachineQuery, MachineResponse, OpenConnections,
-        local_vips_task::{MoveVip, VipMoved, vrrp_delay},
-    },
-    status::switchover::{ManualMove, moves, successor},
-};
+use crate::lifecycle::member::Member;
 use futures_util::future::join_all;
 use lvs_api::{
     AdminError, MovedConnections, MovedGroup, NextHolder, SwitchoverRequest, SwitchoverResponse,
 };
 use lvs_cluster::gossip::ClusterView;
+use lvs_director::{ManualMove, moves, successor};
 use lvs_events::EventQuery;
+use lvs_machine::{MachineQuery, MachineResponse, MoveVip, OpenConnections, VipMoved, vrrp_delay};
 use lvs_model::{
     GroupMode, Holding, NodeName, VipName,
     bgp::{Evidence, Route},

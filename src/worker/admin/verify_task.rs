@@ -1,13 +1,7 @@
 //! Runs `verify`: queries the members, and adds the likely causes of any failure. Also runs the
 //! rounds of probes of `apply --verify`.
 
-use crate::{
-    lifecycle::member::Member,
-    machine::{MachineQuery, MachineResponse},
-    status::warnings::warnings,
-    verify::{active_directors, add_causes, service_states, with_services},
-    vip_probe::Candidates,
-};
+use crate::lifecycle::member::Member;
 use futures_util::future::join_all;
 use lvs_api::{
     AdminError, ServiceProbes,
@@ -15,10 +9,13 @@ use lvs_api::{
 };
 use lvs_base::tasks::blocking;
 use lvs_cluster::directors::Directors;
+use lvs_faults::{Candidates, active_directors, add_causes, service_states, with_services};
+use lvs_machine::{MachineQuery, MachineResponse};
 use lvs_model::{
     Condition, Level, NodeName, Scope, Severity,
     state::{HISTORY_LEVEL, Warning},
 };
+use lvs_status::warnings;
 use std::{collections::BTreeSet, sync::Arc};
 
 /// From this level on, every director can test servers.

@@ -6,12 +6,12 @@ use super::{
     projections,
     wait::{debounced, earliest},
 };
-use crate::replication::replica_task::Replica;
 use lvs_base::{
     clock::{BootClock, BootInstant, BothClocks, Clock},
     tasks::{blocking, send_if_changed},
 };
 use lvs_cluster::{gossip::ClusterView, raft::RaftView};
+use lvs_faults::Replica;
 use lvs_health::{Abstention, AbstentionInputs, HealthInputs};
 use lvs_model::{
     NodeName,

@@ -8,19 +8,7 @@ use super::{
     projections,
     wait::{debounced, earliest},
 };
-use crate::{
-    bgp::{BgpReport, MandateTracker, Mandates},
-    director::{
-        groups::{group_specs, hold_blockers, in_maintenance},
-        interfaces,
-        policy::{Decisions, Policy, PolicyInputs},
-        readiness::not_ready_reason,
-        sync_restarts::SyncRestarts,
-    },
-    host::{HostFacts, local_names},
-    replication::replica_task::Replica,
-    resources::UnitStates,
-};
+use lvs_anycast::{BgpReport, MandateTracker, Mandates};
 use lvs_base::{
     clock::{BootClock, Clock},
     io::write_behind,
@@ -31,7 +19,12 @@ use lvs_dataplane::{
     kernel::io::Restriction,
     reconcile::{ReconcileInputs, ReconcileReport, VipsReady},
 };
+use lvs_director::{
+    Decisions, Policy, PolicyInputs, SyncRestarts, UnitStates, group_specs, hold_blockers,
+    in_maintenance, not_ready_reason,
+};
 use lvs_events::VrrpPriorities;
+use lvs_faults::{HostFacts, Replica, local_names};
 use lvs_health::TrackStates;
 use lvs_model::{
     DegradedGroups, HoldBlockers, Holding, NodeName, Ownership, Penalties, Role, Roles,
@@ -412,8 +405,8 @@ impl DirectorTask {
             in_transit: BTreeSet::new(),
             kept_whole: decisions.kept_whole.clone(),
             in_grace: decisions.in_grace.clone(),
-            sync_interface: interfaces::sync_interface(state, config),
-            virtual_mac_parents: interfaces::virtual_mac_parents(state, config, &current.host),
+            sync_interface: lvs_director::sync_interface(state, config),
+            virtual_mac_parents: lvs_director::virtual_mac_parents(state, config, &current.host),
             directors: projections::director_links(&roles, state, &current.view),
             roles,
         }

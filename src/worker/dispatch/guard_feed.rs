@@ -1,6 +1,6 @@
 //! Sends the guard its VIP groups, fitness and readiness, each only when it has changed.
 
-use crate::director::groups::apply_tracks;
+use lvs_director::apply_tracks;
 use lvs_events::{TrackedRouter, VrrpPriorities};
 use lvs_health::TrackStates;
 use lvs_model::{DegradedGroups, Fitness, Ownership, Track, VipName};

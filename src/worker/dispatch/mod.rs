@@ -7,6 +7,7 @@
 //! ```
 
 mod assignment_cache;
+pub mod bulk_message_task;
 pub mod checks_task;
 pub mod director_task;
 mod guard_feed;

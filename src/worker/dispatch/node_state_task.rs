@@ -1,12 +1,10 @@
 //! Assembles the state that this node gossips from the output of its tasks.
 
 use super::{checks_task::CheckResults, director_task::VipReport, wait::debounced};
-use crate::{
-    bgp::BgpReport, condition_board::LocalConditions, host::HostFacts, monitors::track_reports,
-    replication::replica_task::Replica, withdrawal,
-};
+use lvs_anycast::BgpReport;
 use lvs_base::tasks::send_if_changed;
 use lvs_cluster::gossip::{KeyInventory, NodeInfo, NodeState};
+use lvs_faults::{HostFacts, LocalConditions, Replica, track_reports};
 use lvs_health::{SelfReports, TrackStates};
 use lvs_model::{
     NeighbourReport, NodeNetwork, VipName, VipProbeReport, config::AgentConfig, state::ClusterState,
@@ -85,7 +83,7 @@ impl NodeStateTask {
         };
         if *self.withdrawn.borrow_and_update() {
             let state = self.state.borrow_and_update().clone();
-            return Some(withdrawal::withdrawn(node_state, &state, &self.config));
+            return Some(lvs_director::withdrawn(node_state, &state, &self.config));
         }
         Some(node_state)
     }

@@ -1,10 +1,10 @@
 //! Collects the event history from all reachable members.
 
-use crate::machine::{Machine, MachineQuery, MachineResponse};
 use futures_util::StreamExt;
 use lvs_base::clock::{BootClock, Clock, unix_ms};
 use lvs_cluster::raft::RaftNode;
 use lvs_events::{AlarmReport, EventQuery, Poll, PollResponse, Poller};
+use lvs_machine::{Machine, MachineQuery, MachineResponse};
 use lvs_model::{Level, NodeName};
 use std::collections::BTreeMap;
 

@@ -1,7 +1,7 @@
 //! Collects the cluster's events for the receivers of `[[notify]]`, and saves their progress.
 
 use super::history_task::history;
-use crate::{dispatch::projections, machine::Machine};
+use crate::dispatch::projections;
 use futures_util::FutureExt;
 use lvs_base::{
     clock::{BootClock, Clock, unix_ms},
@@ -20,6 +20,7 @@ use lvs_events::{
     proof,
 };
 use lvs_health::ScriptRunner;
+use lvs_machine::Machine;
 use lvs_model::{
     Condition, Event, EventKind, NodeName, NotifyTarget, config::AgentConfig, public_key,
 };

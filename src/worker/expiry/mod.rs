@@ -5,12 +5,12 @@
 
 pub mod task;
 
-use crate::impact::Impact;
 use lvs_base::clock::BootInstant;
 use lvs_model::{
     Code, NodeName, NodeRecord, Problem, Role, ServiceName, Severity, Subject,
     state::{ClusterState, Command, FailureKind, Target, Verdict, join_abbreviated},
 };
+use lvs_status::Impact;
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,

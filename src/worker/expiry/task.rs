@@ -1,12 +1,12 @@
 //! The leader removes real servers that have been unreachable for `remove_servers_after`.
 
 use super::{Decision, Expiry, Held};
-use crate::condition_board::ConditionBoard;
 use lvs_base::{
     clock::{BootClock, Clock},
     tasks::blocking,
 };
 use lvs_cluster::raft::RaftNode;
+use lvs_faults::ConditionBoard;
 use lvs_model::state::Command;
 use std::time::Duration;
 use tokio::time::sleep;

@@ -1,23 +1,17 @@
 //! The channels between a member's tasks, with their initial values.
 
-use crate::{
-    bgp::{BgpControl, Mandates},
-    clients::ClientTap,
-    condition_board::ConditionBoard,
-    director::sync_restarts::SyncRestarts,
-    dispatch::{checks_task::CheckResults, director_task::VipReport, projections},
-    host::HostFacts,
-    machine::{Machine, handover::Handovers, local_vips_task::OwnVips},
-    replication::replica_task::Replica,
-    vip_probe::VipProber,
-};
+use crate::dispatch::{checks_task::CheckResults, director_task::VipReport, projections};
+use lvs_anycast::{BgpControl, Mandates};
 use lvs_cluster::{
     gossip::{ClusterView, GossipPeers, KeyInventory, LossCounters, NodeInfo, NodeState},
     raft::{MembershipObserver, MembershipObserverError, RaftNode},
 };
 use lvs_dataplane::reconcile::{ReconcileInputs, ReconcileReport};
+use lvs_director::SyncRestarts;
 use lvs_events::{EventLog, NotifyErrors, ProgressByReceiver, VrrpPriorities};
+use lvs_faults::{ClientTap, ConditionBoard, HostFacts, Replica, VipProber};
 use lvs_health::{HealthInputs, ProbeStats, SelfReports, TrackStates};
+use lvs_machine::{Handovers, Machine, OwnVips};
 use lvs_model::{
     Condition, HoldBlockers, LeaseMembership, Ownership, Penalties, VipProbeReport,
     config::AgentConfig,

@@ -11,24 +11,7 @@ use super::{
     start::Parts,
     threads::Threads,
 };
-use crate::{
-    director::interfaces::interface_problems,
-    event_log::history_task::history,
-    host::{HostFacts, HostWatch},
-    machine::{
-        Machine, MachineQuery, MachineResponse,
-        counters_task::ZeroCounters,
-        handover::Handovers,
-        local_vips_task::{MoveVip, VipMoved},
-        table_cache_task::TableCache,
-    },
-    resources::without_subject,
-    status::{
-        self, StatusInput,
-        conditions::{self, StartTimes, node::LocalProblem, start_times},
-        traffic::{self, TableResult},
-    },
-};
+use crate::event_log::history_task::history;
 use lvs_api::{AdminError, CHANGE_DEADLINE, Status};
 use lvs_base::{
     build_info,
@@ -44,8 +27,13 @@ use lvs_dataplane::{
     kernel::io::{self as kernel, Linux},
     reconcile::{Owned, ReconcileReport},
 };
+use lvs_director::{interface_problems, without_subject};
 use lvs_events::{EventHistory, NotifyErrors};
+use lvs_faults::{HostFacts, HostWatch};
 use lvs_health::{ProbeStats, ScriptRunner};
+use lvs_machine::{
+    Handovers, Machine, MachineQuery, MachineResponse, MoveVip, TableCache, VipMoved, ZeroCounters,
+};
 use lvs_model::{
     Condition, NodeId, NodeName, Role, ServiceName,
     config::AgentConfig,
@@ -53,6 +41,7 @@ use lvs_model::{
     verdict::Observation,
 };
 use lvs_monitor::{GossipLosses, Readings, TableLoad};
+use lvs_status::{LocalProblem, StartTimes, StatusInput, TableResult, start_times};
 use lvs_transport::files;
 use lvs_vip::guard::{GuardChannel, GuardProblem};
 use std::{
@@ -243,12 +232,12 @@ impl Member {
 
     /// The full status, optionally limited to one service.
     pub fn status(&self, service: Option<&ServiceName>) -> Status {
-        self.build_status(service, status::status)
+        self.build_status(service, lvs_status::status)
     }
 
     /// The status with every service, however large the cluster is.
     pub fn complete_status(&self) -> Status {
-        self.build_status(None, status::complete)
+        self.build_status(None, lvs_status::complete)
     }
 
     /// This node's counters, except those of IPVS.
@@ -280,9 +269,9 @@ impl Member {
         let member = self.clone();
         let mut status = spawn_blocking(move || build(&member)).await?;
         let state = self.state();
-        let tables = self.tables(&traffic::active_directors(&status, &state)).await;
+        let tables = self.tables(&lvs_status::active_directors(&status, &state)).await;
         spawn_blocking(move || {
-            traffic::add_active(&mut status, &state, &tables, BootClock.now());
+            lvs_status::add_active(&mut status, &state, &tables, BootClock.now());
             status
         })
         .await
@@ -307,13 +296,13 @@ impl Member {
 
     /// The conditions of [`Self::status`], at a fraction of its cost.
     pub fn conditions(&self) -> Vec<Condition> {
-        self.build_status(None, status::summary).conditions
+        self.build_status(None, lvs_status::summary).conditions
     }
 
     /// The notes that `plan` and `apply` repeat.
     pub fn notes(&self) -> Vec<String> {
         let (notes, now) = (
-            conditions::notes(&self.state(), &self.raft_view.borrow()),
+            lvs_status::notes(&self.state(), &self.raft_view.borrow()),
             unix_ms(BootClock.unix_now()),
         );
         notes.iter().map(|note| Condition::new(note, &self.config.node, now).to_string()).collect()
@@ -375,7 +364,7 @@ impl Member {
         let moves =
             moves.into_iter().map(|(receiver, error)| LocalProblem::HookFailed { receiver, error });
         board.set("moves", moves);
-        board.set("reconcile", self.with_status_input(None, conditions::node::kernel_problem));
+        board.set("reconcile", self.with_status_input(None, lvs_status::kernel_problem));
         board.set("local clients", self.report.borrow().local_clients.clone());
         board.set("return path", self.report.borrow().return_limit.clone());
     }

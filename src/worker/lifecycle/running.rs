@@ -7,12 +7,7 @@ use super::{
     requests::{self, MemberAction, WorkerRequest},
     withdraw_task::restore_kernel,
 };
-use crate::{
-    bgp::{BgpControl, DRAIN_WAIT, HANDOVER_TIME},
-    machine::handover::{self, Handovers},
-    resources::task::Resources,
-    withdrawal::{last_director_warning, traffic_remains},
-};
+use lvs_anycast::{BgpControl, DRAIN_WAIT, HANDOVER_TIME};
 use lvs_api::{AdminError, CHANGE_DEADLINE, JOIN_DEADLINE, LeaveRequest, WithdrawResponse};
 use lvs_base::{
     clock::{BootClock, Clock},
@@ -25,7 +20,9 @@ use lvs_cluster::{
     raft::Replacement,
 };
 use lvs_dataplane::reconcile::ReconcileReport;
+use lvs_director::{Resources, last_director_warning, traffic_remains};
 use lvs_health::{SelfReports, drain_reports};
+use lvs_machine::Handovers;
 use lvs_model::config::AgentConfig;
 use lvs_transport::{files, token::JoinToken};
 use lvs_vip::guard::GuardHandle;
@@ -213,7 +210,7 @@ impl Running {
         tokio::join!(linger, self.bgp.stop(HANDOVER_TIME));
         self.stop_tasks().await;
         if is_ending {
-            handover::after_stop(&self.handovers, &self.config.data_dir).await;
+            lvs_machine::after_stop(&self.handovers, &self.config.data_dir).await;
         }
     }
 

@@ -6,11 +6,8 @@ use super::{
     threads::Threads,
 };
 use crate::{
-    bgp::{self, BgpInputs},
-    director::{
-        connection_resync_task::ConnectionResync, relocation_task::Relocation, sync_flow_task,
-    },
     dispatch::{
+        bulk_message_task,
         checks_task::{ChecksInputs, ChecksOutputs, ChecksTask},
         director_task::{DirectorInputs, DirectorOutputs, DirectorTask},
         node_state_task::NodeStateTask,
@@ -18,17 +15,9 @@ use crate::{
         peers_task::PeersTask,
     },
     event_log::{self, EventSources, notify_task::Notifications},
-    expiry,
-    host::HostWatch,
-    machine::{self, Machine, handover},
-    monitors::{MonitorInputs, run_monitors},
-    neighbours::{self, NeighbourInputs},
-    replication::{bulk_message_task, discarded_task, replica_task::ReplicaWatch},
-    resources::task::ResourcesTask,
-    served::{self, ServedInputs},
-    verdict_task,
-    vip_probe::{ProbeInputs, run_holder, run_prober},
+    expiry, verdict_task,
 };
+use lvs_anycast::BgpInputs;
 use lvs_base::{
     clock::{BootClock, Clock},
     io::task_thread::TaskThread,
@@ -45,12 +34,18 @@ use lvs_dataplane::{
     kernel::io::{Linux, Restriction},
     reconcile::{self, InputSource, Owned},
 };
+use lvs_director::ResourcesTask;
 use lvs_events::{MoveNotifier, MoveSources};
+use lvs_faults::{
+    HostWatch, MonitorInputs, NeighbourInputs, ProbeInputs, ReplicaWatch, ServedInputs, run_holder,
+    run_monitors, run_prober,
+};
 use lvs_health::{
     LocalNode, NetworkProber, ScriptRunner,
     path_probe::{self, PathProber},
     watch_listeners, watch_overrides, watch_processes, watch_tracks,
 };
+use lvs_machine::{ConnectionResync, Machine, Relocation};
 use lvs_model::{NodeName, Role, config::AgentConfig};
 use lvs_transport::{bulk_message::BulkQueues, node_key::NodeKey, tls::Credentials};
 use lvs_vip::guard::GuardHandle;
@@ -111,7 +106,7 @@ impl Parts {
         self.run_on(&self.threads.decisions, "replica", |stop| replica.run(stop));
         self.run_on(&self.threads.files, "discarded changes", |stop| {
             let data_dir = self.config.data_dir.clone();
-            discarded_task::run(data_dir, raft.state(), channels.conditions.clone(), stop)
+            lvs_faults::watch_discarded(data_dir, raft.state(), channels.conditions.clone(), stop)
         });
         self.start_dispatch(&channels, observers);
         self.start_node_state(&channels);
@@ -246,11 +241,11 @@ impl Parts {
     fn start_machine(&self, channels: &Channels, machine: Machine) {
         let raft = self.cluster.raft();
         let inbound = self.cluster.request_inbox().clone();
-        self.run("machine rpc", |stop| machine::run(machine.clone(), inbound, stop));
+        self.run("machine rpc", |stop| lvs_machine::run(machine.clone(), inbound, stop));
         let (handovers, ownership, withdrawn) =
             (channels.handovers.clone(), channels.ownership.clone(), channels.withdrawn.clone());
         self.run("handovers", |stop| {
-            handover::run(
+            lvs_machine::run_handovers(
                 handovers.clone(),
                 ownership,
                 withdrawn,
@@ -259,7 +254,7 @@ impl Parts {
             )
         });
         self.run("preparing to stop", |stop| {
-            handover::before_stop(
+            lvs_machine::before_stop(
                 handovers,
                 channels.vips.resources.clone(),
                 channels.about_to_stop.clone(),
@@ -274,7 +269,7 @@ impl Parts {
             errors: channels.hook_errors.0.clone(),
         };
         self.run("resources", |stop| resources.run(self.config.resources.clone(), stop));
-        self.run("sync flow", |stop| sync_flow_task::run(machine.clone(), stop));
+        self.run("sync flow", |stop| lvs_machine::watch_sync_flow(machine.clone(), stop));
         let relocation = Relocation { machine: machine.clone(), raft: raft.clone() };
         self.run("relocation", |stop| relocation.run(stop));
         let (report, resynced) = (channels.report.1.clone(), channels.resynced.0.clone());
@@ -336,7 +331,7 @@ impl Parts {
         };
         let (results, evidence) = (channels.observations.0.clone(), channels.vip_probes.0.clone());
         self.run_on(&self.threads.decisions, "served clients", |stop| {
-            served::run(served, results, evidence, stop)
+            lvs_faults::run_served(served, results, evidence, stop)
         });
         self.run_on(&self.threads.decisions, "health", |stop| {
             lvs_health::run(prober, inputs, own, runs_late, clock.clone(), stop)
@@ -398,9 +393,11 @@ impl Parts {
             host: channels.host.clone(),
         };
         let (control, conditions) = (channels.bgp.clone(), channels.conditions.clone());
-        self.run("bgp probes", |stop| bgp::run_probes(inputs.clone(), control.clone(), stop));
+        self.run("bgp probes", |stop| {
+            lvs_anycast::run_probes(inputs.clone(), control.clone(), stop)
+        });
         self.run_on(&self.threads.kernel, "bgp", |stop| {
-            bgp::run(inputs, control, conditions, stop)
+            lvs_anycast::run(inputs, control, conditions, stop)
         });
     }
 
@@ -510,7 +507,7 @@ impl Parts {
             check_results: channels.check_results.1.clone(),
             self_reports: channels.self_reports.1.clone(),
             host: channels.host.clone(),
-            neighbours: neighbours::start(&self.tasks, neighbours, &self.shutdown),
+            neighbours: lvs_faults::start_neighbours(&self.tasks, neighbours, &self.shutdown),
             moved_off: channels.vips.moved_off.subscribe(),
             key_inventory: channels.key_inventory.1.clone(),
             replica: channels.replica.1.clone(),

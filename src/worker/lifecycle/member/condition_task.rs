@@ -1,7 +1,6 @@
 //! Keeps this node's conditions current, and records the critical ones and unreachable members.
 
 use super::Member;
-use crate::status::conditions::LONGEST_GRACE;
 use futures_util::{
     StreamExt,
     stream::{self, BoxStream},
@@ -13,6 +12,7 @@ use lvs_base::{
 };
 use lvs_events::{Alarms, EventQuery, condition_subject};
 use lvs_model::{Condition, Event, EventKind, Severity};
+use lvs_status::LONGEST_GRACE;
 use std::{future::poll_fn, sync::Arc, task::Poll, time::Duration};
 use tokio::{
     sync::watch,

@@ -1,0 +1,228 @@
+//! Tracks the routing daemon's sessions. The kernel's TCP sockets show the end of a session at
+//! once, and for any daemon. The daemon's own report must agree, if there is one.
+
+use super::{daemon::Answer, problem::BgpProblem};
+use lvs_base::clock::BootInstant;
+use lvs_model::{VipGroup, bgp::Neighbor};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::{IpAddr, SocketAddr},
+    time::Duration,
+};
+
+const BGP_PORT: u16 = 179;
+/// `TCP_ESTABLISHED` and `TCP_LISTEN`, as /proc/net/tcp shows them.
+const ESTABLISHED: &str = "01";
+const LISTENING: &str = "0A";
+/// BFD starts after the session, with one packet a second.
+const BFD_START_TIME: Duration = Duration::from_secs(5);
+
+/// The TCP sockets on the BGP port.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Sockets {
+    /// The users who listen.
+    pub listeners: BTreeSet<u32>,
+    /// The local and the remote end.
+    connections: BTreeSet<(SocketAddr, SocketAddr)>,
+}
+
+impl Sockets {
+    /// Adds one line of /proc/net/tcp or /proc/net/tcp6.
+    pub fn add_line(&mut self, line: &str) {
+        let mut fields = line.split_whitespace().skip(1);
+        let (local, remote) = (fields.next().and_then(endpoint), fields.next().and_then(endpoint));
+        let (Some(local), Some(remote)) = (local, remote) else { return };
+        match fields.next() {
+            Some(LISTENING) if local.port() == BGP_PORT => {
+                self.listeners.extend(fields.nth(3).and_then(|uid| uid.parse::<u32>().ok()));
+            }
+            Some(ESTABLISHED) if [local.port(), remote.port()].contains(&BGP_PORT) => {
+                self.connections.insert((local, remote));
+            }
+            Some(_) | None => {}
+        }
+    }
+}
+
+/// Parses `ADDRESS:PORT` in hexadecimal, with the address in words of the host's byte order.
+fn endpoint(text: &str) -> Option<SocketAddr> {
+    let (address, port) = text.split_once(':')?;
+    let mut octets = Vec::new();
+    for start in (0..address.len()).step_by(8) {
+        octets.extend(u32::from_str_radix(address.get(start..start + 8)?, 16).ok()?.to_ne_bytes());
+    }
+    let address = match <[u8; 4]>::try_from(octets.as_slice()) {
+        Ok(ipv4) => IpAddr::from(ipv4),
+        Err(_) => IpAddr::from(<[u8; 16]>::try_from(octets.as_slice()).ok()?),
+    };
+    Some(SocketAddr::new(address.to_canonical(), u16::from_str_radix(port, 16).ok()?))
+}
+
+/// The daemon's sessions. A daemon closes a connection at once if the OPEN message is refused, so a
+/// connection that two polls have seen is a session.
+#[derive(Clone, Debug, Default)]
+pub struct Sessions {
+    /// From agent.toml. If there are none, any session counts.
+    neighbors: Vec<IpAddr>,
+    last: Option<Sockets>,
+    connected: BTreeSet<IpAddr>,
+    established: BTreeSet<IpAddr>,
+    /// The start of each BFD outage.
+    bfd_down: BTreeMap<IpAddr, BootInstant>,
+}
+
+impl Sessions {
+    pub fn new(neighbors: &[Neighbor]) -> Self {
+        let neighbors = neighbors.iter().map(|neighbor| neighbor.address).collect();
+        Self { neighbors, ..Self::default() }
+    }
+
+    /// Records a poll. The first is trusted, so that a restart of the worker changes nothing.
+    pub fn record(&mut self, sockets: Sockets) {
+        let before = self.last.as_ref().unwrap_or(&sockets);
+        let lasting = sockets.connections.intersection(&before.connections);
+        self.connected = lasting.map(|(_, remote)| remote.ip()).collect();
+        self.last = Some(sockets);
+    }
+
+    /// Compares the last poll with the daemon's last answer.
+    pub fn confirm(&mut self, answer: Option<&Answer>, now: BootInstant) {
+        let sessions = answer.and_then(Answer::report).map(|report| &report.sessions);
+        self.established = self.connected.clone();
+        self.established.retain(|router| sessions.is_none_or(|all| all.contains_key(router)));
+        let down = sessions.into_iter().flatten().filter(|(_, session)| session.is_bfd_down);
+        let since = |router: &IpAddr| self.bfd_down.get(router).copied().unwrap_or(now);
+        self.bfd_down = down.map(|(router, _)| (*router, since(router))).collect();
+    }
+
+    pub fn neighbors(&self) -> &[IpAddr] {
+        &self.neighbors
+    }
+
+    pub const fn established(&self) -> &BTreeSet<IpAddr> {
+        &self.established
+    }
+
+    /// Returns true if each address family of the group has a session. A family without a neighbour
+    /// of its own may use any.
+    pub fn can_announce(&self, group: &VipGroup) -> bool {
+        let is_up = |neighbor: &IpAddr| self.established.contains(neighbor);
+        let has_any = self.neighbors.iter().any(is_up)
+            || self.neighbors.is_empty() && !self.established.is_empty();
+        has_any
+            && group.addresses.iter().all(|vip| {
+                let mut of_family = self.neighbors_for(vip).peekable();
+                of_family.peek().is_none() || of_family.any(is_up)
+            })
+    }
+
+    fn neighbors_for(&self, vip: &IpAddr) -> impl Iterator<Item = &IpAddr> {
+        let is_ipv4 = vip.is_ipv4();
+        self.neighbors.iter().filter(move |neighbor| neighbor.is_ipv4() == is_ipv4)
+    }
+
+    /// The problems of the daemon and its sessions, with those first that cost a session.
+    pub fn problems(&self, answer: Option<&Answer>, now: BootInstant) -> Vec<BgpProblem> {
+        let of_sessions = self.problem();
+        let of_daemon = match answer.filter(|_| of_sessions != Some(BgpProblem::DaemonDown)) {
+            Some(Answer::Report(report)) => report.lacks_zebra.then_some(BgpProblem::ZebraDown),
+            Some(Answer::Stuck) => Some(BgpProblem::DaemonStuck),
+            // A daemon that has just started is found before its first session.
+            Some(Answer::Unasked(_)) if self.established.is_empty() => None,
+            Some(Answer::Unasked(obstacle)) => Some(BgpProblem::Unasked(obstacle.clone())),
+            None => None,
+        };
+        let late = self.bfd_down.iter().filter(|(_, since)| now >= **since + BFD_START_TIME);
+        let late: Vec<IpAddr> = late.map(|(router, _)| *router).collect();
+        let of_bfd = (!late.is_empty()).then_some(BgpProblem::BfdDown(late));
+        [of_sessions, of_daemon, of_bfd].into_iter().flatten().collect()
+    }
+
+    fn problem(&self) -> Option<BgpProblem> {
+        let sockets = self.last.as_ref()?;
+        let down = self.neighbors.iter().filter(|neighbor| !self.established.contains(*neighbor));
+        let down: Vec<IpAddr> = down.copied().collect();
+        if sockets.listeners.is_empty() && sockets.connections.is_empty() {
+            Some(BgpProblem::DaemonDown)
+        } else if !down.is_empty() {
+            Some(BgpProblem::SessionsDown(down))
+        } else {
+            self.established.is_empty().then_some(BgpProblem::NoSession)
+        }
+    }
+
+    /// Reports addresses that the output of `bgp-config` would not announce.
+    pub fn missing_family<'a>(
+        &self,
+        mut vips: impl Iterator<Item = &'a IpAddr>,
+    ) -> Option<BgpProblem> {
+        let vip = vips.find(|vip| self.neighbors_for(vip).next().is_none())?;
+        let family = if vip.is_ipv4() { "IPv4" } else { "IPv6" };
+        (!self.neighbors.is_empty()).then_some(BgpProblem::NoNeighbor(family))
+    }
+}
+
+#[cfg(all(test, target_endian = "little"))]
+mod tests {
+    use super::*;
+    use crate::daemon::{Report, Session};
+    use lvs_model::state::fixture::vip;
+
+    const LISTENER: &str = "   0: 00000000:00B3 00000000:0000 0A 0:0 00:0 0 105";
+    const IPV4: &str = "   1: 0C00000A:EDE8 0100000A:00B3 01 00000000:00000000";
+    const IPV6: &str = "   1: B80D0120000000000000000012000000:00B3 \
+         B80D0120000000000000000001000000:E89E 01 00000000:00000000";
+    const OTHER: &str = "   2: 0C00000A:EDE8 0100000A:0050 01 00000000:00000000";
+
+    fn poll(sessions: &mut Sessions, lines: &[&str]) -> Option<BgpProblem> {
+        let mut sockets = Sockets::default();
+        lines.iter().for_each(|line| sockets.add_line(line));
+        sessions.record(sockets);
+        sessions.confirm(None, BootInstant::from_boot(Duration::ZERO));
+        sessions.problem()
+    }
+
+    #[test]
+    fn daemons_answer_adds_its_problems() {
+        let (mut sessions, router) = (Sessions::default(), IpAddr::from([10, 0, 0, 1]));
+        poll(&mut sessions, &[LISTENER, IPV4]);
+        let mut problems = |answer: Answer, second| {
+            let now = BootInstant::from_boot(Duration::from_secs(second));
+            sessions.confirm(Some(&answer), now);
+            sessions.problems(Some(&answer), now)
+        };
+        assert_eq!(problems(Answer::Report(Report::default()), 0), [BgpProblem::NoSession]);
+        assert_eq!(problems(Answer::Stuck, 0), [BgpProblem::DaemonStuck]);
+        let session = Session { is_bfd_down: true, ..Session::default() };
+        let report = Report { sessions: [(router, session)].into(), ..Report::default() };
+        assert_eq!(problems(Answer::Report(report.clone()), 0), []);
+        assert_eq!(problems(Answer::Report(report), 5), [BgpProblem::BfdDown(vec![router])]);
+    }
+
+    #[test]
+    fn new_connection_counts_at_the_second_poll() {
+        let sessions = &mut Sessions::default();
+        assert_eq!(poll(sessions, &["sl local_address", OTHER]), Some(BgpProblem::DaemonDown));
+        assert_eq!(poll(sessions, &[LISTENER, IPV4]), Some(BgpProblem::NoSession));
+        assert_eq!(poll(sessions, &[LISTENER, IPV4]), None);
+        assert_eq!(poll(sessions, &[LISTENER]), Some(BgpProblem::NoSession));
+        assert_eq!(poll(&mut Sessions::default(), &[LISTENER, IPV4]), None, "the first poll");
+    }
+
+    #[test]
+    fn each_family_needs_a_session() {
+        let routers: [IpAddr; 2] = ["10.0.0.1", "2001:db8::1"].map(|text| text.parse().unwrap());
+        let neighbors = routers.map(|address| Neighbor { address, remote_as: 1 });
+        let (ipv4, mut both) = (vip("web", 1), vip("web", 1));
+        both.addresses.insert("2001:db8:100::1".parse().unwrap());
+        let sessions = &mut Sessions::new(&neighbors);
+        assert_eq!(poll(sessions, &[IPV4, IPV6]), None);
+        assert!(sessions.can_announce(&both));
+        assert_eq!(poll(sessions, &[IPV4]), Some(BgpProblem::SessionsDown(vec![routers[1]])));
+        assert!(sessions.can_announce(&ipv4) && !sessions.can_announce(&both));
+        assert_eq!(
+            Sessions::new(&neighbors[..1]).missing_family(both.addresses.iter()),
+            Some(BgpProblem::NoNeighbor("IPv6"))
+        );
+    }
+}

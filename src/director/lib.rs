@@ -1,0 +1,37 @@
+//! Decides which VIP groups this director should hold, and where groups move.
+//!
+//! - `policy` combines `readiness`, `fitness`, `path_grace` and `sync_restarts`.
+//! - `groups` and `interfaces` derive the VIP groups for the guard.
+//! - `relocation` and `switchover` plan automatic and requested moves.
+//! - `withdrawal` has what a withdrawn node reports.
+//! - `resources` runs the systemd units that follow a group. All other modules are pure.
+
+mod fitness;
+mod groups;
+mod interfaces;
+mod path_grace;
+mod policy;
+mod readiness;
+mod relocation;
+mod resources;
+mod switchover;
+mod sync_restarts;
+#[cfg(test)]
+mod tests;
+mod withdrawal;
+
+pub use groups::{apply_tracks, group_specs, hold_blockers, in_maintenance};
+pub use interfaces::{interface_problems, sync_interface, virtual_mac_parents};
+pub use policy::{Decisions, Policy, PolicyInputs};
+pub use readiness::not_ready_reason;
+pub use relocation::{
+    Move, PendingMoves, degraded_master_moves, placements, remembers_move, wanted_moves,
+};
+pub use resources::{
+    UnitStates,
+    task::{Resources, ResourcesTask},
+    without_subject,
+};
+pub use switchover::{ManualMove, moves, moves_off, successor};
+pub use sync_restarts::SyncRestarts;
+pub use withdrawal::{last_director_warning, traffic_remains, withdrawn};

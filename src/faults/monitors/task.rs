@@ -1,0 +1,176 @@
+//! Runs the monitors: their timers, their CPU budget, and the posting of their results.
+
+use super::{
+    data_dir::DataDir,
+    drift::RepeatedDrift,
+    ftp::FtpHelper,
+    interfaces::InterfaceSettings,
+    io::Reader,
+    marks::MarkRules,
+    monitor::{Fact, Facts, Monitor, Readings},
+    routing::{DefaultRoute, ReversePathFilter},
+    stalls::Stalls,
+    table_load::TableLoad,
+    thresholds::Thresholds,
+    tracks::Tracks,
+};
+use crate::{board::ConditionBoard, host::HostFacts};
+use futures_util::{FutureExt, future::join_all};
+use lvs_base::{
+    budget::Budget,
+    clock::{BootClock, Clock},
+    tasks::{send_if_changed, with_cpu_time},
+};
+use lvs_cluster::gossip::ClusterView;
+use lvs_dataplane::reconcile::ReconcileReport;
+use lvs_health::TrackStates;
+use lvs_model::{Penalties, config::AgentConfig, state::ClusterState};
+use std::{
+    any::type_name,
+    collections::BTreeMap,
+    future::pending,
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep_until},
+};
+use tokio_util::sync::CancellationToken;
+
+/// The least time between two checks of one monitor, since its facts change in bursts.
+const DEBOUNCE: Duration = Duration::from_millis(100);
+
+/// The sources of [`Facts`].
+#[derive(Clone)]
+pub struct MonitorInputs {
+    pub config: Arc<AgentConfig>,
+    pub state: watch::Receiver<Arc<ClusterState>>,
+    pub view: watch::Receiver<Arc<ClusterView>>,
+    pub host: watch::Receiver<Arc<HostFacts>>,
+    pub reconciled: watch::Receiver<ReconcileReport>,
+    pub tracks: watch::Receiver<Arc<TrackStates>>,
+}
+
+impl MonitorInputs {
+    fn facts(&mut self) -> Facts {
+        let state = self.state.borrow_and_update().clone();
+        let view = self.view.borrow_and_update().clone();
+        let host = self.host.borrow_and_update().clone();
+        let drift = self.reconciled.borrow_and_update().recent_drift.to_vec();
+        let tracks = self.tracks.borrow_and_update().clone();
+        Facts {
+            now: BootClock.now(),
+            config: self.config.clone(),
+            state,
+            view,
+            host,
+            drift,
+            tracks,
+        }
+    }
+
+    /// Cancel-safe.
+    async fn changed(&mut self, facts: &[Fact]) {
+        tokio::select! {
+            Ok(()) = self.state.changed(), if facts.contains(&Fact::State) => {}
+            Ok(()) = self.view.changed(), if facts.contains(&Fact::View) => {}
+            Ok(()) = self.host.changed(), if facts.contains(&Fact::Host) => {}
+            Ok(()) = self.reconciled.changed(), if facts.contains(&Fact::Drift) => {}
+            Ok(()) = self.tracks.changed(), if facts.contains(&Fact::Tracks) => {}
+            // The member is stopping.
+            else => pending().await,
+        }
+    }
+}
+
+/// Posts all monitors' problems on `board` and their penalties on `out`, until `shutdown`.
+pub async fn run(
+    inputs: MonitorInputs,
+    board: ConditionBoard,
+    out: watch::Sender<Penalties>,
+    shutdown: CancellationToken,
+) {
+    let (reader, penalties) = Default::default();
+    let runner = Runner { inputs, board, out, reader, penalties, started: Instant::now() };
+    let monitors = [
+        runner.run::<InterfaceSettings>().boxed(),
+        runner.run::<DefaultRoute>().boxed(),
+        runner.run::<ReversePathFilter>().boxed(),
+        runner.run::<Stalls>().boxed(),
+        runner.run::<MarkRules>().boxed(),
+        runner.run::<Thresholds>().boxed(),
+        runner.run::<FtpHelper>().boxed(),
+        runner.run::<TableLoad>().boxed(),
+        runner.run::<RepeatedDrift>().boxed(),
+        runner.run::<Tracks>().boxed(),
+        runner.run::<DataDir>().boxed(),
+    ];
+    // Monitors only read, so they can be cancelled anywhere.
+    shutdown.run_until_cancelled(join_all(monitors)).await;
+}
+
+struct Runner {
+    inputs: MonitorInputs,
+    board: ConditionBoard,
+    out: watch::Sender<Penalties>,
+    reader: Reader,
+    /// By monitor.
+    penalties: Mutex<BTreeMap<&'static str, Penalties>>,
+    started: Instant,
+}
+
+impl Runner {
+    async fn run<M: Monitor>(&self) {
+        let (mut monitor, mut inputs) = (M::default(), self.inputs.clone());
+        loop {
+            let checking = self.check(&mut monitor, inputs.facts());
+            let ((applies, cost_elsewhere), cost) = with_cpu_time(checking).await;
+            let pause = Budget::BACKGROUND.pause_after(cost + cost_elsewhere);
+            let rested_at = Instant::now() + pause.max(DEBOUNCE);
+            match M::PERIOD.filter(|_| applies) {
+                Some(period) => sleep_until(next_tick(self.started, period, rested_at)).await,
+                None => {
+                    inputs.changed(M::FOLLOWS).await;
+                    sleep_until(rested_at).await;
+                }
+            }
+        }
+    }
+
+    /// Returns whether the monitor applies, and the CPU time of its readings on other threads.
+    async fn check<M: Monitor>(&self, monitor: &mut M, facts: Facts) -> (bool, Duration) {
+        if !M::applies(&facts) {
+            *monitor = M::default();
+            self.post::<M>(&facts, Vec::new());
+            return (false, Duration::ZERO);
+        }
+        let (mut readings, mut made, mut cost) = (Readings::default(), Vec::new(), Duration::ZERO);
+        while let Some(next) =
+            monitor.needs(&facts, &readings).into_iter().find(|reading| !made.contains(reading))
+        {
+            cost += self.reader.read(&next, &facts, &mut readings).await;
+            made.push(next);
+        }
+        self.post::<M>(&facts, monitor.check(&facts, &readings));
+        (true, cost)
+    }
+
+    fn post<M: Monitor>(&self, facts: &Facts, problems: Vec<M::Problem>) {
+        let own = problems.iter().filter_map(|problem| M::penalty(facts, problem)).collect();
+        let mut all = self.penalties.lock().unwrap_or_else(PoisonError::into_inner);
+        all.insert(type_name::<M>(), own);
+        send_if_changed(&self.out, all.values().flatten().cloned().collect());
+        self.board.set(type_name::<M>(), problems);
+    }
+}
+
+/// The first multiple of `period` after `not_before`. Monitors therefore wake up together, and can
+/// share readings.
+fn next_tick(started: Instant, period: Duration, not_before: Instant) -> Instant {
+    let ticks = (not_before - started).as_millis() / period.as_millis() + 1;
+    started + period * u32::try_from(ticks).unwrap_or(u32::MAX)
+}
+
+#[cfg(test)]
+mod tests;

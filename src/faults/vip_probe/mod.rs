@@ -1,0 +1,37 @@
+//! Probes each service through its VIP, as a client would, and moves the VIP off a director that
+//! fails to forward. docs/health-checks.md describes the behaviour.
+//!
+//! | step | pure | I/O |
+//! |---|---|---|
+//! | choose the probers, and the probe of each service | `probers`, `plan`, `route` | |
+//! | probe, and confirm a failure | `diagnosis`, `tracker`, `limits` | `io/`, `task/prober` |
+//! | look for real clients on the active director | `filter`, `arrivals`, `clients` | `task/holder` |
+//! | combine all nodes' reports | `roster`, `outcome` | |
+//! | lower a director's fitness | `reaction`, `suspicion` | `task/holder` |
+
+mod arrivals;
+mod clients;
+mod diagnosis;
+mod filter;
+#[cfg(any(test, feature = "testing"))]
+pub(crate) mod fixture;
+mod io;
+mod limits;
+mod misses;
+mod outcome;
+mod plan;
+mod probers;
+mod reaction;
+mod roster;
+mod route;
+mod suspicion;
+mod task;
+mod tracker;
+
+pub use diagnosis::Conclusion;
+pub use io::connect::connect;
+pub use outcome::{ConfirmedFailure, Doubt, Outcome, Outcomes, is_quiet};
+pub use plan::{ProbeMode, Unprobed, endpoints, healthy_servers, isolation_time, target};
+pub use probers::{Candidates, is_absent_prober, may_probe};
+pub use roster::Rosters;
+pub use task::{ProbeInputs, Probed, VipProber, run_holder, run_prober};

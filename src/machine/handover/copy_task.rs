@@ -1,0 +1,388 @@
+//! Copies connections between directors around the move of VIP groups, and after a gap in sync.
+
+use super::{
+    ended::{ActiveBefore, ended},
+    groups::{retain_movable, services_of, table_addresses},
+    message::{Extent, Handover, HandoverAnswer},
+    transits::{Groups, Transits},
+    turns_task::Turns,
+};
+use crate::{MachineQuery, PackedConnections};
+use futures_util::future::join_all;
+use lvs_base::{
+    clock::{BootClock, Clock},
+    errors::with_sources,
+    tasks::blocking,
+};
+use lvs_cluster::{
+    gossip::ClusterView,
+    raft::RaftNode,
+    rpc::{CallError, Rpc},
+};
+use lvs_dataplane::{
+    kernel::{
+        ImportMode, SyncedConnection, WantedConnections,
+        io::{ImportResult, Ipvs, connections_to, import_connections},
+    },
+    reconcile::{Decision, OutReason, Presence, ReconcileReport},
+};
+use lvs_model::{NodeName, state::ClusterState};
+use std::{mem::take, sync::Arc, time::Duration};
+use tokio::{
+    sync::{Mutex, watch},
+    time::{Instant, sleep_until, timeout},
+};
+
+/// A move waits this long for the copy at most. The rest is copied afterwards.
+const PREPARE_TIMEOUT: Duration = Duration::from_millis(2500);
+/// Time for [`Extent::Quick`].
+const QUICK_LISTING_TIMEOUT: Duration = Duration::from_millis(600);
+/// Kernels before Linux 6.13 take half a minute to list a hundred thousand connections.
+const FULL_LISTING_TIMEOUT: Duration = Duration::from_secs(90);
+/// A former holder that does not respond within this time is considered dead.
+const PING_TIMEOUT: Duration = Duration::from_secs(2);
+/// The former holder keeps forwarding for 100 ms after the release, and may accept connections.
+const FORWARDING_TAIL: Duration = Duration::from_millis(120);
+/// The former holder of a routed group forwards until the routers have the new route.
+const ROUTING_TAIL: Duration = Duration::from_millis(800);
+/// A director that is a real server too adds or removes its services within this time.
+const SERVICES_TIMEOUT: Duration = Duration::from_millis(500);
+/// A stopping worker waits this long for its successors. The guard kills it after 3 s.
+const LINGER_TIMEOUT: Duration = Duration::from_millis(1200);
+
+/// This director's side of moves. Clones share their state.
+#[derive(Clone)]
+pub struct Handovers {
+    pub me: NodeName,
+    pub raft: RaftNode,
+    pub view: watch::Receiver<Arc<ClusterView>>,
+    pub report: watch::Receiver<ReconcileReport>,
+    pub(super) transits: watch::Sender<Transits>,
+    /// The groups whose services the reconciler must keep in IPVS during a move.
+    pub in_transit: watch::Sender<Groups>,
+    /// Whether this director announces itself on the sync network.
+    pub sends_beacons: watch::Sender<bool>,
+    imports: Turns,
+    pub(super) active_before: Arc<Mutex<ActiveBefore>>,
+    /// Changes when a copy before a move has ended, which may be after the move.
+    pub(super) prepared: watch::Sender<()>,
+}
+
+impl Handovers {
+    pub fn new(
+        me: NodeName,
+        raft: RaftNode,
+        view: watch::Receiver<Arc<ClusterView>>,
+        report: watch::Receiver<ReconcileReport>,
+    ) -> Self {
+        let (transits, in_transit, sends_beacons, imports, active_before, prepared) =
+            Default::default();
+        Self {
+            me,
+            raft,
+            view,
+            report,
+            transits,
+            in_transit,
+            sends_beacons,
+            imports,
+            active_before,
+            prepared,
+        }
+    }
+
+    /// Makes `to` copy the connections of groups that `from` holds. A failure does not stop the
+    /// move.
+    pub async fn prepare(&self, from: &NodeName, to: &NodeName, groups: Groups) {
+        if services_of(&self.state(), &groups).next().is_none() {
+            return;
+        }
+        let request = Handover::Prepare { from: from.clone(), groups };
+        let time_limit = PREPARE_TIMEOUT + Duration::from_millis(200);
+        let prepared = if *to == self.me {
+            self.answer(request).await
+        } else {
+            self.call(to, &request, time_limit).await
+        };
+        if let Err(error) = prepared {
+            tracing::warn!(%from, %to, error, "connections were not copied before the move");
+        }
+    }
+
+    /// Prepares every director that may succeed `holder`, for a move with no fixed destination.
+    pub async fn prepare_successors(&self, holder: &NodeName) {
+        let (state, view) = (self.state(), self.view.borrow().clone());
+        let held: Groups =
+            state.rules.vips.keys().filter(|group| view.holds(holder, group)).cloned().collect();
+        let successors = successors(&state, &view, holder);
+        join_all(successors.iter().map(|to| self.prepare(holder, to, held.clone()))).await;
+    }
+
+    /// After this director has given up its groups: waits until their new holders have its table.
+    pub async fn linger(&self) {
+        let served = self.in_transit.borrow().clone();
+        let has_successors = !successors(&self.state(), &self.view.borrow(), &self.me).is_empty();
+        if has_successors {
+            let _ =
+                timeout(LINGER_TIMEOUT, self.transits.subscribe().wait_for(Transits::is_relieved))
+                    .await;
+        }
+        // Once the worker and its nftables rules are gone, a standby that is also a real server
+        // must not have these services in IPVS.
+        self.transits.send_modify(|transits| transits.collected(&served));
+        let state = self.state();
+        let is_gone = |report: &ReconcileReport| {
+            let mut own = services_of(&state, &served).filter(|service| {
+                let here = state.nodes.get(&self.me).map(|node| node.addr.ip());
+                state.connected_servers(service).any(|server| {
+                    server.forward.needs_vip()
+                        && here.is_some_and(|ip| state.is_server_at(server, ip))
+                })
+            });
+            own.all(|service| {
+                report.decisions.for_service(&service.name).iter().all(is_left_to_holder)
+            })
+        };
+        let _ = timeout(SERVICES_TIMEOUT, self.report.clone().wait_for(is_gone)).await;
+    }
+
+    pub async fn answer(&self, request: Handover) -> Result<HandoverAnswer, String> {
+        match request {
+            Handover::Ping => {
+                Ok(HandoverAnswer::Running { sends_beacons: *self.sends_beacons.borrow() })
+            }
+            Handover::Prepare { from, groups } => {
+                self.transits
+                    .send_modify(|transits| transits.expect(&from, &groups, BootClock.now()));
+                let copied = timeout(PREPARE_TIMEOUT, self.copy_before(&from, &groups)).await;
+                self.prepared.send_replace(());
+                let ImportResult { known, missing } =
+                    copied.map_err(|_| "the table is too large to copy in time".to_owned())??;
+                tracing::info!(%from, known, missing, "copied connections before a move");
+                Ok(HandoverAnswer::Prepared)
+            }
+            Handover::Table { groups, extent } => {
+                let addresses = table_addresses(&self.state(), &groups);
+                let time_limit = if extent == Extent::Quick {
+                    QUICK_LISTING_TIMEOUT
+                } else {
+                    FULL_LISTING_TIMEOUT
+                };
+                let connections = connections_to(addresses, time_limit)
+                    .await
+                    .map_err(|error| with_sources(&error))?;
+                let packed = blocking(move || PackedConnections::pack(&connections)).await;
+                if extent == Extent::Final {
+                    self.transits.send_modify(|transits| transits.collected(&groups));
+                }
+                packed.map(HandoverAnswer::Table).map_err(|error| with_sources(&error))
+            }
+        }
+    }
+
+    async fn copy_before(&self, from: &NodeName, groups: &Groups) -> Result<ImportResult, String> {
+        self.wait_for_services(groups).await;
+        let addresses = table_addresses(&self.state(), groups);
+        let fetch = async {
+            if self.ping(from).await?.is_some() {
+                return self.table(from, groups, Extent::Quick).await;
+            }
+            let response = self.call(from, &MachineQuery::Connections, PREPARE_TIMEOUT).await?;
+            unpack(response.connections()?).await
+        };
+        let (connections, own) =
+            tokio::join!(fetch, connections_to(addresses.clone(), QUICK_LISTING_TIMEOUT));
+        let connections = connections?;
+        let entries = own.unwrap_or_default().into_iter().chain(connections.iter().cloned());
+        self.active_before.lock().await.record(&addresses, entries);
+        self.import(groups, connections, ImportMode::BeforeMove(addresses)).await
+    }
+
+    /// Copies what is missing here after a takeover: at once, and again when `from` has stopped
+    /// forwarding. Then closes the entries of connections that ended before the takeover.
+    pub(super) async fn copy_after(
+        &self,
+        from: &NodeName,
+        groups: &Groups,
+    ) -> Result<ImportResult, String> {
+        let (state, taken_at) = (self.state(), Instant::now());
+        let copies: &[(Extent, Duration)] =
+            if groups.iter().any(|group| state.rules.mode_of(group).uses_bgp()) {
+                &[
+                    (Extent::Quick, Duration::ZERO),
+                    (Extent::Quick, FORWARDING_TAIL),
+                    (Extent::Final, ROUTING_TAIL),
+                ]
+            } else {
+                &[(Extent::Quick, Duration::ZERO), (Extent::Final, FORWARDING_TAIL)]
+            };
+        let mut before = self.active_before.lock().await.take(&table_addresses(&state, groups));
+        let mut view = self.view.clone();
+        let is_gone = async {
+            view.wait_for(|view| !view.nodes.get(from).is_some_and(|node| node.live)).await.is_ok()
+        };
+        // Both arms are cancel-safe. After a failover, clients should get their resets soon.
+        let is_current = tokio::select! {
+            answer = self.ping(from) => answer?.is_some(),
+            true = is_gone => return Err("unreachable".to_owned()),
+        };
+        let mut filled = ImportResult::default();
+        for &(extent, delay) in copies {
+            sleep_until(taken_at + delay).await;
+            let requested_at = Instant::now();
+            let connections = if is_current {
+                self.table(from, groups, extent).await?
+            } else {
+                self.legacy_table(from).await?
+            };
+            // Only a complete table shows that a connection has ended.
+            let is_complete = is_current
+                && extent == Extent::Final
+                && requested_at.elapsed() < FULL_LISTING_TIMEOUT;
+            let candidates = if is_complete { take(&mut before) } else { Vec::new() };
+            let (closed, connections) =
+                blocking(move || (ended(candidates, &connections), connections)).await;
+            self.wait_for_services(groups).await;
+            filled = self.import(groups, connections, ImportMode::AfterMove).await?;
+            if !closed.is_empty() {
+                self.import(groups, closed, ImportMode::Closed).await?;
+            }
+        }
+        Ok(filled)
+    }
+
+    /// Copies the connections that `from` may have failed to announce by multicast.
+    pub async fn resync(&self, from: &NodeName) -> Result<ImportResult, String> {
+        let (state, view) = (self.state(), self.view.borrow().clone());
+        let groups: Groups =
+            state.rules.vips.keys().filter(|group| view.holds(from, group)).cloned().collect();
+        self.import(&groups, self.table(from, &groups, Extent::Whole).await?, ImportMode::Resync)
+            .await
+    }
+
+    /// Returns `None` for an older agent, and an error if the director does not respond at all.
+    async fn ping(&self, node: &NodeName) -> Result<Option<HandoverAnswer>, String> {
+        match self.try_call(node, &Handover::Ping, PING_TIMEOUT).await? {
+            Ok(answer) => answer.map(Some),
+            Err(CallError::Closed { .. } | CallError::Broken { .. }) => Ok(None),
+            Err(error) => Err(error.to_string()),
+        }
+    }
+
+    /// Whether a director sends beacons; `None` if it does not answer. Older agents send none.
+    pub async fn expects_beacons_from(&self, node: &NodeName) -> Option<bool> {
+        Some(self.ping(node).await.ok()? == Some(HandoverAnswer::Running { sends_beacons: true }))
+    }
+
+    async fn table(
+        &self,
+        from: &NodeName,
+        groups: &Groups,
+        extent: Extent,
+    ) -> Result<Vec<SyncedConnection>, String> {
+        let request = Handover::Table { groups: groups.clone(), extent };
+        match self.call(from, &request, FULL_LISTING_TIMEOUT + PREPARE_TIMEOUT).await? {
+            HandoverAnswer::Table(packed) => unpack(packed).await,
+            HandoverAnswer::Running { .. } | HandoverAnswer::Prepared => {
+                Err("unexpected response".to_owned())
+            }
+        }
+    }
+
+    /// An older agent lists groups that it no longer holds only for `ipvs list`, up to 20,000
+    /// lines.
+    async fn legacy_table(&self, from: &NodeName) -> Result<Vec<SyncedConnection>, String> {
+        let listed = self
+            .call(from, &MachineQuery::IpvsState(WantedConnections::All), FULL_LISTING_TIMEOUT)
+            .await?
+            .ipvs_state()?;
+        Ok(listed.connections.iter().filter_map(SyncedConnection::from_listed).collect())
+    }
+
+    async fn import(
+        &self,
+        groups: &Groups,
+        mut connections: Vec<SyncedConnection>,
+        intake: ImportMode,
+    ) -> Result<ImportResult, String> {
+        let (state, groups) = (self.state(), groups.clone());
+        let select = move || {
+            let addresses = table_addresses(&state, &groups);
+            connections.retain(|connection| addresses.contains(&connection.ends[1].ip()));
+            retain_movable(&state, &groups, &mut connections);
+            connections
+        };
+        self.import_all(blocking(select).await, intake).await
+    }
+
+    /// Imports connections of any group. All imports go through here.
+    pub async fn import_all(
+        &self,
+        connections: Vec<SyncedConnection>,
+        mode: ImportMode,
+    ) -> Result<ImportResult, String> {
+        // Cancel-safe: imported entries stay.
+        let import = |connections, mode| async move {
+            import_connections(&mut Ipvs::default(), connections, mode).await
+        };
+        let imported = if mode == ImportMode::Resync {
+            self.imports.when_idle(|| import(connections.clone(), ImportMode::Resync)).await
+        } else {
+            self.imports.urgently(import(connections, mode)).await
+        };
+        imported.map_err(|error| with_sources(&error))
+    }
+
+    /// Waits for the groups' services, since IPVS ignores connections of a service that it lacks.
+    async fn wait_for_services(&self, groups: &Groups) {
+        let state = self.state();
+        let are_there = |report: &ReconcileReport| {
+            !services_of(&state, groups).any(|service| {
+                report.decisions.for_service(&service.name).iter().any(is_left_to_holder)
+            })
+        };
+        let _ = timeout(SERVICES_TIMEOUT, self.report.clone().wait_for(are_there)).await;
+    }
+
+    async fn call<T, Q: Rpc<Response = Result<T, String>>>(
+        &self,
+        node: &NodeName,
+        request: &Q,
+        time_limit: Duration,
+    ) -> Result<T, String> {
+        self.try_call(node, request, time_limit).await?.map_err(|error| error.to_string())?
+    }
+
+    async fn try_call<Q: Rpc>(
+        &self,
+        node: &NodeName,
+        request: &Q,
+        time_limit: Duration,
+    ) -> Result<Result<Q::Response, CallError>, String> {
+        let id =
+            self.state().nodes.get(node).map(|record| record.id).ok_or("not a cluster member")?;
+        let addr = self.raft.directory().address_of(id).ok_or("address unknown")?;
+        Ok(self.raft.peers().call(Some(id), addr, request, time_limit).await)
+    }
+
+    fn state(&self) -> Arc<ClusterState> {
+        self.raft.state().borrow().clone()
+    }
+}
+
+fn successors(state: &ClusterState, view: &ClusterView, holder: &NodeName) -> Vec<NodeName> {
+    let is_live = |name: &NodeName| view.nodes.get(name).is_some_and(|node| node.live);
+    let others = state.directors().map(|record| &record.name).filter(|name| *name != holder);
+    others
+        .filter(|name| is_live(name) && !state.nodes_in_maintenance.contains_key(*name))
+        .cloned()
+        .collect()
+}
+
+fn is_left_to_holder(decision: &Decision) -> bool {
+    decision.presence == Presence::Out(OutReason::NotHolder)
+}
+
+async fn unpack(packed: PackedConnections) -> Result<Vec<SyncedConnection>, String> {
+    blocking(move || packed.unpack()).await.map_err(|error| with_sources(&error))
+}

@@ -1,0 +1,210 @@
+//! Follows the ownership of VIP groups: keeps the handover rules in nftables, and starts the copy
+//! after each takeover.
+
+use super::{
+    copy_task::Handovers,
+    ended::ActiveBefore,
+    filter_task::Filter,
+    groups::{Forwarded, vips},
+    transits::{Groups, Transits},
+};
+use lvs_base::{
+    clock::{BootClock, Clock},
+    errors::with_sources,
+    tasks::send_if_changed,
+};
+use lvs_cluster::gossip::ClusterView;
+use lvs_dataplane::kernel::{
+    DataPlane, IPVS_SYSCTLS, SettingStep, Step,
+    io::{ImportResult, Ipvs, Linux},
+};
+use lvs_director::Resources;
+use lvs_faults::{ConditionBoard, forget_taken};
+use lvs_model::{NodeName, Ownership, state::ClusterState};
+use lvs_vip::guard::GuardHandle;
+use std::{mem::take, path::Path, sync::Arc};
+use tokio::{sync::watch, task::JoinSet, time::sleep};
+use tokio_util::sync::CancellationToken;
+
+/// Runs until `shutdown`.
+pub async fn run(
+    handovers: Handovers,
+    mut ownership: watch::Receiver<Ownership>,
+    mut withdrawn: watch::Receiver<bool>,
+    conditions: ConditionBoard,
+    shutdown: CancellationToken,
+) {
+    let (mut states, mut view, mut transits) =
+        (handovers.raft.state(), handovers.view.clone(), handovers.transits.subscribe());
+    let (mut groups, mut filter, mut copies) =
+        (CachedGroups::default(), Filter::new(conditions), JoinSet::new());
+    // A killed worker may have left its private daemon.
+    let (mut may_have_daemon, mut prepared) = (true, handovers.prepared.subscribe());
+    let (mut held_before, mut cleanups) = (Groups::new(), JoinSet::new());
+    loop {
+        let (state, seen) = (states.borrow_and_update().clone(), view.borrow_and_update().clone());
+        let forwarded = groups.get(&state, &handovers.me);
+        let (held, mut standby) = split(&ownership.borrow_and_update(), forwarded);
+        if held != held_before {
+            if !held.is_subset(&held_before) {
+                cleanups.spawn(forget_taken(vips(&state, held.difference(&held_before))));
+            }
+            held_before.clone_from(&held);
+        }
+        for (from, taken) in step(&handovers, held, (&state, &seen)) {
+            copies.spawn(copy(handovers.clone(), from, taken));
+        }
+        let now = transits.borrow_and_update().clone();
+        let (arriving, active) = (now.arriving(), now.active());
+        let mut in_transit = &active & &forwarded.served;
+        if *withdrawn.borrow_and_update() {
+            standby.retain(|group| in_transit.contains(group));
+        }
+        let has_moves = !forwarded.all.is_empty() && state.directors().nth(1).is_some();
+        if !filter.set(forwarded.rules(&state, &standby, &arriving, &active), has_moves).await {
+            in_transit.clear();
+        }
+        send_if_changed(&handovers.in_transit, in_transit);
+        if !arriving.is_empty() || !copies.is_empty() {
+            may_have_daemon = true;
+        } else if take(&mut may_have_daemon) {
+            // The announced move went elsewhere, or has used these.
+            *handovers.active_before.lock().await = ActiveBefore::default();
+            stop_private_daemon().await;
+        }
+        let due = async {
+            match now.deadline() {
+                Some(at) => sleep(at - BootClock.now()).await,
+                None => std::future::pending().await,
+            }
+        };
+        let directs = !forwarded.all.is_empty();
+        // All arms are cancel-safe. A closed watch means that the worker is ending.
+        tokio::select! {
+            () = shutdown.cancelled() => break,
+            Ok(()) = ownership.changed() => {}
+            Ok(()) = states.changed() => {}
+            Ok(()) = withdrawn.changed() => {}
+            Ok(()) = transits.changed() => {}
+            Ok(()) = prepared.changed() => may_have_daemon = true,
+            Ok(()) = view.changed(), if directs => {}
+            Some(_) = copies.join_next() => {}
+            Some(_) = cleanups.join_next() => {}
+            () = due => {}
+        }
+    }
+    copies.shutdown().await;
+    if may_have_daemon {
+        stop_private_daemon().await;
+    }
+}
+
+/// Stops the units and makes the other directors copy the connections, before a stopping guard
+/// releases its VIPs.
+pub async fn before_stop(
+    handovers: Handovers,
+    resources: Resources,
+    about_to_stop: CancellationToken,
+    guard: GuardHandle,
+    shutdown: CancellationToken,
+) {
+    let prepare = async {
+        about_to_stop.cancelled().await;
+        let units_stopped = resources.pause(None).await;
+        handovers.prepare_successors(&handovers.me).await;
+        // If the guard is gone, it is not waiting for this.
+        let _ = guard.may_stop();
+        units_stopped
+    };
+    let _units_stopped = shutdown.run_until_cancelled(prepare).await;
+    shutdown.cancelled().await;
+}
+
+/// The sync daemons outlive the agent, and the nftables rules do not. On a director that is a real
+/// server too, `backup_only` takes their place until the next agent resets it.
+pub async fn after_stop(handovers: &Handovers, data_dir: &Path) {
+    let state = handovers.raft.state().borrow().clone();
+    if state.rules.ipvs.sync.is_none() || Forwarded::new(&state, &handovers.me).served.is_empty() {
+        return;
+    }
+    let step =
+        Step::Setting(SettingStep::Set(format!("{IPVS_SYSCTLS}/backup_only"), "1".to_owned()));
+    let error = match Linux::open(data_dir) {
+        Ok(mut kernel) => kernel.execute(&[step]).await.pop().map(|failure| failure.to_string()),
+        Err(error) => Some(with_sources(&error)),
+    };
+    error.into_iter().for_each(|error| {
+        tracing::warn!(
+            error,
+            "IPVS may send packets back to the active director while the agent is stopped"
+        )
+    });
+}
+
+/// The groups with services that are held here, and those that are known not to be.
+fn split(ownership: &Ownership, forwarded: &Forwarded) -> (Groups, Groups) {
+    let known = forwarded.all.iter().filter(|group| ownership.contains_key(*group));
+    known.cloned().partition(|group| ownership[group].is_held())
+}
+
+fn step(
+    handovers: &Handovers,
+    held: Groups,
+    (state, view): (&ClusterState, &ClusterView),
+) -> Vec<(NodeName, Groups)> {
+    let directors = state.directors().filter(|record| record.name != handovers.me);
+    let reachable = directors
+        .filter_map(|record| view.nodes.get_key_value(&record.name))
+        .filter(|(_, node)| node.live);
+    let elsewhere = reachable.flat_map(|(name, node)| {
+        node.holding
+            .iter()
+            .filter(|(_, holding)| holding.is_held())
+            .map(move |(group, _)| (group, name))
+    });
+    let mut taken = Vec::new();
+    handovers.transits.send_modify(|transits: &mut Transits| {
+        taken.extend(transits.step(held, elsewhere, BootClock.now()))
+    });
+    taken
+}
+
+async fn copy(handovers: Handovers, from: NodeName, groups: Groups) {
+    match handovers.copy_after(&from, &groups).await {
+        Ok(ImportResult { known, missing }) => {
+            tracing::info!(%from, known, missing, "copied connections after a move")
+        }
+        Err(why) => {
+            tracing::info!(
+                %from,
+                why,
+                "could not copy connections from the previous active director"
+            )
+        }
+    }
+    handovers.transits.send_modify(|transits| transits.arrived(&groups));
+}
+
+async fn stop_private_daemon() {
+    if let Err(error) = Ipvs::default().stop_private_daemon().await {
+        tracing::warn!(error = with_sources(&error), "cannot stop the sync daemon on lo");
+    }
+}
+
+/// Caches [`Forwarded`], which scans every server, until the configuration or membership changes.
+#[derive(Default)]
+struct CachedGroups(Option<Arc<ClusterState>>, Forwarded);
+
+impl CachedGroups {
+    fn get(&mut self, state: &Arc<ClusterState>, me: &NodeName) -> &Forwarded {
+        let is_current = |former: &Arc<ClusterState>| {
+            Arc::ptr_eq(former, state)
+                || (former.rules.is_same(&state.rules) && former.nodes == state.nodes)
+        };
+        if !self.0.as_ref().is_some_and(is_current) {
+            self.1 = Forwarded::new(state, me);
+        }
+        self.0 = Some(state.clone());
+        &self.1
+    }
+}

@@ -1,0 +1,316 @@
+//! Serves and sends the RPCs about a single machine: inspection queries, VIP handovers and counter
+//! resets.
+
+use super::{
+    connections::PackedConnections,
+    counters_task::{ZeroCounters, zero},
+    handover::{Handovers, message::Handover, table_addresses},
+    lanes_task::{Work, serve},
+    local_vips_task::{MoveVip, OwnVips, VipMoved},
+    open::OpenCount,
+    open_task::open_connections,
+    query::{MachineQuery, MachineResponse},
+    responses::restrict,
+};
+use futures_util::{Stream, StreamExt, stream};
+use lvs_base::{
+    clock::{BootClock, Clock, unix_ms},
+    errors::with_sources,
+    tasks::blocking,
+};
+use lvs_cluster::{
+    gossip::ClusterView,
+    raft::RaftNode,
+    rpc::{Method, RequestInbox, Rpc, RpcResponse},
+};
+use lvs_dataplane::{
+    kernel::io::{Ipvs, connections_to},
+    reconcile::ReconcileReport,
+};
+use lvs_events::{EventLog, ProgressByReceiver};
+use lvs_faults::{
+    ConditionBoard, VerifyInput, VipProber, evaluate_probes, examine, examine_tables,
+    probe_results, probe_servers,
+};
+use lvs_model::{Event, EventKind, NodeId, NodeName, VipName, state::ClusterState};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+    sync::Arc,
+    time::Duration,
+};
+use tokio::{sync::watch, time::timeout};
+use tokio_util::sync::CancellationToken;
+
+/// Maximum members queried concurrently.
+const MAX_CONCURRENT_CALLS: usize = 32;
+/// Default RPC timeout.
+const RPC_TIMEOUT: Duration = Duration::from_secs(10);
+/// The slowest timing profile gives a successor 10 s to offer itself.
+const MOVE_TIMEOUT: Duration = Duration::from_secs(15);
+/// Events are in memory, so the timeout is short: a member that just died delays no caller for
+/// long.
+const EVENTS_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Kernels before Linux 6.13 take half a minute to list 100,000 connections, and they are read
+/// twice.
+const CONNECTIONS_TIMEOUT: Duration = Duration::from_secs(90);
+/// The member stops counting before this timeout.
+const OPEN_CONNECTIONS_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The local state needed to answer queries about this machine.
+#[derive(Clone)]
+pub struct Machine {
+    pub me: NodeName,
+    pub state: watch::Receiver<Arc<ClusterState>>,
+    pub view: watch::Receiver<Arc<ClusterView>>,
+    pub report: watch::Receiver<ReconcileReport>,
+    pub withdrawn: watch::Receiver<bool>,
+    pub events: EventLog,
+    pub handed_over: watch::Receiver<ProgressByReceiver>,
+    pub vips: OwnVips,
+    pub vip_prober: VipProber,
+    pub handovers: Handovers,
+    pub conditions: ConditionBoard,
+}
+
+impl Machine {
+    async fn answer(&self, query: MachineQuery) -> Result<MachineResponse, String> {
+        match query {
+            MachineQuery::Verify => {
+                let (state, view) = (self.state.borrow().clone(), self.view.borrow().clone());
+                let (report, withdrawn) = (self.report.borrow().clone(), *self.withdrawn.borrow());
+                let subject = VerifyInput {
+                    me: &self.me,
+                    state: &state,
+                    view: &view,
+                    report: &report,
+                    withdrawn,
+                };
+                let tables = examine_tables(&self.me, &self.state, &self.report);
+                let (mut examined, tables, probed) =
+                    tokio::join!(examine(subject), tables, self.vip_prober.probe_all());
+                examined.checks += 1 + probed.len();
+                // The active director's evidence may have arrived during the probes.
+                let view = self.view.borrow().clone();
+                examined.findings.extend(evaluate_probes(&self.me, &state, &view, &probed));
+                examined.findings.extend(tables);
+                Ok(MachineResponse::Examined(examined))
+            }
+            MachineQuery::Events(call) => {
+                let known = self
+                    .events
+                    .since(call)
+                    .into_iter()
+                    .filter(|event| event.kind.is_in_first_level());
+                Ok(MachineResponse::Events(known.collect(), self.handed_over.borrow().clone()))
+            }
+            MachineQuery::EventsAsJson(call) => {
+                let json = self
+                    .events
+                    .since(call)
+                    .into_iter()
+                    .filter_map(|event| serde_json::to_string(&event).ok())
+                    // Earlier releases skip this last entry, as they do an unknown kind.
+                    .chain(serde_json::to_string(&self.events.alarm_report()).ok());
+                Ok(MachineResponse::EventsAsJson(json.collect(), self.handed_over.borrow().clone()))
+            }
+            MachineQuery::Causes => {
+                let state = self.state.borrow().clone();
+                Ok(MachineResponse::Causes(lvs_faults::read_causes(&self.me, &state).await))
+            }
+            MachineQuery::Probes => {
+                Ok(MachineResponse::Probes(probe_results(self.vip_prober.probe_all().await)))
+            }
+            MachineQuery::ServerProbes => {
+                let (state, view) = (self.state.borrow().clone(), self.view.borrow().clone());
+                Ok(MachineResponse::ServerProbes(probe_servers(&self.me, state, view).await))
+            }
+            MachineQuery::Connections => {
+                // The caller waits no longer than this, and other queries need the slot.
+                let listed = timeout(
+                    CONNECTIONS_TIMEOUT,
+                    connections_to(self.active_vips(), CONNECTIONS_TIMEOUT),
+                )
+                .await;
+                let connections =
+                    listed.map_err(|_| "timed out listing the kernel's connections".to_owned())?;
+                let connections = connections.map_err(|error| with_sources(&error))?;
+                let packed = blocking(move || PackedConnections::pack(&connections)).await;
+                packed.map(MachineResponse::Connections).map_err(|error| with_sources(&error))
+            }
+            MachineQuery::OpenConnections => {
+                let count = OpenCount::new(&self.state.borrow().rules.vips);
+                open_connections(count)
+                    .await
+                    .map(MachineResponse::OpenConnections)
+                    .map_err(|error| with_sources(&error))
+            }
+            MachineQuery::Ipvs => Ipvs::default()
+                .list()
+                .await
+                .map(MachineResponse::Ipvs)
+                .map_err(|error| error.to_string()),
+            MachineQuery::IpvsState(wanted) => {
+                let state = Ipvs::default().runtime_state(wanted).await;
+                state.map(MachineResponse::IpvsState).map_err(|error| with_sources(&error))
+            }
+        }
+    }
+
+    /// The addresses whose traffic reaches this director: it holds or announces their group.
+    fn active_vips(&self) -> BTreeSet<IpAddr> {
+        let (state, view) = (self.state.borrow(), self.view.borrow());
+        let is_active = |group: &&VipName| view.is_active(&self.me, group);
+        table_addresses(&state, &state.rules.vips.keys().filter(is_active).cloned().collect())
+    }
+
+    async fn hand_over_local(&self, request: MoveVip) -> Result<VipMoved, String> {
+        let state = self.state.borrow().clone();
+        let rules = state.rules.vips.get(&request.group);
+        self.vips.hand_over(request, state.timing, rules).await
+    }
+
+    /// Makes a member, or this node, hand over a VIP group.
+    pub async fn hand_over(
+        &self,
+        raft: &RaftNode,
+        (node, id): (&NodeName, NodeId),
+        request: MoveVip,
+    ) -> Result<VipMoved, String> {
+        let moved = if *node == self.me {
+            self.hand_over_local(request.clone()).await?
+        } else {
+            call(raft, id, &request, MOVE_TIMEOUT).await?
+        };
+        self.record_move(node, &request);
+        Ok(moved)
+    }
+
+    /// Records why a group moved. The new holder knows only whom it took over from.
+    fn record_move(&self, from: &NodeName, MoveVip { group, to, by_hand }: &MoveVip) {
+        let state = self.state.borrow().clone();
+        let what = match state.node_by_id(*to) {
+            Some(node) if node.name == *from => {
+                format!("released by {from} to the next VRRP router")
+            }
+            Some(node) => format!("moved from {from} to {}", node.name),
+            None => format!("moved from {from} to {to}"),
+        };
+        let is_by_vrrp = state.rules.vips.get(group).is_some_and(|group| group.vrrp.is_some());
+        let why = match by_hand {
+            true => format!(" by an administrator on {}", self.me),
+            false if is_by_vrrp => ", which has a higher fitness".to_owned(),
+            false => ", its preferred director".to_owned(),
+        };
+        let unix_ms = unix_ms(BootClock.unix_now());
+        let (id, text) =
+            (format!("vip/{group}/moved/{}/{unix_ms}", self.me), format!("{what}{why}"));
+        self.events.add(Event::new(
+            id,
+            unix_ms,
+            &self.me,
+            EventKind::VipMoved,
+            group.as_str(),
+            &text,
+        ));
+    }
+
+    /// Queries each of these members, which may include this node, about its machine.
+    pub async fn query(
+        &self,
+        raft: &RaftNode,
+        nodes: BTreeMap<NodeName, NodeId>,
+        query: MachineQuery,
+    ) -> Vec<(NodeName, Result<MachineResponse, String>)> {
+        self.responses(raft, nodes, query).collect().await
+    }
+
+    /// Like [`Self::query`], but yields each response as it arrives.
+    pub fn responses(
+        &self,
+        raft: &RaftNode,
+        nodes: BTreeMap<NodeName, NodeId>,
+        query: MachineQuery,
+    ) -> impl Stream<Item = (NodeName, Result<MachineResponse, String>)> {
+        let time_limit = match query {
+            MachineQuery::Verify
+            | MachineQuery::Causes
+            | MachineQuery::Probes
+            | MachineQuery::ServerProbes
+            | MachineQuery::Ipvs
+            | MachineQuery::IpvsState(_) => RPC_TIMEOUT,
+            MachineQuery::Events(_) | MachineQuery::EventsAsJson(_) => EVENTS_TIMEOUT,
+            MachineQuery::Connections => CONNECTIONS_TIMEOUT,
+            MachineQuery::OpenConnections => OPEN_CONNECTIONS_TIMEOUT,
+        };
+        let calls = nodes.into_iter().map(move |(node, id)| async move {
+            let answer = if node == self.me {
+                self.answer(query).await
+            } else {
+                let answer = call(raft, id, &query, time_limit).await;
+                restrict(&self.state.borrow(), &node, answer)
+            };
+            (node, answer)
+        });
+        stream::iter(calls).buffer_unordered(MAX_CONCURRENT_CALLS)
+    }
+
+    /// Resets the IPVS counters on these members, which may include this node.
+    pub async fn zero_counters(
+        &self,
+        raft: &RaftNode,
+        nodes: BTreeMap<NodeName, NodeId>,
+        request: &ZeroCounters,
+    ) -> Vec<(NodeName, Result<(), String>)> {
+        let calls = nodes.into_iter().map(|(node, id)| async move {
+            let done = if node == self.me {
+                zero(request).await
+            } else {
+                call(raft, id, request, RPC_TIMEOUT).await
+            };
+            (node, done)
+        });
+        stream::iter(calls).buffer_unordered(MAX_CONCURRENT_CALLS).collect().await
+    }
+}
+
+/// Calls another member, with a timeout.
+async fn call<T, Q: Rpc<Response = Result<T, String>>>(
+    raft: &RaftNode,
+    id: NodeId,
+    request: &Q,
+    time_limit: Duration,
+) -> Result<T, String> {
+    let addr = raft.directory().address_of(id).ok_or("address unknown")?;
+    raft.peers()
+        .call(Some(id), addr, request, time_limit)
+        .await
+        .map_err(|error| error.to_string())?
+}
+
+/// Serves requests until `shutdown`.
+pub async fn run(machine: Machine, inbox: RequestInbox, shutdown: CancellationToken) {
+    serve(inbox, |work| handle(machine.clone(), work), shutdown).await;
+}
+
+async fn handle(machine: Machine, work: Work) -> RpcResponse {
+    let response = async {
+        Ok(match work {
+            Work::Query(query) => RpcResponse::encode::<MachineQuery>(&machine.answer(query).await),
+            Work::Command(request) => match request.method {
+                Method::SwitchOver => RpcResponse::encode::<MoveVip>(
+                    &machine.hand_over_local(request.decode()?).await,
+                ),
+                Method::Handover => RpcResponse::encode::<Handover>(
+                    &machine.handovers.answer(request.decode()?).await,
+                ),
+                Method::ZeroCounters => {
+                    RpcResponse::encode::<ZeroCounters>(&zero(&request.decode()?).await)
+                }
+                _ => RpcResponse::Failed("this request is not about a machine".to_owned()),
+            },
+        })
+    };
+    response.await.unwrap_or_else(|refusal| refusal)
+}

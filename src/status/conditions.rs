@@ -1,0 +1,186 @@
+//! Collects a status's conditions, dates them, and derives `problems` and `notes` from them.
+
+mod advice;
+mod causes;
+mod cluster;
+mod effects;
+pub(crate) mod node;
+pub(crate) mod note;
+mod readiness;
+pub(crate) mod rollback;
+mod service;
+mod vip;
+
+pub(super) use service::PoolProblems;
+
+use super::{StatusInput, maintenance, majority, placement, server_warnings, upgrade, vip_probe};
+use lvs_api::status::{Health, Status};
+use lvs_base::clock::unix_ms;
+use lvs_cluster::raft::RaftView;
+use lvs_faults::disagreements;
+use lvs_model::{Condition, ConditionKey, Problem, Severity, state::ClusterState};
+use note::Note;
+use std::{collections::BTreeMap, time::Duration};
+
+/// The start times of the conditions that a node has seen, in Unix milliseconds.
+pub type StartTimes = BTreeMap<ConditionKey, u64>;
+
+/// The longest [`Problem::grace`].
+pub const LONGEST_GRACE: Duration = Duration::from_secs(5);
+
+/// Fills in `conditions`, `health`, `problems` and `notes`.
+pub(super) fn add_to(status: &mut Status, input: &StatusInput<'_>, pools: PoolProblems) {
+    let (nodes, vips) = (node::problems(input, status), vip::problems(input, &status.vips));
+    let rules = vip::rule_problems(input, &status.vips);
+    let misplaced = status.vips.iter().filter_map(|vip| placement::note(input, vip));
+    let mut list = List { input, conditions: Vec::new(), timings: Vec::new() };
+    list.derived(cluster::problems(input, &status.vips));
+    list.derived(nodes);
+    list.derived(node::own_problems(input));
+    list.derived(input.interfaces.iter().cloned());
+    list.derived(vips);
+    list.derived(rules);
+    list.add(readiness::problems(input, &status.vips), Line::AfterGrace);
+    list.derived(disagreements(input.state, input.view));
+    let (services, servers) = pools.finish(input.state);
+    list.derived(services);
+    list.add(vip_probe::problems(input.state, input.view), Line::AfterGrace);
+    list.derived(server_warnings::problems(input));
+    list.derived(notes(input.state, input.raft));
+    list.derived(change_notes(input.state));
+    list.derived(rollback::RollbackUnsafe::find(input.state, input.view));
+    list.derived(misplaced);
+    list.derived(upgrade::note(input.state, input.view));
+    list.posted();
+    // `problems` has never listed single servers, and monitoring that pages on it must not start
+    // to.
+    list.add(servers, Line::Never);
+    list.finish(status);
+}
+
+/// The notes that `plan` and `apply` repeat.
+pub fn notes(state: &ClusterState, raft: &RaftView) -> Vec<Note> {
+    let maintained = maintenance::note_of_nodes(state).into_iter().chain(maintenance::note(state));
+    majority::note(state, &raft.voters).into_iter().chain(maintained).collect()
+}
+
+/// The parts of the last changes that are still in progress.
+fn change_notes(state: &ClusterState) -> impl Iterator<Item = Note> {
+    let draining = state.draining.by_service().iter().flat_map(|(service, servers)| {
+        servers.iter().map(move |draining| format!("{service}/{}", draining.server.name))
+    });
+    let draining: Vec<String> = draining.collect();
+    let draining = (!draining.is_empty()).then_some(Note::RemovedServersDraining(draining));
+    state.revisions.unconfirmed.map(Note::ChangeUnconfirmed).into_iter().chain(draining)
+}
+
+/// The start times to pass to the next status.
+pub fn start_times(conditions: &[Condition]) -> StartTimes {
+    conditions.iter().map(|condition| (condition.key(), condition.since_unix_ms)).collect()
+}
+
+/// When a condition has a line in `problems` or `notes`.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Line {
+    Always,
+    AfterGrace,
+    Never,
+}
+
+struct Timing {
+    /// The end of the condition's grace period, if it has one.
+    due_unix_ms: Option<u64>,
+    line: Line,
+}
+
+struct List<'a, 'b> {
+    input: &'a StatusInput<'b>,
+    /// Each with the severity that it has after its grace period.
+    conditions: Vec<Condition>,
+    /// One for each condition.
+    timings: Vec<Timing>,
+}
+
+impl List<'_, '_> {
+    fn derived<P: Problem>(&mut self, problems: impl IntoIterator<Item = P>) {
+        self.add(problems, Line::Always);
+    }
+
+    /// Adds problems that this node derives from the replicated state and from gossip.
+    fn add<P: Problem>(&mut self, problems: impl IntoIterator<Item = P>, line: Line) {
+        let now = unix_ms(self.input.unix_now);
+        for problem in problems {
+            let mut condition = Condition::new(&problem, self.input.me, now);
+            if problem.since_unix_ms().is_none() {
+                condition.since_unix_ms = self
+                    .input
+                    .start_times
+                    .get(&condition.key())
+                    .map_or(now, |since| now.min(*since));
+            }
+            let grace = Some(unix_ms(problem.grace())).filter(|grace| *grace > 0);
+            let due_unix_ms = grace.map(|grace| condition.since_unix_ms.saturating_add(grace));
+            self.conditions.push(condition);
+            self.timings.push(Timing { due_unix_ms, line });
+        }
+    }
+
+    /// Adds the conditions that each reachable member has found on its own machine.
+    fn posted(&mut self) {
+        let StatusInput { me, state, view, posted, .. } = self.input;
+        let members = view.others(me).filter(|(name, _)| state.nodes.contains_key(*name));
+        let reports: Vec<_> =
+            members.map(|(name, node)| (name, node.conditions.as_slice())).collect();
+        let remote = reports.iter().flat_map(|&(name, conditions)| {
+            let located = move |remote_condition: &Condition| Condition {
+                message: format!("on {name}: {}", remote_condition.message),
+                ..remote_condition.clone()
+            };
+            conditions.iter().map(located)
+        });
+        let problems = posted.iter().cloned().chain(remote).filter(|condition| !condition.advice);
+        let advice = advice::merged(reports.iter().copied().chain([(*me, *posted)]));
+        for condition in problems.chain(advice) {
+            self.conditions.push(condition);
+            self.timings.push(Timing { due_unix_ms: None, line: Line::Always });
+        }
+    }
+
+    /// Returns for each condition whether it is still in its grace period.
+    ///
+    /// A critical condition also waits for a cause that appeared during that period. Otherwise it
+    /// would page a moment before its cause does.
+    fn waiting(&self, causes: &causes::Causes<'_>) -> Vec<bool> {
+        let now = unix_ms(self.input.unix_now);
+        let is_early = |index: usize| self.timings[index].due_unix_ms.is_some_and(|due| now < due);
+        let waits = |(index, root): (usize, Option<usize>)| {
+            let due = self.timings[index].due_unix_ms;
+            let awaits = |root: usize| {
+                is_early(root) && due.is_some_and(|due| due >= self.conditions[root].since_unix_ms)
+            };
+            let is_critical = self.conditions[index].severity == Severity::Critical;
+            is_early(index) || (is_critical && root.is_some_and(awaits))
+        };
+        causes.roots(&self.conditions).into_iter().enumerate().map(waits).collect()
+    }
+
+    fn finish(self, status: &mut Status) {
+        let causes = causes::Causes::new(self.input, &status.vips);
+        let waiting = self.waiting(&causes);
+        let Self { mut conditions, timings, .. } = self;
+        status.problems.clear();
+        for ((condition, timing), is_waiting) in conditions.iter_mut().zip(timings).zip(waiting) {
+            effects::prefix(condition);
+            if timing.line == Line::Always || (timing.line == Line::AfterGrace && !is_waiting) {
+                status.add_line(condition);
+            }
+            if is_waiting {
+                condition.severity = Severity::Info;
+            }
+        }
+        causes.mark(&mut conditions);
+        effects::sort(&mut conditions);
+        status.health = Health::from_conditions(&conditions);
+        status.conditions = conditions;
+    }
+}
