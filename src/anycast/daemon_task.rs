@@ -7,8 +7,10 @@ use super::{
     },
     io::read_sockets,
 };
-use lvs_base::budget::Budget;
-use lvs_base::tasks::{blocking, send_if_changed};
+use lvs_base::{
+    budget::Budget,
+    tasks::{blocking, send_if_changed},
+};
 use std::{
     collections::BTreeSet,
     fs,

@@ -19,15 +19,16 @@ use lvs_base::{
     errors::with_sources,
     tasks::{blocking, send_if_changed, sleep_until_some},
 };
-use lvs_cluster::directors::{Directors, Unable};
-use lvs_cluster::gossip::ClusterView;
+use lvs_cluster::{
+    directors::{Directors, Unable},
+    gossip::ClusterView,
+};
 use lvs_dataplane::kernel::io::{
     Arrivals, BgpAddresses, RouteChoice,
     address::{AddressError, Addresses},
     bgp_addresses, set_bgp_addresses,
 };
-use lvs_faults::ConditionBoard;
-use lvs_faults::HostFacts;
+use lvs_faults::{ConditionBoard, HostFacts};
 use lvs_model::{
     NodeName, Penalties, Penalty, VipName,
     bgp::{Announcement, Evidence, Route},

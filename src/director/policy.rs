@@ -8,8 +8,7 @@ use super::{
 };
 use crate::resources::{UnitStates, is_given_up};
 use lvs_base::clock::BootInstant;
-use lvs_cluster::directors::Directors;
-use lvs_cluster::gossip::ClusterView;
+use lvs_cluster::{directors::Directors, gossip::ClusterView};
 use lvs_dataplane::{
     kernel::io::Restriction,
     reconcile::{

@@ -1,8 +1,7 @@
 //! Decides which VIP groups move automatically.
 
 use lvs_base::clock::BootInstant;
-use lvs_cluster::directors::Directors;
-use lvs_cluster::gossip::ClusterView;
+use lvs_cluster::{directors::Directors, gossip::ClusterView};
 use lvs_model::{
     Holding, NodeName, Preference, Rebalance, VipGroup, VipName, VrrpInstance, state::ClusterState,
     vrrp_router::OWNER,

@@ -1,7 +1,9 @@
 //! The effects of withdrawing a node from service.
 
-use lvs_cluster::directors::Unable;
-use lvs_cluster::gossip::{ClusterView, NodeInfo, NodeState, NodeView};
+use lvs_cluster::{
+    directors::Unable,
+    gossip::{ClusterView, NodeInfo, NodeState, NodeView},
+};
 use lvs_model::{NodeName, Role, config::AgentConfig, state::ClusterState};
 
 /// Adjusts a withdrawn node's state: no VIP is ready, it takes none, and it has no health results.

@@ -2,8 +2,7 @@
 //!
 //! The result is a pair of states, which are compared like those of `apply`.
 
-use lvs_cluster::directors::Directors;
-use lvs_cluster::gossip::ClusterView;
+use lvs_cluster::{directors::Directors, gossip::ClusterView};
 use lvs_dataplane::reconcile::{RemovedPart, removed};
 use lvs_model::{
     NodeName, RealServer, ServiceName, VipGroup, VipName, Weight,

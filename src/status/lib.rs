@@ -46,8 +46,11 @@ pub use warnings::warnings;
 
 use lvs_api::status::{ClusterStatus, MissingVip, NodeStatus, Status, VipMode, VipStatus};
 use lvs_base::clock::unix_ms;
-use lvs_cluster::directors::{Claim, Directors};
-use lvs_cluster::{gossip::ClusterView, raft::RaftView};
+use lvs_cluster::{
+    directors::{Claim, Directors},
+    gossip::ClusterView,
+    raft::RaftView,
+};
 use lvs_dataplane::reconcile::ReconcileReport;
 use lvs_model::{
     Condition, NodeId, NodeName, Roles, ServiceName, VipGroup,

@@ -1,8 +1,7 @@
 //! Finds the nodes, VIP groups and services that do not have a revision in force. Pure.
 
 use lvs_api::{PendingPart, Rollout};
-use lvs_cluster::directors::Directors;
-use lvs_cluster::gossip::ClusterView;
+use lvs_cluster::{directors::Directors, gossip::ClusterView};
 use lvs_faults::probe_target as target;
 use lvs_model::{
     Holding, NodeRecord, Role,

@@ -4,8 +4,10 @@
 //! with the change, since the cluster may change between a client's `plan` and `apply`.
 
 use super::on_link::on_link;
-use lvs_cluster::directors::Directors;
-use lvs_cluster::gossip::{ClusterView, NodeView};
+use lvs_cluster::{
+    directors::Directors,
+    gossip::{ClusterView, NodeView},
+};
 use lvs_model::{
     Check, CheckKind, ForwardMethod, NodeName, NodeNetwork, NodeRecord, Preference, ProbeAddress,
     RealServer, Role, Service, ServiceName, VipGroup,

@@ -92,12 +92,14 @@ fn no_import_circles() {
 }
 
 #[test]
-fn no_circles_between_the_workers_modules() {
-    let mut worker = sources(".rs");
-    worker.retain(|source| source.path.starts_with("src/worker/"));
-    assert_none(
-        circles::find_between_modules(&worker).iter().map(|circle| circle.join("\n") + "\n"),
-    );
+fn no_circles_between_the_modules_of_worker_and_faults() {
+    for folder in ["src/worker/", "src/faults/"] {
+        let mut files = sources(".rs");
+        files.retain(|source| source.path.starts_with(folder));
+        assert_none(
+            circles::find_between_modules(&files).iter().map(|circle| circle.join("\n") + "\n"),
+        );
+    }
 }
 
 /// `UPDATE_DOCS=1` rewrites the tables.

@@ -4,12 +4,11 @@ mod relocation;
 mod switchover;
 
 use lvs_model::{
-    Holding,
-    state::fixture::{self, name},
-};
-use lvs_model::{
-    Role,
-    state::{Command, fixture::joined},
+    Holding, Role,
+    state::{
+        Command,
+        fixture::{self, joined, name},
+    },
 };
 use lvs_status::world::{self, names};
 use std::{

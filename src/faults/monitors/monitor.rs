@@ -1,7 +1,9 @@
 //! What a monitor is, and what it can look at.
 
-use crate::clients::Table;
-use crate::host::{HostFacts, ReversePath};
+use crate::{
+    clients::Table,
+    host::{HostFacts, ReversePath},
+};
 use lvs_base::clock::BootInstant;
 use lvs_cluster::gossip::ClusterView;
 use lvs_dataplane::{

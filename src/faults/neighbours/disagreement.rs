@@ -2,8 +2,10 @@
 //! gateway entries.
 
 use super::lookup::owner;
-use lvs_cluster::directors::Directors;
-use lvs_cluster::gossip::{ClusterView, NodeView};
+use lvs_cluster::{
+    directors::Directors,
+    gossip::{ClusterView, NodeView},
+};
 use lvs_model::{
     Code, Mac, NodeName, Problem, Severity, Subject, VipGroup, VipName, state::ClusterState,
 };

@@ -1,7 +1,9 @@
 //! Chooses the members that probe a VIP: a few on its network that do not hold it.
 
-use lvs_cluster::directors::Directors;
-use lvs_cluster::gossip::{ClusterView, NodeView};
+use lvs_cluster::{
+    directors::Directors,
+    gossip::{ClusterView, NodeView},
+};
 use lvs_dataplane::kernel::Family;
 use lvs_model::{
     Lan, Mac, NodeName, Role, VipGroup, VipName, state::ClusterState, verdict::stable_hash,

@@ -2,8 +2,7 @@
 
 use crate::neighbours::owner;
 use lvs_api::verification::Finding;
-use lvs_cluster::directors::Directors;
-use lvs_cluster::gossip::ClusterView;
+use lvs_cluster::{directors::Directors, gossip::ClusterView};
 use lvs_model::{Mac, NodeName, VipGroup, VipName, state::ClusterState};
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -5,8 +5,10 @@ use super::{
     probers::{Candidates, PROBING_LEVEL, can_probe, may_probe},
     roster::{Bits, Rosters},
 };
-use lvs_cluster::directors::{Claim, Directors};
-use lvs_cluster::gossip::ClusterView;
+use lvs_cluster::{
+    directors::{Claim, Directors},
+    gossip::ClusterView,
+};
 use lvs_model::{
     Caveat, Clients, HolderEvidence, Layer, NodeName, ProbeFailure, ProbeObstacle, Service,
     ServiceName, Symptom, VipName, VipProbeReport, WorkingShare, shared::Shared,

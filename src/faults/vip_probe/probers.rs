@@ -1,7 +1,9 @@
 //! Chooses the members that probe a VIP group. Pure.
 
-use lvs_cluster::directors::Directors;
-use lvs_cluster::gossip::{ClusterView, NodeView};
+use lvs_cluster::{
+    directors::Directors,
+    gossip::{ClusterView, NodeView},
+};
 use lvs_model::{
     ForwardMethod, Level, NodeName, NodeRecord, Role, Service, VipName, state::ClusterState,
 };

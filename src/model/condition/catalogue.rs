@@ -12,7 +12,6 @@ use super::relations::{
     Topic,
 };
 use crate::event::EventKind;
-#[expect(clippy::enum_glob_use, reason = "the table names codes as causes")]
 use Code::*;
 use std::fmt;
 

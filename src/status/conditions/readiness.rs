@@ -3,8 +3,7 @@
 use super::LONGEST_GRACE;
 use crate::StatusInput;
 use lvs_api::status::VipStatus;
-use lvs_cluster::directors::Unable;
-use lvs_cluster::gossip::NodeView;
+use lvs_cluster::{directors::Unable, gossip::NodeView};
 use lvs_faults::{Outcome, Outcomes, ProbeMode, Rosters};
 use lvs_model::{
     Code, IpPrefix, Lan, NodeName, Problem, Severity, Subject, VipGroup, VipName,

@@ -1,8 +1,10 @@
 //! Works out from whom this director took over a VIP group, and why. Pure.
 
 use lvs_base::clock::BootInstant;
-use lvs_cluster::directors::Directors;
-use lvs_cluster::gossip::{ClusterView, NodeView};
+use lvs_cluster::{
+    directors::Directors,
+    gossip::{ClusterView, NodeView},
+};
 use lvs_model::{Event, EventKind, Holding, NodeName, Ownership, VipName, state::ClusterState};
 use std::{collections::BTreeMap, fmt, net::IpAddr, time::Duration};
 

@@ -30,7 +30,7 @@ impl Threads {
 
     /// The thread of the `[http]` listener, which renders large responses.
     pub fn start_http() -> io::Result<TaskThread> {
-        TaskThread::start("http", HTTP_NICE)
+        TaskThread::start("scrapes", HTTP_NICE)
     }
 
     /// Ends the process if `main` or the kernel's thread hangs, so that the guard starts a new

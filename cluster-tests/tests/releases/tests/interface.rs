@@ -86,29 +86,11 @@ fn the_command_line_loses_nothing() {
     }
 }
 
-/// The source of the files at or below `path` that define problems, without their tests.
-fn problem_sources(path: &Path) -> String {
-    if path.file_stem().is_some_and(|stem| stem == "tests") {
-        return String::new();
-    }
-    if path.is_dir() {
-        return list(path).iter().map(|entry| problem_sources(entry)).collect();
-    }
-    if path.extension().is_none_or(|extension| extension != "rs") {
-        return String::new();
-    }
-    let source = text(path);
-    let code = source.split("#[cfg(test)]\nmod tests").next().unwrap();
-    if code.contains(" Problem for ") { code.to_owned() } else { String::new() }
-}
-
-/// No list of codes exists at run time: each type of problem names its own.
 #[test]
 fn condition_codes_are_still_defined() {
-    let sources = problem_sources(&lvs_base::io::scratch::repository_root().join("src"));
     for release in releases() {
         let lost = items(&release).into_iter().filter(|[_, kind, code]| {
-            kind == "condition" && !sources.contains(&format!("\"{code}\""))
+            kind == "condition" && lvs_model::Code::from_name(code).is_none()
         });
         assert_none(&release, lost.map(|[.., code]| format!("condition {code} is gone")).collect());
     }

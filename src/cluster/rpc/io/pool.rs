@@ -7,11 +7,13 @@ use super::{
     removal_probe::ask_if_removed,
     stream::{self, ConnectError, OpenConnection},
 };
-use crate::allowances::LogAllowances;
-use crate::rpc::{
-    hello::{Accepted, Hello, HelloRefusal, MAX_HELLO_BYTES, PROTOCOL_VERSION},
-    message::{MAX_FRAME_BYTES, Rpc, RpcRequest, RpcResponse, transfer_time},
-    removal_report::RemovalReports,
+use crate::{
+    allowances::LogAllowances,
+    rpc::{
+        hello::{Accepted, Hello, HelloRefusal, MAX_HELLO_BYTES, PROTOCOL_VERSION},
+        message::{MAX_FRAME_BYTES, Rpc, RpcRequest, RpcResponse, transfer_time},
+        removal_report::RemovalReports,
+    },
 };
 use lvs_base::clock::{BootClock, Clock};
 use lvs_model::{Fingerprint, Level, NodeId, Role, codec};

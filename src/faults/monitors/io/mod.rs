@@ -2,8 +2,10 @@
 //! does not delay another.
 
 use super::monitor::{Facts, IpvsLoad, Reading, Readings};
-use crate::clients::read_table;
-use crate::host::{filter_drops, filtered_interfaces};
+use crate::{
+    clients::read_table,
+    host::{filter_drops, filtered_interfaces},
+};
 use lvs_base::tasks::{blocking, cpu_time_of};
 use lvs_dataplane::kernel::{
     ListedService,

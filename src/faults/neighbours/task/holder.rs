@@ -11,8 +11,7 @@ use crate::neighbours::{
 };
 use futures_util::StreamExt as _;
 use lvs_base::clock::{BootClock, Clock};
-use lvs_cluster::directors::Claim;
-use lvs_cluster::gossip::ClusterView;
+use lvs_cluster::{directors::Claim, gossip::ClusterView};
 use lvs_dataplane::kernel::io::{gateways, own_ipv6_addresses};
 use lvs_model::{NeighbourReport, NodeName, VipGroup, VipName, state::ClusterState};
 use lvs_vip::guard::GuardGone;

@@ -4,12 +4,14 @@ use super::{
     inputs::{CachedRosters, ProbeInputs},
     on_demand::{self, Request, VipProber},
 };
-use crate::neighbours::forget_former_holders;
-use crate::vip_probe::{
-    diagnosis::{Conclusion, TICK},
-    io::{host::Host, probe},
-    probers::{Duties, duties},
-    tracker::{Key, Plan, Tracker},
+use crate::{
+    neighbours::forget_former_holders,
+    vip_probe::{
+        diagnosis::{Conclusion, TICK},
+        io::{host::Host, probe},
+        probers::{Duties, duties},
+        tracker::{Key, Plan, Tracker},
+    },
 };
 use lvs_base::{
     budget::Budget,

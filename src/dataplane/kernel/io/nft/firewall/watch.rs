@@ -6,8 +6,7 @@
 use super::{Firewall, NftError, Socket, legacy_tables, number};
 use crate::kernel::io::{ipvs::frame::Attributes, table_size::conntrack};
 use futures_util::FutureExt;
-use lvs_base::budget::Budget;
-use lvs_base::tasks::cpu_time_of;
+use lvs_base::{budget::Budget, tasks::cpu_time_of};
 use std::time::Duration;
 use tokio::{
     task::{JoinHandle, spawn_blocking},
