@@ -258,6 +258,9 @@ pub enum ProbeKind {
         url: HttpTarget,
         #[command(flatten)]
         plan: Schedule,
+        /// Use source ports in sequence from this one, so that none repeats
+        #[arg(long, value_name = "PORT")]
+        first_port: Option<u16>,
     },
     /// Send messages on one long-lived echo connection, or on thousands
     ///

@@ -69,8 +69,8 @@ fn coreutils_cut() -> Option<std::io::Error> {
 fn dispatch(command: LabCommand) -> Result<i32> {
     match command {
         LabCommand::Web { name, ports } => web::serve(&name, &ports)?,
-        LabCommand::Probe(ProbeKind::Http { url, plan }) => {
-            report::line(probe::http::run(&url, &plan.into())?)
+        LabCommand::Probe(ProbeKind::Http { url, plan, first_port }) => {
+            report::line(probe::http::run(&url, &plan.into(), first_port)?)
         }
         LabCommand::Probe(ProbeKind::Tcp { target, plan, connections: None, from: _ }) => {
             report::line(probe::tcp::run(target, &plan.into())?)

@@ -18,6 +18,7 @@ use std::{
     collections::{BTreeMap, VecDeque},
     fmt,
     io::{BufWriter, Write},
+    net::{IpAddr, SocketAddr},
     os::fd::OwnedFd,
     time::Duration,
 };
@@ -66,7 +67,7 @@ impl fmt::Display for Stats {
 }
 
 /// Sends the scheduled requests and waits for the last response or its timeout.
-pub fn run(target: &HttpTarget, plan: &Plan) -> Result<Stats> {
+pub fn run(target: &HttpTarget, plan: &Plan, first_port: Option<u16>) -> Result<Stats> {
     let mut waker = Poller::new()?;
     let mut requests: Vec<Request> = Vec::new();
     let mut open: VecDeque<usize> = VecDeque::new();
@@ -81,7 +82,9 @@ pub fn run(target: &HttpTarget, plan: &Plan) -> Result<Stats> {
         }
         while requests.len() < count && start + plan.every * u32::try_from(requests.len())? <= now {
             let key = requests.len();
-            requests.push(begin(target, now, key, &waker)?);
+            let port = first_port.map(|first| u16::try_from(usize::from(first) + key));
+            let port = port.transpose().context("too many requests for --first-port")?;
+            requests.push(begin(target, port, now, key, &waker)?);
             open.push_back(key);
         }
         // Requests time out in start order, so only the front of the queue needs checking.
@@ -129,11 +132,24 @@ pub fn run(target: &HttpTarget, plan: &Plan) -> Result<Stats> {
     Ok(Stats { sent: requests.len(), answered, gap: outage.end(span), servers })
 }
 
-fn begin(target: &HttpTarget, now: Duration, key: usize, waker: &Poller) -> Result<Request> {
+fn begin(
+    target: &HttpTarget,
+    port: Option<u16>,
+    now: Duration,
+    key: usize,
+    waker: &Poller,
+) -> Result<Request> {
     let family = if target.address.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
     let socket =
         socket_with(family, SocketType::STREAM, SocketFlags::NONBLOCK | SocketFlags::CLOEXEC, None)
             .context("create a socket (too many in flight? lower --timeout or raise --every)")?;
+    if let Some(port) = port {
+        let any = match target.address {
+            SocketAddr::V4(_) => IpAddr::from([0; 4]),
+            SocketAddr::V6(_) => IpAddr::from([0_u8; 16]),
+        };
+        rustix::net::bind(&socket, &SocketAddr::new(any, port)).context("bind the source port")?;
+    }
     let mut request = Request {
         start: now,
         socket: None,
