@@ -75,8 +75,10 @@ fn start_guard(
     let root_runner = config.needs_root_runner().then(|| command("root-runner"));
     let unit_stop_time = config.resources.iter().map(Resource::stop_time).max().unwrap_or_default();
     let worker = WorkerCommand { program, args: arguments("worker"), runners: Vec::new() };
-    let data_dir = config.data_dir;
-    Ok(guard::run(GuardOptions { listen, data_dir, worker, runner, root_runner, unit_stop_time })?)
+    let (data_dir, vrrp_delays) = (config.data_dir, config.vrrp_delays);
+    let options =
+        GuardOptions { listen, data_dir, worker, runner, root_runner, unit_stop_time, vrrp_delays };
+    Ok(guard::run(options)?)
 }
 
 /// Runs the worker process.

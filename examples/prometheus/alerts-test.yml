@@ -405,6 +405,25 @@ tests:
           - labels: '{alertname="LvsNoQuorum"}'
             value: 1
 
+  - name: a pair has lost its voter, and the other node serves
+    interval: 1m
+    input_series:
+      - *job_is_up
+      - series: lvs_raft_quorum{job="lvs", instance="d2"}
+        values: 0x20
+      - series: lvs_vip_up{job="lvs", instance="d2", vip="web"}
+        values: 1x20
+      - series: lvs_peer_reachable{job="lvs", instance="d2", node="d1", roles="director"}
+        values: 0x20
+      - series: lvs_condition{job="lvs", instance="d2", code="no_quorum", severity="warning", subject="cluster"}
+        values: 1x20
+    promql_expr_test:
+      - expr: count by (severity) (ALERTS{alertstate="firing"})
+        eval_time: 5m
+        exp_samples:
+          - labels: '{severity="warning"}'
+            value: 1
+
   - name: isolated d1 has an outdated view, and a fault of its own
     interval: 1m
     input_series:

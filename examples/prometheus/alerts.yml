@@ -166,6 +166,7 @@ groups:
         expr: |
           max by (job, cluster, env) (lvs_raft_quorum) == 0
           unless on (job, cluster, env) job:lvs_condition:covered{code="no_quorum"}
+          unless on (job, cluster, env) job:lvs_condition:max{code="no_quorum", severity="warning"}
           or group by (job, cluster, env) (job:lvs:hidden_pages{alertname="LvsNoQuorum"})
         for: 30s
         labels:

@@ -14,8 +14,9 @@ use crate::{
     MaintenanceRequest, MaintenanceResponse, MemberPlanRequest, NextHolder, NodeIpvs,
     NodeMaintenanceRequest, NodeMaintenanceResponse, NodeTable, NodeZeroed, PlanRequest,
     PlanResponse, RecoverRequest, RecoverResponse, RolesRequest, RollbackRequest, Rollout,
-    ServiceProbes, Status, SwitchoverRequest, SwitchoverResponse, TokenRequest, TokenStatus,
-    TrafficEffect, UpgradeStatus, Version, WithdrawResponse, ZeroRequest,
+    ServiceProbes, Status, SwitchoverRequest, SwitchoverResponse, TimingRequest, TimingStatus,
+    TokenRequest, TokenStatus, TrafficEffect, UpgradeStatus, Version, WithdrawResponse,
+    ZeroRequest,
     limits::{CHANGE_DEADLINE, JOIN_DEADLINE, READ_DEADLINE, switchover_deadline, time_for_bytes},
     verification::Verification,
 };
@@ -272,6 +273,16 @@ impl Client {
     /// Raises the cluster's level.
     pub async fn finish_upgrade(&self) -> Result<FinishResponse, ClientError> {
         self.send(Method::POST, "/v1/upgrade/finish", &(), CHANGE_DEADLINE).await
+    }
+
+    /// Returns the timing profile.
+    pub async fn timing(&self) -> Result<TimingStatus, ClientError> {
+        self.get("/v1/timing").await
+    }
+
+    /// Starts the change to another timing profile.
+    pub async fn set_timing(&self, request: TimingRequest) -> Result<TimingStatus, ClientError> {
+        self.send(Method::POST, "/v1/timing", &request, CHANGE_DEADLINE).await
     }
 
     pub async fn backup(&self) -> Result<BackupResponse, ClientError> {

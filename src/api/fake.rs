@@ -10,8 +10,8 @@ use super::{
     MembersAdmin, MovedConnections, MovedGroup, NextHolder, NodeIpvs, NodeMaintenanceRequest,
     NodeMaintenanceResponse, NodeTable, NodeZeroed, RecoverResponse, RemoteAdmin, RulesAdmin,
     SecurityAdmin, ServerOfService, ServersAdmin, Status, SwitchoverRequest, SwitchoverResponse,
-    TokenRequest, TokenStatus, UpgradeStatus, VipsAdmin, WithdrawResponse, ZeroRequest,
-    status::sample,
+    TimingStatus, TokenRequest, TokenStatus, UpgradeStatus, VipsAdmin, WithdrawResponse,
+    ZeroRequest, status::sample,
 };
 use crate::{
     Change, PendingPart, Rollout, ServiceProbes, TrafficEffect, verification::Verification,
@@ -23,7 +23,7 @@ use lvs_dataplane::kernel::WantedConnections;
 use lvs_events::EventHistory;
 use lvs_model::{
     Access, IdentityName, KeyId, Level, Maintenance, NodeId, NodeName, Role, Roles, ServiceName,
-    TokenId, VipName,
+    TimingProfile, TokenId, VipName,
     config::cluster::SingleEdit,
     shared::Shared,
     state::{
@@ -649,6 +649,15 @@ impl LifecycleAdmin for Fake {
     async fn finish_upgrade(&self) -> Result<FinishResponse, AdminError> {
         self.require_cluster()?;
         Ok(FinishResponse { level: Level::MAX, changed: false })
+    }
+
+    async fn timing(&self) -> Result<TimingStatus, AdminError> {
+        self.set_timing(TimingProfile::default()).await
+    }
+
+    async fn set_timing(&self, timing: TimingProfile) -> Result<TimingStatus, AdminError> {
+        self.require_cluster()?;
+        Ok(TimingStatus { timing, running: timing, changed: timing != TimingProfile::default() })
     }
 
     async fn backup(&self) -> Result<BackupResponse, AdminError> {

@@ -370,6 +370,9 @@ pub struct VipStatus {
     /// Directors that cannot take over now, with reasons.
     #[serde(default)]
     pub cannot_hold: BTreeMap<NodeName, String>,
+    /// Those of them that are healthy, but lack the role that a track selects.
+    #[serde(default)]
+    pub role_standbys: Vec<NodeName>,
     /// Directors that an operator moved the group away from. It does not return to them
     /// automatically.
     #[serde(default)]

@@ -39,7 +39,7 @@ pub use import::{ImportArgs, ImportCommand};
 pub use ipvs::{
     IpvsCommand, IpvsListArgs, IpvsRestoreArgs, IpvsServiceArgs, IpvsZeroArgs, StatsArgs,
 };
-pub use lifecycle::{BackupArgs, RecoverArgs, UpgradeCommand};
+pub use lifecycle::{BackupArgs, RecoverArgs, TimingArgs, UpgradeCommand};
 pub use membership::{InitArgs, JoinArgs, LeaveArgs, RestartArgs, TokenText};
 pub use moves::{MaintenanceArgs, MaintenanceSwitch, SwitchoverArgs, WithdrawArgs};
 pub use names::parse_with_names;
@@ -182,6 +182,9 @@ pub enum CliCommand {
     /// Show the progress of an upgrade, or finish it.
     #[command(subcommand, after_help = lifecycle::UPGRADE_HELP)]
     Upgrade(UpgradeCommand),
+    /// Show or change the cluster's timing profile.
+    #[command(after_help = lifecycle::TIMING_HELP)]
+    Timing(TimingArgs),
     /// Back up the cluster's state and keys.
     #[command(after_help = lifecycle::BACKUP_HELP)]
     Backup(BackupArgs),

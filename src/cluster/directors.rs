@@ -4,7 +4,9 @@
 //! behind it, and adds only what a director alone can know.
 
 use crate::gossip::{ClusterView, NodeView};
-use lvs_model::{Fitness, Holding, NodeName, VipGroup, VipName, state::ClusterState};
+use lvs_model::{
+    Fitness, Holding, NodeName, TrackHealth, TrackName, VipGroup, VipName, state::ClusterState,
+};
 use std::{cmp::Reverse, collections::BTreeMap};
 
 /// A reachable member's report that it holds a group.
@@ -51,6 +53,9 @@ pub enum Unable<'a> {
     OwnServer,
     #[error("in maintenance until `lvs-agent maintenance off {0}`")]
     InMaintenance(&'a NodeName),
+    /// It lacks the role that a track selects, which is no fault.
+    #[error("it is a standby, according to track {0}")]
+    Standby(&'a TrackName),
     /// It has a fault of its own, or is not ready.
     #[error("{0}")]
     Blocked(&'a str),
@@ -141,10 +146,15 @@ impl<'a> Directors<'a> {
         if peer.info.as_ref().is_some_and(|info| info.withdrawn) {
             return Some(Unable::Withdrawn);
         }
+        let standby = || {
+            let (name, _) = peer.tracks.iter().find(|(_, of)| of.makes_standby(&group.name))?;
+            Some(Unable::Standby(name))
+        };
         let blocker = || Some(Unable::reported(node, peer.hold_blockers.get(&group.name)?));
         // An anycast group has no holder, so the director's route is its report.
         let has_reported = peer.holding.contains_key(&group.name) || peer.announces(&group.name);
         Unable::by_state(self.state, node, group)
+            .or_else(standby)
             .or_else(blocker)
             .or((!has_reported || peer.info.is_none()).then_some(Unable::Unreported))
     }
@@ -161,6 +171,26 @@ impl<'a> Directors<'a> {
             let holding = self.view.nodes.get(*name).and_then(|peer| peer.holding.get(&group.name));
             holding.is_some_and(|holding| !holding.is_held())
         })
+    }
+
+    /// The directors that only lack the role which the group follows, by name.
+    pub fn role_standbys(self, group: &VipGroup) -> impl Iterator<Item = &'a NodeName> {
+        let names = self.state.directors().map(|node| &node.name);
+        names.filter(move |name| matches!(self.unable(name, group), Some(Unable::Standby(_))))
+    }
+
+    /// The reachable directors that pass all tracks which select the group's role, by name.
+    pub fn with_role(self, group: &VipGroup) -> impl Iterator<Item = &'a NodeName> {
+        let has_role = move |(name, peer): &(&NodeName, &NodeView)| {
+            let tracks = peer.tracks.values();
+            let mut tracks =
+                tracks.filter(|of| of.selects_role && of.applies_to(&group.name)).peekable();
+            self.state.is_director(name)
+                && group.preference.allows(name)
+                && tracks.peek().is_some()
+                && tracks.all(|track| track.state == TrackHealth::Passing)
+        };
+        self.reachable_members().filter(has_role).map(|(name, _)| name)
     }
 
     /// The fitness that a director has last reported.

@@ -114,11 +114,16 @@ impl FitnessTracker {
         self.groups.retain(|vip, _| evidence.state.rules.vips.contains_key(vip));
         let vips: BTreeSet<VipName> = self.groups.keys().chain(current.keys()).cloned().collect();
         for vip in vips {
-            // VRRP's FAULT ends with its cause, as in keepalived. A track has its own `rise`, and
-            // a delay would prolong the outage when no director can hold the group.
-            if self.groups.get(&vip).is_some_and(|group| group.reported.fitness == Fitness::NONE)
-                && evidence.state.rules.vips.get(&vip).is_some_and(|group| group.vrrp.is_some())
-            {
+            // VRRP's FAULT ends with its cause, as in keepalived, and so does being a standby. A
+            // track has its own `rise`, and a delay would prolong the outage when no director can
+            // hold the group.
+            let uses_vrrp = evidence.state.rules.vips.get(&vip).is_some_and(|of| of.vrrp.is_some());
+            let ends_at_once = |DegradedGroup { reported, .. }: &DegradedGroup| {
+                let is_standby = |penalty: &Penalty| matches!(penalty, Penalty::Standby(_));
+                reported.fitness == Fitness::NONE
+                    && (uses_vrrp || reported.penalties.iter().any(is_standby))
+            };
+            if self.groups.get(&vip).is_some_and(ends_at_once) {
                 self.groups.remove(&vip);
             }
             self.update_group(&vip, current.get(&vip), now);

@@ -105,8 +105,12 @@ impl Policy {
         });
         let yielding = yielding.map(|(vip, _)| vip.clone()).collect();
         let others_have_results = has_informed_director(state, view, &config.node);
+        // A standby must not take a VIP while its role is unknown.
+        let mut role_tracks = config.tracks.iter().filter(|track| track.selects_role);
+        let knows_role = role_tracks.all(|track| inputs.tracks.contains_key(&track.name));
+        let ready = self.readiness.step(report, others_have_results, now);
         Decisions {
-            ready: self.readiness.step(report, others_have_results, now),
+            ready: ready.filter(|ready| knows_role || !ready),
             degraded,
             yielding,
             kept_whole,

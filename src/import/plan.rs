@@ -46,6 +46,8 @@ pub(crate) struct Host {
     pub keys: Table,
     /// Its own names for the interfaces in the cluster file.
     pub interfaces: Table,
+    /// The keys of `[vrrp]`.
+    pub vrrp: Table,
     /// `[[notify]]` tables.
     pub receivers: Vec<Table>,
     /// The contents of password files, by file name.

@@ -1,6 +1,6 @@
 //! A director's fitness to hold a VIP group.
 
-use super::name::{ServiceName, VipName};
+use super::name::{ServiceName, TrackName, VipName};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, fmt};
 
@@ -44,6 +44,9 @@ pub enum Penalty {
     /// The fitness depends on the weights of the failing tracks.
     #[error("{why}")]
     Tracks { fitness: Fitness, why: String },
+    /// A track selects a role that this director lacks. That is no fault.
+    #[error("it is a standby, according to track {0}")]
+    Standby(TrackName),
     /// A setting keeps the interface from announcing some of the group's addresses.
     #[error("{obstacle} on {interface}")]
     Interface { interface: String, obstacle: String },
@@ -88,7 +91,7 @@ impl Penalty {
             | Self::NoBgpSession(_)
             | Self::UnitFailed(_)
             | Self::Outdated => Fitness::LAST_RESORT,
-            Self::Restricted(_) | Self::Removed => Fitness::NONE,
+            Self::Standby(_) | Self::Restricted(_) | Self::Removed => Fitness::NONE,
         }
     }
 }
@@ -119,6 +122,11 @@ impl Degraded {
     /// The penalties in one line.
     pub fn reason(&self) -> String {
         self.penalties.iter().map(Penalty::to_string).collect::<Vec<_>>().join("; ")
+    }
+
+    /// Whether nothing is wrong, except that the director lacks a role.
+    pub fn is_only_standby(&self) -> bool {
+        self.penalties.iter().all(|penalty| matches!(penalty, Penalty::Standby(_)))
     }
 
     /// Whether nothing is wrong, except that the director is still copying open connections.

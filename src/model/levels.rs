@@ -87,6 +87,7 @@ const ADDITIONS: &[Addition] = &[
     added(5, &["WhenDown"], "fail_open", "[[service]] fail_open"),
     added(5, &["Check"], "selects_role", "[service.check] selects_role"),
     added(5, &["VerdictReason"], "failure", "the kind of a server's failure"),
+    added(5, &["Command"], "SetTiming", "a change of the timing profile"),
 ];
 
 /// Older builds cannot decode a name with capital letters, wherever it occurs.

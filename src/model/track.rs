@@ -1,13 +1,19 @@
 //! Tracks: local resources that a node monitors, and whose failure lowers its fitness.
 
 use super::{
-    check::process::ProcessCheck,
+    check::{Check, process::ProcessCheck},
+    level::is_default,
     name::{ScriptName, TrackName, VipName},
     shell_command::ShellCommand,
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use std::{collections::BTreeSet, net::IpAddr, path::PathBuf, time::Duration};
+use std::{
+    collections::BTreeSet,
+    net::{IpAddr, SocketAddr},
+    path::PathBuf,
+    time::Duration,
+};
 
 /// A `[[track]]` table of agent.toml.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -26,6 +32,9 @@ pub struct Track {
     pub weight: Option<i16>,
     /// Inverts the result and the sign of the weight, as in keepalived.conf(5).
     pub reverse: bool,
+    /// It tells which director has a role, such as a database's primary. A director on which it
+    /// fails is a healthy standby, and never holds the groups.
+    pub selects_role: bool,
     /// The affected VIP groups; empty means all.
     pub vips: BTreeSet<VipName>,
 }
@@ -37,8 +46,12 @@ impl Track {
     }
 
     pub fn applies_to(&self, group: &VipName) -> bool {
-        self.vips.is_empty() || self.vips.iter().any(|named| named.matches(group))
+        names_group(&self.vips, group)
     }
+}
+
+fn names_group(vips: &BTreeSet<VipName>, group: &VipName) -> bool {
+    vips.is_empty() || vips.iter().any(|named| named.matches(group))
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -61,6 +74,11 @@ pub enum TrackKind {
     Command(ShellCommand),
     /// Hosts of which at least one must answer an ICMP echo request.
     Ping(Vec<IpAddr>),
+    /// A health check that must pass, usually of a port on this machine.
+    Check {
+        address: SocketAddr,
+        check: Box<Check>,
+    },
 }
 
 /// The healthy state of a tracked file.
@@ -73,13 +91,30 @@ pub enum FileExpectation {
 }
 
 /// The state of a track, as its node tells the others.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct TrackReport {
     pub state: TrackHealth,
     /// The configured weight, after `reverse`.
     pub weight: Option<i64>,
     /// The amount that it adds to a VRRP priority now.
     pub priority_change: i64,
+    /// While it fails, the node is a healthy standby.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub selects_role: bool,
+    /// The affected VIP groups; empty means all.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub vips: BTreeSet<VipName>,
+}
+
+impl TrackReport {
+    pub fn applies_to(&self, group: &VipName) -> bool {
+        names_group(&self.vips, group)
+    }
+
+    /// True if it shows that the node lacks the role for which the group exists.
+    pub fn makes_standby(&self, group: &VipName) -> bool {
+        self.selects_role && self.state == TrackHealth::Failing && self.applies_to(group)
+    }
 }
 
 /// The result of a track. The condition `track_failing` has the reason for a failure.

@@ -237,7 +237,9 @@ impl fmt::Display for OnQuorumLoss {
 }
 
 /// The cluster-wide timing profile: lease duration and the gossip and Raft intervals.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize, schemars::JsonSchema,
+)]
 #[serde(rename_all = "kebab-case")]
 pub enum TimingProfile {
     /// 100 ms lease, for dedicated machines on one lightly loaded switch.
@@ -251,8 +253,7 @@ pub enum TimingProfile {
 
 impl TimingProfile {
     /// The lease duration that a holder requests, and the longest that a voter grants
-    /// (docs/internals/lease.md). The profile is fixed at `init`, so a voter's quiet period after a
-    /// restart covers any promise that it has forgotten.
+    /// (docs/internals/lease.md).
     pub const fn ttl(self) -> Duration {
         match self {
             TimingProfile::Fast => Duration::from_millis(100),

@@ -209,7 +209,7 @@ fn quorum_loss_is_a_problem() {
     assert_eq!((cluster.quorum, cluster.leader), (false, None));
     assert_eq!(
         status.problems,
-        ["no quorum: VIPs stay active, but configuration and health states are frozen: \
+        ["no quorum: VIPs stay active, but the configuration cannot be changed: \
             restore a majority of the voters, or run `lvs-agent recover` on a director if they \
             are permanently lost"]
     );

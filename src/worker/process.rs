@@ -46,6 +46,8 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
+/// The longest time that admin requests wait for the first start of the member.
+const FIRST_START_WAIT: std::time::Duration = std::time::Duration::from_secs(2);
 /// Capacity of the API request queue. The API runs one change at a time, besides `recover`.
 const REQUEST_QUEUE: usize = 1;
 
@@ -121,8 +123,13 @@ pub async fn run(config: AgentConfig, reread: Reread) -> Result<(), AgentError> 
         http_problem,
     };
     let agent = Arc::new(Agent::new(config.clone(), worker_state, requests_tx));
-    let serving =
-        tasks.spawn("admin api", &stop, lvs_api::serve(listener, agent.clone(), stop.clone()));
+    let (mut first_stage, serve) =
+        (stage_rx.clone(), lvs_api::serve(listener, agent.clone(), stop.clone()));
+    let serving = tasks.spawn("admin api", &stop, async move {
+        // Until the member has tried to start, every answer would be "not in a cluster".
+        let _ = tokio::time::timeout(FIRST_START_WAIT, first_stage.changed()).await;
+        serve.await
+    });
     if let Some(http) = config.http.clone() {
         let (node, source) = (config.node.clone(), agent.clone());
         let serve = lvs_monitor::serve(http, node, source.clone(), report_http, stop.clone());

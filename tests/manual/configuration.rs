@@ -130,8 +130,10 @@ fn cluster_file_reference_matches_the_parser() {
 #[test]
 fn agent_reference_and_template_match_the_parser() {
     let keys = |text: &str| accepted_keys(&format!("{AGENT}{text}"), parse_agent);
-    let top_level =
-        ["", "[api]", "[http]", "[scripts]", "[tls]"].into_iter().flat_map(keys).collect();
+    let top_level = ["", "[api]", "[http]", "[scripts]", "[tls]", "[vrrp]"]
+        .into_iter()
+        .flat_map(keys)
+        .collect();
     let receivers = ["script", "url", "smtp", "move_script", "fifo"];
     let notify = receivers.iter().flat_map(|key| keys(&format!("[[notify]]\n{key} = 'a'")));
     let page = pages::read("docs/agent-config.md");

@@ -548,8 +548,13 @@ impl World {
             Effect::Announce { .. }
             | Effect::Extend { .. }
             | Effect::Probe { .. }
-            | Effect::Solicit { .. }
             | Effect::Advertise { .. } => {}
+            // The VIP's network is not modelled here, but in the simulation of fallback mode.
+            Effect::Solicit { vips, .. } => {
+                if let Some(guard) = self.nodes[node].guard.as_mut() {
+                    guard.results.push_back(LeaseEvent::Heard(vips.keys().cloned().collect()));
+                }
+            }
             Effect::Install { group, places, kept, .. } => {
                 let (group, after) = (
                     group.clone(),

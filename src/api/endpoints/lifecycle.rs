@@ -1,4 +1,4 @@
-//! Endpoints for versions, upgrade, backup and recovery.
+//! Endpoints for versions, upgrade, the timing profile, backup and recovery.
 
 use crate::{
     access::RouteAccess::{Change, LocalOnly, Read},
@@ -14,7 +14,7 @@ use axum::{Json, extract::State};
 use data_encoding::BASE64;
 use lvs_base::build_info;
 use lvs_cluster::members::Backup;
-use lvs_model::{Level, NodeName, is_default};
+use lvs_model::{Level, NodeName, TimingProfile, is_default};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -32,6 +32,12 @@ pub trait LifecycleAdmin: Send + Sync + 'static {
     /// Raises the cluster's level to this build's, unless a member blocks that.
     async fn finish_upgrade(&self) -> Result<FinishResponse, AdminError>;
 
+    /// Returns the cluster's timing profile, and the one that this node uses.
+    async fn timing(&self) -> Result<TimingStatus, AdminError>;
+
+    /// Starts the change to another timing profile.
+    async fn set_timing(&self, timing: TimingProfile) -> Result<TimingStatus, AdminError>;
+
     /// Returns the replicated state and the CA keys.
     async fn backup(&self) -> Result<BackupResponse, AdminError>;
 
@@ -47,6 +53,8 @@ pub(crate) fn routes() -> Vec<Route<dyn LifecycleAdmin>> {
         Route::get(Read, "/v1/version", version, "Get the version of the agent"),
         Route::get(Read, "/v1/upgrade", upgrade_status, "Get the upgrade progress"),
         Route::post(Change, "/v1/upgrade/finish", finish_upgrade, "Finish the upgrade"),
+        Route::get(Read, "/v1/timing", timing, "Get the timing profile"),
+        Route::post(Change, "/v1/timing", set_timing, "Change the timing profile"),
         Route::get(LocalOnly, "/v1/backup", backup, "Back up the state and keys"),
         Route::post(LocalOnly, "/v1/recover", recover, "Recover from a lost quorum"),
     ]
@@ -130,6 +138,24 @@ pub struct FinishResponse {
     /// The level after the request.
     pub level: Level,
     /// True if the level was raised.
+    pub changed: bool,
+}
+
+/// A new timing profile.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct TimingRequest {
+    pub timing: TimingProfile,
+}
+
+/// The timing profile.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct TimingStatus {
+    /// The cluster's profile.
+    pub timing: TimingProfile,
+    /// The profile of this node. It follows a change within half a minute.
+    pub running: TimingProfile,
+    /// True if the request changed the cluster's profile.
     pub changed: bool,
 }
 
@@ -232,6 +258,20 @@ async fn finish_upgrade(
 ) -> Result<Json<FinishResponse>, FailureResponse> {
     let admin = api.admin.clone();
     api.change(CHANGE_DEADLINE, async move { admin.finish_upgrade().await }).await.map(Json)
+}
+
+async fn timing(
+    State(api): State<Api<dyn LifecycleAdmin>>,
+) -> Result<Json<TimingStatus>, FailureResponse> {
+    read(api.admin.timing()).await.map(Json)
+}
+
+async fn set_timing(
+    State(api): State<Api<dyn LifecycleAdmin>>,
+    body: JsonBody<TimingRequest>,
+) -> Result<Json<TimingStatus>, FailureResponse> {
+    let (Json(TimingRequest { timing }), admin) = (body?, api.admin.clone());
+    api.change(CHANGE_DEADLINE, async move { admin.set_timing(timing).await }).await.map(Json)
 }
 
 async fn backup(

@@ -191,6 +191,7 @@ pub fn status() -> Status {
             why_unheld: None,
             could_hold: Some(vec![name("d2")]),
             cannot_hold: [].into(),
+            role_standbys: Vec::new(),
             moved_off: Vec::new(),
             less_fit: vec![DegradedDirector {
                 node: name("d2"),

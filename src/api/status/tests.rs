@@ -24,7 +24,8 @@ fn json_field_names_are_stable() {
     assert_eq!(
         keys(&json["vips"][0]),
         "addresses bgp cannot_hold could_hold elsewhere epoch held_ms holder holders in_place \
-         interface less_fit missing mode moved_off name traffic vrrp why_unheld"
+         interface less_fit missing mode moved_off name role_standbys traffic vrrp \
+         why_unheld"
     );
     assert_eq!(
         keys(&json["services"][0]),

@@ -24,7 +24,7 @@ const GROUPS: [(&str, &[&str]); 9] = [
     ("Migrate from keepalived or ipvsadm", &["takeover", "import", "ipvs"]),
     (
         "Run, upgrade and recover",
-        &["run", "restart", "version", "upgrade", "backup", "recover", "leave"],
+        &["run", "restart", "version", "upgrade", "timing", "backup", "recover", "leave"],
     ),
     ("Control access", &["token", "identity", "keys", "ca"]),
 ];

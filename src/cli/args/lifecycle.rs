@@ -73,6 +73,26 @@ Exit codes:
   3  the agent is not running
   5  refused; nothing was changed";
 
+pub(super) const TIMING_HELP: &str = "\
+The profile sets the lease duration, and so the failover time: 100 ms with fast, 300 ms with lan, \
+and 2 s with wan. A change moves no VIP and takes up to half a minute, in which every node restarts \
+its worker. All directors and voters must be reachable. VRRP groups keep their own interval.
+
+Examples:
+  lvs-agent timing
+  lvs-agent timing wan";
+
+/// Arguments of `timing`.
+#[derive(Clone, PartialEq, Eq, Debug, ClapArgs)]
+pub struct TimingArgs {
+    /// Change to this profile: fast, lan or wan.
+    #[arg(value_name = "PROFILE")]
+    pub profile: Option<lvs_model::TimingProfile>,
+    /// Print JSON: the profiles of the cluster and of this node.
+    #[arg(long)]
+    pub json: bool,
+}
+
 /// Subcommands of `upgrade`.
 #[derive(Clone, PartialEq, Eq, Debug, Subcommand)]
 pub enum UpgradeCommand {
@@ -109,7 +129,7 @@ pub struct RecoverArgs {
     /// Recover from this backup (`-` for stdin) instead of this node's own state.
     #[arg(long, value_name = "FILE")]
     pub from: Option<PathBuf>,
-    /// Confirm that the lost voters are shut down permanently, without a prompt.
+    /// Confirm that the lost voters are shut down, without a prompt.
     #[arg(long, short)]
     pub yes: bool,
     /// Only show what would be discarded and restored.

@@ -2,7 +2,7 @@
 
 use super::membership::TokenText;
 use clap::Args as ClapArgs;
-use lvs_model::{NodeName, config::value::node_address};
+use lvs_model::{NodeName, TrackName, config::value::node_address};
 use std::{net::SocketAddr, path::PathBuf};
 
 /// Arguments of `takeover`.
@@ -30,6 +30,10 @@ pub struct TakeoverArgs {
     /// Process ID of the keepalived to replace, if several are running.
     #[arg(long, value_name = "PID")]
     pub pid: Option<u32>,
+    /// This track script selects a role, such as a database's primary. A director on which it
+    /// fails is a healthy standby.
+    #[arg(long, value_name = "NAME")]
+    pub role_track: Vec<TrackName>,
     /// Continue although settings are unsupported, or the behaviour would change. Two MASTERs
     /// are never accepted.
     #[arg(long)]

@@ -93,9 +93,10 @@ fn is_ready(status: &Status, node: &NodeName) -> bool {
         status.nodes.iter().any(|known| known.name == *node && known.roles.has(Role::Director));
     let can_hold =
         |could: &Option<Vec<NodeName>>| could.as_ref().is_none_or(|could| could.contains(node));
-    let can_hold_any = status
-        .vips
-        .iter()
-        .any(|vip| vip.holder.as_ref() == Some(node) || can_hold(&vip.could_hold));
+    let can_hold_any = status.vips.iter().any(|vip| {
+        vip.holder.as_ref() == Some(node)
+            || can_hold(&vip.could_hold)
+            || vip.role_standbys.contains(node)
+    });
     !is_director || status.vips.is_empty() || can_hold_any
 }

@@ -40,6 +40,7 @@ mod status;
 mod switchover;
 mod systemctl;
 mod takeover;
+mod timing;
 mod token;
 mod top;
 mod traffic_guard;
@@ -171,6 +172,7 @@ async fn dispatch(args: &Args) -> Result<Exit, CommandFailure> {
             result
         }
         CliCommand::Upgrade(command) => upgrade::run(&client(args)?, command).await,
+        CliCommand::Timing(opts) => timing::run(&client(args)?, opts).await,
         CliCommand::Backup(opts) => backup::run(&local_client(args, "backup")?, opts).await,
         CliCommand::Recover(opts) => recover::run(&local_client(args, "recover")?, opts).await,
         CliCommand::Status(status) => status::run(&client(args)?, status).await,

@@ -82,11 +82,8 @@ async fn confirm(
     let planned = if io::stdin().is_terminal() { dry_run(client, file).await? } else { None };
     let effects = planned.as_ref().map(render::recovery_effects).unwrap_or_default();
     terminal::warn(&effects);
-    let question = format!(
-        "Recover the cluster from {source}? The lost voters must be shut down permanently."
-    );
-    let hint = "see the effects with --dry-run, and pass --yes if the lost voters are shut down \
-                permanently";
+    let question = format!("Recover the cluster from {source}? The lost voters must be shut down.");
+    let hint = "see the effects with --dry-run, and pass --yes if the lost voters are shut down";
     if terminal::confirm(&question, hint)? {
         Ok(effects)
     } else {

@@ -194,7 +194,9 @@ async fn prepare(
         progress::step("creating the cluster");
         let created = agent.client.init(&InitRequest::default()).await?;
         let token = created.token.map(|created| created.token.as_str().to_owned());
-        summary.next_join = Some(NextJoin { seed: created.seed, token });
+        let selecting = survey.config.tracks.iter().filter(|track| track.selects_role);
+        let role_tracks = selecting.map(|track| track.name.clone()).collect();
+        summary.next_join = Some(NextJoin { seed: created.seed, token, role_tracks });
         apply(agent, survey.cluster_file.clone(), None).await?;
         (survey.rules.clone(), survey.config.tracks.clone())
     } else {

@@ -414,7 +414,7 @@ fn every_command(file: &str, output: &str) -> Vec<String> {
         a;vip add a;vip set web preempt=true;vip remove web;stats;token create;token create --json;token list;token \
         list --json;token revoke 5f0c2a9e11d3b7a4;identity create ann --output OUTPUT;identity \
         create ann --output -;identity list;identity list --json;identity revoke ann;keys rotate;\
-        keys rotate --no-wait;upgrade status;upgrade status --json;upgrade finish;backup OUTPUT;ca \
+        keys rotate --no-wait;timing;timing wan;upgrade status;upgrade status --json;upgrade finish;backup OUTPUT;ca \
         rotate;ca rotate --no-wait --json;explain r1;explain http/r1 --json;events;events --since \
         1h --kind server --json;drain r1;drain r1 --wait --json;disable r1;enable r1 --json;weight \
         r1 5;switchover web;maintenance on;verify;verify --node d2 --json;ipvs list --all;ipvs \

@@ -50,6 +50,7 @@ pub(crate) struct NextJoin {
     pub(crate) seed: SocketAddr,
     /// `None` with an external CA.
     pub(crate) token: Option<String>,
+    pub(crate) role_tracks: Vec<lvs_model::TrackName>,
 }
 
 /// Renders what was found, before anything is changed.
@@ -101,16 +102,17 @@ pub(crate) fn takeover_result(takeover: &Takeover, changed: bool) -> String {
     );
     if let Some(voter) = &takeover.only_voter {
         out += &format!(
-            "\nTwo nodes have one voter, {voter}. While it is down, VRRP still fails over and \
-             checks still run,\nbut the other node cannot apply changes, enter maintenance or \
-             admit a node. A third node, such\nas a witness, removes that limit and allows a \
-             lease.\n"
+            "\nTwo nodes have one voter, now {voter}. The vote moves before a planned stop. If the \
+             voter\ncrashes, the other node serves, and `lvs-agent recover` lets it make changes \
+             alone.\n"
         );
     }
-    if let Some(NextJoin { seed, token }) = &takeover.next_join {
+    if let Some(NextJoin { seed, token, role_tracks }) = &takeover.next_join {
+        let roles: String =
+            role_tracks.iter().map(|name| format!(" --role-track {name}")).collect();
         let token = token.as_ref().map(|token| format!(" --token {token}")).unwrap_or_default();
         out += &format!(
-            "\nNext, within an hour, on each other director:\n  lvs-agent takeover --join {}{token}\n",
+            "\nNext, within an hour, on each other director:\n  lvs-agent takeover --join {}{token}{roles}\n",
             short_address(*seed)
         );
     }

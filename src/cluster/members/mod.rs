@@ -2,7 +2,6 @@
 //! backup and recovery.
 //!
 //! - `init` founds a cluster and `join` requests admission to one, with the types in `request`.
-//!   `timing_task` checks the part of the response that no certificate confirms.
 //! - `member` has [`ClusterMember`], a running member. Its `handler` routes other nodes' requests
 //!   to `admit` (which applies the rules in `admission`), `certify` and `locate`.
 //! - `renewal_task` and `rotation_task` replace certificates and keys. `rejoin` catches up after a
@@ -40,7 +39,6 @@ mod renewal;
 pub mod renewal_task;
 mod request;
 pub mod rotation_task;
-pub mod timing_task;
 mod trust_reports;
 
 pub use backup::{Backup, MAX_BACKUP_BYTES};

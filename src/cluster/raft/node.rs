@@ -22,7 +22,7 @@ use super::{
     timing::RaftTiming,
     types::{LogId, Vote},
     view::RaftView,
-    voters::{Liveness, current_reasons},
+    voters::{Liveness, SuccessorWanted, current_reasons},
 };
 use crate::allowances::Allowances;
 use crate::rpc::{
@@ -57,6 +57,8 @@ use tokio_util::sync::CancellationToken;
 const PEER_SERVER: &str = "peer server";
 /// Timeout for a successor to take over from a stopping leader.
 const HANDOVER_TIMEOUT: Duration = Duration::from_millis(500);
+/// Timeout for moving the vote of a pair, besides the spacing of voter changes.
+const PASS_VOTE_TIMEOUT: Duration = Duration::from_millis(1500);
 /// Timeout for each stage of the shutdown.
 const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 /// Timeout for fetching a snapshot.
@@ -354,9 +356,10 @@ impl RaftNode {
         self.inner.timing
     }
 
-    /// The duration of a VIP lease.
+    /// The longest VIP lease that may be in use: that of this node's timing profile, or of the one
+    /// that the cluster is changing to.
     pub(super) fn ttl(&self) -> Duration {
-        self.inner.ttl
+        self.inner.ttl.max(self.inner.state.borrow().timing.ttl())
     }
 
     pub(super) fn raft(&self) -> &OpenRaft {
@@ -673,6 +676,37 @@ impl RaftNode {
         if timeout(STOP_TIMEOUT, self.inner.tasks.all_ended()).await.is_err() {
             tracing::warn!(tasks = self.inner.tasks.running(), "raft tasks did not stop in time");
         }
+    }
+
+    /// Before a planned stop of a pair's voter: moves the vote to the other node, so that it can
+    /// still make changes. Does nothing in other clusters, or if that node is unreachable.
+    pub async fn pass_vote(&self) {
+        let Some(partner) = self.state().borrow().partner_of(self.name()).cloned() else { return };
+        let ask = async {
+            while self.live().borrow().contains(&partner.name) && self.view().borrow().quorum {
+                let now = SuccessorWanted(Some(BootClock.now()));
+                self.proposer().successor_wanted.send_replace(now);
+                sleep(self.timing().pause).await;
+                // The quorum lapses for a moment while the leadership moves.
+                let _ =
+                    timeout(self.timing().election_max, self.view().wait_for(|of| of.quorum)).await;
+            }
+        };
+        // Both arms are cancel-safe, and a request lapses by itself.
+        tokio::select! {
+            biased;
+            has_passed = self.wait_until_vote_is_off(self.id()) => if !has_passed {
+                tracing::warn!(node = %partner.name, "the vote has not moved to the other node");
+            },
+            () = ask => {}
+        }
+    }
+
+    /// Waits for as long as a pair needs to move the vote off `node`. Returns false on a timeout.
+    pub async fn wait_until_vote_is_off(&self, node: NodeId) -> bool {
+        let mut view = self.view();
+        let moved = view.wait_for(|view| !view.voters.contains(&node));
+        timeout(PASS_VOTE_TIMEOUT + self.ttl() * 3, moved).await.is_ok_and(|seen| seen.is_ok())
     }
 
     /// Hands over leadership, if this node has it and another voter can take it.

@@ -25,6 +25,7 @@ pub fn may_propose(peer: &NodeRecord, director: bool, change: &Command) -> bool 
         | Command::Maintenance { .. }
         | Command::MaintenanceOfSeveral { .. }
         | Command::RaiseLevel(_)
+        | Command::SetTiming(_)
         | Command::Security(_) => director,
         Command::Init { .. }
         | Command::Verdicts(_)

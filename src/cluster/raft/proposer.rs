@@ -32,6 +32,10 @@ use tokio::{
 /// Commit timeout, after which the leader reports the outcome as unknown.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// A change waits this long for an only voter that is unreachable, which covers a restart of its
+/// worker.
+const SOLE_VOTER_TIMEOUT: Duration = Duration::from_secs(3);
+
 /// A member that is not a director may change itself sixty times at once, and then once per cost.
 /// Every such change is a disk write on all nodes.
 const OWN_CHANGE_COST: Duration = Duration::from_secs(5);
@@ -201,7 +205,22 @@ impl Proposer {
         let before = self.state.borrow().revision;
         let mut uncertain = None;
         let mut why = "not tried".to_owned();
+        let gives_up_at = Instant::now() + SOLE_VOTER_TIMEOUT;
         while Instant::now() < until {
+            if let Some(voter) = self.lost_sole_voter() {
+                why = format!(
+                    "there is no quorum, because the only voter, {voter}, is unreachable: bring it \
+                     back, or run `lvs-agent recover` on another director to go on without it"
+                );
+                if Instant::now() >= gives_up_at {
+                    return Err(match uncertain {
+                        Some(_) => ProposeError::Unknown { why },
+                        None => ProposeError::NoLeader { within: SOLE_VOTER_TIMEOUT, why },
+                    });
+                }
+                sleep(self.timing.pause).await;
+                continue;
+            }
             match timeout_at(until, self.attempt(&change, &packed)).await {
                 Ok(Attempt::Done(applied)) if uncertain.is_some() => {
                     return committed(
@@ -222,6 +241,14 @@ impl Proposer {
         }
         Err(uncertain
             .map_or(ProposeError::NoLeader { within, why }, |why| ProposeError::Unknown { why }))
+    }
+
+    /// The only voter, if it is another node and unreachable. No election can replace it.
+    fn lost_sole_voter(&self) -> Option<NodeName> {
+        let view = self.view.borrow().clone();
+        let id = view.voters.first().filter(|id| view.voters.len() == 1 && **id != self.me)?;
+        let name = self.state.borrow().node_by_id(*id)?.name.clone();
+        (!view.quorum && !self.live.borrow().contains(&name)).then_some(name)
     }
 
     async fn attempt(&self, change: &Command, packed: &PackedCommand) -> Attempt {

@@ -31,9 +31,12 @@ impl Problem for TrackProblem {
     }
 }
 
-fn problems(states: &TrackStates) -> impl Iterator<Item = TrackProblem> {
-    states.iter().filter_map(|(name, state)| match state {
+fn problems(tracks: &[Track], states: &TrackStates) -> impl Iterator<Item = TrackProblem> {
+    let selects_role =
+        |name: &TrackName| tracks.iter().any(|track| track.name == *name && track.selects_role);
+    states.iter().filter_map(move |(name, state)| match state {
         TrackState::Passes { .. } => None,
+        TrackState::Fails { .. } if selects_role(name) => None,
         TrackState::Fails { why, .. } => Some(TrackProblem::Fails(name.clone(), why.clone())),
         TrackState::Refused { why } => Some(TrackProblem::Refused(name.clone(), why.clone())),
     })
@@ -49,7 +52,8 @@ pub fn reports(tracks: &[Track], states: &TrackStates) -> BTreeMap<TrackName, Tr
             Some(TrackState::Refused { .. }) => TrackHealth::Refused,
         };
         let priority_change = priority_delta_of([track].into_iter(), states);
-        TrackReport { state, weight: track.signed_weight(), priority_change }
+        let (weight, selects_role) = (track.signed_weight(), track.selects_role);
+        TrackReport { state, weight, priority_change, selects_role, vips: track.vips.clone() }
     };
     tracks.iter().map(|track| (track.name.clone(), report(track))).collect()
 }
@@ -67,7 +71,7 @@ impl Monitor for Tracks {
     }
 
     fn check(&mut self, facts: &Facts, _: &Readings) -> Vec<TrackProblem> {
-        problems(&facts.tracks).collect()
+        problems(&facts.config.tracks, &facts.tracks).collect()
     }
 }
 
@@ -82,7 +86,7 @@ mod tests {
             let fails = TrackState::Fails { cost, priority_delta, why: "exit 1".to_owned() };
             let passes = TrackState::Passes { priority_delta: 2 };
             let states = [(name("proxy"), fails), (name("uplink"), passes)].into();
-            let found: Vec<String> = problems(&states).map(|of| of.to_string()).collect();
+            let found: Vec<String> = problems(&[], &states).map(|of| of.to_string()).collect();
             assert_eq!(found, ["track proxy fails: exit 1"]);
         }
     }

@@ -44,6 +44,9 @@ async fn follow(track: &Track, scripts: ScriptRunner, out: &watch::Sender<Arc<Tr
                 return false;
             }
             match (&state, before) {
+                (TrackState::Fails { why, .. }, _) if track.selects_role => {
+                    tracing::info!(track = %track.name, why, "track makes this node a standby")
+                }
                 (TrackState::Fails { why, .. }, _) => {
                     tracing::warn!(track = %track.name, why, "track fails")
                 }
@@ -89,6 +92,7 @@ mod tests {
             rise: 2,
             weight: Some(-5),
             reverse: false,
+            selects_role: false,
             vips,
         };
         let (out, mut states) = watch::channel(Arc::default());

@@ -145,7 +145,12 @@ pub fn fitness_by_group<'a>(
             Some((track, cost, why, cost.is_none() || *priority_delta < -MAX_PRIORITY_LOSS))
         }
     });
-    let failing: Vec<_> = failing.collect();
+    let (unselected, failing): (Vec<_>, Vec<_>) =
+        failing.partition(|(track, ..)| track.selects_role);
+    let standby = |group: &VipGroup| {
+        let (track, ..) = unselected.iter().find(|(track, ..)| track.applies_to(&group.name))?;
+        Some((group.name.clone(), Penalty::Standby(track.name.clone())))
+    };
     let of_group = |VipGroup { name, vrrp, .. }: &VipGroup| {
         let counts = |is_fault: bool| is_fault || vrrp.is_none();
         let concerned = || {
@@ -174,7 +179,7 @@ pub fn fitness_by_group<'a>(
             Some((group.name.clone(), Penalty::Tracks { fitness: Fitness::LAST_RESORT, why }))
         })
     };
-    groups.flat_map(|group| [of_group(group), refusal(group)]).flatten().collect()
+    groups.flat_map(|group| [standby(group), of_group(group), refusal(group)]).flatten().collect()
 }
 
 /// The change that tracks make to this node's VRRP priority, as with `weight` in
@@ -207,6 +212,7 @@ mod tests {
             rise: 2,
             weight,
             reverse: false,
+            selects_role: false,
             vips: vips.iter().map(|vip| vip.parse().unwrap()).collect(),
         }
     }
@@ -250,6 +256,18 @@ mod tests {
         // The sign affects the VRRP priority but not the fitness.
         assert_eq!(after(Some(20), &[failed.clone(), failed]), fails(Some(20), 0, "exit 2"));
         assert_eq!(after(Some(20), &[TrackResult::Passed]), passes(20));
+    }
+
+    #[test]
+    fn director_without_the_role_never_holds_even_a_leased_group() {
+        let tracks = [Track { selects_role: true, ..track("primary", None, &["db"]) }];
+        let states = [(tracks[0].name.clone(), fails(None, 0, "x").unwrap())].into();
+        let groups = ["db", "web"].map(|name| vip(name, 1));
+        let why = "it is a standby, according to track primary".to_owned();
+        assert_eq!(
+            fitness_and_reasons(&tracks, &states, groups.iter()),
+            [(groups[0].name.clone(), Fitness::NONE, why)]
+        );
     }
 
     #[test]

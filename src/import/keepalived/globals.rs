@@ -179,6 +179,14 @@ pub(super) fn refuse_other_down_timer(block: Node<'_>, name: &'static str) {
     }
 }
 
+/// Builds `[vrrp]` of agent.toml.
+pub(super) fn vrrp_delays(defs: Node<'_>) -> Table {
+    let mut table = Table::default();
+    table.put("startup_delay", defs.seconds("vrrp_startup_delay"));
+    table.put("delay_after_boot", defs.seconds("vrrp_delay_after_boot"));
+    table
+}
+
 /// Reads `lvs_timeouts` as the keys of `[ipvs]`.
 pub(super) fn timeouts(defs: Node<'_>) -> Table {
     let mut table = Table::default();

@@ -181,8 +181,7 @@ const GLOBAL_DEFS: &[Keywords] = &[
          vrrp_check_unicast_src vrrp_owner_ignore_adverts",
     )
     .dropped(PROTOCOL),
-    settings("vrrp_startup_delay vrrp_delay_after_boot")
-        .dropped("dropped: order the systemd unit after the network instead"),
+    settings("vrrp_startup_delay vrrp_delay_after_boot"),
     settings("reload_check_config reload_time_file reload_repeat reload_file")
         .dropped("dropped: `lvs-agent apply` validates a change and makes it on all nodes at once"),
     settings("lvs_flush lvs_flush_on_stop lvs_flush_onstop")

@@ -109,6 +109,7 @@ fn translate(
     definitions.report_unused();
     host.name = host.name.or(globals::router_id(defs));
     host.address = host.address.or(address);
+    host.vrrp = globals::vrrp_delays(defs);
     host.receivers = globals.receivers(defs);
     Ok(Plan {
         hosts: vec![host],

@@ -30,6 +30,9 @@ pub(super) fn build(plan: &Plan, director: usize, rules: &RuleSet) -> Table {
     if !host.interfaces.is_empty() {
         root.add("[interfaces]", host.interfaces.clone());
     }
+    if !host.vrrp.is_empty() {
+        root.add("[vrrp]", host.vrrp.clone());
+    }
     for (name, command) in &plan.commands {
         let mut table = Table::new(command.at);
         table.set("name", name).set("command", &command.value.line);

@@ -3,7 +3,7 @@
 use super::transits::Groups;
 use lvs_dataplane::kernel::{Family, SyncedConnection, io::HandoverRules, mark_address};
 use lvs_model::{
-    ForwardMethod, Listener, NodeName, RealServer, Role, Service, VipName, state::ClusterState,
+    ForwardMethod, Listener, Mac, NodeName, RealServer, Role, Service, VipName, state::ClusterState,
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -48,14 +48,25 @@ impl Forwarded {
 
     /// A standby that is a real server must reset connections as any server does, so it is quiet
     /// only while a group arrives. `active` includes the held groups, so that their rules are in
-    /// place at the moment of a release.
+    /// place at the moment of a release. `directors` has the MAC addresses of the other directors.
     pub fn rules(
         &self,
         state: &ClusterState,
         standby: &Groups,
         arriving: &Groups,
         active: &Groups,
+        directors: BTreeSet<Mac>,
     ) -> HandoverRules {
+        let is_moving = |group: &&VipName| {
+            arriving.contains(*group) || (standby.contains(*group) && active.contains(*group))
+        };
+        let crossing: Groups = self
+            .served
+            .iter()
+            .filter(is_moving)
+            .filter(|_| !directors.is_empty())
+            .cloned()
+            .collect();
         let quiet = standby
             .difference(&self.served)
             .chain(arriving)
@@ -67,7 +78,9 @@ impl Forwarded {
             unrouted: unrouted.copied().collect(),
             quiet: vips(state, quiet),
             nat_servers: nat_servers.collect(),
-            local: vips(state, standby.intersection(&self.served)),
+            local: vips(state, (&(standby & &self.served) - &crossing).iter()),
+            directors: if crossing.is_empty() { BTreeSet::new() } else { directors },
+            crossing: vips(state, crossing.iter()),
         }
     }
 }
@@ -174,7 +187,8 @@ mod tests {
 
     /// The sizes of the sets on d1: quiet VIPs, NAT servers, local VIPs.
     fn sizes(state: &ClusterState, standby: &Groups, arriving: &Groups) -> [usize; 3] {
-        let rules = Forwarded::new(state, &name("d1")).rules(state, standby, arriving, arriving);
+        let rules =
+            Forwarded::new(state, &name("d1")).rules(state, standby, arriving, arriving, [].into());
         [rules.quiet.len(), rules.nat_servers.len(), rules.local.len()]
     }
 
@@ -197,13 +211,24 @@ mod tests {
         assert_eq!(sizes(&state, &web(), &none), [0, 0, 1]);
         assert_eq!(sizes(&state, &web(), &web()), [1, 0, 1]);
         assert_eq!(sizes(&state, &none, &web()), [1, 0, 0]);
+        // While it leaves or arrives, only the other director's packets bypass IPVS.
+        let hidden = |standby: &Groups, arriving: &Groups, active: &Groups| {
+            let (forwarded, other) = (Forwarded::new(&state, &name("d1")), [Mac([2; 6])].into());
+            let rules = forwarded.rules(&state, standby, arriving, active, other);
+            [rules.local.len(), rules.crossing.len()]
+        };
+        assert_eq!(hidden(&web(), &none, &none), [1, 0]);
+        assert_eq!(hidden(&web(), &none, &web()), [0, 1]);
+        assert_eq!(hidden(&none, &web(), &web()), [0, 1]);
+        assert_eq!(hidden(&none, &none, &web()), [0, 0]);
     }
 
     #[test]
     fn only_an_active_group_with_source_nat_is_unrouted() {
         let (mut state, none) = (cluster(), Groups::new());
         let unrouted = |state: &ClusterState, active: &Groups| {
-            let rules = Forwarded::new(state, &name("d1")).rules(state, &none, &none, active);
+            let rules =
+                Forwarded::new(state, &name("d1")).rules(state, &none, &none, active, [].into());
             rules.unrouted.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")
         };
         assert_eq!(unrouted(&state, &web()), "");

@@ -61,7 +61,12 @@ pub async fn run(
             standby.retain(|group| in_transit.contains(group));
         }
         let has_moves = !forwarded.all.is_empty() && state.directors().nth(1).is_some();
-        if !filter.set(forwarded.rules(&state, &standby, &arriving, &active), has_moves).await {
+        let others = state.directors().filter(|node| node.name != handovers.me);
+        let lans =
+            others.filter_map(|node| seen.nodes.get(&node.name)).map(|of| &of.neighbours.lans);
+        let macs = lans.flat_map(|lans| lans.values().map(|lan| lan.mac)).collect();
+        if !filter.set(forwarded.rules(&state, &standby, &arriving, &active, macs), has_moves).await
+        {
             in_transit.clear();
         }
         send_if_changed(&handovers.in_transit, in_transit);

@@ -394,13 +394,21 @@ catalogue! {
         severity: "warning",
         explanation: "the group is active in fallback mode, without quorum",
     }
+    VipRoleConflict = "vip_role_conflict" {
+        topic: Groups,
+        effect: SomeFail,
+        causes: [],
+        severity: "critical after 5 s",
+        explanation: "several directors pass the track that selects the group's role, as with two \
+            primaries of a database",
+    }
     StandbyUnable = "standby_unable" {
         topic: Groups,
         effect: AtRisk,
         causes: [],
-        severity: "warning after 5 s",
+        severity: "warning after 5 s; info for weights",
         explanation: "a reachable director could not take the group over, although `only` allows \
-            it and it is in service",
+            it and it is in service, or the weights of the MASTER's tracks are too small to move it",
     }
     DefaultRouteLost = "default_route_lost" {
         topic: Groups,
@@ -726,7 +734,7 @@ catalogue! {
         effect: AtRisk,
         causes: [&[(DirectorLessFit, GroupsOfDegradedNode)]],
         severity: "warning",
-        explanation: "a `[[track]]` of the node fails, whatever its weight",
+        explanation: "a `[[track]]` of the node fails, whatever its weight, and selects no role",
     }
     NodeUnreachable = "node_unreachable" {
         topic: Nodes,
@@ -874,8 +882,8 @@ catalogue! {
         topic: Cluster,
         effect: AtRisk,
         causes: [REJECTED, NO_DIRECTORS],
-        severity: "critical after 5 s",
-        explanation: "the configuration and health states are frozen; the message says whether \
+        severity: "critical after 5 s; warning in a pair",
+        explanation: "nothing can be changed, and directors judge servers alone; the message says whether \
             VIPs stay active. Either most voters are unreachable, or [no director can \
             lead](troubleshooting.md#no-leader)",
     }

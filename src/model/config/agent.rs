@@ -6,8 +6,10 @@ mod hook;
 mod http;
 mod notify;
 mod track;
+mod vrrp;
 
 pub use http::{HttpConfig, HttpLogin, HttpTls};
+pub use vrrp::VrrpDelays;
 
 use super::{
     document::{Decoded, Located, Parser, Part, Table, clip, integer, other_format, parsed, text},
@@ -75,6 +77,7 @@ pub struct AgentConfig {
     pub hooks: Vec<Hook>,
     pub resources: Vec<Resource>,
     pub tracks: Vec<Track>,
+    pub vrrp_delays: VrrpDelays,
     /// The sessions of this director's routing daemon, for anycast and routed groups.
     pub bgp: Option<BgpConfig>,
     /// The `[[notify]]` tables that receive cluster events.
@@ -125,7 +128,8 @@ impl AgentConfig {
             | TrackKind::File { .. }
             | TrackKind::Interface(_)
             | TrackKind::Process(_)
-            | TrackKind::Ping(_) => None,
+            | TrackKind::Ping(_)
+            | TrackKind::Check { .. } => None,
         });
         let of_hooks = self.hooks.iter().flat_map(|hook| hook.commands.values());
         let units = self.resources.iter().flat_map(|resource| &resource.units);
@@ -242,6 +246,7 @@ fn read(
     let hooks = hook::hooks(&mut table, default_user, problems);
     let resources = hook::resources(&mut table, problems);
     let tracks = track::read(&mut table, default_user, problems);
+    let vrrp_delays = vrrp::read(&mut table, problems);
     let (notify, moves) = notify::read(&mut table, runs_scripts, problems);
     let interfaces = interfaces(&mut table, problems);
     table.finish(problems);
@@ -265,6 +270,7 @@ fn read(
         hooks,
         resources,
         tracks,
+        vrrp_delays,
         notify,
         moves,
         api_listen,

@@ -121,6 +121,8 @@ pub enum Command {
     DrainsEnded {
         until_unix_s: u64,
     },
+    /// Changes the timing profile.
+    SetTiming(TimingProfile),
 }
 
 impl Command {
@@ -176,6 +178,7 @@ impl fmt::Display for Command {
             Command::NodeLeft(name) => write!(f, "node {name} left"),
             Command::NodeRemoved(name) => write!(f, "node {name} removed"),
             Command::RaiseLevel(level) => write!(f, "raise compatibility level to {level}"),
+            Command::SetTiming(timing) => write!(f, "timing profile {timing}"),
             Command::ServerExpired(name) => write!(f, "node {name} expired"),
             Command::NodeLabels { names, .. } => write!(f, "labels of {} nodes", names.len()),
             Command::MaintenanceOfSeveral { of, .. } => {

@@ -97,6 +97,7 @@ impl<'a> EventBaseline<'a> {
             Command::Init { .. }
             | Command::Security(_)
             | Command::RaiseLevel(_)
+            | Command::SetTiming(_)
             | Command::DrainsEnded { .. } => Captured::Nothing,
         };
         let losses = Losses::capture(state, command);

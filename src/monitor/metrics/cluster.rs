@@ -127,7 +127,7 @@ pub fn vips(out: &mut Writer<'_>, status: &Status, readings: &Readings) -> fmt::
     })?;
     each("lvs_vip_standby_directors", "Directors that could take the group over.", |group| {
         let standbys = group.could_hold.as_ref()?.iter().filter(|of| !group.holders.contains(of));
-        Some(standbys.count() as u64)
+        Some((standbys.count() + group.role_standbys.len()) as u64)
     })?;
     each("lvs_vip_held_seconds", "Time since the active director took over.", |group| {
         Some(group.held_ms? / 1000)

@@ -111,6 +111,7 @@ fn directors<'a>(
                 (tone, state)
             }
             _ if vip.mode == VipMode::Anycast => (Rating::Warning, "withdrawn"),
+            (tone, _) if vip.role_standbys.contains(name) => (tone, "standby"),
             _ if vip.cannot_hold.contains_key(name) => (Rating::Warning, "cannot take over"),
             _ if is_degraded => (Rating::Warning, "standby, degraded"),
             (tone, _) => (tone, "standby"),

@@ -30,6 +30,8 @@ pub(super) enum ClusterProblem {
         effect: QuorumEffect,
         /// This node was removed or is not trusted, so the others may well have a quorum.
         is_shut_out: bool,
+        /// The other node of a pair, if it is unreachable.
+        lost_partner: Option<NodeName>,
     },
     /// A majority of the voters is reachable, but cannot elect a director.
     #[error("no leader: the configuration is frozen, because only a director can lead and {0}")]
@@ -56,9 +58,9 @@ pub(super) enum ClusterProblem {
 pub(super) enum QuorumEffect {
     #[error("{}: no quorum, and no fallback mode", are_down(.0))]
     Released(Vec<VipName>),
-    #[error("no quorum: VIPs stay active, but configuration and health states are frozen")]
+    #[error("no quorum: VIPs stay active, but the configuration cannot be changed")]
     Held,
-    #[error("no quorum: configuration and health states are frozen")]
+    #[error("no quorum: the configuration cannot be changed")]
     Unknown,
 }
 
@@ -122,6 +124,12 @@ impl Problem for ClusterProblem {
     fn severity(&self) -> Severity {
         match self {
             Self::NoDirector { vips } if vips.is_empty() => Severity::Warning,
+            // A pair is built to run on either node. A VIP that is down has its own condition.
+            Self::NoQuorum {
+                effect: QuorumEffect::Held | QuorumEffect::Unknown,
+                lost_partner: Some(_),
+                ..
+            } => Severity::Warning,
             Self::DirectorsDown { .. }
             | Self::NoQuorum { .. }
             | Self::NoLeader(_)
@@ -142,6 +150,11 @@ impl Problem for ClusterProblem {
             Self::NoQuorum { is_shut_out: true, .. } => {
                 "the other members reject this node and may have a quorum: check with `lvs-agent \
                  status` on one of them"
+            }
+            Self::NoQuorum { lost_partner: Some(partner), .. } => {
+                return format!(
+                    "bring back {partner}; to make changes without it, run `lvs-agent recover` here"
+                );
             }
             Self::NoQuorum { is_shut_out: false, .. } => {
                 "restore a majority of the voters, or run `lvs-agent recover` on a director if \
@@ -219,7 +232,9 @@ fn no_quorum(input: &StatusInput<'_>, vips: &[VipStatus]) -> Option<ClusterProbl
     } else {
         QuorumEffect::Unknown
     };
-    Some(ClusterProblem::NoQuorum { effect, is_shut_out })
+    let partner = input.state.partner_of(input.me).filter(|_| !is_shut_out);
+    let lost_partner = partner.filter(|node| !is_live(input, node)).map(|node| node.name.clone());
+    Some(ClusterProblem::NoQuorum { effect, is_shut_out, lost_partner })
 }
 
 /// The groups that have no active director because they need a majority of the voters.

@@ -6,7 +6,7 @@ use lvs_api::status::VipStatus;
 use lvs_cluster::{directors::Unable, gossip::NodeView};
 use lvs_faults::{Outcome, Outcomes, ProbeMode, Rosters};
 use lvs_model::{
-    Code, IpPrefix, Lan, NodeName, Problem, Severity, Subject, VipGroup, VipName,
+    Code, IpPrefix, Lan, NodeName, Problem, Severity, Subject, TrackHealth, VipGroup, VipName,
     state::join_abbreviated,
 };
 use std::{collections::BTreeSet, net::IpAddr, time::Duration};
@@ -15,6 +15,8 @@ use std::{collections::BTreeSet, net::IpAddr, time::Duration};
 pub(super) enum ReadinessProblem {
     #[error("VIP {group} could not fail over to {node}: {why}")]
     StandbyUnable { group: VipName, node: NodeName, why: String },
+    #[error("VIP {group} would stay on {node} if its tracks failed: {why}")]
+    TracksTooLight { group: VipName, node: NodeName, why: String },
     #[error(
         "VIP {group} may be unreachable on {node}: {address} is outside the networks of \
          {interface} there"
@@ -37,14 +39,16 @@ pub(super) enum ReadinessProblem {
 impl Problem for ReadinessProblem {
     fn code(&self) -> Code {
         match self {
-            Self::StandbyUnable { .. } => Code::StandbyUnable,
+            Self::StandbyUnable { .. } | Self::TracksTooLight { .. } => Code::StandbyUnable,
             Self::WrongInterface { .. } | Self::WrongSubnet { .. } => Code::VipOutsideSubnet,
         }
     }
 
     fn severity(&self) -> Severity {
         match self {
-            Self::WrongSubnet { may_be_routed: true, .. } => Severity::Info,
+            Self::WrongSubnet { may_be_routed: true, .. } | Self::TracksTooLight { .. } => {
+                Severity::Info
+            }
             Self::StandbyUnable { .. } | Self::WrongInterface { .. } | Self::WrongSubnet { .. } => {
                 Severity::Warning
             }
@@ -53,6 +57,7 @@ impl Problem for ReadinessProblem {
 
     fn subject(&self) -> Subject {
         let (Self::StandbyUnable { group, .. }
+        | Self::TracksTooLight { group, .. }
         | Self::WrongInterface { group, .. }
         | Self::WrongSubnet { group, .. }) = self;
         Subject::Vip(group.clone())
@@ -63,6 +68,9 @@ impl Problem for ReadinessProblem {
             Self::StandbyUnable { node, .. } => {
                 format!("repair that on {node}; its log may say more")
             }
+            Self::TracksTooLight { node, .. } => format!(
+                "in agent.toml of {node}, increase their `weight` or remove it; see [vip.vrrp] too"
+            ),
             Self::WrongInterface { node, .. } => format!(
                 "on {node}, check `ip address`, and `interface` and [interfaces] in agent.toml"
             ),
@@ -75,9 +83,9 @@ impl Problem for ReadinessProblem {
 
     fn node(&self) -> Option<NodeName> {
         match self {
-            Self::StandbyUnable { node, .. } | Self::WrongInterface { node, .. } => {
-                Some(node.clone())
-            }
+            Self::StandbyUnable { node, .. }
+            | Self::TracksTooLight { node, .. }
+            | Self::WrongInterface { node, .. } => Some(node.clone()),
             Self::WrongSubnet { .. } => None,
         }
     }
@@ -123,13 +131,51 @@ pub(super) fn problems(input: &StatusInput<'_>, vips: &[VipStatus]) -> Vec<Readi
                     | Unable::Withdrawn
                     | Unable::NotAllowed
                     | Unable::OwnServer
-                    | Unable::InMaintenance(_),
+                    | Unable::InMaintenance(_)
+                    | Unable::Standby(_),
                 ) => {}
             }
         }
         problems.extend(subnets.problems(input, group, &able));
+        problems.extend(tracks_too_light(input, group, vip));
     }
     problems
+}
+
+/// Finds a VRRP MASTER that no standby would preempt, even if all its tracks failed.
+fn tracks_too_light(
+    input: &StatusInput<'_>,
+    group: &VipGroup,
+    vip: &VipStatus,
+) -> Option<ReadinessProblem> {
+    let (instance, node) =
+        (group.vrrp.as_ref().filter(|of| of.sync.is_none())?, vip.holder.as_ref()?);
+    let reports = input.view.nodes.get(node)?.tracks.values();
+    let tracks: Vec<_> = reports.filter(|track| track.applies_to(&group.name)).collect();
+    // A track without a weight makes the MASTER resign.
+    let drops = tracks.iter().map(|track| Some(track.priority_change - track.weight?.min(0)));
+    let drop: i64 = drops.sum::<Option<i64>>().filter(|_| !tracks.is_empty())?;
+    let (own, others): (Vec<_>, Vec<_>) =
+        vip.vrrp.as_ref()?.routers.iter().partition(|router| router.node == *node);
+    let lowest = i64::from(own.first()?.priority) - drop;
+    // A standby that is degraded now may be enough once it has recovered.
+    let is_well = |name: &NodeName| {
+        let mut tracks = input.view.nodes.get(name).into_iter().flat_map(|of| of.tracks.values());
+        tracks.all(|track| track.state == TrackHealth::Passing)
+    };
+    if !vip.less_fit.is_empty() || !others.iter().all(|router| is_well(&router.node)) {
+        return None;
+    }
+    let preempts = |name: &NodeName| instance.preemption_of(name).is_some();
+    let best = others.iter().max_by_key(|router| (preempts(&router.node), router.priority))?;
+    let why = if !preempts(&best.node) {
+        format!("{} does not preempt", best.node)
+    } else if lowest >= i64::from(best.priority) {
+        format!("its priority would be {lowest}, and that of {} is {}", best.node, best.priority)
+    } else {
+        return None;
+    };
+    Some(ReadinessProblem::TracksTooLight { group: group.name.clone(), node: node.clone(), why })
 }
 
 /// Compares VIPs with the networks of the directors' interfaces.

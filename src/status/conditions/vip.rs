@@ -2,6 +2,7 @@
 
 use crate::{StatusInput, degraded::is_only_copying, warnings::warnings};
 use lvs_api::status::{DegradedDirector, MissingVip, VipMode, VipStatus};
+use lvs_cluster::directors::Unable;
 use lvs_model::{Code, NodeName, Problem, Severity, Subject, VipName, state::Warning};
 use std::time::Duration;
 
@@ -15,6 +16,13 @@ const NEWER_SYSCTLS: [&str; 5] =
 pub(super) enum VipProblem {
     #[error("VIP {group} is down: no active director ({why})")]
     Unheld { group: VipName, why: String },
+    #[error("VIP {group} may be down: {me} reaches no other node, and cannot take it ({why})")]
+    UnheldHere { group: VipName, me: NodeName, why: String },
+    #[error(
+        "clients of VIP {group} may use the wrong node: {} all have the role that its track selects",
+        names(nodes)
+    )]
+    SeveralWithRole { group: VipName, nodes: Vec<NodeName> },
     #[error(
         "VIP group {group} has been active on {holder} in fallback mode (without quorum) for \
          {seconds} s"
@@ -45,6 +53,8 @@ fn names(nodes: &[NodeName]) -> String {
 impl VipProblem {
     fn group(&self) -> &VipName {
         let (Self::Unheld { group, .. }
+        | Self::UnheldHere { group, .. }
+        | Self::SeveralWithRole { group, .. }
         | Self::Fallback { group, .. }
         | Self::SeveralHolders { group, .. }
         | Self::NotInPlace { group, .. }
@@ -57,7 +67,8 @@ impl VipProblem {
 impl Problem for VipProblem {
     fn code(&self) -> Code {
         match self {
-            Self::Unheld { .. } => Code::VipUnheld,
+            Self::Unheld { .. } | Self::UnheldHere { .. } => Code::VipUnheld,
+            Self::SeveralWithRole { .. } => Code::VipRoleConflict,
             Self::Fallback { .. } => Code::VipFallback,
             Self::SeveralHolders { .. } => Code::VipSeveralHolders,
             Self::NotInPlace { .. } => Code::VipNotInPlace,
@@ -67,7 +78,10 @@ impl Problem for VipProblem {
 
     fn severity(&self) -> Severity {
         match self {
-            Self::Unheld { .. } | Self::SeveralHolders { .. } => Severity::Critical,
+            Self::Unheld { .. }
+            | Self::UnheldHere { .. }
+            | Self::SeveralWithRole { .. }
+            | Self::SeveralHolders { .. } => Severity::Critical,
             Self::Fallback { .. }
             | Self::NotInPlace { .. }
             | Self::Degraded { .. }
@@ -83,6 +97,11 @@ impl Problem for VipProblem {
         match self {
             Self::Unheld { .. } | Self::Degraded { .. } => {
                 format!("see `lvs-agent explain {}`", self.group())
+            }
+            Self::UnheldHere { .. } => "run `lvs-agent status` on another director".to_owned(),
+            Self::SeveralWithRole { .. } => {
+                "demote all but one; if several may pass the track, remove its `selects_role`"
+                    .to_owned()
             }
             Self::Copying { node, .. } => {
                 format!("wait a few seconds; if it lasts a minute, see the log of {node}")
@@ -101,7 +120,10 @@ impl Problem for VipProblem {
 
     fn node(&self) -> Option<NodeName> {
         match self {
-            Self::Unheld { .. } | Self::SeveralHolders { .. } => None,
+            Self::Unheld { .. }
+            | Self::UnheldHere { .. }
+            | Self::SeveralWithRole { .. }
+            | Self::SeveralHolders { .. } => None,
             Self::Fallback { holder, .. } => Some(holder.clone()),
             Self::NotInPlace { missing, .. } => Some(missing.node.clone()),
             Self::Degraded { director, .. } => Some(director.node.clone()),
@@ -111,7 +133,12 @@ impl Problem for VipProblem {
 
     fn grace(&self) -> Duration {
         match self {
-            Self::Unheld { .. } | Self::SeveralHolders { .. } | Self::NotInPlace { .. } => GRACE,
+            Self::Unheld { .. }
+            | Self::UnheldHere { .. }
+            | Self::SeveralHolders { .. }
+            | Self::NotInPlace { .. } => GRACE,
+            // The tracks of the old and the new primary change at different moments.
+            Self::SeveralWithRole { .. } => super::LONGEST_GRACE,
             Self::Fallback { .. } | Self::Degraded { .. } | Self::Copying { .. } => Duration::ZERO,
         }
     }
@@ -131,7 +158,10 @@ pub(super) fn problems(input: &StatusInput<'_>, vips: &[VipStatus]) -> Vec<VipPr
         let group = || vip.name.clone();
         problems.extend(match vip.holders.as_slice() {
             // Without a reason, a VRRP router outside the cluster has the group.
-            [] => vip.why_unheld.clone().map(|why| VipProblem::Unheld { group: group(), why }),
+            [] => vip.why_unheld.clone().map(|why| match may_be_held_unseen(input, &vip.name) {
+                true => VipProblem::UnheldHere { group: group(), me: input.me.clone(), why },
+                false => VipProblem::Unheld { group: group(), why },
+            }),
             [holder] if vip.mode == VipMode::Fallback => Some(VipProblem::Fallback {
                 group: group(),
                 holder: holder.clone(),
@@ -143,6 +173,12 @@ pub(super) fn problems(input: &StatusInput<'_>, vips: &[VipStatus]) -> Vec<VipPr
                 Some(VipProblem::SeveralHolders { group: group(), holders: vip.holders.clone() })
             }
         });
+        let configured = input.state.rules.vips.get(&vip.name).into_iter();
+        let nodes: Vec<NodeName> =
+            configured.flat_map(|group| input.directors().with_role(group)).cloned().collect();
+        if nodes.len() > 1 {
+            problems.push(VipProblem::SeveralWithRole { group: group(), nodes });
+        }
         let missing = vip.missing.iter().filter(|missing| !is_withdrawn(&missing.node));
         problems.extend(
             missing
@@ -157,6 +193,16 @@ pub(super) fn problems(input: &StatusInput<'_>, vips: &[VipStatus]) -> Vec<VipPr
         }));
     }
     problems
+}
+
+/// True if this node may be the one that is cut off, while another director serves the group.
+fn may_be_held_unseen(input: &StatusInput<'_>, vip: &VipName) -> bool {
+    let StatusInput { me, state, view, .. } = *input;
+    let may_hold = |name: &NodeName| {
+        let group = state.rules.vips.get(vip);
+        name != me && group.is_some_and(|group| Unable::by_state(state, name, group).is_none())
+    };
+    view.others(me).next().is_none() && state.directors().any(|node| may_hold(&node.name))
 }
 
 /// A warning of `plan` that also applies to the current configuration.

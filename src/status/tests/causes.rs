@@ -95,7 +95,7 @@ fn lost_quorum_covers_only_a_vip_that_needs_it() {
     world.lasts(5_000);
     let pages = world.pages();
     assert!(pages[0].starts_with("VIP front is down: no active director"), "{pages:?}");
-    assert_eq!(pages[1..], ["no quorum: configuration and health states are frozen"]);
+    assert_eq!(pages[1..], ["no quorum: the configuration cannot be changed"]);
     world.state.rules.vips.get_mut(&name("front")).unwrap().on_quorum_loss = OnQuorumLoss::Release;
     assert_eq!(world.pages(), ["VIP front is down: no quorum, and no fallback mode"]);
 }
@@ -128,7 +128,7 @@ fn independent_faults_page_in_the_order_of_their_effect() {
         [
             "service http is down: on d1: mark_rule_missing",
             "VIP front may fail for some clients: on d2: stray_vip",
-            "no quorum: VIPs stay active, but configuration and health states are frozen"
+            "no quorum: VIPs stay active, but the configuration cannot be changed"
         ]
     );
 }

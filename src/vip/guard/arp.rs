@@ -31,6 +31,11 @@ pub fn query(mac: Mac, address: Ipv4Addr) -> [u8; FRAME_BYTES] {
     frame(REQUEST, mac, Ipv4Addr::UNSPECIFIED, mac, address)
 }
 
+/// An ordinary ARP request.
+pub fn request(mac: Mac, own: Ipv4Addr, address: Ipv4Addr) -> [u8; FRAME_BYTES] {
+    frame(REQUEST, mac, own, UNKNOWN_MAC, address)
+}
+
 /// The sender's IP and MAC address, if the frame has them.
 pub fn sender(frame: &[u8]) -> Option<(Ipv4Addr, Mac)> {
     let frame: &[u8; FRAME_BYTES] = frame.first_chunk()?;

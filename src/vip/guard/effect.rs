@@ -79,10 +79,12 @@ pub enum Effect {
         vips: BTreeMap<String, Vec<IpAddr>>,
     },
     /// Ask other hosts on these VIPs' networks for any response. Report their frames with
-    /// `LeaseEvent::Heard`.
+    /// `LeaseEvent::Heard`, and `LeaseEvent::SolicitFailed` where nobody can be asked.
     Solicit {
         /// Addresses by interface.
         vips: BTreeMap<String, Vec<IpAddr>>,
+        /// The requests may name these VIPs as their sender.
+        as_holder: bool,
     },
     /// Send a VRRP advertisement. Report `LeaseEvent::AdvertFailed` if that fails.
     Advertise {

@@ -69,6 +69,8 @@ pub(super) struct EventLoop {
     vip_file: VipFile,
     timer: BootTimer,
     identity: Option<Identity>,
+    /// The profile of the last `Hello`, which is the one on disk.
+    stored_timing: TimingProfile,
     /// The key that signs this guard's datagrams.
     signing_key: Option<PublicKey>,
     leases: Option<Leases>,
@@ -133,7 +135,6 @@ enum Wakeup {
 struct Identity {
     id: NodeId,
     cluster_id: String,
-    timing: TimingProfile,
 }
 
 impl EventLoop {
@@ -154,6 +155,7 @@ impl EventLoop {
             vip_file,
             timer: BootTimer::new()?,
             identity: None,
+            stored_timing: TimingProfile::default(),
             signing_key: None,
             leases: None,
             other_routers: OtherRouters::default(),
@@ -374,9 +376,10 @@ impl EventLoop {
                 .for_each(|switchover| switchover.observe_effect(&effect, BootClock.now()));
             let Some(result) = self.executor.perform(effect) else { continue };
             // A failed effect may need reporting.
-            self.dirty = true;
+            self.dirty |= !matches!(result, LeaseEvent::SolicitFailed(_));
             leases.step(result, current_moment(), &mut self.effects);
         }
+        self.dirty |= leases.take_hearing_changed();
         self.executor.flush();
         self.switchover.take_if(|switchover| switchover.is_over(BootClock.now()));
         self.executor.arp.listen(&arp_interest(leases, self.switchover.as_ref()));
@@ -483,7 +486,7 @@ impl EventLoop {
         match frame {
             ToGuard::Beat => (),
             ToGuard::Hello { id, cluster_id, timing, node_key } => {
-                self.on_hello(Identity { id, cluster_id, timing }, &node_key.0).await;
+                self.on_hello(Identity { id, cluster_id }, timing, &node_key.0).await;
             }
             ToGuard::PeerKeys { keyring, members } => {
                 self.executor.socket.set_peer_keys(&keyring, &members);
@@ -518,6 +521,7 @@ impl EventLoop {
             ToGuard::Ready(ready) => self.lease_event(LeaseEvent::Ready(ready)),
             ToGuard::Fitness(fitness) => self.lease_event(LeaseEvent::Fitness(fitness)),
             ToGuard::SwitchOver { group, to } => self.switch_over(group, to),
+            ToGuard::Timing(timing) => self.change_timing(timing),
             ToGuard::MayStop => self.retire_to_stop(),
             ToGuard::Leave => {
                 tracing::info!("leaving the cluster; releasing all VIPs");
@@ -532,7 +536,7 @@ impl EventLoop {
         }
     }
 
-    async fn on_hello(&mut self, identity: Identity, node_key: &[u8]) {
+    async fn on_hello(&mut self, identity: Identity, timing: TimingProfile, node_key: &[u8]) {
         // The worker may see the node's address appear before the guard does. Sweep leftovers
         // before holding anything.
         if !self.executor.listen().await.unwrap_or(false) {
@@ -548,7 +552,11 @@ impl EventLoop {
         self.greeted = true;
         self.last_sent = None;
         self.watcher.last_sent = None;
+        let is_new_timing = std::mem::replace(&mut self.stored_timing, timing) != timing;
         if self.identity.as_ref() == Some(&identity) {
+            if is_new_timing {
+                self.change_timing(timing);
+            }
             if self.stopping.is_none() && !self.withdrawn {
                 self.lease_event(LeaseEvent::Resume);
             }
@@ -561,15 +569,23 @@ impl EventLoop {
         // as now.
         let quiet_since = if self.identity.is_none() { self.started } else { BootClock.now() };
         tracing::info!(
-            node = %identity.id, cluster = identity.cluster_id, timing = %identity.timing,
+            node = %identity.id, cluster = identity.cluster_id, %timing,
             "guard joined the lease protocol"
         );
-        self.leases = Some(Leases::new(identity.id, identity.timing, quiet_since, rand::random()));
+        let mut leases = Leases::new(identity.id, timing, quiet_since, rand::random());
+        leases.delay_vrrp(self.options.vrrp_delays.end(self.started));
+        self.leases = Some(leases);
+        self.supervisor.set_lease(timing.ttl());
         self.clocks = Some(ClockMonitor::new(identity.id));
         self.identity = Some(identity);
         if self.withdrawn {
             self.lease_event(LeaseEvent::RetireAll);
         }
+    }
+
+    fn change_timing(&mut self, timing: TimingProfile) {
+        self.supervisor.set_lease(timing.ttl());
+        self.lease_event(LeaseEvent::Timing(timing));
     }
 
     /// Keeps the session if the identity is unchanged. A new one would add a round trip to the next
@@ -607,6 +623,7 @@ impl EventLoop {
             return;
         }
         self.dirty = true;
+        self.executor.arp.senders = self.watcher.monitor.arp_senders();
         let Some(leases) = &self.leases else { return };
         let assessment = self.watcher.monitor.assess(&leases.claims(), is_busy, now);
         if *leases.blocked_links() != assessment.blocked {
@@ -692,7 +709,7 @@ impl EventLoop {
         }
     }
 
-    // --- Fallback mode and switchover ---
+    // --- Reception, fallback mode and switchover ---
 
     /// Reads pending ARP and neighbour discovery frames.
     fn receive_arp(&mut self) {
@@ -756,7 +773,8 @@ impl EventLoop {
             .and_then(|switchover| switchover.gap(group, kind, BootClock.now()));
         if let Some(gap) = seen {
             self.switchover = None;
-            // Close the socket now. Unread frames would keep waking the loop.
+            // Close the socket now, unless it is still needed. Unread frames would keep waking the
+            // loop.
             if let Some(leases) = &self.leases {
                 self.executor.arp.listen(&leases.arp_interest());
             }

@@ -96,7 +96,7 @@ pub(super) struct Executor {
     /// Messages buffered until [`Executor::flush`].
     outbox: Outbox,
     pub(super) announcer: Announcer,
-    /// Watches for other owners of a VIP in fallback mode and during a switchover.
+    /// Watches for other owners of a VIP, and for any sign of reception.
     pub(super) arp: ArpWatch,
     pub(super) vrrp: VrrpSockets,
     /// `None` once the socket is bound and the sweep is done.
@@ -262,9 +262,9 @@ impl Executor {
                     vips.iter().filter(|(interface, vips)| self.arp.probe(interface, vips)).count();
                 (probed == 0 || probed < vips.len()).then_some(LeaseEvent::ProbeFailed(group))
             }
-            Effect::Solicit { vips } => {
-                vips.iter().for_each(|(interface, vips)| self.arp.solicit(interface, vips));
-                None
+            Effect::Solicit { mut vips, as_holder } => {
+                vips.retain(|interface, vips| !self.arp.solicit(interface, vips, as_holder));
+                (!vips.is_empty()).then(|| LeaseEvent::SolicitFailed(vips.into_keys().collect()))
             }
             Effect::Advertise {
                 group,

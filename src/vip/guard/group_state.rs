@@ -1,6 +1,7 @@
 //! One VIP group on this node: its holder, fallback or virtual router, its installed addresses and
 //! its announcements.
 
+mod takeover_check;
 mod transition;
 mod virtual_router;
 
@@ -20,12 +21,12 @@ use super::{
 use crate::{
     lease::{
         Fallback, FallbackContext, FallbackEffect, FallbackEvent, Holder, HolderEffect,
-        HolderState, LeaseMessage, LeaseSide,
+        HolderState, LeaseMessage, LeaseSide, LeaseTiming,
     },
     vrrp::{Router, RouterEffect, RouterState},
 };
 use lvs_base::clock::{BootInstant, unix_ms};
-use lvs_dataplane::kernel::{RoutingEntry, fence::Packets};
+use lvs_dataplane::kernel::RoutingEntry;
 use lvs_model::{Fitness, Holding, NodeId, OnQuorumLoss, VipName, vrrp_router::RESIGN_PRIORITY};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -46,8 +47,8 @@ const STALL_MARGIN: Duration = Duration::from_millis(1500);
 /// Release reason when the kernel does not install a group in time.
 const TOO_SLOW: &str = "the kernel did not add the VIP within one lease period";
 
-/// Time that addresses stay after the release, to forward packets in flight. A successor usually
-/// takes 5 ms. If it misses a message it retries after ttl/4, which this covers in the `lan`
+/// Time that addresses stay after the release, to take packets in flight. A successor usually takes
+/// 5 ms, or 20 ms with VRRP. If it misses a message it retries after ttl/4, which this covers in the `lan`
 /// profile.
 pub const LINGER_TIME: Duration = Duration::from_millis(100);
 
@@ -194,6 +195,15 @@ impl GroupState {
         &self.holder
     }
 
+    pub fn spec(&self) -> &GroupSpec {
+        &self.spec
+    }
+
+    pub fn set_timing(&mut self, timing: LeaseTiming) {
+        self.holder.set_timing(timing);
+        self.fallback.set_timing(timing);
+    }
+
     pub fn holder_deadline(&self) -> Option<BootInstant> {
         self.holder.deadline()
     }
@@ -318,12 +328,11 @@ impl GroupState {
                 return Some(self.install_effect(until, self.held.is_none(), epoch));
             }
         }
-        let held = self.held.as_mut()?;
+        let is_due = self.held.as_mut()?.schedule.take_due(now);
         // A group without addresses has nothing to announce.
-        held.schedule
-            .take_due(now)
-            .then(|| self.announce_effect())
-            .filter(|_| !self.placed.is_empty())
+        let may_announce = !self.placed.is_empty()
+            && self.virtual_router.as_ref().is_none_or(VirtualRouter::may_announce);
+        (is_due && may_announce).then(|| self.announce_effect())
     }
 
     /// Translates a holder effect into a message or a kernel effect.
@@ -697,13 +706,12 @@ impl GroupState {
         self.remove_effect()
     }
 
-    /// Lingering requires that late packets are forwarded as the successor would, and that no
-    /// address moves to another group.
+    /// Lingering requires that no address moves to another group.
     fn may_linger(&self) -> bool {
-        let stays = !self.is_leaving
+        !self.is_leaving
             && self.transferring.is_empty()
-            && self.placed.iter().all(|place| self.is_configured(place));
-        stays && self.spec.packets == Packets::Forward
+            && !self.placed.is_empty()
+            && self.placed.iter().all(|place| self.is_configured(place))
     }
 
     // --- Address transfer between groups ---
@@ -785,9 +793,14 @@ impl GroupState {
     /// Records frames from other hosts. One of the group's interfaces is enough, since another
     /// holder would answer a probe on each.
     pub fn heard(&mut self, interfaces: &BTreeSet<String>, now: BootInstant) {
-        if self.watched_by_fallback().any(|(interface, _)| interfaces.contains(interface)) {
+        if self.fallback.is_active() && self.is_on(interfaces) {
             self.fallback.heard(now);
         }
+    }
+
+    /// Returns true if one of these interfaces carries a VIP of the group.
+    pub fn is_on(&self, interfaces: &BTreeSet<String>) -> bool {
+        self.vips().any(|(interface, _)| interfaces.contains(interface))
     }
 
     pub fn fallback_deadline(&self) -> Option<BootInstant> {
@@ -802,9 +815,24 @@ impl GroupState {
         }
     }
 
-    /// The addresses, with their interfaces, whose ARP frames the fallback needs now.
-    pub fn watched_by_fallback(&self) -> impl Iterator<Item = (&str, IpAddr)> {
-        self.vips().filter(|_| self.fallback.is_active())
+    /// Returns true while the fallback or the virtual router looks for other owners of the VIPs.
+    pub fn is_probing(&self) -> bool {
+        self.fallback.is_active() || self.is_router_probing()
+    }
+
+    /// Returns true if this node must know whether the group's interfaces receive: it holds the
+    /// group or is about to, and another node might do better.
+    pub fn watches_reception(&self) -> bool {
+        let has_others = self.uses_vrrp() || self.spec.candidates.len() > 1;
+        (self.held.is_some() || self.is_router_probing()) && has_others
+    }
+
+    /// Returns true if the VIPs are installed, and frames from this machine's MAC may name them.
+    pub fn answers_from_own_mac(&self) -> bool {
+        self.held.is_some()
+            && self.expiry().is_some()
+            && self.spec.group.virtual_mac().is_none()
+            && self.virtual_router.as_ref().is_none_or(VirtualRouter::may_announce)
     }
 
     /// Returns true once the holder, fallback and virtual router have all released permanently.
@@ -863,15 +891,8 @@ impl GroupState {
                 to,
                 LeaseMessage::Advert { group: self.name(), state, fitness },
             )),
-            FallbackEffect::Probe { all } => {
-                let one = self.probe_count.checked_rem(self.vips().count());
-                let vips = self.vips_by_interface(|nth| all || one == Some(nth));
-                self.probe_count = self.probe_count.wrapping_add(1);
-                Some(GroupEffect::Effect(Effect::Probe { group: self.name(), vips }))
-            }
-            FallbackEffect::Solicit => Some(GroupEffect::Effect(Effect::Solicit {
-                vips: self.vips_by_interface(|_| true),
-            })),
+            FallbackEffect::Probe { all } => Some(GroupEffect::Effect(self.probe_effect(all))),
+            FallbackEffect::Solicit => Some(GroupEffect::Effect(self.solicit_effect())),
             FallbackEffect::Announce => Some(GroupEffect::Effect(self.announce_effect())),
             FallbackEffect::Hold { until, fresh } => {
                 self.translate(HolderEffect::Install { until, fresh, epoch: 0 })
@@ -880,8 +901,20 @@ impl GroupState {
         }
     }
 
+    /// Probes for all addresses, or for the next one in rotation.
+    fn probe_effect(&mut self, all: bool) -> Effect {
+        let one = self.probe_count.checked_rem(self.vips().count());
+        let vips = self.vips_by_interface(|nth| all || one == Some(nth));
+        self.probe_count = self.probe_count.wrapping_add(1);
+        Effect::Probe { group: self.name(), vips }
+    }
+
+    fn solicit_effect(&self) -> Effect {
+        Effect::Solicit { vips: self.vips_by_interface(|_| true), as_holder: false }
+    }
+
     /// The addresses that may be installed, with their interfaces.
-    fn vips(&self) -> impl Iterator<Item = (&str, IpAddr)> {
+    pub fn vips(&self) -> impl Iterator<Item = (&str, IpAddr)> {
         self.spec.group.placements().filter(|(_, address)| self.may_have(*address))
     }
 
@@ -922,24 +955,40 @@ impl GroupState {
         };
         let mut actions = Vec::new();
         if event == VrrpEvent::Removed && std::mem::take(&mut virtual_router.resign_pending) {
-            let resignation = virtual_router.advertise(RESIGN_PRIORITY, &self.spec, unix);
-            actions.extend(resignation.map(GroupEffect::Effect));
+            actions.extend(self.resignation(&mut virtual_router, unix));
         }
+        let has_fault = self.blocker.is_some()
+            || matches!(event, VrrpEvent::InstallFailed | VrrpEvent::SendFailed { .. });
+        let lingers_until =
+            virtual_router.until.filter(|until| now < *until && !has_fault && !self.awaits_lease());
+        let was_restrained = !virtual_router.may_announce();
         for effect in virtual_router.step(event, participation, &self.spec, now, unix) {
-            actions.extend(self.translate_router(effect, &mut virtual_router, unix));
+            actions.extend(self.translate_router(effect, &mut virtual_router, lingers_until, unix));
+        }
+        if let Some(held) = &mut self.held
+            && was_restrained
+            && virtual_router.may_announce()
+        {
+            held.schedule = AnnounceSchedule::start(now);
+        }
+        if std::mem::take(&mut virtual_router.wants_probe) {
+            actions
+                .extend([self.probe_effect(false), self.solicit_effect()].map(GroupEffect::Effect));
         }
         self.virtual_router = Some(virtual_router);
         actions
     }
 
+    /// `lingers_until` is set if a release may be graceful, and is its deadline.
     fn translate_router(
         &mut self,
         effect: RouterEffect,
         virtual_router: &mut VirtualRouter,
+        lingers_until: Option<BootInstant>,
         unix: Duration,
     ) -> Option<GroupEffect> {
         match effect {
-            // Priority 0 makes others take over, so it waits until the addresses are removed.
+            // Priority 0 makes others take over, so it waits until the addresses are released.
             RouterEffect::Send { priority: RESIGN_PRIORITY } if self.removing.is_some() => {
                 virtual_router.resign_pending = true;
                 None
@@ -953,15 +1002,38 @@ impl GroupState {
                 virtual_router.until = Some(until);
                 self.translate(HolderEffect::Install { until, fresh, epoch: 0 })
             }
-            RouterEffect::Announce => {
-                self.settled_places().is_some().then(|| GroupEffect::Effect(self.announce_effect()))
-            }
+            RouterEffect::Announce => (self.settled_places().is_some()
+                && virtual_router.may_announce())
+            .then(|| GroupEffect::Effect(self.announce_effect())),
             RouterEffect::Remove { why } => {
                 virtual_router.until = None;
-                self.translate(HolderEffect::Remove { why })
+                // The fence does not stop a switch from learning a virtual MAC from replies.
+                self.release(why, lingers_until.filter(|_| self.spec.group.virtual_mac().is_none()))
             }
             RouterEffect::Discard { .. } => None,
         }
+    }
+
+    /// Advertises priority 0, and tells the other directors that they need not wait out their skew.
+    fn resignation(&self, virtual_router: &mut VirtualRouter, unix: Duration) -> Vec<GroupEffect> {
+        let advertisement = virtual_router.advertise(RESIGN_PRIORITY, &self.spec, unix);
+        let message = LeaseMessage::HandOver { group: self.name(), first: None };
+        let notices = self.spec.candidates.iter().map(|to| GroupEffect::Send(*to, message.clone()));
+        advertisement.map(GroupEffect::Effect).into_iter().chain(notices).collect()
+    }
+
+    fn is_router_probing(&self) -> bool {
+        self.virtual_router.as_ref().is_some_and(VirtualRouter::is_probing)
+    }
+
+    /// See [`VirtualRouter::heard`].
+    pub fn router_heard(&mut self, now: BootInstant) {
+        self.virtual_router.iter_mut().for_each(|router| router.heard(now));
+    }
+
+    /// See [`VirtualRouter::answered`].
+    pub fn router_answered(&mut self, now: BootInstant) {
+        self.virtual_router.iter_mut().for_each(|router| router.answered(now));
     }
 
     pub fn vrrp_deadline(&self) -> Option<BootInstant> {
@@ -1089,8 +1161,7 @@ impl GroupState {
                 if was_master && now < until && !self.holder.is_held_elsewhere() {
                     return Vec::new();
                 }
-                let stopped = Participation { eligible: None, source: None, can_receive: false };
-                let effects = self.step_vrrp(VrrpEvent::Tick, stopped, now, unix);
+                let effects = self.step_vrrp(VrrpEvent::Tick, Participation::stopped(), now, unix);
                 let routers = self.spec.candidates.clone();
                 self.end_vrrp();
                 self.transition = (!was_master).then_some(Transition::Deferring { until, routers });

@@ -19,7 +19,7 @@ use lvs_model::{
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
-    net::IpAddr,
+    net::{IpAddr, Ipv4Addr},
     time::Duration,
 };
 
@@ -96,6 +96,8 @@ pub struct InterfaceMonitor {
     /// The interfaces of the groups that this node is eligible for.
     eligible: BTreeMap<VipName, BTreeSet<String>>,
     vrrp_bindings: BTreeMap<VipName, VrrpBinding>,
+    /// The last source address of each unicast VRRP group that was one of its `peers`.
+    listed_sources: BTreeMap<VipName, IpAddr>,
     /// Blocked groups, with the interface at fault.
     blocked: BTreeMap<VipName, (String, Unusable)>,
     /// Interfaces that came back up or changed their MAC address since the last assessment.
@@ -127,6 +129,7 @@ impl InterfaceMonitor {
             silent: BTreeSet::new(),
             eligible: BTreeMap::new(),
             vrrp_bindings: BTreeMap::new(),
+            listed_sources: BTreeMap::new(),
             blocked: BTreeMap::new(),
             flapped: BTreeSet::new(),
             restored_at: BTreeMap::new(),
@@ -421,14 +424,36 @@ impl InterfaceMonitor {
         Some((spec.group.name.clone(), binding))
     }
 
-    /// Chooses a non-VIP address on each VRRP group's interface. Prefers one listed in `peers`,
-    /// since peers accept no other; then this node's own; then the lowest. For IPv6 it must be
-    /// link-local (RFC 9568 §5.1.2.1) unless listed in `peers`.
-    pub fn vrrp_sources(&self) -> BTreeMap<VipName, IpAddr> {
-        self.vrrp_bindings
-            .iter()
-            .filter_map(|(group, binding)| Some((group.clone(), self.source_on(binding)?)))
-            .collect()
+    /// The source address of each VRRP group that has one.
+    pub fn vrrp_sources(&mut self) -> BTreeMap<VipName, IpAddr> {
+        let mut sources = BTreeMap::new();
+        for (group, binding) in &self.vrrp_bindings {
+            let Some(source) = self.source_on(binding) else { continue };
+            if binding.peers.contains(&source) {
+                self.listed_sources.insert(group.clone(), source);
+            } else if self.listed_sources.get(group).is_some_and(|old| binding.peers.contains(old))
+            {
+                // The peers neither accept another address nor send to it.
+                continue;
+            }
+            sources.insert(group.clone(), source);
+        }
+        self.listed_sources.retain(|group, _| self.vrrp_bindings.contains_key(group));
+        sources
+    }
+
+    /// The interfaces of eligible groups that use ARP, each with an IPv4 address that is not a VIP.
+    pub fn arp_senders(&self) -> BTreeMap<String, Option<Ipv4Addr>> {
+        let interfaces: BTreeSet<&String> = self.eligible.values().flatten().collect();
+        let sender = |interface: &String| {
+            let index = self.links.index(interface).filter(|_| interface != LOOPBACK)?;
+            let own = self.addresses.iter().find_map(|(on, address, _)| match address {
+                IpAddr::V4(own) if *on == index && !self.groups.contains_key(address) => Some(*own),
+                IpAddr::V4(_) | IpAddr::V6(_) => None,
+            });
+            (!self.without_arp.contains(&index)).then(|| (interface.clone(), own))
+        };
+        interfaces.into_iter().filter_map(sender).collect()
     }
 
     fn source_on(

@@ -5,6 +5,7 @@ mod events;
 mod peer_addresses;
 mod reserve;
 mod step;
+mod timing_change;
 
 pub use events::{ArpInterest, LeaseEvent, Moment, VrrpInterest, VrrpSources};
 
@@ -12,6 +13,7 @@ use self::{
     peer_addresses::PeerAddresses,
     reserve::RemovalTimer,
     step::{Step, Work, route},
+    timing_change::TimingChange,
 };
 use super::{
     clock_rates::OwnClock,
@@ -21,10 +23,11 @@ use super::{
     placement::Placement,
     problem::GuardProblem,
     protocol::GroupSpec,
+    reception::{Hearing, Reception},
 };
 use crate::{
     lease::{
-        BatchHasher, BatchId, BatchRounds, Fallback, FallbackEvent, Holder, HolderEffect,
+        ArpKind, BatchHasher, BatchId, BatchRounds, Fallback, FallbackEvent, Holder, HolderEffect,
         HolderEvent, HolderIncarnation, HolderState, LeaseMessage, LeaseTiming, Round, RuleToggles,
         Voter, VoterEffect, VoterEvent, transition_time,
     },
@@ -67,6 +70,7 @@ const WRONG_CLOCK: &str = "this node's clock rate differs from the voters'";
 pub struct Leases {
     me: NodeId,
     timing: LeaseTiming,
+    timing_change: TimingChange,
     toggles: RuleToggles,
     voter: Voter,
     groups: BTreeMap<VipName, GroupState>,
@@ -97,8 +101,15 @@ pub struct Leases {
     deadline: Option<BootInstant>,
     /// The earliest expiry of all holds, as last sent to the driver.
     first_expiry: Option<BootInstant>,
-    /// True if any group is in fallback mode.
-    in_fallback: bool,
+    /// True if any group probes for its VIPs.
+    is_probing: bool,
+    reception: Reception,
+    /// The interfaces that `reception` must watch may have changed.
+    watches_changed: bool,
+    /// See [`Leases::take_hearing_changed`].
+    hearing_changed: bool,
+    /// See [`Leases::delay_vrrp`].
+    vrrp_not_before: BootInstant,
     /// A group's deadline or expiry may have changed.
     deadlines_changed: bool,
     batch: RenewalBatch,
@@ -158,6 +169,7 @@ impl Leases {
         Self {
             me,
             timing: LeaseTiming::from_ttl(timing.ttl()),
+            timing_change: TimingChange::new(timing),
             toggles,
             voter: Voter::with_toggles(me, timing.ttl(), started, toggles),
             groups: BTreeMap::new(),
@@ -177,7 +189,11 @@ impl Leases {
             in_transition: BTreeSet::new(),
             deadline: None,
             first_expiry: None,
-            in_fallback: false,
+            is_probing: false,
+            reception: Reception::default(),
+            watches_changed: false,
+            hearing_changed: false,
+            vrrp_not_before: BootInstant::default(),
             deadlines_changed: true,
             batch: RenewalBatch::default(),
             next_incarnation: incarnation,
@@ -194,6 +210,13 @@ impl Leases {
         let mut step = std::mem::take(&mut self.scratch);
         step.at = at;
         std::mem::swap(&mut step.effects, effects);
+        self.watches_changed |= matches!(
+            event,
+            LeaseEvent::Groups(_)
+                | LeaseEvent::Installed { .. }
+                | LeaseEvent::Removed(_)
+                | LeaseEvent::Closed(_)
+        );
         self.handle(event, &mut step);
         self.drain_queue(&mut step);
         self.advance_transitions(&mut step);
@@ -203,6 +226,9 @@ impl Leases {
             self.drain_queue(&mut step);
         }
         self.notify_freed_groups(&mut step);
+        if std::mem::take(&mut self.watches_changed) {
+            self.update_watches(step.at.now);
+        }
         if std::mem::take(&mut self.deadlines_changed) {
             self.update_deadlines(&mut step);
         }
@@ -265,12 +291,13 @@ impl Leases {
             LeaseEvent::ProbeFailed(group) => {
                 step.queue.push_back(Work::Fallback(group, FallbackEvent::ProbeFailed))
             }
-            LeaseEvent::Arp(group, seen) => {
-                step.queue.push_back(Work::Fallback(group, FallbackEvent::Arp(seen)))
-            }
+            LeaseEvent::Arp(group, seen) => self.on_arp(group, seen, step),
             LeaseEvent::Heard(interfaces) => {
-                self.groups.values_mut().for_each(|state| state.heard(&interfaces, step.at.now))
+                self.groups.values_mut().for_each(|state| state.heard(&interfaces, step.at.now));
+                self.on_reception(&interfaces, step);
             }
+            LeaseEvent::SolicitFailed(interfaces) => self.on_reception(&interfaces, step),
+            LeaseEvent::Timing(profile) => self.timing_change.begin(profile, step.at.now),
             LeaseEvent::VrrpSources(sources) => self.set_vrrp_sources(sources, step),
             LeaseEvent::VrrpListeners(listeners) => self.set_vrrp_listeners(listeners, step),
             LeaseEvent::VrrpReceived(advert) => self.receive_advert(&advert, step),
@@ -301,6 +328,9 @@ impl Leases {
         if let LeaseMessage::HandOver { group, .. } | LeaseMessage::Advert { group, .. } = &message
         {
             self.groups.get_mut(group).into_iter().for_each(|state| state.stop_deferring(from));
+        }
+        if let LeaseMessage::HandOver { group, .. } = &message {
+            step.queue.push_back(Work::Vrrp(group.clone(), VrrpEvent::HandedOver));
         }
         step.queue.push_back(route(from, message));
     }
@@ -370,13 +400,14 @@ impl Leases {
     /// Recomputes the deadline and the earliest expiry in one pass, and renews the fence if that
     /// expiry changed.
     fn update_deadlines(&mut self, step: &mut Step) {
-        self.deadline = earlier(self.transfer_until, self.compare_clock_at);
-        self.in_fallback = false;
+        let own = [self.reception.deadline(), self.timing_change.deadline(), self.transfer_until];
+        self.deadline = own.into_iter().fold(self.compare_clock_at, earlier);
+        self.is_probing = false;
         let mut first_expiry = None;
         for state in self.groups.values() {
             self.deadline = earlier(self.deadline, state.deadline());
             first_expiry = earlier(first_expiry, state.expiry());
-            self.in_fallback |= state.fallback_role().is_some();
+            self.is_probing |= state.is_probing();
         }
         if first_expiry != std::mem::replace(&mut self.first_expiry, first_expiry) {
             step.effects.extend(first_expiry.map(|until| Effect::Extend { until }));
@@ -388,6 +419,10 @@ impl Leases {
     /// shared datagrams.
     fn tick(&mut self, step: &mut Step) {
         let now = step.at.now;
+        while let Some(stage) = self.timing_change.take_due(now) {
+            self.voter.set_ttl_max(stage.ttl_max);
+            self.set_timing(stage.holder);
+        }
         let renews =
             self.groups.values().any(|state| state.holds() && is_due(state.holder_deadline(), now));
         let batched = renews && self.renew_batch(step);
@@ -410,6 +445,7 @@ impl Leases {
         step.effects
             .extend(due.iter().filter_map(|group| self.groups.get_mut(group)?.take_due(now)));
         self.review_effects(from, step);
+        self.tick_reception(step);
     }
 
     fn tick_holders(&mut self, due: &[VipName], step: &mut Step) {
@@ -784,7 +820,11 @@ impl Leases {
 
     fn fitness_for(&self, group: &VipName) -> Fitness {
         let reported = self.fitness.get(group).copied().unwrap_or(Fitness::FULL);
-        if self.worker_alive { reported } else { reported.min(Fitness::LAST_RESORT) }
+        let is_deaf = || {
+            self.hearing(group) != Hearing::Good
+                && self.groups.get(group).is_some_and(|state| !state.uses_vrrp())
+        };
+        if self.worker_alive && !is_deaf() { reported } else { reported.min(Fitness::LAST_RESORT) }
     }
 
     fn broadcast_fitness(&self, step: &mut Step) {
@@ -837,6 +877,7 @@ impl Leases {
     fn on_fence_closed(&mut self, group: VipName, step: &mut Step) {
         if self.groups.get_mut(&group).is_some_and(|state| state.closed(step.at.now)) {
             self.groups_changed = true;
+            step.queue.push_back(Work::Vrrp(group.clone(), VrrpEvent::Removed));
             step.queue.push_back(Work::Holder(group, HolderEvent::Removed));
         }
     }
@@ -1006,21 +1047,109 @@ impl Leases {
         }
     }
 
-    // --- Fallback mode ---
+    // --- Reception ---
 
-    /// The addresses to watch now. Empty while a majority responds.
+    /// The addresses whose networks to listen on now.
     pub fn arp_interest(&self) -> ArpInterest {
-        let mut interest = ArpInterest::new();
-        if !self.in_fallback {
-            return interest;
-        }
-        for (group, state) in &self.groups {
-            for (interface, vip) in state.watched_by_fallback() {
-                interest.entry(interface.to_owned()).or_default().insert(vip, group.clone());
+        let watched = self.reception.watched();
+        let mut interest: ArpInterest =
+            watched.map(|(interface, samples)| (interface.clone(), samples.clone())).collect();
+        if self.is_probing {
+            for (group, state) in self.groups.iter().filter(|(_, state)| state.is_probing()) {
+                for (interface, vip) in state.vips() {
+                    interest.entry(interface.to_owned()).or_default().insert(vip, group.clone());
+                }
             }
         }
         interest
     }
+
+    /// Returns true once after an interface has become deaf or has recovered.
+    pub fn take_hearing_changed(&mut self) -> bool {
+        std::mem::take(&mut self.hearing_changed)
+    }
+
+    /// Watches the interfaces of the groups that need it. A deaf one stays watched until it
+    /// recovers.
+    fn update_watches(&mut self, now: BootInstant) {
+        let mut wanted = BTreeMap::new();
+        let groups = self.groups.iter().filter(|(_, state)| state.spec().needs_reception());
+        for (group, state) in groups {
+            let is_wanted = |(interface, _): &(&str, IpAddr)| {
+                state.watches_reception() || self.reception.hearing(interface) != Hearing::Good
+            };
+            for place in state.spec().group.placements().filter(is_wanted) {
+                Reception::add_sample(&mut wanted, place, group);
+            }
+        }
+        self.reception.watch(wanted, now);
+        self.deadlines_changed = true;
+    }
+
+    /// The best hearing of the group's interfaces and those of its sync group. One network may well
+    /// have no host but the other director.
+    fn hearing(&self, group: &VipName) -> Hearing {
+        let needs_reception = self.specs.get(group).is_some_and(GroupSpec::needs_reception);
+        if self.reception.is_all_good() || !needs_reception {
+            return Hearing::Good;
+        }
+        let tied = self.sync_members(group).chain([group]).filter_map(|tied| self.specs.get(tied));
+        let places = tied.flat_map(|spec| spec.group.placements());
+        places
+            .map(|(interface, _)| self.reception.hearing(interface))
+            .min()
+            .unwrap_or(Hearing::Good)
+    }
+
+    fn tick_reception(&mut self, step: &mut Step) {
+        let answers_for =
+            |group: &VipName| self.groups.get(group).is_some_and(GroupState::answers_from_own_mac);
+        let (solicitations, has_changed) = self.reception.tick(answers_for, step.at.now);
+        step.effects.extend(solicitations);
+        if has_changed {
+            self.on_hearing_changed(step);
+        }
+    }
+
+    /// These interfaces receive, or cannot be tested.
+    fn on_reception(&mut self, interfaces: &BTreeSet<String>, step: &mut Step) {
+        if self.reception.heard(interfaces, step.at.now) {
+            self.on_hearing_changed(step);
+        }
+        if self.is_probing {
+            let hearing = self.groups.iter().filter(|(_, state)| state.is_on(interfaces));
+            for group in hearing.map(|(group, _)| group.clone()).collect::<Vec<_>>() {
+                self.for_each_tied(&group, |state| state.router_heard(step.at.now));
+            }
+        }
+    }
+
+    fn on_hearing_changed(&mut self, step: &mut Step) {
+        (self.hearing_changed, self.watches_changed) = (true, true);
+        self.broadcast_fitness(step);
+    }
+
+    fn on_arp(&mut self, group: VipName, seen: ArpKind, step: &mut Step) {
+        if seen == ArpKind::Claim {
+            self.for_each_tied(&group, |state| state.router_answered(step.at.now));
+        }
+        if self.groups.get(&group).is_some_and(|state| state.fallback_role().is_some()) {
+            step.queue.push_back(Work::Fallback(group, FallbackEvent::Arp(seen)));
+        }
+    }
+
+    /// Blockers for groups that this node leaves to others, because no host responds.
+    fn deaf_groups(&self) -> impl Iterator<Item = (VipName, String)> {
+        let deaf = self.groups.iter().filter(|(group, state)| {
+            state.held_places().is_none() && self.hearing(group) == Hearing::Deaf
+        });
+        deaf.filter_map(|(group, state)| {
+            let (interface, _) = state.vips().next()?;
+            Some((group.clone(), format!("no other host responds on {interface}")))
+        })
+    }
+
+    // --- Fallback mode ---
 
     /// The groups in fallback mode, with this node's role.
     pub fn fallbacks(&self) -> BTreeMap<VipName, FallbackRole> {
@@ -1055,6 +1184,11 @@ impl Leases {
     }
 
     // --- VRRP ---
+
+    /// No virtual router becomes MASTER before this time, unless it is adopted.
+    pub fn delay_vrrp(&mut self, not_before: BootInstant) {
+        self.vrrp_not_before = not_before;
+    }
 
     /// The interfaces to listen on now.
     pub fn vrrp_interest(&self) -> VrrpInterest {
@@ -1168,14 +1302,17 @@ impl Leases {
             eligible: self.vrrp_fitness(group),
             source: self.vrrp_sources.get(group).copied(),
             can_receive: self.can_receive_vrrp(group),
+            hearing: self.hearing(group),
+            not_before: self.vrrp_not_before,
         };
         let Some(state) = self.groups.get_mut(group) else { return };
-        let from = step.effects.len();
+        let (from, was_probing) = (step.effects.len(), state.is_probing());
         self.deadlines_changed = true;
         for action in state.step_vrrp(event, participation, step.at.now, step.at.unix) {
             step.apply(self.me, &self.peers, action);
         }
         self.groups_changed |= state.is_retired();
+        self.watches_changed |= state.is_probing() != was_probing;
         self.review_effects(from, step);
         self.propagate_to_sync_group(group, step);
     }
@@ -1204,6 +1341,14 @@ impl Leases {
         let members_of =
             move |sync| self.specs.iter().filter(move |(_, spec)| sync_of(spec) == Some(sync));
         sync.into_iter().flat_map(members_of).map(|(name, _)| name)
+    }
+
+    /// Visits the group and the rest of its sync group.
+    fn for_each_tied(&mut self, group: &VipName, mut visit: impl FnMut(&mut GroupState)) {
+        let tied: BTreeSet<VipName> = self.sync_members(group).chain([group]).cloned().collect();
+        for group in &tied {
+            self.groups.get_mut(group).into_iter().for_each(&mut visit);
+        }
     }
 
     /// Propagates a router's state to its sync group. Call after each router step.
@@ -1271,7 +1416,7 @@ impl Leases {
         let clock = self.clock.problem().into_iter();
         let clock =
             clock.flat_map(|why| self.groups.keys().map(move |group| (group.clone(), why.clone())));
-        let vrrp = self.faulty_routers().chain(self.sourceless_routers());
+        let vrrp = self.deaf_groups().chain(self.faulty_routers()).chain(self.sourceless_routers());
         self.with_sync_blockers(
             refused.chain(clock).chain(vrrp).chain(self.blocked_links.clone()).collect(),
         )
@@ -1303,18 +1448,17 @@ impl Leases {
         self.groups.values().all(GroupState::is_retired)
     }
 
-    // --- Simulation ---
-
-    /// Changes the ttl of future requests.
-    #[cfg(feature = "testing")]
+    /// Changes the timing of future requests.
     pub fn set_timing(&mut self, timing: LeaseTiming) {
         self.timing = timing;
-        self.groups.values_mut().for_each(|state| state.holder_mut().set_timing(timing));
+        self.groups.values_mut().for_each(|state| state.set_timing(timing));
         self.update_removal_reserve();
         // An immediate tick recomputes the deadlines.
         self.deadline = Some(BootInstant::default());
         self.deadlines_changed = true;
     }
+
+    // --- Simulation ---
 
     /// Expiry of the lease under which this node has `place` for `group`, if any.
     #[cfg(feature = "testing")]

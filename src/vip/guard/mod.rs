@@ -9,7 +9,7 @@
 //! - `interface_monitor` checks `links` and finds `unexpected_addresses`.
 //! - `clock_rates` compares the local clock with the voters'.
 //! - `arp`, `nd` and `announcements` build and pace the frames that announce a VIP.
-//!   `solicitor` chooses the neighbours that show whether this node can receive.
+//!   `reception` judges whether this node can receive, from the neighbours that `solicitor` chooses.
 
 mod announcements;
 mod arp;
@@ -31,6 +31,7 @@ mod other_routers;
 mod placement;
 mod problem;
 pub mod protocol;
+mod reception;
 mod report;
 mod solicitor;
 mod supervisor;

@@ -1,6 +1,7 @@
 //! Startup options of the guard.
 
 use super::io::{runner::RunnerCommand, worker::WorkerCommand};
+use lvs_model::config::VrrpDelays;
 use std::{net::SocketAddr, path::PathBuf, time::Duration};
 
 /// Startup options of the guard. The node's identity comes later, from the worker.
@@ -16,4 +17,5 @@ pub struct GuardOptions {
     pub root_runner: Option<RunnerCommand>,
     /// The longest time that the worker may need to stop the units of `[[resource]]`.
     pub unit_stop_time: Duration,
+    pub vrrp_delays: VrrpDelays,
 }

@@ -16,7 +16,7 @@ use zeroize::Zeroizing;
 
 /// Version of all messages between guard, worker and script runner. Increment it with every change:
 /// after a package upgrade, the running guard starts the new binary.
-pub const GUARD_CHANNEL: u32 = 15;
+pub const GUARD_CHANNEL: u32 = 16;
 /// Exit status of a worker whose guard has a different channel version (`EX_PROTOCOL` in
 /// sysexits.h). It is the only signal that any two builds share.
 pub const OTHER_BUILD: u8 = 76;
@@ -35,6 +35,14 @@ pub struct GroupSpec {
     pub is_silent: bool,
     /// This node's priority, for a VRRP group.
     pub priority: VrrpPriority,
+}
+
+impl GroupSpec {
+    /// Returns true if silence on the networks of its VIPs counts against this node.
+    pub fn needs_reception(&self) -> bool {
+        !self.group.addresses.is_empty()
+            && !self.group.vrrp.as_ref().is_some_and(|instance| instance.dont_track_primary)
+    }
 }
 
 /// A PKCS#8 private key, zeroed on drop and redacted in `Debug`.
@@ -110,6 +118,9 @@ pub enum ToGuard {
     /// keepalived was MASTER of these groups on this machine until now. Sent before the first
     /// [`ToGuard::Groups`], so that their addresses stay in place.
     Adopt(BTreeSet<VipName>),
+    /// The cluster's timing profile has changed. The guard grants no lease that is too long for it
+    /// from [`TIMING_SPREAD`] on.
+    Timing(TimingProfile),
 }
 
 /// From guard to worker.
@@ -135,7 +146,8 @@ pub enum ToWorker {
     },
     /// Response to [`ToGuard::Leave`] and [`ToGuard::Withdraw`].
     Released,
-    /// The guard is shutting down (SIGTERM). Exit within [`WORKER_STOP_TIMEOUT`].
+    /// The guard is shutting down (SIGTERM). Exit within [`WORKER_STOP_TIMEOUT`], plus three
+    /// leases to pass on the vote of a pair.
     Stop,
     /// The guard got SIGHUP: reload the files of `[tls]`.
     Reload,
@@ -151,5 +163,7 @@ pub const WORKER_GRACE: std::time::Duration = std::time::Duration::from_secs(10)
 /// Time that a stopping guard keeps its VIPs while other directors copy the connections.
 pub const PREPARE_STOP: std::time::Duration = std::time::Duration::from_secs(3);
 pub const WORKER_STOP_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(3);
+/// Time within which every guard is expected to learn of a new timing profile.
+pub const TIMING_SPREAD: std::time::Duration = std::time::Duration::from_secs(10);
 /// Fits all VIP groups of a cluster, each with the maximum number of IPv6 addresses.
 pub const MAX_FRAME_BYTES: usize = 16 << 20;

@@ -106,6 +106,8 @@ pub struct Supervisor {
     backoff: Duration,
     /// The current heartbeat timeout.
     heartbeat_timeout: Duration,
+    /// Time for a worker to exit.
+    stop_timeout: Duration,
     outage: Outage,
     /// Time of the last message from any worker, or else of the guard's start.
     alive_at: BootInstant,
@@ -119,10 +121,16 @@ impl Supervisor {
             phase: Phase::Backoff { until: now },
             backoff: MIN_BACKOFF,
             heartbeat_timeout: HEARTBEAT_TIMEOUT,
+            stop_timeout: WORKER_STOP_TIMEOUT,
             outage: Outage::Since(now),
             alive_at: now,
             ever_responded: false,
         }
+    }
+
+    /// Sets the lease duration. A stopping worker may need three to pass on the vote of a pair.
+    pub fn set_lease(&mut self, ttl: Duration) {
+        self.stop_timeout = WORKER_STOP_TIMEOUT + ttl * 3;
     }
 
     /// Handles one event and returns its effects in order.
@@ -254,7 +262,7 @@ impl Supervisor {
     fn stop(&mut self, now: BootInstant) -> Vec<SupervisorEffect> {
         match self.phase {
             Phase::Running { .. } => {
-                self.phase = Phase::Stopping { kill_at: now + WORKER_STOP_TIMEOUT };
+                self.phase = Phase::Stopping { kill_at: now + self.stop_timeout };
                 vec![SupervisorEffect::RequestStop]
             }
             Phase::Killed { .. } => {

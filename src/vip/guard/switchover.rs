@@ -56,7 +56,7 @@ impl SwitchoverTimer {
     }
 }
 
-/// The addresses to watch, for fallback mode and for a switchover.
+/// The addresses to watch, for the leases and for a switchover.
 pub fn arp_interest(leases: &Leases, switchover: Option<&SwitchoverTimer>) -> ArpInterest {
     let mut interest = leases.arp_interest();
     for (interface, vips) in switchover.iter().flat_map(|switchover| &switchover.vips) {

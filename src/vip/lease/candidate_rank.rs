@@ -118,9 +118,9 @@ impl CandidateRank {
     /// dead, and is no reason to retry early while another candidate has promises: two voting
     /// candidates and one dead voter could otherwise block each other forever.
     pub fn retry_time(&self, lost: &Tally, now: BootInstant, timing: LeaseTiming) -> BootInstant {
-        let split_is_over = now + timing.renewal_interval();
+        let split_is_over = now + timing.renewal;
         let sooner = |by| (lost.has_grants() && self.outranks(by)).then_some(split_is_over);
-        let timed_out = now >= lost.t0 + timing.renewal_interval();
+        let timed_out = now >= lost.t0 + timing.renewal;
         let if_silent_ones_matter = match (timed_out, lost.is_contested()) {
             (false, _) => lost.all_free_at(now, sooner),
             (true, true) => split_is_over,

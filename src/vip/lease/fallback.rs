@@ -94,6 +94,10 @@ impl Fallback {
         }
     }
 
+    pub fn set_timing(&mut self, timing: LeaseTiming) {
+        self.timing = FallbackTiming::new(timing);
+    }
+
     /// Sets the candidates, best first.
     pub fn set_candidates(&mut self, candidates: Vec<NodeId>) {
         self.candidates = candidates;

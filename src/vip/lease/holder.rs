@@ -196,8 +196,7 @@ impl Holder {
         }
     }
 
-    /// Changes the ttl of future requests, for the simulation.
-    #[doc(hidden)]
+    /// Changes the timing of future requests. The present lease keeps its end.
     pub fn set_timing(&mut self, timing: LeaseTiming) {
         self.timing = timing;
     }
@@ -402,18 +401,15 @@ impl Holder {
     }
 
     fn renew_early(&mut self, now: BootInstant, effects: &mut Vec<HolderEffect>) {
-        let has_just_asked = now < self.rounds.sent_at() + self.timing.renewal_interval() / 4;
+        let has_just_asked = now < self.rounds.sent_at() + self.timing.renewal / 4;
         if matches!(self.phase, HolderPhase::Holding { .. }) && !has_just_asked {
             self.renew(now, effects);
         }
     }
 
     fn next_request_at(&self) -> BootInstant {
-        let pause = if self.renew_soon {
-            self.timing.min_request_interval()
-        } else {
-            self.timing.renewal_interval()
-        };
+        let pause =
+            if self.renew_soon { self.timing.min_request_interval() } else { self.timing.renewal };
         self.rounds.sent_at() + pause
     }
 
@@ -763,7 +759,7 @@ impl Holder {
         now: BootInstant,
         effects: &mut Vec<HolderEffect>,
     ) {
-        self.rank.record_handover(from, first, now + self.timing.renewal_interval());
+        self.rank.record_handover(from, first, now + self.timing.renewal);
         if matches!(self.phase, HolderPhase::Holding { .. }) {
             return self.request_missing_addresses();
         }
@@ -849,7 +845,7 @@ impl Holder {
             && self.epoch_unknown_until.is_none()
             && self.ineligible_reason(now).is_none()
             && self.membership.at(now).is_some_and(|membership| membership.id == reported)
-            && last_would_end <= until + self.timing.renewal_interval() * 3 / 2
+            && last_would_end <= until + self.timing.renewal * 3 / 2
     }
 
     pub fn last_round(&self) -> Round {
@@ -1009,7 +1005,7 @@ impl Holder {
             && !self.awaits_transfer
             && !self.rank.is_named_successor(at)
         {
-            at + self.timing.renewal_interval()
+            at + self.timing.renewal
         } else {
             at
         }
@@ -1071,7 +1067,7 @@ impl Holder {
     fn yield_to_successor(&mut self, successor: Successor, now: BootInstant) {
         self.switchover = None;
         if matches!(successor, Successor::First(_)) && self.fitness == Fitness::FULL {
-            self.rank.back_off(now + self.timing.renewal_interval());
+            self.rank.back_off(now + self.timing.renewal);
         }
     }
 
@@ -1101,8 +1097,8 @@ impl Holder {
 
     /// Records a voter's response, which may complete a majority.
     fn record_timely_response(&mut self, by: NodeId, round: Round, now: BootInstant) {
-        let is_late = round < self.rounds.last()
-            || now > self.rounds.sent_at() + self.timing.renewal_interval();
+        let is_late =
+            round < self.rounds.last() || now > self.rounds.sent_at() + self.timing.renewal;
         if !is_late {
             self.quorum.on_response(by, self.membership.at(now), now);
         }
@@ -1110,7 +1106,7 @@ impl Holder {
 
     /// The pre-vote succeeded, but the fallback holder still has precedence.
     fn defer_to_fallback_holder(&mut self, now: BootInstant) {
-        let retry_at = self.quorum.pre_vote_until.min(now + self.timing.renewal_interval());
+        let retry_at = self.quorum.pre_vote_until.min(now + self.timing.renewal);
         self.phase = HolderPhase::Waiting { retry_at };
     }
 }

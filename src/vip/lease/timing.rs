@@ -6,6 +6,8 @@ use std::time::Duration;
 pub struct LeaseTiming {
     /// Lease duration to request.
     pub ttl: Duration,
+    /// Interval between renewals, and the timeout for responses.
+    pub renewal: Duration,
     /// Removal reserve: the holder starts removing the VIP this long before the lease expires.
     pub removal: Duration,
     /// Delay between consecutive ranks of candidates.
@@ -17,14 +19,10 @@ impl LeaseTiming {
     pub fn from_ttl(ttl: Duration) -> Self {
         Self {
             ttl,
+            renewal: ttl / 4,
             removal: (ttl / 20).max(Duration::from_millis(10)),
             step: (ttl / 60).max(Duration::from_millis(5)),
         }
-    }
-
-    /// Interval between renewals, and the timeout for responses.
-    pub(super) fn renewal_interval(&self) -> Duration {
-        self.ttl / 4
     }
 
     /// Minimum interval between requests. Well under a step, so that a quick retry comes before the

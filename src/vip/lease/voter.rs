@@ -62,7 +62,8 @@ pub enum VoterEffect {
 pub struct Voter {
     me: NodeId,
     ttl_max: Duration,
-    started: BootInstant,
+    /// The end of the quiet period after startup.
+    quiet_until: BootInstant,
     membership: Option<LeaseMembership>,
     candidates: Option<BTreeMap<VipName, Vec<NodeId>>>,
     /// Time of the last change of candidates.
@@ -89,7 +90,7 @@ impl Voter {
         Self {
             me,
             ttl_max,
-            started,
+            quiet_until: started + toggles.promise_duration(ttl_max),
             membership: None,
             candidates: None,
             candidates_changed_at: started,
@@ -107,6 +108,11 @@ impl Voter {
             VoterEvent::Received { from, message } => return self.receive(from, message, now),
         }
         None
+    }
+
+    /// Changes the longest lease that it grants from now on.
+    pub fn set_ttl_max(&mut self, ttl_max: Duration) {
+        self.ttl_max = ttl_max;
     }
 
     /// Set this while the local clock runs fast compared with other voters. The voter then grants
@@ -238,8 +244,7 @@ impl Voter {
     /// Remaining quiet period after startup, during which a forgotten promise may still be in
     /// force.
     fn quiet_remaining(&self, now: BootInstant) -> Option<Duration> {
-        let over = self.started + self.toggles.promise_duration(self.ttl_max);
-        (now < over && self.toggles.quiet_after_restart).then(|| over - now)
+        (now < self.quiet_until && self.toggles.quiet_after_restart).then(|| self.quiet_until - now)
     }
 
     /// Renews all or nothing, by the rules for single requests. The sender learns the reason from

@@ -95,6 +95,7 @@ impl Router {
             RouterEvent::InstallFailed => self.on_install_failed(now),
             RouterEvent::StepBack => self.step_back(now),
             RouterEvent::GiveWay => self.give_way(now),
+            RouterEvent::HandedOver => self.on_handover(),
             RouterEvent::SendFailed(to) => self.on_send_failed(&to, now),
         });
         effects
@@ -309,6 +310,13 @@ impl Router {
             }
             Phase::Down | Phase::Backup(_) => vec![],
         }
+    }
+
+    fn on_handover(&mut self) -> Vec<RouterEffect> {
+        if let Phase::Backup(timer) = &mut self.phase {
+            timer.on_handover();
+        }
+        vec![]
     }
 
     /// Handles a send failure. A Master that cannot receive this one's advertisements will not

@@ -30,8 +30,8 @@ use lvs_api::{
     MaintenanceRequest, MaintenanceResponse, MemberPlanRequest, MembersAdmin, NextHolder, NodeIpvs,
     NodeMaintenanceRequest, NodeMaintenanceResponse, NodeTable, NodeZeroed, RecoverResponse,
     Rollout, RulesAdmin, SecurityAdmin, ServersAdmin, ServiceProbes, Status, SwitchoverRequest,
-    SwitchoverResponse, TokenRequest, TokenStatus, TrafficEffect, UpgradeStatus, VipsAdmin,
-    WithdrawResponse, ZeroRequest, verification::Verification,
+    SwitchoverResponse, TimingStatus, TokenRequest, TokenStatus, TrafficEffect, UpgradeStatus,
+    VipsAdmin, WithdrawResponse, ZeroRequest, verification::Verification,
 };
 use lvs_base::{
     build_info,
@@ -43,7 +43,8 @@ use lvs_dataplane::kernel::{IpvsState, WantedConnections};
 use lvs_events::EventHistory;
 use lvs_machine::{MachineQuery, MachineResponse, ZeroCounters};
 use lvs_model::{
-    IdentityName, Level, NodeName, Problem, Roles, ServiceName, TokenId, VipName, codec,
+    IdentityName, Level, NodeName, Problem, Roles, ServiceName, TimingProfile, TokenId, VipName,
+    codec,
     config::{AgentConfig, cluster::SingleEdit},
     shared::Shared,
     state::{ClusterState, Command, RuleSet, SecurityChange, Warning},
@@ -383,6 +384,35 @@ impl LifecycleAdmin for Agent {
             tracing::info!(%level, "administrator finished the upgrade");
         }
         Ok(FinishResponse { level, changed })
+    }
+
+    async fn timing(&self) -> Result<TimingStatus, AdminError> {
+        let member = self.member()?;
+        Ok(TimingStatus { timing: member.state().timing, running: member.timing(), changed: false })
+    }
+
+    async fn set_timing(&self, timing: TimingProfile) -> Result<TimingStatus, AdminError> {
+        let member = self.director()?;
+        let (state, unreachable) = (member.state(), member.view().unreachable());
+        let changed = state.timing != timing;
+        if changed {
+            // One that learnt of it late could request leases that the others no longer grant.
+            let is_needed = |node: &&lvs_model::NodeRecord| {
+                state.is_director(&node.name)
+                    || member.raft().view().borrow().voters.contains(&node.id)
+            };
+            let mut needed = state.nodes.values().filter(is_needed);
+            if let Some(node) = needed.find(|node| unreachable.contains(&node.name)) {
+                return Err(AdminError::Refused(format!(
+                    "the timing profile was not changed, because {} is unreachable: bring it back, \
+                     or remove it from the cluster",
+                    node.name
+                )));
+            }
+            member.change(Command::SetTiming(timing)).await?;
+            tracing::info!(%timing, "administrator changed the timing profile");
+        }
+        Ok(TimingStatus { timing, running: member.timing(), changed })
     }
 
     async fn backup(&self) -> Result<BackupResponse, AdminError> {

@@ -5,10 +5,10 @@ use crate::lifecycle::member::Member;
 use lvs_anycast::DRAIN_WAIT;
 use lvs_api::{AdminError, MovedGroup, NodeMaintenanceRequest, NodeMaintenanceResponse};
 use lvs_base::clock::{BootClock, Clock};
-use lvs_cluster::gossip::ClusterView;
+use lvs_cluster::{directors::Directors, gossip::ClusterView};
 use lvs_director::{moves_off, traffic_remains};
 use lvs_model::{
-    NodeName,
+    Holding, NodeName, VipGroup, VipName,
     bgp::{Announcement, Route},
     state::{Command, Target},
 };
@@ -35,6 +35,8 @@ pub async fn change(
             "no node is named {node}: see `lvs-agent node list`"
         )));
     }
+    let held: Vec<&VipName> =
+        before.rules.vips.keys().filter(|vip| member.view().holds(&node, vip)).collect();
     let moves = if on { evacuate(member, &node, force).await? } else { Vec::new() };
     if on {
         // VRRP groups are still held, and move when the change is committed.
@@ -67,6 +69,9 @@ pub async fn change(
     let mut warnings = consequences(&state, &member.report().decisions, &servers);
     if on {
         warnings.extend(still_holding(member, &node).await);
+        let (untaken, still_voting) =
+            tokio::join!(untaken(member, &node, &held), still_voting(member, &node));
+        warnings.extend(untaken.into_iter().chain(still_voting));
         match still_routed_to(member, &node).await {
             Some(why) if !force => {
                 let why = format!("{node} is in maintenance, but must keep running: {why}");
@@ -140,6 +145,43 @@ async fn still_holding(member: &Member, node: &NodeName) -> Option<String> {
         .then(|| format!("{node} is still active for {names}: see `lvs-agent status`"))
 }
 
+/// Waits until other directors serve the VRRP groups that the node has just resigned from. Returns a
+/// warning that lists those that one could have taken, but has not.
+async fn untaken(member: &Member, node: &NodeName, held: &[&VipName]) -> Option<String> {
+    let state = member.state();
+    let groups = held.iter().filter_map(|vip| state.rules.vips.get(*vip));
+    let awaited = |view: &ClusterView| -> Vec<&str> {
+        let is_awaited = |group: &&VipGroup| {
+            group.vrrp.is_some()
+                && !view.is_held_by_another(node, &group.name)
+                && Directors::of(&state, view).standbys(group).any(|standby| {
+                    // A router outside the cluster may have won.
+                    let holding = view.nodes.get(standby).and_then(|of| of.holding.get(&group.name));
+                    let own = state.nodes.get(node).map(|record| record.addr.ip());
+                    matches!(holding, Some(Holding::Backup { master, .. }) if master.is_none() || *master == own)
+                })
+        };
+        groups.clone().filter(is_awaited).map(|group| group.name.as_str()).collect()
+    };
+    let _ =
+        timeout(RELEASE_TIMEOUT, member.views().wait_for(|view| awaited(view).is_empty())).await;
+    let names = awaited(&member.view()).join(", ");
+    (!names.is_empty())
+        .then(|| format!("no director has taken {names} yet: see `lvs-agent status`"))
+}
+
+/// Waits until the other node of a pair has the vote. Returns a warning if it does not get it.
+async fn still_voting(member: &Member, node: &NodeName) -> Option<String> {
+    let state = member.state();
+    let partner = state.partner_of(node).map(|partner| &partner.name)?;
+    let can_vote = member.view().others(node).any(|(name, _)| name == partner);
+    if !can_vote || state.is_in_maintenance(partner) {
+        return None;
+    }
+    let has_moved = member.raft().wait_until_vote_is_off(state.nodes.get(node)?.id).await;
+    (!has_moved).then(|| format!("{node} still votes, so {partner} can change nothing without it"))
+}
+
 /// Waits until the node has withdrawn its routes and their traffic has left. Returns the reason if
 /// that takes too long.
 async fn still_routed_to(member: &Member, node: &NodeName) -> Option<String> {
@@ -165,7 +207,6 @@ async fn still_routed_to(member: &Member, node: &NodeName) -> Option<String> {
 mod tests {
     use super::*;
     use lvs_cluster::gossip::NodeView;
-    use lvs_model::Holding;
 
     #[test]
     fn move_counts_once_new_holder_confirms() {

@@ -426,11 +426,13 @@ impl DirectorTask {
                 holding.entry(spec.group.name.clone()).or_insert(Holding::NotHeld);
             }
         }
+        let mut degraded = decisions.degraded.clone().unwrap_or_default();
+        degraded.retain(|_, degraded| !degraded.is_only_standby());
         VipReport {
             roles,
             holding,
             hold_blockers: hold_blockers(groups, me, missing, current.blockers.clone(), not_ready),
-            degraded: decisions.degraded.clone().unwrap_or_default(),
+            degraded,
             vips_ready: current.report.vips_ready.clone(),
             applied_revision: current.report.applied_revision,
             has_server_state: current.report.has_server_state,

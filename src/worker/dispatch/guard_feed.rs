@@ -102,7 +102,7 @@ impl GuardFeed {
         let before = self.fitness.replace(fitness.clone()).unwrap_or_default();
         for (vip, entry) in degraded {
             let (from, to) = (before.get(vip).copied().unwrap_or(Fitness::FULL), entry.fitness);
-            if from != to {
+            if from != to && !entry.is_only_standby() {
                 let why = entry.reason();
                 tracing::warn!(%vip, %from, %to, why, "director is degraded for a VIP group");
             }

@@ -35,7 +35,7 @@ use lvs_machine::{
     Handovers, Machine, MachineQuery, MachineResponse, MoveVip, TableCache, VipMoved, ZeroCounters,
 };
 use lvs_model::{
-    Condition, NodeId, NodeName, Role, ServiceName,
+    Condition, NodeId, NodeName, Role, ServiceName, TimingProfile,
     config::AgentConfig,
     state::{ClusterState, Command, Target},
     verdict::Observation,
@@ -102,6 +102,7 @@ pub struct Member {
     probe_stats: ProbeStats,
     gossip_losses: Arc<LossCounters>,
     started_unix_s: u64,
+    timing: TimingProfile,
     start_times: std::sync::Mutex<Arc<StartTimes>>,
 }
 
@@ -204,6 +205,11 @@ impl Member {
     /// This node's agent.toml, as read at startup.
     pub fn config(&self) -> &AgentConfig {
         &self.config
+    }
+
+    /// The timing profile with which this worker started.
+    pub fn timing(&self) -> TimingProfile {
+        self.timing
     }
 
     /// Returns true if a leader with a quorum is known.
@@ -454,6 +460,7 @@ impl Member {
             probe_stats: channels.probe_stats.clone(),
             gossip_losses: channels.gossip_losses.clone(),
             started_unix_s: unix_ms / 1000,
+            timing: identity.timing,
             start_times: Default::default(),
         });
         let parts = Parts {
@@ -473,6 +480,7 @@ impl Member {
             withdrawn: withdrawn.clone(),
             threads: threads.clone(),
             tasks: Tasks::default(),
+            restart: guard.stop.clone(),
             shutdown,
         };
         if let Some(listener) = listener {

@@ -16,6 +16,9 @@ use std::{io, net::SocketAddr};
 pub enum MemberError {
     #[error(transparent)]
     Guard(#[from] GuardGone),
+    /// The node's identity file cannot be updated.
+    #[error(transparent)]
+    Identity(#[from] lvs_cluster::members::IdentityError),
     /// Netlink is unavailable.
     #[error("cannot access the kernel")]
     Kernel(#[from] AddressError),

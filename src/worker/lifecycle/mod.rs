@@ -15,4 +15,5 @@ pub mod running;
 pub mod start;
 pub mod start_retry;
 pub mod threads;
+pub mod timing_task;
 pub mod withdraw_task;

@@ -200,6 +200,7 @@ impl Running {
     }
 
     /// When the whole agent stops, the VIPs have just moved, and their new holders need this table.
+    /// The other node of a pair also needs the vote.
     async fn stop(&self) {
         let is_ending = self.ending.is_cancelled() && !*self.withdrawn.borrow();
         let linger = async {
@@ -207,7 +208,12 @@ impl Running {
                 self.handovers.linger().await;
             }
         };
-        tokio::join!(linger, self.bgp.stop(HANDOVER_TIME));
+        let pass_vote = async {
+            if self.ending.is_cancelled() {
+                self.cluster.raft().pass_vote().await;
+            }
+        };
+        tokio::join!(linger, pass_vote, self.bgp.stop(HANDOVER_TIME));
         self.stop_tasks().await;
         if is_ending {
             lvs_machine::after_stop(&self.handovers, &self.config.data_dir).await;

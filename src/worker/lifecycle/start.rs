@@ -4,6 +4,7 @@ use super::{
     channels::Channels,
     running::{ReconcileTask, Running},
     threads::Threads,
+    timing_task::TimingTask,
 };
 use crate::{
     dispatch::{
@@ -27,7 +28,7 @@ use lvs_cluster::{
     gossip::{self, GossipInputs, GossipSettings, NodeInfo},
     members::{
         ClusterMember, NodeIdentity, address_task, deadline_task, renewal_task::Renewal,
-        rotation_task, timing_task,
+        rotation_task,
     },
 };
 use lvs_dataplane::{
@@ -75,6 +76,8 @@ pub struct Parts {
     pub withdrawn: watch::Sender<bool>,
     pub threads: Threads,
     pub tasks: Tasks,
+    /// Ends the worker, which the guard then restarts.
+    pub restart: CancellationToken,
     pub shutdown: CancellationToken,
 }
 
@@ -405,9 +408,14 @@ impl Parts {
     fn start_membership(&self, channels: &Channels) {
         let (config, raft) = (&self.config, self.cluster.raft());
         self.run("address update", |stop| address_task::run(config.clone(), raft.clone(), stop));
-        self.run_on(&self.threads.files, "timing check", |stop| {
-            timing_task::run(config.data_dir.clone(), self.identity.clone(), raft.clone(), stop)
-        });
+        let timing = TimingTask {
+            data_dir: config.data_dir.clone(),
+            identity: self.identity.clone(),
+            raft: raft.clone(),
+            guard: self.guard.clone(),
+            restart: self.restart.clone(),
+        };
+        self.run_on(&self.threads.files, "timing profile", |stop| timing.run(stop));
         self.run_on(&self.threads.decisions, "change deadlines", |stop| {
             deadline_task::run(raft.clone(), stop)
         });

@@ -41,7 +41,13 @@ pub(super) fn restart_safety(status: &Status, watched: Duration) -> RestartSafet
     }
     let needed = cluster.voters.len() / 2 + 1;
     let voters: Vec<&NodeName> = cluster.voters.iter().filter(|voter| *voter != me).collect();
-    if !others.is_empty() && voters.len() < needed {
+    let partner = match others[..] {
+        [other] if other.roles.has(Role::Director) => Some(other),
+        _ => None,
+    };
+    // The voter of a pair passes its vote on when it stops.
+    let passes_vote = partner.is_some() && cluster.voters.contains(me);
+    if !others.is_empty() && voters.len() < needed && !passes_vote {
         // Voters are added one at a time, over several seconds after the third member joins.
         return if others.iter().filter(|node| node.reachable).count() >= 2 {
             RestartSafety::NotYet(vec![format!(
@@ -56,7 +62,10 @@ pub(super) fn restart_safety(status: &Status, watched: Duration) -> RestartSafet
     let (reachable, unreachable): (Vec<&NodeName>, Vec<&NodeName>) = voters
         .into_iter()
         .partition(|voter| others.iter().any(|node| node.name == **voter && node.reachable));
-    if !others.is_empty() && reachable.len() < needed {
+    if let Some(partner) = partner.filter(|_| passes_vote) {
+        let is_ready = partner.reachable && cluster.quorum && cluster.voters.len() == 1;
+        waits.extend((!is_ready).then(|| format!("{}, which must take the vote", partner.name)));
+    } else if !others.is_empty() && reachable.len() < needed {
         let names: Vec<String> = unreachable.iter().map(ToString::to_string).collect();
         waits.push(format!("quorum without {me} (unreachable: {})", names.join(", ")));
     }
@@ -111,6 +120,7 @@ fn restarting_nodes(
         let elsewhere = || status.vips.iter().filter(|vip| vip.holder.as_ref() != Some(&node.name));
         let lacks = |vip: &&VipStatus| {
             vip.could_hold.as_ref().is_some_and(|could| !could.contains(&node.name))
+                && !vip.role_standbys.contains(&node.name)
         };
         if let Some(vip) = elsewhere().find(lacks) {
             return Some(format!("{}, which cannot take VIP group {} now", node.name, vip.name));
@@ -214,6 +224,7 @@ pub(super) fn not_ready(before: &Status, now: &Status, waited: Duration) -> Opti
     let serves = |vip: &VipStatus| {
         vip.could_hold.as_ref().is_none_or(|could| could.contains(me))
             || vip.holder.as_ref() == Some(me)
+            || vip.role_standbys.contains(me)
     };
     now.vips.iter().find_map(|vip| {
         let previous = before.vips.iter().find(|previous| previous.name == vip.name)?;

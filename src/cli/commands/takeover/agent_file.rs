@@ -1,7 +1,7 @@
 //! Builds the agent.toml of a takeover from the imported one and any existing one. No I/O.
 
 use super::pair::Names;
-use lvs_model::config::agent_file::short_address;
+use lvs_model::{TrackName, config::agent_file::short_address};
 use std::{collections::BTreeMap, net::SocketAddr};
 use toml::{Table, Value};
 
@@ -20,6 +20,21 @@ pub(super) fn with_identity(imported: &str, address: SocketAddr, is_server: bool
             Some(("address", _)) => format!("address = \"{}\"\n", short_address(address)),
             Some(_) | None => format!("{line}\n"),
         }
+    };
+    imported.lines().map(line).collect()
+}
+
+/// Makes these tracks of an imported file select a role, and keeps its comments.
+pub(super) fn with_role_tracks(imported: &str, names: &[TrackName]) -> String {
+    let mut is_track = false;
+    let line = |line: &str| {
+        if line.starts_with('[') {
+            is_track = line.starts_with("[[track]]");
+        }
+        let names_it = |name: &TrackName| line.starts_with(&format!("name = \"{name}\""));
+        let added =
+            if is_track && names.iter().any(names_it) { "selects_role = true\n" } else { "" };
+        format!("{line}\n{added}")
     };
     imported.lines().map(line).collect()
 }
@@ -96,6 +111,12 @@ mod tests {
             .replace("192.0.2.1", "192.0.2.2:7500")
             .replace("\"director\"", "\"director\", \"real-server\"");
         assert_eq!(text, expected);
+    }
+
+    #[test]
+    fn only_the_named_track_selects_a_role() {
+        let text = with_role_tracks(IMPORTED, &["b".parse().unwrap()]);
+        assert_eq!(text, IMPORTED.replace("\"b\"\n", "\"b\"\nselects_role = true\n"));
     }
 
     #[test]

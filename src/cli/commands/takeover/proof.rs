@@ -94,10 +94,15 @@ impl Proof {
         for router in &self.routers {
             let (name, is_master) = (&router.group.name, router.state == State::Master);
             if router.state == State::Fault {
-                lines.push(format!("it could not become MASTER of {name}, which is in FAULT"));
+                if !is_standby(status, name) {
+                    lines.push(format!("it could not become MASTER of {name}, which is in FAULT"));
+                }
                 continue;
             }
             let effect = if is_master { "give up" } else { "not become MASTER of" };
+            if is_standby(status, name) {
+                lines.push(format!("it would {effect} {name}: its track makes it a standby"));
+            }
             let unfit = group_status(status, name).and_then(|group| degradation(group, status));
             let unfit = unfit.filter(|(fitness, _)| is_master || *fitness <= Fitness::LAST_RESORT);
             lines.extend(unfit.map(|(_, why)| format!("it would {effect} {name}: {why}")));
@@ -210,6 +215,9 @@ impl Expected {
             weight: if self.state == State::Fault { Weight::Warning } else { Weight::Forceable },
         };
         let Some(own) = own else {
+            if self.state == State::Fault && is_standby(status, name) {
+                return None;
+            }
             let unable = unable(blocker.map_or("it does not take part in VRRP", String::as_str));
             let is_certain =
                 degradation(group, status).is_some_and(|(left, _)| left == Fitness::NONE);
@@ -257,6 +265,10 @@ impl Expected {
 
 fn group_status<'a>(status: &'a Status, name: &VipName) -> Option<&'a VipStatus> {
     status.vips.iter().find(|group| group.name == *name)
+}
+
+fn is_standby(status: &Status, name: &VipName) -> bool {
+    group_status(status, name).is_some_and(|group| group.role_standbys.contains(&status.this))
 }
 
 fn degradation<'a>(group: &'a VipStatus, status: &Status) -> Option<(Fitness, &'a str)> {

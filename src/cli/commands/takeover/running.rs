@@ -106,7 +106,8 @@ impl Running {
             if instance.vrid != vrrp.vrid || (is_elsewhere && !vrrp.virtual_mac) {
                 add(Kind::Router { vrid: instance.vrid, interface: instance.interface.clone() });
             }
-            if instance.state == State::Fault {
+            let selects_role = |track: &Track| track.selects_role && track.applies_to(&group.name);
+            if instance.state == State::Fault && !tracks.iter().any(selects_role) {
                 add(Kind::Fault);
             }
             if is_master != held.contains(&group.name) && !group.addresses.is_empty() {
@@ -301,7 +302,8 @@ impl fmt::Display for Difference {
             }
             Kind::Fault => f.write_str(
                 "this node cannot become MASTER, because keepalived is in FAULT or still starting: \
-                 repair its tracks and interfaces first",
+                 repair its tracks and interfaces first, or pass --role-track NAME if that script \
+                 fails on every standby, as of a database",
             ),
             Kind::State(State::Master) => {
                 f.write_str("keepalived is MASTER, but none of the addresses is in place")

@@ -29,7 +29,7 @@ use lvs_dataplane::kernel::{
 };
 use lvs_import::{Import, Report};
 use lvs_model::{
-    MoveReceiver, NodeName, Role,
+    MoveReceiver, NodeName, Role, TrackName,
     config::{
         AgentConfig, LoadError, cluster, decode_file, load_agent, parse_agent, read_agent,
         value::DEFAULT_PORT,
@@ -91,7 +91,11 @@ impl Survey {
         let is_server =
             is_own_server(&rules, address.ip()) && !kernel.vips_on_lo(&rules).is_empty();
         let own = directors.first().map_or("", |director| director.agent_file.as_str());
-        let imported_agent_file = agent_file::with_identity(own, address, is_server);
+        let imported_agent_file = agent_file::with_identity(
+            &agent_file::with_role_tracks(own, &opts.role_track),
+            address,
+            is_server,
+        );
         let existing_agent_file = existing.map(|_| read_agent(&files.config)).transpose()?;
         let existing_agent_file = existing_agent_file.map(|bytes| decode(bytes).content);
         files.check()?;
@@ -99,6 +103,7 @@ impl Survey {
             agent_file::build(existing_agent_file.as_deref(), &imported_agent_file, &names);
         let config = parse_agent(&files.config, &agent_file)?;
         check_node(files, &config, is_server)?;
+        check_role_tracks(&config, &opts.role_track)?;
         let intent = Intent {
             uses_ipvs: !rules.services.is_empty(),
             deployment: Deployment::new(&config, Some(rules.clone())),
@@ -286,6 +291,24 @@ pub(super) fn objections(
          right for both, or if there is no other",
     );
     lines
+}
+
+/// An existing agent.toml keeps its own tracks, so the option may have had no effect.
+fn check_role_tracks(config: &AgentConfig, wanted: &[TrackName]) -> Result<(), CommandFailure> {
+    for name in wanted {
+        let line = match config.tracks.iter().find(|track| track.name == *name) {
+            Some(track) if track.selects_role => continue,
+            Some(_) => {
+                format!("agent.toml already has the track {name}: add `selects_role = true`")
+            }
+            None => {
+                let names: Vec<&str> = config.tracks.iter().map(|of| of.name.as_str()).collect();
+                format!("--role-track: no track is named {name}, only: {}", names.join(", "))
+            }
+        };
+        return Err(CommandFailure::new(Exit::Invalid, line));
+    }
+    Ok(())
 }
 
 /// Hooks keep keepalived's names in their arguments, but a FIFO gets the cluster's.

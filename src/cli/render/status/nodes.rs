@@ -130,6 +130,7 @@ fn tracks(nodes: &[NodeStatus]) -> Grid {
         let state = match track.state {
             TrackHealth::Pending => Cell::new(Tone::Plain, "pending"),
             TrackHealth::Passing => Cell::new(Tone::Good, "passing"),
+            TrackHealth::Failing if track.selects_role => Cell::new(Tone::Plain, "standby"),
             TrackHealth::Failing => Cell::new(Tone::Bad, "failing"),
             TrackHealth::Refused => Cell::new(Tone::Bad, "refused"),
         };

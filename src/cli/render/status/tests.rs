@@ -143,8 +143,13 @@ fn colours_change_no_text() {
 fn vip_only_cluster_shows_tracks_and_no_ipvs() {
     let mut shown = sample::status();
     (shown.services, shown.counts) = Default::default();
-    let track =
-        lvs_model::TrackReport { state: TrackHealth::Passing, weight: Some(2), priority_change: 2 };
+    let track = lvs_model::TrackReport {
+        state: TrackHealth::Passing,
+        weight: Some(2),
+        priority_change: 2,
+        selects_role: false,
+        vips: [].into(),
+    };
     shown.nodes[0].tracks.insert("proxy".parse().unwrap(), track);
     let text = status(&shown, VERBOSE);
     let has_row =

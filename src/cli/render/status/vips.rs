@@ -52,6 +52,7 @@ fn vip_cells(vip: &VipStatus, rating: Rating) -> Vec<Cell> {
 fn standby(vip: &VipStatus) -> Cell {
     match vip.could_hold.as_deref().filter(|_| !vip.mode.is_shared()) {
         None => "-".into(),
+        Some([]) if !vip.role_standbys.is_empty() => joined(&vip.role_standbys).into(),
         Some([]) => Cell::new(Tone::Warn, "none"),
         Some(directors) => {
             let is_degraded = vip.less_fit.iter().any(|of| directors.contains(&of.node));

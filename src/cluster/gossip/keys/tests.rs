@@ -17,6 +17,8 @@ const TRACK: lvs_model::TrackReport = lvs_model::TrackReport {
     state: lvs_model::TrackHealth::Failing,
     weight: Some(-20),
     priority_change: -20,
+    selects_role: false,
+    vips: std::collections::BTreeSet::new(),
 };
 
 prop_compose! {

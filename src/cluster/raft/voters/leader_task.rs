@@ -170,7 +170,8 @@ async fn lead(node: &RaftNode, stability: &mut Stability, liveness: &watch::Send
         settled_for: stability.settled_for(now),
         spacing: 2 * node.ttl(),
     };
-    let wants_successor = node.proposer().successor_wanted.borrow().is_current(now);
+    let wants_successor = node.proposer().successor_wanted.borrow().is_current(now)
+        || succession::is_due_for_maintenance(&state, node.name(), &live);
     let change = wants_successor.then(|| succession::next_step(&input)).flatten();
     match change.or_else(|| next_change(&input)) {
         None => {}

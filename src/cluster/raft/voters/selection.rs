@@ -328,7 +328,7 @@ fn odd_moves<'p, 'a>(
     if voters.len() >= min_voters + 2 {
         plans.extend(pairs(voters).map(|pair| PlannedMove::new(voters, &pair, &[], policy)));
     }
-    // A sole voter keeps its vote, because a swap passes through a set that needs both nodes.
+    // A sole voter keeps its vote until a planned stop, because a swap passes through a set that needs both nodes.
     if voters.len() >= 3 {
         plans.extend(voters.iter().flat_map(|old| {
             candidates.iter().map(|new| PlannedMove::new(voters, &[*old], &[*new], policy))

@@ -1,4 +1,5 @@
-//! Finds a successor for a leader that is about to lose the right to lead.
+//! Finds a successor for a leader that is about to lose the right to lead, or to stop as the
+//! voter of a pair.
 //!
 //! Followers reject a leader as soon as they apply its removal or demotion. So it does not write
 //! such a change, but hands over to another director, which does.
@@ -9,10 +10,10 @@ use super::{
 };
 use lvs_base::clock::BootInstant;
 use lvs_model::{
-    NodeId, Role,
+    NodeId, NodeName, Role,
     state::{ClusterState, Command},
 };
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 /// A request lapses after this long. The proposer renews it with every retry.
 const REQUEST_LIFETIME: Duration = Duration::from_secs(1);
@@ -35,6 +36,19 @@ pub fn ends_leadership(state: &ClusterState, leader: NodeId, change: &Command) -
     }
     let mut after = state.clone();
     after.apply(change).is_ok() && !after.nodes.is_empty() && !after.may_lead(leader)
+}
+
+/// True if the leader of a pair is in maintenance, and so about to be stopped, while the other node
+/// is in service. That one leads next, and takes the only vote.
+pub fn is_due_for_maintenance(
+    state: &ClusterState,
+    leader: &NodeName,
+    live: &BTreeSet<NodeName>,
+) -> bool {
+    state.is_in_maintenance(leader)
+        && state.partner_of(leader).is_some_and(|partner| {
+            live.contains(&partner.name) && !state.is_in_maintenance(&partner.name)
+        })
 }
 
 /// The next step towards a director that can take over. Demoting the leader means handing over.

@@ -1,6 +1,7 @@
 //! Watches this machine's files, processes and sockets.
 
 pub(crate) mod file_watch;
+pub(crate) mod number_file;
 pub(crate) mod process_exit;
 pub(crate) mod process_table;
 pub(super) mod sock_diag;

@@ -6,7 +6,7 @@ use super::{
     deadline::{ProbeDeadline, ProbeError},
     secret_files,
 };
-use crate::tracks::{io::poller, tracker::TrackResult};
+use crate::{local::io::number_file, tracks::tracker::TrackResult};
 use lvs_model::Weight;
 use std::{io::ErrorKind, path::Path};
 
@@ -20,7 +20,7 @@ pub(super) async fn probe(
 }
 
 fn read(path: &str) -> TrackResult {
-    match check_files::open(path, Content::Number).and_then(poller::number) {
+    match check_files::open(path, Content::Number).and_then(number_file::number) {
         Ok(Some(number)) => TrackResult::Number(number),
         Ok(None) => TrackResult::Failed(format!("{path} does not contain an integer")),
         Err(error) if error.kind() == ErrorKind::NotFound => TrackResult::Number(0),

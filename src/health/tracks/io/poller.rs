@@ -1,15 +1,16 @@
-//! Polls the subject of a track: a file, an interface, a process, a host, a script or a command.
+//! Polls the subject of a track: a port, a file, an interface, a process, a host or a program.
 
 use crate::{
     local::{
         io::{
+            number_file::number,
             process_exit::WatchedProcess,
             process_table::{Process, find},
         },
         processes::ProcessState,
     },
-    probes::io::ping::echo,
-    result::ProbeOutcome,
+    probes::io::{ping::echo, probe::probe},
+    result::{ProbeOutcome, ProbeResult},
     script_runner::{
         io::client::ScriptRunner,
         messages::{ScriptEnd, ScriptSubject, evaluate_exit},
@@ -19,17 +20,17 @@ use crate::{
 use futures_util::{FutureExt, StreamExt, stream::FuturesUnordered};
 use lvs_base::io::plain_file;
 use lvs_dataplane::kernel::io::address::Addresses;
-use lvs_model::{FileExpectation, Track, TrackKind, check::process::ProcessCheck};
+use lvs_model::{
+    Check, FileExpectation, Track, TrackKind, check::process::ProcessCheck, state::Target,
+    verdict::Reason,
+};
 use std::{
-    io::{self, ErrorKind, Read},
-    net::IpAddr,
+    io::ErrorKind,
+    net::{IpAddr, SocketAddr},
     path::Path,
     time::Duration,
 };
 use tokio::{task::JoinHandle, time::timeout};
-
-/// Maximum size of a number file, including whitespace.
-const MAX_NUMBER_BYTES: u64 = 64;
 
 /// Polls one track repeatedly.
 #[derive(Debug)]
@@ -68,6 +69,10 @@ impl TrackPoller {
                 )
             }
             TrackKind::Ping(hosts) => ping_any(hosts, track.timeout).await,
+            TrackKind::Check { address, check } => {
+                let result = probe_port(*address, check).await;
+                track_result(result.outcome, &result.reason)
+            }
             TrackKind::File { path, expects } => {
                 let (path, expects) = (path.clone(), *expects);
                 let reading = self
@@ -145,12 +150,28 @@ fn evaluate((ended, line): (ScriptEnd, String), limit: Duration) -> TrackResult 
     if let ScriptEnd::Refused(why) = ended {
         return TrackResult::Refused(why);
     }
-    match evaluate_exit(ended, &line, limit) {
-        (ProbeOutcome::Passed, _) => TrackResult::Passed,
-        (ProbeOutcome::Skipped, _) => TrackResult::Skipped,
-        // A script that cannot be run counts as failed.
-        (ProbeOutcome::Failed | ProbeOutcome::Unable, why) => TrackResult::Failed(why.to_string()),
+    let (outcome, why) = evaluate_exit(ended, &line, limit);
+    track_result(outcome, &why)
+}
+
+fn track_result(outcome: ProbeOutcome, why: &Reason) -> TrackResult {
+    match outcome {
+        ProbeOutcome::Passed => TrackResult::Passed,
+        ProbeOutcome::Skipped => TrackResult::Skipped,
+        // A probe that cannot be run counts as failed, since no other checker can stand in.
+        ProbeOutcome::Failed | ProbeOutcome::Unable => TrackResult::Failed(why.to_string()),
     }
+}
+
+/// Runs a health check that connects to a port.
+async fn probe_port(address: SocketAddr, check: &Check) -> ProbeResult {
+    // Only scripts and files use the runner and the target's names.
+    let name = "local";
+    let target = Target {
+        service: name.parse().expect("a valid name"),
+        server: name.parse().expect("a valid name"),
+    };
+    Box::pin(probe(&ScriptRunner::off(), &target, address, check)).await
 }
 
 /// Pings the hosts concurrently, and passes on the first reply.
@@ -194,13 +215,6 @@ pub(crate) fn file(path: &Path, expects: FileExpectation) -> TrackResult {
     }
 }
 
-pub(crate) fn number(file: std::fs::File) -> io::Result<Option<i64>> {
-    let mut bytes = Vec::new();
-    file.take(MAX_NUMBER_BYTES + 1).read_to_end(&mut bytes)?;
-    let text = String::from_utf8_lossy(&bytes);
-    Ok(text.trim().parse().ok().filter(|_| bytes.len() as u64 <= MAX_NUMBER_BYTES))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -218,6 +232,7 @@ mod tests {
             rise: 1,
             weight: None,
             reverse: false,
+            selects_role: false,
             vips,
         }
     }
@@ -300,6 +315,18 @@ mod tests {
             TrackResult::Failed(why) => assert!(why.contains("not permitted"), "{why}"),
             result => assert_eq!(result, TrackResult::Passed),
         }
+    }
+
+    #[tokio::test]
+    async fn port_track_follows_its_listener() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap();
+        let kind =
+            TrackKind::Check { address, check: Check::new(lvs_model::CheckKind::Tcp).into() };
+        assert_eq!(poll(kind.clone()).await, TrackResult::Passed);
+        // A child of another test may inherit the socket for a moment, so closing is not enough.
+        rustix::net::shutdown(&listener, rustix::net::Shutdown::Both).unwrap();
+        assert!(matches!(poll(kind).await, TrackResult::Failed(why) if why.contains("refused")));
     }
 
     #[tokio::test]

@@ -19,6 +19,7 @@ fn two_lines_are_enough() {
         hooks: Vec::new(),
         resources: Vec::new(),
         tracks: Vec::new(),
+        vrrp_delays: VrrpDelays::default(),
         notify: Vec::new(),
         moves: Vec::new(),
         api_listen: None,
@@ -145,7 +146,7 @@ colour = true
              info, debug, trace), or module=level, separated by commas",
             "agent.toml:9:1: agent.toml has no key `colour`: expected one of node, roles, \
              address, interface, seeds, data_dir, socket, socket_group, secret_dirs, timing, log, \
-             zone, bgp, tls, scripts, api, http, command, hook, resource, track, notify, \
+             zone, bgp, tls, scripts, api, http, command, hook, resource, track, vrrp, notify, \
              interfaces",
         ]
     );

@@ -6,10 +6,11 @@ use super::{
     inner,
 };
 use crate::{
-    Environment, FileExpectation, RunAs, ScriptName, ShellCommand, Track, TrackKind, TrackName,
-    VipName,
+    Check, Environment, FileExpectation, RunAs, ScriptName, ShellCommand, Track, TrackKind,
+    TrackName, VipName,
     check::{MAX_ARG_BYTES, MAX_ARGS, is_script_arg, process::ProcessCheck},
     config::{
+        cluster::check::{network_check_types, read_for_track},
         document::{Decoded, Located, Table, boolean, clip, integer, parsed, text},
         problem::ProblemCollector,
         value,
@@ -35,6 +36,14 @@ enum TrackType {
     Process,
     Command,
     Ping,
+}
+
+/// The value of `type`.
+#[derive(Clone, Copy)]
+enum Declared {
+    Own(TrackType),
+    /// The type of a health check.
+    Check(&'static str),
 }
 
 /// The keys that are specific to one track type.
@@ -82,8 +91,13 @@ fn one(
 ) -> Option<Track> {
     let at = table.at;
     let name = table.required("name", parsed::<TrackName>, problems);
-    let kind = table.required("type", text(kind), problems);
-    let keys = KindKeys::read(&mut table, default_user, problems);
+    let declared = table.required("type", text(kind), problems).map(inner);
+    let (keys, check) = match declared {
+        Some(Declared::Check(name)) => (None, read_for_track(name, &mut table, problems)),
+        Some(Declared::Own(_)) | None => {
+            (Some(KindKeys::read(&mut table, default_user, problems)), None)
+        }
+    };
     let interval = table.with_default(
         "interval",
         text(value::duration(INTERVALS)),
@@ -94,20 +108,33 @@ fn one(
     let fall = table.with_default("fall", integer(COUNTS), 2, problems);
     let rise = table.with_default("rise", integer(COUNTS), 2, problems);
     let reverse = table.with_default("reverse", boolean, false, problems);
+    let selects_role = table.with_default("selects_role", boolean, false, problems);
     let weight = weight(&mut table, problems)?;
     let vips = table.list("vips", parsed::<VipName>, problems);
     table.finish(problems);
-    let runs_scripts = !matches!(default_user, DefaultUser::Missing);
-    let (interval, kind) = (interval?, keys.kind(kind?.value, at, runs_scripts, problems));
+    if selects_role == Some(true) && weight.is_some() {
+        problems
+            .add(at, "a track with `selects_role` has no `weight`: a standby never gets the VIP");
+    }
+    let (interval, runs_scripts) = (interval?, !matches!(default_user, DefaultUser::Missing));
+    let timeout = timeout.map_or(DEFAULT_TIMEOUT.min(interval), inner);
+    let kind = match declared? {
+        Declared::Own(track_type) => keys?.kind(track_type, at, runs_scripts, problems),
+        Declared::Check(_) => check.map(|(address, check)| TrackKind::Check {
+            address,
+            check: Box::new(Check { timeout, ..check }),
+        }),
+    };
     Some(Track {
         name: name?.value,
         kind: kind?,
         interval,
-        timeout: timeout.map_or(DEFAULT_TIMEOUT.min(interval), inner),
+        timeout,
         fall: fall?,
         rise: rise?,
         weight,
         reverse: reverse?,
+        selects_role: selects_role?,
         vips: vips.map(|vips| vips.items.into_iter().map(inner).collect()).unwrap_or_default(),
     })
 }
@@ -266,23 +293,18 @@ impl TrackType {
     }
 }
 
-fn kind(text: &str) -> Decoded<TrackType> {
-    [
-        TrackType::Script,
-        TrackType::File,
-        TrackType::Interface,
-        TrackType::Process,
-        TrackType::Command,
-        TrackType::Ping,
-    ]
-    .into_iter()
-    .find(|track_type| track_type.name() == text)
-    .ok_or_else(|| {
-        format!(
-            "`{}` is not a track type: use script, command, file, interface, ping or process",
-            clip(text)
-        )
-    })
+fn kind(text: &str) -> Decoded<Declared> {
+    use TrackType::{Command, File, Interface, Ping, Process, Script};
+    let mut own = [Script, File, Interface, Process, Command, Ping].into_iter();
+    let own = own.find(|track_type| track_type.name() == text).map(Declared::Own);
+    own.or_else(|| network_check_types().find(|name| *name == text).map(Declared::Check))
+        .ok_or_else(|| {
+            format!(
+                "`{}` is not a track type: use tcp, http, another check that connects to a port, \
+                 script, command, file, interface, ping or process",
+                clip(text)
+            )
+        })
 }
 
 fn pidfile(text: &str) -> Decoded<String> {
@@ -383,14 +405,36 @@ mod tests {
     }
 
     #[test]
+    fn network_track_has_the_keys_of_its_check() {
+        let probed = |keys: &str| {
+            let mut tracks = read(&format!("[[track]]\nname = 'proxy'\n{keys}")).unwrap();
+            let TrackKind::Check { address, check } = tracks.remove(0).kind else { panic!() };
+            format!("{address} {} {:?}", check.kind, check.timeout)
+        };
+        assert_eq!(probed("type = 'tcp'\nport = 443"), "127.0.0.1:443 tcp 500ms");
+        let http =
+            "type = 'http'\nport = 80\npath = '/up'\nconnect_address = '::1'\ntimeout = '2s'";
+        assert!(probed(http).starts_with("[::1]:80 http ") && probed(http).ends_with(" 2s"));
+        assert!(probed(http).contains("/up"));
+        assert!(
+            probed("type = 'dns'\nport = 53\ncheck_name = 'example.org'").contains("example.org")
+        );
+    }
+
+    #[test]
     fn track_errors_have_positions() {
         for (lines, expected) in [
             ("type = \"file\"\npath = \"/x\"", "a:4:1: [[track]] needs `name`"),
             ("name = \"a\"", "a:4:1: [[track]] needs `type`"),
+            ("name = \"a\"\ntype = \"tcp\"", "a:4:1: [[track]] needs `port`"),
+            (
+                "name = \"a\"\ntype = \"tcp\"\nport = 1\nselects_role = true\nweight = 5",
+                "a:4:1: a track with `selects_role` has no `weight`: a standby never gets the VIP",
+            ),
             (
                 "name = \"a\"\ntype = \"proc\"",
-                "a:6:8: `type`: `proc` is not a track type: use script, command, file, interface, \
-                 ping or process",
+                "a:6:8: `type`: `proc` is not a track type: use tcp, http, another check that \
+                 connects to a port, script, command, file, interface, ping or process",
             ),
             ("name = \"a\"\ntype = \"file\"", "a:4:1: [[track]] of type \"file\" needs `path`"),
             (

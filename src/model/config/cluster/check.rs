@@ -12,12 +12,12 @@ mod steps;
 mod strings;
 mod tls;
 
-use super::hints::MISPLACED_TABLE_HINTS;
+use super::hints::{MISPLACED_TABLE_HINTS, PORTS};
 use crate::{
-    Check, CheckKind, DurationText,
+    Check, CheckKind, DurationText, ProbeSource,
     check::{protocol::AppProtocol, steps::Transport},
     config::{
-        document::{Decoded, Located, Table, boolean, clip, closest, integer, text},
+        document::{Decoded, Located, Table, boolean, clip, closest, integer, parsed, text},
         problem::ProblemCollector,
         value::{self, quoted},
     },
@@ -25,6 +25,7 @@ use crate::{
 pub(super) use connection::CheckScope;
 use std::{
     fmt::{self, Write},
+    net::{IpAddr, Ipv4Addr, SocketAddr},
     ops::RangeInclusive,
     time::Duration,
 };
@@ -154,17 +155,7 @@ fn read_one(
 ) -> Option<Check> {
     let declared_type =
         table.required("type", text(check_type), problems).map(|declared_type| declared_type.value);
-    let kind = match declared_type {
-        Some(CheckType::Ping) => Some(CheckKind::Ping),
-        Some(CheckType::Steps(transport)) => steps::read(&mut table, transport, problems),
-        Some(CheckType::Http) => http::read(&mut table, problems),
-        Some(CheckType::Dns) => dns::read(&mut table, problems),
-        Some(CheckType::Script) => script::read(&mut table, problems),
-        Some(CheckType::File) => file::read(&mut table, problems),
-        Some(CheckType::Process) => process::read(&mut table, problems),
-        Some(CheckType::Protocol(protocol)) => protocol::read(&mut table, protocol, problems),
-        None => None,
-    };
+    let kind = declared_type.and_then(|declared| read_kind(declared, &mut table, problems));
     for (key, types) in KEYS_OF_TYPES {
         // Without a valid type, the allowed keys are unknown.
         if let (Some(at), Some(declared_type)) = (table.unread(key), declared_type) {
@@ -211,6 +202,54 @@ fn read_one(
         outlasts_interval,
         selects_role: selects_role?,
     })
+}
+
+/// Parses the keys of one type.
+fn read_kind(
+    declared_type: CheckType,
+    table: &mut Table<'_>,
+    problems: &mut ProblemCollector<'_>,
+) -> Option<CheckKind> {
+    match declared_type {
+        CheckType::Ping => Some(CheckKind::Ping),
+        CheckType::Steps(transport) => steps::read(table, transport, problems),
+        CheckType::Http => http::read(table, problems),
+        CheckType::Dns => dns::read(table, problems),
+        CheckType::Script => script::read(table, problems),
+        CheckType::File => file::read(table, problems),
+        CheckType::Process => process::read(table, problems),
+        CheckType::Protocol(protocol) => protocol::read(table, protocol, problems),
+    }
+}
+
+/// The types that connect to a port. A track can have them too.
+pub(in crate::config) fn network_check_types() -> impl Iterator<Item = &'static str> {
+    let uses_port = |declared: &CheckType| match declared {
+        CheckType::Steps(_) | CheckType::Http | CheckType::Dns | CheckType::Protocol(_) => true,
+        CheckType::Ping | CheckType::Script | CheckType::File | CheckType::Process => false,
+    };
+    CheckType::all().filter(uses_port).map(CheckType::name)
+}
+
+/// Parses the keys of a track whose type is one of [`network_check_types`]. Returns the address to
+/// probe, and a check with default timing.
+pub(in crate::config) fn read_for_track(
+    type_name: &str,
+    table: &mut Table<'_>,
+    problems: &mut ProblemCollector<'_>,
+) -> Option<(SocketAddr, Check)> {
+    let kind = read_kind(check_type(type_name).ok()?, table, problems);
+    let port = table.required("port", integer(PORTS), problems);
+    let local = Ipv4Addr::LOCALHOST.into();
+    let address = table.with_default("connect_address", parsed::<IpAddr>, local, problems);
+    let proxy_protocol = connection::read_proxy_protocol(table, kind.as_ref(), problems);
+    let source = ProbeSource { proxy_protocol, ..ProbeSource::default() };
+    Some((SocketAddr::new(address?, port?.value), Check { source, ..Check::new(kind?) }))
+}
+
+/// The key of the name that a probe sends. In a track, `name` is the track's own.
+fn name_key(table: &Table<'_>) -> &'static str {
+    if table.title == "[[track]]" { "check_name" } else { "name" }
 }
 
 fn check_type(text: &str) -> Decoded<CheckType> {

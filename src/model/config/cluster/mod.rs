@@ -3,7 +3,7 @@
 //! The TOML tree is walked by hand rather than deserialised, because serde stops at the first error
 //! and loses positions.
 
-mod check;
+pub(super) mod check;
 mod connection_sync;
 mod definitions;
 mod edit;

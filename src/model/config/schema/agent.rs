@@ -1,10 +1,13 @@
 //! The schema of agent.toml.
 
-use super::kinds::{
-    Key, U32_MAX, any_of, document, duration, integer, keyword, list, map, matching, name, switch,
-    table, table_ref, tables, text,
+use super::{
+    cluster::{probe_keys, probe_tables},
+    kinds::{
+        Key, U32_MAX, any_of, document, duration, integer, keyword, list, map, matching, name,
+        port, switch, table, table_ref, tables, text,
+    },
 };
-use crate::Role;
+use crate::{Role, config::cluster::check::network_check_types};
 use serde_json::Value;
 
 /// The JSON Schema of agent.toml.
@@ -30,14 +33,19 @@ pub fn agent_schema() -> Value {
         ("tls", table_ref("tls"), "Certificates from your own CA."),
         ("scripts", table_ref("scripts"), "Allows scripts on this node."),
         ("bgp", table_ref("bgp"), "The BGP session of anycast and routed groups."),
+        ("vrrp", table_ref("vrrp"), "Start-up delays of this director's virtual routers."),
         ("track", tables("track"), "Local resources that a director monitors."),
         ("notify", tables("notify"), "Receivers of events and of VIP state."),
         ("command", tables("command"), "Command lines that script checks can name."),
         ("hook", tables("hook"), "Command lines that run on state changes."),
         ("resource", tables("resource"), "systemd units that move with a VIP group."),
     ];
-    let tables =
-        [setting_tables(), command_tables(), vec![("track", track()), ("notify", notify())]];
+    let tables = [
+        setting_tables(),
+        command_tables(),
+        probe_tables(),
+        vec![("track", track()), ("notify", notify())],
+    ];
     document("lvs-agent agent.toml", table(&["roles", "address"], root), tables.concat())
 }
 
@@ -71,7 +79,12 @@ fn setting_tables() -> Vec<(&'static str, Value)> {
         ("address", text(), "The router's address."),
         ("remote_as", as_number(), "The router's AS number."),
     ];
+    let vrrp = [
+        ("startup_delay", duration(), "No router becomes MASTER this soon after the agent starts."),
+        ("delay_after_boot", duration(), "No router becomes MASTER this soon after the boot."),
+    ];
     vec![
+        ("vrrp", table(&[], vrrp)),
         ("api", table(&["listen"], [listen()])),
         ("http", table(&["listen"], http)),
         ("tls", table(&["certificate", "key", "ca"], tls)),
@@ -132,8 +145,9 @@ fn command_tables() -> Vec<(&'static str, Value)> {
 }
 
 fn track() -> Value {
-    let types = keyword(["script", "command", "file", "interface", "process", "ping"]);
-    let keys = [
+    let basic = ["script", "command", "file", "interface", "process", "ping"];
+    let types = keyword(basic.into_iter().chain(network_check_types()));
+    let own = vec![
         ("name", name(), "Unique on this node."),
         ("type", types, "What is monitored."),
         ("script", name(), "A file in the script directory."),
@@ -142,7 +156,11 @@ fn track() -> Value {
         user(),
         like_keepalived(),
         group(),
-        ("path", text(), "The file to read."),
+        ("path", text(), "file: the file to read. http: the path to request."),
+        ("port", port(), "The port to probe."),
+        ("connect_address", text(), "The address to probe; by default 127.0.0.1."),
+        ("check_name", text(), "The DNS name, SMTP client or gRPC service."),
+        ("selects_role", switch(), "Directors on which it fails are healthy standbys."),
         ("expects", keyword(["number", "present", "absent"]), "The healthy state of the file."),
         ("interface", text(), "An interface that must have a carrier."),
         ("process", text(), "A process name, as `ps -e` shows it."),
@@ -156,7 +174,9 @@ fn track() -> Value {
         ("reverse", switch(), "Inverts the result."),
         ("vips", list(name()), "The affected VIP groups; by default all."),
     ];
-    table(&["name", "type"], keys)
+    let of_checks =
+        probe_keys().into_iter().filter(|(key, ..)| own.iter().all(|own| own.0 != *key));
+    table(&["name", "type"], of_checks.collect::<Vec<_>>().into_iter().chain(own))
 }
 
 fn notify() -> Value {

@@ -198,7 +198,6 @@ fn forward_keys() -> Vec<Key> {
 fn check_tables() -> Vec<(&'static str, Value)> {
     let basic = ["tcp", "udp", "http", "dns", "ping", "script", "file", "process"];
     let types = keyword(basic.into_iter().chain(AppProtocol::ALL.map(AppProtocol::name)));
-    let proxy = any_of([keyword(["v1", "v2"]), integer(1..=2)]);
     let check = vec![
         ("type", types, "The type of check. A server's check may take it from its service's."),
         ("port", port(), "The port to probe; by default the server's."),
@@ -214,6 +213,18 @@ fn check_tables() -> Vec<(&'static str, Value)> {
         ("interface", text(), "The source interface."),
         ("mark", integer(1..=U32_MAX), "The firewall mark of probes."),
         ("in_path", switch(), "Also check the VIP on the server."),
+        ("pidfile", text(), "process: a PID file on the server."),
+        ("script", name(), "script: the name of a script or command on each checker."),
+        ("args", list(text_or_file()), "script: its arguments."),
+        ("dynamic_weight", switch(), "script: exit codes 2 to 255 mean weights 0 to 253."),
+    ];
+    [vec![("check", table(&[], [check, probe_keys()].concat()))], probe_tables()].concat()
+}
+
+/// The keys of the checks that connect to a port, which tracks have too.
+pub(super) fn probe_keys() -> Vec<Key> {
+    let proxy = any_of([keyword(["v1", "v2"]), integer(1..=2)]);
+    let keys = vec![
         ("proxy_protocol", proxy, "Send a PROXY protocol header on each connection."),
         ("steps", tables("step"), "tcp and udp: what to send and to expect."),
         ("version", text(), "http: \"1.0\", \"1.1\" or \"2\"."),
@@ -227,10 +238,6 @@ fn check_tables() -> Vec<(&'static str, Value)> {
         ("secret_file", text(), "radius: a file on the checkers with the shared secret."),
         ("database", text(), "mysql and postgresql: the database."),
         ("query", text(), "mysql and postgresql: a query that must return a row."),
-        ("pidfile", text(), "process: a PID file on the server."),
-        ("script", name(), "script: the name of a script or command on each checker."),
-        ("args", list(text_or_file()), "script: its arguments."),
-        ("dynamic_weight", switch(), "script: exit codes 2 to 255 mean weights 0 to 253."),
         ("tls", switch(), "Use TLS from the first byte."),
         ("starttls", switch(), "Upgrade the connection to TLS."),
         ("server_name", text(), "The SNI, and the name to verify."),
@@ -240,6 +247,11 @@ fn check_tables() -> Vec<(&'static str, Value)> {
         ("key", text(), "A PEM file with its key."),
         ("expiry", duration(), "Warn this long before the server's certificate expires."),
     ];
+    [keys, request_keys()].concat()
+}
+
+/// The tables that [`probe_keys`] refers to.
+pub(super) fn probe_tables() -> Vec<(&'static str, Value)> {
     let step = [
         ("send", text_or_file(), "Sends text."),
         ("send_hex", text(), "Sends bytes."),
@@ -248,11 +260,7 @@ fn check_tables() -> Vec<(&'static str, Value)> {
         ("expect_hex", text(), "Waits for bytes; `?` matches any nibble."),
         ("starttls", switch(), "Continues over TLS."),
     ];
-    vec![
-        ("check", table(&[], [check, request_keys()].concat())),
-        ("step", table(&[], step)),
-        ("url", table(&[], request_keys())),
-    ]
+    vec![("step", table(&[], step)), ("url", table(&[], request_keys()))]
 }
 
 fn request_keys() -> Vec<Key> {

@@ -67,6 +67,8 @@ fn cluster_openings() -> Openings {
 
 fn agent_openings() -> Openings {
     let one = |header: &str| vec![header.to_owned()];
+    let probes = cluster::check::network_check_types()
+        .flat_map(|kind| variants(&format!("[[track]]\ntype = '{kind}'"), &["", "tls = true"]));
     let receivers = ["script = 'a'", "url = 'a'", "smtp = 'a'", "move_script = 'a'", "fifo = 'a'"];
     [
         ("", one("")),
@@ -76,7 +78,13 @@ fn agent_openings() -> Openings {
         ("scripts", one("[scripts]")),
         ("bgp", one("[bgp]")),
         ("neighbor", one("[[bgp.neighbor]]")),
-        ("track", variants("[[track]]", &["", "command = 'true'"])),
+        ("vrrp", one("[vrrp]")),
+        (
+            "track",
+            variants("[[track]]", &["", "command = 'true'"]).into_iter().chain(probes).collect(),
+        ),
+        ("step", one("[[track]]\ntype = 'tcp'\n[[track.steps]]")),
+        ("url", one("[[track]]\ntype = 'http'\n[[track.url]]")),
         ("notify", variants("[[notify]]", &receivers)),
         ("command", one("[[command]]")),
         ("hook", variants("[[hook]]", &["vip = 'a'", "sync = 'a'", "service = 'a'"])),

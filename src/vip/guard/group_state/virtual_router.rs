@@ -1,7 +1,8 @@
 //! Wraps the VRRP state machine with signatures, sync groups and diagnosis of misconfigured peers.
 
+use super::takeover_check::TakeoverCheck;
 use crate::{
-    guard::{effect::Effect, problem::GuardProblem, protocol::GroupSpec},
+    guard::{effect::Effect, problem::GuardProblem, protocol::GroupSpec, reception::Hearing},
     vrrp::{
         DiscardReason, ReplayMarks, Router, RouterEffect, RouterEvent, RouterState, Sequence,
         SignatureProblem, SignedMessage, WireError, checksum_form, destinations, sign, verify,
@@ -67,6 +68,8 @@ pub enum VrrpEvent {
     StepBack,
     /// An operator or a fitter director requested a switchover.
     GiveWay,
+    /// Another director reports that it has resigned.
+    HandedOver,
     /// An advertisement could not be sent.
     SendFailed {
         to: Vec<IpAddr>,
@@ -84,6 +87,27 @@ pub struct Participation {
     pub source: Option<IpAddr>,
     /// True if advertisements can be received.
     pub can_receive: bool,
+    /// Whether other hosts respond on the networks of the VIPs.
+    pub hearing: Hearing,
+    /// The end of this machine's start-up delay.
+    pub not_before: BootInstant,
+}
+
+impl Participation {
+    pub fn stopped() -> Self {
+        let (hearing, not_before) = (Hearing::Good, BootInstant::default());
+        Self { eligible: None, source: None, can_receive: false, hearing, not_before }
+    }
+}
+
+/// A MASTER that may be deaf must not draw clients from a working one.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Restraint {
+    None,
+    /// No host has responded for a long time. It has the lowest priority and announces nothing.
+    Alone,
+    /// It receives again, and keeps to that until a working MASTER has had time to advertise.
+    Until(BootInstant),
 }
 
 /// The virtual router of one group.
@@ -106,7 +130,14 @@ pub struct VirtualRouter {
     all_ready: Option<BootInstant>,
     /// A `StepBack` event is already queued.
     step_back_queued: bool,
-    /// Retry time while it is eligible but cannot receive advertisements.
+    /// Set while it is BACKUP, unless there is nothing to probe.
+    check: Option<TakeoverCheck>,
+    restraint: Restraint,
+    /// See [`Participation::not_before`].
+    not_before: BootInstant,
+    /// A probe for the VIPs is due.
+    pub wants_probe: bool,
+    /// Retry time while it is eligible but cannot start.
     listen_retry_at: Option<BootInstant>,
     /// Set if the last advertisement could not be sent.
     send_failure: Option<SendFailure>,
@@ -171,6 +202,10 @@ impl VirtualRouter {
             mismatches: BTreeMap::new(),
             all_ready: Self::initial_ready_at(instance),
             step_back_queued: false,
+            check: None,
+            restraint: Restraint::None,
+            not_before: BootInstant::default(),
+            wants_probe: false,
             listen_retry_at: None,
             send_failure: None,
             rival: None,
@@ -199,7 +234,10 @@ impl VirtualRouter {
         now: BootInstant,
         unix: Duration,
     ) -> Vec<RouterEffect> {
+        self.update_restraint(participation.hearing, now);
         let mut events = self.prepare(participation, spec, now);
+        let due = self.timer_ends();
+        self.wants_probe = self.check.as_mut().is_some_and(|check| check.take_probe(due, now));
         let received = match event {
             VrrpEvent::Tick => {
                 events.extend(self.may_be_master(now).then_some(RouterEvent::Tick));
@@ -238,6 +276,10 @@ impl VirtualRouter {
                 events.push(RouterEvent::GiveWay);
                 None
             }
+            VrrpEvent::HandedOver => {
+                events.push(RouterEvent::HandedOver);
+                None
+            }
             VrrpEvent::SendFailed { to, why } => {
                 self.send_failure = Some(SendFailure { why, at: now });
                 events.push(RouterEvent::SendFailed(to));
@@ -263,6 +305,7 @@ impl VirtualRouter {
         if self.router.state() != RouterState::Backup {
             self.master = None;
         }
+        self.update_check(spec, now);
         self.expire(now);
         effects
     }
@@ -270,6 +313,12 @@ impl VirtualRouter {
     /// Builds and signs an advertisement.
     pub fn advertise(&mut self, priority: u8, spec: &GroupSpec, unix: Duration) -> Option<Effect> {
         let instance = spec.group.vrrp.as_ref()?;
+        // A BACKUP that does not preempt would wait behind a deaf MASTER for ever.
+        let is_on_silent_network =
+            || spec.group.placements().any(|(on, _)| on == spec.group.interface);
+        if self.restraint == Restraint::Alone && is_on_silent_network() {
+            return None;
+        }
         let advertisement = self.router.settings().advertisement(priority);
         let trailer = instance.hmac.as_ref().and_then(|hmac| {
             sign(&advertisement, self.source, hmac, &mut self.last_sequence, unix)
@@ -293,9 +342,31 @@ impl VirtualRouter {
     pub fn deadline(&self) -> Option<BootInstant> {
         match self.router.state() {
             RouterState::Down => self.listen_retry_at,
-            RouterState::Backup => Some(self.router.deadline()?.max(self.all_ready?)),
+            RouterState::Backup => {
+                let due = self.timer_ends()?;
+                Some(self.check.map_or(due, |check| check.deadline(due)))
+            }
             RouterState::Master => self.router.deadline(),
         }
+    }
+
+    /// Returns true while it probes for the VIPs, before it takes over.
+    pub fn is_probing(&self) -> bool {
+        self.check.is_some_and(|check| check.is_probing())
+    }
+
+    /// Records a frame of another host on a network of the VIPs.
+    pub fn heard(&mut self, now: BootInstant) {
+        self.check.iter_mut().for_each(|check| check.heard(now));
+    }
+
+    /// Records another host's answer for a VIP.
+    pub fn answered(&mut self, now: BootInstant) {
+        self.check.iter_mut().for_each(|check| check.answered(now));
+    }
+
+    pub fn may_announce(&self) -> bool {
+        self.restraint == Restraint::None
     }
 
     pub fn router(&self) -> &Router {
@@ -372,9 +443,38 @@ impl VirtualRouter {
         instance.sync.is_none().then(BootInstant::default)
     }
 
-    /// Returns true if it is MASTER, or may become MASTER when its own timer ends.
+    /// As BACKUP: the time at which its own timer, those of its sync group and the start-up delay
+    /// have all ended.
+    fn timer_ends(&self) -> Option<BootInstant> {
+        Some(self.router.deadline()?.max(self.all_ready?).max(self.not_before))
+    }
+
+    /// Returns true if it is MASTER, or may become MASTER now.
     fn may_be_master(&self, now: BootInstant) -> bool {
-        self.router.state() == RouterState::Master || self.all_ready.is_some_and(|at| now >= at)
+        let cleared_at = |due| self.check.map_or(Some(due), |check| check.cleared_at(due));
+        self.router.state() == RouterState::Master
+            || self.timer_ends().and_then(cleared_at).is_some_and(|at| now >= at)
+    }
+
+    /// Starts the check when the router becomes BACKUP, and drops it afterwards.
+    fn update_check(&mut self, spec: &GroupSpec, now: BootInstant) {
+        let applies = self.router.state() == RouterState::Backup
+            && self.restraint == Restraint::None
+            && spec.needs_reception();
+        let interval = self.router.settings().interval;
+        self.check = applies.then(|| self.check.unwrap_or(TakeoverCheck::new(interval, now)));
+        self.wants_probe &= self.is_probing();
+    }
+
+    fn update_restraint(&mut self, hearing: Hearing, now: BootInstant) {
+        let before = self.restraint;
+        self.restraint = match (hearing, before) {
+            (Hearing::Alone, _) => Restraint::Alone,
+            _ if self.router.state() != RouterState::Master => Restraint::None,
+            (_, Restraint::Alone) => Restraint::Until(now + self.router.settings().interval * 3),
+            (_, Restraint::Until(until)) if now < until => before,
+            (_, Restraint::Until(_) | Restraint::None) => Restraint::None,
+        };
     }
 
     /// Returns the events that precede every step: source, priority, and startup or shutdown.
@@ -384,19 +484,26 @@ impl VirtualRouter {
         spec: &GroupSpec,
         now: BootInstant,
     ) -> Vec<RouterEvent> {
-        self.listen_retry_at = None;
+        (self.listen_retry_at, self.not_before) = (None, participation.not_before);
         let is_ipv4 = self.router.settings().is_ipv4();
         let (Some(source), Some(fitness)) = (
             participation.source.filter(|source| source.is_ipv4() == is_ipv4),
-            participation.eligible,
+            participation.eligible.filter(|_| participation.hearing != Hearing::Deaf),
         ) else {
             return vec![RouterEvent::Shutdown];
         };
-        (self.source, self.priority) = (source, spec.priority.effective(fitness));
+        let is_restrained = self.restraint != Restraint::None && !spec.priority.is_owner();
+        self.priority = if is_restrained { 1 } else { spec.priority.effective(fitness) };
+        self.source = source;
         let is_master = self.starts_as_master || self.router.state() == RouterState::Master;
         if !participation.can_receive && !is_master {
             // Without receiving, it would declare every Master down.
             self.listen_retry_at = Some(now + LISTEN_RETRY);
+            return vec![RouterEvent::Shutdown];
+        }
+        if spec.priority.is_owner() && !is_master && now < self.not_before {
+            // An owner has no timer that could wait.
+            self.listen_retry_at = Some(self.not_before);
             return vec![RouterEvent::Shutdown];
         }
         vec![
@@ -452,6 +559,10 @@ impl VirtualRouter {
             (Some(DiscardReason::OwnAddress), _) => {
                 Some(("sends from this node's own address", OTHER_SETTINGS))
             }
+            (Some(DiscardReason::OtherAddresses), _) => Some((
+                "advertises none of its addresses, so it is ignored",
+                "change one of the ids, or use the same addresses on both",
+            )),
             // It belongs to a different virtual router.
             (Some(DiscardReason::Vrid | DiscardReason::Family), _) => return,
             (None, Some(problem)) if problem != SignatureProblem::Tolerated => {
@@ -477,6 +588,7 @@ impl VirtualRouter {
             && problem.is_none_or(|problem| problem == SignatureProblem::Tolerated)
         {
             self.master = Some(source).filter(|_| advertisement.priority != RESIGN_PRIORITY);
+            self.check = Some(TakeoverCheck::after_advertisement(advertisement.interval, now));
         }
     }
 

@@ -25,7 +25,7 @@ use std::{
     collections::{BTreeMap, BTreeSet, btree_map::Entry},
     future::poll_fn,
     io::{self, Read},
-    net::IpAddr,
+    net::{IpAddr, Ipv4Addr},
     task::Poll,
 };
 use tokio::io::{Interest, unix::AsyncFd};
@@ -53,6 +53,8 @@ impl Resolution {
 pub struct ArpWatch {
     open: BTreeMap<(String, Resolution), Listener>,
     failing: LogThrottles<(String, Resolution)>,
+    /// The VIP interfaces that use ARP, each with an IPv4 address that is not a VIP.
+    pub senders: BTreeMap<String, Option<Ipv4Addr>>,
 }
 
 #[derive(Debug)]
@@ -79,6 +81,23 @@ pub struct Frames {
 struct Frame {
     sender: Option<IpAddr>,
     about: Option<(IpAddr, ArpKind)>,
+}
+
+/// The addresses that an ARP request may name as its sender. Cloud networks drop requests without
+/// one, and some gateways ignore a sender outside their subnet.
+#[derive(Clone, Copy)]
+struct Senders {
+    own: Option<Ipv4Addr>,
+    vip: Option<Ipv4Addr>,
+}
+
+impl Senders {
+    /// An ordinary request if possible. After an unanswered one, every form.
+    fn requests(self, mac: Mac, host: Ipv4Addr, is_wide: bool) -> Vec<[u8; arp::FRAME_BYTES]> {
+        let from = |sender| arp::request(mac, sender, host);
+        let forms = [self.own.map(from), Some(arp::query(mac, host)), self.vip.map(from)];
+        forms.into_iter().flatten().take(if is_wide { forms.len() } else { 1 }).collect()
+    }
 }
 
 impl ArpWatch {
@@ -129,16 +148,25 @@ impl ArpWatch {
         probed.is_ok()
     }
 
-    /// Asks neighbours on `interface` for a response, in the address families of `vips`.
-    pub fn solicit(&mut self, interface: &str, vips: &[IpAddr]) {
+    /// Asks neighbours on `interface` for a response, in the address families of `vips`. Returns
+    /// false if that is impossible.
+    pub fn solicit(&mut self, interface: &str, vips: &[IpAddr], as_holder: bool) -> bool {
+        let Some(own) = self.senders.get(interface).copied() else { return false };
+        let mut has_asked = false;
         for by in Resolution::ALL {
-            let Some(vip) = vips.iter().find(|vip| Resolution::of(vip) == by) else { continue };
+            let Some(&vip) = vips.iter().find(|vip| Resolution::of(vip) == by) else { continue };
+            let senders = match vip {
+                IpAddr::V4(vip) => Senders { own, vip: as_holder.then_some(vip) },
+                IpAddr::V6(_) => Senders { own: None, vip: None },
+            };
             let key = (interface.to_owned(), by);
-            let sent = self.listener(&key).and_then(|listener| listener.solicit(interface, *vip));
-            if let Err(error) = sent {
-                self.log_failure(&key, "solicit", &error);
+            match self.listener(&key).and_then(|listener| listener.solicit(interface, vip, senders))
+            {
+                Ok(()) => has_asked = true,
+                Err(error) => self.log_failure(&key, "solicit", &error),
             }
         }
+        has_asked
     }
 
     /// Waits for a frame; forever if nothing is watched. Cancel-safe.
@@ -225,7 +253,7 @@ impl Listener {
         self.send(&frame)
     }
 
-    fn solicit(&mut self, interface: &str, vip: IpAddr) -> io::Result<()> {
+    fn solicit(&mut self, interface: &str, vip: IpAddr, senders: Senders) -> io::Result<()> {
         // The kernel's tables have no alternative names.
         let name = || primary_name(interface).unwrap_or_else(|| interface.to_owned());
         // The solicitor has other hosts to ask if a table is unreadable.
@@ -241,18 +269,22 @@ impl Listener {
         if reports_silence {
             tracing::warn!(
                 interface, %vip,
-                "no host responds on the VIP's network; fallback mode needs one that does"
+                "no host responds on the VIP's network; this node may be unable to receive"
             );
         }
         // The link-local address sorts last.
         let own = if vip.is_ipv6() { own_ipv6_addresses(&name())?.pop_last() } else { None };
-        let query = |host| match (host, own) {
-            (IpAddr::V4(host), _) => arp::query(self.mac, host).to_vec(),
-            (IpAddr::V6(host), Some(own)) => nd::query(self.mac, own, host).to_vec(),
-            (IpAddr::V6(host), None) => nd::probe(self.mac, host).to_vec(),
-        };
-        let to_all = own.filter(|_| is_wide).map(|own| nd::echo_to_all(self.mac, own));
-        hosts.into_iter().map(query).chain(to_all).try_for_each(|frame| self.send(&frame))
+        for host in hosts {
+            match (host, own) {
+                (IpAddr::V4(host), _) => {
+                    let requests = senders.requests(self.mac, host, is_wide);
+                    requests.iter().try_for_each(|frame| self.send(frame))?
+                }
+                (IpAddr::V6(host), Some(own)) => self.send(&nd::query(self.mac, own, host))?,
+                (IpAddr::V6(host), None) => self.send(&nd::probe(self.mac, host))?,
+            }
+        }
+        own.filter(|_| is_wide).map_or(Ok(()), |own| self.send(&nd::echo_to_all(self.mac, own)))
     }
 
     /// Treats a full queue as a lost frame.

@@ -229,6 +229,11 @@ impl GuardHandle {
         self.send(ToGuard::NotStarted(why))
     }
 
+    /// Starts the change to another timing profile.
+    pub fn timing(&self, timing: TimingProfile) -> Result<(), GuardGone> {
+        self.send(ToGuard::Timing(timing))
+    }
+
     /// Lets a stopping guard give its VIPs up.
     pub fn may_stop(&self) -> Result<(), GuardGone> {
         self.send(ToGuard::MayStop)

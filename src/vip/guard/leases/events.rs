@@ -8,7 +8,7 @@ use crate::{
     lease::{ArpKind, LeaseMessage},
 };
 use lvs_base::clock::BootInstant;
-use lvs_model::{Fitness, HoldBlockers, LeaseMembership, NodeId, VipName};
+use lvs_model::{Fitness, HoldBlockers, LeaseMembership, NodeId, TimingProfile, VipName};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::{IpAddr, SocketAddr},
@@ -60,6 +60,10 @@ pub enum LeaseEvent {
     Arp(VipName, ArpKind),
     /// Any frame of another host arrived on these interfaces of `Leases::arp_interest`.
     Heard(BTreeSet<String>),
+    /// `Effect::Solicit` cannot test these interfaces, so their silence means nothing.
+    SolicitFailed(BTreeSet<String>),
+    /// The cluster's timing profile, from the worker.
+    Timing(TimingProfile),
     /// The source address for each VRRP group.
     VrrpSources(VrrpSources),
     /// The part of `Leases::vrrp_interest` on which advertisements can now be received.

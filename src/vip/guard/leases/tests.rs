@@ -7,11 +7,15 @@ mod handover;
 mod kernel;
 mod links;
 mod no_address;
+mod reception;
+mod timing;
 mod transfer;
 mod vrrp;
 
 use super::*;
-use crate::guard::{interface_monitor::Claims, kernel_queue::KernelQueue};
+use crate::guard::{
+    group_state::LINGER_TIME, interface_monitor::Claims, kernel_queue::KernelQueue,
+};
 use lvs_dataplane::kernel::fence::Packets;
 use lvs_model::{Holding, OnQuorumLoss, Ownership, VipGroup, VrrpPriority};
 
@@ -33,10 +37,13 @@ struct Node {
     fails_removals: bool,
     /// The kernel fails installations and has no fence.
     fails_installs: bool,
+    lacks_fence: bool,
     /// If set, kernel requests wait in this queue.
     stalled: Option<KernelQueue<Effect>>,
     /// Datagrams to and from this node are dropped.
     cut: bool,
+    /// Nobody responds on the VIP's network.
+    is_deaf: bool,
     /// All effects so far.
     log: Vec<Effect>,
 }
@@ -105,8 +112,10 @@ impl World {
                 announced: 0,
                 fails_removals: false,
                 fails_installs: false,
+                lacks_fence: false,
                 stalled: None,
                 cut: false,
+                is_deaf: false,
                 log: Vec::new(),
             };
             world.nodes.insert(id, node);
@@ -184,7 +193,8 @@ impl World {
                     }
                 }
                 Effect::Extend { .. } | Effect::Probe { .. } | Effect::Advertise { .. } => continue,
-                Effect::Solicit { vips } => LeaseEvent::Heard(vips.into_keys().collect()),
+                Effect::Solicit { .. } if node.is_deaf => continue,
+                Effect::Solicit { vips, .. } => LeaseEvent::Heard(vips.into_keys().collect()),
                 Effect::Remove { group, .. } if node.fails_removals => {
                     LeaseEvent::RemovalFailed(group)
                 }
@@ -192,7 +202,9 @@ impl World {
                     node.kernel.retain(|place| !places.contains(place));
                     LeaseEvent::Removed(group)
                 }
-                Effect::Close { .. } if node.fails_installs => LeaseEvent::Unfenced,
+                Effect::Close { .. } if node.fails_installs || node.lacks_fence => {
+                    LeaseEvent::Unfenced
+                }
                 Effect::Close { group, places } => {
                     node.kernel.retain(|place| !places.contains(place));
                     LeaseEvent::Closed(group)
@@ -311,9 +323,10 @@ fn retire_hands_over_immediately() {
     let mut world = World::new(&[D1, D2, WITNESS]);
     world.run_ms(1000);
     world.event(D1, LeaseEvent::RetireAll);
-    assert!(world.node(D1).leases.all_retired());
     world.run_ms(10);
     assert_eq!(world.holders(), [D2]);
+    world.run(LINGER_TIME);
+    assert!(world.node(D1).leases.all_retired());
     // The group is still configured, so a resumed node requests it again.
     world.event(D1, LeaseEvent::Resume);
     world.event(D2, LeaseEvent::RetireAll);
@@ -325,6 +338,7 @@ fn retire_hands_over_immediately() {
 fn release_waits_for_confirmed_removal() {
     let mut world = World::new(&[D1, D2, WITNESS]);
     world.run_ms(1000);
+    world.node(D1).lacks_fence = true;
     world.node(D1).fails_removals = true;
     world.node(D1).log.clear();
     world.event(D1, LeaseEvent::RetireAll);

@@ -5,7 +5,8 @@ use lvs_model::vrrp_router::{Advertisement, RouterSettings, VrrpVersion};
 use std::net::IpAddr;
 
 /// Returns the reason to discard an advertisement from `source`, if any. A different address list
-/// is accepted (RFC 9568 §7.1).
+/// is accepted (RFC 9568 §7.1), unless the two have nothing in common: yielding to that router would
+/// leave this one's addresses without a Master.
 pub(super) fn discard_reason(
     settings: &RouterSettings,
     own: IpAddr,
@@ -20,6 +21,10 @@ pub(super) fn discard_reason(
     }
     if source == own {
         return Some(DiscardReason::OwnAddress);
+    }
+    let (own, other) = (settings.addresses(), &received.addresses);
+    if !own.is_empty() && !other.is_empty() && !other.iter().any(|address| own.contains(address)) {
+        return Some(DiscardReason::OtherAddresses);
     }
     match (settings.version, received.version) {
         (VrrpVersion::V2(own), VrrpVersion::V2(other)) if own != other => {

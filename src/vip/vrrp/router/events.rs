@@ -41,6 +41,8 @@ pub enum RouterEvent {
     StepBack,
     /// An operator or a fitter director requested a switchover.
     GiveWay,
+    /// Another director reports that it has just resigned, and no longer answers for the addresses.
+    HandedOver,
     /// Sending to these unicast or multicast destinations failed.
     SendFailed(Vec<IpAddr>),
 }
@@ -87,4 +89,6 @@ pub enum DiscardReason {
     /// Sent from this router's own address: the network looped it back, or the address is
     /// duplicated.
     OwnAddress,
+    /// It lists addresses, and none is this router's: another site uses the same id.
+    OtherAddresses,
 }

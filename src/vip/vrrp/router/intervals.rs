@@ -8,6 +8,12 @@ pub(super) fn skew(version: VrrpVersion, priority: u8, interval: Duration) -> Du
     max_skew(version, interval).saturating_mul(256 - u32::from(priority)) / 256
 }
 
+/// The skew after a planned handover between directors. It ends while the former Master still takes
+/// packets, and priorities that are ten apart still differ by a millisecond.
+pub(super) fn handover_skew(priority: u8) -> Duration {
+    Duration::from_micros(100) * (256 - u32::from(priority))
+}
+
 /// `Master_Down_Interval` or `Active_Down_Interval`: silence after which the Master is considered
 /// down.
 pub(super) fn master_down(version: VrrpVersion, priority: u8, interval: Duration) -> Duration {

@@ -14,6 +14,8 @@ pub(super) struct MasterDownTimer {
     interval: Duration,
     /// The Master resigned, so only the skew remains.
     has_resigned: bool,
+    /// The Master is a director and has reported a handover. Either message may arrive first.
+    is_handed_over: bool,
     /// End of the preemption delay. `None` until a lower-priority Master is seen.
     preempts_at: Option<BootInstant>,
 }
@@ -21,7 +23,7 @@ pub(super) struct MasterDownTimer {
 impl MasterDownTimer {
     /// Starts with the Master's assumed interval.
     pub fn new(interval: Duration, now: BootInstant) -> Self {
-        Self { since: now, interval, has_resigned: false, preempts_at: None }
+        Self { since: now, interval, has_resigned: false, is_handed_over: false, preempts_at: None }
     }
 
     /// Skips the preemption delay.
@@ -31,8 +33,16 @@ impl MasterDownTimer {
 
     /// Takeover time for a Backup with this priority.
     pub fn deadline(&self, version: VrrpVersion, priority: u8) -> BootInstant {
-        let wait = if self.has_resigned { intervals::skew } else { intervals::master_down };
-        self.since + wait(version, priority, self.interval)
+        self.since
+            + match (self.has_resigned, self.is_handed_over) {
+                (true, true) => intervals::handover_skew(priority),
+                (true, false) => intervals::skew(version, priority, self.interval),
+                (false, _) => intervals::master_down(version, priority, self.interval),
+            }
+    }
+
+    pub fn on_handover(&mut self) {
+        self.is_handed_over = true;
     }
 
     pub fn on_resignation(&mut self, now: BootInstant) {

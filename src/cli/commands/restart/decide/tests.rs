@@ -65,15 +65,19 @@ fn new_cluster_waits_for_its_third_voter() {
 }
 
 #[test]
-fn only_voter_may_restart_only_when_alone() {
+fn only_voter_may_restart_when_alone_or_in_a_pair() {
     let mut status = healthy();
     status.cluster.as_mut().unwrap().voters = vec!["d1".parse().unwrap()];
     status.nodes.truncate(2);
+    assert_eq!(restart_safety(&status, SETTLE_TIME), RestartSafety::Safe);
+    status.nodes[1].reachable = false;
+    assert!(matches!(restart_safety(&status, SETTLE_TIME), RestartSafety::NotYet(_)));
+    status.vips.clear();
+    status.nodes[1].roles = lvs_model::Roles::new([Role::RealServer]).unwrap();
     assert!(matches!(
         restart_safety(&status, SETTLE_TIME),
         RestartSafety::Never(reason) if reason.contains("only voter")
     ));
-    status.vips.clear();
     status.nodes.truncate(1);
     assert_eq!(restart_safety(&status, Duration::ZERO), RestartSafety::Safe);
 }

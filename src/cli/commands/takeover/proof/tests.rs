@@ -72,7 +72,13 @@ fn track_that_only_the_agent_finds_failing_is_predicted() {
     let (mut status, tracks) = (status(VrrpState::Backup, 100, true), [track("proxy", Some(-20))]);
     let mut report = |state, priority_change| {
         let own = status.nodes.iter_mut().find(|node| node.name == status.this).unwrap();
-        let report = TrackReport { state, weight: Some(-20), priority_change };
+        let report = TrackReport {
+            selects_role: false,
+            vips: [].into(),
+            state,
+            weight: Some(-20),
+            priority_change,
+        };
         own.tracks = [(tracks[0].name.clone(), report)].into();
         (lacks_track_results(&status).is_some(), proof.predict(&status, &tracks).concat())
     };

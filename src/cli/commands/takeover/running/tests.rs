@@ -84,6 +84,7 @@ pub(crate) fn track(name: &str, weight: Option<i16>) -> Track {
         rise: 1,
         weight,
         reverse: false,
+        selects_role: false,
         vips: BTreeSet::new(),
     }
 }

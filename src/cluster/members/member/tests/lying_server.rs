@@ -2,7 +2,7 @@
 
 use super::{non_members::call, takeover::assert_rejected, *};
 use crate::{
-    members::{JoinAccepted, SignedJoin, timing_task},
+    members::{JoinAccepted, SignedJoin},
     raft::{
         Proposed,
         message::{GetVoters, Propose, RaftRequest, RaftResponse},
@@ -266,14 +266,6 @@ async fn seed_cannot_change_a_directors_identity_or_timing() {
     let stored = || NodeIdentity::load(director.dir.path()).unwrap().unwrap();
     let honest = stored();
     join(&[cluster.members[2].addr], director.settings(None)).await.unwrap();
-    assert_eq!(stored(), honest);
-
-    // A new node has only the seed's word until the state arrives.
-    let misled = NodeIdentity { timing: TimingProfile::Wan, ..honest.clone() };
-    misled.save(director.dir.path()).unwrap();
-    let (dir, raft) = (director.dir.path().to_owned(), director.node().clone());
-    let checked = timeout(TIMEOUT, timing_task::run(dir, misled, raft, CancellationToken::new()));
-    assert!(checked.await.unwrap().is_err());
     assert_eq!(stored(), honest);
     cluster.stop().await;
 }

@@ -11,9 +11,13 @@
 //!         ip daddr . th dport @unrouted-ports drop
 //!         ip daddr @unrouted-vips drop
 //!     }
-//!     chain hide-in { hook input priority 97; ip daddr @local  FLIP }
+//!     chain hide-in { hook input priority 97;
+//!         ip daddr @local  FLIP
+//!         ip daddr @crossing meta iiftype != ether  FLIP
+//!         ip daddr @crossing ether saddr DIRECTOR  FLIP
+//!     }
 //!     chain show-in { hook input priority 100; ip daddr @hidden FLIP }
-//!     (the same pair around IPVS on output)
+//!     (the same pair around IPVS on output, for @local)
 //! }
 //! ```
 //! The same for `ip6`. `FLIP` inverts the first four bits of the destination and the top bit of
@@ -30,9 +34,10 @@ use super::{
         octets, rule, verdict,
     },
     keys::add_keys,
-    register::{bitwise, equals, meta, set_meta},
+    register::{Operator, bitwise, compare, equals, meta, set_meta},
 };
 use crate::kernel::{Family, io::ipvs::frame::Attributes};
+use lvs_model::Mac;
 use netlink_packet_core::{NLM_F_APPEND, NLM_F_CREATE, NLM_F_REQUEST};
 use std::{
     collections::BTreeSet,
@@ -49,10 +54,13 @@ const OWNER: u32 = 2; // NFT_TABLE_F_OWNER
 const INPUT: u32 = 1; // NF_INET_*
 const FORWARD: u32 = 2;
 const OUTPUT: u32 = 3;
-const NETWORK: u32 = 1; // NFT_PAYLOAD_*_HEADER
+const LINK: u32 = 0; // NFT_PAYLOAD_*_HEADER
+const NETWORK: u32 = 1;
 const TRANSPORT: u32 = 2;
 const META_MARK: u32 = 3; // NFT_META_*
+const META_LINK_TYPE: u32 = 8;
 const META_PROTOCOL: u32 = 16;
+const ETHERNET: u16 = 1; // ARPHRD_ETHER
 const REGISTER: u32 = 8; // NFT_REG32_00
 const ADDRESS_FLIP: u8 = 0xf0;
 const MARK_FLIP: u32 = 1 << 31;
@@ -70,6 +78,10 @@ pub struct HandoverRules {
     pub unrouted: BTreeSet<SocketAddr>,
     /// Packets for these VIPs pass IPVS untouched and reach this machine's own server.
     pub local: BTreeSet<IpAddr>,
+    /// Like `local`, but only for packets that another director has forwarded: through a tunnel, or
+    /// from one of `directors`. During a move, clients send to both the old and the new holder.
+    pub crossing: BTreeSet<IpAddr>,
+    pub directors: BTreeSet<Mac>,
 }
 
 /// Owns the table.
@@ -83,7 +95,7 @@ impl HandoverTable {
     /// Replaces the rules in one transaction. Blocks while another transaction runs.
     pub fn set(&mut self, rules: &HandoverRules) -> Result<(), NftError> {
         let used = |family: &Family| {
-            let vips = rules.quiet.iter().chain(&rules.local).copied();
+            let vips = rules.quiet.iter().chain(&rules.local).chain(&rules.crossing).copied();
             vips.chain(rules.unrouted.iter().map(SocketAddr::ip))
                 .any(|vip| Family::of(&vip) == *family)
         };
@@ -224,17 +236,12 @@ fn add_table(batch: &mut Batch, family: Family, rules: &HandoverRules) {
     if !drops.is_empty() {
         table.chain("unrouted", (FORWARD, 0), &drops);
     }
-    if !local.is_empty() {
-        let hidden: Vec<Vec<u8>> =
-            local.iter().map(|vip| [&[vip[0] ^ ADDRESS_FLIP], &vip[1..]].concat()).collect();
-        let (hide, show) = (table.set("local", kind, &local), table.set("hidden", kind, &hidden));
-        let flip = |set: &Attributes| [flip(destination, address_bytes, set.clone())];
-        // IPVS schedules at priority 99 on input and at -98 on output.
-        table.chain("hide-in", (INPUT, 97), &flip(&hide));
-        table.chain("show-in", (INPUT, 100), &flip(&show));
-        table.chain("hide-out", (OUTPUT, -99), &flip(&hide));
-        table.chain("show-out", (OUTPUT, -97), &flip(&show));
-    }
+    table.hide(
+        (destination, address_bytes, kind),
+        &local,
+        &keys(&rules.crossing),
+        &rules.directors,
+    );
 }
 
 fn address_and_port(at: &SocketAddr) -> Vec<u8> {
@@ -263,6 +270,47 @@ impl Table<'_> {
         );
         add_keys(self.batch, self.protocol, TABLE, name, keys);
         lookup(REGISTER, name, self.sets, false)
+    }
+
+    /// Adds the chains that take packets for `local` and `crossing` past IPVS.
+    fn hide(
+        &mut self,
+        (destination, address_bytes, kind): (u32, u32, u32),
+        local: &[Vec<u8>],
+        crossing: &[Vec<u8>],
+        directors: &BTreeSet<Mac>,
+    ) {
+        let flipped = |vip: &Vec<u8>| [&[vip[0] ^ ADDRESS_FLIP], &vip[1..]].concat();
+        let hidden: Vec<Vec<u8>> = local.iter().chain(crossing).map(flipped).collect();
+        if hidden.is_empty() {
+            return;
+        }
+        let flip = |set: Attributes| flip(destination, address_bytes, set);
+        let show = [flip(self.set("hidden", kind, &hidden))];
+        let mut hide = Vec::new();
+        // IPVS schedules at priority 99 on input and at -98 on output.
+        if !local.is_empty() {
+            hide.push(flip(self.set("local", kind, local)));
+            self.chain("hide-out", (OUTPUT, -99), &hide);
+            self.chain("show-out", (OUTPUT, -97), &show);
+        }
+        if !crossing.is_empty() {
+            let hide_crossing = flip(self.set("crossing", kind, crossing));
+            let link_type = |operator| {
+                vec![
+                    meta(REGISTER, META_LINK_TYPE),
+                    compare(REGISTER, operator, &ETHERNET.to_ne_bytes()),
+                ]
+            };
+            let from_director = directors.iter().map(|mac| {
+                let source = vec![load(REGISTER, LINK, 6, 6), equals(REGISTER, &mac.0)];
+                [link_type(Operator::Equal), source].concat()
+            });
+            let forwarded = from_director.chain([link_type(Operator::NotEqual)]);
+            hide.extend(forwarded.map(|matches| [matches, hide_crossing.clone()].concat()));
+        }
+        self.chain("hide-in", (INPUT, 97), &hide);
+        self.chain("show-in", (INPUT, 100), &show);
     }
 
     fn chain(&mut self, name: &str, (hook, priority): (u32, i32), rules: &[Vec<Attributes>]) {

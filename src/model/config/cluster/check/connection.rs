@@ -44,20 +44,27 @@ pub(super) fn read(
     let interface = table.optional("interface", text(value::interface), problems);
     let mark = table.optional("mark", integer(MARKS), problems);
     let in_path = table.with_default("in_path", boolean, true, problems);
-    let proxy_protocol = table.optional("proxy_protocol", proxy_protocol, problems);
-    if let (Some(proxy), Some(kind)) = (proxy_protocol, kind)
-        && kind.transport() != Some(Transport::Tcp)
-    {
-        problems.add(proxy.at, "`proxy_protocol` is for checks that connect by TCP");
-    }
+    let proxy_protocol = read_proxy_protocol(table, kind, problems);
     let source = ProbeSource {
         bind: bind.map(|bind| bind.value),
         interface: interface.map(|interface| interface.value),
         mark: mark.map(|mark| mark.value),
         leaves_out_vip: in_path == Some(false),
-        proxy_protocol: proxy_protocol.map(|version| version.value),
+        proxy_protocol,
     };
     (port.map(|port| port.value), connect, source)
+}
+
+pub(super) fn read_proxy_protocol(
+    table: &mut Table<'_>,
+    kind: Option<&CheckKind>,
+    problems: &mut ProblemCollector<'_>,
+) -> Option<ProxyProtocol> {
+    let version = table.optional("proxy_protocol", proxy_protocol, problems)?;
+    if kind.is_some_and(|kind| kind.transport() != Some(Transport::Tcp)) {
+        problems.add(version.at, "`proxy_protocol` is for checks that connect by TCP");
+    }
+    Some(version.value)
 }
 
 /// Parses the per-server table. A single server keeps only its own entry.

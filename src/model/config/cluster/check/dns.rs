@@ -20,14 +20,15 @@ pub(super) fn read(
     table: &mut Table<'_>,
     problems: &mut ProblemCollector<'_>,
 ) -> Option<CheckKind> {
-    if !table.has("name") {
+    let key = super::name_key(table);
+    if !table.has(key) {
         problems.add(
             table.at,
-            format!("{} of type \"dns\" needs `name`: the name to query", table.title),
+            format!("{} of type \"dns\" needs `{key}`: the name to query", table.title),
         );
     }
     let transport = table.with_default("transport", text(transport), Transport::Udp, problems);
-    let name = table.optional("name", text(name), problems);
+    let name = table.optional(key, text(name), problems);
     let record = table.with_default("record", text(record), DEFAULT_RECORD.to_owned(), problems);
     let answer = table.optional("answer", text(strings::name), problems);
     Some(CheckKind::Dns(DnsCheck {

@@ -24,7 +24,9 @@ pub(super) fn read(
             table.with_default("transport", text(transport), check.transport, problems)?;
     }
     if matches!(protocol, AppProtocol::Smtp | AppProtocol::Grpc) {
-        check.name = table.optional("name", text(strings::name), problems).map(|name| name.value);
+        check.name = table
+            .optional(super::name_key(table), text(strings::name), problems)
+            .map(|name| name.value);
     }
     let (with_user, with_password) = protocol.login();
     if with_user {

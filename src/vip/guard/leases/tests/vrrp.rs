@@ -11,6 +11,7 @@ use lvs_model::{
 };
 use std::net::IpAddr;
 
+mod deaf;
 mod sync_group;
 mod transition;
 
@@ -63,7 +64,7 @@ fn run(world: &mut World, millis: u64) {
         world.run_ms(1);
         for ((from, to), before) in [(D1, D2), (D2, D1)].into_iter().zip(before) {
             let expected = world.nodes[&from].log[before..].to_vec();
-            let is_cut = world.nodes[&from].cut || world.nodes[&to].cut;
+            let is_cut = world.nodes[&from].cut || world.nodes[&to].cut || world.nodes[&to].is_deaf;
             for effect in expected.into_iter().filter(|_| !is_cut) {
                 if let Effect::Advertise { interface, source, advertisement, trailer, .. } = effect
                 {
@@ -160,6 +161,7 @@ fn silent_master_fails_over_and_preempts_on_return() {
 fn resignation_waits_for_removal() {
     let mut world = world();
     run(&mut world, 3300);
+    world.node(D1).lacks_fence = true;
     world.node(D1).fails_removals = true;
     world.event(D1, LeaseEvent::RetireAll);
     assert!(
@@ -183,6 +185,7 @@ fn resignation_waits_for_removal() {
 fn switchover_lasts_until_preemption_resumes() {
     let mut world = world();
     run(&mut world, 3300);
+    world.node(D1).lacks_fence = true;
     world.node(D1).fails_removals = true;
     world.event(D1, LeaseEvent::SwitchOver { group: web(), to: D2 });
     assert!(!advertised(&world, D1).contains(&RESIGN_PRIORITY), "the VIP is still installed");
@@ -381,6 +384,20 @@ fn virtual_mac_change_recreates_the_group() {
 }
 
 #[test]
+fn other_sites_router_does_not_displace_the_master() {
+    let mut world = world();
+    run(&mut world, 3300);
+    let mut advert = foreign_advert(250);
+    advert.decoded.as_mut().unwrap().0.addresses = vec![[192, 0, 2, 99].into()];
+    for node in [D1, D2] {
+        world.event(node, LeaseEvent::VrrpReceived(advert.clone()));
+    }
+    assert_eq!(world.holders(), [D1]);
+    let master = Some(source(D1));
+    assert_eq!(holding(&mut world, D2), Holding::Backup { priority: 100, master });
+}
+
+#[test]
 fn mismatched_routers_are_reported() {
     let mut world = world();
     run(&mut world, 3300);
@@ -397,8 +414,8 @@ fn mismatched_routers_are_reported() {
     });
     assert_eq!(
         others,
-        ["VRRP router 10.0.0.9 on eth0 uses id 51 of VIP group web and advertises different \
-             addresses: change one of the ids, or use the same settings on both"]
+        ["VRRP router 10.0.0.9 on eth0 uses id 51 of VIP group web and advertises none of \
+             its addresses, so it is ignored: change one of the ids, or use the same addresses on both"]
     );
     let version = advert(|advert| {
         advert.decoded.as_mut().unwrap().0.version = VrrpVersion::V2(Authentication::None)

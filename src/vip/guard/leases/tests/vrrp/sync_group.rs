@@ -48,6 +48,7 @@ fn losing_one_group_releases_all() {
         let mut advert = foreign_advert(250);
         advert.vrid = 52;
         advert.decoded.as_mut().unwrap().0.vrid = 52;
+        advert.decoded.as_mut().unwrap().0.addresses = vec![[192, 0, 2, 20].into()];
         LeaseEvent::VrrpReceived(advert)
     };
     world.event(D1, better());

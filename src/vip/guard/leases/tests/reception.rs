@@ -1,0 +1,47 @@
+//! Tests of leased groups on directors whose VIP interface reaches nobody.
+
+use super::*;
+
+fn held_by_d1() -> World {
+    let mut world = World::new(&[D1, D2, WITNESS]);
+    world.run_ms(5000);
+    assert_eq!(world.holders(), [D1]);
+    world
+}
+
+#[test]
+fn holder_that_reaches_nobody_hands_over() {
+    let mut world = held_by_d1();
+    world.node(D1).is_deaf = true;
+    world.run_ms(2200);
+    assert_eq!(world.holders(), [D2]);
+    assert_eq!(world.node(D1).leases.blockers()[&web()], "no other host responds on eth0");
+    world.node(D1).is_deaf = false;
+    world.run_ms(1100);
+    assert_eq!((world.holders(), world.node(D1).leases.blockers().len()), (vec![D2], 0));
+}
+
+#[test]
+fn vip_keeps_a_holder_when_no_director_reaches_anybody() {
+    let mut world = held_by_d1();
+    (world.node(D1).is_deaf, world.node(D2).is_deaf) = (true, true);
+    world.run_ms(10_000);
+    let holders = world.holders();
+    assert_eq!(holders.len(), 1);
+    for _ in 0..100 {
+        world.run_ms(1000);
+        assert_eq!(world.holders(), holders);
+    }
+}
+
+#[test]
+fn busy_interface_solicits_nothing() {
+    let mut world = held_by_d1();
+    world.event(D1, LeaseEvent::Heard(["eth0".to_owned()].into()));
+    world.node(D1).log.clear();
+    for _ in 0..10 {
+        world.run_ms(900);
+        world.event(D1, LeaseEvent::Heard(["eth0".to_owned()].into()));
+    }
+    assert!(!world.node(D1).log.iter().any(|effect| matches!(effect, Effect::Solicit { .. })));
+}

@@ -1,0 +1,59 @@
+//! Tests of virtual routers that can send but not receive.
+
+use super::*;
+
+fn with_master() -> World {
+    let mut world = world();
+    run(&mut world, 5000);
+    assert_eq!(world.holders(), [D1]);
+    world
+}
+
+#[test]
+fn deaf_backup_leaves_the_master_alone() {
+    let mut world = with_master();
+    world.node(D2).is_deaf = true;
+    run(&mut world, 120_000);
+    assert_eq!((advertised(&world, D2), world.node(D2).announced), (vec![], 0));
+    world.node(D2).is_deaf = false;
+    run(&mut world, 3000);
+    assert_eq!((world.holders(), world.node(D2).announced), (vec![D1], 0));
+}
+
+#[test]
+fn deaf_master_resigns_and_returns_when_it_receives_again() {
+    let mut world = with_master();
+    world.node(D1).is_deaf = true;
+    run(&mut world, 3000);
+    assert_eq!(world.holders(), [D2]);
+    world.node(D1).is_deaf = false;
+    run(&mut world, 6000);
+    assert_eq!(world.holders(), [D1]);
+}
+
+#[test]
+fn router_alone_on_a_silent_network_serves_in_the_end() {
+    let mut world = world();
+    world.event(D1, LeaseEvent::RetireAll);
+    world.node(D2).is_deaf = true;
+    run(&mut world, 50_000);
+    assert_eq!(world.holders(), []);
+    run(&mut world, 20_000);
+    assert_eq!(world.holders(), [D2]);
+    // The first client ends its restraint.
+    world.node(D2).is_deaf = false;
+    run(&mut world, 6000);
+    assert_eq!((world.holders(), advertised(&world, D2).pop()), (vec![D2], Some(100)));
+    assert!(world.node(D2).announced > 0);
+}
+
+#[test]
+fn start_up_delay_holds_a_router_back() {
+    let mut world = world();
+    let not_before = BootInstant::from_boot(world.now + Duration::from_secs(10));
+    world.node(D1).leases.delay_vrrp(not_before);
+    run(&mut world, 9900);
+    assert_eq!(world.holders(), [D2]);
+    run(&mut world, 3500);
+    assert_eq!(world.holders(), [D1]);
+}

@@ -1,0 +1,149 @@
+//! Finds out whether the interfaces of held VIPs still receive. Pure.
+//!
+//! A director that can send but not receive keeps its carrier, and may keep its lease or its VRRP
+//! state, while no client gets through.
+
+use crate::guard::effect::Effect;
+use lvs_base::clock::BootInstant;
+use lvs_model::VipName;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+    time::Duration,
+};
+
+/// An interface solicits other hosts after this long without a frame, and this often while deaf.
+const QUIET: Duration = Duration::from_secs(1);
+const RETRY: Duration = Duration::from_millis(25);
+/// Unanswered solicitations that make an interface deaf. They are counted rather than timed, so
+/// that a paused machine does not take its pause for silence.
+const DEAF_AFTER: u32 = 40;
+/// Deafness cannot be told from an empty network, so it counts for this long. Spanning tree blocks
+/// a port for up to 50 s.
+const ALONE_AFTER: Duration = Duration::from_secs(60);
+
+/// What is known about reception, the best first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Hearing {
+    /// Frames arrive, or nothing speaks against that.
+    Good,
+    /// No host has responded for a minute.
+    Alone,
+    /// No host responds.
+    Deaf,
+}
+
+/// A VIP of each address family on an interface, with its group.
+pub type Samples = BTreeMap<IpAddr, VipName>;
+
+/// The watched interfaces.
+///
+/// ```text
+///  Good ──40 solicitations unanswered──▶ Deaf ──a minute──▶ Alone
+///   ▲                                     │                   │
+///   ╰────────────── any frame ────────────┴───────────────────╯
+/// ```
+#[derive(Clone, Debug, Default)]
+pub struct Reception {
+    watches: BTreeMap<String, Watch>,
+}
+
+#[derive(Clone, Debug)]
+struct Watch {
+    samples: Samples,
+    next: BootInstant,
+    unanswered: u32,
+    hearing: Hearing,
+    /// Valid while it is deaf.
+    alone_at: BootInstant,
+}
+
+impl Reception {
+    /// Watches `interface` with this VIP too, unless it has one of that family.
+    pub fn add_sample(
+        wanted: &mut BTreeMap<String, Samples>,
+        (interface, vip): (&str, IpAddr),
+        group: &VipName,
+    ) {
+        let is_same_family = |other: &IpAddr| other.is_ipv4() == vip.is_ipv4();
+        if !wanted.get(interface).is_some_and(|samples| samples.keys().any(is_same_family)) {
+            wanted.entry(interface.to_owned()).or_default().insert(vip, group.clone());
+        }
+    }
+
+    /// Watches exactly these interfaces.
+    pub fn watch(&mut self, wanted: BTreeMap<String, Samples>, now: BootInstant) {
+        self.watches.retain(|interface, _| wanted.contains_key(interface));
+        for (interface, samples) in wanted {
+            let watch = self.watches.entry(interface).or_insert_with(|| Watch {
+                samples: Samples::new(),
+                next: now + QUIET,
+                unanswered: 0,
+                hearing: Hearing::Good,
+                alone_at: now,
+            });
+            watch.samples = samples;
+        }
+    }
+
+    pub fn watched(&self) -> impl Iterator<Item = (&String, &Samples)> {
+        self.watches.iter().map(|(interface, watch)| (interface, &watch.samples))
+    }
+
+    pub fn hearing(&self, interface: &str) -> Hearing {
+        self.watches.get(interface).map_or(Hearing::Good, |watch| watch.hearing)
+    }
+
+    pub fn is_all_good(&self) -> bool {
+        self.watches.values().all(|watch| watch.hearing == Hearing::Good)
+    }
+
+    /// Records frames on these interfaces. Returns true if the hearing of one has changed.
+    pub fn heard(&mut self, interfaces: &BTreeSet<String>, now: BootInstant) -> bool {
+        let mut has_changed = false;
+        for (_, watch) in self.watches.iter_mut().filter(|(name, _)| interfaces.contains(*name)) {
+            has_changed |= watch.hearing != Hearing::Good;
+            (watch.hearing, watch.unanswered, watch.next) = (Hearing::Good, 0, now + QUIET);
+        }
+        has_changed
+    }
+
+    pub fn deadline(&self) -> Option<BootInstant> {
+        self.watches.values().map(|watch| watch.next).min()
+    }
+
+    /// Returns the solicitations that are due, and whether the hearing of an interface has changed.
+    /// `answers_for` says whether this node may name a group's VIPs as its own.
+    pub fn tick(
+        &mut self,
+        answers_for: impl Fn(&VipName) -> bool,
+        now: BootInstant,
+    ) -> (Vec<Effect>, bool) {
+        let (mut effects, mut has_changed) = (Vec::new(), false);
+        for (interface, watch) in self.watches.iter_mut().filter(|(_, watch)| now >= watch.next) {
+            has_changed |= watch.count_unanswered(now);
+            effects.push(Effect::Solicit {
+                vips: [(interface.clone(), watch.samples.keys().copied().collect())].into(),
+                as_holder: watch.samples.values().all(&answers_for),
+            });
+        }
+        (effects, has_changed)
+    }
+}
+
+impl Watch {
+    /// Returns true if the hearing has changed.
+    fn count_unanswered(&mut self, now: BootInstant) -> bool {
+        let before = self.hearing;
+        match before {
+            Hearing::Good if self.unanswered >= DEAF_AFTER => {
+                (self.hearing, self.alone_at) = (Hearing::Deaf, now + ALONE_AFTER);
+            }
+            Hearing::Good => self.unanswered += 1,
+            Hearing::Deaf if now >= self.alone_at => self.hearing = Hearing::Alone,
+            Hearing::Deaf | Hearing::Alone => {}
+        }
+        self.next = now + if self.hearing == Hearing::Good { RETRY } else { QUIET };
+        self.hearing != before
+    }
+}
