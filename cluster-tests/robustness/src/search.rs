@@ -32,6 +32,9 @@ pub struct Options {
     /// The most runs that shrinking one plan may take.
     #[arg(long, default_value_t = 40)]
     shrink: usize,
+    /// Give every seed the topology of two nodes.
+    #[arg(long)]
+    pairs: bool,
     /// Print the plans without running them.
     #[arg(long)]
     print: bool,
@@ -112,12 +115,10 @@ fn cases(options: &Options) -> Result<Vec<Case>> {
                 first <= last && last - first < 100_000,
                 "{word} is not a range of 1 to 100,000 seeds"
             );
-            cases.extend(
-                (first..=last).map(|seed| Case {
-                    name: seed.to_string(),
-                    plan: generate(seed, options.rounds),
-                }),
-            );
+            cases.extend((first..=last).map(|seed| Case {
+                name: seed.to_string(),
+                plan: generate(seed, options.rounds, options.pairs),
+            }));
             continue;
         }
         let plan = fs::read_to_string(word)

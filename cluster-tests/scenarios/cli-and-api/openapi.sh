@@ -46,6 +46,8 @@ call 200 d1 POST switchover '{"group": "web"}'
 call 200 d1 POST node-maintenance '{"node": "r1", "on": true}'
 call 200 d1 POST ipvs/zero '{}'
 call 200 d1 POST upgrade/finish
+call 200 d1 GET timing
+call 200 d1 POST timing '{"timing": "lan"}'
 call 200 d1 POST identities '{"name": "ann", "access": "read-only", "ttl_s": 600}'
 call 200 d1 POST tokens '{"ttl_s": 600, "uses": 2, "roles": ["real-server"]}'
 token=$(jq -r .token response) id=$(jq -r .id response)

@@ -1,10 +1,11 @@
 #!/bin/bash
-# A director becomes a second VRRP master while the switch blocks its port. When the port opens, the
-# other one yields without a word, and clients must still learn the remaining master's MAC address.
+# With `track_primary = false`, a director becomes a second VRRP master while the switch blocks its
+# port. When the port opens, the other one yields without a word, and clients must still learn the
+# remaining master's MAC address.
 # lab: --cluster none --packages tcpdump:tcpdump
 . "$(dirname "$0")/../lib.sh"
 
-printf '%s\n' '[vip.vrrp]' 'vrid = 51' 'preempt = false' 'priorities = { d1 = 150, d2 = 100 }' >"$SCRATCH/vrrp"
+printf '%s\n' '[vip.vrrp]' 'vrid = 51' 'preempt = false' 'track_primary = false' 'priorities = { d1 = 150, d2 = 100 }' >"$SCRATCH/vrrp"
 sed "/^interface = /r $SCRATCH/vrrp" "$LVS_LAB_CLUSTER" >"$SCRATCH/cluster.toml"
 form-cluster "$SCRATCH/cluster.toml" || give_up "no cluster"
 ip link set d1-0 down

@@ -2,7 +2,7 @@
 # A VRRP master yields to a keepalived backup on `switchover` and when it alone cannot reach the
 # servers. It also yields to a director that does not preempt. It reports MASTER_RX_LOWER_PRI as
 # keepalived does. With `only`, no other director takes the VIP.
-# lab: --ci --cluster none
+# lab: --cluster none
 . "$(dirname "$0")/../lib.sh"
 TIMES=1
 . "$(dirname "$0")/../lib/phases.sh"

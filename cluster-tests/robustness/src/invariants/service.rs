@@ -114,8 +114,8 @@ fn excuse(run: &Run, group: Group) -> Option<&'static str> {
         Some("a NAT server without a running agent has lost its return path")
     } else if is_split(run) && ledger.may(group, |config| config.mode != Mode::Release) {
         Some("the VIP's network is split")
-    } else if has_deaf_master(run, group) {
-        Some("a VRRP master that cannot receive keeps the VIP")
+    } else if world.any_had(Cause::OldBuild) && has_deaf_master(run, group) {
+        Some("a VRRP master of the last release keeps the VIP although it cannot receive")
     } else {
         None
     }

@@ -3,9 +3,13 @@
 use crate::{
     lab::{
         client::{self, REQUEST_TIMEOUT},
-        system,
+        http, system,
     },
-    plan::{config::Group, step::Invariant, topology::Host},
+    plan::{
+        config::{Forward, Group, Mode},
+        step::Invariant,
+        topology::Host,
+    },
     run::{faults, state::Run},
 };
 use anyhow::Result;
@@ -33,7 +37,9 @@ impl Connections {
             socket.set_read_timeout(Some(Duration::from_secs(4))).ok()?;
             Some(TcpStream::from(socket)).filter(echoes)
         };
-        let groups = Group::ALL.into_iter().filter(|&group| run.ledger.certainly_has(group));
+        let groups = Group::ALL
+            .into_iter()
+            .filter(|&group| run.ledger.certainly_has(group) && !awaits_resetting_move(run, group));
         let open = |group| (group, (0..CONNECTIONS).filter_map(|_| connect(group)).collect());
         Self(groups.map(open).collect())
     }
@@ -43,6 +49,19 @@ impl Connections {
         let count = |open: &[TcpStream]| CONNECTIONS - open.iter().filter(|it| echoes(it)).count();
         self.0.iter().map(|(&group, open)| (group, count(open))).collect()
     }
+}
+
+/// True if `preempt` has yet to move a group with source NAT, which resets its connections.
+fn awaits_resetting_move(run: &Run, group: Group) -> bool {
+    let status = http::api(Host::D1, "status");
+    let vip = http::items(&status["vips"]).iter().find(|vip| vip["name"] == group.name());
+    run.ledger.may(group, |config| {
+        config.forward == Forward::Snat
+            && matches!(config.mode, Mode::Lease | Mode::Release)
+            && config
+                .prefer
+                .is_some_and(|first| vip.is_some_and(|vip| vip["holder"] != first.name()))
+    })
 }
 
 fn echoes(mut stream: &TcpStream) -> bool {

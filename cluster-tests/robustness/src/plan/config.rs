@@ -256,7 +256,7 @@ impl Config {
             lines.push("[ipvs.sysctl]\nexpire_quiescent_template = 1".into());
         }
         for (group, _) in self.groups() {
-            lines.extend(self.vip_table(group));
+            lines.extend(self.vip_table(group, topology));
             lines.extend(self.service_table(group, topology));
         }
         for &spare in Spare::value_variants().iter().filter(|&&spare| self.has(spare)) {
@@ -269,7 +269,7 @@ impl Config {
         lines.join("\n") + "\n"
     }
 
-    fn vip_table(&self, group: Group) -> Vec<String> {
+    fn vip_table(&self, group: Group, topology: Topology) -> Vec<String> {
         let (config, vip) = (self.group(group), self.endpoint(group).ip());
         let mut lines = vec![format!("[[vip]]\nname = '{}'\naddresses = ['{vip}']", group.name())];
         if let (Mode::Lease | Mode::Release, Some(first)) = (config.mode, config.prefer) {
@@ -280,7 +280,9 @@ impl Config {
             Mode::Lease => "interface = 'eth0'".into(),
             Mode::Release => "interface = 'eth0'\non_quorum_loss = 'release'".into(),
             Mode::Vrrp => {
-                format!("interface = 'eth0'\n[vip.vrrp]\nvrid = {vrid}\ninterval = '300ms'")
+                // A pair has the interval of its guide.
+                let interval = if topology == Topology::Pair { 100 } else { 300 };
+                format!("interface = 'eth0'\n[vip.vrrp]\nvrid = {vrid}\ninterval = '{interval}ms'")
             }
             Mode::Anycast => "mode = 'anycast'".into(),
         });

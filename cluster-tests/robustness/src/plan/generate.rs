@@ -9,6 +9,9 @@ use clap::ValueEnum;
 /// Seconds between overlapping steps: within a commit, a lease, an election or a health check.
 const PAUSES: &str = "0 0.005 0.02 0.02 0.05 0.1 0.1 0.3 0.3 0.5 1 2";
 
+/// The ways to hold a group that is not anycast.
+const MODES: &str = "lease lease lease release vrrp vrrp";
+
 /// Steps that belong together. The first does something, and any others end or follow it.
 type Steps = Vec<String>;
 
@@ -18,8 +21,8 @@ macro_rules! steps {
 
 /// Returns the text of a plan. Each round ends with `heal`. Extra rounds have passing faults of
 /// servers, and interrupted work.
-pub fn generate(seed: u64, rounds: usize) -> String {
-    let mut generator = Generator::new(seed);
+pub fn generate(seed: u64, rounds: usize, is_pair: bool) -> String {
+    let mut generator = Generator::new(seed, is_pair);
     let mut lines = vec![format!("# seed {seed}"), generator.setup()];
     for _ in 0..rounds {
         match generator.dice.below(20) {
@@ -64,11 +67,13 @@ struct Generator {
 }
 
 impl Generator {
-    fn new(seed: u64) -> Self {
+    fn new(seed: u64, is_pair: bool) -> Self {
         let mut dice = Dice::new(seed);
         // Every agent costs CPU time, so small clusters are more likely.
         let topology_name =
             dice.word("full mixed mixed witness witness witness pair pair trio trio three local");
+        let topology_name = if is_pair { "pair" } else { topology_name };
+        let modes = if is_pair { "lease release vrrp vrrp vrrp" } else { MODES };
         let topology = Topology::from_str(topology_name, false).expect("a listed topology");
         let (mut fixed, mut keys) = (vec![format!("aux.port={}", dice.word("7 80"))], Vec::new());
         let mut key = |name, values, is_seamless| keys.push(Key { name, values, is_seamless });
@@ -79,7 +84,7 @@ impl Generator {
             fixed.extend(ipv6.then(|| format!("{group}.ipv6=true")));
             fixed.extend(anycast.then(|| format!("{group}.mode=anycast")));
             if !anycast {
-                key(format!("{group}.mode"), "lease lease lease release vrrp vrrp", false);
+                key(format!("{group}.mode"), modes, false);
                 key(format!("{group}.prefer"), "none none d1 d2", true);
                 key(format!("{group}.scheduler"), "rr wrr wlc", true);
             }
@@ -363,16 +368,16 @@ mod tests {
 
     #[test]
     fn seed_determines_the_plan() {
-        assert_eq!(generate(7, 2), generate(7, 2));
+        assert_eq!(generate(7, 2, false), generate(7, 2, false));
         assert_ne!(
-            generate(7, 2).split_once('\n').unwrap().1,
-            generate(8, 2).split_once('\n').unwrap().1
+            generate(7, 2, false).split_once('\n').unwrap().1,
+            generate(8, 2, false).split_once('\n').unwrap().1
         );
     }
 
     #[test]
     fn every_plan_interrupts_an_apply() {
-        for plan in (0..100).map(|seed| generate(seed, 1)) {
+        for plan in (0..100).map(|seed| generate(seed, 1, false)) {
             let is_interrupted =
                 |line: &str| line.contains(" apply ") && line.contains("--interrupt");
             assert!(plan.lines().any(is_interrupted), "{plan}");
@@ -381,7 +386,7 @@ mod tests {
 
     #[test]
     fn plans_parse_and_use_every_step() {
-        let plans: Vec<String> = (0..100).map(|seed| generate(seed, 2)).collect();
+        let plans: Vec<String> = (0..100).map(|seed| generate(seed, 2, false)).collect();
         let mut used = vec!["plant".to_owned(), "inspect".into(), "expect".into()];
         for plan in &plans {
             let lines = Plan::parse(plan).unwrap().lines;

@@ -1,31 +1,34 @@
 #!/bin/bash
-# Follows docs/two-nodes.md under systemd, with the page's own commands and a real nginx: from
-# keepalived and from nothing to a failover, through the loss of the only voter, and on to a lease.
-# lab: --cluster none --packages nginx:nginx -- boots systemd on two hosts
+# Follows docs/two-nodes.md under systemd, with the page's own commands, nginx on lb1 and HAProxy on
+# lb2: from keepalived and from nothing to a failover, through routine work and the loss of the only
+# voter, and on to a lease.
+# lab: --cluster none --packages nginx:nginx,haproxy:haproxy -- boots systemd on two hosts
 . "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../lib/pair.sh"
 . "$(dirname "$0")/../lib/systemd.sh"
 
-PAGE=$(dirname "$0")/../../../docs/two-nodes.md
-# block FIRST_LINE: prints the page's code block that starts with this line, with the real token.
-block() { awk -v first="$1" '$0 == first { found = 1 } found && /^```/ { exit } found' "$PAGE" | sed "s/lvs1_\.\.\./${TOKEN:-}/"; }
+declare -A PROXY=([d1]=nginx [d2]=haproxy)
 # follow HOST FIRST_LINE: runs such a block on the host, and collects its output.
 follow() {
-  local commands && commands=$(block "$2") && [ -n "$commands" ] || return
+  local commands && commands=$(block "$2" | sed "s/nginx/${PROXY[$1]}/") && [ -n "$commands" ] || return
   show_output inside "$1" env PATH="/run/lvs:$PATH" sh -exc "cd /tmp; $commands" && cat "$SCRATCH/last-output" >>"$SCRATCH/said"
 }
 agent() { inside "$1" /run/lvs/lvs-agent "${@:2}"; }
 take_token() { TOKEN=$(grep -m 1 -oE 'lvs1_[^ ]+' "$SCRATCH/last-output"); }
 served_by() { holds "$1" && [ "$(on c curl -s -m 1 "http://$VIP/")" = "lb${1#d}" ]; }
 voters() { agent "$1" status --json | jq -r '.cluster.voters | join(" ")'; }
-# test_failover NAME HOST: step 3 of the page, where d1 is active and HOST must be so at the end.
+# test_failover NAME HOST: step 3 of the page. HOST must be active at the end: `same` or `other`.
 test_failover() {
-  expect "$1: lb1 serves" wait_until 15 served_by d1
-  expect "$1: the proxy is stopped" follow d1 '# on the active node'
+  local active standby last
+  wait_until 15 held && active=$(holder) && standby=$(other "$active") || give_up "$1: no holder"
+  expect "$1: $active serves" wait_until 15 served_by "$active"
+  expect "$1: the proxy is stopped" follow "$active" '# on the active node'
   expect "$1: status shows the track" grep -q TRACKS "$SCRATCH/last-output"
-  expect "$1: lb2 serves" wait_until 2 served_by d2
-  expect "$1: the proxy is started" follow d1 '# on the same node'
+  expect "$1: $standby serves" wait_until 2 served_by "$standby"
+  expect "$1: the proxy is started" follow "$active" '# on the same node'
   sleep 8
-  expect "$1: $2 serves afterwards" wait_until 5 served_by "$2"
+  if [ "$2" = same ]; then last=$active; else last=$standby; fi
+  expect "$1: $last serves afterwards" wait_until 5 served_by "$last"
 }
 
 # Each systemd gets its own cgroup, or stopping a unit would kill that of the other host too.
@@ -37,15 +40,18 @@ for n in 1 2; do
   boot d$n 2>/dev/null || give_up "systemd does not run on d$n: $(tail "$SCRATCH/systemd.d$n.log")"
   echo $$ >"$CGROUP/cgroup.procs"
   # The hosts share /etc and /var.
-  inside d$n sh -e <<SETUP || give_up "nginx and keepalived do not start"
+  inside d$n sh -e <<SETUP || give_up "${PROXY[d$n]} and keepalived do not start"
 hostname lb$n
-for dir in /etc/systemd/system /etc/keepalived /etc/init.d /etc/nginx /var/lib/nginx /var/log/nginx; do
+for dir in /etc/systemd/system /etc/keepalived /etc/init.d /etc/nginx /var/lib/nginx /var/log/nginx /etc/haproxy; do
   mkdir -p \$dir && mount -t tmpfs private \$dir
 done
-echo 'user root; pid /run/nginx.pid; events {} http { server { listen 80; return 200 lb$n; } }' >/etc/nginx/nginx.conf
+echo 'user root; pid /run/nginx.pid; events {}
+  http { server { listen 80; location = /alive { return 200; } location / { return 200 lb$n; } } }' >/etc/nginx/nginx.conf
+printf '%s\n' global 'maxconn 100' 'nbthread 1' 'frontend web' 'mode http' 'timeout client 1m' 'bind :80' 'monitor-uri /alive' \
+  'http-request return status 200 content-type text/plain string lb$n' >/etc/haproxy/haproxy.cfg
 cat >/etc/keepalived/keepalived.conf <<CONF
 vrrp_script proxy {
-  script "/usr/bin/pgrep -x nginx" # any process will do
+  script "/usr/bin/pgrep -x ${PROXY[d$n]}"
   interval 1
 }
 vrrp_instance web {
@@ -60,18 +66,18 @@ vrrp_instance web {
   }
 }
 CONF
-for unit in keepalived nginx; do
+for unit in keepalived ${PROXY[d$n]}; do
   mkdir /etc/systemd/system/\$unit.service.d
-  printf '[Unit]\nDefaultDependencies=no\n' >/etc/systemd/system/\$unit.service.d/lab.conf
+  printf '[Unit]\nDefaultDependencies=no\n[Service]\nBindReadOnlyPaths=\n' >/etc/systemd/system/\$unit.service.d/lab.conf
 done
-systemctl daemon-reload && systemctl start nginx keepalived
+systemctl daemon-reload && systemctl start ${PROXY[d$n]} keepalived
 SETUP
 done
 
 POLL=0.5 wait_until 20 served_by d1 || give_up "keepalived does not serve"
 follow d2 '# on lb2, the BACKUP' && take_token || give_up "the BACKUP is not taken over"
 follow d1 '# on lb1, the MASTER' || give_up "the MASTER is not taken over"
-test_failover "from keepalived" d1
+test_failover "from keepalived" same
 for host in d1 d2; do
   inside $host sh -c 'systemctl stop lvs-agent && rm -rf /etc/lvs-agent/* /var/lib/lvs-agent/*' || give_up "$host is not reset"
 done
@@ -80,22 +86,25 @@ for host in d1 d2; do follow $host '# on lb1 and lb2' || give_up "$host is not c
 follow d1 '# on lb1' && take_token && follow d2 '# on lb2' || give_up "the cluster does not form"
 for host in d1 d2; do block '# cluster.toml' | inside $host sh -c 'cat >/tmp/cluster.toml'; done
 follow d2 '# on either node' || give_up "the file is not applied"
-test_failover "from nothing" d1
+test_failover "from nothing" other
 
-expect_eq "voters of two nodes" "$(voters d2)" lb1
-on d1 ip link set eth0 down
-expect "lb2 serves within four seconds of losing the voter" wait_until 4 served_by d2
-expect "status works without the voter" show_output agent d2 status
-inside d2 sed -i 's/lb2 = 100/lb2 = 90/' /tmp/cluster.toml
-refused "a change without the voter" "no result|no leader" agent d2 apply /tmp/cluster.toml
-refused "a token without the voter" "no result|no leader" agent d2 token create --roles witness
-on d1 ip link set eth0 up
-expect "lb1 serves again" wait_until 20 served_by d1
-expect_eq "revision after the refused change" "$(agent d1 status --json | jq .cluster.revision)" 1
-on d2 ip link set eth0 down
-expect "the voter alone can make changes" show_output agent d1 token create
-on d2 ip link set eth0 up
-sleep 5
+start probe on c probe http "http://$VIP/" --every 50 --for 120
+for host in d1 d2; do expect "$host restarts" follow $host '# on each node in turn'; done
+active=$(holder)
+expect "maintenance begins" follow "$active" '# before the work'
+expect "maintenance ends" follow "$active" '# after the work'
+end probe && collect probe
+expect_eq "failed requests in routine work" "$(value failed "$LINE")" 0
+
+lost=d$(voters d1 | tr -d lb) && survivor=$(other "$lost")
+on "$lost" ip link set eth0 down
+expect "$survivor serves within a second of losing the voter" wait_until 1 served_by "$survivor"
+refused "a change without the voter" "lvs-agent recover" agent "$survivor" token create
+expect "the survivor recovers" follow "$survivor" '# on the remaining node'
+expect "it can make changes" show_output agent "$survivor" token create
+on "$lost" ip link set eth0 up
+follows() { [ "$(voters "$lost")" = "lb${survivor#d}" ] && agent "$lost" health >/dev/null; }
+POLL=1 expect "the other node follows it" wait_until 60 follows
 
 follow d1 '# on lb1, for the witness' && take_token || give_up "no token for the witness"
 # The witness has no systemd, so the lab starts its agent.
@@ -103,16 +112,17 @@ on r1 rm /etc/lvs-agent/agent.toml
 expect "the witness joins" show_output on r1 sh -exc "$(block '# on the witness' | sed 's/.* configure .*/&; start-agent r1; sleep 2/')"
 three_vote() { [ "$(voters d1 | wc -w)" = 3 ]; }
 POLL=1 wait_until 60 three_vote || give_up "three nodes do not vote"
+active=$(holder)
 traffic 60
 expect "[vip.vrrp] is removed" follow d1 '# on either node, with three voters'
 sleep 3
 undisturbed
-expect_eq "mode and holder" "$(agent d1 status --json | jq -r '.vips[0] | "\(.mode) \(.holder)"')" "lease lb1"
-test_failover "with a lease" d2
-for host in d1 d2; do inside $host systemctl stop nginx; done
+expect_eq "mode and holder" "$(agent d1 status --json | jq -r '.vips[0] | "\(.mode) \(.holder)"')" "lease lb${active#d}"
+test_failover "with a lease" other
+for host in d1 d2; do inside $host systemctl stop ${PROXY[$host]}; done
 sleep 5
 expect "with both proxies dead, one node keeps the VIP" held
-inside d2 systemctl start nginx
+inside d2 systemctl start haproxy
 expect "the first proxy to return serves" wait_until 15 served_by d2
 inside d1 systemctl start nginx && sleep 8
 on d2 ip link set eth0 down

@@ -1,0 +1,61 @@
+# Library for a pair of directors that is configured as docs/two-nodes.md says.
+# shellcheck shell=bash
+
+PAGE=$(dirname "${BASH_SOURCE[0]}")/../../../docs/two-nodes.md
+# block FIRST_LINE: prints the page's code block that starts with this line, with the real token.
+block() { awk -v first="$1" '$0 == first { found = 1 } found && /^```/ { exit } found' "$PAGE" | sed "s/lvs1_\.\.\./${TOKEN:-}/"; }
+# The page's track, its cluster file, and that file with the setting for paused machines.
+guide_track() { block '# on lb1 and lb2' | sed -n '/^\[\[track/,/^END/p' | sed '$d'; }
+as_lab() { sed 's/lb\([12]\)/d\1/g'; }
+guide_file() { block '# cluster.toml' | as_lab; }
+patient_file() { guide_file | sed "s/interval = .*/$(grep -o 'write `interval = "[^"]*"`' "$PAGE" | cut -d '`' -f 2)/"; }
+
+# form_pair: forms the cluster of d1 and d2 with the file on standard input.
+form_pair() {
+  cat >"$SCRATCH/cluster.toml"
+  form-cluster --hosts d1,d2 "$SCRATCH/cluster.toml" || give_up "the pair does not form"
+  pair_is_whole
+}
+is_ok() { on "$1" lvs-agent health >/dev/null 2>&1; }
+can_fail_over() { held && [ "$(status "$1" '.vips[0].could_hold | length')" = 1 ] && is_ok "$1"; }
+pair_is_whole() { POLL=0.5 wait_until 60 both can_fail_over || give_up "the pair is not whole: $(problems d1); $(problems d2)"; }
+voter() { status "$1" '.cluster.voters | join(" ")'; }
+voter_is() { [ "$(voter "$1")" = "$2" ]; }
+# own_web HOST: starts a web server on a director, in place of a proxy.
+own_web() { (on "$1" web "$1" 80 7 >/dev/null 2>&1 &); }
+
+# restart_agent HOST: `restart`, and then what systemd would do. Without it, only the worker restarts.
+restart_agent() { show_output on "$1" lvs-agent restart && stop-agent "$1" && start-agent "$1"; }
+
+# watch_pages: notes each time that `health` becomes CRITICAL on a director. pages: stops that, and
+# sets $PAGES to their number.
+watch_pages() { start pages critical_reports; }
+critical_reports() {
+  local host report
+  local -A last=()
+  while sleep 1; do
+    for host in d1 d2; do
+      report=$(on $host timeout 1 lvs-agent health 2>/dev/null | grep -m 1 '^CRITICAL')
+      [ -z "$report" ] || [ -n "${last[$host]:-}" ] || echo "$host: $report"
+      last[$host]=$report
+    done
+  done
+}
+pages() {
+  end pages && wait "${PIDS[pages]}"
+  cat "$SCRATCH/pages"
+  PAGES=$(wc -l <"$SCRATCH/pages")
+}
+
+# lossless NAME CMD…: CMD must succeed, while no request fails and nobody is paged.
+lossless() {
+  start probe on c probe http "http://$VIP/" --every "${EVERY:-5}" --for 120 --timeout 900 --log "$LVS_LAB_LOG/probe.log"
+  watch_pages
+  sleep 0.5
+  expect "$1 succeeds" "${@:2}"
+  sleep 1
+  end probe && collect probe
+  expect_eq "$1: failed requests" "$(value failed "$LINE")" 0
+  grep -v ' ok' "$LVS_LAB_LOG/probe.log" | head -n 5
+  pages && expect_eq "$1: pages" "$PAGES" 0
+}

@@ -1,0 +1,38 @@
+#!/bin/bash
+# Two directors that are their own real servers, as in docs/two-nodes.md, lose no request in planned
+# moves, also for a distant client. With VRRP and with a lease.
+# lab: --cluster none --real-servers 1 --both-kernels -- four moves with each of two modes
+. "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../lib/pair.sh"
+
+file() { guide_file && block '# cluster.toml (excerpt)' | as_lab; }
+run() { show_output on "$1" lvs-agent "${@:2}"; }
+for host in d1 d2; do
+  own_web $host
+  on $host rm /etc/lvs-agent/agent.toml
+  expect "$host is configured" show_output on $host sh -c "$(block '# on both web servers')"
+done
+form_pair < <(guide_file)
+file | run d1 apply - || give_up "the service is refused"
+both_serve() { [ "$(status "$(holder)" '[.services[].servers[].state == "in"] | all')" = true ]; }
+ready() { pair_is_whole && wait_until 30 both_serve || give_up "a server is not in rotation"; }
+
+delay c 50
+EVERY=10
+for mode in vrrp lease; do
+  [ $mode = vrrp ] || file | sed '/vip.vrrp/,/priorities/d' | run d1 apply - || give_up "no lease"
+  ready && start open on c probe tcp "$VIP:80" --connections 10 --every 200 --for 120
+  lossless "$mode: switchover" run d1 switchover web --wait
+  ready && lossless "$mode: restart" restart_agent "$(holder)"
+  end open && collect open
+  expect_eq "$mode: surviving connections" "$(value alive "$LINE")" 10
+  ready && node=$(holder)
+  lossless "$mode: maintenance" run "$node" maintenance on --wait
+  lossless "$mode: end of maintenance" run "$node" maintenance off
+done
+
+heal && ready && node=$(holder)
+start probe on c probe http "http://$VIP/" --every 20 --for 8
+sleep 1 && power-off "$node" && collect probe
+expect_eq "failed requests once the lost server is out" "$(value failed "$(on c probe http "http://$VIP/" --every 20 --for 1)")" 0
+expect "no agent panicked" no_panic
