@@ -22,7 +22,7 @@ pair_is_whole() { POLL=0.5 wait_until 60 both can_fail_over || give_up "the pair
 voter() { status "$1" '.cluster.voters | join(" ")'; }
 voter_is() { [ "$(voter "$1")" = "$2" ]; }
 # own_web HOST: starts a web server on a director, in place of a proxy.
-own_web() { (on "$1" web "$1" 80 7 >/dev/null 2>&1 &); }
+own_web() { (on "$1" web "$1" 80 7 8080 >/dev/null 2>&1 &); }
 
 # restart_agent HOST: `restart`, and then what systemd would do. Without it, only the worker restarts.
 restart_agent() { show_output on "$1" lvs-agent restart && stop-agent "$1" && start-agent "$1"; }

@@ -43,7 +43,8 @@ collect probe
 expect_eq "failed requests" "$(value failed "$LINE")" 0
 
 set_override r2 serving.http stop
-follows stop r2 ""
+# Like any failed server, it stays with weight 0 for its open connections.
+follows stop r2 0
 expect "explain shows the stop" wait_until 5 explain_shows r2 "stopped by /run/lvs-agent/serving.http"
 clear_override r2 serving.http
 expect "r2 is back" wait_until 20 both sends_to r2

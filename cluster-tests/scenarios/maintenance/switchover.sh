@@ -124,7 +124,7 @@ sed '/^interface = /a [vip.vrrp]\nvrid = 51\npriorities = { d1 = 200, d2 = 100 }
 expect "VRRP is applied" show_output on d1 lvs-agent apply "$SCRATCH/vrrp.toml"
 expect "d1 is master" wait_until 15 holds d1
 expect "the master yields" wait_until 10 show_output on d2 lvs-agent switchover web --to d2
-expect "d2 has the VIP" holds d2
+expect "d2 has the VIP" wait_until 1 holds d2
 expect "d1 takes it back" wait_until 45 holds d1
 
 summary switchover 10 10

@@ -80,7 +80,7 @@ sleep 2
 
 show_output on d2 lvs-agent takeover || give_up "the BACKUP is not taken over"
 read -ra JOIN < <(grep -- '--join' "$SCRATCH/last-output")
-expect "it names the limit of two nodes" grep -q "one voter, d2" "$SCRATCH/last-output"
+expect "it names the voter of the two nodes" grep -q "one voter, now d2" "$SCRATCH/last-output"
 expect "it saves no file without d1's priority" on d2 test ! -e $SAVED
 : >$BOARD/calls
 show_output on d1 "${JOIN[@]}" || give_up "the MASTER is not taken over"

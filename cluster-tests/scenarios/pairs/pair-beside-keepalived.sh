@@ -1,7 +1,7 @@
 #!/bin/bash
 # A pair of HAProxy machines goes through the same events with keepalived and with lvs-agent, each
 # configured as its usual guide says. No row of the table may be worse for lvs-agent.
-# lab: --cluster none --real-servers 1 --packages haproxy:haproxy --timeout 1500 -- 27 events of ten seconds or more
+# lab: --cluster none --real-servers 1 --packages haproxy:haproxy --timeout 1500 -- 29 events of ten seconds or more
 #
 # A client sends 20 requests a second with a timeout of one second, and keeps ten connections open.
 # A page is `health` becoming CRITICAL on either node; keepalived has nothing that pages.
@@ -9,9 +9,12 @@
 . "$(dirname "$0")/../lib/keepalived.sh"
 . "$(dirname "$0")/../lib/pair.sh"
 
-printf '%s\n' global 'maxconn 500' 'nbthread 1' defaults 'timeout connect 3s' 'timeout client 1h' 'timeout server 1h' \
-  'listen web' 'mode http' 'bind :80' 'monitor-uri /alive' "server app $(address r1):80" \
-  'listen echo' 'mode tcp' 'bind :7' "server app $(address r1):7" >"$SCRATCH/haproxy.cfg"
+{
+  printf '%s\n' global 'maxconn 100' 'nbthread 1' defaults 'timeout connect 3s' 'timeout client 1h' 'timeout server 1h' \
+    'listen app' 'mode http' 'maxconn 60' 'bind :80' "server app $(address r1):80 check" \
+    'listen echo' 'mode tcp' 'maxconn 30' 'bind :7' "server app $(address r1):7"
+  block '# haproxy.cfg'
+} >"$SCRATCH/haproxy.cfg"
 start_proxy() { on "$1" haproxy -D -f "$SCRATCH/haproxy.cfg" -p "$SCRATCH/haproxy.$1"; }
 signal_proxy() { kill "-$2" "$(cat "$SCRATCH/haproxy.$1")"; }
 
@@ -38,6 +41,7 @@ settle() { if is_agent; then pair_is_whole; else sleep 6 && wait_until 20 holds 
 power_loss() { power-off "$1" && sleep 6 && boot "$1" && sleep 6; }
 dead_proxy() { signal_proxy "$1" KILL && sleep 8 && start_proxy "$1" && sleep 6; }
 hung_proxy() { signal_proxy "$1" STOP && sleep 8 && signal_proxy "$1" KILL && sleep 0.1 && start_proxy "$1" && sleep 6; }
+full_proxy() { on c probe tcp "$VIP:7" --connections 150 --every 1000 --for 6 >/dev/null && sleep 4; }
 both_proxies_restart() { both signal_proxy KILL && sleep 2.5 && both start_proxy && sleep 8; }
 reboot() { stop "$1" && signal_proxy "$1" TERM && power-off "$1" && sleep 7 && boot "$1" && sleep 6; }
 upgrade() { restart "$1" && sleep 6; }
@@ -77,7 +81,7 @@ paused_row() { row pause active 5000; }
 all_rows() {
   local event
   for event in power_loss reboot upgrade; do row $event active && row $event standby; done
-  row dead_proxy active && row hung_proxy active && row both_proxies_restart
+  row dead_proxy active && row hung_proxy active && row full_proxy && row both_proxies_restart
   # Loss on the standby's link harms clients only through a needless failover.
   row packet_loss standby && row cut_between && paused_row
 }

@@ -14,8 +14,8 @@ for host in d1 d2; do
 done
 form_pair < <(guide_file)
 file | run d1 apply - || give_up "the service is refused"
-both_serve() { [ "$(status "$(holder)" '[.services[].servers[].state == "in"] | all')" = true ]; }
-ready() { pair_is_whole && wait_until 30 both_serve || give_up "a server is not in rotation"; }
+lists_both() { [ "$(status "$1" '[.services[].servers[].state == "in"] | all')" = true ]; }
+ready() { pair_is_whole && wait_until 30 both lists_both || give_up "a server is not in rotation"; }
 
 delay c 50
 EVERY=10

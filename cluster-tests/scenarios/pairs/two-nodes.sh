@@ -45,10 +45,25 @@ hostname lb$n
 for dir in /etc/systemd/system /etc/keepalived /etc/init.d /etc/nginx /var/lib/nginx /var/log/nginx /etc/haproxy; do
   mkdir -p \$dir && mount -t tmpfs private \$dir
 done
-echo 'user root; pid /run/nginx.pid; events {}
-  http { server { listen 80; location = /alive { return 200; } location / { return 200 lb$n; } } }' >/etc/nginx/nginx.conf
-printf '%s\n' global 'maxconn 100' 'nbthread 1' 'frontend web' 'mode http' 'timeout client 1m' 'bind :80' 'monitor-uri /alive' \
-  'http-request return status 200 content-type text/plain string lb$n' >/etc/haproxy/haproxy.cfg
+cat >/etc/nginx/nginx.conf <<CONF
+user root; pid /run/nginx.pid; events {}
+http {
+  upstream app { server $(address r2); }
+  server { listen 80; return 200 lb$n; }
+  $(block '# nginx.conf, in the http block')
+}
+CONF
+cat >/etc/haproxy/haproxy.cfg <<CONF
+global
+  maxconn 100
+  nbthread 1
+listen app
+  mode http
+  bind :80
+  http-request return status 200 content-type text/plain string lb$n
+  server r2 $(address r2):80 check
+$(block '# haproxy.cfg')
+CONF
 cat >/etc/keepalived/keepalived.conf <<CONF
 vrrp_script proxy {
   script "/usr/bin/pgrep -x ${PROXY[d$n]}"

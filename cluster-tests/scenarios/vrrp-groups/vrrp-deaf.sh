@@ -1,7 +1,7 @@
 #!/bin/bash
 # A VRRP director that cannot receive draws no clients from a working one and gives the VIP up, also
 # after a boot behind a slow switch port. Alone on a silent network, it serves in the end.
-# lab: --cluster none --real-servers 1 -- waits for the one minute after which a deaf router serves
+# lab: --cluster none --real-servers 1 --packages nftables -- waits for the one minute after which a deaf router serves
 . "$(dirname "$0")/../lib.sh"
 . "$(dirname "$0")/../lib/pair.sh"
 
@@ -14,6 +14,14 @@ traffic 60
 deafen d2 && sleep 10
 expect "the deaf BACKUP says why it stands back" problem d2 'no other host responds on eth0'
 heal && sleep 4
+undisturbed
+
+pair_is_whole
+traffic 60
+on d2 nft 'add table ip test; add chain ip test input { type filter hook input priority 0; }; add rule ip test input ip protocol 112 drop'
+sleep 10
+expect "a BACKUP whose firewall drops VRRP says so" problem d1 'advertisements do not arrive'
+on d2 nft delete table ip test
 undisturbed
 
 pair_is_whole

@@ -66,7 +66,7 @@ wait_until 5 holds d1 || give_up "d1 has only one of two groups that move togeth
 # A router with the same ID but other addresses is ignored and reported.
 foreign_router_stop
 foreign_router_start 51 '  version 3'
-expect "a router with the same id and another address is named" wait_until 10 problem d1 "VRRP router 10.0.0.10 on eth0 uses id 51 of VIP group web and advertises different addresses"
+expect "a router with the same id and another address is named" wait_until 10 problem d1 "VRRP router 10.0.0.10 on eth0 uses id 51 of VIP group web and advertises none of its addresses"
 expect "d1 keeps the VIP beside it" holds d1
 foreign_router_stop
 

@@ -611,7 +611,7 @@ catalogue! {
         topic: Nodes,
         effect: AtRisk,
         causes: [],
-        severity: "critical",
+        severity: "critical after 5 s",
         explanation: "this node's `address` was removed from the machine",
     }
     DataDeleted = "data_deleted" {

@@ -173,6 +173,11 @@ impl Problem for LocalProblem {
         Subject::ThisNode
     }
 
+    fn grace(&self) -> Duration {
+        // A restart of the network removes the address for a moment.
+        if let Self::AddressLost(_) = self { super::LONGEST_GRACE } else { Duration::ZERO }
+    }
+
     fn fix(&self) -> String {
         match self {
             Self::RolesDiffer { has_external_ca: true, .. } => {

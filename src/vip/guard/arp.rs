@@ -89,14 +89,17 @@ pub struct AnnounceSchedule {
     next: BootInstant,
 }
 
-/// Offsets from the takeover.
-const OFFSETS: [Duration; 6] = [
+/// Offsets from the takeover. keepalived announces for the last time about 8 s after a power loss.
+const OFFSETS: [Duration; 9] = [
     Duration::ZERO,
     Duration::from_millis(30),
     Duration::from_millis(100),
     Duration::from_millis(300),
     Duration::from_secs(1),
     Duration::from_secs(3),
+    Duration::from_secs(5),
+    Duration::from_secs(7),
+    Duration::from_secs(9),
 ];
 /// Interval of later repeats.
 const REPEAT: Duration = Duration::from_secs(45);
@@ -194,7 +197,7 @@ mod tests {
             assert!(burst.take_due(due));
             sent.push((due - at(0)).as_millis());
         }
-        assert_eq!(sent, [0, 30, 100, 300, 1000, 3000, 48_000, 93_000]);
+        assert_eq!(sent, [0, 30, 100, 300, 1000, 3000, 5000, 7000, 9000, 54_000, 99_000]);
     }
 
     #[test]

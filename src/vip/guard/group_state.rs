@@ -20,8 +20,8 @@ use super::{
 };
 use crate::{
     lease::{
-        Fallback, FallbackContext, FallbackEffect, FallbackEvent, Holder, HolderEffect,
-        HolderState, LeaseMessage, LeaseSide, LeaseTiming,
+        AdvertState, Fallback, FallbackContext, FallbackEffect, FallbackEvent, Holder,
+        HolderEffect, HolderState, LeaseMessage, LeaseSide, LeaseTiming,
     },
     vrrp::{Router, RouterEffect, RouterState},
 };
@@ -974,6 +974,9 @@ impl GroupState {
         if std::mem::take(&mut virtual_router.wants_probe) {
             actions
                 .extend([self.probe_effect(false), self.solicit_effect()].map(GroupEffect::Effect));
+            let question = self.router_advert(AdvertState::Probing, 0);
+            let directors = self.spec.candidates.iter();
+            actions.extend(directors.map(|to| GroupEffect::Send(*to, question.clone())));
         }
         self.virtual_router = Some(virtual_router);
         actions
@@ -1020,6 +1023,16 @@ impl GroupState {
         let message = LeaseMessage::HandOver { group: self.name(), first: None };
         let notices = self.spec.candidates.iter().map(|to| GroupEffect::Send(*to, message.clone()));
         advertisement.map(GroupEffect::Effect).into_iter().chain(notices).collect()
+    }
+
+    /// The response to a BACKUP that hears no advertisements, if this node is the MASTER.
+    pub fn confirmation(&self) -> Option<LeaseMessage> {
+        let priority = self.virtual_router.as_ref()?.priority_as_master()?;
+        Some(self.router_advert(AdvertState::Leased, priority))
+    }
+
+    fn router_advert(&self, state: AdvertState, priority: u8) -> LeaseMessage {
+        LeaseMessage::Advert { group: self.name(), state, fitness: Fitness(priority.into()) }
     }
 
     fn is_router_probing(&self) -> bool {

@@ -27,9 +27,9 @@ use super::{
 };
 use crate::{
     lease::{
-        ArpKind, BatchHasher, BatchId, BatchRounds, Fallback, FallbackEvent, Holder, HolderEffect,
-        HolderEvent, HolderIncarnation, HolderState, LeaseMessage, LeaseTiming, Round, RuleToggles,
-        Voter, VoterEffect, VoterEvent, transition_time,
+        AdvertState, ArpKind, BatchHasher, BatchId, BatchRounds, Fallback, FallbackEvent, Holder,
+        HolderEffect, HolderEvent, HolderIncarnation, HolderState, LeaseMessage, LeaseTiming,
+        Round, RuleToggles, Voter, VoterEffect, VoterEvent, transition_time,
     },
     vrrp::all_ready_at,
 };
@@ -329,9 +329,7 @@ impl Leases {
         {
             self.groups.get_mut(group).into_iter().for_each(|state| state.stop_deferring(from));
         }
-        if let LeaseMessage::HandOver { group, .. } = &message {
-            step.queue.push_back(Work::Vrrp(group.clone(), VrrpEvent::HandedOver));
-        }
+        self.receive_for_router(from, source.ip(), &message, step);
         step.queue.push_back(route(from, message));
     }
 
@@ -1188,6 +1186,34 @@ impl Leases {
     /// No virtual router becomes MASTER before this time, unless it is adopted.
     pub fn delay_vrrp(&mut self, not_before: BootInstant) {
         self.vrrp_not_before = not_before;
+    }
+
+    /// Handles what the virtual routers of directors tell each other beside VRRP.
+    fn receive_for_router(
+        &self,
+        from: NodeId,
+        source: IpAddr,
+        message: &LeaseMessage,
+        step: &mut Step,
+    ) {
+        let Some((group, state)) = message.group().and_then(|name| self.groups.get_key_value(name))
+        else {
+            return;
+        };
+        if !state.uses_vrrp() || !state.spec().candidates.contains(&from) {
+            return;
+        }
+        if let LeaseMessage::HandOver { .. } = message {
+            step.queue.push_back(Work::Vrrp(group.clone(), VrrpEvent::HandedOver));
+        } else if let LeaseMessage::Advert { state: AdvertState::Leased, fitness, .. } = message {
+            let priority = u8::try_from(fitness.0).unwrap_or(u8::MAX);
+            step.queue
+                .push_back(Work::Vrrp(group.clone(), VrrpEvent::Confirmed { source, priority }));
+        } else if let LeaseMessage::Advert { state: AdvertState::Probing, .. } = message
+            && let Some(confirmation) = state.confirmation()
+        {
+            step.post(self.me, &self.peers, from, confirmation);
+        }
     }
 
     /// The interfaces to listen on now.

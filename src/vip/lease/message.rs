@@ -111,7 +111,8 @@ pub enum LeaseMessage {
     Seek { group: VipName, fitness: Fitness },
     /// A fitter candidate's response to `Seek`.
     Offer { group: VipName, fitness: Fitness },
-    /// Tells the other candidates the sender's state, for the fallback election.
+    /// Tells the other candidates the sender's state, for the fallback election. In a VRRP group, a
+    /// BACKUP asks with `Probing`, and the MASTER responds with `Leased` and its priority as `fitness`.
     Advert {
         group: VipName,
         #[serde(rename = "standing")]

@@ -2,6 +2,7 @@
 //!
 //! Shortly before its timer ends, the BACKUP probes for the VIP and solicits other hosts, as in
 //! fallback mode. It takes over only once it has received something, and while nobody answers.
+//! It also asks the other directors, since a firewall may drop nothing but advertisements.
 
 use lvs_base::clock::BootInstant;
 use std::time::Duration;
@@ -32,6 +33,8 @@ pub(super) struct TakeoverCheck {
     /// The MASTER's interval.
     interval: Duration,
     probing: Option<Probing>,
+    /// Like `silent_since`, but only advertisements renew it.
+    unheard_since: BootInstant,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -47,7 +50,13 @@ struct Probing {
 impl TakeoverCheck {
     /// For a router that has just become BACKUP.
     pub fn new(interval: Duration, now: BootInstant) -> Self {
-        Self { silent_since: now, has_heard_master: false, interval, probing: None }
+        Self {
+            silent_since: now,
+            has_heard_master: false,
+            interval,
+            probing: None,
+            unheard_since: now,
+        }
     }
 
     pub fn after_advertisement(interval: Duration, now: BootInstant) -> Self {
@@ -70,6 +79,24 @@ impl TakeoverCheck {
         if let Some(probing) = &mut self.probing {
             probing.answered_at = Some(now);
         }
+    }
+
+    /// Returns true if another host has answered for the VIP since the probes began.
+    pub fn is_answered(&self) -> bool {
+        self.probing.is_some_and(|probing| probing.answered_at.is_some())
+    }
+
+    /// Returns true if advertisements have been missing for longer than packet loss explains.
+    pub fn is_master_unheard(&self, now: BootInstant) -> bool {
+        now >= self.unheard_since + PATIENCE
+    }
+
+    /// A director has confirmed that it is the MASTER, which counts like an advertisement. Returns
+    /// the new earliest time for a takeover.
+    pub fn confirm(&mut self, now: BootInstant) -> BootInstant {
+        let unheard_since = self.unheard_since;
+        *self = Self { unheard_since, ..Self::after_advertisement(self.interval, now) };
+        now + self.interval * 7 / 2
     }
 
     /// Returns true if a probe is due, and marks it as sent. `due` is the end of the router's

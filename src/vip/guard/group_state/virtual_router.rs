@@ -28,6 +28,7 @@ const MAX_MISMATCHES: usize = 8;
 const MISMATCH_EXPIRY: Duration = Duration::from_secs(60);
 const IGNORES_US: &str =
     "stays MASTER with a lower priority, so it does not receive this node's advertisements";
+const UNHEARD: &str = "is MASTER, but its advertisements do not arrive here";
 /// A lower-priority Master steps down within two advertisements if it receives ours. More claims
 /// than this mean that it does not.
 const MAX_CLAIMS: u32 = 3;
@@ -70,6 +71,11 @@ pub enum VrrpEvent {
     GiveWay,
     /// Another director reports that it has resigned.
     HandedOver,
+    /// Another director, at `source`, responds that it is MASTER.
+    Confirmed {
+        source: IpAddr,
+        priority: u8,
+    },
     /// An advertisement could not be sent.
     SendFailed {
         to: Vec<IpAddr>,
@@ -132,6 +138,8 @@ pub struct VirtualRouter {
     step_back_queued: bool,
     /// Set while it is BACKUP, unless there is nothing to probe.
     check: Option<TakeoverCheck>,
+    /// A director's confirmation that it is MASTER holds until then.
+    confirmed_until: BootInstant,
     restraint: Restraint,
     /// See [`Participation::not_before`].
     not_before: BootInstant,
@@ -203,6 +211,7 @@ impl VirtualRouter {
             all_ready: Self::initial_ready_at(instance),
             step_back_queued: false,
             check: None,
+            confirmed_until: BootInstant::default(),
             restraint: Restraint::None,
             not_before: BootInstant::default(),
             wants_probe: false,
@@ -277,7 +286,12 @@ impl VirtualRouter {
                 None
             }
             VrrpEvent::HandedOver => {
+                self.confirmed_until = BootInstant::default();
                 events.push(RouterEvent::HandedOver);
+                None
+            }
+            VrrpEvent::Confirmed { source, priority } => {
+                self.on_confirmed(source, priority, now);
                 None
             }
             VrrpEvent::SendFailed { to, why } => {
@@ -365,6 +379,12 @@ impl VirtualRouter {
         self.check.iter_mut().for_each(|check| check.answered(now));
     }
 
+    /// The priority to confirm to a BACKUP that asks, if this router is a working MASTER.
+    pub fn priority_as_master(&self) -> Option<u8> {
+        let works = self.may_announce() && self.send_failure.is_none();
+        (works && self.router.state() == RouterState::Master).then_some(self.priority)
+    }
+
     pub fn may_announce(&self) -> bool {
         self.restraint == Restraint::None
     }
@@ -446,7 +466,12 @@ impl VirtualRouter {
     /// As BACKUP: the time at which its own timer, those of its sync group and the start-up delay
     /// have all ended.
     fn timer_ends(&self) -> Option<BootInstant> {
-        Some(self.router.deadline()?.max(self.all_ready?).max(self.not_before))
+        Some(
+            self.router
+                .deadline()?
+                .max(self.all_ready?)
+                .max(self.not_before.max(self.confirmed_until)),
+        )
     }
 
     /// Returns true if it is MASTER, or may become MASTER now.
@@ -454,6 +479,20 @@ impl VirtualRouter {
         let cleared_at = |due| self.check.map_or(Some(due), |check| check.cleared_at(due));
         self.router.state() == RouterState::Master
             || self.timer_ends().and_then(cleared_at).is_some_and(|at| now >= at)
+    }
+
+    /// A confirmation may come over another network, so it counts only while the VIP is answered.
+    fn on_confirmed(&mut self, source: IpAddr, priority: u8, now: BootInstant) {
+        let Some(check) = self.check.as_mut().filter(|check| check.is_answered()) else { return };
+        let is_unheard = check.is_master_unheard(now);
+        if priority >= self.priority || !self.router.settings().preempts {
+            self.confirmed_until = check.confirm(now);
+            self.master = Some(source);
+        }
+        // Advertisements that arrive and are rejected have a more exact reason.
+        if is_unheard && self.mismatches.get(&source).is_none_or(|known| known.why == UNHEARD) {
+            self.record_mismatch(source, UNHEARD, FIREWALLS, now);
+        }
     }
 
     /// Starts the check when the router becomes BACKUP, and drops it afterwards.
@@ -589,6 +628,8 @@ impl VirtualRouter {
         {
             self.master = Some(source).filter(|_| advertisement.priority != RESIGN_PRIORITY);
             self.check = Some(TakeoverCheck::after_advertisement(advertisement.interval, now));
+            self.confirmed_until = BootInstant::default();
+            self.mismatches.retain(|_, mismatch| mismatch.why != UNHEARD);
         }
     }
 

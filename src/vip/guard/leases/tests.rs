@@ -44,6 +44,8 @@ struct Node {
     cut: bool,
     /// Nobody responds on the VIP's network.
     is_deaf: bool,
+    /// Its firewall drops advertisements, while a holder still answers its probes.
+    drops_vrrp: bool,
     /// All effects so far.
     log: Vec<Effect>,
 }
@@ -116,6 +118,7 @@ impl World {
                 stalled: None,
                 cut: false,
                 is_deaf: false,
+                drops_vrrp: false,
                 log: Vec::new(),
             };
             world.nodes.insert(id, node);
@@ -149,6 +152,7 @@ impl World {
 
     fn apply(&mut self, id: NodeId, mut effects: VecDeque<Effect>) {
         let at = Moment { now: BootInstant::from_boot(self.now), unix: self.now };
+        let is_held_elsewhere = self.holders().iter().any(|holder| *holder != id);
         let node = self.nodes.get_mut(&id).unwrap();
         while let Some(effect) = effects.pop_front() {
             node.log.push(effect.clone());
@@ -191,6 +195,9 @@ impl World {
                         valid_until: BootInstant::from_boot(node.valid_until),
                         left,
                     }
+                }
+                Effect::Probe { group, .. } if node.drops_vrrp && is_held_elsewhere => {
+                    LeaseEvent::Arp(group, ArpKind::Claim)
                 }
                 Effect::Extend { .. } | Effect::Probe { .. } | Effect::Advertise { .. } => continue,
                 Effect::Solicit { .. } if node.is_deaf => continue,

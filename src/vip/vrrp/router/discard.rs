@@ -22,10 +22,9 @@ pub(super) fn discard_reason(
     if source == own {
         return Some(DiscardReason::OwnAddress);
     }
-    let (own, other) = (settings.addresses(), &received.addresses);
-    if !own.is_empty() && !other.is_empty() && !other.iter().any(|address| own.contains(address)) {
-        return Some(DiscardReason::OtherAddresses);
-    }
+    let (ours, theirs) = (settings.addresses(), &received.addresses);
+    let is_foreign =
+        !ours.is_empty() && !theirs.is_empty() && !theirs.iter().any(|vip| ours.contains(vip));
     match (settings.version, received.version) {
         (VrrpVersion::V2(own), VrrpVersion::V2(other)) if own != other => {
             Some(DiscardReason::Authentication)
@@ -33,7 +32,9 @@ pub(super) fn discard_reason(
         (VrrpVersion::V2(_), VrrpVersion::V2(_)) if received.interval != settings.interval => {
             Some(DiscardReason::Interval)
         }
-        (VrrpVersion::V2(_), VrrpVersion::V2(_)) | (VrrpVersion::V3, VrrpVersion::V3) => None,
+        (VrrpVersion::V2(_), VrrpVersion::V2(_)) | (VrrpVersion::V3, VrrpVersion::V3) => {
+            is_foreign.then_some(DiscardReason::OtherAddresses)
+        }
         (VrrpVersion::V2(_), VrrpVersion::V3) | (VrrpVersion::V3, VrrpVersion::V2(_)) => {
             Some(DiscardReason::Version)
         }

@@ -64,7 +64,10 @@ fn run(world: &mut World, millis: u64) {
         world.run_ms(1);
         for ((from, to), before) in [(D1, D2), (D2, D1)].into_iter().zip(before) {
             let expected = world.nodes[&from].log[before..].to_vec();
-            let is_cut = world.nodes[&from].cut || world.nodes[&to].cut || world.nodes[&to].is_deaf;
+            let is_cut = world.nodes[&from].cut
+                || world.nodes[&to].cut
+                || world.nodes[&to].is_deaf
+                || world.nodes[&to].drops_vrrp;
             for effect in expected.into_iter().filter(|_| !is_cut) {
                 if let Effect::Advertise { interface, source, advertisement, trailer, .. } = effect
                 {

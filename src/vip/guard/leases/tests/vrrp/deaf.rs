@@ -21,6 +21,20 @@ fn deaf_backup_leaves_the_master_alone() {
 }
 
 #[test]
+fn backup_behind_a_firewall_reports_it_and_replaces_only_a_failed_master() {
+    let mut world = with_master();
+    world.node(D2).drops_vrrp = true;
+    run(&mut world, 20_000);
+    assert_eq!((world.holders(), advertised(&world, D2)), (vec![D1], vec![]));
+    let problem = world.node(D2).leases.vrrp_mismatches().next().unwrap().line();
+    assert!(problem.contains("do not arrive here: allow IP protocol 112"), "{problem}");
+    // A track lowers the master's priority.
+    world.event(D1, LeaseEvent::Groups(vec![by_vrrp(50)]));
+    run(&mut world, 4000);
+    assert_eq!(world.holders(), [D2]);
+}
+
+#[test]
 fn deaf_master_resigns_and_returns_when_it_receives_again() {
     let mut world = with_master();
     world.node(D1).is_deaf = true;
