@@ -166,6 +166,7 @@ fn order(group: usize) -> GroupSpec {
         candidates: vec![HOLDER],
         packets: Packets::Stop,
         is_silent: false,
+        may_be_gateway: false,
         priority: VrrpPriority::default(),
     }
 }

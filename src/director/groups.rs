@@ -4,8 +4,8 @@ use lvs_cluster::directors::Unable;
 use lvs_dataplane::kernel::fence::Packets;
 use lvs_health::{TrackStates, priority_delta_of};
 use lvs_model::{
-    GroupMode, HoldBlockers, Holding, NodeId, NodeName, OnQuorumLoss, Ownership, Role, SyncName,
-    Track, VipGroup, VipName, state::ClusterState,
+    ForwardMethod, GroupMode, HoldBlockers, Holding, NodeId, NodeName, OnQuorumLoss, Ownership,
+    Role, SyncName, Track, VipGroup, VipName, state::ClusterState,
 };
 use lvs_vip::guard::protocol::GroupSpec;
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,6 +28,7 @@ pub fn group_specs(
         state.directors().map(|node| (node.id, &node.name)).collect();
     directors.sort_by_key(|(_, name)| *name);
     let own = state.nodes.get(me).map(|node| node.id);
+    let may_be_gateway = is_nat_server(state, me);
     let is_elected = |group: &&VipGroup| group.mode != GroupMode::Anycast && !group.is_external();
     let groups = state.rules.vips.values().filter(is_elected).enumerate();
     groups
@@ -64,9 +65,19 @@ pub fn group_specs(
             }
             let packets = packets(state, me, &group.name);
             let is_silent = state.is_local_server(me, &group.name);
-            GroupSpec { group, candidates, packets, is_silent, priority }
+            GroupSpec { group, candidates, packets, is_silent, may_be_gateway, priority }
         })
         .collect()
+}
+
+fn is_nat_server(state: &ClusterState, me: &NodeName) -> bool {
+    let Some(node) = state.nodes.get(me).filter(|node| node.roles.has(Role::RealServer)) else {
+        return false;
+    };
+    let services = state.rules.services.values();
+    services.flat_map(|service| state.connected_servers(service)).any(|server| {
+        server.forward == ForwardMethod::Nat && state.is_server_at(server, node.addr.ip())
+    })
 }
 
 /// The position of the first group in this group's VRRP sync group, if it has one.

@@ -57,4 +57,10 @@ alone_works recover "$stays" 104
 lossless "return of the lost voter" comes_back "$node"
 expect "$node has the survivor's change" eval "on $node lvs-agent export | grep -q '= 104'"
 expect "$node makes a change" change "$node" 105
+
+mark
+start stop stop-agent d1
+stop-agent d2 && wait "${PIDS[stop]}"
+start-agent d1 d2 && pair_is_whole
+expect_le elections_when_both_stop "$(tail -n +"${MARK[$LVS_LAB_LOG/d1.agent.log]}" "$LVS_LAB_LOG/d1.agent.log" | grep -c 'transferring raft leadership')" 3
 expect "no agent panicked" no_panic

@@ -1,5 +1,5 @@
 #!/bin/bash
-# With `track_primary = false`, a director becomes a second VRRP master while the switch blocks its
+# With `track_primary = false`, a director stays a VRRP master while the switch blocks its
 # port. When the port opens, the other one yields without a word, and clients must still learn the
 # remaining master's MAC address.
 # lab: --cluster none --packages tcpdump:tcpdump
@@ -8,15 +8,12 @@
 printf '%s\n' '[vip.vrrp]' 'vrid = 51' 'preempt = false' 'track_primary = false' 'priorities = { d1 = 150, d2 = 100 }' >"$SCRATCH/vrrp"
 sed "/^interface = /r $SCRATCH/vrrp" "$LVS_LAB_CLUSTER" >"$SCRATCH/cluster.toml"
 form-cluster "$SCRATCH/cluster.toml" || give_up "no cluster"
-ip link set d1-0 down
-expect "d2 is the master" wait_until 10 holds d2
-sleep 4
-expect "it serves" serves_client
-
-ip link set d1-0 nomaster up
+wait_until 10 holds d1 || give_up "d1 is not the master"
+ip link set d1-0 nomaster
 both_hold() { [ "$(holder | wc -l)" = 2 ]; }
-expect "d1 is a master behind its blocked port" wait_until 15 both_hold
-sleep 5
+expect "d2 is a master too" wait_until 15 both_hold
+sleep 10
+expect "it serves" serves_client
 # Open the port just after an advertisement of d2, so that d1 is heard first.
 on c timeout 3 tcpdump --immediate-mode -qnc 1 -i eth0 'vrrp' >/dev/null 2>&1
 ip link set d1-0 master br0

@@ -164,6 +164,7 @@ fn to_guard() -> Vec<Vec<u8>> {
             candidates: vec![NodeId(1), NodeId(2)],
             packets: Packets::Stop,
             is_silent: false,
+            may_be_gateway: false,
             priority: VrrpPriority::default(),
         }]),
         ToGuard::Ready(true),

@@ -77,6 +77,7 @@ pub(super) fn group_spec(
         candidates: candidates.iter().map(|node| NodeId(*node as u64)).collect(),
         packets: if has_services { Packets::Forward } else { Packets::Stop },
         is_silent: false,
+        may_be_gateway: false,
         priority: VrrpPriority::default(),
     }
 }

@@ -682,14 +682,19 @@ impl RaftNode {
     /// still make changes. Does nothing in other clusters, or if that node is unreachable.
     pub async fn pass_vote(&self) {
         let Some(partner) = self.state().borrow().partner_of(self.name()).cloned() else { return };
+        let may_pass =
+            || self.live().borrow().contains(&partner.name) && self.view().borrow().quorum;
         let ask = async {
-            while self.live().borrow().contains(&partner.name) && self.view().borrow().quorum {
+            // Only until the other node leads. If both stop, they must not pass the vote to and fro.
+            let term = self.view().borrow().term;
+            while may_pass() && self.view().borrow().term == term {
                 let now = SuccessorWanted(Some(BootClock.now()));
                 self.proposer().successor_wanted.send_replace(now);
                 sleep(self.timing().pause).await;
-                // The quorum lapses for a moment while the leadership moves.
-                let _ =
-                    timeout(self.timing().election_max, self.view().wait_for(|of| of.quorum)).await;
+            }
+            self.proposer().successor_wanted.send_replace(SuccessorWanted(None));
+            if self.view().borrow().term != term {
+                std::future::pending::<()>().await;
             }
         };
         // Both arms are cancel-safe, and a request lapses by itself.

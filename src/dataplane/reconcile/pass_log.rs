@@ -1,7 +1,7 @@
 //! Logs and reports reconcile errors and drift.
 
 use super::{Drift, ReconcileReport, plan::describe_observed};
-use crate::kernel::{KernelState, OUTDATED, Step};
+use crate::kernel::{KernelState, OUTDATED, RouteStep, Step};
 use lvs_base::{clock::BootInstant, repeats::LogThrottles};
 use tracing::{info, trace, warn};
 
@@ -53,7 +53,7 @@ impl PassLog {
         let mut logged = 0;
         // Restarting a sync daemon because its interface changed is not drift.
         let is_restart = |step: &&Step| describe_observed(step, observed).ends_with(OUTDATED);
-        let drifted = drifted && !steps.iter().all(is_restart);
+        let drifted = drifted && !steps.iter().all(is_restart) && !restores_routes_of_link(steps);
         if drifted {
             report.drift_count += 1;
             // A program that keeps making the same change causes one line a minute.
@@ -72,6 +72,15 @@ impl PassLog {
     }
 }
 
+/// True if the steps only restore routes whose rules are still there. The kernel itself deletes such
+/// routes when their interface goes down.
+fn restores_routes_of_link(steps: &[&Step]) -> bool {
+    let has_lost_route = |step: &&Step| matches!(step, Step::Route(RouteStep::Remove(rule)) if rule.gateway.is_unspecified());
+    let adds_route = |step: &&Step| matches!(step, Step::Route(RouteStep::Add(_)));
+    steps.iter().any(has_lost_route)
+        && steps.iter().all(|step| has_lost_route(step) || adds_route(step))
+}
+
 /// Records the latest drift.
 fn record_drift(drifted: &mut Vec<Drift>, step: &Step, found: &str, now: BootInstant) {
     let step = step.to_string();
@@ -83,4 +92,24 @@ fn record_drift(drifted: &mut Vec<Drift>, step: &Step, found: &str, now: BootIns
         last: now,
     });
     drifted.drain(..drifted.len().saturating_sub(DRIFT_LINES));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::kernel::{ReplyRoute, Selector};
+
+    #[test]
+    fn route_that_ended_with_its_link_is_no_drift() {
+        let selector = Selector::UnroutedFrom([10, 0, 0, 22].into());
+        let via = |gateway: [u8; 4]| ReplyRoute { selector, gateway: gateway.into() };
+        let remove = Step::Route(RouteStep::Remove(via([0; 4])));
+        let add = Step::Route(RouteStep::Add(via([10, 0, 0, 100])));
+        let drifts = |steps: &[&Step]| {
+            let (mut report, kernel) = (ReconcileReport::default(), KernelState::default());
+            PassLog::default().steps(&mut report, steps, &kernel, true, BootInstant::default());
+            report.drift_count
+        };
+        assert_eq!((drifts(&[&remove, &add]), drifts(&[&add])), (0, 1));
+    }
 }

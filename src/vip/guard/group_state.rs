@@ -706,9 +706,10 @@ impl GroupState {
         self.remove_effect()
     }
 
-    /// Lingering requires that no address moves to another group.
+    /// Lingering requires that no address moves to another group, or is about to be a gateway.
     fn may_linger(&self) -> bool {
         !self.is_leaving
+            && !self.spec.may_be_gateway
             && self.transferring.is_empty()
             && !self.placed.is_empty()
             && self.placed.iter().all(|place| self.is_configured(place))

@@ -33,6 +33,9 @@ pub struct GroupSpec {
     /// True if this node is a real server of the group, and so has the VIPs without answering ARP
     /// for them.
     pub is_silent: bool,
+    /// True if this node is a NAT server, whose responses may have a VIP as their gateway. Linux
+    /// ignores the gateway of a route that is added while it is a local address.
+    pub may_be_gateway: bool,
     /// This node's priority, for a VRRP group.
     pub priority: VrrpPriority,
 }

@@ -51,16 +51,18 @@ impl Connections {
     }
 }
 
-/// True if `preempt` has yet to move a group with source NAT, which resets its connections.
+/// True if preemption has yet to move a group with source NAT, which resets its connections.
 fn awaits_resetting_move(run: &Run, group: Group) -> bool {
     let status = http::api(Host::D1, "status");
     let vip = http::items(&status["vips"]).iter().find(|vip| vip["name"] == group.name());
     run.ledger.may(group, |config| {
+        let first = match config.mode {
+            Mode::Lease | Mode::Release => config.prefer,
+            Mode::Vrrp => Some(Host::D1),
+            Mode::Anycast => None,
+        };
         config.forward == Forward::Snat
-            && matches!(config.mode, Mode::Lease | Mode::Release)
-            && config
-                .prefer
-                .is_some_and(|first| vip.is_some_and(|vip| vip["holder"] != first.name()))
+            && first.zip(vip).is_some_and(|(first, vip)| vip["holder"] != first.name())
     })
 }
 

@@ -44,6 +44,7 @@ fn specs(candidates: &[NodeId]) -> Vec<GroupSpec> {
         candidates: candidates.to_vec(),
         packets: Packets::Stop,
         is_silent: false,
+        may_be_gateway: false,
         priority: lvs_model::VrrpPriority::default(),
     }]
 }

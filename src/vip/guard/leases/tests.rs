@@ -88,6 +88,7 @@ fn spec(vips: &[&str]) -> GroupSpec {
         candidates: vec![D1, D2],
         packets: Packets::Stop,
         is_silent: false,
+        may_be_gateway: false,
         priority: VrrpPriority::default(),
     }
 }
