@@ -62,5 +62,5 @@ mark
 start stop stop-agent d1
 stop-agent d2 && wait "${PIDS[stop]}"
 start-agent d1 d2 && pair_is_whole
-expect_le elections_when_both_stop "$(tail -n +"${MARK[$LVS_LAB_LOG/d1.agent.log]}" "$LVS_LAB_LOG/d1.agent.log" | grep -c 'transferring raft leadership')" 3
+expect_le elections_when_both_stop "$(tail -n +"${MARK[$LVS_LAB_LOG/d1.agent.log]}" "$LVS_LAB_LOG/d1.agent.log" | grep -c 'transferring raft leadership')" 5
 expect "no agent panicked" no_panic

@@ -59,6 +59,8 @@ const PEER_SERVER: &str = "peer server";
 const HANDOVER_TIMEOUT: Duration = Duration::from_millis(500);
 /// Timeout for moving the vote of a pair, besides the spacing of voter changes.
 const PASS_VOTE_TIMEOUT: Duration = Duration::from_millis(1500);
+/// Bounds the attempts, so that two nodes that stop together do not pass the vote to and fro.
+const PASS_VOTE_ELECTIONS: u64 = 3;
 /// Timeout for each stage of the shutdown.
 const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 /// Timeout for fetching a snapshot.
@@ -682,19 +684,15 @@ impl RaftNode {
     /// still make changes. Does nothing in other clusters, or if that node is unreachable.
     pub async fn pass_vote(&self) {
         let Some(partner) = self.state().borrow().partner_of(self.name()).cloned() else { return };
-        let may_pass =
-            || self.live().borrow().contains(&partner.name) && self.view().borrow().quorum;
         let ask = async {
-            // Only until the other node leads. If both stop, they must not pass the vote to and fro.
-            let term = self.view().borrow().term;
-            while may_pass() && self.view().borrow().term == term {
-                let now = SuccessorWanted(Some(BootClock.now()));
-                self.proposer().successor_wanted.send_replace(now);
-                sleep(self.timing().pause).await;
-            }
-            self.proposer().successor_wanted.send_replace(SuccessorWanted(None));
-            if self.view().borrow().term != term {
-                std::future::pending::<()>().await;
+            let (mut view, pause) = (self.view(), self.timing().pause);
+            let last_term = view.borrow().term + PASS_VOTE_ELECTIONS;
+            while self.live().borrow().contains(&partner.name) && view.borrow().quorum {
+                let wanted = (view.borrow().term < last_term).then(|| BootClock.now());
+                self.proposer().successor_wanted.send_replace(SuccessorWanted(wanted));
+                sleep(pause).await;
+                // The quorum lapses for a moment while the leadership moves.
+                let _ = timeout(self.timing().election_max, view.wait_for(|of| of.quorum)).await;
             }
         };
         // Both arms are cancel-safe, and a request lapses by itself.

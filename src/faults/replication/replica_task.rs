@@ -224,9 +224,15 @@ impl ReplicaWatch {
                 .await
                 .filter(|newer| newer.is_recovered || newer.revision >= state.revision);
             // Changes made since this start take precedence, even if a lost entry had the same id.
-            let is_unchanged = baseline.as_ref().is_none_or(|then| has_same_settings(then, &state));
-            if let Some(newer) = newer.filter(|newer| newer.is_recovered || is_unchanged) {
+            // One may also arrive while the other director is being called.
+            let gives_way = |newer: &NewerReplica| {
+                let now = self.raft.state().borrow().clone();
+                newer.is_recovered
+                    || baseline.as_ref().is_none_or(|then| has_same_settings(then, &now))
+            };
+            if let Some(newer) = newer.filter(gives_way) {
                 match self.raft.fetch_state(newer.id, newer.addr).await {
+                    Ok(_) if !gives_way(&newer) => {}
                     Ok(theirs) => {
                         let (own_revision, revision) = (state.revision, theirs.state.revision);
                         tracing::warn!(
