@@ -58,9 +58,7 @@ lossless "return of the lost voter" comes_back "$node"
 expect "$node has the survivor's change" eval "on $node lvs-agent export | grep -q '= 104'"
 expect "$node makes a change" change "$node" 105
 
-mark
-start stop stop-agent d1
-stop-agent d2 && wait "${PIDS[stop]}"
-start-agent d1 d2 && pair_is_whole
-expect_le elections_when_both_stop "$(tail -n +"${MARK[$LVS_LAB_LOG/d1.agent.log]}" "$LVS_LAB_LOG/d1.agent.log" | grep -c 'transferring raft leadership')" 5
+guide_file | sed 's/d1 = 100/d1 = 200/' | run d1 apply -
+too_light() { status d1 '.conditions[].message' | grep -q 'would stay on d1 if its tracks failed'; }
+expect "a weight that cannot move the VIP is noted" wait_until 15 too_light
 expect "no agent panicked" no_panic

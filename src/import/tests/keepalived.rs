@@ -402,3 +402,15 @@ fn service_of_two_groups_runs_each_hook_once() {
     let runs = |program| import.directors[0].agent_file.matches(program).count();
     assert_eq!((import.rules.services.len(), runs("/opt/none"), runs("/opt/one")), (2, 1, 1));
 }
+
+#[test]
+fn start_up_delays_go_to_the_agent_file() {
+    let defs = "global_defs {\nvrrp_startup_delay 5.5\nvrrp_delay_after_boot 60\n}\n";
+    let import = from_keepalived(&(defs.to_owned() + &instance("web", 51, "")));
+    assert_sound(&import);
+    let file = &import.directors[0].agent_file;
+    assert!(
+        file.contains("[vrrp]\nstartup_delay = \"5500ms\"\ndelay_after_boot = \"1m\""),
+        "{file}"
+    );
+}
