@@ -8,6 +8,8 @@ BOARD=/run/one-rating
 mkdir -p $BOARD && chmod 755 $BOARD
 setting r1 '[http]' 'listen = "127.0.0.1:7480"'
 ip link add br1 type bridge stp_state 0 forward_delay 0 mcast_snooping 0 && ip link set br1 up
+# A VRRP master needs some host that responds on its network.
+ip address add 192.0.2.1/24 dev br1
 for host in d1 d2; do
   ip link add "$host-1" type veth peer name public netns "$host" && ip link set "$host-1" master br1 up
   ip -n "$host" link set public up && ip -n "$host" address add "192.0.2.1${host#d}/24" dev public

@@ -52,4 +52,4 @@ expect "the VIP has not moved" holds "$first"
 
 # An invalid agent.toml is reported with line and column.
 setting "$second" '[[track]]' 'name = "bad"' 'type = "proces"'
-refused "a track of an unknown type" 'agent.toml:[0-9]+:[0-9]+: `type`: `proces` is not a track type: use script, command, file, interface, ping or process' on "$second" lvs-agent run
+refused "a track of an unknown type" 'agent.toml:[0-9]+:[0-9]+: `type`: `proces` is not a track type: use tcp, http, .* ping or process' on "$second" lvs-agent run
