@@ -62,9 +62,11 @@ pub(super) fn list(input: &StatusInput<'_>, max_servers: usize) -> Listed {
     for (name, service) in &state.rules.services {
         // A node that does not forward, or has not reconciled yet, has no decisions of its own.
         let own = input.report.decisions.for_service(name);
-        let has_decided = own.iter().map(|decision| &decision.target.server).eq(service.servers.keys())
-            // A standby that is a real server itself forwards to nobody, which says nothing of them.
-            && own.iter().all(|decision| decision.presence != Presence::Out(OutReason::NotHolder));
+        // A standby that is a real server itself forwards to nobody, which says nothing of them.
+        let stands_by = !input.view.holds(input.me, &service.vip)
+            && own.iter().any(|decision| decision.presence == Presence::Out(OutReason::NotHolder));
+        let has_decided = !stands_by
+            && own.iter().map(|decision| &decision.target.server).eq(service.servers.keys());
         let decisions = if has_decided {
             Cow::Borrowed(own)
         } else {

@@ -109,8 +109,8 @@ no_worse() {
   for n in 0 1 2; do [ "${own[n]}" -le "${peer[n]}" ] || return; done
 }
 for name in "${ROWS[@]}"; do
-  own=${RESULT[patient $name]:-${RESULT[lvs-agent $name]}}
-  expect "$name: $own is no worse than ${RESULT[keepalived $name]}" no_worse "$own" "${RESULT[keepalived $name]}"
+  judged=${RESULT[patient $name]:-${RESULT[lvs-agent $name]}}
+  expect "$name: $judged is no worse than ${RESULT[keepalived $name]}" no_worse "$judged" "${RESULT[keepalived $name]}"
 done
 expect_eq "harm of a pause with the patient setting" "${RESULT[patient pause, active]}" "0 / 0 / 0"
 expect "no agent panicked" no_panic

@@ -188,10 +188,10 @@ mod tests {
     }
 
     #[test]
-    fn schedule_is_six_quick_then_every_45_s() {
+    fn schedule_is_nine_quick_then_every_45_s() {
         let mut burst = AnnounceSchedule::start(at(0));
         let mut sent = Vec::new();
-        for _ in 0..8 {
+        for _ in 0..11 {
             let due = burst.deadline();
             assert!(!burst.take_due(due.saturating_sub(Duration::from_nanos(1))));
             assert!(burst.take_due(due));
