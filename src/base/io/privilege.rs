@@ -85,6 +85,12 @@ pub fn raise_open_file_limit() {
     let _ = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit });
 }
 
+/// The number of files that this process may have open.
+pub fn open_file_limit() -> usize {
+    let limit = getrlimit(Resource::Nofile).current;
+    limit.and_then(|limit| usize::try_from(limit).ok()).unwrap_or(usize::MAX)
+}
+
 /// Adds those of the named groups that /etc/group has to the calling thread's. This needs
 /// `CAP_SETGID`.
 pub fn join_groups(names: &[&str]) -> io::Result<()> {

@@ -8,6 +8,7 @@ use crate::{
     },
     result::{ProbeOutcome, ProbeResult},
 };
+use lvs_base::io::privilege::open_file_limit;
 use lvs_model::{
     shared::Shared,
     verdict::{HealthState, Observation},
@@ -19,8 +20,11 @@ use std::{
 };
 use tokio::task::JoinSet;
 
-/// Maximum open questions. They take seconds, so they do not share the limit of the probes.
-const MAX_QUESTIONS: usize = 512;
+/// Maximum open questions. They take seconds, so they do not share the limit of the probes. Each has
+/// two sockets, and together they get an eighth of the open files.
+fn max_questions() -> usize {
+    (open_file_limit() / 16).clamp(1, 512)
+}
 
 /// Identifies one follow-up. A check that fails again gets a new number.
 type FollowUpId = (TargetCheck, u64);
@@ -43,6 +47,7 @@ impl Entry {
 
 pub struct FollowUps<P> {
     prober: P,
+    limit: usize,
     entries: BTreeMap<TargetCheck, Entry>,
     last_number: u64,
     open: JoinSet<(FollowUpId, Answer)>,
@@ -53,7 +58,7 @@ pub struct FollowUps<P> {
 impl<P: Prober> FollowUps<P> {
     pub fn new(prober: P) -> Self {
         let (entries, open, waiting) = (BTreeMap::new(), JoinSet::new(), VecDeque::new());
-        Self { prober, entries, last_number: 0, open, waiting }
+        Self { prober, limit: max_questions(), entries, last_number: 0, open, waiting }
     }
 
     /// Records a regular probe. `was_up` is the check's state before it.
@@ -109,7 +114,7 @@ impl<P: Prober> FollowUps<P> {
 
     fn ask(&mut self, (check, number): (&TargetCheck, u64), questions: Vec<Question>) {
         self.waiting.extend(questions.into_iter().map(|asked| ((check.clone(), number), asked)));
-        while self.open.len() < MAX_QUESTIONS
+        while self.open.len() < self.limit
             && let Some((id, question)) = self.waiting.pop_front()
         {
             let Some(entry) = self.entries.get(&id.0).filter(|entry| entry.number == id.1) else {

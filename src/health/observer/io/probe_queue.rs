@@ -2,6 +2,7 @@
 
 use super::prober::{ProbedTarget, Prober, probe_for};
 use crate::{observer::assign::Assignment, result::ProbeResult};
+use lvs_base::io::privilege::open_file_limit;
 use lvs_model::shared::Shared;
 use std::{collections::VecDeque, future::pending, panic::resume_unwind, time::Duration};
 use tokio::{
@@ -17,7 +18,13 @@ const MAX_STARTS_PER_WINDOW: usize = 256;
 const START_WINDOW: Duration = Duration::from_millis(100);
 /// Maximum probes in flight. Each has a socket, and some have TLS buffers. A queued probe's timeout
 /// does not run yet.
-pub const MAX_PROBES: usize = 2048;
+const MAX_PROBES: usize = 2048;
+
+/// The probes in flight for a limit of open files. Half of that is left to follow-ups, Raft, the
+/// admin socket and the rest of the worker.
+pub fn max_probes(open_files: usize) -> usize {
+    MAX_PROBES.min(open_files / 2)
+}
 
 /// Queue capacity kept while the queue is empty.
 const SPARE_CAPACITY: usize = 32;
@@ -25,9 +32,10 @@ const SPARE_CAPACITY: usize = 32;
 /// The result of one probe for each target that shares it.
 type ProbeResults = Vec<(ProbedTarget, ProbeResult)>;
 
-/// Runs probes in FIFO order, at most [`MAX_PROBES`] at a time.
+/// Runs probes in FIFO order, at most [`max_probes`] at a time.
 pub struct ProbeQueue<P> {
     prober: P,
+    limit: usize,
     /// Each task ends within its timeout, or twice that with an in-path check. It returns the
     /// window in which it started.
     in_flight: JoinSet<(u64, ProbeResults)>,
@@ -46,6 +54,7 @@ impl<P: Prober> ProbeQueue<P> {
         let (in_flight, waiting) = (JoinSet::new(), VecDeque::new());
         Self {
             prober,
+            limit: max_probes(open_file_limit()),
             in_flight,
             window: 0,
             window_start: Instant::now(),
@@ -64,7 +73,7 @@ impl<P: Prober> ProbeQueue<P> {
     /// is in flight. Cancel-safe.
     pub async fn next_results(&mut self) -> ProbeResults {
         let first = loop {
-            let waits_for_window = !self.waiting.is_empty() && self.in_flight.len() < MAX_PROBES;
+            let waits_for_window = !self.waiting.is_empty() && self.in_flight.len() < self.limit;
             let next_window = self.window_start + START_WINDOW;
             // Both arms are cancel-safe.
             tokio::select! {
@@ -83,7 +92,7 @@ impl<P: Prober> ProbeQueue<P> {
     }
 
     fn start(&mut self) {
-        while !self.waiting.is_empty() && self.in_flight.len() < MAX_PROBES && self.may_start() {
+        while !self.waiting.is_empty() && self.in_flight.len() < self.limit && self.may_start() {
             let Some((assignment, targets)) = self.waiting.pop_front() else { return };
             let (window, probe) =
                 (self.window, probe_for(self.prober.clone(), assignment, targets));

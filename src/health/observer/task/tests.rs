@@ -3,7 +3,7 @@
 use super::*;
 use crate::probes::io::reach::Reach;
 use crate::{
-    observer::{assign::peer_alarms, in_path::InPath, io::probe_queue::MAX_PROBES},
+    observer::{assign::peer_alarms, in_path::InPath, io::probe_queue::max_probes},
     path_probe::ProbeDestination,
 };
 use lvs_model::{
@@ -468,6 +468,7 @@ fn many(servers: usize) -> HealthInputs {
 
 #[tokio::test(start_paused = true)]
 async fn silent_servers_are_probed_with_bounded_concurrency() {
+    lvs_base::io::privilege::raise_open_file_limit();
     let servers = SilentButOne::default();
     let node = Node::start(servers.clone(), many(5000), Instant::now(), Duration::ZERO);
     sleep(Duration::from_secs(12)).await;
@@ -475,11 +476,13 @@ async fn silent_servers_are_probed_with_bounded_concurrency() {
         node.published.borrow().values().filter(|state| state.state == HealthState::Down).count(),
         4999
     );
-    assert_eq!(servers.max_in_flight.load(Ordering::Relaxed), MAX_PROBES);
+    let limit = max_probes(lvs_base::io::privilege::open_file_limit());
+    assert_eq!(servers.max_in_flight.load(Ordering::Relaxed), limit);
 }
 
 #[tokio::test(start_paused = true)]
 async fn silent_servers_do_not_delay_other_probes() {
+    lvs_base::io::privilege::raise_open_file_limit();
     let servers = SilentButOne::default();
     let node = Node::start(servers.clone(), many(1500), Instant::now(), Duration::ZERO);
     sleep(Duration::from_secs(20)).await;
