@@ -79,12 +79,7 @@ fn waits_in_a_row(run: &Run) -> u32 {
     let had = |cause| u32::from(run.world.any_had(cause));
     let is_damped = servers.any(|server| !server["steady_ms"].is_null());
     let in_a_row = had(Cause::ExpiredCertificates) + had(Cause::FormerDirector);
-    // The last release leaves a server out for a minute if it dies before a probe's reset.
-    let has_old_probe = run.topology.directors().into_iter().any(|director| {
-        let machine = &run.world[director];
-        machine.is_old && machine.causes.contains(&Cause::KilledGuard)
-    });
-    in_a_row.max(had(Cause::ClockStep)).max((is_damped || has_old_probe).into())
+    in_a_row.max(had(Cause::ClockStep)).max(is_damped.into())
 }
 
 /// Joins the nodes that have left. Returns true once all are members.
@@ -186,9 +181,6 @@ fn remedy(run: &mut Run, remedied: &mut BTreeSet<(String, Host)>) -> Result<()> 
             "node_untrusted" if had(Cause::CaRotation) => {
                 let via = if node == Host::D1 { Host::D2 } else { Host::D1 };
                 lifecycle::join(run, node, via, Manner::default())?;
-            }
-            "ca_key_lost" if run.world.any_had(Cause::OldCaRotation) => {
-                run.command(Host::D1, "ca rotate --timeout 10", Effect::Other)?;
             }
             // A rollback can leave a service with only the servers that were set aside.
             "service_down" if enable_all(run)? => {}

@@ -11,21 +11,23 @@ use std::collections::{BTreeMap, BTreeSet};
 const FLOOD: usize = 200;
 
 /// Part of an ERROR line, and what must have happened to its machine.
-const EXPLAINED: [(&str, Cause); 5] = [
-    ("agent failed", Cause::FullDisk),
-    ("node cannot start", Cause::FullDisk),
-    ("No space left on device", Cause::FullDisk),
-    ("waiting for address", Cause::PowerLoss),
-    ("no longer a member", Cause::Departed),
-];
+const EXPLAINED: [(&str, Cause); 2] =
+    [("No space left on device", Cause::FullDisk), ("no longer a member", Cause::Departed)];
 
 /// Judges what the agents have logged since the last call.
 pub fn judge(run: &mut Run) {
     for node in run.topology.nodes() {
-        let log =
+        let mut log =
             std::fs::read(system::logs().join(format!("{node}.agent.log"))).unwrap_or_default();
         let machine = &mut run.world[node];
         let judged = std::mem::replace(&mut machine.log_judged, log.len());
+        for dying in machine.log_while_dying.drain(..) {
+            for line in log[dying].split_mut(|byte| *byte == b'\n') {
+                if String::from_utf8_lossy(line).contains("waiting for address") {
+                    line.fill(b' ');
+                }
+            }
+        }
         for fault in faults(&String::from_utf8_lossy(&log[judged..]), &machine.causes) {
             run.report.violation(Invariant::Process, format!("{node} logged {fault:.400}"));
         }
@@ -65,7 +67,7 @@ mod tests {
         for log in ["thread panicked at", "1 ERROR cannot add the VIP", &flood] {
             assert_eq!(faults(log, &full).len(), 1, "{log:.30}");
         }
-        assert_eq!(faults("1 ERROR agent failed", &full), [""; 0]);
-        assert_eq!(faults("1 ERROR agent failed", &BTreeSet::new()).len(), 1);
+        assert_eq!(faults("1 ERROR No space left on device", &full), [""; 0]);
+        assert_eq!(faults("1 ERROR No space left on device", &BTreeSet::new()).len(), 1);
     }
 }

@@ -8,7 +8,7 @@ use crate::{
         step::Invariant,
         topology::Host,
     },
-    run::{state::Run, world::Cause},
+    run::state::Run,
 };
 use anyhow::Result;
 use std::time::Duration;
@@ -44,9 +44,7 @@ pub fn judge(run: &mut Run, dwell: Duration) -> Result<()> {
             None => run.report.violation(Invariant::Service, text),
         }
         run.report.count("outages");
-        // Restarted nodes of the last release only warn of a deaf master.
-        let is_missed = run.world.any_had(Cause::OldBuild) && has_deaf_master(run, group);
-        truth::judge_outage(run, group, is_split(run) || is_missed)?;
+        truth::judge_outage(run, group, is_split(run))?;
     }
     Ok(())
 }
@@ -58,8 +56,8 @@ fn is_split(run: &Run) -> bool {
     directors.iter().any(|&a| directors.iter().any(|&b| run.world.is_cut(a, b)))
 }
 
-/// True if a VRRP master of the group still advertises, but receives from no other host.
-fn has_deaf_master(run: &Run, group: Group) -> bool {
+/// True if a VRRP master on the last release still advertises, but receives from no other host.
+fn has_deaf_old_master(run: &Run, group: Group) -> bool {
     let (directors, cuts) = (run.topology.directors(), &run.world.cuts);
     let is_deaf = |&director: &Host| {
         let mut others = directors.iter().chain(&[Host::C]).filter(|&&other| other != director);
@@ -73,15 +71,17 @@ fn has_deaf_master(run: &Run, group: Group) -> bool {
         })
     };
     run.ledger.may(group, |config| config.mode == Mode::Vrrp)
-        && directors.iter().any(|director| is_deaf(director) && is_master(director))
+        && directors
+            .iter()
+            .any(|director| run.world[*director].is_old && is_deaf(director) && is_master(director))
 }
 
 /// Returns the reason why the manual allows the group to fail now.
 fn excuse(run: &Run, group: Group) -> Option<&'static str> {
     let (world, ledger, topology) = (&run.world, &run.ledger, run.topology);
-    // An agent with a full disk may be unable to start.
-    let is_working =
-        |host| !topology.has_agent(host) || run.is_running(host) && !world[host].is_disk_full;
+    // The last release cannot start on a full disk.
+    let lacks_space = |host| world[host].is_old && world[host].is_disk_full;
+    let is_working = |host| !topology.has_agent(host) || run.is_running(host) && !lacks_space(host);
     let mut servers = topology.servers();
     servers.retain(|&server| {
         is_working(server)
@@ -104,6 +104,9 @@ fn excuse(run: &Run, group: Group) -> Option<&'static str> {
     let believed = ledger.believed.group(group);
     if directors.is_empty() {
         Some("no director reaches the client and a working server")
+    } else if may_be(Mode::Anycast) && directors.iter().all(|one| topology.servers().contains(one))
+    {
+        Some("a director does not announce an anycast group that it serves")
     } else if may_be(Mode::Release) && !is_whole && !directors.iter().any(has_quorum) {
         Some("it has `on_quorum_loss = \"release\"`")
     } else if !is_whole && ledger.may(group, |config| config.forward != believed.forward) {
@@ -114,7 +117,7 @@ fn excuse(run: &Run, group: Group) -> Option<&'static str> {
         Some("a NAT server without a running agent has lost its return path")
     } else if is_split(run) && ledger.may(group, |config| config.mode != Mode::Release) {
         Some("the VIP's network is split")
-    } else if world.any_had(Cause::OldBuild) && has_deaf_master(run, group) {
+    } else if has_deaf_old_master(run, group) {
         Some("a VRRP master of the last release keeps the VIP although it cannot receive")
     } else {
         None

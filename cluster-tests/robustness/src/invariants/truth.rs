@@ -55,7 +55,7 @@ fn reassurance(run: &Run, is_split: bool) -> Option<String> {
     let (mut lies, mut can_notify) = (Vec::new(), false);
     for &node in &nodes {
         let (health, metric) = (health(node), http::health_metric(node));
-        can_notify |= health["health"] == "critical" && !run.world[node].is_disk_full;
+        can_notify |= health["health"] == "critical";
         if is_calm(health["health"].as_str()) {
             lies.push(format!("`health` on {node} is {}: {}", health["health"], health["summary"]));
         } else if is_calm(metric.as_deref()) {

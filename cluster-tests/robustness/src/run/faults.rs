@@ -94,8 +94,11 @@ pub fn power_off(run: &mut Run, host: Host) -> Result<bool> {
         return Ok(false);
     }
     (machine.is_off, machine.guard) = (true, None);
-    machine.causes.insert(Cause::PowerLoss);
+    let log = system::logs().join(format!("{host}.agent.log"));
+    let logged = || fs::metadata(&log).map_or(0, |file| file.len() as usize);
+    let before = logged();
     system::run(&["power-off", host.name()])?;
+    machine.log_while_dying.push(before..logged());
     // Otherwise the lab would start the agent before the machine is set up.
     let _ = fs::remove_file(system::disk(host).join("agent-enabled"));
     Ok(true)

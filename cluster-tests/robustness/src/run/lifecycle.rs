@@ -191,10 +191,7 @@ pub fn set_roles(run: &mut Run, node: Host, manner: Manner) -> Result<bool> {
 /// Applies only straight after `heal`, because a recovery may lose what its director lacks.
 fn recover(run: &mut Run, node: Host, from_backup: bool, manner: Manner) -> Result<bool> {
     let file = "/tmp/recovery.backup";
-    // A director does not announce an anycast group that it serves, so clients would have none.
-    let cannot_announce = run.site.config.uses_anycast() && roles(run, node).contains(&REAL_SERVER);
-    if cannot_announce
-        || !run.ledger.is_settled()
+    if !run.ledger.is_settled()
         || run.command(node, &format!("backup {file}"), Effect::Other)?.0 != Outcome::Done
     {
         return Ok(false);

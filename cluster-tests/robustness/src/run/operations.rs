@@ -20,9 +20,6 @@ pub const IDENTITY: &str = "operator";
 pub fn start(run: &mut Run, operation: &Operation, manner: Manner) -> Result<bool> {
     let Some(via) = run.director(manner.via) else { return Ok(false) };
     let Some((line, effect)) = command(run, operation) else { return Ok(false) };
-    if matches!(operation, Operation::RotateCa) && run.world[via].is_old {
-        run.world[via].causes.insert(Cause::OldCaRotation);
-    }
     run.order(Order::new(via, &line, effect, manner))
 }
 

@@ -147,7 +147,8 @@ impl Run {
             {
                 continue;
             }
-            if machine.causes.is_disjoint(&[Cause::KilledGuard, Cause::FullDisk].into()) {
+            let lacks_space = machine.is_old && machine.causes.contains(&Cause::FullDisk);
+            if !machine.causes.contains(&Cause::KilledGuard) && !lacks_space {
                 self.report.violation(Invariant::Process, format!("the guard of {host} exited"));
             }
             self.report.say(format!("  restarting the agent of {host}"));

@@ -4,15 +4,13 @@ use crate::plan::topology::Host;
 use rustix::process::Pid;
 use std::{
     collections::BTreeSet,
-    ops::{Index, IndexMut},
+    ops::{Index, IndexMut, Range},
     time::Duration,
 };
 
 /// Something that has happened to a machine since the last `heal`, and may explain its log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Cause {
-    /// The lab removes the addresses just before it kills the processes.
-    PowerLoss,
     KilledGuard,
     Frozen,
     FullDisk,
@@ -21,8 +19,6 @@ pub enum Cause {
     /// A clock step was longer than the lifetime of node certificates.
     ExpiredCertificates,
     CaRotation,
-    /// The last release has created a CA here. A crash just afterwards loses its key.
-    OldCaRotation,
     /// A director has left, which revokes credentials and replaces the CA.
     FormerDirector,
     OldBuild,
@@ -48,6 +44,9 @@ pub struct Machine {
     pub causes: BTreeSet<Cause>,
     /// Bytes of the agent's log that have been judged.
     pub log_judged: usize,
+    /// The bytes of that log that were written while `power-off` ran. It removes the addresses just
+    /// before it kills the processes.
+    pub log_while_dying: Vec<Range<usize>>,
 }
 
 #[derive(Debug, Default)]
