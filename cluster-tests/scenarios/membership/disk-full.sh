@@ -1,36 +1,51 @@
 #!/bin/bash
-# One node's disk fills up. The node logs the path, traffic and the other nodes are unaffected, and
-# it catches up afterwards.
+# Disks fill up. Each node raises one condition, starts and serves without free space, stores changes
+# while its reserve lasts, and catches up by itself.
+# lab: -- it reboots two directors and waits for each condition
 . "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../lib/disk.sh"
 
-node=r2
-start probe on c probe http "http://$VIP/" --every 10 --for 40
-start watch watch-holders --for 40
-on $node dd if=/dev/zero of=/var/lib/lvs-agent/ballast bs=64k status=none 2>/dev/null
-expect_eq "free bytes on $node" "$(on $node df --output=avail /var/lib/lvs-agent | tail -n 1 | tr -d ' ')" 0
-: >"$LVS_LAB_LOG/$node.agent.log"
-complains() { grep -q "/var/lib/lvs-agent.*No space left" "$LVS_LAB_LOG/$node.agent.log"; }
-# Long check paths make large Raft entries, which force the log file to grow.
-applied=0 long=$(printf 'x%.0s' {1..200})
-while [ $applied -lt 60 ] && not complains; do
-  applied=$((applied + 1))
-  {
-    sed "s/^weight = .*/weight = $((applied % 9 + 1))/" "$LVS_LAB_CLUSTER"
-    for port in {1001..1120}; do
-      printf '[[service]]\nname = "s%d"\nvip = "web"\nport = %d\n[service.check]\ntype = "http"\npath = "/%d/%s"\n' $port $port $applied "$long"
-    done
-  } >"$SCRATCH/long.toml"
-  on d1 lvs-agent apply "$SCRATCH/long.toml" >/dev/null || give_up "apply $applied failed on d1"
-done
-figure applied_until_full $applied
-expect "$node reports where it cannot write" complains
-expect "the others continue" on d1 lvs-agent apply "$LVS_LAB_CLUSTER"
-expect "both directors have all servers in rotation" wait_until 5 both sends_to_all
-on $node rm /var/lib/lvs-agent/ballast
-agent-pids $node >/dev/null || start-agent $node
-caught_up() { have_revision "$(status d1 .cluster.revision)" $node; }
-expect "$node catches up once there is room" wait_until 15 caught_up
+codes() { status "$1" '[.conditions[] | select(.severity != "info" and .covered_by == null) | .code] | join(" ")'; }
+has_codes() { [ "$(codes "$1")" = "$2" ]; }
+is_healthy() { on "$1" lvs-agent health >/dev/null; }
+
+echo "== every disk is full"
+traffic 120
+before=$(pids d1 d2 r1 r2 r3)
+fill d1
+expect "the disk is the only condition" wait_until 7 has_codes d2 data_unwritable
+show_output on d2 lvs-agent health
+for host in d2 r1 r2 r3; do fill $host; done
+expect "a drain is stored in the reserve" show_output on d1 lvs-agent drain r1
+expect "and so is its end" show_output on d1 lvs-agent enable r1
+for host in d1 d2 r1 r2 r3; do on $host rm $DATA/ballast; done
+
+echo "== the leader's reserve runs out"
+full=$(status d1 .cluster.leader) && peer=$(other "$full")
+exhaust "$full" "$LVS_LAB_CLUSTER"
+expect "the others still make changes" eval 'on "$peer" lvs-agent apply "$LVS_LAB_CLUSTER" >/dev/null'
+refused "a change on the full node" "disk of $full is full" on "$full" lvs-agent drain r1
+sleep 5
+expect_eq "the conditions on both directors" "$(codes "$full") $(codes "$peer")" "data_unwritable data_unwritable"
+expect "no process has restarted" [ "$(pids d1 d2 r1 r2 r3)" = "$before" ]
+expect "the probe was still running" end probe watch
 collect probe
 expect_eq failed "$(value failed "$LINE")" 0
-collect watch
-expect_eq "changes of holder" "$(value changes "$LINE")" 0
+expect "the active director follows a server's health" follows_health "$(holder)" r3
+
+echo "== it boots without space, and is the last director"
+power-off "$full" && power-on "$full"
+expect "it programs its kernel" wait_until 15 sends_to_all "$full"
+expect "it reports its disk" wait_until 7 problem "$full" "cannot write to the disk"
+power-off "$peer"
+expect "it takes the VIP" wait_until 5 holds "$full"
+figure takeover_ms "$WAITED"
+expect "clients are served" wait_until 2 serves_client
+expect "it follows a server's health" follows_health "$full" r3
+power-on "$peer"
+
+echo "== there is room again"
+on "$full" rm $DATA/ballast
+expect "the conditions end" wait_until 20 both is_healthy
+expect "it has caught up" have_revision "$(status "$peer" .cluster.revision)" "$full"
+expect "no agent panicked" no_panic

@@ -1,6 +1,7 @@
 //! Atomic, crash-safe writes of small files: a power cut leaves the old content or the new. Files
 //! have mode 0600 unless written as world-readable.
 
+use super::write_failures;
 use std::{
     fs::{self, File, OpenOptions},
     io::{self, Read, Write},
@@ -54,6 +55,25 @@ fn replace(path: &Path, content: &[u8], mode: u32) -> Result<(), FileIoError> {
         file.sync_all()?;
         fs::rename(temp_path, path)?;
         sync_parent(path)
+    };
+    write().map_err(|error| {
+        write_failures::record(path, &error);
+        // A partial file would use up the last space.
+        let _ = fs::remove_file(temp_path);
+        file_error("write", path)(error)
+    })
+}
+
+/// Overwrites a few bytes with as many or more. This needs no free space on most file systems, and
+/// is atomic because it changes one sector.
+///
+/// # Errors
+/// Any I/O error.
+pub fn overwrite(path: &Path, content: &[u8]) -> Result<(), FileIoError> {
+    let write = || {
+        let mut file = OpenOptions::new().write(true).custom_flags(libc::O_NOFOLLOW).open(path)?;
+        file.write_all(content)?;
+        file.sync_all()
     };
     write().map_err(file_error("write", path))
 }

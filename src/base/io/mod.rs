@@ -16,3 +16,4 @@ pub mod runner_channel;
 pub mod scratch;
 pub mod task_thread;
 pub mod write_behind;
+pub mod write_failures;

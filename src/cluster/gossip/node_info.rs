@@ -2,7 +2,7 @@
 
 use lvs_model::{Fingerprint, KeyId, Level, Roles, is_default};
 use serde::{Deserialize, Serialize};
-use std::{collections::BTreeSet, net::SocketAddr};
+use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
 
 /// A node's roles, address, build and keys.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -60,6 +60,17 @@ pub struct ReplicaInfo {
     /// The latency of log writes, if the disk is slow.
     #[serde(skip_serializing_if = "is_default")]
     pub slow_disk_ms: Option<u64>,
+    /// Its log waits for a full disk, so it takes no part in Raft.
+    #[serde(skip_serializing_if = "is_default")]
+    pub lacks_space: bool,
+    /// On directors: rises every [`Self::PULSE`]. It is signed, unlike a heartbeat, so no other
+    /// member can keep a dead director alive.
+    #[serde(skip_serializing_if = "is_default")]
+    pub pulse: Option<u64>,
+}
+
+impl ReplicaInfo {
+    pub const PULSE: Duration = Duration::from_secs(10);
 }
 
 /// The keys and certificates that a node has.

@@ -44,6 +44,10 @@ pub async fn run(
             _ = clock.tick() => {}
         }
         let Some(voters) = voters_if_leader(&node) else { continue };
+        if node.lacks_space() {
+            // The others elect a leader that can write, or judge servers alone.
+            continue;
+        }
         let flag_changed = quorum_flag.set(has_quorum(
             node.is_leader_with_quorum(),
             node.timing().heartbeat * sent,

@@ -197,6 +197,7 @@ impl RaftNode {
             name: name.clone(),
             timing,
             raft: raft.clone(),
+            log: log.clone(),
             directory: directory.clone(),
             peers: peers.clone(),
             state: state.clone(),
@@ -302,7 +303,13 @@ impl RaftNode {
     pub fn is_leader_with_quorum(&self) -> bool {
         let metrics = self.raft().metrics().borrow_watched().clone();
         metrics.state == ServerState::Leader
+            && !self.lacks_space()
             && leadership::has_quorum(&metrics, self.leader_contact(), self.timing())
+    }
+
+    /// True while the log waits for a full disk.
+    pub fn lacks_space(&self) -> bool {
+        self.log().lacks_space()
     }
 
     /// True if this node neither follows a leader nor leads with a quorum.
@@ -311,7 +318,7 @@ impl RaftNode {
         leadership::is_leaderless(&metrics, self.leader_contact(), self.timing())
     }
 
-    /// Resolves if Raft or one of its tasks fails, for example on a full disk or a guard timeout.
+    /// Resolves if Raft or one of its tasks fails, for example on an I/O error or a guard timeout.
     pub async fn failed(&self) -> RaftFault {
         let mut fault = self.inner.fault.clone();
         loop {

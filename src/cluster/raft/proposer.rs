@@ -3,6 +3,7 @@
 use super::{
     RaftView,
     fault::RaftFault,
+    io::log_store::LogStore,
     io::state_machine::OpenRaft,
     message::{Propose, Proposed},
     packed_command::PackedCommand,
@@ -149,6 +150,7 @@ pub(crate) struct Proposer {
     pub(super) name: NodeName,
     pub(super) timing: RaftTiming,
     pub(super) raft: OpenRaft,
+    pub(super) log: LogStore,
     pub(super) directory: Directory,
     pub(super) peers: Peers,
     pub(super) state: watch::Receiver<Arc<ClusterState>>,
@@ -207,11 +209,8 @@ impl Proposer {
         let mut why = "not tried".to_owned();
         let gives_up_at = Instant::now() + SOLE_VOTER_TIMEOUT;
         while Instant::now() < until {
-            if let Some(voter) = self.lost_sole_voter() {
-                why = format!(
-                    "there is no quorum, because the only voter, {voter}, is unreachable: bring it \
-                     back, or run `lvs-agent recover` on another director to go on without it"
-                );
+            if let Some(obstacle) = self.lasting_obstacle() {
+                why = obstacle;
                 if Instant::now() >= gives_up_at {
                     return Err(match uncertain {
                         Some(_) => ProposeError::Unknown { why },
@@ -230,8 +229,11 @@ impl Proposer {
                 Ok(Attempt::Done(applied)) => return committed(applied),
                 Ok(Attempt::NotWritten(reason)) => why = reason,
                 Ok(Attempt::MaybeWritten(reason)) => uncertain = Some(reason),
+                Ok(Attempt::Forbidden(why)) if uncertain.is_some() => {
+                    return Err(ProposeError::Unknown { why });
+                }
                 Ok(Attempt::Forbidden(reason)) => return Err(ProposeError::Forbidden(reason)),
-                Err(_) => uncertain = Some("timed out".to_owned()),
+                Err(_) => uncertain = self.full_disk().or(Some("timed out".to_owned())),
             }
             let fault = self.fault.borrow().clone();
             if let Some(fault) = fault {
@@ -241,6 +243,23 @@ impl Proposer {
         }
         Err(uncertain
             .map_or(ProposeError::NoLeader { within, why }, |why| ProposeError::Unknown { why }))
+    }
+
+    /// A reason why no change can be made here, which no election removes.
+    fn lasting_obstacle(&self) -> Option<String> {
+        self.full_disk().or_else(|| {
+            Some(format!(
+                "there is no quorum, because the only voter, {}, is unreachable: bring it back, or \
+                 run `lvs-agent recover` on another director to go on without it",
+                self.lost_sole_voter()?
+            ))
+        })
+    }
+
+    fn full_disk(&self) -> Option<String> {
+        self.log
+            .lacks_space()
+            .then(|| format!("the disk of {} is full: free some space", self.name))
     }
 
     /// The only voter, if it is another node and unreachable. No election can replace it.
@@ -348,6 +367,14 @@ impl Proposer {
         if self.raft.server_metrics().borrow_watched().state != ServerState::Leader {
             return None;
         }
+        if let Some(why) = self.full_disk() {
+            let has_successor = self.view.borrow().voters.len() > 1;
+            return Some(if has_successor {
+                Proposed::NotLeader { leader: None }
+            } else {
+                Proposed::Forbidden(why)
+            });
+        }
         let state = self.directory.state();
         if ends_leadership(&state, self.me, change) {
             let live = self.live.borrow();
@@ -434,6 +461,9 @@ impl Proposer {
     /// linearizable read).
     pub async fn confirm_leadership(&self) -> Result<(), NotLeading> {
         let no_quorum = |why: String| Err(NotLeading::NoQuorum(why));
+        if let Some(why) = self.full_disk() {
+            return no_quorum(why);
+        }
         match timeout(LEADERSHIP_TIMEOUT, self.raft.ensure_linearizable(ReadPolicy::ReadIndex))
             .await
         {

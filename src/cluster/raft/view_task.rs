@@ -57,7 +57,8 @@ fn elect_if_needed(node: &RaftNode) {
         ServerState::Candidate | ServerState::Shutdown => true,
     };
     let is_removed = node.peers().removed().borrow().is_some();
-    let stands = needed && node.directory().may_lead(node.id()) && !is_removed;
+    let stands =
+        needed && node.directory().may_lead(node.id()) && !is_removed && !node.lacks_space();
     let switches = node.raft().runtime_config();
     // Every call wakes openraft.
     if switches.is_elect_enabled() != stands {
@@ -122,7 +123,7 @@ fn view_of(node: &RaftNode, state: &ClusterState, applied: u64) -> RaftView {
         term: metrics.current_term,
         voters: membership.voter_ids().map(NodeId).collect(),
         learners: membership.non_write_voter_ids().map(NodeId).collect(),
-        quorum: has_quorum(&metrics, node.leader_contact(), node.timing()),
+        quorum: !node.lacks_space() && has_quorum(&metrics, node.leader_contact(), node.timing()),
         applied,
         // openraft starts with all committed entries applied. A node that has just joined replays
         // the log, and must not act on the configurations from before its admission.

@@ -336,7 +336,7 @@ impl<P: DataPlane> Reconciler<P> {
         self.slow_start.record(&inputs.state.rules, &wanted.decisions, now);
         let mut problems = Vec::new();
         let owned = self.owned.claims().union(&wanted.claims);
-        // Record the claims before any step that depends on them. A full disk is reported, but must
+        // Record the claims before any step that depends on them. A failure is reported, but must
         // not keep a dead server in rotation.
         problems.extend(self.owned.set(owned.clone()).err().map(|error| with_sources(&error)));
         let planned = plan(&wanted, &observed, &owned);

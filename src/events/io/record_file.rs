@@ -8,7 +8,7 @@ use crate::{
 use lvs_base::{
     clock::{BootClock, Clock},
     errors::with_sources,
-    io::{durable, write_behind},
+    io::{durable, write_behind, write_failures},
     repeats::LogThrottles,
 };
 use lvs_model::{Event, EventKind};
@@ -141,6 +141,7 @@ impl EventLog {
         let mut output = self.0.output.lock().expect("no holder of this lock panics");
         let Output { file, failing } = &mut *output;
         if let Err(error) = self.write(file, operation) {
+            write_failures::record(&self.0.data_dir.join(NEWER), &error);
             // Reopen the file for the next event.
             *file = None;
             if let Some(times) = failing.due(&(), &error.to_string(), BootClock.now()) {

@@ -96,7 +96,10 @@ pub enum Reading {
     FtpHelper,
     IpvsLoad,
     ConntrackLoad,
-    IdentityFile,
+    /// After a failed write, it tries another.
+    DataDir {
+        has_failed: bool,
+    },
 }
 
 /// The readings of one check. One that was not asked for, or has failed, is empty. The reconciler
@@ -117,6 +120,8 @@ pub struct Readings {
     /// The entries of conntrack, and their limit.
     pub conntrack_load: Option<(u64, u64)>,
     pub has_identity_file: Option<bool>,
+    /// Of a recent write to the data directory.
+    pub write_error: Option<String>,
 }
 
 /// The size and use of IPVS's connection table.

@@ -86,6 +86,7 @@ impl ReplicaWatch {
     async fn compare(&self) -> Replacement {
         let (mut tracker, mut last_index, mut busy, mut hashed) =
             (DivergenceTracker::default(), None, 0_u32, None);
+        let started = Instant::now();
         loop {
             sleep(TICK).await;
             let applied = self.raft.applied().borrow().clone();
@@ -108,6 +109,9 @@ impl ReplicaWatch {
                     (info.applied, info.hash) = (index, hash);
                 }
                 (info.behind, info.differs) = (judgement.behind, judgement.differs);
+                info.lacks_space = self.raft.lacks_space();
+                info.pulse = (applied.state.is_director(self.raft.name()))
+                    .then(|| started.elapsed().as_secs() / ReplicaInfo::PULSE.as_secs());
                 // Rounded, so that not every commit causes gossip.
                 info.slow_disk_ms = self
                     .raft

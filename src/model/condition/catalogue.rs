@@ -441,6 +441,7 @@ catalogue! {
             (StandbyUnable, GroupOnNode),
             (InterfaceUnusable, GroupOnNode),
             (DefaultRouteLost, GroupOnNode),
+            (DataUnwritable, Node),
         ]],
         severity: "warning",
         explanation: "a director is degraded by a failed track or path, or is still copying open \
@@ -614,6 +615,14 @@ catalogue! {
         severity: "critical after 5 s",
         explanation: "this node's `address` was removed from the machine",
     }
+    DataUnwritable = "data_unwritable" {
+        topic: Nodes,
+        effect: AtRisk,
+        causes: [],
+        severity: "warning",
+        explanation: "writes to a member's `data_dir` fail, as on a \
+            [full disk](troubleshooting.md#the-disk-is-full)",
+    }
     DataDeleted = "data_deleted" {
         topic: Nodes,
         effect: AtRisk,
@@ -778,7 +787,7 @@ catalogue! {
     ReplicaBehind = "replica_behind" {
         topic: Nodes,
         effect: AtRisk,
-        causes: [],
+        causes: [&[(DataUnwritable, Node)]],
         severity: "warning",
         explanation: "the node's copy of the cluster state lags",
     }
@@ -828,7 +837,7 @@ catalogue! {
     CertificateRenewalFailed = "certificate_renewal_failed" {
         topic: Nodes,
         effect: AtRisk,
-        causes: [],
+        causes: [&[(DataUnwritable, Node)]],
         severity: "warning",
         explanation: "the node's certificate cannot be renewed",
     }

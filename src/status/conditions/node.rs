@@ -257,7 +257,7 @@ fn faults(input: &StatusInput<'_>, node: &NodeStatus) -> Vec<MemberFault> {
             faults.push(MemberFault::StateDiffers);
         } else if replica.behind && lacks_ca && input.raft.quorum {
             faults.push(MemberFault::MissedRotation);
-        } else if replica.behind {
+        } else if replica.behind && !replica.lacks_space {
             faults.push(MemberFault::StateBehind(replica.applied));
         }
         faults.extend(replica.slow_disk_ms.map(MemberFault::SlowDisk));

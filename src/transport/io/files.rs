@@ -23,7 +23,10 @@ pub use external::{ChainAndKey, external, external_authorities};
 pub use web::WebCertificate;
 
 use crate::{authority::Authority, node_key::NodeKey};
-use lvs_base::io::durable::{self, FileIoError};
+use lvs_base::io::{
+    durable::{self, FileIoError},
+    write_failures::is_disk_full,
+};
 use lvs_model::Fingerprint;
 use std::{
     ffi::OsStr,
@@ -213,7 +216,8 @@ pub fn retain_authorities(data_dir: &Path, kept: &[Fingerprint]) -> Result<(), F
 }
 
 /// Returns a session number higher than all previous ones and than `unix_ms`. `process` is
-/// `gossip` or `guard`. The number is on disk before this returns, so it is never reused.
+/// `gossip` or `guard`. The number is on disk before this returns, so it is never reused. If a full
+/// disk takes no write at all, a clock that is past the stored number ensures the same.
 ///
 /// # Errors
 /// [`FileError`] if the previous number cannot be read, since a higher one cannot be guaranteed.
@@ -236,8 +240,17 @@ pub fn next_session(data_dir: &Path, process: &str, unix_ms: u64) -> Result<u64,
         .max(last)
         .checked_add(1)
         .ok_or_else(|| damaged("the number cannot be incremented"))?;
-    durable::write(&path, format!("{next}\n").as_bytes())?;
-    Ok(next)
+    let text = format!("{next}\n").into_bytes();
+    match durable::write(&path, &text) {
+        Ok(()) => Ok(next),
+        Err(error)
+            if is_disk_full(&error.source)
+                && (durable::overwrite(&path, &text).is_ok() || unix_ms > last) =>
+        {
+            Ok(next)
+        }
+        Err(error) => Err(error.into()),
+    }
 }
 
 /// Builds a self-contained PEM bundle for a remote identity: private key, certificate, trusted CAs.

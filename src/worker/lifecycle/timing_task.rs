@@ -8,11 +8,12 @@ use lvs_cluster::{members::NodeIdentity, raft::RaftNode};
 use lvs_model::TimingProfile;
 use lvs_vip::guard::{GuardHandle, protocol::TIMING_SPREAD};
 use std::{path::PathBuf, time::Duration};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 /// Outlasts the longest promise that the guard may have made.
 const PROMISES_END: Duration = Duration::from_secs(3);
+const WRITE_RETRY: Duration = Duration::from_secs(1);
 /// Voters restart this far apart, so that a majority keeps running.
 const TURN: Duration = Duration::from_secs(3);
 
@@ -47,7 +48,7 @@ impl TimingTask {
             timing = state.borrow().timing;
             tracing::info!(%timing, "changing to the cluster's timing profile");
             if timing.ttl() > self.identity.timing.ttl() {
-                self.store(timing)?;
+                self.store(timing).await;
             }
             self.guard.timing(timing)?;
             let changed_again = state.wait_for(|state| state.timing != timing);
@@ -57,15 +58,18 @@ impl TimingTask {
                 Err(_) => break,
             }
         }
-        self.store(timing)?;
+        self.store(timing).await;
         tracing::info!(%timing, "restarting the worker with the new timing profile");
         self.restart.cancel();
         Ok(())
     }
 
-    fn store(&mut self, timing: TimingProfile) -> Result<(), MemberError> {
+    /// Waits until the disk takes the file. `data_unwritable` reports that it does not.
+    async fn store(&mut self, timing: TimingProfile) {
         self.identity.timing = timing;
-        Ok(self.identity.save(&self.data_dir)?)
+        while self.identity.save(&self.data_dir).is_err() {
+            sleep(WRITE_RETRY).await;
+        }
     }
 
     /// The wait before this node's restart. Nodes without a vote go first.

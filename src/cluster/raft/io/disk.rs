@@ -4,8 +4,10 @@
 //! last commit looks like one torn by a power cut and is silently rolled back. The node would
 //! forget an acknowledged entry, or vote twice in a term.
 
+mod log_file;
 pub(crate) mod migration;
 
+use self::log_file::LogFile;
 use super::store_error::StoreError;
 pub use crate::raft::message::StoredSnapshot;
 use crate::raft::{
@@ -14,7 +16,10 @@ use crate::raft::{
     types::{Entry, LogId, Vote},
     wire::{Wire, Wired},
 };
-use lvs_base::io::durable::{ignore_not_found, sync_parent};
+use lvs_base::io::{
+    durable::{ignore_not_found, sync_parent},
+    write_failures,
+};
 use lvs_model::{Level, codec::CodecError};
 use openraft::entry::RaftEntry;
 use redb::{
@@ -111,6 +116,7 @@ pub enum DiskChange {
 #[derive(Debug)]
 pub struct Disk {
     database: Database,
+    file: LogFile,
     path: PathBuf,
     owner: LogOwner,
 }
@@ -151,17 +157,9 @@ impl Disk {
         ignore_not_found(fs::remove_file(&unfinished)).map_err(io("create"))?;
         let failed = |error: redb::Error| store_error(path, "create", error);
         let file = create_private(&unfinished).map_err(io("create"))?;
-        let backend = FileBackend::new(file).map_err(|e| failed(e.into()))?;
-        let mut builder = redb::Builder::new();
-        let database = builder
-            .set_cache_size(CACHE_BYTES)
-            .create_with_backend(backend)
-            .map_err(|e| failed(e.into()))?;
-        let disk = Self { database, path: path.to_owned(), owner: stamp.clone() };
+        let disk = Self::with_file(log_file(file).map_err(failed)?, path, stamp)?;
         disk.initialise(stamp).map_err(failed)?;
-        if !content.is_empty() {
-            disk.write(content)?;
-        }
+        disk.write(content)?;
         drop(disk);
         fs::rename(&unfinished, path).map_err(io("create"))?;
         sync_parent(path).map_err(io("create"))
@@ -203,13 +201,25 @@ impl Disk {
         // The log contains the gossip keys.
         fs::set_permissions(path, fs::Permissions::from_mode(OWNER_ONLY_MODE))
             .map_err(|source| StoreError::Io { path: path.to_owned(), doing: "open", source })?;
-        let disk =
-            Self { database: open_database(path)?, path: path.to_owned(), owner: expected.clone() };
+        let disk = Self::open_unread(path, expected)?;
         let read = catch_unwind(AssertUnwindSafe(|| disk.read(expected)));
         let contents =
             read.unwrap_or_else(|_| Err(damaged(path, "redb panicked while reading it")))?;
         contents.verify().map_err(|what| damaged(path, what))?;
         Ok((disk, contents))
+    }
+
+    fn open_unread(path: &Path, owner: &LogOwner) -> Result<Self, StoreError> {
+        let file = fs::OpenOptions::new().read(true).write(true).open(path);
+        let file = file.map_err(redb::Error::from).and_then(log_file);
+        Self::with_file(file.map_err(|error| store_error(path, "open", error))?, path, owner)
+    }
+
+    /// An empty file becomes an empty database.
+    fn with_file(file: LogFile, path: &Path, owner: &LogOwner) -> Result<Self, StoreError> {
+        let database = open_database(file.clone(), path)?;
+        file.reserve();
+        Ok(Self { database, file, path: path.to_owned(), owner: owner.clone() })
     }
 
     fn read(&self, expected: &LogOwner) -> Result<Contents, StoreError> {
@@ -281,13 +291,27 @@ impl Disk {
     /// Writes `changes` atomically and durably, in order.
     ///
     /// # Errors
-    /// The file's content is unknown after an error, so the caller must stop writing.
+    /// After [`StoreError::Full`], [`Self::resume`] completes the write. After any other error the
+    /// file's content is unknown, so the caller must stop writing.
     pub fn write(&self, changes: &[DiskChange]) -> Result<(), StoreError> {
         let written = catch_unwind(AssertUnwindSafe(|| self.try_write(changes)));
         let written = written.unwrap_or_else(|_| {
             Err(redb::Error::Corrupted("redb panicked while writing".to_owned()))
         });
-        written.map_err(|error| store_error(&self.path, "write", error))
+        written.map_err(|error| store_error(&self.path, "write", error))?;
+        self.resume()
+    }
+
+    /// Continues a write that found the disk full.
+    pub fn resume(&self) -> Result<(), StoreError> {
+        match self.file.flush() {
+            Ok(None) => Ok(()),
+            Ok(Some(source)) => {
+                write_failures::record(&self.path, &source);
+                Err(StoreError::Full { path: self.path.clone(), source })
+            }
+            Err(error) => Err(store_error(&self.path, "write", error.into())),
+        }
     }
 
     fn try_write(&self, changes: &[DiskChange]) -> Result<(), redb::Error> {
@@ -378,10 +402,14 @@ fn entry_key(index: u64) -> String {
     format!("entry {index}")
 }
 
-fn open_database(path: &Path) -> Result<Database, StoreError> {
+fn log_file(file: fs::File) -> Result<LogFile, redb::Error> {
+    Ok(LogFile::new(FileBackend::new(file.try_clone()?)?, file))
+}
+
+fn open_database(file: LogFile, path: &Path) -> Result<Database, StoreError> {
     let mut builder = redb::Builder::new();
     builder.set_cache_size(CACHE_BYTES).set_check_integrity_on_open(true);
-    match catch_unwind(AssertUnwindSafe(|| builder.open(path))) {
+    match catch_unwind(AssertUnwindSafe(|| builder.create_with_backend(file))) {
         Ok(Ok(database)) => Ok(database),
         Ok(Err(DatabaseError::DatabaseAlreadyOpen)) => {
             Err(StoreError::InUse { path: path.to_owned() })

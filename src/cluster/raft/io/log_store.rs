@@ -28,6 +28,7 @@ use std::{
     time::Duration,
 };
 use tokio::sync::{mpsc, oneshot, watch};
+use tokio_util::sync::CancellationToken;
 
 /// Timeout for the guard's acknowledgement, which normally takes well under a millisecond.
 const GUARD_TIMEOUT: Duration = Duration::from_secs(5);
@@ -59,6 +60,8 @@ pub struct LogStore {
     commands: mpsc::Sender<LogCommand>,
     failure: watch::Receiver<Option<Arc<StoreError>>>,
     slow_commits: watch::Receiver<Option<Duration>>,
+    lacks_space: watch::Receiver<bool>,
+    closing: CancellationToken,
     path: Arc<PathBuf>,
 }
 
@@ -89,7 +92,11 @@ impl LogStore {
         let (commands, receiver) = mpsc::channel(QUEUE);
         let (failure_sender, failure) = watch::channel(None);
         let (slow_sender, slow_commits) = watch::channel(None);
+        let closing = CancellationToken::new();
+        let (space_sender, lacks_space) = watch::channel(false);
         let writer = LogWriter {
+            lacks_space: space_sender,
+            closing: closing.clone(),
             disk,
             path: path.clone(),
             memberships: memberships(&contents),
@@ -117,7 +124,18 @@ impl LogStore {
             .map_err(|error| Arc::try_unwrap(error).unwrap_or_else(|_| stopped()))?;
         let Contents { level, vote, committed, purged, snapshot, entries } = contents;
         let memory = Arc::new(Mutex::new(LogInMemory { level, vote, committed, purged, entries }));
-        Ok((Self { memory, commands, failure, slow_commits, path: Arc::new(path) }, snapshot))
+        Ok((
+            Self {
+                memory,
+                commands,
+                failure,
+                slow_commits,
+                lacks_space,
+                closing,
+                path: Arc::new(path),
+            },
+            snapshot,
+        ))
     }
 
     /// The first write failure, after which nothing more is stored.
@@ -128,6 +146,11 @@ impl LogStore {
     /// The commit latency, if the disk is slow.
     pub fn slow_commits(&self) -> Option<Duration> {
         *self.slow_commits.borrow()
+    }
+
+    /// True while a write waits for a full disk. The node then takes no part in Raft.
+    pub fn lacks_space(&self) -> bool {
+        *self.lacks_space.borrow()
     }
 
     /// The last vote that was saved.
@@ -181,6 +204,7 @@ impl LogStore {
 
     /// Flushes and closes the file. All later calls fail.
     pub async fn close(&self) -> io::Result<()> {
+        self.closing.cancel();
         self.send_and_wait(LogCommand::Close).await
     }
 

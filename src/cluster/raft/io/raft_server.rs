@@ -200,6 +200,9 @@ impl RaftServer {
     async fn dispatch(&self, request: RaftRequest) -> Result<RaftResponse, String> {
         let (node, raft) = (&self.node, self.node.raft());
         let failed = |error: &dyn std::fmt::Display| error.to_string();
+        if node.lacks_space() {
+            return Err(format!("the disk of {} is full", node.name()));
+        }
         if self.is_conflict(&request) {
             return Err(format!(
                 "{} has committed entries that the leader lacks: check whether a disk was restored",

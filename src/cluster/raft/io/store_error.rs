@@ -56,6 +56,13 @@ pub enum StoreError {
         #[source]
         source: io::Error,
     },
+    /// The write waits in memory.
+    #[error("cannot write the Raft log {} (the disk is full: free some space)", path.display())]
+    Full {
+        path: PathBuf,
+        #[source]
+        source: io::Error,
+    },
     /// An entry or snapshot exceeds the size limit.
     #[error("the Raft log {} cannot store {what}", path.display())]
     TooLong { path: PathBuf, what: String },

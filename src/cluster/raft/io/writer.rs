@@ -11,13 +11,15 @@ use crate::raft::{
     slow_disk::SlowDisk,
     types::{LogId, StoredMembership, TypeConfig, Vote, lease_membership},
 };
+use lvs_base::errors::with_sources;
 use lvs_model::Level;
 use openraft::storage::IOFlushed;
 use std::{path::PathBuf, sync::Arc, time::Duration};
 use tokio::{
     sync::{mpsc, oneshot, watch},
-    time::{Instant, timeout, timeout_at},
+    time::{Instant, sleep, timeout, timeout_at},
 };
+use tokio_util::sync::CancellationToken;
 
 /// Queue capacity. Only appends accumulate, because openraft waits for votes, truncations and
 /// purges. A full queue makes it wait for the disk.
@@ -32,6 +34,8 @@ const COMMITTED_DELAY: Duration = Duration::from_millis(100);
 
 /// After this long without a vote, a slow disk is measured again and a reserved vote is released.
 const RECHECK: Duration = Duration::from_secs(10);
+/// The interval at which a write to a full disk is retried.
+const SPACE_POLL: Duration = Duration::from_millis(500);
 /// Larger commits are not used to measure latency.
 const MEASURED_BYTES: usize = 256 << 10;
 
@@ -130,6 +134,10 @@ pub struct LogWriter {
     pub guard_timeout: Duration,
     pub snapshot_end: Option<LogId>,
     pub commands: mpsc::Receiver<LogCommand>,
+    /// True during the wait for a full disk.
+    pub lacks_space: watch::Sender<bool>,
+    /// Ends the wait for a full disk.
+    pub closing: CancellationToken,
     /// The first failure, after which nothing is written.
     pub failure: watch::Sender<Option<Arc<StoreError>>>,
     pub committed: Option<LogId>,
@@ -280,15 +288,18 @@ impl LogWriter {
             return Ok(());
         }
         let result = match self.report_membership().await {
-            Ok(()) => self.write(&changes, measure),
+            Ok(()) => self.write(&changes, measure).await,
             Err(error) => Err(error),
         };
         result.map_err(|error| self.fail(error))
     }
 
-    fn write(&mut self, changes: &[DiskChange], measure: bool) -> Result<(), StoreError> {
+    async fn write(&mut self, changes: &[DiskChange], measure: bool) -> Result<(), StoreError> {
         let begun = Instant::now();
-        self.disk.write(changes)?;
+        match self.disk.write(changes) {
+            Err(error @ StoreError::Full { .. }) => return self.wait_for_space(error).await,
+            written => written?,
+        }
         if measure {
             self.slow_disk.committed(begun.elapsed());
             self.slow_commits.send_replace(self.slow_disk.latency());
@@ -297,6 +308,25 @@ impl LogWriter {
             self.recheck_due.get_or_insert_with(|| Instant::now() + RECHECK);
         }
         Ok(())
+    }
+
+    /// Acknowledges nothing meanwhile: a vote or an entry that is not stored could be forgotten.
+    async fn wait_for_space(&self, mut error: StoreError) -> Result<(), StoreError> {
+        tracing::warn!(
+            error = with_sources(&error),
+            "forwarding continues, but this node stores no changes until its disk has room"
+        );
+        self.lacks_space.send_replace(true);
+        while matches!(error, StoreError::Full { .. }) && !self.closing.is_cancelled() {
+            self.closing.run_until_cancelled(sleep(SPACE_POLL)).await;
+            let Err(again) = self.disk.resume() else {
+                tracing::info!("the disk has room again: catching up");
+                self.lacks_space.send_replace(false);
+                return Ok(());
+            };
+            error = again;
+        }
+        Err(error)
     }
 
     fn fail(&self, error: StoreError) -> Arc<StoreError> {

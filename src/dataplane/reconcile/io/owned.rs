@@ -2,7 +2,7 @@
 //! kernel state later.
 
 use crate::{kernel::DataPlaneError, reconcile::claims::Claims};
-use lvs_base::io::write_behind;
+use lvs_base::io::{write_behind, write_failures::is_disk_full};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::BTreeSet,
@@ -31,6 +31,8 @@ pub struct Owned {
     claims: Claims,
     /// The VIPs that this node last served from `lo`. They outlast a withdrawal, for the next boot.
     lo_vips: BTreeSet<IpAddr>,
+    /// The disk was full, so the next call writes the record again.
+    is_unsaved: bool,
 }
 
 impl Owned {
@@ -45,17 +47,21 @@ impl Owned {
             None => Default::default(),
             Some(content) => parse(&path, &content).map(|read| (read.claims, read.lo_vips))?,
         };
-        Ok(Self { path, claims, lo_vips })
+        Ok(Self { path, claims, lo_vips, is_unsaved: false })
     }
 
     pub fn claims(&self) -> &Claims {
         &self.claims
     }
 
-    /// Replaces the record, unless it is unchanged. On error the old record stays. A stalled disk
-    /// gets it later.
+    /// Replaces the record, unless it is unchanged. On error the old record stays. A stalled or full
+    /// disk gets it later.
     pub fn set(&mut self, claims: Claims) -> Result<(), DataPlaneError> {
-        if claims == self.claims { Ok(()) } else { self.write(claims, self.lo_vips.clone()) }
+        if claims == self.claims && !self.is_unsaved {
+            Ok(())
+        } else {
+            self.write(claims, self.lo_vips.clone())
+        }
     }
 
     pub fn lo_vips(&self) -> &BTreeSet<IpAddr> {
@@ -70,7 +76,11 @@ impl Owned {
     fn write(&mut self, claims: Claims, lo_vips: BTreeSet<IpAddr>) -> Result<(), DataPlaneError> {
         let content = Content { version: VERSION, claims, lo_vips };
         let text = serde_json::to_vec(&content).expect("addresses and numbers are JSON");
-        write_behind::replace(&self.path, Some(text))?;
+        self.is_unsaved = match write_behind::replace(&self.path, Some(text)) {
+            Ok(_) => false,
+            Err(error) if is_disk_full(&error.source) => true,
+            Err(error) => return Err(error.into()),
+        };
         (self.claims, self.lo_vips) = (content.claims, content.lo_vips);
         Ok(())
     }

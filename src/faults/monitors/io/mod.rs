@@ -6,7 +6,10 @@ use crate::{
     clients::read_table,
     host::{filter_drops, filtered_interfaces},
 };
-use lvs_base::tasks::{blocking, cpu_time_of};
+use lvs_base::{
+    io::write_failures,
+    tasks::{blocking, cpu_time_of},
+};
 use lvs_dataplane::kernel::{
     ListedService,
     io::{Firewall, Ipvs, table_size},
@@ -57,9 +60,13 @@ impl Reader {
             }
             Reading::IpvsLoad => into.ipvs_load = ipvs_load().await,
             Reading::ConntrackLoad => into.conntrack_load = table_size::conntrack(),
-            Reading::IdentityFile => {
-                let file = facts.config.data_dir.join(files::IDENTITY);
-                into.has_identity_file = slow(&mut cost, move || file.try_exists().ok()).await;
+            &Reading::DataDir { has_failed } => {
+                let directory = facts.config.data_dir.clone();
+                let read = move || {
+                    let has_identity = directory.join(files::IDENTITY).try_exists().ok();
+                    (has_identity, write_failures::check(&directory, has_failed))
+                };
+                (into.has_identity_file, into.write_error) = slow(&mut cost, read).await;
             }
         }
         cost

@@ -62,7 +62,7 @@ impl Drop for SmallDisk<'_> {
 
 /// Skipped without permission to mount; the log file's own test simulates a full disk.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn full_disk_stops_node_until_space_is_freed() {
+async fn member_restarts_on_a_full_disk_and_catches_up() {
     let scratch = Scratch::new();
     let Some(_disk) = SmallDisk::over(scratch.path()) else { return };
     let mut cluster = Cluster::with_nodes(2).await;
@@ -86,28 +86,17 @@ async fn full_disk_stops_node_until_space_is_freed() {
                 .into(),
         })
         .collect();
-    let fault = {
-        let failed = cluster.members[2].node().failed();
-        tokio::pin!(failed);
-        loop {
-            tokio::select! {
-                fault = &mut failed => break fault,
-                // The cluster keeps committing meanwhile.
-                done = cluster.members[0].node().propose(Command::Verdicts(long.clone()), TIMEOUT) => { done.unwrap(); }
-            }
-        }
-    };
-    assert!(fault.to_string().contains("raft.redb (the disk is full"), "{fault}");
+    // More than the log has reserved. The cluster keeps committing.
+    for _ in 0..12 {
+        cluster.members[0].node().propose(Command::Verdicts(long.clone()), TIMEOUT).await.unwrap();
+    }
+    cluster.members[2].node().shutdown().await;
     cluster.members[2].crash().await;
     let live = cluster.live.clone();
-    // Restart as the guard would. It may fail, but must not lose data.
-    let _ = cluster.members[2].try_start(&live).await;
-    if cluster.members[2].node.is_some() {
-        cluster.members[2].crash().await;
-    }
-    cluster.members[0].node().propose(apply(0, 1), TIMEOUT).await.unwrap();
-    std::fs::remove_file(&filler).unwrap();
     cluster.members[2].try_start(&live).await.unwrap();
+    cluster.members[0].node().propose(apply(0, 1), TIMEOUT).await.unwrap();
+    assert_eq!(cluster.members[2].node().state().borrow().revision, 0);
+    std::fs::remove_file(&filler).unwrap();
     cluster.wait_for_revision(1).await;
     cluster.stop().await;
 }

@@ -6,7 +6,7 @@
 
 use super::{
     Contents, Disk, DiskChange, LOG, LogOwner, MAX_SMALL_BYTES, SMALL, StoredSnapshot, damaged,
-    entry_key, open_database, seal_entry, seal_snapshot, store_error,
+    entry_key, seal_entry, seal_snapshot, store_error,
 };
 use crate::raft::{
     format3::{self, OldCommand, OldState},
@@ -62,7 +62,7 @@ pub fn open(path: &Path, owner: &LogOwner) -> Result<(Disk, Contents), StoreErro
 
 fn migrate(path: &Path, owner: &LogOwner) -> Result<(), StoreError> {
     // Kept open, so that its lock excludes other processes.
-    let old = Disk { database: open_database(path)?, path: path.to_owned(), owner: owner.clone() };
+    let old = Disk::open_unread(path, owner)?;
     let changes = catch_unwind(AssertUnwindSafe(|| convert(&old, owner)));
     let changes =
         changes.unwrap_or_else(|_| Err(damaged(path, "redb panicked while reading it")))?;

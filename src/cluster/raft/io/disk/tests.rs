@@ -249,33 +249,57 @@ impl redb::StorageBackend for FullDisk {
     }
 }
 
+fn open_on(full: &Arc<AtomicBool>, path: &Path) -> Disk {
+    let file = fs::OpenOptions::new().read(true).write(true).open(path).unwrap();
+    let backend = FileBackend::new(file.try_clone().unwrap()).unwrap();
+    let file = LogFile::new(FullDisk { file: backend, full: full.clone() }, file);
+    Disk::with_file(file, path, &stamp()).unwrap()
+}
+
 #[test]
-fn full_disk_is_reported_and_loses_nothing() {
+fn log_opens_on_a_full_disk_and_acknowledges_only_what_is_stored() {
     let scratch = Scratch::new();
-    let path = written(&scratch);
-    let full = Arc::new(AtomicBool::new(false));
-    let file = fs::OpenOptions::new().read(true).write(true).open(&path).unwrap();
-    let file = FileBackend::new(file).unwrap();
-    let database =
-        Database::builder().create_with_backend(FullDisk { file, full: full.clone() }).unwrap();
-    let disk = Disk { database, path: path.clone(), owner: LogOwner::new("c", 1) };
+    let (path, full) = (written(&scratch), Arc::new(AtomicBool::new(false)));
+    let last = |disk: &Disk| *disk.read(&stamp()).unwrap().entries.keys().next_back().unwrap();
+    // Enough to make the file grow.
+    let many: Vec<_> = (41..3000).map(|index| append(entry(index))).collect();
+    let disk = open_on(&full, &path);
     disk.write(&[append(entry(40))]).unwrap();
     full.store(true, Ordering::Relaxed);
-    let error = disk.write(&[append(entry(41))]).unwrap_err();
-    assert!(
-        matches!(&error, StoreError::Io { source, .. } if source.kind() == io::ErrorKind::StorageFull),
-        "{error}"
-    );
-    assert!(error.to_string().contains("the disk is full"), "{error}");
-    full.store(false, Ordering::Relaxed);
-    assert!(
-        disk.write(&[append(entry(41))]).is_err(),
-        "the file must be reopened after a failed write"
-    );
+    assert!(matches!(disk.write(&many), Err(StoreError::Full { .. })));
     drop(disk);
-    let (disk, contents) = Disk::open(&path, &stamp()).unwrap();
-    assert!(contents.entries.len() >= 41, "{} entries", contents.entries.len());
-    disk.write(&[append(entry(contents.entries.len() as u64))]).unwrap();
+
+    let disk = open_on(&full, &path);
+    assert_eq!(last(&disk), 40);
+    assert!(matches!(disk.write(&many), Err(StoreError::Full { .. })));
+    assert!(matches!(disk.resume(), Err(StoreError::Full { .. })));
+    full.store(false, Ordering::Relaxed);
+    disk.resume().unwrap();
+    // As in a crash, nothing more reaches the file.
+    full.store(true, Ordering::Relaxed);
+    drop(disk);
+    assert_eq!(last(&Disk::open(&path, &stamp()).unwrap().0), 2999);
+}
+
+#[test]
+fn reads_see_the_writes_that_wait() {
+    use redb::StorageBackend;
+    let scratch = Scratch::new();
+    let path = scratch.path().join("file");
+    fs::write(&path, b"abcdef").unwrap();
+    let open = || fs::File::open(&path).unwrap();
+    let full = FullDisk { file: FileBackend::new(open()).unwrap(), full: Arc::new(true.into()) };
+    let file = LogFile::new(full, open());
+    file.write(0, b"AB").unwrap();
+    file.set_len(4).unwrap();
+    file.set_len(9).unwrap();
+    file.write(5, b"XYZ").unwrap();
+    for (start, end) in (0..9).flat_map(|start| (start..=9).map(move |end| (start, end))) {
+        let mut read = vec![1; end - start];
+        file.read(start as u64, &mut read).unwrap();
+        assert_eq!(read, b"ABcd\0XYZ\0"[start..end]);
+    }
+    file.read(8, &mut [0; 2]).unwrap_err();
 }
 
 #[test]
