@@ -269,3 +269,19 @@ fn late_release_from_old_incarnation_is_ignored() {
     let found = late_release(RuleToggles { same_incarnation: false, ..RuleToggles::ON });
     assert_eq!(found.map(|found| found.nodes), Some(vec![OLD_HOLDER, RIVAL]));
 }
+
+#[test]
+fn new_group_goes_to_its_best_candidate_whoever_learns_first() {
+    for first in 0..3 {
+        let options = Options { kernel_failures: false, ..Options::default() };
+        let mut world = World::new(3, vec![set(&[0, 1, 2])], Vec::new(), options, SimRng::new(1));
+        run_for(&mut world, 3);
+        for node in 0..3 {
+            let delay = if node == first { 0 } else { TTL / 10 };
+            world.schedule_input(node, delay, LeaseEvent::Groups(one_group(&[0, 1])));
+        }
+        run_for(&mut world, 3);
+        let takers: Vec<usize> = world.takeovers.iter().map(|(_, node)| *node).collect();
+        assert_eq!(takers, [0], "node {first} learns first");
+    }
+}

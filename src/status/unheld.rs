@@ -29,7 +29,25 @@ pub(super) fn why(input: &StatusInput<'_>, group: &VipGroup) -> String {
         .iter()
         .map(|director| format!("{director}: {}", director_state(input, director, group)))
         .collect();
-    voters.into_iter().chain([join_limited(&each, "; ")]).collect::<Vec<_>>().join("; ")
+    voters
+        .or_else(|| needed_votes(input, group))
+        .into_iter()
+        .chain([join_limited(&each, "; ")])
+        .collect::<Vec<_>>()
+        .join("; ")
+}
+
+/// Names the voters that must all grant a requested lease, if the reachable ones are a bare majority.
+fn needed_votes(input: &StatusInput<'_>, group: &VipGroup) -> Option<String> {
+    let voters = input.raft.voters.iter().filter_map(|id| input.state.node_by_id(*id));
+    let reachable: Vec<&NodeName> =
+        voters.map(|node| &node.name).filter(|name| is_reachable(input, name)).collect();
+    let requesting: Vec<&NodeName> = input.directors().able(group).collect();
+    let others = reachable.iter().filter(|name| !requesting.contains(name));
+    let others: Vec<String> = others.map(ToString::to_string).collect();
+    let is_bare = reachable.len() == input.raft.voters.len() / 2 + 1;
+    (group.vrrp.is_none() && is_bare && !requesting.is_empty() && !others.is_empty())
+        .then(|| format!("the lease needs the vote of {}", join_limited(&others, " and ")))
 }
 
 /// The directors that neither hold the group nor could take it, each with the reason.

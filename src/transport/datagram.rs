@@ -52,7 +52,13 @@ use std::{
     fmt,
     net::SocketAddr,
     sync::{Arc, Mutex, MutexGuard},
+    time::Duration,
 };
+
+/// Each peer gets 200 verified signatures a second, after a burst of 1,000. It needs them only until
+/// the first reply reaches it.
+const SIGNATURE_COST: Duration = Duration::from_millis(5);
+const SIGNATURE_BURST: Duration = Duration::from_secs(5);
 
 /// Encrypts and decrypts one kind of datagram for one session of a node. Clones share state.
 ///
@@ -330,7 +336,7 @@ impl Inner {
                 Ok(body(&fields, bytes))
             }
             Form::Signed | Form::Notice => {
-                self.open_signed(&fields, bytes)?;
+                self.open_signed(&fields, bytes, now)?;
                 let is_notice = fields.form == Form::Notice;
                 // Session 0 means that the sender does not know this session yet. A notice for an
                 // earlier session is a replay.
@@ -399,12 +405,21 @@ impl Inner {
     }
 
     /// Decrypts and verifies a signed datagram, and records the sender's session.
-    fn open_signed(&mut self, fields: &Fields, bytes: &mut [u8]) -> Result<(), Rejected> {
+    fn open_signed(
+        &mut self,
+        fields: &Fields,
+        bytes: &mut [u8],
+        now: BootInstant,
+    ) -> Result<(), Rejected> {
         let Header { sender, session, sequence, to_session } = fields.header;
         let peer = self.peers.get_mut(&sender).ok_or(Rejected::Sender(sender))?;
         let secret = self.ring.keys.get(&fields.key).ok_or(Rejected::Key(fields.key))?;
         let cipher = Cipher::for_sender(secret, &self.cluster_id, self.kind, sender, session);
         decrypt(&cipher, self.me, &fields.header, bytes)?;
+        // Charged only now, so that a host without the gossip key cannot use up a member's share.
+        if !peer.signatures.spend(SIGNATURE_COST, SIGNATURE_BURST, now) {
+            return Err(Rejected::TooManySigned(sender));
+        }
         let public = verified_session_key(&peer.key, self.me, bytes, usize::from(fields.length))
             .ok_or(Rejected::Signature(sender))?;
         if session > peer.session() {

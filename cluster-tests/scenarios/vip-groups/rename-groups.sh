@@ -60,9 +60,18 @@ undisturbed_by split 10 0 www=$VIP shop=$OTHER
 undisturbed_by merge 10 0 shop=$VIP,$OTHER
 undisturbed_by move_to_another_group 10 0 shop=$VIP www=$OTHER
 
-# Merge two groups that are on different directors.
-expect "www moves" show_output on d1 lvs-agent switchover www --wait
-wait_until 10 has_host $OTHER || give_up "not exactly one director has $OTHER"
+# A new group starts on its first `prefer`, whether or not that director leads Raft. The last one is
+# then merged with a group on the other director.
+for preferred in "$(on_host $VIP)" "$(other "$(on_host $VIP)")"; do
+  applied shop=$VIP
+  # Until the deleted group's lease has expired, only its holder can win the address.
+  sleep 0.5
+  rules "$SCRATCH/prefer.toml" shop=$VIP blog=$OTHER
+  sed -i "/^addresses = .*$OTHER/a prefer = [\"$preferred\"]" "$SCRATCH/prefer.toml"
+  on d1 lvs-agent apply "$SCRATCH/prefer.toml" >/dev/null || give_up "cannot add blog"
+  wait_until 10 has_host $OTHER || give_up "not exactly one director has $OTHER"
+  expect_eq "the new group's director" "$(on_host $OTHER)" "$preferred"
+done
 expect "they are on two directors" not [ "$(on_host $OTHER)" = "$(on_host $VIP)" ]
 wait_until 20 serves_at $OTHER || give_up "$OTHER is not served"
 undisturbed_by merge_across 10 1 both=$VIP,$OTHER

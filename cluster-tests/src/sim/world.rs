@@ -114,6 +114,8 @@ pub struct World {
     pub takeovers: Vec<(Nanos, usize)>,
     /// The lying voter, if any.
     pub liar: Option<usize>,
+    /// Replaces its random lies, for scripted tests. Gets a request, and returns the response.
+    pub scripted_lie: Option<fn(&LeaseMessage) -> Option<LeaseMessage>>,
     /// Nodes cut off from Raft while their guards still communicate.
     pub raft_partitioned: BTreeSet<usize>,
     /// Percentage of Raft actions that are elections.
@@ -155,6 +157,7 @@ impl World {
             violation: None,
             takeovers: Vec::new(),
             liar: None,
+            scripted_lie: None,
             raft_partitioned: BTreeSet::new(),
             elections: 5,
             intercept: None,
@@ -191,6 +194,9 @@ impl World {
         match event {
             Event::Arrive { to, from, message } => {
                 self.check_overdue(to);
+                if let Some(lie) = self.scripted_lie.filter(|_| self.liar == Some(to)) {
+                    return lie(&message).into_iter().for_each(|lie| self.send(to, from, lie));
+                }
                 self.input(
                     to,
                     LeaseEvent::Received {
@@ -826,6 +832,11 @@ impl World {
 
     /// Checks timely removal, before `node` handles anything else.
     fn check_overdue(&mut self, node: usize) {
+        // A fallback hold is no lease.
+        let guard = self.nodes[node].guard.as_ref();
+        if guard.is_some_and(|guard| !guard.leases.fallbacks().is_empty()) {
+            return;
+        }
         if let Some(address) = invariant::overdue_address(&self.nodes[node], self.now) {
             self.report_violation(Violation::AddressOutlivedLease, vec![node], address);
         }

@@ -8,7 +8,7 @@ use super::{
     size::PUBLIC_BYTES,
     window::ReplayWindow,
 };
-use lvs_base::clock::BootInstant;
+use lvs_base::{allowance::Allowance, clock::BootInstant};
 use lvs_model::{KeyId, PublicKey, state::security::MAX_KEYS};
 use std::{
     net::{IpAddr, SocketAddr},
@@ -37,6 +37,8 @@ pub(super) struct Peer {
     pub session: Option<Session>,
     last_sent: Option<LastSent>,
     notices: TokenBucket,
+    /// Limits the signatures that are verified.
+    pub signatures: Allowance,
 }
 
 /// A peer's session and the secrets shared with it.
@@ -107,6 +109,7 @@ impl Peer {
             session: None,
             last_sent: None,
             notices: TokenBucket::default(),
+            signatures: Allowance::default(),
         }
     }
 

@@ -40,6 +40,8 @@ pub enum Rejected {
     /// Decryption failed.
     #[error("datagram claiming to be from {0} is forged or corrupt")]
     Forged(NodeId),
+    #[error("{0} sends too many signed datagrams: it receives no replies, or it is compromised")]
+    TooManySigned(NodeId),
     /// Encrypted by a member, but not by the claimed sender.
     #[error("datagram claiming to be from {0} has a bad signature: another member forged it")]
     Signature(NodeId),
@@ -51,7 +53,7 @@ pub enum Rejected {
     WrongSession(NodeId),
 }
 
-const REASONS: usize = 14;
+const REASONS: usize = 15;
 
 impl Rejected {
     const fn index(self) -> usize {
@@ -70,6 +72,7 @@ impl Rejected {
             Rejected::Signature(_) => 11,
             Rejected::SessionKey(_) => 12,
             Rejected::WrongSession(_) => 13,
+            Rejected::TooManySigned(_) => 14,
         }
     }
 }

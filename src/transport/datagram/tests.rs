@@ -453,3 +453,14 @@ proptest! {
         prop_assert_eq!(b.rejections().total(), 1);
     }
 }
+
+#[test]
+fn signed_flood_is_dropped_unverified_and_spares_other_members() {
+    let ((member, director), flooder) = (paired(), node(3, 30));
+    let flood = |now| deliver_at(now, &director, addr(3), &flooder.seal(addr(2), b"x").unwrap());
+    let limited = Err(Rejected::TooManySigned(NodeId(3)));
+    assert_eq!((0..1010).filter(|_| flood(NOW) == limited).count(), 10);
+    let grant = member.seal(addr(2), b"grant").unwrap();
+    assert_eq!(deliver(&director, addr(1), &grant), Ok(Outcome::Body(b"grant".to_vec())));
+    assert_ne!(flood(NOW + SIGNATURE_COST), limited);
+}

@@ -66,6 +66,8 @@ pub(super) struct EventLoop {
     watcher: InterfaceWatcher,
     /// The last turn handled netlink events, so datagrams have priority in the next.
     netlink_was_last: bool,
+    /// The last turn handled a datagram, so VRRP and ARP have priority in the next.
+    datagram_was_last: bool,
     vip_file: VipFile,
     timer: BootTimer,
     identity: Option<Identity>,
@@ -148,6 +150,7 @@ impl EventLoop {
         Ok(Self {
             watcher: InterfaceWatcher::open(options.listen.ip(), started)?,
             netlink_was_last: false,
+            datagram_was_last: false,
             workers: Workers::new(options.worker.clone())?,
             options,
             started,
@@ -189,6 +192,7 @@ impl EventLoop {
             }
             let wakeup = self.wait(signals).await?;
             self.netlink_was_last = matches!(wakeup, Wakeup::Network);
+            self.datagram_was_last = matches!(wakeup, Wakeup::Datagram(_));
             self.dirty |= match &wakeup {
                 Wakeup::Datagram(_)
                 | Wakeup::Deadline
@@ -212,11 +216,7 @@ impl EventLoop {
                 Wakeup::Arp => self.receive_arp(),
                 Wakeup::Vrrp => self.receive_vrrp(),
                 Wakeup::Datagram(None) => (),
-                Wakeup::Datagram(Some(incoming)) => {
-                    self.compare_clocks(&incoming);
-                    let Incoming { from, source, messages, .. } = incoming;
-                    self.lease_event(LeaseEvent::Received { from, source, messages });
-                }
+                Wakeup::Datagram(Some(incoming)) => self.on_datagram(incoming),
             }
         }
         self.clean_up().await;
@@ -224,8 +224,8 @@ impl EventLoop {
     }
 
     /// Waits for the next event. All arms are cancel-safe and ordered by urgency: a removed VIP is
-    /// released first, a datagram flood delays neither deadlines nor the worker, and a netlink
-    /// flood delays a datagram by at most one turn.
+    /// released first, a datagram flood delays neither deadlines nor the worker, and datagrams take
+    /// turns with netlink, VRRP and ARP.
     async fn wait(
         &mut self,
         [terminate, interrupt, hang_up]: &mut [Signal; 3],
@@ -244,12 +244,14 @@ impl EventLoop {
             result = self.watcher.readable(), if !self.netlink_was_last => {
                 result.map(|()| Wakeup::Network).map_err(GuardError::Runtime)?
             }
+            () = self.executor.vrrp.readable(), if self.datagram_was_last => Wakeup::Vrrp,
+            () = self.executor.arp.readable(), if self.datagram_was_last => Wakeup::Arp,
             incoming = self.executor.socket.receive() => Wakeup::Datagram(incoming),
             result = self.watcher.readable(), if self.netlink_was_last => {
                 result.map(|()| Wakeup::Network).map_err(GuardError::Runtime)?
             }
-            () = self.executor.vrrp.readable() => Wakeup::Vrrp,
-            () = self.executor.arp.readable() => Wakeup::Arp,
+            () = self.executor.vrrp.readable(), if !self.datagram_was_last => Wakeup::Vrrp,
+            () = self.executor.arp.readable(), if !self.datagram_was_last => Wakeup::Arp,
         })
     }
 
@@ -364,6 +366,15 @@ impl EventLoop {
     }
 
     // --- Leases ---
+
+    fn on_datagram(&mut self, incoming: Incoming) {
+        let Some(leases) = &mut self.leases else { return };
+        if leases.admits(incoming.from, incoming.messages.len(), incoming.at) {
+            self.compare_clocks(&incoming);
+            let Incoming { from, source, messages, .. } = incoming;
+            self.lease_event(LeaseEvent::Received { from, source, messages });
+        }
+    }
 
     /// Never blocks. Slow kernel work completes later as [`Wakeup::Kernel`].
     fn lease_event(&mut self, event: LeaseEvent) {
@@ -514,6 +525,9 @@ impl EventLoop {
                     self.monitor_groups(&specs);
                     self.lease_event(LeaseEvent::Groups(specs));
                 }
+            }
+            ToGuard::LivingDirectors(living) => {
+                self.lease_event(LeaseEvent::LivingDirectors(living))
             }
             ToGuard::Adopt(groups) => self.lease_event(LeaseEvent::Adopt(groups)),
             ToGuard::Announce(groups) => self.announce_again(&groups),

@@ -4,6 +4,7 @@
 mod events;
 mod peer_addresses;
 mod reserve;
+mod senders;
 mod step;
 mod timing_change;
 
@@ -12,6 +13,7 @@ pub use events::{ArpInterest, LeaseEvent, Moment, VrrpInterest, VrrpSources};
 use self::{
     peer_addresses::PeerAddresses,
     reserve::RemovalTimer,
+    senders::Senders,
     step::{Step, Work, route},
     timing_change::TimingChange,
 };
@@ -116,6 +118,9 @@ pub struct Leases {
     /// Incarnation of the next holder.
     next_incarnation: HolderIncarnation,
     peers: PeerAddresses,
+    senders: Senders,
+    /// See [`LeaseEvent::LivingDirectors`].
+    living_directors: Option<BTreeSet<NodeId>>,
     removals: RemovalTimer,
     vrrp_sources: VrrpSources,
     vrrp_listeners: VrrpInterest,
@@ -198,11 +203,19 @@ impl Leases {
             batch: RenewalBatch::default(),
             next_incarnation: incarnation,
             peers: PeerAddresses::default(),
+            senders: Senders::default(),
+            living_directors: None,
             removals: RemovalTimer::default(),
             vrrp_sources: VrrpSources::new(),
             vrrp_listeners: VrrpInterest::new(),
             scratch: Step::default(),
         }
+    }
+
+    /// Charges a datagram to its sender. Returns false if it is to be dropped.
+    pub fn admits(&mut self, from: NodeId, messages: usize, now: BootInstant) -> bool {
+        let votes = self.membership.as_ref().is_some_and(|membership| membership.has_voter(from));
+        self.senders.admit(from, votes, messages, now)
     }
 
     /// Handles one event and appends its effects, in order.
@@ -246,7 +259,14 @@ impl Leases {
                 step.queue.push_back(Work::Voter(VoterEvent::Membership(membership.clone())));
                 self.broadcast(&HolderEvent::Membership(membership), step);
             }
-            LeaseEvent::Members(members) => self.peers.set_members(members),
+            LeaseEvent::Members(members) => {
+                self.senders.retain(|node| members.contains_key(node));
+                self.peers.set_members(members);
+            }
+            LeaseEvent::LivingDirectors(living) => {
+                self.living_directors = Some(living.clone());
+                self.broadcast(&HolderEvent::LivingDirectors(living), step);
+            }
             LeaseEvent::Groups(specs) => self.set_groups(specs, step),
             LeaseEvent::Adopt(groups) => self.to_adopt = groups,
             LeaseEvent::Ready(ready) => {
@@ -330,6 +350,10 @@ impl Leases {
             self.groups.get_mut(group).into_iter().for_each(|state| state.stop_deferring(from));
         }
         self.receive_for_router(from, source.ip(), &message, step);
+        if let LeaseMessage::Advert { group, state: AdvertState::Leased, .. } = &message {
+            let event = HolderEvent::Received { from, message: message.clone() };
+            step.queue.push_back(Work::Holder(group.clone(), event));
+        }
         step.queue.push_back(route(from, message));
     }
 
@@ -354,8 +378,9 @@ impl Leases {
 
     fn step_voter(&mut self, event: VoterEvent, step: &mut Step) {
         let released = match &event {
-            VoterEvent::Received { message: LeaseMessage::Release { group, .. }, .. } => {
-                Some(group.clone())
+            VoterEvent::Received { from, message: LeaseMessage::Release { group, .. } } => {
+                let had_promise = self.voter.promise(group).is_some_and(|(to, _)| to == *from);
+                (had_promise || self.senders.is_candidate(*from)).then(|| group.clone())
             }
             VoterEvent::Received { .. } | VoterEvent::Membership(_) | VoterEvent::Candidates(_) => {
                 None
@@ -596,6 +621,7 @@ impl Leases {
 
     fn set_groups(&mut self, specs: Vec<GroupSpec>, step: &mut Step) {
         self.groups_changed = true;
+        self.senders.set_groups(&specs);
         let transition_ends = step.at.now + transition_time(self.timing.ttl);
         self.transfer_until = Some(transition_ends);
         // Grant no lease for a VRRP group, even to a node with an outdated configuration.
@@ -689,6 +715,7 @@ impl Leases {
             self.next_incarnation,
             self.toggles,
         );
+        holder.set_new(step.at.now);
         if spec.group.addresses.is_empty() {
             holder.set_name_only();
         }
@@ -696,6 +723,9 @@ impl Leases {
         let mut send = |event| step.queue.push_back(Work::Holder(name.clone(), event));
         if let Some(membership) = &self.membership {
             send(HolderEvent::Membership(membership.clone()));
+        }
+        if let Some(living) = &self.living_directors {
+            send(HolderEvent::LivingDirectors(living.clone()));
         }
         send(HolderEvent::Candidates(spec.candidates.clone()));
         send(HolderEvent::Addresses(spec.group.addresses.clone()));

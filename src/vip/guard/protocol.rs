@@ -16,7 +16,7 @@ use zeroize::Zeroizing;
 
 /// Version of all messages between guard, worker and script runner. Increment it with every change:
 /// after a package upgrade, the running guard starts the new binary.
-pub const GUARD_CHANNEL: u32 = 16;
+pub const GUARD_CHANNEL: u32 = 17;
 /// Exit status of a worker whose guard has a different channel version (`EX_PROTOCOL` in
 /// sysexits.h). It is the only signal that any two builds share.
 pub const OTHER_BUILD: u8 = 76;
@@ -124,6 +124,9 @@ pub enum ToGuard {
     /// The cluster's timing profile has changed. The guard grants no lease that is too long for it
     /// from [`TIMING_SPREAD`] on.
     Timing(TimingProfile),
+    /// The other directors that are known to run, sent on every change. A single voter is not
+    /// believed that any other node holds a group.
+    LivingDirectors(BTreeSet<NodeId>),
 }
 
 /// From guard to worker.

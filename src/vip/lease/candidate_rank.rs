@@ -83,6 +83,11 @@ impl CandidateRank {
         (at + timing.step.saturating_mul(self.waited_for(at))).max(self.not_before)
     }
 
+    /// Returns this node's earliest request time for a group that it learned of at `since`.
+    pub fn first_turn(&self, since: BootInstant, timing: LeaseTiming) -> BootInstant {
+        since + timing.renewal.saturating_mul(self.waited_for(since)).min(timing.ttl)
+    }
+
     /// Returns this node's request time after a handover. A named successor goes first. Each better
     /// candidate gets two steps, because its first request can overtake the `Release`.
     pub fn turn_after_handover(&self, now: BootInstant, timing: LeaseTiming) -> BootInstant {

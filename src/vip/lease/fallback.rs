@@ -204,6 +204,10 @@ impl Fallback {
                 if from != self.me && self.candidates.contains(&from) =>
             {
                 match state {
+                    // The sender is about to yield (holder rule 13).
+                    AdvertState::Leased if self.context.lease == LeaseSide::Holds => {
+                        effects.extend((self.me < from).then_some(FallbackEffect::Announce))
+                    }
                     AdvertState::Leased => self.yield_to(
                         "another director holds the lease",
                         self.timing.ttl * 2,

@@ -9,11 +9,11 @@ pub use events::{HolderEffect, HolderEvent, HolderState};
 
 use self::{
     addresses::Addresses,
-    quorum_watch::{QuorumWatch, Responses},
+    quorum_watch::{QuorumWatch, Responses, Vote},
 };
 use super::{
     candidate_rank::CandidateRank,
-    message::{HolderIncarnation, LeaseMessage, RefusalReason, Round},
+    message::{AdvertState, HolderIncarnation, LeaseMessage, RefusalReason, Round},
     promise_duration,
     rounds::{KnownMembership, Rounds},
     rule_toggles::RuleToggles,
@@ -42,6 +42,9 @@ const NO_FAILBACK_FOR: Duration = Duration::from_secs(60);
 /// Time the target has to send its offer, in ttls. A paused target must first get responses from
 /// the voters.
 pub const OFFERS_WITHIN_TTLS: u32 = 4;
+
+/// The most that one response can raise the epoch, so that a lying voter cannot exhaust it.
+const MAX_EPOCH_STEP: u64 = 1 << 20;
 
 /// The holder of one group on one node. Its rules are numbered in docs/internals/lease.md.
 ///
@@ -90,6 +93,10 @@ pub struct Holder {
     /// Until then this node offers to take the group back only on another switchover, or if that
     /// fitness drops further.
     no_failback: Option<(BootInstant, Fitness)>,
+    /// The first and the latest of a series of `Leased` adverts that arrived while holding.
+    rival_adverts: Option<(BootInstant, BootInstant)>,
+    /// See [`Holder::set_new`].
+    new_since: Option<BootInstant>,
     retiring: bool,
     /// See [`HolderEvent::Deleted`].
     is_deleted: bool,
@@ -187,6 +194,8 @@ impl Holder {
             quorum: QuorumWatch::default(),
             switchover: None,
             no_failback: None,
+            rival_adverts: None,
+            new_since: None,
             retiring: false,
             is_deleted: false,
             rounds: Rounds::new(first_round),
@@ -205,6 +214,12 @@ impl Holder {
     /// covers. Call before the first event.
     pub fn skip_startup_removal(&mut self) {
         self.phase = HolderPhase::Idle;
+    }
+
+    /// Marks the group as just configured. Nodes learn of it at different moments, so a refusal as
+    /// `NotCandidate` is retried soon, and each better candidate gets a whole renewal interval.
+    pub fn set_new(&mut self, now: BootInstant) {
+        self.new_since = Some(now);
     }
 
     /// Sets how long before lease expiry the removal starts.
@@ -274,6 +289,7 @@ impl Holder {
             HolderEvent::AwaitsTransfer(awaits_transfer) => {
                 self.set_awaits_transfer(awaits_transfer, now)
             }
+            HolderEvent::LivingDirectors(living) => self.quorum.living = Some(living),
             HolderEvent::Ready(ready) => self.ready = ready,
             HolderEvent::Fitness(fitness) => self.set_fitness(fitness, effects),
             HolderEvent::Received { from, message } => self.receive(from, message, now, effects),
@@ -303,7 +319,8 @@ impl Holder {
             let turn = if self.awaits_transfer {
                 self.rank.turn_for_transfer(now)
             } else {
-                self.rank.turn(now, self.timing)
+                let first = self.new_since.map(|since| self.rank.first_turn(since, self.timing));
+                self.rank.turn(now, self.timing).max(first.unwrap_or(now))
             };
             self.phase = HolderPhase::Waiting { retry_at: self.turn(turn) };
         }
@@ -368,7 +385,7 @@ impl Holder {
             .is_some_and(|since| !self.responses.has_majority_since(membership, since));
         let pre_vote = (silent || self.quorum.is_pre_vote(now))
             && !matches!(self.phase, HolderPhase::Holding { .. });
-        self.quorum.on_request(now);
+        self.quorum.on_request(pre_vote, self.timing.ttl, now);
         let params =
             RoundParams { ttl: self.timing.ttl, pre_vote, addresses: self.addresses.wanted() };
         let tally = self.rounds.start(params, membership, now);
@@ -511,26 +528,41 @@ impl Holder {
         if message.group() != Some(&self.group) {
             return;
         }
-        if let LeaseMessage::Grant { round, incarnation, .. }
-        | LeaseMessage::Refuse { round, incarnation, .. } = &message
-        {
-            let is_outdated = matches!(
-                message,
-                LeaseMessage::Refuse { why: RefusalReason::NewerMembership(_), .. }
-            );
-            self.on_response(from, (*round, *incarnation), is_outdated, now);
+        match &message {
+            // A voter that withholds addresses for nobody counts as silent.
+            LeaseMessage::Grant { lacking, .. }
+                if !lacking.is_empty() && self.quorum.has_no_rival(self.rank.me()) =>
+            {
+                return;
+            }
+            LeaseMessage::Grant { round, incarnation, lacking, .. } => {
+                let vote = if lacking.is_empty() { Vote::Granted } else { Vote::PartlyGranted };
+                self.on_response(from, (*round, *incarnation), Some(vote), now);
+            }
+            LeaseMessage::Refuse { round, incarnation, why, .. } => {
+                self.on_response(from, (*round, *incarnation), Vote::of_refusal(why), now);
+            }
+            LeaseMessage::Request { .. }
+            | LeaseMessage::Renew { .. }
+            | LeaseMessage::Renewed { .. }
+            | LeaseMessage::NotRenewed { .. }
+            | LeaseMessage::Release { .. }
+            | LeaseMessage::HandOver { .. }
+            | LeaseMessage::Seek { .. }
+            | LeaseMessage::Offer { .. }
+            | LeaseMessage::Advert { .. } => {}
         }
         match message {
             LeaseMessage::Grant { round, incarnation, lacking, epoch, .. }
                 if self.is_valid_response(from, round, incarnation) =>
             {
-                self.epoch = self.epoch.max(epoch);
+                self.learn_epoch(epoch);
                 self.on_grant(from, (round, lacking), now, effects);
             }
             LeaseMessage::Refuse { round, incarnation, why, epoch, .. }
                 if self.is_valid_response(from, round, incarnation) =>
             {
-                self.epoch = self.epoch.max(epoch);
+                self.learn_epoch(epoch);
                 self.on_refusal(from, round, why, now, effects);
             }
             LeaseMessage::HandOver { first, .. } if self.rank.is_other(from) => {
@@ -541,6 +573,9 @@ impl Holder {
             }
             LeaseMessage::Offer { fitness, .. } if self.rank.is_other(from) => {
                 self.on_offer(from, fitness, now, effects)
+            }
+            LeaseMessage::Advert { state: AdvertState::Leased, .. } if self.rank.is_other(from) => {
+                self.on_rival(from, now, effects)
             }
             // The round is closed, or the sender was not asked. Such a response must not change the
             // membership or the round, because a non-voter could forge it.
@@ -556,6 +591,38 @@ impl Holder {
             | LeaseMessage::Release { .. }
             | LeaseMessage::Renew { .. } => {}
             LeaseMessage::Renewed { .. } | LeaseMessage::NotRenewed { .. } => {}
+        }
+    }
+
+    fn learn_epoch(&mut self, epoch: u64) {
+        self.epoch = epoch.clamp(self.epoch, self.epoch.saturating_add(MAX_EPOCH_STEP));
+    }
+
+    /// Tells another candidate that this node holds the lease.
+    fn advertise(&self, to: NodeId, effects: &mut Vec<HolderEffect>) {
+        let (group, state, fitness) = (self.group.clone(), AdvertState::Leased, self.fitness);
+        let message = LeaseMessage::Advert { group, state, fitness };
+        effects.push(HolderEffect::Send { to, message });
+    }
+
+    /// Holder rule 13. A single advert may be a late one from the previous holder.
+    fn on_rival(&mut self, rival: NodeId, now: BootInstant, effects: &mut Vec<HolderEffect>) {
+        if !matches!(self.phase, HolderPhase::Holding { .. }) || rival > self.rank.me() {
+            return;
+        }
+        let series = self.rival_adverts.filter(|(_, latest)| now < *latest + self.timing.ttl);
+        let first = series.map_or(now, |(first, _)| first);
+        self.rival_adverts = Some((first, now));
+        if now >= first + self.timing.ttl {
+            // The rival must first win the promises that this node releases.
+            self.rank.back_off(now + self.timing.ttl);
+            self.remove(
+                "a voter also grants the lease to another director",
+                Successor::Nobody,
+                effects,
+            );
+            // It responds by announcing the VIP.
+            self.advertise(rival, effects);
         }
     }
 
@@ -670,6 +737,11 @@ impl Holder {
             RefusalReason::Held { remaining, .. } | RefusalReason::Quiet { remaining } => {
                 now + remaining.min(longest)
             }
+            RefusalReason::NotCandidate
+                if self.new_since.is_some_and(|since| now < since + self.timing.ttl) =>
+            {
+                now + self.timing.renewal / 4
+            }
             RefusalReason::NotCandidate | RefusalReason::TtlTooLong { .. } => now + self.timing.ttl,
             RefusalReason::NewerMembership(membership) => {
                 tally.hints.record_membership(from, membership);
@@ -701,11 +773,15 @@ impl Holder {
                 );
             }
             HolderPhase::Holding { .. } if learned => self.request(now, effects),
+            HolderPhase::Holding { .. } => {
+                if let Some(rival) = held_by.filter(|by| self.rank.is_other(*by)) {
+                    self.advertise(rival, effects);
+                }
+            }
             HolderPhase::New
             | HolderPhase::Idle
             | HolderPhase::Waiting { .. }
             | HolderPhase::Requesting
-            | HolderPhase::Holding { .. }
             | HolderPhase::Removing { .. }
             | HolderPhase::Retired => {}
         }
@@ -860,7 +936,7 @@ impl Holder {
         effects: &mut Vec<HolderEffect>,
     ) {
         self.rounds.record_batch(round, now);
-        self.quorum.on_request(now);
+        self.quorum.on_request(false, self.timing.ttl, now);
         self.seek(effects);
         self.seek_target(now, effects);
     }
@@ -915,16 +991,14 @@ impl Holder {
         &mut self,
         by: NodeId,
         (round, incarnation): (Round, HolderIncarnation),
-        is_outdated: bool,
+        vote: Option<Vote>,
         now: BootInstant,
     ) {
         let votes = self.membership.at(now).is_some_and(|membership| membership.has_voter(by));
         if votes && incarnation == self.incarnation {
             self.responses.record(by, now);
-            // Without a Raft leader, a node that missed a voter change may never learn of it. It
-            // can win no lease from this voter, which must not keep it from fallback mode.
-            if !is_outdated {
-                self.record_timely_response(by, round, now);
+            if let Some(vote) = vote {
+                self.record_timely_vote(by, round, vote, now);
             }
         }
     }
@@ -1096,11 +1170,11 @@ impl Holder {
     }
 
     /// Records a voter's response, which may complete a majority.
-    fn record_timely_response(&mut self, by: NodeId, round: Round, now: BootInstant) {
+    fn record_timely_vote(&mut self, by: NodeId, round: Round, vote: Vote, now: BootInstant) {
         let is_late =
-            round < self.rounds.last() || now > self.rounds.sent_at() + self.timing.renewal;
-        if !is_late {
-            self.quorum.on_response(by, self.membership.at(now), now);
+            round != self.rounds.last() || now > self.rounds.sent_at() + self.timing.renewal;
+        if !is_late && let Some(membership) = self.membership.at(now) {
+            self.quorum.on_vote(by, vote, membership, now);
         }
     }
 

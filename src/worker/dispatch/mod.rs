@@ -15,4 +15,5 @@ pub mod node_state_task;
 pub mod observers_task;
 pub mod peers_task;
 pub mod projections;
+mod pulses;
 mod wait;

@@ -1,7 +1,10 @@
 //! Distributes the members' keys, addresses and reachability to gossip, the guard and Raft.
 
-use super::{projections, wait::debounced};
-use lvs_base::tasks::send_if_changed;
+use super::{projections, pulses::Pulses, wait::debounced};
+use lvs_base::{
+    clock::{BootClock, Clock},
+    tasks::send_if_changed,
+};
 use lvs_cluster::{
     gossip::{ClusterView, GossipPeers},
     members::gossip_seeds,
@@ -13,9 +16,12 @@ use lvs_model::{
     state::{ClusterState, security::PeerKeys},
 };
 use lvs_vip::guard::{GuardGone, GuardHandle};
-use std::{collections::BTreeSet, mem, net::SocketAddr, sync::Arc};
-use tokio::sync::watch;
+use std::{collections::BTreeSet, mem, net::SocketAddr, sync::Arc, time::Duration};
+use tokio::{sync::watch, time::Instant};
 use tokio_util::sync::CancellationToken;
+
+/// Gossip has found the other members by then, unless they are down.
+const FIRST_CONTACT: Duration = Duration::from_secs(3);
 
 pub struct PeersTask {
     pub config: Arc<AgentConfig>,
@@ -36,6 +42,8 @@ impl PeersTask {
     pub async fn run(mut self, shutdown: CancellationToken) -> Result<(), GuardGone> {
         let (mut previous, mut sent_to_guard) = (None, None);
         let mut voters = BTreeSet::new();
+        let (mut pulses, mut sent_living) = (Pulses::default(), None);
+        let started = Instant::now();
         loop {
             let state = self.state.borrow_and_update().clone();
             let former_voters = mem::replace(&mut voters, self.raft_view.borrow().voters.clone());
@@ -49,7 +57,16 @@ impl PeersTask {
                 let seeds = gossip_seeds(&state, &self.config.node, &self.config.seeds);
                 send_if_changed(&self.seeds, seeds);
             }
-            send_if_changed(&self.live, self.view.borrow_and_update().live());
+            let view = self.view.borrow_and_update().clone();
+            send_if_changed(&self.live, view.live());
+            // A worker that has just started knows less than its guard.
+            let is_informed = view.nodes.len() > 1 || started.elapsed() >= FIRST_CONTACT;
+            if is_informed && state.is_director(&self.config.node) {
+                let living = pulses.living(&self.config.node, &state, &view, BootClock.now());
+                if sent_living.replace(living.clone()).as_ref() != Some(&living) {
+                    self.guard.living_directors(living)?;
+                }
+            }
             let change = debounced(state.verdicts.len(), async {
                 tokio::select! {
                     changed = self.state.changed() => changed,

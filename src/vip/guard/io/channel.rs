@@ -193,6 +193,11 @@ impl GuardHandle {
         self.call(expected, ToGuard::Membership(membership), RESPONSE_TIMEOUT).await
     }
 
+    /// Sends the other directors that are known to run.
+    pub fn living_directors(&self, living: BTreeSet<NodeId>) -> Result<(), GuardGone> {
+        self.send(ToGuard::LivingDirectors(living))
+    }
+
     /// Makes the guard start these groups as VRRP MASTER. Call before [`Self::groups`].
     pub fn adopt(&self, groups: BTreeSet<VipName>) -> Result<(), GuardGone> {
         self.send(ToGuard::Adopt(groups))

@@ -31,6 +31,8 @@ pub enum LeaseEvent {
     Membership(LeaseMembership),
     /// The lease address of every member, from the worker.
     Members(BTreeMap<NodeId, SocketAddr>),
+    /// The other directors that are known to run, from the worker.
+    LivingDirectors(BTreeSet<NodeId>),
     /// All VIP groups, from the worker.
     Groups(Vec<GroupSpec>),
     /// VRRP groups in the next `Groups` whose addresses keepalived has left on this machine.

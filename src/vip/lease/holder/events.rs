@@ -12,6 +12,8 @@ pub enum HolderEvent {
     Membership(LeaseMembership),
     /// The group's candidates from the worker, best first.
     Candidates(Vec<NodeId>),
+    /// The other directors that are known to run, from the worker.
+    LivingDirectors(BTreeSet<NodeId>),
     /// The addresses to request: those configured for the group, plus any still on the interface
     /// for it.
     Addresses(BTreeSet<IpAddr>),

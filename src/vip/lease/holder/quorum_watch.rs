@@ -1,10 +1,43 @@
-//! Tracks since when no majority has responded to a holder, and how long it sends only pre-votes
-//! because another director may hold the group in fallback mode.
+//! Tracks since when a holder has had no majority, and how long it sends only pre-votes because
+//! another director may hold the group in fallback mode.
+//!
+//! A voter that alone keeps the lease from this node counts as silent, so that it does no more harm
+//! than a dead one. See "Fallback mode" in docs/internals/lease.md.
 
-use crate::lease::majority_of_each;
+use crate::lease::{RefusalReason, majority_of_each};
 use lvs_base::clock::BootInstant;
 use lvs_model::{LeaseMembership, NodeId};
-use std::collections::BTreeMap;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    mem,
+    time::Duration,
+};
+
+/// What a voter's response says about this node's chance of a lease.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Vote {
+    Granted,
+    /// Granted, except for addresses that are promised elsewhere.
+    PartlyGranted,
+    /// Promised to this other node.
+    HeldBy(NodeId),
+    /// The voter's configuration forbids the lease.
+    Forbidden,
+}
+
+impl Vote {
+    /// `None` if the voter has decided nothing. It may never do so: without a Raft leader, for
+    /// example, a node that missed a voter change does not learn of it.
+    pub fn of_refusal(why: &RefusalReason) -> Option<Self> {
+        match why {
+            RefusalReason::Held { by, .. } => Some(Self::HeldBy(*by)),
+            RefusalReason::NotCandidate | RefusalReason::TtlTooLong { .. } => Some(Self::Forbidden),
+            RefusalReason::Quiet { .. }
+            | RefusalReason::NewerMembership(_)
+            | RefusalReason::OldRound { .. } => None,
+        }
+    }
+}
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct QuorumWatch {
@@ -12,28 +45,46 @@ pub(super) struct QuorumWatch {
     since: Option<BootInstant>,
     /// Timely responses to the last request. Late ones win no lease, so a majority that is always
     /// late counts as lost.
-    in_time: Responses,
+    votes: BTreeMap<NodeId, Vote>,
+    /// Those to the request before it.
+    earlier_votes: BTreeMap<NodeId, Vote>,
     /// True once a majority has responded to this incarnation.
     ever_answered: bool,
+    asked_pre_vote: bool,
+    /// A majority has granted a pre-vote, and no real request has followed yet.
+    has_won_pre_vote: bool,
+    /// Granted pre-votes prove nothing until this time, because the real request after the last one
+    /// has had no majority.
+    doubts_pre_votes_until: BootInstant,
+    /// The other directors that are known to run. `None` until the worker reports them.
+    pub living: Option<BTreeSet<NodeId>>,
     /// Only pre-votes are sent until this time.
     pub pre_vote_until: BootInstant,
 }
 
+/// Long enough for a fallback election.
+const DOUBT_TTLS: u32 = 20;
+
 impl QuorumWatch {
-    pub fn on_request(&mut self, now: BootInstant) {
+    pub fn on_request(&mut self, pre_vote: bool, ttl: Duration, now: BootInstant) {
         self.since.get_or_insert(now);
-        self.in_time = Responses::default();
+        self.earlier_votes = mem::take(&mut self.votes);
+        self.asked_pre_vote = pre_vote;
+        if !pre_vote && mem::take(&mut self.has_won_pre_vote) {
+            self.doubts_pre_votes_until = now + ttl * DOUBT_TTLS;
+        }
     }
 
-    /// A majority responded to the last request.
+    /// A majority has decided the last request.
     pub fn on_majority(&mut self) {
         self.reset();
-        self.ever_answered = true;
+        (self.ever_answered, self.has_won_pre_vote) = (true, false);
+        self.doubts_pre_votes_until = BootInstant::default();
     }
 
     /// No requests are outstanding, so missing responses mean nothing.
     pub fn reset(&mut self) {
-        (self.since, self.in_time) = (None, Responses::default());
+        self.since = None;
     }
 
     pub fn unanswered_since(&self) -> Option<BootInstant> {
@@ -45,17 +96,35 @@ impl QuorumWatch {
     }
 
     /// Records a timely response to the last request, which may complete a majority.
-    pub fn on_response(
-        &mut self,
-        by: NodeId,
-        membership: Option<&LeaseMembership>,
-        now: BootInstant,
-    ) {
-        let Some(since) = self.since else { return };
-        self.in_time.record(by, now);
-        if membership.is_some_and(|membership| self.in_time.has_majority_since(membership, since)) {
+    pub fn on_vote(&mut self, by: NodeId, vote: Vote, voters: &LeaseMembership, now: BootInstant) {
+        self.votes.entry(by).or_insert(vote);
+        let majority = |counts: &dyn Fn(Vote) -> bool| {
+            majority_of_each(&voters.voters, |id| self.votes.get(id).copied().is_some_and(counts))
+        };
+        let grants = |vote| matches!(vote, Vote::Granted | Vote::PartlyGranted);
+        let is_credible =
+            |vote| grants(vote) || matches!(vote, Vote::HeldBy(other) if self.may_hold(other));
+        if self.asked_pre_vote && majority(&grants) {
+            if now >= self.doubts_pre_votes_until {
+                self.on_majority();
+                self.has_won_pre_vote = true;
+            }
+        } else if majority(&is_credible) || majority(&|vote| !grants(vote)) {
             self.on_majority();
         }
+    }
+
+    /// Returns false if `node` is down, or its own voter says that the group is free.
+    fn may_hold(&self, node: NodeId) -> bool {
+        self.living.as_ref().is_none_or(|living| living.contains(&node))
+            && self.earlier_votes.get(&node) != Some(&Vote::Granted)
+    }
+
+    /// Returns true if no other node can have an address of the group: no other director runs, and
+    /// the local voter has promised none.
+    pub fn has_no_rival(&self, me: NodeId) -> bool {
+        self.living.as_ref().is_some_and(BTreeSet::is_empty)
+            && self.votes.get(&me) == Some(&Vote::Granted)
     }
 
     pub fn is_pre_vote(&self, now: BootInstant) -> bool {

@@ -132,7 +132,9 @@ fn unfit_holder_releases() {
 fn releases_when_majority_promised_elsewhere() {
     let mut holder = holding();
     holder.step(HolderEvent::Tick, at(1075));
-    assert_eq!(holder.step(refuse(1, 102, held(3, 250)), at(1076)), vec![]);
+    let advert =
+        LeaseMessage::Advert { group: web(), state: AdvertState::Leased, fitness: Fitness::FULL };
+    assert_eq!(holder.step(refuse(1, 102, held(3, 250)), at(1076)), to(&[3], &advert));
     let removal = vec![remove("a majority of voters granted the lease to another node")];
     assert_eq!(holder.step(refuse(2, 102, held(3, 250)), at(1077)), removal);
     let expected = [releases(&[1, 2, 3], 102), requests(&[1, 2, 3], 103, 5, 5)].concat();

@@ -112,7 +112,7 @@ fn single_voter_round_hint_applies_after_lost_round() {
 }
 
 #[test]
-fn rounds_and_epochs_saturate() {
+fn rounds_saturate_and_epochs_rise_by_bounded_steps() {
     let mut holder = requesting();
     let old = |last| LeaseMessage::Refuse {
         group: web(),
@@ -124,7 +124,7 @@ fn rounds_and_epochs_saturate() {
     let refusal = |from, last| HolderEvent::Received { from: NodeId(from), message: old(last) };
     holder.step(refusal(1, MAX_ROUND - 1), at(1001));
     let effects = holder.step(refusal(3, MAX_ROUND - 1), at(1001));
-    assert!(effects.contains(&requests(&[1], MAX_ROUND, 5, u64::MAX)[0]), "{effects:?}");
+    assert!(effects.contains(&requests(&[1], MAX_ROUND, 5, 2 * MAX_EPOCH_STEP)[0]), "{effects:?}");
 }
 
 #[test]
