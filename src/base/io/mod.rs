@@ -5,6 +5,7 @@ pub mod datagram;
 pub mod durable;
 pub mod inherit;
 pub mod init;
+pub mod local_users;
 pub mod memory;
 pub mod plain_file;
 pub mod port_names;
