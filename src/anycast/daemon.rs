@@ -76,13 +76,13 @@ impl Session {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ControlSocket {
     Bird(PathBuf),
-    Frr { path: PathBuf, has_zebra: bool },
+    Frr(PathBuf),
 }
 
 impl ControlSocket {
     pub fn path(&self) -> &Path {
         match self {
-            Self::Bird(path) | Self::Frr { path, .. } => path,
+            Self::Bird(path) | Self::Frr(path) => path,
         }
     }
 
@@ -90,15 +90,12 @@ impl ControlSocket {
         ["bird.ctl", "bgpd.vty"].iter().any(|name| self.path().ends_with(name))
     }
 
-    /// Picks the socket from the text of /proc/net/unix, which covers this network namespace.
+    /// Lists the sockets to try, best first. `table` is the text of /proc/net/unix, which covers
+    /// this network namespace.
     ///
-    /// Any user can create a socket with such a name, so it must belong to one of `owners`. BIRD's
+    /// Any user can add any path to that text, so only `access` tells whose a socket is. BIRD's
     /// socket may be renamed, as long as it is the only one that ends with `.ctl`.
-    pub fn find(
-        table: &str,
-        owners: &BTreeSet<u32>,
-        owner_of: impl Fn(&Path) -> Option<u32>,
-    ) -> Option<Self> {
+    pub fn candidates(table: &str, access: impl Fn(&Path) -> Access) -> Vec<Self> {
         /// `__SO_ACCEPTCON`
         const LISTENING: &str = "00010000";
         let listeners = table.lines().filter_map(|line| {
@@ -106,19 +103,32 @@ impl ControlSocket {
             let [_, _, _, LISTENING, _, _, _, path] = fields[..] else { return None };
             path.starts_with('/').then_some(path)
         });
-        let ending = |end: &str| -> Vec<&Path> {
-            let paths = listeners.clone().filter(|path| path.ends_with(end)).map(Path::new);
-            // A socket in a closed directory is kept, so that the refusal can be reported.
-            paths.filter(|path| owner_of(path).is_none_or(|uid| owners.contains(&uid))).collect()
-        };
-        if let Some(path) = ending("/bgpd.vty").first() {
-            let has_zebra = ending("/zebra.vty").iter().any(|it| it.parent() == path.parent());
-            return Some(Self::Frr { path: path.into(), has_zebra });
+        let mut found = Vec::new();
+        // A socket in a closed directory comes last, so that the refusal can be reported.
+        for wanted in [Access::Daemons, Access::Closed] {
+            let ending = |end: &str| -> BTreeSet<&Path> {
+                let paths = listeners.clone().filter(|path| path.ends_with(end)).map(Path::new);
+                paths.filter(|path| access(path) == wanted).collect()
+            };
+            found.extend(ending("/bgpd.vty").into_iter().map(|path| Self::Frr(path.into())));
+            let mut birds = ending(".ctl");
+            if birds.len() > 1 {
+                birds.retain(|path| path.ends_with("bird.ctl"));
+            }
+            found.extend(birds.into_iter().map(|path| Self::Bird(path.into())));
         }
-        let others = ending(".ctl");
-        let only = others.first().filter(|_| others.len() == 1);
-        ending("/bird.ctl").first().or(only).map(|path| Self::Bird(path.into()))
+        found
     }
+}
+
+/// What the file system shows about a socket's path.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Access {
+    /// It belongs to the routing daemon's user.
+    Daemons,
+    /// It leads into a service's directory that the agent may not enter.
+    Closed,
+    Foreign,
 }
 
 /// Parses an address that may have a zone, as in `fe80::1%eth0`.
@@ -201,15 +211,19 @@ fn frr_json(reply: &str) -> Option<Value> {
     serde_json::from_str(reply.split('\0').next()?).ok()
 }
 
-/// Parses `show bgp neighbors json`.
+/// Parses `show bgp vrf all neighbors json`.
 pub fn frr_neighbors(reply: &str) -> Option<Vec<FrrNeighbor>> {
-    let all = frr_json(reply)?;
-    let established = all.as_object()?.iter().filter(|(_, of)| of["bgpState"] == "Established");
-    let neighbors = established.filter_map(|(name, of)| {
+    let vrfs = frr_json(reply)?;
+    let all = vrfs.as_object()?.iter().flat_map(|(vrf, neighbors)| {
+        neighbors.as_object().into_iter().flatten().map(move |(name, of)| (vrf, name, of))
+    });
+    let established = all.filter(|(.., of)| of["bgpState"] == "Established");
+    let neighbors = established.filter_map(|(vrf, name, of)| {
         let families = ["ipv4", "ipv6"].into_iter();
         let active =
             families.filter(|it| of["addressFamilyInfo"][format!("{it}Unicast")].is_object());
-        let query = |it| format!("show bgp {it} unicast neighbors {name} advertised-routes json");
+        let query =
+            |it| format!("show bgp vrf {vrf} {it} unicast neighbors {name} advertised-routes json");
         Some(FrrNeighbor {
             router: address(of["hostForeign"].as_str()?)?,
             is_bfd_down: of["peerBfdInfo"]["status"].as_str().is_some_and(|state| state != "Up"),
@@ -245,8 +259,13 @@ mod tests {
 
     fn find(paths: &[&str]) -> Option<ControlSocket> {
         let line = |path: &&str| format!("0000: 00000002 00000000 00010000 0001 01 449 {path}\n");
-        let owner = |path: &Path| Some(if path.starts_with("/tmp") { 1000 } else { 105 });
-        ControlSocket::find(&paths.iter().map(line).collect::<String>(), &[105].into(), owner)
+        let access = |path: &Path| match path {
+            _ if path.starts_with("/tmp") => Access::Foreign,
+            _ if path.starts_with("/closed") => Access::Closed,
+            _ => Access::Daemons,
+        };
+        let table: String = paths.iter().map(line).collect();
+        ControlSocket::candidates(&table, access).into_iter().next()
     }
 
     #[test]
@@ -255,9 +274,11 @@ mod tests {
         assert_eq!(find(&["/tmp/bgpd.vty", "/run/a.ctl", "/run/bird.ctl"]), bird("/run/bird.ctl"));
         assert_eq!(find(&["/tmp/bird.ctl", "/run/a.ctl"]), bird("/run/a.ctl"));
         assert_eq!(find(&["/run/a.ctl", "/run/b.ctl"]), None);
-        let frr = |has_zebra| Some(ControlSocket::Frr { path: "/run/bgpd.vty".into(), has_zebra });
-        assert_eq!(find(&["/run/bgpd.vty", "/run/zebra.vty"]), frr(true));
-        assert_eq!(find(&["/run/bgpd.vty", "/run/other/zebra.vty"]), frr(false));
+        assert_eq!(find(&["/run/a.ctl", "/run/a.ctl", "/closed/b.ctl"]), bird("/run/a.ctl"));
+        assert_eq!(find(&["/closed/bgpd.vty", "/run/bird.ctl"]), bird("/run/bird.ctl"));
+        let frr = |path: &str| Some(ControlSocket::Frr(path.into()));
+        assert_eq!(find(&["/closed/bgpd.vty", "/run/bgpd.vty"]), frr("/run/bgpd.vty"));
+        assert_eq!(find(&["/closed/bgpd.vty"]), frr("/closed/bgpd.vty"));
     }
 
     #[test]
@@ -279,11 +300,11 @@ mod tests {
 
     #[test]
     fn replies_of_frr_parse() {
-        let neighbors = r#"{"10.0.0.2":{"bgpState":"Idle","hostForeign":"Unknown"},
-            "eth0":{"bgpState":"Established","hostForeign":"fe80::1",
-            "addressFamilyInfo":{"ipv6Unicast":{}},"peerBfdInfo":{"status":"Down"}}}"#;
+        let neighbors = r#"{"default":{"10.0.0.2":{"bgpState":"Idle","hostForeign":"Unknown"}},
+            "red":{"vrfId":5,"eth0":{"bgpState":"Established","hostForeign":"fe80::1",
+            "addressFamilyInfo":{"ipv6Unicast":{}},"peerBfdInfo":{"status":"Down"}}}}"#;
         let queries =
-            vec!["show bgp ipv6 unicast neighbors eth0 advertised-routes json".to_owned()];
+            vec!["show bgp vrf red ipv6 unicast neighbors eth0 advertised-routes json".to_owned()];
         assert_eq!(
             frr_neighbors(&format!("{neighbors}\n\0\0\0\0")),
             Some(vec![FrrNeighbor { router: ip("fe80::1"), is_bfd_down: true, queries }])

@@ -2,13 +2,14 @@
 
 use super::{
     daemon::{
-        Answer, ControlSocket, Obstacle, Report, Session, bird_bfd_down, bird_exports,
+        Access, Answer, ControlSocket, Obstacle, Report, bird_bfd_down, bird_exports,
         bird_sessions, frr_exports, frr_neighbors, frr_version, is_bird_reply, is_frr_reply,
     },
     io::read_sockets,
 };
 use lvs_base::{
     budget::Budget,
+    io::local_users::is_system_account,
     tasks::{blocking, send_if_changed},
 };
 use std::{
@@ -16,7 +17,7 @@ use std::{
     fs,
     io::{self, ErrorKind},
     os::unix::fs::MetadataExt,
-    path::Path,
+    path::{Path, PathBuf},
     time::Duration,
 };
 use tokio::{
@@ -49,48 +50,89 @@ pub enum Pace {
 pub async fn run(mut pace: watch::Receiver<Pace>, answers: watch::Sender<Option<Answer>>) {
     let (mut owners, mut proven) = (BTreeSet::new(), None);
     while pace.wait_for(|pace| *pace != Pace::Never).await.is_ok() {
-        let socket;
-        (socket, owners) = blocking(move || locate(owners)).await;
+        // The socket must belong to a user who listens on the BGP port, which takes a privilege.
+        // The list of TCP sockets is slow to read, so it is kept while the daemon is found.
+        if matches!(*answers.borrow(), None | Some(Answer::Unasked(_))) {
+            owners = blocking(read_sockets).await.daemon_users();
+        }
+        let known = owners.clone();
+        let found = blocking(move || locate(&known)).await;
         let started = Instant::now();
-        let answer = match socket {
-            Some(socket) => match ask(&socket).await {
-                // A socket with another name may belong to another program.
-                Answer::Stuck if !socket.has_usual_name() && proven.as_ref() != Some(&socket) => {
-                    Answer::Unasked(Obstacle::Unintelligible(socket.path().into()))
-                }
-                answer => {
-                    proven = answer.report().map(|_| socket).or(proven);
-                    answer
-                }
-            },
-            None => Answer::Unasked(Obstacle::NoSocket),
-        };
+        let answer = ask_first(found, &owners, &mut proven).await;
         send_if_changed(&answers, Some(answer));
         sleep(BUDGET.pause_after(started.elapsed()).clamp(SHORT_INTERVAL, TIMEOUT)).await;
         let _ = timeout(INTERVAL, pace.wait_for(|pace| *pace == Pace::Eager)).await.map(drop);
     }
 }
 
-/// The socket must belong to a user who listens on the BGP port, which takes a privilege. `owners`
-/// caches those, since the list of TCP sockets is slow to read.
-fn locate(owners: BTreeSet<u32>) -> (Option<ControlSocket>, BTreeSet<u32>) {
+fn locate(owners: &BTreeSet<u32>) -> Vec<ControlSocket> {
     let table = fs::read("/proc/self/net/unix").unwrap_or_default();
-    let table = String::from_utf8_lossy(&table);
-    let owner_of = |path: &Path| fs::metadata(path).ok().map(|file| file.uid());
-    if let Some(socket) = ControlSocket::find(&table, &owners, owner_of) {
-        return (Some(socket), owners);
-    }
-    let owners = read_sockets().listeners;
-    (ControlSocket::find(&table, &owners, owner_of), owners)
+    ControlSocket::candidates(&String::from_utf8_lossy(&table), |path| access(path, owners))
 }
 
-async fn ask(socket: &ControlSocket) -> Answer {
+/// A user's directory or link on the way could lead to any socket, or to a file system that hangs.
+fn access(path: &Path, owners: &BTreeSet<u32>) -> Access {
+    let (mut reached, mut is_daemons) = (PathBuf::new(), false);
+    for part in path {
+        reached.push(part);
+        match fs::symlink_metadata(&reached).map(|entry| entry.uid()) {
+            Ok(uid) if owners.contains(&uid) => is_daemons = true,
+            Ok(uid) if is_system_account(uid) => is_daemons = false,
+            Err(error) if error.kind() == ErrorKind::PermissionDenied => return Access::Closed,
+            Ok(_) | Err(_) => return Access::Foreign,
+        }
+    }
+    if is_daemons { Access::Daemons } else { Access::Foreign }
+}
+
+/// Asks the first socket that has a daemon behind it. `proven` is the last that gave a report, and
+/// goes first.
+async fn ask_first(
+    mut found: Vec<ControlSocket>,
+    owners: &BTreeSet<u32>,
+    proven: &mut Option<ControlSocket>,
+) -> Answer {
+    found.retain(|socket| Some(socket) != proven.as_ref());
+    let mut first = Obstacle::NoSocket;
+    for socket in proven.clone().into_iter().chain(found) {
+        let obstacle = match ask(&socket, owners).await {
+            // A socket with another name may belong to another program.
+            Answer::Stuck if !socket.has_usual_name() && proven.as_ref() != Some(&socket) => {
+                Obstacle::Unintelligible(socket.path().into())
+            }
+            Answer::Stuck => return Answer::Stuck,
+            Answer::Unasked(obstacle) => obstacle,
+            report @ Answer::Report(_) => {
+                *proven = Some(socket);
+                return report;
+            }
+        };
+        if first == Obstacle::NoSocket {
+            first = obstacle;
+        }
+    }
+    Answer::Unasked(first)
+}
+
+/// Connects, and checks who listens. A daemon may have opened its socket while it was still root.
+async fn connect(path: &Path, owners: &BTreeSet<u32>) -> io::Result<UnixStream> {
+    let stream = UnixStream::connect(path).await?;
+    let uid = stream.peer_cred()?.uid();
+    if uid == 0 || owners.contains(&uid) { Ok(stream) } else { Err(ErrorKind::NotFound.into()) }
+}
+
+async fn has_zebra(bgpd: &Path, owners: &BTreeSet<u32>) -> bool {
+    let error = connect(&bgpd.with_file_name("zebra.vty"), owners).await.err();
+    !matches!(error.map(|it| it.kind()), Some(ErrorKind::NotFound | ErrorKind::ConnectionRefused))
+}
+
+async fn ask(socket: &ControlSocket, owners: &BTreeSet<u32>) -> Answer {
     let path = socket.path();
     let asked = async {
-        let stream = &mut UnixStream::connect(path).await?;
+        let stream = &mut connect(path, owners).await?;
         match socket {
             ControlSocket::Bird(_) => ask_bird(stream).await,
-            ControlSocket::Frr { has_zebra, .. } => ask_frr(stream, *has_zebra).await,
+            ControlSocket::Frr(_) => ask_frr(stream, has_zebra(path, owners).await).await,
         }
     };
     let Ok(result) = timeout(TIMEOUT, asked).await else { return Answer::Stuck };
@@ -123,19 +165,19 @@ async fn ask_bird(stream: &mut UnixStream) -> io::Result<Report> {
 
 async fn ask_frr(stream: &mut UnixStream, has_zebra: bool) -> io::Result<Report> {
     let version = frr_version(&exchange(stream, "show version\0", is_frr_reply).await?);
-    let neighbors = exchange(stream, "show bgp neighbors json\0", is_frr_reply).await?;
+    let neighbors = exchange(stream, "show bgp vrf all neighbors json\0", is_frr_reply).await?;
     let mut report = Report {
         prefers_oldest: version >= Some(10),
         lacks_zebra: !has_zebra,
         ..Report::default()
     };
     for neighbor in frr_neighbors(&neighbors).ok_or(ErrorKind::InvalidData)? {
-        let mut session = Session { is_bfd_down: neighbor.is_bfd_down, ..Session::default() };
+        let session = report.sessions.entry(neighbor.router).or_default();
+        session.is_bfd_down |= neighbor.is_bfd_down;
         for query in neighbor.queries {
             let routes = exchange(stream, &format!("{query}\0"), is_frr_reply).await?;
             session.exports.extend(frr_exports(&routes));
         }
-        report.sessions.insert(neighbor.router, session);
     }
     Ok(report)
 }

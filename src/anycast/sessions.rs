@@ -2,7 +2,7 @@
 //! once, and for any daemon. The daemon's own report must agree, if there is one.
 
 use super::{daemon::Answer, problem::BgpProblem};
-use lvs_base::clock::BootInstant;
+use lvs_base::{clock::BootInstant, io::local_users::is_system_account};
 use lvs_model::{VipGroup, bgp::Neighbor};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -21,9 +21,9 @@ const BFD_START_TIME: Duration = Duration::from_secs(5);
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Sockets {
     /// The users who listen.
-    pub listeners: BTreeSet<u32>,
-    /// The local and the remote end.
-    connections: BTreeSet<(SocketAddr, SocketAddr)>,
+    listeners: BTreeSet<u32>,
+    /// The local and the remote end, and the user.
+    connections: BTreeMap<(SocketAddr, SocketAddr), u32>,
 }
 
 impl Sockets {
@@ -32,15 +32,34 @@ impl Sockets {
         let mut fields = line.split_whitespace().skip(1);
         let (local, remote) = (fields.next().and_then(endpoint), fields.next().and_then(endpoint));
         let (Some(local), Some(remote)) = (local, remote) else { return };
-        match fields.next() {
+        let state = fields.next();
+        let Some(uid) = fields.nth(3).and_then(|uid| uid.parse().ok()) else { return };
+        match state {
             Some(LISTENING) if local.port() == BGP_PORT => {
-                self.listeners.extend(fields.nth(3).and_then(|uid| uid.parse::<u32>().ok()));
+                self.listeners.insert(uid);
             }
             Some(ESTABLISHED) if [local.port(), remote.port()].contains(&BGP_PORT) => {
-                self.connections.insert((local, remote));
+                self.connections.insert((local, remote), uid);
             }
             Some(_) | None => {}
         }
+    }
+
+    /// The users who listen. System accounts take precedence, since `ip_unprivileged_port_start`
+    /// may let everybody do so.
+    pub fn daemon_users(&self) -> BTreeSet<u32> {
+        let (system, others): (BTreeSet<u32>, _) =
+            self.listeners.iter().partition(|uid| is_system_account(**uid));
+        if system.is_empty() { others } else { system }
+    }
+
+    /// Any user can connect to a router, or to the daemon itself. Neither end of that is a session.
+    fn drop_connections_of_users(&mut self) {
+        let (daemons, all) = (self.daemon_users(), self.connections.clone());
+        let is_daemon = |uid: &u32| is_system_account(*uid) || daemons.contains(uid);
+        self.connections.retain(|&(local, remote), uid| {
+            is_daemon(uid) && all.get(&(remote, local)).is_none_or(is_daemon)
+        });
     }
 }
 
@@ -78,9 +97,11 @@ impl Sessions {
     }
 
     /// Records a poll. The first is trusted, so that a restart of the worker changes nothing.
-    pub fn record(&mut self, sockets: Sockets) {
+    pub fn record(&mut self, mut sockets: Sockets) {
+        sockets.drop_connections_of_users();
         let before = self.last.as_ref().unwrap_or(&sockets);
-        let lasting = sockets.connections.intersection(&before.connections);
+        let lasting =
+            sockets.connections.keys().filter(|ends| before.connections.contains_key(ends));
         self.connected = lasting.map(|(_, remote)| remote.ip()).collect();
         self.last = Some(sockets);
     }
@@ -169,10 +190,10 @@ mod tests {
     use lvs_model::state::fixture::vip;
 
     const LISTENER: &str = "   0: 00000000:00B3 00000000:0000 0A 0:0 00:0 0 105";
-    const IPV4: &str = "   1: 0C00000A:EDE8 0100000A:00B3 01 00000000:00000000";
+    const IPV4: &str = "   1: 0C00000A:EDE8 0100000A:00B3 01 0:0 00:0 0 105";
     const IPV6: &str = "   1: B80D0120000000000000000012000000:00B3 \
-         B80D0120000000000000000001000000:E89E 01 00000000:00000000";
-    const OTHER: &str = "   2: 0C00000A:EDE8 0100000A:0050 01 00000000:00000000";
+         B80D0120000000000000000001000000:E89E 01 0:0 00:0 0 105";
+    const OTHER: &str = "   2: 0C00000A:EDE8 0100000A:0050 01 0:0 00:0 0 105";
 
     fn poll(sessions: &mut Sessions, lines: &[&str]) -> Option<BgpProblem> {
         let mut sockets = Sockets::default();
@@ -224,5 +245,19 @@ mod tests {
             Sessions::new(&neighbors[..1]).missing_family(both.addresses.iter()),
             Some(BgpProblem::NoNeighbor("IPv6"))
         );
+    }
+
+    #[test]
+    fn users_connection_is_no_session() {
+        let to_router = &IPV4.replace(" 105", " 4000");
+        let accepted = "   2: 0100000A:00B3 0C00000A:EDE8 01 0:0 00:0 0 105";
+        let listener = &LISTENER.replace(" 105", " 4000");
+        let problem = |lines: &[&str]| poll(&mut Sessions::default(), lines);
+        assert_eq!(problem(&[to_router]), Some(BgpProblem::DaemonDown));
+        assert_eq!(
+            problem(&[LISTENER, listener, to_router, accepted]),
+            Some(BgpProblem::NoSession)
+        );
+        assert_eq!(problem(&[listener, to_router]), None, "the daemon runs as that user");
     }
 }

@@ -170,7 +170,7 @@ struct Task {
     netlink: Addresses,
     sources: Sources,
     announcers: BTreeMap<VipName, (Announcer, Witness)>,
-    /// Outlasts the silence of a daemon that is stuck.
+    /// Outlasts the silence of a daemon that is stuck or cannot be asked.
     prefers_oldest: bool,
     sessions: Sessions,
     poll_at: Instant,
@@ -305,10 +305,8 @@ impl Task {
         }
         let answer = self.sources.answers.borrow_and_update().clone();
         self.sessions.confirm(answer.as_ref(), BootClock.now());
-        match &answer {
-            Some(Answer::Report(report)) => self.prefers_oldest = report.prefers_oldest,
-            Some(Answer::Unasked(_)) => self.prefers_oldest = false,
-            Some(Answer::Stuck) | None => {}
+        if let Some(Answer::Report(report)) = &answer {
+            self.prefers_oldest = report.prefers_oldest;
         }
         answer
     }
