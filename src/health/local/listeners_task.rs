@@ -57,7 +57,7 @@ pub async fn watch_listeners(
         } else if has_changed || start >= addresses_due {
             addresses_due = start + ADDRESS_INTERVAL;
             let reports = served.value.iter().filter_map(|(target, addresses)| {
-                let report = addresses.report(|transport, at| is_listening(transport, at).ok());
+                let report = addresses.report(|transport, at| is_listening(transport, at).ok()?);
                 Some((target.clone(), report?))
             });
             let reports = Arc::new(reports.collect());
@@ -68,8 +68,9 @@ pub async fn watch_listeners(
         let listens = |service: &LocalListener| {
             for address in &service.addresses {
                 match is_listening(service.transport, *address) {
-                    Ok(true) => return Some(true),
-                    Ok(false) => {}
+                    Ok(Some(true)) => return Some(true),
+                    // A user must not take a server out by opening a socket and closing it.
+                    Ok(Some(false) | None) => {}
                     Err(error) => {
                         failure = Some(error);
                         return None;

@@ -1,13 +1,13 @@
 //! Watches the override files and publishes changes immediately.
 
 use super::{
-    io::file_watch::FileWatch,
+    io::{file_watch::FileWatch, planted},
     overrides::{FILE, LocalOverride, LocalServer, local_servers, override_path, self_reports},
     self_reports::{ConfigCache, SelfReports},
 };
 use lvs_base::{
     clock::{Clock, unix_ms},
-    io::plain_file,
+    io::{local_users::Planted, plain_file},
 };
 use lvs_model::{
     Event, EventKind, NodeName,
@@ -121,12 +121,14 @@ fn read(directory: &Path) -> BTreeMap<PathBuf, Result<LocalOverride, String>> {
         // An empty file may be pre-created for a program that cannot create files.
         Ok(text) if text.trim().is_empty() => None,
         Ok(text) => Some(text.parse()),
+        Err(error) if Planted::cause_of(&error).is_some() => None,
         Err(error) => Some(Err(format!("cannot be read: {error}"))),
     };
     ours.filter_map(|entry| Some((entry.path(), parse(&entry.path())?))).collect()
 }
 
 fn text(path: &Path) -> io::Result<String> {
+    planted::check(path)?;
     let mut text = String::new();
     plain_file::open(path)?.take(FILE_BYTES).read_to_string(&mut text)?;
     Ok(text)

@@ -10,7 +10,7 @@ pub const MAX_PROCESS_NAME_BYTES: usize = 15;
 /// Identifies the process that must be running.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub enum ProcessCheck {
-    /// Any process with this name, as shown by `ps -e`.
+    /// Any service's process with this name, as shown by `ps -e`.
     Name(String),
     /// The process whose PID is in this file.
     Pidfile(String),

@@ -5,16 +5,26 @@ use crate::{
     local::processes::ProcessState,
     probes::io::check_files::{self, Content},
 };
+use lvs_base::{
+    clock::{BootClock, BootInstant, Clock},
+    io::local_users::{Planted, ProcessOwner},
+};
 use lvs_model::check::process::ProcessCheck;
 use rustix::{io::Errno, process::Pid};
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fs,
+    fs::{self, Metadata},
     io::{self, ErrorKind, Read},
+    os::unix::fs::MetadataExt,
+    time::Duration,
 };
 
 /// Bytes read from a pidfile. Only the first word is used.
 const PIDFILE_BYTES: u64 = 64;
+/// The unit of start times in /proc (`USER_HZ`).
+const TICK_MS: u64 = 10;
+/// Covers the coarse times of files and processes.
+const AGE_TOLERANCE: Duration = Duration::from_secs(1);
 
 /// A running process.
 #[derive(Debug)]
@@ -35,6 +45,30 @@ impl Process {
         };
         // A zombie keeps its PID until it is reaped.
         Ok((!handle.has_ended(pid)).then_some(Self { pid: number, handle }))
+    }
+
+    /// The user who runs it, unless it is a service or /proc hides it.
+    fn user(&self) -> Option<u32> {
+        match ProcessOwner::of(self.pid.unsigned_abs())? {
+            ProcessOwner::Service => None,
+            ProcessOwner::User(uid) => Some(uid),
+        }
+    }
+
+    fn age(&self) -> Option<Duration> {
+        let stat = fs::read(format!("/proc/{}/stat", self.pid)).ok()?;
+        let stat = String::from_utf8_lossy(&stat);
+        let ticks: u64 = stat.rsplit_once(')')?.1.split_whitespace().nth(19)?.parse().ok()?;
+        let start = BootInstant::from_boot(Duration::from_millis(ticks.saturating_mul(TICK_MS)));
+        Some(BootClock.now().saturating_since(start))
+    }
+
+    /// Returns true if this is a user's process that has got the number in another's old pidfile.
+    /// A step of the clock distorts the file's age, so services are not judged by it.
+    fn reuses_pid_of(&self, pidfile: &Metadata) -> bool {
+        let file_age = pidfile.modified().ok().and_then(|written| written.elapsed().ok());
+        self.user().is_some_and(|uid| uid != pidfile.uid())
+            && self.age().is_none_or(|age| Some(age + AGE_TOLERANCE) < file_age)
     }
 
     /// # Errors
@@ -78,7 +112,7 @@ fn no_process(name: &str) -> ProcessState {
 }
 
 fn by_names(names: &BTreeSet<&str>) -> BTreeMap<String, Result<Process, ProcessState>> {
-    let mut found = BTreeMap::new();
+    let (mut found, mut of_users) = (BTreeMap::new(), BTreeMap::new());
     let entries = if names.is_empty() { None } else { fs::read_dir("/proc").ok() };
     for entry in entries.into_iter().flatten().flatten() {
         let Some(number) = entry.file_name().to_str().and_then(|name| name.parse().ok()) else {
@@ -89,7 +123,20 @@ fn by_names(names: &BTreeSet<&str>) -> BTreeMap<String, Result<Process, ProcessS
         else {
             continue;
         };
-        match Process::open(number) {
+        let opened = Process::open(number);
+        match ProcessOwner::of(i32::unsigned_abs(number)) {
+            Some(ProcessOwner::Service) => {}
+            Some(ProcessOwner::User(uid)) => {
+                let why = format!(
+                    "no process named {name}, except one of user {uid} that is no service: start \
+                     it from a system unit, or use `pidfile`"
+                );
+                of_users.insert(name, Err(ProcessState::Missing(why)));
+                continue;
+            }
+            None => continue,
+        }
+        match opened {
             // The PID may have been reused meanwhile.
             Ok(Some(process)) if name_of(number).as_ref() == Some(&name) => {
                 drop(found.insert(name, Ok(process)))
@@ -101,7 +148,7 @@ fn by_names(names: &BTreeSet<&str>) -> BTreeMap<String, Result<Process, ProcessS
             break;
         }
     }
-    found
+    of_users.into_iter().chain(found).collect()
 }
 
 fn name_of(number: i32) -> Option<String> {
@@ -111,25 +158,24 @@ fn name_of(number: i32) -> Option<String> {
 }
 
 fn by_pidfile(path: &str) -> Result<Process, ProcessState> {
-    let number = read_pidfile(path).map_err(|error| match error.kind() {
+    let (number, file) = read_pidfile(path).map_err(|error| match error.kind() {
+        _ if Planted::cause_of(&error).is_some() => ProcessState::Missing(error.to_string()),
         ErrorKind::NotFound => ProcessState::Missing(format!("{path} does not exist")),
         _ => ProcessState::Hidden(format!("cannot read {path}: {error}")),
     })?;
     let number =
         number.ok_or_else(|| ProcessState::Missing(format!("{path} does not contain a PID")))?;
     let process = Process::open(number).map_err(|error| watch_error(number, &error))?;
+    let process = process.filter(|process| !process.reuses_pid_of(&file));
     process.ok_or_else(|| ProcessState::Missing(format!("process {number} from {path} has exited")))
 }
 
-fn read_pidfile(path: &str) -> io::Result<Option<i32>> {
-    let mut bytes = Vec::new();
-    check_files::open(path, Content::Number)?.take(PIDFILE_BYTES).read_to_end(&mut bytes)?;
+fn read_pidfile(path: &str) -> io::Result<(Option<i32>, Metadata)> {
+    let (file, mut bytes) = (check_files::open(path, Content::Number)?, Vec::new());
+    (&file).take(PIDFILE_BYTES).read_to_end(&mut bytes)?;
     let text = String::from_utf8_lossy(&bytes);
-    Ok(text
-        .split_whitespace()
-        .next()
-        .and_then(|number| number.parse().ok())
-        .filter(|number| *number > 0))
+    let number = text.split_whitespace().next().and_then(|number| number.parse().ok());
+    Ok((number.filter(|number| *number > 0), file.metadata()?))
 }
 
 fn watch_error(number: i32, error: &io::Error) -> ProcessState {
@@ -139,7 +185,15 @@ fn watch_error(number: i32, error: &io::Error) -> ProcessState {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::{process::Command, time::Duration};
+    use lvs_base::io::scratch::Scratch;
+    use std::{
+        os::unix::{
+            fs::{chown, symlink},
+            process::CommandExt,
+        },
+        process::Command,
+        time::UNIX_EPOCH,
+    };
 
     fn find_one(process: ProcessCheck) -> Result<Process, ProcessState> {
         find([process].into()).pop_first().unwrap().1
@@ -182,5 +236,28 @@ mod tests {
         assert!(find_one(ProcessCheck::Name(own)).is_ok());
         let absent = find_one(ProcessCheck::Name("no such one".to_owned())).unwrap_err();
         assert_eq!(absent, ProcessState::Missing("no process named no such one".to_owned()));
+    }
+
+    #[test]
+    fn users_process_counts_only_through_its_pidfile() {
+        if !rustix::process::geteuid().is_root() {
+            return;
+        }
+        let (scratch, name) = (Scratch::new(), format!("shop{}", std::process::id()));
+        let (program, path) = (scratch.path().join(&name), scratch.path().join("pid"));
+        symlink("/bin/sleep", &program).unwrap();
+        let mut child = Command::new(program).arg("60").uid(4000).gid(4000).spawn().unwrap();
+        // True if the tests themselves run in a system unit.
+        let is_service = ProcessOwner::of(child.id()) == Some(ProcessOwner::Service);
+        let by_file = || find_one(ProcessCheck::Pidfile(path.display().to_string())).is_ok();
+        fs::write(&path, child.id().to_string()).unwrap();
+        assert!(by_file(), "root has started it");
+        fs::File::open(&path).unwrap().set_modified(UNIX_EPOCH).unwrap();
+        assert_eq!(by_file(), is_service, "the file is about an earlier process");
+        chown(&path, Some(4000), None).unwrap();
+        assert!(by_file(), "the file is its own");
+        assert_eq!(find_one(ProcessCheck::Name(name)).is_ok(), is_service);
+        child.kill().unwrap();
+        child.wait().unwrap();
     }
 }

@@ -1,5 +1,6 @@
 //! Checks whether a local process listens on a TCP or UDP address, with one sock_diag(7) lookup.
 
+use lvs_base::io::local_users::is_system_account;
 use lvs_model::check::steps::Transport;
 use netlink_packet_core::{NLM_F_REQUEST, NetlinkHeader, NetlinkMessage, NetlinkPayload};
 use netlink_packet_sock_diag::{
@@ -14,6 +15,7 @@ use std::{io, net::SocketAddr};
 const RESPONSE_BYTES: usize = 4096;
 /// Matches any socket at the given addresses (`INET_DIAG_NOCOOKIE`).
 const NO_COOKIE: [u8; 8] = [0xff; 8];
+const FIRST_UNPRIVILEGED_PORT: u16 = 1024;
 
 /// A sock_diag netlink socket.
 pub struct SockDiag {
@@ -35,11 +37,16 @@ impl SockDiag {
         Ok(Self { socket, sequence: 0 })
     }
 
-    /// Returns true if a socket listens on this address or on the wildcard address.
+    /// Returns true if a socket listens on this address or on the wildcard address, and
+    /// `None` if any user could have opened that socket.
     ///
     /// # Errors
     /// The netlink request failed.
-    pub fn is_listening(&mut self, transport: Transport, local: SocketAddr) -> io::Result<bool> {
+    pub fn is_listening(
+        &mut self,
+        transport: Transport,
+        local: SocketAddr,
+    ) -> io::Result<Option<bool>> {
         self.sequence = self.sequence.wrapping_add(1);
         self.socket.send(&request(transport, local, self.sequence), 0)?;
         let mut response = Vec::with_capacity(RESPONSE_BYTES);
@@ -53,9 +60,12 @@ impl SockDiag {
                 continue;
             }
             return match message.payload {
-                NetlinkPayload::InnerMessage(SockDiagMessage::InetResponse(_)) => Ok(true),
+                NetlinkPayload::InnerMessage(SockDiagMessage::InetResponse(found)) => {
+                    let is_privileged = local.port() < FIRST_UNPRIVILEGED_PORT;
+                    Ok((is_privileged || is_system_account(found.header.uid)).then_some(true))
+                }
                 NetlinkPayload::Error(error) => match error.to_io() {
-                    error if error.raw_os_error() == Some(libc::ENOENT) => Ok(false),
+                    error if error.raw_os_error() == Some(libc::ENOENT) => Ok(Some(false)),
                     error => Err(error),
                 },
                 _ => Err(io::Error::other("unexpected netlink message")),
@@ -116,9 +126,17 @@ mod tests {
         } else {
             local
         };
-        assert!(listeners.is_listening(transport, queried).unwrap(), "{transport} {local}");
+        assert_eq!(
+            listeners.is_listening(transport, queried).unwrap(),
+            Some(true),
+            "{transport} {local}"
+        );
         drop(socket);
-        assert!(!listeners.is_listening(transport, queried).unwrap(), "{transport} {local}");
+        assert_eq!(
+            listeners.is_listening(transport, queried).unwrap(),
+            Some(false),
+            "{transport} {local}"
+        );
     }
 
     #[test]
@@ -137,11 +155,22 @@ mod tests {
     fn connected_udp_socket_is_no_listener() {
         let socket = UdpSocket::bind("127.3.2.2:0").unwrap();
         socket.connect("127.0.0.1:9").unwrap();
-        assert!(
-            !SockDiag::open()
-                .unwrap()
-                .is_listening(Transport::Udp, socket.local_addr().unwrap())
-                .unwrap()
-        );
+        let local = socket.local_addr().unwrap();
+        let found = SockDiag::open().unwrap().is_listening(Transport::Udp, local);
+        assert_eq!(found.unwrap(), Some(false));
+    }
+
+    #[test]
+    fn users_listener_proves_nothing() {
+        if !rustix::process::geteuid().is_root() {
+            return;
+        }
+        let listener = TcpListener::bind("127.3.2.2:0").unwrap();
+        let local = listener.local_addr().unwrap();
+        for (uid, expected) in [(105, Some(true)), (4000, None)] {
+            std::os::unix::fs::fchown(&listener, Some(uid), None).unwrap();
+            let found = SockDiag::open().unwrap().is_listening(Transport::Tcp, local);
+            assert_eq!(found.unwrap(), expected);
+        }
     }
 }

@@ -4,6 +4,7 @@ use crate::{
     local::{
         io::{
             number_file::number,
+            planted,
             process_exit::WatchedProcess,
             process_table::{Process, find},
         },
@@ -195,19 +196,19 @@ fn timed_out(limit: Duration) -> TrackResult {
 
 pub(crate) fn file(path: &Path, expects: FileExpectation) -> TrackResult {
     let shown = path.display();
-    match (expects, std::fs::metadata(path)) {
+    match (expects, planted::check(path)) {
         (_, Err(error)) if error.kind() != ErrorKind::NotFound => {
             TrackResult::Failed(format!("cannot access {shown}: {error}"))
         }
-        (FileExpectation::Present, Ok(_)) | (FileExpectation::Absent, Err(_)) => {
+        (FileExpectation::Present, Ok(())) | (FileExpectation::Absent, Err(_)) => {
             TrackResult::Passed
         }
         (FileExpectation::Present, Err(_)) => {
             TrackResult::Failed(format!("{shown} does not exist"))
         }
-        (FileExpectation::Absent, Ok(_)) => TrackResult::Failed(format!("{shown} exists")),
+        (FileExpectation::Absent, Ok(())) => TrackResult::Failed(format!("{shown} exists")),
         (FileExpectation::Number, Err(_)) => TrackResult::Number(0),
-        (FileExpectation::Number, Ok(_)) => match plain_file::open(path).and_then(number) {
+        (FileExpectation::Number, Ok(())) => match plain_file::open(path).and_then(number) {
             Ok(Some(number)) => TrackResult::Number(number),
             Ok(None) => TrackResult::Failed(format!("{shown} does not contain an integer")),
             Err(error) => TrackResult::Failed(format!("cannot read {shown}: {error}")),
@@ -340,5 +341,21 @@ mod tests {
         let found =
             poll(TrackKind::Script { script: "a".parse().unwrap(), args: Vec::new() }).await;
         assert_eq!(found, TrackResult::Failed(SCRIPTS_DISABLED.to_owned()));
+    }
+
+    #[test]
+    fn planted_file_changes_no_track() {
+        use std::os::unix::fs::{PermissionsExt, chown};
+        if !rustix::process::geteuid().is_root() {
+            return;
+        }
+        let scratch = lvs_base::io::scratch::Scratch::new();
+        let path = scratch.path().join("drain");
+        std::fs::set_permissions(scratch.path(), PermissionsExt::from_mode(0o1777)).unwrap();
+        let kinds = [FileExpectation::Absent, FileExpectation::Present, FileExpectation::Number];
+        let before = kinds.map(|expects| file(&path, expects));
+        std::fs::write(&path, "-1").unwrap();
+        chown(&path, Some(4000), None).unwrap();
+        assert_eq!(kinds.map(|expects| file(&path, expects)), before);
     }
 }
