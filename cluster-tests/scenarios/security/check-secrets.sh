@@ -10,12 +10,14 @@ echo 'lvs-check:x:963:964::/nonexistent:/usr/sbin/nologin' >>/etc/passwd
 put() { printf '%b' "$3" | on "$1" sh -c "cat >$SECRETS/$2"; } # HOST NAME CONTENT
 for host in d1 d2; do
   setting $host '[scripts]' 'user = "lvs-check"'
+  setting $host '[[notify]]' 'move_script = "moved"'
   on $host sh -c "chmod 755 /etc/lvs-agent && mkdir -m 700 $SECRETS && mkdir /etc/lvs-agent/checks"
   # The script echoes a wrong password, as a careless script might.
   on $host sh -c 'cat >/etc/lvs-agent/checks/login && chmod 755 /etc/lvs-agent/checks/login' <<'SCRIPT'
 #!/bin/sh
 [ "$2" = FILE-S3CRET ] || { echo "wrong password $2" && exit 1; }
 SCRIPT
+  on $host cp /bin/true /etc/lvs-agent/checks/moved
   put $host token '\xef\xbb\xbfFILE-S3CRET\r\n'
   put $host line 'AUTH FILE-S3CRET\n'
   on $host sed -i "1i secret_dirs = ['$SECRETS']" /etc/lvs-agent/agent.toml
@@ -92,3 +94,6 @@ relink() {
 }
 relink /etc/lvs-agent/agent.toml 'belongs to the agent itself'
 relink /etc/lvs-agent/checks/login 'outside .secret_dirs'
+
+sed 's|"login"|"moved"|' "$SCRATCH/cluster.toml" | on d1 lvs-agent apply - >/dev/null 2>&1
+expect "a check cannot run the move script" wait_until 20 eval "on d1 lvs-agent status | grep -q 'uses moved for ..notify'"

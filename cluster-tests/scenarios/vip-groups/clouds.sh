@@ -18,7 +18,7 @@ put() { on "$1" install -D -g 964 -m "$3" /dev/stdin "/etc/lvs-agent/$2"; }
 settings() { cat "$EXAMPLES/$1" && printf '%s\n' "${@:2}"; }
 for host in d1 d2; do
   on $host chmod 755 /etc/lvs-agent
-  sed -e '/^roles/d; /^address/d' -e 's/"public"/"floating"/; s/"30s"/"15s"/' "$EXAMPLES/agent.toml" | on $host sh -c 'cat >>/etc/lvs-agent/agent.toml'
+  sed -e '/^roles/d; /^address/d; /^secret_dirs/d' -e 's/"public"/"floating"/; s/"30s"/"15s"/' "$EXAMPLES/agent.toml" | on $host sh -c 'cat >>/etc/lvs-agent/agent.toml'
   setting $host '[[notify]]' 'move_script = "aws-address"' 'vips = ["elastic", "private"]' 'timeout = "30s"'
   for script in aws-address hetzner-floating-ip; do put $host checks/$script 755 <"$EXAMPLES/$script"; done
   echo dummy-hetzner-token | put $host clouds/hetzner.token 640
@@ -53,6 +53,9 @@ expect "and a response that is not JSON" wait_until 10 reports d2 'did not respo
 echo action >"$CLOUD/hetzner.fault"
 expect "and an action that fails later" wait_until 15 reports d2 action_failed
 expect "the script names a missing tool" grep -q '^curl is not installed' <<<"$(PATH=/nowhere /bin/sh "$EXAMPLES/hetzner-floating-ip" INSTANCE floating MASTER)"
+for script in aws-address hetzner-floating-ip; do
+  refused "$script with only arguments" 'LVS_VIP is not set' on d1 /etc/lvs-agent/checks/$script INSTANCE ../none MASTER
+done
 rm "$CLOUD/hetzner.fault"
 expect "a retry moves the address" wait_until 20 owner_is floating 2
 expect "the problem ends" wait_until 5 is_quiet d2

@@ -2,9 +2,11 @@
 //!
 //! The worker's `io::client` sends `messages` over a socket to `io::server`, which is a separate
 //! process: one for unprivileged users and one for root. `slots` limits the scripts that run at a time.
+//! `reserved` keeps health checks away from the scripts that have another purpose.
 
 pub(crate) mod io;
 pub(crate) mod messages;
+pub(crate) mod reserved;
 mod slots;
 
 pub use io::server::{RunnerError, refused_commands, run, run_as_root};

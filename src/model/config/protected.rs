@@ -10,17 +10,21 @@ pub const SYSTEM_CREDENTIALS: &[&str] = &[
     "/etc/NetworkManager/system-connections",
     "/etc/apt/auth.conf",
     "/etc/apt/auth.conf.d",
+    "/etc/bird",
+    "/etc/bird.conf",
     "/etc/corosync/authkey",
     "/etc/credstore",
     "/etc/credstore.encrypted",
     "/etc/cryptsetup-keys.d",
     "/etc/dropbear",
     "/etc/environment",
+    "/etc/frr",
     "/etc/gshadow",
     "/etc/gshadow-",
     "/etc/ha.d/authkeys",
     "/etc/ipsec.d/private",
     "/etc/ipsec.secrets",
+    "/etc/keepalived/keepalived.conf",
     "/etc/krb5.keytab",
     "/etc/kubernetes",
     "/etc/ldap.secret",
@@ -58,6 +62,10 @@ pub const SYSTEM_CREDENTIALS: &[&str] = &[
     "/var/lib/systemd/random-seed",
 ];
 
+/// The agent's state, the credentials of the cloud scripts, and the files that `takeover` saves.
+const AGENT_DIRECTORIES: &[&str] =
+    &[DEFAULT_DATA_DIR, "/etc/lvs-agent/clouds", "/etc/lvs-agent/takeover"];
+
 /// The files that an administrator hands to the agent with `LoadCredential=` are meant for it.
 pub const UNIT_CREDENTIALS: &str = "/run/credentials/lvs-agent.service";
 
@@ -78,7 +86,7 @@ pub fn by_spelling(path: &Path) -> Option<Protected> {
     let is_in = |roots: &[&str]| roots.iter().any(|root| path.starts_with(root));
     if is_in(&["/proc", "/sys", "/dev"]) && !is_in(&["/dev/shm"]) {
         Some(Protected::Kernel)
-    } else if is_in(&[DEFAULT_DATA_DIR]) || is_version_of(&path, Path::new(DEFAULT_FILE)) {
+    } else if is_in(AGENT_DIRECTORIES) || is_version_of(&path, Path::new(DEFAULT_FILE)) {
         Some(Protected::Agent)
     } else if (is_in(SYSTEM_CREDENTIALS) && !is_in(&[UNIT_CREDENTIALS])) || is_personal(&path) {
         Some(Protected::System)
@@ -136,6 +144,7 @@ mod tests {
             ("/var/lib/lvs-agent/node.key", Some(Agent)),
             ("/etc/lvs-agent/agent.toml.bak-2026-01-01", Some(Agent)),
             ("/etc/lvs-agent/.agent.toml.swp", Some(Agent)),
+            ("/etc/lvs-agent/clouds/hetzner.token", Some(Agent)),
             ("/etc/lvs-agent/probe.password", None),
             ("/etc/ssl/private/probe.key", None),
             ("/etc/shadowsocks/password", None),

@@ -3,6 +3,10 @@
 //! Whoever may change the cluster file chooses both a path and the server that gets its content.
 //! The decision is made on the opened file, so no link, mount or rename can evade it.
 
+use crate::{
+    local::io::planted,
+    script_runner::{io::server::account::Account, reserved::Reserved},
+};
 use lvs_model::{
     check::secret_file::SECRETS_DIRECTORY,
     config::{
@@ -25,6 +29,7 @@ const KERNEL_FILE_SYSTEMS: [u32; 7] =
     [0x9fa0, 0x6265_6572, 0x6462_6720, 0x7472_6163, 0x7363_6673, 0xde5e_81e4, 0x6265_6570];
 /// The depth to which a protected directory is searched for another name of a file.
 const SEARCH_DEPTH: usize = 3;
+const CONFIG_DIRECTORY: &str = "etc/lvs-agent";
 
 /// The policy of the whole process.
 static POLICY: LazyLock<RwLock<Arc<FilePolicy>>> = LazyLock::new(RwLock::default);
@@ -45,8 +50,10 @@ pub(crate) fn open(path: impl AsRef<Path>, content: Content) -> io::Result<File>
 /// The part of a file that a check uses.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Content {
-    /// A password, a payload or a private key.
+    /// A password or a payload.
     Secret,
+    /// A private key, which is never sent.
+    Key,
     /// PEM certificates, which are public. Nothing else in the file is used or quoted.
     Certificates,
     /// A weight or a PID, which `status` shows. It may come from /proc or /sys.
@@ -55,13 +62,17 @@ pub(crate) enum Content {
 
 struct FilePolicy {
     system: Vec<PathBuf>,
-    /// The directory that contains `root` and `home`.
+    /// The directory that contains `root`, `home` and `etc`.
     top: PathBuf,
     agent_file: PathBuf,
     data_dir: PathBuf,
     /// The keys and passwords that agent.toml names.
     own_secrets: Vec<PathBuf>,
     secret_dirs: Option<Vec<PathBuf>>,
+    /// The paths that hooks and tracks name.
+    reserved: Vec<PathBuf>,
+    /// The user of `[scripts]`.
+    script_user: Option<Account>,
 }
 
 impl Default for FilePolicy {
@@ -73,6 +84,8 @@ impl Default for FilePolicy {
             data_dir: DEFAULT_DATA_DIR.into(),
             own_secrets: Vec::new(),
             secret_dirs: None,
+            reserved: Vec::new(),
+            script_user: None,
         }
     }
 }
@@ -84,6 +97,8 @@ impl FilePolicy {
             data_dir: config.data_dir.clone(),
             own_secrets: config.secret_files(),
             secret_dirs: config.secret_dirs.clone(),
+            reserved: Reserved::by(config).paths,
+            script_user: config.scripts.as_ref().and_then(|it| Account::look_up(&it.user).ok()),
             ..Self::default()
         }
     }
@@ -92,17 +107,25 @@ impl FilePolicy {
         let refusal = |why: &dyn std::fmt::Display| {
             io::Error::new(io::ErrorKind::PermissionDenied, format!("refused, since {why}"))
         };
+        let is_secret = matches!(content, Content::Secret | Content::Key);
         // A stored configuration may be older than the parser's check.
-        if let Some(why) = protected::by_spelling(path).filter(|_| content == Content::Secret) {
+        if let Some(why) = protected::by_spelling(path).filter(|_| is_secret) {
             return Err(refusal(&why));
         }
+        planted::check(path)?;
         let found = Found::at(path)?;
         if let Some(why) = self.protection(&found, content) {
             return Err(refusal(&why));
         }
-        if content == Content::Secret && !self.is_in_secret_dir(&found) {
+        if is_secret && !self.is_in_secret_dir(&found) {
             return Err(refusal(
                 &"it is outside `secret_dirs`: move it, or add its directory in agent.toml",
+            ));
+        }
+        if content == Content::Secret && self.has_other_purpose(&found) {
+            return Err(refusal(
+                &"it may be a script's: move it to check-secrets, or list its directory in \
+                  `secret_dirs`",
             ));
         }
         File::open(link_to(&found.handle))
@@ -119,18 +142,20 @@ impl FilePolicy {
             !found.is_within(Path::new(UNIT_CREDENTIALS)) && self.system.iter().any(is_there)
         };
         match content {
-            Content::Secret | Content::Certificates if found.is_of_kernel => {
+            Content::Secret | Content::Key | Content::Certificates if found.is_of_kernel => {
                 Some(Protected::Kernel)
             }
             Content::Certificates => None,
             _ if is_own() => Some(Protected::Agent),
             _ if is_of_system() => Some(Protected::System),
             Content::Number => None,
-            Content::Secret if self.is_agent_data(found) => Some(Protected::Agent),
-            Content::Secret if found.has_other_names && self.is_hidden_in_a_home(found) => {
+            Content::Secret | Content::Key if self.is_agent_data(found) => Some(Protected::Agent),
+            Content::Secret | Content::Key
+                if found.has_other_names && self.is_hidden_in_a_home(found) =>
+            {
                 Some(Protected::System)
             }
-            Content::Secret => protected::by_spelling(&found.path),
+            Content::Secret | Content::Key => protected::by_spelling(&found.path),
         }
     }
 
@@ -142,6 +167,27 @@ impl FilePolicy {
             || versions.any(|path| {
                 protected::is_version_of(&path, &self.agent_file) && found.is_within(&path)
             })
+    }
+
+    /// True if the file seems to be there for a script or a hook, and is not in a directory for
+    /// checks. Files directly in /etc/lvs-agent pass, since the importers put passwords there.
+    fn has_other_purpose(&self, found: &Found) -> bool {
+        let config = self.top.join(CONFIG_DIRECTORY);
+        let listed = self.secret_dirs.iter().flatten().map(PathBuf::as_path);
+        let mut for_checks =
+            listed.filter(|it| !config.starts_with(it)).chain([Path::new(SECRETS_DIRECTORY)]);
+        let has = |directory: &Path| found.is_within(directory) || found.is_named_in(directory, 1);
+        // Kubernetes keeps the files of a volume in `..data`.
+        let is_subdirectory = |path: &&PathBuf| {
+            let name = path.file_name().unwrap_or_default();
+            path.is_dir() && !name.as_encoded_bytes().starts_with(b"..")
+        };
+        let is_given_to =
+            |user: &Account| found.uid == user.uid.as_raw() || found.gid == user.gid.as_raw();
+        !for_checks.any(has)
+            && (self.script_user.as_ref().is_some_and(is_given_to)
+                || self.reserved.iter().any(|path| identity_at(path) == Some(found.identity))
+                || entries(&config).iter().filter(is_subdirectory).any(|path| has(path)))
     }
 
     fn is_hidden_in_a_home(&self, found: &Found) -> bool {
@@ -187,6 +233,8 @@ struct Found {
     /// Its path without links.
     path: PathBuf,
     identity: Identity,
+    uid: u32,
+    gid: u32,
     /// The directories above it.
     ancestors: Vec<Identity>,
     /// It has several hard links, or is itself a bind mount.
@@ -209,6 +257,8 @@ impl Found {
         let file_system = rustix::fs::fstatfs(&handle)?.f_type as u32;
         Ok(Self {
             identity: identity(&metadata),
+            uid: metadata.uid(),
+            gid: metadata.gid(),
             ancestors: path.ancestors().skip(1).filter_map(identity_at).collect(),
             has_other_names: metadata.nlink() > 1 || is_mount,
             is_of_kernel: KERNEL_FILE_SYSTEMS.contains(&file_system),
@@ -355,5 +405,24 @@ mod tests {
             let error = policy.open(path, Content::Number).unwrap_err();
             assert_eq!(error.to_string(), "not a regular file");
         }
+    }
+
+    #[test]
+    fn secrets_of_scripts_are_not_sent() {
+        let (scratch, mut policy) =
+            machine("track = [{ name = 'a', type = 'command', command = 'a -f=~/a', user = 'a' }]");
+        let paths = ["a", "etc/lvs-agent/dns/token", "etc/lvs-agent/sql.password"]
+            .map(|name| scratch.path().join(name));
+        fs::create_dir_all(paths[1].parent().unwrap()).unwrap();
+        paths.iter().for_each(|path| fs::write(path, "1234").unwrap());
+        let refused = |policy: &FilePolicy, content| {
+            paths.each_ref().map(|path| is_refused(policy, path, content))
+        };
+        assert_eq!(refused(&policy, Content::Secret), [true, true, false]);
+        assert_eq!(refused(&policy, Content::Key), [false; 3]);
+        policy.script_user = Some(Account { gid: rustix::process::getegid(), ..Account::root() });
+        assert_eq!(refused(&policy, Content::Secret), [true; 3]);
+        policy.secret_dirs = Some(vec![scratch.path().into(), paths[1].parent().unwrap().into()]);
+        assert_eq!(refused(&policy, Content::Secret), [true, false, true]);
     }
 }

@@ -161,7 +161,7 @@ async fn identity(
     deadline: ProbeDeadline,
 ) -> Result<CertifiedKey, ProbeError> {
     let chain = certificates(&client.certificate, deadline).await?;
-    let pem = Zeroizing::new(secret_files::read(&client.key, Content::Secret, deadline).await?);
+    let pem = Zeroizing::new(secret_files::read(&client.key, Content::Key, deadline).await?);
     let key = PrivateKeyDer::from_pem_slice(&pem)
         .map_err(|_| file_error(&client.key, &"it contains no unencrypted PEM private key"))?;
     let key = ring::sign::any_supported_type(&key).or_else(|error| match P521Key::read(&key) {

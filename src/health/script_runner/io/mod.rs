@@ -1,5 +1,5 @@
 //! Both ends of the script runner's socket.
 
 pub(crate) mod client;
-pub(super) mod server;
+pub(crate) mod server;
 mod socket;

@@ -5,7 +5,7 @@
 //! keeps all privileges, and exists only if agent.toml has commands for root, or commands that run
 //! outside the sandbox as they did under keepalived.
 
-mod account;
+pub(crate) mod account;
 mod catalog;
 mod child;
 mod descendants;

@@ -2,7 +2,10 @@
 //! agent.toml.
 
 use super::{account::Account, child::Launch, directory::ScriptDirectory, error::RunnerError};
-use crate::script_runner::messages::{Program, SCRIPTS_DISABLED, ScriptEnd, ScriptRequest};
+use crate::script_runner::{
+    messages::{Program, SCRIPTS_DISABLED, ScriptEnd, ScriptRequest, ScriptSubject},
+    reserved::Reserved,
+};
 use lvs_base::{
     io::root_only::{Exposure, SEARCH_PATH, Writers},
     tasks::blocking,
@@ -17,6 +20,7 @@ const UNKNOWN_COMMAND: &str = "agent.toml has changed since the agent started: r
 pub struct Catalog {
     /// The script directory, and the user of its scripts.
     pub scripts: Option<(Account, ScriptDirectory)>,
+    pub reserved: Reserved,
     pub commands: BTreeMap<CommandId, KnownCommand>,
     /// Their units are stopped if the agent dies.
     pub resources: Vec<Resource>,
@@ -54,7 +58,7 @@ impl Catalog {
         if !config.needs_script_runner() {
             return Err(RunnerError::NotConfigured);
         }
-        let mut catalog = Self::default();
+        let mut catalog = Self { reserved: Reserved::by(config), ..Self::default() };
         if let Some(scripts) = &config.scripts {
             let directory = ScriptDirectory::new(&scripts.directory);
             catalog.scripts = Some((Account::look_up(&scripts.user)?, directory));
@@ -76,6 +80,7 @@ impl Catalog {
         let commands = config.shell_commands().filter(ShellCommand::needs_root_runner);
         Ok(Self {
             scripts: None,
+            reserved: Reserved::default(),
             commands: commands.map(KnownCommand::look_up).collect::<Result<_, _>>()?,
             resources: config.resources.clone(),
         })
@@ -109,6 +114,9 @@ impl Catalog {
             Program::Script(script) => {
                 let (user, directory) = self.scripts.as_ref().ok_or(SCRIPTS_DISABLED)?;
                 let file = directory.find(script, user)?;
+                if matches!(request.subject, ScriptSubject::Server { .. }) {
+                    self.reserved.admit(script, &file, &request.args)?;
+                }
                 let args = request.args.clone();
                 Ok(Launch { file, args, user: Some(user), search_path, is_like_keepalived: false })
             }
@@ -152,7 +160,7 @@ pub fn refused_commands(config: &AgentConfig) -> BTreeMap<String, Exposure> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::script_runner::messages::{RunId, ScriptSubject};
+    use crate::script_runner::messages::RunId;
     use lvs_base::io::scratch::Scratch;
     use std::{fs, os::unix::fs::PermissionsExt, time::Duration};
 

@@ -36,7 +36,7 @@ fn harness(scripts: &[(&str, &str)]) -> Option<Harness> {
     let catalog = Catalog {
         scripts: Some((checker(), scratch.directory())),
         commands: commands.map(|command| KnownCommand::look_up(command).unwrap()).into(),
-        resources: Vec::new(),
+        ..Catalog::default()
     };
     let runner = tokio::spawn(serve(runner, catalog));
     Some(Harness {
