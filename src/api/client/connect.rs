@@ -85,6 +85,7 @@ impl AgentEndpoint {
 /// Retries while the socket's queue is full, which read-only users can cause. The request's timeout
 /// ends that.
 async fn connect_local(socket: &Path) -> io::Result<UnixStream> {
+    lvs_base::io::local_users::check_not_planted(socket)?;
     loop {
         match UnixStream::connect(socket).await {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => sleep(QUEUE_RETRY).await,
