@@ -52,6 +52,13 @@ fn main() -> ExitCode {
     }
 }
 
+/// The directories above it keep the usual mode, since the socket may be there too.
+fn create_private(directory: &Path) -> std::io::Result<()> {
+    use std::{fs, os::unix::fs::DirBuilderExt};
+    directory.parent().map_or(Ok(()), fs::create_dir_all)?;
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(directory)
+}
+
 /// Runs the guard process. `arguments` builds the command line of a child process.
 fn start_guard(
     config: AgentConfig,
@@ -61,7 +68,7 @@ fn start_guard(
     unsafe { init::leave_pid_1() }.context("cannot start the guard process")?;
     let program = std::env::current_exe().context("cannot find the path of this executable")?;
     let listen = guard_addr(config.address);
-    std::fs::create_dir_all(&config.data_dir).with_context(|| {
+    create_private(&config.data_dir).with_context(|| {
         format!("cannot create the data directory {}", config.data_dir.display())
     })?;
     // The worker inherits them. It cannot join any itself.

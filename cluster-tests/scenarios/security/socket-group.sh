@@ -46,3 +46,10 @@ expect "an agent with an unknown group runs" wait_until 20 answers d2
 expect "and logs the fix" logged 'groupadd --system lvs-misspelt' d2
 expect_eq "the mode of its socket" "$(on d2 stat -c %a /run/lvs-agent/agent.sock)" 600
 inside d1 systemctl stop lvs-agent
+
+stop-agent d2
+on d2 sed -i '/^data_dir/d' /etc/lvs-agent/agent.toml
+on d2 sed -i '1i data_dir = "/var/lib/lvs-agent/new"' /etc/lvs-agent/agent.toml
+start-agent d2
+wait_until 10 on d2 test -e /var/lib/lvs-agent/new/guard.lock
+expect_eq "the mode of a data directory that the agent creates" "$(on d2 stat -c %a /var/lib/lvs-agent/new)" 700

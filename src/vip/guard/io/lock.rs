@@ -2,8 +2,9 @@
 
 use rustix::fs::{FlockOperation, flock};
 use std::{
-    fs::{File, OpenOptions},
+    fs::{File, OpenOptions, Permissions},
     io::{self, Read, Write},
+    os::unix::fs::PermissionsExt,
     path::{Path, PathBuf},
 };
 
@@ -42,6 +43,8 @@ impl DataDirLock {
             .truncate(false)
             .open(&path)
             .map_err(failed)?;
+        // Whoever can open the file can lock it, and so pass for a running agent.
+        let _ = file.set_permissions(Permissions::from_mode(0o600));
         match flock(&file, FlockOperation::NonBlockingLockExclusive) {
             Ok(()) => (),
             Err(rustix::io::Errno::WOULDBLOCK) => {
@@ -86,6 +89,8 @@ mod tests {
         let refused = DataDirLock::take(&dir).unwrap_err().to_string();
         assert!(refused.contains(&format!("pid {}", std::process::id())), "{refused}");
         assert_eq!(lock_holder(&dir), Some(std::process::id()));
+        let mode = std::fs::metadata(dir.join("guard.lock")).unwrap().permissions().mode();
+        assert_eq!(mode & 0o077, 0);
         drop(first);
         assert_eq!(lock_holder(&dir), None);
         DataDirLock::take(&dir).unwrap();
