@@ -8,7 +8,7 @@ use crate::{CommandFailure, Exit};
 use lvs_base::{
     clock::{BootClock, Clock},
     errors::with_sources,
-    io::clock_sync,
+    io::{clock_sync, local_users::ProcessOwner},
 };
 use lvs_dataplane::kernel::{
     io::{
@@ -37,8 +37,6 @@ use std::{
 
 /// Services that would program IPVS or addresses at the next boot.
 const RIVAL_UNITS: [&str; 5] = ["keepalived", "ldirectord", "heartbeat", "pacemaker", "ipvsadm"];
-/// The name of scripts/firewalld/lvs-agent.xml.
-pub(super) const FIREWALLD_SERVICE: &str = "lvs-agent";
 const SYSTEMCTL_LIMIT: Duration = Duration::from_secs(10);
 
 /// The planned use of the machine.
@@ -125,7 +123,6 @@ pub(in crate::commands) struct Facts {
     pub(super) unix_s: u64,
     pub(super) is_clock_synchronised: Option<bool>,
     pub(super) firewall: Result<(Firewall, Ruleset), String>,
-    pub(super) has_firewalld_service: bool,
     /// `net.ipv4.vs.conntrack`
     pub(super) ipvs_uses_conntrack: bool,
     /// The addresses of all interfaces.
@@ -176,6 +173,11 @@ impl Facts {
         let firewall = Firewall::read().and_then(|summary| Ok((summary, Ruleset::read()?)));
         let mut processes = processes::list();
         processes.retain(|process| process.pid != std::process::id());
+        let vrrp_pids = vrrp_pids(&processes);
+        // Any user can name a process after another program, but a VRRP socket takes a privilege.
+        processes.retain(|Process { pid, .. }| {
+            vrrp_pids.contains(pid) || ProcessOwner::of(*pid) == Some(ProcessOwner::Service)
+        });
         let services = Ipvs::default().list_services().await.ok().flatten();
         Ok(Self {
             is_root: rustix::process::geteuid().is_root(),
@@ -196,15 +198,12 @@ impl Facts {
             unix_s: BootClock.unix_now().as_secs(),
             is_clock_synchronised: clock_sync::is_synchronised(),
             firewall: firewall.map_err(|error| with_sources(&error)),
-            has_firewalld_service: ["/usr/lib", "/etc"].iter().any(|root| {
-                Path::new(&format!("{root}/firewalld/services/{FIREWALLD_SERVICE}.xml")).exists()
-            }),
             ipvs_uses_conntrack: fs::read_to_string("/proc/sys/net/ipv4/vs/conntrack")
                 .is_ok_and(|value| value.trim() != "0"),
             networks: netlink.list().await.map_err(failed)?,
             busy_ports: intent.ports().into_iter().filter(is_busy).collect(),
             is_agent_running: guard::lock_holder(&intent.data_dir).is_some(),
-            vrrp_pids: vrrp_pids(&processes),
+            vrrp_pids,
             processes,
             ipvs_services: services.map_or(0, |services| services.len()),
             enabled_units: enabled_units().await,

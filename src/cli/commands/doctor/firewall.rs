@@ -1,11 +1,11 @@
 //! Finds the traffic that the firewall blocks, and the commands that admit it. No I/O.
 
 use super::{
-    facts::{FIREWALLD_SERVICE, Facts},
+    facts::Facts,
     traffic::{ACK, FIN, Flow, Opening, Traffic, needed, network_of},
 };
 use lvs_dataplane::kernel::io::{Block, BlockReason, ConntrackState, Firewall, Packet, Ruleset};
-use lvs_model::{PortRange, Protocol, config::value::DEFAULT_PORT};
+use lvs_model::{PortRange, Protocol};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
@@ -64,10 +64,9 @@ pub(super) fn faults(facts: &Facts, firewall: &Firewall, rules: &Ruleset) -> Vec
     let managed = managed.into_iter().map(|(manager, openings)| {
         let names = unique(openings.iter().map(ToString::to_string)).join(", ");
         let (name, commands) = match manager {
-            Manager::Firewalld { zone } => (
-                format!("firewalld's zone {zone}"),
-                firewalld_commands(&zone, &openings, facts.has_firewalld_service),
-            ),
+            Manager::Firewalld { zone } => {
+                (format!("firewalld's zone {zone}"), firewalld_commands(&zone, &openings))
+            }
             Manager::Ufw => ("ufw".to_owned(), ufw_commands(&openings)),
         };
         (format!("{name} blocks {names}"), format!("run `{}`", commands.join(" && ")))
@@ -175,21 +174,12 @@ fn by_nft(action: &str, Block { chain, .. }: &Block, selector: &str) -> String {
     )
 }
 
-fn firewalld_commands(zone: &str, openings: &[Opening], has_service: bool) -> Vec<String> {
-    let in_service =
-        [(Protocol::Tcp, 0), (Protocol::Udp, 0), (Protocol::Udp, 1)].map(|(protocol, next)| {
-            Opening::Ports(
-                protocol,
-                PortRange { first: DEFAULT_PORT + next, last: DEFAULT_PORT + next },
-            )
-        });
+/// Names ports instead of the package's service, so that the zone does not depend on our files.
+fn firewalld_commands(zone: &str, openings: &[Opening]) -> Vec<String> {
     // One call takes options of one kind only.
     let mut options = BTreeMap::<&str, Vec<String>>::new();
     for opening in openings {
         let (kind, value) = match opening {
-            _ if has_service && in_service.contains(opening) => {
-                ("service", FIREWALLD_SERVICE.to_owned())
-            }
             Opening::Ports(protocol, ports) => ("port", format!("{ports}/{protocol}")),
             Opening::AllPorts(protocol, address) => {
                 let family = if address.is_ipv4() { "ipv4" } else { "ipv6" };
@@ -253,14 +243,14 @@ mod tests {
     #[test]
     fn firewalld_gets_one_command_for_each_kind_of_option() {
         assert_eq!(
-            firewalld_commands("dmz", &openings(), true)
+            firewalld_commands("dmz", &openings())
                 .join("\n")
                 .replace("firewall-cmd --permanent --zone=dmz ", ""),
-            "--add-port=80-89/tcp\n--add-protocol=41\n--add-rich-rule='rule family=ipv4 \
+            "--add-port=7401/udp --add-port=80-89/tcp\n--add-protocol=41\n\
+             --add-rich-rule='rule family=ipv4 \
              destination address=192.0.2.100 protocol value=udp accept'\n\
-             --add-service=lvs-agent\nfirewall-cmd --reload"
+             firewall-cmd --reload"
         );
-        assert!(firewalld_commands("dmz", &openings(), false)[0].contains("--add-port=7401/udp"));
     }
 
     #[test]

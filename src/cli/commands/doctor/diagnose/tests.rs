@@ -39,7 +39,6 @@ fn healthy() -> Facts {
         unix_s: 1_800_000_000,
         is_clock_synchronised: Some(true),
         firewall: Ok(Default::default()),
-        has_firewalld_service: false,
         ipvs_uses_conntrack: false,
         networks: Vec::new(),
         busy_ports: Vec::new(),
