@@ -36,6 +36,7 @@ cp "$(command -v sleep)" $BOARD/keepalived
 on d1 setpriv --reuid nobody --regid nogroup --clear-groups $BOARD/keepalived 600 &
 sleep 1
 refused "another user's keepalived" "does not run as this machine's root" on d1 lvs-agent takeover
+expect "doctor ignores it too" not grep -q 'keepalived is running' <<<"$(on d1 lvs-agent doctor 2>&1)"
 
 printf '%s\n' 'global_defs {' enable_script_security 'script_user root' '}' "include $BOARD/conf.d/*.conf" | keepalived_run d1
 wait_until 15 test -e $BOARD/notify.ran || give_up "keepalived does not become MASTER"
@@ -43,7 +44,12 @@ refused "a script that keepalived has disabled" "unsupported settings" on d1 lvs
 chmod 1777 $BOARD/conf.d
 refused "an include that others can add to" "other users can create" on d1 lvs-agent takeover --force
 chmod 755 $BOARD/conf.d
-expect "--force does without the script" show_output on d1 lvs-agent takeover --force
+on d1 install -o nobody /dev/null /tmp/keepalived.data
+on d1 setpriv --reuid nobody --regid nogroup --clear-groups flock /etc/lvs-agent sleep 60 &
+sleep 0.5
+expect "--force does without the script, despite a user's lock" show_output on d1 lvs-agent takeover --force
+expect "a user's file does not silence keepalived" not grep -q SIGUSR1 "$SCRATCH/last-output"
+expect_eq "that file's owner and size" "$(on d1 stat -c '%U %s' /tmp/keepalived.data)" "nobody 0"
 notified_twice() { [ "$(paste -sd, $BOARD/notify.ran)" = 'a|b | c,a|b | c' ]; }
 expect "both programs pass bars as text" wait_until 5 notified_twice
 

@@ -7,6 +7,7 @@ mod compare;
 mod dump;
 mod failure;
 mod keepalived;
+mod lock;
 mod pair;
 mod proof;
 mod record;

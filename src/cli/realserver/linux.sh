@@ -204,8 +204,8 @@ status() {
 
 case ${1:-} in
 start | stop)
-  # Serialise: several copies may start at once during boot.
-  mkdir -p $KEPT && exec 9>$KEPT/lock || exit
+  # Serialise: several copies may start at once during boot. Whoever can open the file can lock it.
+  mkdir -p $KEPT && exec 9>$KEPT/lock && chmod 600 $KEPT/lock || exit
   timeout 30 flock 9 || { echo "another copy of this script has held $KEPT/lock for 30 s" >&2 && exit 1; }
   "$1"
   ;;

@@ -6,7 +6,7 @@ use super::{super::processes::Process, keepalived::Keepalived};
 use lvs_dataplane::kernel::io::takeover::AddressForm;
 use lvs_model::{IpPrefix, host_prefix};
 use rustix::{
-    fs::{Mode, OFlags},
+    fs::{CWD, Mode, OFlags, RenameFlags, renameat_with},
     process::Signal,
 };
 use std::{
@@ -103,6 +103,8 @@ pub(super) async fn ask(pid: u32) -> Option<Vec<Instance>> {
     let directories: BTreeSet<PathBuf> = (given.into_iter().chain(["/tmp"]))
         .map(|directory| format!("/proc/{pid}/root{directory}").into())
         .collect();
+    let of_users = dumps(&directories).into_iter().filter(|(_, file)| file.uid() != 0);
+    let _aside: Vec<SetAside> = of_users.filter_map(|(path, _)| SetAside::new(path)).collect();
     let before = dumps(&directories);
     // Old versions would write through another user's symbolic link (CVE-2018-19044).
     if !before.values().all(is_roots_file) {
@@ -127,6 +129,27 @@ pub(super) async fn ask(pid: u32) -> Option<Vec<Instance>> {
         fs::remove_file(path).ok();
     }
     instances
+}
+
+/// A user's file with the name of a dump. It would keep keepalived from answering, so it has
+/// another name until this is dropped.
+struct SetAside {
+    path: PathBuf,
+    aside: PathBuf,
+}
+
+impl SetAside {
+    fn new(path: PathBuf) -> Option<Self> {
+        let aside = path.with_file_name(format!("lvs-agent-aside-{:x}", rand::random::<u64>()));
+        fs::rename(&path, &aside).ok()?;
+        Some(Self { path, aside })
+    }
+}
+
+impl Drop for SetAside {
+    fn drop(&mut self) {
+        renameat_with(CWD, &self.aside, CWD, &self.path, RenameFlags::NOREPLACE).ok();
+    }
 }
 
 /// Returns true if the process catches, blocks or ignores SIGUSR1, which would otherwise end it.

@@ -3,6 +3,7 @@
 use super::{
     failure::{failed, failure},
     keepalived::Launch,
+    lock::Lock,
     trust::untrusted,
 };
 use crate::{CommandFailure, Exit};
@@ -10,12 +11,10 @@ use lvs_base::io::{
     durable::{self, ignore_not_found},
     root_only::{Exposure, Writers},
 };
-use rustix::fs::{FlockOperation, flock};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::BTreeSet,
-    fs::{self, File},
-    io,
+    fs, io,
     net::IpAddr,
     os::unix::fs::DirBuilderExt,
     path::{Path, PathBuf},
@@ -55,16 +54,14 @@ impl Files {
         Ok(())
     }
 
-    /// Keeps a second `takeover` out until the result is dropped. Locks the directory of
-    /// agent.toml, so that a refused takeover leaves no file.
-    pub(super) fn lock(&self) -> Result<File, CommandFailure> {
+    /// Keeps a second `takeover` out until the result is dropped.
+    pub(super) fn lock(&self) -> Result<Lock, CommandFailure> {
         let parent = self.config.parent().unwrap_or(Path::new("/"));
-        let opened = create_directory(parent).and_then(|()| File::open(parent));
-        let file = opened.map_err(|error| file_error("open", parent, &error))?;
-        flock(&file, FlockOperation::NonBlockingLockExclusive).map_err(|_| {
+        let path = parent.join("takeover.lock");
+        let taken = create_directory(parent).and_then(|()| Lock::take(path.clone()));
+        taken.map_err(|error| file_error("open", &path, &error))?.ok_or_else(|| {
             CommandFailure::new(Exit::Refused, "another `takeover` is running: wait for it")
-        })?;
-        Ok(file)
+        })
     }
 
     /// Writes a file that only root can read, since it may hold passwords.
