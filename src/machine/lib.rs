@@ -13,6 +13,7 @@ mod local_vips_task;
 mod open;
 mod open_task;
 mod query;
+mod quota_task;
 mod relocation_task;
 mod responses;
 mod sync_flow;

@@ -122,11 +122,14 @@ impl MemberHandler {
                 request.decode()?,
             ))),
             Method::BulkMessage => receive_bulk_message(&self.bulk_inbox, id, request),
-            Method::Machine => Ok(self.request_inbox.submit(request.clone()).await),
+            Method::Machine => {
+                let is_director = self.raft.directory().is_director(certificate, id);
+                Ok(self.request_inbox.submit(request.clone(), (!is_director).then_some(id)).await)
+            }
             Method::SwitchOver | Method::ZeroCounters | Method::Handover
                 if matches!(status, PeerStatus::Member { director: true, .. }) =>
             {
-                Ok(self.request_inbox.submit(request.clone()).await)
+                Ok(self.request_inbox.submit(request.clone(), None).await)
             }
             Method::SwitchOver | Method::Handover => {
                 Err(RpcResponse::Failed("only directors may move VIPs".to_owned()))

@@ -2,6 +2,7 @@
 //! define the payloads.
 
 use super::hello::HelloRefusal;
+use lvs_base::budget::Budget;
 use lvs_model::codec::{self, CodecError};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::time::Duration;
@@ -84,6 +85,13 @@ impl Method {
             | Method::Handover
             | Method::ZeroCounters => 10,
         })
+    }
+
+    /// The charge beyond [`Self::cost`] for a request that took this long. The work for `State`
+    /// grows with the configuration. `Machine` queries are charged by the task that serves them.
+    pub fn further_cost(self, took: Duration) -> Option<Duration> {
+        let cost = Budget::one_part_in(10).pause_after(took);
+        cost.checked_sub(self.cost()).filter(|_| self == Method::State)
     }
 
     /// The size limit in bytes of a response from a member that is not a director.
@@ -204,5 +212,12 @@ mod tests {
             RpcResponse::Failed(_)
         ));
         assert!(Method::Join.response_limit() > Method::Certify.response_limit());
+    }
+
+    #[test]
+    fn large_state_is_charged_for_its_time() {
+        let ms = Duration::from_millis;
+        assert_eq!([5, 500].map(|it| Method::State.further_cost(ms(it))), [None, Some(ms(4000))]);
+        assert_eq!(Method::Propose.further_cost(ms(500)), None, "it only waits");
     }
 }

@@ -1,6 +1,7 @@
 //! Queues other members' requests about this machine for the task that handles them.
 
 use crate::rpc::message::{RpcRequest, RpcResponse};
+use lvs_model::NodeId;
 use std::sync::{Arc, OnceLock};
 use tokio::sync::{mpsc, oneshot};
 
@@ -10,6 +11,8 @@ const QUEUE_CAPACITY: usize = 8;
 /// A request and the channel for its response.
 pub struct InboundRequest {
     pub request: RpcRequest,
+    /// The sender, unless it is a director.
+    pub non_director: Option<NodeId>,
     /// The receiver may have given up.
     pub respond: oneshot::Sender<RpcResponse>,
 }
@@ -27,10 +30,12 @@ impl RequestInbox {
     }
 
     /// Queues a request and waits for the response. The caller sets the timeout.
-    pub async fn submit(&self, request: RpcRequest) -> RpcResponse {
+    pub async fn submit(&self, request: RpcRequest, non_director: Option<NodeId>) -> RpcResponse {
         let (respond, response) = oneshot::channel();
-        let queued =
-            self.0.get().map(|requests| requests.try_send(InboundRequest { request, respond }));
+        let queued = self
+            .0
+            .get()
+            .map(|requests| requests.try_send(InboundRequest { request, non_director, respond }));
         let not_ready = || {
             RpcResponse::Failed(
                 "this node is not ready to handle the request: try again".to_owned(),
@@ -56,10 +61,10 @@ mod tests {
         let (inbox, request) =
             (RequestInbox::default(), RpcRequest { method: Method::Machine, body: vec![7] });
         assert!(
-            matches!(inbox.submit(request.clone()).await, RpcResponse::Failed(why) if why.starts_with("this node is not ready"))
+            matches!(inbox.submit(request.clone(), None).await, RpcResponse::Failed(why) if why.starts_with("this node is not ready"))
         );
         let mut requests = inbox.open();
-        let (response, ()) = tokio::join!(inbox.submit(request.clone()), async {
+        let (response, ()) = tokio::join!(inbox.submit(request.clone(), None), async {
             let inbound = requests.recv().await.expect("a request was sent");
             assert!(
                 inbound
@@ -70,6 +75,6 @@ mod tests {
         });
         assert!(matches!(response, RpcResponse::Failed(message) if message == "[7]"));
         drop(requests);
-        assert!(matches!(inbox.submit(request).await, RpcResponse::Failed(_)));
+        assert!(matches!(inbox.submit(request, None).await, RpcResponse::Failed(_)));
     }
 }

@@ -217,9 +217,11 @@ async fn serve_requests(
         timeout(idle, read_frame::<RpcRequest>(stream, request_limit(server, caller))).await
     {
         count += 1;
-        if let Some(client) = paced_client(server, caller, request.method) {
-            caller.limits.pace(client, request.method.cost()).await;
+        let (method, client) = (request.method, paced_client(server, caller, request.method));
+        if let Some(client) = client {
+            caller.limits.pace(client, method.cost()).await;
         }
+        let started = Instant::now();
         let reply = if is_stale(since, caller) {
             RpcResponse::Refused(HelloRefusal::Stale)
         } else if lacks_membership(caller, request.method) {
@@ -227,6 +229,9 @@ async fn serve_requests(
         } else {
             server.handler.handle(caller, request).await
         };
+        if let Some((client, cost)) = client.zip(method.further_cost(started.elapsed())) {
+            caller.limits.pace(client, cost).await;
+        }
         let written = timeout(WRITE_TIMEOUT, write_frame(stream, &reply, MAX_FRAME_BYTES)).await;
         if !matches!(written, Ok(Ok(()))) || matches!(reply, RpcResponse::Refused(_)) {
             break;
