@@ -1,14 +1,14 @@
 //! The rtnetlink client: adds, removes and lists interface addresses, optionally with a kernel
 //! lifetime, and looks up links and neighbours. Routes, rules and links are changed through it too.
 
-use futures_util::StreamExt as _;
+use futures_util::{Stream, StreamExt as _};
 use lvs_base::clock::{BootClock, BootInstant, Clock};
 use lvs_model::{AddressOptions, Mac, bgp::is_bgp_interface, host_prefix, is_same_network};
 use rtnetlink::{
     Handle,
     packet_core::{
-        ErrorMessage, NLM_F_ACK, NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL, NLM_F_REPLACE,
-        NLM_F_REQUEST, NetlinkMessage, NetlinkPayload,
+        ErrorMessage, NLM_F_ACK, NLM_F_CREATE, NLM_F_DUMP, NLM_F_DUMP_INTR, NLM_F_EXCL,
+        NLM_F_REPLACE, NLM_F_REQUEST, NetlinkMessage, NetlinkPayload,
     },
     packet_route::{
         AddressFamily, RouteNetlinkMessage,
@@ -506,9 +506,32 @@ async fn exchange(
     let mut message = NetlinkMessage::from(request);
     message.header.flags = NLM_F_REQUEST | NLM_F_ACK | flags;
     // Fails only if the socket's task has ended.
-    let mut responses =
-        handle.request(message).map_err(|_| io::Error::from(io::ErrorKind::ConnectionAborted))?;
-    let mut found = Vec::new();
+    let send =
+        || handle.request(message.clone()).map_err(|_| io::ErrorKind::ConnectionAborted.into());
+    consistent_response(send, limit).await
+}
+
+/// Repeats a dump that may have skipped entries, because they changed meanwhile. If they never stop
+/// changing, the last dump is used: a guard must start on a machine with busy containers too.
+async fn consistent_response<S: Stream<Item = NetlinkMessage<RouteNetlinkMessage>> + Unpin>(
+    mut send: impl FnMut() -> io::Result<S>,
+    limit: Duration,
+) -> io::Result<Vec<RouteNetlinkMessage>> {
+    const ATTEMPTS: usize = 5;
+    for _ in 1..ATTEMPTS {
+        if let (found, false) = read_response(send()?, limit).await? {
+            return Ok(found);
+        }
+    }
+    Ok(read_response(send()?, limit).await?.0)
+}
+
+/// Returns the messages, and whether the kernel has marked the dump as interrupted.
+async fn read_response(
+    mut responses: impl Stream<Item = NetlinkMessage<RouteNetlinkMessage>> + Unpin,
+    limit: Duration,
+) -> io::Result<(Vec<RouteNetlinkMessage>, bool)> {
+    let (mut found, mut is_interrupted) = (Vec::new(), false);
     loop {
         let response = match tokio::time::timeout(limit, responses.next()).await {
             Err(_) => tokio::time::timeout(READ_GRACE, responses.next())
@@ -516,12 +539,16 @@ async fn exchange(
                 .map_err(|_| io::ErrorKind::TimedOut)?,
             Ok(response) => response,
         };
-        match response.ok_or(io::ErrorKind::ConnectionAborted)?.payload {
+        let response = response.ok_or(io::ErrorKind::ConnectionAborted)?;
+        is_interrupted |= response.header.flags & NLM_F_DUMP_INTR != 0;
+        match response.payload {
             NetlinkPayload::Error(ErrorMessage { code: Some(code), .. }) => {
                 return Err(io::Error::from_raw_os_error(-code.get()));
             }
             // An acknowledgement is an error without a code; a dump ends with `Done`.
-            NetlinkPayload::Error(_) | NetlinkPayload::Done(_) => return Ok(found),
+            NetlinkPayload::Error(_) | NetlinkPayload::Done(_) => {
+                return Ok((found, is_interrupted));
+            }
             NetlinkPayload::Overrun(_) => return Err(io::ErrorKind::ConnectionAborted.into()),
             NetlinkPayload::InnerMessage(message) => found.push(message),
             _ => (),
@@ -694,5 +721,18 @@ mod tests {
             found.interface == LOOPBACK && found.address == IpAddr::from([127, 0, 0, 1])
         });
         assert_eq!(found.map(|found| (found.prefix, found.valid_lft)), Some((8, None)), "{list:?}");
+    }
+
+    #[tokio::test]
+    async fn interrupted_address_dump_is_repeated() {
+        let entry = RouteNetlinkMessage::NewAddress(AddressMessage::default());
+        let mut dumps = [(1, NLM_F_DUMP_INTR), (2, 0)].into_iter().map(|(entries, flags)| {
+            let mut all = vec![NetlinkMessage::from(entry.clone()); entries];
+            all.push(NetlinkMessage::new(all[0].header, NetlinkPayload::Done(Default::default())));
+            all[0].header.flags = flags;
+            futures_util::stream::iter(all)
+        });
+        let found = consistent_response(|| Ok(dumps.next().unwrap()), RESPONSE_TIMEOUT).await;
+        assert_eq!(found.unwrap().len(), 2);
     }
 }

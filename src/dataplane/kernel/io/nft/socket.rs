@@ -5,7 +5,7 @@ use crate::kernel::{
     DataPlaneError,
     io::ipvs::frame::{Attributes, KernelRefusal, frames},
 };
-use netlink_packet_core::{NLM_F_DUMP, NLM_F_REQUEST};
+use netlink_packet_core::{NLM_F_DUMP, NLM_F_DUMP_INTR, NLM_F_REQUEST};
 use netlink_sys::{Socket as Netlink, SocketAddr, protocols::NETLINK_NETFILTER};
 use std::io;
 
@@ -21,6 +21,8 @@ const DUMP_BYTES: usize = 32 * 1024;
 const NLMSG_DONE: u16 = 3;
 /// The limit on datagrams read per batch or dump, stale ones included.
 const MAX_RESPONSES: usize = 4096;
+/// If the ruleset changes during this many dumps in a row, the last one is used.
+const DUMP_ATTEMPTS: usize = 5;
 
 /// An nftables operation failed.
 #[derive(Debug, thiserror::Error)]
@@ -100,6 +102,12 @@ impl Socket {
         attributes: &Attributes,
         mut visit: impl FnMut(&[u8]) -> Result<(), DataPlaneError>,
     ) -> Result<(), NftError> {
+        let Dump { objects, .. } = Dump::consistent(|| self.dump(kind, family, attributes))?;
+        let visited = objects.iter().try_for_each(|object| visit(object));
+        visited.map_err(|error| NftError::NoResponse(Some(error)))
+    }
+
+    fn dump(&mut self, kind: u16, family: u8, attributes: &Attributes) -> Result<Dump, NftError> {
         let (mut request, sequence) = (Vec::new(), self.sequence);
         write_message(
             &mut request,
@@ -113,24 +121,14 @@ impl Socket {
         self.inner
             .send(&request, 0)
             .map_err(|source| NftError::Socket("request a list", source))?;
-        let malformed = |error| NftError::NoResponse(Some(error));
+        let mut dump = Dump::default();
         for _ in 0..MAX_RESPONSES {
             let mut part = Vec::with_capacity(DUMP_BYTES);
             self.inner
                 .recv(&mut part, 0)
                 .map_err(|source| NftError::Socket("read a list", source))?;
-            for frame in frames(&part) {
-                let frame = frame.map_err(malformed)?;
-                match frame.acknowledgement() {
-                    _ if frame.sequence != sequence => continue,
-                    _ if frame.kind == NLMSG_DONE => return Ok(()),
-                    Some(refused) => {
-                        let Err(refused) = refused.map_err(malformed)? else { return Ok(()) };
-                        let source = io::Error::from_raw_os_error(refused.errno);
-                        return Err(NftError::Refused(refused, source));
-                    }
-                    None => visit(frame.payload.get(4..).unwrap_or(&[])).map_err(malformed)?,
-                }
+            if dump.add(&part, sequence)? {
+                return Ok(dump);
             }
         }
         Err(NftError::NoResponse(None))
@@ -202,5 +200,66 @@ impl Socket {
             None if is_done => Ok(()),
             None => Err(NftError::NoResponse(None)),
         }
+    }
+}
+
+/// The response to a request for a list.
+#[derive(Default)]
+struct Dump {
+    objects: Vec<Vec<u8>>,
+    /// A transaction was committed meanwhile, so objects may be missing or repeated.
+    is_interrupted: bool,
+}
+
+impl Dump {
+    fn consistent(mut read: impl FnMut() -> Result<Self, NftError>) -> Result<Self, NftError> {
+        for _ in 1..DUMP_ATTEMPTS {
+            let dump = read()?;
+            if !dump.is_interrupted {
+                return Ok(dump);
+            }
+        }
+        read()
+    }
+
+    /// Adds a datagram. Returns true if it was the last.
+    fn add(&mut self, part: &[u8], sequence: u32) -> Result<bool, NftError> {
+        let malformed = |error| NftError::NoResponse(Some(error));
+        for frame in frames(part) {
+            let frame = frame.map_err(malformed)?;
+            if frame.sequence != sequence {
+                continue;
+            }
+            self.is_interrupted |= frame.flags & NLM_F_DUMP_INTR != 0;
+            match frame.acknowledgement() {
+                _ if frame.kind == NLMSG_DONE => return Ok(true),
+                Some(refused) => {
+                    let Err(refused) = refused.map_err(malformed)? else { return Ok(true) };
+                    let source = io::Error::from_raw_os_error(refused.errno);
+                    return Err(NftError::Refused(refused, source));
+                }
+                None => self.objects.push(frame.payload.get(4..).unwrap_or(&[]).to_vec()),
+            }
+        }
+        Ok(false)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn interrupted_ruleset_dump_is_repeated() {
+        const NEW_RULE: u16 = 0x0a06;
+        let mut responses = [vec![NLM_F_DUMP_INTR], vec![0, 0]].into_iter();
+        let read = || {
+            let (mut dump, mut part) = (Dump::default(), Vec::new());
+            for flags in responses.next().unwrap() {
+                write_message(&mut part, NEW_RULE, flags, 1, (0, 0), &Attributes::default());
+            }
+            dump.add(&part, 1).map(|_| dump)
+        };
+        assert_eq!(Dump::consistent(read).unwrap().objects.len(), 2);
     }
 }
