@@ -4,6 +4,7 @@ mod advice;
 mod causes;
 mod cluster;
 mod effects;
+mod new_group;
 pub(crate) mod node;
 pub(crate) mod note;
 mod readiness;
@@ -11,6 +12,7 @@ pub(crate) mod rollback;
 mod service;
 mod vip;
 
+pub use new_group::NEW_GROUP_GRACE;
 pub(super) use service::PoolProblems;
 
 use super::{StatusInput, maintenance, majority, placement, server_warnings, upgrade, vip_probe};
@@ -25,7 +27,7 @@ use std::{collections::BTreeMap, time::Duration};
 /// The start times of the conditions that a node has seen, in Unix milliseconds.
 pub type StartTimes = BTreeMap<ConditionKey, u64>;
 
-/// The longest [`Problem::grace`].
+/// The longest [`Problem::grace`], except for [`NEW_GROUP_GRACE`].
 pub const LONGEST_GRACE: Duration = Duration::from_secs(5);
 
 /// Fills in `conditions`, `health`, `problems` and `notes`.

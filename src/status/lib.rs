@@ -29,7 +29,7 @@ mod warnings;
 pub mod world;
 
 pub use conditions::{
-    LONGEST_GRACE, StartTimes,
+    LONGEST_GRACE, NEW_GROUP_GRACE, StartTimes,
     node::{LocalProblem, kernel_problem},
     notes,
     rollback::RollbackUnsafe,

@@ -16,6 +16,12 @@ apply < <(
 )
 expect_both "both announce" 30 "d1 d2"
 expect "both receive packets" wait_until 5 evidence_is "received received"
+expect "the new group raised no alarm" not grep -q 'critical condition.*vip_unheld' "$LVS_LAB_LOG"/*.log
+# A user's socket with the daemon's name, in a directory that the agent cannot enter.
+install -d -m 700 -o nobody /run/a-user
+on d1 setpriv --reuid nobody --regid nogroup --clear-groups perl -MIO::Socket::UNIX \
+  -e '$s = IO::Socket::UNIX->new(Local => "/run/a-user/bgpd.vty", Listen => 1) or die; sleep 10' &
+expect "a user listens on bgpd.vty" wait_until 3 test -S /run/a-user/bgpd.vty
 before=$(updates)
 sleep 3
 expect "renewing the addresses sends no update" [ "$(updates)" = "${before:?}" ]

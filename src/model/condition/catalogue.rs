@@ -339,7 +339,7 @@ catalogue! {
         effect: VipDown,
         causes: [REJECTED, NO_DIRECTORS, &[(NoQuorum, ClusterIfReleased)]],
         severity: "critical after 3 s",
-        explanation: "the group has no active director",
+        explanation: "the group has no active director; a new BGP group gets 20 s to start",
     }
     VipSeveralHolders = "vip_several_holders" {
         topic: Groups,

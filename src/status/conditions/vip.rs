@@ -1,5 +1,6 @@
 //! Problems of VIP groups: their holders, and the real servers that need their addresses.
 
+use super::new_group::{NEW_GROUP_GRACE, NewGroups};
 use crate::{StatusInput, degraded::is_only_copying, warnings::warnings};
 use lvs_api::status::{DegradedDirector, MissingVip, VipMode, VipStatus};
 use lvs_cluster::directors::Unable;
@@ -15,7 +16,7 @@ const NEWER_SYSCTLS: [&str; 5] =
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub(super) enum VipProblem {
     #[error("VIP {group} is down: no active director ({why})")]
-    Unheld { group: VipName, why: String },
+    Unheld { group: VipName, why: String, is_new: bool },
     #[error("VIP {group} may be down: {me} reaches no other node, and cannot take it ({why})")]
     UnheldHere { group: VipName, me: NodeName, why: String },
     #[error(
@@ -133,6 +134,7 @@ impl Problem for VipProblem {
 
     fn grace(&self) -> Duration {
         match self {
+            Self::Unheld { is_new: true, .. } => NEW_GROUP_GRACE,
             Self::Unheld { .. }
             | Self::UnheldHere { .. }
             | Self::SeveralHolders { .. }
@@ -153,14 +155,17 @@ pub(super) fn problems(input: &StatusInput<'_>, vips: &[VipStatus]) -> Vec<VipPr
             .and_then(|peer| peer.info.as_ref())
             .is_some_and(|info| info.withdrawn)
     };
-    let mut problems = Vec::new();
+    let (mut problems, new_groups) = (Vec::new(), NewGroups::default());
     for vip in vips {
         let group = || vip.name.clone();
         problems.extend(match vip.holders.as_slice() {
             // Without a reason, a VRRP router outside the cluster has the group.
             [] => vip.why_unheld.clone().map(|why| match may_be_held_unseen(input, &vip.name) {
                 true => VipProblem::UnheldHere { group: group(), me: input.me.clone(), why },
-                false => VipProblem::Unheld { group: group(), why },
+                false => {
+                    let is_new = new_groups.is_starting(input, &vip.name);
+                    VipProblem::Unheld { group: group(), why, is_new }
+                }
             }),
             [holder] if vip.mode == VipMode::Fallback => Some(VipProblem::Fallback {
                 group: group(),

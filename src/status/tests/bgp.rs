@@ -56,3 +56,26 @@ fn refuted_route_does_not_count_as_announced() {
         "d1: its routing daemon does not export the route; d2: the routers do not use its route";
     assert_eq!(refute("d2", Evidence::Unreached).why_unheld.as_deref(), Some(why));
 }
+
+#[test]
+fn only_a_new_group_gets_time_to_announce() {
+    let is_critical = |is_new: bool, offset_s: u64, has_session: bool| {
+        let mut world = world(GroupMode::Anycast, [Route::Withdrawn; 2]);
+        let mut previous = lvs_model::state::RuleSet::clone(&world.state.rules);
+        if is_new {
+            previous = Default::default();
+        }
+        world.state.level = lvs_model::Level::MAX;
+        world.state.revisions = Default::default();
+        world.state.record_restore(&previous, &name("d1"), NOW_MS / 1000 + offset_s);
+        for node in ["d1", "d2"] {
+            world.node(node).announcements.values_mut().for_each(|it| it.has_session = has_session);
+        }
+        world.lasts(6_000);
+        world.alarms().contains(&"critical vip_unheld front".to_owned())
+    };
+    assert!(!is_critical(true, 0, true));
+    assert!(is_critical(false, 0, true), "its addresses had clients");
+    assert!(is_critical(true, 20, true), "the change is not of this time");
+    assert!(is_critical(true, 0, false), "waiting will not help");
+}

@@ -11,8 +11,8 @@ use lvs_base::{
     tasks::{blocking, cpu_time_of, send_if_changed},
 };
 use lvs_events::{Alarms, EventQuery, condition_subject};
-use lvs_model::{Condition, Event, EventKind, Severity};
-use lvs_status::LONGEST_GRACE;
+use lvs_model::{Code, Condition, Event, EventKind, Severity};
+use lvs_status::{LONGEST_GRACE, NEW_GROUP_GRACE};
 use std::{future::poll_fn, sync::Arc, task::Poll, time::Duration};
 use tokio::{
     sync::watch,
@@ -145,7 +145,7 @@ impl Changes {
 }
 
 fn is_in_grace(condition: &Condition, now_unix_ms: u64) -> bool {
+    let longest = if condition.is(Code::VipUnheld) { NEW_GROUP_GRACE } else { LONGEST_GRACE };
     condition.severity == Severity::Info
-        && Duration::from_millis(now_unix_ms.saturating_sub(condition.since_unix_ms))
-            <= LONGEST_GRACE
+        && Duration::from_millis(now_unix_ms.saturating_sub(condition.since_unix_ms)) <= longest
 }
