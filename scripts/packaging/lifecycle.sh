@@ -74,6 +74,7 @@ TEXT
 # Hands over the VIPs, undoes the agent's changes to this machine, and stops it. The node keeps its
 # identity, keys and configuration, so it rejoins when it is reinstalled.
 withdraw_and_stop() {
+  keep_firewalld_service
   # Withdrawing takes a running node out of service, so it counts as stopping it.
   if policy_forbids stop && running_agent >/dev/null; then
     echo "policy-rc.d forbids stopping lvs-agent, so it keeps running without its package. To stop it: systemctl stop lvs-agent" >&2
@@ -82,6 +83,20 @@ withdraw_and_stop() {
   # A failed cleanup must not block the removal.
   lvs-agent withdraw || echo "lvs-agent: some changes could not be undone, see above" >&2
   if has_systemd && ! policy_forbids stop; then systemctl stop lvs-agent-withdraw lvs-agent lvs-agent-addresses; fi
+}
+
+# firewalld drops its whole configuration if a zone or policy names a service that it does not know.
+# So one that is in use becomes the operator's own file. Call it before the package's file goes,
+# also on an upgrade, which may be to a version without it.
+keep_firewalld_service() {
+  packaged=/usr/lib/firewalld/services/lvs-agent.xml kept=/etc/firewalld/services/lvs-agent.xml
+  if [ ! -e $packaged ] || [ -e $kept ]; then return 0; fi
+  grep -Rqs --include='*.xml' "[\"']lvs-agent[\"']" /etc/firewalld || return 0
+  if install -D -m 644 $packaged $kept.new && mv $kept.new $kept; then
+    echo "firewalld uses the service lvs-agent, so its definition is kept in $kept"
+  else
+    echo "firewalld will drop its rules without the package's service: remove lvs-agent from its zones and policies" >&2
+  fi
 }
 
 disable_service() { rm -f /etc/systemd/system/multi-user.target.wants/lvs-agent.service; }

@@ -23,7 +23,7 @@ AutoReqProv: no
 Requires: ca-certificates, kmod, systemd >= 239
 Requires(pre): grep, sed
 Requires(post): coreutils, systemd
-Requires(preun): coreutils, systemd
+Requires(preun): coreutils, grep, systemd
 Suggests: ipvsadm
 
 %description
@@ -58,6 +58,8 @@ restart_safely || true
 if [ "$1" = 0 ]; then
   withdraw_and_stop || true
   disable_service || true
+else
+  keep_firewalld_service
 fi
 
 %postun

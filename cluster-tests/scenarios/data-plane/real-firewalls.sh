@@ -19,7 +19,6 @@ exempts() { on "$1" nft list tables | grep -q lvs-agent-one-way; }
 expect "there is no table without a firewall" not exempts d1
 
 firewalld() {
-  on "$1" cp "$(dirname "$0")/../../../scripts/firewalld/lvs-agent.xml" /etc/firewalld/services/
   daemon "$1" firewalld firewalld --nofork --nopid --log-target console
   POLL=0.5 wait_until 30 on "$1" sh -c 'nft list chain inet firewalld filter_IN_public >/dev/null 2>&1'
 }
@@ -109,6 +108,18 @@ finishes "with conntrack"
 on d1 nft 'table ip containers { chain forward { type filter hook forward priority 0; policy drop; }; }'
 obey d1 "containers forward ip saddr 10.0.0.11/24 tcp sport 80 accept"
 expect "NAT serves past a forward chain that drops" wait_until 10 on c curl -sf -m 1 -o /dev/null "http://$VIP:8080/"
+
+echo "== The package is removed while a zone names its service"
+SCRIPTS=$(readlink -f "$(dirname "$0")/../../../scripts") SERVICES=/usr/lib/firewalld/services
+on d1 cp -a $SERVICES "$SCRATCH/services" && cp "$SCRIPTS/firewalld/lvs-agent.xml" "$SCRATCH/services"
+on d1 mount --bind "$SCRATCH/services" $SERVICES
+before_removal() { on d1 sh -ec ". '$SCRIPTS/packaging/lifecycle.sh' && keep_firewalld_service"; }
+before_removal
+expect "an unused service is not kept" on d1 test ! -e /etc/firewalld/services/lvs-agent.xml
+expect "the service is added" on d1 sh -c 'firewall-cmd -q --reload && firewall-cmd -q --permanent --add-service=lvs-agent'
+before_removal
+rm "$SCRATCH/services/lvs-agent.xml"
+expect "firewalld still loads the zone" on d1 sh -c 'firewall-cmd -q --reload && firewall-cmd -q --query-port=80/tcp'
 
 end_daemon d1 firewalld
 POLL=1 expect "the table goes with the firewall" wait_until 10 not exempts d1

@@ -73,6 +73,9 @@ figure restart_after_hang_ms "$WAITED"
 expect "it is a member again" wait_until 20 says d1 ' of cluster '
 for host in d1 r1; do inside $host cat /run/lvs/log >"$SCRATCH/unit.$host.log"; done
 expect "the log has no permission errors" not grep -hE 'Operation not permitted|Permission denied|EPERM' "$SCRATCH"/unit.*.log
+inside d1 mount --bind /bin/false /bin/kill
+expect "a reload needs no /bin/kill" inside d1 systemctl reload lvs-agent
+inside d1 umount /bin/kill
 inside d1 systemctl stop lvs-agent
 expect_eq "its result after stop" "$(property d1 Result)" success
 [ $BROKEN = 0 ] || tail -n 40 "$SCRATCH"/unit.*.log "$SCRATCH"/systemd.*.log

@@ -88,6 +88,7 @@ expect "$leaver takes the package again" show_output take "$leaver" new
 expect "its service starts" debian "$leaver" systemctl enable -q --now lvs-agent
 expect "it is a member again" wait_until 30 sends_to "$leaver" r1
 expect "the installed copy of the installer purges r1" show_output debian r1 /usr/share/lvs-agent/install --purge
+expect "it leaves the system's empty directories" debian r1 test -d /usr/share/licenses
 expect_eq "state left on r1" "$(on r1 ls -A /var/lib/lvs-agent)" ""
 expect "r1 has no VIP" not vip_on_lo r1
 for host in d1 d2; do
