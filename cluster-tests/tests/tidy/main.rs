@@ -6,6 +6,7 @@ mod conventions;
 mod documents;
 mod scenarios;
 mod source;
+mod threat_model;
 
 use lvs_base::io::scratch::repository_root;
 use source::Source;
@@ -125,4 +126,13 @@ fn references_to_files_and_headings_resolve() {
         scenarios: &names,
         exists: &exists,
     }));
+}
+
+#[test]
+fn threat_model_names_existing_tests() {
+    let (rust, scripts) = (sources(".rs"), sources(".sh"));
+    let mut names: Vec<&str> = scenarios::find(&scripts).iter().map(|it| it.name).collect();
+    names.extend(rust.iter().flat_map(|source| threat_model::test_names(&source.text)));
+    let (guide, design) = (read("docs/security.md"), read("docs/internals/security.md"));
+    assert_none(threat_model::check(&guide, &design, |name| names.contains(&name)));
 }
