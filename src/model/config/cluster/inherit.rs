@@ -1,7 +1,7 @@
 //! The rules by which a service inherits keys from `[defaults]`, and a server from its pool.
 
 use super::written::inline;
-use crate::config::document::{Table, boolean};
+use crate::config::document::Table;
 use toml::de::DeValue;
 
 /// Keys, each with those that lose their meaning when its value changes.
@@ -18,6 +18,10 @@ const DEPENDENT: [(&str, &[&str]); 10] = [
     ("port", &["mark"]),
 ];
 
+/// The keys for which `false` is a value. A parent's value does not tell: 0 and 1 are numbers too.
+const SWITCHES: [&str; 6] =
+    ["agentless", "fail_open", "inhibit", "one_packet", "source_nat", "vip_probe"];
+
 /// Makes `table` take the keys that it lacks from `parent`. With `KEY = false` it has neither its
 /// own value nor the parent's, unless the key is a switch.
 pub(super) fn inherit<'t>(mut table: Table<'t>, parent: &Table<'t>) -> Table<'t> {
@@ -25,8 +29,8 @@ pub(super) fn inherit<'t>(mut table: Table<'t>, parent: &Table<'t>) -> Table<'t>
     let own: Vec<_> = table.own().collect();
     for (key, value) in own {
         let inherited = parent.peek(key.value);
-        let is_switch = |value: &DeValue<'_>| key.value != "quorum" && boolean(value).is_ok();
-        if value.as_bool() == Some(false) && inherited.is_some_and(|value| !is_switch(value)) {
+        let is_switch = SWITCHES.contains(&key.value);
+        if value.as_bool() == Some(false) && inherited.is_some() && !is_switch {
             table.hide(key.value);
         }
         let dependent = DEPENDENT.iter().find(|(leading, _)| *leading == key.value);

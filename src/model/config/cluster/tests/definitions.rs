@@ -232,3 +232,16 @@ fn problems_name_their_file_and_line() {
         assert!(found.starts_with(expected), "{found}");
     }
 }
+
+#[test]
+fn false_cancels_a_default_of_0_or_1() {
+    for value in ["0", "1", "'1'"] {
+        let text = format!(
+            "defaults.floor = {value}\n\
+             vip = [{{ name = 'web', addresses = ['10.0.0.100'], interface = 'eth0' }}]\n\
+             service = [{{ name = 'http', vip = 'web', port = 80, floor = false }}]"
+        );
+        let rules = crate::config::cluster::parse("c.toml", &text).unwrap();
+        assert!(rules.services.values().all(|service| service.when_down.floor.is_none()));
+    }
+}
