@@ -1,5 +1,7 @@
 //! `lvs-agent validate` and `plan --offline`: check a file without an agent.
 
+mod listeners;
+
 use super::{ClusterFiles, input_file, print_json};
 use crate::{
     Args, CommandFailure, Exit,
@@ -54,6 +56,9 @@ fn report_agent_file(
     config: &AgentConfig,
     is_json: bool,
 ) -> Result<Exit, CommandFailure> {
+    if let Some(clash) = listeners::find_clash(config) {
+        return Err(CommandFailure::new(Exit::Invalid, format!("{name}: {clash}")));
+    }
     let AgentConfig { node, roles, address, .. } = config;
     // The file may be meant for another machine, so these do not make it invalid.
     let warning = |(line, why)| format!("`{line}` will not run as root on this machine: {why}");
