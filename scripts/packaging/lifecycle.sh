@@ -81,7 +81,7 @@ withdraw_and_stop() {
     return 0
   fi
   # A failed cleanup must not block the removal.
-  lvs-agent withdraw || echo "lvs-agent: some changes could not be undone, see above" >&2
+  lvs-agent withdraw </dev/null || echo "lvs-agent: some changes could not be undone, see above" >&2
   if has_systemd && ! policy_forbids stop; then systemctl stop lvs-agent-withdraw lvs-agent lvs-agent-addresses; fi
 }
 
