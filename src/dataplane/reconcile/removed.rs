@@ -14,7 +14,7 @@ use crate::kernel::{
 };
 use lvs_model::{
     ForwardMethod, RealServer, Service, ServiceName, VipName,
-    state::{ClusterState, Target, Verdict},
+    state::{ClusterState, FailureKind, Target, Verdict, Verdicts},
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -72,7 +72,10 @@ pub fn removed(before: &ClusterState, after: &ClusterState, tables: &[Listing]) 
         let changed: Vec<(ServiceKey, &Service)> = kept
             .into_iter()
             .map(|key| (key, new[&key]))
-            .filter(|(_, successor)| successor.servers != service.servers)
+            .filter(|(_, successor)| {
+                successor.servers != service.servers
+                    || loses_rotation((before, service), (after, successor))
+            })
             .collect();
         found.extend(removed_servers(service, &changed, after, &counter));
     }
@@ -106,12 +109,9 @@ fn removed_servers(
         }
     }
     found.extend(changed_methods(service, changed, counter));
-    let takes_clients = |state: &ClusterState, service: &Service| {
-        service.servers.values().any(|server| is_in_rotation(state, service, server))
-    };
+
     let is_emptied = |successor: &Service| {
-        successor.servers.is_empty()
-            || (takes_clients(counter.state, service) && !takes_clients(after, successor))
+        successor.servers.is_empty() || loses_rotation((counter.state, service), (after, successor))
     };
     let emptied = changed.iter().filter(|(_, successor)| is_emptied(successor));
     let emptied: Vec<ServiceKey> = emptied.map(|(key, _)| *key).collect();
@@ -144,11 +144,24 @@ fn changed_methods(
     service.servers.values().filter_map(of_server).collect()
 }
 
-/// False for a server that is down, drained or disabled, or has weight 0.
-fn is_in_rotation(state: &ClusterState, service: &Service, server: &RealServer) -> bool {
-    let target = Target { service: service.name.clone(), server: server.name.clone() };
-    takes_new(state, &target, server)
-        && !matches!(state.verdicts.get(&target), Some((Verdict::Down, _)))
+/// True if a service loses its last healthy server in rotation, or the last that still answers.
+fn loses_rotation(before: (&ClusterState, &Service), after: (&ClusterState, &Service)) -> bool {
+    let has_server = |(state, service): (&ClusterState, &Service), may_ail: bool| {
+        let serves = |server: &RealServer| {
+            let target = Target { service: service.name.clone(), server: server.name.clone() };
+            let answers = match state.verdicts.get(&target) {
+                Some((Verdict::Down, why)) => {
+                    may_ail && why.failure.is_some_and(FailureKind::may_serve)
+                }
+                Some((Verdict::Up, _)) | None => true,
+            };
+            answers && takes_new(state, &target, server)
+        };
+        service.servers.values().any(serves)
+            && state.sorry_server_reason(service, &Verdicts::new()).is_none()
+    };
+    let loses = |may_ail| has_server(before, may_ail) && !has_server(after, may_ail);
+    loses(false) || (before.1.when_down.fail_open && loses(true))
 }
 
 fn by_key(state: &ClusterState) -> BTreeMap<ServiceKey, &Service> {

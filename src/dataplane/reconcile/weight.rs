@@ -24,8 +24,9 @@ impl Share {
 
 /// A server's share regardless of health and checks. `None` if an administrator has disabled it.
 pub(super) fn share(state: &ClusterState, target: &Target, server: &RealServer) -> Option<Share> {
-    let maintenance = state.maintenance.get(target).copied().unwrap_or_default();
-    match (maintenance.halt.map(|halt| halt.value), maintenance.weight) {
+    let maintenance = state.maintenance.get(target);
+    let (halt, weight) = maintenance.map_or((None, None), |set| (set.halt, set.weight));
+    match (halt.map(|halt| halt.value), weight) {
         (Some(Halt::Disabled), _) => None,
         (Some(Halt::Drained), _) => {
             Some(Share { weight: Weight(0), why: Some("drained by an administrator") })
