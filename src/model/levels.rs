@@ -88,6 +88,8 @@ const ADDITIONS: &[Addition] = &[
     added(5, &["Check"], "selects_role", "[service.check] selects_role"),
     added(5, &["VerdictReason"], "failure", "the kind of a server's failure"),
     added(5, &["Command"], "SetTiming", "a change of the timing profile"),
+    added(5, &["Command"], "Guarded", "the author of a drain, or --strict"),
+    added(5, &["Maintenance", "NodeMaintenance"], "claims", "the author of a drain"),
 ];
 
 /// Older builds cannot decode a name with capital letters, wherever it occurs.

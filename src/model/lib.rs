@@ -80,7 +80,7 @@ pub use lease_membership::{LeaseMembership, MembershipId};
 pub use level::{Level, is_default};
 pub use listener::{Listener, PortRange, Ports, Protocol};
 pub use mac::Mac;
-pub use maintenance::{Halt, Maintenance, MaintenanceChange, ServerSelector, Since};
+pub use maintenance::{Claim, Halt, Maintenance, MaintenanceChange, ServerSelector, Since};
 pub use name::{
     BadName, CheckName, IdentityName, LabelName, LabelValue, NodeName, PoolName, ScriptName,
     ServerName, ServiceName, SyncName, TrackName, VipName, ZoneName,

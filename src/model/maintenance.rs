@@ -1,9 +1,11 @@
 //! Administrative overrides of real servers: drained, disabled or reweighted.
 
 use super::{
-    name::{self, BadName, ServerName, ServiceName},
+    name::{self, BadName, NodeName, ServerName, ServiceName},
     server::Weight,
 };
+use crate::level::is_default;
+use lvs_base::text::characters::is_unsafe;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize, Serializer};
 use std::{
@@ -39,12 +41,61 @@ pub struct Since<T> {
     pub unix_s: u64,
 }
 
+/// Says who has taken a server or node out of service, and why.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct Claim {
+    /// A local user or a remote identity.
+    pub author: String,
+    /// The node that received the request.
+    pub node: NodeName,
+    pub reason: Option<String>,
+}
+
+impl Claim {
+    pub const MAX_REASON_CHARS: usize = 100;
+    /// The claims kept for one server or node.
+    const MAX_KEPT: usize = 4;
+
+    /// True if both belong to the same piece of work. Many people are root, so the reason tells
+    /// them apart, or else the node.
+    pub fn is_same_work(&self, other: &Self) -> bool {
+        (&self.author, &self.reason) == (&other.author, &other.reason)
+            && (self.reason.is_some() || self.node == other.node)
+    }
+
+    /// True if its texts are short, single lines.
+    pub fn is_well_formed(&self) -> bool {
+        let mut texts = self.reason.iter().chain([&self.author]);
+        texts
+            .all(|text| text.chars().count() <= Self::MAX_REASON_CHARS && !text.contains(is_unsafe))
+    }
+
+    pub(crate) fn add_to(&self, claims: &mut Vec<Self>) {
+        if !claims.iter().any(|known| known.is_same_work(self)) {
+            claims.truncate(Self::MAX_KEPT - 1);
+            claims.push(self.clone());
+        }
+    }
+
+    /// Renders ` by ann on lb1 (new disk)`, or nothing if there are no claims.
+    pub fn suffix(claims: &[Self]) -> String {
+        let each = claims.iter().map(|Self { author, node, reason }| match reason {
+            Some(reason) => format!(" by {author} on {node} ({reason})"),
+            None => format!(" by {author} on {node}"),
+        });
+        each.collect::<Vec<_>>().join(" and")
+    }
+}
+
 /// The overrides of one real server in one service.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Maintenance {
     pub halt: Option<Since<Halt>>,
     /// Replaces the configured weight while the server is in rotation.
     pub weight: Option<Since<Weight>>,
+    /// Everyone who has asked for `halt`, earliest first.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub claims: Vec<Claim>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
@@ -66,7 +117,7 @@ impl Maintenance {
         match change {
             MaintenanceChange::Drain => set_if_changed(&mut self.halt, Halt::Drained, unix_s),
             MaintenanceChange::Disable => set_if_changed(&mut self.halt, Halt::Disabled, unix_s),
-            MaintenanceChange::Enable => self.halt = None,
+            MaintenanceChange::Enable => (self.halt, self.claims) = (None, Vec::new()),
             MaintenanceChange::Weight(weight) => set_if_changed(&mut self.weight, weight, unix_s),
             MaintenanceChange::ResetWeight => self.weight = None,
         }
@@ -222,7 +273,11 @@ mod tests {
         current.change(MaintenanceChange::Enable, 5);
         assert_eq!(
             current,
-            Maintenance { halt: None, weight: Some(Since { value: Weight(5), unix_s: 3 }) }
+            Maintenance {
+                halt: None,
+                weight: Some(Since { value: Weight(5), unix_s: 3 }),
+                claims: vec![]
+            }
         );
         current.change(MaintenanceChange::ResetWeight, 6);
         assert!(current.is_empty());

@@ -75,7 +75,8 @@ fn state_outranks_what_a_standby_gossips() {
         (|_, d2| block(d2, "no carrier"), Some("no carrier")),
         (
             |state, _| {
-                let maintenance = NodeMaintenance { since_unix_s: 0, drained: [].into() };
+                let maintenance =
+                    NodeMaintenance { since_unix_s: 0, drained: [].into(), claims: vec![] };
                 state.nodes_in_maintenance.insert(name("d2"), maintenance);
             },
             Some("in maintenance until `lvs-agent maintenance off d2`"),

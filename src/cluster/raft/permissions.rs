@@ -11,6 +11,11 @@ use lvs_model::{NodeRecord, state::Command};
 /// what it has verified.
 pub fn may_propose(peer: &NodeRecord, director: bool, change: &Command) -> bool {
     match change {
+        Command::Guarded(guarded) => {
+            let mut claim = guarded.claim.iter();
+            claim.all(|claim| claim.node == peer.name && claim.is_well_formed())
+                && may_propose(peer, director, &change.plain())
+        }
         Command::NodeLeft(_) | Command::NodeMaintenance { .. } => {
             director || change.is_own_change_of(peer)
         }

@@ -223,7 +223,7 @@ impl Proposer {
             match timeout_at(until, self.attempt(&change, &packed)).await {
                 Ok(Attempt::Done(applied)) if uncertain.is_some() => {
                     return committed(
-                        self.correct_retry_result(&change, applied, before, until).await,
+                        self.correct_retry_result(&change.plain(), applied, before, until).await,
                     );
                 }
                 Ok(Attempt::Done(applied)) => return committed(applied),
@@ -335,7 +335,7 @@ impl Proposer {
 
     /// Commits `change`, proposed by node `by`, if this node is the leader.
     pub async fn propose_here(&self, change: Command, by: &NodeName) -> Proposed {
-        if let Some(held_back) = self.hold_back(&change, by) {
+        if let Some(held_back) = self.hold_back(&change.plain(), by) {
             return held_back;
         }
         let now = BootClock.unix_now();

@@ -18,8 +18,8 @@ use super::{
     verdicts::{FailureKind, Verdict, VerdictReason, Verdicts},
 };
 use crate::{
-    Halt, LabelName, Labels, Level, Listener, MAX_LABELS, Maintenance, MaintenanceChange, NodeId,
-    NodeName, NodeRecord, PoolQuorum, RealServer, Role, Roles, ServerSelector, Service,
+    Claim, Halt, LabelName, Labels, Level, Listener, MAX_LABELS, Maintenance, MaintenanceChange,
+    NodeId, NodeName, NodeRecord, PoolQuorum, RealServer, Role, Roles, ServerSelector, Service,
     ServiceName, TimingProfile, VipGroup, VipName, ZoneName, level::is_default, shared::Shared,
 };
 use serde::{Deserialize, Serialize};
@@ -37,6 +37,8 @@ pub const MAX_MEMBERS: usize = 280;
 const FOLLOWS_FROM: Level = Level(3);
 /// From this level on, services can keep their written form.
 const WRITTEN_FROM: Level = Level(3);
+/// From this level on, a rollback to an identical configuration still evicts rejected servers.
+const IDLE_ROLLBACK_FROM: Level = Level(5);
 /// A server that returns within this many seconds gets its overrides back. Later it is more likely
 /// a new machine with the old name or address.
 const REMEMBERED_S: u64 = 3600;
@@ -48,6 +50,9 @@ pub struct NodeMaintenance {
     pub since_unix_s: u64,
     /// Servers drained by the node's maintenance rather than by an explicit override.
     pub drained: BTreeSet<Target>,
+    /// Everyone who has asked for it, earliest first.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub claims: Vec<Claim>,
 }
 
 /// A server that was removed from the configuration while it had overrides.
@@ -236,6 +241,7 @@ impl ClusterState {
         let (departing, overridden) = (self.departing(change), self.maintenance.len());
         let revision_before = self.revision;
         let node_id = match change {
+            Command::Guarded(guarded) => return self.apply_guarded(guarded, unix_s),
             Command::Init { cluster_id, timing, founding } => {
                 self.init(cluster_id, *timing, founding)?
             }
@@ -702,10 +708,12 @@ impl ClusterState {
             if revise.drain.is_some() {
                 self.draining = before.draining_after(&self.rules, revise.drain, unix_s);
             }
-            self.evict_rejected(&before, revise);
         } else if is_expiry && self.level >= LABEL_HISTORY_LEVEL {
             // Nothing is left to undo, as when the relabelled node has departed.
             self.revisions.unconfirmed = None;
+        }
+        if self.revision != before.revision || self.level >= IDLE_ROLLBACK_FROM {
+            self.evict_rejected(&before, revise);
         }
         Ok(())
     }
@@ -793,7 +801,8 @@ impl ClusterState {
             .get(name)
             .map(|node| node.id)
             .ok_or_else(|| CommandRefusal::NoSuchNode(name.clone()))?;
-        let new = NodeMaintenance { since_unix_s: unix_s, drained: BTreeSet::new() };
+        let new =
+            NodeMaintenance { since_unix_s: unix_s, drained: BTreeSet::new(), claims: Vec::new() };
         self.nodes_in_maintenance.entry(name.clone()).or_insert(new);
         self.sync_node_drains();
         Ok(id)
@@ -902,7 +911,7 @@ impl ClusterState {
 
     /// Changes the overrides of one server.
     fn set_override(&mut self, target: &Target, change: MaintenanceChange, unix_s: u64) {
-        let mut overrides = self.maintenance.get(target).copied().unwrap_or_default();
+        let mut overrides = self.maintenance.get(target).cloned().unwrap_or_default();
         overrides.change(change, unix_s);
         if overrides.is_empty() {
             self.maintenance.remove(target);
@@ -986,7 +995,7 @@ impl ClusterState {
                     return true;
                 };
                 arrivals.remove(&target);
-                self.maintenance.insert(target, removed.overrides);
+                self.maintenance.insert(target, removed.overrides.clone());
                 false
             });
         }
@@ -1044,6 +1053,7 @@ impl ClusterState {
             | Command::Confirm { .. }
             | Command::DrainsEnded { .. }
             | Command::SetTiming(_)
+            | Command::Guarded(_)
             | Command::RaiseLevel(_) => return,
         };
         let rules = &self.rules;
@@ -1109,7 +1119,7 @@ impl ClusterState {
         let (mut active_weight, mut total_weight) = (0, 0);
         for server in service.servers.values() {
             let target = Target { service: service.name.clone(), server: server.name.clone() };
-            let overrides = self.maintenance.get(&target).copied().unwrap_or_default();
+            let overrides = self.maintenance.get(&target).cloned().unwrap_or_default();
             let weight = u64::from(overrides.weight.map_or(server.weight, |weight| weight.value).0);
             let is_down = local_verdicts
                 .get(&target)

@@ -2,6 +2,7 @@
 
 use super::{
     edit::RulesEdit,
+    guarded::Guarded,
     revisions::Revise,
     rule_set::{RuleSet, Target},
     security::{Founding, SecurityChange, SecurityRefusal, Token, TokenUse},
@@ -123,6 +124,8 @@ pub enum Command {
     },
     /// Changes the timing profile.
     SetTiming(TimingProfile),
+    /// An administrator's change, with its author or the state on which it was judged safe.
+    Guarded(Box<Guarded>),
 }
 
 impl Command {
@@ -170,6 +173,7 @@ impl fmt::Display for Command {
             Command::Edit { base_revision, .. } => write!(f, "edit revision {base_revision}"),
             Command::Revise(revise) => write!(f, "edit revision {}", revise.base_revision),
             Command::Confirm { revision } => write!(f, "confirm revision {revision}"),
+            Command::Guarded(_) => self.plain().fmt(f),
             Command::DrainsEnded { .. } => f.write_str("end drains of removed servers"),
             Command::Verdicts(changes) => write!(f, "{} verdicts", changes.len()),
             Command::NodeJoined(joining) => write!(f, "node {} joined", joining.name),
@@ -285,4 +289,7 @@ pub enum CommandRefusal {
          director; otherwise correct `address` in agent.toml"
     )]
     AgentlessServer { node: NodeName, server: Target },
+    /// Servers or members changed after a guarded command was judged.
+    #[error("other changes kept coming first, so nothing was changed: try again")]
+    Overtaken,
 }

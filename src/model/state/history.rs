@@ -65,7 +65,7 @@ enum Captured {
 }
 
 impl<'a> EventBaseline<'a> {
-    /// Call this before applying `command` to `state`.
+    /// Call this before applying `command` to `state`, with its [plain](Command::plain) form.
     pub fn capture(state: &ClusterState, command: &'a Command) -> Self {
         let node = |name: &NodeName| Captured::Node(state.nodes.get(name).cloned());
         let captured = match command {
@@ -98,6 +98,7 @@ impl<'a> EventBaseline<'a> {
             | Command::Security(_)
             | Command::RaiseLevel(_)
             | Command::SetTiming(_)
+            | Command::Guarded(_)
             | Command::DrainsEnded { .. } => Captured::Nothing,
         };
         let losses = Losses::capture(state, command);

@@ -11,6 +11,7 @@ mod draining;
 mod edit;
 #[cfg(any(test, feature = "testing"))]
 pub mod fixture;
+mod guarded;
 mod history;
 mod label_changes;
 mod removals;
@@ -34,6 +35,7 @@ pub use command::{Command, CommandRefusal, Joining, VerdictChange};
 pub use diff::{Difference, diff};
 pub use draining::{Draining, DrainingServer, MAX_DRAIN};
 pub use edit::RulesEdit;
+pub use guarded::{GUARD_LEVEL, Guarded};
 pub use history::{EventBaseline, Origin};
 pub use label_changes::{LABEL_HISTORY_LEVEL, LabelChanges};
 pub use removals::removals;

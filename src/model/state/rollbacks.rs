@@ -185,4 +185,17 @@ mod tests {
         rename(&mut state, "http", "web");
         assert_eq!(state.evicted, [target("web", "r2")].into());
     }
+
+    #[test]
+    fn rollback_that_changes_nothing_ends_rejected_drains() {
+        let mut state = ClusterState { level: Level(5), ..cluster() };
+        for (old, new) in [(2, 3), (3, 4), (4, 3)] {
+            change(&mut state, |rules| replace(rules, old, new));
+        }
+        let to_2 = rollback(&state, ChangeSource::Rollback { to: 2 });
+        let same = after(&state, to_2.clone());
+        assert_eq!((same.revision, draining(&same)), (state.revision, vec!["r2"]));
+        state.level = EVICTION_LEVEL;
+        assert_eq!(draining(&after(&state, to_2)), ["r2", "r4"], "as older builds apply it");
+    }
 }

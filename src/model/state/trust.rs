@@ -40,11 +40,12 @@ impl ClusterState {
         if self.level < TRUST_LEVEL {
             return self.apply_at(change, unix_s);
         }
-        self.authorise(&origin.node, change)?;
-        let before = change.member().and_then(|name| self.nodes.get(name)).cloned();
+        let plain = change.plain();
+        self.authorise(&origin.node, &plain)?;
+        let before = plain.member().and_then(|name| self.nodes.get(name)).cloned();
         let id = self.apply_at(change, unix_s)?;
         if let Some(before) = before {
-            self.record_member_change(before, change);
+            self.record_member_change(before, &plain);
         }
         Ok(id)
     }

@@ -169,7 +169,7 @@ fn state_without(
     own: &[Target],
 ) -> Result<ClusterState, Reason> {
     let is_set_aside = |target: &Target| {
-        let overrides = state.maintenance.get(target).copied().unwrap_or_default();
+        let overrides = state.maintenance.get(target).cloned().unwrap_or_default();
         let configured = state.rules.server(target).map(|(_, server)| server.weight);
         let weight = overrides.weight.map(|weight| weight.value).or(configured);
         overrides.halt.is_some() || weight.is_some_and(|weight| weight.0 == 0)

@@ -106,7 +106,7 @@ fn status_pair(status: &Value, Opened { vote, membership, state, .. }: &Opened) 
     let server = |target: Target| {
         let verdict = state.verdicts.get(&target).map(|(verdict, _)| verdict);
         let status = lvs_api::MaintenanceStatus::from(
-            state.maintenance.get(&target).copied().unwrap_or_default(),
+            state.maintenance.get(&target).cloned().unwrap_or_default(),
         );
         json!([target.server, verdict, status.state, status.weight])
     };

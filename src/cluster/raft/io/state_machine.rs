@@ -217,9 +217,10 @@ impl StateMachine {
         let result = match entry.payload {
             EntryPayload::Blank => Ok(None),
             EntryPayload::Normal(packed) => {
-                let change = packed.command()?;
+                let written = packed.command()?;
+                let change = written.plain();
                 if matches!(
-                    change,
+                    *change,
                     Command::Apply { .. }
                         | Command::Edit { .. }
                         | Command::Revise(_)
@@ -233,8 +234,8 @@ impl StateMachine {
                 let before = EventBaseline::capture(&self.state, &change);
                 let state = Arc::make_mut(&mut self.state);
                 let result = match packed.origin() {
-                    Some(origin) => state.apply_from(origin, &change),
-                    None => state.apply(&change),
+                    Some(origin) => state.apply_from(origin, &written),
+                    None => state.apply(&written),
                 };
                 if let (Ok(_), Some(origin)) = (&result, packed.origin()) {
                     events.extend(before.events(&self.state, id.index, origin));

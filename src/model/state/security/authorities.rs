@@ -22,6 +22,11 @@ pub struct Authorities {
 }
 
 impl Authorities {
+    /// True if another CA is about to replace the issuing one.
+    pub fn is_issuer_ending(&self) -> bool {
+        self.upcoming.is_some() || self.is_issuer_exposed()
+    }
+
     /// True if a former director has the key of the issuing CA.
     pub fn is_issuer_exposed(&self) -> bool {
         self.issuing.is_some_and(|issuing| self.exposed.contains_key(&issuing))
