@@ -17,6 +17,8 @@ use std::collections::{BTreeMap, BTreeSet};
 pub struct UnitStates {
     /// Groups whose units may be running for a VIP that this director holds or has just lost.
     pub running: BTreeSet<VipName>,
+    /// Groups whose units have all started, and are not being stopped.
+    pub started: BTreeSet<VipName>,
     /// Groups with a unit that has failed or could not start, and the reasons.
     pub failed: BTreeMap<VipName, String>,
 }

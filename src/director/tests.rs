@@ -372,6 +372,7 @@ fn withdrawn_node_reports_all_vips_unavailable() {
         key_inventory: lvs_cluster::gossip::KeyInventory::default(),
         withdrawn: false,
         lacks_scripts: false,
+        unstarted_units: Default::default(),
         build: Default::default(),
         replica: Default::default(),
     };
@@ -428,6 +429,7 @@ fn withdrawing_last_director_warns() {
             key_inventory: lvs_cluster::gossip::KeyInventory::default(),
             withdrawn,
             lacks_scripts: false,
+            unstarted_units: Default::default(),
             build: Default::default(),
             replica: Default::default(),
         };

@@ -46,6 +46,7 @@ impl World {
                 key_inventory: lvs_cluster::gossip::KeyInventory::default(),
                 withdrawn: false,
                 lacks_scripts: false,
+                unstarted_units: Default::default(),
                 build: Default::default(),
                 replica: Default::default(),
             };

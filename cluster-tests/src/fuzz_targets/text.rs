@@ -299,6 +299,7 @@ fn node_state_entries() -> Vec<u8> {
         kernel: vec!["ip_vs 1.2.1 4096".to_owned()],
         withdrawn: true,
         lacks_scripts: true,
+        unstarted_units: Default::default(),
         build: Default::default(),
         replica: Default::default(),
         key_inventory: KeyInventory {

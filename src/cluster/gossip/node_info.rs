@@ -1,6 +1,6 @@
 //! A node's description of itself, gossiped as JSON. Every version ignores unknown fields.
 
-use lvs_model::{Fingerprint, KeyId, Level, Roles, is_default};
+use lvs_model::{Fingerprint, KeyId, Level, Roles, VipName, is_default};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
 
@@ -24,6 +24,9 @@ pub struct NodeInfo {
     /// Its agent.toml has no `[scripts]`, so it cannot run script checks.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub lacks_scripts: bool,
+    /// The VIP groups, as agent.toml names them, whose `[[resource]]` units do not all run here.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub unstarted_units: BTreeSet<VipName>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub build: BuildInfo,
     #[serde(default, skip_serializing_if = "is_default")]

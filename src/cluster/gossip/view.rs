@@ -299,6 +299,7 @@ mod tests {
             key_inventory: KeyInventory::default(),
             withdrawn: false,
             lacks_scripts: false,
+            unstarted_units: Default::default(),
             build: Default::default(),
             replica: Default::default(),
         };

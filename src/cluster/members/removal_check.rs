@@ -185,6 +185,7 @@ mod tests {
                         key_inventory: holds,
                         withdrawn: false,
                         lacks_scripts: false,
+                        unstarted_units: Default::default(),
                         build: Default::default(),
                         replica: Default::default(),
                     };

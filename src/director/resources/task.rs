@@ -191,12 +191,14 @@ impl ResourcesTask {
             }
             tracing::info!(%vip, %unit, "unit started");
         }
+        self.update(|states| states.started.insert(vip.clone()));
         Started::All
     }
 
     /// Stops the units in reverse order. One that fails delays the others only by its timeout.
     async fn stop(&self, resource: &Resource) {
         let vip = &resource.vip;
+        self.update(|states| states.started.remove(vip));
         for unit in resource.units.iter().rev() {
             let result = self.scripts.control_unit(&unit.stop(), resource.timeout).await;
             match &result {

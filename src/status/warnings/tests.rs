@@ -304,6 +304,7 @@ fn observers_without_scripts_warn() {
             key_inventory: KeyInventory::default(),
             withdrawn: false,
             lacks_scripts: true,
+            unstarted_units: Default::default(),
             build: Default::default(),
             replica: Default::default(),
         };

@@ -4,6 +4,7 @@ use super::{checks_task::CheckResults, director_task::VipReport, wait::debounced
 use lvs_anycast::BgpReport;
 use lvs_base::tasks::send_if_changed;
 use lvs_cluster::gossip::{KeyInventory, NodeInfo, NodeState};
+use lvs_director::UnitStates;
 use lvs_faults::{HostFacts, LocalConditions, Replica, track_reports};
 use lvs_health::{SelfReports, TrackStates};
 use lvs_model::{
@@ -32,6 +33,7 @@ pub struct NodeStateTask {
     pub bgp: watch::Receiver<BgpReport>,
     pub tracks: watch::Receiver<Arc<TrackStates>>,
     pub conditions: watch::Receiver<LocalConditions>,
+    pub units: watch::Receiver<UnitStates>,
     pub withdrawn: watch::Receiver<bool>,
 }
 
@@ -55,9 +57,12 @@ impl NodeStateTask {
         let mut observations = results.records.clone();
         self.self_reports.borrow_and_update().add_to(&mut observations);
         let host = self.host.borrow_and_update().clone();
+        let started = self.units.borrow_and_update().started.clone();
+        let with_units = self.config.resources.iter().map(|resource| resource.vip.clone());
         let node_state = NodeState {
             info: NodeInfo {
                 roles: vips.roles,
+                unstarted_units: with_units.filter(|vip| !started.contains(vip)).collect(),
                 key_inventory: self.key_inventory.borrow_and_update().clone(),
                 replica: self.replica.borrow_and_update().info,
                 ..self.node_info.clone()
@@ -103,6 +108,7 @@ impl NodeStateTask {
             changed = self.replica.changed() => changed,
             changed = self.vip_probes.changed() => changed,
             changed = self.bgp.changed() => changed,
+            changed = self.units.changed() => changed,
             changed = self.tracks.changed() => changed,
             changed = self.conditions.changed() => changed,
             changed = self.withdrawn.changed() => changed,

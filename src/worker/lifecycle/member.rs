@@ -436,6 +436,7 @@ impl Member {
             key_inventory: KeyInventory::default(),
             withdrawn: *withdrawn.borrow(),
             lacks_scripts: config.scripts.is_none() && config.commands.is_empty(),
+            unstarted_units: Default::default(),
             build,
             replica: Default::default(),
         };

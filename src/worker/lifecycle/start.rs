@@ -511,6 +511,7 @@ impl Parts {
             config: config.clone(),
             node_info: self.node_info.clone(),
             state: raft.state(),
+            units: channels.vips.resources.states.subscribe(),
             vip_report: channels.vip_report.1.clone(),
             check_results: channels.check_results.1.clone(),
             self_reports: channels.self_reports.1.clone(),

@@ -35,6 +35,7 @@ fn node_state(addr: SocketAddr, revision: u64) -> NodeState {
         key_inventory: crate::gossip::KeyInventory::default(),
         withdrawn: false,
         lacks_scripts: false,
+        unstarted_units: Default::default(),
         build: Default::default(),
         replica: Default::default(),
     };
