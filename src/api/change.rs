@@ -3,7 +3,7 @@
 use crate::{access::Author, error::AdminError};
 use lvs_base::text::characters::is_unsafe;
 use lvs_model::{
-    DurationText, ServerName, ServiceName,
+    Claim, DurationText, ServerName, ServiceName,
     state::{ChangeSource, MAX_DRAIN},
 };
 use schemars::JsonSchema;
@@ -30,6 +30,25 @@ pub struct ChangeOptions {
     pub drain_s: Option<u64>,
 }
 
+/// The response to a change that would stop a service or VIP. By default it is made, with a warning.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct TrafficGuard {
+    /// Respond with 409 if a service or VIP would stop, or if the change concerns someone else's
+    /// drain or maintenance.
+    #[serde(default)]
+    pub strict: bool,
+    /// Respond with 428 if a service or VIP would stop, so that a person can be asked.
+    #[serde(default)]
+    pub ask: bool,
+}
+
+impl TrafficGuard {
+    /// True if the change may be refused.
+    pub fn is_on(self) -> bool {
+        self.strict || self.ask
+    }
+}
+
 /// The validated circumstances of a configuration change.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Change {
@@ -39,6 +58,7 @@ pub struct Change {
     pub message: Option<String>,
     pub confirm_within: Option<Duration>,
     pub drain: Option<Duration>,
+    pub guard: TrafficGuard,
 }
 
 impl Change {
@@ -49,24 +69,30 @@ impl Change {
     ) -> Result<Self, AdminError> {
         Ok(Self {
             author,
+            guard: TrafficGuard::default(),
             drain: drain_time(options.drain_s)?.or(source.default_drain()),
             source,
-            message: one_line(&options.message.unwrap_or_default())?,
+            message: one_line("message", &options.message.unwrap_or_default(), MAX_MESSAGE_CHARS)?,
             confirm_within: time("confirmation", options.confirm_within_s, CONFIRM_WITHIN)?,
         })
     }
 }
 
 /// Joins the lines of a message, which is often that of a commit.
-fn one_line(message: &str) -> Result<Option<String>, AdminError> {
+fn one_line(noun: &str, message: &str, limit: usize) -> Result<Option<String>, AdminError> {
     let length = message.chars().count();
-    if length > MAX_MESSAGE_CHARS {
+    if length > limit {
         return Err(AdminError::Invalid(format!(
-            "the message has {length} characters: shorten it to {MAX_MESSAGE_CHARS}"
+            "the {noun} has {length} characters: shorten it to {limit}"
         )));
     }
     let line = message.split_whitespace().collect::<Vec<_>>().join(" ").replace(is_unsafe, "?");
     Ok((!line.is_empty()).then_some(line))
+}
+
+/// Validates the reason for a drain or maintenance.
+pub(crate) fn reason(given: Option<String>) -> Result<Option<String>, AdminError> {
+    one_line("reason", &given.unwrap_or_default(), Claim::MAX_REASON_CHARS)
 }
 
 pub(crate) fn drain_time(seconds: Option<u64>) -> Result<Option<Duration>, AdminError> {
@@ -102,6 +128,13 @@ pub struct TrafficEffect {
     pub emptied_by_rollback: Vec<ServiceName>,
 }
 
+impl TrafficEffect {
+    /// True if a person should confirm the change.
+    pub fn needs_consent(&self) -> bool {
+        self.removed.iter().any(Removal::is_outage) || !self.emptied_by_rollback.is_empty()
+    }
+}
+
 /// A part of the configuration that stops serving.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Removal {
@@ -120,6 +153,17 @@ pub struct Removal {
     /// The server stays, with a method of forwarding that its open connections do not have.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub changes_method: bool,
+}
+
+impl Removal {
+    /// True for a service that loses its last server, and for a service or VIP in use that stops.
+    pub fn is_outage(&self) -> bool {
+        match self.kind {
+            RemovalKind::AllServers => true,
+            RemovalKind::Vip | RemovalKind::Service => self.has_traffic,
+            RemovalKind::Server => false,
+        }
+    }
 }
 
 /// The kind of a [`Removal`].

@@ -15,8 +15,8 @@ use crate::{
     NodeMaintenanceRequest, NodeMaintenanceResponse, NodeTable, NodeZeroed, PlanRequest,
     PlanResponse, RecoverRequest, RecoverResponse, RolesRequest, RollbackRequest, Rollout,
     ServiceProbes, Status, SwitchoverRequest, SwitchoverResponse, TimingRequest, TimingStatus,
-    TokenRequest, TokenStatus, TrafficEffect, UpgradeStatus, Version, WithdrawResponse,
-    ZeroRequest,
+    TokenRequest, TokenStatus, TrafficEffect, TrafficGuard, UpgradeStatus, Version,
+    WithdrawResponse, ZeroRequest,
     limits::{CHANGE_DEADLINE, JOIN_DEADLINE, READ_DEADLINE, switchover_deadline, time_for_bytes},
     verification::Verification,
 };
@@ -38,6 +38,7 @@ const TIMEOUT_MARGIN: Duration = Duration::from_secs(5);
 #[derive(Clone, Debug)]
 pub struct Client {
     endpoint: AgentEndpoint,
+    guard: TrafficGuard,
 }
 
 /// Every method returns the agent's response or a [`ClientError`].
@@ -45,12 +46,18 @@ pub struct Client {
 impl Client {
     /// Creates a client for the local agent on `socket`.
     pub fn new(socket: impl Into<PathBuf>) -> Self {
-        Self { endpoint: AgentEndpoint::Socket(socket.into()) }
+        Self { endpoint: AgentEndpoint::Socket(socket.into()), guard: TrafficGuard::default() }
     }
 
     /// Creates a client for a remote agent.
     pub fn remote(server: RemoteAgent) -> Self {
-        Self { endpoint: AgentEndpoint::Remote(server) }
+        Self { endpoint: AgentEndpoint::Remote(server), guard: TrafficGuard::default() }
+    }
+
+    /// A client whose changes carry `guard`. Agents that lack level 5 ignore it.
+    #[must_use]
+    pub fn with_guard(&self, guard: TrafficGuard) -> Self {
+        Self { guard, ..self.clone() }
     }
 
     pub fn is_remote(&self) -> bool {
@@ -398,6 +405,9 @@ impl Client {
     ) -> Result<T, ClientError> {
         let body =
             serde_json::to_vec(body).map_err(|error| ClientError::Protocol(error.to_string()))?;
+        let TrafficGuard { strict, ask } = self.guard;
+        let path =
+            &with_query(path, &[("strict", strict.then_some(true)), ("ask", ask.then_some(true))]);
         // A change may have to wait for an earlier one.
         decode(&self.request_bytes(method, path, body.into(), deadline + READ_DEADLINE).await?)
     }

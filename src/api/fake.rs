@@ -14,7 +14,8 @@ use super::{
     ZeroRequest, status::sample,
 };
 use crate::{
-    Change, PendingPart, Rollout, ServiceProbes, TrafficEffect, verification::Verification,
+    Change, PendingPart, Rollout, ServiceProbes, TrafficEffect, TrafficGuard,
+    verification::Verification,
 };
 use async_trait::async_trait;
 use lvs_base::clock::{BootClock, Clock};
@@ -128,7 +129,7 @@ impl Fake {
     ) -> Result<ApplyOutcome, AdminError> {
         self.require_cluster()?;
         let mut state = self.cluster_state();
-        let Change { author, source, message, confirm_within, drain } = change;
+        let Change { author, source, message, confirm_within, drain, .. } = change;
         let note = ChangeNote { author, node: "d1".parse().unwrap(), message, source };
         let base = base.unwrap_or(state.revision);
         let mut revise = Revise::new(base, (&state.rules, rules), note, state.level).unwrap();
@@ -281,6 +282,8 @@ impl ServersAdmin for Fake {
     async fn maintain(
         &self,
         request: MaintenanceRequest,
+        _: String,
+        _: TrafficGuard,
     ) -> Result<MaintenanceResponse, AdminError> {
         self.require_cluster()?;
         let change = request.change;
@@ -365,7 +368,7 @@ impl MembersAdmin for Fake {
         Ok(JoinClusterResponse { cluster_id: "c1".to_owned(), node: "d9".parse().unwrap() })
     }
 
-    async fn leave(&self, request: LeaveRequest) -> Result<(), AdminError> {
+    async fn leave(&self, request: LeaveRequest, _: TrafficGuard) -> Result<(), AdminError> {
         self.require_cluster()?;
         let alone = self.status.lock().unwrap().nodes.len() == 1;
         match request {
@@ -376,7 +379,7 @@ impl MembersAdmin for Fake {
         }
     }
 
-    async fn withdraw(&self) -> Result<WithdrawResponse, AdminError> {
+    async fn withdraw(&self, _: TrafficGuard) -> Result<WithdrawResponse, AdminError> {
         let node = if self.outside { "d9" } else { "d1" }.parse().unwrap();
         Ok(WithdrawResponse {
             changed: true,
@@ -392,7 +395,7 @@ impl MembersAdmin for Fake {
         self.restart_error.clone().map_or(Ok(()), Err)
     }
 
-    async fn remove_node(&self, name: NodeName) -> Result<(), AdminError> {
+    async fn remove_node(&self, name: NodeName, _: TrafficGuard) -> Result<(), AdminError> {
         self.require_cluster()?;
         self.member(&name)?;
         let mut status = self.status.lock().unwrap();
@@ -410,7 +413,12 @@ impl MembersAdmin for Fake {
         Ok(())
     }
 
-    async fn set_roles(&self, name: NodeName, roles: Roles) -> Result<(), AdminError> {
+    async fn set_roles(
+        &self,
+        name: NodeName,
+        roles: Roles,
+        _: TrafficGuard,
+    ) -> Result<(), AdminError> {
         self.require_cluster()?;
         let at = self.member(&name)?;
         self.status.lock().unwrap().nodes[at].roles = roles;
@@ -610,9 +618,11 @@ impl VipsAdmin for Fake {
     async fn maintain_node(
         &self,
         request: NodeMaintenanceRequest,
+        _: String,
+        _: TrafficGuard,
     ) -> Result<NodeMaintenanceResponse, AdminError> {
         self.require_cluster()?;
-        let NodeMaintenanceRequest { node, on, force: _ } = request;
+        let NodeMaintenanceRequest { node, on, .. } = request;
         let node = node.unwrap_or_else(|| "d1".parse().unwrap());
         let at = self.member(&node)?;
         self.status.lock().unwrap().nodes[at].maintenance_since_unix_s = on.then_some(0);

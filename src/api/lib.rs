@@ -43,7 +43,7 @@ pub mod verification;
 pub use access::{Authoriser, RemoteAdmin};
 pub use change::{
     Change, ChangeOptions, PendingPart, ProbeResult, Removal, RemovalKind, Rollout, ServerProbe,
-    ServiceProbe, ServiceProbes, TrafficEffect,
+    ServiceProbe, ServiceProbes, TrafficEffect, TrafficGuard,
 };
 pub use client::{Client, ClientError, RemoteAgent};
 pub use connection_limit::ConnectionLimit;

@@ -25,8 +25,8 @@ use lvs_base::{
     clock::{BootClock, Clock, unix_ms},
 };
 use lvs_model::{
-    Code, Condition, Fingerprint, KeyId, Labels, Level, NodeName, Problem, Roles, Scope, Severity,
-    Subject, TrackName, TrackReport, VipName, ZoneName,
+    Claim, Code, Condition, Fingerprint, KeyId, Labels, Level, NodeName, Problem, Roles, Scope,
+    Severity, Subject, TrackName, TrackReport, VipName, ZoneName,
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -259,6 +259,9 @@ pub struct SecurityStatus {
     pub other_keys: Vec<KeyId>,
     /// Describes the rotation in progress, if any.
     pub rotating: Option<String>,
+    /// True if another CA is about to replace `authority`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub authority_is_ending: bool,
     /// Removed nodes that cannot rejoin until `node allow`. Used only with an external CA.
     pub barred: Vec<NodeName>,
 }
@@ -295,6 +298,12 @@ pub struct NodeStatus {
     /// Start of its maintenance (`lvs-agent maintenance on`), if any.
     #[serde(default)]
     pub maintenance_since_unix_s: Option<u64>,
+    /// Everyone who has asked for that maintenance, earliest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub maintenance_claims: Vec<Claim>,
+    /// The VIP groups whose `[[resource]]` units do not all run on it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unstarted_units: Vec<VipName>,
     /// The last log entry that it has applied, as of some seconds ago; `None` from version 0.1.0.
     #[serde(default)]
     pub applied_index: Option<u64>,

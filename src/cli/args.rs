@@ -28,7 +28,7 @@ mod times;
 mod tips;
 
 pub use bgp::BgpConfigArgs;
-pub use changes::{ConfirmArgs, DiffArgs, HistoryArgs, RollbackArgs, whole_seconds};
+pub use changes::{ConfirmArgs, DiffArgs, GuardArgs, HistoryArgs, RollbackArgs, whole_seconds};
 pub use configure::ConfigureArgs;
 pub use doctor::DoctorArgs;
 pub use edits::{ItemCommand, ListArgs, PoolCommand, ServerCommand, ServiceCommand, VipCommand};
@@ -51,7 +51,7 @@ pub use security::{
     NodeRemoveArgs, NodeRolesArgs, RotateArgs, TokenCommand, TokenCreateArgs,
 };
 pub use servers::{
-    CheckArgs, DrainArgs, EnableArgs, ExplainArgs, ObjectKind, ServersArgs, WeightArgs,
+    CheckArgs, DisableArgs, DrainArgs, EnableArgs, ExplainArgs, ObjectKind, ServersArgs, WeightArgs,
 };
 pub use status::{StatusArgs, TopArgs, VerifyArgs, VersionArgs};
 pub use takeover::TakeoverArgs;
@@ -217,7 +217,7 @@ pub enum CliCommand {
     Drain(DrainArgs),
     /// Remove a real server from IPVS immediately.
     #[command(after_help = servers::DISABLE_HELP)]
-    Disable(ServersArgs),
+    Disable(DisableArgs),
     /// Return a drained or disabled real server to service.
     #[command(after_help = servers::ENABLE_HELP, visible_alias = "undrain")]
     Enable(EnableArgs),

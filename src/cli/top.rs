@@ -306,7 +306,10 @@ fn propose_drain(_: &Status, row: Row<'_>) -> Proposal {
     let Row::Server(service, server) = row else { return Err("select a server to drain") };
     let open =
         server.traffic.map(|traffic| format!(" ({})", count(traffic.open))).unwrap_or_default();
-    let is_last = server.state == Rotation::In && service.servers_in() == 1;
+    let takes_clients =
+        |one: &ServerStatus| one.state == Rotation::In && lvs_api::describe::weight(one) > 0;
+    let is_last = takes_clients(server)
+        && service.servers.iter().filter(|one| takes_clients(one)).count() == 1;
     let question = format!(
         "Drain {}/{}? It gets no new connections, and its open ones{open} continue.{}",
         service.name,

@@ -3,10 +3,11 @@
 //! The result is a pair of states, which are compared like those of `apply`.
 
 use lvs_cluster::{directors::Directors, gossip::ClusterView};
-use lvs_dataplane::reconcile::{RemovedPart, removed};
+use lvs_dataplane::reconcile::{RemovedPart, removed, takes_new};
 use lvs_model::{
-    NodeName, RealServer, ServiceName, VipGroup, VipName, Weight,
-    state::{ClusterState, Command, RuleSet, Target},
+    MaintenanceChange, NodeName, RealServer, Role, Service, ServiceName, VipGroup, VipName, Weight,
+    state::{ClusterState, Command, RuleSet, Target, Verdict},
+    verdict::{self, ObserverPool},
 };
 use std::{collections::BTreeSet, net::IpAddr};
 
@@ -23,7 +24,87 @@ impl Impact {
             // A refused command has no effect.
             let _ = after.apply(command);
         }
-        Self { before: without_orphans(state.clone()), after: without_orphans(after) }
+        let is_server = |state: &ClusterState, name: &NodeName| {
+            state.nodes.get(name).map(|node| node.roles.has(Role::RealServer))
+        };
+        let demoted = |name: &&NodeName| {
+            (is_server(state, name), is_server(&after, name)) == (Some(true), Some(false))
+        };
+        let demoted: Vec<&NodeName> = state.nodes.keys().filter(demoted).collect();
+        let impact = Self { before: without_orphans(state.clone()), after: without_orphans(after) };
+        demoted.into_iter().fold(impact, Self::without_servers_of)
+    }
+
+    /// Also takes out the servers that need the agent of `node` to accept their VIP.
+    pub fn without_servers_of(mut self, node: &NodeName) -> Self {
+        for target in self.after.servers_of(node) {
+            if self.after.rules.server(&target).is_some_and(|(_, server)| !server.agentless) {
+                self.after
+                    .maintenance
+                    .entry(target)
+                    .or_default()
+                    .change(MaintenanceChange::Disable, 0);
+            }
+        }
+        self
+    }
+
+    /// Discounts the servers that the log counts on, but that get no clients: their node is
+    /// withdrawn or lacks the VIP, they report weight 0, or they still await their first verdict.
+    pub fn with_reports(mut self, view: &ClusterView) -> Self {
+        let (before, after) = (&self.before, &self.after);
+        let overridden = after
+            .maintenance
+            .iter()
+            .chain(before.maintenance.iter())
+            .map(|(target, _)| &target.service);
+        let overridden: BTreeSet<&ServiceName> = overridden.collect();
+        // A large cluster has too many servers to examine all for one edit.
+        let is_touched = |name: &ServiceName| {
+            overridden.contains(name)
+                || before.rules.services.get(name) != after.rules.services.get(name)
+        };
+        let reports = view.observer_reports();
+        let idle_in = |state: &ClusterState| -> Vec<Target> {
+            let touched = state.rules.services.values().filter(|service| is_touched(&service.name));
+            let servers: Vec<(&Service, &RealServer)> = touched
+                .flat_map(|service| {
+                    service.servers.values().map(move |server| (&**service, server))
+                })
+                .collect();
+            let mut checks = servers.iter().flat_map(|(service, server)| service.checks_of(server));
+            let observers = checks.any(|check| check.kind.reports_weight()).then(|| {
+                verdict::observers_of_targets(state, &ObserverPool::from_reports(state, &reports))
+            });
+            let weights = verdict::dynamic_weights(state, &reports, &observers.unwrap_or_default());
+            let idle = |&(service, server): &(&Service, &RealServer)| {
+                let target = Target { service: service.name.clone(), server: server.name.clone() };
+                let reported = weights.get(&target).copied().unwrap_or_default();
+                let is_fixed =
+                    state.maintenance.get(&target).is_some_and(|set| set.weight.is_some());
+                let is_weightless = reported.by_own_agent == Some(Weight(0))
+                    || (reported.by_checks == Some(Weight(0)) && !is_fixed);
+                let is_undecided = before.verdicts.get(&target).is_none()
+                    && service.is_checked(server)
+                    && [before, after].iter().all(|state| {
+                        state
+                            .rules
+                            .server(&target)
+                            .is_some_and(|(of, same)| same == server && of.is_checked(same))
+                            && takes_new(state, &target, server)
+                    });
+                (is_weightless || is_undecided || lacks_vip(state, view, service, server))
+                    .then_some(target)
+            };
+            servers.iter().filter_map(idle).collect()
+        };
+        let idle = [idle_in(before), idle_in(after)];
+        for (state, idle) in [&mut self.before, &mut self.after].into_iter().zip(idle) {
+            for target in idle {
+                state.verdicts.insert(target, (Verdict::Down, Default::default()));
+            }
+        }
+        self.without_absent_arrivals(view)
     }
 
     /// The impact of replacing the configuration at `unix_s`. Servers without a member stay, so
@@ -35,7 +116,7 @@ impl Impact {
     /// Takes away the added servers that need an agent which is absent or unreachable. They have
     /// no verdict yet, and would otherwise pass for replacements. Those that an earlier change has
     /// just added get weight 0 instead, so that they are not listed as removed.
-    pub fn without_absent_arrivals(mut self, view: &ClusterView) -> Self {
+    fn without_absent_arrivals(mut self, view: &ClusterView) -> Self {
         let unreachable = view.unreachable();
         let mut absent = Vec::new();
         for (name, service) in &self.after.rules.services {
@@ -95,7 +176,8 @@ impl Impact {
         self.emptied_services().next()
     }
 
-    fn emptied_services(&self) -> impl Iterator<Item = ServiceName> + use<> {
+    /// Every such service.
+    pub fn emptied_services(&self) -> impl Iterator<Item = ServiceName> + use<> {
         removed(&self.before, &self.after, &[]).into_iter().filter_map(|one| match one.part {
             RemovedPart::Pool(service) => Some(service),
             RemovedPart::Vip(_)
@@ -122,6 +204,20 @@ pub fn emptied_by_rollback(state: &ClusterState, view: &ClusterView) -> Vec<Serv
     impact.emptied_services().filter(|name| !was_empty(name)).collect()
 }
 
+/// True if the server needs an agent, and has none or one that reports the VIP as not ready.
+fn lacks_vip(
+    state: &ClusterState,
+    view: &ClusterView,
+    service: &Service,
+    server: &RealServer,
+) -> bool {
+    !server.agentless
+        && state.node_of(server).is_none_or(|node| {
+            let ready = view.nodes.get(&node.name).and_then(|peer| peer.in_place.get(&service.vip));
+            matches!(ready, Some(Err(_)))
+        })
+}
+
 /// Drops the servers that need an agent but have no member. They stay in the file, and get no
 /// traffic.
 fn without_orphans(mut state: ClusterState) -> ClusterState {
@@ -146,10 +242,7 @@ mod tests {
     use lvs_cluster::gossip::NodeView;
     use lvs_model::{
         Holding,
-        state::{
-            Verdict,
-            fixture::{cluster, name, server_of, service, verdict_change},
-        },
+        state::fixture::{cluster, name, server_of, service, verdict_change},
     };
 
     fn leaving(state: &ClusterState, nodes: &[&str]) -> Impact {
@@ -215,5 +308,24 @@ mod tests {
         assert!(keeps_vip(&["d2"], Some(name("r1"))));
         assert!(!keeps_vip(&["d1"], None));
         assert!(!keeps_vip(&[], Some(name("d1"))));
+    }
+
+    #[test]
+    fn withdrawn_server_is_no_substitute_for_an_overridden_one() {
+        let mut state = cluster();
+        let up = ["r1", "r2"].map(|server| verdict_change("http", server, Verdict::Up, "200"));
+        state.apply(&Command::Verdicts(up.into())).unwrap();
+        let in_place = [(name("front"), Err("withdrawn".to_owned()))].into();
+        let withdrawn = ClusterView {
+            nodes: [(name("r2"), NodeView { live: true, in_place, ..NodeView::default() })].into(),
+        };
+        for change in [MaintenanceChange::Drain, MaintenanceChange::Weight(Weight(0))] {
+            let commands = [Command::Maintenance { of: name("r1"), change, at_unix_s: 1 }];
+            let emptied = |view: &ClusterView| {
+                Impact::of(&state, &commands).with_reports(view).emptied_service()
+            };
+            assert_eq!(emptied(&ClusterView::default()), None);
+            assert_eq!(emptied(&withdrawn), Some(name("http")));
+        }
     }
 }

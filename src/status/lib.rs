@@ -8,6 +8,7 @@
 mod bgp;
 mod conditions;
 mod degraded;
+mod down_cause;
 mod external;
 mod impact;
 mod maintenance;
@@ -183,6 +184,13 @@ fn node_status(input: &StatusInput<'_>, name: &NodeName, id: NodeId) -> NodeStat
             .nodes_in_maintenance
             .get(name)
             .map(|of| of.since_unix_s),
+        maintenance_claims: input
+            .state
+            .nodes_in_maintenance
+            .get(name)
+            .map(|of| of.claims.clone())
+            .unwrap_or_default(),
+        unstarted_units: info.iter().flat_map(|info| &info.unstarted_units).cloned().collect(),
         applied_index: replica.map(|replica| replica.applied),
         state_hash: replica.and_then(|replica| replica.hash).map(|hash| format!("{hash:016x}")),
         tracks: peer.filter(|node| node.live).map(|node| node.tracks.clone()).unwrap_or_default(),

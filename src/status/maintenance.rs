@@ -3,7 +3,7 @@
 use super::conditions::note::Note;
 use lvs_dataplane::reconcile::{Decisions, OutReason, Presence, takes_new};
 use lvs_model::{
-    Halt, Scheduler, ServerName, Service, ServiceName,
+    Claim, Halt, Scheduler, ServerName, Service, ServiceName,
     state::{ClusterState, Command, RuleSet, Target, Verdict},
 };
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,11 +12,13 @@ use std::collections::{BTreeMap, BTreeSet};
 const NAMED: usize = 8;
 
 /// Warnings about the impact on clients of a change to the `changed` servers, one line each.
-/// `decisions` are this director's current ones.
+/// `decisions` are this director's current ones, and `emptied` are the services that
+/// [`Impact`](crate::Impact) finds.
 pub fn consequences(
     state: &ClusterState,
     decisions: &Decisions,
     changed: &[Target],
+    emptied: &[ServiceName],
 ) -> Vec<String> {
     let services: BTreeSet<&ServiceName> = changed
         .iter()
@@ -33,11 +35,12 @@ pub fn consequences(
             .collect();
         let target =
             |server: &ServerName| Target { service: service.name.clone(), server: server.clone() };
-        if !service
-            .servers
-            .keys()
-            .map(target)
-            .any(|target| gets_new_connections(state, &target, known.get(&target).copied()))
+        if emptied.contains(name)
+            || !service
+                .servers
+                .keys()
+                .map(target)
+                .any(|target| gets_new_connections(state, &target, known.get(&target).copied()))
         {
             lines.push(match &service.when_down.sorry_server {
                 Some(sorry) => {
@@ -110,7 +113,12 @@ fn weight_zero_advice(service: &Service) -> Option<String> {
 /// The note on nodes in maintenance.
 pub(super) fn note_of_nodes(state: &ClusterState) -> Option<Note> {
     let names: Vec<String> = state.nodes_in_maintenance.keys().map(ToString::to_string).collect();
-    (!names.is_empty()).then_some(Note::NodesInMaintenance(names))
+    let claimed = state.nodes_in_maintenance.iter().filter(|(_, of)| !of.claims.is_empty());
+    let claims = claimed
+        .take(NAMED)
+        .map(|(name, of)| format!("; {name} was taken out{}", Claim::suffix(&of.claims)))
+        .collect();
+    (!names.is_empty()).then_some(Note::NodesInMaintenance { names, claims })
 }
 
 /// The note on drained and disabled servers.

@@ -43,6 +43,7 @@ pub(super) fn status(input: &StatusInput<'_>) -> SecurityStatus {
             .filter(|key| keyring.primary != Some(*key))
             .collect(),
         rotating: rotating(input),
+        authority_is_ending: authorities.is_issuer_ending(),
         barred: barred.names().cloned().collect(),
     }
 }

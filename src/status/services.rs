@@ -1,6 +1,7 @@
 //! Builds the status of services and their servers. Large clusters list only services of interest.
 
 use super::{StatusInput, conditions::PoolProblems};
+use crate::down_cause::{cause_first, down_cause};
 use lvs_api::{
     MaintenanceStatus,
     status::{
@@ -193,6 +194,8 @@ fn server_status(
         ) => verdict::current_down_reason(reason, &ballots) + &decision.remarks,
         _ => decision.why(),
     };
+    let cause = down_cause(input.state, input.view, target);
+    let claims = input.state.claims_on(target).to_vec();
     let node = input.state.drained_by_node(target).cloned();
     let reported = votes.weights.get(target).copied().unwrap_or_default();
     let other = |weight: Option<Weight>| {
@@ -212,15 +215,16 @@ fn server_status(
         verdict,
         failure: committed.and_then(|(_, why)| why.failure),
         verdict_age_ms: committed.and_then(|(_, why)| age_ms(why.since_unix_ms, input.unix_now)),
-        why,
+        why: cause_first(cause.as_deref(), why),
+        cause,
         steady_ms: committed.and_then(|(_, why)| why.held_back).map(|time| time.as_secs() * 1000),
         in_place,
         agentless: server.agentless,
-        maintenance: input
-            .state
-            .maintenance
-            .get(target)
-            .map(|set| MaintenanceStatus { node, ..(*set).into() }),
+        maintenance: input.state.maintenance.get(target).map(|set| MaintenanceStatus {
+            node,
+            claims,
+            ..set.clone().into()
+        }),
         slow_start: decision.slow_start,
         traffic: None,
         local: input.own.get(target).map(|result| LocalView {

@@ -43,7 +43,7 @@ a=$(holder) && b=$(other "$a")
 
 ready
 takes "$b" app.start 1000
-expect "a switchover succeeds" show_output agent "$a" switchover web
+refused "a switchover whose units hang" "units have not started on $b" agent "$a" switchover web --wait --timeout 1s
 expect "app hangs while it starts" wait_until 5 are "$b" 'active activating'
 ready
 on "$b" ip link set eth0 down
@@ -52,7 +52,7 @@ on "$b" ip link set eth0 up
 expect "the other director runs the units" wait_until 10 settled_on "$a"
 
 ready
-show_output agent "$a" switchover web
+show_output agent "$a" switchover web --wait --timeout 1s
 expect "app hangs again" wait_until 5 are "$b" 'active activating'
 ready
 start back agent "$a" switchover web
@@ -74,8 +74,11 @@ ready
 expect "they still run" settled_on "$b"
 
 takes "$b" app.stop 14
-expect "a switchover outlasts a unit that does not stop" show_output agent "$b" switchover web
-expect "the units run on the new director" wait_until 5 serves_on "$a"
+takes "$b" db.stop 6
+takes "$a" app.start 3
+expect "a switchover outlasts a unit that does not stop" show_output agent "$a" switchover web
+expect "the units run when it returns" serves_on "$a"
+takes "$a" app.start 0
 expect "status names the unit" wait_until 5 problem r1 'unit app.*did not stop'
 
 refused "a rename that would stop the units" 'names it in ..resource' agent "$a" vip set web name=www

@@ -5,7 +5,7 @@ use crate::{
     MaintenanceStatus,
     status::{ServerStatus, weight},
 };
-use lvs_model::Halt;
+use lvs_model::{Claim, Halt};
 
 /// Renders `drained since 2026-12-20 09:30 UTC, 3 connections`, or `None` if the server is in
 /// service.
@@ -19,7 +19,9 @@ pub fn halted(maintenance: &MaintenanceStatus) -> Option<String> {
         (Halt::Drained, Some(count)) => format!(", {count} connections"),
         (Halt::Drained, None) => ", connection count unknown".to_owned(),
     };
-    Some(format!("{state}{since}{connections}"))
+    let by = Claim::suffix(&maintenance.claims);
+    let comma = if by.is_empty() { "" } else { "," };
+    Some(format!("{state}{since}{connections}{comma}{by}"))
 }
 
 /// Renders `5 set manually since 2026-12-20 09:30 UTC, 1 in the cluster file`, or `None` if the

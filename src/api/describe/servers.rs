@@ -8,6 +8,9 @@ pub fn down_reason(server: &ServerStatus) -> Option<String> {
     if server.verdict != VerdictStatus::Down {
         return None;
     }
+    if server.cause.is_some() {
+        return server.cause.clone();
+    }
     let is_down = |vote: &&VoteStatus| vote.fresh && vote.state == ObservationStatus::Down;
     let checkers = || server.votes.iter().filter(|vote| !vote.own && !vote.replaced);
     let down: Vec<&VoteStatus> = checkers().filter(is_down).collect();

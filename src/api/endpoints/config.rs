@@ -215,7 +215,7 @@ pub struct ApplyRequest {
     /// Allow an empty file, which deletes the whole configuration.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub prune: bool,
-    /// Refuse when there are warnings.
+    /// Refuse when there are warnings, or a service would lose its last server in rotation.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub strict: bool,
     #[serde(default, skip_serializing_if = "is_default")]
@@ -339,7 +339,8 @@ async fn apply(
     body: JsonBody<ApplyRequest>,
 ) -> Result<LargeJson<ApplyResponse>, FailureResponse> {
     let Json(request) = body?;
-    let change = Change::new(author, ChangeSource::File, request.options)?;
+    let mut change = Change::new(author, ChangeSource::File, request.options)?;
+    change.guard.strict = request.strict && !request.prune;
     let before = read(api.admin.state()).await?;
     let files = FurtherFile::join(request.file_name, request.text, request.more_files);
     let compared = parse(files, request.prune, before, false).await?;

@@ -3,10 +3,10 @@
 use super::config::{ApplyResponse, RulesAdmin};
 use crate::{
     access::{Author, RouteAccess},
-    change::{Change, ChangeOptions},
+    change::{Change, ChangeOptions, TrafficGuard},
     error::AdminError,
     failure::FailureResponse,
-    handler::{Api, JsonBody, LargeJson, json_response, read},
+    handler::{Api, JsonBody, LargeJson, UrlQuery, json_response, read},
     limits::CHANGE_DEADLINE,
     route::Route,
 };
@@ -53,6 +53,7 @@ pub struct EditRequest {
 async fn edit(
     State(api): State<Api<dyn RulesAdmin>>,
     author: Author,
+    guard: UrlQuery<TrafficGuard>,
     body: JsonBody<EditRequest>,
 ) -> Result<LargeJson<ApplyResponse>, FailureResponse> {
     let Json(EditRequest { action, kind, name, set, unset, if_exists, base_revision, options }) =
@@ -61,7 +62,8 @@ async fn edit(
     let edit = SingleEdit { action, item, set, unset, if_exists };
     let (_, rules) = read(api.admin.rules()).await?;
     let what = edit.item_in(&rules).to_string();
-    let change = Change::new(author, ChangeSource::Edit { what }, options)?;
+    let mut change = Change::new(author, ChangeSource::Edit { what }, options)?;
+    change.guard = guard?.0;
     let admin = api.admin.clone();
     let work = async move { admin.edit(edit, base_revision, change).await };
     json_response(api.change(CHANGE_DEADLINE, work).await?).await

@@ -167,11 +167,14 @@ pub struct BackupResponse {
     backup: Zeroizing<String>,
     /// True if the director was in contact with a leader that had quorum, so the backup is current.
     pub quorum: bool,
+    /// The reasons why the backup is about to be outdated, one line each.
+    #[serde(default)]
+    pub warnings: Vec<String>,
 }
 
 impl BackupResponse {
     pub fn new(file: &[u8], quorum: bool) -> Self {
-        Self { backup: to_base64(file), quorum }
+        Self { backup: to_base64(file), quorum, warnings: Vec::new() }
     }
 
     /// Decodes the file. Returns `None` for invalid base64.

@@ -6,10 +6,12 @@ use crate::{
         Author,
         RouteAccess::{Change, LocalOnly},
     },
-    change::{self, ChangeOptions, TrafficEffect},
+    change::{self, ChangeOptions, TrafficEffect, TrafficGuard},
     error::AdminError,
     failure::FailureResponse,
-    handler::{Api, EmptyResponse, JsonBody, PathName, require_range, require_roles, slow_read},
+    handler::{
+        Api, EmptyResponse, JsonBody, PathName, UrlQuery, require_range, require_roles, slow_read,
+    },
     limits::{CHANGE_DEADLINE, JOIN_DEADLINE},
     route::Route,
 };
@@ -47,23 +49,28 @@ pub trait MembersAdmin: Send + Sync + 'static {
 
     /// Leaves the cluster and reverts the agent's changes to this machine. With `force`, the other
     /// nodes are not notified.
-    async fn leave(&self, request: LeaveRequest) -> Result<(), AdminError>;
+    async fn leave(&self, request: LeaveRequest, guard: TrafficGuard) -> Result<(), AdminError>;
 
     /// Takes this node out of service until the agent restarts, and reverts its kernel changes. The
     /// node stays a member. Without a running member, only the kernel is reverted.
-    async fn withdraw(&self) -> Result<WithdrawResponse, AdminError>;
+    async fn withdraw(&self, guard: TrafficGuard) -> Result<WithdrawResponse, AdminError>;
 
     /// Shuts the worker down cleanly. The guard keeps running and starts the binary now on disk.
     async fn restart_worker(&self) -> Result<(), AdminError>;
 
     /// Removes another node permanently and revokes its certificate and keys. With an external CA
     /// its name is barred, even if it is no longer a member.
-    async fn remove_node(&self, name: NodeName) -> Result<(), AdminError>;
+    async fn remove_node(&self, name: NodeName, guard: TrafficGuard) -> Result<(), AdminError>;
 
     /// Lifts the bar on a node name.
     async fn allow_node(&self, name: NodeName) -> Result<(), AdminError>;
 
-    async fn set_roles(&self, name: NodeName, roles: Roles) -> Result<(), AdminError>;
+    async fn set_roles(
+        &self,
+        name: NodeName,
+        roles: Roles,
+        guard: TrafficGuard,
+    ) -> Result<(), AdminError>;
 
     /// Sets and removes labels of members, all at once. The history records that as `change`.
     async fn label_nodes(
@@ -243,17 +250,21 @@ async fn join(
 
 async fn leave(
     State(api): State<Api<dyn MembersAdmin>>,
+    guard: UrlQuery<TrafficGuard>,
     body: JsonBody<Option<LeaveRequest>>,
 ) -> EmptyResponse {
-    let request = body?.0.unwrap_or_default();
-    api.change_unit(JOIN_DEADLINE, move |admin| async move { admin.leave(request).await }).await
+    let (request, guard) = (body?.0.unwrap_or_default(), guard?.0);
+    api.change_unit(JOIN_DEADLINE, move |admin| async move { admin.leave(request, guard).await })
+        .await
 }
 
 async fn withdraw(
     State(api): State<Api<dyn MembersAdmin>>,
+    guard: UrlQuery<TrafficGuard>,
 ) -> Result<Json<WithdrawResponse>, FailureResponse> {
+    let guard = guard?.0;
     let admin = api.admin.clone();
-    api.change(CHANGE_DEADLINE, async move { admin.withdraw().await }).await.map(Json)
+    api.change(CHANGE_DEADLINE, async move { admin.withdraw(guard).await }).await.map(Json)
 }
 
 async fn restart_worker(State(api): State<Api<dyn MembersAdmin>>) -> EmptyResponse {
@@ -262,10 +273,13 @@ async fn restart_worker(State(api): State<Api<dyn MembersAdmin>>) -> EmptyRespon
 
 async fn remove_node(
     State(api): State<Api<dyn MembersAdmin>>,
+    guard: UrlQuery<TrafficGuard>,
     name: PathName<NodeName>,
 ) -> EmptyResponse {
     let Path(name) = name?;
-    api.change_unit(CHANGE_DEADLINE, |admin| async move { admin.remove_node(name).await }).await
+    let guard = guard?.0;
+    api.change_unit(CHANGE_DEADLINE, |admin| async move { admin.remove_node(name, guard).await })
+        .await
 }
 
 async fn allow_node(
@@ -279,18 +293,24 @@ async fn allow_node(
 async fn set_roles(
     State(api): State<Api<dyn MembersAdmin>>,
     name: PathName<NodeName>,
+    guard: UrlQuery<TrafficGuard>,
     body: JsonBody<RolesRequest>,
 ) -> EmptyResponse {
     let Path(name) = name?;
     let Json(RolesRequest { roles }) = body?;
     require_roles(&roles)?;
-    api.change_unit(CHANGE_DEADLINE, |admin| async move { admin.set_roles(name, roles).await })
-        .await
+    let guard = guard?.0;
+    api.change_unit(
+        CHANGE_DEADLINE,
+        |admin| async move { admin.set_roles(name, roles, guard).await },
+    )
+    .await
 }
 
 async fn label_nodes(
     State(api): State<Api<dyn MembersAdmin>>,
     author: Author,
+    guard: UrlQuery<TrafficGuard>,
     body: JsonBody<LabelRequest>,
 ) -> Result<Json<LabelResponse>, FailureResponse> {
     let Json(request) = body?;
@@ -298,7 +318,8 @@ async fn label_nodes(
     require_range("the number of labels", count, &(1..=MAX_LABELS))?;
     let LabelRequest { nodes: names, set, remove } = request.clone();
     let source = ChangeSource::Labels { names, set, remove };
-    let change = change::Change::new(author, source, ChangeOptions::default())?;
+    let mut change = change::Change::new(author, source, ChangeOptions::default())?;
+    change.guard = guard?.0;
     let admin = api.admin.clone();
     api.change(CHANGE_DEADLINE, async move { admin.label_nodes(request, change).await })
         .await

@@ -6,7 +6,7 @@ use crate::{
         Author,
         RouteAccess::{self, Read},
     },
-    change::{Change, ChangeOptions, PendingPart, Rollout, ServiceProbes},
+    change::{Change, ChangeOptions, PendingPart, Rollout, ServiceProbes, TrafficGuard},
     error::AdminError,
     failure::FailureResponse,
     handler::{Api, JsonBody, LargeJson, UrlQuery, json_response, read, run_blocking, slow_read},
@@ -260,6 +260,7 @@ async fn compare(
 async fn rollback(
     State(api): State<Api<dyn RulesAdmin>>,
     author: Author,
+    guard: UrlQuery<TrafficGuard>,
     body: JsonBody<RollbackRequest>,
 ) -> Result<LargeJson<ApplyResponse>, FailureResponse> {
     let Json(request) = body?;
@@ -270,7 +271,8 @@ async fn rollback(
         return Err(AdminError::from(CommandRefusal::Stale { base, current }).into());
     }
     let to = state.rollback_target(request.revision).map_err(AdminError::from)?;
-    let change = Change::new(author, ChangeSource::Rollback { to }, request.options)?;
+    let mut change = Change::new(author, ChangeSource::Rollback { to }, request.options)?;
+    change.guard = guard?.0;
     let relabelled = state.label_changes(state.revision, to);
     let rebuilt = move || {
         let wanted = state.rules_at(to)?;

@@ -1,17 +1,21 @@
 //! Endpoints that drain, disable, enable and reweight real servers.
 
 use crate::{
-    access::RouteAccess::{Change, Read},
+    access::{
+        Author,
+        RouteAccess::{Change, Read},
+    },
+    change::{TrafficGuard, reason},
     error::AdminError,
     failure::FailureResponse,
-    handler::{Api, JsonBody, require_range, slow_read},
+    handler::{Api, JsonBody, UrlQuery, require_range, slow_read},
     limits::CHANGE_DEADLINE,
     route::Route,
 };
 use async_trait::async_trait;
 use axum::{Json, extract::State};
 use lvs_model::{
-    Halt, Maintenance, MaintenanceChange, NodeName, ServerName, ServerSelector, ServiceName,
+    Claim, Halt, Maintenance, MaintenanceChange, NodeName, ServerName, ServerSelector, ServiceName,
     state::Target,
 };
 use schemars::JsonSchema;
@@ -27,6 +31,8 @@ pub trait ServersAdmin: Send + Sync + 'static {
     async fn maintain(
         &self,
         request: MaintenanceRequest,
+        author: String,
+        guard: TrafficGuard,
     ) -> Result<MaintenanceResponse, AdminError>;
 
     /// Lists servers with overrides and their connection counts. Queries every reachable director.
@@ -59,6 +65,9 @@ pub struct MaintenanceRequest {
     pub service: Option<ServiceName>,
     /// `"drain"`, `"disable"`, `"enable"`, `{"weight": 5}` or `"reset-weight"`.
     pub change: MaintenanceChange,
+    /// The reason, which `status` shows: 100 characters at most.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
 }
 
 impl MaintenanceRequest {
@@ -119,6 +128,9 @@ pub struct MaintenanceStatus {
     /// The node whose maintenance keeps it drained.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<NodeName>,
+    /// Everyone who has asked for `state`, earliest first. Empty below cluster level 5.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub claims: Vec<Claim>,
 }
 
 impl From<Maintenance> for MaintenanceStatus {
@@ -130,6 +142,7 @@ impl From<Maintenance> for MaintenanceStatus {
             weight_since_unix_s: maintenance.weight.map(|weight| weight.unix_s),
             connections: None,
             node: None,
+            claims: maintenance.claims,
         }
     }
 }
@@ -169,11 +182,16 @@ async fn list_maintenance(
 
 async fn maintain(
     State(api): State<Api<dyn ServersAdmin>>,
+    Author(author): Author,
+    guard: UrlQuery<TrafficGuard>,
     body: JsonBody<MaintenanceRequest>,
 ) -> Result<Json<MaintenanceResponse>, FailureResponse> {
-    let Json(request) = body?;
+    let (Json(mut request), guard) = (body?, guard?.0);
+    request.reason = reason(request.reason)?;
     let named = request.selectors().count() + request.nodes.len();
     require_range("the number of servers and nodes", named, &(1..=MAX_NAMED))?;
     let admin = api.admin.clone();
-    api.change(CHANGE_DEADLINE, async move { admin.maintain(request).await }).await.map(Json)
+    api.change(CHANGE_DEADLINE, async move { admin.maintain(request, author, guard).await })
+        .await
+        .map(Json)
 }

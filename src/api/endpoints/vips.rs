@@ -2,7 +2,11 @@
 
 use super::{config::RulesAdmin, servers::ServerOfService};
 use crate::{
-    access::RouteAccess::{Change, Read},
+    access::{
+        Author,
+        RouteAccess::{Change, Read},
+    },
+    change::{TrafficGuard, reason},
     error::AdminError,
     failure::FailureResponse,
     handler::{Api, JsonBody, UrlQuery, slow_read},
@@ -32,6 +36,8 @@ pub trait VipsAdmin: RulesAdmin {
     async fn maintain_node(
         &self,
         request: NodeMaintenanceRequest,
+        author: String,
+        guard: TrafficGuard,
     ) -> Result<NodeMaintenanceResponse, AdminError>;
 
     /// Returns the director that would take over a VIP group, and how many of the group's
@@ -132,6 +138,9 @@ pub struct NodeMaintenanceRequest {
     /// Proceed even if no other director can take over the node's VIP groups.
     #[serde(default)]
     pub force: bool,
+    /// The reason, which `status` shows: 100 characters at most.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
 }
 
 /// The result of starting or ending node maintenance.
@@ -164,11 +173,16 @@ async fn switch_over(
 
 async fn maintain_node(
     State(api): State<Api<dyn VipsAdmin>>,
+    Author(author): Author,
+    guard: UrlQuery<TrafficGuard>,
     body: JsonBody<NodeMaintenanceRequest>,
 ) -> Result<Json<NodeMaintenanceResponse>, FailureResponse> {
-    let Json(request) = body?;
+    let (Json(mut request), guard) = (body?, guard?.0);
+    request.reason = reason(request.reason)?;
     let (admin, deadline) = (api.admin.clone(), deadline(&api).await);
-    api.change(deadline, async move { admin.maintain_node(request).await }).await.map(Json)
+    api.change(deadline, async move { admin.maintain_node(request, author, guard).await })
+        .await
+        .map(Json)
 }
 
 async fn next_holder(

@@ -42,7 +42,11 @@ fn state(status: &Status, node: &NodeStatus) -> String {
     match node.maintenance_since_unix_s {
         _ if !node.reachable => format!("unreachable from {}", status.this),
         _ if node.withdrawn => "withdrawn until its agent restarts".to_owned(),
-        Some(since) => format!("in maintenance since {}", date(since)),
+        Some(since) => format!(
+            "in maintenance since {}{}",
+            date(since),
+            lvs_model::Claim::suffix(&node.maintenance_claims)
+        ),
         None => "reachable".to_owned(),
     }
 }

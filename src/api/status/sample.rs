@@ -36,6 +36,8 @@ fn node(text: &str, last: u8, role: Role, reachable: bool) -> NodeStatus {
         revision: if reachable { 7 } else { 6 },
         withdrawn: false,
         maintenance_since_unix_s: None,
+        maintenance_claims: Vec::new(),
+        unstarted_units: Vec::new(),
         applied_index: None,
         state_hash: None,
         tracks: Default::default(),
@@ -83,6 +85,7 @@ fn server(text: &str, last: u8, votes: Vec<VoteStatus>) -> ServerStatus {
         verdict: VerdictStatus::Up,
         verdict_age_ms: None,
         why: "3 of 3 checkers report up".to_owned(),
+        cause: None,
         steady_ms: None,
         in_place: true,
         agentless: false,
@@ -164,6 +167,7 @@ pub fn status() -> Status {
             quorum: true,
             level: Default::default(),
             security: SecurityStatus {
+                authority_is_ending: false,
                 authority: Some(Fingerprint([0x1a; 32])),
                 key: Some(KeyId(1)),
                 ..SecurityStatus::default()

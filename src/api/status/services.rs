@@ -143,6 +143,9 @@ pub struct ServerStatus {
     pub verdict_age_ms: Option<u64>,
     /// A one-line explanation of `state` and `verdict`.
     pub why: String,
+    /// A known fault of its node that explains why it is down. `why` begins with it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cause: Option<String>,
     /// Set while the server is flapping: how long a majority must find it continuously up
     /// before it returns to service.
     #[serde(default)]

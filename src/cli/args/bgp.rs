@@ -37,7 +37,7 @@ pub struct BgpConfigArgs {
         long,
         value_name = "MS",
         default_value_t = 30,
-        value_parser = clap::value_parser!(u32).range(10..=60_000)
+        value_parser = super::parse::bfd_interval_ms
     )]
     pub bfd_interval: u32,
     /// Leave BFD out, for routers that lack it. They drop a dead director after 9 s.

@@ -33,6 +33,17 @@ impl ChangeArgs {
     }
 }
 
+/// Options of every command that can take a service's last server out.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, ClapArgs)]
+pub struct GuardArgs {
+    /// Refuse if a service would lose its last server in rotation, or a service or VIP would stop.
+    #[arg(long)]
+    pub strict: bool,
+    /// Do not ask before a service or VIP stops.
+    #[arg(long, short)]
+    pub yes: bool,
+}
+
 /// Rounds up.
 pub fn whole_seconds(time: Duration) -> u64 {
     time.as_secs() + u64::from(time.subsec_nanos() > 0)
@@ -101,6 +112,8 @@ pub struct RollbackArgs {
     pub prune: bool,
     #[command(flatten)]
     pub change: ChangeArgs,
+    #[command(flatten)]
+    pub guard: GuardArgs,
     #[command(flatten)]
     pub waiting: WaitArgs,
     /// Print JSON: the new revision, changes and warnings.

@@ -1,6 +1,6 @@
 //! Arguments and help of `server`, `service`, `pool` and `vip`, which list items or edit one.
 
-use super::changes::{ChangeArgs, WaitArgs};
+use super::changes::{ChangeArgs, GuardArgs, WaitArgs};
 use clap::{Args as ClapArgs, Subcommand};
 use lvs_api::EditRequest;
 use lvs_model::{
@@ -44,6 +44,8 @@ pub struct ItemArgs {
     pub if_revision: Option<u64>,
     #[command(flatten)]
     pub change: ChangeArgs,
+    #[command(flatten)]
+    pub guard: GuardArgs,
     #[command(flatten)]
     pub waiting: WaitArgs,
     /// Print JSON: the new revision, changes and warnings.

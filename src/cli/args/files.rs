@@ -67,7 +67,7 @@ pub struct ApplyArgs {
     /// warnings about services that are removed or lose all servers.
     #[arg(long)]
     pub prune: bool,
-    /// Refuse the file if there are warnings.
+    /// Refuse the file if there are warnings, or a service would lose its last server in rotation.
     #[arg(long)]
     pub strict: bool,
     /// Do not ask before removing a service or VIP that has traffic.

@@ -55,7 +55,7 @@ Exit codes:
   11  drain --wait, maintenance on --wait: connections remained at the timeout
   12  import: the output is written, but something in the input is unsupported
   13  apply --verify, --wait: the change was rolled back
-  14  apply, rollback or enable --wait: the change was not in force everywhere at the timeout
+  14  --wait, switchover: the change was not in force everywhere at the timeout
 
 Files:
   /etc/lvs-agent/agent.toml   this node's configuration

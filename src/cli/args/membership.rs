@@ -43,9 +43,9 @@ pub struct JoinArgs {
     /// Stop waiting for the configuration after this time. The node keeps trying.
     #[arg(
         long,
-        value_name = "SECONDS",
-        default_value_t = 300,
-        value_parser = clap::value_parser!(u32).range(1..=86_400)
+        value_name = "TIME",
+        default_value = "300s",
+        value_parser = super::parse::timeout_s
     )]
     pub timeout: u32,
 }
@@ -59,6 +59,9 @@ pub struct LeaveArgs {
     /// Do not prompt, even if this is the last node, or a service or VIP would stop.
     #[arg(long)]
     pub yes: bool,
+    /// Refuse if a service would lose its last server in rotation, or a VIP would stop.
+    #[arg(long)]
+    pub strict: bool,
     /// Print JSON: the node, the cluster and whether the other nodes were notified.
     #[arg(long)]
     pub json: bool,
@@ -73,9 +76,9 @@ pub struct RestartArgs {
     /// Timeout for the safety checks, and for each later step.
     #[arg(
         long,
-        value_name = "SECONDS",
-        default_value_t = 60,
-        value_parser = clap::value_parser!(u32).range(1..=86_400)
+        value_name = "TIME",
+        default_value = "60s",
+        value_parser = super::parse::timeout_s
     )]
     pub timeout: u32,
     /// Print JSON: the old and new versions, restarted processes and step durations.
@@ -164,7 +167,7 @@ Restarts this node's agent without failing new requests. The package runs it aft
 
 Examples:
   lvs-agent restart
-  lvs-agent restart --timeout 300
+  lvs-agent restart --timeout 5m
   lvs-agent restart --force     # skip the safety checks
   lvs-agent restart --json | jq -r .version
 

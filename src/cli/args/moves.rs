@@ -1,6 +1,6 @@
 //! Arguments and help of `switchover`, `maintenance` and `withdraw`.
 
-use super::parse::timeout;
+use super::{changes::GuardArgs, parse::timeout};
 use clap::{Args as ClapArgs, ValueEnum};
 use lvs_model::{NodeName, VipName};
 use std::time::Duration;
@@ -8,6 +8,8 @@ use std::time::Duration;
 /// Arguments of `withdraw`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, ClapArgs)]
 pub struct WithdrawArgs {
+    #[command(flatten)]
+    pub guard: GuardArgs,
     /// Print JSON: the node, its state, the number of reverted changes and warnings.
     #[arg(long)]
     pub json: bool,
@@ -65,6 +67,12 @@ pub struct MaintenanceArgs {
     /// Proceed even if no other director can take over. Its VIPs then go down.
     #[arg(long)]
     pub force: bool,
+    #[command(flatten)]
+    pub guard: GuardArgs,
+    /// The reason, which `status` shows. --strict refuses what is out of service for another reason
+    /// or another user.
+    #[arg(long, short = 'm', alias = "message", value_name = "TEXT")]
+    pub reason: Option<String>,
     /// Print JSON: the node, moved VIP groups, drained servers and warnings.
     #[arg(long)]
     pub json: bool,
@@ -96,10 +104,11 @@ The command is refused if the target cannot take the group, if it is less fit th
 director, or if the group is in fallback mode (no quorum).
 
 Exit codes:
-  0  moved, or already there
-  2  no such group or director
-  4  no quorum
-  5  no other director can take over";
+  0   moved, or already there
+  2   no such group or director
+  4   no quorum
+  5   no other director can take over
+  14  moved, but the group's [[resource]] units have not started";
 
 pub(super) const MAINTENANCE_HELP: &str = "\
 Takes a node out of service until `lvs-agent maintenance off`. Its VIP groups are switched over to \
@@ -108,7 +117,7 @@ other directors and its real servers are drained. This persists across agent res
 
 Examples:
   lvs-agent maintenance on     # this node
-  lvs-agent maintenance on lb1 --wait && ssh lb1 reboot
+  lvs-agent maintenance on lb1 --wait --strict && ssh lb1 reboot
   lvs-agent maintenance off lb1 --wait
   lvs-agent maintenance on lb1 --json | jq '.moves'
 
@@ -126,8 +135,9 @@ Exit codes:
   0   success
   2   no such node
   4   no quorum
-  5   no other director can take over a VIP group
-  11  --wait: connections remained at the timeout";
+  5   no other director can take over a VIP group, or refused by --strict
+  11  --wait: connections remained at the timeout
+  14  a moved group's [[resource]] units have not started";
 
 pub(super) const WITHDRAW_HELP: &str = "\
 Takes this node out of service and reverts the agent's kernel changes, for example before the \
@@ -137,7 +147,7 @@ or a reboot returns it to service.
 Examples:
   lvs-agent withdraw
   lvs-agent withdraw --json | jq .changes
-  lvs-agent withdraw && systemctl stop lvs-agent     # before work on the machine
+  lvs-agent withdraw --strict && systemctl stop lvs-agent     # before work on the machine
 
 The node stops accepting traffic, hands its VIPs over and lets running requests finish. Then it \
 removes the cluster's IPVS services and the VIPs on `lo`, and restores the sysctls. To leave the \
@@ -149,4 +159,5 @@ using the records in the data directory. It also succeeds outside a cluster.
 Exit codes:
   0  success, or nothing to do
   1  some changes could not be reverted: run it again
-  3  the guard is running but its worker does not respond";
+  3  the guard is running but its worker does not respond
+  5  refused by --strict";

@@ -27,6 +27,22 @@ pub(super) fn timeout(text: &str) -> Result<Duration, String> {
     text.parse::<DurationText>().map(|timeout| timeout.0)
 }
 
+/// A timeout in whole seconds, which are also the unit of a bare number.
+pub(super) fn timeout_s(text: &str) -> Result<u32, String> {
+    let seconds = in_units(text, 1000).filter(|seconds| (1..=86_400).contains(seconds));
+    seconds.ok_or_else(|| "use a time from 1s to 24h, like 90s or 5m".to_owned())
+}
+
+pub(super) fn bfd_interval_ms(text: &str) -> Result<u32, String> {
+    let ms = in_units(text, 1).filter(|ms| (10..=60_000).contains(ms));
+    ms.ok_or_else(|| "use a time from 10ms to 60s".to_owned())
+}
+
+/// A bare number, or a duration rounded up to whole units.
+fn in_units(text: &str, unit_ms: u128) -> Option<u32> {
+    text.parse().ok().or_else(|| timeout(text).ok()?.as_millis().div_ceil(unit_ms).try_into().ok())
+}
+
 pub(super) fn roles(text: &str) -> Result<Roles, String> {
     let listed: Result<Vec<Role>, String> = text.split(',').map(value::role).collect();
     Roles::new(listed?).ok_or_else(|| "name at least one role".to_owned())

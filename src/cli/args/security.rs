@@ -98,6 +98,9 @@ pub struct NodeRemoveArgs {
     /// Do not prompt for confirmation.
     #[arg(long, short)]
     pub yes: bool,
+    /// Refuse if a service would lose its last server in rotation, or a VIP would stop.
+    #[arg(long)]
+    pub strict: bool,
     /// Print one JSON object per node.
     #[arg(long)]
     pub json: bool,
@@ -126,6 +129,9 @@ pub struct NodeRolesArgs {
     /// Do not ask if a service or VIP with clients would stop.
     #[arg(long, short)]
     pub yes: bool,
+    /// Refuse if a service would lose its last server in rotation, or a VIP would stop.
+    #[arg(long)]
+    pub strict: bool,
     /// Print JSON: the node and its roles.
     #[arg(long)]
     pub json: bool,
@@ -144,6 +150,9 @@ pub struct NodeLabelArgs {
     /// Do not ask if a service or VIP with clients would stop.
     #[arg(long, short)]
     pub yes: bool,
+    /// Refuse if a service would lose its last server in rotation, or a VIP would stop.
+    #[arg(long)]
+    pub strict: bool,
     /// Print JSON: each node's labels.
     #[arg(long)]
     pub json: bool,
@@ -211,9 +220,9 @@ pub struct RotateArgs {
     /// Stop waiting after this time. The rotation continues.
     #[arg(
         long,
-        value_name = "SECONDS",
-        default_value_t = 600,
-        value_parser = clap::value_parser!(u32).range(1..=86_400)
+        value_name = "TIME",
+        default_value = "600s",
+        value_parser = super::parse::timeout_s
     )]
     pub timeout: u32,
     /// Print the final keys and CAs as JSON, as in `status`.

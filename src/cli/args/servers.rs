@@ -1,6 +1,6 @@
 //! Arguments and help of `explain`, `check`, `drain`, `disable`, `enable` and `weight`.
 
-use super::parse::timeout;
+use super::{changes::GuardArgs, parse::timeout};
 use clap::{Args as ClapArgs, ValueEnum};
 use lvs_api::MaintenanceRequest;
 use lvs_model::{
@@ -60,6 +60,8 @@ pub struct ServersArgs {
     /// Only in this service.
     #[arg(long, value_name = "NAME")]
     pub service: Option<ServiceName>,
+    #[command(flatten)]
+    pub guard: GuardArgs,
     /// Print JSON: the affected servers and warnings.
     #[arg(long)]
     pub json: bool,
@@ -83,6 +85,7 @@ impl ServersArgs {
             nodes: self.node.clone(),
             service: self.service.clone().filter(|_| !self.node.is_empty()),
             change,
+            reason: None,
         })
     }
 
@@ -98,6 +101,10 @@ impl ServersArgs {
 pub struct DrainArgs {
     #[command(flatten)]
     pub of: ServersArgs,
+    /// The reason, which `status` shows. --strict refuses what is out of service for another reason
+    /// or another user.
+    #[arg(long, short = 'm', alias = "message", value_name = "TEXT")]
+    pub reason: Option<String>,
     /// Wait until the server's connections have ended.
     #[arg(long)]
     pub wait: bool,
@@ -109,11 +116,28 @@ pub struct DrainArgs {
     pub timeout: Option<Duration>,
 }
 
+/// Arguments of `disable`.
+#[derive(Clone, PartialEq, Eq, Debug, ClapArgs)]
+pub struct DisableArgs {
+    #[command(flatten)]
+    pub of: ServersArgs,
+    /// The reason, which `status` shows. --strict refuses what is out of service for another reason
+    /// or another user.
+    #[arg(long, short = 'm', alias = "message", value_name = "TEXT")]
+    pub reason: Option<String>,
+}
+
+const ENABLE_STRICT: &str = "Refuse if the server is out for another user or another --reason";
+
 /// Arguments of `enable`.
 #[derive(Clone, PartialEq, Eq, Debug, ClapArgs)]
+#[command(mut_arg("strict", |arg| arg.help(ENABLE_STRICT)), mut_arg("yes", |arg| arg.hide(true)))]
 pub struct EnableArgs {
     #[command(flatten)]
     pub of: ServersArgs,
+    /// The reason that you gave to `drain` or `disable`.
+    #[arg(long, short = 'm', alias = "message", value_name = "TEXT")]
+    pub reason: Option<String>,
     /// Wait until the server has passed a new health check and gets new connections.
     #[arg(long)]
     pub wait: bool,
@@ -209,12 +233,13 @@ Examples:
   lvs-agent drain web1
   lvs-agent drain web1 10.0.0.22:80     # all of them, or none if one is unknown
   lvs-agent drain --node web1           # every server on that node
-  lvs-agent drain web1 --wait --timeout 30m && ssh web1 reboot
+  lvs-agent drain web1 --wait --strict --timeout 30m && ssh web1 reboot
   lvs-agent drain http/web1 --wait --until-conns 10
   lvs-agent drain 10.0.0.21 --json | jq -r '.servers[].service'
 
 A drained server does not count towards `floor`. If no other server remains, the sorry server \
-takes over. Without one, new clients get no response, and the command warns about that.
+takes over. Without one, new clients get no response, so the command asks on a terminal, and \
+--strict refuses.
 
 --wait counts active connections (ActiveConn in `ipvsadm -L`) over all directors; with \
 [ipvs.sync], each counts once. A TCP connection whose client has vanished counts until IPVS \
@@ -248,7 +273,7 @@ Examples:
   lvs-agent enable web1 web2
   lvs-agent undrain web1     # an alias
   lvs-agent enable http/web1
-  lvs-agent drain web1 --wait && ssh web1 ./deploy && lvs-agent enable web1 --wait
+  lvs-agent enable web1 --wait --strict --reason deploy     # only after your own drain
 
 --wait returns once the server is in rotation and the active director's IPVS table has it. It \
 takes at least one round of health checks, so that no result from before a deploy counts.

@@ -47,9 +47,9 @@ pub struct TakeoverArgs {
     /// Roll back if the agent has no results of its checks and tracks after this time.
     #[arg(
         long,
-        value_name = "SECONDS",
-        default_value_t = 120,
-        value_parser = clap::value_parser!(u32).range(1..=86_400)
+        value_name = "TIME",
+        default_value = "120s",
+        value_parser = super::parse::timeout_s
     )]
     pub timeout: u32,
     /// Print JSON: the import report, the differences, the adopted VIP groups and the join token.

@@ -329,3 +329,17 @@ fn child_processes_inherit_the_guards_options() {
         assert_eq!(child.command, command);
     }
 }
+
+#[test]
+fn timeouts_take_units_or_bare_seconds() {
+    for command in ["restart", "join", "takeover", "keys rotate", "ca rotate", "health"] {
+        let parsed = |time: &str| {
+            let line = format!("lvs-agent {command} --timeout {time}");
+            <Args as clap::Parser>::try_parse_from(line.split(' '))
+                .ok()
+                .map(|args| format!("{args:?}"))
+        };
+        assert!(parsed("2m").is_some() && parsed("2m") == parsed("120"), "{command}");
+        assert!(["0", "0s", "2d", "soon"].into_iter().all(|time| parsed(time).is_none()));
+    }
+}

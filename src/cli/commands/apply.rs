@@ -2,7 +2,7 @@
 
 use super::{ClusterFiles, palette, rollout, traffic_guard, verified};
 use crate::{CommandFailure, Exit, args::ApplyArgs, render, terminal};
-use lvs_api::{ApplyRequest, Client, FurtherFile, PlanRequest};
+use lvs_api::{ApplyRequest, Client, FurtherFile, PlanRequest, RemovalKind};
 use lvs_model::DurationText;
 use std::time::Duration;
 
@@ -72,6 +72,9 @@ async fn ask(client: &Client, request: &mut ApplyRequest) -> Result<(), CommandF
     let plan = client.plan(&plan).await?;
     let will_be_refused = (request.strict && !plan.warnings.is_empty())
         || request.base_revision.is_some_and(|base| base != plan.revision);
+    if request.strict && !request.prune && !will_be_refused {
+        traffic_guard::refuse(&plan.traffic, |kind| kind == RemovalKind::AllServers)?;
+    }
     if !will_be_refused && traffic_guard::ask(&plan.traffic, "Apply anyway?")? {
         request.base_revision = Some(plan.revision);
     }

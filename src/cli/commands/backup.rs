@@ -1,7 +1,7 @@
 //! `lvs-agent backup`: writes the cluster's state and keys to a file.
 
 use super::{print_change, upgrade::too_old};
-use crate::{CommandFailure, Exit, args::BackupArgs, terminal};
+use crate::{CommandFailure, Exit, args::BackupArgs, render, terminal};
 use lvs_api::Client;
 use lvs_base::{errors::with_sources, io::durable};
 use lvs_cluster::members::Backup;
@@ -27,6 +27,7 @@ pub(super) async fn run(client: &Client, args: &BackupArgs) -> Result<Exit, Comm
             "warning: this director has no quorum, so another node may have newer state\n",
         );
     }
+    terminal::warn(&render::warning_lines(&response.warnings));
     let pending = state.revisions.unconfirmed;
     if let Some(pending) = pending {
         terminal::warn(&format!(
@@ -52,6 +53,7 @@ pub(super) async fn run(client: &Client, args: &BackupArgs) -> Result<Exit, Comm
                 "revision": revision,
                 "confirm_by_unix_s": pending.map(|pending| pending.until_unix_s),
                 "bytes": file.len(),
+                "warnings": response.warnings,
             }),
             true,
         )?;

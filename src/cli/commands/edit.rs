@@ -1,6 +1,6 @@
 //! `lvs-agent server|service|pool|vip add|set|remove`: changes one item of the configuration.
 
-use super::{list, palette, rollout};
+use super::{list, palette, rollout, traffic_guard};
 use crate::{CommandFailure, Exit, args::ItemCommand, render, terminal};
 use lvs_api::Client;
 use lvs_model::config::{Files, cluster::ItemKind};
@@ -17,8 +17,10 @@ pub(super) async fn run(
     };
     let request =
         command.request(kind).map_err(|reason| CommandFailure::new(Exit::Invalid, reason))?;
-    let response = client.edit(&request).await?;
     let args = command.item();
+    let request = &request;
+    let change = |client: Client| async move { client.edit(request).await };
+    let response = traffic_guard::send(client, args.guard, change).await??;
     if !args.json {
         terminal::print(&render::applied(&response, palette()))?;
         terminal::warn(&render::warnings(&response.warnings, Files::default));

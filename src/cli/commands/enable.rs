@@ -23,7 +23,7 @@ const POLL: Duration = Duration::from_millis(250);
 const GOSSIP_TIME: Duration = Duration::from_millis(500);
 
 pub(super) async fn run(client: &Client, args: &EnableArgs) -> Result<Exit, CommandFailure> {
-    let response = change(client, &args.of, MaintenanceChange::Enable).await?;
+    let response = change(client, &args.of, MaintenanceChange::Enable, args.reason.clone()).await?;
     report_each(&args.of, &response, |server| {
         if response.drained_by_node.contains(server) {
             "stays drained while its node is in maintenance: see `lvs-agent maintenance off`"

@@ -2,13 +2,23 @@
 
 use super::output_private_text;
 use crate::{CommandFailure, Exit, args::ExportArgs, terminal};
-use lvs_api::{Client, OMITTED_PREFIX};
+use lvs_api::{Client, HistoryQuery, OMITTED_PREFIX};
 
 pub(super) async fn run(client: &Client, args: &ExportArgs) -> Result<Exit, CommandFailure> {
     let text = client.export_revision(args.revision).await?;
     // The file may contain VRRP keys.
     output_private_text(&text, args.output.as_deref(), args.json)?;
     warn_about_overrides(&text);
+    let query = HistoryQuery { limit: Some(0), ..HistoryQuery::default() };
+    if args.revision.is_none()
+        && let Ok(history) = client.history(query).await
+        && history.confirm_by_unix_s.is_some()
+    {
+        terminal::warn(&format!(
+            "warning: revision {} is not confirmed and may be rolled back, but this file has it\n",
+            history.revision
+        ));
+    }
     Ok(Exit::Ok)
 }
 

@@ -1,6 +1,6 @@
 //! `lvs-agent history`, `diff`, `rollback` and `confirm`: the revisions of the configuration.
 
-use super::{palette, print_json, rollout};
+use super::{palette, print_json, rollout, traffic_guard};
 use crate::{
     CommandFailure, Exit,
     args::{ConfirmArgs, DiffArgs, HistoryArgs, RollbackArgs},
@@ -34,8 +34,15 @@ pub(super) async fn diff(client: &Client, args: &DiffArgs) -> Result<Exit, Comma
 pub(super) async fn rollback(client: &Client, args: &RollbackArgs) -> Result<Exit, CommandFailure> {
     let RollbackArgs { revision, if_revision, prune, json, waiting, .. } = *args;
     let options = args.change.options();
-    let request = RollbackRequest { revision, base_revision: if_revision, prune, options };
-    let response = client.rollback(&request).await?;
+    let mut request = RollbackRequest { revision, base_revision: if_revision, prune, options };
+    if if_revision.is_none() && traffic_guard::may_ask(args.guard.yes) {
+        // "Previous" must not come to mean another revision while the question is open.
+        let query = HistoryQuery { limit: Some(0), ..HistoryQuery::default() };
+        request.base_revision = Some(client.history(query).await?.revision);
+    }
+    let request = &request;
+    let change = |client: Client| async move { client.rollback(request).await };
+    let response = traffic_guard::send(client, args.guard, change).await??;
     if !json {
         terminal::print(&render::applied(&response, palette()))?;
         terminal::warn(&render::warnings(&response.warnings, Files::default));

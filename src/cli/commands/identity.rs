@@ -57,6 +57,7 @@ async fn create(client: &Client, args: &IdentityCreateArgs) -> Result<(), Comman
     };
     let CreatedIdentity { bundle, status } = client.create_identity(&request).await?;
     let bundle = Zeroizing::new(bundle);
+    super::rotate::warn_if_ca_ends(client, "identity").await;
     let Some(file) = file else { return terminal::print(&bundle) };
     file.finish(&bundle)?;
     if args.json {

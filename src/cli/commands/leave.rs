@@ -5,12 +5,13 @@ use crate::{CommandFailure, Exit, args::LeaveArgs, progress, render, terminal};
 use lvs_api::{Client, ClientError, LeaveRequest, MemberPlanRequest, UNCONFIRMED};
 
 pub(super) async fn run(client: &Client, args: &LeaveArgs) -> Result<Exit, CommandFailure> {
-    let LeaveArgs { force, yes, json } = *args;
+    let LeaveArgs { force, yes, strict, json } = *args;
+    let client = &traffic_guard::strict_client(client, strict).await?;
     let before = member_status(client).await?;
     let (node, id) = (&before.this, before.cluster.as_ref().map(|cluster| cluster.id.clone()));
     let change =
         MemberPlanRequest { remove: [node.clone()].into(), ..MemberPlanRequest::default() };
-    let traffic = traffic_guard::check(client, change, yes, "Leave anyway?").await?;
+    let traffic = traffic_guard::check(client, change, yes || strict, "Leave anyway?").await?;
     progress::step(if force {
         "reverting local changes without notifying the cluster"
     } else {

@@ -3,7 +3,8 @@
 use super::{
     print_json,
     servers::{Drained, TIMEOUT, wait_until_drained},
-    switchover::{held_by, with_progress},
+    switchover::{held_by, wait_for_units, with_progress},
+    traffic_guard,
 };
 use crate::{
     CommandFailure, Exit,
@@ -19,16 +20,27 @@ const POLL: Duration = Duration::from_millis(250);
 
 pub(super) async fn run(client: &Client, args: &MaintenanceArgs) -> Result<Exit, CommandFailure> {
     let on = args.switch == MaintenanceSwitch::On;
-    let request = NodeMaintenanceRequest { node: args.node.clone(), on, force: args.force };
+    let request = NodeMaintenanceRequest {
+        node: args.node.clone(),
+        on,
+        force: args.force,
+        reason: args.reason.clone(),
+    };
     let node = args.node.as_ref();
     let groups = if on { held_by(client, node).await? } else { 0 };
-    let response = client.maintain_node(&request, groups);
-    let response = with_progress(client, node, groups, response).await?;
+    let request = &request;
+    let change = |client: Client| async move {
+        with_progress(&client, node, groups, client.maintain_node(request, groups)).await
+    };
+    let response = traffic_guard::send(client, args.guard, change).await??;
     terminal::warn(&render::warning_lines(&response.warnings));
     if args.json {
         print_json(&response)?
     } else {
         terminal::print(&summary(&response))?
+    }
+    if !args.force {
+        wait_for_units(client, &response.moves, args.timeout).await?;
     }
     let timeout = args.timeout.unwrap_or(TIMEOUT);
     if args.wait && on && !response.servers.is_empty() {

@@ -6,8 +6,8 @@ use crate::{
     args::{NodeCommand, NodeLabelArgs, NodeRemoveArgs, NodeRolesArgs},
     render, terminal,
 };
-use lvs_api::{Client, LabelRequest, MemberPlanRequest};
-use lvs_model::{NodeName, Role, describe_labels, state::LABEL_HISTORY_LEVEL};
+use lvs_api::{Client, LabelRequest, MemberPlanRequest, RemovalKind};
+use lvs_model::{NodeName, Role, config::cluster, describe_labels, state::LABEL_HISTORY_LEVEL};
 
 pub(super) async fn run(client: &Client, command: &NodeCommand) -> Result<Exit, CommandFailure> {
     match command {
@@ -40,6 +40,7 @@ pub(super) async fn run(client: &Client, command: &NodeCommand) -> Result<Exit, 
 }
 
 async fn set_roles(client: &Client, args: &NodeRolesArgs) -> Result<(), CommandFailure> {
+    let client = &traffic_guard::strict_client(client, args.strict).await?;
     let (name, roles) = (&args.name, &args.roles);
     let before = member_status(client).await?;
     let changed = !before.nodes.iter().any(|node| node.name == *name && node.roles == *roles);
@@ -48,7 +49,8 @@ async fn set_roles(client: &Client, args: &NodeRolesArgs) -> Result<(), CommandF
         ..MemberPlanRequest::default()
     };
     let traffic =
-        traffic_guard::check(client, change, args.yes, "Change the roles anyway?").await?;
+        traffic_guard::check(client, change, args.yes || args.strict, "Change the roles anyway?")
+            .await?;
     client.set_roles(name, roles).await?;
     if args.json {
         let result = serde_json::json!({ "name": name, "roles": roles, "traffic": traffic });
@@ -65,6 +67,7 @@ async fn set_roles(client: &Client, args: &NodeRolesArgs) -> Result<(), CommandF
 }
 
 async fn label(client: &Client, args: &NodeLabelArgs) -> Result<(), CommandFailure> {
+    let client = &traffic_guard::strict_client(client, args.strict).await?;
     let (nodes, set) =
         args.nodes_and_labels().map_err(|reason| CommandFailure::new(Exit::Invalid, reason))?;
     let remove = args.remove.iter().cloned().collect();
@@ -72,7 +75,8 @@ async fn label(client: &Client, args: &NodeLabelArgs) -> Result<(), CommandFailu
     let change =
         MemberPlanRequest { labels: Some(request.clone()), ..MemberPlanRequest::default() };
     let traffic =
-        traffic_guard::check(client, change, args.yes, "Change the labels anyway?").await?;
+        traffic_guard::check(client, change, args.yes || args.strict, "Change the labels anyway?")
+            .await?;
     let response = client.label_nodes(&request).await?;
     if args.json {
         let (labels, revision) = (&response.labels, response.revision);
@@ -98,6 +102,7 @@ async fn label(client: &Client, args: &NodeLabelArgs) -> Result<(), CommandFailu
 }
 
 async fn remove(client: &Client, args: &NodeRemoveArgs) -> Result<(), CommandFailure> {
+    let client = &traffic_guard::strict_client(client, args.strict).await?;
     let status = member_status(client).await?;
     let security = status.cluster.clone().map(|cluster| cluster.security).unwrap_or_default();
     let external_ca = security.authority.is_none();
@@ -138,6 +143,12 @@ async fn remove(client: &Client, args: &NodeRemoveArgs) -> Result<(), CommandFai
     let remove = args.names.iter().cloned().collect();
     let change = MemberPlanRequest { remove, ..MemberPlanRequest::default() };
     let traffic = traffic_guard::preview(client, change).await;
+    // The agent judges one node at a time, and would refuse only the last.
+    if let Some(effect) = traffic.as_ref().filter(|_| args.strict) {
+        traffic_guard::refuse(effect, |kind| kind != RemovalKind::Server)?;
+    }
+    // The removal may revoke the identity that this command runs with.
+    let reminder = client.export().await.ok().and_then(|file| secrets_reminder(&file));
     if let Some(effect) = traffic.as_ref().filter(|_| traffic_guard::may_ask(args.yes)) {
         terminal::warn(&render::traffic_effect(effect));
     }
@@ -156,7 +167,9 @@ async fn remove(client: &Client, args: &NodeRemoveArgs) -> Result<(), CommandFai
             format!("its certificate is refused until you run `lvs-agent node allow {name}`\n");
         let bar = if external_ca { bar } else { String::new() };
         if args.json {
-            let result = serde_json::json!({ "removed": name, "traffic": traffic });
+            let result = serde_json::json!({
+                "removed": name, "traffic": traffic, "warnings": reminder.as_slice(),
+            });
             print_change(&result, !security.barred.contains(name))?;
         } else if member(name).is_none() {
             terminal::print(&format!("{name} was not a member: {bar}"))?;
@@ -171,5 +184,47 @@ async fn remove(client: &Client, args: &NodeRemoveArgs) -> Result<(), CommandFai
         }
     }
     traffic_guard::warn(traffic.as_ref().filter(|_| !args.json));
+    if !args.json {
+        terminal::warn(&render::warning_lines(reminder.as_slice()));
+    }
     Ok(())
+}
+
+/// Names the secrets in a cluster file. Every member has them, and no removal rotates them.
+fn secrets_reminder(file: &str) -> Option<String> {
+    let rules = cluster::parse("the cluster file", file).ok()?;
+    let mut hidden = rules.clone();
+    hidden.hide_secrets();
+    let has_credentials =
+        hidden.services != rules.services || hidden.definitions != rules.definitions;
+    let secrets = match (hidden.vips != rules.vips, has_credentials) {
+        (false, false) => return None,
+        (true, false) => "the VRRP keys",
+        (false, true) => "any check credentials",
+        (true, true) => "the VRRP keys and any check credentials",
+    };
+    Some(format!(
+        "a removed node still knows {secrets} in the cluster file: replace them unless you trust \
+         that machine"
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn removal_names_the_secrets_of_the_file() {
+        let reminder = |vrrp: &str, check: &str| {
+            secrets_reminder(&format!(
+                "[[vip]]\nname = 'web'\naddresses = ['10.0.0.100']\ninterface = 'eth0'\n{vrrp}\n\
+                 [[service]]\nname = 'http'\nvip = 'web'\nport = 80\ncheck.type = 'http'\n{check}"
+            ))
+        };
+        assert_eq!(reminder("vrrp.vrid = 5", ""), None);
+        let keys = reminder("vrrp = { vrid = 5, version = 2, password = 'x' }", "").unwrap();
+        assert!(keys.contains("the VRRP keys in"));
+        let login = reminder("", "check.headers.Authorization = 'Bearer x'").unwrap();
+        assert!(login.contains("knows any check credentials"));
+    }
 }

@@ -1,12 +1,12 @@
 //! `lvs-agent plan`: shows what a cluster file would change.
 
-use super::{ClusterFiles, palette, print_json};
+use super::{ClusterFiles, palette, print_json, traffic_guard};
 use crate::{
     CommandFailure, Exit,
     args::{PlanArgs, whole_seconds},
     render, terminal,
 };
-use lvs_api::{Client, FurtherFile, PlanRequest};
+use lvs_api::{Client, FurtherFile, PlanRequest, RemovalKind};
 
 pub(super) async fn run(client: &Client, args: &PlanArgs) -> Result<Exit, CommandFailure> {
     let ClusterFiles { file_name, text, more_files } = ClusterFiles::read(&args.files)?;
@@ -34,6 +34,9 @@ pub(super) async fn run(client: &Client, args: &PlanArgs) -> Result<Exit, Comman
             if count == 1 { "" } else { "s" }
         );
         return Err(CommandFailure::new(Exit::Refused, line));
+    }
+    if args.strict && !args.prune {
+        traffic_guard::refuse(&plan.traffic, |kind| kind == RemovalKind::AllServers)?;
     }
     Ok(if args.exit_code && !plan.changes.is_empty() { Exit::Changes } else { Exit::Ok })
 }

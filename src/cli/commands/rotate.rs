@@ -51,6 +51,9 @@ pub(super) async fn run(
             subject.current(&after)
         ))?,
     }
+    if subject == RotationSubject::Authority {
+        terminal::print("earlier backups lack the new CA: make another with `lvs-agent backup`\n")?;
+    }
     print_expiring(&expiring)?;
     Ok(Exit::Ok)
 }
@@ -78,6 +81,16 @@ pub(super) async fn confirm_lockout(client: &Client, yes: bool) -> Result<(), Co
 async fn security(client: &Client) -> Result<SecurityStatus, CommandFailure> {
     let cluster = member_status(client).await?.cluster;
     Ok(cluster.map(|cluster| cluster.security).expect("a member has a cluster status"))
+}
+
+/// Warns if the CA behind a new token or identity is about to be replaced.
+pub(super) async fn warn_if_ca_ends(client: &Client, made: &str) {
+    if security(client).await.is_ok_and(|security| security.authority_is_ending) {
+        terminal::warn(&format!(
+            "warning: this {made} stops working once the CA has been replaced, which is under way: \
+             see `lvs-agent status`\n"
+        ));
+    }
 }
 
 /// Lists the remote identities that expire with the old CA.

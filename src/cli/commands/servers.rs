@@ -1,9 +1,9 @@
 //! `lvs-agent drain`, `disable` and `weight`: overrides for real servers.
 
-use super::print_json;
+use super::{print_json, traffic_guard};
 use crate::{
     CommandFailure, Exit,
-    args::{DrainArgs, ServersArgs, WeightArgs},
+    args::{DisableArgs, DrainArgs, ServersArgs, WeightArgs},
     progress, render, terminal,
 };
 use lvs_api::{Client, MaintainedServer, MaintenanceList, MaintenanceResponse, ServerOfService};
@@ -19,7 +19,7 @@ const BACKOFF_FACTOR: u32 = 4;
 pub(super) const TIMEOUT: Duration = Duration::from_secs(600);
 
 pub(super) async fn drain(client: &Client, args: &DrainArgs) -> Result<Exit, CommandFailure> {
-    let response = change(client, &args.of, MaintenanceChange::Drain).await?;
+    let response = change(client, &args.of, MaintenanceChange::Drain, args.reason.clone()).await?;
     report(&args.of, &response, "is drained: it gets no new connections")?;
     if !args.wait {
         return Ok(Exit::Ok);
@@ -98,9 +98,10 @@ pub(super) fn pause_after(polled_at: Instant, minimum: Duration) -> Duration {
     minimum.max(polled_at.elapsed() * BACKOFF_FACTOR)
 }
 
-pub(super) async fn disable(client: &Client, args: &ServersArgs) -> Result<Exit, CommandFailure> {
-    let response = change(client, args, MaintenanceChange::Disable).await?;
-    report(args, &response, "is disabled and removed from IPVS")
+pub(super) async fn disable(client: &Client, args: &DisableArgs) -> Result<Exit, CommandFailure> {
+    let response =
+        change(client, &args.of, MaintenanceChange::Disable, args.reason.clone()).await?;
+    report(&args.of, &response, "is disabled and removed from IPVS")
 }
 
 pub(super) async fn weight(client: &Client, args: &WeightArgs) -> Result<Exit, CommandFailure> {
@@ -112,7 +113,7 @@ pub(super) async fn weight(client: &Client, args: &WeightArgs) -> Result<Exit, C
         ),
         None => (MaintenanceChange::ResetWeight, "has its configured weight again".to_owned()),
     };
-    let response = change(client, &of, change_to).await?;
+    let response = change(client, &of, change_to, None).await?;
     report(&of, &response, &done)
 }
 
@@ -121,10 +122,14 @@ pub(super) async fn change(
     client: &Client,
     args: &ServersArgs,
     change: MaintenanceChange,
+    reason: Option<String>,
 ) -> Result<MaintenanceResponse, CommandFailure> {
-    let request =
+    let mut request =
         args.request(change).map_err(|reason| CommandFailure::new(Exit::Invalid, reason))?;
-    let response = client.maintain(&request).await?;
+    request.reason = reason;
+    let request = &request;
+    let change = |client: Client| async move { client.maintain(request).await };
+    let response = traffic_guard::send(client, args.guard, change).await??;
     terminal::warn(&render::warning_lines(&response.warnings));
     Ok(response)
 }

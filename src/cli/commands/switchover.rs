@@ -3,12 +3,14 @@
 use super::print_change;
 use crate::{CommandFailure, Exit, args::SwitchoverArgs, progress, render, terminal};
 use lvs_api::{Client, ClientError, MovedGroup, SwitchoverRequest};
-use lvs_model::NodeName;
+use lvs_model::{DurationText, NodeName};
 use std::{pin::pin, time::Duration};
 use tokio::time::{Instant, sleep};
 
 /// Default timeout for `--wait`.
 const TIMEOUT: Duration = Duration::from_secs(60);
+/// Default wait for units to start. Longer than the default `timeout` of one unit.
+const UNITS_TIMEOUT: Duration = Duration::from_secs(120);
 /// Retry interval for `--wait`.
 const POLL: Duration = Duration::from_millis(500);
 /// Interval between progress updates.
@@ -38,7 +40,50 @@ pub(super) async fn run(client: &Client, args: &SwitchoverArgs) -> Result<Exit, 
     } else {
         terminal::print(&render::moves(&response.moves))?
     }
+    wait_for_units(client, &response.moves, args.timeout).await?;
     Ok(Exit::Ok)
+}
+
+/// Waits until the new directors have started the `[[resource]]` units of the moved groups. The
+/// agent does not wait, since that would hold up a switchover back.
+pub(super) async fn wait_for_units(
+    client: &Client,
+    moves: &[MovedGroup],
+    timeout: Option<Duration>,
+) -> Result<(), CommandFailure> {
+    let (started, timeout) = (Instant::now(), timeout.unwrap_or(UNITS_TIMEOUT));
+    let mut awaited: Vec<_> =
+        moves.iter().filter_map(|moved| Some((&moved.group, moved.to.as_ref()?))).collect();
+    while !awaited.is_empty() {
+        let Ok(status) = client.status().await else {
+            terminal::warn(
+                "warning: cannot tell whether units have started: see `lvs-agent health`\n",
+            );
+            break;
+        };
+        awaited.retain(|(group, to)| {
+            let node = status.nodes.iter().find(|node| node.name == **to);
+            node.is_some_and(|node| node.unstarted_units.iter().any(|vip| vip.matches(group)))
+        });
+        let Some(&(group, to)) = awaited.first() else { break };
+        let vip = status.vips.iter().find(|vip| vip.name == *group);
+        let outcome = match vip.and_then(|vip| vip.holder.as_ref()) {
+            Some(holder) if holder != to => format!("has moved on to {holder}"),
+            _ if started.elapsed() >= timeout => {
+                format!("may not serve clients after {}", DurationText(timeout))
+            }
+            _ => {
+                progress::step(&format!("waiting for the units of {group} to start on {to}"));
+                sleep(POLL).await;
+                continue;
+            }
+        };
+        let line = format!(
+            "VIP group {group} {outcome}: its units have not started on {to}; see `lvs-agent status`"
+        );
+        return Err(CommandFailure::new(Exit::NotInForce, line));
+    }
+    Ok(())
 }
 
 /// Returns the number of VIP groups active on `node`, or on the responding node.

@@ -47,6 +47,7 @@ async fn create(client: &Client, args: &TokenCreateArgs) -> Result<(), CommandFa
             labels,
         })
         .await?;
+    super::rotate::warn_if_ca_ends(client, "token").await;
     if *json {
         return print_change(&created, true);
     }

@@ -303,6 +303,7 @@ async fn perform(client: &Client, action: Action) -> Result<String, CommandFailu
         nodes: Vec::new(),
         service: None,
         change,
+        reason: None,
     };
     let response = client.maintain(&request).await?;
     let result = if change == MaintenanceChange::Enable && !response.drained_by_node.is_empty() {

@@ -1,9 +1,14 @@
 //! The question and the warnings of every command that takes servers or VIPs from clients.
 //!
-//! Only a person at a terminal is asked. A script gets the warnings, and the same exit code.
+//! Only a person at a terminal is asked. A script gets the warnings and the same exit code, unless
+//! it passes `--strict`, which the agent enforces.
 
-use crate::{CommandFailure, Exit, render, terminal};
-use lvs_api::{Client, MemberPlanRequest, RemovalKind, TrafficEffect};
+use crate::{CommandFailure, Exit, args::GuardArgs, render, terminal};
+use lvs_api::{
+    Client, ClientError, MemberPlanRequest, RemovalKind, TrafficEffect, TrafficGuard, UNCONFIRMED,
+    describe,
+};
+use lvs_model::state::GUARD_LEVEL;
 use std::io::{IsTerminal, stderr, stdin};
 
 /// True if a person can answer, and has not passed `--yes`.
@@ -16,15 +21,51 @@ pub(super) fn may_ask(yes: bool) -> bool {
 /// # Errors
 /// The answer is no.
 pub(super) fn ask(effect: &TrafficEffect, question: &str) -> Result<bool, CommandFailure> {
-    let stops = effect.removed.iter().any(|one| one.has_traffic && one.kind != RemovalKind::Server);
-    if !stops && effect.emptied_by_rollback.is_empty() {
+    if !effect.needs_consent() {
         return Ok(false);
     }
     terminal::warn(&render::traffic_effect(effect));
+    confirm(question).map(|()| true)
+}
+
+fn confirm(question: &str) -> Result<(), CommandFailure> {
     if !terminal::confirm(question, "pass --yes")? {
         return Err(CommandFailure::new(Exit::Failed, "nothing was changed"));
     }
-    Ok(true)
+    Ok(())
+}
+
+/// A client whose changes the agent refuses, if `strict`, where they would stop a service.
+///
+/// # Errors
+/// The agent cannot be reached, or would ignore `strict`.
+pub(super) async fn strict_client(client: &Client, strict: bool) -> Result<Client, CommandFailure> {
+    if strict && client.version().await?.max_level < GUARD_LEVEL {
+        let line = "nothing was changed: the running agent is too old for --strict";
+        return Err(CommandFailure::new(Exit::Refused, line));
+    }
+    Ok(client.with_guard(TrafficGuard { strict, ask: false }))
+}
+
+/// Makes a change that the agent judges first, and returns the agent's response.
+///
+/// # Errors
+/// The answer to the question is no, or `--strict` cannot be honoured.
+pub(super) async fn send<T, F: Future<Output = Result<T, ClientError>>>(
+    client: &Client,
+    GuardArgs { strict, yes }: GuardArgs,
+    change: impl Fn(Client) -> F,
+) -> Result<Result<T, ClientError>, CommandFailure> {
+    if !strict && may_ask(yes) {
+        match change(client.with_guard(TrafficGuard { strict, ask: true })).await {
+            Err(ClientError::Refused { code: UNCONFIRMED, body }) => {
+                terminal::warn(&render::warning_lines(&[body.error]));
+                confirm("Go on anyway?")?;
+            }
+            result => return Ok(result),
+        }
+    }
+    Ok(change(strict_client(client, strict).await?).await)
 }
 
 /// The effect of a change of members. `None` if the agent cannot tell: an older one lacks the
@@ -48,6 +89,21 @@ pub(super) async fn check(
         ask(effect, question)?;
     }
     Ok(effect)
+}
+
+/// Refuses a previewed change if it has a removal that `is_refused` selects.
+pub(super) fn refuse(
+    effect: &TrafficEffect,
+    is_refused: fn(RemovalKind) -> bool,
+) -> Result<(), CommandFailure> {
+    let refused = effect.removed.iter().filter(|removal| is_refused(removal.kind));
+    let mut lines: Vec<String> =
+        refused.map(|removal| format!("warning: {}", describe::removal(removal))).collect();
+    if lines.is_empty() {
+        return Ok(());
+    }
+    lines.insert(0, "refused because of --strict: nothing was changed".to_owned());
+    Err(CommandFailure { exit: Exit::Refused, lines })
 }
 
 /// Warns of what a change of members has taken from clients.

@@ -1,7 +1,7 @@
 //! `lvs-agent withdraw`: goes through the agent if it is running, or else cleans up from the
 //! records in the data directory.
 
-use super::print_json;
+use super::{print_json, traffic_guard};
 use crate::{CommandFailure, Exit, args::WithdrawArgs, progress, terminal};
 use lvs_api::{Client, ClientError, WithdrawResponse};
 use lvs_base::errors::with_sources;
@@ -25,7 +25,8 @@ pub(super) async fn run(
     progress::step("taking this node out of service and reverting the agent's changes");
     let deadline = Instant::now() + WORKER_TIMEOUT;
     let (agent, changes) = loop {
-        match client.withdraw().await {
+        let change = |client: Client| async move { client.withdraw().await };
+        match traffic_guard::send(client, args.guard, change).await? {
             Ok(response) => break (Some(response.clone()), response.changes),
             Err(ClientError::NotReachable { .. }) => {}
             Err(ClientError::Refused { code: NOT_FOUND, .. }) => return Err(too_old_error()),

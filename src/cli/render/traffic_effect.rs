@@ -1,9 +1,10 @@
 //! Renders the effect of a change on clients.
 
 use super::text::clean;
-use lvs_api::{Removal, RemovalKind, TrafficEffect};
-use lvs_model::{DurationText, state::join_abbreviated};
-use std::time::Duration;
+use lvs_api::{
+    Removal, RemovalKind, TrafficEffect,
+    describe::{self, connections},
+};
 
 /// Maximum removals printed as text.
 const SHOWN: usize = 20;
@@ -35,20 +36,18 @@ pub(crate) fn member_warnings(effect: &TrafficEffect) -> String {
 }
 
 fn at_rollback(effect: &TrafficEffect) -> String {
-    if effect.emptied_by_rollback.is_empty() {
-        return String::new();
-    }
-    format!(
-        "warning: service {} goes down if the unconfirmed change is rolled back: see `lvs-agent \
-         history`, and keep the change with `lvs-agent confirm`\n",
-        join_abbreviated(&effect.emptied_by_rollback)
-    )
+    let line = describe::at_rollback(&effect.emptied_by_rollback);
+    line.map(|line| format!("warning: {line}\n")).unwrap_or_default()
 }
 
 fn hurts(removal: &Removal) -> bool {
     match removal.kind {
-        RemovalKind::Server => removal.drain_s.is_none() && removal.open_connections != Some(0),
-        RemovalKind::Vip | RemovalKind::Service | RemovalKind::AllServers => removal.has_traffic,
+        // The second that `leave` allows is too short for a long connection.
+        RemovalKind::Server => {
+            removal.drain_s.is_none_or(|seconds| seconds <= 1)
+                && removal.open_connections != Some(0)
+        }
+        RemovalKind::Vip | RemovalKind::Service | RemovalKind::AllServers => removal.is_outage(),
     }
 }
 
@@ -62,43 +61,7 @@ fn listed(mut removals: Vec<&Removal>, prefix: &str) -> String {
 }
 
 fn line(removal: &Removal) -> String {
-    let name = clean(&removal.name);
-    let what = match (removal.kind, removal.drain_s) {
-        (RemovalKind::Vip, _) if removal.addresses.is_empty() => {
-            format!("VIP {name} stops answering")
-        }
-        (RemovalKind::Vip, _) => {
-            format!("VIP {name} stops answering at {}", join_abbreviated(&removal.addresses))
-        }
-        (RemovalKind::Service, _) => {
-            format!("service {name} stops answering at its address and port")
-        }
-        (RemovalKind::AllServers, _) => format!("service {name} loses all its servers in rotation"),
-        (RemovalKind::Server, None) if removal.changes_method => {
-            format!(
-                "server {name} changes its forwarding, so its connections break unless it drains first"
-            )
-        }
-        (RemovalKind::Server, None) => format!("server {name} is removed without draining"),
-        (RemovalKind::Server, Some(seconds)) => {
-            format!("server {name} drains for {}", DurationText(Duration::from_secs(seconds)))
-        }
-    };
-    match (removal.open_connections, removal.has_traffic) {
-        (None, _) => format!("{what}: its traffic is unknown"),
-        (Some(0), true) if removal.kind != RemovalKind::Server => {
-            format!("{what}: clients used it recently")
-        }
-        (Some(count), _) => format!("{what}: {}", connections(count)),
-    }
-}
-
-fn connections(count: u64) -> String {
-    match count {
-        0 => "no open connections".to_owned(),
-        1 => "1 open connection".to_owned(),
-        count => format!("{count} open connections"),
-    }
+    clean(&describe::removal(removal))
 }
 
 #[cfg(test)]

@@ -17,11 +17,11 @@ pub enum Note {
     )]
     RealServersDecide { servers: Vec<String>, voters: usize, lacking: usize, idle: Vec<String> },
     #[error(
-        "{} {} in maintenance and will not take VIPs",
-        .0.join(", "),
-        if .0.len() == 1 { "is" } else { "are" }
+        "{} {} in maintenance and will not take VIPs{claims}",
+        names.join(", "),
+        if names.len() == 1 { "is" } else { "are" }
     )]
-    NodesInMaintenance(Vec<String>),
+    NodesInMaintenance { names: Vec<String>, claims: String },
     #[error("{}{}", named.join(", "), and_more(*more))]
     ServersOutOfService {
         named: Vec<String>,
@@ -60,7 +60,7 @@ impl Problem for Note {
     fn code(&self) -> Code {
         match self {
             Self::RealServersDecide { .. } => Code::VotersAreRealServers,
-            Self::NodesInMaintenance(_) => Code::NodeInMaintenance,
+            Self::NodesInMaintenance { .. } => Code::NodeInMaintenance,
             Self::ServersOutOfService { .. } => Code::ServerOutOfService,
             Self::VipNotOnPreferred { .. } => Code::VipNotOnPreferred,
             Self::UpgradeUnfinished(_) => Code::UpgradeUnfinished,
@@ -94,7 +94,9 @@ impl Problem for Note {
             Self::RealServersDecide { lacking, .. } => {
                 format!("add {lacking} more nodes with the director or witness role")
             }
-            Self::NodesInMaintenance(nodes) => format!("end it with {}", maintenance_off(nodes)),
+            Self::NodesInMaintenance { names, .. } => {
+                format!("end it with {}", maintenance_off(names))
+            }
             Self::ServersOutOfService { halted, nodes, .. } if halted.is_empty() => {
                 format!("restore with {}", maintenance_off(nodes))
             }

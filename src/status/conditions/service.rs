@@ -2,6 +2,7 @@
 
 use super::LONGEST_GRACE;
 use crate::StatusInput;
+use crate::down_cause::{cause_first, down_cause};
 use lvs_dataplane::reconcile::{Decision, OutReason, Presence};
 use lvs_model::{
     Code, Problem, ServerName, Service, ServiceName, Severity, Subject,
@@ -196,8 +197,9 @@ impl PoolProblems {
                 continue;
             }
             if self.servers.len() < limit {
-                let (target, votes) =
-                    (target.clone(), current_down_reason(reason, &ballots(target)));
+                let cause = down_cause(input.state, input.view, target);
+                let votes = current_down_reason(reason, &ballots(target));
+                let (target, votes) = (target.clone(), cause_first(cause.as_deref(), votes));
                 self.servers.push(ServiceProblem::ServerDown {
                     target,
                     votes,

@@ -11,7 +11,7 @@ fn apply(world: &mut World, of: &str, change: MaintenanceChange) -> Vec<String> 
     let of: ServerSelector = of.parse().unwrap();
     world.state.apply(&Command::Maintenance { of: of.clone(), change, at_unix_s: 5 }).unwrap();
     let changed: Vec<Target> = world.state.rules.select(&of).collect();
-    consequences(&world.state, &world.report.decisions, &changed)
+    consequences(&world.state, &world.report.decisions, &changed, &[])
 }
 
 #[test]

@@ -1,16 +1,16 @@
 //! Handles administrators' requests to drain, disable or reweight real servers.
 
-use super::{live_tables::live_tables, security};
+use super::{claims, guard_task, live_tables::live_tables, security};
 use crate::lifecycle::member::Member;
 use lvs_api::{
     AdminError, MaintainedServer, MaintenanceList, MaintenanceRequest, MaintenanceResponse,
-    MaintenanceStatus,
+    MaintenanceStatus, TrafficGuard,
 };
 use lvs_base::clock::{BootClock, Clock};
 use lvs_dataplane::reconcile::connections;
 use lvs_machine::{MachineQuery, MachineResponse};
 use lvs_model::{
-    Level, MaintenanceChange, NodeName, Problem, ServerSelector, ServiceName,
+    Claim, Level, MaintenanceChange, NodeName, Problem, ServerSelector, ServiceName,
     state::{ClusterState, Command, CommandRefusal, Target, join_abbreviated},
 };
 use lvs_status::{RollbackUnsafe, consequences};
@@ -43,6 +43,8 @@ pub fn require_director(
 pub async fn change(
     member: &Member,
     request: MaintenanceRequest,
+    author: String,
+    guard: TrafficGuard,
 ) -> Result<MaintenanceResponse, AdminError> {
     let (change, at_unix_s) = (request.change, BootClock.unix_now().as_secs());
     let before = member.state();
@@ -53,9 +55,19 @@ pub async fn change(
         let one = |of: &ServerSelector| Command::Maintenance { of: of.clone(), change, at_unix_s };
         selectors.iter().map(one).collect()
     };
+    let claim = Claim { author, node: member.raft().name().clone(), reason: request.reason };
+    let foreign = |state: &ClusterState| claims::on_servers(state, &selectors, change, &claim);
+    let is_single = commands.len() == 1;
+    if !is_single {
+        guard_task::refuse_if_strict(guard, &foreign(&before))?;
+        guard_task::judge(member, &before, &commands, guard).await?;
+    }
+    let guard = if is_single { guard } else { TrafficGuard::default() };
+    let is_free = |state: &ClusterState| guard_task::refuse_if_strict(guard, &foreign(state));
     let mut log_index = 0;
     for command in commands {
-        log_index = member.change(command).await?.index;
+        log_index =
+            guard_task::commit(member, command, (guard, Some(&claim)), is_free).await?.index;
     }
     let real_server = join_abbreviated(&selectors);
     tracing::info!(%real_server, ?change, "administrator changed server maintenance");
@@ -64,7 +76,9 @@ pub async fn change(
     let servers: BTreeSet<Target> =
         selectors.iter().flat_map(|of| state.rules.select(of)).collect();
     let servers: Vec<Target> = servers.into_iter().collect();
-    let mut warnings = consequences(&state, &member.report().decisions, &servers);
+    let emptied = guard_task::emptied(member, &before, &state).await;
+    let mut warnings = consequences(&state, &member.report().decisions, &servers, &emptied);
+    warnings.extend(foreign(&before).into_iter().chain(claims::unrecorded(&before, &claim)));
     let rollback = RollbackUnsafe::find(&state, &member.view());
     warnings.extend(rollback.map(|problem| format!("{problem}: {}", problem.fix())));
     let drained_by_node = servers
@@ -74,8 +88,9 @@ pub async fn change(
         .map(Into::into)
         .collect();
     let changed = servers.iter().any(|target| {
-        before.maintenance.get(target) != state.maintenance.get(target)
-            || before.drained_by_node(target) != state.drained_by_node(target)
+        let of =
+            |state: &ClusterState| state.maintenance.get(target).map(|set| (set.halt, set.weight));
+        of(&before) != of(&state) || before.drained_by_node(target) != state.drained_by_node(target)
     });
     let checks = servers.iter().filter_map(|target| state.rules.server(target));
     let checks = checks.flat_map(|(service, server)| service.checks_of(server));
@@ -175,7 +190,11 @@ pub async fn list(member: &Member) -> Result<MaintenanceList, AdminError> {
         let connections = silent.is_empty().then_some(count.open);
         MaintainedServer {
             of: target.clone().into(),
-            maintenance: MaintenanceStatus { connections, ..(*entry).into() },
+            maintenance: MaintenanceStatus {
+                connections,
+                claims: state.claims_on(target).to_vec(),
+                ..entry.clone().into()
+            },
             persistent: count.persistent,
             takes_new: count.takes_new,
         }
@@ -213,6 +232,7 @@ mod tests {
                 servers: servers.iter().map(|server| server.parse().unwrap()).collect(),
                 nodes: nodes.iter().map(|node| name(node)).collect(),
                 service: None,
+                reason: None,
                 change: MaintenanceChange::Drain,
             };
             selectors(&state, &request).map(|found| join_abbreviated(&found))

@@ -1,14 +1,19 @@
 //! Changes the labels of members, and previews what a change of members does to clients.
 
-use super::revise_task::{effect_between, revise};
-use crate::lifecycle::member::Member;
-use lvs_api::{AdminError, Change, LabelRequest, LabelResponse, MemberPlanRequest, TrafficEffect};
+use super::{
+    guard_task,
+    revise_task::{effect_between, revise},
+};
+use crate::lifecycle::{DRAIN_TIME, member::Member};
+use lvs_api::{
+    AdminError, Change, LabelRequest, LabelResponse, MemberPlanRequest, RemovalKind, TrafficEffect,
+};
 use lvs_base::tasks::blocking;
 use lvs_model::{
     NodeName,
     state::{ClusterState, Command, LABEL_HISTORY_LEVEL, RuleSet},
 };
-use lvs_status::{Impact, emptied_by_rollback};
+use lvs_status::Impact;
 use std::{collections::BTreeMap, sync::Arc};
 
 /// Changes the labels of members, and with them the pools that select by label.
@@ -29,7 +34,8 @@ pub(super) async fn label(
             revise(member, &change, None, |state| Ok(RuleSet::clone(&state.rules))).await?;
         (outcome.changed, Some(outcome.revision))
     } else {
-        member.change(label_command(request)).await?;
+        guard_task::commit(member, label_command(request), (change.guard, None), |_| Ok(()))
+            .await?;
         (labels_in(&member.state()) != labels_in(&before), None)
     };
     tracing::info!(?nodes, "node labels changed");
@@ -48,19 +54,22 @@ pub(super) async fn plan(member: &Member, request: MemberPlanRequest) -> Traffic
     }
     let (state, view) = (member.state(), member.view());
     let MemberPlanRequest { remove, labels, roles, stop } = request;
+    let is_leaving = remove.iter().eq([member.raft().name()]);
     let roles = roles.into_iter().map(|(name, roles)| Command::NodeRoles { name, roles });
     let commands = remove.into_iter().map(Command::NodeLeft).chain(labels.map(label_command));
     let commands: Vec<Command> = commands.chain(roles).collect();
     let assess = move || {
-        let mut changed = ClusterState::clone(&state);
-        commands.iter().for_each(|command| drop(changed.apply(command)));
-        let (known, mut emptied) =
-            (emptied_by_rollback(&state, &view), emptied_by_rollback(&changed, &view));
-        emptied.retain(|service| !known.contains(service));
-        let impact = Impact::of(&state, &commands).without_absent_arrivals(&view);
+        let emptied = guard_task::newly_emptied_by_rollback(&state, &view, &commands);
+        let impact = Impact::of(&state, &commands).with_reports(&view);
         (impact.with_vips(&view, stop.as_ref()), emptied)
     };
     let (Impact { before, after }, emptied_by_rollback) = blocking(assess).await;
-    let effect = effect_between(member, (Arc::new(before), Arc::new(after)), None).await;
+    let mut effect = effect_between(member, (Arc::new(before), Arc::new(after)), None).await;
+    // A node that leaves drains its servers first, which the log does not show.
+    for removal in &mut effect.removed {
+        if is_leaving && removal.kind == RemovalKind::Server {
+            removal.drain_s.get_or_insert(DRAIN_TIME.as_secs());
+        }
+    }
     TrafficEffect { emptied_by_rollback, ..effect }
 }

@@ -2,7 +2,11 @@
 //! requests go to the worker's main loop.
 
 pub mod authorisation;
+mod backup_task;
+mod claims;
+mod departure_task;
 mod edit_task;
+mod guard_task;
 mod live_tables;
 mod maintenance;
 mod members_task;
@@ -23,6 +27,7 @@ use crate::lifecycle::{
     requests::WorkerRequest,
 };
 use async_trait::async_trait;
+use departure_task::Departure;
 use lvs_api::{
     AdminError, ApplyOutcome, ApplyResponse, BackupResponse, Change, CreatedIdentity, CreatedToken,
     FinishResponse, IdentityRequest, IdentityStatus, InitResponse, JoinClusterResponse,
@@ -30,8 +35,8 @@ use lvs_api::{
     MaintenanceRequest, MaintenanceResponse, MemberPlanRequest, MembersAdmin, NextHolder, NodeIpvs,
     NodeMaintenanceRequest, NodeMaintenanceResponse, NodeTable, NodeZeroed, RecoverResponse,
     Rollout, RulesAdmin, SecurityAdmin, ServersAdmin, ServiceProbes, Status, SwitchoverRequest,
-    SwitchoverResponse, TimingStatus, TokenRequest, TokenStatus, TrafficEffect, UpgradeStatus,
-    VipsAdmin, WithdrawResponse, ZeroRequest, verification::Verification,
+    SwitchoverResponse, TimingStatus, TokenRequest, TokenStatus, TrafficEffect, TrafficGuard,
+    UpgradeStatus, VipsAdmin, WithdrawResponse, ZeroRequest, verification::Verification,
 };
 use lvs_base::{
     build_info,
@@ -265,10 +270,12 @@ impl ServersAdmin for Agent {
     async fn maintain(
         &self,
         request: MaintenanceRequest,
+        author: String,
+        guard: TrafficGuard,
     ) -> Result<MaintenanceResponse, AdminError> {
         let member = self.member()?;
         maintenance::require_director(&member.state(), &self.config.node, request.change)?;
-        maintenance::change(&member, request).await
+        maintenance::change(&member, request, author, guard).await
     }
 
     async fn list_maintenance(&self) -> Result<MaintenanceList, AdminError> {
@@ -289,11 +296,13 @@ impl VipsAdmin for Agent {
     async fn maintain_node(
         &self,
         request: NodeMaintenanceRequest,
+        author: String,
+        guard: TrafficGuard,
     ) -> Result<NodeMaintenanceResponse, AdminError> {
         let me = &self.config.node;
         let is_own = request.node.as_ref().is_none_or(|node| node == me);
         let member = if is_own { self.member()? } else { self.director()? };
-        node_maintenance_task::change(&member, me, request).await
+        node_maintenance_task::change(&member, request, author, guard).await
     }
 
     async fn next_holder(&self, group: VipName) -> Result<Option<NextHolder>, AdminError> {
@@ -317,21 +326,32 @@ impl MembersAdmin for Agent {
         self.send_request(|reply| WorkerRequest::Join { seeds, token, reply }).await
     }
 
-    async fn leave(&self, how: LeaveRequest) -> Result<(), AdminError> {
-        self.member()?;
-        self.send_request(|reply| WorkerRequest::Leave { how, reply }).await
+    async fn leave(&self, how: LeaveRequest, guard: TrafficGuard) -> Result<(), AdminError> {
+        let member = Some(self.member()?).filter(|_| guard.is_on());
+        let work = self.send_request(|reply| WorkerRequest::Leave { how, reply });
+        let Some(member) = member else { return work.await };
+        departure_task::guarded(&member, Departure::Leave, guard, work).await.map(drop)
     }
 
-    async fn withdraw(&self) -> Result<WithdrawResponse, AdminError> {
-        self.send_request(|reply| WorkerRequest::Withdraw { reply }).await
+    async fn withdraw(&self, guard: TrafficGuard) -> Result<WithdrawResponse, AdminError> {
+        let work = self.send_request(|reply| WorkerRequest::Withdraw { reply });
+        let member = match self.member() {
+            Ok(member) => member,
+            Err(unjudged @ AdminError::NotStarted(_)) if guard.strict => return Err(unjudged),
+            Err(_) => return work.await,
+        };
+        let (mut response, warnings) =
+            departure_task::guarded(&member, Departure::Withdraw, guard, work).await?;
+        response.warnings.extend(warnings);
+        Ok(response)
     }
 
     async fn restart_worker(&self) -> Result<(), AdminError> {
         self.send_request(WorkerRequest::RestartWorker).await
     }
 
-    async fn remove_node(&self, name: NodeName) -> Result<(), AdminError> {
-        security::remove_node(&*self.director()?, &self.config.node, name).await
+    async fn remove_node(&self, name: NodeName, guard: TrafficGuard) -> Result<(), AdminError> {
+        security::remove_node(&*self.director()?, &self.config.node, name, guard).await
     }
 
     async fn allow_node(&self, name: NodeName) -> Result<(), AdminError> {
@@ -341,8 +361,13 @@ impl MembersAdmin for Agent {
         Ok(())
     }
 
-    async fn set_roles(&self, name: NodeName, roles: Roles) -> Result<(), AdminError> {
-        security::set_roles(&*self.director()?, name, roles).await
+    async fn set_roles(
+        &self,
+        name: NodeName,
+        roles: Roles,
+        guard: TrafficGuard,
+    ) -> Result<(), AdminError> {
+        security::set_roles(&*self.director()?, name, roles, guard).await
     }
 
     async fn label_nodes(
@@ -422,7 +447,7 @@ impl LifecycleAdmin for Agent {
                 "only directors have the cluster's keys: run this on a director".to_owned(),
             ));
         }
-        recovery_task::backup(member.raft(), &self.config).await
+        backup_task::backup(&member).await
     }
 
     async fn plan_recovery(&self, backup: Option<Backup>) -> Result<RecoverResponse, AdminError> {

@@ -1,16 +1,18 @@
 //! Puts a node into maintenance, evacuating it first, and takes it out again.
 
-use super::switchover_task::carry_out;
+use super::{claims, guard_task, switchover_task::carry_out};
 use crate::lifecycle::member::Member;
 use lvs_anycast::DRAIN_WAIT;
-use lvs_api::{AdminError, MovedGroup, NodeMaintenanceRequest, NodeMaintenanceResponse};
+use lvs_api::{
+    AdminError, MovedGroup, NodeMaintenanceRequest, NodeMaintenanceResponse, TrafficGuard,
+};
 use lvs_base::clock::{BootClock, Clock};
 use lvs_cluster::{directors::Directors, gossip::ClusterView};
 use lvs_director::{moves_off, traffic_remains};
 use lvs_model::{
-    Holding, NodeName, VipGroup, VipName,
+    Claim, Holding, NodeName, VipGroup, VipName,
     bgp::{Announcement, Route},
-    state::{Command, Target},
+    state::{ClusterState, Command, Target},
 };
 use lvs_status::consequences;
 use std::time::Duration;
@@ -24,10 +26,13 @@ const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 /// then the node stops being a candidate.
 pub async fn change(
     member: &Member,
-    me: &NodeName,
     request: NodeMaintenanceRequest,
+    author: String,
+    guard: TrafficGuard,
 ) -> Result<NodeMaintenanceResponse, AdminError> {
-    let NodeMaintenanceRequest { node, on, force } = request;
+    let NodeMaintenanceRequest { node, on, force, reason } = request;
+    let me = member.raft().name();
+    let claim = Claim { author, node: me.clone(), reason };
     let node = node.unwrap_or_else(|| me.clone());
     let before = member.state();
     if !before.nodes.contains_key(&node) {
@@ -35,6 +40,13 @@ pub async fn change(
             "no node is named {node}: see `lvs-agent node list`"
         )));
     }
+    let at_unix_s = BootClock.unix_now().as_secs();
+    let command = Command::NodeMaintenance { name: node.clone(), on, force, at_unix_s };
+    let foreign = |state: &ClusterState| claims::on_node(state, &node, on, &claim);
+    let is_free = |state: &ClusterState| guard_task::refuse_if_strict(guard, &foreign(state));
+    // A refusal should come before any VIP moves.
+    is_free(&before)?;
+    guard_task::judge(member, &before, std::slice::from_ref(&command), guard).await?;
     let held: Vec<&VipName> =
         before.rules.vips.keys().filter(|vip| member.view().holds(&node, vip)).collect();
     let moves = if on { evacuate(member, &node, force).await? } else { Vec::new() };
@@ -42,10 +54,14 @@ pub async fn change(
         // VRRP groups are still held, and move when the change is committed.
         member.handovers().prepare_successors(&node).await;
     }
-    let at_unix_s = BootClock.unix_now().as_secs();
-    let committed = member
-        .change(Command::NodeMaintenance { name: node.clone(), on, force, at_unix_s })
-        .await?;
+    let committed = guard_task::commit(member, command, (guard, Some(&claim)), is_free).await;
+    let committed = committed.map_err(|error| match error {
+        AdminError::Warned(lines) if !moves.is_empty() => AdminError::Refused(format!(
+            "refused because of --strict, after the VIP groups had left {node}: {}",
+            lines.join("; ")
+        )),
+        error => error,
+    })?;
     tracing::info!(%node, on, "administrator changed node maintenance");
     // The change is applied on this node by now.
     let state = member.state();
@@ -64,9 +80,11 @@ pub async fn change(
             .cloned()
             .collect()
     };
-    let changed = !moves.is_empty()
-        || before.nodes_in_maintenance.get(&node) != state.nodes_in_maintenance.get(&node);
-    let mut warnings = consequences(&state, &member.report().decisions, &servers);
+    let changed =
+        !moves.is_empty() || before.is_in_maintenance(&node) != state.is_in_maintenance(&node);
+    let emptied = guard_task::emptied(member, &before, &state).await;
+    let mut warnings = consequences(&state, &member.report().decisions, &servers, &emptied);
+    warnings.extend(foreign(&before).into_iter().chain(claims::unrecorded(&before, &claim)));
     if on {
         warnings.extend(still_holding(member, &node).await);
         let (untaken, still_voting) =

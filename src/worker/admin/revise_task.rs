@@ -1,6 +1,6 @@
 //! Commits configuration changes, and reports on their effect.
 
-use super::{live_tables::live_tables, traffic_effect};
+use super::{guard_task, live_tables::live_tables, traffic_effect};
 use crate::lifecycle::{admin_errors::proposal_error, member::Member};
 use lvs_api::{AdminError, ApplyOutcome, CHANGE_DEADLINE, Change, TrafficEffect};
 use lvs_base::{
@@ -45,10 +45,16 @@ pub(super) async fn revise(
             return Err(CommandRefusal::Stale { base, current: state.revision }.into());
         }
         let command = command(&state, &make(&state)?, change, member.raft().name())?;
+        let basis =
+            guard_task::judge(member, &state, std::slice::from_ref(&command), change.guard).await?;
+        let command = command.guarded(state.level, basis, None);
         let within = until.saturating_duration_since(Instant::now());
         match member.raft().propose_and_apply(command, within).await {
             Err(ProposeError::Refused(CommandRefusal::Stale { current, .. })) if base.is_none() => {
                 wait_for_newer(member, current, until).await?;
+            }
+            Err(ProposeError::Refused(CommandRefusal::Overtaken)) => {
+                guard_task::catch_up(member, &state, until).await?;
             }
             result => {
                 let changed = result.map_err(proposal_error)?.changed;
@@ -132,7 +138,7 @@ fn command(
     change: &Change,
     me: &NodeName,
 ) -> Result<Command, AdminError> {
-    let Change { author, source, message, confirm_within, drain } = change.clone();
+    let Change { author, source, message, confirm_within, drain, guard: _ } = change.clone();
     if state.level < HISTORY_LEVEL {
         return match (confirm_within, drain.filter(|time| !time.is_zero())) {
             (Some(_), _) => Err(AdminError::needs_history("--confirm-within", state.level)),
@@ -187,8 +193,8 @@ fn states(
     let before = member.state();
     let draining = before.draining_after(&rules, drain, 0);
     let impact = Impact::of_rules(&before, rules, BootClock.unix_now().as_secs());
-    let after = ClusterState { draining, ..impact.without_absent_arrivals(&member.view()).after };
-    (before, Arc::new(after))
+    let Impact { before, after } = impact.with_reports(&member.view());
+    (Arc::new(before), Arc::new(ClusterState { draining, ..after }))
 }
 
 /// The effect on clients of going from one state to the other.
@@ -262,7 +268,14 @@ mod tests {
     const MINUTE: Option<Duration> = Some(Duration::from_secs(60));
 
     fn change(source: ChangeSource, confirm_within: Option<Duration>) -> Change {
-        Change { author: "ann".to_owned(), source, message: None, confirm_within, drain: None }
+        Change {
+            author: "ann".to_owned(),
+            source,
+            message: None,
+            confirm_within,
+            drain: None,
+            guard: Default::default(),
+        }
     }
 
     #[test]

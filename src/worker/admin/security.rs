@@ -1,10 +1,11 @@
 //! Handles administrators' changes to tokens, members, keys, CAs and remote identities. Each is one
 //! Raft proposal.
 
+use super::guard_task;
 use crate::lifecycle::{admin_errors::refusal_from, member::Member};
 use lvs_api::{
     AdminError, CreatedIdentity, CreatedToken, IdentityRequest, IdentityStatus, TokenRequest,
-    TokenStatus,
+    TokenStatus, TrafficGuard,
 };
 use lvs_base::{
     clock::{BootClock, Clock},
@@ -24,7 +25,7 @@ use lvs_transport::{files, token::JoinToken};
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep};
 
-/// Time for which a request waits for the CA replacement that follows a director's departure.
+/// Time for which a request waits for a new CA to come into use.
 const REPLACEMENT_WAIT: Duration = Duration::from_secs(10);
 const REPLACEMENT_POLL: Duration = Duration::from_millis(100);
 
@@ -66,7 +67,7 @@ async fn state_with_lasting_ca(member: &Member) -> Arc<ClusterState> {
         let (authorities, live) =
             (&state.security.authorities, key_inventory(&state, &member.view()));
         let is_imminent = match authorities.issuing.filter(|_| !authorities.exposed.is_empty()) {
-            None => false,
+            None => authorities.upcoming.is_some() && member.has_quorum(),
             Some(_) if authorities.is_issuer_exposed() => live.len() == state.nodes.len(),
             Some(new) => RotationStage::Certificates(new).pending_members(&live).next().is_some(),
         };
@@ -123,7 +124,12 @@ pub async fn revoke_token(member: &Member, id: TokenId) -> Result<(), AdminError
 }
 
 /// Removes another node permanently, unless the cluster would lose its quorum.
-pub async fn remove_node(member: &Member, me: &NodeName, name: NodeName) -> Result<(), AdminError> {
+pub async fn remove_node(
+    member: &Member,
+    me: &NodeName,
+    name: NodeName,
+    guard: TrafficGuard,
+) -> Result<(), AdminError> {
     if name == *me {
         return Err(AdminError::Invalid(format!(
             "{name} is this node: use `lvs-agent leave`, which also cleans up locally"
@@ -136,12 +142,18 @@ pub async fn remove_node(member: &Member, me: &NodeName, name: NodeName) -> Resu
         check.check_directors_without(&name).map_err(AdminError::Refused)?;
         check.check_quorum_without(node.id).map_err(AdminError::NoQuorum)?;
     }
-    member.change(Command::NodeRemoved(name.clone())).await?;
+    guard_task::commit(member, Command::NodeRemoved(name.clone()), (guard, None), |_| Ok(()))
+        .await?;
     tracing::info!(node = %name, "administrator removed a node");
     Ok(())
 }
 
-pub async fn set_roles(member: &Member, name: NodeName, roles: Roles) -> Result<(), AdminError> {
+pub async fn set_roles(
+    member: &Member,
+    name: NodeName,
+    roles: Roles,
+    guard: TrafficGuard,
+) -> Result<(), AdminError> {
     let state = member.state();
     if !roles.has(Role::Director) {
         // A node that stops being a director deletes its copy of the CA key.
@@ -154,7 +166,8 @@ pub async fn set_roles(member: &Member, name: NodeName, roles: Roles) -> Result<
             )));
         }
     }
-    member.change(Command::NodeRoles { name: name.clone(), roles: roles.clone() }).await?;
+    let command = Command::NodeRoles { name: name.clone(), roles: roles.clone() };
+    guard_task::commit(member, command, (guard, None), |_| Ok(())).await?;
     tracing::info!(node = %name, %roles, "node roles changed");
     Ok(())
 }

@@ -29,6 +29,11 @@ const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(1);
 /// Routers normally follow a new route within a second.
 const ROUTE_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// A handover that fails later than this has timed out.
+const REFUSED_WITHIN: Duration = Duration::from_secs(10);
+/// The wait for the holder's units to stop, which must end before the request's own deadline.
+const UNITS_STOP_TIMEOUT: Duration = Duration::from_secs(55);
+
 pub async fn switch_over(
     member: &Member,
     request: SwitchoverRequest,
@@ -218,12 +223,16 @@ async fn hand_over(
     if state.rules.vips.get(group).is_some_and(|group| group.vrrp.is_some()) {
         ping(member, to).await.map_err(|why| format!("{to} does not respond ({why})"))?;
     }
+    let asked_at = Instant::now();
     let gap = match member.hand_over(from, id(from)?, request).await {
         Ok(VipMoved { gap }) => gap,
         // If the connection breaks before the response, the request is retried, and the holder
         // replies that it no longer holds the group. The same happens for a group that moved along
         // with its VRRP sync group, perhaps to a non-member.
         Err(why) => {
+            if asked_at.elapsed() > REFUSED_WITHIN {
+                wait_for_units(member, group, from, asked_at + UNITS_STOP_TIMEOUT).await?;
+            }
             if !has_taken(member, group, to).await
                 && non_member_master(from, group, &member.view()).is_none()
             {
@@ -234,6 +243,24 @@ async fn hand_over(
     };
     tracing::info!(vip = %group, %from, %to, "administrator moved a VIP group");
     Ok(gap)
+}
+
+/// Waits while the holder is stopping the group's `[[resource]]` units.
+async fn wait_for_units(
+    member: &Member,
+    group: &VipName,
+    from: &NodeName,
+    until: Instant,
+) -> Result<(), String> {
+    let is_stopping = |view: &ClusterView| {
+        let info =
+            view.nodes.get(from).filter(|node| node.live).and_then(|node| node.info.as_ref());
+        view.holds(from, group)
+            && info.is_some_and(|info| info.unstarted_units.iter().any(|vip| vip.matches(group)))
+    };
+    let mut views = member.views();
+    let stopped = timeout_at(until, views.wait_for(|view| !is_stopping(view))).await.map(drop);
+    stopped.map_err(|_| "its units are still stopping, and it moves once they have".to_owned())
 }
 
 /// Sends a query that every release answers at once.

@@ -50,6 +50,7 @@ async fn requests_fail_outside_a_cluster() {
     let token =
         TokenRequest { ttl_s: 60, uses: 1, roles: roles.clone(), labels: Default::default() };
     let identity = IdentityRequest { name: ann.clone(), access: Access::ReadOnly, ttl_s: 60 };
+    let guard = TrafficGuard::default();
     let answers = [
         agent.rules().await.err(),
         agent
@@ -62,18 +63,19 @@ async fn requests_fail_outside_a_cluster() {
                     message: None,
                     confirm_within: None,
                     drain: None,
+                    guard,
                 },
             )
             .await
             .err(),
-        agent.leave(LeaveRequest::default()).await.err(),
-        agent.leave(LeaveRequest { force: true, confirmed: true }).await.err(),
+        agent.leave(LeaveRequest::default(), guard).await.err(),
+        agent.leave(LeaveRequest { force: true, confirmed: true }, guard).await.err(),
         agent.create_token(token).await.err(),
         agent.tokens().await.err(),
         agent.revoke_token(TokenId([1; 8])).await.err(),
-        agent.remove_node(r2.clone()).await.err(),
+        agent.remove_node(r2.clone(), guard).await.err(),
         agent.allow_node(r2.clone()).await.err(),
-        agent.set_roles(r2, roles).await.err(),
+        agent.set_roles(r2, roles, guard).await.err(),
         agent.rotate_keys().await.err(),
         agent.rotate_authority().await.err(),
         agent.create_identity(identity).await.err(),

@@ -17,3 +17,5 @@ pub mod start_retry;
 pub mod threads;
 pub mod timing_task;
 pub mod withdraw_task;
+
+pub use running::DRAIN_TIME;

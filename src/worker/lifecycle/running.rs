@@ -38,7 +38,7 @@ use tokio_util::sync::CancellationToken;
 const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The time that requests get to finish, after the directors have learnt of a drain.
-const DRAIN_TIME: Duration = Duration::from_secs(1);
+pub const DRAIN_TIME: Duration = Duration::from_secs(1);
 
 /// The time that a node keeps serving after it has left or announced its withdrawal, so that the
 /// directors and routers have stopped sending to it.

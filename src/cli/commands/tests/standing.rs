@@ -57,6 +57,7 @@ impl Agent {
             let mut rules = self.first.clone();
             rules.vips.values_mut().for_each(|group| group.interface = "eth1".to_owned());
             let change = Change {
+                guard: Default::default(),
                 author: "a colleague".to_owned(),
                 source: ChangeSource::File,
                 message: None,

@@ -59,8 +59,7 @@ fn reasons<'a>(label: &str, nodes: impl Iterator<Item = &'a NodeStatus>) -> Opti
 
 /// Describes the gossip key and CA in use, if any.
 fn keys(security: &SecurityStatus) -> Option<String> {
-    let SecurityStatus { authority, other_authorities, key, other_keys, rotating: _, barred: _ } =
-        security;
+    let SecurityStatus { authority, other_authorities, key, other_keys, .. } = security;
     let key = key.as_ref()?;
     let others =
         |others: String| if others.is_empty() { others } else { format!(" (also {others})") };
