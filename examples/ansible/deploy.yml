@@ -12,18 +12,11 @@
     # Only directors can change the cluster. An address selects the server in all its services.
     director: "{{ lvs_director | default(groups.directors | first) }}"
     server: "{{ hostvars[inventory_hostname].lvs_address }}"
+    guard: "--strict --reason {{ deploy_reason | default('deploy') | quote }}"
   tasks:
-    - name: Stop if the server is already drained or disabled
-      ansible.builtin.command: lvs-agent explain {{ server }} --only server --json
-      delegate_to: "{{ director }}"
-      register: before
-      changed_when: false
-      failed_when: >-
-        before.rc != 0
-        or before.stdout | from_json | selectattr('maintenance') | selectattr('maintenance.state') | list | length > 0
-
+    # --strict stops the run at a service's last server, or one that someone else has taken out.
     - name: Drain the server and wait for its connections to end
-      ansible.builtin.command: lvs-agent drain {{ server }} --wait --timeout {{ drain_timeout | default('10m') }} --json
+      ansible.builtin.command: lvs-agent drain {{ server }} {{ guard }} --wait --timeout {{ drain_timeout | default('10m') }} --json
       delegate_to: "{{ director }}"
       register: drain
       changed_when: drain.rc == 0 and (drain.stdout | from_json).changed
@@ -46,7 +39,7 @@
       failed_when: check.rc == 1
 
     - name: Enable the server
-      ansible.builtin.command: lvs-agent enable {{ server }} --json
+      ansible.builtin.command: lvs-agent enable {{ server }} {{ guard }} --json
       delegate_to: "{{ director }}"
       register: enable
       changed_when: enable.rc == 0 and (enable.stdout | from_json).changed
