@@ -76,6 +76,11 @@ pub fn adopt_environment(job: &Job) {
         for (name, value) in &environment {
             std::env::set_var(name, value);
         }
+        // The lab cannot reach this machine's proxy.
+        for name in ["http_proxy", "https_proxy", "all_proxy", "no_proxy"] {
+            std::env::remove_var(name);
+            std::env::remove_var(name.to_uppercase());
+        }
         // Set this last, because the host table is built from the environment.
         std::env::set_var("HOSTS", Host::names());
     }
