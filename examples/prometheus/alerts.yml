@@ -6,6 +6,9 @@
 #
 # Without `honor_labels`, a target label `node`, `service` or `server` moves the agent's label of
 # that name to `exported_NAME`. Each label_replace from there moves it back.
+#
+# The rules suit scrape intervals from 5 s to 2 min. One sample can outlast a short `for`, so the
+# quick alerts compare `job:lvs:fault_seconds` with their delay instead.
 groups:
   - name: lvs-agent
     rules:
@@ -57,55 +60,74 @@ groups:
           group by (job, cluster, env, code, subject) (job:lvs_condition:max{covered_by!=""})
           unless on (job, cluster, env, code, subject) job:lvs_condition:max{covered_by=""}
 
-      # Pages that must not resolve, because a larger fault only hides theirs.
+      # The VIP group of each service.
+      - record: job:lvs_service_info:subject
+        expr: |
+          group by (job, cluster, env, vip, subject) (label_replace(
+            label_replace(lvs_service_info, "subject", "$1", "service", "(.+)"),
+            "subject", "$1", "exported_service", "(.+)"
+          ))
+
+      # VIP groups without a director that has had the time to find their faults.
+      - record: job:lvs:moving_vips
+        expr: |
+          group by (job, cluster, env, vip) (
+            (lvs_vip_held_seconds < 15 or lvs_vip_up == 0)
+            unless on (job, cluster, env, instance) instance:lvs_raft_quorum:outvoted
+          )
+
+      # Pages that must not resolve, because a larger fault or a failover only hides theirs.
       - record: job:lvs:hidden_pages
         expr: |
           ALERTS{alertname=~"Lvs.+", alertstate="firing", severity="critical"}
           and on (job, cluster, env) job:lvs_member_running:none
           or ALERTS{alertname=~"Lvs.+", alertstate="firing", severity="critical"}
           and on (job, cluster, env, code, subject) job:lvs_condition:covered
+          or ALERTS{
+            alertname=~"Lvs.+", alertstate="firing", severity="critical",
+            code=~"vip_probe_failed|connections_stall|service_full|mark_rule_missing|ftp_helper_missing|nat_no_return_path|vip_address_conflict|gateway_entry_stale"
+          } and on (job, cluster, env, subject) (
+            label_replace(job:lvs:moving_vips, "subject", "$1", "vip", "(.+)")
+            or job:lvs_service_info:subject and on (job, cluster, env, vip) job:lvs:moving_vips
+          )
+          or ALERTS{alertname="LvsVipProbeFailing", alertstate="firing"}
+          and on (job, cluster, env, service) (
+            label_replace(lvs_service_vip_probe{state="unknown"} == 1, "service", "$1", "exported_service", "(.+)")
+            unless on (job, cluster, env, instance) instance:lvs_raft_quorum:outvoted
+            or label_replace(job:lvs_service_info:subject, "service", "$1", "subject", "(.+)")
+            and on (job, cluster, env, vip)
+              label_replace(job:lvs_condition:max{code="service_unprobed"}, "vip", "$1", "subject", "(.+)")
+          )
 
-      - alert: LvsClusterUnreachable
+      - record: job:lvs:fault_present
+        labels:
+          fault: ClusterUnreachable
         expr: |
           job:lvs_member_running:none
           or (absent(up{job=~"lvs.*"}) unless on () instance:lvs_node_info:seen)
-        for: 1m
-        labels:
-          severity: critical
-        annotations:
-          summary: Every VIP may be down, since Prometheus reaches no member of the cluster
-          runbook_url: file:///usr/share/doc/lvs-agent/alerts.md#lvsclusterunreachable
 
-      - alert: LvsAllDirectorsDown
+      - record: job:lvs:fault_present
+        labels:
+          fault: AllDirectorsDown
         expr: |
           group by (job, cluster, env) (
             job:lvs_condition:max{code="directors_down"}
             unless on (job, cluster, env) lvs_node_info{roles=~".*director.*"}
             or job:lvs:hidden_pages{alertname="LvsAllDirectorsDown"}
           )
-        for: 15s
-        labels:
-          severity: critical
-        annotations:
-          summary: Every VIP is down, since no director is reachable
-          runbook_url: file:///usr/share/doc/lvs-agent/alerts.md#lvsalldirectorsdown
 
-      - alert: LvsServiceDown
+      - record: job:lvs:fault_present
+        labels:
+          fault: ServiceDown
         expr: |
           group by (job, cluster, env, subject) (
             job:lvs_condition:max{code="service_down", covered_by=""}
             or job:lvs:hidden_pages{alertname="LvsServiceDown"}
           )
-        for: 15s
-        labels:
-          severity: critical
-          code: service_down
-          service: "{{ $labels.subject }}"
-        annotations:
-          summary: Service {{ $labels.subject }} has no healthy server
-          runbook_url: file:///usr/share/doc/lvs-agent/alerts.md#lvsservicedown
 
-      - alert: LvsVipDown
+      - record: job:lvs:fault_present
+        labels:
+          fault: VipDown
         expr: |
           max by (job, cluster, env, vip) (
             lvs_vip_up unless on (job, cluster, env, instance) instance:lvs_raft_quorum:outvoted
@@ -113,17 +135,11 @@ groups:
           unless on (job, cluster, env, vip)
             label_replace(job:lvs_condition:covered{code="vip_unheld"}, "vip", "$1", "subject", "(.+)")
           or group by (job, cluster, env, vip) (job:lvs:hidden_pages{alertname="LvsVipDown"})
-        for: 15s
-        labels:
-          severity: critical
-          code: vip_unheld
-          subject: "{{ $labels.vip }}"
-        annotations:
-          summary: VIP group {{ $labels.vip }} has no active director
-          runbook_url: file:///usr/share/doc/lvs-agent/alerts.md#lvsvipdown
 
       # Directors that do not hear each other cannot report this themselves.
-      - alert: LvsVipSplit
+      - record: job:lvs:fault_present
+        labels:
+          fault: VipSplit
         expr: |
           count by (job, cluster, env, vip) (
             group by (job, cluster, env, vip, director) (
@@ -137,14 +153,10 @@ groups:
             job:lvs_condition:max{code="vip_several_holders"}, "vip", "$1", "subject", "(.+)"
           )
           or group by (job, cluster, env, vip) (job:lvs:hidden_pages{alertname="LvsVipSplit"})
-        for: 30s
-        labels:
-          severity: critical
-        annotations:
-          summary: VIP group {{ $labels.vip }} is active on directors that do not hear each other
-          runbook_url: file:///usr/share/doc/lvs-agent/alerts.md#lvsvipsplit
 
-      - alert: LvsVipProbeFailing
+      - record: job:lvs:fault_present
+        labels:
+          fault: VipProbeFailing
         expr: |
           max by (job, cluster, env, service) (
             label_replace(lvs_service_vip_probe{state="failing"}, "service", "$1", "exported_service", "(.+)")
@@ -153,49 +165,38 @@ groups:
           unless on (job, cluster, env, service)
             label_replace(job:lvs_condition:covered{code="vip_probe_failed"}, "service", "$1", "subject", "(.+)")
           or group by (job, cluster, env, service) (job:lvs:hidden_pages{alertname="LvsVipProbeFailing"})
-        for: 30s
-        labels:
-          severity: critical
-          code: vip_probe_failed
-          subject: "{{ $labels.service }}"
-        annotations:
-          summary: Service {{ $labels.service }} fails when probed through its VIP
-          runbook_url: file:///usr/share/doc/lvs-agent/alerts.md#lvsvipprobefailing
 
-      - alert: LvsNoQuorum
+      - record: job:lvs:fault_present
+        labels:
+          fault: NoQuorum
         expr: |
           max by (job, cluster, env) (lvs_raft_quorum) == 0
           unless on (job, cluster, env) job:lvs_condition:covered{code="no_quorum"}
           unless on (job, cluster, env) job:lvs_condition:max{code="no_quorum", severity="warning"}
           or group by (job, cluster, env) (job:lvs:hidden_pages{alertname="LvsNoQuorum"})
-        for: 30s
-        labels:
-          severity: critical
-          code: no_quorum
-          subject: cluster
-        annotations:
-          summary: The cluster has no Raft quorum
-          runbook_url: file:///usr/share/doc/lvs-agent/alerts.md#lvsnoquorum
 
-      # Any code that has no alert of its own.
-      - alert: LvsCriticalCondition
+      # Any code that has no alert of its own. A fault that moves with the VIP loses its `node`;
+      # `found_on` keeps the series distinct until they are grouped.
+      - record: job:lvs:fault_present
+        labels:
+          fault: CriticalCondition
         expr: |
           group by (job, cluster, env, code, subject, node) (
-            job:lvs_condition:max{
-              severity="critical",
-              covered_by="",
-              code!~"directors_down|service_down|vip_unheld|vip_probe_failed|no_quorum|member_not_started"
-            }
+            label_replace(
+              label_replace(job:lvs_condition:max{
+                severity="critical",
+                covered_by="",
+                code!~"directors_down|service_down|vip_unheld|vip_probe_failed|no_quorum|member_not_started"
+              }, "found_on", "$1", "node", "(.+)"),
+              "node", "", "code",
+              "vip_probe_failed|connections_stall|service_full|mark_rule_missing|ftp_helper_missing|nat_no_return_path|vip_address_conflict|gateway_entry_stale"
+            )
             or job:lvs:hidden_pages{alertname="LvsCriticalCondition"}
           )
-        for: 1m
-        labels:
-          severity: critical
-        annotations:
-          summary: Critical condition {{ $labels.code }} on {{ $labels.subject }}
-          runbook_url: file:///usr/share/doc/lvs-agent/alerts.md#lvscriticalcondition
 
-      - alert: LvsServerDown
+      - record: job:lvs:fault_present
+        labels:
+          fault: ServerDown
         expr: |
           max by (job, cluster, env, service, server) (
             label_replace(
@@ -208,7 +209,119 @@ groups:
               "server", "$1", "exported_server", "(.+)"
             )
           ) == 0
-        for: 30s
+
+      - record: job:lvs:fault_present
+        labels:
+          fault: DirectorDown
+        expr: |
+          max by (job, cluster, env, node) (
+            label_replace(lvs_peer_reachable{roles=~".*director.*"}, "node", "$1", "exported_node", "(.+)")
+            unless on (job, cluster, env, instance) instance:lvs_raft_quorum:outvoted
+          ) == 0
+
+      - record: job:lvs:fault_present
+        labels:
+          fault: NodeUnreachable
+        expr: |
+          max by (job, cluster, env, node) (
+            label_replace(lvs_peer_reachable{roles!~".*director.*"}, "node", "$1", "exported_node", "(.+)")
+            unless on (job, cluster, env, instance) instance:lvs_raft_quorum:outvoted
+          ) == 0
+
+      - record: job:lvs:fault_present
+        labels:
+          fault: AgentDown
+        expr: |
+          group by (job, cluster, env, instance, node) (
+            instance:lvs_node_info:seen and on (job, cluster, env, instance) up == 0
+            or on (job, cluster, env, instance) up{job=~"lvs.*"} == 0
+          )
+
+      # When each of these faults was first seen.
+      - record: job:lvs:fault_since
+        expr: job:lvs:fault_since and job:lvs:fault_present or job:lvs:fault_present * 0 + time()
+
+      # How long it is known to have lasted: until the oldest of the targets' latest scrapes.
+      - record: job:lvs:fault_seconds
+        expr: |
+          min by (job, cluster, env) (timestamp(up{job=~"lvs.*"}))
+          - on (job, cluster, env) group_right job:lvs:fault_since
+          or time() - job:lvs:fault_since
+
+      - alert: LvsClusterUnreachable
+        expr: max without (fault) (job:lvs:fault_seconds{fault="ClusterUnreachable"}) >= 60
+        labels:
+          severity: critical
+        annotations:
+          summary: Every VIP may be down, since Prometheus reaches no member of the cluster
+          runbook_url: file:///usr/share/doc/lvs-agent/alerts.md#lvsclusterunreachable
+
+      - alert: LvsAllDirectorsDown
+        expr: max without (fault) (job:lvs:fault_seconds{fault="AllDirectorsDown"}) >= 15
+        labels:
+          severity: critical
+        annotations:
+          summary: Every VIP is down, since no director is reachable
+          runbook_url: file:///usr/share/doc/lvs-agent/alerts.md#lvsalldirectorsdown
+
+      - alert: LvsServiceDown
+        expr: max without (fault) (job:lvs:fault_seconds{fault="ServiceDown"}) >= 15
+        labels:
+          severity: critical
+          code: service_down
+          service: "{{ $labels.subject }}"
+        annotations:
+          summary: Service {{ $labels.subject }} has no healthy server
+          runbook_url: file:///usr/share/doc/lvs-agent/alerts.md#lvsservicedown
+
+      - alert: LvsVipDown
+        expr: max without (fault) (job:lvs:fault_seconds{fault="VipDown"}) >= 15
+        labels:
+          severity: critical
+          code: vip_unheld
+          subject: "{{ $labels.vip }}"
+        annotations:
+          summary: VIP group {{ $labels.vip }} has no active director
+          runbook_url: file:///usr/share/doc/lvs-agent/alerts.md#lvsvipdown
+
+      - alert: LvsVipSplit
+        expr: max without (fault) (job:lvs:fault_seconds{fault="VipSplit"}) >= 30
+        labels:
+          severity: critical
+        annotations:
+          summary: VIP group {{ $labels.vip }} is active on directors that do not hear each other
+          runbook_url: file:///usr/share/doc/lvs-agent/alerts.md#lvsvipsplit
+
+      - alert: LvsVipProbeFailing
+        expr: max without (fault) (job:lvs:fault_seconds{fault="VipProbeFailing"}) >= 30
+        labels:
+          severity: critical
+          code: vip_probe_failed
+          subject: "{{ $labels.service }}"
+        annotations:
+          summary: Service {{ $labels.service }} fails when probed through its VIP
+          runbook_url: file:///usr/share/doc/lvs-agent/alerts.md#lvsvipprobefailing
+
+      - alert: LvsNoQuorum
+        expr: max without (fault) (job:lvs:fault_seconds{fault="NoQuorum"}) >= 30
+        labels:
+          severity: critical
+          code: no_quorum
+          subject: cluster
+        annotations:
+          summary: The cluster has no Raft quorum
+          runbook_url: file:///usr/share/doc/lvs-agent/alerts.md#lvsnoquorum
+
+      - alert: LvsCriticalCondition
+        expr: max without (fault) (job:lvs:fault_seconds{fault="CriticalCondition"}) >= 60
+        labels:
+          severity: critical
+        annotations:
+          summary: Critical condition {{ $labels.code }} on {{ $labels.subject }}
+          runbook_url: file:///usr/share/doc/lvs-agent/alerts.md#lvscriticalcondition
+
+      - alert: LvsServerDown
+        expr: max without (fault) (job:lvs:fault_seconds{fault="ServerDown"}) >= 30
         labels:
           severity: warning
         annotations:
@@ -216,12 +329,7 @@ groups:
           runbook_url: file:///usr/share/doc/lvs-agent/alerts.md#lvsserverdown
 
       - alert: LvsDirectorDown
-        expr: |
-          max by (job, cluster, env, node) (
-            label_replace(lvs_peer_reachable{roles=~".*director.*"}, "node", "$1", "exported_node", "(.+)")
-            unless on (job, cluster, env, instance) instance:lvs_raft_quorum:outvoted
-          ) == 0
-        for: 30s
+        expr: max without (fault) (job:lvs:fault_seconds{fault="DirectorDown"}) >= 30
         labels:
           severity: warning
         annotations:
@@ -229,12 +337,7 @@ groups:
           runbook_url: file:///usr/share/doc/lvs-agent/alerts.md#lvsdirectordown
 
       - alert: LvsNodeUnreachable
-        expr: |
-          max by (job, cluster, env, node) (
-            label_replace(lvs_peer_reachable{roles!~".*director.*"}, "node", "$1", "exported_node", "(.+)")
-            unless on (job, cluster, env, instance) instance:lvs_raft_quorum:outvoted
-          ) == 0
-        for: 2m
+        expr: max without (fault) (job:lvs:fault_seconds{fault="NodeUnreachable"}) >= 120
         labels:
           severity: warning
         annotations:
@@ -276,8 +379,8 @@ groups:
           runbook_url: file:///usr/share/doc/lvs-agent/alerts.md#lvsdirectornotannouncing
 
       - alert: LvsVipFlapping
-        # `increase` extrapolates, so four takeovers give slightly more than 4.
-        expr: sum by (job, cluster, env, vip) (increase(lvs_vip_takeovers_total[15m])) > 4.5
+        # `increase` extrapolates by up to one step, so four takeovers give slightly more than 4.
+        expr: sum by (job, cluster, env, vip) (increase(lvs_vip_takeovers_total[15m:15s])) > 4.5
         labels:
           severity: warning
         annotations:
@@ -285,12 +388,7 @@ groups:
           runbook_url: file:///usr/share/doc/lvs-agent/alerts.md#lvsvipflapping
 
       - alert: LvsAgentDown
-        expr: |
-          group by (job, cluster, env, instance, node) (
-            instance:lvs_node_info:seen and on (job, cluster, env, instance) up == 0
-            or on (job, cluster, env, instance) up{job=~"lvs.*"} == 0
-          )
-        for: 2m
+        expr: max without (fault) (job:lvs:fault_seconds{fault="AgentDown"}) >= 120
         labels:
           severity: warning
         annotations:
