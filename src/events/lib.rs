@@ -7,7 +7,8 @@
 //! - `poll`: limits what each member is believed about.
 //! - `merge`, `seen`: combine the records of several nodes, and filter out events seen before.
 //! - `alarms`: turns critical conditions and unreachable members into events.
-//! - `announcer`: keeps a receiver's last message about each of those true.
+//! - `carry_over`: keeps a condition raised while a failover hides it.
+//! - `announcer`: keeps a receiver's last message about each alarm true.
 //! - `notifier`, `responders`: pick the node that sends to a `[[notify]]` receiver.
 //! - `delivery`: queues, formats and sends events and alerts.
 //! - `moves`, `moves_task`: report this director's VIP states to scripts and FIFOs, as keepalived
@@ -16,6 +17,7 @@
 
 mod alarms;
 mod announcer;
+mod carry_over;
 pub mod delivery;
 mod hooks_task;
 mod io;
@@ -31,6 +33,7 @@ mod seen;
 
 pub use alarms::{Alarms, SeenAlarms, condition_subject};
 pub use announcer::{AlarmLedger, AlarmReport, Announcer, Round, SendReport};
+pub use carry_over::{CarryOver, ProbeEvidence, Vantage};
 pub use io::record_file::{EventCounts, EventLog, delete_event_log};
 pub use merge::{EventHistory, MissingNode};
 pub use moves::{TrackedRouter, VrrpPriorities};

@@ -83,6 +83,10 @@ kinds! {
     NotifyTest = "notify-test",
     /// An administrator confirmed a change that would otherwise have been rolled back.
     RulesConfirmed = "rules-confirmed",
+    /// A director entered the state FAULT, in which it cannot take a VIP group.
+    VipFault = "vip-fault",
+    /// A director left that state.
+    VipFaultEnded = "vip-fault-ended",
 }
 
 impl EventKind {
@@ -149,7 +153,7 @@ impl Event {
             }
             ServerLeftOut | ServerTakenIn | ServerMaintained | ServiceShort | ServiceRestored
             | VipTaken | VipReleased | VipMoved | DriftPutBack | ConditionRaised
-            | ConditionCleared | NotifyTest => ": ",
+            | ConditionCleared | NotifyTest | VipFault | VipFaultEnded => ": ",
         };
         format!("{}{separator}{}", self.subject, self.text)
     }

@@ -60,8 +60,8 @@ a period that starts on a given day, it is the first one after the start.
 A service includes its servers. Revisions belong to no NAME: see `lvs-agent history`.
 
 Kinds: server-down, server-up, server-left-out, server-taken-in, server-maintained, service-short, \
-service-restored, vip-taken, vip-released, vip-moved, drift-put-back, rules-applied, \
-rules-confirmed, node-joined, \
+service-restored, vip-taken, vip-released, vip-moved, vip-fault, vip-fault-ended, drift-put-back, \
+rules-applied, rules-confirmed, node-joined, \
 node-changed, node-maintained, node-left, node-removed, node-silent, node-heard, leader-elected, \
 condition-raised, condition-cleared.
 

@@ -26,12 +26,14 @@ pub(super) const fn tone(kind: EventKind) -> Tone {
         | EventKind::NodeSilent => Tone::Bad,
         EventKind::ServerLeftOut
         | EventKind::VipReleased
+        | EventKind::VipFault
         | EventKind::DriftPutBack
         | EventKind::NodeRemoved => Tone::Warn,
         EventKind::ConditionCleared
         | EventKind::ServerUp
         | EventKind::ServerTakenIn
         | EventKind::ServiceRestored
+        | EventKind::VipFaultEnded
         | EventKind::NodeHeard => Tone::Good,
         EventKind::ServerMaintained
         | EventKind::VipTaken

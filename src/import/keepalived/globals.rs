@@ -111,7 +111,7 @@ impl<'a> Globals<'a> {
             return None;
         };
         let note = "mails are sent once for the cluster, in lvs-agent's words, for all VIPs or \
-            servers of a kind. A backup that enters FAULT sends none: use a hook's `on_fault`";
+            servers of a kind";
         defs.ledger.change(server.at, note);
         let from = defs.word("notification_email_from");
         let mut table = mail_receiver(server, from, list.found(to), kinds);

@@ -15,6 +15,7 @@ const TONES = {
   "vip-taken": "failover",
   "vip-moved": "failover",
   "server-left-out": "warning",
+  "vip-fault": "warning",
   "service-short": "warning",
   "drift-put-back": "warning",
   "server-maintained": "paused",
@@ -22,6 +23,7 @@ const TONES = {
   "server-up": "ok",
   "server-taken-in": "ok",
   "service-restored": "ok",
+  "vip-fault-ended": "ok",
   "node-heard": "ok",
   "condition-cleared": "ok",
 };

@@ -6,5 +6,7 @@ mod observer;
 pub mod pools_task;
 mod takeovers;
 mod task;
+mod vantage;
 
 pub use task::{EventSources, run};
+pub use vantage::add_hidden;

@@ -108,7 +108,7 @@ impl Receiver {
 #[derive(Clone, Copy)]
 enum PollReason {
     Start,
-    /// An event was recorded here, a group has moved, or a member has come or gone.
+    /// An event was recorded here, a group has moved or is in FAULT, or a member has come or gone.
     News,
     /// An announcer waits for a member or a receiver.
     Waiting,
@@ -235,9 +235,14 @@ impl Notifications {
     ) -> PollReason {
         let (held, live, extra_at) =
             (projections::held(seen), seen.live(), Instant::now() + POLL_AGAIN);
-        // A new holder has recorded an event, and a returning node may have sent some.
-        let has_news =
-            |view: &Arc<ClusterView>| projections::held(view) != held || view.live() != live;
+        let blocked = |view: &ClusterView| -> Vec<usize> {
+            view.nodes.values().map(|node| node.hold_blockers.len()).collect()
+        };
+        // A new holder or a blocked director records an event, and a returning node may have sent
+        // some.
+        let has_news = |view: &Arc<ClusterView>| {
+            projections::held(view) != held || view.live() != live || blocked(view) != blocked(seen)
+        };
         loop {
             self.publish(receivers, saved).await;
             let is_waiting = is_waiting_for_members || receivers.iter().any(Receiver::is_waiting);

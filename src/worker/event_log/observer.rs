@@ -1,15 +1,17 @@
-//! Derives the events that a node observes outside the Raft log: its VIP releases, its
+//! Derives the events that a node observes outside the Raft log: its VIP releases and faults, its
 //! local rotation decisions, reverted drift and its election as leader. Pure.
 
 use lvs_base::{clock::BootInstant, repeats::LogThrottles};
 use lvs_cluster::gossip::{ClusterView, NodeView};
 use lvs_dataplane::reconcile::{Drift, ReconcileReport};
-use lvs_model::{Event, EventKind, NodeName, Ownership, VipName, state::Target};
+use lvs_model::{Event, EventKind, HoldBlockers, NodeName, Ownership, VipName, state::Target};
 use std::{collections::BTreeMap, time::Duration};
 
 /// A director's local decision becomes an event only after this long. Directors see every server
 /// failure shortly before the cluster commits it, which would duplicate each `server-down`.
 const DECISION_DELAY: Duration = Duration::from_secs(3);
+/// A FAULT becomes an event only after this long, since a starting director passes through it.
+const FAULT_DELAY: Duration = Duration::from_secs(1);
 /// Maximum servers reported individually. One cable can affect thousands.
 const MAX_SERVER_EVENTS: usize = 50;
 
@@ -19,6 +21,8 @@ pub struct EventDetector {
     /// Number of events since the worker started, for event IDs.
     count: u64,
     holding: Ownership,
+    /// The groups in FAULT, each with the time of its event, until that is recorded.
+    faults: BTreeMap<VipName, Option<BootInstant>>,
     /// Time of the latest drift already handled.
     drifted: BootInstant,
     drift_repeats: LogThrottles<()>,
@@ -41,6 +45,7 @@ impl EventDetector {
             me,
             count: 0,
             holding: Ownership::new(),
+            faults: BTreeMap::new(),
             drifted: BootInstant::default(),
             drift_repeats: LogThrottles::default(),
             decided: BTreeMap::new(),
@@ -73,6 +78,34 @@ impl EventDetector {
             let text = format!("{} released it{why}", self.me);
             let released = self.event(unix_ms, EventKind::VipReleased, vip.as_str(), &text);
             events.push(Event { epoch: previous.epoch(), ..released });
+        }
+        events
+    }
+
+    /// Reports the groups that enter or leave the state FAULT. Call it after
+    /// [`Self::on_ownership`].
+    pub fn on_blockers(
+        &mut self,
+        blockers: &HoldBlockers,
+        now: BootInstant,
+        unix_ms: u64,
+    ) -> Vec<Event> {
+        let (mut before, mut events) = (std::mem::take(&mut self.faults), Vec::new());
+        for (vip, why) in blockers {
+            if self.holding.get(vip).is_none_or(|holding| holding.is_held()) {
+                continue;
+            }
+            let mut due = before.remove(vip).unwrap_or(Some(now + FAULT_DELAY));
+            if due.take_if(|at| *at <= now).is_some() {
+                let text = format!("{} cannot take it over (FAULT): {why}", self.me);
+                events.push(self.event(unix_ms, EventKind::VipFault, vip.as_str(), &text));
+            }
+            self.faults.insert(vip.clone(), due);
+        }
+        before.retain(|vip, due| due.is_none() && self.holding.contains_key(vip));
+        for vip in before.keys() {
+            let text = format!("{} is no longer in FAULT", self.me);
+            events.push(self.event(unix_ms, EventKind::VipFaultEnded, vip.as_str(), &text));
         }
         events
     }
@@ -134,10 +167,14 @@ impl EventDetector {
         events
     }
 
-    /// Returns the time until [`Self::on_report`] has an event, if nothing else changes.
+    /// Returns the time until there is an event, if nothing else changes.
     pub fn next_due(&self, now: BootInstant) -> Option<Duration> {
         let pending = self.decided.values().filter(|known| !known.is_reported);
-        pending.map(|known| DECISION_DELAY.saturating_sub(now.saturating_since(known.since))).min()
+        let decisions = pending.map(|known| known.since + DECISION_DELAY);
+        decisions
+            .chain(self.faults.values().flatten().copied())
+            .min()
+            .map(|at| at.saturating_since(now))
     }
 
     /// Reports drift that the reconciler reverted.

@@ -8,7 +8,7 @@ use lvs_base::clock::{BootClock, Clock, unix_ms};
 use lvs_cluster::{gossip::ClusterView, raft::RaftView};
 use lvs_dataplane::reconcile::ReconcileReport;
 use lvs_events::EventLog;
-use lvs_model::{Event, NodeId, NodeName, Ownership, state::ClusterState};
+use lvs_model::{Event, HoldBlockers, NodeId, NodeName, Ownership, state::ClusterState};
 use lvs_vip::guard::protocol::AddressDrift;
 use std::sync::Arc;
 use tokio::{
@@ -32,6 +32,8 @@ pub struct EventSources {
     pub view: watch::Receiver<Arc<ClusterView>>,
     /// The groups that this node's guard holds.
     pub ownership: watch::Receiver<Ownership>,
+    /// The groups that it cannot take.
+    pub blockers: watch::Receiver<HoldBlockers>,
     /// Outside changes to VIP addresses that the guard reverted.
     pub drifts: broadcast::Receiver<AddressDrift>,
     /// The reconciler's latest report.
@@ -48,6 +50,7 @@ pub async fn run(sources: EventSources, record: EventLog, shutdown: Cancellation
         state,
         mut view,
         mut ownership,
+        mut blockers,
         mut drifts,
         mut report,
     } = sources;
@@ -68,6 +71,7 @@ pub async fn run(sources: EventSources, record: EventLog, shutdown: Cancellation
         }
         let mut events: Vec<Event> = taken.iter().filter_map(|taken| taken.event(&me)).collect();
         events.extend(detector.on_ownership(&held, &gossip, unix_ms));
+        events.extend(detector.on_blockers(&blockers.borrow_and_update(), now, unix_ms));
         {
             let report = report.borrow_and_update();
             events.extend(detector.drift_repeats(&report.recent_drift, now, unix_ms));
@@ -109,6 +113,7 @@ pub async fn run(sources: EventSources, record: EventLog, shutdown: Cancellation
             changed = raft.changed() => changed.is_ok(),
             changed = view.changed() => changed.is_ok(),
             changed = ownership.changed() => changed.is_ok(),
+            changed = blockers.changed() => changed.is_ok(),
             changed = report.changed() => changed.is_ok(),
             () = sleep(due.unwrap_or_default()), if due.is_some() => true,
         };

@@ -191,6 +191,7 @@ impl Parts {
             state: raft.state(),
             view: channels.view.1.clone(),
             ownership: channels.ownership.clone(),
+            blockers: channels.blockers.clone(),
             drifts: channels.drifts.resubscribe(),
             report: channels.report.1.clone(),
         };

@@ -121,3 +121,18 @@ fn election_is_reported_once_per_term() {
         ]
     );
 }
+
+#[test]
+fn lasting_fault_of_a_standby_is_reported_with_its_end() {
+    let mut detector = EventDetector::new(name("d2"));
+    detector.on_ownership(&not_held(), &view(&[]), 0);
+    let mut step = |second, why: Option<&str>| {
+        let blockers = why.map(|why| (name("front"), why.to_owned())).into_iter().collect();
+        let now = BootInstant::from_boot(Duration::from_secs(second));
+        texts(&detector.on_blockers(&blockers, now, 0)).concat()
+    };
+    assert_eq!([step(0, Some("brief")), step(0, None), step(5, Some("down"))], [""; 3]);
+    assert_eq!(step(6, Some("down")), "vip-fault front d2 cannot take it over (FAULT): down");
+    assert_eq!(step(7, Some("down")), "");
+    assert_eq!(step(8, None), "vip-fault-ended front d2 is no longer in FAULT");
+}

@@ -1,6 +1,7 @@
 //! Keeps this node's conditions current, and records the critical ones and unreachable members.
 
 use super::Member;
+use crate::event_log::add_hidden;
 use futures_util::{
     StreamExt,
     stream::{self, BoxStream},
@@ -10,7 +11,7 @@ use lvs_base::{
     clock::{BootClock, Clock, unix_ms},
     tasks::{blocking, cpu_time_of, send_if_changed},
 };
-use lvs_events::{Alarms, EventQuery, condition_subject};
+use lvs_events::{Alarms, CarryOver, EventQuery, condition_subject};
 use lvs_model::{Code, Condition, Event, EventKind, Severity};
 use lvs_status::{LONGEST_GRACE, NEW_GROUP_GRACE};
 use std::{future::poll_fn, sync::Arc, task::Poll, time::Duration};
@@ -38,21 +39,24 @@ pub async fn run(
     let record = member.machine.events.since(EventQuery::ALL);
     let mut alarms = Alarms::new(member.config.node.clone(), &record);
     drop(record);
+    let mut carry_over = CarryOver::default();
     let (mut changes, start) = (Changes::new(&member), Instant::now());
     let watch = async {
         loop {
             // The state is incomplete while the log is being replayed.
             let loaded = member.raft_view.borrow().loaded.then(|| member.clone());
-            let (conditions, cost) =
+            let (mut conditions, cost) =
                 blocking(|| cpu_time_of(|| loaded.map(|member| member.conditions()))).await;
             let (now, unix_ms) = (start.elapsed(), unix_ms(BootClock.unix_now()));
             // Members stop talking to a node that leaves, so all of them would seem to have failed.
-            if let Some(conditions) = conditions.as_ref().filter(|_| !member.raft().is_leaving()) {
+            if let Some(conditions) = conditions.as_mut().filter(|_| !member.raft().is_leaving()) {
+                add_hidden(&mut carry_over, conditions, (&member.state(), &member.view()), now);
                 update(&member, &mut alarms, conditions, now, unix_ms);
             }
             let may_escalate = conditions.iter().flatten().any(|of| is_in_grace(of, unix_ms));
             send_if_changed(&out, conditions.and_then(|all| alarms.confirmed(all, now)));
-            let idle = if may_escalate { DEBOUNCE } else { alarms.next_due(now).unwrap_or(IDLE) };
+            let due = alarms.next_due(now).into_iter().chain(carry_over.next_due()).min();
+            let idle = if may_escalate { DEBOUNCE } else { due.unwrap_or(IDLE) };
             sleep(BUDGET.pause_after(cost).clamp(DEBOUNCE, LONGEST_PAUSE)).await;
             // Cancel-safe: a change that is not seen now is seen by the next call.
             tokio::select! {
