@@ -89,8 +89,8 @@ pub use neighbours::{Lan, NeighbourReport};
 pub use network::{MODULE_PACKAGES, NodeNetwork};
 pub use node::{NodeId, NodeRecord, Role, Roles, guard_addr};
 pub use notify::{
-    AlertFormat, Email, EventFormat, EventReceiver, NotifyTarget, SmtpTls, Webhook, WebhookFormat,
-    WebhookUrl, public_key, short_digest,
+    AlertFormat, Email, EventFormat, EventReceiver, NotifyTarget, ProxyChoice, ProxyUrl, SmtpTls,
+    Webhook, WebhookFormat, WebhookUrl, public_key, short_digest,
 };
 pub use pool::{DEFAULT_DRAIN_FAILED, Floor, PathFaults, PoolQuorum, WhenDown};
 pub use preference::{Preference, Rebalance};

@@ -114,6 +114,66 @@ pub struct Webhook {
     pub headers_file: Option<String>,
     /// A file with PagerDuty's routing key, or with the signing secret of DingTalk or Feishu.
     pub secret_file: Option<String>,
+    pub proxy: ProxyChoice,
+}
+
+/// The value of a webhook's `proxy`.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum ProxyChoice {
+    /// The variables `https_proxy`, `http_proxy` and `all_proxy` decide.
+    Environment,
+    Direct,
+    Through(ProxyUrl),
+}
+
+impl FromStr for ProxyChoice {
+    type Err = &'static str;
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        if text == "none" { Ok(Self::Direct) } else { text.parse().map(Self::Through) }
+    }
+}
+
+/// An HTTP proxy. `Display` and `Debug` leave out its credentials.
+#[derive(Clone, PartialEq, Eq)]
+pub struct ProxyUrl {
+    /// A name or an address, without brackets.
+    pub host: String,
+    pub port: u16,
+    /// `USER:PASSWORD`, percent-encoded.
+    pub login: Option<String>,
+}
+
+/// The scheme is optional, as for curl. Errors never quote the text.
+impl FromStr for ProxyUrl {
+    type Err = &'static str;
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        const WRONG: &str =
+            "invalid proxy: expected http://HOST:PORT or http://USER:PASSWORD@HOST:PORT";
+        let (scheme, rest) = text.trim().split_once("://").unwrap_or(("http", text.trim()));
+        if !scheme.eq_ignore_ascii_case("http") {
+            return Err("the proxy's URL must start with http://, also for HTTPS webhooks");
+        }
+        let (login, server) =
+            rest.rsplit_once('@').map_or((None, rest), |(login, server)| (Some(login), server));
+        let WebhookUrl { host, port, path, .. } =
+            format!("http://{server}").parse().map_err(|_| WRONG)?;
+        if path != "/" || port == 0 {
+            return Err(WRONG);
+        }
+        Ok(Self { host, port, login: login.map(str::to_owned) })
+    }
+}
+
+impl fmt::Display for ProxyUrl {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}:{}", bracketed(&self.host), self.port)
+    }
+}
+
+impl fmt::Debug for ProxyUrl {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{self}")
+    }
 }
 
 /// An HTTP URL. `Display` and `Debug` leave out its path and query, which often hold a token.
@@ -135,14 +195,14 @@ impl WebhookUrl {
         if self.port == default_port(self.is_tls) { host } else { format!("{host}:{}", self.port) }
     }
 
+    /// The target of a `CONNECT` request, which always has the port.
+    pub fn host_and_port(&self) -> String {
+        format!("{}:{}", bracketed(&self.host), self.port)
+    }
+
     /// The scheme, the host and the port.
     pub fn origin(&self) -> String {
-        format!(
-            "{}://{}:{}",
-            if self.is_tls { "https" } else { "http" },
-            bracketed(&self.host),
-            self.port
-        )
+        format!("{}://{}", if self.is_tls { "https" } else { "http" }, self.host_and_port())
     }
 }
 

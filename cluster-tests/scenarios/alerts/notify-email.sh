@@ -61,7 +61,6 @@ expect_notify_test "a wrong password" '^login: 535' 'smtp = "10.0.0.10:587"' "$f
 expect_notify_test "an unknown CA" 'UnknownIssuer|unknown issuer' 'smtp = "10.0.0.10:587"' "$from" "$to" "${account[@]}" "ca = \"$BOARD/theirs.pem\""
 expect_notify_test "no STARTTLS" 'does not offer STARTTLS' 'smtp = "10.0.0.10:25"' "$from" "$to" "${account[@]}" "$trust"
 expect_notify_test "a closed port" 'refused' 'smtp = "10.0.0.10:26"' "$from" "$to" "$trust"
-https_proxy=http://10.0.0.10:3128 expect_notify_test "an unused proxy" 'proxy in https_proxy is not used' 'smtp = "10.0.0.10:26"' "$from" "$to"
 expect_eq "copies for each recipient" "$(copies ops) $(copies oncall)" "3 3"
 
 # A server with eight addresses that greets after 5 s, which is more than an eighth of the timeout.

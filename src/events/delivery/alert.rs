@@ -4,6 +4,7 @@
 //! never gets its `server-up`, but its condition ends.
 
 use super::text::{event_headline, headline};
+use crate::carry_over::follows_holder;
 use lvs_model::{
     Code, Condition, Event, EventKind, NodeName, NotifyTarget, Severity, short_digest,
 };
@@ -57,7 +58,8 @@ impl Alert {
             cluster: cluster.to_owned(),
             name: condition.code.clone(),
             subject: condition.subject.clone(),
-            node: condition.node.clone(),
+            // The node is part of an alert's identity, which a failover must not change.
+            node: condition.node.clone().filter(|_| !follows_holder(condition)),
             event: None,
             severity: condition.severity,
             summary: headline(&condition.subject, &condition.message),
@@ -120,6 +122,8 @@ impl Alert {
 pub(super) struct AlertUpdate {
     pub(super) alert: Alert,
     pub(super) is_firing: bool,
+    /// The time since it has ended, or 0.
+    pub(super) ended_ms_ago: u64,
 }
 
 #[cfg(test)]

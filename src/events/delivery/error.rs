@@ -1,6 +1,6 @@
 //! Delivery errors, and the condition that reports them.
 
-use lvs_model::{Code, Problem, Severity, Subject};
+use lvs_model::{Code, Problem, ProxyUrl, Severity, Subject};
 use std::time::Duration;
 
 /// A failed attempt. The reason contains no secrets.
@@ -21,6 +21,13 @@ impl SendError {
     /// A temporary failure without a retry delay from the receiver.
     pub fn temporary(reason: String) -> Self {
         Self::Temporary(reason, Duration::ZERO)
+    }
+
+    /// Names the proxy that the attempt went through.
+    pub(super) fn through(mut self, proxy: &ProxyUrl) -> Self {
+        let (Self::Unreachable(why) | Self::Temporary(why, _) | Self::Refused(why)) = &mut self;
+        *why = format!("through the proxy {proxy}: {why}");
+        self
     }
 }
 

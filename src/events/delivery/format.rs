@@ -97,11 +97,11 @@ pub(super) fn alerts(
     format: AlertFormat,
     updates: &[AlertUpdate],
     routing_key: Option<&str>,
-    now_unix_ms: u64,
+    clocks_unix_ms: [u64; 2],
 ) -> Payload {
     let body = match format {
         AlertFormat::Alertmanager => {
-            updates.iter().map(|update| alertmanager(update, now_unix_ms)).collect()
+            updates.iter().map(|update| alertmanager(update, clocks_unix_ms)).collect()
         }
         AlertFormat::PagerDuty => {
             updates.first().map(|update| pagerduty(update, routing_key)).unwrap_or_default()
@@ -110,7 +110,10 @@ pub(super) fn alerts(
     Payload { body, query: None }
 }
 
-fn alertmanager(AlertUpdate { alert, is_firing }: &AlertUpdate, now_unix_ms: u64) -> Value {
+/// The alert must be in its state by both this node's clock and the receiver's.
+fn alertmanager(update: &AlertUpdate, [ours, theirs]: [u64; 2]) -> Value {
+    let AlertUpdate { alert, is_firing, ended_ms_ago } = update;
+    let last_held = ours.min(theirs).saturating_sub(*ended_ms_ago);
     json!({
         "labels": without_nulls(json!({
             "alertname": alert.name,
@@ -123,12 +126,15 @@ fn alertmanager(AlertUpdate { alert, is_firing }: &AlertUpdate, now_unix_ms: u64
         })),
         "annotations": without_nulls(json!({ "summary": alert.summary, "description": alert.fix })),
         // The start may come from a clock that is ahead, and must not be after the end.
-        "startsAt": timestamp(alert.since_unix_ms.min(now_unix_ms)),
-        "endsAt": timestamp(if *is_firing { now_unix_ms + ALERT_LIFETIME_MS } else { now_unix_ms }),
+        "startsAt": timestamp(alert.since_unix_ms.min(last_held)),
+        "endsAt": timestamp(if *is_firing { ours.max(theirs) + ALERT_LIFETIME_MS } else { last_held }),
     })
 }
 
-fn pagerduty(AlertUpdate { alert, is_firing }: &AlertUpdate, routing_key: Option<&str>) -> Value {
+fn pagerduty(
+    AlertUpdate { alert, is_firing, .. }: &AlertUpdate,
+    routing_key: Option<&str>,
+) -> Value {
     if !is_firing {
         return json!({
             "routing_key": routing_key,
@@ -259,8 +265,9 @@ mod tests {
         let long = down(&"故".repeat(1000));
         let wecom = event(EventFormat::WeCom, &long, None, NOW).body;
         assert!((2040..=2048).contains(&wecom["text"]["content"].as_str().unwrap().len()));
-        let update = AlertUpdate { alert: Alert::from_event("c", &long), is_firing: true };
-        let pagerduty = alerts(AlertFormat::PagerDuty, &[update], Some("k"), NOW).body;
+        let update =
+            AlertUpdate { alert: Alert::from_event("c", &long), is_firing: true, ended_ms_ago: 0 };
+        let pagerduty = alerts(AlertFormat::PagerDuty, &[update], Some("k"), [NOW; 2]).body;
         assert!((1020..=1024).contains(&pagerduty["payload"]["summary"].as_str().unwrap().len()));
     }
 
@@ -281,8 +288,11 @@ mod tests {
 
     #[test]
     fn resolved_alert_keeps_its_labels_and_ends_now() {
-        let updates = [true, false]
-            .map(|is_firing| AlertUpdate { alert: Alert::from_event("c", &down("")), is_firing });
+        let updates = [true, false].map(|is_firing| AlertUpdate {
+            alert: Alert::from_event("c", &down("")),
+            is_firing,
+            ended_ms_ago: 0,
+        });
         let body = alerts(AlertFormat::Alertmanager, &updates, None, NOW - 1000).body;
         assert_eq!(body[0]["labels"], body[1]["labels"]);
         let times = [&body[0]["endsAt"], &body[1]["startsAt"], &body[1]["endsAt"]];
@@ -310,5 +320,18 @@ mod tests {
                 && !mail.contains("\nBcc"),
             "{mail}"
         );
+    }
+
+    #[test]
+    fn ends_suit_both_clocks() {
+        for clocks in [[1000, 900_000], [900_000, 1000]] {
+            let end = |is_firing| {
+                let alert = Alert::from_event("c", &down(""));
+                alertmanager(&AlertUpdate { alert, is_firing, ended_ms_ago: 0 }, clocks)["endsAt"]
+                    .clone()
+            };
+            assert_eq!(end(false), json!(timestamp(1000)));
+            assert_eq!(end(true), json!(timestamp(900_000 + ALERT_LIFETIME_MS)));
+        }
     }
 }

@@ -16,6 +16,9 @@ use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
 const RESEND: Duration = Duration::from_secs(60);
 /// PagerDuty takes one alert per request and limits their rate, so only critical ones repeat often.
 const RESEND_MINOR: Duration = Duration::from_secs(600);
+/// Alertmanager ignores an end that is still in its future, and its clock is not always known. So
+/// the sender repeats a resolution, with the same end, this many seconds after that end.
+const RESOLVE_AGAIN_S: [u64; 4] = [3, 10, 30, 90];
 const ALERTMANAGER_BATCH: usize = 64;
 /// After a restart, conditions need this long to be detected again and pass their grace periods.
 const SETTLE: Duration = Duration::from_secs(15);
@@ -141,6 +144,9 @@ impl Ledger {
         let update = |(entry, _): (&Entry, Retry)| AlertUpdate {
             alert: entry.alert.clone(),
             is_firing: entry.ended.is_none(),
+            ended_ms_ago: entry.ended.map_or(0, |ended| {
+                u64::try_from(now.saturating_sub(ended).as_millis()).unwrap_or(u64::MAX)
+            }),
         };
         let batch: Vec<AlertUpdate> = due.into_iter().map(update).collect();
         for update in batch.iter().filter(|update| update.is_firing) {
@@ -172,10 +178,24 @@ impl Ledger {
         };
         for update in batch {
             if result.is_ok() && !update.is_firing {
-                self.entries.remove(&update.alert.key());
+                self.resolved(update.alert.key(), now);
             } else {
                 self.entries.entry(update.alert.key()).and_modify(|entry| entry.retry = retry);
             }
+        }
+    }
+
+    fn resolved(&mut self, key: String, now: Duration) {
+        let Some(entry) = self.entries.remove(&key) else { return };
+        let again =
+            entry.ended.filter(|_| self.format == AlertFormat::Alertmanager).and_then(|ended| {
+                RESOLVE_AGAIN_S
+                    .into_iter()
+                    .map(|s| ended + Duration::from_secs(s))
+                    .find(|at| *at > now)
+            });
+        if let Some(at) = again {
+            self.entries.insert(key, Entry { is_ours: false, retry: Retry::at(at), ..entry });
         }
     }
 
@@ -313,6 +333,7 @@ mod tests {
             let sent = [0, 59, 60, 600].map(|second| step(&mut ledger, second, true, &warning));
             assert_eq!(sent, ["+a", "", repeat, "+a"]);
             assert_eq!(step(&mut ledger, 601, true, &[]), "-a");
+            step(&mut ledger, 700, true, &[]);
             assert!(ledger.is_empty());
         }
     }
@@ -376,5 +397,14 @@ mod tests {
             (step(&mut ledger, 1, true, &alerts), ledger.has_failures()),
             ("+a".to_owned(), false)
         );
+    }
+
+    #[test]
+    fn resolution_is_repeated_with_the_same_end_until_the_fault_returns() {
+        let (mut ledger, alert) = (ledger(AlertFormat::Alertmanager), [lasting("a")]);
+        assert_eq!(step(&mut ledger, 0, true, &alert), "+a");
+        assert_eq!([1, 2, 4].map(|second| step(&mut ledger, second, true, &[])), ["-a", "", "-a"]);
+        assert_eq!(ledger.take_due(Duration::from_secs(11))[0].ended_ms_ago, 10_000);
+        assert_eq!([12, 40].map(|second| step(&mut ledger, second, true, &alert)), ["+a", ""]);
     }
 }

@@ -10,6 +10,7 @@ mod error;
 mod format;
 mod io;
 mod ledger;
+mod proxy;
 mod queue;
 mod queue_task;
 mod redact;

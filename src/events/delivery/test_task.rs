@@ -44,7 +44,7 @@ async fn fire_and_resolve(
     alert: Alert,
     timeout: Duration,
 ) -> Result<(), String> {
-    let update = |is_firing| [AlertUpdate { alert: alert.clone(), is_firing }];
+    let update = |is_firing| [AlertUpdate { alert: alert.clone(), is_firing, ended_ms_ago: 0 }];
     let fired = sender.send(&update(true), timeout).await;
     // After a timeout or a server error, the alert may have been opened anyway.
     if let Err(error @ (SendError::Unreachable(_) | SendError::Refused(_))) = fired {

@@ -19,18 +19,6 @@ pub(super) struct Dialer {
     connected: Option<SocketAddr>,
 }
 
-/// Other programs on this machine may get through, which would otherwise be puzzling.
-fn mention_proxy(error: SendError) -> SendError {
-    let is_set = |name: &&str| std::env::var_os(name).is_some_and(|value| !value.is_empty());
-    let variable = ["https_proxy", "HTTPS_PROXY", "http_proxy"].into_iter().find(is_set);
-    match (error, variable) {
-        (SendError::Unreachable(why), Some(name)) => {
-            SendError::Unreachable(format!("{why} (the proxy in {name} is not used)"))
-        }
-        (error, _) => error,
-    }
-}
-
 impl Dialer {
     /// Resolves `host` and calls `open` for each address until one succeeds.
     pub(super) async fn connect<T, F: Future<Output = Result<T, String>>>(
@@ -44,7 +32,7 @@ impl Dialer {
             .unwrap_or_else(|late| Err(late.into()));
         let addresses = resolved
             .map_err(|error| SendError::Unreachable(format!("cannot resolve {host}: {error}")))?;
-        self.connect_any(addresses.collect(), deadline, open).await.map_err(mention_proxy)
+        self.connect_any(addresses.collect(), deadline, open).await
     }
 
     async fn connect_any<T, F: Future<Output = Result<T, String>>>(

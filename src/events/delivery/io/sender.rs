@@ -82,6 +82,11 @@ impl AlertSender {
         updates: &[AlertUpdate],
         timeout: Duration,
     ) -> Result<(), SendError> {
-        self.client.post(timeout, |key, now| format::alerts(self.format, updates, key, now)).await
+        // Alertmanager compares an alert's end with its own clock.
+        let theirs = self.client.receiver_unix_ms();
+        let build = |key: Option<&str>, ours| {
+            format::alerts(self.format, updates, key, [ours, theirs.unwrap_or(ours)])
+        };
+        self.client.post(timeout, build).await
     }
 }

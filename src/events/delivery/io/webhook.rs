@@ -5,26 +5,44 @@ use crate::delivery::{
     credentials,
     error::SendError,
     format::Payload,
+    proxy,
     redact::Secrets,
     reply::{Acceptance, classify},
 };
-use hyper::HeaderMap;
-use lvs_base::clock::{BootClock, Clock, unix_ms};
+use hyper::{
+    HeaderMap, StatusCode,
+    header::{DATE, PROXY_AUTHORIZATION},
+};
+use lvs_base::clock::{BootClock, BootInstant, Clock, unix_ms};
 use lvs_health::{Connection, Deadline, read_file};
-use lvs_model::Webhook;
-use std::time::Duration;
+use lvs_model::{ProxyUrl, Webhook, WebhookUrl};
+use std::time::{Duration, UNIX_EPOCH};
 use zeroize::Zeroizing;
 
 const MAX_REDIRECTS: usize = 5;
+/// A proxy says with these that it has not reached the receiver, which another node may.
+const NOT_FORWARDED: [StatusCode; 3] = [
+    StatusCode::PROXY_AUTHENTICATION_REQUIRED,
+    StatusCode::BAD_GATEWAY,
+    StatusCode::SERVICE_UNAVAILABLE,
+];
+
+struct Request<'a> {
+    url: &'a WebhookUrl,
+    headers: &'a HeaderMap,
+    json: &'a str,
+}
 
 pub struct WebhookClient {
     webhook: Webhook,
     dialer: Dialer,
+    /// The Unix time in the last successful response, and when that arrived.
+    last_date: Option<(Duration, BootInstant)>,
 }
 
 impl WebhookClient {
     pub(super) fn new(webhook: Webhook) -> Self {
-        Self { webhook, dialer: Dialer::default() }
+        Self { webhook, dialer: Dialer::default(), last_date: None }
     }
 
     /// Posts the payload that `build` creates from the secret and the time in Unix milliseconds.
@@ -48,26 +66,64 @@ impl WebhookClient {
         headers.values().for_each(|value| secrets.add(&String::from_utf8_lossy(value.as_bytes())));
         for _ in 0..=MAX_REDIRECTS {
             secrets.add_path(&url.path);
-            let open =
-                |address, deadline| Connection::open(address, &url, &self.webhook.ca, deadline);
-            let connection = self.dialer.connect((&url.host, url.port), deadline, open).await?;
-            let response = connection
-                .post(&url, &headers, &json, deadline)
-                .await
-                .map_err(SendError::temporary);
-            match response.and_then(|response| {
-                classify(self.webhook.format, &url, &response, &secrets, BootClock.unix_now())
-            }) {
+            let proxy = proxy::choose(&self.webhook.proxy, &url, |name| std::env::var(name).ok())
+                .map_err(SendError::Unreachable)?;
+            let request = Request { url: &url, headers: &headers, json: &json };
+            match self.exchange(request, proxy.as_ref(), &mut secrets, deadline).await {
                 Ok(Acceptance::Accepted) => return Ok(()),
                 Ok(Acceptance::Redirect(next)) => url = next,
                 Err(error) => {
                     self.dialer.demote();
-                    return Err(error);
+                    return Err(proxy.iter().fold(error, SendError::through));
                 }
             }
         }
         Err(SendError::Refused(format!("more than {MAX_REDIRECTS} redirects")))
     }
+
+    async fn exchange(
+        &mut self,
+        Request { url, headers, json }: Request<'_>,
+        proxy: Option<&ProxyUrl>,
+        secrets: &mut Secrets,
+        deadline: Deadline,
+    ) -> Result<Acceptance, SendError> {
+        let for_proxy = proxy.map(|proxy| proxy_headers(proxy, secrets));
+        let (host, port) = proxy.map_or((&url.host, url.port), |proxy| (&proxy.host, proxy.port));
+        let open = |address, deadline| {
+            Connection::open(address, url, &self.webhook.ca, for_proxy.as_ref(), deadline)
+        };
+        let connection = self.dialer.connect((host, port), deadline, open).await?;
+        let response =
+            connection.post(url, headers, json, deadline).await.map_err(SendError::temporary)?;
+        if proxy.is_some() && !url.is_tls && NOT_FORWARDED.contains(&response.status()) {
+            return Err(SendError::Unreachable(format!("status {}", response.status())));
+        }
+        if response.status().is_success() {
+            self.last_date = date(response.headers()).map(|date| (date, BootClock.now()));
+        }
+        classify(self.webhook.format, url, &response, secrets, BootClock.unix_now())
+    }
+
+    /// The time on the receiver's clock, if it has shown one. `Date` is rounded down, so this is up
+    /// to a second early.
+    pub(super) fn receiver_unix_ms(&self) -> Option<u64> {
+        self.last_date.map(|(date, at)| unix_ms(date + BootClock.now().saturating_since(at)))
+    }
+}
+
+fn date(headers: &HeaderMap) -> Option<Duration> {
+    let date = httpdate::parse_http_date(headers.get(DATE)?.to_str().ok()?).ok()?;
+    date.duration_since(UNIX_EPOCH).ok()
+}
+
+/// Also adds the credentials to `secrets`, since an error page may repeat them.
+fn proxy_headers(proxy: &ProxyUrl, secrets: &mut Secrets) -> HeaderMap {
+    let Some(login) = proxy::login(proxy) else { return HeaderMap::new() };
+    let authorization = proxy::authorization(&login);
+    secrets.add(&String::from_utf8_lossy(&login));
+    secrets.add(&String::from_utf8_lossy(authorization.as_bytes()));
+    HeaderMap::from_iter([(PROXY_AUTHORIZATION, authorization)])
 }
 
 async fn read_credentials(
@@ -118,6 +174,7 @@ mod tests {
             ca: String::new(),
             headers_file: None,
             secret_file: None,
+            proxy: lvs_model::ProxyChoice::Direct,
         };
         let mut client = WebhookClient::new(webhook);
         let build = |_: Option<&str>, _| Payload {

@@ -20,6 +20,7 @@ use lvs_model::{ProbeSource, WebhookUrl, check::tls::TlsCheck};
 use std::{net::SocketAddr, time::Duration};
 use tokio::{
     io::{AsyncRead, AsyncWrite},
+    net::TcpStream,
     time::{Instant, timeout_at},
 };
 use zeroize::Zeroizing;
@@ -62,10 +63,16 @@ trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
 impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
 
 /// A connection for one request.
-pub struct Connection(Box<dyn Stream>);
+pub struct Connection {
+    stream: Box<dyn Stream>,
+    /// The headers for a proxy that forwards the request itself. Those for a tunnel are not kept,
+    /// since they would reach the server.
+    proxy_headers: Option<HeaderMap>,
+}
 
 impl Connection {
     /// Connects to one address of `url`'s host. A TLS certificate must be signed by a CA in `ca`.
+    /// With `proxy_headers`, the address is that of an HTTP proxy.
     ///
     /// # Errors
     /// The connection or the handshake failed.
@@ -73,6 +80,7 @@ impl Connection {
         address: SocketAddr,
         url: &WebhookUrl,
         ca: &str,
+        proxy_headers: Option<&HeaderMap>,
         deadline: Deadline,
     ) -> Result<Self, String> {
         let context = ProbeContext {
@@ -80,9 +88,12 @@ impl Connection {
             source: &ProbeSource::default(),
             deadline: deadline.to_probe_deadline(),
         };
-        let stream = context.connect().await.map_err(reason)?;
+        let mut stream = context.connect().await.map_err(reason)?;
         if !url.is_tls {
-            return Ok(Self(Box::new(stream)));
+            return Ok(Self { stream: Box::new(stream), proxy_headers: proxy_headers.cloned() });
+        }
+        if let Some(headers) = proxy_headers {
+            open_tunnel(&mut stream, url, headers, deadline).await?;
         }
         let settings = TlsCheck {
             server_name: Some(url.host.clone()),
@@ -90,7 +101,7 @@ impl Connection {
             ..TlsCheck::default()
         };
         let (stream, _) = tls::start(stream, &settings, None, &context).await.map_err(reason)?;
-        Ok(Self(Box::new(stream)))
+        Ok(Self { stream: Box::new(stream), proxy_headers: None })
     }
 
     /// Posts `json`. `headers` replace the default headers of the same name.
@@ -104,7 +115,11 @@ impl Connection {
         json: &str,
         deadline: Deadline,
     ) -> Result<Response<Vec<u8>>, String> {
-        let mut request = Request::post(&url.path)
+        let target = match self.proxy_headers {
+            Some(_) => format!("http://{}{}", url.authority(), url.path),
+            None => url.path.clone(),
+        };
+        let mut request = Request::post(target)
             .header(HOST, url.authority())
             .header(CONNECTION, "close")
             .header(USER_AGENT, DEFAULT_USER_AGENT.as_str())
@@ -112,12 +127,9 @@ impl Connection {
             .body(Full::new(Bytes::from(json.to_owned())))
             .map_err(|error| error.to_string())?;
         request.headers_mut().extend(headers.clone());
-        let mut client = http1::Builder::new();
-        client
-            .ignore_invalid_headers_in_responses(true)
-            .allow_spaces_after_header_name_in_responses(true);
-        let (mut sender, connection) = client
-            .handshake(TokioIo::new(self.0))
+        request.headers_mut().extend(self.proxy_headers.unwrap_or_default());
+        let (mut sender, connection) = lenient_client()
+            .handshake(TokioIo::new(self.stream))
             .await
             .map_err(|error| reason(from_hyper_error(&error)))?;
         let exchange = async {
@@ -143,6 +155,42 @@ impl Connection {
             never = connection.then(|_| std::future::pending()) => never,
         }
     }
+}
+
+fn lenient_client() -> http1::Builder {
+    let mut client = http1::Builder::new();
+    client
+        .ignore_invalid_headers_in_responses(true)
+        .allow_spaces_after_header_name_in_responses(true);
+    client
+}
+
+/// Asks a proxy for a tunnel to `url`'s host (RFC 9110 §9.3.6). A TLS server waits for its client,
+/// so nothing of the tunnel is read here.
+async fn open_tunnel(
+    stream: &mut TcpStream,
+    url: &WebhookUrl,
+    headers: &HeaderMap,
+    deadline: Deadline,
+) -> Result<(), String> {
+    let mut request = Request::connect(url.host_and_port())
+        .header(HOST, url.host_and_port())
+        .header(USER_AGENT, DEFAULT_USER_AGENT.as_str())
+        .body(Full::<Bytes>::default())
+        .map_err(|error| error.to_string())?;
+    request.headers_mut().extend(headers.clone());
+    let exchange = async {
+        let (mut sender, connection) = lenient_client().handshake(TokioIo::new(stream)).await?;
+        // The connection only has to be polled. Its errors reach the request.
+        tokio::select! {
+            response = sender.send_request(request) => response,
+            never = connection.then(|_| std::future::pending()) => never,
+        }
+    };
+    let exchange = exchange.map_err(|error| from_hyper_error(&error));
+    let response = deadline.to_probe_deadline().run("CONNECT", exchange).await.map_err(reason)?;
+    let status = response.status();
+    if status.is_success() { Ok(()) } else { Err(format!("CONNECT: status {status}")) }
 }
 
 async fn read_body(mut body: Incoming, bytes: &mut Vec<u8>) {
@@ -180,10 +228,11 @@ mod tests {
             stream.write_all(b"no TLS here").await.unwrap();
         });
         let url = format!("https://{address}/").parse().unwrap();
-        let error = Connection::open(address, &url, ca, Deadline::after(Duration::from_secs(10)))
-            .await
-            .err()
-            .unwrap();
+        let error =
+            Connection::open(address, &url, ca, None, Deadline::after(Duration::from_secs(10)))
+                .await
+                .err()
+                .unwrap();
         assert!(error.starts_with("TLS: "), "{error}");
         served.await.unwrap();
     }

@@ -11,7 +11,8 @@ use crate::{
         value,
     },
     notify::{
-        AlertFormat, EventFormat, EventReceiver, NotifyTarget, Webhook, WebhookFormat, WebhookUrl,
+        AlertFormat, EventFormat, EventReceiver, NotifyTarget, ProxyChoice, Webhook, WebhookFormat,
+        WebhookUrl,
     },
 };
 use email::file;
@@ -189,6 +190,8 @@ fn webhook(table: &mut Table<'_>, problems: &mut ProblemCollector<'_>) -> Option
     let headers_file = table.optional("headers_file", text(file), problems).map(inner);
     let secret = table.optional("secret_file", text(file), problems);
     let routing_key = table.optional("routing_key_file", text(file), problems);
+    let proxy =
+        table.with_default("proxy", parsed::<ProxyChoice>, ProxyChoice::Environment, problems);
     let format = format?;
     let is_pagerduty = format == WebhookFormat::Alerts(AlertFormat::PagerDuty);
     let signs =
@@ -216,7 +219,8 @@ fn webhook(table: &mut Table<'_>, problems: &mut ProblemCollector<'_>) -> Option
         }
         WebhookFormat::Alerts(_) | WebhookFormat::Events(_) => {}
     }
-    Some(Webhook { url, format, ca, headers_file, secret_file: secret.or(routing_key).map(inner) })
+    let secret_file = secret.or(routing_key).map(inner);
+    Some(Webhook { url, format, ca, headers_file, secret_file, proxy: proxy? })
 }
 
 fn ca(table: &mut Table<'_>, problems: &mut ProblemCollector<'_>) -> String {

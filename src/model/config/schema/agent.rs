@@ -194,6 +194,7 @@ fn notify() -> Value {
         ("timeout", duration(), "The limit for one attempt."),
         ("ca", text(), "A PEM file of trusted CAs."),
         ("format", keyword(formats), "The webhook's format."),
+        ("proxy", text(), "An HTTP proxy's URL, or `none`; by default from the environment."),
         ("headers_file", text(), "A file of `Name: value` lines."),
         ("secret_file", text(), "A file with the signing secret."),
         ("routing_key_file", text(), "A file with PagerDuty's integration key."),

@@ -173,3 +173,15 @@ fn mistakes_are_named_without_secrets() {
             .contains("with a script needs [scripts]")
     );
 }
+
+#[test]
+fn proxy_password_is_in_no_label_or_error() {
+    let table = |proxy: &str| format!("url = \"https://hooks.example/\"\nproxy = \"{proxy}\"");
+    let hook = one(&table("http://lvs:SECRET@[::1]:3128/"));
+    assert!(format!("{hook:?}").contains("Through([::1]:3128)"), "{hook:?}");
+    assert_eq!(key(&hook, "d1"), key(&one(&table("none")), "d2"), "it is the same receiver");
+    for wrong in ["", "socks5://a:SECRET@p", "a:SECRET", "a:SECRET@p:70000", "p/SECRET", "p q"] {
+        let errors = read(&format!("[[notify]]\n{}", table(wrong))).unwrap_err().concat();
+        assert!(errors.contains("http://") && !errors.contains("SECRET"), "{errors}");
+    }
+}
