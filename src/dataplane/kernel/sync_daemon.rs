@@ -16,6 +16,8 @@ pub const STOPPED: &str = "stopped";
 pub const OUTDATED: &str = " (outdated)";
 /// The group of the private daemon; see [`SyncDaemon::private`].
 const PRIVATE_GROUP: IpAddr = IpAddr::V4(Ipv4Addr::new(239, 255, 76, 86));
+/// `IP_VS_SYNC_GROUP`. The private daemon has it if only the socket option could start it.
+const DEFAULT_GROUP: IpAddr = IpAddr::V4(Ipv4Addr::new(224, 0, 0, 81));
 
 /// The options of a sync daemon (`ipvsadm --start-daemon`).
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
@@ -58,7 +60,7 @@ impl SyncDaemon {
 
     /// Returns true for a daemon from [`SyncDaemon::private`].
     pub fn is_private(&self) -> bool {
-        self.interface == "lo" && self.group.ip() == PRIVATE_GROUP
+        self.interface == "lo" && [PRIVATE_GROUP, DEFAULT_GROUP].contains(&self.group.ip())
     }
 
     /// Parses the `Display` form.

@@ -5,6 +5,7 @@ use super::{
     daemons::{read_daemon, start_daemon, stop_daemon},
     frame::{Attributes, KernelRefusal, Request},
     listing::{one_timeout, read_counters, read_listed_dest, read_timeouts},
+    mixed_families,
     socket::{DumpStatus, RequestResult, Socket},
     tracked, tunnel_types,
     wire::{self, Listed, attribute, command, nested},
@@ -132,6 +133,10 @@ impl Ipvs {
 
     /// Executes the steps in order and continues after failures.
     pub async fn change(&mut self, steps: &[&IpvsStep]) -> Vec<StepFailure> {
+        if steps.iter().any(|step| mixed_families::conflicts_with_daemon(step)) {
+            // An import starts it again for what is missing. If it stays, the step reports that.
+            self.stop_private_daemon().await.ok();
+        }
         let (mut socket, family) = match self.connect().await {
             Ok(connected) => connected,
             Err(error) => {

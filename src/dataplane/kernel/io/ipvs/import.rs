@@ -4,6 +4,7 @@
 use super::{
     client::Ipvs,
     connections::{connections, run_cancellable},
+    mixed_families,
 };
 use crate::kernel::{
     DataPlaneError, Forward, IpvsService, IpvsUse, ServiceKey, SyncDaemon,
@@ -103,8 +104,11 @@ async fn backup_daemon(
     }
     let daemon =
         SyncDaemon::private(rand::random_range(1..=u8::MAX), rand::random_range(61_000..65_000));
-    ipvs.set_daemon(false, Some(&daemon)).await?;
-    Ok(Some(daemon))
+    match ipvs.set_daemon(false, Some(&daemon)).await {
+        Ok(()) => Ok(Some(daemon)),
+        // Any other cause fails this attempt too.
+        Err(_) => mixed_families::start_daemon(ipvs, &daemon).await,
+    }
 }
 
 /// Sends all connections, then replaces entries that name another server and date from an earlier

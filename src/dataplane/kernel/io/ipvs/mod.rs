@@ -8,6 +8,7 @@ mod hash_tables;
 mod import;
 mod listing;
 mod method_change;
+mod mixed_families;
 mod orphans;
 mod slices;
 pub(crate) mod socket;

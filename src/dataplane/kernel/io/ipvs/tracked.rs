@@ -17,7 +17,7 @@ use std::{
 };
 
 // Numbers and layouts are those of include/uapi/linux/ip_vs.h.
-const BASE: i32 = 1152; // IP_VS_BASE_CTL
+pub(super) const BASE: i32 = 1152; // IP_VS_BASE_CTL
 const ADD_DEST: i32 = BASE + 7;
 const EDIT_DEST: i32 = BASE + 9;
 const GET_DESTS: i32 = BASE + 4;
@@ -47,7 +47,17 @@ pub(super) fn change(step: &IpvsStep) -> RequestResult {
         Ok(socket) => socket,
         Err(error) => return RequestResult::Unknown(format!("cannot open a socket: {error}")),
     };
-    let length = libc::socklen_t::try_from(bytes.len()).expect("two small structs");
+    match set_option(&socket, option, &bytes) {
+        Ok(()) => RequestResult::Done,
+        Err(error) => {
+            let errno = error.raw_os_error().unwrap_or(libc::EIO);
+            RequestResult::Refused(KernelRefusal { errno, text: None })
+        }
+    }
+}
+
+pub(super) fn set_option(socket: &OwnedFd, option: i32, bytes: &[u8]) -> io::Result<()> {
+    let length = libc::socklen_t::try_from(bytes.len()).map_err(io::Error::other)?;
     // SAFETY: the kernel reads `length` bytes, which is the length of `bytes`.
     match unsafe {
         libc::setsockopt(
@@ -58,11 +68,8 @@ pub(super) fn change(step: &IpvsStep) -> RequestResult {
             length,
         )
     } {
-        0 => RequestResult::Done,
-        _ => {
-            let errno = io::Error::last_os_error().raw_os_error().unwrap_or(libc::EIO);
-            RequestResult::Refused(KernelRefusal { errno, text: None })
-        }
+        0 => Ok(()),
+        _ => Err(io::Error::last_os_error()),
     }
 }
 
@@ -109,7 +116,7 @@ fn tracked_key(entry: &[u8]) -> Option<DestKey> {
     (u32::from_ne_bytes(*flags) & CONNTRACK != 0).then_some(key)
 }
 
-fn open() -> io::Result<OwnedFd> {
+pub(super) fn open() -> io::Result<OwnedFd> {
     Ok(socket_with(AddressFamily::INET, SocketType::DGRAM, SocketFlags::CLOEXEC, None)?)
 }
 
