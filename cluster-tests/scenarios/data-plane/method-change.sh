@@ -18,7 +18,7 @@ rules() { # METHOD
 
 applied source_nat < <(rules source_nat)
 old=source_nat
-for new in dr tun dr nat dr source_nat tun nat; do
+for new in dr tun dr nat dr source_nat tun nat source_nat nat; do
   for target in 0 1; do start "old-$target" on c probe tcp "${TARGETS[target]}:7" --every 5 --for 20 --timeout 5000; done
   sleep 0.5
   applied $new < <(rules $new)

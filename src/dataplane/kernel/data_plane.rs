@@ -3,7 +3,7 @@
 use super::{
     hash_order::HashedServices,
     listing::Connection,
-    state::{IpvsService, KernelState, ServiceKey},
+    state::{DestKey, IpvsService, KernelState, ServiceKey},
     step::{IpvsStep, Step},
 };
 use lvs_base::io::durable::FileIoError;
@@ -210,6 +210,14 @@ pub trait DataPlane: Send + 'static {
         &mut self,
         _servers: BTreeSet<IpAddr>,
     ) -> impl Future<Output = Vec<Connection>> + Send {
+        async { Vec::new() }
+    }
+
+    /// Ends the connections of these destinations, and leaves the destinations as they were.
+    fn end_connections(
+        &mut self,
+        _dests: &[(ServiceKey, DestKey)],
+    ) -> impl Future<Output = Vec<StepFailure>> + Send {
         async { Vec::new() }
     }
 

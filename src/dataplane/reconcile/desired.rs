@@ -46,6 +46,7 @@ mod source_nat;
 pub use cache::ServiceCache;
 pub use predicted::PredictedDecisions;
 pub use real_server::Requirements;
+pub(super) use source_nat::switched_dests;
 
 /// Whether each VIP group is ready on a real server: on `lo`, with ARP suppressed. `Err` gives the
 /// reason.

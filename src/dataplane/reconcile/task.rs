@@ -10,7 +10,7 @@ pub use input_source::InputSource;
 
 use super::{
     Owned, ReconcileInputs, ReconcileReport,
-    desired::{Desired, ServiceCache},
+    desired::{Desired, ServiceCache, switched_dests},
     hashed::hashed,
     own_decisions::own_decisions,
     pass_log::PassLog,
@@ -30,8 +30,8 @@ use lvs_base::{
     errors::with_sources,
     tasks::{blocking, send_if_changed, with_cpu_time},
 };
-use lvs_model::Role;
-use std::{collections::BTreeSet, mem::take, net::IpAddr, time::Duration};
+use lvs_model::{Role, state::ClusterState};
+use std::{collections::BTreeSet, mem::take, net::IpAddr, sync::Arc, time::Duration};
 use tokio::{sync::watch, task::yield_now, time::sleep};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, trace};
@@ -163,6 +163,8 @@ struct Reconciler<P> {
     handled: Option<ReconcileInputs>,
     /// The state that the kernel reached, except for rejected steps. Any other difference is drift.
     settled: Option<Desired>,
+    /// The configuration under which the open connections began.
+    programmed: Option<Arc<ClusterState>>,
     refused: RefusedSteps,
     failing: FailingServices,
     /// Consecutive failed passes.
@@ -189,6 +191,7 @@ impl<P: DataPlane> Reconciler<P> {
             cache: ServiceCache::default(),
             handled: None,
             settled: None,
+            programmed: None,
             refused: RefusedSteps::default(),
             failing: FailingServices::default(),
             failed_passes: 0,
@@ -317,6 +320,15 @@ impl<P: DataPlane> Reconciler<P> {
         failures
     }
 
+    /// Call this after a pass's steps, so that no connection begins with half of the change.
+    async fn end_switched_connections(&mut self, state: &Arc<ClusterState>) -> Vec<StepFailure> {
+        let before = self.programmed.replace(state.clone());
+        let before = before.filter(|before| before.revision != state.revision);
+        let mut dests = before.map(|before| switched_dests(&before, state)).unwrap_or_default();
+        dests.retain(|(service, _)| self.owned.claims().contains(service));
+        if dests.is_empty() { Vec::new() } else { self.plane.end_connections(&dests).await }
+    }
+
     /// Runs one pass. Returns the delay until the next one if nothing changes.
     async fn pass(
         &mut self,
@@ -349,7 +361,8 @@ impl<P: DataPlane> Reconciler<P> {
         // Drop our reference to the cached tables first, so that executing steps does not copy
         // them.
         let unchanged = steps.is_empty().then_some(observed);
-        let failed = self.execute(&steps).await;
+        let mut failed = self.execute(&steps).await;
+        failed.extend(self.end_switched_connections(&inputs.state).await);
         let has_failed = !failed.is_empty();
         failures.extend(failed);
         problems.extend(

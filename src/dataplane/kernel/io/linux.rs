@@ -12,10 +12,10 @@ use super::{
     table_size::PROC_FILE,
 };
 use crate::kernel::{
-    AddressStep, Connection, DataPlane, DataPlaneError, DriftCheck, IpvsService, IpvsStep, IpvsUse,
-    KernelState, ReplyRoute, ReturnPathState, RouteStep, ServiceKey, SettingStep, Step, StepError,
-    StepFailure, data_plane::skipped_after, hash_order::HashedServices,
-    settings::director::DROPS_INVALID,
+    AddressStep, Connection, DataPlane, DataPlaneError, Dest, DestKey, DriftCheck, IpvsService,
+    IpvsStep, IpvsUse, KernelState, ReplyRoute, ReturnPathState, RouteStep, ServiceKey,
+    SettingStep, Step, StepError, StepFailure, data_plane::skipped_after,
+    hash_order::HashedServices, settings::director::DROPS_INVALID,
 };
 use lvs_base::errors::with_sources;
 use lvs_model::bgp::is_bgp_interface;
@@ -290,6 +290,21 @@ impl DataPlane for Linux {
             flow.protocol == "UDP" && client.port() != 0 && servers.contains(&server.ip())
         })
         .await
+    }
+
+    async fn end_connections(&mut self, dests: &[(ServiceKey, DestKey)]) -> Vec<StepFailure> {
+        let (mut paused, mut resume) = (BTreeMap::<_, BTreeMap<_, _>>::new(), Vec::new());
+        for of_service in dests.chunk_by(|one, next| one.0 == next.0) {
+            let Ok(Some(current)) = self.ipvs.read_one(&of_service[0].0).await else { continue };
+            for &(service, key) in of_service {
+                let Some(&dest) = current.dests.get(&key) else { continue };
+                paused.entry(service).or_default().insert(key, Dest { weight: 0, ..dest });
+                resume.push(Step::Ipvs(IpvsStep::EditDest(service, key, dest)));
+            }
+        }
+        let taken = self.method_changes.end_connections(&mut self.ipvs, paused).await;
+        self.hash_tables.record(&taken.iter().collect::<Vec<_>>());
+        self.execute(&resume).await
     }
 
     fn hidden_fault(&self) -> Option<String> {

@@ -9,7 +9,7 @@ mod local_clients;
 
 use super::{Desired, DesiredInput, dest_key, service_keys};
 use crate::kernel::{
-    Family, ServiceKey,
+    DestKey, Family, ServiceKey,
     settings::{
         RESCHEDULING, Setting,
         source_nat::{CONNTRACK, Element, tables, track_all_services},
@@ -24,6 +24,29 @@ use std::{
 /// Whether the destination needs the conntrack flag.
 pub(super) fn needs_conntrack_flag(server: &RealServer) -> bool {
     server.forward == ForwardMethod::SourceNat && server.address.is_ipv4()
+}
+
+/// The NAT destinations for which `source_nat` was turned on or off. IPVS sees no change of method,
+/// but the responses of their connections lose their way back.
+pub fn switched_dests(before: &ClusterState, now: &ClusterState) -> Vec<(ServiceKey, DestKey)> {
+    let reached_by = |state: &ClusterState, method| {
+        let mut found = BTreeSet::new();
+        for service in state.rules.services.values() {
+            for server in state.destinations(service).filter(|server| server.forward == method) {
+                let keys = service_keys(state, service).into_iter();
+                found.extend(keys.map(|key| (key, dest_key(server, &key))));
+            }
+        }
+        found
+    };
+    let mut switched = Vec::new();
+    for (with, without) in [(before, now), (now, before)] {
+        let masqueraded = reached_by(with, ForwardMethod::SourceNat);
+        if !masqueraded.is_empty() {
+            switched.extend(&masqueraded & &reached_by(without, ForwardMethod::Nat));
+        }
+    }
+    switched
 }
 
 /// Adds the tables and sysctls. `configured` holds the settings from the cluster file.

@@ -5,7 +5,7 @@
 //! server as the next hop (`IP_VS_RT_MODE_KNOWN_NH` in net/netfilter/ipvs/ip_vs_xmit.c). After any
 //! other, directly routed packets wait for the MAC address of the VIP, and never leave.
 
-use super::client::Ipvs;
+use super::{client::Ipvs, orphans::Orphans};
 use crate::kernel::{Dest, DestKey, Forward, IpvsService, IpvsStep, ServiceKey, StepFailure};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -39,19 +39,28 @@ impl MethodChanges {
         steps: &[&IpvsStep],
         cached: Option<&BTreeMap<ServiceKey, IpvsService>>,
     ) -> Vec<IpvsStep> {
-        let mut paused = changing(ipvs, steps, cached).await;
+        let paused = changing(ipvs, steps, cached).await;
+        self.end_connections(ipvs, paused).await
+    }
+
+    /// Leaves these destinations with weight 0 and without connections, and resets idle clients.
+    /// Returns the steps that it took.
+    pub async fn end_connections(&mut self, ipvs: &mut Ipvs, mut paused: Paused) -> Vec<IpvsStep> {
         let mut taken = change(ipvs, &paused, IpvsStep::EditDest).await;
+        self.keep_connected(ipvs, &mut paused).await;
+        let removals = steps_for(&paused, IpvsStep::RemoveDest);
+        let orphans = Orphans::of(&removals.iter().collect::<Vec<_>>()).await;
         for sweep in SWEEPS_MS {
-            self.keep_connected(ipvs, &mut paused).await;
             if paused.is_empty() {
-                return taken;
+                break;
             }
             taken.extend(change(ipvs, &paused, IpvsStep::RemoveDest).await);
             sleep(Duration::from_millis(sweep)).await;
             // The kernel revives the removed object, with the connections that the sweep missed.
             taken.extend(change(ipvs, &paused, IpvsStep::AddDest).await);
+            self.keep_connected(ipvs, &mut paused).await;
         }
-        self.keep_connected(ipvs, &mut paused).await;
+        orphans.reset().await;
         paused.iter().for_each(|(service, dests)| self.give_up(service, dests));
         taken
     }
@@ -149,12 +158,16 @@ async fn change(
     paused: &Paused,
     step: fn(ServiceKey, DestKey, Dest) -> IpvsStep,
 ) -> Vec<IpvsStep> {
-    let steps: Vec<IpvsStep> = paused
-        .iter()
-        .flat_map(|(service, dests)| dests.iter().map(|(dest, to)| step(*service, *dest, *to)))
-        .collect();
+    let steps = steps_for(paused, step);
     if !steps.is_empty() {
         ipvs.change(&steps.iter().collect::<Vec<_>>()).await;
     }
     steps
+}
+
+fn steps_for(paused: &Paused, step: fn(ServiceKey, DestKey, Dest) -> IpvsStep) -> Vec<IpvsStep> {
+    paused
+        .iter()
+        .flat_map(|(service, dests)| dests.iter().map(move |(dest, to)| step(*service, *dest, *to)))
+        .collect()
 }
