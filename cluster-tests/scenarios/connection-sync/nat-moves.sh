@@ -53,6 +53,17 @@ moves() {
 
 applied "a lease" < <(file '' true)
 moves lease 20000
+# The client sends to the standby, which then takes over without a warning.
+for vip in "$VIP" $V6 10.0.0.101; do on c ip neighbour replace "$vip" dev eth0 lladdr "$(on d2 cat /sys/class/net/eth0/address)"; done
+sleep 7
+on d1 nft 'add table inet fw; add chain inet fw in { type filter hook input priority 0; }; add rule inet fw in tcp sport 23000-23299 drop'
+unconnected 23000 0.1 >/dev/null
+power-off d1
+expect "the standby takes over" wait_until 5 holds d2
+expect_eq "ports that hang after the standby has routed them" "$(unconnected 23000 2.5)" 0
+on c ip neighbour flush dev eth0 nud all
+power-on d1 && add_v6_address d1 && marks d1 10.0.0.101 7
+wait_until 30 could_take d1 || give_up "d1 does not return"
 vrrp='vrrp = { vrid = 51, interval = "200ms" }'
 applied VRRP < <(file "$vrrp" true)
 sleep 5

@@ -46,6 +46,11 @@ impl Forwarded {
         }
     }
 
+    /// The addresses and ports of these groups' services with `source_nat`.
+    pub fn masqueraded(&self, groups: &Groups) -> BTreeSet<SocketAddr> {
+        groups.iter().filter_map(|group| self.masqueraded.get(group)).flatten().copied().collect()
+    }
+
     /// A standby that is a real server must reset connections as any server does, so it is quiet
     /// only while a group arrives. `active` includes the held groups, so that their rules are in
     /// place at the moment of a release. `directors` has the MAC addresses of the other directors.
@@ -73,9 +78,9 @@ impl Forwarded {
             .filter(|group| self.all.contains(*group));
         let nat_servers = services_of(state, arriving)
             .flat_map(|service| reached_by(state, service, ForwardMethod::Nat));
-        let unrouted = active.iter().filter_map(|group| self.masqueraded.get(group)).flatten();
         HandoverRules {
-            unrouted: unrouted.copied().collect(),
+            unrouted: self.masqueraded(active),
+            relayed: self.masqueraded(standby),
             quiet: vips(state, quiet),
             nat_servers: nat_servers.collect(),
             local: vips(state, (&(standby & &self.served) - &crossing).iter()),

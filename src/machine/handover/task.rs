@@ -11,20 +11,36 @@ use super::{
 use lvs_base::{
     clock::{BootClock, Clock},
     errors::with_sources,
-    tasks::send_if_changed,
+    tasks::{blocking, send_if_changed},
 };
 use lvs_cluster::gossip::ClusterView;
 use lvs_dataplane::kernel::{
     DataPlane, IPVS_SYSCTLS, SettingStep, Step,
-    io::{ImportResult, Ipvs, Linux},
+    io::{ImportResult, Ipvs, Linux, forget_untranslated},
 };
 use lvs_director::Resources;
 use lvs_faults::{ConditionBoard, forget_taken};
 use lvs_model::{NodeName, Ownership, state::ClusterState};
 use lvs_vip::guard::GuardHandle;
-use std::{mem::take, path::Path, sync::Arc};
-use tokio::{sync::watch, task::JoinSet, time::sleep};
+use std::{
+    collections::BTreeSet,
+    mem::{replace, take},
+    net::SocketAddr,
+    path::Path,
+    sync::Arc,
+    time::Duration,
+};
+use tokio::{
+    sync::watch,
+    task::JoinSet,
+    time::{sleep, timeout},
+};
 use tokio_util::sync::CancellationToken;
+
+/// A revision of which the kernel rejects any part never counts as applied.
+const PROGRAMMING_TIMEOUT: Duration = Duration::from_secs(10);
+/// A new IPv6 address becomes local a moment after it was added.
+const ADDRESS_DELAY: Duration = Duration::from_millis(100);
 
 /// Runs until `shutdown`.
 pub async fn run(
@@ -41,6 +57,7 @@ pub async fn run(
     // A killed worker may have left its private daemon.
     let (mut may_have_daemon, mut prepared) = (true, handovers.prepared.subscribe());
     let (mut held_before, mut cleanups) = (Groups::new(), JoinSet::new());
+    let mut masqueraded = BTreeSet::new();
     loop {
         let (state, seen) = (states.borrow_and_update().clone(), view.borrow_and_update().clone());
         let forwarded = groups.get(&state, &handovers.me);
@@ -50,6 +67,10 @@ pub async fn run(
                 cleanups.spawn(forget_taken(vips(&state, held.difference(&held_before))));
             }
             held_before.clone_from(&held);
+        }
+        let before = replace(&mut masqueraded, forwarded.masqueraded(&held));
+        if !masqueraded.is_subset(&before) {
+            cleanups.spawn(admit_early_flows(handovers.clone(), &masqueraded - &before));
         }
         for (from, taken) in step(&handovers, held, (&state, &seen)) {
             copies.spawn(copy(handovers.clone(), from, taken));
@@ -188,6 +209,22 @@ async fn copy(handovers: Handovers, from: NodeName, groups: Groups) {
         }
     }
     handovers.transits.send_modify(|transits| transits.arrived(&groups));
+}
+
+/// Lets source NAT apply to the flows that reached this director before it had these services.
+async fn admit_early_flows(mut handovers: Handovers, services: BTreeSet<SocketAddr>) {
+    let revision = handovers.raft.state().borrow().revision;
+    let programmed = handovers.report.wait_for(|report| report.applied_revision >= revision);
+    let _ = timeout(PROGRAMMING_TIMEOUT, programmed).await;
+    sleep(ADDRESS_DELAY).await;
+    match blocking(move || forget_untranslated(&services)).await {
+        Ok(0) => {}
+        Ok(flows) => tracing::info!(flows, "deleted conntrack entries that bypassed source NAT"),
+        Err(error) => tracing::info!(
+            error = with_sources(&error),
+            "flows that began earlier may bypass source NAT: cannot use nf_conntrack_netlink"
+        ),
+    }
 }
 
 async fn stop_private_daemon() {

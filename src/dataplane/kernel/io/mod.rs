@@ -61,6 +61,7 @@ pub use neighbours::{arp_entries, gateways};
 pub use network::{is_own, is_unresolvable, node_network};
 pub use nft::{
     Block, BlockReason, ConntrackState, Device, Firewall, Packet, Ruleset,
+    conntrack::forget_untranslated,
     fields::protocol_byte,
     handover::{HandoverRules, HandoverTable},
     probe_bypass,

@@ -222,14 +222,14 @@ fn chain_name(family: &str, message: &[u8], attribute: u16) -> Option<String> {
 }
 
 /// The value at a path of nested attributes.
-fn find<'a>(bytes: &'a [u8], path: &[u16]) -> Option<&'a [u8]> {
+pub(super) fn find<'a>(bytes: &'a [u8], path: &[u16]) -> Option<&'a [u8]> {
     path.iter().try_fold(bytes, |nest, wanted| {
         attributes_of(nest).flatten().find(|(kind, _)| kind == wanted).map(|(_, value)| value)
     })
 }
 
 /// Attributes are in network byte order.
-fn number(bytes: &[u8], path: &[u16]) -> Option<u32> {
+pub(super) fn number(bytes: &[u8], path: &[u16]) -> Option<u32> {
     find(bytes, path)?.try_into().ok().map(u32::from_be_bytes)
 }
 

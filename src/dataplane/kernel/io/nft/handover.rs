@@ -11,6 +11,10 @@
 //!         ip daddr . th dport @unrouted-ports drop
 //!         ip daddr @unrouted-vips drop
 //!     }
+//!     chain relayed { hook prerouting priority -300;
+//!         ip daddr . th dport @relayed-ports fib daddr . iif oif != 0 notrack
+//!         ip daddr @relayed-vips fib daddr . iif oif != 0 notrack
+//!     }
 //!     chain hide-in { hook input priority 97;
 //!         ip daddr @local  FLIP
 //!         ip daddr @crossing meta iiftype != ether  FLIP
@@ -51,7 +55,8 @@ const TABLE: &str = "lvs-agent-handover ";
 const NEW_TABLE: u16 = 10 << 8; // NFT_MSG_NEWTABLE
 const DELETE_TABLE: u16 = 10 << 8 | 2;
 const OWNER: u32 = 2; // NFT_TABLE_F_OWNER
-const INPUT: u32 = 1; // NF_INET_*
+const PREROUTING: u32 = 0; // NF_INET_*
+const INPUT: u32 = 1;
 const FORWARD: u32 = 2;
 const OUTPUT: u32 = 3;
 const LINK: u32 = 0; // NFT_PAYLOAD_*_HEADER
@@ -76,6 +81,9 @@ pub struct HandoverRules {
     /// Packets for these services are not routed while the VIP is missing; port 0 stands for all.
     /// Conntrack would record them as needing no NAT, and keep to that once the VIP is here.
     pub unrouted: BTreeSet<SocketAddr>,
+    /// Packets for these services bypass conntrack, for the same reason, if they are routed back
+    /// out of the interface that they came from. Their sender still takes this for the holder.
+    pub relayed: BTreeSet<SocketAddr>,
     /// Packets for these VIPs pass IPVS untouched and reach this machine's own server.
     pub local: BTreeSet<IpAddr>,
     /// Like `local`, but only for packets that another director has forwarded: through a tunnel, or
@@ -96,7 +104,7 @@ impl HandoverTable {
     pub fn set(&mut self, rules: &HandoverRules) -> Result<(), NftError> {
         let used = |family: &Family| {
             let vips = rules.quiet.iter().chain(&rules.local).chain(&rules.crossing).copied();
-            vips.chain(rules.unrouted.iter().map(SocketAddr::ip))
+            vips.chain(rules.unrouted.iter().chain(&rules.relayed).map(SocketAddr::ip))
                 .any(|vip| Family::of(&vip) == *family)
         };
         let families: Vec<Family> = [Family::V4, Family::V6].into_iter().filter(used).collect();
@@ -220,28 +228,31 @@ fn add_table(batch: &mut Batch, family: Family, rules: &HandoverRules) {
         table.chain("untranslated", (FORWARD, 110), &[drop]);
     }
     let destination = source + address_bytes;
-    let unrouted = rules.unrouted.iter().filter(|service| Family::of(&service.ip()) == family);
-    let (whole, by_port): (Vec<_>, Vec<_>) = unrouted.partition(|service| service.port() == 0);
-    let (to_vip, mut drops) = (load(REGISTER, NETWORK, destination, address_bytes), Vec::new());
-    if !by_port.is_empty() {
-        let keys: Vec<_> = by_port.into_iter().map(address_and_port).collect();
-        let port = load(REGISTER + address_bytes / 4, TRANSPORT, 2, 2);
-        let is_in = table.set("unrouted-ports", kind << 6 | 13, &keys);
-        drops.push(vec![to_vip.clone(), port, is_in, verdict(DROP)]);
-    }
-    if !whole.is_empty() {
-        let keys: Vec<_> = whole.iter().map(|service| octets(service.ip())).collect();
-        drops.push(vec![to_vip, table.set("unrouted-vips", kind, &keys), verdict(DROP)]);
-    }
-    if !drops.is_empty() {
-        table.chain("unrouted", (FORWARD, 0), &drops);
-    }
+    table.for_services(("unrouted", (FORWARD, 0)), family, &rules.unrouted, &[verdict(DROP)]);
+    let before_conntrack = (PREROUTING, -300);
+    table.for_services(
+        ("relayed", before_conntrack),
+        family,
+        &rules.relayed,
+        &untrack_if_sent_back(),
+    );
     table.hide(
         (destination, address_bytes, kind),
         &local,
         &keys(&rules.crossing),
         &rules.directors,
     );
+}
+
+/// The lookup finds no interface for a local address, so the rule ends as soon as the VIP is here.
+fn untrack_if_sent_back() -> [Attributes; 3] {
+    // NFTA_FIB_DREG; NFT_FIB_RESULT_OIF; NFTA_FIB_F_DADDR | NFTA_FIB_F_IIF
+    let route = number(number(number(Attributes::default(), 1, REGISTER), 2, 1), 3, 2 | 8);
+    [
+        expression("fib", &route),
+        compare(REGISTER, Operator::NotEqual, &[0; 4]),
+        expression("notrack", &Attributes::default()),
+    ]
 }
 
 fn address_and_port(at: &SocketAddr) -> Vec<u8> {
@@ -270,6 +281,35 @@ impl Table<'_> {
         );
         add_keys(self.batch, self.protocol, TABLE, name, keys);
         lookup(REGISTER, name, self.sets, false)
+    }
+
+    /// Adds a chain that applies `action` to the packets for `services`, if the family has any.
+    fn for_services(
+        &mut self,
+        (name, hook): (&str, (u32, i32)),
+        family: Family,
+        services: &BTreeSet<SocketAddr>,
+        action: &[Attributes],
+    ) {
+        let FamilyInfo { source, address_bytes, kind, .. } = family_info(family);
+        let services = services.iter().filter(|service| Family::of(&service.ip()) == family);
+        let (whole, by_port): (Vec<_>, Vec<_>) = services.partition(|service| service.port() == 0);
+        let to_vip = load(REGISTER, NETWORK, source + address_bytes, address_bytes);
+        let mut rules = Vec::new();
+        if !by_port.is_empty() {
+            let keys: Vec<_> = by_port.into_iter().map(address_and_port).collect();
+            let port = load(REGISTER + address_bytes / 4, TRANSPORT, 2, 2);
+            let is_in = self.set(&format!("{name}-ports"), kind << 6 | 13, &keys);
+            rules.push([&[to_vip.clone(), port, is_in][..], action].concat());
+        }
+        if !whole.is_empty() {
+            let keys: Vec<_> = whole.iter().map(|service| octets(service.ip())).collect();
+            let is_in = self.set(&format!("{name}-vips"), kind, &keys);
+            rules.push([&[to_vip, is_in][..], action].concat());
+        }
+        if !rules.is_empty() {
+            self.chain(name, hook, &rules);
+        }
     }
 
     /// Adds the chains that take packets for `local` and `crossing` past IPVS.

@@ -2,6 +2,7 @@
 
 pub(crate) mod accept;
 pub(crate) mod batch;
+pub(crate) mod conntrack;
 pub(crate) mod fields;
 mod firewall;
 pub(crate) mod handover;
