@@ -27,6 +27,7 @@ use std::{
 };
 
 mod error;
+mod link_local;
 
 pub use error::AddressError;
 
@@ -101,13 +102,14 @@ impl InstalledAddress {
 #[derive(Clone, Debug)]
 pub struct Addresses {
     handle: Arc<Mutex<Handle>>,
+    link_local: Arc<link_local::Lender>,
 }
 
 impl Addresses {
     /// Opens a netlink socket, driven by a task on the current runtime.
     pub fn open() -> Result<Self, AddressError> {
         let handle = connect().map_err(AddressError::Open)?;
-        Ok(Self { handle: Arc::new(Mutex::new(handle)) })
+        Ok(Self { handle: Arc::new(Mutex::new(handle)), link_local: Arc::default() })
     }
 
     /// Adds or refreshes `address` on `interface` as a host address (/32 or /128). The kernel
@@ -366,6 +368,9 @@ impl Addresses {
             }
         }
         for (interface, address) in new {
+            if address.is_ipv6() {
+                self.link_local.lend(self, interface, lease.until).await;
+            }
             if let Err(error) =
                 self.install_for(interface, address, options_of(address), lease).await
             {

@@ -49,6 +49,30 @@ pub fn own_ipv6_addresses(interface: &str) -> io::Result<BTreeSet<Ipv6Addr>> {
     Ok(read(ADDRESSES)?.lines().filter_map(|line| own_address(line, interface)).collect())
 }
 
+/// The interfaces whose link-local addresses are all still tentative, among `wanted` and those with
+/// a global address.
+pub(super) fn awaiting_link_local(wanted: &str) -> io::Result<BTreeSet<String>> {
+    Ok(awaiting_link_local_in(&read(ADDRESSES)?, wanted))
+}
+
+fn awaiting_link_local_in(table: &str, wanted: &str) -> BTreeSet<String> {
+    let (mut used, mut tentative, mut ready) =
+        (BTreeSet::from([wanted]), Vec::new(), BTreeSet::new());
+    for line in table.lines() {
+        let fields: Vec<&str> = line.split_ascii_whitespace().collect();
+        let [own, _index, _length, _scope, flags, name] = fields[..] else { continue };
+        if address(own).is_some_and(|own| !own.is_unicast_link_local()) {
+            used.insert(name);
+        } else if u8::from_str_radix(flags, 16).is_ok_and(|flags| flags & DAD_INCOMPLETE == 0) {
+            ready.insert(name);
+        } else {
+            tentative.push(name);
+        }
+    }
+    tentative.retain(|name| used.contains(name) && !ready.contains(name));
+    tentative.into_iter().map(str::to_owned).collect()
+}
+
 fn read(list: &str) -> io::Result<String> {
     let mut text = String::new();
     match File::open(list) {
@@ -147,5 +171,24 @@ mod tests {
     fn reads_local_proc_files() {
         assert!(ipv6_routes().unwrap().iter().all(|route| !route.interface.is_empty()));
         assert_eq!(own_ipv6_addresses("no-such-if").unwrap(), BTreeSet::new());
+    }
+
+    #[test]
+    fn only_used_interfaces_await_a_link_local_address() {
+        let table = [
+            ("fe80", "c0", "front"),
+            ("fe80", "c0", "back"),
+            ("2001", "c0", "back"),
+            ("fe80", "c0", "unused"),
+            ("fe80", "c0", "ready"),
+            ("fe80", "80", "ready"),
+            ("2001", "80", "ready"),
+        ];
+        let table =
+            table.map(|(start, flags, name)| format!("{start:0<32} 02 40 20 {flags} {name}"));
+        assert_eq!(
+            Vec::from_iter(awaiting_link_local_in(&table.join("\n"), "front")),
+            ["back", "front"]
+        );
     }
 }
