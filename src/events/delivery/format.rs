@@ -293,7 +293,7 @@ mod tests {
             is_firing,
             ended_ms_ago: 0,
         });
-        let body = alerts(AlertFormat::Alertmanager, &updates, None, NOW - 1000).body;
+        let body = alerts(AlertFormat::Alertmanager, &updates, None, [NOW - 1000; 2]).body;
         assert_eq!(body[0]["labels"], body[1]["labels"]);
         let times = [&body[0]["endsAt"], &body[1]["startsAt"], &body[1]["endsAt"]];
         assert_eq!(times, ["2027-01-15T08:03:59Z", "2027-01-15T07:59:59Z", "2027-01-15T07:59:59Z"]);
