@@ -10,7 +10,7 @@ for host in c d1 d2 r1 r2 r3; do add_v6_address $host; done
 applied IPv6 < <(group "$VIP" $V6 && service six 'port = 80' "addresses = [\"$V6\"]" 'vip_probe = false' && server6 r1)
 sleep 2
 next=$(other "$(holder)")
-on "$next" sh -c 'sysctl -qw net.ipv6.conf.eth0.accept_dad=1 net.ipv6.conf.eth0.dad_transmits=3
+on "$next" bash -c 'sysctl -qw net.ipv6.conf.eth0.accept_dad=1 net.ipv6.conf.eth0.dad_transmits=3
   ip -6 address flush dev eth0 scope link && ip address add fe80::1/64 dev eth0 && ip -6 neighbour flush dev eth0'
 expect "the VIP moves" on d1 lvs-agent switchover web --to "$next"
 expect "a request is served" on c curl -sf -m 0.9 -o /dev/null "http://[$V6]/"
