@@ -335,7 +335,7 @@ fn timeouts_take_units_or_bare_seconds() {
     for command in ["restart", "join", "takeover", "keys rotate", "ca rotate", "health"] {
         let parsed = |time: &str| {
             let line = format!("lvs-agent {command} --timeout {time}");
-            <Args as clap::Parser>::try_parse_from(line.split(' '))
+            Args::try_parse_from(line.split(' '))
                 .ok()
                 .map(|args| format!("{args:?}"))
         };

@@ -241,7 +241,7 @@ fn false_cancels_a_default_of_0_or_1() {
              vip = [{{ name = 'web', addresses = ['10.0.0.100'], interface = 'eth0' }}]\n\
              service = [{{ name = 'http', vip = 'web', port = 80, floor = false }}]"
         );
-        let rules = crate::config::cluster::parse("c.toml", &text).unwrap();
+        let rules = parse("c.toml", &text).unwrap();
         assert!(rules.services.values().all(|service| service.when_down.floor.is_none()));
     }
 }

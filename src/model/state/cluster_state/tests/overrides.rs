@@ -42,7 +42,7 @@ fn overrides_follow_a_renamed_server() {
     let mut state = state();
     set(&mut state, "r1", DRAIN);
     set(&mut state, "r1", MaintenanceChange::Weight(Weight(7)));
-    let before = state.maintenance[&target("http", "r1")];
+    let before = state.maintenance[&target("http", "r1")].clone();
     edit(&mut state, 10, |rules| rename(rules, "r1", "web1"));
     assert_eq!(*state.maintenance, [(target("http", "web1"), before)].into());
     assert!(state.removed_servers.is_empty());
