@@ -269,9 +269,10 @@ mod tests {
         let schema = |name: &str| json!({ "$ref": format!("#/components/schemas/{name}") });
         let roles = &document["paths"]["/v1/nodes/{name}/roles"]["put"];
         assert_eq!(
-            roles["parameters"],
-            json!([{ "name": "name", "in": "path", "required": true, "schema": schema("NodeName") }])
+            roles["parameters"][0],
+            json!({ "name": "name", "in": "path", "required": true, "schema": schema("NodeName") })
         );
+        assert_eq!([1, 2].map(|at| &roles["parameters"][at]["name"]), ["ask", "strict"]);
         assert_eq!(
             roles["requestBody"]["content"]["application/json"]["schema"],
             schema("RolesRequest")

@@ -335,9 +335,7 @@ fn timeouts_take_units_or_bare_seconds() {
     for command in ["restart", "join", "takeover", "keys rotate", "ca rotate", "health"] {
         let parsed = |time: &str| {
             let line = format!("lvs-agent {command} --timeout {time}");
-            Args::try_parse_from(line.split(' '))
-                .ok()
-                .map(|args| format!("{args:?}"))
+            Args::try_parse_from(line.split(' ')).ok().map(|args| format!("{args:?}"))
         };
         assert!(parsed("2m").is_some() && parsed("2m") == parsed("120"), "{command}");
         assert!(["0", "0s", "2d", "soon"].into_iter().all(|time| parsed(time).is_none()));
