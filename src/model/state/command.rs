@@ -2,18 +2,18 @@
 
 use super::{
     edit::RulesEdit,
-    guarded::Guarded,
     revisions::Revise,
     rule_set::{RuleSet, Target},
     security::{Founding, SecurityChange, SecurityRefusal, Token, TokenUse},
     verdicts::{Verdict, VerdictReason},
 };
 use crate::{
-    LabelName, Labels, Level, MaintenanceChange, NodeName, PublicKey, Roles, ServerSelector,
+    Claim, LabelName, Labels, Level, MaintenanceChange, NodeName, PublicKey, Roles, ServerSelector,
     TimingProfile, ZoneName, shared::Shared,
 };
 use serde::{Deserialize, Serialize};
 use std::{
+    borrow::Cow,
     collections::BTreeSet,
     fmt,
     net::{IpAddr, SocketAddr},
@@ -128,7 +128,79 @@ pub enum Command {
     Guarded(Box<Guarded>),
 }
 
+/// The first level with guarded commands.
+pub const GUARD_LEVEL: Level = Level(5);
+
+/// The content of [`Command::Guarded`].
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Guarded {
+    pub(super) change: GuardedChange,
+    /// The command is refused unless this is still `ClusterState::basis`.
+    pub(super) basis: Option<u64>,
+    /// Recorded with a drain, disable or maintenance.
+    pub claim: Option<Claim>,
+}
+
+/// The commands that can be guarded. A nested `Command` would let a sender overflow the decoder's
+/// stack.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(super) enum GuardedChange {
+    Servers { of: Vec<ServerSelector>, change: MaintenanceChange, at_unix_s: u64 },
+    Node { name: NodeName, on: bool, force: bool, at_unix_s: u64 },
+    Roles { name: NodeName, roles: Roles },
+    Removal(NodeName),
+    Revise(Box<Revise>),
+}
+
+impl Guarded {
+    pub(super) fn command(&self) -> Command {
+        match self.change.clone() {
+            GuardedChange::Servers { of, change, at_unix_s } => {
+                Command::MaintenanceOfSeveral { of, change, at_unix_s }
+            }
+            GuardedChange::Node { name, on, force, at_unix_s } => {
+                Command::NodeMaintenance { name, on, force, at_unix_s }
+            }
+            GuardedChange::Roles { name, roles } => Command::NodeRoles { name, roles },
+            GuardedChange::Removal(name) => Command::NodeRemoved(name),
+            GuardedChange::Revise(revise) => Command::Revise(revise),
+        }
+    }
+}
+
 impl Command {
+    /// Adds a basis and a claim, if `level` and the kind of command allow that.
+    #[must_use]
+    pub fn guarded(self, level: Level, basis: Option<u64>, claim: Option<Claim>) -> Self {
+        if level < GUARD_LEVEL || (basis.is_none() && claim.is_none()) {
+            return self;
+        }
+        let change = match self {
+            Self::Maintenance { of, change, at_unix_s } => {
+                GuardedChange::Servers { of: vec![of], change, at_unix_s }
+            }
+            Self::MaintenanceOfSeveral { of, change, at_unix_s } => {
+                GuardedChange::Servers { of, change, at_unix_s }
+            }
+            Self::NodeMaintenance { name, on, force, at_unix_s } => {
+                GuardedChange::Node { name, on, force, at_unix_s }
+            }
+            Self::NodeRoles { name, roles } => GuardedChange::Roles { name, roles },
+            Self::NodeRemoved(name) => GuardedChange::Removal(name),
+            Self::Revise(revise) => GuardedChange::Revise(revise),
+            other => return other,
+        };
+        Self::Guarded(Guarded { change, basis, claim }.into())
+    }
+
+    /// The command without its basis and claim.
+    pub fn plain(&self) -> Cow<'_, Self> {
+        match self {
+            Self::Guarded(guarded) => Cow::Owned(guarded.command()),
+            plain => Cow::Borrowed(plain),
+        }
+    }
+
     /// The level at which the command is encoded in a cluster of `level`.
     pub fn level_in(&self, level: Level) -> Level {
         match self {

@@ -4,87 +4,11 @@
 //! gossip, so it cannot happen in log order. The log only refuses a command whose basis has changed,
 //! and its sender judges it again.
 
-use super::{ClusterState, Command, CommandRefusal, Revise, Target};
-use crate::{
-    Claim, Level, MaintenanceChange, NodeId, NodeName, Roles, ServerSelector, codec,
-    verdict::stable_hash,
+use super::{
+    ClusterState, Target,
+    command::{CommandRefusal, Guarded, GuardedChange},
 };
-use serde::{Deserialize, Serialize};
-use std::borrow::Cow;
-
-/// The first level with guarded commands.
-pub const GUARD_LEVEL: Level = Level(5);
-
-/// The content of [`Command::Guarded`].
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Guarded {
-    change: GuardedChange,
-    /// The command is refused unless this is still [`ClusterState::basis`].
-    basis: Option<u64>,
-    /// Recorded with a drain, disable or maintenance.
-    pub claim: Option<Claim>,
-}
-
-/// The commands that can be guarded. A nested `Command` would let a sender overflow the decoder's
-/// stack.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-enum GuardedChange {
-    Servers { of: Vec<ServerSelector>, change: MaintenanceChange, at_unix_s: u64 },
-    Node { name: NodeName, on: bool, force: bool, at_unix_s: u64 },
-    Roles { name: NodeName, roles: Roles },
-    Removal(NodeName),
-    Revise(Box<Revise>),
-}
-
-impl Guarded {
-    fn command(&self) -> Command {
-        match self.change.clone() {
-            GuardedChange::Servers { of, change, at_unix_s } => {
-                Command::MaintenanceOfSeveral { of, change, at_unix_s }
-            }
-            GuardedChange::Node { name, on, force, at_unix_s } => {
-                Command::NodeMaintenance { name, on, force, at_unix_s }
-            }
-            GuardedChange::Roles { name, roles } => Command::NodeRoles { name, roles },
-            GuardedChange::Removal(name) => Command::NodeRemoved(name),
-            GuardedChange::Revise(revise) => Command::Revise(revise),
-        }
-    }
-}
-
-impl Command {
-    /// Adds a basis and a claim, if `level` and the kind of command allow that.
-    #[must_use]
-    pub fn guarded(self, level: Level, basis: Option<u64>, claim: Option<Claim>) -> Self {
-        if level < GUARD_LEVEL || (basis.is_none() && claim.is_none()) {
-            return self;
-        }
-        let change = match self {
-            Self::Maintenance { of, change, at_unix_s } => {
-                GuardedChange::Servers { of: vec![of], change, at_unix_s }
-            }
-            Self::MaintenanceOfSeveral { of, change, at_unix_s } => {
-                GuardedChange::Servers { of, change, at_unix_s }
-            }
-            Self::NodeMaintenance { name, on, force, at_unix_s } => {
-                GuardedChange::Node { name, on, force, at_unix_s }
-            }
-            Self::NodeRoles { name, roles } => GuardedChange::Roles { name, roles },
-            Self::NodeRemoved(name) => GuardedChange::Removal(name),
-            Self::Revise(revise) => GuardedChange::Revise(revise),
-            other => return other,
-        };
-        Self::Guarded(Guarded { change, basis, claim }.into())
-    }
-
-    /// The command without its basis and claim.
-    pub fn plain(&self) -> Cow<'_, Self> {
-        match self {
-            Self::Guarded(guarded) => Cow::Owned(guarded.command()),
-            plain => Cow::Borrowed(plain),
-        }
-    }
-}
+use crate::{Claim, MaintenanceChange, NodeId, codec, verdict::stable_hash};
 
 impl ClusterState {
     /// A hash of everything by which administrators take servers out. It omits verdicts, since a
@@ -153,8 +77,9 @@ impl ClusterState {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::Level;
     use crate::state::{
-        Origin,
+        Command, GUARD_LEVEL, Origin,
         fixture::{cluster, name, target},
     };
 

@@ -31,11 +31,10 @@ mod warning;
 
 pub use changed_keys::KeyChange;
 pub use cluster_state::{ClusterState, MAX_MEMBERS, NodeMaintenance, RemovedServer};
-pub use command::{Command, CommandRefusal, Joining, VerdictChange};
+pub use command::{Command, CommandRefusal, GUARD_LEVEL, Guarded, Joining, VerdictChange};
 pub use diff::{Difference, diff};
 pub use draining::{Draining, DrainingServer, MAX_DRAIN};
 pub use edit::RulesEdit;
-pub use guarded::{GUARD_LEVEL, Guarded};
 pub use history::{EventBaseline, Origin};
 pub use label_changes::{LABEL_HISTORY_LEVEL, LabelChanges};
 pub use removals::removals;

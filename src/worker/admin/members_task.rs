@@ -1,9 +1,6 @@
 //! Changes the labels of members, and previews what a change of members does to clients.
 
-use super::{
-    guard_task,
-    revise_task::{effect_between, revise},
-};
+use super::{effect_task::effect_between, guard_task, revise_task::revise};
 use crate::lifecycle::{DRAIN_TIME, member::Member};
 use lvs_api::{
     AdminError, Change, LabelRequest, LabelResponse, MemberPlanRequest, RemovalKind, TrafficEffect,

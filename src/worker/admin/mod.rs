@@ -6,6 +6,7 @@ mod backup_task;
 mod claims;
 mod departure_task;
 mod edit_task;
+mod effect_task;
 mod guard_task;
 mod live_tables;
 mod maintenance;
