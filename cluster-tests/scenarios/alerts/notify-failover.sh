@@ -1,7 +1,7 @@
 #!/bin/bash
 # A fault that every director has stays one page while the VIP moves, and a BACKUP's FAULT is
 # reported.
-# lab: --packages nft:nftables,json_pp:perl
+# lab: --packages nft:nftables,json_pp:perl -- it watches a page for 20 s after each of four moves
 . "$(dirname "$0")/../lib.sh"
 . "$(dirname "$0")/../lib/notify.sh"
 . "$(dirname "$0")/../lib/vip-probe.sh"
