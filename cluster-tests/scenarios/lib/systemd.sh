@@ -15,7 +15,7 @@ mkdir -p /mnt "$SCRATCH/kept" && cp "$agent" "$(readlink -f "$unit")" "$(readlin
 mount --bind "$SCRATCH/kept" /mnt
 mount -t tmpfs run /run && mount -t tmpfs tmp /tmp
 mkdir -p /run/systemd/system/lvs-agent{,-root@}.service.d /run/systemd/system/lvs-agent-root.socket.d /run/lvs
-cp /mnt/lvs-agent /run/lvs/ && cp /mnt/lvs-agent.service /mnt/lvs-agent-root* /run/systemd/system/
+mv /mnt/lvs-agent /run/lvs/ && cp /mnt/lvs-agent.service /mnt/lvs-agent-root* /run/systemd/system/
 umount /mnt
 mount -t cgroup2 cgroup /sys/fs/cgroup
 cat >/run/systemd/system/lvs-agent.service.d/lab.conf <<CONF
