@@ -17,7 +17,7 @@ expect "one director sends" is_sender $sender
 on c nft "add table ip f; add chain ip f in { type filter hook input priority 0; }; add rule ip f in ip saddr $(address $sender) tcp dport 8080 drop"
 for host in r1 r2 r3; do crash-web $host; done
 expect "the other director delivers the alarm" wait_until 60 has_accepted plain 'condition-raised.*service_down'
-figure handover_ms "$WAITED"
+expect_le handover_ms "$WAITED" 40000
 
 on c nft delete table ip f
 for host in r1 r2 r3; do start-web $host; done

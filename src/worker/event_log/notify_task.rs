@@ -22,7 +22,7 @@ use lvs_events::{
 use lvs_health::ScriptRunner;
 use lvs_machine::Machine;
 use lvs_model::{
-    Condition, Event, EventKind, NodeName, NotifyTarget, config::AgentConfig, public_key,
+    Code, Condition, Event, EventKind, NodeName, NotifyTarget, config::AgentConfig, public_key,
 };
 use serde::{Serialize, de::DeserializeOwned};
 use std::{
@@ -51,6 +51,8 @@ const MAX_EVENT_DELAY: Duration = Duration::from_secs(600);
 const PEER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The other members are polled this often, and whenever something happens here.
 const POLL: Duration = Duration::from_secs(30);
+/// A standby polls this often while another director fails to notify, so that it takes over in time.
+const POLL_FAILING_SENDER: Duration = Duration::from_secs(5);
 /// A second poll follows a start or an event, so that a standby learns the sender's progress.
 const POLL_AGAIN: Duration = Duration::from_secs(2);
 /// While an [`Announcer`] waits, extra polls fetch only the events of this period.
@@ -211,9 +213,20 @@ impl Notifications {
             if let Some(pause) = reason.pause_until_full_poll() {
                 full_poll_at = Instant::now() + pause;
             }
+            if self.has_failing_sender(&view) && receivers.iter().any(|it| !it.notifier.is_sender())
+            {
+                full_poll_at = full_poll_at.min(Instant::now() + POLL_FAILING_SENDER);
+            }
             let timers = Timers { full_poll_at, is_waiting_for_members: responders.is_waiting() };
             reason = self.next_poll(&mut receivers, &mut saved, (&mut news, &view), timers).await;
         }
+    }
+
+    fn has_failing_sender(&self, view: &ClusterView) -> bool {
+        view.others(&self.machine.me).any(|(name, node)| {
+            node.conditions.iter().any(|condition| condition.is(Code::NotificationFailed))
+                && self.machine.state.borrow().is_director(name)
+        })
     }
 
     async fn await_members(&self) {
@@ -241,7 +254,10 @@ impl Notifications {
         // A new holder or a blocked director records an event, and a returning node may have sent
         // some.
         let has_news = |view: &Arc<ClusterView>| {
-            projections::held(view) != held || view.live() != live || blocked(view) != blocked(seen)
+            projections::held(view) != held
+                || view.live() != live
+                || blocked(view) != blocked(seen)
+                || self.has_failing_sender(view) != self.has_failing_sender(seen)
         };
         loop {
             self.publish(receivers, saved).await;
