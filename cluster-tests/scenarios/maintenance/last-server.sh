@@ -1,6 +1,7 @@
 #!/bin/bash
 # No strict command takes a service's last server out, even in a race, or undoes someone else's
 # drain. A backup waits for a rotation, or says that it will be outdated.
+# lab: -- it tries ten commands, four races and a rotation
 . "$(dirname "$0")/../lib.sh"
 . "$(dirname "$0")/../lib/changes.sh"
 

@@ -106,7 +106,8 @@ pub fn read(path: &Path, limit: u64) -> Result<Option<Vec<u8>>, FileIoError> {
 /// # Errors
 /// Any I/O error.
 pub fn remove(path: &Path) -> Result<(), FileIoError> {
-    ignore_not_found(fs::remove_file(path))
+    // A read-only file system also refuses to remove a file that does not exist.
+    ignore_not_found(fs::symlink_metadata(path).and_then(|_| fs::remove_file(path)))
         .and_then(|()| sync_parent(path))
         .map_err(file_error("remove", path))
 }

@@ -1,9 +1,9 @@
 //! Collects this process's failed writes, so that one condition can report them all.
 
-use super::durable;
 use std::{
     collections::BTreeMap,
-    io,
+    fs::{self, File},
+    io::{self, Write},
     path::{Path, PathBuf},
     sync::{Mutex, MutexGuard, PoisonError},
 };
@@ -27,16 +27,22 @@ pub fn record(file: &Path, error: &io::Error) {
 pub fn check(directory: &Path, has_failed_before: bool) -> Option<String> {
     if has_failed_before || looks_unwritable(directory) {
         let file = directory.join(TEST_FILE);
-        // `durable` records a failure.
-        if durable::write(&file, &vec![1; TEST_BYTES]).is_ok() {
-            let _ = durable::remove(&file);
+        let _ = fs::remove_file(&file);
+        let written = File::create_new(&file).and_then(|mut test| {
+            test.write_all(&vec![1; TEST_BYTES]).and_then(|()| test.sync_all())
+        });
+        let _ = fs::remove_file(&file);
+        if let Err(error) = written {
+            record(&file, &error);
         }
     }
     failures().remove(directory)
 }
 
-pub fn is_disk_full(error: &io::Error) -> bool {
-    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+/// True for a full or read-only disk. The same write can succeed later.
+pub fn refuses_writes(error: &io::Error) -> bool {
+    use io::ErrorKind::{QuotaExceeded, ReadOnlyFilesystem, StorageFull};
+    matches!(error.kind(), StorageFull | QuotaExceeded | ReadOnlyFilesystem)
 }
 
 fn looks_unwritable(directory: &Path) -> bool {
@@ -54,8 +60,7 @@ fn failures() -> MutexGuard<'static, BTreeMap<PathBuf, String>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::io::scratch::Scratch;
-    use std::fs;
+    use crate::io::{durable, scratch::Scratch};
 
     #[test]
     fn failure_lasts_until_a_write_succeeds() {

@@ -257,9 +257,7 @@ impl Proposer {
     }
 
     fn full_disk(&self) -> Option<String> {
-        self.log
-            .lacks_space()
-            .then(|| format!("the disk of {} is full: free some space", self.name))
+        self.log.lacks_space().then(|| format!("the disk of {} is full or read-only", self.name))
     }
 
     /// The only voter, if it is another node and unreachable. No election can replace it.

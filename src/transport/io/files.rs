@@ -25,7 +25,7 @@ pub use web::WebCertificate;
 use crate::{authority::Authority, node_key::NodeKey};
 use lvs_base::io::{
     durable::{self, FileIoError},
-    write_failures::is_disk_full,
+    write_failures::refuses_writes,
 };
 use lvs_model::Fingerprint;
 use std::{
@@ -216,7 +216,7 @@ pub fn retain_authorities(data_dir: &Path, kept: &[Fingerprint]) -> Result<(), F
 }
 
 /// Returns a session number higher than all previous ones and than `unix_ms`. `process` is
-/// `gossip` or `guard`. The number is on disk before this returns, so it is never reused. If a full
+/// `gossip` or `guard`. The number is on disk before this returns, so it is never reused. If the
 /// disk takes no write at all, a clock that is past the stored number ensures the same.
 ///
 /// # Errors
@@ -244,7 +244,7 @@ pub fn next_session(data_dir: &Path, process: &str, unix_ms: u64) -> Result<u64,
     match durable::write(&path, &text) {
         Ok(()) => Ok(next),
         Err(error)
-            if is_disk_full(&error.source)
+            if refuses_writes(&error.source)
                 && (durable::overwrite(&path, &text).is_ok() || unix_ms > last) =>
         {
             Ok(next)

@@ -6,8 +6,9 @@
 
 mod log_file;
 pub(crate) mod migration;
+mod read_only_file;
 
-use self::log_file::LogFile;
+use self::{log_file::LogFile, read_only_file::ReadOnlyFile};
 use super::store_error::StoreError;
 pub use crate::raft::message::StoredSnapshot;
 use crate::raft::{
@@ -18,7 +19,7 @@ use crate::raft::{
 };
 use lvs_base::io::{
     durable::{ignore_not_found, sync_parent},
-    write_failures,
+    write_failures::{self, refuses_writes},
 };
 use lvs_model::{Level, codec::CodecError};
 use openraft::entry::RaftEntry;
@@ -200,6 +201,7 @@ impl Disk {
         }
         // The log contains the gossip keys.
         fs::set_permissions(path, fs::Permissions::from_mode(OWNER_ONLY_MODE))
+            .or_else(|error| if refuses_writes(&error) { Ok(()) } else { Err(error) })
             .map_err(|source| StoreError::Io { path: path.to_owned(), doing: "open", source })?;
         let disk = Self::open_unread(path, expected)?;
         let read = catch_unwind(AssertUnwindSafe(|| disk.read(expected)));
@@ -210,8 +212,10 @@ impl Disk {
     }
 
     fn open_unread(path: &Path, owner: &LogOwner) -> Result<Self, StoreError> {
-        let file = fs::OpenOptions::new().read(true).write(true).open(path);
-        let file = file.map_err(redb::Error::from).and_then(log_file);
+        let file = match fs::OpenOptions::new().read(true).write(true).open(path) {
+            Err(error) if refuses_writes(&error) => read_only_log_file(path),
+            file => file.map_err(redb::Error::from).and_then(log_file),
+        };
         Self::with_file(file.map_err(|error| store_error(path, "open", error))?, path, owner)
     }
 
@@ -404,6 +408,11 @@ fn entry_key(index: u64) -> String {
 
 fn log_file(file: fs::File) -> Result<LogFile, redb::Error> {
     Ok(LogFile::new(FileBackend::new(file.try_clone()?)?, file))
+}
+
+fn read_only_log_file(path: &Path) -> Result<LogFile, redb::Error> {
+    let file = fs::File::open(path)?;
+    Ok(LogFile::new(ReadOnlyFile { file: file.try_clone()?, path: path.to_owned() }, file))
 }
 
 fn open_database(file: LogFile, path: &Path) -> Result<Database, StoreError> {

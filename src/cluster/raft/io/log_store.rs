@@ -148,7 +148,7 @@ impl LogStore {
         *self.slow_commits.borrow()
     }
 
-    /// True while a write waits for a full disk. The node then takes no part in Raft.
+    /// True while a write waits for a full or read-only disk. The node then takes no part in Raft.
     pub fn lacks_space(&self) -> bool {
         *self.lacks_space.borrow()
     }

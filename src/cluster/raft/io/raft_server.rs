@@ -201,7 +201,7 @@ impl RaftServer {
         let (node, raft) = (&self.node, self.node.raft());
         let failed = |error: &dyn std::fmt::Display| error.to_string();
         if node.lacks_space() {
-            return Err(format!("the disk of {} is full", node.name()));
+            return Err(format!("the disk of {} is full or read-only", node.name()));
         }
         if self.is_conflict(&request) {
             return Err(format!(

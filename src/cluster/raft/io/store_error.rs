@@ -56,8 +56,8 @@ pub enum StoreError {
         #[source]
         source: io::Error,
     },
-    /// The write waits in memory.
-    #[error("cannot write the Raft log {} (the disk is full: free some space)", path.display())]
+    /// The disk is full or read-only. The write waits in memory.
+    #[error("cannot write the Raft log {}{}", path.display(), hint(source))]
     Full {
         path: PathBuf,
         #[source]

@@ -314,7 +314,7 @@ impl LogWriter {
     async fn wait_for_space(&self, mut error: StoreError) -> Result<(), StoreError> {
         tracing::warn!(
             error = with_sources(&error),
-            "forwarding continues, but this node stores no changes until its disk has room"
+            "forwarding continues, but this node stores no changes until its disk takes writes"
         );
         self.lacks_space.send_replace(true);
         while matches!(error, StoreError::Full { .. }) && !self.closing.is_cancelled() {

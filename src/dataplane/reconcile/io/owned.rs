@@ -2,7 +2,7 @@
 //! kernel state later.
 
 use crate::{kernel::DataPlaneError, reconcile::claims::Claims};
-use lvs_base::io::{write_behind, write_failures::is_disk_full};
+use lvs_base::io::{write_behind, write_failures::refuses_writes};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::BTreeSet,
@@ -31,7 +31,7 @@ pub struct Owned {
     claims: Claims,
     /// The VIPs that this node last served from `lo`. They outlast a withdrawal, for the next boot.
     lo_vips: BTreeSet<IpAddr>,
-    /// The disk was full, so the next call writes the record again.
+    /// The disk refused it, so the next call writes the record again.
     is_unsaved: bool,
 }
 
@@ -78,7 +78,7 @@ impl Owned {
         let text = serde_json::to_vec(&content).expect("addresses and numbers are JSON");
         self.is_unsaved = match write_behind::replace(&self.path, Some(text)) {
             Ok(_) => false,
-            Err(error) if is_disk_full(&error.source) => true,
+            Err(error) if refuses_writes(&error.source) => true,
             Err(error) => return Err(error.into()),
         };
         (self.claims, self.lo_vips) = (content.claims, content.lo_vips);

@@ -1,5 +1,6 @@
 //! Ensures that only one agent uses a data directory.
 
+use lvs_base::io::write_failures::refuses_writes;
 use rustix::fs::{FlockOperation, flock};
 use std::{
     fs::{File, OpenOptions, Permissions},
@@ -42,6 +43,7 @@ impl DataDirLock {
             .create(true)
             .truncate(false)
             .open(&path)
+            .or_else(|error| if refuses_writes(&error) { File::open(&path) } else { Err(error) })
             .map_err(failed)?;
         // Whoever can open the file can lock it, and so pass for a running agent.
         let _ = file.set_permissions(Permissions::from_mode(0o600));

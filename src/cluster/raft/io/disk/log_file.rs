@@ -5,7 +5,7 @@
 //! could have left it, and redb, which writes even to open a database, needs no space to start.
 //! **A commit is durable only once [`LogFile::flush`] has succeeded.**
 
-use lvs_base::io::write_failures::is_disk_full;
+use lvs_base::io::write_failures::refuses_writes;
 use redb::{BackendError, StorageBackend};
 use rustix::fs::{FallocateFlags, fallocate};
 use std::{
@@ -63,7 +63,7 @@ impl LogFile {
                 Operation::Sync => Ok(backend.sync_data()?),
             };
             match result {
-                Err(error) if is_disk_full(&error) => return Ok(Some(error)),
+                Err(error) if refuses_writes(&error) => return Ok(Some(error)),
                 result => result?,
             }
             waiting.pop_front();

@@ -107,7 +107,10 @@ async fn backup_daemon(
     match ipvs.set_daemon(false, Some(&daemon)).await {
         Ok(()) => Ok(Some(daemon)),
         // Any other cause fails this attempt too.
-        Err(_) => mixed_families::start_daemon(ipvs, &daemon).await,
+        Err(_) => {
+            mixed_families::start_daemon(&daemon)?;
+            Ok(ipvs.daemons().await?.into_iter().find(|daemon| !daemon.is_master))
+        }
     }
 }
 

@@ -5,26 +5,22 @@
 //! net/netfilter/ipvs/ip_vs_ctl.c). The private daemon sends nothing and gets only other
 //! connections, so it is started with the older socket option, which has no such check.
 
-use super::{client::Ipvs, tracked};
+use super::tracked;
 use crate::kernel::{DataPlaneError, Family, IpvsStep, SyncDaemon};
 
 const START_DAEMON: i32 = tracked::BASE + 11; // IP_VS_SO_SET_STARTDAEMON
 const BACKUP: u32 = 2; // IP_VS_STATE_BACKUP
 const INTERFACE_BYTES: usize = 16; // IP_VS_IFNAME_MAXLEN
 
-/// Starts a backup daemon like `wanted`, but with the kernel's default group, and returns it.
-pub(super) async fn start_daemon(
-    ipvs: &mut Ipvs,
-    wanted: &SyncDaemon,
-) -> Result<Option<SyncDaemon>, DataPlaneError> {
+/// Starts a backup daemon like `wanted`, but with the kernel's default group.
+pub(super) fn start_daemon(wanted: &SyncDaemon) -> Result<(), DataPlaneError> {
     let mut interface = wanted.interface.clone().into_bytes();
     interface.resize(INTERFACE_BYTES, 0);
     // `struct ip_vs_daemon_user`
     let request = [&BACKUP.to_ne_bytes()[..], &interface, &wanted.id.to_ne_bytes()].concat();
     tracked::open()
         .and_then(|socket| tracked::set_option(&socket, START_DAEMON, &request))
-        .map_err(|source| DataPlaneError::Netlink { action: "start a sync daemon", source })?;
-    Ok(ipvs.daemons().await?.into_iter().find(|daemon| !daemon.is_master))
+        .map_err(|source| DataPlaneError::Netlink { action: "start a sync daemon", source })
 }
 
 /// Returns true if the kernel refuses this step while a daemon runs.
