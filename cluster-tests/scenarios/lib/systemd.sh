@@ -18,6 +18,8 @@ mkdir -p /run/systemd/system/lvs-agent{,-root@}.service.d /run/systemd/system/lv
 mv /mnt/lvs-agent /run/lvs/ && cp /mnt/lvs-agent.service /mnt/lvs-agent-root* /run/systemd/system/
 umount /mnt
 mount -t cgroup2 cgroup /sys/fs/cgroup
+# Each systemd gets its own cgroup, or stopping a unit would kill that of the other hosts too.
+echo 0 >"\$(mktemp -d "/sys/fs/cgroup\$(sed -n 's/^0:://p' /proc/self/cgroup)/host.XXXXXX")/cgroup.procs"
 cat >/run/systemd/system/lvs-agent.service.d/lab.conf <<CONF
 [Unit]
 DefaultDependencies=no

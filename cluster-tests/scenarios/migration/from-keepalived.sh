@@ -26,14 +26,9 @@ block '# cluster.toml' >"$SCRATCH/page.toml"
 expect "the page shows the imported file" diff <(grep -vE '^ *(#|$)' "$SCRATCH/page.toml") <(grep -vE '^ *(#|$)' "$SCRATCH/cluster.toml")
 
 direct_routing "$VIP"
-# Each systemd gets its own cgroup, or stopping a unit would kill that of the other host too.
-mkdir "$SCRATCH/cgroup" && mount -t cgroup2 cgroup "$SCRATCH/cgroup"
-CGROUP=$SCRATCH/cgroup$(sed -n 's/^0:://p' /proc/self/cgroup)
 for n in 1 2; do
   on d$n rm /etc/lvs-agent/agent.toml
-  mkdir -p "$CGROUP/d$n" && echo $$ >"$CGROUP/d$n/cgroup.procs"
   boot d$n 2>/dev/null || give_up "systemd does not run on d$n: $(tail "$SCRATCH/systemd.d$n.log")"
-  echo $$ >"$CGROUP/cgroup.procs"
   # The hosts share /etc. With Restart=always, a killed keepalived must still stay down.
   inside d$n sh -ec "hostname lb$n
     for dir in /etc/systemd/system /etc/keepalived /etc/init.d; do mount -t tmpfs private \$dir; done

@@ -31,16 +31,11 @@ run() {
 # answered SECONDS: the client's distinct lines during that time.
 answered() { local from && from=$(wc -l <"$SCRATCH/client") && sleep "$1" && tail -n +$((from + 1)) "$SCRATCH/client" | sort -u | xargs; }
 
-# Each systemd gets its own cgroup, or stopping a unit would kill that of the other hosts too.
-mkdir "$SCRATCH/cgroup" && mount -t cgroup2 cgroup "$SCRATCH/cgroup"
-CGROUP=$SCRATCH/cgroup$(sed -n 's/^0:://p' /proc/self/cgroup)
 # start_machine NAME [UNIT]
 start_machine() {
   local host=${HOST[$1]}
   on "$host" ip route replace default via "$(address c)"
-  mkdir -p "$CGROUP/$host" && echo $$ >"$CGROUP/$host/cgroup.procs"
   boot "$host" "${2:-}" 2>/dev/null || give_up "systemd does not run on $1: $(tail "$SCRATCH/systemd.$host.log")"
-  echo $$ >"$CGROUP/cgroup.procs"
   # The hosts share /etc and /var.
   inside "$host" sh -ec "hostname $1
     for dir in /etc/systemd/system /etc/init.d /var/www/html /var/lib/nginx /var/log/nginx; do

@@ -31,14 +31,9 @@ test_failover() {
   expect "$1: $last serves afterwards" wait_until 5 served_by "$last"
 }
 
-# Each systemd gets its own cgroup, or stopping a unit would kill that of the other host too.
-mkdir "$SCRATCH/cgroup" && mount -t cgroup2 cgroup "$SCRATCH/cgroup"
-CGROUP=$SCRATCH/cgroup$(sed -n 's/^0:://p' /proc/self/cgroup)
 for n in 1 2; do
   on d$n rm /etc/lvs-agent/agent.toml
-  mkdir -p "$CGROUP/d$n" && echo $$ >"$CGROUP/d$n/cgroup.procs"
   boot d$n 2>/dev/null || give_up "systemd does not run on d$n: $(tail "$SCRATCH/systemd.d$n.log")"
-  echo $$ >"$CGROUP/cgroup.procs"
   # The hosts share /etc and /var.
   inside d$n sh -e <<SETUP || give_up "${PROXY[d$n]} and keepalived do not start"
 hostname lb$n
