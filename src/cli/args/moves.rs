@@ -32,7 +32,8 @@ pub struct SwitchoverArgs {
     /// Wait until another director can take over.
     #[arg(long)]
     pub wait: bool,
-    /// Timeout for --wait, such as 30s or 5m. Nothing is moved if it expires [default: 1m].
+    /// Timeout for --wait, such as 30s or 5m. Nothing is moved if it expires. The same time
+    /// is then allowed for units to start [default: 1m, and 2m for units].
     #[arg(long, value_name = "TIME", requires = "wait", value_parser = timeout)]
     pub timeout: Option<Duration>,
     /// Print JSON: each group's old and new director, gap, connections and confirmations.

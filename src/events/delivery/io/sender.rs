@@ -28,7 +28,7 @@ impl Sender {
                 let client = WebhookClient::new(webhook.clone());
                 match webhook.format {
                     WebhookFormat::Events(format) => {
-                        Self::Events(EventSender::Webhook(client, format))
+                        Self::Events(EventSender::Webhook(Box::new(client), format))
                     }
                     WebhookFormat::Alerts(format) => Self::Alerts(AlertSender { client, format }),
                 }
@@ -40,7 +40,7 @@ impl Sender {
 /// Sends events.
 pub enum EventSender {
     Script(ScriptRunner, ScriptName),
-    Webhook(WebhookClient, EventFormat),
+    Webhook(Box<WebhookClient>, EventFormat),
     Email(Box<Mailer>),
 }
 
