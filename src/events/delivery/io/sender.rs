@@ -25,10 +25,10 @@ impl Sender {
                 Self::Events(EventSender::Email(Box::new(Mailer::new(email.clone(), own_address))))
             }
             EventReceiver::Webhook(webhook) => {
-                let client = WebhookClient::new(webhook.clone());
+                let client = Box::new(WebhookClient::new(webhook.clone()));
                 match webhook.format {
                     WebhookFormat::Events(format) => {
-                        Self::Events(EventSender::Webhook(Box::new(client), format))
+                        Self::Events(EventSender::Webhook(client, format))
                     }
                     WebhookFormat::Alerts(format) => Self::Alerts(AlertSender { client, format }),
                 }
@@ -72,7 +72,7 @@ impl EventSender {
 
 /// Fires and resolves alerts.
 pub struct AlertSender {
-    client: WebhookClient,
+    client: Box<WebhookClient>,
     pub(in crate::delivery) format: AlertFormat,
 }
 
