@@ -121,7 +121,7 @@ impl ControlSocket {
     }
 }
 
-/// What the file system shows about a socket's path.
+/// The result of inspecting a socket's path.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Access {
     /// It belongs to the routing daemon's user.

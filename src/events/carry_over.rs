@@ -40,7 +40,7 @@ pub struct Vantage {
     pub probe: ProbeEvidence,
 }
 
-/// What the probes through the present holder say about a `vip_probe_failed`.
+/// The state of the probes through the current holder, for a `vip_probe_failed` condition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ProbeEvidence {
     Passing,

@@ -28,7 +28,7 @@ pub fn is_system_account(uid: u32) -> bool {
         || uid == rustix::process::geteuid().as_raw()
 }
 
-/// Who runs a process.
+/// The kind of account that runs a process.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ProcessOwner {
     /// A system account, or any account in a system unit or in one of root's containers.

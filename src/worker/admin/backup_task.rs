@@ -34,7 +34,8 @@ pub(super) async fn backup(member: &Member) -> Result<BackupResponse, AdminError
     }
 }
 
-/// What a backup of `state` would soon lack. `newest` is the other directors' highest revision.
+/// Returns warnings if a backup of `state` is outdated, or soon will be. `newest` is the other
+/// directors' highest revision.
 fn lacks(state: &ClusterState, newest: Option<u64>) -> Vec<String> {
     const AGAIN: &str = "make another one when `lvs-agent status` shows no rotation";
     let (authorities, keyring) = (&state.security.authorities, &state.security.keyring);

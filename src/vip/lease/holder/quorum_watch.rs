@@ -13,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-/// What a voter's response says about this node's chance of a lease.
+/// A voter's decision on a lease request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Vote {
     Granted,
