@@ -16,5 +16,6 @@ pub mod runner_channel;
 #[cfg(any(test, feature = "testing"))]
 pub mod scratch;
 pub mod task_thread;
+pub mod timer;
 pub mod write_behind;
 pub mod write_failures;

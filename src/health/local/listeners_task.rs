@@ -9,12 +9,13 @@ use super::{
 };
 use lvs_base::{
     budget::Budget,
-    clock::{BootInstant, BothClocks, Clock},
+    clock::{BootClock, BootInstant, BothClocks, Clock},
+    io::timer::BootTimer,
     repeats::LogThrottles,
 };
 use lvs_model::state::{ClusterState, Target};
-use std::{collections::BTreeMap, net::IpAddr, sync::Arc, time::Duration};
-use tokio::{sync::watch, time::sleep};
+use std::{collections::BTreeMap, io, net::IpAddr, sync::Arc, time::Duration};
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 /// A lookup takes microseconds. Subscribing to socket close events instead would cost something for
@@ -29,13 +30,17 @@ const ADDRESS_INTERVAL: Duration = Duration::from_secs(1);
 const RETRY_DELAY: Duration = Duration::from_secs(60);
 
 /// Publishes the closed sockets of this node's servers on `out`.
+///
+/// # Errors
+/// The timer fails.
 pub async fn watch_listeners(
     own: IpAddr,
     mut state: watch::Receiver<Arc<ClusterState>>,
     out: watch::Sender<SelfReports>,
     clock: Arc<dyn Clock>,
     shutdown: CancellationToken,
-) {
+) -> io::Result<()> {
+    let mut timer = BootTimer::new()?;
     let mut sockets = ListenerStates::default();
     let mut services = ConfigCache::<BTreeMap<Target, LocalListener>>::default();
     let mut served = ConfigCache::<BTreeMap<Target, ServedAddresses>>::default();
@@ -110,9 +115,9 @@ pub async fn watch_listeners(
         let is_idle = services.value.is_empty() && served.value.is_empty();
         // All arms are cancel-safe: the next pass polls everything again.
         tokio::select! {
-            () = shutdown.cancelled() => return,
-            changed = state.changed(), if services.value.is_empty() => if changed.is_err() { return },
-            () = sleep(wait), if !is_idle => {}
+            () = shutdown.cancelled() => return Ok(()),
+            changed = state.changed(), if services.value.is_empty() => if changed.is_err() { return Ok(()) },
+            waited = timer.until(Some(BootClock.now() + wait)), if !is_idle => waited?,
         }
     }
 }

@@ -9,8 +9,8 @@ use super::{
     group_state::FallbackRole,
     io::{
         environment::OtherBuild, kernel_thread::Completion, notify::ServiceManager,
-        socket::Incoming, timer::BootTimer, vip_file::VipFile, watch::InterfaceWatcher,
-        worker::WorkerActivity, workers::Workers,
+        socket::Incoming, vip_file::VipFile, watch::InterfaceWatcher, worker::WorkerActivity,
+        workers::Workers,
     },
     leases::{LeaseEvent, Leases, Moment},
     options::GuardOptions,
@@ -25,6 +25,7 @@ use crate::lease::ArpKind;
 use lvs_base::{
     clock::{BootClock, BootInstant, Clock, unix_ms},
     errors::with_sources,
+    io::timer::BootTimer,
 };
 use lvs_model::{
     HoldBlockers, Holding, LeaseMembership, NodeId, Ownership, Problem, PublicKey, TimingProfile,

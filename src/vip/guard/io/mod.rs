@@ -20,7 +20,6 @@ pub mod runner;
 pub(super) mod socket;
 pub(super) mod sweep;
 pub(super) mod takeover_file;
-pub(super) mod timer;
 pub(super) mod vip_file;
 mod virtual_links;
 pub(super) mod vrrp_sockets;

@@ -1,7 +1,10 @@
 //! A timer on `CLOCK_BOOTTIME`. Tokio's timers use `CLOCK_MONOTONIC`, which stops during suspend,
 //! and round to milliseconds. This one fires as soon as a machine resumes past the deadline.
+//!
+//! It also suits frequent timers: it wakes its thread once, where tokio's timer wheel wakes it once
+//! more for every deadline beyond the present 64 ms slot.
 
-use lvs_base::clock::BootInstant;
+use crate::clock::BootInstant;
 use rustix::{
     fs::Timespec,
     time::{
@@ -9,14 +12,14 @@ use rustix::{
         timerfd_settime,
     },
 };
-use std::{cell::Cell, io, os::fd::OwnedFd};
+use std::{io, os::fd::OwnedFd};
 use tokio::io::{Interest, unix::AsyncFd};
 
 #[derive(Debug)]
 pub struct BootTimer {
     fd: AsyncFd<OwnedFd>,
     /// The armed deadline. Saves a system call, since most waits are interrupted and then repeated.
-    armed: Cell<Option<BootInstant>>,
+    armed: Option<BootInstant>,
 }
 
 impl BootTimer {
@@ -28,16 +31,16 @@ impl BootTimer {
         )?;
         // SAFETY: an `OwnedFd` keeps the same descriptor open for its whole life.
         let fd = unsafe { AsyncFd::register_with_interest(fd, Interest::READABLE) }?;
-        Ok(Self { fd, armed: Cell::new(None) })
+        Ok(Self { fd, armed: None })
     }
 
     /// Waits until `at`, or forever for `None`. Cancel-safe: each call arms its own deadline.
-    pub async fn until(&self, at: Option<BootInstant>) -> io::Result<()> {
+    pub async fn until(&mut self, at: Option<BootInstant>) -> io::Result<()> {
         let Some(at) = at else { return std::future::pending().await };
-        if self.armed.get() != Some(at) {
-            self.armed.set(None);
+        if self.armed != Some(at) {
+            self.armed = None;
             timerfd_settime(self.fd.get_ref(), TimerfdTimerFlags::ABSTIME, &once(at))?;
-            self.armed.set(Some(at));
+            self.armed = Some(at);
         }
         loop {
             let mut ready = self.fd.readable().await?;
@@ -46,7 +49,7 @@ impl BootTimer {
                 Ok(read) => {
                     // Saves the next wait a useless read.
                     ready.clear_ready();
-                    self.armed.set(None);
+                    self.armed = None;
                     return read.map(|_| ());
                 }
                 // Stale readiness from an earlier deadline.
@@ -69,12 +72,12 @@ fn once(at: BootInstant) -> Itimerspec {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use lvs_base::clock::{BootClock, Clock};
+    use crate::clock::{BootClock, Clock};
     use std::time::Duration;
 
     #[tokio::test]
     async fn waits_for_future_but_not_past_deadline() {
-        let timer = BootTimer::new().unwrap();
+        let mut timer = BootTimer::new().unwrap();
         let at = BootClock.now() + Duration::from_millis(20);
         timer.until(Some(at)).await.unwrap();
         assert!(BootClock.now() >= at);
@@ -83,7 +86,7 @@ mod tests {
 
     #[tokio::test]
     async fn same_deadline_can_be_awaited_again() {
-        let timer = BootTimer::new().unwrap();
+        let mut timer = BootTimer::new().unwrap();
         let at = BootClock.now() + Duration::from_millis(500);
         let cancelled = futures_util::FutureExt::now_or_never(timer.until(Some(at)));
         assert!(cancelled.is_none());
@@ -94,7 +97,7 @@ mod tests {
 
     #[tokio::test]
     async fn cancelled_wait_does_not_shorten_the_next() {
-        let timer = BootTimer::new().unwrap();
+        let mut timer = BootTimer::new().unwrap();
         let soon = BootClock.now() + Duration::from_millis(5);
         let _ = tokio::time::timeout(
             Duration::from_millis(20),
