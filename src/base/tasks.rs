@@ -8,7 +8,7 @@ use std::{
     any::Any,
     future::{Future, pending, poll_fn},
     panic::{AssertUnwindSafe, resume_unwind},
-    pin::pin,
+    pin::{Pin, pin},
     sync::{Arc, Mutex, MutexGuard},
     time::Duration,
 };
@@ -18,6 +18,8 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
+
+const ACCOUNT_INTERVAL: Duration = Duration::from_secs(10);
 
 /// A task exited before it was cancelled.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -80,7 +82,7 @@ impl Tasks {
         let (group, until) = (self.clone(), until.clone());
         self.names().push(name);
         // None of the task's state is used after a panic.
-        let guarded = AssertUnwindSafe(task).catch_unwind();
+        let guarded = AssertUnwindSafe(accounted(name, Box::pin(task))).catch_unwind();
         self.tracker.spawn(async move {
             let why = guarded
                 .await
@@ -137,6 +139,25 @@ impl Tasks {
     fn names(&self) -> MutexGuard<'_, Vec<&'static str>> {
         self.running.lock().expect("lock is not poisoned")
     }
+}
+
+/// Runs a task. At the log level `trace`, its wake-ups and CPU time are logged every few seconds.
+async fn accounted<T>(name: &'static str, mut task: Pin<Box<dyn Future<Output = T> + Send>>) -> T {
+    if !tracing::enabled!(tracing::Level::TRACE) {
+        return task.await;
+    }
+    let (mut wakeups, mut cpu, mut since) = (0_u64, Duration::ZERO, Instant::now());
+    poll_fn(|context| {
+        let (polled, cost) = cpu_time_of(|| task.as_mut().poll(context));
+        (wakeups, cpu) = (wakeups + 1, cpu + cost);
+        if since.elapsed() >= ACCOUNT_INTERVAL {
+            let (cpu_us, ms) = (cpu.as_micros(), since.elapsed().as_millis());
+            tracing::trace!(wakeups, cpu_us, ms, task = name, "cost of a task");
+            (wakeups, cpu, since) = (0, Duration::ZERO, Instant::now());
+        }
+        polled
+    })
+    .await
 }
 
 /// Extracts the message of a panic, which is a `&str` or a `String`.
