@@ -210,6 +210,7 @@ fn read_node_state(bytes: &[u8]) -> Outcome {
     );
     let NodeView {
         live: _,
+        is_direct: _,
         returns: _,
         info: facts,
         observations,

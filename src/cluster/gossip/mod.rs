@@ -9,24 +9,27 @@
 //! - `keys` encodes a state, `signature` signs it, and `verified_states` keeps the valid ones.
 //! - `wire` parses each incoming message and `validation` filters it before chitchat sees it.
 //! - `trust` limits what members other than directors can say.
-//! - `io` is the encrypted transport, with `parts` for long messages and `pace` for idle traffic.
-//! - `rate` limits the traffic of large clusters.
+//! - `io` is the encrypted transport, with `parts` for long messages and `pace` for needless ones.
+//! - `liveness` decides who is live, by `ping`. `rounds` starts exchanges, and `timing` paces both.
 
 mod invalid;
 mod io;
 mod keys;
+mod liveness;
 mod local_state;
 mod node_info;
 mod oversized;
 mod pace;
 mod parts;
 mod peer_key;
-mod rate;
+mod ping;
+mod rounds;
 mod settings;
 mod signature;
 mod task;
 #[cfg(test)]
 mod test_address;
+mod timing;
 mod trust;
 mod tuning;
 mod validation;

@@ -66,8 +66,8 @@ pub struct ReplicaInfo {
     /// Its log waits for a full disk, so it takes no part in Raft.
     #[serde(skip_serializing_if = "is_default")]
     pub lacks_space: bool,
-    /// On directors: rises every [`Self::PULSE`]. It is signed, unlike a heartbeat, so no other
-    /// member can keep a dead director alive.
+    /// On directors: rises every [`Self::PULSE`] while they lack direct contact with another. It is
+    /// signed, so no other member can keep a dead director alive.
     #[serde(skip_serializing_if = "is_default")]
     pub pulse: Option<u64>,
 }

@@ -1,7 +1,7 @@
 //! Suppresses redundant chitchat messages.
 //!
-//! In each round chitchat does a SYN, SYN-ACK, ACK exchange with three random nodes. In an idle
-//! cluster two thirds of these messages are redundant:
+//! In each round chitchat does a SYN, SYN-ACK, ACK exchange with three random nodes. Most of these
+//! messages are redundant:
 //!
 //! - An ACK carries only changes, so an empty one is not sent.
 //! - A SYN is skipped if the peer was in sync less than half an interval ago and this node has

@@ -1,27 +1,32 @@
 //! The gossip task: runs chitchat, publishes this node's state and maintains the cluster view.
 //!
-//! chitchat alone spreads a change within one or two intervals. Late health results are useless, so
+//! Rounds alone spread a change within one or two intervals. Late health results are useless, so
 //! each change is also pushed at once to a few live nodes, directors first.
 
 use super::{
-    io::transport::GossipTransport,
+    io::transport::{GossipTransport, PingQueues},
     keys,
+    liveness::{AgentId, Counters, Liveness},
     local_state::LocalState,
     oversized::Oversized,
     peer_key::PeerKey,
-    rate::{LivenessGrace, exchange_gap},
+    ping::Ping,
+    rounds::{Rounds, partners},
     settings::GossipSettings,
     signature::Origin,
+    timing::Timing,
     trust::{GossipPeers, Trust},
     tuning::{config, incarnation_retention, own_id},
-    validation::{KEY_BYTES, Validator, clear_node_state},
+    validation::{KEY_BYTES, Sender, Validator, clear_node_state},
     verified_states::{StateChange, VerifiedStates},
     view::{ClusterView, Incarnation, NodeState, NodeView, ViewBuilder},
 };
 use chitchat::{Chitchat, ChitchatHandle, ChitchatId, Deserializable, Heartbeat, spawn_chitchat};
 use lvs_base::{
-    clock::{BootClock, Clock},
+    allowance::Allowance,
+    clock::{BootClock, BootInstant, Clock},
     debounce::debounce_interval,
+    io::timer::BootTimer,
 };
 use lvs_model::{NodeId, NodeName, verdict::TargetIndexes};
 use lvs_transport::{
@@ -36,16 +41,19 @@ use std::{
 };
 use tokio::{
     sync::{Notify, watch},
-    time::{Instant, MissedTickBehavior, interval, sleep_until, timeout},
+    time::{Instant, sleep_until, timeout},
 };
 use tokio_util::sync::CancellationToken;
 
 /// Number of nodes to which a change is pushed. They spread it to the rest within an interval.
 const PUSH_FANOUT: usize = 8;
+/// Number of peers that are asked for their state at once when they appear. Rounds find the others.
+const GREETINGS: u32 = 8;
 /// Debounce for rebuilding the view: one datagram carries many keys, and each raises an event.
 const DEBOUNCE: Duration = Duration::from_millis(2);
-/// Interval for upkeep, and for contacting unreachable seeds once any peer is live.
+/// Interval for upkeep. It may wait a little for a ping, which saves it a wake-up.
 const HOUSEKEEPING: Duration = Duration::from_secs(1);
+const HOUSEKEEPING_SLACK: Duration = Duration::from_millis(250);
 /// Timeout for announcing a shutdown.
 const LEAVE_TIMEOUT: Duration = Duration::from_millis(300);
 
@@ -104,14 +112,12 @@ pub async fn run(
     let notify = key_events.clone();
     let _subscription =
         gossip.handle.with_chitchat(|chitchat| subscribe(chitchat, notify.clone())).await;
-    // Fires after a round in which a node appeared, disappeared or changed. Also covers deletions,
-    // which raise no events.
-    let mut rounds = gossip.handle.with_chitchat(|chitchat| chitchat.live_nodes_watcher()).await;
     let stopped = gossip.handle.termination_watcher();
     tokio::pin!(stopped);
     let transport = gossip.transport.clone();
-    let mut first_contact = ticker(gossip.settings.interval);
-    let mut housekeeping = ticker(HOUSEKEEPING);
+    let timer_failed = |error: std::io::Error| GossipError::Stopped(error.into());
+    let mut timer = BootTimer::new().map_err(timer_failed)?;
+    gossip.seeds = seeds.borrow_and_update().clone();
     // The time of the pending view rebuild, and the earliest time for the next one.
     let (mut rebuild_at, mut not_before) = (None::<Instant>, Instant::now());
 
@@ -119,6 +125,7 @@ pub async fn run(
     gossip.publish(&current).await;
     gossip.refresh().await;
     loop {
+        let deadline = gossip.run_due().await;
         // All arms are cancel-safe.
         tokio::select! {
             () = shutdown.cancelled() => return gossip.leave().await,
@@ -131,9 +138,6 @@ pub async fn run(
             }
             () = key_events.notified(), if rebuild_at.is_none() => {
                 rebuild_at = Some(not_before.max(Instant::now() + DEBOUNCE));
-            }
-            Ok(()) = rounds.changed(), if rebuild_at.is_none() => {
-                rebuild_at = Some(not_before.max(Instant::now()));
             }
             () = sleep_until(rebuild_at.unwrap_or(not_before)), if rebuild_at.is_some() => {
                 rebuild_at = None;
@@ -154,27 +158,14 @@ pub async fn run(
             }
             changed = seeds.changed() => {
                 changed.map_err(|_| GossipError::InputsClosed)?;
-                gossip.contact_seed(&seeds.borrow_and_update());
+                gossip.seeds = seeds.borrow_and_update().clone();
+                gossip.contact_seed();
             }
             () = transport.overtaken() => gossip.sync_counters().await,
-            _ = first_contact.tick(), if gossip.peers.is_empty() => {
-                gossip.contact_seed(&seeds.borrow_and_update());
-            }
-            _ = housekeeping.tick() => {
-                gossip.sync_counters().await;
-                gossip.contact_seed(&seeds.borrow_and_update());
-                gossip.last_view_inputs.take_if(|_| gossip.trust.is_withholding());
-                gossip.refresh().await;
-                gossip.repair_states().await;
-            }
+            Some(ping) = gossip.pings.inbox.recv() => gossip.on_ping(ping),
+            waited = timer.until(Some(deadline)) => waited.map_err(timer_failed)?,
         }
     }
-}
-
-fn ticker(period: Duration) -> tokio::time::Interval {
-    let mut ticker = interval(period);
-    ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    ticker
 }
 
 fn subscribe(chitchat: &Chitchat, key_events: Arc<Notify>) -> chitchat::ListenerHandle {
@@ -199,7 +190,13 @@ struct Gossip {
     trust: Trust,
     target_indexes: TargetIndexes,
     oversized: Oversized,
-    liveness_grace: LivenessGrace,
+    liveness: Liveness,
+    pings: PingQueues,
+    rounds: Rounds,
+    /// Limits the exchanges with peers that have just appeared.
+    greetings: Allowance,
+    housekeeping_at: BootInstant,
+    seeds: BTreeSet<SocketAddr>,
     local: LocalState,
     /// Peer incarnations in the last view and their liveness. `None` forces a rebuild.
     last_view_inputs: Option<BTreeMap<ChitchatId, bool>>,
@@ -221,16 +218,15 @@ impl Gossip {
         let GossipSettings { cluster_id, id, generation, key, .. } = &settings;
         let cipher = DatagramCipher::new(Kind::Gossip, cluster_id, *id, *generation, key.clone());
         cipher.update(&peer_keys.keys.keyring, &peer_keys.keys.members);
-        let mut validation = Validator::new(
-            own_id(&settings),
-            settings.cluster_id.clone(),
-            incarnation_retention(&settings),
-        );
+        let mut validation =
+            Validator::new(own_id(&settings), settings.cluster_id.clone(), incarnation_retention());
         validation.update(&peer_keys.keys);
         let transport = GossipTransport::new(cipher.clone(), validation, settings.interval)
             .with_losses(settings.losses.clone())
             .with_bulk_queues(*generation, bulk_queues);
-        transport.exchange_limit().set_gap(exchange_gap(&peer_keys.keys, settings.interval));
+        let pings = transport.ping_queues();
+        let timing = Timing::new(settings.interval, &peer_keys);
+        let liveness = Liveness::new((*id, *generation), &peer_keys, timing, BootClock.now());
         transport.limit_senders(non_directors(&peer_keys));
         let handle =
             spawn_chitchat(config(&settings), Vec::new(), &transport).await.map_err(|error| {
@@ -262,21 +258,113 @@ impl Gossip {
             last_view_inputs,
             peers,
             trust: Trust::default(),
-            liveness_grace: LivenessGrace::default(),
+            liveness,
+            pings,
+            rounds: Rounds::default(),
+            greetings: Allowance::default(),
+            housekeeping_at: BootInstant::default(),
+            seeds: BTreeSet::new(),
             pushes,
             seed_contacts,
         })
+    }
+
+    fn timing(&self) -> Timing {
+        Timing::new(self.settings.interval, &self.peer_keys)
+    }
+
+    /// Does the upkeep, the pings and the round that are due. Returns the time for the next call.
+    async fn run_due(&mut self) -> BootInstant {
+        let timing = self.timing();
+        if self.housekeeping_at <= BootClock.now() {
+            self.housekeeping().await;
+        } else if self.rounds.deadline(timing).is_some() {
+            // Neither a heartbeat nor a new incarnation raises an event.
+            self.read_counters(&*self.handle.chitchat().lock().await);
+        }
+        while let Ok(ping) = self.pings.inbox.try_recv() {
+            self.on_ping(ping);
+        }
+        let now = BootClock.now();
+        let step = self.liveness.step(now);
+        for ping in step.pings {
+            // A full queue counts as packet loss.
+            let _ = self.pings.outbox.try_send(ping);
+        }
+        if step.has_changed {
+            self.last_view_inputs = None;
+            self.refresh().await;
+        }
+        if step.has_news {
+            self.rounds.on_news(timing, now);
+        }
+        if let Some(exchanges) = self.rounds.take_due(timing, now) {
+            self.round(exchanges).await;
+        }
+        let deadlines = step.deadline.into_iter().chain(self.rounds.deadline(timing));
+        deadlines.fold(self.housekeeping_at + HOUSEKEEPING_SLACK, Ord::min)
+    }
+
+    async fn housekeeping(&mut self) {
+        self.housekeeping_at = BootClock.now() + HOUSEKEEPING;
+        self.sync_counters().await;
+        if !self.timing().uses_pings {
+            self.contact_seed();
+        }
+        self.last_view_inputs.take_if(|_| self.trust.is_withholding());
+        self.refresh().await;
+        self.repair_states().await;
+    }
+
+    fn on_ping(&mut self, (from, ping): (Sender, Ping)) {
+        let (gap, _) = self.timing().round();
+        if let Some(peer) = self.liveness.on_ping(from, ping)
+            && self.greetings.spend(gap, gap * GREETINGS, from.now)
+        {
+            self.exchange_now(peer);
+        }
+    }
+
+    async fn round(&mut self, exchanges: usize) {
+        // Members without pings judge this node by its heartbeat, which chitchat advances only for
+        // the messages that it receives.
+        self.handle
+            .with_chitchat(|chitchat| {
+                let own = chitchat.self_node_state();
+                raise_heartbeat(own, u64::from(own.heartbeat()) + 1);
+            })
+            .await;
+        let live: Vec<SocketAddr> = self.peers.keys().copied().collect();
+        if live.is_empty() {
+            self.contact_seed();
+        }
+        for peer in partners((&live, &self.unreachable()), exchanges, &mut rand::rng()) {
+            self.exchange_now(peer);
+        }
+    }
+
+    /// The addresses of the members that are not live.
+    fn unreachable(&self) -> Vec<SocketAddr> {
+        let members = self.peer_keys.keys.members.values().map(|(addr, _)| *addr);
+        members.filter(|at| *at != self.settings.listen && !self.peers.contains_key(at)).collect()
+    }
+
+    fn read_counters(&mut self, chitchat: &Chitchat) {
+        let others = chitchat.node_states().iter().filter_map(|(id, state)| {
+            let agent = agent(id, &self.peer_keys).filter(|(node, _)| *node != self.settings.id)?;
+            let (heartbeat, version) = (state.heartbeat().into(), state.max_version());
+            Some((agent, Counters { heartbeat, version }))
+        });
+        self.liveness.set_counters(self.local.version(), others, BootClock.now());
     }
 
     /// Applies a new member list and key ring, and drops the state of nodes that are gone.
     fn update_peer_keys(&mut self, peer_keys: Arc<GossipPeers>) {
         self.cipher.update(&peer_keys.keys.keyring, &peer_keys.keys.members);
         self.transport.validator().update(&peer_keys.keys);
-        self.transport
-            .exchange_limit()
-            .set_gap(exchange_gap(&peer_keys.keys, self.settings.interval));
         self.transport.limit_senders(non_directors(&peer_keys));
         let before = std::mem::replace(&mut self.peer_keys, peer_keys);
+        self.liveness.set_members(self.settings.id, &self.peer_keys, self.timing());
         let (now, me) = (&self.peer_keys, &self.settings.node);
         let stays = |node: &NodeName| match (
             PeerKey::by_name(node.as_str(), &before.keys),
@@ -326,20 +414,15 @@ impl Gossip {
         }
     }
 
-    /// Starts an exchange outside chitchat's rounds and the rate limit.
     fn exchange_now(&self, peer: SocketAddr) {
-        self.transport.exchange_limit().expedite(peer);
         // Fails only if chitchat has exited, which the termination watcher reports.
         let _ = self.handle.gossip(peer);
     }
 
     /// Contacts the next seed that is a member but not live.
-    fn contact_seed(&mut self, seeds: &BTreeSet<SocketAddr>) {
-        let members = self.peer_keys.keys.members.values().map(|(addr, _)| *addr);
-        let unreachable = members.filter(|addr| {
-            seeds.contains(addr) && *addr != self.settings.listen && !self.peers.contains_key(addr)
-        });
-        let unreachable: Vec<SocketAddr> = unreachable.collect();
+    fn contact_seed(&mut self) {
+        let mut unreachable = self.unreachable();
+        unreachable.retain(|addr| self.seeds.contains(addr));
         if unreachable.is_empty() {
             return;
         }
@@ -350,9 +433,7 @@ impl Gossip {
     /// Rebuilds the view if an input changed, and sends it if it differs.
     async fn refresh(&mut self) {
         let shared = self.handle.chitchat();
-        let (mut known, changed) = self.read_changed(&*shared.lock().await);
-        let gap = exchange_gap(&self.peer_keys.keys, self.settings.interval);
-        self.liveness_grace.apply(&mut known, gap, BootClock.now());
+        let (known, changed) = self.read_changed(&*shared.lock().await);
         if !changed && self.last_view_inputs.as_ref() == Some(&known) {
             return;
         }
@@ -369,6 +450,7 @@ impl Gossip {
         let others = known.iter().filter_map(|(id, live)| {
             let mut view = read(states.verified(id)?);
             view.live &= *live;
+            view.is_direct = view.live && self.liveness.is_direct(agent(id, &self.peer_keys)?.0);
             Some(Incarnation { node: id.node_id.parse().ok()?, generation: id.generation_id, view })
         });
         let mut view = self.view_builder.view(std::iter::once(own).chain(others), BootClock.now());
@@ -401,15 +483,15 @@ impl Gossip {
     /// Verifies changed node states and drops vanished ones. Returns all peer incarnations with
     /// their liveness, and whether any state changed.
     fn read_changed(&mut self, chitchat: &Chitchat) -> (BTreeMap<ChitchatId, bool>, bool) {
-        let live: BTreeSet<&ChitchatId> = chitchat.live_nodes().collect();
+        self.read_counters(chitchat);
         let states = chitchat.node_states();
         self.states.retain(|id| states.contains_key(id));
         let (mut known, mut changed) = (BTreeMap::new(), false);
         for (id, state) in
             states.iter().filter(|(id, _)| *id.node_id != *self.settings.node.as_str())
         {
-            known.insert(id.clone(), live.contains(id));
-            let GossipPeers { keys, directors, max_keys } = &*self.peer_keys;
+            known.insert(id.clone(), is_live(id, &self.peer_keys, &self.liveness));
+            let GossipPeers { keys, directors, max_keys, .. } = &*self.peer_keys;
             let limited = id
                 .node_id
                 .parse()
@@ -471,8 +553,7 @@ impl Gossip {
         }
         let shared = self.handle.chitchat();
         let mut chitchat = shared.lock().await;
-        let live: BTreeSet<ChitchatId> = chitchat.live_nodes().cloned().collect();
-        for id in self.states.overdue(|id| live.contains(id)) {
+        for id in self.states.overdue(|id| is_live(id, &self.peer_keys, &self.liveness)) {
             tracing::warn!(
                 node = %id.node_id,
                 "a node's gossip state has had no valid signature for a while, keeping the last \
@@ -480,6 +561,7 @@ impl Gossip {
             );
             self.transport.validator().distrust(&id);
             clear_node_state(&mut chitchat, &id);
+            self.exchange_now(id.gossip_advertise_addr);
         }
         self.enforce_size_limits(&mut chitchat);
     }
@@ -518,14 +600,26 @@ impl Gossip {
         let mut chitchat = shared.lock().await;
         let mut validation = self.transport.validator();
         let own = chitchat.self_node_state();
-        if let Some(heartbeat) = validation
-            .overtaken()
-            .and_then(|count| Heartbeat::deserialize(&mut &count.to_le_bytes()[..]).ok())
-        {
-            own.try_set_heartbeat(heartbeat);
+        if let Some(heartbeat) = validation.overtaken() {
+            raise_heartbeat(own, heartbeat);
         }
         validation.set_own_counters(self.local.version(), own.heartbeat().into());
     }
+}
+
+fn raise_heartbeat(own: &mut chitchat::NodeState, count: u64) {
+    if let Ok(heartbeat) = Heartbeat::deserialize(&mut &count.to_le_bytes()[..]) {
+        own.try_set_heartbeat(heartbeat);
+    }
+}
+
+/// `None` if the node is not a member.
+fn agent(id: &ChitchatId, peers: &GossipPeers) -> Option<AgentId> {
+    Some((PeerKey::by_name(&id.node_id, &peers.keys)?.id, id.generation_id))
+}
+
+fn is_live(id: &ChitchatId, peers: &GossipPeers, liveness: &Liveness) -> bool {
+    agent(id, peers).is_some_and(|agent| liveness.is_live(agent))
 }
 
 /// The bytes that chitchat holds for a state.

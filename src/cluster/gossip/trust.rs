@@ -5,7 +5,7 @@
 use super::view::{ClusterView, NodeView};
 use lvs_base::{allowance::Allowance, clock::BootInstant};
 use lvs_model::{
-    Code, Condition, Mac, NodeName, Scope, ServiceName, Severity, VipName,
+    Code, Condition, Level, Mac, NodeName, Scope, ServiceName, Severity, VipName,
     state::security::PeerKeys,
 };
 use std::{
@@ -32,6 +32,7 @@ pub struct GossipPeers {
     pub directors: BTreeSet<NodeName>,
     /// The number of gossip keys that are read from each other member.
     pub max_keys: usize,
+    pub level: Level,
 }
 
 /// A statement that can raise an alarm, and so causes log lines, disk writes and notifications.
@@ -142,6 +143,7 @@ fn restrict(name: &NodeName, node: &mut NodeView) {
         conditions,
         // These describe the node itself.
         live: _,
+        is_direct: _,
         returns: _,
         info: _,
         in_place: _,

@@ -58,8 +58,10 @@ pub struct NodeState {
 /// node becomes unreachable.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct NodeView {
-    /// Its heartbeats are arriving.
+    /// This node hears it, or hears a member that does.
     pub live: bool,
+    /// Between directors: each hears the other itself, which no third member can forge.
+    pub is_direct: bool,
     /// Number of returns after being unreachable for 3 s or more, counting from this agent's
     /// start.
     pub returns: usize,
@@ -222,7 +224,7 @@ impl ViewBuilder {
             }
         }
         for view in self.nodes.values_mut() {
-            view.live = false;
+            (view.live, view.is_direct) = (false, false);
         }
         let began = *self.began.get_or_insert(now);
         for (node, Incarnation { mut view, generation, .. }) in best {

@@ -86,7 +86,7 @@ impl ReplicaWatch {
     async fn compare(&self) -> Replacement {
         let (mut tracker, mut last_index, mut busy, mut hashed) =
             (DivergenceTracker::default(), None, 0_u32, None);
-        let started = Instant::now();
+        let mut out_of_contact = Duration::ZERO;
         loop {
             sleep(TICK).await;
             let applied = self.raft.applied().borrow().clone();
@@ -104,6 +104,9 @@ impl ReplicaWatch {
             let hash = hashed.filter(|(at, _)| *at == index).map(|(_, hash)| hash);
             let (seen, source) = self.comparison(&applied, hash);
             let judgement = tracker.step(&seen, BootClock.now());
+            if self.lacks_contact(&applied.state) {
+                out_of_contact += TICK;
+            }
             self.update(|Replica { info, removed, .. }| {
                 if busy.is_multiple_of(BUSY_TICKS) {
                     (info.applied, info.hash) = (index, hash);
@@ -111,7 +114,7 @@ impl ReplicaWatch {
                 (info.behind, info.differs) = (judgement.behind, judgement.differs);
                 info.lacks_space = self.raft.lacks_space();
                 info.pulse = (applied.state.is_director(self.raft.name()))
-                    .then(|| started.elapsed().as_secs() / ReplicaInfo::PULSE.as_secs());
+                    .then(|| out_of_contact.as_secs() / ReplicaInfo::PULSE.as_secs());
                 // Rounded, so that not every commit causes gossip.
                 info.slow_disk_ms = self
                     .raft
@@ -130,6 +133,13 @@ impl ReplicaWatch {
                 }
             }
         }
+    }
+
+    /// True if another director may depend on third members to learn that this node runs.
+    fn lacks_contact(&self, state: &ClusterState) -> bool {
+        let view = self.view.borrow();
+        let mut others = state.directors().filter(|node| node.id != self.raft.id());
+        others.any(|node| !view.nodes.get(&node.name).is_some_and(|peer| peer.is_direct))
     }
 
     /// Also returns the leader whose state this node would take.

@@ -49,8 +49,6 @@ pub struct PeerKeys {
     /// The maximum entries per node state under the current configuration, which bounds memory per
     /// peer.
     pub entries: usize,
-    /// True if every member tolerates the slower heartbeats of a limited gossip rate.
-    pub limits_gossip_rate: bool,
 }
 
 /// The cluster's record of a join token. Only the token itself contains the signing key.

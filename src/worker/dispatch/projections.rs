@@ -3,7 +3,7 @@
 use lvs_cluster::gossip::{ClusterView, GossipPeers};
 use lvs_dataplane::reconcile::{DirectorLink, VipsReady};
 use lvs_model::{
-    Level, NodeId, NodeName, PublicKey, Role, Roles, VipName, guard_addr,
+    NodeId, NodeName, PublicKey, Role, Roles, VipName, guard_addr,
     state::{ClusterState, security::PeerKeys},
 };
 use std::{
@@ -14,8 +14,6 @@ use std::{
 /// Maximum gossip entries per VIP group: VIP readiness, holding, fitness, and whether it was moved
 /// away.
 const ENTRIES_PER_GROUP: usize = 4;
-/// Older builds would mistake the slower heartbeats of a large cluster for failures.
-const GOSSIP_RATE_LEVEL: Level = Level(3);
 
 /// Gossip keys of a real server whose number does not depend on the configuration, with a margin.
 const FIXED_KEYS: usize = 1000;
@@ -28,6 +26,7 @@ pub fn peer_keys(state: &ClusterState) -> GossipPeers {
         directors: state.directors().map(|node| node.name.clone()).collect(),
         // `obs` and `why` for a server, `place` and `probe/group` for a VIP group.
         max_keys: FIXED_KEYS + 2 * (servers + state.rules.vips.len()),
+        level: state.level,
     }
 }
 
@@ -40,7 +39,6 @@ fn keys(state: &ClusterState) -> PeerKeys {
         members: members.collect(),
         names: names.collect(),
         entries: max_entries(state),
-        limits_gossip_rate: state.level >= GOSSIP_RATE_LEVEL,
     }
 }
 

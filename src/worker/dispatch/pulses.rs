@@ -24,15 +24,19 @@ impl Pulses {
     ) -> BTreeSet<NodeId> {
         let reachable = state.directors().filter(|node| node.name != *me).filter_map(|node| {
             let peer = view.nodes.get(&node.name).filter(|peer| peer.live)?;
-            Some((node.id, peer.info.as_ref().and_then(|info| info.replica.pulse)))
+            let info = peer.info.as_ref().filter(|_| !peer.is_direct);
+            Some((node.id, info.and_then(|info| info.replica.pulse)))
         });
         self.0.retain(|id, _| state.node_by_id(*id).is_some());
         reachable.filter(|(id, pulse)| self.beats(*id, *pulse, now)).map(|(id, _)| id).collect()
     }
 
     fn beats(&mut self, node: NodeId, pulse: Option<u64>, now: BootInstant) -> bool {
-        // Version 0.3.0 has none.
-        let Some(pulse) = pulse else { return true };
+        // Direct contact needs none, and version 0.3.0 has none.
+        let Some(pulse) = pulse else {
+            self.0.remove(&node);
+            return true;
+        };
         let latest = self.0.entry(node).or_insert((pulse, now));
         if latest.0 != pulse {
             *latest = (pulse, now);
@@ -49,10 +53,11 @@ mod tests {
     #[test]
     fn forged_heartbeats_do_not_keep_a_director_alive() {
         let mut pulses = Pulses::default();
-        let seen = [(Some(1), 0), (Some(1), 29), (Some(1), 30), (Some(2), 31), (None, 99)];
+        let seen =
+            [(Some(1), 0), (Some(1), 29), (Some(1), 30), (Some(2), 31), (None, 99), (Some(2), 100)];
         let beats = seen.map(|(pulse, second)| {
             pulses.beats(NodeId(1), pulse, BootInstant::from_boot(Duration::from_secs(second)))
         });
-        assert_eq!(beats, [true, true, false, true, true]);
+        assert_eq!(beats, [true, true, false, true, true, true]);
     }
 }

@@ -7,7 +7,7 @@ use crate::gossip::{
     invalid::{Invalid, InvalidCounts},
     pace::Pacer,
     parts::{self, Reassembler},
-    rate::ExchangeLimit,
+    ping::Ping,
     validation::{Sender, Validated, Validator},
 };
 use chitchat::{
@@ -18,7 +18,7 @@ use lvs_base::{
     allowance::Allowance,
     clock::{BootClock, BootInstant, Clock},
 };
-use lvs_model::NodeId;
+use lvs_model::{NodeId, state::MAX_MEMBERS};
 use lvs_transport::{
     bulk_message::{BulkMessage, BulkQueues, Delivery},
     datagram::{DatagramCipher, MAX_BODY_BYTES, MAX_DATAGRAM_BYTES, Opened, Rejected},
@@ -65,7 +65,8 @@ pub struct GossipTransport {
     validator: Arc<Mutex<Validator>>,
     /// Time between gossip rounds.
     interval: Duration,
-    exchange_limit: Arc<Mutex<ExchangeLimit>>,
+    /// Moved into the socket when it is opened.
+    pings: Arc<Mutex<PingPath>>,
     limited_senders: Arc<Mutex<BTreeMap<NodeId, Allowance>>>,
     overtaken: Arc<Notify>,
     losses: Arc<LossCounters>,
@@ -82,6 +83,20 @@ struct BulkPath {
     inbox: Mutex<Option<mpsc::Receiver<Delivery>>>,
 }
 
+/// The gossip task's ends of the queues for pings, which bypass chitchat.
+#[derive(Debug)]
+pub struct PingQueues {
+    pub outbox: mpsc::Sender<(SocketAddr, Ping)>,
+    pub inbox: mpsc::Receiver<(Sender, Ping)>,
+}
+
+/// The socket's ends of those queues.
+#[derive(Debug, Default)]
+struct PingPath {
+    to_send: Option<mpsc::Receiver<(SocketAddr, Ping)>>,
+    received: Option<mpsc::Sender<(Sender, Ping)>>,
+}
+
 impl GossipTransport {
     /// `interval` is the time between gossip rounds.
     pub fn new(cipher: DatagramCipher, validator: Validator, interval: Duration) -> Self {
@@ -90,7 +105,7 @@ impl GossipTransport {
             cipher,
             validator: Arc::new(Mutex::new(validator)),
             interval,
-            exchange_limit: Arc::default(),
+            pings: Arc::default(),
             limited_senders: Arc::default(),
             overtaken,
             losses,
@@ -120,8 +135,13 @@ impl GossipTransport {
         self.validator.lock().expect("the lock is not poisoned")
     }
 
-    pub fn exchange_limit(&self) -> MutexGuard<'_, ExchangeLimit> {
-        self.exchange_limit.lock().expect("the lock is not poisoned")
+    /// Enables pings. Call this before the socket is opened.
+    pub fn ping_queues(&self) -> PingQueues {
+        let ((outbox, to_send), (received, inbox)) =
+            (mpsc::channel(MAX_MEMBERS), mpsc::channel(MAX_MEMBERS));
+        *self.pings.lock().expect("the lock is not poisoned") =
+            PingPath { to_send: Some(to_send), received: Some(received) };
+        PingQueues { outbox, inbox }
     }
 
     /// Sets the members whose messages are rate limited.
@@ -160,18 +180,18 @@ impl Transport for GossipTransport {
         // One extra byte, so that an oversized datagram is rejected instead of silently truncated.
         let buffer = vec![0; MAX_DATAGRAM_BYTES + 1].into_boxed_slice();
         let inbox = self.bulk.inbox.lock().expect("the lock is not poisoned").take();
-        let (body, rejections, assembly, multipart_count) = Default::default();
+        let (rejections, assembly, multipart_count) = Default::default();
         let pace = Pacer::new(self.interval);
         Ok(Box::new(GossipSocket {
             socket,
             transport: self.clone(),
             buffer,
-            body,
             pace,
             rejections,
             assembly,
             multipart_count,
             inbox,
+            pings: std::mem::take(&mut self.pings.lock().expect("the lock is not poisoned")),
         }))
     }
 }
@@ -180,13 +200,13 @@ struct GossipSocket {
     socket: AsyncFd<UdpSocket>,
     transport: GossipTransport,
     buffer: Box<[u8]>,
-    body: Vec<u8>,
     pace: Pacer,
     rejections: InvalidCounts,
     assembly: Reassembler,
     /// Number of multi-part messages sent.
     multipart_count: u32,
     inbox: Option<mpsc::Receiver<Delivery>>,
+    pings: PingPath,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -237,6 +257,12 @@ impl GossipSocket {
         SendOutcome::Done
     }
 
+    fn send_message(&mut self, to: SocketAddr, body: Vec<u8>) {
+        if self.send_by_datagrams(to, &body) == SendOutcome::TooLarge {
+            self.send_bulk(to, body);
+        }
+    }
+
     /// Queues a bulk message, or drops it if there is no queue or no space.
     fn send_bulk(&self, to: SocketAddr, body: Vec<u8>) {
         let BulkPath { session, out, .. } = &*self.transport.bulk;
@@ -267,17 +293,17 @@ impl GossipSocket {
             return None;
         }
         let sender = Sender { node: *member, session: *session, now };
-        let validated = self.validate(sender, body);
+        let validated = self.validate(sender, body).transpose()?;
         Some((from, self.accept(sender, from, validated)?))
     }
 
     /// Reassembles and validates a datagram's body. Returns `None` while parts are missing.
     fn read(&mut self, sender: Sender, body: &[u8]) -> Result<Option<Validated>, Invalid> {
         if !parts::is_part(body) {
-            return self.validate(sender, body).map(Some);
+            return self.validate(sender, body);
         }
         let whole = self.assembly.add(sender, body)?;
-        whole.map(|whole| self.validate(sender, &whole)).transpose()
+        whole.map_or(Ok(None), |whole| self.validate(sender, &whole))
     }
 
     /// Decrypts a datagram and returns the message for chitchat, if it completes one.
@@ -306,17 +332,22 @@ impl GossipSocket {
         }
     }
 
-    /// Validates a member's complete message.
-    fn validate(&self, sender: Sender, body: &[u8]) -> Result<Validated, Invalid> {
+    /// Validates a member's complete message. A ping goes to the gossip task instead.
+    fn validate(&self, sender: Sender, body: &[u8]) -> Result<Option<Validated>, Invalid> {
         if !self.transport.admits(sender) {
             return Err(Invalid::TooOften);
+        }
+        if let Some(ping) = Ping::read(body)? {
+            // A full queue counts as packet loss.
+            let _ = self.pings.received.as_ref().map(|queue| queue.try_send((sender, ping)));
+            return Ok(None);
         }
         let mut validator = self.transport.validator();
         let validated = validator.validate(sender, body);
         if validator.is_overtaken() {
             self.transport.overtaken.notify_one();
         }
-        validated
+        validated.map(Some)
     }
 
     /// Counts and logs validation errors, and returns the accepted message. Warns once a minute per
@@ -394,21 +425,9 @@ fn log_refused(cipher: &DatagramCipher, why: Rejected, from: SocketAddr, now: Bo
 impl Socket for GossipSocket {
     /// Never fails: one unreachable peer must not stop gossip with the others.
     async fn send(&mut self, to: SocketAddr, message: ChitchatMessage) -> anyhow::Result<()> {
-        let (interval, now) = (self.transport.interval, BootClock.now());
-        if matches!(message, ChitchatMessage::Syn { .. })
-            && !self.transport.exchange_limit().admit(to, interval, now)
-        {
-            return Ok(());
-        }
-        let mut body = std::mem::take(&mut self.body);
-        body.clear();
-        message.serialize(&mut body);
-        if !self.pace.is_needed(to, &body, now) {
-            self.body = body;
-        } else if self.send_by_datagrams(to, &body) == SendOutcome::TooLarge {
-            self.send_bulk(to, body);
-        } else {
-            self.body = body;
+        let body = message.serialize_to_vec();
+        if self.pace.is_needed(to, &body, BootClock.now()) {
+            self.send_message(to, body);
         }
         Ok(())
     }
@@ -418,7 +437,11 @@ impl Socket for GossipSocket {
         loop {
             let received = tokio::select! {
                 received = self.socket.async_io(Interest::READABLE, |socket| socket.recv_from(&mut self.buffer)) => received,
-                delivery = next_delivery(&mut self.inbox) => match self.receive_bulk(&delivery.message, BootClock.now()) {
+                (to, ping) = next_in(&mut self.pings.to_send) => {
+                    self.send_message(to, ping.to_bytes());
+                    continue;
+                }
+                delivery = next_in(&mut self.inbox) => match self.receive_bulk(&delivery.message, BootClock.now()) {
                     Some(validated) => return Ok(validated),
                     None => continue,
                 },
@@ -450,11 +473,11 @@ impl Socket for GossipSocket {
     }
 }
 
-/// The next bulk message. Pends forever if the queue is closed or absent.
-async fn next_delivery(inbox: &mut Option<mpsc::Receiver<Delivery>>) -> Delivery {
+/// The next item of a queue. Pends forever if the queue is closed or absent.
+async fn next_in<T>(inbox: &mut Option<mpsc::Receiver<T>>) -> T {
     if let Some(receiver) = inbox {
         match receiver.recv().await {
-            Some(delivery) => return delivery,
+            Some(item) => return item,
             None => *inbox = None,
         }
     }

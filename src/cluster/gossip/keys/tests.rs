@@ -102,6 +102,7 @@ proptest! {
         } = state;
         let info = Some(info);
         let view = NodeView {
+            is_direct: false,
             live: true,
             returns: 0,
             info,

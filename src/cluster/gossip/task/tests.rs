@@ -9,7 +9,7 @@ mod up_bitmap;
 use super::*;
 use crate::gossip::{NodeInfo, test_address::free_addr};
 use lvs_model::{
-    KeyId, Role, Roles, Secret,
+    KeyId, Level, Role, Roles, Secret,
     state::{
         Target,
         security::{KeyRing, PeerKeys},
@@ -106,7 +106,12 @@ fn peer_keys(nodes: &[(&str, SocketAddr)]) -> PeerKeys {
 /// All members are directors, except those whose names start with `r`.
 fn with_roles(keys: PeerKeys) -> Arc<GossipPeers> {
     let directors = keys.names.keys().filter(|name| !name.as_str().starts_with('r'));
-    Arc::new(GossipPeers { directors: directors.cloned().collect(), keys, max_keys: 100 })
+    Arc::new(GossipPeers {
+        directors: directors.cloned().collect(),
+        keys,
+        max_keys: 100,
+        level: Level::MAX,
+    })
 }
 
 fn settings(
@@ -254,11 +259,10 @@ async fn stopping_node_says_goodbye() {
     let peer = settings("a", "blue", one, 1, INTERVAL);
     let seal = DatagramCipher::new(Kind::Gossip, "blue", peer.id, 1, peer.key.clone());
     seal.update(&members.keyring, &members.members);
-    let mut validation =
-        Validator::new(own_id(&peer), "blue".to_owned(), incarnation_retention(&peer));
+    let mut validation = Validator::new(own_id(&peer), "blue".to_owned(), incarnation_retention());
     validation.update(&members);
     let peer = spawn_chitchat(
-        config(&peer),
+        chitchat::ChitchatConfig { gossip_interval: INTERVAL, ..config(&peer) },
         Vec::new(),
         &GossipTransport::new(seal, validation, INTERVAL),
     )
@@ -385,10 +389,10 @@ async fn impersonated_state_is_ignored() {
     seal.update(&members.keyring, &members.members);
     (attacker.node, attacker.generation) = ("b".parse().unwrap(), 2);
     let mut validation =
-        Validator::new(own_id(&attacker), "blue".to_owned(), incarnation_retention(&attacker));
+        Validator::new(own_id(&attacker), "blue".to_owned(), incarnation_retention());
     validation.update(&members);
     let chitchat = spawn_chitchat(
-        config(&attacker),
+        chitchat::ChitchatConfig { gossip_interval: INTERVAL, ..config(&attacker) },
         Vec::new(),
         &GossipTransport::new(seal, validation, INTERVAL),
     )

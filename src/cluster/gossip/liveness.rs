@@ -1,0 +1,228 @@
+//! Decides which agents are live. Pure.
+//!
+//! The evidence is a ping from the agent, or from a member that hears it. While the cluster may have
+//! members that know no pings, a rising heartbeat in chitchat's digests counts too. chitchat's own
+//! failure detector needs a digest in every interval, so it only decides when a state is forgotten.
+
+mod contacts;
+#[cfg(test)]
+pub(super) mod tests;
+
+use super::{
+    ping::{Ping, Tag, hash_versions},
+    timing::Timing,
+    trust::GossipPeers,
+    validation::Sender,
+};
+use contacts::Contacts;
+use lvs_base::clock::BootInstant;
+use lvs_model::NodeId;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    mem::{replace, take},
+    net::SocketAddr,
+};
+
+/// One rise of a heartbeat after this many of its lifetimes may be old news from beyond a partition.
+const MAX_HEARTBEAT_GAP: u32 = 12;
+
+/// One start of a member's agent: its node and generation.
+pub(super) type AgentId = (NodeId, u64);
+
+/// chitchat's counters of an agent.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Counters {
+    pub heartbeat: u64,
+    pub version: u64,
+}
+
+#[derive(Debug)]
+pub(super) struct Liveness {
+    me: Tag,
+    own_version: u64,
+    timing: Timing,
+    contacts: Contacts,
+    agents: BTreeMap<AgentId, Agent>,
+    /// The latest live agent of each member.
+    live: BTreeMap<NodeId, Tag>,
+    /// The hash of the live agents' versions.
+    versions: u64,
+    /// The directors, if this node is one.
+    directors: BTreeSet<NodeId>,
+    /// Those of them that this node hears and is heard by.
+    direct: BTreeSet<NodeId>,
+    /// Since the last step, `versions` has changed or a peer has had another value.
+    has_news: bool,
+}
+
+#[derive(Debug)]
+struct Agent {
+    tag: Tag,
+    state: State,
+    counters: Counters,
+    heartbeat_rose_at: BootInstant,
+    /// Its heartbeat is evidence until then.
+    beats_until: Option<BootInstant>,
+}
+
+/// ```text
+///        evidence           an interval         no evidence
+///  Dead ─────────▶ Returning ──────────▶ Live ◀────────────▶ Suspect
+///   ▲                                            evidence       │
+///   ╰───────────────────────── the grace period ────────────────╯
+/// ```
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum State {
+    Dead,
+    /// Its last known state may claim a VIP that has moved since, so the present one gets time to
+    /// arrive.
+    Returning {
+        until: BootInstant,
+    },
+    Live,
+    /// The period starts when this node notices, so a pause of its own makes no one unreachable.
+    Suspect {
+        until: BootInstant,
+    },
+}
+
+impl State {
+    fn next(self, has_evidence: bool, timing: Timing, now: BootInstant) -> Self {
+        match (self, has_evidence) {
+            (Self::Dead, true) => Self::Returning { until: now + timing.interval },
+            (Self::Live, false) => Self::Suspect { until: now + timing.grace() },
+            (Self::Returning { until }, true) | (Self::Suspect { until }, false) if now < until => {
+                self
+            }
+            (_, true) => Self::Live,
+            (_, false) => Self::Dead,
+        }
+    }
+
+    fn is_live(self) -> bool {
+        matches!(self, Self::Live | Self::Suspect { .. })
+    }
+
+    fn deadline(self) -> Option<BootInstant> {
+        match self {
+            Self::Returning { until } | Self::Suspect { until } => Some(until),
+            Self::Dead | Self::Live => None,
+        }
+    }
+}
+
+/// The result of [`Liveness::step`].
+#[derive(Debug)]
+pub(super) struct Step {
+    pub pings: Vec<(SocketAddr, Ping)>,
+    /// [`Liveness::is_live`] or [`Liveness::is_direct`] has changed.
+    pub has_changed: bool,
+    /// Exchanges have something to spread or to fetch.
+    pub has_news: bool,
+    /// The time of the next step, unless an input changes first.
+    pub deadline: Option<BootInstant>,
+}
+
+impl Liveness {
+    pub fn new(me: AgentId, peers: &GossipPeers, timing: Timing, now: BootInstant) -> Self {
+        let mut liveness = Self {
+            me: Tag::of(me.0, me.1),
+            own_version: 0,
+            timing,
+            contacts: Contacts::new(me.0, now),
+            agents: BTreeMap::new(),
+            live: BTreeMap::new(),
+            versions: 0,
+            directors: BTreeSet::new(),
+            direct: BTreeSet::new(),
+            has_news: false,
+        };
+        liveness.set_members(me.0, peers, timing);
+        liveness
+    }
+
+    pub fn set_members(&mut self, me: NodeId, peers: &GossipPeers, timing: Timing) {
+        self.timing = timing;
+        self.contacts.set_members(peers);
+        let directors = peers.directors.iter().filter_map(|name| peers.keys.names.get(name));
+        self.directors = directors.copied().collect();
+        if !self.directors.contains(&me) {
+            self.directors.clear();
+        }
+    }
+
+    /// Records the other agents that chitchat knows, and forgets the rest.
+    pub fn set_counters(
+        &mut self,
+        own_version: u64,
+        others: impl Iterator<Item = (AgentId, Counters)>,
+        now: BootInstant,
+    ) {
+        let (mut before, lifetime) = (take(&mut self.agents), self.timing.heartbeat_lifetime());
+        for (id, counters) in others {
+            let mut agent = before.remove(&id).unwrap_or_else(|| Agent {
+                tag: Tag::of(id.0, id.1),
+                state: State::Dead,
+                counters,
+                heartbeat_rose_at: now,
+                beats_until: None,
+            });
+            if replace(&mut agent.counters, counters).heartbeat < counters.heartbeat {
+                let gap = now - replace(&mut agent.heartbeat_rose_at, now);
+                if !self.timing.uses_pings && gap <= lifetime * MAX_HEARTBEAT_GAP {
+                    agent.beats_until = Some(now + lifetime);
+                }
+            }
+            self.agents.insert(id, agent);
+        }
+        self.own_version = own_version;
+        self.sum_up();
+    }
+
+    /// Returns the sender's address if it has just appeared, so that its state should be fetched.
+    pub fn on_ping(&mut self, from: Sender, ping: Ping) -> Option<SocketAddr> {
+        self.has_news |= ping.versions != self.versions;
+        let tag = Tag::of(from.node, from.session);
+        let appeared = self.contacts.record((from.node, tag), ping, self.timing, from.now);
+        appeared.filter(|_| !self.is_live((from.node, from.session)))
+    }
+
+    /// Call this after any input, and at the last step's deadline.
+    pub fn step(&mut self, now: BootInstant) -> Step {
+        self.contacts.update(self.timing, now);
+        let mut has_changed = false;
+        for agent in self.agents.values_mut() {
+            agent.beats_until.take_if(|until| *until <= now);
+            let has_evidence = self.contacts.reaches(agent.tag) || agent.beats_until.is_some();
+            let next = agent.state.next(has_evidence, self.timing, now);
+            has_changed |= replace(&mut agent.state, next).is_live() != next.is_live();
+            self.has_news |= matches!(next, State::Returning { .. });
+        }
+        if has_changed {
+            self.sum_up();
+        }
+        let direct = self.directors.iter().filter(|id| self.contacts.is_heard_by(**id, self.me));
+        has_changed |= replace(&mut self.direct, direct.copied().collect()) != self.direct;
+        let pings = self.contacts.take_due(&self.live, self.versions, self.timing, now);
+        let own = self.agents.values().flat_map(|of| [of.state.deadline(), of.beats_until]);
+        let deadline = own.flatten().chain(self.contacts.deadline(&self.live, self.timing, now));
+        Step { pings, has_changed, has_news: take(&mut self.has_news), deadline: deadline.min() }
+    }
+
+    pub fn is_live(&self, agent: AgentId) -> bool {
+        self.agents.get(&agent).is_some_and(|agent| agent.state.is_live())
+    }
+
+    /// True if both nodes are directors, and hear each other without a third member's word.
+    pub fn is_direct(&self, node: NodeId) -> bool {
+        self.direct.contains(&node)
+    }
+
+    fn sum_up(&mut self) {
+        let live = self.agents.iter().filter(|(_, agent)| agent.state.is_live());
+        self.live = live.clone().map(|((node, _), agent)| (*node, agent.tag)).collect();
+        let others = live.map(|(_, agent)| (agent.tag, agent.counters.version));
+        let versions = hash_versions(others.chain([(self.me, self.own_version)]));
+        self.has_news |= replace(&mut self.versions, versions) != versions;
+    }
+}

@@ -1,0 +1,82 @@
+//! Decides when this node starts exchanges. Pure.
+//!
+//! Every exchange carries two digests with an entry per member, so rounds run only while there is
+//! news to spread or to fetch.
+
+use super::timing::Timing;
+use lvs_base::clock::BootInstant;
+use rand::{Rng, seq::IndexedRandom};
+use std::net::SocketAddr;
+
+#[derive(Debug, Default)]
+pub(super) struct Rounds {
+    next: BootInstant,
+    rest_at: BootInstant,
+}
+
+impl Rounds {
+    /// A state or a node's liveness has changed, or a peer has other versions.
+    pub fn on_news(&mut self, timing: Timing, now: BootInstant) {
+        self.next = self.next.max(now);
+        self.rest_at = now + timing.spreading();
+    }
+
+    pub fn deadline(&self, timing: Timing) -> Option<BootInstant> {
+        (!timing.uses_pings || self.next < self.rest_at).then_some(self.next)
+    }
+
+    /// Starts a round if one is due, and returns its number of exchanges.
+    pub fn take_due(&mut self, timing: Timing, now: BootInstant) -> Option<usize> {
+        self.deadline(timing).filter(|due| *due <= now)?;
+        let (gap, exchanges) = timing.round();
+        self.next = now + gap;
+        Some(exchanges)
+    }
+}
+
+/// Chooses `count` live peers, and an unreachable one as often as there are such.
+pub(super) fn partners(
+    (live, unreachable): (&[SocketAddr], &[SocketAddr]),
+    count: usize,
+    random: &mut impl Rng,
+) -> Vec<SocketAddr> {
+    let attempts = if live.is_empty() {
+        count
+    } else {
+        usize::from(random.random_range(0..=live.len()) < unreachable.len())
+    };
+    let chosen = live.choose_multiple(random, count);
+    chosen.chain(unreachable.choose_multiple(random, attempts)).copied().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::gossip::liveness::tests::{INTERVAL, address, at, members};
+
+    /// The exchanges of ten seconds, with news at the start.
+    fn exchanges(size: usize, level: u16) -> usize {
+        let (mut rounds, timing) =
+            (Rounds::default(), Timing::new(INTERVAL, &members(size, level)));
+        rounds.on_news(timing, at(0));
+        (0..10_000).filter_map(|ms| rounds.take_due(timing, at(ms))).sum()
+    }
+
+    #[test]
+    fn rounds_rest_once_news_has_spread() {
+        assert_eq!([5, 48, 240].map(|size| exchanges(size, 5)), [9; 3]);
+    }
+
+    #[test]
+    fn older_members_get_the_rate_that_they_expect() {
+        assert_eq!([5, 48, 240].map(|size| exchanges(size, 4)), [300, 100, 20]);
+        assert_eq!(exchanges(240, 2), 300);
+    }
+
+    #[test]
+    fn unreachable_members_are_tried_too() {
+        let (all, random) = ([0, 1, 2, 3, 4].map(address), &mut rand::rng());
+        let counts = [0, 1, 5].map(|live| partners(all.split_at(live), 3, random).len());
+        assert_eq!(counts, [3, 2, 3]);
+    }
+}

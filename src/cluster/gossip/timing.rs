@@ -1,0 +1,74 @@
+//! Gossip's intervals. They stretch as the cluster grows, which keeps each node's traffic constant.
+
+use super::trust::GossipPeers;
+use lvs_model::Level;
+use std::time::Duration;
+
+/// Clusters up to this size gossip at the full rate.
+const FULL_RATE_MEMBERS: u32 = 16;
+/// The exchanges that a node starts in each interval, at the full rate.
+const EXCHANGES: u32 = 3;
+/// Older builds would mistake the slower heartbeats of a large cluster for failures.
+const STRETCH_LEVEL: Level = Level(3);
+/// Older builds know no pings, and take a node for dead unless exchanges run all the time.
+const PING_LEVEL: Level = Level(5);
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Timing {
+    /// The interval of the timing profile: 100 ms with `lan`.
+    pub interval: Duration,
+    stretched: Duration,
+    /// Pings show who is live, so exchanges may rest.
+    pub uses_pings: bool,
+}
+
+impl Timing {
+    pub fn new(interval: Duration, peers: &GossipPeers) -> Self {
+        let members = if peers.level >= STRETCH_LEVEL { peers.keys.members.len() } else { 0 };
+        let members = u32::try_from(members).unwrap_or(0).max(FULL_RATE_MEMBERS);
+        let stretched = interval * members / FULL_RATE_MEMBERS;
+        Self { interval, stretched, uses_pings: peers.level >= PING_LEVEL }
+    }
+
+    /// The time between two rounds, and the exchanges of each.
+    pub fn round(self) -> (Duration, usize) {
+        if self.stretched == self.interval {
+            (self.interval, EXCHANGES as usize)
+        } else {
+            (self.stretched / EXCHANGES, 1)
+        }
+    }
+
+    /// Rounds go on for this long after the last news.
+    pub fn spreading(self) -> Duration {
+        self.stretched * 3
+    }
+
+    pub fn ping_period(self) -> Duration {
+        self.stretched * 2
+    }
+
+    /// The time between pings to a node that is late.
+    pub fn ping_retry(self) -> Duration {
+        self.stretched / 2
+    }
+
+    /// A ping is evidence for this long.
+    pub fn ping_lifetime(self) -> Duration {
+        self.stretched * 3
+    }
+
+    /// A rise of chitchat's heartbeat is evidence for this long. Heartbeats spread irregularly in a
+    /// large cluster: at 150 members they were up to 12 rounds late (`cluster-size`).
+    pub fn heartbeat_lifetime(self) -> Duration {
+        match self.round() {
+            (gap, 1) => self.interval * 4 + gap * 10,
+            _ => self.interval * 3 / 2,
+        }
+    }
+
+    /// A node stays live for this long without evidence, while every node tries to reach it.
+    pub fn grace(self) -> Duration {
+        self.stretched * 2
+    }
+}
