@@ -1081,7 +1081,7 @@ impl Leases {
     pub fn arp_interest(&self) -> ArpInterest {
         let watched = self.reception.watched();
         let mut interest: ArpInterest =
-            watched.map(|(interface, samples)| (interface.clone(), samples.clone())).collect();
+            watched.map(|(interface, samples)| (interface.clone(), samples)).collect();
         if self.is_probing {
             for (group, state) in self.groups.iter().filter(|(_, state)| state.is_probing()) {
                 for (interface, vip) in state.vips() {

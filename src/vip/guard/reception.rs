@@ -56,6 +56,8 @@ struct Watch {
     hearing: Hearing,
     /// Valid while it is deaf.
     alone_at: BootInstant,
+    /// Set for a while after a solicitation went unanswered.
+    both_families_until: Option<BootInstant>,
 }
 
 impl Reception {
@@ -81,13 +83,14 @@ impl Reception {
                 unanswered: 0,
                 hearing: Hearing::Good,
                 alone_at: now,
+                both_families_until: None,
             });
             watch.samples = samples;
         }
     }
 
-    pub fn watched(&self) -> impl Iterator<Item = (&String, &Samples)> {
-        self.watches.iter().map(|(interface, watch)| (interface, &watch.samples))
+    pub fn watched(&self) -> impl Iterator<Item = (&String, Samples)> {
+        self.watches.iter().map(|(interface, watch)| (interface, watch.used_samples()))
     }
 
     pub fn hearing(&self, interface: &str) -> Hearing {
@@ -102,6 +105,7 @@ impl Reception {
     pub fn heard(&mut self, interfaces: &BTreeSet<String>, now: BootInstant) -> bool {
         let mut has_changed = false;
         for (_, watch) in self.watches.iter_mut().filter(|(name, _)| interfaces.contains(*name)) {
+            watch.both_families_until.take_if(|until| *until <= now);
             has_changed |= watch.hearing != Hearing::Good;
             (watch.hearing, watch.unanswered, watch.next) = (Hearing::Good, 0, now + QUIET);
         }
@@ -123,7 +127,7 @@ impl Reception {
         for (interface, watch) in self.watches.iter_mut().filter(|(_, watch)| now >= watch.next) {
             has_changed |= watch.count_unanswered(now);
             effects.push(Effect::Solicit {
-                vips: [(interface.clone(), watch.samples.keys().copied().collect())].into(),
+                vips: [(interface.clone(), watch.used_samples().into_keys().collect())].into(),
                 as_holder: watch.samples.values().all(&answers_for),
             });
         }
@@ -132,8 +136,18 @@ impl Reception {
 }
 
 impl Watch {
+    /// IPv4 alone while that is enough, because a socket for neighbour discovery filters every IPv6
+    /// packet.
+    fn used_samples(&self) -> Samples {
+        let count = if self.both_families_until.is_some() { 2 } else { 1 };
+        self.samples.iter().take(count).map(|(vip, group)| (*vip, group.clone())).collect()
+    }
+
     /// Returns true if the hearing has changed.
     fn count_unanswered(&mut self, now: BootInstant) -> bool {
+        if self.unanswered > 0 {
+            self.both_families_until = Some(now + ALONE_AFTER);
+        }
         let before = self.hearing;
         match before {
             Hearing::Good if self.unanswered >= DEAF_AFTER => {
