@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
-    net::IpAddr,
+    net::{IpAddr, Ipv4Addr},
     sync::Arc,
 };
 
@@ -104,6 +104,10 @@ pub struct ReplyFilter {
     pub stream_timeout_s: u32,
     /// How long an idle UDP flow is remembered.
     pub datagram_timeout_s: u32,
+    /// The gateway of all marks, if there is only one. A response that is routed there anyway needs
+    /// no mark. IPv6 has none, because it learns the path MTU on the marked route.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sole_gateway: Option<Ipv4Addr>,
 }
 
 /// One endpoint in a [`ReplyFilter`].

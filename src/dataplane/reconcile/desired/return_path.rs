@@ -14,7 +14,7 @@ use lvs_model::{IpPrefix, NodeName, PortRange, Protocol, VipName};
 use std::{
     borrow::Cow,
     collections::{BTreeMap, BTreeSet},
-    net::IpAddr,
+    net::{IpAddr, Ipv4Addr},
     sync::Arc,
 };
 
@@ -148,6 +148,7 @@ impl Planner<'_> {
             follows_dnat: has_conntrack && observed.return_path.limit.is_none(),
             stream_timeout_s: self.timeout_s("tcp_timeout", TCP_TIMEOUT_S),
             datagram_timeout_s: self.timeout_s("udp_timeout", UDP_TIMEOUT_S),
+            sole_gateway: self.marks.sole_gateway(),
         }
     }
 
@@ -309,6 +310,13 @@ impl Marks {
         };
         self.taken.insert(gateway, mark);
         Some(mark)
+    }
+
+    fn sole_gateway(&self) -> Option<Ipv4Addr> {
+        match self.taken.keys().next() {
+            Some(IpAddr::V4(gateway)) if self.taken.len() == 1 => Some(*gateway),
+            _ => None,
+        }
     }
 
     fn routes(&self) -> impl Iterator<Item = ReplyRoute> {

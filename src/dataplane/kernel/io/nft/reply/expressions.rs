@@ -12,7 +12,7 @@ use crate::kernel::{
     },
 };
 use lvs_model::{IpPrefix, PortRange, Protocol};
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 
 /// The expressions of a rule, or of a part of one.
 pub type Rule = Vec<Attributes>;
@@ -212,6 +212,12 @@ pub fn is_from_loopback() -> Rule {
 
 pub fn is_to_loopback() -> Rule {
     vec![meta(REGISTER, META_OIF), equals(REGISTER, &LOOPBACK_INDEX.to_ne_bytes())]
+}
+
+pub fn is_routed_via(gateway: Ipv4Addr) -> Rule {
+    const NEXT_HOP: u32 = 1; // NFT_RT_NEXTHOP4
+    let next_hop = expression("rt", &numbers(&[(1, REGISTER), (2, NEXT_HOP)]));
+    vec![next_hop, equals(REGISTER, &gateway.octets())]
 }
 
 /// Matches Ethernet frames, and loads their source.

@@ -9,7 +9,8 @@
 //!              from one of @new-senders: accept
 //!              otherwise: goto direct
 //! direct       add FLOW to @direct
-//! responses    from a service: goto response
+//! responses    routed via the only gateway already: accept
+//!              from a service: goto response
 //! response     FLOW in @direct: accept
 //!              with another program's mark: save it in @marks
 //!              FLOW in @via-DIRECTOR: set that director's mark
@@ -20,8 +21,8 @@
 use super::expressions::{
     Field, Packet, Rule, View, accept, add, delete, goto, has_mark, has_tcp_flags,
     is_datagram_too_big, is_from_loopback, is_from_mac, is_in, is_marked, is_not_in, is_protocol,
-    is_reply_after_dnat, is_to_loopback, jump, leave, overwrite_mark, quotes, restore_mark,
-    save_mark, sender, sender_again, set_mark, update,
+    is_reply_after_dnat, is_routed_via, is_to_loopback, jump, leave, overwrite_mark, quotes,
+    restore_mark, save_mark, sender, sender_again, set_mark, update,
 };
 use crate::kernel::{
     Endpoint, Family, FilteredService, OtherSenders, ReplyFilter, ReplyMark,
@@ -334,7 +335,9 @@ impl Builder<'_> {
 
     /// Marks responses of local sockets, and of containers behind DNAT.
     fn responses(&mut self) {
-        let mut output = vec![[is_to_loopback(), accept()].concat()];
+        let exempt =
+            self.filter.sole_gateway.map(is_routed_via).into_iter().chain([is_to_loopback()]);
+        let mut output: Vec<Rule> = exempt.map(|test| [test, accept()].concat()).collect();
         if self.filter.follows_dnat {
             let protocols: BTreeSet<Protocol> =
                 self.filter.services.iter().map(|service| service.endpoint.protocol).collect();
