@@ -3,6 +3,7 @@
 use super::{
     hash_order::HashedServices,
     listing::Connection,
+    settings::Setting,
     state::{DestKey, IpvsService, KernelState, ServiceKey},
     step::{IpvsStep, Step},
 };
@@ -189,6 +190,9 @@ pub trait DataPlane: Send + 'static {
     /// it reads only what changed. Drift that one call misses is found within the next forty.
     /// Cancel-safe: the next call finds again whatever a cancelled one found.
     fn check_drift(&mut self) -> impl Future<Output = DriftCheck> + Send;
+
+    /// Names the settings that the agent needs. The values of others may be a few seconds old.
+    fn watch_settings(&mut self, _needed: &[Setting]) {}
 
     /// Executes the steps in order, continues after failures, and returns the failed steps. Skips
     /// steps whose prerequisite failed (see [`Step::depends_on`]). Not cancel-safe, but every wait

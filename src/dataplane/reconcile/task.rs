@@ -126,6 +126,9 @@ pub async fn run<P: DataPlane, C: Clock>(
             due = due.min(checked + reconciler.idle_interval());
         }
         send_if_changed(&report, reconciler.report.clone());
+        if !has_work {
+            continue;
+        }
         let gap = sleep(PASS_GAP.saturating_sub(clock.now().saturating_since(begun)));
         tokio::pin!(gap);
         loop {
@@ -345,6 +348,7 @@ impl<P: DataPlane> Reconciler<P> {
             Err(error) => return self.handle_read_error(&error, clock.now()),
         };
         let (mut wanted, observed) = self.desired(inputs, observed, now).await;
+        self.plane.watch_settings(&wanted.settings);
         self.slow_start.record(&inputs.state.rules, &wanted.decisions, now);
         let mut problems = Vec::new();
         let owned = self.owned.claims().union(&wanted.claims);

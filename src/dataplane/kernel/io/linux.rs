@@ -14,8 +14,10 @@ use super::{
 use crate::kernel::{
     AddressStep, Connection, DataPlane, DataPlaneError, Dest, DestKey, DriftCheck, IpvsService,
     IpvsStep, IpvsUse, KernelState, ReplyRoute, ReturnPathState, RouteStep, ServiceKey,
-    SettingStep, Step, StepError, StepFailure, data_plane::skipped_after,
-    hash_order::HashedServices, settings::director::DROPS_INVALID,
+    SettingStep, Step, StepError, StepFailure,
+    data_plane::skipped_after,
+    hash_order::HashedServices,
+    settings::{Setting, director::DROPS_INVALID},
 };
 use lvs_base::errors::with_sources;
 use lvs_model::bgp::is_bgp_interface;
@@ -270,6 +272,10 @@ impl DataPlane for Linux {
 
     async fn check_drift(&mut self) -> DriftCheck {
         self.compare().await.unwrap_or(DriftCheck::Unknown)
+    }
+
+    fn watch_settings(&mut self, needed: &[Setting]) {
+        self.settings.watch(needed.iter().map(|setting| setting.name.to_string()).collect());
     }
 
     async fn normalize_hash_order(&mut self, hashed: &HashedServices) -> Result<(), StepError> {

@@ -39,8 +39,11 @@ use std::{
         Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
+    time::{Duration, Instant},
 };
 
+/// IPVS has over thirty sysctls. Reading them would be half of the system calls of a drift check.
+const IPVS_CACHE_TTL: Duration = Duration::from_secs(5);
 /// Size limit of the record, far above any real one.
 const RECORD_BYTES: u64 = 1 << 20;
 const RECORD: &str = "former-settings.json";
@@ -104,6 +107,10 @@ pub struct Settings {
     lacks_nftables: Arc<AtomicBool>,
     /// Set if the kernel has rejected the table for local clients.
     local_clients_error: Arc<Mutex<Option<String>>>,
+    /// The settings that the agent needs, once they are known.
+    watched: Option<BTreeSet<String>>,
+    /// All IPVS sysctls, and when they were read.
+    ipvs_cache: Arc<Mutex<Option<(Instant, Values)>>>,
 }
 
 impl Settings {
@@ -119,7 +126,32 @@ impl Settings {
             mss_clamp_failed: Arc::default(),
             lacks_nftables: Arc::default(),
             local_clients_error: Arc::default(),
+            watched: None,
+            ipvs_cache: Arc::default(),
         }
+    }
+
+    /// Lets [`Self::current_values`] cache the IPVS sysctls other than these.
+    pub fn watch(&mut self, names: BTreeSet<String>) {
+        self.watched = Some(names);
+    }
+
+    /// The sysctls of IPVS, up to [`IPVS_CACHE_TTL`] old.
+    fn ipvs_values(&self) -> Result<Values, DataPlaneError> {
+        let mut cache = self.ipvs_cache();
+        if let Some((_, values)) = cache.as_ref().filter(|(at, _)| at.elapsed() < IPVS_CACHE_TTL) {
+            return Ok(values.clone());
+        }
+        let names = ipvs_sysctl_names(&self.directory).map(|name| format!("{IPVS_SYSCTLS}/{name}"));
+        let values = self.sysctl_values(names)?;
+        // There are none until IPVS is loaded, which must be noticed at once.
+        let may_cache = self.watched.is_some() && !values.is_empty();
+        *cache = may_cache.then(|| (Instant::now(), values.clone()));
+        Ok(values)
+    }
+
+    fn ipvs_cache(&self) -> MutexGuard<'_, Option<(Instant, Values)>> {
+        self.ipvs_cache.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The current values of the settings that the agent may need, and of those in `held`. Omits
@@ -130,9 +162,10 @@ impl Settings {
     ) -> Result<BTreeMap<String, String>, DataPlaneError> {
         let fixed = ARP_SILENCE.iter().chain(&RESCHEDULING).map(|setting| setting.name.to_string());
         let fixed = fixed.chain([ALL_RP_FILTER, LOCAL_PORTS].map(str::to_owned));
-        let ipvs = ipvs_sysctl_names(&self.directory).map(|name| format!("{IPVS_SYSCTLS}/{name}"));
-        let mut present = BTreeMap::new();
-        for name in fixed.chain(ipvs).chain(held.keys().cloned()) {
+        let mut present = self.ipvs_values()?;
+        let watched = self.watched.iter().flatten().filter(|name| present.contains_key(*name));
+        let names: BTreeSet<String> = fixed.chain(watched.chain(held.keys()).cloned()).collect();
+        for name in names {
             if let Some(value) = self.value(&name).await? {
                 present.insert(name, value);
             }
@@ -156,8 +189,11 @@ impl Settings {
         &self,
         interfaces: BTreeSet<&str>,
     ) -> Result<BTreeMap<String, String>, DataPlaneError> {
-        let names =
-            interfaces.into_iter().map(|interface| loose_rp_filter(interface).name.into_owned());
+        self.sysctl_values(interfaces.into_iter().map(|on| loose_rp_filter(on).name.into_owned()))
+    }
+
+    /// Omits the sysctls that are missing.
+    fn sysctl_values(&self, names: impl Iterator<Item = String>) -> Result<Values, DataPlaneError> {
         names
             .filter_map(|name| self.sysctl(&name).map(|value| Some((name, value?))).transpose())
             .collect()
@@ -355,6 +391,7 @@ impl Settings {
     }
 
     async fn write(&self, name: &str, value: &str) -> Result<(), DataPlaneError> {
+        *self.ipvs_cache() = None;
         match SettingKind::of(name) {
             SettingKind::Link(link) => set_link(&self.addresses, link, value == UP)
                 .await

@@ -237,3 +237,20 @@ async fn every_release_keeps_its_original_sysctls() {
     }
     assert!(checked > 0);
 }
+
+#[tokio::test]
+async fn only_unneeded_ipvs_sysctls_are_cached() {
+    let (needed, other) = ("net/ipv4/vs/sloppy_tcp", "net/ipv4/vs/drop_entry");
+    let mut machine = Machine::new("cached");
+    machine.settings.watch([needed.to_owned()].into());
+    machine.values(IGNORE).await;
+    fs::create_dir_all(machine.settings.directory.join(IPVS_SYSCTLS)).unwrap();
+    for value in [0, 1] {
+        [needed, other].into_iter().for_each(|name| machine.write(name, value));
+        assert_eq!((machine.values(needed).await.0, machine.values(other).await.0), (value, 0));
+    }
+    machine.settings.set(other, "2").await.unwrap();
+    assert_eq!(machine.values(other).await, (2, Some(1)));
+    machine.settings.restore(other).await.unwrap();
+    assert_eq!(machine.values(other).await, (1, None));
+}
