@@ -81,7 +81,11 @@ other() { if [ "$1" = d1 ]; then echo d2; else echo d1; fi; }
 vips_alone() { sed '/^\[\[service\]\]/,$d' "$LVS_LAB_CLUSTER"; }
 
 # address HOST: prints its IPv4 address.
-address() { case $1 in c) echo 10.0.0.10 ;; d*) echo 10.0.0.$((10 + ${1#d})) ;; r*) echo 10.0.0.$((${1#r} + (${1#r} < 80 ? 20 : 30))) ;; esac; }
+address() {
+  local n=10
+  case $1 in d*) n=$((10 + ${1#d})) ;; r*) n=$((${1#r} + (${1#r} < 80 ? 20 : 30))) ;; esac
+  echo "10.0.$((n / 256)).$((n % 256))"
+}
 # enable_v6 HOST: enables link-local IPv6. add_v6_address HOST: also adds an address in
 # 2001:db8::/64 that ends like its IPv4 address. Duplicate address detection is off for later
 # addresses, which it would delay.

@@ -1,6 +1,6 @@
 #!/bin/bash
-# CPU time, wake-ups and memory of idle agents in clusters of 6 and 30 nodes with one leased VIP,
-# compared with keepalived.
+# CPU time, wake-ups and memory of idle agents in a cluster of 6 nodes (and 30 with --long) with one
+# leased VIP, compared with keepalived. Real servers are also measured with a checked service.
 # lab: --rarely --as-packaged --kernel none --time real --cluster none --real-servers 28 --timeout 300 -- thirty agents run in real time on the host kernel, because virtual time does not count CPU time
 . "$(dirname "$0")/../lib.sh"
 
@@ -108,53 +108,76 @@ classify() { # SUFFIX HOST…
   pids "$@" | while read -r host process pid; do
     case $process in
     worker) if [ "$host" = "$leader" ]; then class=leader; elif [[ $voters == *" $host "* ]]; then class=worker; else class=learner; fi ;;
-    guard) if [ "$host" = "$holder" ]; then class=guard_with_vip; else class=guard; fi ;;
+    guard) if [ "$host" = "$holder" ]; then class=guard_with_vip; elif [[ $voters == *" $host "* ]]; then class=voting_guard; else class=guard; fi ;;
     *) continue ;;
     esac
     echo "$class$suffix $host $pid"
   done >"$SCRATCH/classes"
 }
 
-goals worker 8 - 45000
+goals worker - - 45000
 goals leader - - 45000
-goals learner - - 45000
+goals learner 3 - 45000
 goals guard 2 - 8000
 goals guard_with_vip 2 - 8000
+
+# With LVS_TASKS=1 the workers log the cost of each task, which adds to the totals.
+[ -z "${LVS_TASKS:-}" ] || for host in d1 r3; do setting $host 'log = "info,lvs_agent::tasks=trace"'; done
+# tasks HOST: its last account of each task. The tasks of chitchat and openraft have none.
+tasks() {
+  tail -n +$((MARK[$LVS_LAB_LOG/$1.agent.log] + 1)) "$LVS_LAB_LOG/$1.agent.log" |
+    sed -n 's/.*cost of a task wakeups=\([0-9]*\) cpu_us=\([0-9]*\) ms=\([0-9]*\) task=/\1:\2:\3:/p' |
+    awk -F : -v host="$1" '{ last[$4] = sprintf("%s %5.2f ms/s %5.1f wakes/s %s", host, $2 / $3, $1 * 1000 / $3, $4) }
+      END { for (task in last) print last[task] }' | sort -k 2,2nr
+}
 
 start-agent d1
 expect "the agent of d1 answers" wait_until 30 answers d1
 on d1 lvs-agent init >"$SCRATCH/init" 2>&1 || { cat "$SCRATCH/init" && give_up "no cluster"; }
 join_all "$(token d1 --roles director)" d2
 join_all "$(token d1 --roles real-server --uses 4)" r1 r2 r3 r4
-# A cluster without services needs no IPVS, so this runs on any kernel. The cost of services is not
-# measured.
+# A cluster without services needs no IPVS, so this runs on any kernel.
 printf '%s\n' '[[vip]]' 'name = "web"' "addresses = [\"$VIP\"]" 'interface = "eth0"' >"$SCRATCH/vip.toml"
 on d1 lvs-agent apply "$SCRATCH/vip.toml" || give_up "the VIP is not applied"
 expect "the VIP is held" wait_until 10 held
 expect "all six are reachable and three vote" wait_until 60 settled 6
 has_keepalived keepalived_1s '  advert_int 1'
 # Work caused by joins ends within seconds.
-sleep 62
+sleep 15
+mark
 classify '' d1 d2 r1 r2 r3 r4
 for pid in $(keepalived_pids keepalived_1s); do echo "keepalived_1s c $pid"; done >>"$SCRATCH/classes"
 [ -e /proc/net/ip_vs ] || echo "keepalived's checkers are not measured: this kernel has no IPVS, without which they do not start"
-measure 10
+measure 20
+tasks d1
 expect_le worker_memory_kb $((RSS[worker] / NODES[worker])) 45000
 expect_le leader_memory_kb $((RSS[leader] / NODES[leader])) 45000
 expect_le guard_memory_kb $((RSS[guard_with_vip] / NODES[guard_with_vip])) 8000
 end_keepalived keepalived_1s
 
-many=$(seq -f 'r%.0f' 5 28)
-# shellcheck disable=SC2086
-join_all "$(token d1 --roles real-server --uses 24)" $many
-expect "all thirty are reachable and three vote" wait_until 90 settled 30
+# Real servers need no IPVS to configure the VIP, watch their listener and check each other.
+on d1 lvs-agent apply "$LVS_LAB_CLUSTER" >/dev/null 2>&1
+expect "r3 serves the VIP" wait_until 10 vip_on_lo r3
 has_keepalived keepalived_50ms '  version 3' '  advert_int 0.05'
-sleep 4
-# shellcheck disable=SC2086
-classify _of_30 d1 d2 r1 r2 r3 r4 $many
+sleep 8
+mark
+classify _serving r1 r2 r3
 for pid in $(keepalived_pids keepalived_50ms); do echo "keepalived_50ms c $pid"; done >>"$SCRATCH/classes"
-measure 10
+measure 20
+tasks r3
 end_keepalived keepalived_50ms
+
+if [ -n "${LVS_LONG:-}" ]; then
+  on d1 lvs-agent apply --yes --prune "$SCRATCH/vip.toml" >/dev/null || give_up "the service stays"
+  many=$(seq -f 'r%.0f' 5 28)
+  # shellcheck disable=SC2086
+  join_all "$(token d1 --roles real-server --uses 24)" $many
+  expect "all thirty are reachable and three vote" wait_until 90 settled 30
+  sleep 10
+  # shellcheck disable=SC2086
+  classify _of_30 d1 d2 r1 r2 r3 r4 $many
+  measure 20
+fi
 
 echo
 printf '%-22s %5s %4s %7s %4s %7s %6s %7s\n' '' ms/s goal wakes/s goal rss_kB goal own_kB

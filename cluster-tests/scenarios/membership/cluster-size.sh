@@ -1,14 +1,15 @@
 #!/bin/bash
-# Grows a cluster to 10, 30, 80 and 150 agents, and prints for each size the time to join, the CPU
+# Grows a cluster to 10, 30, 150 and 280 agents, and prints for each size the time to join, the CPU
 # time, traffic and memory per node, and the times to isolate a server and to fail over. Every join
 # must succeed at the first call.
-# lab: --figures --as-packaged --cluster none --real-servers 148 --memory 8192 --timeout 3600 -- one CPU runs 150 agents
+# lab: --figures --as-packaged --cluster none --real-servers 278 --memory 14336 --timeout 3600 -- one CPU runs 280 agents
 . "$(dirname "$0")/../lib.sh"
 
 # In virtual time every size fits on any machine, but the CPU time includes the guest's slow system
 # calls. `--kernel none --time real` measures it directly, and needs a core for every 30 agents.
-SIZES=${LVS_SIZES:-10 30 80 150}
-if [ "$LVS_LAB_TIME" = virtual ]; then SETTLE_S=4 MEASURE_S=3; else SETTLE_S=8 MEASURE_S=15; fi
+SIZES=${LVS_SIZES:-10 30 150 280}
+# The measurement covers one period of gossip's background rounds.
+SETTLE_S=${LVS_SETTLE_S:-20} MEASURE_S=${LVS_MEASURE_S:-20}
 
 # apply_pool COUNT: one HTTP service with the first COUNT real servers.
 apply_pool() {
@@ -64,7 +65,7 @@ at_rest() {
   hosts[real_server]=$(status d1 '[.nodes[] | select((.voter | not) and (.name | startswith("r"))) | .name][:5] | join(" ")')
   read -ra measured <<<"${hosts[*]}"
   for host in "${measured[@]}"; do AGENT_PIDS[$host]=$(agent-pids "$host" | cut -d ' ' -f 2); done
-  sleep $SETTLE_S
+  sleep "$SETTLE_S"
   mark
   now_ms begun
   # shellcheck disable=SC2086
@@ -123,7 +124,8 @@ failover() {
 # Each ARP request is flooded to all hosts. One CPU would spend most of the run on that.
 for host in $HOSTS; do
   ip=$(address "$host")
-  printf 'neighbour replace %s lladdr 02:00:0a:00:00:%02x dev eth0 nud permanent\n' "$ip" "${ip##*.}"
+  IFS=. read -r _ _ high low <<<"$ip"
+  printf 'neighbour replace %s lladdr 02:00:0a:00:%02x:%02x dev eth0 nud permanent\n' "$ip" "$high" "$low"
 done >"$SCRATCH/neighbours"
 for host in $HOSTS; do on "$host" ip -batch "$SCRATCH/neighbours"; done
 

@@ -360,8 +360,8 @@ pub struct HostRun {
     #[arg(long)]
     pub kernel_arg: Vec<String>,
     #[arg(long, default_value_t = REAL_SERVERS_DEFAULT)]
-    #[arg(value_parser = clap::value_parser!(u8).range(1..=i64::from(REAL_SERVERS_MAX)))]
-    pub real_servers: u8,
+    #[arg(value_parser = clap::value_parser!(u16).range(1..=i64::from(REAL_SERVERS_MAX)))]
+    pub real_servers: u16,
     #[arg(long, default_value_t = 0)]
     pub zones: u8,
     #[arg(required = true, trailing_var_arg = true, allow_hyphen_values = true)]

@@ -17,16 +17,17 @@ pub enum Role {
 
 /// Environment variable with the number of real servers.
 pub const REAL_SERVERS: &str = "LVS_LAB_REAL_SERVERS";
-pub const REAL_SERVERS_DEFAULT: u8 = 3;
-pub const REAL_SERVERS_MAX: u8 = 200;
+pub const REAL_SERVERS_DEFAULT: u16 = 3;
+pub const REAL_SERVERS_MAX: u16 = 278;
 /// Servers with a higher number skip the addresses .100 to .109, which are kept for VIPs.
-const LAST_BELOW_VIPS: u8 = 79;
+const LAST_BELOW_VIPS: u16 = 79;
 
 /// One host of the lab.
 #[derive(Debug, PartialEq, Eq)]
 struct Entry {
     name: String,
-    octet: u8,
+    /// The last two bytes of its address.
+    number: u16,
     role: Role,
 }
 
@@ -35,8 +36,8 @@ static TABLE: LazyLock<Vec<Entry>> = LazyLock::new(|| {
     table(configured.unwrap_or(REAL_SERVERS_DEFAULT))
 });
 
-fn table(real_servers: u8) -> Vec<Entry> {
-    let entry = |name: &str, octet, role| Entry { name: name.to_owned(), octet, role };
+fn table(real_servers: u16) -> Vec<Entry> {
+    let entry = |name: &str, number, role| Entry { name: name.to_owned(), number, role };
     let mut table = vec![
         entry("c", 10, Role::Client),
         entry("d1", 11, Role::Director),
@@ -86,9 +87,15 @@ impl Host {
         TABLE[self.0].role
     }
 
-    /// Its address on the LAN (a /24).
+    /// Its address on the LAN.
     pub fn address(self) -> Ipv4Addr {
-        Ipv4Addr::new(10, 0, 0, TABLE[self.0].octet)
+        let [high, low] = TABLE[self.0].number.to_be_bytes();
+        Ipv4Addr::new(10, 0, high, low)
+    }
+
+    /// The LAN is a /24 if all hosts fit.
+    pub fn prefix_length() -> u8 {
+        if TABLE.iter().all(|entry| entry.number < 255) { 24 } else { 23 }
     }
 
     /// Its MAC: `02:00` followed by its address, stable across reboots.
@@ -104,7 +111,7 @@ impl Host {
 
     /// Interface index of the switch port. It is fixed, because filters on other ports refer to it.
     pub fn port_index(self) -> u32 {
-        1000 + u32::from(TABLE[self.0].octet)
+        1000 + u32::from(TABLE[self.0].number)
     }
 
     /// Index in the host table.
@@ -171,9 +178,9 @@ mod tests {
 
     #[test]
     fn no_real_server_collides_with_the_vip() {
-        let full_table = table(u8::MAX);
-        let octets = [81, 82, 202].map(|index| full_table[index].octet);
-        assert_eq!((full_table.len(), octets), (203, [99, 110, 230]));
-        assert!(full_table.iter().all(|entry| entry.octet != VIP.octets()[3]));
+        let full_table = table(u16::MAX);
+        let numbers = [81, 82, 280].map(|index| full_table[index].number);
+        assert_eq!((full_table.len(), numbers), (281, [99, 110, 308]));
+        assert!(full_table.iter().all(|entry| entry.number != u16::from(VIP.octets()[3])));
     }
 }

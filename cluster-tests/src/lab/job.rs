@@ -37,7 +37,7 @@ pub struct Job {
     pub keep: bool,
     /// "virtual" or "real", for `$LVS_LAB_TIME`.
     pub time: String,
-    pub real_servers: u8,
+    pub real_servers: u16,
     /// Number of zones. With 0, agent.toml has no `zone`.
     pub zones: u8,
     /// True inside a guest kernel, false on the host kernel.

@@ -33,9 +33,10 @@ pub fn plug(hosts: &[Host]) -> Result<()> {
     for &host in hosts {
         let (port, index) = (host.port(), host.port_index());
         links.push(format!(
-            "link add {port} index {index} address 06:00:0a:00:01:{:02x} type veth peer name \
+            "link add {port} index {index} address 06:00:0a:00:{:02x}:{:02x} type veth peer name \
              eth0 address {} netns {host}",
-            host.index(),
+            1 + host.index() / 256,
+            host.index() % 256,
             mac_text(host.mac()),
         ));
         links.push(format!("link set {port} master {BRIDGE} up"));
@@ -50,7 +51,7 @@ pub fn plug(hosts: &[Host]) -> Result<()> {
             &[
                 "link set lo up".into(),
                 "link set eth0 up".into(),
-                format!("addr add {}/24 dev eth0", host.address()),
+                format!("addr add {}/{} dev eth0", host.address(), Host::prefix_length()),
             ],
         )?;
     }
