@@ -40,8 +40,8 @@ const IMPROVEMENTS: [Improvement; 8] = [
     }),
     (
         "lease",
-        "Replace VRRP with the lease, which fails over in under a second and cannot have two \
-         masters. It needs lvs-agent on all directors, and three nodes for a quorum.",
+        "Replace VRRP with the lease, which fails over in under a second. It needs lvs-agent on \
+         all directors, and three nodes for a quorum.",
         |plan| plan.groups.iter_mut().map(use_lease).filter(|changed| *changed).count() > 0,
     ),
     (

@@ -57,7 +57,7 @@ pub(super) fn about_cluster(plan: &Plan, ledger: &Ledger) {
     }
     if plan.groups.iter().any(|group| matches!(group.election, Election::Lease { .. })) {
         ledger.note(
-            "A lease needs a majority of the nodes. With two directors, join a real server or a \
+            "A lease needs a majority of the voters. With two directors, join a real server or a \
              witness as the third.",
         );
     }
