@@ -1,5 +1,5 @@
 # One node of any role: the same file serves directors and real servers. See "Containers" in
-# docs/install.md.
+# docs/containers.md.
 services:
   lvs-agent:
     image: localhost/lvs-agent:0.4.0

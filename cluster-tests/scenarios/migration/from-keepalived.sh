@@ -8,9 +8,9 @@
 . "$(dirname "$0")/../lib/systemd.sh"
 . "$(dirname "$0")/../lib/takeover.sh"
 
-PAGE=$(dirname "$0")/../../../docs/from-keepalived.md
-# block FIRST_LINE: prints the page's code block that starts with this line.
-block() { awk -v first="$1" '$0 == first { found = 1 } found && /^```/ { exit } found' "$PAGE"; }
+PAGES=("$(dirname "$0")"/../../../docs/{from-keepalived,takeover-details}.md)
+# block FIRST_LINE: prints the code block that starts with this line.
+block() { awk -v first="$1" '$0 == first { found = 1 } found && /^```/ { exit } found' "${PAGES[@]}"; }
 # follow HOST FIRST_LINE: runs such a block on the host, with the real token.
 follow() {
   block "$2" | sed "s/lvs1_\.\.\./${TOKEN:-}/" >"$SCRATCH/commands"

@@ -1,16 +1,17 @@
 #!/bin/bash
-# Two directors that are their own real servers, as in docs/two-nodes.md, lose no request in planned
-# moves, also for a distant client. With VRRP and with a lease.
+# Two directors that are their own real servers, as in docs/common-setups.md, lose no request in
+# planned moves, also for a distant client. With VRRP and with a lease.
 # lab: --cluster none --real-servers 1 --both-kernels -- four moves with each of two modes
 . "$(dirname "$0")/../lib.sh"
 . "$(dirname "$0")/../lib/pair.sh"
 
-file() { guide_file && block '# cluster.toml (excerpt)' | as_lab; }
+setup() { PAGE=${PAGE%/*}/common-setups.md block "$1"; }
+file() { guide_file && setup '# cluster.toml (excerpt)' | as_lab; }
 run() { show_output on "$1" lvs-agent "${@:2}"; }
 for host in d1 d2; do
   own_web $host
   on $host rm /etc/lvs-agent/agent.toml
-  expect "$host is configured" show_output on $host sh -c "$(block '# on both web servers')"
+  expect "$host is configured" show_output on $host sh -c "$(setup '# on both web servers')"
 done
 form_pair < <(guide_file)
 file | run d1 apply - || give_up "the service is refused"

@@ -7,7 +7,7 @@
 
 PKI=$SCRATCH/pki SERVER=10.0.0.11:7443
 mkdir -m 700 "$PKI"
-# These follow docs/security.md. `ca NAME` creates a CA. `certificate CA NAME USAGE DAYS WORD…`
+# These follow docs/keys.md. `ca NAME` creates a CA. `certificate CA NAME USAGE DAYS WORD…`
 # creates NAME.pem, and NAME.key if it is missing.
 ca() {
   openssl ecparam -name prime256v1 -genkey -noout -out "$PKI/$1.key"

@@ -75,7 +75,7 @@ impl Period {
     }
 }
 
-/// The exceptions of docs/operations.md and docs/anycast.md.
+/// The exceptions of docs/operations-details.md and docs/anycast-details.md.
 fn may_break_connections(run: &Run, group: Group) -> bool {
     let believed = run.ledger.believed.group(group);
     run.ends_connections
