@@ -12,7 +12,9 @@ stage() {
   tree=$work/$1
   install -D -m 755 "$program" "$tree/usr/sbin/lvs-agent"
   while read -r file path; do install -D -m 644 "scripts/debian/$file" "$tree/$path"; done <scripts/debian/files
-  add 644 $DOC docs/*.md
+  add 644 $DOC docs/*.md docs/*.svg CHANGELOG.md
+  # Here the changelog lies beside the manual's pages, not above them.
+  sed -i 's|](docs/|](|g; s|](\.\./CHANGELOG|](CHANGELOG|g' "$tree/$DOC"/*.md
   add 644 $DOC/internals docs/internals/*.md
   cp -r examples "$tree/$DOC/"
   chmod -R u=rwX,go=rX "$tree/$DOC"
@@ -37,7 +39,7 @@ make_deb() { # FILE
 
   maintainer=$(sed -n 's/^Maintainer: //p' scripts/debian/control)
   [[ $version != *-* ]] || changelog=changelog.Debian.gz
-  printf 'lvs-agent (%s) unstable; urgency=medium\n\n  * See CHANGELOG.md of the source.\n\n -- %s  %s\n' \
+  printf 'lvs-agent (%s) unstable; urgency=medium\n\n  * See CHANGELOG.md in this directory.\n\n -- %s  %s\n' \
     "$version" "$maintainer" "$(date -R -u -d "@$SOURCE_DATE_EPOCH")" | gzip -9n >"$tree/$DOC/$changelog"
   {
     printf 'Format: https://www.debian.org/doc/packaging-manuals/copyright-format/1.0/\nUpstream-Name: lvs-agent\n\n'
