@@ -9,6 +9,7 @@
 //! - [`verdict`] turns the observers' probe results into health verdicts.
 //! - [`codec`], [`packed`] and [`levels`] encode values for the wire and the disk, at the cluster's
 //!   compatibility level.
+//! - [`manual`] shows the manual's texts outside it, as in `explain` and the JSON Schemas.
 //! - [`vrrp_router`] derives the settings of a VRRP virtual router from a VIP group.
 
 mod address_options;
@@ -35,6 +36,7 @@ mod limits;
 mod listener;
 mod mac;
 mod maintenance;
+pub mod manual;
 mod name;
 mod neighbours;
 mod network;

@@ -1,5 +1,5 @@
 //! Probes each service through its VIP, as a client would, and moves the VIP off a director that
-//! fails to forward. docs/health-checks.md describes the behaviour.
+//! fails to forward. docs/probes.md describes the behaviour.
 //!
 //! | step | pure | I/O |
 //! |---|---|---|

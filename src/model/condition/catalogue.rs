@@ -1,7 +1,7 @@
 //! The catalogue of conditions: each code with its effect on clients, its causes and its explanation.
 //!
 //! The messages, fixes and severities stay beside the code that finds the fault. The tables of
-//! docs/conditions.md are generated from here.
+//! docs/conditions.md and the output of `explain CODE` come from here.
 
 use super::relations::{
     Effect,
@@ -140,8 +140,9 @@ catalogue! {
         effect: SomeFail,
         causes: [],
         severity: "warning if they are only slow, else critical",
-        explanation: "[most servers fail their check](health-checks.md#when-most-servers-fail), \
-            and `fail_open` keeps them in rotation",
+        explanation: "[most servers fail their \
+            check](health-check-details.md#when-most-servers-fail), and `fail_open` keeps them in \
+            rotation",
     }
     ServiceStarting = "service_starting" {
         topic: Services,
@@ -170,7 +171,7 @@ catalogue! {
         effect: ServiceDown,
         causes: [FAILS_PROBES],
         severity: "critical",
-        explanation: "the service fails when [probed through its VIP](health-checks.md#vip-probes)",
+        explanation: "the service fails when [probed through its VIP](probes.md#vip-probes)",
     }
     VipProbePartial = "vip_probe_partial" {
         topic: Services,
@@ -186,7 +187,7 @@ catalogue! {
         causes: [FAILS_PROBES],
         severity: "info",
         explanation: "the VIP probe runs every 10 s, because of a [rate \
-            limit](health-checks.md#rate-limits-and-firewalls)",
+            limit](probes.md#rate-limits-and-firewalls)",
     }
     CheckBlocked = "check_blocked" {
         topic: Services,
@@ -255,7 +256,7 @@ catalogue! {
         causes: [],
         severity: "warning",
         explanation: "a NAT server's kernel rejects nftables, so it routes responses by source \
-            port: see [forwarding](forwarding.md)",
+            port: see [limits](limits.md)",
     }
     NatReturnWithoutConntrack = "nat_return_without_conntrack" {
         topic: Services,
@@ -408,7 +409,8 @@ catalogue! {
         causes: [],
         severity: "warning after 5 s; info for weights",
         explanation: "a reachable director could not take the group over, although `only` allows \
-            it and it is in service, or the weights of the MASTER's tracks are too small to move it",
+            it and it is in service, or the weights of the MASTER's tracks are too small to move \
+            it",
     }
     DefaultRouteLost = "default_route_lost" {
         topic: Groups,
@@ -453,7 +455,7 @@ catalogue! {
         causes: [&[(NodeUnreachable, Node)]],
         severity: "warning after 5 s",
         explanation: "services of the group have lost their last [VIP \
-            prober](health-checks.md#vip-probes)",
+            prober](probes.md#vip-probes)",
     }
     DirectorSuspected = "director_suspected" {
         topic: Groups,
@@ -554,7 +556,7 @@ catalogue! {
         causes: [&[(VipUnheld, UnannouncedGroups)]],
         severity: "warning",
         explanation: "no packet arrives by an announced route, not even a [route \
-            probe](anycast.md#evidence)",
+            probe](anycast-details.md#evidence)",
     }
     BgpDaemonUnasked = "bgp_daemon_unasked" {
         topic: Bgp,
@@ -570,7 +572,7 @@ catalogue! {
         causes: [&[(VipUnheld, UnannouncedGroups)]],
         severity: "info",
         explanation: "a firewall or rate limit stops a director's [probes of its own \
-            services](anycast.md#service-probes)",
+            services](anycast-details.md#service-probes)",
     }
     BgpNeighborMissing = "bgp_neighbor_missing" {
         topic: Bgp,
@@ -666,7 +668,8 @@ catalogue! {
         causes: [],
         severity: "warning; critical on an active director",
         explanation: "the kernel rejects a change that the configuration needs; a warning if it \
-            keeps connections after a [change of method](forwarding.md#changing-the-method)",
+            keeps connections after a [change of \
+            method](forwarding-details.md#changing-the-method)",
         lead: "clients of {} may fail",
     }
     CapabilityMissing = "capability_missing" {
@@ -759,7 +762,7 @@ catalogue! {
         causes: [],
         severity: "warning",
         explanation: "`remove_servers_after` \
-            [keeps](operations.md#remove-dead-servers-automatically) nodes whose time is up, \
+            [keeps](nodes.md#remove-dead-servers-automatically) nodes whose time is up, \
             because too many are silent at once",
     }
     SilentServerKept = "silent_server_kept" {
@@ -768,7 +771,7 @@ catalogue! {
         causes: [],
         severity: "warning",
         explanation: "`remove_servers_after` \
-            [keeps](operations.md#remove-dead-servers-automatically) one node whose time is up",
+            [keeps](nodes.md#remove-dead-servers-automatically) one node whose time is up",
     }
     NodeWithdrawn = "node_withdrawn" {
         topic: Nodes,
@@ -892,8 +895,8 @@ catalogue! {
         effect: AtRisk,
         causes: [REJECTED, NO_DIRECTORS],
         severity: "critical after 5 s; warning in a pair",
-        explanation: "nothing can be changed, and directors judge servers alone; the message says whether \
-            VIPs stay active. Either most voters are unreachable, or [no director can \
+        explanation: "nothing can be changed, and directors judge servers alone; the message says \
+            whether VIPs stay active. Either most voters are unreachable, or [no director can \
             lead](troubleshooting.md#no-leader)",
     }
     CaExposed = "ca_exposed" {

@@ -26,6 +26,18 @@ pub enum Effect {
     Unaffected,
 }
 
+impl Effect {
+    /// The state of the clients, as the manual and `explain` give it.
+    pub const fn on_clients(self) -> &'static str {
+        match self {
+            Self::VipDown | Self::ServiceDown => "fail",
+            Self::ForwardingFails | Self::SomeFail => "may fail",
+            Self::AtRisk => "at risk",
+            Self::Unaffected => "unaffected",
+        }
+    }
+}
+
 /// Where the cause of a condition is, seen from that condition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Related {

@@ -1,4 +1,4 @@
-//! Runs the table of docs/changes.md: every command in every state of the last change.
+//! Runs the table of docs/change-details.md: every command in every state of the last change.
 
 use super::{WEB, exit};
 use crate::Exit;

@@ -1,209 +1,210 @@
-//! The schema of agent.toml.
+//! The top level of agent.toml, and its tables of settings.
 
 use super::{
-    cluster::{probe_keys, probe_tables},
-    kinds::{
-        Key, U32_MAX, any_of, document, duration, integer, keyword, list, map, matching, name,
-        port, switch, table, table_ref, tables, text,
-    },
+    commands,
+    key::Key,
+    kinds::{U32_MAX, any_of, duration, integer, keyword, list, map, matching, name, switch, text},
+    notify, track,
 };
-use crate::{Role, config::cluster::check::network_check_types};
-use serde_json::Value;
+use crate::Role;
+use serde_json::{Value, json};
 
-/// The JSON Schema of agent.toml.
-pub fn agent_schema() -> Value {
+pub(super) fn keys() -> Vec<Key> {
     let role =
         any_of([keyword(Role::ALL), matching("[rR][eE][aA][lL][-_ ]*[sS][eE][rR][vV][eE][rR]")]);
-    let root = [
-        ("roles", list(role), "The node's roles."),
-        ("address", text(), "The node's cluster address, optionally with a port."),
-        ("node", name(), "The node's unique name; by default the short host name."),
-        ("seeds", list(text()), "Members that `lvs-agent join` contacts by default."),
-        ("interface", text(), "This director's VIP interface."),
-        ("interfaces", map(text()), "The local names of interfaces in the cluster file."),
-        ("zone", text(), "The failure domain, such as a rack."),
-        ("timing", keyword(["fast", "lan", "wan"]), "The lease duration. Only `init` uses it."),
-        ("data_dir", text(), "Holds the Raft log and keys."),
-        ("socket", text(), "The admin socket."),
-        ("socket_group", text(), "A group whose members may read through the socket."),
-        ("secret_dirs", list(text()), "The only directories with passwords and keys for checks."),
-        ("log", text(), "The log level, or a list with `module=level`."),
-        ("api", table_ref("api"), "The remote API, over mutual TLS."),
-        ("http", table_ref("http"), "Metrics and the status page."),
-        ("tls", table_ref("tls"), "Certificates from your own CA."),
-        ("scripts", table_ref("scripts"), "Allows scripts on this node."),
-        ("bgp", table_ref("bgp"), "The BGP session of anycast and routed groups."),
-        ("vrrp", table_ref("vrrp"), "Start-up delays of this director's virtual routers."),
-        ("track", tables("track"), "Local resources that a director monitors."),
-        ("notify", tables("notify"), "Receivers of events and of VIP state."),
-        ("command", tables("command"), "Command lines that script checks can name."),
-        ("hook", tables("hook"), "Command lines that run on state changes."),
-        ("resource", tables("resource"), "systemd units that move with a VIP group."),
-    ];
-    let tables = [
-        setting_tables(),
-        command_tables(),
-        probe_tables(),
-        vec![("track", track()), ("notify", notify())],
-    ];
-    document("lvs-agent agent.toml", table(&["roles", "address"], root), tables.concat())
-}
-
-fn setting_tables() -> Vec<(&'static str, Value)> {
-    let listen = || ("listen", text(), "An address with a port.");
-    let as_number = || integer(1..=U32_MAX - 1);
-    let tls = [
-        ("certificate", text(), "A PEM file with the node's certificate."),
-        ("key", text(), "A PEM file with its key."),
-        ("ca", text(), "A PEM file with the trusted CAs."),
-    ];
-    let http = [
-        listen(),
-        ("certificate", text(), "A PEM file with the server certificate."),
-        ("key", text(), "A PEM file with its key."),
-        ("user", text(), "The user name for the password."),
-        ("password_file", text(), "A file with the password in its first line."),
-        ("hosts", list(text()), "Further host names by which clients reach the listener."),
-        ("allow_insecure", switch(), "Allow a public address without both TLS and a password."),
-    ];
-    let scripts = [
-        ("user", text(), "The user or UID that runs scripts, never root."),
-        ("directory", text(), "The script directory."),
-    ];
-    let bgp = [
-        ("local_as", as_number(), "This director's AS number."),
-        ("router_id", text(), "Its router ID, an IPv4 address."),
-        ("neighbor", tables("neighbor"), "Its routers."),
-    ];
-    let neighbor = [
-        ("address", text(), "The router's address."),
-        ("remote_as", as_number(), "The router's AS number."),
-    ];
-    let vrrp = [
-        ("startup_delay", duration(), "No router becomes MASTER this soon after the agent starts."),
-        ("delay_after_boot", duration(), "No router becomes MASTER this soon after the boot."),
-    ];
     vec![
-        ("vrrp", table(&[], vrrp)),
-        ("api", table(&["listen"], [listen()])),
-        ("http", table(&["listen"], http)),
-        ("tls", table(&["certificate", "key", "ca"], tls)),
-        ("scripts", table(&["user"], scripts)),
-        ("bgp", table(&["local_as"], bgp)),
-        ("neighbor", table(&["address", "remote_as"], neighbor)),
+        Key::new("roles", list(role)).required().about(
+            "Any of `\"director\"`, `\"real-server\"`, `\"witness\"`. `init` needs a \
+             director. After joining, the cluster's record counts: use `lvs-agent node \
+             set-roles`.",
+        ),
+        Key::new("address", text()).required().about(
+            "The cluster address: `\"10.0.0.11\"`, `\"10.0.0.11:7400\"` or \
+             `\"[2001:db8::11]:7400\"`, not link-local. It uses that port (UDP and TCP) and \
+             the next (UDP), and needs a path MTU of 1280. All nodes use one family for the \
+             life of the cluster; VIPs may use either. A change is announced at startup.",
+        ),
+        Key::new("node", name())
+            .if_absent("the name it joined with, else the short host name")
+            .about(
+                "The node's unique name. To rename a member, leave, set it, restart and rejoin.",
+            ),
+        Key::new("seeds", list(text()))
+            .default(json!([]))
+            .about("Members that `lvs-agent join` contacts by default. May include this node."),
+        Key::new("interface", text())
+            .if_absent("as in the cluster file")
+            .about("This director's VIP interface. Ignored if the VIP groups use several."),
+        Key::new("interfaces", map(text())).if_absent("the same names").about(
+            "The table `[interfaces]` gives the local names of interfaces in the cluster \
+             file: `eth1 = \"ens4\"`. Overrides `interface`.",
+        ),
+        Key::new("zone", text()).about(
+            "The failure domain, such as a rack. Voters are spread across zones. If a member \
+             that is not a director changes it, confirm that with `lvs-agent node set-roles`.",
+        ),
+        Key::new("timing", keyword(["fast", "lan", "wan"])).default("lan").about(
+            "The lease duration: `\"fast\"` (100 ms), `\"lan\"` (300 ms) or `\"wan\"` (2 s). \
+             Only `init` uses it; `lvs-agent timing` changes it later.",
+        ),
+        Key::new("data_dir", text())
+            .default("/var/lib/lvs-agent")
+            .about("Holds the Raft log, keys and the settings that `leave` restores."),
+        Key::new("socket", text())
+            .default("/run/lvs-agent/agent.sock")
+            .about("The admin socket, for root."),
+        Key::new("socket_group", text()).about(
+            "A group, by its name in /etc/group or its ID, whose members may use the socket \
+             [read-only](automation.md#monitor-without-root).",
+        ),
+        Key::new("secret_dirs", list(text())).if_absent("any directory").about(
+            "The only directories from which health checks may read [passwords and \
+             keys](check-types.md#files-that-checks-may-read), besides \
+             `/etc/lvs-agent/check-secrets`. Recommended on every node; `[]` leaves only that \
+             one.",
+        ),
+        Key::new("log", text()).default("info").about(
+            "The log level: `off`, `error`, `warn`, `info`, `debug` or `trace`, or a \
+             comma-separated list with `module=level`.",
+        ),
+        Key::table("api", api()).about(
+            "The remote API, over mutual TLS. It is off without this table, and read-only on \
+             non-directors.",
+        ),
+        Key::table("http", http()).about(
+            "The read-only listener for [metrics and the web \
+             page](monitoring.md#turn-on-the-listener). It is off without this table.",
+        ),
+        Key::table("scripts", scripts()).about(
+            "Allows scripts on this node. Without the table, the node runs no script files \
+             and abstains on their checks.",
+        ),
+        Key::table("vrrp", vrrp()).about("Start-up delays of this director's VRRP groups."),
+        Key::table("tls", tls()).about(
+            "Certificates from [your own CA](keys.md#use-your-own-pki). Without the table, \
+             the built-in CA is used.",
+        ),
+        Key::tables("track", track::keys()).about(
+            "A local resource that a director monitors, at most 32. A failing track lowers \
+             the director's fitness, or its priority for VRRP groups. The systemd unit hides \
+             `/home` and `/tmp`, so keep tracked files elsewhere.",
+        ),
+        Key::tables("command", commands::command())
+            .about("A [command line](commands.md#checks) for script checks, at most 1024."),
+        Key::tables("hook", commands::hook()).about(
+            "[Commands](commands.md#hooks) that a director runs on a change of state, at most \
+             1024.",
+        ),
+        Key::tables("resource", commands::resource()).about(
+            "The [systemd units](commands.md#units-on-the-active-director) that follow a VIP \
+             group. A node has at most 64 of these tables.",
+        ),
+        Key::table("bgp", bgp()).about(
+            "The sessions of this director's routing daemon, for [anycast and routed \
+             groups](anycast.md). It [adds privileges](security.md#privileges).",
+        ),
+        Key::tables("notify", notify::keys()).about(
+            "A receiver, at most 16. Each has one of five keys. `script`, `url` and `smtp` \
+             receive [cluster events](notifications.md). `move_script` and `fifo` receive \
+             this director's own VIP state, so put them on every director.",
+        ),
     ]
 }
 
-fn user() -> Key {
-    ("user", text(), "The user that runs the command; by default that of [scripts].")
-}
-
-fn like_keepalived() -> Key {
-    ("like_keepalived", switch(), "Run the command as keepalived would, without a sandbox.")
-}
-
-fn group() -> Key {
-    ("group", text(), "With `like_keepalived`: the group, instead of the user's own.")
-}
-
-fn command_tables() -> Vec<(&'static str, Value)> {
-    let command = [
-        ("name", name(), "The name that a check's `script` refers to."),
-        ("command", text(), "A command line for /bin/sh."),
-        user(),
-        like_keepalived(),
-        group(),
-    ];
-    let hook = [
-        ("vip", name(), "The VIP group to follow."),
-        ("sync", name(), "The sync group to follow."),
-        ("service", name(), "The service to follow."),
-        ("server", name(), "One server of that service."),
-        ("on_master", text(), "Runs when this director becomes MASTER."),
-        ("on_backup", text(), "Runs when it becomes BACKUP."),
-        ("on_fault", text(), "Runs when it enters FAULT."),
-        ("on_stop", text(), "Runs when the agent stops."),
-        ("on_master_rx_lower_pri", text(), "Runs when the MASTER hears a lower priority."),
-        ("on_change", text(), "Runs on every state change, with keepalived's arguments."),
-        ("on_up", text(), "Runs when the service or server comes up."),
-        ("on_down", text(), "Runs when it goes down."),
-        ("timeout", duration(), "The limit for each command."),
-        user(),
-        like_keepalived(),
-        group(),
-    ];
-    let resource = [
-        ("vip", name(), "The VIP group that the units move with."),
-        ("units", list(text()), "Started in order, and stopped in reverse."),
-        ("timeout", duration(), "The limit for each unit."),
-    ];
+fn api() -> Vec<Key> {
     vec![
-        ("command", table(&["name", "command"], command)),
-        ("hook", table(&[], hook)),
-        ("resource", table(&["vip", "units"], resource)),
+        Key::new("listen", text())
+            .required()
+            .about("An address with a port, such as `\"0.0.0.0:7443\"`."),
     ]
 }
 
-fn track() -> Value {
-    let basic = ["script", "command", "file", "interface", "process", "ping"];
-    let types = keyword(basic.into_iter().chain(network_check_types()));
-    let own = vec![
-        ("name", name(), "Unique on this node."),
-        ("type", types, "What is monitored."),
-        ("script", name(), "A file in the script directory."),
-        ("args", list(text()), "Its arguments."),
-        ("command", text(), "A command line for /bin/sh."),
-        user(),
-        like_keepalived(),
-        group(),
-        ("path", text(), "file: the file to read. http: the path to request."),
-        ("port", port(), "The port to probe."),
-        ("connect_address", text(), "The address to probe; by default 127.0.0.1."),
-        ("check_name", text(), "The DNS name, SMTP client or gRPC service."),
-        ("selects_role", switch(), "Directors on which it fails are healthy standbys."),
-        ("expects", keyword(["number", "present", "absent"]), "The healthy state of the file."),
-        ("interface", text(), "An interface that must have a carrier."),
-        ("process", text(), "A process name, as `ps -e` shows it."),
-        ("pidfile", text(), "A PID file."),
-        ("addresses", list(text()), "Addresses of which one must answer a ping."),
-        ("interval", duration(), "The time between tests."),
-        ("timeout", duration(), "The limit for one test."),
-        ("fall", integer(1..=255), "Consecutive failures that change the state."),
-        ("rise", integer(1..=255), "Consecutive successes that change the state."),
-        ("weight", integer(-999..=999), "The fitness lost while it fails."),
-        ("reverse", switch(), "Inverts the result."),
-        ("vips", list(name()), "The affected VIP groups; by default all."),
-    ];
-    let of_checks =
-        probe_keys().into_iter().filter(|(key, ..)| own.iter().all(|own| own.0 != *key));
-    table(&["name", "type"], of_checks.collect::<Vec<_>>().into_iter().chain(own))
+fn http() -> Vec<Key> {
+    vec![
+        Key::new("listen", text())
+            .required()
+            .about("An address with a port, such as `\"127.0.0.1:7480\"`."),
+        Key::new("certificate", text())
+            .if_absent("plain HTTP")
+            .about("The absolute path of a PEM server certificate, with any intermediates."),
+        Key::new("key", text())
+            .if_absent("required with `certificate`")
+            .about("The absolute path of the certificate's key, in PEM."),
+        Key::new("password_file", text())
+            .if_absent("no password")
+            .about("A file with the password in its first line."),
+        Key::new("user", text()).default("monitor").about("The user name for the password."),
+        Key::new("hosts", list(text()))
+            .default(json!([]))
+            .about("Further host names by which clients reach the listener."),
+        Key::new("allow_insecure", switch())
+            .default(false)
+            .about("Allows an address beyond loopback without both TLS and a password."),
+    ]
 }
 
-fn notify() -> Value {
-    let formats = ["json", "slack", "dingtalk", "wecom", "feishu", "alertmanager", "pagerduty"];
-    let keys = [
-        ("script", name(), "A file in the script directory that receives events."),
-        ("url", text(), "An HTTP or HTTPS webhook."),
-        ("smtp", text(), "A mail server, as HOST or HOST:PORT."),
-        ("move_script", name(), "A script that is run with keepalived's notify arguments."),
-        ("fifo", text(), "A named pipe that gets keepalived's lines."),
-        ("lines", list(keyword(["vrrp", "lvs"])), "The kinds of lines for `fifo`."),
-        ("vips", list(name()), "The groups to report; by default all."),
-        ("kinds", list(text()), "Event kinds or families; by default all."),
-        ("every_node", switch(), "Send events from every node that has this table."),
-        ("timeout", duration(), "The limit for one attempt."),
-        ("ca", text(), "A PEM file of trusted CAs."),
-        ("format", keyword(formats), "The webhook's format."),
-        ("proxy", text(), "An HTTP proxy's URL, or `none`; by default from the environment."),
-        ("headers_file", text(), "A file of `Name: value` lines."),
-        ("secret_file", text(), "A file with the signing secret."),
-        ("routing_key_file", text(), "A file with PagerDuty's integration key."),
-        ("from", text(), "The sender."),
-        ("to", list(text()), "The recipients."),
-        ("tls", keyword(["implicit", "starttls", "none"]), "The encryption of SMTP."),
-        ("user", text(), "The SMTP account."),
-        ("password_file", text(), "A file with its password."),
-        ("helo", text(), "The name sent in EHLO."),
-    ];
-    table(&[], keys)
+fn scripts() -> Vec<Key> {
+    vec![
+        Key::new("user", text()).required().about(
+            "The user or UID that runs scripts, never root, and the default for \
+             [commands](commands.md).",
+        ),
+        Key::new("directory", text()).default("/etc/lvs-agent/checks").about(
+            "The script directory. It, its parents and the scripts must be owned and only \
+             writable by root.",
+        ),
+    ]
+}
+
+fn vrrp() -> Vec<Key> {
+    vec![
+        Key::new("startup_delay", duration()).default("0s").about(
+            "No VRRP group becomes MASTER here this soon after the agent's start. Up to \
+             `\"1h\"`.",
+        ),
+        Key::new("delay_after_boot", duration()).default("0s").about(
+            "No VRRP group becomes MASTER here this soon after the machine's start. Up to \
+             `\"1h\"`.",
+        ),
+    ]
+}
+
+fn tls() -> Vec<Key> {
+    vec![
+        Key::new("certificate", text())
+            .required()
+            .about("The absolute path of a PEM file with the node's certificate."),
+        Key::new("key", text())
+            .required()
+            .about("The absolute path of a PEM file with the node's key."),
+        Key::new("ca", text())
+            .required()
+            .about("The absolute path of a PEM file with the trusted CAs."),
+    ]
+}
+
+fn bgp() -> Vec<Key> {
+    vec![
+        Key::new("local_as", as_number()).required().about("The director's AS number."),
+        Key::new("router_id", text())
+            .if_absent("`address`, if that is IPv4")
+            .about("The BGP router ID."),
+        Key::tables("neighbor", neighbor()).about(
+            "A directly connected router, 1 to 32. It gets the VIPs of its own address \
+             family.",
+        ),
+    ]
+}
+
+fn neighbor() -> Vec<Key> {
+    vec![
+        Key::new("address", text()).required().about("Its IPv4 or IPv6 address, not link-local."),
+        Key::new("remote_as", as_number())
+            .required()
+            .about("Its AS number; the same as `local_as` for internal BGP."),
+    ]
+}
+
+fn as_number() -> Value {
+    integer(1..=U32_MAX - 1)
 }

@@ -1,38 +1,11 @@
 //! The building blocks of the schemas: one for each way in which the parser reads a value.
 
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 use std::{fmt::Display, ops::RangeInclusive};
 
 pub(super) const U32_MAX: i64 = u32::MAX as i64;
 
-/// A key, its kind and its description.
-pub(super) type Key = (&'static str, Value, &'static str);
-
-/// A whole schema. `tables` are the targets of [`table_ref`].
-pub(super) fn document(title: &str, mut root: Value, tables: Vec<(&str, Value)>) -> Value {
-    // The newest draft that all common TOML editors support.
-    root["$schema"] = "http://json-schema.org/draft-07/schema#".into();
-    root["title"] = title.into();
-    root["definitions"] = tables.into_iter().collect();
-    root
-}
-
-/// A table with fixed keys.
-pub(super) fn table(required: &[&str], keys: impl IntoIterator<Item = Key>) -> Value {
-    let describe = |(key, mut kind, description): Key| {
-        kind["description"] = description.into();
-        (key.to_owned(), kind)
-    };
-    let properties: Map<String, Value> = keys.into_iter().map(describe).collect();
-    json!({
-        "type": "object",
-        "properties": properties,
-        "required": required,
-        "additionalProperties": false,
-    })
-}
-
-/// The table `name` of the [`document`].
+/// The table that the schema defines as `name`.
 pub(super) fn table_ref(name: &str) -> Value {
     // Draft 7 ignores a description that is next to `$ref`.
     json!({ "allOf": [{ "$ref": format!("#/definitions/{name}") }] })
@@ -59,10 +32,8 @@ pub(super) fn list(item: Value) -> Value {
     any_of([json!({ "type": "array", "items": item }), item])
 }
 
-/// Allows `false` instead of each value, which drops an inherited one.
-pub(super) fn inheriting(keys: Vec<Key>) -> impl Iterator<Item = Key> {
-    keys.into_iter()
-        .map(|(key, kind, about)| (key, any_of([kind, json!({ "const": false })]), about))
+pub(super) fn or_false(kind: Value) -> Value {
+    any_of([kind, json!({ "const": false })])
 }
 
 /// A string, for which a number may stand.

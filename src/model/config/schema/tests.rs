@@ -146,7 +146,7 @@ fn is_valid(root: &Value, schema: &Value, value: &Value) -> bool {
         "additionalProperties" => entries.all(|(key, inner)| {
             is_valid(root, schema["properties"].get(key).unwrap_or(argument), inner)
         }),
-        "properties" | "definitions" | "description" | "title" | "$schema" => true,
+        "properties" | "definitions" | "description" | "default" | "title" | "$schema" => true,
         other => panic!("unknown keyword {other}"),
     };
     keywords.iter().all(holds)
