@@ -16,4 +16,5 @@ mod page;
 mod source;
 
 pub use io::listener::serve;
+pub use metrics::{METRICS, MetricEntry};
 pub use source::{CheckTimes, GossipLosses, Readings, Scrape, Source, TableLoad};

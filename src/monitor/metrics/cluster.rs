@@ -1,6 +1,10 @@
 //! Metrics of the cluster as the scraped node sees it: conditions, Raft, gossip and VIP groups.
 
-use super::{node::roles_label, writer::Writer};
+use super::{
+    catalogue::{self, Metric},
+    node::roles_label,
+    writer::Writer,
+};
 use crate::source::Readings;
 use lvs_api::status::{ClusterStatus, Health, NodeStatus, Status, Traffic, VipStatus};
 use lvs_model::{NodeName, Role, Severity, bgp::Route};
@@ -19,19 +23,12 @@ pub fn json_name(variant: impl Serialize) -> String {
 pub fn conditions(out: &mut Writer<'_>, status: &Status) -> fmt::Result {
     let states = [Health::Ok, Health::Warning, Health::Critical, Health::Unknown]
         .map(|state| (json_name(state), u64::from(state == status.health)));
-    out.gauge(
-        "lvs_health",
-        "1 for the current result of lvs-agent health.",
-        ["state"],
-        states.iter().map(|(state, is)| ([state.as_str()], *is)),
-    )?;
+    out.gauge(catalogue::HEALTH, states.iter().map(|(state, is)| ([state.as_str()], *is)))?;
     let count = |severity| status.conditions.iter().filter(|of| of.severity == severity).count();
     let severities = [Severity::Info, Severity::Warning, Severity::Critical]
         .map(|severity| (severity.to_string(), count(severity)));
     out.gauge(
-        "lvs_conditions",
-        "Current conditions.",
-        ["severity"],
+        catalogue::CONDITIONS,
         severities.iter().map(|(severity, count)| ([severity.as_str()], *count)),
     )?;
     // Conditions can differ in their message alone, and a repeated series is an error.
@@ -49,9 +46,7 @@ pub fn conditions(out: &mut Writer<'_>, status: &Status) -> fmt::Result {
         *distinct.entry(labels).or_default() += 1;
     }
     out.gauge(
-        "lvs_condition",
-        "Present while a condition holds.",
-        ["code", "severity", "scope", "subject", "node", "covered_by"],
+        catalogue::CONDITION,
         distinct.iter().map(|(labels, count)| (labels.each_ref().map(String::as_str), *count)),
     )
 }
@@ -63,16 +58,16 @@ pub fn raft(
     readings: &Readings,
 ) -> fmt::Result {
     let is_leader = cluster.leader.as_ref() == Some(&status.this);
-    let gauges: [(&str, &str, u64); 7] = [
-        ("lvs_raft_quorum", "1 if this node knows a leader with a quorum.", cluster.quorum.into()),
-        ("lvs_raft_leader", "1 if this node is the Raft leader.", is_leader.into()),
-        ("lvs_raft_term", "The Raft term, which rises with every election.", cluster.term),
-        ("lvs_raft_voters", "Raft voters.", cluster.voters.len() as u64),
-        ("lvs_raft_applied_index", "The last Raft log entry applied.", readings.applied_index),
-        ("lvs_config_revision", "The configuration revision applied.", cluster.revision),
-        ("lvs_cluster_level", "The compatibility level of the cluster.", cluster.level.0.into()),
+    let gauges: [(Metric<0>, u64); 7] = [
+        (catalogue::RAFT_QUORUM, cluster.quorum.into()),
+        (catalogue::RAFT_LEADER, is_leader.into()),
+        (catalogue::RAFT_TERM, cluster.term),
+        (catalogue::RAFT_VOTERS, cluster.voters.len() as u64),
+        (catalogue::RAFT_APPLIED_INDEX, readings.applied_index),
+        (catalogue::CONFIG_REVISION, cluster.revision),
+        (catalogue::CLUSTER_LEVEL, cluster.level.0.into()),
     ];
-    gauges.into_iter().try_for_each(|(name, help, value)| out.value(name, help, value))
+    gauges.into_iter().try_for_each(|(metric, value)| out.value(metric, value))
 }
 
 pub fn gossip(
@@ -83,15 +78,11 @@ pub fn gossip(
 ) -> fmt::Result {
     let reachable = status.nodes.iter().filter(|node| node.reachable).count();
     out.gauge(
-        "lvs_gossip_members",
-        "Members, by whether this node receives their heartbeat.",
-        ["state"],
+        catalogue::GOSSIP_MEMBERS,
         [(["reachable"], reachable), (["unreachable"], status.nodes.len() - reachable)],
     )?;
     out.counter(
-        "lvs_gossip_lost_messages",
-        "Gossip messages that this node could not send, or received and found invalid.",
-        ["reason"],
+        catalogue::GOSSIP_LOST_MESSAGES,
         [(["unsent"], readings.gossip.unsent), (["invalid"], readings.gossip.invalid)],
     )?;
     let is_reported = |node: &&NodeStatus| {
@@ -100,9 +91,7 @@ pub fn gossip(
     let peers: Vec<_> =
         status.nodes.iter().filter(is_reported).map(|of| (of, roles_label(&of.roles))).collect();
     out.gauge(
-        "lvs_peer_reachable",
-        "1 if this node receives the heartbeat of another member.",
-        ["node", "roles"],
+        catalogue::PEER_REACHABLE,
         peers
             .iter()
             .map(|(of, roles)| ([of.name.as_str(), roles.as_str()], u64::from(of.reachable))),
@@ -113,48 +102,36 @@ pub fn vips(out: &mut Writer<'_>, status: &Status, readings: &Readings) -> fmt::
     let groups = || status.vips.iter();
     let modes: Vec<String> = groups().map(|group| json_name(group.mode)).collect();
     out.gauge(
-        "lvs_vip_info",
-        "How the active director of a VIP group is elected.",
-        ["vip", "mode"],
+        catalogue::VIP_INFO,
         groups().zip(&modes).map(|(group, mode)| ([group.name.as_str(), mode.as_str()], 1_u64)),
     )?;
-    let mut each = |name: &str, help: &str, value: fn(&VipStatus) -> Option<u64>| {
+    let mut each = |metric: Metric<1>, value: fn(&VipStatus) -> Option<u64>| {
         let rows = groups().filter_map(|group| Some(([group.name.as_str()], value(group)?)));
-        out.gauge(name, help, ["vip"], rows)
+        out.gauge(metric, rows)
     };
-    each("lvs_vip_up", "1 if a director or another VRRP router holds the group.", |group| {
-        Some(group.why_unheld.is_none().into())
-    })?;
-    each("lvs_vip_standby_directors", "Directors that could take the group over.", |group| {
+    each(catalogue::VIP_UP, |group| Some(group.why_unheld.is_none().into()))?;
+    each(catalogue::VIP_STANDBY_DIRECTORS, |group| {
         let standbys = group.could_hold.as_ref()?.iter().filter(|of| !group.holders.contains(of));
         Some((standbys.count() + group.role_standbys.len()) as u64)
     })?;
-    each("lvs_vip_held_seconds", "Time since the active director took over.", |group| {
-        Some(group.held_ms? / 1000)
-    })?;
-    each("lvs_vip_epoch", "The lease epoch, which rises with every takeover.", |of| of.epoch)?;
+    each(catalogue::VIP_HELD_SECONDS, |group| Some(group.held_ms? / 1000))?;
+    each(catalogue::VIP_EPOCH, |of| of.epoch)?;
     let directors: Vec<&NodeName> =
         status.nodes.iter().filter(|of| of.roles.has(Role::Director)).map(|of| &of.name).collect();
     let pairs = || groups().flat_map(|group| directors.iter().map(move |node| (group, *node)));
     out.gauge(
-        "lvs_vip_active",
-        "1 if the director holds the group.",
-        ["vip", "director"],
+        catalogue::VIP_ACTIVE,
         pairs().map(|(group, node)| {
             ([group.name.as_str(), node.as_str()], u64::from(group.holders.contains(node)))
         }),
     )?;
     out.gauge(
-        "lvs_vip_fitness_ratio",
-        "The fitness of the director.",
-        ["vip", "director"],
+        catalogue::VIP_FITNESS_RATIO,
         pairs().map(|(group, node)| ([group.name.as_str(), node.as_str()], fitness(group, node))),
     )?;
     let takeovers = |group: &VipStatus| readings.events.takeovers.get(group.name.as_str()).copied();
     out.counter(
-        "lvs_vip_takeovers",
-        "Times that this director has become active for the group.",
-        ["vip"],
+        catalogue::VIP_TAKEOVERS,
         groups()
             .filter(|_| directors.contains(&&status.this))
             .map(|group| ([group.name.as_str()], takeovers(group).unwrap_or(0))),
@@ -169,17 +146,15 @@ fn fitness(group: &VipStatus, node: &NodeName) -> f64 {
 
 /// Each director's share of the traffic, and its routes for anycast and routed groups.
 pub fn directors(out: &mut Writer<'_>, status: &Status) -> fmt::Result {
-    let mut share = |name: &str, help: &str, value: fn(&Traffic) -> u64| {
+    let mut share = |metric: Metric<2>, value: fn(&Traffic) -> u64| {
         let rows = status.vips.iter().flat_map(|group| {
             let shares = group.traffic.iter();
             shares.map(move |(node, share)| ([group.name.as_str(), node.as_str()], value(share)))
         });
-        out.gauge(name, help, ["vip", "director"], rows)
+        out.gauge(metric, rows)
     };
-    share("lvs_vip_connections_open", "Open connections on an active director.", |of| of.open)?;
-    share("lvs_vip_connections_per_second", "New connections on an active director.", |of| {
-        of.connections_per_s
-    })?;
+    share(catalogue::VIP_CONNECTIONS_OPEN, |of| of.open)?;
+    share(catalogue::VIP_CONNECTIONS_PER_SECOND, |of| of.connections_per_s)?;
     let reachable = status.vips.iter().flat_map(|group| {
         let directors = group.bgp.iter().filter(|director| director.route.is_some());
         directors.map(move |director| (group.name.as_str(), director))
@@ -187,9 +162,7 @@ pub fn directors(out: &mut Writer<'_>, status: &Status) -> fmt::Result {
     let routes =
         [Route::Announced, Route::LastResort, Route::Withdrawn].map(|of| (of, json_name(of)));
     out.gauge(
-        "lvs_vip_bgp_route",
-        "1 for the route that the director hands to its routing daemon.",
-        ["vip", "director", "route"],
+        catalogue::VIP_BGP_ROUTE,
         reachable.clone().flat_map(|(vip, director)| {
             routes.iter().map(move |(route, name)| {
                 let is_current = director.route == Some(*route);
@@ -198,15 +171,11 @@ pub fn directors(out: &mut Writer<'_>, status: &Status) -> fmt::Result {
         }),
     )?;
     out.gauge(
-        "lvs_vip_bgp_excluded",
-        "1 if the cluster file keeps the director from announcing the group.",
-        ["vip", "director"],
+        catalogue::VIP_BGP_EXCLUDED,
         reachable.clone().map(|(vip, of)| ([vip, of.node.as_str()], u64::from(of.excluded))),
     )?;
     out.gauge(
-        "lvs_vip_bgp_session_up",
-        "1 if the routing daemon of the director has the sessions that the group needs.",
-        ["vip", "director"],
+        catalogue::VIP_BGP_SESSION_UP,
         reachable.map(|(vip, of)| ([vip, of.node.as_str()], u64::from(of.session_up))),
     )
 }

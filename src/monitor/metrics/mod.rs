@@ -1,6 +1,6 @@
 //! Renders `/metrics`. Dashboards and alerts depend on the names and labels: add, but never rename.
-//! docs/metrics.md lists them.
 
+mod catalogue;
 mod cluster;
 mod node;
 mod ratings;
@@ -17,6 +17,7 @@ use prometheus_client::{
 use std::fmt;
 use writer::Writer;
 
+pub use catalogue::{METRICS, MetricEntry};
 pub use prometheus_text::CONTENT_TYPE;
 
 /// Renders Prometheus's text format. `certificate_expiry_unix_s` is that of the listener itself.

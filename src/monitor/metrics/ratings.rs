@@ -1,6 +1,6 @@
 //! The ratings that `health`, `explain`, `top` and the page show, as metrics.
 
-use super::writer::Writer;
+use super::{catalogue, writer::Writer};
 use lvs_api::status::{Rating, Ratings, Status};
 use std::fmt;
 
@@ -15,20 +15,19 @@ const fn number(rating: Rating) -> u64 {
 
 /// Unless `reports_all`, writes no servers and no other nodes.
 pub fn write(out: &mut Writer<'_>, status: &Status, reports_all: bool) -> fmt::Result {
-    const HELP: &str = "0 for ok, 1 for warning, 2 for critical.";
     let ratings = Ratings::new(status);
     let vips = status.vips.iter().map(|of| ([of.name.as_str()], number(ratings.of_vip(of))));
-    out.gauge("lvs_vip_rating", HELP, ["vip"], vips)?;
+    out.gauge(catalogue::VIP_RATING, vips)?;
     let services = status.services.iter();
     let services = services.map(|of| ([of.name.as_str()], number(ratings.of_service(of))));
-    out.gauge("lvs_service_rating", HELP, ["service"], services)?;
+    out.gauge(catalogue::SERVICE_RATING, services)?;
     let servers = status.servers().filter(|_| reports_all).map(|(service, of)| {
         ([service.name.as_str(), of.name.as_str()], number(Rating::of_server(of).0))
     });
-    out.gauge("lvs_server_rating", HELP, ["service", "server"], servers)?;
+    out.gauge(catalogue::SERVER_RATING, servers)?;
     let nodes = status.nodes.iter().filter(|node| reports_all || node.name == status.this);
     let nodes = nodes.map(|of| ([of.name.as_str()], number(ratings.of_node(of).0)));
-    out.gauge("lvs_node_rating", HELP, ["node"], nodes)
+    out.gauge(catalogue::NODE_RATING, nodes)
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! Metrics of services and their servers: health, probes and IPVS counters.
 
 use super::{
+    catalogue::{self, Metric},
     cluster::json_name,
     writer::{Histogram, Writer},
 };
@@ -15,20 +16,22 @@ use lvs_health::{PROBE_BUCKETS_S, ProbeCounts, ServiceProbes};
 use lvs_model::VipName;
 use std::{collections::BTreeSet, fmt};
 
-/// The end of a metric's name, its help text, and its value.
-type TrafficMetric = (&'static str, &'static str, fn(&Traffic) -> u64);
+/// The metrics of one value, per service and per server.
+type TrafficMetric = (Metric<1>, Metric<2>, fn(&Traffic) -> u64);
 
 /// Named like node_exporter's `node_ipvs_*`.
 const COUNTERS: [TrafficMetric; 5] = [
-    ("connections", "Connections that this director has scheduled.", |of| of.connections),
-    ("incoming_packets", "Packets from clients.", |of| of.in_packets),
-    ("outgoing_packets", "Packets to clients, with NAT.", |of| of.out_packets),
-    ("incoming_bytes", "Bytes from clients.", |of| of.in_bytes),
-    ("outgoing_bytes", "Bytes to clients, with NAT.", |of| of.out_bytes),
+    (catalogue::SERVICE_CONNECTIONS, catalogue::SERVER_CONNECTIONS, |of| of.connections),
+    (catalogue::SERVICE_INCOMING_PACKETS, catalogue::SERVER_INCOMING_PACKETS, |of| of.in_packets),
+    (catalogue::SERVICE_OUTGOING_PACKETS, catalogue::SERVER_OUTGOING_PACKETS, |of| of.out_packets),
+    (catalogue::SERVICE_INCOMING_BYTES, catalogue::SERVER_INCOMING_BYTES, |of| of.in_bytes),
+    (catalogue::SERVICE_OUTGOING_BYTES, catalogue::SERVER_OUTGOING_BYTES, |of| of.out_bytes),
 ];
 const GAUGES: [TrafficMetric; 2] = [
-    ("connections_active", "Established connections; 0 on a standby.", |of| of.active),
-    ("connections_inactive", "Other connections and UDP flows; 0 on a standby.", |of| of.inactive),
+    (catalogue::SERVICE_CONNECTIONS_ACTIVE, catalogue::SERVER_CONNECTIONS_ACTIVE, |of| of.active),
+    (catalogue::SERVICE_CONNECTIONS_INACTIVE, catalogue::SERVER_CONNECTIONS_INACTIVE, |of| {
+        of.inactive
+    }),
 ];
 
 fn servers(status: &Status) -> impl Iterator<Item = (&ServiceStatus, &ServerStatus)> {
@@ -60,34 +63,24 @@ pub fn health(out: &mut Writer<'_>, status: &Status, reports_all: bool) -> fmt::
         .collect();
     let addresses: Vec<String> = reported.iter().map(|(_, of)| of.address.to_string()).collect();
     out.gauge(
-        "lvs_server_info",
-        "The address of a server.",
-        ["service", "server", "address"],
+        catalogue::SERVER_INFO,
         (reported.iter().zip(&addresses)).map(|(([service, server], _), address)| {
             ([*service, *server, address.as_str()], 1_u64)
         }),
     )?;
-    let mut each = |name: &str, help: &str, value: &dyn Fn(&ServerStatus) -> Option<u64>| {
+    let mut each = |metric: Metric<2>, value: &dyn Fn(&ServerStatus) -> Option<u64>| {
         let rows = reported.iter().filter_map(|(labels, server)| Some((*labels, value(server)?)));
-        out.gauge(name, help, ["service", "server"], rows)
+        out.gauge(metric, rows)
     };
-    each("lvs_server_up", "1 if the server is healthy or has no check.", &|of| match of.verdict {
+    each(catalogue::SERVER_UP, &|of| match of.verdict {
         VerdictStatus::Up | VerdictStatus::Standby | VerdictStatus::Unchecked => Some(1),
         VerdictStatus::Down => Some(0),
         VerdictStatus::Undecided => None,
     })?;
-    each("lvs_server_in_rotation", "1 if the server is in rotation.", &|server| {
-        Some((server.state == Rotation::In).into())
-    })?;
-    each("lvs_server_maintenance", "1 if the server is drained or disabled.", &|server| {
-        Some(is_halted(server).into())
-    })?;
-    each("lvs_server_weight", "The weight of the server, with overrides.", &|server| {
-        Some(describe::weight(server).into())
-    })?;
-    each("lvs_server_check_up", "The vote of this node: 1 for up.", &|server| {
-        own_vote(server).flatten().map(u64::from)
-    })?;
+    each(catalogue::SERVER_IN_ROTATION, &|server| Some((server.state == Rotation::In).into()))?;
+    each(catalogue::SERVER_MAINTENANCE, &|server| Some(is_halted(server).into()))?;
+    each(catalogue::SERVER_WEIGHT, &|server| Some(describe::weight(server).into()))?;
+    each(catalogue::SERVER_CHECK_UP, &|server| own_vote(server).flatten().map(u64::from))?;
     let votes = reported.iter().filter(|(_, of)| !of.votes.is_empty()).flat_map(|(labels, of)| {
         [("up", true), ("down", false)].map(|(vote, is_up)| {
             let counted = of.votes.iter().filter(|vote| vote.fresh && !vote.replaced);
@@ -95,15 +88,13 @@ pub fn health(out: &mut Writer<'_>, status: &Status, reports_all: bool) -> fmt::
             ([labels[0], labels[1], vote], count)
         })
     });
-    out.gauge("lvs_server_votes", "Checkers, by their vote.", ["service", "server", "vote"], votes)
+    out.gauge(catalogue::SERVER_VOTES, votes)
 }
 
 fn service_health(out: &mut Writer<'_>, services: &[ServiceStatus]) -> fmt::Result {
     let schedulers: Vec<String> = services.iter().map(|of| of.scheduler.to_string()).collect();
     out.gauge(
-        "lvs_service_info",
-        "The settings of a service.",
-        ["service", "vip", "listens", "scheduler"],
+        catalogue::SERVICE_INFO,
         services.iter().zip(&schedulers).map(|(of, scheduler)| {
             ([of.name.as_str(), of.vip.as_str(), of.listens.as_str(), scheduler.as_str()], 1_u64)
         }),
@@ -114,19 +105,12 @@ fn service_health(out: &mut Writer<'_>, services: &[ServiceStatus]) -> fmt::Resu
             ([service.name.as_str(), label], count)
         })
     });
-    out.gauge(
-        "lvs_service_servers",
-        "Servers in and out of rotation.",
-        ["service", "state"],
-        counts,
-    )?;
+    out.gauge(catalogue::SERVICE_SERVERS, counts)?;
     use VipProbeState::{Doubtful, Failing, Passing, Unknown, Unprobed};
     let states = [Passing, Failing, Doubtful, Unprobed, Unknown].map(|of| (json_name(of), of));
     let probed = services.iter().filter_map(|of| Some((&of.name, of.vip_probe.as_ref()?.state)));
     out.gauge(
-        "lvs_service_vip_probe",
-        "1 for the current result of probing the service through its VIP.",
-        ["service", "state"],
+        catalogue::SERVICE_VIP_PROBE,
         probed.flat_map(|(service, current)| {
             let states = states.iter();
             states.map(move |(label, of)| {
@@ -141,23 +125,19 @@ pub fn probes(out: &mut Writer<'_>, probes: &ProbeCounts) -> fmt::Result {
         [("passed", of.passed), ("failed", of.failed), ("not_run", of.not_run)]
             .map(|(result, count)| ([service.as_str(), result], count))
     });
-    out.counter("lvs_probes", "Health check probes of this node.", ["service", "result"], results)?;
+    out.counter(catalogue::PROBES, results)?;
     let histogram = |of: &ServiceProbes| Histogram {
         sum: of.total_time.as_secs_f64(),
         count: of.passed + of.failed,
         buckets: PROBE_BUCKETS_S.into_iter().zip(of.buckets).collect(),
     };
     out.histogram(
-        "lvs_probe_duration_seconds",
-        "Durations of the health check probes of this node.",
-        ["service"],
+        catalogue::PROBE_DURATION_SECONDS,
         probes.services.iter().map(|(service, of)| ([service.as_str()], histogram(of))),
     )?;
     let latest = probes.latest.iter();
     out.gauge(
-        "lvs_server_probe_duration_seconds",
-        "Duration of the latest probe of the server from this node.",
-        ["service", "server"],
+        catalogue::SERVER_PROBE_DURATION_SECONDS,
         latest.map(|(of, took)| ([of.service.as_str(), of.server.as_str()], took.as_secs_f64())),
     )
 }
@@ -178,27 +158,18 @@ pub fn traffic(out: &mut Writer<'_>, status: &Status) -> fmt::Result {
         .iter()
         .filter_map(|of| Some(([of.name.as_str()], own(of, of.traffic?))))
         .collect();
-    traffic_families(out, "lvs_service", ["service"], &services)?;
     let servers: Vec<_> = servers(status)
         .filter_map(|(service, of)| {
             Some(([service.name.as_str(), of.name.as_str()], own(service, of.traffic?)))
         })
         .collect();
-    traffic_families(out, "lvs_server", ["service", "server"], &servers)
-}
-
-fn traffic_families<const N: usize>(
-    out: &mut Writer<'_>,
-    prefix: &str,
-    labels: [&str; N],
-    rows: &[([&str; N], Traffic)],
-) -> fmt::Result {
-    let values = |value: fn(&Traffic) -> u64| rows.iter().map(move |(of, row)| (*of, value(row)));
-    for (name, help, value) in COUNTERS {
-        out.counter(&format!("{prefix}_{name}"), help, labels, values(value))?;
+    for (of_service, of_server, value) in COUNTERS {
+        out.counter(of_service, services.iter().map(|(labels, row)| (*labels, value(row))))?;
+        out.counter(of_server, servers.iter().map(|(labels, row)| (*labels, value(row))))?;
     }
-    for (name, help, value) in GAUGES {
-        out.gauge(&format!("{prefix}_{name}"), help, labels, values(value))?;
+    for (of_service, of_server, value) in GAUGES {
+        out.gauge(of_service, services.iter().map(|(labels, row)| (*labels, value(row))))?;
+        out.gauge(of_server, servers.iter().map(|(labels, row)| (*labels, value(row))))?;
     }
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! Tests of the metrics, and of the manual, alerts and dashboard that name them.
 
-use super::render;
+use super::{METRICS, render};
 use crate::source::{Readings, Scrape, TableLoad};
 use lvs_api::status::{BgpDirector, Status, Traffic, VipProbeState, VipProbeStatus, sample};
 use lvs_base::io::scratch::repository_root;
@@ -124,12 +124,22 @@ fn metric_names(text: &str) -> BTreeSet<&str> {
 }
 
 #[test]
+fn catalogue_lists_the_exported_metrics_and_types() {
+    let text = render(scrape("d1"), Some(1));
+    let types = text.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split_once(' '));
+    let listed: BTreeSet<_> = METRICS.iter().map(|metric| (metric.name, metric.kind)).collect();
+    assert_eq!(types.collect::<BTreeSet<_>>(), listed);
+    assert_lines(&text, &["# HELP lvs_conditions The number of conditions."]);
+}
+
+#[test]
 fn manual_alerts_and_dashboard_name_existing_metrics() {
     let text = render(scrape("d1"), Some(1));
     let types = text.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next());
     let exported: BTreeSet<&str> = types.collect();
-    assert_eq!(metric_names(&read("docs/metrics.md")), exported);
-    for path in ["examples/prometheus/alerts.yml", "examples/grafana/dashboard.json"] {
+    for path in
+        ["docs/metrics.md", "examples/prometheus/alerts.yml", "examples/grafana/dashboard.json"]
+    {
         let file = read(path);
         let unknown: Vec<_> = metric_names(&file).difference(&exported).copied().collect();
         assert!(unknown.is_empty(), "{path}: {unknown:?}");

@@ -1,5 +1,7 @@
 //! Writes metric families straight from a snapshot, without a registry entry for each series.
 
+use super::catalogue::Metric;
+use lvs_model::manual::without_links;
 use prometheus_client::{
     encoding::{DescriptorEncoder, EncodeGaugeValue, MetricEncoder, NoLabelSet},
     metrics::MetricType,
@@ -14,57 +16,48 @@ pub struct Histogram {
     pub buckets: Vec<(f64, u64)>,
 }
 
-/// Each method takes a name, a help text, label names, and rows of label values with a value. A
-/// family without rows is left out.
+/// Each method takes a metric, and rows of label values with a value. A family without rows is left
+/// out.
 pub struct Writer<'a>(pub DescriptorEncoder<'a>);
 
 impl Writer<'_> {
     /// Writes a gauge without labels.
-    pub fn value(&mut self, name: &str, help: &str, value: impl Into<Option<u64>>) -> fmt::Result {
-        self.gauge(name, help, [], value.into().map(|value| ([], value)))
+    pub fn value(&mut self, metric: Metric<0>, value: impl Into<Option<u64>>) -> fmt::Result {
+        self.gauge(metric, value.into().map(|value| ([], value)))
     }
 
     pub fn gauge<'v, const N: usize, V: EncodeGaugeValue>(
         &mut self,
-        name: &str,
-        help: &str,
-        labels: [&str; N],
+        metric: Metric<N>,
         rows: impl IntoIterator<Item = ([&'v str; N], V)>,
     ) -> fmt::Result {
-        self.family((name, help, MetricType::Gauge), labels, rows, |series, value| {
-            series.encode_gauge(&value)
-        })
+        self.family(metric, MetricType::Gauge, rows, |series, value| series.encode_gauge(&value))
     }
 
-    /// Appends `_total` to the name.
     pub fn counter<'v, const N: usize>(
         &mut self,
-        name: &str,
-        help: &str,
-        labels: [&str; N],
+        metric: Metric<N>,
         rows: impl IntoIterator<Item = ([&'v str; N], u64)>,
     ) -> fmt::Result {
-        self.family((name, help, MetricType::Counter), labels, rows, |series, value| {
+        self.family(metric, MetricType::Counter, rows, |series, value| {
             series.encode_counter::<NoLabelSet, u64, u64>(&value, None)
         })
     }
 
     pub fn histogram<'v, const N: usize>(
         &mut self,
-        name: &str,
-        help: &str,
-        labels: [&str; N],
+        metric: Metric<N>,
         rows: impl IntoIterator<Item = ([&'v str; N], Histogram)>,
     ) -> fmt::Result {
-        self.family((name, help, MetricType::Histogram), labels, rows, |series, value| {
+        self.family(metric, MetricType::Histogram, rows, |series, value| {
             series.encode_histogram::<NoLabelSet>(value.sum, value.count, &value.buckets, None)
         })
     }
 
     fn family<'v, const N: usize, V>(
         &mut self,
-        (name, help, kind): (&str, &str, MetricType),
-        labels: [&str; N],
+        Metric(metric): Metric<N>,
+        kind: MetricType,
         rows: impl IntoIterator<Item = ([&'v str; N], V)>,
         encode: impl Fn(&mut MetricEncoder<'_>, V) -> fmt::Result,
     ) -> fmt::Result {
@@ -72,9 +65,11 @@ impl Writer<'_> {
         if rows.peek().is_none() {
             return Ok(());
         }
-        let mut family = self.0.encode_descriptor(name, help, None, kind)?;
+        // The encoder appends the suffix of counters itself.
+        let (name, help) = (metric.name.trim_end_matches("_total"), without_links(metric.help));
+        let mut family = self.0.encode_descriptor(name, &help, None, kind)?;
         for (values, value) in rows {
-            let pairs: [(&str, &str); N] = array::from_fn(|nth| (labels[nth], values[nth]));
+            let pairs: [(&str, &str); N] = array::from_fn(|nth| (metric.labels[nth], values[nth]));
             encode(&mut family.encode_family(&pairs)?, value)?;
         }
         Ok(())
