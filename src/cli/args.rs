@@ -35,6 +35,7 @@ pub use edits::{ItemCommand, ListArgs, PoolCommand, ServerCommand, ServiceComman
 pub use events::EventsArgs;
 pub use files::{ApplyArgs, ExportArgs, PlanArgs, ValidateArgs};
 pub use health::HealthArgs;
+pub use help::GROUPS as COMMAND_GROUPS;
 pub use import::{ImportArgs, ImportCommand};
 pub use ipvs::{
     IpvsCommand, IpvsListArgs, IpvsRestoreArgs, IpvsServiceArgs, IpvsZeroArgs, StatsArgs,
@@ -69,7 +70,7 @@ const GLOBAL_OPTIONS: &str = "Global options";
 #[derive(Clone, PartialEq, Eq, Debug, Parser)]
 #[command(name = "lvs-agent", version = build_info::version(), max_term_width = 100)]
 #[command(before_help = help::FIRST_STEPS, help_template = help::overview_template())]
-#[command(after_help = help::OVERVIEW_HELP, mut_subcommands = help::lead_with_examples)]
+#[command(after_help = help::overview_help(), mut_subcommands = help::lead_with_examples)]
 pub struct Args {
     /// Path of agent.toml [default: /etc/lvs-agent/agent.toml].
     #[arg(
@@ -209,7 +210,7 @@ pub enum CliCommand {
     /// Test the notification receivers in agent.toml.
     #[command(subcommand, after_help = notify::NOTIFY_HELP)]
     Notify(NotifyCommand),
-    /// Explain the state of a real server, VIP group, service or node.
+    /// Explain a real server, VIP group, service, node or condition code.
     #[command(after_help = servers::EXPLAIN_HELP)]
     Explain(ExplainArgs),
     /// Stop sending new connections to real servers.

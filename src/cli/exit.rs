@@ -6,35 +6,50 @@ use lvs_cluster::members::IdentityError;
 use lvs_model::config::{LoadError, Problems};
 use std::{io::ErrorKind, process::ExitCode};
 
-/// The exit codes, as `--help` lists them.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Exit {
-    Ok = 0,
-    /// Any failure without a more specific code.
-    Failed = 1,
-    /// Invalid arguments, file or value.
-    Invalid = 2,
-    /// The local or remote agent cannot be reached.
-    NotReachable = 3,
-    /// No quorum, no responding seed, or a timeout.
-    NoQuorum = 4,
-    /// Refused because of the cluster's state, this node's membership or a certificate.
-    Refused = 5,
-    /// The agent responds, but its member cannot start.
-    NotStarted = 6,
-    /// `plan --exit-code`: there are changes.
-    Changes = 10,
-    /// `drain --wait`: connections remained at the timeout.
+/// Declares [`Exit`] with the texts of `--help` and docs/exit-codes.md.
+macro_rules! exit_codes {
+    ($($variant:ident = $number:literal, $meaning:literal $(, $details:literal)?;)*) => {
+        /// An exit code.
+        #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+        pub enum Exit {
+            $(#[doc = $meaning] $variant = $number,)*
+        }
+
+        impl Exit {
+            /// Each code with its line in `--help`, and any details for the manual.
+            pub const ALL: &[(Self, &str, &str)] =
+                &[$((Self::$variant, $meaning, concat!($($details)?)),)*];
+        }
+    };
+}
+
+exit_codes! {
+    Ok = 0, "success";
+    Failed = 1, "failure",
+        "No more specific code applies.";
+    Invalid = 2, "invalid arguments, file or value";
+    NotReachable = 3, "cannot reach the agent";
+    NoQuorum = 4, "no quorum, no seed responded, or timeout",
+        "A change may still be committed.";
+    Refused = 5, "refused because of the cluster's state, this node's role or the certificate";
+    NotStarted = 6, "the agent is running but its node cannot start; see `lvs-agent status`";
+    Changes = 10, "plan --exit-code: there are changes";
     ConnectionsRemain = 11,
-    /// `import`: the output is written, but something in the input is unsupported.
-    Unsupported = 12,
-    /// The change was rolled back: by `--verify`, or while the command waited.
-    RolledBack = 13,
-    /// `apply --wait`, `enable --wait`: the change was not in force everywhere at the timeout.
-    NotInForce = 14,
+        "drain --wait, maintenance on --wait: connections remained at the timeout";
+    Unsupported = 12, "import: the output is written, but something in the input is unsupported";
+    RolledBack = 13, "apply --verify, --wait: the change was rolled back",
+        "It may also have been rolled back before its result arrived.";
+    NotInForce = 14, "--wait, switchover: the change was not in force everywhere at the timeout",
+        "This concerns `--wait` of `apply`, `rollback` and `enable`. For `switchover` and \
+         `maintenance on`, the group's units have not started.";
 }
 
 impl Exit {
+    /// Whether a command that ends so reports an error, rather than only its result.
+    pub const fn is_error(self) -> bool {
+        !matches!(self, Exit::Ok | Exit::Changes | Exit::Unsupported)
+    }
+
     /// The name of the exit code in a JSON error.
     pub const fn code(self) -> &'static str {
         match self {

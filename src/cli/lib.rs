@@ -22,7 +22,7 @@ mod render;
 mod terminal;
 mod top;
 
-pub use args::{Args, CliCommand, LogArgs};
+pub use args::{Args, COMMAND_GROUPS, CliCommand, LogArgs};
 pub use commands::run;
 pub use exit::{CommandFailure, Exit};
 pub use terminal::fail;

@@ -4,11 +4,12 @@
 //! any details and exit codes.
 
 use super::CliCommand;
+use crate::Exit;
 use clap::{Command, Subcommand, builder::StyledStr};
 use std::fmt::Write;
 
 /// The commands by task, as `lvs-agent --help` lists them.
-const GROUPS: [(&str, &[&str]); 9] = [
+pub const GROUPS: [(&str, &[&str]); 9] = [
     ("See what is happening", &["status", "top", "explain", "events", "health", "stats", "verify"]),
     (
         "Take servers and nodes in and out of service",
@@ -37,26 +38,13 @@ First steps:
   lvs-agent apply cluster.toml --wait          on a director
   lvs-agent status                             on any node";
 
-pub(super) const OVERVIEW_HELP: &str = "\
+const OVERVIEW: &str = "\
 The agent runs on directors, which hold the VIPs and forward traffic with IPVS, and on real \
 servers. Most commands talk to the agent on this node, or to a remote one with --server. Wherever \
 they take a name, they also take an address as `status` prints it. `lvs-agent help COMMAND` has \
-examples.
+examples.";
 
-Exit codes:
-  0   success
-  1   failure
-  2   invalid arguments, file or value
-  3   cannot reach the agent
-  4   no quorum, no seed responded, or timeout
-  5   refused because of the cluster's state, this node's role or the certificate
-  6   the agent is running but its node cannot start; see `lvs-agent status`
-  10  plan --exit-code: there are changes
-  11  drain --wait, maintenance on --wait: connections remained at the timeout
-  12  import: the output is written, but something in the input is unsupported
-  13  apply --verify, --wait: the change was rolled back
-  14  --wait, switchover: the change was not in force everywhere at the timeout
-
+const FILES: &str = "\
 Files:
   /etc/lvs-agent/agent.toml   this node's configuration
   /var/lib/lvs-agent          its state and keys
@@ -77,6 +65,12 @@ are otherwise reloaded within a minute.
 Minimal agent.toml:
   roles = [\"director\"]
   address = \"10.0.0.11\"";
+
+/// The end of `lvs-agent --help`.
+pub(super) fn overview_help() -> String {
+    let codes = Exit::ALL.iter().map(|(exit, meaning, _)| format!("  {:<4}{meaning}", *exit as u8));
+    format!("{OVERVIEW}\n\nExit codes:\n{}\n\n{FILES}", codes.collect::<Vec<_>>().join("\n"))
+}
 
 /// The layout of `lvs-agent --help`. clap can list commands only under one heading.
 pub(super) fn overview_template() -> StyledStr {

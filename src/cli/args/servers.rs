@@ -12,12 +12,15 @@ use std::{path::PathBuf, time::Duration};
 #[derive(Clone, PartialEq, Eq, Debug, ClapArgs)]
 pub struct ExplainArgs {
     /// A server (name or address in all services, or SERVICE/SERVER in one), a VIP group (name
-    /// or address), a service or a node.
+    /// or address), a service, a node, or a condition's code.
     #[arg(value_name = "NAME")]
     pub what: ServerSelector,
     /// Explain only this kind of object, if several have the name.
     #[arg(long, value_enum, ignore_case = true, value_name = "KIND")]
     pub only: Option<ObjectKind>,
+    /// Take NAME as a condition's code, and do not ask the agent.
+    #[arg(long, conflicts_with = "only")]
+    pub code: bool,
     /// Print a JSON array.
     #[arg(long)]
     pub json: bool,
@@ -184,7 +187,7 @@ impl WeightArgs {
 
 pub(super) const EXPLAIN_HELP: &str = "\
 Explains why a real server is in or out of rotation, why a VIP group is on its current director, \
-whether a service is served, or what a node does.
+whether a service is served, what a node does, or what a condition's code means.
 
 Examples:
   lvs-agent explain web1
@@ -192,6 +195,7 @@ Examples:
   lvs-agent explain http/web1
   lvs-agent explain http    # a service
   lvs-agent explain web1 --only node
+  lvs-agent explain server_down
   lvs-agent explain 10.0.0.21 --json | jq -r '.[].why'
 
 For a server, it shows the weight, health state, health check, each checker's result and its age, \
@@ -202,7 +206,11 @@ could take over, how many connections the next one has synced, and the latest mo
 reasons. History comes from all reachable members; unreachable ones are named on stderr.
 
 For a service or a node, it shows the settings, traffic, servers, problems and latest events. If a \
-server or VIP group has the same name, --json lists the service or node only with --only.";
+server or VIP group has the same name, --json lists the service or node only with --only.
+
+For a code, as `lvs-agent status --verbose` and alerts show it, it gives the meaning, the severity \
+and the effect on clients. That needs no agent; a running one adds the current cases with their \
+fixes. If something in the cluster has the same name, the code is explained only with --code.";
 
 pub(super) const CHECK_HELP: &str = "\
 Runs each health check in a cluster file once, from this machine, and shows its result and \

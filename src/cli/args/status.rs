@@ -18,8 +18,8 @@ pub struct StatusArgs {
     /// Show each checker's result for each server, as a table.
     #[arg(long, conflicts_with = "json")]
     pub matrix: bool,
-    /// Also show each checker's vote, the health checks, the reason why each node votes, the Raft
-    /// term, key IDs and advice.
+    /// Also show each condition's code, each checker's vote, the health checks, the reason why each
+    /// node votes, the Raft term, key IDs and advice.
     #[arg(short, long)]
     pub verbose: bool,
     /// Also show advice on the cluster's design and on its kernels.

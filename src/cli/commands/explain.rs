@@ -1,6 +1,7 @@
 //! `lvs-agent explain`: explains the state of a real server, VIP group, service or node.
 
 use super::{
+    explain_code,
     lookup::{Found, status_for},
     palette, print_json,
 };
@@ -66,17 +67,48 @@ enum Object<'a> {
     },
 }
 
-pub(super) async fn run(client: &Client, args: &ExplainArgs) -> Result<Exit, CommandFailure> {
-    let status = status_for(client, &args.what).await?;
-    let mut found = Found::in_status(&status, &args.what, args.only)
-        .map_err(|line| CommandFailure::new(Exit::Invalid, line))?;
+/// A name in the cluster goes before a condition's code, so this asks the agent if there is one.
+pub(super) async fn run(
+    client: Result<Client, CommandFailure>,
+    args: &ExplainArgs,
+) -> Result<Exit, CommandFailure> {
+    let code = explain_code::parse(&args.what.to_string());
+    if args.code {
+        return explain_code::run(code?, None, args.json);
+    }
+    let code = code.ok().filter(|_| args.only.is_none());
+    let asked = match client {
+        Ok(client) => status_for(&client, &args.what).await.map(|status| (client, status)),
+        Err(failure) => Err(failure),
+    };
+    let (client, status) = match (asked, code) {
+        (Ok(asked), _) => asked,
+        // An agent whose response is late or unreadable may still know the name.
+        (Err(failure), Some(code)) if !matches!(failure.exit, Exit::NoQuorum | Exit::Failed) => {
+            return explain_code::run(code, None, args.json);
+        }
+        (Err(failure), _) => return Err(failure),
+    };
+    match (Found::in_status(&status, &args.what, args.only), code) {
+        (Ok(found), _) => print_objects(&client, &status, found, args).await,
+        (Err(_), Some(code)) => explain_code::run(code, Some(&status), args.json),
+        (Err(line), None) => Err(CommandFailure::new(Exit::Invalid, line)),
+    }
+}
+
+async fn print_objects(
+    client: &Client,
+    status: &Status,
+    mut found: Found<'_>,
+    args: &ExplainArgs,
+) -> Result<Exit, CommandFailure> {
     // A server usually has its node's name, and scripts read every element as a server.
     if args.json && (!found.servers.is_empty() || found.vip.is_some()) {
         (found.service, found.node) = (None, None);
     }
     let (history, next) =
         tokio::join!(history(client, found.vip.is_some()), next_holder(client, found.vip));
-    let all = explain_all(&status, &found, history.as_ref(), next.as_ref());
+    let all = explain_all(status, &found, history.as_ref(), next.as_ref());
     if args.json {
         print_json(&all)?;
         return Ok(Exit::Ok);

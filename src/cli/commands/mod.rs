@@ -11,6 +11,7 @@ mod edit;
 mod enable;
 mod events;
 mod explain;
+mod explain_code;
 mod export;
 pub(super) mod health;
 mod history;
@@ -178,7 +179,7 @@ async fn dispatch(args: &Args) -> Result<Exit, CommandFailure> {
         CliCommand::Status(status) => status::run(&client(args)?, status).await,
         CliCommand::Top(opts) => top::run(&client(args)?, opts).await,
         CliCommand::Events(opts) => events::run(&client(args)?, opts).await,
-        CliCommand::Explain(opts) => explain::run(&client(args)?, opts).await,
+        CliCommand::Explain(opts) => explain::run(client(args), opts).await,
         CliCommand::Drain(opts) => servers::drain(&client(args)?, opts).await,
         CliCommand::Disable(selection) => servers::disable(&client(args)?, selection).await,
         CliCommand::Enable(opts) => enable::run(&client(args)?, opts).await,

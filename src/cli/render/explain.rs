@@ -6,7 +6,8 @@ use super::{
     text::{age, clean, timestamp, wrap},
 };
 use lvs_api::explain::{Entry, Explanation};
-use lvs_model::Event;
+use lvs_model::{Condition, Event};
+use serde::Serialize;
 
 /// The column at which values start, after their labels.
 const COLUMN: usize = 12;
@@ -16,11 +17,50 @@ pub(crate) fn explanation(explanation: &Explanation, palette: Palette) -> String
     let Explanation { subject, state, rating, entries, .. } = explanation;
     let mut out = format!("{subject}: {}\n", palette.paint(rating_tone(*rating), &clean(state)));
     for Entry { label, lines } in entries {
-        for (nth, line) in lines.iter().enumerate() {
-            out += &entry(if nth == 0 { label } else { "" }, &clean(line));
-        }
+        out += &list(label, lines);
     }
     out
+}
+
+/// A condition's code, as `explain --json` prints it.
+#[derive(Debug, Serialize)]
+#[serde(tag = "kind", rename = "condition")]
+pub(crate) struct ExplainedCode<'a> {
+    pub code: &'static str,
+    pub meaning: String,
+    pub severity: &'static str,
+    pub clients: &'static str,
+    /// Codes that may report the same fault more directly.
+    pub causes: Vec<&'static str>,
+    /// Installed pages that say more.
+    pub manual: Vec<String>,
+    /// The conditions that have the code now. Null without the status of a member.
+    pub current: Option<Vec<&'a Condition>>,
+}
+
+pub(crate) fn explained_code(explained: &ExplainedCode<'_>) -> String {
+    let ExplainedCode { code, meaning, severity, clients, causes, manual, current } = explained;
+    let mut out = format!("condition {code}\n");
+    out.extend([entry("meaning", meaning), entry("severity", severity), entry("clients", clients)]);
+    if !causes.is_empty() {
+        out += &entry("causes", &format!("may follow from {}", causes.join(", ")));
+    }
+    let case = |of: &&Condition| match &of.node {
+        Some(node) => format!("{} on {node}: {of}", of.severity),
+        None => format!("{}: {of}", of.severity),
+    };
+    out += &match current.as_deref() {
+        None => entry("now", "`lvs-agent status --verbose` shows any current case with its fix"),
+        Some([]) => entry("now", "not reported"),
+        Some(all) => list("now", &Vec::from_iter(all.iter().map(case))),
+    };
+    out + &list("manual", manual)
+}
+
+/// Renders several values under one label.
+fn list(label: &str, lines: &[String]) -> String {
+    let lines = lines.iter().enumerate();
+    lines.map(|(nth, line)| entry(if nth == 0 { label } else { "" }, &clean(line))).collect()
 }
 
 /// Renders a label and its value, wrapped to the terminal width.

@@ -30,7 +30,7 @@ pub(super) use configure::{
 };
 pub(super) use doctor::{Diagnosis, Grade, Topic, diagnosis};
 pub(super) use event::{event, missing_events};
-pub(super) use explain::{changes, explanation};
+pub(super) use explain::{ExplainedCode, changes, explained_code, explanation};
 pub(super) use health::{health_summary, plugin_line};
 pub(super) use history::{history, revision_diff};
 pub(super) use lifecycle::{backup_summary, recovered, recovery_effects, upgrade};

@@ -33,16 +33,16 @@ fn problems(status: &Status, view: StatusView) -> Vec<String> {
         all().partition(|of| of.covered_by.as_ref().is_some_and(|cause| names.contains(cause)));
     let mut lines = Vec::new();
     for fault in faults {
-        let message = format!("{}: {}", fault.severity, fault.message);
+        let message = format!("{}: {}{}", fault.severity, code(fault, view), fault.message);
         lines.extend(with_fix(severity_tone(fault.severity), &message, &fault.fix, view));
         let name = Some(fault.name());
         for effect in effects.extract_if(.., |effect| effect.covered_by == name) {
             let text = if view.verbose { effect.to_string() } else { effect.message.clone() };
-            lines.extend(below(&format!("also: {text}"), view));
+            lines.extend(below(&format!("also: {}{text}", code(effect, view)), view));
         }
     }
     // Only an agent whose causes form a chain leaves any.
-    let rest = effects.iter().map(|of| (of, format!("{}: {of}", of.severity)));
+    let rest = effects.iter().map(|of| (of, format!("{}: {}{of}", of.severity, code(of, view))));
     lines.extend(rest.flat_map(|(of, text)| view.text(severity_tone(of.severity), &text)));
     lines
 }
@@ -57,8 +57,11 @@ fn notes(status: &Status, is_starting: bool, view: StatusView) -> Vec<String> {
             && !(is_starting && is_of_start)
     };
     let notes = status.conditions.iter().filter(is_shown);
-    let mut lines: Vec<String> =
-        notes.flat_map(|note| with_fix(Tone::Plain, &note.message, &note.fix, view)).collect();
+    let mut lines: Vec<String> = notes
+        .flat_map(|note| {
+            with_fix(Tone::Plain, &(code(note, view) + &note.message), &note.fix, view)
+        })
+        .collect();
     let of_older_agent = status.notes.iter().filter(|_| status.conditions.is_empty()).cloned();
     let rotating = status.cluster.iter().flat_map(|cluster| &cluster.security.rotating);
     let others = of_older_agent
@@ -67,6 +70,11 @@ fn notes(status: &Status, is_starting: bool, view: StatusView) -> Vec<String> {
         .chain(status.no_fence.iter().map(|why| format!("kernel fence unavailable: {why}")));
     lines.extend(others.flat_map(|text| view.text(Tone::Plain, &text)));
     lines
+}
+
+/// Goes before a message in the verbose view, for `explain CODE`.
+fn code(condition: &Condition, view: StatusView) -> String {
+    if view.verbose { format!("[{}] ", condition.code) } else { String::new() }
 }
 
 /// Gives the fix a line of its own unless both fit on one, so that a command is rarely split.

@@ -84,6 +84,20 @@ fn effects_stand_below_their_cause() {
 }
 
 #[test]
+fn verbose_view_shows_codes_of_faults_effects_and_notes() {
+    let mut shown = sample::status();
+    for code in ["effect", "effect_of_effect"] {
+        let cause = shown.problem_conditions().last().unwrap().clone();
+        let covered_by = Some(cause.name());
+        shown.conditions.push(Condition { code: code.to_owned(), covered_by, ..cause });
+    }
+    let (brief, verbose) = (status(&shown, BRIEF), status(&shown, VERBOSE));
+    for code in shown.conditions.iter().map(|condition| format!("[{}] ", condition.code)) {
+        assert!(verbose.contains(&code) && !brief.contains(&code), "{code}: {verbose}");
+    }
+}
+
+#[test]
 fn internals_and_advice_are_shown_on_request() {
     let (brief, verbose) = (status(&sample::status(), BRIEF), status(&sample::status(), VERBOSE));
     for part in ["term 3", "gossip key", "r1 (third voter)", "epoch 4", "quorum depends on real"] {
@@ -162,8 +176,8 @@ fn status_outside_a_cluster_gives_the_next_step() {
     let text = status(&Status::not_in_cluster("d9".parse().unwrap()), VERBOSE);
     let expected = format!(
         "UNKNOWN: not in a cluster\nno cluster, as seen by d9, lvs-agent {}\n\n\
-         PROBLEMS\n  warning: not in a cluster: run `lvs-agent init`, or `lvs-agent join SEED \
-         --token TOKEN`\n",
+         PROBLEMS\n  warning: [not_in_cluster] not in a cluster\n    run `lvs-agent init`, or \
+         `lvs-agent join SEED --token TOKEN`\n",
         lvs_base::build_info::version()
     );
     assert_eq!(text, expected);
@@ -175,9 +189,9 @@ fn failed_start_differs_from_no_cluster() {
     let text = status(&Status::without_member("d9".parse().unwrap(), &why), VERBOSE);
     let expected = format!(
         "UNKNOWN: this node has not started: set `node = \"d1\"` in agent.toml\n\
-         NOT STARTED, as seen by d9, lvs-agent {}\n\nPROBLEMS\n  critical: this node has not \
-         started: set `node = \"d1\"` in agent.toml\n    the agent keeps retrying; see \
-         `journalctl -u lvs-agent`\n",
+         NOT STARTED, as seen by d9, lvs-agent {}\n\nPROBLEMS\n  critical: [member_not_started] \
+         this node has not started: set `node = \"d1\"` in agent.toml\n    the agent keeps \
+         retrying; see `journalctl -u lvs-agent`\n",
         lvs_base::build_info::version()
     );
     assert_eq!(text, expected);
