@@ -180,7 +180,7 @@ fn options(command: &Command, skip: impl Fn(&Arg) -> bool) -> Result<String> {
 }
 
 /// `--help` and `--version`.
-fn is_automatic(argument: &Arg) -> bool {
+pub fn is_automatic(argument: &Arg) -> bool {
     use ArgAction::{Help, HelpLong, HelpShort, Version};
     matches!(argument.get_action(), Help | HelpLong | HelpShort | Version)
 }
@@ -296,7 +296,7 @@ fn text_of(command: &Command) -> String {
     parts.map(ToString::to_string).collect::<Vec<_>>().join("\n\n")
 }
 
-fn help_of(command: &Command) -> Result<Help> {
+pub fn help_of(command: &Command) -> Result<Help> {
     Help::read(&text_of(command)).with_context(|| {
         format!("help of `{}`", command.get_bin_name().unwrap_or(command.get_name()))
     })

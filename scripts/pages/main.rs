@@ -1,7 +1,8 @@
 //! `lvs-pages`: generates the package's man pages and shell completions.
 //!
 //! Section 8 comes from the command line's definition and help texts, and section 5 from the
-//! reference pages in docs/. Markdown that the generator does not support is an error.
+//! reference pages in docs/. Markdown that the generator does not support is an error. Those
+//! pages are generated in turn, by a test in `reference`.
 
 mod commands;
 mod completions;
@@ -135,5 +136,7 @@ fn write(dir: &Path, files: &[(String, String)]) -> Result<()> {
     Ok(())
 }
 
+#[cfg(test)]
+mod reference;
 #[cfg(test)]
 mod tests;

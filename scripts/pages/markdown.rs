@@ -43,19 +43,21 @@ pub enum Kind {
     Code,
     /// **strong**
     Strong,
-    /// **`code`**
-    StrongCode,
     /// *emphasis*
     Emphasis,
     /// A link and its target.
     Link(String),
 }
 
-/// Parses a document. `name` is used in errors.
+/// Parses a document, without its comments. `name` is used in errors.
 pub fn read(name: &str, text: &str) -> Result<Vec<Located<Block>>> {
     let mut reader = Reader { name, text, events: parse(text) };
     let mut blocks = Vec::new();
     while let Some((event, range)) = reader.events.next() {
+        if event == Event::Start(Tag::HtmlBlock) && text[range.clone()].starts_with("<!--") {
+            reader.events.find(|(event, _)| *event == Event::End(TagEnd::HtmlBlock));
+            continue;
+        }
         let line = reader.line(&range);
         blocks.push(Located { line, value: reader.block(event, line)? });
     }
@@ -196,9 +198,7 @@ impl<'a> Reader<'a> {
                 (Event::Text(text), _) if strong => (text.into_string(), Kind::Strong),
                 (Event::Text(text), _) if emphasis => (text.into_string(), Kind::Emphasis),
                 (Event::Text(text), _) => (text.into_string(), Kind::Plain),
-                (Event::Code(text), _) => {
-                    (text.into_string(), if strong { Kind::StrongCode } else { Kind::Code })
-                }
+                (Event::Code(text), _) => (text.into_string(), Kind::Code),
                 (Event::SoftBreak, _) => {
                     (" ".to_owned(), if strong { Kind::Strong } else { Kind::Plain })
                 }
@@ -258,7 +258,7 @@ mod tests {
             Block::Paragraph(vec![
                 span("one two ", Kind::Plain),
                 span("three ", Kind::Strong),
-                span("four", Kind::StrongCode),
+                span("four", Kind::Code),
                 span(" ", Kind::Plain),
                 span("five", Kind::Link("six.md#x".to_owned())),
             ]),

@@ -21,6 +21,8 @@ fn plain(page: &str) -> String {
         .replace("\\fI", "")
         .replace("\\fR", "")
         .replace("\\-", "-")
+        .replace("\\(ha", "^")
+        .replace("\\e", "\\")
         .replace("\\[u2026]", "…")
 }
 
@@ -157,8 +159,8 @@ fn overview_has_files_exit_codes_and_environment() {
 }
 
 fn documents() -> [String; 2] {
-    ["docs/agent-config.md", "docs/cluster-file.md"]
-        .map(|path| fs::read_to_string(workspace_root().join(path)).unwrap())
+    let read = |path| fs::read_to_string(workspace_root().join(path)).unwrap();
+    [read("docs/agent-config.md"), read("docs/cluster-file.md") + &read("docs/check-keys.md")]
 }
 
 #[test]
@@ -201,11 +203,9 @@ fn every_documented_sentence_is_in_its_page() {
                 row.trim_end_matches([' ', '|']).rsplit(" | ").next().expect("split has one");
             assert!(text.contains(&words(what)), "{name} lacks: {what}");
         }
-        let prose =
-            part.lines().filter(|line| !line.contains("](") && !line.starts_with(['#', '|', '`']));
-        // A TOML table's description follows its name on the same line.
-        let prose =
-            prose.map(|line| line.split_once("`**: ").map_or(line, |(_, description)| description));
+        let prose = part
+            .lines()
+            .filter(|line| !line.contains("](") && !line.starts_with(['#', '|', '`', '<']));
         for line in prose.map(words).filter(|line| line.len() > 20) {
             assert!(text.contains(&line), "{name} lacks: {line}");
         }

@@ -1,18 +1,15 @@
-//! The manual's configuration examples are valid, and its reference pages list exactly the keys
-//! that the parsers accept.
+//! The manual's configuration examples are valid, and the reference examples lack no key.
 
 use crate::{assert_none, pages};
 use lvs_model::{
-    check::protocol::AppProtocol,
-    config::{AgentConfig, Problems, agent_file::TEMPLATE, cluster},
+    config::{AgentConfig, Problems, agent_file::TEMPLATE, cluster, schema},
     state::RuleSet,
 };
-use std::collections::BTreeSet;
 
-const AGENT: &str = "roles = ['director']\naddress = '10.0.0.11'\n";
-const VIP: &str = "[[vip]]\nname = 'web'\naddresses = ['10.0.0.100']\ninterface = 'eth0'\n";
-const SERVICE: &str = "[[service]]\nname = 'example'\nvip = 'web'\nport = 80\n";
-const SERVERS: &str = "server = [
+pub const AGENT: &str = "roles = ['director']\naddress = '10.0.0.11'\n";
+pub const VIP: &str = "[[vip]]\nname = 'web'\naddresses = ['10.0.0.100']\ninterface = 'eth0'\n";
+pub const SERVICE: &str = "[[service]]\nname = 'example'\nvip = 'web'\nport = 80\n";
+pub const SERVERS: &str = "server = [
     { name = 'r1', address = '10.0.0.21' }, { name = 'r2', address = '10.0.0.22' },
     { name = 'web1', address = '10.0.0.23' }, { name = 'web2', address = '10.0.0.24' },
 ]\n";
@@ -39,42 +36,6 @@ fn parse_cluster_excerpt(excerpt: &str) -> Result<RuleSet, Problems> {
     in_context(&[&[], &[VIP], &[VIP, SERVICE], &[VIP, SERVICE, SERVERS]], excerpt, parse_cluster)
 }
 
-fn check_types() -> impl Iterator<Item = &'static str> {
-    let basic = ["ping", "tcp", "udp", "http", "dns", "process", "script", "file"];
-    basic.into_iter().chain(AppProtocol::ALL.map(AppProtocol::name))
-}
-
-/// The keys of the last table in `text`, which a parser lists when it meets an unknown one.
-fn accepted_keys<T>(text: &str, parse: fn(&str) -> Result<T, Problems>) -> BTreeSet<String> {
-    let problems = parse(&format!("{text}\nqqqqqqqqqqqq = 1\n")).err().unwrap();
-    let mut messages = problems.list.iter().map(|problem| &problem.message);
-    let keys = messages.find_map(|message| message.split_once("qqq`: expected one of "));
-    keys.unwrap_or_else(|| panic!("{problems}")).1.split(", ").map(str::to_owned).collect()
-}
-
-/// The code spans in the first column of the first table after `heading`.
-fn documented_keys(page: &str, heading: &str) -> BTreeSet<String> {
-    let section = page.split_once(heading).unwrap_or_else(|| panic!("no {heading}")).1;
-    let is_row = |line: &&str| line.starts_with('|');
-    let rows = section.lines().skip_while(|line| !is_row(line)).take_while(is_row);
-    let cells = rows.filter_map(|row| row.split('|').nth(1));
-    cells.flat_map(|cell| cell.split('`').skip(1).step_by(2)).map(str::to_owned).collect()
-}
-
-/// Compares the keys of one TOML table. Subtables count if the page names their header.
-fn differences(page: &str, table: &str, accepted: &BTreeSet<String>) -> Vec<String> {
-    let heading = if table.is_empty() { "## Keys".to_owned() } else { format!("**`{table}`**") };
-    let documented = documented_keys(page, &heading);
-    let has_header = |key: &&String| {
-        let path = format!("{}.{key}", table.trim_matches(['[', ']']));
-        page.contains(&format!("[{}", path.trim_start_matches('.')))
-    };
-    let missing = accepted.difference(&documented).filter(|key| !has_header(key));
-    let unknown = documented.difference(accepted).filter(|key| !key.starts_with('['));
-    let missing = missing.map(|key| format!("{table} `{key}` is not documented"));
-    missing.chain(unknown.map(|key| format!("{table} `{key}` does not exist"))).collect()
-}
-
 #[test]
 fn toml_examples_are_valid() {
     let mut problems = Vec::new();
@@ -99,100 +60,27 @@ fn toml_examples_are_valid() {
 }
 
 #[test]
-fn cluster_file_reference_matches_the_parser() {
-    let page = pages::read("docs/cluster-file.md");
-    let mut problems = Vec::new();
-    for (context, table) in [
-        ("", "[[vip]]"),
-        (VIP, "[vip.vrrp]"),
-        (VIP, "[vip.vrrp.auth_hmac]"),
-        (VIP, "[[vip.route]]"),
-        (VIP, "[[vip.rule]]"),
-        ("", "[[service]]"),
-        (SERVICE, "[service.persistence]"),
-        (SERVICE, "[service.sorry_server]"),
-        (SERVICE, "[[service.server]]"),
-        ("", "[[pool]]"),
-        ("", "[placement]"),
-        ("", "[nodes]"),
-        ("", "[ipvs]"),
-        ("", "[ipvs.sync]"),
-    ] {
-        // The parser lists these two keys only if they are set.
-        let keys = if table == "[[service]]" { "\nmark = 1\nslow_start = '1s'" } else { "" };
-        let mut accepted = accepted_keys(&format!("{context}{table}"), parse_cluster);
-        accepted.extend(accepted_keys(&format!("{context}{table}{keys}"), parse_cluster));
-        problems.extend(differences(&page, table, &accepted));
-    }
-    assert_none(problems);
+fn template_has_every_key_of_agent_toml() {
+    let keys = schema::agent_sections().into_iter().flat_map(|section| section.keys);
+    let is_in_template = |key: &str| {
+        [format!("\n#{key} = "), format!("[{key}]")].iter().any(|text| TEMPLATE.contains(text))
+    };
+    // The template leaves the keys of health checks to their reference.
+    let of_checks = ["port", "connect_address", "check_name"];
+    let keys = keys.filter(|key| key.shared.is_none() && !of_checks.contains(&key.name));
+    let missing = keys.filter(|key| !is_in_template(key.name));
+    assert_none(missing.map(|key| format!("the template lacks `{}`", key.name)).collect());
 }
 
 #[test]
-fn agent_reference_and_template_match_the_parser() {
-    let keys = |text: &str| accepted_keys(&format!("{AGENT}{text}"), parse_agent);
-    let top_level = ["", "[api]", "[http]", "[scripts]", "[tls]", "[vrrp]"]
-        .into_iter()
-        .flat_map(keys)
-        .collect();
-    let receivers = ["script", "url", "smtp", "move_script", "fifo"];
-    let notify = receivers.iter().flat_map(|key| keys(&format!("[[notify]]\n{key} = 'a'")));
-    let page = pages::read("docs/agent-config.md");
-    let mut problems = Vec::new();
-    let hook =
-        ["vip", "sync", "service"].iter().flat_map(|key| keys(&format!("[[hook]]\n{key} = 'a'")));
-    for (table, accepted) in [
-        ("", top_level),
-        ("[[track]]", keys("[[track]]\ncommand = 'a'")),
-        ("[[notify]]", notify.collect()),
-        ("[[command]]", keys("[[command]]")),
-        ("[[hook]]", hook.collect()),
-        ("[[resource]]", keys("[[resource]]")),
-        ("[bgp]", keys("[bgp]")),
-        ("[[bgp.neighbor]]", keys("[[bgp.neighbor]]")),
-    ] {
-        problems.extend(differences(&page, table, &accepted));
-        let is_in_template = |key: &&String| {
-            [format!("\n#{key} = "), format!("[{key}]"), format!(".{key}]")]
-                .iter()
-                .any(|text| TEMPLATE.contains(text))
-        };
-        let missing = accepted.iter().filter(|key| !is_in_template(key));
-        problems.extend(missing.map(|key| format!("the package's template lacks `{key}`")));
-    }
-    assert_none(problems);
-}
-
-#[test]
-fn every_check_type_and_key_is_documented_with_an_example() {
-    const PAGE: &str = "docs/health-checks.md";
-    let page = pages::read(PAGE);
-    let rows: String = page.lines().filter(|line| line.starts_with('|')).collect();
-    let mut examples = pages::blocks_of(PAGE);
-    examples.retain(|block| block.language == "toml");
-    let words: Vec<&str> =
-        examples.iter().flat_map(|block| block.text.split_whitespace()).collect();
-    let mut shown_types = BTreeSet::new();
-    for rules in examples.iter().filter_map(|block| parse_cluster_excerpt(&block.text).ok()) {
-        let checks = rules.services.values().flat_map(|service| service.all_checks());
-        shown_types.extend(checks.map(|check| check.kind.keys().0));
-    }
-    let (mut keys, mut problems) = (BTreeSet::new(), Vec::new());
-    for kind in check_types() {
-        let check = format!("{VIP}{SERVICE}[service.check]\ntype = '{kind}'\ntls = true");
-        keys.extend(accepted_keys(&check, parse_cluster));
-        if !shown_types.contains(kind) {
-            problems.push(format!("{PAGE} has no example of type {kind}"));
-        }
-    }
-    assert!(keys.len() >= 47, "{keys:?}");
-    for key in keys {
-        if !rows.contains(&format!("`{key}`")) {
-            problems.push(format!("no table in {PAGE} has `{key}`"));
-        }
-        let has_header = words.iter().any(|word| word.ends_with(&format!(".{key}]]")));
-        if !has_header && !words.windows(2).any(|pair| pair == [&key, "="]) {
-            problems.push(format!("no example in {PAGE} has `{key}`"));
-        }
-    }
-    assert_none(problems);
+fn reference_example_has_every_check_type_and_key() {
+    const FILE: &str = "examples/reference/checks.toml";
+    let text = pages::read(FILE);
+    parse_cluster(&text).unwrap_or_else(|problems| panic!("{problems}"));
+    let types = schema::check_types().into_iter().map(|(name, _)| format!(" type = \"{name}\""));
+    let keys = schema::check_sections().into_iter().flat_map(|section| section.keys);
+    let text = text.replace('\n', " ");
+    let wanted = types.chain(keys.map(|key| format!(" {} = ", key.name)));
+    let missing = wanted.filter(|words| !text.contains(words));
+    assert_none(missing.map(|words| format!("{FILE} lacks `{}`", words.trim())).collect());
 }

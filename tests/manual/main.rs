@@ -5,6 +5,9 @@
 
 mod commands;
 mod configuration;
+mod defaults;
+mod explain;
+mod links;
 mod output;
 mod pages;
 

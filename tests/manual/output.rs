@@ -24,7 +24,7 @@ fn respond(stream: &UnixStream, body: &str) -> io::Result<()> {
 }
 
 /// Runs the program with an agent.toml that points it at a mock agent, and returns all its output.
-fn run(args: &[String], response: String) -> String {
+pub fn run(args: &[String], response: String) -> String {
     let dir = Scratch::new();
     let [socket, config, data_dir] =
         ["agent.sock", "agent.toml", "none"].map(|name| dir.path().join(name));

@@ -1,7 +1,6 @@
 //! Checks the conventions of the repository that neither the compiler nor clippy can.
 
 mod circles;
-mod conditions;
 mod conventions;
 mod documents;
 mod scenarios;
@@ -100,18 +99,6 @@ fn no_circles_between_the_modules_of_worker_and_faults() {
         assert_none(
             circles::find_between_modules(&files).iter().map(|circle| circle.join("\n") + "\n"),
         );
-    }
-}
-
-/// `UPDATE_DOCS=1` rewrites the tables.
-#[test]
-fn conditions_in_the_manual_match_the_catalogue() {
-    let manual = read("docs/conditions.md");
-    let generated = conditions::with_current_tables(&manual);
-    if std::env::var_os("UPDATE_DOCS").is_some() {
-        fs::write(repository_root().join("docs/conditions.md"), generated).unwrap();
-    } else {
-        assert!(manual == generated, "docs/conditions.md is stale: run `scripts/fix`");
     }
 }
 
