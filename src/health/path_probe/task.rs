@@ -170,8 +170,9 @@ impl Exchange {
     /// probes.
     fn close_if_idle(&mut self) -> Option<Instant> {
         let close_at = self.began + self.demand.open_until();
-        if self.waiting.is_empty() && Instant::now() >= close_at {
-            self.socket = None;
+        let is_idle = self.waiting.is_empty() && Instant::now() >= close_at;
+        if let Some(socket) = self.socket.take_if(|_| is_idle) {
+            socket.close();
         }
         (self.waiting.is_empty() && self.socket.is_some()).then_some(close_at)
     }

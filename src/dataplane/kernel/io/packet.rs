@@ -42,6 +42,13 @@ impl PacketSocket {
         Socket::new(Domain::PACKET, Type::DGRAM.nonblocking().cloexec(), None)
             .map(|socket| Self(Some(socket)))
     }
+
+    /// Closes the socket on tokio's blocking pool. That is cheaper than a new thread, for a caller
+    /// that closes sockets all the time.
+    pub fn close_on_pool(mut self) {
+        let socket = self.0.take();
+        tokio::task::spawn_blocking(move || drop(socket));
+    }
 }
 
 impl Deref for PacketSocket {
@@ -60,7 +67,7 @@ impl AsRawFd for PacketSocket {
 
 impl Drop for PacketSocket {
     fn drop(&mut self) {
-        let socket = self.0.take();
+        let Some(socket) = self.0.take() else { return };
         // If spawning fails, the closure is dropped and the socket closes here.
         let _ = thread::Builder::new()
             .name("close-packets".to_owned())

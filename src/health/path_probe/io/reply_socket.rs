@@ -56,6 +56,10 @@ impl ReplySocket {
         Ok(Self { socket, port })
     }
 
+    pub fn close(self) {
+        self.socket.into_inner().close_on_pool();
+    }
+
     /// Waits for the next reply. Cancel-safe.
     pub async fn receive(&self) -> io::Result<Reply> {
         loop {
