@@ -19,6 +19,12 @@ edit removal_of_a_server -d -t "$VIP:80" -r 10.0.0.21:80
 edit another_weight -e -t "$VIP:80" -r 10.0.0.22:80 -g -w 9
 edit a_server_too_many -a -t "$VIP:80" -r 10.0.0.77:80 -g
 edit removal_of_the_service -D -t "$VIP:80"
+# Between full readings, a real server checks only its VIP and its sysctls.
+ignores_arp() { [ "$(on r1 sysctl -n net.ipv4.conf.all.arp_ignore)" != 0 ]; }
+on r1 ip addr del "$VIP/32" dev lo || give_up "the VIP stays on r1"
+expect "a real server restores its VIP" wait_until 1 vip_on_lo r1
+on r1 sysctl -qw net.ipv4.conf.all.arp_ignore=0
+expect "a real server restores its sysctl" wait_until 1 ignores_arp
 # The guard restores a deleted VIP when it next refreshes the address lifetime. No other director
 # takes it, and it is logged as drift.
 mark

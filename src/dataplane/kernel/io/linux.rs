@@ -34,6 +34,10 @@ use tokio::time::Instant;
 /// refresh it sooner.
 const HOST_STATE_TTL: Duration = Duration::from_secs(2);
 
+/// How often everything is read on a host that needs only sysctls and addresses on `lo`. Drift checks
+/// in between read just those.
+const PLAIN_HOST_TTL: Duration = Duration::from_secs(3);
+
 /// A [`DataPlane`] on Linux.
 pub struct Linux {
     ipvs: Ipvs,
@@ -45,6 +49,8 @@ pub struct Linux {
     /// The tables as last read, plus our changes since. `None` after a failure with an unknown
     /// outcome.
     cached: Option<Tables>,
+    /// At the last full read, IPVS was neither required nor in use.
+    lacks_services: bool,
     /// The expected summary of /proc/net/ip_vs.
     summary: Summary,
     /// The cached host state and when it was read. `None` after steps have changed it.
@@ -85,6 +91,7 @@ impl Linux {
             reply_filters: ReplyFilters::open(data_dir),
             firewall: None,
             cached: None,
+            lacks_services: false,
             summary: Summary::default(),
             host: None,
             last_checked_host: None,
@@ -131,6 +138,20 @@ impl Linux {
         Some(if is_same { DriftCheck::Unchanged } else { DriftCheck::Changed })
     }
 
+    /// Returns true if this host needs only sysctls and addresses on `lo`, and still has them. That
+    /// covers servers with direct routing, witnesses, and directors without services.
+    async fn is_plain_and_intact(&self) -> bool {
+        let Some((read_at, host)) = &self.host else { return false };
+        let is_plain = self.lacks_services
+            && host.reply_routes.is_empty()
+            && host.return_path.filters.is_empty();
+        is_plain
+            && read_at.elapsed() < PLAIN_HOST_TTL
+            && self.settings.are_unchanged_sysctls(&host.settings)
+            && (host.lo_addresses.is_empty()
+                || self.addresses.list().await.is_ok_and(|all| on_lo(&all) == host.lo_addresses))
+    }
+
     /// Combines these tables with the host state, which is reread unless it is fresh.
     async fn with_host_state(&mut self, services: Tables) -> Result<KernelState, DataPlaneError> {
         let host = match self.host.take().filter(|(read, _)| read.elapsed() < HOST_STATE_TTL) {
@@ -172,12 +193,9 @@ impl Linux {
         let has_filter = tables.iter().any(|(_, table)| table == reply::TABLE);
         let return_path =
             self.reply_filters.observe(has_filter || !reply_routes.is_empty(), &listed);
-        let (hosts, others): (Vec<_>, Vec<_>) =
-            listed.into_iter().partition(InstalledAddress::is_host);
-        let on_lo = hosts.into_iter().filter(|installed| {
-            installed.interface == LOOPBACK && !installed.address.is_loopback()
-        });
-        let others = others.into_iter().filter(|installed| !is_bgp_interface(&installed.interface));
+        let lo_addresses = on_lo(&listed);
+        let others =
+            listed.into_iter().filter(|own| !own.is_host() && !is_bgp_interface(&own.interface));
         let (on_loopback, on_other_links): (Vec<_>, Vec<_>) =
             others.partition(|installed| installed.interface == LOOPBACK);
         let on_loopback = on_loopback.into_iter().map(|installed| installed.address);
@@ -195,7 +213,7 @@ impl Linux {
             settings.insert(DROPS_INVALID.to_owned(), String::new());
         }
         Ok(HostState {
-            lo_addresses: on_lo.map(|installed| installed.address).collect(),
+            lo_addresses,
             lo_networks: on_loopback
                 .filter(|address| address.is_ipv4() && !address.is_loopback())
                 .collect(),
@@ -258,6 +276,7 @@ impl DataPlane for Linux {
         // Update the cache only after the last await. If the call is cancelled, the next one must
         // find the same drift.
         (self.cached, self.summary) = (cached, summary);
+        self.lacks_services = self.cached.is_none() && state.services.is_empty();
         self.last_checked_host = self.host.as_ref().map(|(_, host)| host.clone());
         Ok(state)
     }
@@ -271,6 +290,9 @@ impl DataPlane for Linux {
     }
 
     async fn check_drift(&mut self) -> DriftCheck {
+        if self.is_plain_and_intact().await {
+            return DriftCheck::Unchanged;
+        }
         self.compare().await.unwrap_or(DriftCheck::Unknown)
     }
 
@@ -362,6 +384,12 @@ impl DataPlane for Linux {
         }
         failures
     }
+}
+
+/// The host addresses on `lo`, other than loopback addresses.
+fn on_lo(listed: &[InstalledAddress]) -> BTreeSet<IpAddr> {
+    let hosts = listed.iter().filter(|own| own.is_host() && own.interface == LOOPBACK);
+    hosts.map(|own| own.address).filter(|address| !address.is_loopback()).collect()
 }
 
 /// Applies the successful steps to the cached tables. Returns `None` if a failure invalidates the

@@ -39,8 +39,9 @@ use std::{
         Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
-    time::{Duration, Instant},
+    time::Duration,
 };
+use tokio::time::Instant;
 
 /// IPVS has over thirty sysctls. Reading them would be half of the system calls of a drift check.
 const IPVS_CACHE_TTL: Duration = Duration::from_secs(5);
@@ -134,6 +135,15 @@ impl Settings {
     /// Lets [`Self::current_values`] cache the IPVS sysctls other than these.
     pub fn watch(&mut self, names: BTreeSet<String>) {
         self.watched = Some(names);
+    }
+
+    /// Returns true if all needed settings are sysctls, and still have these values.
+    pub fn are_unchanged_sysctls(&self, known: &Values) -> bool {
+        let is_unchanged = |name: &String| {
+            matches!(SettingKind::of(name), SettingKind::Sysctl(_))
+                && self.sysctl(name).is_ok_and(|value| value.as_ref() == known.get(name))
+        };
+        self.watched.as_ref().is_some_and(|names| names.iter().all(is_unchanged))
     }
 
     /// The sysctls of IPVS, up to [`IPVS_CACHE_TTL`] old.
