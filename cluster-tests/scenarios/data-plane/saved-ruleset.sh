@@ -31,6 +31,8 @@ service() {
 nat_applied "$SCRATCH/all.toml" || give_up "the servers are not in"
 place() { [ "$(holder "10.0.0.$2")" = "$3" ] || on "$3" lvs-agent switchover "$1" --to "$3" --wait >/dev/null 2>&1; }
 wait_until 20 place own 101 d1 && wait_until 20 place web 100 d1 || give_up "d1 does not hold the groups"
+# Each director must probe a group of the other. An unused table for probes only waits for its removal.
+wait_until 20 place tun 103 d2 || give_up "d2 holds no group"
 # An open direct connection outlasts the timeout with which it was first remembered.
 start direct on c probe tcp 10.0.0.21:80 --connections 1 --every 500 --for 60
 
