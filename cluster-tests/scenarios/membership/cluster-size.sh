@@ -1,13 +1,14 @@
 #!/bin/bash
-# Grows a cluster to 10, 30, 150 and 280 agents, and prints for each size the time to join, the CPU
+# Grows a cluster to 10, 30 and 150 agents, and prints for each size the time to join, the CPU
 # time, traffic and memory per node, and the times to isolate a server and to fail over. Every join
 # must succeed at the first call.
-# lab: --figures --as-packaged --cluster none --real-servers 278 --memory 14336 --timeout 3600 -- one CPU runs 280 agents
+# lab: --figures --as-packaged --cluster none --real-servers 148 --memory 8192 --timeout 3600 -- one CPU runs 150 agents
 . "$(dirname "$0")/../lib.sh"
 
 # In virtual time every size fits on any machine, but the CPU time includes the guest's slow system
 # calls. `--kernel none --time real` measures it directly, and needs a core for every 30 agents.
-SIZES=${LVS_SIZES:-10 30 150 280}
+# The limit of 280 needs LVS_SIZES, `--real-servers 278 --memory 14336` and a longer timeout.
+SIZES=${LVS_SIZES:-10 30 150}
 # The measurement covers one period of gossip's background rounds.
 SETTLE_S=${LVS_SETTLE_S:-20} MEASURE_S=${LVS_MEASURE_S:-20}
 

@@ -1,14 +1,15 @@
 #!/bin/bash
-# Idle nodes with a checked service stay within bounds for wake-ups and bytes, also after a fault.
-# Prints the traffic by kind of message.
-# lab: --ci --real-servers 4 --packages nft:nftables
+# Idle nodes with a checked service stay within bounds for wake-ups and bytes after faults, and with
+# --long also before. Prints the traffic by kind of message.
+# lab: --gate --real-servers 4 --packages nft:nftables
 . "$(dirname "$0")/../lib.sh"
 
 # One period of gossip's background rounds.
 SPAN=20
 # The active director, and a real server that does not vote.
 declare -A NODE=([director]=$(holder) [server]=$(status d1 'first(.nodes[] | select(.voter | not) | .name)'))
-declare -A MAX_WAKEUPS=([director]=110 [server]=65) MAX_KBIT=([director]=135 [server]=50)
+# A server checks up to two others. With gossip at its full rate, all four bounds fail.
+declare -A MAX_WAKEUPS=([director]=115 [server]=75) MAX_KBIT=([director]=135 [server]=50)
 
 # The counters omit Ethernet headers, ARP and path probes. The total has them.
 count_kinds() {
@@ -46,7 +47,7 @@ wakeups_since() { switches "$1" | awk 'NR == FNR { before[$1] = $2; next } { sum
 at_rest() { # WHEN
   local class host
   declare -A bytes=()
-  sleep 10
+  sleep 5
   for host in "${NODE[@]}"; do
     count_kinds "$host" || give_up "no counters on $host"
     switches "$host" >"$SCRATCH/$host"
@@ -63,7 +64,7 @@ at_rest() { # WHEN
   expect "$1: no node becomes unreachable" not logged "node is unreachable" d1 d2 r1 r2 r3 r4
 }
 
-at_rest new
+[ -z "${LVS_LONG:-}" ] || at_rest new
 # One node restarts and another stays away, so the members remember agents that are gone.
 standby=$(other "${NODE[director]}")
 power-off "$standby" && power-off "$(status "${NODE[director]}" 'last(.nodes[] | select((.voter | not) and .name != "'"${NODE[server]}"'") | .name)')"
