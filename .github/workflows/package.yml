@@ -13,7 +13,7 @@ jobs:
   package:
     name: ${{ matrix.arch }}
     runs-on: ubuntu-24.04
-    timeout-minutes: 60
+    timeout-minutes: 150
     strategy:
       fail-fast: false
       matrix:
