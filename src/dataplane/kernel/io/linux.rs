@@ -149,7 +149,9 @@ impl Linux {
             && read_at.elapsed() < PLAIN_HOST_TTL
             && self.settings.are_unchanged_sysctls(&host.settings)
             && (host.lo_addresses.is_empty()
-                || self.addresses.list().await.is_ok_and(|all| on_lo(&all) == host.lo_addresses))
+                || self.addresses.list().await.is_ok_and(|all| {
+                    on_lo(&all) == host.lo_addresses && networks_on_lo(&all) == host.lo_networks
+                }))
     }
 
     /// Combines these tables with the host state, which is reread unless it is fresh.
@@ -193,12 +195,10 @@ impl Linux {
         let has_filter = tables.iter().any(|(_, table)| table == reply::TABLE);
         let return_path =
             self.reply_filters.observe(has_filter || !reply_routes.is_empty(), &listed);
-        let lo_addresses = on_lo(&listed);
+        let (lo_addresses, lo_networks) = (on_lo(&listed), networks_on_lo(&listed));
         let others =
             listed.into_iter().filter(|own| !own.is_host() && !is_bgp_interface(&own.interface));
-        let (on_loopback, on_other_links): (Vec<_>, Vec<_>) =
-            others.partition(|installed| installed.interface == LOOPBACK);
-        let on_loopback = on_loopback.into_iter().map(|installed| installed.address);
+        let on_other_links: Vec<_> = others.filter(|own| own.interface != LOOPBACK).collect();
         let mut original_settings = self.settings.original_values()?;
         // A table from a saved ruleset is in no record, but must go unless it is needed.
         let found = tables.iter().filter_map(|(family, table)| setting_of_table(*family, table));
@@ -214,9 +214,7 @@ impl Linux {
         }
         Ok(HostState {
             lo_addresses,
-            lo_networks: on_loopback
-                .filter(|address| address.is_ipv4() && !address.is_loopback())
-                .collect(),
+            lo_networks,
             networks: on_other_links
                 .into_iter()
                 .map(|installed| ((installed.address, installed.prefix), installed.interface))
@@ -390,6 +388,12 @@ impl DataPlane for Linux {
 fn on_lo(listed: &[InstalledAddress]) -> BTreeSet<IpAddr> {
     let hosts = listed.iter().filter(|own| own.is_host() && own.interface == LOOPBACK);
     hosts.map(|own| own.address).filter(|address| !address.is_loopback()).collect()
+}
+
+/// The IPv4 addresses on `lo` that have a network prefix, other than loopback addresses.
+fn networks_on_lo(listed: &[InstalledAddress]) -> BTreeSet<IpAddr> {
+    let wide = listed.iter().filter(|own| !own.is_host() && own.interface == LOOPBACK);
+    wide.map(|own| own.address).filter(|own| own.is_ipv4() && !own.is_loopback()).collect()
 }
 
 /// Applies the successful steps to the cached tables. Returns `None` if a failure invalidates the
