@@ -200,7 +200,8 @@ write_maintainer_scripts() { # FROM PROGRAM VERSION TO [JSON]
   done
 }
 
-fast_tests() { static_cargo lab test -q -p cluster-tests; }
+# Runs the simulations, which search more seeds when optimised.
+fast_tests() { static_cargo lab test -q -p cluster-tests --test '*_sim*' --test lease_cost; }
 
 # description FILE: prints a script's opening comment as one line, up to its "# lab:" line.
 description() { awk 'NR == 1 { next } !/^# / || /^# lab:/ { exit } { printf "%s%s", (NR > 2 ? " " : ""), substr($0, 3) }' "$1"; }

@@ -8,7 +8,7 @@ use lvs_model::{
 };
 
 /// Recorded bytes cannot show a variant that was appended. Only the renaming of a type or member
-/// may change the snapshot: anything else needs a line in `ADDITIONS`.
+/// may change the list: anything else needs a line in `ADDITIONS`.
 #[test]
 fn level_1_has_only_the_released_fields_and_variants() {
     let release = releases().into_iter().find(|release| release.ends_with("0badd444")).unwrap();
@@ -25,5 +25,9 @@ fn level_1_has_only_the_released_fields_and_variants() {
         format!("{container}: {}\n", released.join(" "))
     };
     assert!(layout.len() > 50, "{layout:?}");
-    insta::assert_snapshot!(layout.iter().map(line).collect::<String>());
+    let released: Vec<&str> = include_str!("level-1-layout.txt").split_inclusive('\n').collect();
+    for (now, released) in layout.iter().map(line).zip(&released) {
+        assert_eq!(now, *released);
+    }
+    assert_eq!(layout.len(), released.len());
 }
