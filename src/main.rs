@@ -19,7 +19,12 @@ use lvs_model::{
 };
 use lvs_vip::guard::{self, GuardOptions, RunnerCommand, SdNotify, ServiceManager, WorkerCommand};
 use lvs_worker::AgentError;
-use std::{ffi::OsString, path::Path, process::ExitCode, time::Duration};
+use std::{
+    ffi::OsString,
+    path::{Path, PathBuf},
+    process::ExitCode,
+    time::Duration,
+};
 
 /// The time that a process waits at its end for the disk to take its last records and log lines.
 const FLUSH_TIME: Duration = Duration::from_secs(2);
@@ -33,11 +38,11 @@ fn main() -> ExitCode {
     };
     match &args.command {
         CliCommand::Run(log) => run_process(&args, log, |config| {
-            start_guard(config, |process| args.for_child(process, log))
+            start_guard(config, args.config_path(), |process| args.for_child(process, log))
         }),
         CliCommand::Worker(log) => run_process(&args, log, |config| start_worker(config, &args)),
         CliCommand::ScriptRunner(log) => {
-            run_process(&args, log, |config| Ok(script_runner::run(&config)?))
+            run_process(&args, log, |config| Ok(script_runner::run(&config, &args.config_path())?))
         }
         CliCommand::RootRunner(log) => run_process(&args, log, |config| {
             Ok(script_runner::run_as_root(&config, &args.config_path())?)
@@ -62,6 +67,7 @@ fn create_private(directory: &Path) -> std::io::Result<()> {
 /// Runs the guard process. `arguments` builds the command line of a child process.
 fn start_guard(
     config: AgentConfig,
+    config_file: PathBuf,
     arguments: impl Fn(&str) -> Vec<OsString>,
 ) -> anyhow::Result<()> {
     // SAFETY: neither loading the configuration nor logging has started a thread.
@@ -84,7 +90,8 @@ fn start_guard(
     let runner = config.needs_script_runner().then(|| command("script-runner"));
     let root_runner = config.needs_root_runner().then(|| command("root-runner"));
     let unit_stop_time = config.resources.iter().map(Resource::stop_time).max().unwrap_or_default();
-    let worker = WorkerCommand { program, args: arguments("worker"), runners: Vec::new() };
+    let worker =
+        WorkerCommand { program, args: arguments("worker"), config_file, runners: Vec::new() };
     let (data_dir, vrrp_delays) = (config.data_dir, config.vrrp_delays);
     let options =
         GuardOptions { listen, data_dir, worker, runner, root_runner, unit_stop_time, vrrp_delays };

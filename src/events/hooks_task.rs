@@ -10,7 +10,9 @@ use super::{
 };
 use futures_util::future::join_all;
 use lvs_base::{errors::with_sources, io::durable, tasks::blocking};
-use lvs_model::{GroupMove, Hook, HookSubject, MoveState, ServerName, ServiceName, Trigger};
+use lvs_model::{
+    GroupMove, Hook, HookSubject, MoveState, ServerName, ServiceName, Trigger, short_digest,
+};
 use std::{collections::BTreeSet, path::PathBuf, sync::Arc, time::Duration};
 use tokio::{sync::watch, time::sleep};
 
@@ -156,9 +158,12 @@ impl MoveNotifier {
         }
     }
 
-    /// Records the state last acted on, so that a new worker does not repeat the command.
+    /// Records the state last acted on, so that a new worker does not repeat the command. The
+    /// name follows the hook's content, since an edit of agent.toml can change its position.
     fn state_file(&self, hook: &Hook, extension: &str) -> PathBuf {
-        self.directory.join(format!("hook-{}.{extension}", hook.number))
+        let commands: Vec<_> = hook.commands.iter().map(|(on, run)| (on.key(), run.id())).collect();
+        let content = short_digest(&format!("{} {commands:?}", hook.subject));
+        self.directory.join(format!("hook-{content}.{extension}"))
     }
 
     /// A failure stays in `status` until the hook next runs without one.

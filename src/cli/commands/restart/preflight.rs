@@ -6,6 +6,7 @@ use lvs_api::Status;
 use lvs_base::errors::with_sources;
 use lvs_cluster::members::{NodeIdentity, renewal_task};
 use lvs_dataplane::kernel::io::address::is_local_address;
+use lvs_health::script_runner::check_commands;
 use lvs_model::{
     config::{AgentConfig, LoadError, load_agent},
     guard_addr,
@@ -22,8 +23,13 @@ pub(super) fn obstacles(args: &Args, pid: Option<u32>, status: &Status) -> Vec<S
     let own_file = worker.as_ref().and_then(config_path);
     // `--socket` alone may name an agent whose file is elsewhere.
     let is_guessed = own_file.is_none() && args.config.is_none() && args.socket.is_some();
-    match load_agent(&own_file.unwrap_or_else(|| args.config_path())) {
-        Ok(config) => check_member(&config, worker.as_ref(), status).err().into_iter().collect(),
+    let file = own_file.unwrap_or_else(|| args.config_path());
+    match load_agent(&file) {
+        Ok(config) => {
+            let of_runners = check_commands(&config, &file).err().map(|why| with_sources(&why));
+            let of_member = check_member(&config, worker.as_ref(), status).err();
+            of_runners.into_iter().chain(of_member).collect()
+        }
         Err(LoadError::Missing { .. }) if is_guessed => Vec::new(),
         // The agent refuses such a user itself.
         Err(LoadError::Read { source, .. }) if source.kind() == io::ErrorKind::PermissionDenied => {

@@ -17,7 +17,8 @@ use lvs_base::{
     tasks::Tasks,
 };
 use lvs_model::{
-    Event, GroupMove, ScriptName, ServerName, ServiceName, ShellCommand, config::AgentConfig,
+    Environment, Event, GroupMove, RunAs, ScriptName, ServerName, ServiceName, ShellCommand,
+    config::AgentConfig,
 };
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -88,8 +89,13 @@ impl ScriptRunner {
             Ok(fd) if is_packet_socket(&fd) => Ok(Some(fd)),
             Ok(_) | Err(NotInherited::NotOpen) => Err(RunnerChannelError::NotASocket),
         };
-        Self::serve(take(RUNNER_FD)?, take(ROOT_RUNNER_FD)?, &config.commands, tasks, stop)
-            .map_err(RunnerChannelError::Socket)
+        let client =
+            Self::serve(take(RUNNER_FD)?, take(ROOT_RUNNER_FD)?, &config.commands, tasks, stop)
+                .map_err(RunnerChannelError::Socket)?;
+        for socket in client.unprivileged.iter().chain(&client.root) {
+            tokio::spawn(socket.clone().greet());
+        }
+        Ok(client)
     }
 
     /// Connects over the sockets of the runners that exist.
@@ -291,6 +297,19 @@ impl RunnerSocket {
         Ok(socket)
     }
 
+    /// Makes the runner reload agent.toml now, since the file may be edited again before a hook is
+    /// due. The request names an empty command, which runners of all versions refuse.
+    async fn greet(self: Arc<Self>) {
+        let empty = ShellCommand {
+            line: String::new(),
+            user: RunAs::Root,
+            environment: Environment::Agent,
+        };
+        let (program, subject) = (Program::Command(empty.id()), ScriptSubject::Unit);
+        let request = |id| ScriptRequest { id, program, args: Vec::new(), timeout: GRACE, subject };
+        self.run(request, GRACE).await;
+    }
+
     async fn run(
         &self,
         request: impl FnOnce(RunId) -> ScriptRequest,
@@ -403,7 +422,6 @@ async fn read_reports(line: Arc<RunnerSocket>) {
 mod tests {
     use super::*;
     use lvs_base::io::runner_channel;
-    use lvs_model::{Environment, RunAs};
     use tokio::task::JoinHandle;
 
     fn runner() -> (ScriptRunner, PacketSocket) {

@@ -21,7 +21,7 @@ use crate::script_runner::messages::{
 };
 use crate::script_runner::slots::{Owner, Slots};
 use catalog::Catalog;
-pub use catalog::refused_commands;
+pub use catalog::{check_commands, refused_commands};
 use child::Script;
 pub use error::RunnerError;
 use futures_util::{FutureExt, future::join_all};
@@ -33,7 +33,10 @@ use lvs_base::{
         runner_channel::{MAX_REPORT_BYTES, RunnerReady, is_packet_socket},
     },
 };
-use lvs_model::{CommandId, Resource, config::AgentConfig};
+use lvs_model::{
+    CommandId, Resource,
+    config::{AgentConfig, load_agent},
+};
 use std::{collections::BTreeSet, io, path::Path, sync::Arc, time::Duration};
 use tokio::{
     signal::unix::{SignalKind, signal},
@@ -41,31 +44,41 @@ use tokio::{
     time::timeout,
 };
 use tokio_util::sync::CancellationToken;
+use unit_claim::UnitClaim;
 
 /// A report that is not read within this time is dropped, since the worker is gone or hangs.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Runs scripts until the guard exits. Call this on the main thread before starting any other:
-/// scripts are killed when the calling thread exits.
+/// Runs the scripts of `config`, read from `file`, until the guard exits. Call this on the main
+/// thread before starting any other: scripts are killed when the calling thread exits.
 ///
 /// # Errors
 /// Setup failed. The error has also been sent to the guard.
-pub fn run(config: &AgentConfig) -> Result<(), RunnerError> {
-    serve_stdin(|| prepare(config))
+pub fn run(config: &AgentConfig, file: &Path) -> Result<(), RunnerError> {
+    serve_stdin(|| Ok((prepare(config)?, None)), || Catalog::unprivileged(&load_agent(file)?))
 }
 
-/// Like [`run`], for the commands that `config`, read from `file`, gives to root.
+/// Like [`run`], for the commands that `config` gives to root.
 ///
 /// # Errors
 /// Setup failed. The error has also been sent to the guard.
 pub fn run_as_root(config: &AgentConfig, file: &Path) -> Result<(), RunnerError> {
-    serve_stdin(|| {
+    let prepare = || {
         if !rustix::process::geteuid().is_root() {
             return Err(RunnerError::NotRoot);
         }
+        if !config.needs_root_runner() {
+            return Err(RunnerError::NoRootCommands(file.to_owned()));
+        }
         let catalog = Catalog::root(config, file)?;
-        // A hook may not be due before the next failover. This must not delay the greeting.
-        let config = config.clone();
+        let claim = (!config.resources.is_empty()).then(|| UnitClaim::take(&config.data_dir));
+        Ok((catalog, claim.and_then(Result::ok)))
+    };
+    serve_stdin(prepare, || {
+        // The units stay the same, since this runner must be able to stop those that it started.
+        let config = AgentConfig { resources: config.resources.clone(), ..load_agent(file)? };
+        let catalog = Catalog::root(&config, file)?;
+        // A hook may not be due before the next failover. This must not delay any request.
         let warn = move || {
             for (command, why) in refused_commands(&config) {
                 tracing::error!(command, %why, "a command will not run as root");
@@ -76,7 +89,10 @@ pub fn run_as_root(config: &AgentConfig, file: &Path) -> Result<(), RunnerError>
     })
 }
 
-fn serve_stdin(prepare: impl FnOnce() -> Result<Catalog, RunnerError>) -> Result<(), RunnerError> {
+fn serve_stdin(
+    prepare: impl FnOnce() -> Result<(Catalog, Option<UnitClaim>), RunnerError>,
+    reload: impl Fn() -> Result<Catalog, RunnerError>,
+) -> Result<(), RunnerError> {
     let socket = rustix::io::fcntl_dupfd_cloexec(io::stdin(), 3)
         .map_err(|errno| RunnerError::Runtime(errno.into()))?;
     if !is_packet_socket(&socket) {
@@ -98,7 +114,7 @@ fn serve_stdin(prepare: impl FnOnce() -> Result<Catalog, RunnerError>) -> Result
             .send(&greeting, MAX_REPORT_BYTES)
             .await
             .map_err(|error| RunnerError::Runtime(io::Error::other(error)))?;
-        let catalog = prepared?;
+        let (catalog, unit_claim) = prepared?;
         let (user, directory) = catalog
             .scripts
             .as_ref()
@@ -107,17 +123,20 @@ fn serve_stdin(prepare: impl FnOnce() -> Result<Catalog, RunnerError>) -> Result
         tracing::info!(user, directory, commands = catalog.commands.len(), "script runner started");
         let mut runner = Runner::new(packets, catalog);
         tokio::select! {
-            () = runner.serve() => {}
+            () = runner.serve(reload) => {}
             // Sent when the guard exits.
             _ = terminate.recv() => {}
         }
-        runner.finish().await;
+        runner.finish(unit_claim.as_ref()).await;
         Ok(())
     })
 }
 
 /// Looks up the users, then drops all privileges that the runner does not need.
 fn prepare(config: &AgentConfig) -> Result<Catalog, RunnerError> {
+    if !config.needs_script_runner() {
+        return Err(RunnerError::NotConfigured);
+    }
     let catalog = Catalog::unprivileged(config)?;
     if let Some((capability, without)) = missing(&SCRIPT_RUNNER)? {
         return Err(RunnerError::Missing { capability, without });
@@ -157,13 +176,19 @@ impl Runner {
         }
     }
 
-    /// Serves requests until the other end is closed.
-    async fn serve(&mut self) {
+    /// Serves requests until the other end is closed. Each worker reads agent.toml anew, so its
+    /// first request makes the runner `reload` too.
+    async fn serve(&mut self, reload: impl Fn() -> Result<Catalog, RunnerError>) {
         loop {
             // Both arms are cancel-safe.
             tokio::select! {
                 request = self.packets.receive::<ScriptRequest>(MAX_RUN_BYTES) => match request {
-                    Ok(Some(request)) => self.dispatch(request),
+                    Ok(Some(request)) => {
+                        if request.id.life != self.worker.0 {
+                            self.replace_worker(request.id.life, reload());
+                        }
+                        self.dispatch(request);
+                    }
                     Err(error @ PacketError::Codec(_)) => {
                         tracing::warn!(
                             error = %with_sources(&error),
@@ -184,12 +209,20 @@ impl Runner {
         }
     }
 
+    fn replace_worker(&mut self, life: u64, reloaded: Result<Catalog, RunnerError>) {
+        self.worker.1.cancel();
+        self.worker = (life, CancellationToken::new());
+        match reloaded {
+            Ok(catalog) => self.catalog = catalog.into(),
+            Err(error) => tracing::error!(
+                error = %with_sources(&error),
+                "new and edited commands will not run: cannot reload agent.toml"
+            ),
+        }
+    }
+
     fn dispatch(&mut self, request: ScriptRequest) {
         let (packets, id) = (self.packets.clone(), request.id);
-        if self.worker.0 != id.life {
-            self.worker.1.cancel();
-            self.worker = (id.life, CancellationToken::new());
-        }
         while let Some(ended) = self.running.try_join_next() {
             self.release(ended);
         }
@@ -241,19 +274,20 @@ impl Runner {
     }
 
     /// Ends checks and tracks, and lets hooks finish. Units that still run are stopped: the agent
-    /// was killed, so their VIPs are moving to another director.
-    async fn finish(mut self) {
+    /// was killed, so their VIPs are moving to another director. There is no `claim` without units,
+    /// or if the disk refused it.
+    async fn finish(mut self, claim: Option<&UnitClaim>) {
         self.ending.cancel();
-        join_all(self.catalog.resources.iter().map(|resource| self.stop_units(resource))).await;
+        join_all(self.catalog.resources.iter().map(|of| self.stop_units(of, claim))).await;
         // A hook that is still running must not make this runner look like a successor.
-        self.catalog.unit_claim.iter().for_each(|claim| claim.release());
+        claim.into_iter().for_each(UnitClaim::release);
         while self.running.join_next().await.is_some() {}
     }
 
-    async fn stop_units(&self, resource: &Resource) {
+    async fn stop_units(&self, resource: &Resource, claim: Option<&UnitClaim>) {
         let units = resource.units.iter().rev();
         for unit in units.filter(|unit| self.started_units.contains(&unit.start().id())) {
-            if self.catalog.unit_claim.as_ref().is_some_and(|claim| claim.yields_to_successor()) {
+            if claim.is_some_and(UnitClaim::yields_to_successor) {
                 return tracing::info!(%unit, "the agent is back; leaving its units to it");
             }
             let request = ScriptRequest {
@@ -341,6 +375,6 @@ async fn send_report(packets: &PacketSocket, report: ScriptReport) {
 #[cfg(test)]
 async fn serve(socket: std::os::fd::OwnedFd, catalog: Catalog) {
     let mut runner = Runner::new(PacketSocket::new(socket).expect("a socket"), catalog);
-    runner.serve().await;
-    runner.finish().await;
+    runner.serve(|| Err(RunnerError::NotConfigured)).await;
+    runner.finish(None).await;
 }

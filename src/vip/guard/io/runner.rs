@@ -1,9 +1,12 @@
 //! Starts the script runner and the root runner, once, before the guard drops the privileges that
-//! they need.
+//! they need. Only systemd can start a root runner later.
 
 use crate::guard::io::child;
-use lvs_base::io::runner_channel::{self, MAX_REPORT_BYTES, RunnerReady};
-use lvs_model::codec;
+use lvs_base::{
+    errors::with_sources,
+    io::runner_channel::{self, MAX_REPORT_BYTES, RunnerReady},
+};
+use lvs_model::{codec, config::load_agent};
 use rustix::{
     net::{
         AddressFamily, RecvFlags, SocketAddrUnix, SocketFlags, SocketType, connect, recv,
@@ -12,10 +15,17 @@ use rustix::{
     },
     process::Signal,
 };
-use std::{ffi::OsString, io, os::fd::OwnedFd, path::PathBuf, process::Command, time::Duration};
+use std::{
+    ffi::OsString,
+    io,
+    os::fd::OwnedFd,
+    path::{Path, PathBuf},
+    process::Command,
+    time::Duration,
+};
 
 /// The variable in which the systemd unit names the socket of lvs-agent-root.socket.
-const ROOT_SOCKET: &str = "LVS_AGENT_ROOT_SOCKET";
+pub const ROOT_SOCKET: &str = "LVS_AGENT_ROOT_SOCKET";
 /// The runner reads two files before it reports readiness.
 const READY_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -73,9 +83,24 @@ pub fn start(command: &RunnerCommand) -> Result<OwnedFd, RunnerStartError> {
 /// # Errors
 /// Fails if the runner cannot be reached or does not become ready.
 pub fn start_root(command: &RunnerCommand) -> Result<OwnedFd, RunnerStartError> {
-    let Some(path) = std::env::var_os(ROOT_SOCKET).map(PathBuf::from) else {
-        return start(command);
+    std::env::var_os(ROOT_SOCKET).map_or_else(|| start(command), |path| activate(path.into()))
+}
+
+/// Has systemd start the root runner if `config_file` now has commands for it.
+pub(super) fn start_root_after_edit(config_file: &Path) -> Option<OwnedFd> {
+    let path = std::env::var_os(ROOT_SOCKET)?;
+    // The worker reports an invalid file.
+    if !load_agent(config_file).is_ok_and(|config| config.needs_root_runner()) {
+        return None;
+    }
+    let log = |error: &RunnerStartError| {
+        tracing::error!(error = %with_sources(error), "commands for root will not run");
     };
+    activate(path.into()).inspect_err(log).ok()
+}
+
+/// Connects to systemd's socket at `path`, which starts a runner.
+fn activate(path: PathBuf) -> Result<OwnedFd, RunnerStartError> {
     let connected = || -> io::Result<OwnedFd> {
         let ours =
             socket_with(AddressFamily::UNIX, SocketType::SEQPACKET, SocketFlags::CLOEXEC, None)?;

@@ -39,6 +39,8 @@ pub struct WorkerCommand {
     pub program: PathBuf,
     /// The socket's descriptor is passed separately, in [`GUARD_FD`].
     pub args: Vec<OsString>,
+    /// The agent.toml that the worker will read.
+    pub config_file: PathBuf,
     /// The runners' sockets. Every worker inherits each through the variable named with it.
     pub runners: Vec<(&'static str, Arc<OwnedFd>)>,
 }

@@ -1,7 +1,11 @@
 //! Spawns successive workers on a dedicated thread, because loading a program can be slow and no
 //! lease may wait for it.
 
-use super::worker::{WorkerActivity, WorkerCommand, WorkerProcess};
+use super::{
+    runner,
+    worker::{WorkerActivity, WorkerCommand, WorkerProcess},
+};
+use lvs_base::io::runner_channel::ROOT_RUNNER_FD;
 use std::{
     io,
     sync::mpsc::{Receiver, Sender, channel},
@@ -38,7 +42,7 @@ impl Workers {
         let runtime = Handle::current();
         thread::Builder::new()
             .name("guard-workers".to_owned())
-            .spawn(move || start_all(&command, &runtime, &receiver))?;
+            .spawn(move || start_all(command, &runtime, &receiver))?;
         Ok(Self { requests, current: Current::None })
     }
 
@@ -81,11 +85,17 @@ impl Workers {
     }
 }
 
-fn start_all(command: &WorkerCommand, runtime: &Handle, receiver: &Receiver<SpawnRequest>) {
+fn start_all(mut command: WorkerCommand, runtime: &Handle, receiver: &Receiver<SpawnRequest>) {
     let _within = runtime.enter();
-    while let Ok((withdrawn, ready)) = receiver.recv() {
+    for (earlier, (withdrawn, ready)) in receiver.iter().enumerate() {
+        if earlier > 0
+            && !command.runners.iter().any(|(variable, _)| *variable == ROOT_RUNNER_FD)
+            && let Some(socket) = runner::start_root_after_edit(&command.config_file)
+        {
+            command.runners.push((ROOT_RUNNER_FD, socket.into()));
+        }
         // If the receiver is gone, dropping the value kills the worker.
-        let _ = ready.send(WorkerProcess::start(command, withdrawn));
+        let _ = ready.send(WorkerProcess::start(&command, withdrawn));
     }
 }
 
@@ -94,8 +104,12 @@ mod tests {
     use super::*;
 
     async fn spawn_first(program: &str) -> (Workers, WorkerActivity) {
-        let command =
-            WorkerCommand { program: program.into(), args: Vec::new(), runners: Vec::new() };
+        let command = WorkerCommand {
+            program: program.into(),
+            args: Vec::new(),
+            config_file: "".into(),
+            runners: Vec::new(),
+        };
         let mut workers = Workers::new(command).unwrap();
         workers.start(false);
         assert!(workers.running().is_none());

@@ -1,10 +1,7 @@
 //! The scripts and command lines that one runner may start, according to its own copy of
 //! agent.toml.
 
-use super::{
-    account::Account, child::Launch, directory::ScriptDirectory, error::RunnerError,
-    unit_claim::UnitClaim,
-};
+use super::{account::Account, child::Launch, directory::ScriptDirectory, error::RunnerError};
 use crate::script_runner::{
     messages::{Program, SCRIPTS_DISABLED, ScriptEnd, ScriptRequest, ScriptSubject},
     reserved::Reserved,
@@ -27,8 +24,6 @@ pub struct Catalog {
     pub commands: BTreeMap<CommandId, KnownCommand>,
     /// Their units are stopped if the agent dies.
     pub resources: Vec<Resource>,
-    /// `None` without units, or if the disk refuses it.
-    pub unit_claim: Option<UnitClaim>,
 }
 
 /// A command whose user has been looked up.
@@ -58,11 +53,8 @@ impl Catalog {
     /// The scripts, and the commands that run inside the sandbox.
     ///
     /// # Errors
-    /// There are none, or a user does not exist.
+    /// A user does not exist.
     pub fn unprivileged(config: &AgentConfig) -> Result<Self, RunnerError> {
-        if !config.needs_script_runner() {
-            return Err(RunnerError::NotConfigured);
-        }
         let mut catalog = Self { reserved: Reserved::by(config), ..Self::default() };
         if let Some(scripts) = &config.scripts {
             let directory = ScriptDirectory::new(&scripts.directory);
@@ -76,20 +68,18 @@ impl Catalog {
     /// The commands that run outside the sandbox. `file` is the source of `config`.
     ///
     /// # Errors
-    /// There are none, another user could have written them, or a user does not exist.
+    /// Another user could have written them, or a user does not exist.
     pub fn root(config: &AgentConfig, file: &Path) -> Result<Self, RunnerError> {
         if !config.needs_root_runner() {
-            return Err(RunnerError::NoRootCommands(file.to_owned()));
+            return Ok(Self::default());
         }
         Writers::Root.check_file(file).map_err(|why| RunnerError::Untrusted(why.to_string()))?;
         let commands = config.shell_commands().filter(ShellCommand::needs_root_runner);
-        let claim = (!config.resources.is_empty()).then(|| UnitClaim::take(&config.data_dir));
         Ok(Self {
             scripts: None,
             reserved: Reserved::default(),
             commands: commands.map(KnownCommand::look_up).collect::<Result<_, _>>()?,
             resources: config.resources.clone(),
-            unit_claim: claim.and_then(Result::ok),
         })
     }
 
@@ -151,6 +141,15 @@ fn check_for_root(line: &str) -> Result<String, String> {
     let refusal = |exposure| format!("not run as root: {exposure}, or set another `user`");
     Writers::SystemGroups.check_command(line).map_err(refusal)?;
     Ok(Writers::SystemGroups.search_path())
+}
+
+/// Checks that both runners would accept `config`, which was read from `file`.
+///
+/// # Errors
+/// A user does not exist, or another user could have written the commands for root.
+pub fn check_commands(config: &AgentConfig, file: &Path) -> Result<(), RunnerError> {
+    Catalog::unprivileged(config)?;
+    Catalog::root(config, file).map(drop)
 }
 
 /// Lists the command lines that the root runner would refuse now, each with the reason.

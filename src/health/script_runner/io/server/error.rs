@@ -1,7 +1,8 @@
-//! The reasons why a runner cannot start.
+//! The reasons why a runner cannot start, or cannot reload agent.toml.
 
 use super::account::AccountError;
 use lvs_base::io::privilege::PrivilegeError;
+use lvs_model::config::LoadError;
 use std::{io, path::PathBuf};
 
 #[derive(Debug, thiserror::Error)]
@@ -26,6 +27,8 @@ pub enum RunnerError {
     Untrusted(String),
     #[error("agent.toml has commands for root or `like_keepalived`: run this as root")]
     NotRoot,
+    #[error(transparent)]
+    Load(#[from] LoadError),
     #[error(transparent)]
     Account(#[from] AccountError),
     #[error(
