@@ -93,7 +93,11 @@ impl ScriptRunner {
             Self::serve(take(RUNNER_FD)?, take(ROOT_RUNNER_FD)?, &config.commands, tasks, stop)
                 .map_err(RunnerChannelError::Socket)?;
         for socket in client.unprivileged.iter().chain(&client.root) {
-            tokio::spawn(socket.clone().greet());
+            let (socket, stopped) = (socket.clone(), stop.clone());
+            tasks.spawn("runner greeting", stop, async move {
+                stopped.run_until_cancelled(socket.greet()).await;
+                stopped.cancelled().await;
+            });
         }
         Ok(client)
     }
@@ -299,7 +303,7 @@ impl RunnerSocket {
 
     /// Makes the runner reload agent.toml now, since the file may be edited again before a hook is
     /// due. The request names an empty command, which runners of all versions refuse.
-    async fn greet(self: Arc<Self>) {
+    async fn greet(&self) {
         let empty = ShellCommand {
             line: String::new(),
             user: RunAs::Root,
