@@ -217,7 +217,8 @@ impl Script {
         let Some(output) = &self.output else { return };
         let mut chunk = [0; CHUNK_BYTES];
         for _ in 0..DRAIN_BYTES / CHUNK_BYTES {
-            match output.try_read(&mut chunk) {
+            // `try_read` would find nothing until the runtime has polled the pipe.
+            match rustix::io::read(output, &mut chunk[..]) {
                 Ok(length) if length > 0 => self.line.feed(&chunk[..length]),
                 Ok(_) | Err(_) => return,
             }
@@ -313,5 +314,25 @@ fn cannot_run(file: &Path, user: &str, error: &io::Error) -> ScriptEnd {
              directories"
         )),
         Some(_) | None => ScriptEnd::Unable(format!("cannot start {file} as {user}: {error}")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn output_is_kept_if_the_exit_is_seen_first() {
+        let launch = Launch {
+            file: "/bin/echo".into(),
+            args: vec!["no".to_owned()],
+            user: None,
+            search_path: String::new(),
+            is_like_keepalived: false,
+        };
+        let mut script = Script::start(launch, &ScriptSubject::Unit).unwrap();
+        assert_eq!(script.reap(), ScriptEnd::Exited(0));
+        script.drain_output();
+        assert_eq!(script.line.text(), "no");
     }
 }
