@@ -3,8 +3,9 @@
 
 use cluster_tests::sim::fallback::{Rules, Violation, World};
 
-/// Few enough to be quick.
-const SEEDS: u64 = 300;
+/// Enough to find each violation below.
+const ALL_SEEDS: u64 = 300;
+const SEEDS: u64 = if cfg!(debug_assertions) { 40 } else { ALL_SEEDS };
 const CHANGES: u64 = 12;
 
 fn seeds() -> std::ops::RangeInclusive<u64> {
@@ -29,9 +30,9 @@ fn each_lan_converges_to_one_holder() {
     assert!(taken > 0);
 }
 
-/// The same seeds as above must find each violation.
+/// The seeds of an optimised run must find each violation.
 fn found(rules: Rules, wanted: Violation) -> bool {
-    (1..=SEEDS).any(|seed| World::new(seed, rules).run(CHANGES) == Err(wanted))
+    (1..=ALL_SEEDS).any(|seed| World::new(seed, rules).run(CHANGES) == Err(wanted))
 }
 
 #[test]
