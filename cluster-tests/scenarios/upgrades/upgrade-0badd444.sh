@@ -101,7 +101,8 @@ expect "the upgrade is finished" show_output on d1 lvs-agent upgrade finish
 expect "the newer key is accepted" show_output new_key d2 apply
 expect "the first recorded change can be undone" show_output on d1 lvs-agent rollback --wait
 expect "all nodes have the same state" wait_until 20 agree d1 5
-expect_eq "the level on r1" "$(status r1 .cluster.level)" 5
+level=$("${BUILD[new]}" version --json | jq .max_level)
+expect_eq "the level on r1" "$(status r1 .cluster.level)" "$level"
 expect "a node restarts at the new level" restart r1
 expect "the probe ran to the end" end probe
 collect probe
@@ -114,7 +115,8 @@ figure requests_nat "$(value sent "$LINE")"
 grep -v " ok" "$LVS_LAB_LOG"/{probe,nat}.log | head -n 10
 expect "no Raft stopped and no worker panicked" not grep -lE "raft stopped|panicked at" "$LVS_LAB_LOG"/*.agent.log
 
+# Each level adds one to the versions of the log and the protocol.
 stop-agent r3 && install_on r3 old && start-agent r3
-expect "the old build refuses the finished cluster's log" wait_until 10 problem r3 "has format 18"
+expect "the old build refuses the finished cluster's log" wait_until 10 problem r3 "has format $((14 + level))"
 stop-agent r3 && on r3 sh -c "rm -rf $DATA/*" && start-agent r3 && wait_until 10 answers r3
-refused "a join of the old build" "protocol version 22" on r3 lvs-agent join "$(address d1)" --token "$(token d1 --roles real-server)"
+refused "a join of the old build" "protocol version $((18 + level))" on r3 lvs-agent join "$(address d1)" --token "$(token d1 --roles real-server)"
