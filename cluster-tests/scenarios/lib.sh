@@ -58,6 +58,12 @@ wait_until() {
 
 # value KEY LINE: prints the value of KEY= in a probe's output.
 value() { sed -n "s/.*\b$1=\([^ ]*\).*/\1/p" <<<"$2"; }
+# probe_shares NAME URL OPTION…: starts a probe of at most 500 requests whose shares of the servers
+# matter. Its ports are new, since IPVS sends a port that it still knows to the same server again.
+probe_shares() {
+  SHARES_PORT=$((${SHARES_PORT:-20000} + 500))
+  start "$1" on c probe http "${@:2}" --first-port $SHARES_PORT
+}
 # requests SERVER LINE: prints the number of requests that SERVER answered.
 requests() { local count && count=$(value servers "$2" | tr ',' '\n' | sed -n "s/^$1://p") && echo "${count:-0}"; }
 

@@ -4,7 +4,7 @@
 # lab: --gate --both-kernels --real-too
 . "$(dirname "$0")/../lib.sh"
 
-director=$(holder) port=20000
+director=$(holder)
 cp "$LVS_LAB_CLUSTER" "$SCRATCH/wlc.toml"
 # A VIP probe would take a turn in the rotation, and the shares must be exact.
 sed 's/^scheduler = .*/scheduler = "rr"\nvip_probe = false/' "$LVS_LAB_CLUSTER" >"$SCRATCH/rr.toml"
@@ -16,8 +16,7 @@ for scheduler in wlc rr; do
   sleep 0.5
 
   start watch watch-holders --for 4
-  # IPVS sends a client port that it still knows to the same server, without taking a turn.
-  start probe on c probe http "http://$VIP/" --every 10 --for 3 --first-port $((port += 1000))
+  probe_shares probe "http://$VIP/" --every 10 --for 3
   collect probe
   expect_eq "$scheduler.sent" "$(value sent "$LINE")" 300
   expect_eq "$scheduler.ok" "$(value ok "$LINE")" 300

@@ -43,7 +43,8 @@ answered() {
   expect "$1: $(holder) forwards to itself and the other" wait_until 20 forwards "$2"
   # Both have the VIP on lo, so the standby must not forward, or packets would loop.
   if [ "$2" != Masq ]; then expect "$1: the other forwards nothing" wait_until 5 has_none "$(other "$(holder)")"; fi
-  probes "$3" 2
+  probe_shares IPv4 "http://$VIP:$3/" --every 10 --for 2
+  probe_shares IPv6 "http://[$V6]:$3/" --every 10 --for 2
   for family in IPv4 IPv6; do
     collect $family
     expect_eq "$1, $family: failed requests" "$(value failed "$LINE")" 0
