@@ -43,8 +43,11 @@ pub(super) fn spread_load(input: &DesiredInput<'_>, service: &Service, decisions
         return;
     }
     kept.extend(failed_together(service, of_kind(FailureKind::Unhealthy)));
-    let has_better = || decisions.iter().any(|of| pool::can_substitute(input, service, of));
-    if passing == 0 && kept.is_empty() && !has_better() {
+    // The floor brings such a server back.
+    let is_better = |of: &Decision| {
+        pool::is_weighted_out(input, service, of) || pool::can_substitute(input, service, of)
+    };
+    if passing == 0 && kept.is_empty() && !decisions.iter().any(is_better) {
         let kinds = [FailureKind::Unhealthy, FailureKind::Unready, FailureKind::Hung];
         kept = kinds.map(of_kind).into_iter().find(|found| !found.is_empty()).unwrap_or_default();
         kept.retain(|of| pool::may_have_role(service, &decisions[of.at], Some(of.failure.kind)));

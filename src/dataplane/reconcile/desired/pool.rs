@@ -85,9 +85,7 @@ pub(super) fn keep_floor(
         return;
     }
     let has_failed = |decision: &Decision| match &decision.presence {
-        // Only servers with a configured weight above 0 become candidates, so this 0 comes from a
-        // check.
-        Presence::In { weight } | Presence::Kept { weight } => weight.0 == 0,
+        Presence::In { .. } | Presence::Kept { .. } => is_weighted_out(input, service, decision),
         Presence::Out(why) => matches!(why, OutReason::Down(_) | OutReason::PathFault(_)),
         Presence::FailOpen { .. } | Presence::Spread { .. } => false,
     };
@@ -127,6 +125,16 @@ pub(super) fn keep_floor(
             .add_remark("still receiving traffic because too few servers would remain (`floor`)");
         decision.presence = Presence::FailOpen { weight };
     }
+}
+
+/// Returns true if a server gets no clients only because its check reports a weight of 0.
+pub(super) fn is_weighted_out(
+    input: &DesiredInput<'_>,
+    service: &Service,
+    decision: &Decision,
+) -> bool {
+    matches!(decision.presence, Presence::In { weight } | Presence::Kept { weight } if weight.0 == 0)
+        && floor_weight(input, service, decision).is_some()
 }
 
 /// Returns true if a server is down or has no verdict, but passes this director's own probe. That

@@ -8,6 +8,7 @@ use lvs_model::{
         FailureKind::{self, Hung, Silent, Slow, Standby, Stopped, Unhealthy, Unready},
         VerdictReason,
     },
+    verdict::DynamicWeights,
 };
 use std::time::Duration;
 
@@ -18,6 +19,7 @@ const FULL: [(u8, u32); 3] = [(21, 21), (22, 22), (23, 23)];
 /// A director whose service has the default failure settings.
 struct Pool {
     state: ClusterState,
+    reported: DynamicWeights,
     cache: ServiceCache,
     second: u64,
 }
@@ -30,7 +32,12 @@ impl Pool {
             service.when_down.fail_open = true;
             change(service);
         });
-        let mut pool = Self { state, cache: ServiceCache::default(), second: 1000 };
+        let mut pool = Self {
+            state,
+            reported: DynamicWeights::new(),
+            cache: ServiceCache::default(),
+            second: 1000,
+        };
         let has_role = pool.state.rules.targets().any(|(_, of, server)| of.selects_role(server));
         assert_eq!(pool.weights(), FULL[..if has_role { 1 } else { 3 }]);
         pool
@@ -59,7 +66,8 @@ impl Pool {
     }
 
     fn desired(&mut self) -> Desired {
-        let inputs = ReconcileInputs { state: Arc::new(self.state.clone()), ..director() };
+        let (state, weights) = (Arc::new(self.state.clone()), Arc::new(self.reported.clone()));
+        let inputs = ReconcileInputs { state, weights, ..director() };
         let now = BootInstant::from_boot(Duration::from_secs(self.second));
         self.cache.desired(&inputs, &KernelState::default(), &SlowStart::default(), now)
     }
@@ -84,6 +92,14 @@ fn with_sorry_server(service: &mut Service) {
 
 fn with_role(service: &mut Service) {
     service.check.as_mut().unwrap().selects_role = true;
+}
+
+#[test]
+fn healthy_server_with_reported_weight_0_is_preferred_to_a_failed_one() {
+    let mut pool = Pool::new(|_| {});
+    let zero = DynamicWeight { by_checks: Some(Weight(0)), by_own_agent: None };
+    pool.reported = [(target("r2"), zero), (target("r3"), zero)].into();
+    assert_eq!(pool.fail(&[("r1", Unhealthy)]).active(), [22]);
 }
 
 #[test]
