@@ -524,8 +524,11 @@ async fn consistent_response<S: Stream<Item = NetlinkMessage<RouteNetlinkMessage
 ) -> io::Result<Vec<RouteNetlinkMessage>> {
     const ATTEMPTS: usize = 5;
     for _ in 1..ATTEMPTS {
-        if let (found, false) = read_response(send()?, limit).await? {
-            return Ok(found);
+        match read_response(send()?, limit).await {
+            Ok((_, true)) => {}
+            // A socket runs one dump at a time, and another caller's is still being read.
+            Err(error) if error.kind() == io::ErrorKind::ResourceBusy => {}
+            response => return Ok(response?.0),
         }
     }
     Ok(read_response(send()?, limit).await?.0)
@@ -726,6 +729,15 @@ mod tests {
             found.interface == LOOPBACK && found.address == IpAddr::from([127, 0, 0, 1])
         });
         assert_eq!(found.map(|found| (found.prefix, found.valid_lft)), Some((8, None)), "{list:?}");
+    }
+
+    #[tokio::test]
+    async fn concurrent_dumps_both_succeed() {
+        let addresses = Addresses::open().unwrap();
+        let all = RouteNetlinkMessage::GetAddress(AddressMessage::default());
+        let dump = || addresses.request(all.clone(), NLM_F_DUMP);
+        let (first, second) = tokio::try_join!(dump(), dump()).unwrap();
+        assert!(!first.is_empty() && !second.is_empty());
     }
 
     #[tokio::test]
