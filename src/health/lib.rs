@@ -24,7 +24,9 @@ pub mod script_runner;
 mod tracks;
 
 pub use local::{
-    LocalNode, SelfReports, drain_reports, watch_listeners, watch_overrides, watch_processes,
+    LocalNode, SelfReports, drain_reports,
+    io::tcp_sockets::{tcp_connections, tcp_listeners},
+    watch_listeners, watch_overrides, watch_processes,
 };
 pub use observer::{
     Abstention, AbstentionInputs, Alarm, Assignment, Assignments, HealthInputs, NetworkProber,

@@ -18,6 +18,8 @@ const MAX_INTERFACE_ALIASES: usize = 8;
 const MAX_IN_VRF: usize = 8;
 /// Maximum missing modules in gossip.
 const MAX_MODULES: usize = 24;
+/// Maximum TCP ports in gossip.
+const MAX_TCP_PORTS: usize = 48;
 /// Longest interface name (`IFNAMSIZ`). The relevant module names fit too.
 const MAX_NAME_BYTES: usize = 15;
 
@@ -61,6 +63,9 @@ pub struct NodeNetwork {
     /// The interfaces that belong to a VRF.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub in_vrf: BTreeSet<String>,
+    /// On directors of a group without services: the ports that listen. `None` if unknown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tcp_ports: Option<BTreeSet<u16>>,
 }
 
 impl NodeNetwork {
@@ -116,6 +121,7 @@ impl NodeNetwork {
                 .collect(),
             ipvs_sysctls: self.ipvs_sysctls.clone(),
             off_network: self.off_network,
+            tcp_ports: self.tcp_ports.clone().filter(|ports| ports.len() <= MAX_TCP_PORTS),
         }
     }
 
@@ -190,6 +196,7 @@ mod tests {
             .collect();
         many.called = many.interfaces.iter().map(|name| (name.clone(), name.clone())).collect();
         many.vips_on = many.interfaces.first().cloned();
+        many.tcp_ports = Some((10_000..).take(MAX_TCP_PORTS).collect());
         let gossiped = many.for_gossip();
         assert!(
             gossiped.more

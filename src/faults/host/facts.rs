@@ -1,8 +1,11 @@
 //! What is known about this machine's interfaces, addresses and routes.
 
 use lvs_dataplane::kernel::{Family, io::address::InstalledAddress};
-use lvs_model::{Lan, NodeNetwork, config::AgentConfig, state::ClusterState};
-use std::collections::{BTreeMap, BTreeSet};
+use lvs_model::{Lan, NodeNetwork, VipGroup, config::AgentConfig, state::ClusterState};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::SocketAddr,
+};
 
 /// One reading of the machine. A part that cannot be read keeps its last value.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -17,6 +20,8 @@ pub struct HostFacts {
     pub obstacles: BTreeMap<(String, Family), Obstacle>,
     /// On a director with services: whether the main table has an IPv4 default route.
     pub has_default_route: Option<bool>,
+    /// On a director of a group without services: the TCP listeners that clients might use.
+    pub listeners: BTreeSet<SocketAddr>,
 }
 
 impl HostFacts {
@@ -43,6 +48,12 @@ pub enum Obstacle {
     NoArp,
     #[error("`arp_ignore` is 8")]
     IgnoresArp,
+}
+
+/// The groups whose clients use programs on the director itself.
+pub fn groups_without_services(state: &ClusterState) -> impl Iterator<Item = &VipGroup> {
+    let served: BTreeSet<_> = state.rules.services.values().map(|service| &service.vip).collect();
+    state.rules.vips.values().filter(move |group| !served.contains(&group.name))
 }
 
 /// Maps each configured interface name to its local name. `[interfaces]` in agent.toml renames them

@@ -2,7 +2,7 @@
 //! and modules are polled.
 
 use super::{
-    facts::HostFacts,
+    facts::{HostFacts, groups_without_services},
     io::settings::{obstacles, relevant_lans},
 };
 use lvs_base::{
@@ -18,8 +18,9 @@ use lvs_dataplane::kernel::io::{
     changes::{Change, Drained, LinkEvents},
     ipv4_routes, ipvs_sysctls, node_network,
 };
+use lvs_health::tcp_listeners;
 use lvs_model::{NodeNetwork, Role, config::AgentConfig, state::ClusterState};
-use std::{future::pending, sync::Arc, time::Duration};
+use std::{future::pending, net::SocketAddr, sync::Arc, time::Duration};
 use tokio::{
     sync::watch,
     time::{Instant, sleep, sleep_until},
@@ -34,6 +35,8 @@ const LINKS_MAX_AGE: Duration = Duration::from_secs(5);
 const DEBOUNCE: Duration = Duration::from_millis(50);
 /// A host that starts containers has events all the time.
 const BUDGET: Budget = Budget::one_part_in(20);
+/// From here on the kernel picks ports at random, so they differ between machines.
+const FIRST_EPHEMERAL_PORT: u16 = 32768;
 
 /// The task that reads the machine.
 pub struct HostWatch {
@@ -105,6 +108,7 @@ impl HostWatch {
                 Ok(()) => self.links_read_at = Some(Instant::now()),
                 Err(error) => self.log(&error),
             }
+            read_listeners(&mut facts, &state, &config);
         }
         if let Some(network) = &mut facts.network {
             network.missing_modules.clone_from(self.modules.missing());
@@ -143,6 +147,17 @@ impl HostWatch {
             let error = with_sources(error);
             tracing::warn!(error, times, "cannot read this node's network configuration");
         }
+    }
+}
+
+fn read_listeners(facts: &mut HostFacts, state: &ClusterState, config: &AgentConfig) {
+    let is_needed =
+        state.is_director(&config.node) && groups_without_services(state).next().is_some();
+    let found = is_needed.then(tcp_listeners).and_then(Result::ok);
+    let is_public = |at: &&SocketAddr| !at.ip().is_loopback() && at.port() < FIRST_EPHEMERAL_PORT;
+    facts.listeners = found.iter().flatten().filter(is_public).copied().collect();
+    if let Some(network) = &mut facts.network {
+        network.tcp_ports = found.map(|_| facts.listeners.iter().map(SocketAddr::port).collect());
     }
 }
 

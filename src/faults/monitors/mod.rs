@@ -11,6 +11,7 @@ mod interfaces;
 mod io;
 mod marks;
 mod monitor;
+mod ports;
 mod routing;
 mod stalls;
 mod table_load;

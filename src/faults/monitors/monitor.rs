@@ -14,6 +14,7 @@ use lvs_health::TrackStates;
 use lvs_model::{Penalty, Problem, Service, VipName, config::AgentConfig, state::ClusterState};
 use std::{
     collections::{BTreeMap, BTreeSet},
+    net::SocketAddr,
     sync::Arc,
     time::Duration,
 };
@@ -89,6 +90,8 @@ pub enum Reading {
     /// Of these services.
     Servers(BTreeSet<ServiceKey>),
     Connections,
+    /// Of this local port.
+    TcpConnections(u16),
     Firewall,
     FilterDrops,
     /// Of the routed interfaces, and of these.
@@ -111,6 +114,8 @@ pub struct Readings {
     pub servers: Option<Listing>,
     /// A sample of IPVS's connection table, and the timeouts of its entries.
     pub connections: Option<(Table, Timeouts)>,
+    /// The local ends of some of this machine's own connections.
+    pub tcp_ends: BTreeSet<SocketAddr>,
     pub firewall: Option<Firewall>,
     /// The packets that reverse path filters have dropped.
     pub filter_drops: Option<u64>,

@@ -8,6 +8,7 @@ use super::{
     io::Reader,
     marks::MarkRules,
     monitor::{Fact, Facts, Monitor, Readings},
+    ports::Ports,
     routing::{DefaultRoute, ReversePathFilter},
     stalls::Stalls,
     table_load::TableLoad,
@@ -104,6 +105,7 @@ pub async fn run(
         runner.run::<TableLoad>().boxed(),
         runner.run::<RepeatedDrift>().boxed(),
         runner.run::<Tracks>().boxed(),
+        runner.run::<Ports>().boxed(),
         runner.run::<DataDir>().boxed(),
     ];
     // Monitors only read, so they can be cancelled anywhere.

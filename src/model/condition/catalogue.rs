@@ -486,6 +486,14 @@ catalogue! {
         severity: "warning",
         explanation: "a director lacks the group's interface",
     }
+    VipPortClosed = "vip_port_closed" {
+        topic: Groups,
+        effect: SomeFail,
+        causes: [],
+        severity: "warning after 10 s",
+        explanation: "in a group without services, clients have used a TCP port on one director, \
+            and nothing listens on it on another",
+    }
     VipIsHostAddress = "vip_is_host_address" {
         topic: Groups,
         effect: SomeFail,

@@ -14,6 +14,7 @@ use lvs_dataplane::kernel::{
     ListedService,
     io::{Firewall, Ipvs, table_size},
 };
+use lvs_health::tcp_connections;
 use lvs_transport::files;
 use std::{
     fs,
@@ -47,6 +48,10 @@ impl Reader {
             Reading::Connections => {
                 let timeouts = Ipvs::default().timeouts().await.ok().flatten();
                 into.connections = Some(slow(&mut cost, read_table).await).zip(timeouts);
+            }
+            &Reading::TcpConnections(port) => {
+                let ends = slow(&mut cost, move || tcp_connections(port)).await;
+                into.tcp_ends.extend(ends.unwrap_or_default());
             }
             Reading::Firewall => into.firewall = slow(&mut cost, Firewall::read).await.ok(),
             Reading::FilterDrops => into.filter_drops = filter_drops(),

@@ -6,3 +6,4 @@ pub(crate) mod planted;
 pub(crate) mod process_exit;
 pub(crate) mod process_table;
 pub(super) mod sock_diag;
+pub(crate) mod tcp_sockets;

@@ -29,12 +29,7 @@ impl SockDiag {
     /// # Errors
     /// The kernel has no sock_diag, or there are no descriptors left.
     pub fn open() -> io::Result<Self> {
-        let mut socket = Socket::new(NETLINK_SOCK_DIAG)?;
-        socket.bind_auto()?;
-        socket.connect(&NetlinkAddr::new(0, 0))?;
-        // The kernel responds during the `send` call.
-        socket.set_non_blocking(true)?;
-        Ok(Self { socket, sequence: 0 })
+        Ok(Self { socket: connect()?, sequence: 0 })
     }
 
     /// Returns true if a socket listens on this address or on the wildcard address, and
@@ -74,6 +69,15 @@ impl SockDiag {
     }
 }
 
+pub(super) fn connect() -> io::Result<Socket> {
+    let mut socket = Socket::new(NETLINK_SOCK_DIAG)?;
+    socket.bind_auto()?;
+    socket.connect(&NetlinkAddr::new(0, 0))?;
+    // The kernel responds during the `send` call, and continues a dump during each `recv`.
+    socket.set_non_blocking(true)?;
+    Ok(socket)
+}
+
 fn request(transport: Transport, local: SocketAddr, sequence: u32) -> Vec<u8> {
     let (family, id) = if local.is_ipv4() {
         (AF_INET, SocketId::new_v4())
@@ -102,8 +106,12 @@ fn request(transport: Transport, local: SocketAddr, sequence: u32) -> Vec<u8> {
     };
     let inet_request =
         InetRequest { family, protocol, extensions: ExtensionFlags::empty(), states, socket_id };
+    encode(inet_request, NLM_F_REQUEST, sequence)
+}
+
+pub(super) fn encode(inet_request: InetRequest, flags: u16, sequence: u32) -> Vec<u8> {
     let mut header = NetlinkHeader::default();
-    (header.flags, header.sequence_number) = (NLM_F_REQUEST, sequence);
+    (header.flags, header.sequence_number) = (flags, sequence);
     let mut message =
         NetlinkMessage::new(header, SockDiagMessage::InetRequest(inet_request).into());
     message.finalize();
