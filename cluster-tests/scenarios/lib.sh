@@ -38,6 +38,9 @@ give_up() { verdict no "$*" && exit 1; }
 
 not() { ! "$@"; }
 
+# In virtual time the script uses up no time slice, so other work may wait until it sleeps.
+let_others_run() { sleep 0.01; }
+
 # now_ms VAR: stores the lab's time in milliseconds, without forking.
 now_ms() { local _micros=${EPOCHREALTIME/./} && printf -v "$1" %s $((_micros / 1000)); }
 
@@ -98,8 +101,8 @@ address() {
 enable_v6() { on "$1" sysctl -qw net.ipv6.conf.eth0.disable_ipv6=0; }
 add_v6_address() { enable_v6 "$1" && claim_v6 "$1" "2001:db8::$(address "$1" | sed 's/.*[.]//')/64"; }
 # claim_v6 HOST ADDRESS/LENGTH: returns when the host answers for the address on eth0. A kernel thread
-# joins its multicast group, and in virtual time may not run before the script sleeps.
-claim_v6() { on "$1" ip addr add "$2" dev eth0 nodad && sleep 0.01; }
+# joins its multicast group.
+claim_v6() { on "$1" ip addr add "$2" dev eth0 nodad && let_others_run; }
 # sends_to DIRECTOR SERVER: true if the director's kernel has the server (r1…) with a weight above
 # 0.
 sends_to() { on "$1" ipvsadm -Ln | awk -v server="$(address "$2"):80" '$1 == "->" && $2 == server && $4 > 0 { found = 1 } END { exit !found }'; }

@@ -48,7 +48,9 @@ reused() { # NAME FIRST_PORT
   on c sysctl -qw net.ipv4.ip_local_port_range="$2 $(($2 + 10))"
   for vip in 10.0.0.10{0..2}; do
     on c probe tcp "$vip:80" --connections 11 --every 500 --for 4 >/dev/null
-    for port in $(seq "$2" $(($2 + 10))); do on c curl -sf -m 0.1 -o /dev/null --local-port "$port" "http://$vip/" || failed=$((failed + 1)); done
+    # The ports are free only when the servers have closed their ends.
+    let_others_run
+    for port in $(seq "$2" $(($2 + 10))); do on c curl -sSf -m 0.1 -o /dev/null --local-port "$port" "http://$vip/" || failed=$((failed + 1)); done
   done
   expect_eq "$1: failed requests from reused ports" $failed 0
   expect "$1: the standby has entries" eval "on $from ipvsadm -Lnc | grep -q ':$2 '"
