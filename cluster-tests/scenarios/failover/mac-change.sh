@@ -39,5 +39,12 @@ for mac in 02:00:0a:00:01:01 "$first"; do
   expect "r1 learns $mac" wait_until 10 knows_mac "$mac"
   for family in 4 6; do expect_eq "IPv$family: failed requests afterwards" "$(failures far "http://$(at $family 100)/")" 0; done
 done
+
+# On a quiet network the director asks its neighbours for a sign of life.
+on "$active" ip link set eth0 address 02:00:0a:00:01:02
+on r1 nft "add table arp seen; add chain arp seen in { type filter hook input priority 0; }
+  add rule arp seen in arp saddr ether $first counter"
+sleep 4
+expect_eq "ARP frames with the former address" "$(on r1 nft list table arp seen | grep -o 'packets [0-9]*')" "packets 0"
 expect "the VIP has not moved" holds "$active"
 expect "no panic" no_panic

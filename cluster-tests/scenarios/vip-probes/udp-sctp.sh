@@ -1,7 +1,7 @@
 #!/bin/bash
 # UDP and SCTP services, by DR and NAT: VIP probes pass and find a director that drops them, and
 # flows keep their server over a switchover.
-# lab: --ci --packages nft:nftables
+# lab: --ci --packages nft:nftables -- two protocols, each with two forwarding methods
 . "$(dirname "$0")/../lib.sh"
 . "$(dirname "$0")/../lib/spread.sh"
 . "$(dirname "$0")/../lib/vip-probe.sh"

@@ -16,8 +16,8 @@ use lvs_base::{
     repeats::LogThrottles,
 };
 use lvs_dataplane::kernel::io::{
-    PacketSocket, arp_entries, arp_socket, gateways, neighbour_socket, own_ipv6_addresses,
-    primary_name,
+    PacketSocket, arp_entries, arp_socket, gateways, hardware_address, neighbour_socket,
+    own_ipv6_addresses, primary_name,
 };
 use lvs_model::{Mac, VipName};
 use socket2::SockAddr;
@@ -135,7 +135,7 @@ impl ArpWatch {
         mut vips: impl Iterator<Item = &'a IpAddr>,
     ) -> bool {
         let probed =
-            self.listener(&key).and_then(|listener| vips.try_for_each(|vip| listener.probe(*vip)));
+            self.sender(&key).and_then(|listener| vips.try_for_each(|vip| listener.probe(*vip)));
         match &probed {
             Ok(()) => {
                 self.failing.clear(&key);
@@ -160,8 +160,7 @@ impl ArpWatch {
                 IpAddr::V6(_) => Senders { own: None, vip: None },
             };
             let key = (interface.to_owned(), by);
-            match self.listener(&key).and_then(|listener| listener.solicit(interface, vip, senders))
-            {
+            match self.sender(&key).and_then(|listener| listener.solicit(interface, vip, senders)) {
                 Ok(()) => has_asked = true,
                 Err(error) => self.log_failure(&key, "solicit", &error),
             }
@@ -219,6 +218,17 @@ impl ArpWatch {
             Entry::Occupied(open) => open.into_mut(),
             Entry::Vacant(missing) => missing.insert(Listener::open(key)?),
         })
+    }
+
+    /// The listener, with its interface's present MAC address. A request from a former one would
+    /// put that back into every neighbour's cache.
+    fn sender(&mut self, key: &(String, Resolution)) -> io::Result<&mut Listener> {
+        let is_stale =
+            |open: &Listener| hardware_address(open.socket.get_ref()).ok() != Some(open.mac);
+        if self.open.get(key).is_some_and(is_stale) {
+            self.open.remove(key);
+        }
+        self.listener(key)
     }
 
     fn log_failure(&mut self, key: &(String, Resolution), what: &'static str, error: &io::Error) {
