@@ -178,7 +178,7 @@ without this node, another director can take over its VIPs, and no other node is
 Next it restarts the worker, which moves no VIPs, and waits until the kernel is programmed again. \
 Finally systemd restarts the service, and the guard hands its VIPs over before it exits. Without \
 systemd, only the worker is restarted. The same applies after an edit of only [api], [http], \
-webhooks, mail, or tracks that run no script or command, unless --force is given.
+notifications, or most tracks, hooks and commands, unless --force is given.
 
 Exit codes:
   0  restarted (perhaps only the worker)
