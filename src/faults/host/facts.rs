@@ -1,7 +1,7 @@
 //! What is known about this machine's interfaces, addresses and routes.
 
 use lvs_dataplane::kernel::{Family, io::address::InstalledAddress};
-use lvs_model::{Lan, NodeNetwork, VipGroup, config::AgentConfig, state::ClusterState};
+use lvs_model::{Lan, NodeNetwork, config::AgentConfig, state::ClusterState};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::SocketAddr,
@@ -48,12 +48,6 @@ pub enum Obstacle {
     NoArp,
     #[error("`arp_ignore` is 8")]
     IgnoresArp,
-}
-
-/// The groups whose clients use programs on the director itself.
-pub fn groups_without_services(state: &ClusterState) -> impl Iterator<Item = &VipGroup> {
-    let served: BTreeSet<_> = state.rules.services.values().map(|service| &service.vip).collect();
-    state.rules.vips.values().filter(move |group| !served.contains(&group.name))
 }
 
 /// Maps each configured interface name to its local name. `[interfaces]` in agent.toml renames them

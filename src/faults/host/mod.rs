@@ -4,6 +4,6 @@ mod facts;
 mod io;
 mod task;
 
-pub use facts::{HostFacts, Obstacle, groups_without_services, local_names};
+pub use facts::{HostFacts, Obstacle, local_names};
 pub use io::{ReversePath, filter_drops, filtered_interfaces};
 pub use task::HostWatch;

@@ -2,7 +2,7 @@
 //! and modules are polled.
 
 use super::{
-    facts::{HostFacts, groups_without_services},
+    facts::HostFacts,
     io::settings::{obstacles, relevant_lans},
 };
 use lvs_base::{
@@ -152,7 +152,7 @@ impl HostWatch {
 
 fn read_listeners(facts: &mut HostFacts, state: &ClusterState, config: &AgentConfig) {
     let is_needed =
-        state.is_director(&config.node) && groups_without_services(state).next().is_some();
+        state.is_director(&config.node) && state.rules.groups_without_services().next().is_some();
     let found = is_needed.then(tcp_listeners).and_then(Result::ok);
     let is_public = |at: &&SocketAddr| !at.ip().is_loopback() && at.port() < FIRST_EPHEMERAL_PORT;
     facts.listeners = found.iter().flatten().filter(is_public).copied().collect();

@@ -2,7 +2,6 @@
 //! listen on. In a group without services, no check covers a port that has no track.
 
 use super::monitor::{Fact, Facts, Monitor, Reading, Readings};
-use crate::host::groups_without_services;
 use lvs_base::clock::BootInstant;
 use lvs_cluster::{directors::Directors, gossip::NodeView};
 use lvs_model::{Code, NodeName, Problem, Severity, Subject, TrackHealth, VipGroup, VipName};
@@ -43,7 +42,7 @@ impl Problem for ClosedPort {
 /// The ports that are open here and closed on another director, whether or not they have clients.
 fn differences(facts: &Facts) -> BTreeSet<ClosedPort> {
     let mut found = BTreeSet::new();
-    for group in groups_without_services(&facts.state) {
+    for group in facts.state.rules.groups_without_services() {
         let peers = facts.view.others(&facts.config.node);
         for (director, peer) in peers.filter(|(name, peer)| is_fit(facts, group, name, peer)) {
             let Some(open) = peer.network.as_ref().and_then(|of| of.tcp_ports.as_ref()) else {

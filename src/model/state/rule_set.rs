@@ -73,6 +73,12 @@ impl RuleSet {
         self.vips.get(vip).map(|group| group.mode).unwrap_or_default()
     }
 
+    /// The groups whose clients use programs on the director itself.
+    pub fn groups_without_services(&self) -> impl Iterator<Item = &VipGroup> {
+        let served: BTreeSet<_> = self.services.values().map(|service| &service.vip).collect();
+        self.vips.values().filter(move |group| !served.contains(&group.name))
+    }
+
     /// The addresses on which a service is served.
     pub fn addresses_of(&self, service: &Service) -> BTreeSet<IpAddr> {
         let Some(group) = self.vips.get(&service.vip) else { return BTreeSet::new() };

@@ -20,11 +20,10 @@ impl TrackContext for ClusterContext {
 
     fn own_vips(&self, track: &Track) -> Vec<IpAddr> {
         let (state, view) = (self.state.borrow().clone(), self.view.borrow().clone());
-        let groups = state.rules.vips.values().filter(|group| {
-            track.applies_to(&group.name)
-                && view.holds(&self.me, &group.name)
-                && state.rules.services.values().all(|service| service.vip != group.name)
-        });
+        let groups = state
+            .rules
+            .groups_without_services()
+            .filter(|group| track.applies_to(&group.name) && view.holds(&self.me, &group.name));
         groups.flat_map(|group| group.routable_addresses()).collect()
     }
 }
