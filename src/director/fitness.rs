@@ -4,8 +4,8 @@
 use lvs_base::{clock::BootInstant, debounce::debounce_interval};
 use lvs_dataplane::reconcile::UnreachablePool;
 use lvs_model::{
-    Degraded, DegradedGroups, Fitness, Penalties, Penalty, ServiceName, TimingProfile, VipName,
-    state::ClusterState,
+    Check, Degraded, DegradedGroups, Fitness, Penalties, Penalty, ServiceName, TimingProfile,
+    VipName, state::ClusterState,
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -66,10 +66,8 @@ struct PoolLoss {
     /// The most recent counts.
     pool: UnreachablePool,
     since: BootInstant,
-    /// Extra delay when servers recover from a real outage: the last observer notices up to one
-    /// check interval after the first. The same applies if this node probed before its network was
-    /// up.
-    recovery_delay: Duration,
+    /// Extra settling time: see [`observer_lag`].
+    lag: Duration,
     /// True once other observers would have noticed too, had the servers really failed.
     is_settled: bool,
     ended: Option<BootInstant>,
@@ -148,7 +146,7 @@ impl FitnessTracker {
         let pools = self.pools.values().filter_map(|loss| match loss.ended {
             Some(ended) => Some(ended + RISE_DELAY),
             None if loss.is_settled => None,
-            None => Some(loss.since + self.settle + self.debounce + loss.recovery_delay),
+            None => Some(loss.since + self.settle + self.debounce + loss.lag),
         });
         let groups = self
             .groups
@@ -172,27 +170,12 @@ impl FitnessTracker {
                 .down_since
                 .get(service)
                 .is_some_and(|since| *since + self.settle < now || was_alone(*since));
-            let interval = || {
-                evidence
-                    .state
-                    .rules
-                    .services
-                    .get(service)?
-                    .all_checks()
-                    .map(|check| check.interval.max(check.timeout))
-                    .max()
-            };
-            let recovery_delay = was_down.then(interval).flatten().unwrap_or_default();
-            let fresh = PoolLoss {
-                pool: *pool,
-                since: now,
-                recovery_delay,
-                is_settled: false,
-                ended: None,
-            };
+            let checks = evidence.state.rules.services.get(service).into_iter();
+            let lags = checks.flat_map(|of| of.all_checks()).map(|of| observer_lag(of, was_down));
+            let lag = lags.max().unwrap_or_default();
+            let fresh = PoolLoss { pool: *pool, since: now, lag, is_settled: false, ended: None };
             let loss = self.pools.entry(service.clone()).or_insert(fresh);
-            loss.is_settled |=
-                now >= loss.since + self.settle + self.debounce + loss.recovery_delay;
+            loss.is_settled |= now >= loss.since + self.settle + self.debounce + loss.lag;
             (loss.pool, loss.ended) = (*pool, None);
         }
         for (service, loss) in &mut self.pools {
@@ -257,6 +240,21 @@ impl FitnessTracker {
             }
             None => drop(self.groups.remove(vip)),
         }
+    }
+}
+
+/// How long this director's result may differ from the others' without a fault of its path.
+///
+/// After a real outage, the last observer notices the recovery up to one interval after the first.
+/// The same applies if this node probed before its network was up. When a server falls silent, the
+/// others' probes must time out first, which a second probe of its own would have waited for.
+fn observer_lag(check: &Check, was_down: bool) -> Duration {
+    if was_down {
+        check.interval.max(check.timeout)
+    } else if check.fall == 1 {
+        check.timeout
+    } else {
+        Duration::ZERO
     }
 }
 

@@ -73,6 +73,21 @@ expect_le at_once_ms "$WAITED" 1500
 restore_path "$first"
 expect "$first has all servers in rotation once more" wait_until 10 sends_to_all "$first"
 
+# The only server falls silent for both directors. With `fall = 1`, the first to notice must wait for
+# the other's probe to time out.
+sed 's/interval = "1s"/interval = "3s"/; s/timeout = "500ms"/timeout = "1s"/; s/fall = 2/fall = 1/' "$LVS_LAB_CLUSTER" >"$SCRATCH/once.toml"
+grep -q 'fall = 1' "$SCRATCH/once.toml" && show_output on d1 lvs-agent apply "$SCRATCH/once.toml" || give_up "fall stays"
+for server in r1 r2; do on d1 lvs-agent disable http/$server; done
+sleep 4
+mark
+for director in d1 d2; do blind $director r3; done
+sleep 6
+expect "a silent server degrades no director" not logged "degraded for a VIP group" d1 d2
+for director in d1 d2; do restore_path $director; done
+for server in r1 r2; do on d1 lvs-agent enable http/$server; done
+show_output on d1 lvs-agent apply "$SCRATCH/at-once.toml" || give_up "fall stays at 1"
+for director in d1 d2; do expect "$director has all servers back" wait_until 20 sends_to_all $director; done
+
 # When all servers really fail, no director is degraded and the VIP does not move.
 first=$(holder)
 mark

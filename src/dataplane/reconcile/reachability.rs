@@ -3,14 +3,18 @@
 
 use super::{VipsReady, weight::takes_new};
 use lvs_model::{
-    GroupMode, NodeName, RealServer, Service, ServiceName,
-    state::{ClusterState, Target, Verdict},
+    ForwardMethod, GroupMode, NodeName, RealServer, Service, ServiceName, VipName,
+    state::{ClusterState, RuleSet, Target, Verdict},
     verdict::{HealthState, Observation, ObserverReports, others_find_up, server_fingerprint},
 };
 use std::{
+    cell::LazyCell,
     collections::{BTreeMap, BTreeSet},
     time::Duration,
 };
+
+const DOWN: &[HealthState] = &[HealthState::Down];
+const FAILING: &[HealthState] = &[HealthState::Suspect, HealthState::Down];
 
 /// A pool that only this director mostly cannot reach.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -41,13 +45,31 @@ pub struct ReachInput<'a> {
 /// It is unreachable if this director finds it down while most other checkers find it up
 /// ([`others_find_up`]).
 pub fn unreachable_pools(input: &ReachInput<'_>) -> BTreeMap<ServiceName, UnreachablePool> {
-    let down = input.own.iter().filter(|(target, own)| has_failed(input.state, target, own));
+    let rules = &input.state.rules;
+    let failing = input.own.iter().filter(|(_, own)| FAILING.contains(&own.state));
     // Almost always empty, which makes this cheap.
-    let suspects: BTreeSet<&ServiceName> = down.map(|(target, _)| &target.service).collect();
+    let suspects: BTreeSet<&ServiceName> = failing.map(|(target, _)| &target.service).collect();
+    let stateless = LazyCell::new(|| stateless_groups(rules));
     let lost = |name: &ServiceName| {
-        Some((name.clone(), unreachable_pool(input, input.state.rules.services.get(name)?)?))
+        let service = rules.services.get(name)?;
+        // The first failed probe counts where leaving by mistake breaks no connection.
+        let failed = if stateless.contains(&service.vip) { FAILING } else { DOWN };
+        Some((name.clone(), unreachable_pool(input, service, failed)?))
     };
     suspects.into_iter().filter_map(lost).collect()
+}
+
+/// The anycast groups whose connections any director can continue. Source NAT ties them to one.
+fn stateless_groups(rules: &RuleSet) -> BTreeSet<&VipName> {
+    let mut groups: BTreeSet<&VipName> =
+        rules.vips.keys().filter(|vip| rules.mode_of(vip) == GroupMode::Anycast).collect();
+    for service in rules.services.values() {
+        let mut methods = service.servers.values().map(|server| server.forward);
+        if groups.contains(&service.vip) && methods.any(|of| of == ForwardMethod::SourceNat) {
+            groups.remove(&service.vip);
+        }
+    }
+    groups
 }
 
 /// The pools in which this director finds most servers down, regardless of other checkers.
@@ -83,7 +105,7 @@ pub fn path_graces(input: &ReachInput<'_>) -> BTreeMap<Target, Duration> {
         // Skip the lookup for servers that are down by verdict. There may be thousands.
         let is_committed =
             input.state.verdicts.get(target).is_some_and(|(verdict, _)| *verdict == Verdict::Down);
-        Some(if !is_committed && is_path_fault(input, service, server) {
+        Some(if !is_committed && is_path_fault(input, service, server, DOWN) {
             grace
         } else {
             Duration::ZERO
@@ -92,7 +114,11 @@ pub fn path_graces(input: &ReachInput<'_>) -> BTreeMap<Target, Duration> {
     down.filter_map(|(target, _)| Some((target.clone(), grace(target)?))).collect()
 }
 
-fn unreachable_pool(input: &ReachInput<'_>, service: &Service) -> Option<UnreachablePool> {
+fn unreachable_pool(
+    input: &ReachInput<'_>,
+    service: &Service,
+    failed: &[HealthState],
+) -> Option<UnreachablePool> {
     let takes_traffic = |server: &&RealServer| {
         let target = target(service, server);
         let up =
@@ -100,7 +126,8 @@ fn unreachable_pool(input: &ReachInput<'_>, service: &Service) -> Option<Unreach
         up && takes_new(input.state, &target, server) && is_vip_ready(input, service, server)
     };
     let servers: Vec<&RealServer> = service.servers.values().filter(takes_traffic).collect();
-    let missing = servers.iter().filter(|server| is_path_fault(input, service, server)).count();
+    let missing =
+        servers.iter().filter(|server| is_path_fault(input, service, server, failed)).count();
     let is_lost = service.when_down.path_faults.is_director_fault(missing, servers.len());
     is_lost.then(|| UnreachablePool { reached: servers.len() - missing, servers: servers.len() })
 }
@@ -110,23 +137,19 @@ fn is_vip_ready(input: &ReachInput<'_>, service: &Service, server: &RealServer) 
     server.agentless || readiness().is_some_and(Result::is_ok)
 }
 
-fn is_path_fault(input: &ReachInput<'_>, service: &Service, server: &RealServer) -> bool {
+/// Whether this director's result is one of `failed`, while the other checkers find the server up.
+fn is_path_fault(
+    input: &ReachInput<'_>,
+    service: &Service,
+    server: &RealServer,
+    failed: &[HealthState],
+) -> bool {
     let target = target(service, server);
     let is_down = |own: &Observation| {
-        has_failed(input.state, &target, own)
-            && server_fingerprint(service, server) == Some(own.fingerprint)
+        failed.contains(&own.state) && server_fingerprint(service, server) == Some(own.fingerprint)
     };
     let own = input.own.get(&target).filter(|own| is_down(own));
     own.is_some_and(|own| others_find_up(input.me, input.checker_reports, &target, own.fingerprint))
-}
-
-/// In an anycast group the first failed probe counts, because withdrawing by mistake breaks no
-/// connection.
-fn has_failed(state: &ClusterState, target: &Target, own: &Observation) -> bool {
-    let is_anycast = |service: &Service| state.rules.mode_of(&service.vip) == GroupMode::Anycast;
-    own.state == HealthState::Down
-        || own.state == HealthState::Suspect
-            && state.rules.services.get(&target.service).is_some_and(|service| is_anycast(service))
 }
 
 fn target(service: &Service, server: &RealServer) -> Target {
@@ -207,6 +230,18 @@ mod tests {
         assert_eq!(lost_in(&state, &all_vips_ready(), suspect), None);
         state.rules.vips.get_mut(&vip_name()).unwrap().mode = GroupMode::Anycast;
         assert_eq!(lost_in(&state, &all_vips_ready(), suspect), Some((1, 3)));
+    }
+
+    #[test]
+    fn source_nat_in_any_service_of_the_group_waits_for_fall() {
+        let mut state = cluster();
+        state.rules.vips.get_mut(&vip_name()).unwrap().mode = GroupMode::Anycast;
+        let mut other = state.rules.services[&name::<ServiceName>("http")].clone();
+        other.name = name("other");
+        other.servers.get_mut(&name("r3")).unwrap().forward = ForwardMethod::SourceNat;
+        state.rules.services.insert(name("other"), other);
+        let lost = |own| lost_in(&state, &all_vips_ready(), [own, "+++", "+++"]);
+        assert_eq!([lost("??+"), lost("--+")], [None, Some((1, 3))]);
     }
 
     #[test]
