@@ -172,7 +172,7 @@ impl Policy {
         let evidence = Evidence {
             state,
             lost: &unreachable_pools(&reach),
-            down: &pools_found_down(state, observations),
+            down: &pools_found_down(&reach),
             penalties: &penalties(inputs, self.first_sync_round.deadline().is_some()),
             has_peers,
         };

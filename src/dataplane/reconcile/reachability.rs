@@ -72,25 +72,26 @@ fn stateless_groups(rules: &RuleSet) -> BTreeSet<&VipName> {
     groups
 }
 
-/// The pools in which this director finds most servers down, regardless of other checkers.
-pub fn pools_found_down(
-    state: &ClusterState,
-    own: &BTreeMap<Target, Observation>,
-) -> BTreeSet<ServiceName> {
-    let mut down: BTreeMap<&ServiceName, usize> = BTreeMap::new();
-    for (target, _) in own.iter().filter(|(_, own)| own.state == HealthState::Down) {
-        *down.entry(&target.service).or_default() += 1;
-    }
-    let exceeds_share = |name: &ServiceName, missing: usize| {
-        let service = state.rules.services.get(name);
-        service.is_some_and(|service| {
-            service.when_down.path_faults.is_director_fault(missing, service.servers.len())
-        })
+/// The pools that would be unreachable if the other checkers found all servers up that this
+/// director finds down.
+pub fn pools_found_down(input: &ReachInput<'_>) -> BTreeSet<ServiceName> {
+    let is_down = |own: &Observation| own.state == HealthState::Down;
+    let down = input.own.iter().filter(|(_, own)| is_down(own));
+    let suspects: BTreeSet<&ServiceName> = down.map(|(target, _)| &target.service).collect();
+    let exceeds_share = |service: &Service| {
+        let (mut missing, mut reached) = (0, 0);
+        for server in service.servers.values() {
+            let target = target(service, server);
+            if input.own.get(&target).is_some_and(is_down) {
+                missing += usize::from(takes_new(input.state, &target, server));
+            } else {
+                reached += usize::from(is_active(input, service, server));
+            }
+        }
+        service.when_down.path_faults.is_director_fault(missing, missing + reached)
     };
-    down.into_iter()
-        .filter(|(name, missing)| exceeds_share(name, *missing))
-        .map(|(name, _)| name.clone())
-        .collect()
+    let services = suspects.into_iter().filter_map(|name| input.state.rules.services.get(name));
+    services.filter(|service| exceeds_share(service)).map(|service| service.name.clone()).collect()
 }
 
 /// The `path_fault_grace` for each server that this director finds down. It is zero unless the
@@ -119,17 +120,18 @@ fn unreachable_pool(
     service: &Service,
     failed: &[HealthState],
 ) -> Option<UnreachablePool> {
-    let takes_traffic = |server: &&RealServer| {
-        let target = target(service, server);
-        let up =
-            input.state.verdicts.get(&target).is_some_and(|(verdict, _)| *verdict == Verdict::Up);
-        up && takes_new(input.state, &target, server) && is_vip_ready(input, service, server)
-    };
-    let servers: Vec<&RealServer> = service.servers.values().filter(takes_traffic).collect();
+    let servers: Vec<&RealServer> =
+        service.servers.values().filter(|server| is_active(input, service, server)).collect();
     let missing =
         servers.iter().filter(|server| is_path_fault(input, service, server, failed)).count();
     let is_lost = service.when_down.path_faults.is_director_fault(missing, servers.len());
     is_lost.then(|| UnreachablePool { reached: servers.len() - missing, servers: servers.len() })
+}
+
+fn is_active(input: &ReachInput<'_>, service: &Service, server: &RealServer) -> bool {
+    let target = target(service, server);
+    let up = input.state.verdicts.get(&target).is_some_and(|(verdict, _)| *verdict == Verdict::Up);
+    up && takes_new(input.state, &target, server) && is_vip_ready(input, service, server)
 }
 
 fn is_vip_ready(input: &ReachInput<'_>, service: &Service, server: &RealServer) -> bool {
@@ -274,9 +276,25 @@ mod tests {
         let all = with_path_faults(PathFaults { share: 100, ..PathFaults::default() });
         let lost = |letters: &str| lost_in(&all, &all_vips_ready(), [letters, "+++", "+++"]);
         assert_eq!([lost("--+"), lost("---")], [None, Some((0, 3))]);
-        let down =
-            |state: &ClusterState, letters: &str| pools_found_down(state, &results(letters)).len();
-        assert_eq!([down(&cluster(), "--+"), down(&all, "--+"), down(&all, "---")], [1, 0, 1]);
+        assert!(is_found_down(&cluster(), "--+"));
+        assert_eq!([is_found_down(&all, "--+"), is_found_down(&all, "---")], [false, true]);
+    }
+
+    fn is_found_down(state: &ClusterState, letters: &str) -> bool {
+        let (me, vips_ready, own) = (&name("d1"), &all_vips_ready(), &results(letters));
+        let checker_reports = &ObserverReports::default();
+        !pools_found_down(&ReachInput { me, state, vips_ready, own, checker_reports }).is_empty()
+    }
+
+    #[test]
+    fn servers_that_take_no_traffic_do_not_hide_an_outage() {
+        let mut state = cluster();
+        state.verdicts.insert(target("r1"), down());
+        let http = state.rules.services.get_mut(&name::<ServiceName>("http")).unwrap();
+        http.servers.get_mut(&name("r2")).unwrap().weight = Weight(0);
+        assert!(!is_found_down(&state, "--+"), "r3 is half of the pool");
+        state.verdicts.insert(target("r3"), down());
+        assert!(is_found_down(&state, "-++"), "r3 is not back in rotation");
     }
 
     #[test]
