@@ -1032,6 +1032,11 @@ impl GroupState {
         Some(self.router_advert(AdvertState::Leased, priority))
     }
 
+    /// This node's VRRP priority, as an `Offer` carries it, if it can take over from a MASTER.
+    pub fn offered_priority(&self) -> Option<Fitness> {
+        Some(Fitness(self.virtual_router.as_ref()?.priority_as_backup()?.into()))
+    }
+
     fn router_advert(&self, state: AdvertState, priority: u8) -> LeaseMessage {
         LeaseMessage::Advert { group: self.name(), state, fitness: Fitness(priority.into()) }
     }

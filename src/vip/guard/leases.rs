@@ -1230,11 +1230,24 @@ impl Leases {
         else {
             return;
         };
-        if !state.uses_vrrp() || !state.spec().candidates.contains(&from) {
+        let candidates = &state.spec().candidates;
+        if !state.uses_vrrp() || !candidates.contains(&from) {
             return;
         }
         if let LeaseMessage::HandOver { .. } = message {
             step.queue.push_back(Work::Vrrp(group.clone(), VrrpEvent::HandedOver));
+            // The short skews may differ by less than the network's delay, or not at all.
+            let Some(fitness) = state.offered_priority() else { return };
+            for &to in candidates.iter().filter(|node| ![self.me, from].contains(node)) {
+                let offer = LeaseMessage::Offer { group: group.clone(), fitness };
+                step.post(self.me, &self.peers, to, offer);
+            }
+        } else if let LeaseMessage::Offer { fitness, .. } = *message {
+            let rank = |node| candidates.iter().rev().position(|other| *other == node);
+            let is_lower = |own| (own, rank(self.me)) < (fitness, rank(from));
+            if state.offered_priority().is_some_and(is_lower) {
+                step.queue.push_back(Work::Vrrp(group.clone(), VrrpEvent::Outranked));
+            }
         } else if let LeaseMessage::Advert { state: AdvertState::Leased, fitness, .. } = message {
             let priority = u8::try_from(fitness.0).unwrap_or(u8::MAX);
             step.queue

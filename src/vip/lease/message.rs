@@ -109,7 +109,8 @@ pub enum LeaseMessage {
     },
     /// Sent by a degraded holder to find a fitter candidate.
     Seek { group: VipName, fitness: Fitness },
-    /// A fitter candidate's response to `Seek`.
+    /// A fitter candidate's response to `Seek`. In a VRRP group, a BACKUP sends it to the other
+    /// BACKUPs after a `HandOver`, with its priority as `fitness`.
     Offer { group: VipName, fitness: Fitness },
     /// Tells the other candidates the sender's state, for the fallback election. In a VRRP group, a
     /// BACKUP asks with `Probing`, and the MASTER responds with `Leased` and its priority as `fitness`.

@@ -95,7 +95,8 @@ impl Router {
             RouterEvent::InstallFailed => self.on_install_failed(now),
             RouterEvent::StepBack => self.step_back(now),
             RouterEvent::GiveWay => self.give_way(now),
-            RouterEvent::HandedOver => self.on_handover(),
+            RouterEvent::HandedOver => self.update_timer(MasterDownTimer::on_handover),
+            RouterEvent::Outranked => self.update_timer(MasterDownTimer::on_better_offer),
             RouterEvent::SendFailed(to) => self.on_send_failed(&to, now),
         });
         effects
@@ -312,9 +313,9 @@ impl Router {
         }
     }
 
-    fn on_handover(&mut self) -> Vec<RouterEffect> {
+    fn update_timer(&mut self, update: fn(&mut MasterDownTimer)) -> Vec<RouterEffect> {
         if let Phase::Backup(timer) = &mut self.phase {
-            timer.on_handover();
+            update(timer);
         }
         vec![]
     }

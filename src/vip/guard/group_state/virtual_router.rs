@@ -71,6 +71,8 @@ pub enum VrrpEvent {
     GiveWay,
     /// Another director reports that it has resigned.
     HandedOver,
+    /// A better BACKUP offers to take over from that director.
+    Outranked,
     /// Another director, at `source`, responds that it is MASTER.
     Confirmed {
         source: IpAddr,
@@ -293,6 +295,10 @@ impl VirtualRouter {
                 events.push(RouterEvent::HandedOver);
                 None
             }
+            VrrpEvent::Outranked => {
+                events.push(RouterEvent::Outranked);
+                None
+            }
             VrrpEvent::Confirmed { source, priority } => {
                 self.on_confirmed(source, priority, now);
                 None
@@ -388,6 +394,11 @@ impl VirtualRouter {
     pub fn priority_as_master(&self) -> Option<u8> {
         let works = self.may_announce() && self.send_failure.is_none();
         (works && self.router.state() == RouterState::Master).then_some(self.priority)
+    }
+
+    /// The priority to offer after a handover, if this router is a BACKUP that can take over.
+    pub fn priority_as_backup(&self) -> Option<u8> {
+        (self.may_announce() && self.router.state() == RouterState::Backup).then_some(self.priority)
     }
 
     pub fn may_announce(&self) -> bool {

@@ -43,6 +43,8 @@ pub enum RouterEvent {
     GiveWay,
     /// Another director reports that it has just resigned, and no longer answers for the addresses.
     HandedOver,
+    /// A better Backup offers to take over from that director.
+    Outranked,
     /// Sending to these unicast or multicast destinations failed.
     SendFailed(Vec<IpAddr>),
 }

@@ -16,6 +16,8 @@ pub(super) struct MasterDownTimer {
     has_resigned: bool,
     /// The Master is a director and has reported a handover. Either message may arrive first.
     is_handed_over: bool,
+    /// A better Backup has offered to take over after that handover.
+    is_outranked: bool,
     /// End of the preemption delay. `None` until a lower-priority Master is seen.
     preempts_at: Option<BootInstant>,
 }
@@ -23,7 +25,14 @@ pub(super) struct MasterDownTimer {
 impl MasterDownTimer {
     /// Starts with the Master's assumed interval.
     pub fn new(interval: Duration, now: BootInstant) -> Self {
-        Self { since: now, interval, has_resigned: false, is_handed_over: false, preempts_at: None }
+        Self {
+            since: now,
+            interval,
+            has_resigned: false,
+            is_handed_over: false,
+            is_outranked: false,
+            preempts_at: None,
+        }
     }
 
     /// Skips the preemption delay.
@@ -33,16 +42,22 @@ impl MasterDownTimer {
 
     /// Takeover time for a Backup with this priority.
     pub fn deadline(&self, version: VrrpVersion, priority: u8) -> BootInstant {
+        let skew = intervals::skew(version, priority, self.interval);
         self.since
             + match (self.has_resigned, self.is_handed_over) {
+                (true, true) if self.is_outranked => intervals::handover_skew(priority) + skew,
                 (true, true) => intervals::handover_skew(priority),
-                (true, false) => intervals::skew(version, priority, self.interval),
+                (true, false) => skew,
                 (false, _) => intervals::master_down(version, priority, self.interval),
             }
     }
 
     pub fn on_handover(&mut self) {
         self.is_handed_over = true;
+    }
+
+    pub fn on_better_offer(&mut self) {
+        self.is_outranked = true;
     }
 
     pub fn on_resignation(&mut self, now: BootInstant) {

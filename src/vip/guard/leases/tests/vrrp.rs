@@ -12,6 +12,7 @@ use lvs_model::{
 use std::net::IpAddr;
 
 mod deaf;
+mod succession;
 mod sync_group;
 mod transition;
 
@@ -60,35 +61,39 @@ fn signed_by(byte: u8, well: u8) -> GroupSpec {
 /// Like [`World::run_ms`], but also delivers advertisements, which take a millisecond.
 fn run(world: &mut World, millis: u64) {
     for _ in 0..millis {
-        let before = [D1, D2].map(|node| world.nodes[&node].log.len());
-        world.run_ms(1);
-        for ((from, to), before) in [(D1, D2), (D2, D1)].into_iter().zip(before) {
-            let expected = world.nodes[&from].log[before..].to_vec();
-            let is_cut = world.nodes[&from].cut
-                || world.nodes[&to].cut
-                || world.nodes[&to].is_deaf
-                || world.nodes[&to].drops_vrrp;
-            for effect in expected.into_iter().filter(|_| !is_cut) {
-                if let Effect::Advertise { interface, source, advertisement, trailer, .. } = effect
-                {
-                    let payload = encode_signed(
-                        &advertisement,
-                        trailer.as_ref(),
-                        source,
-                        source,
-                        ChecksumForm::MessageOnly,
-                    );
-                    let signed = SignedMessage::from_payload(&payload, source);
-                    let vrid = advertisement.vrid;
-                    let advert = ReceivedAdvertisement {
-                        interface,
-                        source,
-                        is_multicast: true,
-                        vrid,
-                        decoded: Ok((advertisement, signed)),
-                    };
-                    world.event(to, LeaseEvent::VrrpReceived(advert));
-                }
+        deliver_after(world, |world| world.run_ms(1));
+    }
+}
+
+/// Delivers the advertisements that `action` causes.
+fn deliver_after(world: &mut World, action: impl FnOnce(&mut World)) {
+    let before = [D1, D2].map(|node| world.nodes[&node].log.len());
+    action(world);
+    for ((from, to), before) in [(D1, D2), (D2, D1)].into_iter().zip(before) {
+        let expected = world.nodes[&from].log[before..].to_vec();
+        let is_cut = world.nodes[&from].cut
+            || world.nodes[&to].cut
+            || world.nodes[&to].is_deaf
+            || world.nodes[&to].drops_vrrp;
+        for effect in expected.into_iter().filter(|_| !is_cut) {
+            if let Effect::Advertise { interface, source, advertisement, trailer, .. } = effect {
+                let payload = encode_signed(
+                    &advertisement,
+                    trailer.as_ref(),
+                    source,
+                    source,
+                    ChecksumForm::MessageOnly,
+                );
+                let signed = SignedMessage::from_payload(&payload, source);
+                let vrid = advertisement.vrid;
+                let advert = ReceivedAdvertisement {
+                    interface,
+                    source,
+                    is_multicast: true,
+                    vrid,
+                    decoded: Ok((advertisement, signed)),
+                };
+                world.event(to, LeaseEvent::VrrpReceived(advert));
             }
         }
     }
