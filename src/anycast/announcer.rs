@@ -111,7 +111,8 @@ impl Announcer {
             route: self.route,
             why: (!is_announced).then_some(why),
             has_session,
-            is_eligible: mandate.standing == Standing::Eligible && !is_stopping,
+            is_eligible: matches!(mandate.standing, Standing::Eligible | Standing::Unproven)
+                && !is_stopping,
             request: self.request,
             granted: if is_announced && has_session { requests.collect() } else { BTreeSet::new() },
             ..Announcement::default()
@@ -146,7 +147,13 @@ fn aim(situation: &AnnouncerInput<'_>) -> (Aim, String) {
         // The guard keeps a lease while only the worker restarts.
         _ if is_stopping && !is_routed => (Aim::Yield, "its agent is stopping".to_owned()),
         Standing::Unready(why) => (Aim::Yield, why.clone()),
-        Standing::Starting => (Aim::Wait, "waiting for the first health check results".to_owned()),
+        // Fitness only chooses among directors. Without peers, gossip may not have arrived yet.
+        Standing::Unproven if !peers.is_empty() && rivals(peers).next().is_none() => {
+            (Aim::Announce, String::new())
+        }
+        Standing::Starting | Standing::Unproven => {
+            (Aim::Wait, "waiting for the first health check results".to_owned())
+        }
         Standing::Eligible if is_routed && mandate.has_lease.is_none() => {
             (Aim::Wait, "waiting for the lease".to_owned())
         }

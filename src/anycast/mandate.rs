@@ -24,6 +24,8 @@ pub enum Standing {
     Starting,
     /// Its IPVS table is not fit for traffic.
     Unready(String),
+    /// It can forward, but does not know its fitness yet.
+    Unproven,
     Eligible,
 }
 
@@ -99,6 +101,7 @@ impl MandateTracker {
                 let knows_fitness = degraded.is_some() || group.mode == GroupMode::Routed;
                 match (ready, checks) {
                     (Some(true), Checks::Done) if knows_fitness => Standing::Eligible,
+                    (Some(true), Checks::Done) => Standing::Unproven,
                     (Some(false), _) | (_, Checks::Overdue) => Standing::Unready(
                         not_ready_reason(ready, report)
                             .unwrap_or_else(|| "no server is in rotation yet".to_owned()),

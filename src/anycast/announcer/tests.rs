@@ -175,6 +175,19 @@ fn directors_that_stop_together_keep_their_routes() {
 }
 
 #[test]
+fn restarted_director_announces_early_if_the_last_other_stops() {
+    let mut cluster = Cluster::new(GroupMode::Anycast);
+    (1..DIRECTORS).for_each(|index| cluster.apply(index, Event::Ready(false)));
+    cluster.settle();
+    cluster.directors[1].mandate.standing = Standing::Unproven;
+    cluster.settle();
+    assert_eq!(cluster.routes(), "A---");
+    cluster.apply(0, Event::Stopping(true));
+    cluster.settle();
+    assert_eq!(cluster.routes(), "-A--");
+}
+
+#[test]
 fn administrator_can_withdraw_the_last_route() {
     let mut cluster = Cluster::new(GroupMode::Anycast);
     for director in &mut cluster.directors {
