@@ -88,7 +88,10 @@ pub fn stop(run: &mut Run, node: Host) -> bool {
 
 pub fn restart(run: &mut Run, node: Host) -> Result<()> {
     stop(run, node);
-    let has_exited = |_: &mut Run| Ok(system::agent_pid(node, "guard").is_none());
+    // systemd starts a unit only once its processes are gone.
+    let killed = std::mem::take(&mut run.world[node].killed);
+    let is_dying = || killed.iter().copied().any(system::is_alive);
+    let has_exited = |_: &mut Run| Ok(!is_dying() && system::agent_pid(node, "guard").is_none());
     run.wait(STOP_TIMEOUT + POLL, POLL, has_exited)?;
     run.start_agent(node)
 }

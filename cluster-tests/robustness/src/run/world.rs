@@ -39,6 +39,8 @@ pub struct Machine {
     pub is_damaged: bool,
     /// Set while the service manager should keep the agent running.
     pub guard: Option<Pid>,
+    /// The processes that were killed last. They keep their sockets for some milliseconds.
+    pub killed: Vec<Pid>,
     /// The time at which the service manager restarts a guard that has exited.
     pub restart_at: Option<Duration>,
     pub causes: BTreeSet<Cause>,
