@@ -4,7 +4,8 @@
 
 use super::monitor::{Fact, Facts, Monitor, Reading, Readings};
 use lvs_model::{
-    Code, ForwardMethod, Listener, Problem, Protocol, Service, ServiceName, Severity, Subject,
+    Code, ForwardMethod, Listener, Problem, Protocol, Scheduler, Service, ServiceName, Severity,
+    Subject,
 };
 use std::time::Duration;
 
@@ -32,7 +33,7 @@ impl Problem for HelperMissing {
 
     fn fix(&self) -> String {
         "run `modprobe ip_vs_ftp` and list it in /etc/modules-load.d, or give the service \
-         `persistence`"
+         `persistence` and a `mark` in place of `port`"
             .to_owned()
     }
 }
@@ -65,14 +66,21 @@ impl Monitor for FtpHelper {
     }
 }
 
-/// With persistence or a single server, data connections find their server without the helper.
+/// Whether a client gets one server on all ports. Persistence holds only within one IPVS service,
+/// and `mh` builds another table for each port.
+fn keeps_clients(service: &Service) -> bool {
+    service.persistence.is_some() && service.listener.count() == 1
+        || service.scheduler == Scheduler::Sh && !service.scheduler_flags.hashes_port()
+}
+
+/// If a client keeps its server, data connections find their server without the helper.
 fn needs_helper(service: &Service) -> bool {
     let Listener::Ports(Protocol::Tcp, ports) = &service.listener else { return false };
     // A range that merely passes port 21 is not FTP.
     let mut low_ports = ports.iter().take_while(|port| *port <= FTP_PORT);
     !ports.is_all()
         && low_ports.clone().all(|port| port >= FTP_PORT - 1)
-        && service.persistence.is_none()
+        && !keeps_clients(service)
         && service.servers.len() > 1
         && low_ports.any(|port| port == FTP_PORT)
         && service.servers.values().any(|server| server.forward == ForwardMethod::Nat)

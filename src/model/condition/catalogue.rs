@@ -249,7 +249,7 @@ catalogue! {
         causes: [],
         severity: "critical on the active director, else warning",
         explanation: "an [FTP service](forwarding.md#ftp) with NAT and several servers has neither \
-            `ip_vs_ftp` nor persistence",
+            `ip_vs_ftp` nor persistence that spans its ports",
     }
     NatNoReturnPath = "nat_no_return_path" {
         topic: Services,
