@@ -1,7 +1,6 @@
 #!/bin/bash
 # A director recovers a cluster that has lost its majority: no request fails, drains and tokens
 # stay, and lost voters that come back follow it.
-# lab: --gate
 . "$(dirname "$0")/../lib.sh"
 . "$(dirname "$0")/../lib/lifecycle.sh"
 

@@ -1,7 +1,7 @@
 #!/bin/bash
 # An imported keepalived.conf or ldirectord.cf gives the IPVS table that the original program makes,
 # both in `ipvs save --from` and on a director. The command has its exit codes and output files.
-# lab: --timeout 120 --packages ldirectord:ldirectord
+# lab: --ci --timeout 120 --packages ldirectord:ldirectord
 . "$(dirname "$0")/../lib.sh"
 
 fixtures=$(realpath "$(dirname "$0")/../../fixtures/import")

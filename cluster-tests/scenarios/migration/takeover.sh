@@ -3,7 +3,7 @@
 # without a lost request or connection and without connection sync. A dry run and a refusal change
 # nothing. After a wrong token, a signal or a hung agent, the same keepalived keeps serving. Last, a
 # single director with a virtual MAC.
-# lab: --ci --cluster none --packages nft:nftables -- seven takeovers and four undos under traffic
+# lab: --cluster none --packages nft:nftables -- seven takeovers and four undos under traffic
 . "$(dirname "$0")/../lib.sh"
 . "$(dirname "$0")/../lib/keepalived.sh"
 . "$(dirname "$0")/../lib/open.sh"

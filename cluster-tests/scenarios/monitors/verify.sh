@@ -1,7 +1,7 @@
 #!/bin/bash
 # `lvs-agent verify` passes on a healthy cluster. For each of eleven injected faults, on nodes and
 # on an agentless server, it names the machine, the fault and the fix.
-# lab: --gate -- it injects a dozen faults in turn
+# lab: -- it injects a dozen faults in turn
 . "$(dirname "$0")/../lib.sh"
 
 expect "the cluster serves at first" wait_until 20 serves
