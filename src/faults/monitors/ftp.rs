@@ -4,12 +4,13 @@
 
 use super::monitor::{Fact, Facts, Monitor, Reading, Readings};
 use lvs_model::{
-    Code, ForwardMethod, Listener, Problem, Protocol, Scheduler, Service, ServiceName, Severity,
-    Subject,
+    Code, ForwardMethod, Listener, Ports, Problem, Protocol, Scheduler, Service, ServiceName,
+    Severity, Subject,
 };
 use std::time::Duration;
 
 const FTP_PORT: u16 = 21;
+const FIRST_PASSIVE_PORT: u16 = 1024;
 
 #[derive(Debug, thiserror::Error)]
 #[error("FTP transfers of service {service} fail through this director: ip_vs_ftp is not loaded")]
@@ -66,10 +67,10 @@ impl Monitor for FtpHelper {
     }
 }
 
-/// Whether a client gets one server on all ports. Persistence holds only within one IPVS service,
-/// and `mh` builds another table for each port.
-fn keeps_clients(service: &Service) -> bool {
-    service.persistence.is_some() && service.listener.count() == 1
+/// Whether a client gets one server on all ports. The kernel extends the persistence of port 21 to
+/// the passive ports, unless they are IPVS services too. `mh` builds another table for each port.
+fn keeps_clients(service: &Service, ports: &Ports) -> bool {
+    service.persistence.is_some() && ports.iter().all(|port| port < FIRST_PASSIVE_PORT)
         || service.scheduler == Scheduler::Sh && !service.scheduler_flags.hashes_port()
 }
 
@@ -80,7 +81,7 @@ fn needs_helper(service: &Service) -> bool {
     let mut low_ports = ports.iter().take_while(|port| *port <= FTP_PORT);
     !ports.is_all()
         && low_ports.clone().all(|port| port >= FTP_PORT - 1)
-        && !keeps_clients(service)
+        && !keeps_clients(service, ports)
         && service.servers.len() > 1
         && low_ports.any(|port| port == FTP_PORT)
         && service.servers.values().any(|server| server.forward == ForwardMethod::Nat)
@@ -90,7 +91,7 @@ fn needs_helper(service: &Service) -> bool {
 mod tests {
     use super::*;
     use lvs_model::{
-        Ports,
+        Persistence, PortRange,
         state::fixture::{service, web},
     };
 
@@ -106,6 +107,24 @@ mod tests {
             ftp.listener = Listener::Ports(Protocol::Tcp, Ports::one(port));
             ftp.servers.values_mut().for_each(|server| server.forward = forward);
             assert_eq!(needs_helper(ftp), expected, "{port} {forward:?}");
+        }
+    }
+
+    #[test]
+    fn persistence_replaces_the_helper_unless_passive_ports_are_listed() {
+        for (other, expected) in [(20, false), (990, false), (20_000, true)] {
+            let mut rules = web();
+            let ftp = service(&mut rules);
+            let ports = [FTP_PORT, other].map(|port| PortRange { first: port, last: port });
+            ftp.listener = Listener::Ports(Protocol::Tcp, Ports::new(ports.into()));
+            ftp.servers.values_mut().for_each(|server| server.forward = ForwardMethod::Nat);
+            ftp.persistence = Some(Persistence {
+                timeout: Duration::from_secs(300),
+                ipv4_prefix: 32,
+                ipv6_prefix: 128,
+                engine: None,
+            });
+            assert_eq!(needs_helper(ftp), expected, "{other}");
         }
     }
 }
