@@ -170,11 +170,13 @@ impl FitnessTracker {
                 .down_since
                 .get(service)
                 .is_some_and(|since| *since + self.settle < now || was_alone(*since));
-            let checks = evidence.state.rules.services.get(service).into_iter();
-            let lags = checks.flat_map(|of| of.all_checks()).map(|of| observer_lag(of, was_down));
-            let lag = lags.max().unwrap_or_default();
-            let fresh = PoolLoss { pool: *pool, since: now, lag, is_settled: false, ended: None };
-            let loss = self.pools.entry(service.clone()).or_insert(fresh);
+            let loss = self.pools.entry(service.clone()).or_insert_with(|| {
+                let checks = evidence.state.rules.services.get(service).into_iter();
+                let lags =
+                    checks.flat_map(|of| of.all_checks()).map(|of| observer_lag(of, was_down));
+                let lag = lags.max().unwrap_or_default();
+                PoolLoss { pool: *pool, since: now, lag, is_settled: false, ended: None }
+            });
             loss.is_settled |= now >= loss.since + self.settle + self.debounce + loss.lag;
             (loss.pool, loss.ended) = (*pool, None);
         }
