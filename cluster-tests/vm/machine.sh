@@ -111,7 +111,7 @@ expect_eq "leftovers after the purge" "$(cat "$VM_WORK/left")" ""
 
 step "The same without a package: scripts/install, and its --purge."
 # shellcheck disable=SC2046 # the folder, or nothing
-tar -C "$VM_ROOT" -cz Cargo.toml LICENSE docs examples scripts $(cd "$VM_ROOT" && ls -d target/package/pages 2>/dev/null) -C "$(dirname "$VM_LAB")" lvs-agent | on d1 sh -c 'mkdir -p /opt/lvs-agent/bin && tar -C /opt/lvs-agent -xz && cd /opt/lvs-agent && mv lvs-agent bin/ && if [ -d target ]; then mv target/package/pages . && rm -r target; fi'
+tar -C "$VM_ROOT" -cz Cargo.toml CHANGELOG.md LICENSE docs examples scripts $(cd "$VM_ROOT" && ls -d target/package/pages 2>/dev/null) -C "$(dirname "$VM_LAB")" lvs-agent | on d1 sh -c 'mkdir -p /opt/lvs-agent/bin && tar -C /opt/lvs-agent -xz && cd /opt/lvs-agent && mv lvs-agent bin/ && if [ -d target ]; then mv target/package/pages . && rm -r target; fi'
 expect "it is installed" show_output on d1 /opt/lvs-agent/scripts/install --program /opt/lvs-agent/bin/lvs-agent
 expect_eq "the service" "$(on d1 systemctl is-enabled lvs-agent; on d1 systemctl is-active lvs-agent)" $'disabled\ninactive'
 expect "configure" show_output on d1 lvs-agent configure --roles director
