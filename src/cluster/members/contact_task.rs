@@ -92,22 +92,11 @@ async fn contact(
         Ok(()) | Err(CallError::Refused { .. } | CallError::WrongNode { .. }) => {
             Some(Contact::Trusted)
         }
-        Err(
-            error @ (CallError::Tls { .. }
-            | CallError::Broken { .. }
-            | CallError::BadResponse { .. }),
-        ) => Some(Contact::Failed {
+        Err(error) if error.is_tls_rejection() => Some(Contact::Failed {
             error: error.to_string(),
             their_ca: compare_authorities(node, addr).await,
         }),
-        Err(
-            CallError::Connect { .. }
-            | CallError::Closed { .. }
-            | CallError::Timeout { .. }
-            | CallError::Failed { .. }
-            | CallError::TooLong { .. }
-            | CallError::Connecting { .. },
-        ) => None,
+        Err(_) => None,
     }
 }
 

@@ -100,14 +100,25 @@ impl CallError {
         }
     }
 
+    /// True if either side rejected the other's certificate or protocol, which rustls reports as
+    /// invalid data. A slow or stopping peer only closes or resets the connection.
+    pub fn is_tls_rejection(&self) -> bool {
+        match self {
+            CallError::Tls { source, .. }
+            | CallError::Broken { source: FrameError::Stream(source), .. } => {
+                source.kind() == io::ErrorKind::InvalidData
+            }
+            _ => false,
+        }
+    }
+
     /// True if an overloaded peer fails in this way: it is slow, or sheds connections.
     pub fn suggests_overload(&self) -> bool {
         match self {
             CallError::Connect { source, .. } => {
                 matches!(source.kind(), io::ErrorKind::TimedOut | io::ErrorKind::ConnectionReset)
             }
-            // rustls reports certificate and protocol errors as invalid data.
-            CallError::Tls { source, .. } => source.kind() != io::ErrorKind::InvalidData,
+            CallError::Tls { .. } => !self.is_tls_rejection(),
             CallError::Broken { .. }
             | CallError::Closed { .. }
             | CallError::Timeout { .. }

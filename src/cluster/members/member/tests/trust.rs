@@ -82,6 +82,28 @@ impl Cluster {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn overloaded_peers_are_no_certificate_problem() {
+    let mut cluster = Cluster::with_nodes(4).await;
+    cluster.wait_for_voters(&[1, 2, 3]).await;
+    for voter in &mut cluster.members[..3] {
+        voter.crash().await;
+    }
+    let (closed, mut count) = watch::channel(0);
+    for voter in &cluster.members[..3] {
+        let (listener, closed) = (TcpListener::bind(voter.addr).await.unwrap(), closed.clone());
+        tokio::spawn(async move {
+            while listener.accept().await.is_ok() {
+                closed.send_modify(|count| *count += 1);
+            }
+        });
+    }
+    // One round has at most a greeting and a request for the CA per voter.
+    timeout(2 * TIMEOUT, count.wait_for(|count| *count > 6)).await.unwrap().unwrap();
+    assert_eq!(cluster.members[3].node().peers().untrusted(), None);
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn member_that_missed_ca_rotation_rejoins_by_token() {
     // Use a learner: a voter would keep requesting votes, from a loopback address that counts as a
     // non-member's.
