@@ -33,6 +33,7 @@ files() { inside "$1" find /run/usr /etc/systemd/system -path '*lvs-agent*' ! -t
 echo "== A cluster is set up with the old packages"
 for host in d1 d2 r1; do
   boot_red_hat "$host" && inside "$host" mount -t tmpfs units /etc/systemd/system || give_up "$host does not boot"
+  inside "$host" mkdir -p /usr/share/licenses
   show_output take "$host" old || give_up "the old package is not installed on $host"
   expect_eq "the service on $host" "$(debian "$host" sh -c 'systemctl is-enabled lvs-agent; systemctl is-active lvs-agent' | xargs)" "disabled inactive"
   expect "agent.toml of $host is the template" on "$host" cmp -s - $config <"$project/scripts/debian/agent.toml"
@@ -89,6 +90,7 @@ expect "its service starts" debian "$leaver" systemctl enable -q --now lvs-agent
 expect "it is a member again" wait_until 30 sends_to "$leaver" r1
 expect "the installed copy of the installer purges r1" show_output debian r1 /usr/share/lvs-agent/install --purge
 expect "it leaves the system's empty directories" debian r1 test -d /usr/share/licenses
+[ -e /usr/lib/firewalld ] || expect "it removes the directories that it created" debian r1 test ! -e /usr/lib/firewalld
 expect_eq "state left on r1" "$(on r1 ls -A /var/lib/lvs-agent)" ""
 expect "r1 has no VIP" not vip_on_lo r1
 for host in d1 d2; do
