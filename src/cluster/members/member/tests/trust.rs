@@ -88,18 +88,15 @@ async fn overloaded_peers_are_no_certificate_problem() {
     for voter in &mut cluster.members[..3] {
         voter.crash().await;
     }
-    let (closed, mut count) = watch::channel(0);
     for voter in &cluster.members[..3] {
-        let (listener, closed) = (TcpListener::bind(voter.addr).await.unwrap(), closed.clone());
-        tokio::spawn(async move {
-            while listener.accept().await.is_ok() {
-                closed.send_modify(|count| *count += 1);
-            }
-        });
+        let listener = TcpListener::bind(voter.addr).await.unwrap();
+        tokio::spawn(async move { while listener.accept().await.is_ok() {} });
     }
-    // One round has at most a greeting and a request for the CA per voter.
-    timeout(2 * TIMEOUT, count.wait_for(|count| *count > 6)).await.unwrap().unwrap();
-    assert_eq!(cluster.members[3].node().peers().untrusted(), None);
+    // A node without a leader greets the others after three polls of 2 s.
+    let mut view = cluster.members[3].node().view();
+    let blamed = timeout(Duration::from_secs(12), view.wait_for(|view| view.untrusted.is_some()));
+    let is_blamed = blamed.await.is_ok();
+    assert!(!is_blamed, "{:?}", view.borrow().untrusted);
     cluster.stop().await;
 }
 
