@@ -63,10 +63,13 @@ restart_safely() {
   elif policy_forbids restart; then
     echo "policy-rc.d forbids restarting lvs-agent, so the previous version keeps running. To replace it: lvs-agent restart"
   elif ! lvs-agent restart --timeout 120; then
-    cat >&2 <<TEXT
-The new lvs-agent is installed, but the old agent is still running and serving (see above).
-Once the problem is fixed, run \`lvs-agent restart\`.
-TEXT
+    if running_agent >/dev/null; then
+      echo 'The new lvs-agent is installed, but the restart did not complete (see above). An agent is running.' >&2
+      echo 'Once the problem is fixed, run `lvs-agent restart`.' >&2
+    else
+      echo 'This node may not be serving: the new lvs-agent is installed, but no agent responds.' >&2
+      echo 'See `systemctl status lvs-agent`. To start the new version, run `systemctl restart lvs-agent`.' >&2
+    fi
     return 1
   fi
 }

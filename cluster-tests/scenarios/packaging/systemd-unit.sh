@@ -76,6 +76,15 @@ expect "the log has no permission errors" not grep -hE 'Operation not permitted|
 inside d1 mount --bind /bin/false /bin/kill
 expect "a reload needs no /bin/kill" inside d1 systemctl reload lvs-agent
 inside d1 umount /bin/kill
+
+# A unit can be active without a worker that responds. An upgrade must not report it as serving.
+inside r1 rm /run/lvs-agent/agent.sock
+inside r1 sh -c "PATH=/run/lvs:\$PATH; $(<"${unit%/debian/*}/packaging/lifecycle.sh")
+policy_forbids() { false; } # the host may have a policy-rc.d
+restart_safely" >"$SCRATCH/upgrade" 2>&1
+cat "$SCRATCH/upgrade"
+expect "an upgrade reports that no agent responds" grep -q 'no agent responds' "$SCRATCH/upgrade"
+
 inside d1 systemctl stop lvs-agent
 expect_eq "its result after stop" "$(property d1 Result)" success
 [ $BROKEN = 0 ] || tail -n 40 "$SCRATCH"/unit.*.log "$SCRATCH"/systemd.*.log
