@@ -18,7 +18,6 @@ use lvs_transport::{
 };
 use std::{
     collections::{BTreeSet, VecDeque},
-    io::ErrorKind,
     net::SocketAddr,
     path::Path,
     time::Duration,
@@ -172,9 +171,7 @@ async fn request_from(peers: &Peers, addr: SocketAddr, csr: &[u8]) -> RejoinOutc
         Ok(Err(refusal)) => RejoinOutcome::Failed(refusal.to_string()),
         Err(CallError::Failed { reason: why, .. }) => RejoinOutcome::Failed(why),
         // A reset before TLS means that this address is rate limited.
-        Err(CallError::Tls { source, .. })
-            if matches!(source.kind(), ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset) =>
-        {
+        Err(error @ CallError::Tls { .. }) if !error.is_tls_rejection() => {
             RejoinOutcome::Wait(RATE_LIMIT_DELAY)
         }
         Err(error @ CallError::Tls { .. }) => RejoinOutcome::Failed(format!(

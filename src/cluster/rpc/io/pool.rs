@@ -469,14 +469,15 @@ impl Peers {
             Ok(connected) => connected,
             Err(ConnectError::Tcp(source)) => return Err(CallError::Connect { addr, source }),
             Err(ConnectError::Tls(source)) => {
-                // rustls reports a rejected certificate as invalid data.
-                if source.kind() == io::ErrorKind::InvalidData
+                let reason = source.to_string();
+                let error = CallError::Tls { addr, source };
+                if error.is_tls_rejection()
                     && let Some(refusal) = self.probe_removal((to, addr)).await
                 {
                     return Err(CallError::Refused { addr, refusal });
                 }
-                self.log_refusal(addr, &source.to_string());
-                return Err(CallError::Tls { addr, source });
+                self.log_refusal(addr, &reason);
+                return Err(error);
             }
         };
         self.check_server(to, addr, &connected.certificate)?;
