@@ -145,6 +145,8 @@ static_cargo() {
   # Static arm64 programs are never position-independent, and code compiled to be so overflows the
   # 32 KB of global offset table that glibc can address.
   [[ $triple != aarch64-* ]] || flags+=' -C relocation-model=static'
+  # Huge pages in rustc's allocator save about 4% of its time.
+  local -x MALLOC_CONF=${MALLOC_CONF:-thp:always,metadata_thp:always}
   (cd "$ROOT" && RUSTFLAGS="${RUSTFLAGS:-} $flags" cargo "$2" "${profile[@]}" --target "$triple" "${@:3}")
 }
 
