@@ -1,11 +1,12 @@
 //! Renders the source line of a problem with a caret, hiding credentials.
 
 use lvs_base::text::characters::{Suspect, visible};
+use std::{mem::replace, ops::Range};
 use unicode_width::UnicodeWidthStr;
 
 /// The number of bytes shown on each side of the caret.
 const REACH_BYTES: usize = 80;
-/// The number of bytes before the caret that are searched for an enclosing table or list.
+/// The number of preceding bytes that are searched for an enclosing table or list.
 const CONTEXT_BYTES: usize = 64 << 10;
 /// Parts of the keys and table names whose values may be credentials.
 const SENSITIVE: [&str; 14] = [
@@ -13,20 +14,61 @@ const SENSITIVE: [&str; 14] = [
     "query", "://", "?",
 ];
 
-/// Returns two indented lines, or nothing for an empty line. `at` is a byte offset into `text`.
-pub(super) fn excerpt(text: &str, at: usize) -> String {
-    let at = text.floor_char_boundary(at);
-    let start = text[..at].rfind('\n').map_or(0, |end| end + 1);
-    let end = text[at..].find(['\r', '\n']).map_or(text.len(), |end| at + end);
-    if text[start..end].trim_ascii().is_empty() {
-        return String::new();
+/// Renders the excerpts of one text, in ascending order of their offsets. It remembers what it has
+/// searched for credentials, so that many problems do not multiply that work.
+#[derive(Default)]
+pub(super) struct Excerpts<'t> {
+    text: &'t str,
+    /// The line of the last excerpt, up to the end of that excerpt.
+    searched: Range<usize>,
+    is_line_sensitive: bool,
+    /// By the header of that line's table, and by the lists and strings that were opened since.
+    is_context_sensitive: bool,
+}
+
+impl<'t> Excerpts<'t> {
+    pub(super) fn of(text: &'t str) -> Self {
+        Self { text, ..Self::default() }
     }
-    let from = text.ceil_char_boundary(at.saturating_sub(REACH_BYTES)).max(start);
-    let to = text.floor_char_boundary(at + REACH_BYTES).min(end);
-    let context = &text[text.ceil_char_boundary(at.saturating_sub(CONTEXT_BYTES))..to];
-    let hidden_from = if is_sensitive(context) { start + key_bytes(&text[start..to]) } else { to };
+
+    /// Returns two indented lines, or nothing for an empty line. `at` is a byte offset.
+    pub(super) fn at(&mut self, at: usize) -> String {
+        let (text, at) = (self.text, self.text.floor_char_boundary(at));
+        let start = text[..at].rfind('\n').map_or(0, |end| end + 1);
+        let end = text[at..].find('\n').map_or(text.len(), |end| at + end);
+        let end = text[at..end].find('\r').map_or(end, |end| at + end);
+        if text[start..end].trim_ascii().is_empty() {
+            return String::new();
+        }
+        let to = text.floor_char_boundary(at + REACH_BYTES).min(end);
+        render(&text[start..end], at - start, to - start, self.is_sensitive(start..to))
+    }
+
+    /// The text may be invalid TOML, so this errs on the side of hiding.
+    fn is_sensitive(&mut self, line: Range<usize>) -> bool {
+        let (text, last) = (self.text, replace(&mut self.searched, line.clone()));
+        let earliest = text.ceil_char_boundary(line.end.saturating_sub(CONTEXT_BYTES));
+        for above in text[last.start.max(earliest).min(line.start)..line.start].lines() {
+            if is_header(above) {
+                self.is_context_sensitive = has_sensitive_word(above);
+            } else if opens_value(above) {
+                self.is_context_sensitive |= has_sensitive_word(above);
+            }
+        }
+        // The searches overlap, because the last one may have ended inside a word.
+        let resumed = text.floor_char_boundary(last.end.saturating_sub(REACH_BYTES));
+        self.is_line_sensitive = (self.is_line_sensitive && last.start == line.start)
+            || has_sensitive_word(&text[resumed.max(earliest).max(line.start)..line.end]);
+        self.is_line_sensitive || (self.is_context_sensitive && !is_header(&text[line]))
+    }
+}
+
+/// Shows `line` up to the offset `to`, with a caret below `at`.
+fn render(line: &str, at: usize, to: usize, hides_value: bool) -> String {
+    let from = line.ceil_char_boundary(at.saturating_sub(REACH_BYTES));
+    let hidden_from = if hides_value { key_bytes(&line[..to]) } else { to };
     let show = |from: usize, to: usize| {
-        let shown = text[from..to].char_indices().map(|(offset, c)| match c {
+        let shown = line[from..to].char_indices().map(|(offset, c)| match c {
             '\t' => ' ',
             _ if from + offset < hidden_from
                 || " \"'[]{},=".contains(c)
@@ -39,11 +81,11 @@ pub(super) fn excerpt(text: &str, at: usize) -> String {
         visible(&shown.collect::<String>()).into_owned()
     };
     let ellipsis = |is_cut| if is_cut { "…" } else { "" };
-    let before = format!("{}{}", ellipsis(from > start), show(from, at).trim_start());
+    let before = format!("{}{}", ellipsis(from > 0), show(from, at).trim_start());
     format!(
         "    {before}{}{}\n    {}^",
         show(at, to).trim_end(),
-        ellipsis(to < end),
+        ellipsis(to < line.len()),
         " ".repeat(before.width())
     )
 }
@@ -62,25 +104,16 @@ fn is_header(line: &str) -> bool {
     name.is_some_and(|name| name.starts_with(char::is_alphabetic))
 }
 
-/// Judges the last line of `context` by itself, by the header of its table, and by the lists and
-/// strings that were opened since. The text may be invalid TOML, so this errs on the side of
-/// hiding.
-fn is_sensitive(context: &str) -> bool {
-    for (back, line) in context.rsplit('\n').enumerate() {
-        let opens = line.matches(['[', '{']).count() > line.matches([']', '}']).count()
-            || line.contains("\"\"\"")
-            || line.contains("'''");
-        let lower = line.to_ascii_lowercase();
-        if (back == 0 || opens || is_header(line))
-            && SENSITIVE.iter().any(|word| lower.contains(word))
-        {
-            return true;
-        }
-        if is_header(line) {
-            break;
-        }
-    }
-    false
+/// True if a list, table or string may continue on the next line.
+fn opens_value(line: &str) -> bool {
+    line.matches(['[', '{']).count() > line.matches([']', '}']).count()
+        || line.contains("\"\"\"")
+        || line.contains("'''")
+}
+
+fn has_sensitive_word(text: &str) -> bool {
+    let lower = text.to_ascii_lowercase();
+    SENSITIVE.iter().any(|word| lower.contains(word))
 }
 
 #[cfg(test)]
@@ -89,7 +122,22 @@ mod tests {
 
     /// The excerpt for the position marked by `|`.
     fn shown(text: &str) -> String {
-        excerpt(&text.replace('|', ""), text.find('|').unwrap())
+        Excerpts::of(&text.replace('|', "")).at(text.find('|').unwrap())
+    }
+
+    #[test]
+    fn earlier_excerpts_do_not_change_later_ones() {
+        let filler = "é".repeat(REACH_BYTES);
+        let text = format!(
+            "a = 1\nb = {{ c = '{filler}', password = '{filler}' }}\nd = 2\r\n\nargs = [\n'x',\n]\n\
+             [check]\ne = 3\n[check.headers]\nf = 4\n[[service]]\ng = 5"
+        );
+        for step in [1, 7, 50] {
+            let mut excerpts = Excerpts::of(&text);
+            for at in (0..=text.len()).step_by(step) {
+                assert_eq!(excerpts.at(at), Excerpts::of(&text).at(at), "at {at}");
+            }
+        }
     }
 
     #[test]

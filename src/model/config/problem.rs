@@ -2,7 +2,7 @@
 
 use super::{
     budget::{Budget, Share},
-    excerpt::excerpt,
+    excerpt::Excerpts,
     files::Input,
 };
 use crate::ServiceName;
@@ -256,10 +256,10 @@ impl<'s> ProblemCollector<'s> {
     fn into_problems(mut self) -> Problems {
         self.found.sort();
         self.found.dedup();
+        let mut excerpts = Excerpts::of(self.input.text);
         let problem = |(number, (at, message)): (usize, &(usize, String))| {
             let (line, column) = self.position(*at);
-            let excerpt =
-                if number < MAX_SHOWN { excerpt(self.input.text, *at) } else { String::new() };
+            let excerpt = if number < MAX_SHOWN { excerpts.at(*at) } else { String::new() };
             let file = self.input.part_at(*at).1.to_owned();
             Problem { file, line, column, message: visible(message).into_owned(), excerpt }
         };
