@@ -81,7 +81,7 @@ pub async fn run(node: RaftNode, shutdown: CancellationToken) {
 }
 
 /// Greets a member. Returns `None` if the outcome says nothing about trust.
-async fn contact(
+pub(super) async fn contact(
     node: &RaftNode,
     id: NodeId,
     addr: SocketAddr,

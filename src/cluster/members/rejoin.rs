@@ -169,15 +169,36 @@ async fn request_from(peers: &Peers, addr: SocketAddr, csr: &[u8]) -> RejoinOutc
             RejoinOutcome::Wait(Duration::from_secs(wait_s))
         }
         Ok(Err(refusal)) => RejoinOutcome::Failed(refusal.to_string()),
-        Err(CallError::Failed { reason: why, .. }) => RejoinOutcome::Failed(why),
-        // A reset before TLS means that this address is rate limited.
-        Err(error @ CallError::Tls { .. }) if !error.is_tls_rejection() => {
-            RejoinOutcome::Wait(RATE_LIMIT_DELAY)
-        }
-        Err(error @ CallError::Tls { .. }) => RejoinOutcome::Failed(format!(
+        Err(error) => outcome_of(error),
+    }
+}
+
+fn outcome_of(error: CallError) -> RejoinOutcome {
+    match error {
+        CallError::Failed { reason, .. } => RejoinOutcome::Failed(reason),
+        CallError::Tls { .. } if error.is_tls_rejection() => RejoinOutcome::Failed(format!(
             "{}, so the token belongs to another cluster or predates its CA",
             error.reason()
         )),
-        Err(error) => RejoinOutcome::Failed(error.reason()),
+        // A reset before TLS means that this address is rate limited.
+        CallError::Tls { .. } => RejoinOutcome::Wait(RATE_LIMIT_DELAY),
+        _ => RejoinOutcome::Failed(error.reason()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::io::ErrorKind;
+
+    #[test]
+    fn only_a_rejected_handshake_blames_the_token() {
+        let addr = SocketAddr::from(([10, 0, 0, 11], 7400));
+        let after = |kind: ErrorKind| outcome_of(CallError::Tls { addr, source: kind.into() });
+        for kind in [ErrorKind::UnexpectedEof, ErrorKind::ConnectionReset, ErrorKind::BrokenPipe] {
+            assert!(matches!(after(kind), RejoinOutcome::Wait(_)), "{kind}");
+        }
+        let rejected = after(ErrorKind::InvalidData);
+        assert!(matches!(rejected, RejoinOutcome::Failed(why) if why.contains("another cluster")));
     }
 }

@@ -2,8 +2,11 @@
 
 use super::*;
 use crate::{
-    members::{CertifyRequest, JoinAccepted, RejoinError, SignedJoin, certify::verify_issued},
-    rpc::Method,
+    members::{
+        CertifyRequest, JoinAccepted, RejoinError, SignedJoin, certify::verify_issued,
+        contact_task::contact,
+    },
+    rpc::{GreetingPurpose, Method},
 };
 use lvs_base::clock::{BootClock, Clock};
 use lvs_model::{NodeRecord, state::SecurityChange};
@@ -83,20 +86,13 @@ impl Cluster {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn overloaded_peers_are_no_certificate_problem() {
-    let mut cluster = Cluster::with_nodes(4).await;
-    cluster.wait_for_voters(&[1, 2, 3]).await;
-    for voter in &mut cluster.members[..3] {
-        voter.crash().await;
-    }
-    for voter in &cluster.members[..3] {
-        let listener = TcpListener::bind(voter.addr).await.unwrap();
-        tokio::spawn(async move { while listener.accept().await.is_ok() {} });
-    }
-    // A node without a leader greets the others after three polls of 2 s.
-    let mut view = cluster.members[3].node().view();
-    let blamed = timeout(Duration::from_secs(12), view.wait_for(|view| view.untrusted.is_some()));
-    let is_blamed = blamed.await.is_ok();
-    assert!(!is_blamed, "{:?}", view.borrow().untrusted);
+    let cluster = Cluster::with_nodes(1).await;
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let (node, addr) = (cluster.members[0].node(), listener.local_addr().unwrap());
+    let shed = async { drop(timeout(TIMEOUT, listener.accept()).await.unwrap().unwrap()) };
+    let (report, ()) =
+        tokio::join!(contact(node, NodeId(7), addr, GreetingPurpose::HelloOnly), shed);
+    assert!(report.is_none());
     cluster.stop().await;
 }
 
