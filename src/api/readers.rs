@@ -16,8 +16,8 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use http_body_util::BodyExt;
+use lvs_base::clock::process_cpu_us;
 use lvs_model::config::Share;
-use rustix::time::{ClockId, clock_gettime};
 use std::{
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
@@ -209,7 +209,7 @@ impl Drop for Turn {
 }
 
 fn cpu_time() -> Duration {
-    clock_gettime(ClockId::ProcessCPUTime).try_into().unwrap_or_default()
+    Duration::from_micros(process_cpu_us())
 }
 
 #[cfg(test)]

@@ -101,6 +101,11 @@ pub fn thread_cpu_us() -> u64 {
     u64::try_from(read(rustix::time::ClockId::ThreadCPUTime).as_micros()).unwrap_or(u64::MAX)
 }
 
+/// CPU time of all threads of this process, in microseconds.
+pub fn process_cpu_us() -> u64 {
+    u64::try_from(read(rustix::time::ClockId::ProcessCPUTime).as_micros()).unwrap_or(u64::MAX)
+}
+
 /// A clock that tests advance by hand.
 #[derive(Clone, Debug, Default)]
 pub struct ManualClock(Arc<Mutex<BootInstant>>);

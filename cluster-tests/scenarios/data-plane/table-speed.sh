@@ -42,7 +42,7 @@ begin_anew() {
   sleep 3
 }
 entries() { on "$1" grep -c '^  -> ' /proc/net/ip_vs; } # HOST: includes one header line
-# last_cpu TEXT: the worker thread's CPU time in that line, in microseconds.
+# last_cpu TEXT: the worker's CPU time in that line, in microseconds.
 last_cpu() { grep -F "$1" "$LVS_LAB_LOG/d1.agent.log" | tail -n 1 | sed 's/.*cpu_us=\([0-9]*\).*/\1/'; }
 changes() { grep -cF "changed the kernel" "$LVS_LAB_LOG/d1.agent.log"; }
 has_changed_more() { [ "$(changes)" -gt "$changed" ]; }

@@ -26,7 +26,7 @@ use crate::kernel::{
 use harmful_drains::HarmfulDrains;
 use lvs_base::{
     budget::Budget,
-    clock::{BootInstant, Clock, thread_cpu_us},
+    clock::{BootInstant, Clock, process_cpu_us},
     errors::with_sources,
     tasks::{blocking, send_if_changed, with_cpu_time},
 };
@@ -323,7 +323,7 @@ impl<P: DataPlane> Reconciler<P> {
             debug!(
                 steps = steps.len(),
                 failures = failures.len(),
-                cpu_us = thread_cpu_us(),
+                cpu_us = process_cpu_us(),
                 "changed the kernel"
             );
             self.report.last_step_count = steps.len();

@@ -10,7 +10,7 @@ use crate::{
     rpc::PublishedState,
 };
 use futures_util::{Stream, TryStreamExt};
-use lvs_base::{clock::thread_cpu_us, tasks::blocking};
+use lvs_base::{clock::process_cpu_us, tasks::blocking};
 use lvs_model::{
     Event, NodeId,
     codec::{self, CodecError},
@@ -244,7 +244,7 @@ impl StateMachine {
                     index = id.index,
                     %change,
                     refused = ?result.as_ref().err(),
-                    cpu_us = thread_cpu_us(),
+                    cpu_us = process_cpu_us(),
                     "change applied"
                 );
                 result
