@@ -1,5 +1,5 @@
-//! `lvs-fuzz`: fuzzes each target in turn in a child process, and reports how to reproduce
-//! failures.
+//! `lvs-fuzz`: fuzzes each target in a child process, one per CPU at a time, and reports how to
+//! reproduce failures.
 
 use super::runner::{Failure, FuzzStats, fuzz, try_one};
 use crate::fuzz_targets::{Target, targets};
@@ -13,6 +13,7 @@ use std::{
     os::unix::fs::FileExt,
     path::{Path, PathBuf},
     process::{Command, ExitCode},
+    thread,
     time::Duration,
 };
 
@@ -29,7 +30,7 @@ const TRACE_SLOWDOWN: u64 = 20;
 struct Args {
     /// Targets to fuzz [default: all].
     targets: Vec<String>,
-    /// Total time for all targets, in seconds.
+    /// Total time for all targets, in seconds. Each gets at least one.
     #[arg(long, default_value_t = 60)]
     seconds: u64,
     /// Random seed. The same seed tries the same inputs.
@@ -187,36 +188,43 @@ fn report_failure(args: &Args, target: &Target, failure: &Failure) -> Result<boo
 }
 
 fn fuzz_all(args: &Args, wanted: &[Target]) -> Result<bool> {
-    let share = args.seconds / wanted.len().max(1) as u64;
-    let mut passed = true;
-    for target in wanted {
-        let status =
-            child(args, target, share.max(1), None).status().context("start the fuzzer")?;
-        passed &= status.success();
-        // The child exits with 0, 1 or 2. Anything else is a crash.
-        if !matches!(status.code(), Some(0..=2)) {
-            fs::create_dir_all(&args.out)?;
-            let file = args.out.join(format!("{}-fatal-{}", target.name, args.seed));
-            print_line(&format!(
-                "FIND {}: the process ended with {status}; rerunning with every input traced",
-                target.name
-            ));
-            let again = child(args, target, share.max(1), Some(&file))
-                .status()
-                .context("start the fuzzer")?;
-            print_line(&format!(
-                "     ended with {again}; reproduce: scripts/fuzz {} --replay {}",
-                target.name,
-                file.display()
-            ));
-        }
-    }
-    Ok(passed)
+    let names: Vec<&str> = wanted.iter().map(|target| target.name).collect();
+    let per_cpu = names.len().div_ceil(thread::available_parallelism()?.get()).max(1);
+    let seconds = (args.seconds / per_cpu as u64).max(1);
+    let in_turn = |names: &[&str]| -> Result<bool> {
+        names.iter().try_fold(true, |passed, name| Ok(passed & fuzz_in_child(args, name, seconds)?))
+    };
+    thread::scope(|scope| {
+        let jobs: Vec<_> =
+            names.chunks(per_cpu).map(|names| scope.spawn(move || in_turn(names))).collect();
+        jobs.into_iter().try_fold(true, |passed, job| {
+            Ok(passed & job.join().expect("only children run the parsers")?)
+        })
+    })
 }
 
-fn child(args: &Args, target: &Target, seconds: u64, trace: Option<&Path>) -> Command {
+fn fuzz_in_child(args: &Args, target: &str, seconds: u64) -> Result<bool> {
+    let status = child(args, target, seconds, None).status().context("start the fuzzer")?;
+    // The child exits with 0, 1 or 2. Anything else is a crash.
+    if !matches!(status.code(), Some(0..=2)) {
+        fs::create_dir_all(&args.out)?;
+        let file = args.out.join(format!("{target}-fatal-{}", args.seed));
+        print_line(&format!(
+            "FIND {target}: the process ended with {status}; rerunning with every input traced"
+        ));
+        let again =
+            child(args, target, seconds, Some(&file)).status().context("start the fuzzer")?;
+        print_line(&format!(
+            "     ended with {again}; reproduce: scripts/fuzz {target} --replay {}",
+            file.display()
+        ));
+    }
+    Ok(status.success())
+}
+
+fn child(args: &Args, target: &str, seconds: u64, trace: Option<&Path>) -> Command {
     let mut command = Command::new(std::env::current_exe().expect("this program is running"));
-    command.arg("--one").arg(target.name).arg("--out").arg(&args.out);
+    command.arg("--one").arg(target).arg("--out").arg(&args.out);
     command.args(["--seconds", &seconds.to_string(), "--seed", &args.seed.to_string()]);
     for (name, value) in [("--regressions", args.regressions.as_deref()), ("--trace", trace)] {
         command.args(value.map(|value| [Path::new(name), value]).into_iter().flatten());
