@@ -40,6 +40,7 @@ use lvs_base::text::characters::is_unsafe;
 use lvs_model::{
     Degraded, Fitness, Holding, NodeNetwork, VipName, Weight,
     bgp::Announcement,
+    config::cluster::MAX_CHECKED,
     state::Target,
     verdict::{HealthState, Observation},
 };
@@ -47,8 +48,8 @@ use std::collections::BTreeMap;
 
 /// chitchat never splits a value, so one above 65 kB would block all later keys of its node.
 pub const MAX_VALUE_BYTES: usize = 2048;
-/// Limit on keys read per node: one per target, plus a few.
-pub const MAX_KEYS: usize = 20_000;
+/// Limit on keys read per node: `obs` and `why` for each checked server, plus the others.
+pub const MAX_KEYS: usize = 2 * MAX_CHECKED + 4096;
 /// Limit on the length of a reason, in characters.
 pub const MAX_REASON_CHARS: usize = 160;
 

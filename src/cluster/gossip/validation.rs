@@ -60,7 +60,7 @@ const _: () =
 /// Budget for all node states. It grows up to the next constant for large configurations.
 const TOTAL_STATE_BYTES: usize = 128 << 20;
 const MAX_TOTAL_STATE_BYTES: usize = 1 << 30;
-/// Budget for one node state: 20,000 keys with the longest reasons.
+/// Budget for one node state: all checked servers down, with the longest reasons.
 const MAX_STATE_BYTES: usize = 16 << 20;
 /// Budget per entry, with long names and a long reason. Most take about 200 bytes, but tombstones
 /// linger.

@@ -42,10 +42,10 @@ fn keys(state: &ClusterState) -> PeerKeys {
     }
 }
 
-/// The limit on entries in a node's state: one per checked server and a few per VIP group.
+/// The limit on entries in a node's state: two per checked server and a few per VIP group.
 fn max_entries(state: &ClusterState) -> usize {
     let checked = state.rules.services.values().map(|service| service.checked_servers().count());
-    checked.sum::<usize>() + ENTRIES_PER_GROUP * state.rules.vips.len()
+    2 * checked.sum::<usize>() + ENTRIES_PER_GROUP * state.rules.vips.len()
 }
 
 /// The guards' addresses and keys. Guards use their own port.

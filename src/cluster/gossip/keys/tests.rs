@@ -3,9 +3,10 @@
 use super::*;
 use lvs_model::{
     NeighbourReport, Role, Roles,
+    state::FailureKind,
     verdict::{Cause, CertificateExpiry, Reason},
 };
-use proptest::prelude::*;
+use proptest::{prelude::*, strategy::ValueTree, test_runner::TestRunner};
 
 fn info() -> NodeInfo {
     let roles = Roles::new([Role::Director, Role::RealServer]).unwrap();
@@ -76,6 +77,18 @@ prop_compose! {
 
 fn read_all(entries: &BTreeMap<String, String>) -> ParsedState {
     read(entries.iter().map(|(key, value)| (key.as_str(), value.as_str())))
+}
+
+#[test]
+fn state_is_read_whole_when_all_checked_servers_fail() {
+    let mut state = any_node_state().new_tree(&mut TestRunner::deterministic()).unwrap().current();
+    let mut failed = read_observation("down 0000abcd 1 no response").unwrap();
+    notes::read(&mut failed, &format!("failure={}", FailureKind::Hung.name())).unwrap();
+    let target =
+        |n| Target { service: "http".parse().unwrap(), server: format!("r{n}").parse().unwrap() };
+    state.observations = (0..MAX_CHECKED).map(|n| (target(n), failed.clone())).collect();
+    let view = read_all(&entries(&state).0).view;
+    assert_eq!(view.observations.iter().filter(|(_, seen)| **seen == failed).count(), MAX_CHECKED);
 }
 
 proptest! {
