@@ -5,11 +5,16 @@
 . "$(dirname "$0")/../lib.sh"
 . "$(dirname "$0")/../lib/many-servers.sh"
 
-many_servers 500 d1 d2 r1 r2 r3
+# Only the directors run agents. Five would saturate the guest's one CPU before the first scrape.
+many_servers 500 d1 d2
+for server in r1 r2 r3; do
+  on $server sysctl -qw net.ipv4.conf.all.arp_ignore=1 net.ipv4.conf.all.arp_announce=2
+  on $server ip addr add "$VIP/32" dev lo
+done
 for host in d1 d2; do setting $host '[http]' 'listen = "0.0.0.0:7480"' 'allow_insecure = true'; done
-form-cluster --hosts d1,d2,r1,r2,r3 "$SCRATCH/none.toml" >/dev/null || give_up "the cluster could not be formed"
+form-cluster --hosts d1,d2 "$SCRATCH/none.toml" >/dev/null || give_up "the cluster could not be formed"
 # All services share the probes of port 80. The lab's own service is added for the fault.
-sed 's/^port = 80/port = 7/' "$(dirname "$0")/../../cluster.toml" >"$SCRATCH/none.toml"
+sed 's/^port = 80/port = 7/; /^address = /a agentless = true' "$(dirname "$0")/../../cluster.toml" >"$SCRATCH/none.toml"
 apply_services 20 'vip_probe = false' '[service.check]' 'type = "tcp"' 'port = 80' 'interval = "10s"' 'timeout = "5s"' 'in_path = false'
 POLL=2 wait_until 120 both all_in || give_up "the servers are not in rotation"
 sleep 10
@@ -30,8 +35,9 @@ page='/data/overview?conditions=3&vips=5&services=100&pool=50&nodes=10&brief=tru
 figure page_ms "$(median_ms "$page")"
 figure page_kb $(($(on c curl -sf "$url$page" | wc -c) / 1000))
 
+# Lists one service, because polling the whole table would take the guest's CPU from the agents.
+is_out() { ! on d1 ipvsadm -Ln -t "$VIP:7" | grep -qE -- "-> $(address "$1"):7 +Route +[1-9]"; }
 # removal NAME: the time from a crash until d1 has removed the server, for each of three.
-is_out() { ! on d1 ipvsadm -Sn | grep -q -- "$VIP:7 -r $(address "$1"):.* -w [1-9]"; }
 removal() {
   local server times=''
   for server in r1 r2 r3; do
