@@ -7,10 +7,7 @@
 
 # Only the directors run agents. Five would saturate the guest's one CPU before the first scrape.
 many_servers 500 d1 d2
-for server in r1 r2 r3; do
-  on $server sysctl -qw net.ipv4.conf.all.arp_ignore=1 net.ipv4.conf.all.arp_announce=2
-  on $server ip addr add "$VIP/32" dev lo
-done
+direct_routing "$VIP"
 for host in d1 d2; do setting $host '[http]' 'listen = "0.0.0.0:7480"' 'allow_insecure = true'; done
 form-cluster --hosts d1,d2 "$SCRATCH/none.toml" >/dev/null || give_up "the cluster could not be formed"
 # All services share the probes of port 80. The lab's own service is added for the fault.

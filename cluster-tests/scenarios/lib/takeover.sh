@@ -1,14 +1,6 @@
 # Library for directors that start with a keepalived.conf. Source it after lib/keepalived.sh.
 # shellcheck shell=bash
 
-# direct_routing ADDRESS: prepares the real servers by hand, as for keepalived.
-direct_routing() {
-  local host
-  for host in r1 r2 r3; do
-    on $host sysctl -qw net.ipv4.conf.{all,lo}.arp_ignore=1 net.ipv4.conf.{all,lo}.arp_announce=2
-    on $host ip addr add "$1/32" dev lo
-  done
-}
 # keepalived_by_hand HOST FILE: starts keepalived as a daemon, with a path relative to $SCRATCH.
 keepalived_by_hand() {
   (cd "$SCRATCH" && on "$1" keepalived -l -D -f "$2" -p "$SCRATCH/keepalived.$1.pid" -r "$SCRATCH/keepalived.$1.vrrp" \
