@@ -61,6 +61,7 @@ impl Forwarded {
         standby: &Groups,
         arriving: &Groups,
         active: &Groups,
+        paused: &Groups,
         directors: BTreeSet<Mac>,
     ) -> HandoverRules {
         let is_moving = |group: &&VipName| {
@@ -82,7 +83,7 @@ impl Forwarded {
         HandoverRules {
             unrouted: self.masqueraded(active),
             relayed: self.masqueraded(standby),
-            paused: BTreeSet::new(),
+            paused: unhashed(state, paused),
             quiet: vips(state, quiet),
             nat_servers: nat_servers.collect(),
             local: vips(state, (&(standby & &self.served) - &crossing).iter()),
@@ -93,7 +94,7 @@ impl Forwarded {
 }
 
 /// The services of these groups for which two directors may choose different servers.
-pub fn unhashed(state: &ClusterState, groups: &Groups) -> BTreeSet<SocketAddr> {
+fn unhashed(state: &ClusterState, groups: &Groups) -> BTreeSet<SocketAddr> {
     services_of(state, groups)
         .filter(|service| !matches!(service.scheduler, Scheduler::Mh | Scheduler::Sh))
         .flat_map(|service| ends(state, service))
@@ -202,8 +203,14 @@ mod tests {
 
     /// The sizes of the sets on d1: quiet VIPs, NAT servers, local VIPs.
     fn sizes(state: &ClusterState, standby: &Groups, arriving: &Groups) -> [usize; 3] {
-        let rules =
-            Forwarded::new(state, &name("d1")).rules(state, standby, arriving, arriving, [].into());
+        let rules = Forwarded::new(state, &name("d1")).rules(
+            state,
+            standby,
+            arriving,
+            arriving,
+            &Groups::new(),
+            [].into(),
+        );
         [rules.quiet.len(), rules.nat_servers.len(), rules.local.len()]
     }
 
@@ -229,7 +236,7 @@ mod tests {
         // While it leaves or arrives, only the other director's packets bypass IPVS.
         let hidden = |standby: &Groups, arriving: &Groups, active: &Groups| {
             let (forwarded, other) = (Forwarded::new(&state, &name("d1")), [Mac([2; 6])].into());
-            let rules = forwarded.rules(&state, standby, arriving, active, other);
+            let rules = forwarded.rules(&state, standby, arriving, active, &none, other);
             [rules.local.len(), rules.crossing.len()]
         };
         assert_eq!(hidden(&web(), &none, &none), [1, 0]);
@@ -242,8 +249,14 @@ mod tests {
     fn only_an_active_group_with_source_nat_is_unrouted() {
         let (mut state, none) = (cluster(), Groups::new());
         let unrouted = |state: &ClusterState, active: &Groups| {
-            let rules =
-                Forwarded::new(state, &name("d1")).rules(state, &none, &none, active, [].into());
+            let rules = Forwarded::new(state, &name("d1")).rules(
+                state,
+                &none,
+                &none,
+                active,
+                &none,
+                [].into(),
+            );
             rules.unrouted.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")
         };
         assert_eq!(unrouted(&state, &web()), "");

@@ -5,7 +5,7 @@ use super::{
     copy_task::Handovers,
     ended::ActiveBefore,
     filter_task::Filter,
-    groups::{Forwarded, unhashed, vips},
+    groups::{Forwarded, vips},
     transits::{Groups, Transits},
 };
 use lvs_base::{
@@ -86,10 +86,9 @@ pub async fn run(
         let lans =
             others.filter_map(|node| seen.nodes.get(&node.name)).map(|of| &of.neighbours.lans);
         let macs = lans.flat_map(|lans| lans.values().map(|lan| lan.mac)).collect();
-        let mut rules = forwarded.rules(&state, &standby, &arriving, &active, macs);
-        if !arriving.is_empty() && schedules_mid_stream() {
-            rules.paused = unhashed(&state, &now.paused());
-        }
+        let may_pause = !arriving.is_empty() && schedules_mid_stream();
+        let paused = if may_pause { now.paused() } else { Groups::new() };
+        let rules = forwarded.rules(&state, &standby, &arriving, &active, &paused, macs);
         if !filter.set(rules, has_moves).await {
             in_transit.clear();
         }
