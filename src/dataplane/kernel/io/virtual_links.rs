@@ -13,7 +13,8 @@ use rtnetlink::{
     packet_route::{
         RouteNetlinkMessage,
         link::{
-            InfoData, InfoKind, InfoMacVlan, LinkAttribute, LinkInfo, LinkMessage, MacVlanMode,
+            AfSpecInet6, AfSpecUnspec, In6AddrGenMode, InfoData, InfoKind, InfoMacVlan,
+            LinkAttribute, LinkInfo, LinkMessage, MacVlanMode,
         },
     },
 };
@@ -32,9 +33,9 @@ const SYSCTLS: [(&str, &str, &str); 3] =
     [("ipv4", "arp_ignore", "1"), ("ipv4", "arp_filter", "0"), ("ipv4", "rp_filter", "2")];
 /// An IPv4 link must not send any IPv6.
 const IPV4_SYSCTLS: &[(&str, &str, &str)] = &[("ipv6", "disable_ipv6", "1")];
-/// An IPv6 link has no address besides the VIPs (RFC 9568 §7.4), and ignores router advertisements.
+/// An IPv6 link ignores router advertisements.
 const IPV6_SYSCTLS: &[(&str, &str, &str)] =
-    &[("ipv6", "disable_ipv6", "0"), ("ipv6", "addr_gen_mode", "1"), ("ipv6", "accept_ra", "0")];
+    &[("ipv6", "disable_ipv6", "0"), ("ipv6", "accept_ra", "0")];
 
 /// Returns true for the MAC address of an IPv4 virtual router.
 fn is_ipv4_router(mac: Mac) -> bool {
@@ -92,13 +93,19 @@ pub async fn create_virtual_link(
         Err(error) if attribute(name, "address") != mac.to_string() => return Err(refused(error)),
         Ok(_) | Err(_) => {}
     }
+    let mut change = LinkMessage::default();
+    change.header.index = interface_index(name)?;
     // The alias marks a link with a configured name for the next run's sweep.
-    let mut alias = LinkMessage::default();
-    alias.header.index = interface_index(name)?;
-    alias.attributes.push(LinkAttribute::IfAlias(ALIAS.to_owned()));
-    let marked = netlink.request(RouteNetlinkMessage::SetLink(alias), 0).await;
+    change.attributes.push(LinkAttribute::IfAlias(ALIAS.to_owned()));
+    if !is_ipv4_router(mac) {
+        // No address besides the VIPs (RFC 9568 §7.4). Even reading the sysctl `addr_gen_mode` spins
+        // while another program holds `rtnl_lock`, and the guard has real-time priority.
+        let mode = AfSpecUnspec::Inet6(vec![AfSpecInet6::AddrGenMode(In6AddrGenMode::None)]);
+        change.attributes.push(LinkAttribute::AfSpecUnspec(vec![mode]));
+    }
+    let changed = netlink.request(RouteNetlinkMessage::SetLink(change), 0).await;
     // Set the sysctls while the link is still down and silent.
-    let is_up = match marked.and_then(|_| prepare(name, mac)) {
+    let is_up = match changed.and_then(|_| prepare(name, mac)) {
         Ok(()) => set_link(netlink, name, true).await,
         Err(error) => Err(refused(error)),
     };
@@ -115,10 +122,9 @@ pub async fn create_virtual_link(
 /// Returns true if the link exists, is up and has its sysctls. A network manager may set it down,
 /// and udev applies sysctl.d to every new link, which on RHEL makes `rp_filter` strict.
 pub fn is_virtual_link_intact(name: &str, mac: Mac) -> bool {
-    let is_set = |(path, value): (String, &str)| {
-        fs::read_to_string(path).ok().is_none_or(|present| present.trim_end() == value)
-    };
-    interface_index(name).is_ok() && link_state(name) == UP && sysctls(name, mac).all(is_set)
+    interface_index(name).is_ok()
+        && link_state(name) == UP
+        && wrong_sysctls(name, mac).next().is_none()
 }
 
 /// Deletes a link and its addresses. Succeeds if it is already gone.
@@ -159,23 +165,17 @@ fn attribute(link: &str, name: &str) -> String {
     fs::read_to_string(format!("{LINKS}/{link}/{name}")).unwrap_or_default().trim_end().to_owned()
 }
 
-/// The path and value of each sysctl of a link.
-fn sysctls(name: &str, mac: Mac) -> impl Iterator<Item = (String, &'static str)> {
+/// The path and wanted value of each sysctl that has another. A kernel without IPv6 lacks some.
+fn wrong_sysctls(name: &str, mac: Mac) -> impl Iterator<Item = (String, &'static str)> {
     let family_sysctls = if is_ipv4_router(mac) { IPV4_SYSCTLS } else { IPV6_SYSCTLS };
-    SYSCTLS.iter().chain(family_sysctls).map(move |(family, setting, value)| {
-        (format!("/proc/sys/net/{family}/conf/{name}/{setting}"), *value)
+    SYSCTLS.iter().chain(family_sysctls).filter_map(move |(family, setting, value)| {
+        let path = format!("/proc/sys/net/{family}/conf/{name}/{setting}");
+        (fs::read_to_string(&path).ok()?.trim_end() != *value).then_some((path, *value))
     })
 }
 
 fn prepare(name: &str, mac: Mac) -> io::Result<()> {
-    for (path, value) in sysctls(name, mac) {
-        match fs::write(path, value) {
-            // A kernel without IPv6.
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            Ok(()) | Err(_) => {}
-        }
-    }
-    Ok(())
+    wrong_sysctls(name, mac).try_for_each(|(path, value)| fs::write(path, value))
 }
 
 #[cfg(test)]
