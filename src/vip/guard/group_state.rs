@@ -1011,8 +1011,7 @@ impl GroupState {
             .then(|| GroupEffect::Effect(self.announce_effect())),
             RouterEffect::Remove { why } => {
                 virtual_router.until = None;
-                // The fence does not stop a switch from learning a virtual MAC from replies.
-                self.release(why, lingers_until.filter(|_| self.spec.group.virtual_mac().is_none()))
+                self.release(why, lingers_until)
             }
             RouterEffect::Discard { .. } => None,
         }
