@@ -13,6 +13,7 @@ const NEW_TABLE: u16 = SUBSYSTEM << 8; // NFT_MSG_*
 const DELETE_TABLE: u16 = SUBSYSTEM << 8 | 2;
 pub const NEW_CHAIN: u16 = SUBSYSTEM << 8 | 3;
 pub const NEW_RULE: u16 = SUBSYSTEM << 8 | 6;
+pub const DELETE_RULES: u16 = SUBSYSTEM << 8 | 8;
 pub const NEW_SET: u16 = SUBSYSTEM << 8 | 9;
 /// Adds set elements. Also the type of the responses that list them.
 pub const NEW_ELEMENTS: u16 = SUBSYSTEM << 8 | 12;
@@ -24,6 +25,20 @@ pub const LIST_ELEM: u16 = 1;
 pub const DROP: u32 = 0;
 /// `NF_ACCEPT`
 pub const ACCEPT: u32 = 1;
+/// The flags of a set that rules fill: `NFT_SET_TIMEOUT | NFT_SET_EVAL`.
+pub const DYNAMIC: u32 = 0x30;
+/// The size limit of a flow set. An element takes about 100 bytes. The kernel's default of 65,535
+/// would fill up with one client's ports for three busy services.
+pub const MAX_FLOWS: u32 = 1_000_000;
+
+/// The type and place of a base chain.
+#[derive(Clone, Copy)]
+pub struct Hook {
+    pub kind: &'static str,
+    /// `NF_INET_*`
+    pub number: u32,
+    pub priority: i32,
+}
 
 /// An atomic transaction.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -54,10 +54,10 @@ pub fn layouts() -> Layouts {
 
 /// The table's contents as the value of a setting; empty if there is no table.
 pub fn read(family: Family) -> Result<String, NftError> {
-    let value = Sets::read(&layouts(), family, TABLE)?;
-    let is_used = |set: &str| value.contains(&format!("{set}="));
+    let sets = Sets::read(&layouts(), family, TABLE)?;
+    let is_used = |set: &str| sets.0.contains_key(set);
     let expected = CHAINS.iter().map(|(.., sets)| rules(family, sets, is_used).len()).sum();
-    if_intact(value, (family, TABLE), expected)
+    if_intact(sets.value(&layouts(), family), (family, TABLE), expected)
 }
 
 /// Replaces the table in one transaction. Without elements it is removed.

@@ -5,7 +5,10 @@ mod ruleset;
 
 use super::{
     Batch, NftError, Socket,
-    batch::{NEW_CHAIN, NEW_RULE, NEW_SET, chain, in_table, number, rule},
+    batch::{
+        DELETE_RULES, DYNAMIC, MAX_FLOWS, NEW_CHAIN, NEW_RULE, NEW_SET, chain, in_table, number,
+        rule,
+    },
     keys::add_keys,
 };
 use crate::kernel::{
@@ -20,17 +23,12 @@ pub const TABLE: &str = "lvs-agent-reply";
 const GET_CHAINS: u16 = NEW_CHAIN + 1;
 const DELETE_CHAIN: u16 = NEW_CHAIN + 2;
 const GET_RULES: u16 = NEW_RULE + 1;
-const DELETE_RULES: u16 = NEW_RULE + 2;
 const GET_SETS: u16 = NEW_SET + 1;
 const DELETE_SET: u16 = NEW_SET + 2;
 const CHAIN_NAME: u16 = 3; // NFTA_CHAIN_NAME
 const SET_NAME: u16 = 2; // NFTA_SET_NAME
 const RULE_USERDATA: u16 = 7; // NFTA_RULE_USERDATA
-/// `NFT_SET_TIMEOUT | NFT_SET_EVAL`
-const DYNAMIC: u32 = 0x30;
 const MAP: u32 = 0x8; // NFT_SET_MAP
-/// The size limit of a flow set. An element takes about 100 bytes.
-const MAX_FLOWS: u32 = 1_000_000;
 /// Garbage collection walks the whole set, so it should not run every second.
 const GC_INTERVAL_MS: u32 = 10_000;
 

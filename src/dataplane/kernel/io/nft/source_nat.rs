@@ -94,11 +94,11 @@ pub fn layouts() -> Layouts {
 
 /// The table's contents as the value of a setting; empty if there is no table.
 pub fn read(family: Family) -> Result<String, NftError> {
-    let value = Sets::read(&layouts(), family, TABLE)?;
+    let sets = Sets::read(&layouts(), family, TABLE)?;
     let rules = CHAINS.iter().flat_map(|chain| chain.rules);
-    let used = rules.filter(|(_, set, _)| value.contains(&format!("{set}=")));
+    let used = rules.filter(|(_, set, _)| sets.0.contains_key(set));
     let expected = used.map(|(fields, ..)| prefixes(fields, family).len()).sum();
-    if_intact(value, (family, TABLE), expected)
+    if_intact(sets.value(&layouts(), family), (family, TABLE), expected)
 }
 
 /// The first matches of each copy of a rule. nft can load its listing of the original port only
@@ -202,10 +202,7 @@ mod tests {
             elements.extend([port, all].map(Element::Untracked));
             let value = tables(&elements).remove(0).value;
             let sets = Sets::parse(&layouts(), family, &value).unwrap();
-            let text = |(set, keys): (&&str, &Vec<Vec<u8>>)| {
-                format!("{set}={}", Field::decode(layouts()[set], family, &keys[0]).unwrap())
-            };
-            assert_eq!(sets.0.iter().map(text).collect::<Vec<_>>().join(" "), value);
+            assert_eq!(sets.value(&layouts(), family), value);
             let batch = batch(family, &sets, 1);
             assert_eq!(
                 frames(&batch.bytes)

@@ -26,7 +26,10 @@ use super::expressions::{
 };
 use crate::kernel::{
     Endpoint, Family, FilteredService, OtherSenders, ReplyFilter, ReplyMark,
-    io::nft::{batch::octets, fields::protocol_byte},
+    io::nft::{
+        batch::{Hook, octets},
+        fields::protocol_byte,
+    },
 };
 use lvs_model::{Protocol, verdict::stable_hash};
 use std::{
@@ -96,14 +99,6 @@ pub struct Chain {
     pub name: String,
     pub hook: Option<Hook>,
     pub rules: Vec<Rule>,
-}
-
-#[derive(Clone, Copy)]
-pub struct Hook {
-    pub kind: &'static str,
-    /// `NF_INET_*`
-    pub number: u32,
-    pub priority: i32,
 }
 
 pub struct Set {

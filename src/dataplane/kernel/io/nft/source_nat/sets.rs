@@ -33,18 +33,25 @@ impl Sets {
         Some(Self(sets))
     }
 
-    /// The kernel's table as a setting value. Empty if there is no table.
-    pub fn read(layouts: &Layouts, family: Family, table: &str) -> Result<String, NftError> {
-        let mut elements = BTreeSet::new();
-        for (set, fields) in layouts {
-            let keys = keys(protocol(family), table, set)?;
-            elements.extend(
-                keys.iter().filter_map(|key| {
-                    Some(format!("{set}={}", Field::decode(fields, family, key)?))
-                }),
-            );
+    /// The sets of the kernel's table. Empty if there is no table.
+    pub fn read(layouts: &Layouts, family: Family, table: &str) -> Result<Self, NftError> {
+        let mut sets = BTreeMap::new();
+        for set in layouts.keys() {
+            sets.insert(*set, keys(protocol(family), table, set)?);
         }
-        Ok(Vec::from_iter(elements).join(" "))
+        sets.retain(|_, keys| !keys.is_empty());
+        Ok(Self(sets))
+    }
+
+    /// The inverse of [`Sets::parse`].
+    pub fn value(&self, layouts: &Layouts, family: Family) -> String {
+        let mut elements = BTreeSet::new();
+        for (set, keys) in &self.0 {
+            elements.extend(keys.iter().filter_map(|key| {
+                Some(format!("{set}={}", Field::decode(layouts[set], family, key)?))
+            }));
+        }
+        Vec::from_iter(elements).join(" ")
     }
 }
 
