@@ -2,9 +2,10 @@
 
 use super::{
     hosts::{Host, mac_text},
-    namespaces, run,
+    namespaces, run, ticks,
 };
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
+use std::time::Duration;
 
 /// Name of the bridge.
 pub const BRIDGE: &str = "br0";
@@ -56,6 +57,17 @@ pub fn plug(hosts: &[Host]) -> Result<()> {
             ],
         )?;
     }
+    hosts.iter().try_for_each(|&host| await_forwarding(host))
+}
+
+/// A kernel thread enables the bridge port. A host that boots before it has run loses its first ARP
+/// requests, and reaches nobody for a second.
+fn await_forwarding(host: Host) -> Result<()> {
+    let path = format!("/sys/class/net/{}/brport/state", host.port());
+    // 3 is `BR_STATE_FORWARDING`.
+    let forwards = || std::fs::read_to_string(&path).is_ok_and(|state| state.trim_end() == "3");
+    let is_ready = ticks::poll(Duration::from_secs(10), Duration::from_millis(1), forwards);
+    ensure!(is_ready, "the bridge port of {host} does not forward");
     Ok(())
 }
 
