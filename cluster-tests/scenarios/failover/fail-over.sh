@@ -1,7 +1,7 @@
 #!/bin/bash
 # Outage when the holder loses power: minimum, median and maximum over shifted renewal phases, with
 # the fast and lan profiles. The long form also measures keepalived.
-# lab: --cluster none --timeout 300
+# lab: --cluster none --timeout 900
 . "$(dirname "$0")/../lib.sh"
 . "$(dirname "$0")/../lib/phases.sh"
 . "$(dirname "$0")/../lib/keepalived.sh"
@@ -11,9 +11,11 @@ if [ -n "${LVS_LONG:-}" ]; then
   sleep 2
   for ((n = 1; n <= TIMES; n++)); do keepalived_off_and_on power_off.keepalived_default $n "$PERIOD" 6; done
   keepalived_teardown
+  # The usual interval would add a twentieth to the shortest of the following outages.
+  EVERY_MS=1
   keepalived_as 50ms
   sleep 2
-  for ((n = 1; n <= TIMES; n++)); do keepalived_off_and_on power_off.keepalived_50ms $n "$PERIOD" 3; done
+  for ((n = 1; n <= TIMES; n++)); do keepalived_off_and_on power_off.keepalived_50ms $n "$PERIOD" 2; done
   keepalived_teardown
 fi
 

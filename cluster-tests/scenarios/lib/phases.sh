@@ -57,12 +57,14 @@ of_bound() { # NAME VALUE BOUND bounded|''
 
 # The client's probe command. A scenario may override it.
 PROBE=(on c probe http "http://$VIP/")
+# A measured outage is a multiple of this interval, and on average longer than the real one by as much.
+EVERY_MS=5
 
-# outage_of NAME N PERIOD_MS SECONDS CMD…: sends a request every 5 ms for SECONDS, and runs CMD
+# outage_of NAME N PERIOD_MS SECONDS CMD…: sends a request every $EVERY_MS for SECONDS, and runs CMD
 # after a second, at phase N of the holder's renewals. Records the outage as NAME, and leaves the
 # probe's output in $LINE.
 outage_of() {
-  start probe "${PROBE[@]}" --every 5 --for "$4"
+  start probe "${PROBE[@]}" --every "$EVERY_MS" --for "$4"
   sleep 1
   beat "$(holder)"
   phase "$2" "$3"
@@ -110,7 +112,7 @@ form_with() {
 off_and_on() {
   local director
   director=$(holder)
-  outage_of "$1" "$2" "$3" 3 power-off "$director"
+  outage_of "$1" "$2" "$3" 2 power-off "$director"
   holds "$(other "$director")" || give_up "the VIP is not on $(other "$director")"
   power-on "$director"
   wait_healthy

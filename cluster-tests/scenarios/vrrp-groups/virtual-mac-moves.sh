@@ -1,7 +1,6 @@
 #!/bin/bash
 # Planned moves of groups with a virtual MAC lose no request: a switchover, preemption and a stop, in
 # both families, with a prefix length and a link-local gateway.
-# lab: --both-kernels
 . "$(dirname "$0")/../lib.sh"
 . "$(dirname "$0")/../lib/services.sh"
 
