@@ -1,7 +1,7 @@
 #!/bin/bash
 # Outage when the holder loses power: minimum, median and maximum over shifted renewal phases, with
 # the fast and lan profiles. The long form also measures keepalived.
-# lab: --cluster none --timeout 900
+# lab: --cluster none --timeout 900 -- the long form powers a director off 80 times
 . "$(dirname "$0")/../lib.sh"
 . "$(dirname "$0")/../lib/phases.sh"
 . "$(dirname "$0")/../lib/keepalived.sh"
