@@ -40,5 +40,13 @@ expect_eq "addresses on the links" "$(on d1 ip -o addr show type macvlan | wc -l
 rules 50 >"$SCRATCH/lower.toml"
 moves preemption d2 on d1 lvs-agent apply "$SCRATCH/lower.toml"
 moves switchover d1 on d1 lvs-agent switchover web --wait
+# Only a dense burst hits the moment in which a new IPv6 address is not local yet.
+for to in d2 d1; do
+  start burst on c probe http "http://[$V6]/" --every 0.1 --for 0.07 --timeout 900
+  expect "a switchover to $to in a burst" show_output on d1 lvs-agent switchover web --wait
+  collect burst
+  expect_eq "failed requests of the burst" "$(value failed "$LINE")" 0
+  sleep 1
+done
 moves stop d2 stop-agent d1
 expect "no agent panicked" no_panic

@@ -52,6 +52,10 @@ const TOO_SLOW: &str = "the kernel did not add the VIP within one lease period";
 /// profile.
 pub const LINGER_TIME: Duration = Duration::from_millis(100);
 
+/// Delay before a group with IPv6 addresses is announced. A kernel thread makes them local a moment
+/// after they were added, and packets that arrive earlier are lost.
+const IPV6_DELAY: Duration = Duration::from_millis(2);
+
 /// Translates the decisions of a group's state machines into kernel effects, and tracks their
 /// progress.
 ///
@@ -391,7 +395,8 @@ impl GroupState {
         // The configuration may have changed in the meantime.
         self.stale_due =
             self.has_stale().then(|| if left.is_empty() { now } else { now + REMOVAL_RETRY });
-        let schedule = AnnounceSchedule::start(now);
+        let has_ipv6 = self.placed.iter().any(|(_, address)| address.is_ipv6());
+        let schedule = AnnounceSchedule::start(if has_ipv6 { now + IPV6_DELAY } else { now });
         match &mut self.held {
             None => {
                 let since_unix_ms = unix_ms(unix);
