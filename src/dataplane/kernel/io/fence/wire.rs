@@ -48,8 +48,9 @@ use crate::kernel::{
         ipvs::frame::{Attributes, attributes_of},
         nft::{
             batch::{
-                Batch, DELETE_ELEMENTS, DROP, LIST_ELEM, NEW_CHAIN, NEW_ELEMENTS, NEW_RULE,
-                NEW_SET, chain, expression, in_table, load, lookup, number, octets, rule, verdict,
+                Batch, DELETE_ELEMENTS, DELETE_RULES, DROP, DYNAMIC, LIST_ELEM, NEW_CHAIN,
+                NEW_ELEMENTS, NEW_RULE, NEW_SET, chain, expression, in_table, load, lookup, number,
+                octets, rule, verdict,
             },
             register::{equals, icmp, meta},
         },
@@ -64,12 +65,10 @@ const CONTROL: &str = "control";
 const RENEW: &str = "renew";
 
 const DELETE_CHAIN: u16 = NEW_CHAIN + 2; // NFT_MSG_DELCHAIN
-const DELETE_RULES: u16 = NEW_RULE + 2; // NFT_MSG_DELRULE
 /// The number of elements per message, which fits a 64 KiB attribute.
 const ELEMENTS_PER_MESSAGE: usize = 1000;
 /// Expired elements count until the kernel collects them, once a second.
 const DYNAMIC_SET_SIZE: u32 = 1024;
-const DYNAMIC_SET_FLAGS: u32 = 0x30; // NFT_SET_TIMEOUT | NFT_SET_EVAL
 /// nft's own number of the type, and its length.
 const ETHER_TYPE: [u32; 2] = [10, 2];
 /// Before every chain of a firewall, and before connection tracking.
@@ -224,11 +223,7 @@ impl Writer<'_> {
             [(RENEWED, ETHER_TYPE), (ARMED, ETHER_TYPE), (TICKETS, [ticket.kind, ticket.length])]
         {
             let size = number(Attributes::default(), 1, DYNAMIC_SET_SIZE);
-            self.message(
-                NEW_SET,
-                NLM_F_CREATE,
-                &new_set(table, set, DYNAMIC_SET_FLAGS, key).nest(9, &size),
-            );
+            self.message(NEW_SET, NLM_F_CREATE, &new_set(table, set, DYNAMIC, key).nest(9, &size));
         }
     }
 

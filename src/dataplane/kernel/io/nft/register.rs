@@ -1,7 +1,7 @@
 //! The nftables expressions that work on one register (`include/uapi/linux/netfilter/nf_tables.h`).
 
 use super::batch::{expression, load, number};
-use crate::kernel::io::ipvs::frame::Attributes;
+use crate::kernel::{Family, io::ipvs::frame::Attributes};
 
 /// `NFT_CMP_*`
 #[derive(Clone, Copy, Debug)]
@@ -67,4 +67,21 @@ fn first(register: u32) -> Attributes {
 /// `NFTA_DATA_VALUE`
 fn data(bytes: &[u8]) -> Attributes {
     Attributes::default().put(1, bytes)
+}
+
+/// Matches all fragments but the first (RFC 791 §3.1, RFC 8200 §4.5).
+pub fn is_later_fragment(register: u32, family: Family) -> Vec<Attributes> {
+    let (field, offset_bits) = match family {
+        Family::V4 => (load(register, 1, 6, 2), [0x1f, 0xff]),
+        Family::V6 => {
+            // `NFTA_EXTHDR_*`: register, offset, length and the header's type.
+            let place = number(number(number(Attributes::default(), 1, register), 3, 2), 4, 2);
+            (expression("exthdr", &place.put(2, &[44])), [0xff, 0xf8])
+        }
+    };
+    vec![
+        field,
+        bitwise(register, &offset_bits, &[0; 2]),
+        compare(register, Operator::NotEqual, &[0; 2]),
+    ]
 }

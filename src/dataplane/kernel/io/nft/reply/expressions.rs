@@ -7,7 +7,9 @@ use crate::kernel::{
         nft::{
             batch::{expression, load, number, octets},
             fields::protocol_byte,
-            register::{Operator, bitwise, compare, equals, immediate, meta, set_meta},
+            register::{
+                Operator, bitwise, compare, equals, immediate, is_later_fragment, meta, set_meta,
+            },
         },
     },
 };
@@ -119,18 +121,8 @@ impl Packet {
         vec![load(REGISTER, NETWORK_HEADER, offset, 1), equals(REGISTER, &[ttl])]
     }
 
-    /// Matches all fragments but the first (RFC 791, RFC 8200 §4.5; `NFTA_EXTHDR_*`).
     pub fn is_later_fragment(self) -> Rule {
-        let fragment_header = numbers(&[(1, REGISTER), (3, 2), (4, 2)]).put(2, &[44]);
-        let (field, offset_bits) = match self.family {
-            Family::V4 => (load(REGISTER, NETWORK_HEADER, 6, 2), [0x1f, 0xff]),
-            Family::V6 => (expression("exthdr", &fragment_header), [0xff, 0xf8]),
-        };
-        vec![
-            field,
-            bitwise(REGISTER, &offset_bits, &[0; 2]),
-            compare(REGISTER, Operator::NotEqual, &[0; 2]),
-        ]
+        is_later_fragment(REGISTER, self.family)
     }
 
     /// Overwrites an address and corrects the checksums.

@@ -48,7 +48,7 @@ use crate::kernel::{
         nft::{
             batch::{ACCEPT, Hook, expression, load, lookup, number, octets, verdict},
             fields::{FIRST_REGISTER as REGISTER, Field},
-            register::{Operator, bitwise, compare, equals, immediate, meta},
+            register::{Operator, bitwise, compare, equals, immediate, is_later_fragment, meta},
             source_nat::sets::Sets,
         },
     },
@@ -189,9 +189,12 @@ impl Table<'_> {
         rules.push([self.swap_back(), self.set(Source, relay)].concat());
         // These have no ports, and need the first fragment's addresses when they are reassembled:
         // before `responses` with IPv4, and after it with IPv6.
-        let mut fragment =
-            [is_later_fragment(self.family), source_is_local(), self.copy(Source, Destination)]
-                .concat();
+        let mut fragment = [
+            is_later_fragment(REGISTER, self.family),
+            source_is_local(),
+            self.copy(Source, Destination),
+        ]
+        .concat();
         if self.family == Family::V4 {
             fragment.extend(self.set(Source, relay));
         }
@@ -276,19 +279,6 @@ fn skip_unless_loopback() -> Rule {
         compare(REGISTER, Operator::NotEqual, &1_u32.to_ne_bytes()),
         verdict(ACCEPT),
     ]
-}
-
-/// The fragment offset is not zero (RFC 791 §3.1, RFC 8200 §4.5).
-fn is_later_fragment(family: Family) -> Rule {
-    let (field, mask) = match family {
-        Family::V4 => (load(REGISTER, 1, 6, 2), [0x1f, 0xff]),
-        Family::V6 => {
-            // `NFTA_EXTHDR_*`: register, the header's type, offset and length.
-            let header = number(Attributes::default(), 1, REGISTER).put(2, &[44]);
-            (expression("exthdr", &number(number(header, 3, 2), 4, 2)), [0xff, 0xf8])
-        }
-    };
-    vec![field, bitwise(REGISTER, &mask, &[0; 2]), compare(REGISTER, Operator::NotEqual, &[0; 2])]
 }
 
 /// With the protocol in the register: it is TCP, and lacks `SYN` or has `ACK` (RFC 9293 §3.1).
