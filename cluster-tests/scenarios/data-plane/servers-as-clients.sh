@@ -41,7 +41,7 @@ on r3 socat "UDP6-RECVFROM:5300,bind=[$V6],fork" PIPE >/dev/null 2>&1 &
 sleep 0.2
 datagram() { (head -c "$3" /dev/urandom && sleep 0.1) | on "$1" socat -t 0.1 - "UDP:$2:5300" | wc -c; } # HOST VIP BYTES
 for host in r1 r2; do for vip in "$VIP" "[$V6]"; do
-  expect_eq "bytes of a datagram that $vip echoes to $host" "$(datagram $host "$vip" 5)" 5
+  expect_eq "$vip answers a datagram of $host" "$( (echo hello && sleep 0.1) | on $host socat -t 0.1 - "UDP:$vip:5300")" hello
 done; done
 expect_eq "fragmented datagrams" "$(datagram r2 "$VIP" 4000) $(datagram r2 "[$V6]" 4000)" "4000 4000"
 # With IPv6 that fails: see "Local clients" in docs/internals/dataplane.md.
@@ -65,7 +65,7 @@ stay_open() {
   "${@:3}" || give_up "${*:3}"
   sleep 2
   for host in $2; do for name in "$host"-ipv{4,6}; do
-    end "$name"
+    expect "the connection of $name was open until here" end "$name"
     collect "$name"
     expect_eq "the connection of $name $1" "$(value end "$LINE")" alive
   done; done
@@ -95,9 +95,11 @@ start web on d2 web d2 81
 applied "a serving director" < <(rules && service own 'port = 81' && server d2 && server6 d2 | sed s/::2d2/::12/)
 place() { holds "$1" || on "$1" lvs-agent switchover web --to "$1" --wait >/dev/null 2>&1; }
 for active in d1 d2 d1; do
-  stay_open "after a move to $active" d2 wait_until 20 place $active
+  wait_until 20 place $active || give_up "$active does not get the VIP"
+  sleep 1
   expect_eq "answers to a serving d2 while $active is active" "$(answers_to d2 "$VIP:5432")" r3:10
 done
+for active in d2 d1; do stay_open "after a move to $active" d2 wait_until 20 place $active; done
 
 applied "one service" < <(group "$VIP" $V6 && service http 'port = 80' && server r1 && server6 r1)
 expect_eq "tables that are left" "$(on r1 nft list tables | grep -c lvs-agent-local)" 0

@@ -21,7 +21,7 @@ fi
 
 for profile in fast lan; do
   form_with $profile
-  for ((n = 1; n <= TIMES; n++)); do off_and_on power_off.$profile $n "$(renewal_ms $profile)"; done
+  for ((n = 1; n <= TIMES; n++)); do off_and_on power_off.$profile $n "$(renewal_ms $profile)" "$(short_or_long 3 2)"; done
 done
 
 summary power_off.fast "$(median 100)" 125

@@ -108,11 +108,11 @@ form_with() {
   wait_healthy
 }
 
-# off_and_on NAME N PERIOD_MS: powers the holder off, measures the outage, and powers it on.
+# off_and_on NAME N PERIOD_MS [SECONDS]: powers the holder off, measures the outage, and powers it on.
 off_and_on() {
   local director
   director=$(holder)
-  outage_of "$1" "$2" "$3" 2 power-off "$director"
+  outage_of "$1" "$2" "$3" "${4:-3}" power-off "$director"
   holds "$(other "$director")" || give_up "the VIP is not on $(other "$director")"
   power-on "$director"
   wait_healthy
