@@ -97,6 +97,10 @@ exercise() {
     $run d1 weight http/r1 7 --json
     $run d1 maintenance on r2 --json
   fi
+  if has timing; then
+    $run d1 drain echo/r1 --reason "deploy $name" --json
+    $run d1 maintenance on r2 --reason "repair $name" --json
+  fi
   # Lets verdicts settle.
   sleep 10
 }
@@ -154,6 +158,12 @@ join r2 real-server && join r3 real-server && settled
 # Each takes a minute, which costs less before there are health checks.
 record d1 keys rotate --json && settled
 record d1 ca rotate --json && settled
+if has timing; then
+  record d1 timing wan --json && sleep 10 && settled
+  record d1 timing lan --json && sleep 10 && settled
+  record d1 timing --json
+  record d1 explain --code service_down --json
+fi
 record d1 plan --offline cluster.toml
 EXIT=10 record d1 plan cluster.toml --exit-code --json
 record d1 apply cluster.toml --if-revision 0 --json

@@ -44,14 +44,14 @@ fn every_key() -> Entries {
             "keys": [1, 2], "authorities": [fingerprint], "issuer": fingerprint, "signs": [fingerprint],
             "certificate_expires_unix_s": 1_800_000_000,
         },
-        "withdrawn": true, "lacks_scripts": true,
+        "withdrawn": true, "lacks_scripts": true, "unstarted_units": ["a"],
         "build": { "commit": "939d5086", "max_level": 3, "old_guard": "0.1.0" },
-        "replica": { "applied": 900, "hash": 77 },
+        "replica": { "applied": 900, "hash": 77, "lacks_space": true, "pulse": 5 },
     });
     let network = json!({
         "interfaces": ["ens4", "eth0"], "more": true, "addresses": ["192.0.2.11"], "more_addresses": true, "vips_on": "eth0",
         "called": { "eth1": "ens4" }, "mtu": 1500, "missing_modules": ["fou"],
-        "off_network": true, "in_vrf": ["eth0"],
+        "off_network": true, "in_vrf": ["eth0"], "tcp_ports": [80, 443],
     });
     let announcement = json!({
         "route": "last-resort", "why": "a track fails", "has_session": true, "is_eligible": true,
@@ -73,6 +73,10 @@ fn every_key() -> Entries {
     });
     let suspicion =
         json!({ "service": "http", "working": "few", "yields": true, "failed_retest": true });
+    let role_track = json!({
+        "state": "failing", "priority_change": 0, "selects_role": true, "vips": ["a"],
+        "unsteady": true,
+    });
     let entries = [
         ("facts", &*facts.to_string()),
         ("net", &network.to_string()),
@@ -112,6 +116,7 @@ fn every_key() -> Entries {
         ("probe/evidence/http", &evidence.to_string()),
         ("probe/suspicion/a", &suspicion.to_string()),
         ("probe/serving/http", r#"["r1"]"#),
+        ("track/primary", &role_track.to_string()),
         ("track/proxy", r#"{"state":"failing","weight":-20,"priority_change":-20}"#),
     ]
     .map(|(key, value)| (key.to_owned(), value.to_owned()));
