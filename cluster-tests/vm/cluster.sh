@@ -68,6 +68,7 @@ expect_eq "failed at rest" "$(value failed "$LINE")" 0
 if part upgrade; then
   step "The package is upgraded from the last release, one machine after the other."
   wanted=$(dpkg-deb -f "$VM_DEB" Version)
+  old_level=$(status d1 .cluster.level)
   upgrade_of() { expect "$1 takes the package" show_output install_on "$1" "$VM_DEB"; }
   for name in r1 r2 "$(partner "$(holder)")" "$(holder)"; do
     under_traffic "upgrade-$name" upgrade_of "$name"
@@ -78,7 +79,9 @@ if part upgrade; then
   under_traffic finish expect "the upgrade is finished" show_output on d1 lvs-agent upgrade finish
   expect_eq "failed while the upgrade was finished" "$(value failed "$LINE")" 0
   expect "the cluster is healthy" wait_until $((10 * SLOW)) show_output on d1 lvs-agent health
+fi
 
+if part upgrade && [ "$(status d1 .cluster.level)" != "$old_level" ]; then
   step "The last release no longer supports the cluster's level. It is refused before anything stops."
   pid=$(on r1 systemctl show lvs-agent -p MainPID --value)
   refused "a package of a lower level" "cannot work together" install_on r1 "$VM_DEB_PREVIOUS"

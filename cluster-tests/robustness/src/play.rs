@@ -25,7 +25,7 @@ use crate::{
         lifecycle, operations,
         report::Report,
         state::Run,
-        world::{Cause, World},
+        world::World,
     },
 };
 use anyhow::{Context, Result, ensure};
@@ -39,7 +39,7 @@ use std::{
 const DUMP: &str = "ip -br address; ip neigh; ip route; ipvsadm -Ln; lvs-agent status 2>&1; true";
 
 /// The highest level of the last release.
-const RELEASED_LEVEL: u16 = 4;
+const RELEASED_LEVEL: u16 = 5;
 
 const FORMATION: Duration = Duration::from_secs(15);
 const POLL: Duration = Duration::from_millis(100);
@@ -81,9 +81,6 @@ impl Player {
         for host in Host::MACHINES {
             world[host].is_old = setup.old.contains(&host);
             site.boot(host, world[host].is_old)?;
-        }
-        if !setup.old.is_empty() {
-            world.blame_all(Cause::OldBuild);
         }
         let nodes = topology.nodes();
         let pristine = nodes.iter().map(|&node| Ok((node, kernel::settings(node)?)));

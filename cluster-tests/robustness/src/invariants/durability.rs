@@ -25,9 +25,7 @@ use std::collections::BTreeMap;
 /// director's configuration. Returns the configuration of each revision.
 pub fn revisions(run: &Run, history: &Value) -> Result<BTreeMap<u64, Config>> {
     let revisions = replay(&run.ledger, run.topology, items(&history["revisions"]))?;
-    if expects_promises(run) {
-        check_promises(&run.ledger, items(&history["revisions"]))?;
-    }
+    check_promises(&run.ledger, items(&history["revisions"]))?;
     let newest = revisions.values().next_back().context("the history is empty")?;
     let file = changes::write_file(run, newest)?;
     for director in run.topology.directors() {
@@ -116,15 +114,10 @@ fn may_be_confirmed(ledger: &Ledger, revision: u64) -> bool {
     })
 }
 
-/// The last release hides the deadline from a repeated change, and lets `rollback` toggle.
-fn expects_promises(run: &Run) -> bool {
-    !run.world.any_had(Cause::OldBuild)
-}
-
 /// True if a command has promised that no deadline ends this revision.
 pub fn is_acknowledged(run: &Run, revision: u64) -> bool {
     let mut entries = run.ledger.entries.iter();
-    expects_promises(run) && entries.any(|entry| entry.acknowledged_revision() == Some(revision))
+    entries.any(|entry| entry.acknowledged_revision() == Some(revision))
 }
 
 /// Checks that no deadline has undone an acknowledged change, and no plain `rollback` a rollback.

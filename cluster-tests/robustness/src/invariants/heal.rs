@@ -66,8 +66,7 @@ pub fn heal(run: &mut Run) -> Result<bool> {
     run.report.count("heals");
     logs::judge(run);
     for host in Host::MACHINES {
-        // A receiver may keep what the last release has sent.
-        run.world[host].causes.retain(|&cause| cause == Cause::OldBuild);
+        run.world[host].causes.clear();
     }
     Ok(has_healed)
 }

@@ -43,11 +43,10 @@ fn faults(log: &str, causes: &BTreeSet<Cause>) -> Vec<String> {
     let is_explained = |line: &str| {
         EXPLAINED.iter().any(|(text, cause)| line.contains(text) && causes.contains(cause))
     };
-    // The noise of the last release cannot be changed any more.
-    let is_new = !causes.contains(&Cause::OldBuild);
     let is_fault = |&(line, count): &(&str, usize)| {
         line.contains("panicked")
-            || is_new && (count > FLOOD || line.contains(" ERROR ") && !is_explained(line))
+            || count > FLOOD
+            || line.contains(" ERROR ") && !is_explained(line)
     };
     kinds
         .into_values()

@@ -56,32 +56,10 @@ fn is_split(run: &Run) -> bool {
     directors.iter().any(|&a| directors.iter().any(|&b| run.world.is_cut(a, b)))
 }
 
-/// True if a VRRP master on the last release still advertises, but receives from no other host.
-fn has_deaf_old_master(run: &Run, group: Group) -> bool {
-    let (directors, cuts) = (run.topology.directors(), &run.world.cuts);
-    let is_deaf = |&director: &Host| {
-        let mut others = directors.iter().chain(&[Host::C]).filter(|&&other| other != director);
-        others.all(|&other| cuts.contains(&(other, director)) && !cuts.contains(&(director, other)))
-    };
-    let is_master = |&director: &Host| {
-        let status = http::api(director, "status");
-        http::items(&status["vips"]).iter().any(|vip| {
-            vip["name"] == group.name()
-                && http::items(&vip["holders"]).iter().any(|holder| holder == director.name())
-        })
-    };
-    run.ledger.may(group, |config| config.mode == Mode::Vrrp)
-        && directors
-            .iter()
-            .any(|director| run.world[*director].is_old && is_deaf(director) && is_master(director))
-}
-
 /// Returns the reason why the manual allows the group to fail now.
 fn excuse(run: &Run, group: Group) -> Option<&'static str> {
     let (world, ledger, topology) = (&run.world, &run.ledger, run.topology);
-    // The last release cannot start on a full disk.
-    let lacks_space = |host| world[host].is_old && world[host].is_disk_full;
-    let is_working = |host| !topology.has_agent(host) || run.is_running(host) && !lacks_space(host);
+    let is_working = |host| !topology.has_agent(host) || run.is_running(host);
     let mut servers = topology.servers();
     servers.retain(|&server| {
         is_working(server)
@@ -117,8 +95,6 @@ fn excuse(run: &Run, group: Group) -> Option<&'static str> {
         Some("a NAT server without a running agent has lost its return path")
     } else if is_split(run) && ledger.may(group, |config| config.mode != Mode::Release) {
         Some("the VIP's network is split")
-    } else if has_deaf_old_master(run, group) {
-        Some("a VRRP master of the last release keeps the VIP although it cannot receive")
     } else {
         None
     }

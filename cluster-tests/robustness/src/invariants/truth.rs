@@ -8,7 +8,7 @@ use crate::{
         system,
     },
     plan::{config::Group, step::Invariant, topology::Host},
-    run::{ledger::Register, state::Run, world::Cause},
+    run::{ledger::Register, state::Run},
 };
 use anyhow::Result;
 use serde_json::Value;
@@ -65,8 +65,7 @@ fn reassurance(run: &Run, is_split: bool) -> Option<String> {
     if !lies.is_empty() && (!is_split || lies.len() == nodes.len()) {
         return Some(lies.join("; "));
     }
-    (can_notify && has_reliable_notifier(run) && run.receiver.critical().is_empty())
-        .then(|| "no notification is critical".into())
+    (can_notify && run.receiver.critical().is_empty()).then(|| "no notification is critical".into())
 }
 
 fn missing_page(run: &Run) -> Option<String> {
@@ -85,11 +84,6 @@ fn scrape(run: &Run) -> [Job; 2] {
     [Job { name: "lvs", targets: all }, Job { name: "lvs-directors", targets: directors }]
 }
 
-/// The last release can leave a receiver with a wrong state.
-fn has_reliable_notifier(run: &Run) -> bool {
-    !run.world.any_had(Cause::OldBuild)
-}
-
 /// Returns the first source that is not OK in a healed cluster.
 pub fn false_alarm(run: &Run) -> Option<String> {
     for node in run.topology.nodes() {
@@ -99,7 +93,7 @@ pub fn false_alarm(run: &Run) -> Option<String> {
         }
     }
     let critical = run.receiver.critical();
-    if !critical.is_empty() && has_reliable_notifier(run) {
+    if !critical.is_empty() {
         return Some(format!("the last notification is critical for {critical:?}"));
     }
     // Healing does not end a director's maintenance.

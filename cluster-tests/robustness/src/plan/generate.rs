@@ -35,10 +35,7 @@ pub fn generate(seed: u64, rounds: usize, is_pair: bool) -> String {
     let dismantle = generator.dice.chance(35).then(|| "0 dismantle".into());
     lines.extend(generator.interrupted_work());
     lines.push("0 heal".into());
-    // The last release resets the connections of every failed server.
-    if !generator.is_mixed {
-        lines.extend(generator.passing_faults());
-    }
+    lines.extend(generator.passing_faults());
     lines.extend(dismantle);
     lines.join("\n") + "\n"
 }

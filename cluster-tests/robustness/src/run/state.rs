@@ -147,8 +147,7 @@ impl Run {
             {
                 continue;
             }
-            let lacks_space = machine.is_old && machine.causes.contains(&Cause::FullDisk);
-            if !machine.causes.contains(&Cause::KilledGuard) && !lacks_space {
+            if !machine.causes.contains(&Cause::KilledGuard) {
                 self.report.violation(Invariant::Process, format!("the guard of {host} exited"));
             }
             self.report.say(format!("  restarting the agent of {host}"));
@@ -163,7 +162,6 @@ impl Run {
         // A guard that has exited already is restarted like any other.
         machine.guard = system::agent_pid(host, "guard").or(Pid::from_raw(i32::MAX));
         (machine.restart_at, machine.may_be_withdrawn, machine.is_damaged) = (None, false, false);
-        machine.causes.extend(machine.is_old.then_some(Cause::OldBuild));
         Ok(())
     }
 

@@ -21,7 +21,6 @@ pub enum Cause {
     CaRotation,
     /// A director has left, which revokes credentials and replaces the CA.
     FormerDirector,
-    OldBuild,
 }
 
 #[derive(Debug, Default)]
