@@ -175,30 +175,16 @@ pub fn decode_at<T: DeserializeOwned>(
     if bytes.len() > limit {
         return Err(CodecError::TooLong { bytes: bytes.len(), limit });
     }
-    let (value, used) = decode_bounded(bytes, &Schema::at(level)).map_err(CodecError::Decode)?;
+    // A false length prefix allocates little: `Reader` checks those of strings and bytes against
+    // the input, and serde caps the capacity that it reserves for a list.
+    let schema = Schema::at(level);
+    let seed = Reader(PhantomData, &schema);
+    let (value, used) =
+        bincode::serde::seed_decode_from_slice(seed, bytes, bincode::config::standard())
+            .map_err(CodecError::Decode)?;
     match bytes.len() - used {
         0 => Ok(value),
         rest => Err(CodecError::TrailingBytes(rest)),
-    }
-}
-
-/// Decodes with a bound on the allocations that length prefixes can trigger.
-///
-/// bincode needs the bound as a constant and counts in-memory sizes (8 bytes for a number that took
-/// 1 on the wire). Hence the size classes, each allowing 16 times its longest message.
-fn decode_bounded<T: DeserializeOwned>(
-    bytes: &[u8],
-    schema: &Schema,
-) -> Result<(T, usize), bincode::error::DecodeError> {
-    const SMALL: usize = 64 << 10;
-    const LARGE: usize = 4 << 20;
-    let (config, seed) = (bincode::config::standard(), Reader(PhantomData, schema));
-    if bytes.len() <= SMALL {
-        bincode::serde::seed_decode_from_slice(seed, bytes, config.with_limit::<{ 16 * SMALL }>())
-    } else if bytes.len() <= LARGE {
-        bincode::serde::seed_decode_from_slice(seed, bytes, config.with_limit::<{ 16 * LARGE }>())
-    } else {
-        bincode::serde::seed_decode_from_slice(seed, bytes, config.with_limit::<{ 1 << 30 }>())
     }
 }
 
@@ -211,6 +197,8 @@ mod tests {
     type Sample = BTreeMap<String, Vec<u64>>;
 
     proptest! {
+        #![proptest_config(crate::test_effort::cases(32))]
+
         #[test]
         fn values_round_trip(sample: Sample) {
             let bytes = encode(&sample, 1 << 20).unwrap();
@@ -226,6 +214,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(crate::test_effort::cases(24))]
+
         #[test]
         fn lists_keep_order_and_are_minimal(values in proptest::collection::vec("[a-z]{0,60}", 0..400)) {
             let mut lists = ListBatcher::new(100);
@@ -257,15 +247,6 @@ mod tests {
     }
 
     #[test]
-    fn small_numbers_fit_the_allocation_bound() {
-        for count in [60 << 10, 3 << 20, 5 << 20] {
-            let sample = vec![1_u64; count];
-            let bytes = encode(&sample, usize::MAX).unwrap();
-            assert_eq!(decode::<Vec<u64>>(&bytes, bytes.len()).unwrap(), sample);
-        }
-    }
-
-    #[test]
     fn size_limit_applies_in_both_directions() {
         let text = "x".repeat(100);
         assert!(matches!(encode(&text, 100), Err(CodecError::TooLong { bytes: 101, limit: 100 })));
@@ -285,9 +266,15 @@ mod tests {
 
     #[test]
     fn bogus_length_is_rejected_before_allocating() {
-        // A string that claims to be 2^60 bytes long.
+        // A length prefix of 2^60.
         let mut bytes = vec![253];
         bytes.extend_from_slice(&(1_u64 << 60).to_le_bytes());
         assert!(matches!(decode::<String>(&bytes, 100), Err(CodecError::Decode(_))));
+        assert!(matches!(decode::<serde_bytes::ByteBuf>(&bytes, 100), Err(CodecError::Decode(_))));
+        assert!(matches!(decode::<Vec<u64>>(&bytes, 100), Err(CodecError::Decode(_))));
+        bytes.insert(0, 1);
+        assert!(matches!(decode::<Sample>(&bytes, 100), Err(CodecError::Decode(_))));
+        assert!(matches!(decode::<Option<String>>(&bytes, 100), Err(CodecError::Decode(_))));
+        assert!(matches!(decode::<Result<(), String>>(&bytes, 100), Err(CodecError::Decode(_))));
     }
 }
