@@ -3,12 +3,12 @@
 //! Also has helpers for tasks: blocking work, CPU accounting, optional deadlines and watch updates.
 
 use crate::clock::thread_cpu_us;
-use futures_util::FutureExt;
+use futures_util::{FutureExt, future::BoxFuture};
 use std::{
     any::Any,
     future::{Future, pending, poll_fn},
     panic::{AssertUnwindSafe, resume_unwind},
-    pin::{Pin, pin},
+    pin::pin,
     sync::{Arc, Mutex, MutexGuard},
     time::Duration,
 };
@@ -79,14 +79,23 @@ impl Tasks {
         until: &CancellationToken,
         task: impl Future<Output = O> + Send + 'static,
     ) -> JoinHandle<()> {
-        let (group, until) = (self.clone(), until.clone());
+        self.spawn_boxed(name, until.clone(), task.map(TaskOutput::why).boxed())
+    }
+
+    /// Not generic, so that tokio's task code is compiled once instead of once for each caller.
+    fn spawn_boxed(
+        &self,
+        name: &'static str,
+        until: CancellationToken,
+        task: BoxFuture<'static, String>,
+    ) -> JoinHandle<()> {
+        let group = self.clone();
         self.names().push(name);
         // None of the task's state is used after a panic.
-        let guarded = AssertUnwindSafe(accounted(name, Box::pin(task))).catch_unwind();
+        let guarded = AssertUnwindSafe(accounted(name, task)).catch_unwind();
         self.tracker.spawn(async move {
-            let why = guarded
-                .await
-                .map_or_else(|panic| format!("panicked: {}", panic_text(&*panic)), TaskOutput::why);
+            let why =
+                guarded.await.unwrap_or_else(|panic| format!("panicked: {}", panic_text(&*panic)));
             group.ended(name, why, until.is_cancelled());
         })
     }
@@ -142,7 +151,7 @@ impl Tasks {
 }
 
 /// Runs a task. At the log level `trace`, its wake-ups and CPU time are logged every few seconds.
-async fn accounted<T>(name: &'static str, mut task: Pin<Box<dyn Future<Output = T> + Send>>) -> T {
+async fn accounted(name: &'static str, mut task: BoxFuture<'static, String>) -> String {
     if !tracing::enabled!(tracing::Level::TRACE) {
         return task.await;
     }
@@ -169,7 +178,17 @@ fn panic_text(panic: &(dyn Any + Send)) -> &str {
 /// Runs slow work on the blocking pool, so that it does not stall the single-threaded runtime.
 /// Propagates panics.
 pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    spawn_blocking(work).await.unwrap_or_else(|panicked| resume_unwind(panicked.into_panic()))
+    match spawn_blocking_boxed(Box::new(|| Box::new(work()))).await {
+        Ok(output) => *output.downcast().expect("`work` returns a `T`"),
+        Err(panicked) => resume_unwind(panicked.into_panic()),
+    }
+}
+
+type AnyOutput = Box<dyn Any + Send>;
+
+/// Not generic, for the same reason as [`Tasks::spawn_boxed`].
+fn spawn_blocking_boxed(work: Box<dyn FnOnce() -> AnyOutput + Send>) -> JoinHandle<AnyOutput> {
+    spawn_blocking(work)
 }
 
 /// Runs `work` and also returns its CPU time, excluding waits and other tasks.
@@ -289,10 +308,13 @@ mod tests {
             yield_now().await;
             "done"
         };
+        let start = thread_cpu_us();
         let ((done, waiting), ((), working)) =
             tokio::join!(with_cpu_time(waits), with_cpu_time(busy));
-        let busy = Duration::from_micros(BUSY_US);
-        assert!(done == "done" && waiting < busy && working >= busy, "{waiting:?} {working:?}");
+        let total = Duration::from_micros(thread_cpu_us() - start);
+        assert_eq!(done, "done");
+        assert!(working >= Duration::from_micros(BUSY_US), "{working:?}");
+        assert!(waiting + working <= total, "{waiting:?} and {working:?} of {total:?}");
     }
 
     #[test]
