@@ -1,5 +1,6 @@
 //! Errors of admin operations.
 
+use futures_util::future::BoxFuture;
 use lvs_base::errors::with_sources;
 use lvs_model::{
     Level,
@@ -21,6 +22,11 @@ pub struct ErrorBody {
     #[serde(default)]
     pub details: Vec<String>,
 }
+
+/// The result of an admin operation. The traits name their futures because `#[async_trait]` makes
+/// rustc prove `Send` anew for each method, which takes a quarter of the worker's build time
+/// (rust-lang/rust#87012).
+pub type AdminFuture<'a, T> = BoxFuture<'a, Result<T, AdminError>>;
 
 /// The reason why the agent refused or failed a request.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]

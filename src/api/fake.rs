@@ -3,8 +3,8 @@
 #![allow(clippy::unwrap_used, reason = "test support")]
 
 use super::{
-    AdminError, ApplyOutcome, ApplyResponse, Authoriser, BackupResponse, CreatedIdentity,
-    CreatedToken, FinishResponse, IdentityRequest, IdentityStatus, InitResponse,
+    AdminError, AdminFuture, ApplyOutcome, ApplyResponse, Authoriser, BackupResponse,
+    CreatedIdentity, CreatedToken, FinishResponse, IdentityRequest, IdentityStatus, InitResponse,
     JoinClusterResponse, LabelRequest, LabelResponse, LeaveRequest, LifecycleAdmin, MachinesAdmin,
     MaintainedServer, MaintenanceList, MaintenanceRequest, MaintenanceResponse, MaintenanceStatus,
     MembersAdmin, MovedConnections, MovedGroup, NextHolder, NodeIpvs, NodeMaintenanceRequest,
@@ -17,7 +17,7 @@ use crate::{
     Change, PendingPart, Rollout, ServiceProbes, TrafficEffect, TrafficGuard,
     verification::Verification,
 };
-use async_trait::async_trait;
+use futures_util::future::BoxFuture;
 use lvs_base::clock::{BootClock, Clock};
 use lvs_cluster::members::Backup;
 use lvs_dataplane::kernel::WantedConnections;
@@ -181,506 +181,577 @@ impl Authoriser for Fake {
     }
 }
 
-#[async_trait]
 impl RulesAdmin for Fake {
-    async fn status(&self, _service: Option<ServiceName>) -> Status {
-        if self.outside {
-            Status::not_in_cluster("d9".parse().unwrap())
-        } else {
-            self.status.lock().unwrap().clone()
-        }
+    fn status(&self, _service: Option<ServiceName>) -> BoxFuture<'_, Status> {
+        Box::pin(async move {
+            if self.outside {
+                Status::not_in_cluster("d9".parse().unwrap())
+            } else {
+                self.status.lock().unwrap().clone()
+            }
+        })
     }
 
-    async fn rules(&self) -> Result<(u64, Shared<RuleSet>), AdminError> {
-        self.require_cluster()?;
-        Ok(self.rules.lock().unwrap().clone())
+    fn rules(&self) -> AdminFuture<'_, (u64, Shared<RuleSet>)> {
+        Box::pin(async move {
+            self.require_cluster()?;
+            Ok(self.rules.lock().unwrap().clone())
+        })
     }
 
-    async fn warnings(&self, _rules: &RuleSet) -> Result<Vec<Warning>, AdminError> {
-        if self.outside {
-            Err(AdminError::NotInCluster)
-        } else {
-            Ok(self.warnings.lock().unwrap().clone())
-        }
+    fn warnings<'a>(&'a self, _rules: &'a RuleSet) -> AdminFuture<'a, Vec<Warning>> {
+        Box::pin(async move {
+            if self.outside {
+                Err(AdminError::NotInCluster)
+            } else {
+                Ok(self.warnings.lock().unwrap().clone())
+            }
+        })
     }
 
-    async fn apply(
+    fn apply(
         &self,
         rules: RuleSet,
         base: Option<u64>,
         change: Change,
-    ) -> Result<ApplyOutcome, AdminError> {
-        self.revise(&rules, base, change)
+    ) -> AdminFuture<'_, ApplyOutcome> {
+        Box::pin(async move { self.revise(&rules, base, change) })
     }
 
-    async fn edit(
+    fn edit(
         &self,
         edit: SingleEdit,
         base: Option<u64>,
         change: Change,
-    ) -> Result<ApplyResponse, AdminError> {
-        let (_, before) = self.rules().await?;
-        let after = edit.apply(&before, Level::MAX)?;
-        let ApplyOutcome { revision, changed, confirm_within_s } =
-            self.revise(&after, base, change)?;
-        Ok(ApplyResponse {
-            revision,
-            changed,
-            changes: lvs_model::state::diff(&before, &after),
-            warnings: Vec::new(),
-            notes: Vec::new(),
-            traffic: TrafficEffect::default(),
-            confirm_within_s,
+    ) -> AdminFuture<'_, ApplyResponse> {
+        Box::pin(async move {
+            let (_, before) = self.rules().await?;
+            let after = edit.apply(&before, Level::MAX)?;
+            let ApplyOutcome { revision, changed, confirm_within_s } =
+                self.revise(&after, base, change)?;
+            Ok(ApplyResponse {
+                revision,
+                changed,
+                changes: lvs_model::state::diff(&before, &after),
+                warnings: Vec::new(),
+                notes: Vec::new(),
+                traffic: TrafficEffect::default(),
+                confirm_within_s,
+            })
         })
     }
 
-    async fn state(&self) -> Result<Arc<ClusterState>, AdminError> {
-        self.require_cluster()?;
-        if self.stops_at.is_some_and(|revision| self.rules.lock().unwrap().0 >= revision) {
-            return Err(AdminError::NotInCluster);
-        }
-        Ok(Arc::new(self.cluster_state()))
+    fn state(&self) -> AdminFuture<'_, Arc<ClusterState>> {
+        Box::pin(async move {
+            self.require_cluster()?;
+            if self.stops_at.is_some_and(|revision| self.rules.lock().unwrap().0 >= revision) {
+                return Err(AdminError::NotInCluster);
+            }
+            Ok(Arc::new(self.cluster_state()))
+        })
     }
 
-    async fn confirm(
-        &self,
+    fn confirm<'a>(
+        &'a self,
         revision: Option<u64>,
-        caller: &str,
-    ) -> Result<ApplyOutcome, AdminError> {
-        let state = self.cluster_state();
-        state.check_confirm(revision, caller, &"d1".parse().unwrap())?;
-        let changed = self.revisions.lock().unwrap().unconfirmed.take().is_some();
-        Ok(ApplyOutcome { revision: state.revision, changed, confirm_within_s: None })
+        caller: &'a str,
+    ) -> AdminFuture<'a, ApplyOutcome> {
+        Box::pin(async move {
+            let state = self.cluster_state();
+            state.check_confirm(revision, caller, &"d1".parse().unwrap())?;
+            let changed = self.revisions.lock().unwrap().unconfirmed.take().is_some();
+            Ok(ApplyOutcome { revision: state.revision, changed, confirm_within_s: None })
+        })
     }
 
-    async fn traffic_effect(
+    fn traffic_effect(
         &self,
         _rules: RuleSet,
         _drain: Option<Duration>,
-    ) -> Result<TrafficEffect, AdminError> {
-        Ok(TrafficEffect::default())
+    ) -> AdminFuture<'_, TrafficEffect> {
+        Box::pin(async move { Ok(TrafficEffect::default()) })
     }
 
-    async fn rollout(&self, revision: Option<u64>) -> Result<Rollout, AdminError> {
-        let revision = revision.unwrap_or(self.cluster_state().revision);
-        Ok(Rollout {
-            revision,
-            pending: self.pending.lock().unwrap().clone(),
-            ..Rollout::default()
+    fn rollout(&self, revision: Option<u64>) -> AdminFuture<'_, Rollout> {
+        Box::pin(async move {
+            let revision = revision.unwrap_or(self.cluster_state().revision);
+            Ok(Rollout {
+                revision,
+                pending: self.pending.lock().unwrap().clone(),
+                ..Rollout::default()
+            })
         })
     }
 
-    async fn probe_services(&self) -> Result<ServiceProbes, AdminError> {
-        let mut rounds = self.probes.lock().unwrap();
-        let round = if rounds.len() > 1 { Some(rounds.remove(0)) } else { rounds.first().cloned() };
-        Ok(ServiceProbes { revision: self.cluster_state().revision, ..round.unwrap_or_default() })
+    fn probe_services(&self) -> AdminFuture<'_, ServiceProbes> {
+        Box::pin(async move {
+            let mut rounds = self.probes.lock().unwrap();
+            let round =
+                if rounds.len() > 1 { Some(rounds.remove(0)) } else { rounds.first().cloned() };
+            Ok(ServiceProbes {
+                revision: self.cluster_state().revision,
+                ..round.unwrap_or_default()
+            })
+        })
     }
 }
 
-#[async_trait]
 impl ServersAdmin for Fake {
-    async fn maintain(
+    fn maintain(
         &self,
         request: MaintenanceRequest,
         _: String,
         _: TrafficGuard,
-    ) -> Result<MaintenanceResponse, AdminError> {
-        self.require_cluster()?;
-        let change = request.change;
-        let status = self.status.lock().unwrap();
-        let all = status
-            .services
-            .iter()
-            .flat_map(|service| service.servers.iter().map(move |server| (service, server)));
-        let selected = all.filter(|(service, server)| {
-            request.selectors().any(|of| of.matches_at(&service.name, &server.name, server.address))
-        });
-        let servers: Vec<_> = selected
-            .map(|(service, server)| ServerOfService {
-                service: service.name.clone(),
-                server: server.name.clone(),
+    ) -> AdminFuture<'_, MaintenanceResponse> {
+        Box::pin(async move {
+            self.require_cluster()?;
+            let change = request.change;
+            let status = self.status.lock().unwrap();
+            let all = status
+                .services
+                .iter()
+                .flat_map(|service| service.servers.iter().map(move |server| (service, server)));
+            let selected = all.filter(|(service, server)| {
+                request
+                    .selectors()
+                    .any(|of| of.matches_at(&service.name, &server.name, server.address))
+            });
+            let servers: Vec<_> = selected
+                .map(|(service, server)| ServerOfService {
+                    service: service.name.clone(),
+                    server: server.name.clone(),
+                })
+                .collect();
+            if let Some(of) = request.selectors().next().filter(|_| servers.is_empty()) {
+                return Err(CommandRefusal::NoSuchServer(of.clone()).into());
+            }
+            let mut overrides = self.maintenance.lock().unwrap();
+            let before = overrides.clone();
+            servers
+                .iter()
+                .for_each(|server| overrides.entry(server.clone()).or_default().change(change, 0));
+            Ok(MaintenanceResponse {
+                changed: *overrides != before,
+                servers,
+                warnings: Vec::new(),
+                log_index: 0,
+                drained_by_node: Vec::new(),
+                check_round_ms: 0,
             })
-            .collect();
-        if let Some(of) = request.selectors().next().filter(|_| servers.is_empty()) {
-            return Err(CommandRefusal::NoSuchServer(of.clone()).into());
-        }
-        let mut overrides = self.maintenance.lock().unwrap();
-        let before = overrides.clone();
-        servers
-            .iter()
-            .for_each(|server| overrides.entry(server.clone()).or_default().change(change, 0));
-        Ok(MaintenanceResponse {
-            changed: *overrides != before,
-            servers,
-            warnings: Vec::new(),
-            log_index: 0,
-            drained_by_node: Vec::new(),
-            check_round_ms: 0,
         })
     }
 
-    async fn list_maintenance(&self) -> Result<MaintenanceList, AdminError> {
-        self.require_cluster()?;
-        let connections = Some(self.connections.load(Ordering::SeqCst) as u64);
-        let servers =
-            self.maintenance.lock().unwrap().clone().into_iter().map(|(of, overrides)| {
-                MaintainedServer {
-                    of,
-                    maintenance: MaintenanceStatus { connections, ..overrides.into() },
-                    persistent: 0,
-                    takes_new: false,
-                }
-            });
-        Ok(MaintenanceList { servers: servers.collect(), ..MaintenanceList::default() })
+    fn list_maintenance(&self) -> AdminFuture<'_, MaintenanceList> {
+        Box::pin(async move {
+            self.require_cluster()?;
+            let connections = Some(self.connections.load(Ordering::SeqCst) as u64);
+            let servers =
+                self.maintenance.lock().unwrap().clone().into_iter().map(|(of, overrides)| {
+                    MaintainedServer {
+                        of,
+                        maintenance: MaintenanceStatus { connections, ..overrides.into() },
+                        persistent: 0,
+                        takes_new: false,
+                    }
+                });
+            Ok(MaintenanceList { servers: servers.collect(), ..MaintenanceList::default() })
+        })
     }
 }
 
-#[async_trait]
 impl MembersAdmin for Fake {
-    async fn init(&self, _level: Level) -> Result<InitResponse, AdminError> {
-        if !self.outside {
-            return Err(AdminError::InCluster("c1".to_owned()));
-        }
-        let roles = Roles::new(Role::ALL).unwrap();
-        let token =
-            self.token(TokenRequest { ttl_s: 3600, uses: 100, roles, labels: Default::default() });
-        let membership =
-            JoinClusterResponse { cluster_id: "c1".to_owned(), node: "d9".parse().unwrap() };
-        Ok(InitResponse {
-            membership,
-            seed: "10.0.0.19:7400".parse().unwrap(),
-            token: Some(token),
-            real_server_token: None,
+    fn init(&self, _level: Level) -> AdminFuture<'_, InitResponse> {
+        Box::pin(async move {
+            if !self.outside {
+                return Err(AdminError::InCluster("c1".to_owned()));
+            }
+            let roles = Roles::new(Role::ALL).unwrap();
+            let token = self.token(TokenRequest {
+                ttl_s: 3600,
+                uses: 100,
+                roles,
+                labels: Default::default(),
+            });
+            let membership =
+                JoinClusterResponse { cluster_id: "c1".to_owned(), node: "d9".parse().unwrap() };
+            Ok(InitResponse {
+                membership,
+                seed: "10.0.0.19:7400".parse().unwrap(),
+                token: Some(token),
+                real_server_token: None,
+            })
         })
     }
 
-    async fn join(
+    fn join(
         &self,
         seeds: Vec<SocketAddr>,
         token: Option<Zeroizing<String>>,
-    ) -> Result<JoinClusterResponse, AdminError> {
-        *self.joined_with.lock().unwrap() = token;
-        if seeds.is_empty() {
-            return Err(AdminError::NoSeed(vec!["10.0.0.11:7400: connection refused".to_owned()]));
-        }
-        self.gate.notified().await;
-        self.finished.fetch_add(1, Ordering::SeqCst);
-        Ok(JoinClusterResponse { cluster_id: "c1".to_owned(), node: "d9".parse().unwrap() })
+    ) -> AdminFuture<'_, JoinClusterResponse> {
+        Box::pin(async move {
+            *self.joined_with.lock().unwrap() = token;
+            if seeds.is_empty() {
+                return Err(AdminError::NoSeed(vec![
+                    "10.0.0.11:7400: connection refused".to_owned(),
+                ]));
+            }
+            self.gate.notified().await;
+            self.finished.fetch_add(1, Ordering::SeqCst);
+            Ok(JoinClusterResponse { cluster_id: "c1".to_owned(), node: "d9".parse().unwrap() })
+        })
     }
 
-    async fn leave(&self, request: LeaveRequest, _: TrafficGuard) -> Result<(), AdminError> {
-        self.require_cluster()?;
-        let alone = self.status.lock().unwrap().nodes.len() == 1;
-        match request {
-            LeaveRequest { force: true, .. } => Ok(()),
-            LeaveRequest { confirmed: true, .. } if alone => Ok(()),
-            _ if alone => Err(AdminError::Unconfirmed("this is the only node".to_owned())),
-            _ => Err(AdminError::NoQuorum("no leader is known".to_owned())),
-        }
+    fn leave(&self, request: LeaveRequest, _: TrafficGuard) -> AdminFuture<'_, ()> {
+        Box::pin(async move {
+            self.require_cluster()?;
+            let alone = self.status.lock().unwrap().nodes.len() == 1;
+            match request {
+                LeaveRequest { force: true, .. } => Ok(()),
+                LeaveRequest { confirmed: true, .. } if alone => Ok(()),
+                _ if alone => Err(AdminError::Unconfirmed("this is the only node".to_owned())),
+                _ => Err(AdminError::NoQuorum("no leader is known".to_owned())),
+            }
+        })
     }
 
-    async fn withdraw(&self, _: TrafficGuard) -> Result<WithdrawResponse, AdminError> {
-        let node = if self.outside { "d9" } else { "d1" }.parse().unwrap();
-        Ok(WithdrawResponse {
-            changed: true,
-            node,
-            withdrawn: !self.outside,
-            changes: 3,
-            warnings: Vec::new(),
+    fn withdraw(&self, _: TrafficGuard) -> AdminFuture<'_, WithdrawResponse> {
+        Box::pin(async move {
+            let node = if self.outside { "d9" } else { "d1" }.parse().unwrap();
+            Ok(WithdrawResponse {
+                changed: true,
+                node,
+                withdrawn: !self.outside,
+                changes: 3,
+                warnings: Vec::new(),
+            })
         })
     }
 
     /// Does nothing: the fake has no guard.
-    async fn restart_worker(&self) -> Result<(), AdminError> {
-        self.restart_error.clone().map_or(Ok(()), Err)
+    fn restart_worker(&self) -> AdminFuture<'_, ()> {
+        Box::pin(async move { self.restart_error.clone().map_or(Ok(()), Err) })
     }
 
-    async fn remove_node(&self, name: NodeName, _: TrafficGuard) -> Result<(), AdminError> {
-        self.require_cluster()?;
-        self.member(&name)?;
-        let mut status = self.status.lock().unwrap();
-        status.nodes.retain(|node| node.name != name);
-        status.cluster.as_mut().unwrap().security.barred.push(name);
-        Ok(())
-    }
-
-    async fn allow_node(&self, name: NodeName) -> Result<(), AdminError> {
-        self.require_cluster()?;
-        let mut status = self.status.lock().unwrap();
-        let barred = &mut status.cluster.as_mut().unwrap().security.barred;
-        let at = barred.iter().position(|known| *known == name);
-        barred.remove(at.ok_or_else(|| CommandRefusal::from(SecurityRefusal::NotBarred(name)))?);
-        Ok(())
-    }
-
-    async fn set_roles(
-        &self,
-        name: NodeName,
-        roles: Roles,
-        _: TrafficGuard,
-    ) -> Result<(), AdminError> {
-        self.require_cluster()?;
-        let at = self.member(&name)?;
-        self.status.lock().unwrap().nodes[at].roles = roles;
-        Ok(())
-    }
-
-    async fn plan_members(&self, _: crate::MemberPlanRequest) -> Result<TrafficEffect, AdminError> {
-        self.require_cluster().map(|()| TrafficEffect::default())
-    }
-
-    async fn label_nodes(
-        &self,
-        request: LabelRequest,
-        _: Change,
-    ) -> Result<LabelResponse, AdminError> {
-        self.require_cluster()?;
-        let mut response =
-            LabelResponse { changed: false, labels: Default::default(), revision: None };
-        for name in request.nodes {
-            let at = self.member(&name)?;
+    fn remove_node(&self, name: NodeName, _: TrafficGuard) -> AdminFuture<'_, ()> {
+        Box::pin(async move {
+            self.require_cluster()?;
+            self.member(&name)?;
             let mut status = self.status.lock().unwrap();
-            let labels = &mut status.nodes[at].labels;
-            let before = labels.clone();
-            labels.retain(|label, _| !request.remove.contains(label));
-            labels.extend(request.set.clone());
-            response.changed |= *labels != before;
-            response.labels.insert(name, labels.clone());
-        }
-        Ok(response)
-    }
-}
-
-#[async_trait]
-impl MachinesAdmin for Fake {
-    async fn verify(&self, node: Option<NodeName>) -> Result<Verification, AdminError> {
-        self.require_cluster()?;
-        let nodes = self.status.lock().unwrap().nodes.clone();
-        let queried = nodes
-            .into_iter()
-            .map(|other| other.name)
-            .filter(|name| node.as_ref().is_none_or(|node| node == name));
-        Ok(Verification {
-            looked: queried.map(|name| (name, 1)).collect(),
-            ..Verification::default()
+            status.nodes.retain(|node| node.name != name);
+            status.cluster.as_mut().unwrap().security.barred.push(name);
+            Ok(())
         })
     }
 
-    async fn ipvs(&self, node: Option<NodeName>) -> Result<Vec<NodeTable>, AdminError> {
-        self.require_cluster()?;
-        Ok(node.map(|node| NodeTable { node, table: None, error: None }).into_iter().collect())
+    fn allow_node(&self, name: NodeName) -> AdminFuture<'_, ()> {
+        Box::pin(async move {
+            self.require_cluster()?;
+            let mut status = self.status.lock().unwrap();
+            let barred = &mut status.cluster.as_mut().unwrap().security.barred;
+            let at = barred.iter().position(|known| *known == name);
+            barred
+                .remove(at.ok_or_else(|| CommandRefusal::from(SecurityRefusal::NotBarred(name)))?);
+            Ok(())
+        })
     }
 
-    async fn ipvs_state(
+    fn set_roles(&self, name: NodeName, roles: Roles, _: TrafficGuard) -> AdminFuture<'_, ()> {
+        Box::pin(async move {
+            self.require_cluster()?;
+            let at = self.member(&name)?;
+            self.status.lock().unwrap().nodes[at].roles = roles;
+            Ok(())
+        })
+    }
+
+    fn plan_members(&self, _: crate::MemberPlanRequest) -> AdminFuture<'_, TrafficEffect> {
+        Box::pin(async move { self.require_cluster().map(|()| TrafficEffect::default()) })
+    }
+
+    fn label_nodes(&self, request: LabelRequest, _: Change) -> AdminFuture<'_, LabelResponse> {
+        Box::pin(async move {
+            self.require_cluster()?;
+            let mut response =
+                LabelResponse { changed: false, labels: Default::default(), revision: None };
+            for name in request.nodes {
+                let at = self.member(&name)?;
+                let mut status = self.status.lock().unwrap();
+                let labels = &mut status.nodes[at].labels;
+                let before = labels.clone();
+                labels.retain(|label, _| !request.remove.contains(label));
+                labels.extend(request.set.clone());
+                response.changed |= *labels != before;
+                response.labels.insert(name, labels.clone());
+            }
+            Ok(response)
+        })
+    }
+}
+
+impl MachinesAdmin for Fake {
+    fn verify(&self, node: Option<NodeName>) -> AdminFuture<'_, Verification> {
+        Box::pin(async move {
+            self.require_cluster()?;
+            let nodes = self.status.lock().unwrap().nodes.clone();
+            let queried = nodes
+                .into_iter()
+                .map(|other| other.name)
+                .filter(|name| node.as_ref().is_none_or(|node| node == name));
+            Ok(Verification {
+                looked: queried.map(|name| (name, 1)).collect(),
+                ..Verification::default()
+            })
+        })
+    }
+
+    fn ipvs(&self, node: Option<NodeName>) -> AdminFuture<'_, Vec<NodeTable>> {
+        Box::pin(async move {
+            self.require_cluster()?;
+            Ok(node.map(|node| NodeTable { node, table: None, error: None }).into_iter().collect())
+        })
+    }
+
+    fn ipvs_state(
         &self,
         node: Option<NodeName>,
         _: WantedConnections,
-    ) -> Result<Vec<NodeIpvs>, AdminError> {
-        self.require_cluster()?;
-        Ok(node
-            .map(|node| NodeIpvs { node, state: Default::default(), error: None })
-            .into_iter()
-            .collect())
-    }
-
-    /// Only d1 has IPVS.
-    async fn zero_counters(&self, request: ZeroRequest) -> Result<Vec<NodeZeroed>, AdminError> {
-        self.require_cluster()?;
-        let zeroed = |node: NodeName| NodeZeroed {
-            error: (node.as_str() != "d1").then(|| "no IPVS".to_owned()),
-            node,
-        };
-        Ok(vec![zeroed(request.node.unwrap_or_else(|| "d1".parse().unwrap()))])
-    }
-
-    async fn events(&self, since_unix_ms: u64) -> Result<EventHistory, AdminError> {
-        self.require_cluster()?;
-        let mut history = self.events.lock().unwrap().clone();
-        history.events.retain(|event| event.unix_ms >= since_unix_ms);
-        Ok(history)
-    }
-}
-
-#[async_trait]
-impl SecurityAdmin for Fake {
-    async fn create_token(&self, request: TokenRequest) -> Result<CreatedToken, AdminError> {
-        self.require_cluster()?;
-        Ok(self.token(request))
-    }
-
-    async fn tokens(&self) -> Result<Vec<TokenStatus>, AdminError> {
-        self.require_cluster()?;
-        Ok(self.tokens.lock().unwrap().values().cloned().collect())
-    }
-
-    async fn revoke_token(&self, id: TokenId) -> Result<(), AdminError> {
-        self.require_cluster()?;
-        let removed = self.tokens.lock().unwrap().remove(&id);
-        removed
-            .map(|_| ())
-            .ok_or_else(|| CommandRefusal::from(SecurityRefusal::NotThere(id)).into())
-    }
-
-    /// Completes immediately by incrementing the key ID.
-    async fn rotate_keys(&self) -> Result<(), AdminError> {
-        self.require_cluster()?;
-        let mut status = self.status.lock().unwrap();
-        let security = &mut status.cluster.as_mut().unwrap().security;
-        security.key = Some(KeyId(security.key.map_or(1, |key| key.0) + 1));
-        Ok(())
-    }
-
-    /// Never completes.
-    async fn rotate_authority(&self) -> Result<(), AdminError> {
-        self.require_cluster()?;
-        let mut status = self.status.lock().unwrap();
-        let security = &mut status.cluster.as_mut().unwrap().security;
-        match security.rotating.replace("replacing certificates".to_owned()) {
-            None => Ok(()),
-            Some(_) => Err(CommandRefusal::from(SecurityRefusal::Rotating).into()),
-        }
-    }
-
-    async fn create_identity(
-        &self,
-        request: IdentityRequest,
-    ) -> Result<CreatedIdentity, AdminError> {
-        self.require_cluster()?;
-        let IdentityRequest { name, access, ttl_s } = request;
-        let lifetime = Duration::from_secs(ttl_s);
-        let (leaf, key) =
-            self.authority.issue_identity("c1", &name, access, lifetime, unix_now()).unwrap();
-        let status = IdentityStatus {
-            name: name.clone(),
-            access,
-            certificate: leaf.fingerprint,
-            expires_unix_s: leaf.not_after_unix_s,
-        };
-        self.identities.lock().unwrap().insert(name, status.clone());
-        Ok(CreatedIdentity {
-            bundle: files::identity_bundle(
-                &key,
-                &leaf.der,
-                &[self.authority.certificate().to_vec()],
-            ),
-            status,
+    ) -> AdminFuture<'_, Vec<NodeIpvs>> {
+        Box::pin(async move {
+            self.require_cluster()?;
+            Ok(node
+                .map(|node| NodeIpvs { node, state: Default::default(), error: None })
+                .into_iter()
+                .collect())
         })
     }
 
-    async fn identities(&self) -> Result<Vec<IdentityStatus>, AdminError> {
-        self.require_cluster()?;
-        Ok(self.identities.lock().unwrap().values().cloned().collect())
+    /// Only d1 has IPVS.
+    fn zero_counters(&self, request: ZeroRequest) -> AdminFuture<'_, Vec<NodeZeroed>> {
+        Box::pin(async move {
+            self.require_cluster()?;
+            let zeroed = |node: NodeName| NodeZeroed {
+                error: (node.as_str() != "d1").then(|| "no IPVS".to_owned()),
+                node,
+            };
+            Ok(vec![zeroed(request.node.unwrap_or_else(|| "d1".parse().unwrap()))])
+        })
     }
 
-    async fn revoke_identity(&self, name: IdentityName) -> Result<(), AdminError> {
-        self.require_cluster()?;
-        let removed = self.identities.lock().unwrap().remove(&name);
-        removed
-            .map(|_| ())
-            .ok_or_else(|| CommandRefusal::from(SecurityRefusal::NoSuchIdentity(name)).into())
+    fn events(&self, since_unix_ms: u64) -> AdminFuture<'_, EventHistory> {
+        Box::pin(async move {
+            self.require_cluster()?;
+            let mut history = self.events.lock().unwrap().clone();
+            history.events.retain(|event| event.unix_ms >= since_unix_ms);
+            Ok(history)
+        })
     }
 }
 
-#[async_trait]
-impl VipsAdmin for Fake {
-    /// Succeeds only if a target director is given.
-    async fn switch_over(
-        &self,
-        request: SwitchoverRequest,
-    ) -> Result<SwitchoverResponse, AdminError> {
-        self.require_cluster()?;
-        let to = request
-            .to
-            .ok_or_else(|| AdminError::Refused("no other director can take it now".to_owned()))?;
-        self.member(&to)?;
-        let mut status = self.status.lock().unwrap();
-        let selected = status
-            .vips
-            .iter_mut()
-            .filter(|vip| request.group.as_ref().is_none_or(|group| *group == vip.name));
-        let moves = selected.filter_map(|vip| {
-            let (group, from) = (vip.name.clone(), vip.holder.replace(to.clone())?);
-            let confirmed_by = vec![to.clone()];
-            let to = Some(to.clone());
-            Some(MovedGroup {
-                group,
-                from,
-                to,
-                router: None,
-                outage_us: Some(2_000),
-                confirmed_by,
-                connections: None,
-            })
-        });
-        Ok(SwitchoverResponse { moves: moves.collect() })
+impl SecurityAdmin for Fake {
+    fn create_token(&self, request: TokenRequest) -> AdminFuture<'_, CreatedToken> {
+        Box::pin(async move {
+            self.require_cluster()?;
+            Ok(self.token(request))
+        })
     }
 
-    async fn maintain_node(
+    fn tokens(&self) -> AdminFuture<'_, Vec<TokenStatus>> {
+        Box::pin(async move {
+            self.require_cluster()?;
+            Ok(self.tokens.lock().unwrap().values().cloned().collect())
+        })
+    }
+
+    fn revoke_token(&self, id: TokenId) -> AdminFuture<'_, ()> {
+        Box::pin(async move {
+            self.require_cluster()?;
+            let removed = self.tokens.lock().unwrap().remove(&id);
+            removed
+                .map(|_| ())
+                .ok_or_else(|| CommandRefusal::from(SecurityRefusal::NotThere(id)).into())
+        })
+    }
+
+    /// Completes immediately by incrementing the key ID.
+    fn rotate_keys(&self) -> AdminFuture<'_, ()> {
+        Box::pin(async move {
+            self.require_cluster()?;
+            let mut status = self.status.lock().unwrap();
+            let security = &mut status.cluster.as_mut().unwrap().security;
+            security.key = Some(KeyId(security.key.map_or(1, |key| key.0) + 1));
+            Ok(())
+        })
+    }
+
+    /// Never completes.
+    fn rotate_authority(&self) -> AdminFuture<'_, ()> {
+        Box::pin(async move {
+            self.require_cluster()?;
+            let mut status = self.status.lock().unwrap();
+            let security = &mut status.cluster.as_mut().unwrap().security;
+            match security.rotating.replace("replacing certificates".to_owned()) {
+                None => Ok(()),
+                Some(_) => Err(CommandRefusal::from(SecurityRefusal::Rotating).into()),
+            }
+        })
+    }
+
+    fn create_identity(&self, request: IdentityRequest) -> AdminFuture<'_, CreatedIdentity> {
+        Box::pin(async move {
+            self.require_cluster()?;
+            let IdentityRequest { name, access, ttl_s } = request;
+            let lifetime = Duration::from_secs(ttl_s);
+            let (leaf, key) =
+                self.authority.issue_identity("c1", &name, access, lifetime, unix_now()).unwrap();
+            let status = IdentityStatus {
+                name: name.clone(),
+                access,
+                certificate: leaf.fingerprint,
+                expires_unix_s: leaf.not_after_unix_s,
+            };
+            self.identities.lock().unwrap().insert(name, status.clone());
+            Ok(CreatedIdentity {
+                bundle: files::identity_bundle(
+                    &key,
+                    &leaf.der,
+                    &[self.authority.certificate().to_vec()],
+                ),
+                status,
+            })
+        })
+    }
+
+    fn identities(&self) -> AdminFuture<'_, Vec<IdentityStatus>> {
+        Box::pin(async move {
+            self.require_cluster()?;
+            Ok(self.identities.lock().unwrap().values().cloned().collect())
+        })
+    }
+
+    fn revoke_identity(&self, name: IdentityName) -> AdminFuture<'_, ()> {
+        Box::pin(async move {
+            self.require_cluster()?;
+            let removed = self.identities.lock().unwrap().remove(&name);
+            removed
+                .map(|_| ())
+                .ok_or_else(|| CommandRefusal::from(SecurityRefusal::NoSuchIdentity(name)).into())
+        })
+    }
+}
+
+impl VipsAdmin for Fake {
+    /// Succeeds only if a target director is given.
+    fn switch_over(&self, request: SwitchoverRequest) -> AdminFuture<'_, SwitchoverResponse> {
+        Box::pin(async move {
+            self.require_cluster()?;
+            let to = request.to.ok_or_else(|| {
+                AdminError::Refused("no other director can take it now".to_owned())
+            })?;
+            self.member(&to)?;
+            let mut status = self.status.lock().unwrap();
+            let selected = status
+                .vips
+                .iter_mut()
+                .filter(|vip| request.group.as_ref().is_none_or(|group| *group == vip.name));
+            let moves = selected.filter_map(|vip| {
+                let (group, from) = (vip.name.clone(), vip.holder.replace(to.clone())?);
+                let confirmed_by = vec![to.clone()];
+                let to = Some(to.clone());
+                Some(MovedGroup {
+                    group,
+                    from,
+                    to,
+                    router: None,
+                    outage_us: Some(2_000),
+                    confirmed_by,
+                    connections: None,
+                })
+            });
+            Ok(SwitchoverResponse { moves: moves.collect() })
+        })
+    }
+
+    fn maintain_node(
         &self,
         request: NodeMaintenanceRequest,
         _: String,
         _: TrafficGuard,
-    ) -> Result<NodeMaintenanceResponse, AdminError> {
-        self.require_cluster()?;
-        let NodeMaintenanceRequest { node, on, .. } = request;
-        let node = node.unwrap_or_else(|| "d1".parse().unwrap());
-        let at = self.member(&node)?;
-        self.status.lock().unwrap().nodes[at].maintenance_since_unix_s = on.then_some(0);
-        Ok(NodeMaintenanceResponse {
-            changed: true,
-            node,
-            on,
-            moves: Vec::new(),
-            servers: Vec::new(),
-            warnings: Vec::new(),
-            log_index: 0,
+    ) -> AdminFuture<'_, NodeMaintenanceResponse> {
+        Box::pin(async move {
+            self.require_cluster()?;
+            let NodeMaintenanceRequest { node, on, .. } = request;
+            let node = node.unwrap_or_else(|| "d1".parse().unwrap());
+            let at = self.member(&node)?;
+            self.status.lock().unwrap().nodes[at].maintenance_since_unix_s = on.then_some(0);
+            Ok(NodeMaintenanceResponse {
+                changed: true,
+                node,
+                on,
+                moves: Vec::new(),
+                servers: Vec::new(),
+                warnings: Vec::new(),
+                log_index: 0,
+            })
         })
     }
 
     /// Always returns d2, with all but two connections synced.
-    async fn next_holder(&self, _group: VipName) -> Result<Option<NextHolder>, AdminError> {
-        self.require_cluster()?;
-        let connections = MovedConnections { open: 820, known: Some(818), opening: 3 };
-        Ok(Some(NextHolder { node: "d2".parse().unwrap(), connections }))
+    fn next_holder(&self, _group: VipName) -> AdminFuture<'_, Option<NextHolder>> {
+        Box::pin(async move {
+            self.require_cluster()?;
+            let connections = MovedConnections { open: 820, known: Some(818), opening: 3 };
+            Ok(Some(NextHolder { node: "d2".parse().unwrap(), connections }))
+        })
     }
 }
 
-#[async_trait]
 impl LifecycleAdmin for Fake {
     fn level(&self) -> Option<Level> {
         None
     }
 
-    async fn upgrade_status(&self) -> Result<UpgradeStatus, AdminError> {
-        self.require_cluster()?;
-        Ok(UpgradeStatus { level: Level::MAX, max_level: Level::MAX, nodes: Vec::new() })
+    fn upgrade_status(&self) -> AdminFuture<'_, UpgradeStatus> {
+        Box::pin(async move {
+            self.require_cluster()?;
+            Ok(UpgradeStatus { level: Level::MAX, max_level: Level::MAX, nodes: Vec::new() })
+        })
     }
 
-    async fn finish_upgrade(&self) -> Result<FinishResponse, AdminError> {
-        self.require_cluster()?;
-        Ok(FinishResponse { level: Level::MAX, changed: false })
+    fn finish_upgrade(&self) -> AdminFuture<'_, FinishResponse> {
+        Box::pin(async move {
+            self.require_cluster()?;
+            Ok(FinishResponse { level: Level::MAX, changed: false })
+        })
     }
 
-    async fn timing(&self) -> Result<TimingStatus, AdminError> {
-        self.set_timing(TimingProfile::default()).await
+    fn timing(&self) -> AdminFuture<'_, TimingStatus> {
+        Box::pin(async move { self.set_timing(TimingProfile::default()).await })
     }
 
-    async fn set_timing(&self, timing: TimingProfile) -> Result<TimingStatus, AdminError> {
-        self.require_cluster()?;
-        Ok(TimingStatus { timing, running: timing, changed: timing != TimingProfile::default() })
+    fn set_timing(&self, timing: TimingProfile) -> AdminFuture<'_, TimingStatus> {
+        Box::pin(async move {
+            self.require_cluster()?;
+            Ok(TimingStatus {
+                timing,
+                running: timing,
+                changed: timing != TimingProfile::default(),
+            })
+        })
     }
 
-    async fn backup(&self) -> Result<BackupResponse, AdminError> {
-        self.require_cluster()?;
-        Ok(BackupResponse::new(b"secret", true))
+    fn backup(&self) -> AdminFuture<'_, BackupResponse> {
+        Box::pin(async move {
+            self.require_cluster()?;
+            Ok(BackupResponse::new(b"secret", true))
+        })
     }
 
-    async fn plan_recovery(&self, backup: Option<Backup>) -> Result<RecoverResponse, AdminError> {
-        self.recover(backup).await
+    fn plan_recovery(&self, backup: Option<Backup>) -> AdminFuture<'_, RecoverResponse> {
+        Box::pin(async move { self.recover(backup).await })
     }
 
-    async fn recover(&self, _backup: Option<Backup>) -> Result<RecoverResponse, AdminError> {
-        Err(AdminError::Refused("the cluster has a quorum".to_owned()))
+    fn recover(&self, _backup: Option<Backup>) -> AdminFuture<'_, RecoverResponse> {
+        Box::pin(async move { Err(AdminError::Refused("the cluster has a quorum".to_owned())) })
     }
 }
 

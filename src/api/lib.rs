@@ -52,7 +52,7 @@ pub use endpoints::{
     Admin, config::*, edits::*, lifecycle::*, machines::*, members::*, openapi_document,
     revisions::*, security::*, servers::*, vips::*,
 };
-pub use error::{AdminError, ErrorBody, UNCONFIRMED};
+pub use error::{AdminError, AdminFuture, ErrorBody, UNCONFIRMED};
 pub use formats::Formats;
 pub use limits::{CHANGE_DEADLINE, JOIN_DEADLINE, MAX_REQUEST_BYTES, MAX_RESPONSE_BYTES};
 pub use pace::Pace;

@@ -1,6 +1,6 @@
 //! The data that the worker provides to the listener.
 
-use async_trait::async_trait;
+use futures_util::future::BoxFuture;
 use lvs_api::Status;
 use lvs_events::{EventCounts, EventHistory};
 use lvs_health::ProbeCounts;
@@ -11,22 +11,21 @@ use std::{collections::BTreeMap, time::Duration};
 pub type CheckTimes = BTreeMap<Target, Duration>;
 
 /// The listener's view of the agent. All methods are called on the worker's runtime.
-#[async_trait]
 pub trait Source: Send + Sync + 'static {
     /// True if this node runs as a cluster member.
     fn is_member(&self) -> bool;
 
     /// The status with all services, and with the traffic of the active directors.
-    async fn status(&self) -> Status;
+    fn status(&self) -> BoxFuture<'_, Status>;
 
     /// Empty outside a cluster.
-    async fn check_times(&self) -> CheckTimes;
+    fn check_times(&self) -> BoxFuture<'_, CheckTimes>;
 
     /// The data of `/metrics`.
-    async fn scrape(&self) -> Scrape;
+    fn scrape(&self) -> BoxFuture<'_, Scrape>;
 
     /// The cluster's events since the given time. Empty outside a cluster.
-    async fn events(&self, since_unix_ms: u64) -> EventHistory;
+    fn events(&self, since_unix_ms: u64) -> BoxFuture<'_, EventHistory>;
 
     /// True if this node should sample traffic for the page's charts while no page is open.
     fn samples_traffic(&self) -> bool;

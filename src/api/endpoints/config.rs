@@ -6,18 +6,18 @@ use crate::{
         RouteAccess::{self, Read},
     },
     change::{Change, ChangeOptions, Rollout, ServiceProbes, TrafficEffect, drain_time},
-    error::AdminError,
+    error::{AdminError, AdminFuture},
     failure::FailureResponse,
     handler::{Api, JsonBody, LargeJson, UrlQuery, json_response, read, run_blocking, slow_read},
     limits::{CHANGE_DEADLINE, reader_time},
     route::Route,
     status::Status,
 };
-use async_trait::async_trait;
 use axum::{
     Extension, Json,
     extract::{Query, State},
 };
+use futures_util::future::BoxFuture;
 use lvs_base::clock::{BootClock, Clock};
 use lvs_model::{
     Labels, ServiceName,
@@ -36,79 +36,79 @@ use lvs_model::{
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::{sync::Arc, time::Duration};
+use tokio::time::Instant;
 
 /// Cluster configuration and status.
-#[async_trait]
 pub trait RulesAdmin: Send + Sync + 'static {
     /// Returns this agent's local view without querying other nodes. An agent without a running
     /// member returns [`Status::without_member`].
-    async fn status(&self, service: Option<ServiceName>) -> Status;
+    fn status(&self, service: Option<ServiceName>) -> BoxFuture<'_, Status>;
 
     /// Returns the configuration that this node has applied, with its revision.
-    async fn rules(&self) -> Result<(u64, Shared<RuleSet>), AdminError>;
+    fn rules(&self) -> AdminFuture<'_, (u64, Shared<RuleSet>)>;
 
     /// Returns the state that this node has last discarded, if it has this revision.
-    async fn discarded(&self, _revision: u64) -> Option<Arc<ClusterState>> {
-        None
+    fn discarded(&self, _revision: u64) -> BoxFuture<'_, Option<Arc<ClusterState>>> {
+        Box::pin(async move { None })
     }
 
     /// Describes the active drains and overrides, one line each.
-    async fn overrides(&self) -> Vec<String> {
-        Vec::new()
+    fn overrides(&self) -> BoxFuture<'_, Vec<String>> {
+        Box::pin(async move { Vec::new() })
     }
 
     /// Describes the overrides and local settings that would not fit `rules`, one line each.
-    async fn override_notes(&self, _rules: &RuleSet) -> Vec<String> {
-        Vec::new()
+    fn override_notes<'a>(&'a self, _rules: &'a RuleSet) -> BoxFuture<'a, Vec<String>> {
+        Box::pin(async move { Vec::new() })
     }
 
     /// Finds settings that are valid but probably mistakes, given this node's view of the cluster.
-    async fn warnings(&self, rules: &RuleSet) -> Result<Vec<Warning>, AdminError>;
+    fn warnings<'a>(&'a self, rules: &'a RuleSet) -> AdminFuture<'a, Vec<Warning>>;
 
     /// Returns only the notes of [`RulesAdmin::status`], which is much cheaper.
-    async fn notes(&self) -> Vec<String> {
-        self.status(None).await.notes
+    fn notes(&self) -> BoxFuture<'_, Vec<String>> {
+        Box::pin(async move { self.status(None).await.notes })
     }
 
     /// Replaces the configuration. Fails if `base` is given and is no longer the current revision.
-    async fn apply(
+    fn apply(
         &self,
         rules: RuleSet,
         base: Option<u64>,
         change: Change,
-    ) -> Result<ApplyOutcome, AdminError>;
+    ) -> AdminFuture<'_, ApplyOutcome>;
 
     /// Changes one item of the newest configuration, or only of revision `base` if that is given.
-    async fn edit(
+    fn edit(
         &self,
         edit: SingleEdit,
         base: Option<u64>,
         change: Change,
-    ) -> Result<ApplyResponse, AdminError>;
+    ) -> AdminFuture<'_, ApplyResponse>;
 
     /// Returns the replicated state as far as this node has applied it.
-    async fn state(&self) -> Result<Arc<ClusterState>, AdminError>;
+    fn state(&self) -> AdminFuture<'_, Arc<ClusterState>>;
 
     /// Cancels the rollback of `revision`, by default of the last change of `caller`.
-    async fn confirm(
-        &self,
+    fn confirm<'a>(
+        &'a self,
         revision: Option<u64>,
-        caller: &str,
-    ) -> Result<ApplyOutcome, AdminError>;
+        caller: &'a str,
+    ) -> AdminFuture<'a, ApplyOutcome>;
 
     /// Asks the directors which traffic a change to `rules` would end. `drain` overrides each
     /// service's `drain_removed`.
-    async fn traffic_effect(
+    fn traffic_effect(
         &self,
         rules: RuleSet,
         drain: Option<Duration>,
-    ) -> Result<TrafficEffect, AdminError>;
+    ) -> AdminFuture<'_, TrafficEffect>;
 
     /// Finds what does not have `revision`, by default the current one, in force.
-    async fn rollout(&self, revision: Option<u64>) -> Result<Rollout, AdminError>;
+    fn rollout(&self, revision: Option<u64>) -> AdminFuture<'_, Rollout>;
 
     /// Has the members probe every service through its VIP.
-    async fn probe_services(&self) -> Result<ServiceProbes, AdminError>;
+    fn probe_services(&self) -> AdminFuture<'_, ServiceProbes>;
 }
 
 pub(crate) fn routes() -> Vec<Route<dyn RulesAdmin>> {
@@ -444,13 +444,13 @@ async fn parse(
 
 fn parse_for_reader(files: &Files, prune: bool, state: &ClusterState) -> Result<RuleSet, Problems> {
     let share = Share::of_reader(&state.rules);
-    let deadline = BootClock.now() + reader_time(share);
+    let deadline = Instant::now() + reader_time(share);
     let selected = |wanted: &Labels| {
         let has_all =
             |own: &&Labels| wanted.iter().all(|(name, value)| own.get(name) == Some(value));
         state.labels.values().filter(has_all).count()
     };
-    let is_late = || BootClock.now() >= deadline;
+    let is_late = || Instant::now() >= deadline;
     let budget = Budget { share, is_late: &is_late, selected: &selected, level: state.level };
     cluster::parse_files_within(files, prune, budget)
 }

@@ -2,14 +2,13 @@
 
 use crate::{
     access::RouteAccess::{Change, LocalOnly, Read},
-    error::AdminError,
+    error::{AdminError, AdminFuture},
     failure::FailureResponse,
     formats::Formats,
     handler::{Api, JsonBody, read, run_blocking, slow_read},
     limits::CHANGE_DEADLINE,
     route::Route,
 };
-use async_trait::async_trait;
 use axum::{Json, extract::State};
 use data_encoding::BASE64;
 use lvs_base::build_info;
@@ -21,31 +20,30 @@ use std::collections::BTreeMap;
 use zeroize::Zeroizing;
 
 /// Upgrade, backup and recovery.
-#[async_trait]
 pub trait LifecycleAdmin: Send + Sync + 'static {
     /// The cluster's level; `None` without a running member.
     fn level(&self) -> Option<Level>;
 
     /// Returns the cluster's level and the level that each member supports.
-    async fn upgrade_status(&self) -> Result<UpgradeStatus, AdminError>;
+    fn upgrade_status(&self) -> AdminFuture<'_, UpgradeStatus>;
 
     /// Raises the cluster's level to this build's, unless a member blocks that.
-    async fn finish_upgrade(&self) -> Result<FinishResponse, AdminError>;
+    fn finish_upgrade(&self) -> AdminFuture<'_, FinishResponse>;
 
     /// Returns the cluster's timing profile, and the one that this node uses.
-    async fn timing(&self) -> Result<TimingStatus, AdminError>;
+    fn timing(&self) -> AdminFuture<'_, TimingStatus>;
 
     /// Starts the change to another timing profile.
-    async fn set_timing(&self, timing: TimingProfile) -> Result<TimingStatus, AdminError>;
+    fn set_timing(&self, timing: TimingProfile) -> AdminFuture<'_, TimingStatus>;
 
     /// Returns the replicated state and the CA keys.
-    async fn backup(&self) -> Result<BackupResponse, AdminError>;
+    fn backup(&self) -> AdminFuture<'_, BackupResponse>;
 
     /// Makes this node the only voter of its cluster, or of the backup's.
-    async fn recover(&self, backup: Option<Backup>) -> Result<RecoverResponse, AdminError>;
+    fn recover(&self, backup: Option<Backup>) -> AdminFuture<'_, RecoverResponse>;
 
     /// Checks a recovery and returns its effects, without changing anything.
-    async fn plan_recovery(&self, backup: Option<Backup>) -> Result<RecoverResponse, AdminError>;
+    fn plan_recovery(&self, backup: Option<Backup>) -> AdminFuture<'_, RecoverResponse>;
 }
 
 pub(crate) fn routes() -> Vec<Route<dyn LifecycleAdmin>> {

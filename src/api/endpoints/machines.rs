@@ -2,14 +2,13 @@
 
 use crate::{
     access::RouteAccess::{Change, Read},
-    error::AdminError,
+    error::AdminFuture,
     failure::FailureResponse,
     handler::{Api, JsonBody, UrlQuery, slow_read},
     limits::CHANGE_DEADLINE,
     route::Route,
     verification::Verification,
 };
-use async_trait::async_trait;
 use axum::{
     Json,
     extract::{Query, State},
@@ -22,26 +21,25 @@ use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 
 /// Queries that are forwarded to other nodes.
-#[async_trait]
 pub trait MachinesAdmin: Send + Sync + 'static {
     /// Runs the `verify` checks on `node`, or on all nodes.
-    async fn verify(&self, node: Option<NodeName>) -> Result<Verification, AdminError>;
+    fn verify(&self, node: Option<NodeName>) -> AdminFuture<'_, Verification>;
 
     /// Returns the IPVS table of `node`, or of every director.
-    async fn ipvs(&self, node: Option<NodeName>) -> Result<Vec<NodeTable>, AdminError>;
+    fn ipvs(&self, node: Option<NodeName>) -> AdminFuture<'_, Vec<NodeTable>>;
 
     /// Returns IPVS timeouts, sync daemons and connections of `node`, or of every director.
-    async fn ipvs_state(
+    fn ipvs_state(
         &self,
         node: Option<NodeName>,
         wanted: WantedConnections,
-    ) -> Result<Vec<NodeIpvs>, AdminError>;
+    ) -> AdminFuture<'_, Vec<NodeIpvs>>;
 
     /// Zeroes the IPVS counters on one node or on every director.
-    async fn zero_counters(&self, request: ZeroRequest) -> Result<Vec<NodeZeroed>, AdminError>;
+    fn zero_counters(&self, request: ZeroRequest) -> AdminFuture<'_, Vec<NodeZeroed>>;
 
     /// Returns the cluster's events since the given time.
-    async fn events(&self, since_unix_ms: u64) -> Result<EventHistory, AdminError>;
+    fn events(&self, since_unix_ms: u64) -> AdminFuture<'_, EventHistory>;
 }
 
 pub(crate) fn routes() -> Vec<Route<dyn MachinesAdmin>> {

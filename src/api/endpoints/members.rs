@@ -7,7 +7,7 @@ use crate::{
         RouteAccess::{Change, LocalOnly},
     },
     change::{self, ChangeOptions, TrafficEffect, TrafficGuard},
-    error::AdminError,
+    error::AdminFuture,
     failure::FailureResponse,
     handler::{
         Api, EmptyResponse, JsonBody, PathName, UrlQuery, require_range, require_roles, slow_read,
@@ -15,7 +15,6 @@ use crate::{
     limits::{CHANGE_DEADLINE, JOIN_DEADLINE},
     route::Route,
 };
-use async_trait::async_trait;
 use axum::{
     Json,
     extract::{Path, State},
@@ -31,56 +30,50 @@ use std::{
 use zeroize::Zeroizing;
 
 /// Cluster membership.
-#[async_trait]
 pub trait MembersAdmin: Send + Sync + 'static {
     /// Creates a cluster with this node as its first member.
-    async fn init(&self, level: Level) -> Result<InitResponse, AdminError>;
+    fn init(&self, level: Level) -> AdminFuture<'_, InitResponse>;
 
     /// Joins the cluster through `seeds`, or through the seeds in agent.toml if that is empty.
     ///
     /// No token is needed by a node that the cluster already knows or that has a certificate from
     /// an external CA. A member that is given a token of its own cluster adopts the CA named in the
     /// token.
-    async fn join(
+    fn join(
         &self,
         seeds: Vec<SocketAddr>,
         token: Option<Zeroizing<String>>,
-    ) -> Result<JoinClusterResponse, AdminError>;
+    ) -> AdminFuture<'_, JoinClusterResponse>;
 
     /// Leaves the cluster and reverts the agent's changes to this machine. With `force`, the other
     /// nodes are not notified.
-    async fn leave(&self, request: LeaveRequest, guard: TrafficGuard) -> Result<(), AdminError>;
+    fn leave(&self, request: LeaveRequest, guard: TrafficGuard) -> AdminFuture<'_, ()>;
 
     /// Takes this node out of service until the agent restarts, and reverts its kernel changes. The
     /// node stays a member. Without a running member, only the kernel is reverted.
-    async fn withdraw(&self, guard: TrafficGuard) -> Result<WithdrawResponse, AdminError>;
+    fn withdraw(&self, guard: TrafficGuard) -> AdminFuture<'_, WithdrawResponse>;
 
     /// Shuts the worker down cleanly. The guard keeps running and starts the binary now on disk.
-    async fn restart_worker(&self) -> Result<(), AdminError>;
+    fn restart_worker(&self) -> AdminFuture<'_, ()>;
 
     /// Removes another node permanently and revokes its certificate and keys. With an external CA
     /// its name is barred, even if it is no longer a member.
-    async fn remove_node(&self, name: NodeName, guard: TrafficGuard) -> Result<(), AdminError>;
+    fn remove_node(&self, name: NodeName, guard: TrafficGuard) -> AdminFuture<'_, ()>;
 
     /// Lifts the bar on a node name.
-    async fn allow_node(&self, name: NodeName) -> Result<(), AdminError>;
+    fn allow_node(&self, name: NodeName) -> AdminFuture<'_, ()>;
 
-    async fn set_roles(
-        &self,
-        name: NodeName,
-        roles: Roles,
-        guard: TrafficGuard,
-    ) -> Result<(), AdminError>;
+    fn set_roles(&self, name: NodeName, roles: Roles, guard: TrafficGuard) -> AdminFuture<'_, ()>;
 
     /// Sets and removes labels of members, all at once. The history records that as `change`.
-    async fn label_nodes(
+    fn label_nodes(
         &self,
         request: LabelRequest,
         change: change::Change,
-    ) -> Result<LabelResponse, AdminError>;
+    ) -> AdminFuture<'_, LabelResponse>;
 
     /// Returns the effect that a change of members would have on clients. Changes nothing.
-    async fn plan_members(&self, request: MemberPlanRequest) -> Result<TrafficEffect, AdminError>;
+    fn plan_members(&self, request: MemberPlanRequest) -> AdminFuture<'_, TrafficEffect>;
 }
 
 pub(crate) fn routes() -> Vec<Route<dyn MembersAdmin>> {

@@ -2,13 +2,12 @@
 
 use crate::{
     access::RouteAccess::{Change, Secrets},
-    error::AdminError,
+    error::AdminFuture,
     failure::FailureResponse,
     handler::{Api, EmptyResponse, JsonBody, PathName, read, require_range, require_roles},
     limits::CHANGE_DEADLINE,
     route::Route,
 };
-use async_trait::async_trait;
 use axum::{
     Json,
     extract::{Path, State},
@@ -20,32 +19,28 @@ use std::{fmt, ops::RangeInclusive};
 use zeroize::Zeroizing;
 
 /// Join tokens, remote identities and key rotation.
-#[async_trait]
 pub trait SecurityAdmin: Send + Sync + 'static {
-    async fn create_token(&self, request: TokenRequest) -> Result<CreatedToken, AdminError>;
+    fn create_token(&self, request: TokenRequest) -> AdminFuture<'_, CreatedToken>;
 
     /// The valid join tokens, without their secrets.
-    async fn tokens(&self) -> Result<Vec<TokenStatus>, AdminError>;
+    fn tokens(&self) -> AdminFuture<'_, Vec<TokenStatus>>;
 
-    async fn revoke_token(&self, id: TokenId) -> Result<(), AdminError>;
+    fn revoke_token(&self, id: TokenId) -> AdminFuture<'_, ()>;
 
     /// Starts a gossip key rotation. The status shows its progress.
-    async fn rotate_keys(&self) -> Result<(), AdminError>;
+    fn rotate_keys(&self) -> AdminFuture<'_, ()>;
 
     /// Starts replacing the CA and all node certificates. The status shows the progress.
-    async fn rotate_authority(&self) -> Result<(), AdminError>;
+    fn rotate_authority(&self) -> AdminFuture<'_, ()>;
 
     /// Creates a client certificate for the remote API.
-    async fn create_identity(
-        &self,
-        request: IdentityRequest,
-    ) -> Result<CreatedIdentity, AdminError>;
+    fn create_identity(&self, request: IdentityRequest) -> AdminFuture<'_, CreatedIdentity>;
 
     /// The identities that may use the remote API.
-    async fn identities(&self) -> Result<Vec<IdentityStatus>, AdminError>;
+    fn identities(&self) -> AdminFuture<'_, Vec<IdentityStatus>>;
 
     /// Revokes a remote identity's certificate.
-    async fn revoke_identity(&self, name: IdentityName) -> Result<(), AdminError>;
+    fn revoke_identity(&self, name: IdentityName) -> AdminFuture<'_, ()>;
 }
 
 pub(crate) fn routes() -> Vec<Route<dyn SecurityAdmin>> {

@@ -6,13 +6,12 @@ use crate::{
         RouteAccess::{Change, Read},
     },
     change::{TrafficGuard, reason},
-    error::AdminError,
+    error::AdminFuture,
     failure::FailureResponse,
     handler::{Api, JsonBody, UrlQuery, require_range, slow_read},
     limits::CHANGE_DEADLINE,
     route::Route,
 };
-use async_trait::async_trait;
 use axum::{Json, extract::State};
 use lvs_model::{
     Claim, Halt, Maintenance, MaintenanceChange, NodeName, ServerName, ServerSelector, ServiceName,
@@ -25,18 +24,17 @@ use serde::{Deserialize, Serialize};
 const MAX_NAMED: usize = 1024;
 
 /// Overrides for individual real servers.
-#[async_trait]
 pub trait ServersAdmin: Send + Sync + 'static {
     /// Drains, disables, enables or reweights servers.
-    async fn maintain(
+    fn maintain(
         &self,
         request: MaintenanceRequest,
         author: String,
         guard: TrafficGuard,
-    ) -> Result<MaintenanceResponse, AdminError>;
+    ) -> AdminFuture<'_, MaintenanceResponse>;
 
     /// Lists servers with overrides and their connection counts. Queries every reachable director.
-    async fn list_maintenance(&self) -> Result<MaintenanceList, AdminError>;
+    fn list_maintenance(&self) -> AdminFuture<'_, MaintenanceList>;
 }
 
 pub(crate) fn routes() -> Vec<Route<dyn ServersAdmin>> {

@@ -7,13 +7,12 @@ use crate::{
         RouteAccess::{Change, Read},
     },
     change::{TrafficGuard, reason},
-    error::AdminError,
+    error::AdminFuture,
     failure::FailureResponse,
     handler::{Api, JsonBody, UrlQuery, slow_read},
     limits::switchover_deadline,
     route::Route,
 };
-use async_trait::async_trait;
 use axum::{
     Json,
     extract::{Query, State},
@@ -24,26 +23,22 @@ use serde::{Deserialize, Serialize};
 use std::{net::IpAddr, time::Duration};
 
 /// VIP placement.
-#[async_trait]
 pub trait VipsAdmin: RulesAdmin {
     /// Moves VIP groups from their active director to another one.
-    async fn switch_over(
-        &self,
-        request: SwitchoverRequest,
-    ) -> Result<SwitchoverResponse, AdminError>;
+    fn switch_over(&self, request: SwitchoverRequest) -> AdminFuture<'_, SwitchoverResponse>;
 
     /// Starts or ends the maintenance of a node.
-    async fn maintain_node(
+    fn maintain_node(
         &self,
         request: NodeMaintenanceRequest,
         author: String,
         guard: TrafficGuard,
-    ) -> Result<NodeMaintenanceResponse, AdminError>;
+    ) -> AdminFuture<'_, NodeMaintenanceResponse>;
 
     /// Returns the director that would take over a VIP group, and how many of the group's
     /// connections it has synced. `None` if there is no candidate, or if either director cannot
     /// count its connections in time.
-    async fn next_holder(&self, group: VipName) -> Result<Option<NextHolder>, AdminError>;
+    fn next_holder(&self, group: VipName) -> AdminFuture<'_, Option<NextHolder>>;
 }
 
 pub(crate) fn routes() -> Vec<Route<dyn VipsAdmin>> {

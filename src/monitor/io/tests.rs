@@ -5,7 +5,7 @@ use crate::{
     page::assets::ASSETS,
     source::{CheckTimes, Readings, Scrape, Source},
 };
-use async_trait::async_trait;
+use futures_util::future::BoxFuture;
 use lvs_api::status::{Status, sample};
 use lvs_base::io::{scratch::Scratch, test_address::free_addr};
 use lvs_events::EventHistory;
@@ -26,26 +26,27 @@ struct FakeSource {
     is_member: bool,
 }
 
-#[async_trait]
 impl Source for FakeSource {
     fn is_member(&self) -> bool {
         self.is_member
     }
 
-    async fn status(&self) -> Status {
-        sample::status()
+    fn status(&self) -> BoxFuture<'_, Status> {
+        Box::pin(async move { sample::status() })
     }
 
-    async fn check_times(&self) -> CheckTimes {
-        CheckTimes::new()
+    fn check_times(&self) -> BoxFuture<'_, CheckTimes> {
+        Box::pin(async move { CheckTimes::new() })
     }
 
-    async fn scrape(&self) -> Scrape {
-        Scrape { status: sample::status(), readings: Some(Readings::default()) }
+    fn scrape(&self) -> BoxFuture<'_, Scrape> {
+        Box::pin(
+            async move { Scrape { status: sample::status(), readings: Some(Readings::default()) } },
+        )
     }
 
-    async fn events(&self, _since_unix_ms: u64) -> EventHistory {
-        EventHistory::default()
+    fn events(&self, _since_unix_ms: u64) -> BoxFuture<'_, EventHistory> {
+        Box::pin(async move { EventHistory::default() })
     }
 
     fn samples_traffic(&self) -> bool {

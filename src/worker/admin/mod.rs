@@ -27,17 +27,18 @@ use crate::lifecycle::{
     recovery_task,
     requests::WorkerRequest,
 };
-use async_trait::async_trait;
 use departure_task::Departure;
+use futures_util::future::BoxFuture;
 use lvs_api::{
-    AdminError, ApplyOutcome, ApplyResponse, BackupResponse, Change, CreatedIdentity, CreatedToken,
-    FinishResponse, IdentityRequest, IdentityStatus, InitResponse, JoinClusterResponse,
-    LabelRequest, LabelResponse, LeaveRequest, LifecycleAdmin, MachinesAdmin, MaintenanceList,
-    MaintenanceRequest, MaintenanceResponse, MemberPlanRequest, MembersAdmin, NextHolder, NodeIpvs,
-    NodeMaintenanceRequest, NodeMaintenanceResponse, NodeTable, NodeZeroed, RecoverResponse,
-    Rollout, RulesAdmin, SecurityAdmin, ServersAdmin, ServiceProbes, Status, SwitchoverRequest,
-    SwitchoverResponse, TimingStatus, TokenRequest, TokenStatus, TrafficEffect, TrafficGuard,
-    UpgradeStatus, VipsAdmin, WithdrawResponse, ZeroRequest, verification::Verification,
+    AdminError, AdminFuture, ApplyOutcome, ApplyResponse, BackupResponse, Change, CreatedIdentity,
+    CreatedToken, FinishResponse, IdentityRequest, IdentityStatus, InitResponse,
+    JoinClusterResponse, LabelRequest, LabelResponse, LeaveRequest, LifecycleAdmin, MachinesAdmin,
+    MaintenanceList, MaintenanceRequest, MaintenanceResponse, MemberPlanRequest, MembersAdmin,
+    NextHolder, NodeIpvs, NodeMaintenanceRequest, NodeMaintenanceResponse, NodeTable, NodeZeroed,
+    RecoverResponse, Rollout, RulesAdmin, SecurityAdmin, ServersAdmin, ServiceProbes, Status,
+    SwitchoverRequest, SwitchoverResponse, TimingStatus, TokenRequest, TokenStatus, TrafficEffect,
+    TrafficGuard, UpgradeStatus, VipsAdmin, WithdrawResponse, ZeroRequest,
+    verification::Verification,
 };
 use lvs_base::{
     build_info,
@@ -160,388 +161,431 @@ impl Agent {
     }
 }
 
-#[async_trait]
 impl RulesAdmin for Agent {
-    async fn status(&self, service: Option<ServiceName>) -> Status {
-        self.status_with_traffic(move |member| member.status(service.as_ref())).await
-    }
-
-    async fn notes(&self) -> Vec<String> {
-        self.member().map_or_else(|_| Vec::new(), |member| member.notes())
-    }
-
-    async fn rules(&self) -> Result<(u64, Shared<RuleSet>), AdminError> {
-        let state = self.member()?.state();
-        Ok((state.revision, state.rules.clone()))
-    }
-
-    async fn discarded(&self, revision: u64) -> Option<Arc<ClusterState>> {
-        let data_dir = self.config.data_dir.clone();
-        let state = blocking(move || Discarded::load(&data_dir)).await?.state;
-        state.has_revision(revision).then(|| Arc::new(state))
-    }
-
-    async fn overrides(&self) -> Vec<String> {
-        self.member().map_or_else(|_| Vec::new(), |member| lvs_status::overrides(&member.state()))
-    }
-
-    async fn override_notes(&self, rules: &RuleSet) -> Vec<String> {
-        let unix_s = BootClock.unix_now().as_secs();
-        let Ok(member) = self.member() else { return Vec::new() };
-        let state = member.state();
-        let mut notes = lvs_status::override_notes(&state, rules, unix_s);
-        let renamed = renamed_groups::RenamedGroup::find(member.config(), &state.rules, rules);
-        notes.extend(renamed.iter().map(ToString::to_string));
-        notes
-    }
-
-    async fn warnings(&self, rules: &RuleSet) -> Result<Vec<Warning>, AdminError> {
-        let member = self.member()?;
-        let (state, view) = (member.state(), member.view());
-        let examined = (rules.clone(), state.clone(), view.clone());
-        let mut found = blocking(move || {
-            let (rules, state, view) = examined;
-            if state.level < Level::MAX {
-                // Makes `plan` reject whatever `apply` would reject.
-                codec::write_at(&rules, state.level, &mut std::io::sink())
-                    .map_err(|error| proposal_error(error.into()))?;
-            }
-            Ok::<_, AdminError>(warnings(&rules, &state, &view))
+    fn status(&self, service: Option<ServiceName>) -> BoxFuture<'_, Status> {
+        Box::pin(async move {
+            self.status_with_traffic(move |member| member.status(service.as_ref())).await
         })
-        .await?;
-        let answering = vip_conflicts(&self.config.node, rules, &state, &view, &found).await;
-        found.extend(answering);
-        Ok(found)
     }
 
-    async fn apply(
+    fn notes(&self) -> BoxFuture<'_, Vec<String>> {
+        Box::pin(async move { self.member().map_or_else(|_| Vec::new(), |member| member.notes()) })
+    }
+
+    fn rules(&self) -> AdminFuture<'_, (u64, Shared<RuleSet>)> {
+        Box::pin(async move {
+            let state = self.member()?.state();
+            Ok((state.revision, state.rules.clone()))
+        })
+    }
+
+    fn discarded(&self, revision: u64) -> BoxFuture<'_, Option<Arc<ClusterState>>> {
+        Box::pin(async move {
+            let data_dir = self.config.data_dir.clone();
+            let state = blocking(move || Discarded::load(&data_dir)).await?.state;
+            state.has_revision(revision).then(|| Arc::new(state))
+        })
+    }
+
+    fn overrides(&self) -> BoxFuture<'_, Vec<String>> {
+        Box::pin(async move {
+            self.member()
+                .map_or_else(|_| Vec::new(), |member| lvs_status::overrides(&member.state()))
+        })
+    }
+
+    fn override_notes<'a>(&'a self, rules: &'a RuleSet) -> BoxFuture<'a, Vec<String>> {
+        Box::pin(async move {
+            let unix_s = BootClock.unix_now().as_secs();
+            let Ok(member) = self.member() else { return Vec::new() };
+            let state = member.state();
+            let mut notes = lvs_status::override_notes(&state, rules, unix_s);
+            let renamed = renamed_groups::RenamedGroup::find(member.config(), &state.rules, rules);
+            notes.extend(renamed.iter().map(ToString::to_string));
+            notes
+        })
+    }
+
+    fn warnings<'a>(&'a self, rules: &'a RuleSet) -> AdminFuture<'a, Vec<Warning>> {
+        Box::pin(async move {
+            let member = self.member()?;
+            let (state, view) = (member.state(), member.view());
+            let examined = (rules.clone(), state.clone(), view.clone());
+            let mut found = blocking(move || {
+                let (rules, state, view) = examined;
+                if state.level < Level::MAX {
+                    // Makes `plan` reject whatever `apply` would reject.
+                    codec::write_at(&rules, state.level, &mut std::io::sink())
+                        .map_err(|error| proposal_error(error.into()))?;
+                }
+                Ok::<_, AdminError>(warnings(&rules, &state, &view))
+            })
+            .await?;
+            let answering = vip_conflicts(&self.config.node, rules, &state, &view, &found).await;
+            found.extend(answering);
+            Ok(found)
+        })
+    }
+
+    fn apply(
         &self,
         rules: RuleSet,
         base: Option<u64>,
         change: Change,
-    ) -> Result<ApplyOutcome, AdminError> {
-        revise_task::revise(&*self.director()?, &change, base, |state| {
-            Ok(state.complete(rules.clone()))
+    ) -> AdminFuture<'_, ApplyOutcome> {
+        Box::pin(async move {
+            revise_task::revise(&*self.director()?, &change, base, |state| {
+                Ok(state.complete(rules.clone()))
+            })
+            .await
         })
-        .await
     }
 
-    async fn edit(
+    fn edit(
         &self,
         edit: SingleEdit,
         base: Option<u64>,
         change: Change,
-    ) -> Result<ApplyResponse, AdminError> {
-        edit_task::edit(&*self.director()?, edit, base, change).await
+    ) -> AdminFuture<'_, ApplyResponse> {
+        Box::pin(async move { edit_task::edit(&*self.director()?, edit, base, change).await })
     }
 
-    async fn state(&self) -> Result<Arc<ClusterState>, AdminError> {
-        Ok(self.member()?.state())
+    fn state(&self) -> AdminFuture<'_, Arc<ClusterState>> {
+        Box::pin(async move { Ok(self.member()?.state()) })
     }
 
-    async fn confirm(
-        &self,
+    fn confirm<'a>(
+        &'a self,
         revision: Option<u64>,
-        caller: &str,
-    ) -> Result<ApplyOutcome, AdminError> {
-        revise_task::confirm(&*self.director()?, revision, caller).await
+        caller: &'a str,
+    ) -> AdminFuture<'a, ApplyOutcome> {
+        Box::pin(async move { revise_task::confirm(&*self.director()?, revision, caller).await })
     }
 
-    async fn traffic_effect(
+    fn traffic_effect(
         &self,
         rules: RuleSet,
         drain: Option<Duration>,
-    ) -> Result<TrafficEffect, AdminError> {
-        Ok(revise_task::effect(&*self.member()?, rules, drain).await)
+    ) -> AdminFuture<'_, TrafficEffect> {
+        Box::pin(async move { Ok(revise_task::effect(&*self.member()?, rules, drain).await) })
     }
 
-    async fn rollout(&self, revision: Option<u64>) -> Result<Rollout, AdminError> {
-        let member = self.member()?;
-        let (state, view) = (member.state(), member.view());
-        Ok(blocking(move || rollout(&state, &view, revision.unwrap_or(state.revision))).await)
+    fn rollout(&self, revision: Option<u64>) -> AdminFuture<'_, Rollout> {
+        Box::pin(async move {
+            let member = self.member()?;
+            let (state, view) = (member.state(), member.view());
+            Ok(blocking(move || rollout(&state, &view, revision.unwrap_or(state.revision))).await)
+        })
     }
 
-    async fn probe_services(&self) -> Result<ServiceProbes, AdminError> {
-        verify_task::probe_services(&*self.member()?).await
+    fn probe_services(&self) -> AdminFuture<'_, ServiceProbes> {
+        Box::pin(async move { verify_task::probe_services(&*self.member()?).await })
     }
 }
 
-#[async_trait]
 impl ServersAdmin for Agent {
-    async fn maintain(
+    fn maintain(
         &self,
         request: MaintenanceRequest,
         author: String,
         guard: TrafficGuard,
-    ) -> Result<MaintenanceResponse, AdminError> {
-        let member = self.member()?;
-        maintenance::require_director(&member.state(), &self.config.node, request.change)?;
-        maintenance::change(&member, request, author, guard).await
+    ) -> AdminFuture<'_, MaintenanceResponse> {
+        Box::pin(async move {
+            let member = self.member()?;
+            maintenance::require_director(&member.state(), &self.config.node, request.change)?;
+            maintenance::change(&member, request, author, guard).await
+        })
     }
 
-    async fn list_maintenance(&self) -> Result<MaintenanceList, AdminError> {
-        maintenance::list(&*self.member()?).await
+    fn list_maintenance(&self) -> AdminFuture<'_, MaintenanceList> {
+        Box::pin(async move { maintenance::list(&*self.member()?).await })
     }
 }
 
-#[async_trait]
 impl VipsAdmin for Agent {
-    async fn switch_over(
-        &self,
-        request: SwitchoverRequest,
-    ) -> Result<SwitchoverResponse, AdminError> {
-        switchover_task::switch_over(&*self.director()?, request).await
+    fn switch_over(&self, request: SwitchoverRequest) -> AdminFuture<'_, SwitchoverResponse> {
+        Box::pin(async move { switchover_task::switch_over(&*self.director()?, request).await })
     }
 
     /// As with `leave`, any member may request this for itself.
-    async fn maintain_node(
+    fn maintain_node(
         &self,
         request: NodeMaintenanceRequest,
         author: String,
         guard: TrafficGuard,
-    ) -> Result<NodeMaintenanceResponse, AdminError> {
-        let me = &self.config.node;
-        let is_own = request.node.as_ref().is_none_or(|node| node == me);
-        let member = if is_own { self.member()? } else { self.director()? };
-        node_maintenance_task::change(&member, request, author, guard).await
+    ) -> AdminFuture<'_, NodeMaintenanceResponse> {
+        Box::pin(async move {
+            let me = &self.config.node;
+            let is_own = request.node.as_ref().is_none_or(|node| node == me);
+            let member = if is_own { self.member()? } else { self.director()? };
+            node_maintenance_task::change(&member, request, author, guard).await
+        })
     }
 
-    async fn next_holder(&self, group: VipName) -> Result<Option<NextHolder>, AdminError> {
-        Ok(switchover_task::next_holder(&*self.member()?, &group).await)
+    fn next_holder(&self, group: VipName) -> AdminFuture<'_, Option<NextHolder>> {
+        Box::pin(async move { Ok(switchover_task::next_holder(&*self.member()?, &group).await) })
     }
 }
 
-#[async_trait]
 impl MembersAdmin for Agent {
-    async fn init(&self, level: Level) -> Result<InitResponse, AdminError> {
-        self.send_request(|reply| WorkerRequest::Init(level, reply)).await
+    fn init(&self, level: Level) -> AdminFuture<'_, InitResponse> {
+        Box::pin(async move { self.send_request(|reply| WorkerRequest::Init(level, reply)).await })
     }
 
-    async fn join(
+    fn join(
         &self,
         seeds: Vec<SocketAddr>,
         token: Option<Zeroizing<String>>,
-    ) -> Result<JoinClusterResponse, AdminError> {
-        let token = token.map(|text| text.parse::<JoinToken>()).transpose();
-        let token = token.map_err(|error| AdminError::Invalid(error.to_string()))?;
-        self.send_request(|reply| WorkerRequest::Join { seeds, token, reply }).await
+    ) -> AdminFuture<'_, JoinClusterResponse> {
+        Box::pin(async move {
+            let token = token.map(|text| text.parse::<JoinToken>()).transpose();
+            let token = token.map_err(|error| AdminError::Invalid(error.to_string()))?;
+            self.send_request(|reply| WorkerRequest::Join { seeds, token, reply }).await
+        })
     }
 
-    async fn leave(&self, how: LeaveRequest, guard: TrafficGuard) -> Result<(), AdminError> {
-        let member = Some(self.member()?).filter(|_| guard.is_on());
-        let work = self.send_request(|reply| WorkerRequest::Leave { how, reply });
-        let Some(member) = member else { return work.await };
-        departure_task::guarded(&member, Departure::Leave, guard, work).await.map(drop)
+    fn leave(&self, how: LeaveRequest, guard: TrafficGuard) -> AdminFuture<'_, ()> {
+        Box::pin(async move {
+            let member = Some(self.member()?).filter(|_| guard.is_on());
+            let work = self.send_request(|reply| WorkerRequest::Leave { how, reply });
+            let Some(member) = member else { return work.await };
+            departure_task::guarded(&member, Departure::Leave, guard, work).await.map(drop)
+        })
     }
 
-    async fn withdraw(&self, guard: TrafficGuard) -> Result<WithdrawResponse, AdminError> {
-        let work = self.send_request(|reply| WorkerRequest::Withdraw { reply });
-        let member = match self.member() {
-            Ok(member) => member,
-            Err(unjudged @ AdminError::NotStarted(_)) if guard.strict => return Err(unjudged),
-            Err(_) => return work.await,
-        };
-        let (mut response, warnings) =
-            departure_task::guarded(&member, Departure::Withdraw, guard, work).await?;
-        response.warnings.extend(warnings);
-        Ok(response)
+    fn withdraw(&self, guard: TrafficGuard) -> AdminFuture<'_, WithdrawResponse> {
+        Box::pin(async move {
+            let work = self.send_request(|reply| WorkerRequest::Withdraw { reply });
+            let member = match self.member() {
+                Ok(member) => member,
+                Err(unjudged @ AdminError::NotStarted(_)) if guard.strict => return Err(unjudged),
+                Err(_) => return work.await,
+            };
+            let (mut response, warnings) =
+                departure_task::guarded(&member, Departure::Withdraw, guard, work).await?;
+            response.warnings.extend(warnings);
+            Ok(response)
+        })
     }
 
-    async fn restart_worker(&self) -> Result<(), AdminError> {
-        self.send_request(WorkerRequest::RestartWorker).await
+    fn restart_worker(&self) -> AdminFuture<'_, ()> {
+        Box::pin(async move { self.send_request(WorkerRequest::RestartWorker).await })
     }
 
-    async fn remove_node(&self, name: NodeName, guard: TrafficGuard) -> Result<(), AdminError> {
-        security::remove_node(&*self.director()?, &self.config.node, name, guard).await
+    fn remove_node(&self, name: NodeName, guard: TrafficGuard) -> AdminFuture<'_, ()> {
+        Box::pin(async move {
+            security::remove_node(&*self.director()?, &self.config.node, name, guard).await
+        })
     }
 
-    async fn allow_node(&self, name: NodeName) -> Result<(), AdminError> {
-        let allowed = Command::Security(SecurityChange::NodeAllowed(name.clone()));
-        self.director()?.change(allowed).await?;
-        tracing::info!(node = %name, "administrator allowed a removed node to rejoin");
-        Ok(())
+    fn allow_node(&self, name: NodeName) -> AdminFuture<'_, ()> {
+        Box::pin(async move {
+            let allowed = Command::Security(SecurityChange::NodeAllowed(name.clone()));
+            self.director()?.change(allowed).await?;
+            tracing::info!(node = %name, "administrator allowed a removed node to rejoin");
+            Ok(())
+        })
     }
 
-    async fn set_roles(
-        &self,
-        name: NodeName,
-        roles: Roles,
-        guard: TrafficGuard,
-    ) -> Result<(), AdminError> {
-        security::set_roles(&*self.director()?, name, roles, guard).await
+    fn set_roles(&self, name: NodeName, roles: Roles, guard: TrafficGuard) -> AdminFuture<'_, ()> {
+        Box::pin(async move { security::set_roles(&*self.director()?, name, roles, guard).await })
     }
 
-    async fn label_nodes(
-        &self,
-        request: LabelRequest,
-        change: Change,
-    ) -> Result<LabelResponse, AdminError> {
-        members_task::label(&*self.director()?, request, change).await
+    fn label_nodes(&self, request: LabelRequest, change: Change) -> AdminFuture<'_, LabelResponse> {
+        Box::pin(async move { members_task::label(&*self.director()?, request, change).await })
     }
 
-    async fn plan_members(&self, request: MemberPlanRequest) -> Result<TrafficEffect, AdminError> {
-        Ok(members_task::plan(&*self.member()?, request).await)
+    fn plan_members(&self, request: MemberPlanRequest) -> AdminFuture<'_, TrafficEffect> {
+        Box::pin(async move { Ok(members_task::plan(&*self.member()?, request).await) })
     }
 }
 
-#[async_trait]
 impl LifecycleAdmin for Agent {
     fn level(&self) -> Option<Level> {
         self.member().ok().map(|member| member.state().level)
     }
 
-    async fn upgrade_status(&self) -> Result<UpgradeStatus, AdminError> {
-        let member = self.member()?;
-        Ok(lvs_status::upgrade_status(&member.state(), &member.view()))
+    fn upgrade_status(&self) -> AdminFuture<'_, UpgradeStatus> {
+        Box::pin(async move {
+            let member = self.member()?;
+            Ok(lvs_status::upgrade_status(&member.state(), &member.view()))
+        })
     }
 
-    async fn finish_upgrade(&self) -> Result<FinishResponse, AdminError> {
-        let (member, status) = (self.director()?, self.upgrade_status().await?);
-        let (level, changed) = (status.max_level, status.level < status.max_level);
-        let blockers: Vec<&str> = status.blockers().collect();
-        if !blockers.is_empty() {
-            return Err(AdminError::Refused(format!(
-                "cannot finish the upgrade yet: {}",
-                blockers.join("; ")
-            )));
-        }
-        if changed {
-            member.change(Command::RaiseLevel(level)).await?;
-            tracing::info!(%level, "administrator finished the upgrade");
-        }
-        Ok(FinishResponse { level, changed })
-    }
-
-    async fn timing(&self) -> Result<TimingStatus, AdminError> {
-        let member = self.member()?;
-        Ok(TimingStatus { timing: member.state().timing, running: member.timing(), changed: false })
-    }
-
-    async fn set_timing(&self, timing: TimingProfile) -> Result<TimingStatus, AdminError> {
-        let member = self.director()?;
-        let (state, unreachable) = (member.state(), member.view().unreachable());
-        let changed = state.timing != timing;
-        if changed {
-            // One that learnt of it late could request leases that the others no longer grant.
-            let is_needed = |node: &&lvs_model::NodeRecord| {
-                state.is_director(&node.name)
-                    || member.raft().view().borrow().voters.contains(&node.id)
-            };
-            let mut needed = state.nodes.values().filter(is_needed);
-            if let Some(node) = needed.find(|node| unreachable.contains(&node.name)) {
+    fn finish_upgrade(&self) -> AdminFuture<'_, FinishResponse> {
+        Box::pin(async move {
+            let (member, status) = (self.director()?, self.upgrade_status().await?);
+            let (level, changed) = (status.max_level, status.level < status.max_level);
+            let blockers: Vec<&str> = status.blockers().collect();
+            if !blockers.is_empty() {
                 return Err(AdminError::Refused(format!(
-                    "the timing profile was not changed, because {} is unreachable: bring it back, \
-                     or remove it from the cluster",
-                    node.name
+                    "cannot finish the upgrade yet: {}",
+                    blockers.join("; ")
                 )));
             }
-            member.change(Command::SetTiming(timing)).await?;
-            tracing::info!(%timing, "administrator changed the timing profile");
-        }
-        Ok(TimingStatus { timing, running: member.timing(), changed })
+            if changed {
+                member.change(Command::RaiseLevel(level)).await?;
+                tracing::info!(%level, "administrator finished the upgrade");
+            }
+            Ok(FinishResponse { level, changed })
+        })
     }
 
-    async fn backup(&self) -> Result<BackupResponse, AdminError> {
-        let member = self.member()?;
-        if !member.state().is_director(&self.config.node) {
-            return Err(AdminError::Refused(
-                "only directors have the cluster's keys: run this on a director".to_owned(),
-            ));
-        }
-        backup_task::backup(&member).await
+    fn timing(&self) -> AdminFuture<'_, TimingStatus> {
+        Box::pin(async move {
+            let member = self.member()?;
+            Ok(TimingStatus {
+                timing: member.state().timing,
+                running: member.timing(),
+                changed: false,
+            })
+        })
     }
 
-    async fn plan_recovery(&self, backup: Option<Backup>) -> Result<RecoverResponse, AdminError> {
-        let member = self.member().ok();
-        let running = member.as_ref().map(|member| (member.raft(), member.view()));
-        recovery_task::dry_run(&self.config, running, backup).await
+    fn set_timing(&self, timing: TimingProfile) -> AdminFuture<'_, TimingStatus> {
+        Box::pin(async move {
+            let member = self.director()?;
+            let (state, unreachable) = (member.state(), member.view().unreachable());
+            let changed = state.timing != timing;
+            if changed {
+                // One that learnt of it late could request leases that the others no longer grant.
+                let is_needed = |node: &&lvs_model::NodeRecord| {
+                    state.is_director(&node.name)
+                        || member.raft().view().borrow().voters.contains(&node.id)
+                };
+                let mut needed = state.nodes.values().filter(is_needed);
+                if let Some(node) = needed.find(|node| unreachable.contains(&node.name)) {
+                    return Err(AdminError::Refused(format!(
+                        "the timing profile was not changed, because {} is unreachable: bring it back, \
+                     or remove it from the cluster",
+                        node.name
+                    )));
+                }
+                member.change(Command::SetTiming(timing)).await?;
+                tracing::info!(%timing, "administrator changed the timing profile");
+            }
+            Ok(TimingStatus { timing, running: member.timing(), changed })
+        })
     }
 
-    async fn recover(&self, backup: Option<Backup>) -> Result<RecoverResponse, AdminError> {
-        self.send_request(|reply| WorkerRequest::Recover(backup.map(Box::new), reply)).await
+    fn backup(&self) -> AdminFuture<'_, BackupResponse> {
+        Box::pin(async move {
+            let member = self.member()?;
+            if !member.state().is_director(&self.config.node) {
+                return Err(AdminError::Refused(
+                    "only directors have the cluster's keys: run this on a director".to_owned(),
+                ));
+            }
+            backup_task::backup(&member).await
+        })
+    }
+
+    fn plan_recovery(&self, backup: Option<Backup>) -> AdminFuture<'_, RecoverResponse> {
+        Box::pin(async move {
+            let member = self.member().ok();
+            let running = member.as_ref().map(|member| (member.raft(), member.view()));
+            recovery_task::dry_run(&self.config, running, backup).await
+        })
+    }
+
+    fn recover(&self, backup: Option<Backup>) -> AdminFuture<'_, RecoverResponse> {
+        Box::pin(async move {
+            self.send_request(|reply| WorkerRequest::Recover(backup.map(Box::new), reply)).await
+        })
     }
 }
 
-#[async_trait]
 impl MachinesAdmin for Agent {
-    async fn verify(&self, node: Option<NodeName>) -> Result<Verification, AdminError> {
-        verify_task::verify(self.member()?, &self.config.node, node).await
+    fn verify(&self, node: Option<NodeName>) -> AdminFuture<'_, Verification> {
+        Box::pin(async move { verify_task::verify(self.member()?, &self.config.node, node).await })
     }
 
-    async fn ipvs(&self, node: Option<NodeName>) -> Result<Vec<NodeTable>, AdminError> {
-        let answers = self.member()?.query_machines(node, MachineQuery::Ipvs).await?;
-        let tables = answers.into_iter().map(|(node, answer)| {
-            match answer.and_then(MachineResponse::ipvs) {
-                Ok(table) => NodeTable { node, table, error: None },
-                Err(error) => NodeTable { node, table: None, error: Some(error) },
-            }
-        });
-        Ok(tables.collect())
+    fn ipvs(&self, node: Option<NodeName>) -> AdminFuture<'_, Vec<NodeTable>> {
+        Box::pin(async move {
+            let answers = self.member()?.query_machines(node, MachineQuery::Ipvs).await?;
+            let tables = answers.into_iter().map(|(node, answer)| {
+                match answer.and_then(MachineResponse::ipvs) {
+                    Ok(table) => NodeTable { node, table, error: None },
+                    Err(error) => NodeTable { node, table: None, error: Some(error) },
+                }
+            });
+            Ok(tables.collect())
+        })
     }
 
-    async fn ipvs_state(
+    fn ipvs_state(
         &self,
         node: Option<NodeName>,
         wanted: WantedConnections,
-    ) -> Result<Vec<NodeIpvs>, AdminError> {
-        let answers = self.member()?.query_machines(node, MachineQuery::IpvsState(wanted)).await?;
-        let states = answers.into_iter().map(|(node, answer)| {
-            match answer.and_then(MachineResponse::ipvs_state) {
-                Ok(state) => NodeIpvs { node, state, error: None },
-                Err(error) => NodeIpvs { node, state: IpvsState::default(), error: Some(error) },
-            }
-        });
-        Ok(states.collect())
+    ) -> AdminFuture<'_, Vec<NodeIpvs>> {
+        Box::pin(async move {
+            let answers =
+                self.member()?.query_machines(node, MachineQuery::IpvsState(wanted)).await?;
+            let states = answers.into_iter().map(|(node, answer)| {
+                match answer.and_then(MachineResponse::ipvs_state) {
+                    Ok(state) => NodeIpvs { node, state, error: None },
+                    Err(error) => {
+                        NodeIpvs { node, state: IpvsState::default(), error: Some(error) }
+                    }
+                }
+            });
+            Ok(states.collect())
+        })
     }
 
     /// Any member may request this for itself.
-    async fn zero_counters(&self, request: ZeroRequest) -> Result<Vec<NodeZeroed>, AdminError> {
-        let is_own = request.node.as_ref() == Some(&self.config.node);
-        let member = if is_own { self.member()? } else { self.director()? };
-        let zeroed = member.zero_counters(request.node, &ZeroCounters(request.service)).await?;
-        Ok(zeroed.into_iter().map(|(node, done)| NodeZeroed { node, error: done.err() }).collect())
+    fn zero_counters(&self, request: ZeroRequest) -> AdminFuture<'_, Vec<NodeZeroed>> {
+        Box::pin(async move {
+            let is_own = request.node.as_ref() == Some(&self.config.node);
+            let member = if is_own { self.member()? } else { self.director()? };
+            let zeroed = member.zero_counters(request.node, &ZeroCounters(request.service)).await?;
+            Ok(zeroed
+                .into_iter()
+                .map(|(node, done)| NodeZeroed { node, error: done.err() })
+                .collect())
+        })
     }
 
-    async fn events(&self, since_unix_ms: u64) -> Result<EventHistory, AdminError> {
-        Ok(self.member()?.events(since_unix_ms).await)
+    fn events(&self, since_unix_ms: u64) -> AdminFuture<'_, EventHistory> {
+        Box::pin(async move { Ok(self.member()?.events(since_unix_ms).await) })
     }
 }
 
-#[async_trait]
 impl SecurityAdmin for Agent {
-    async fn create_token(&self, request: TokenRequest) -> Result<CreatedToken, AdminError> {
-        security::create_token(&*self.director()?, &self.config.node, request).await
+    fn create_token(&self, request: TokenRequest) -> AdminFuture<'_, CreatedToken> {
+        Box::pin(async move {
+            security::create_token(&*self.director()?, &self.config.node, request).await
+        })
     }
 
-    async fn tokens(&self) -> Result<Vec<TokenStatus>, AdminError> {
-        Ok(security::tokens(&self.member()?.state()))
+    fn tokens(&self) -> AdminFuture<'_, Vec<TokenStatus>> {
+        Box::pin(async move { Ok(security::tokens(&self.member()?.state())) })
     }
 
-    async fn revoke_token(&self, id: TokenId) -> Result<(), AdminError> {
-        security::revoke_token(&*self.director()?, id).await
+    fn revoke_token(&self, id: TokenId) -> AdminFuture<'_, ()> {
+        Box::pin(async move { security::revoke_token(&*self.director()?, id).await })
     }
 
-    async fn rotate_keys(&self) -> Result<(), AdminError> {
-        security::rotate_keys(&*self.director()?).await
+    fn rotate_keys(&self) -> AdminFuture<'_, ()> {
+        Box::pin(async move { security::rotate_keys(&*self.director()?).await })
     }
 
-    async fn rotate_authority(&self) -> Result<(), AdminError> {
-        security::rotate_authority(&*self.director()?, &self.config).await
+    fn rotate_authority(&self) -> AdminFuture<'_, ()> {
+        Box::pin(async move { security::rotate_authority(&*self.director()?, &self.config).await })
     }
 
-    async fn create_identity(
-        &self,
-        request: IdentityRequest,
-    ) -> Result<CreatedIdentity, AdminError> {
-        security::make_identity(&*self.director()?, &self.config, request).await
+    fn create_identity(&self, request: IdentityRequest) -> AdminFuture<'_, CreatedIdentity> {
+        Box::pin(
+            async move { security::make_identity(&*self.director()?, &self.config, request).await },
+        )
     }
 
-    async fn identities(&self) -> Result<Vec<IdentityStatus>, AdminError> {
-        Ok(security::identities(&self.member()?.state()))
+    fn identities(&self) -> AdminFuture<'_, Vec<IdentityStatus>> {
+        Box::pin(async move { Ok(security::identities(&self.member()?.state())) })
     }
 
-    async fn revoke_identity(&self, name: IdentityName) -> Result<(), AdminError> {
-        security::revoke_identity(&*self.director()?, name).await
+    fn revoke_identity(&self, name: IdentityName) -> AdminFuture<'_, ()> {
+        Box::pin(async move { security::revoke_identity(&*self.director()?, name).await })
     }
 }
 

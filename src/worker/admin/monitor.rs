@@ -2,7 +2,7 @@
 
 use super::Agent;
 use crate::lifecycle::member::Member;
-use async_trait::async_trait;
+use futures_util::future::BoxFuture;
 use lvs_api::Status;
 use lvs_base::{
     clock::{BootClock, Clock},
@@ -31,38 +31,43 @@ impl Agent {
     }
 }
 
-#[async_trait]
 impl Source for Agent {
     fn is_member(&self) -> bool {
         self.member().is_ok()
     }
 
-    async fn status(&self) -> Status {
-        self.status_with_traffic(Member::complete_status).await
+    fn status(&self) -> BoxFuture<'_, Status> {
+        Box::pin(async move { self.status_with_traffic(Member::complete_status).await })
     }
 
-    async fn check_times(&self) -> CheckTimes {
-        let Ok(member) = self.member() else { return CheckTimes::new() };
-        blocking(move || member.readings().probes.latest).await
+    fn check_times(&self) -> BoxFuture<'_, CheckTimes> {
+        Box::pin(async move {
+            let Ok(member) = self.member() else { return CheckTimes::new() };
+            blocking(move || member.readings().probes.latest).await
+        })
     }
 
-    async fn scrape(&self) -> Scrape {
-        let mut scrape = match self.member() {
-            Ok(member) => scrape(member, &self.config.node, self.totals.clone()).await,
-            Err(why) => Scrape {
-                status: Status::without_member(self.config.node.clone(), &why),
-                readings: None,
-            },
-        };
-        self.add_own_state(&mut scrape.status);
-        scrape
+    fn scrape(&self) -> BoxFuture<'_, Scrape> {
+        Box::pin(async move {
+            let mut scrape = match self.member() {
+                Ok(member) => scrape(member, &self.config.node, self.totals.clone()).await,
+                Err(why) => Scrape {
+                    status: Status::without_member(self.config.node.clone(), &why),
+                    readings: None,
+                },
+            };
+            self.add_own_state(&mut scrape.status);
+            scrape
+        })
     }
 
-    async fn events(&self, since_unix_ms: u64) -> EventHistory {
-        match self.member() {
-            Ok(member) => member.events(since_unix_ms).await,
-            Err(_) => EventHistory::default(),
-        }
+    fn events(&self, since_unix_ms: u64) -> BoxFuture<'_, EventHistory> {
+        Box::pin(async move {
+            match self.member() {
+                Ok(member) => member.events(since_unix_ms).await,
+                Err(_) => EventHistory::default(),
+            }
+        })
     }
 
     /// Only directors sample, so that their load does not grow with the number of nodes.
