@@ -61,7 +61,7 @@ start_job() {
 }
 record_status() { if ("${@:2}"); then echo 0 >"$1"; else echo $? >"$1"; fi; } # FILE CMD…
 job_has_ended() { [ -s "$JOB_FOLDER/status" ] || ! kill -0 "$JOB" 2>/dev/null; }
-await_job() { until job_has_ended; do sleep 0.2; done; }
+await_job() { until job_has_ended; do tail -n 1 "$JOB_FOLDER/log" && sleep 0.5; done; }
 
 # finish_job WHAT: waits for that job. If it failed, shows the end of its output and fails too.
 finish_job() {
@@ -69,17 +69,21 @@ finish_job() {
   [ "$(cat "$JOB_FOLDER/status" 2>/dev/null)" = 0 ] || { tail -n 25 "$JOB_FOLDER/log" >&2 && return 1; }
 }
 
-need_root() { [ "$(id -u)" = 0 ] || die 98 "run this script as root (it creates namespaces and may install packages)"; }
+need_root() { [ "$(id -u)" = 0 ] || die 98 "this needs root, to create namespaces and install packages: run it with sudo. \`cargo test\` needs no root"; }
+
+has_apt() { command -v apt-get >/dev/null; }
 
 # install_missing COMMAND:PACKAGE…: installs the Debian packages whose command is missing. A
 # temporary policy-rc.d keeps their daemons from starting.
 install_missing() {
-  local pair missing=()
+  local pair commands=() missing=()
   for pair in "$@"; do
-    PATH=$PATH:/usr/sbin:/sbin command -v "${pair%%:*}" >/dev/null || [[ ${pair%%:*} == /* && -e ${pair%%:*} ]] || missing+=("${pair#*:}")
+    PATH=$PATH:/usr/sbin:/sbin command -v "${pair%%:*}" >/dev/null || [[ ${pair%%:*} == /* && -e ${pair%%:*} ]] ||
+      commands+=("${pair%%:*}") missing+=("${pair#*:}")
   done
   [ ${#missing[@]} -gt 0 ] || return 0
-  command -v apt-get >/dev/null || die 98 "these packages are missing and there is no apt-get to install them: ${missing[*]}"
+  has_apt || die 98 "these tools are missing: ${commands[*]}. Install them with your package manager (\`dnf provides TOOL\` or \`pacman -F TOOL\` names the package)"
+  [ "$(id -u)" = 0 ] || die 98 "tools are missing: run \`sudo apt-get install ${missing[*]}\`"
   (
     exec 9>/var/lock/lvs-lab-packages
     flock 9
@@ -121,12 +125,29 @@ conda_tool() {
   }
 }
 
+# as_builder CMD…: runs CMD as the user who builds, whom need_cargo has chosen.
+BUILDER=()
+as_builder() { "${BUILDER[@]}" env "$@"; }
+cargo() { as_builder cargo "$@"; }
+
+# Under sudo, Rust is usually in the caller's home. The caller also builds, if the clone is theirs, so
+# that root leaves no files in the way of their next `cargo build`.
+use_callers_rust() {
+  local home group target=${CARGO_TARGET_DIR:-$ROOT/target} caller
+  IFS=: read -r _ _ _ group _ home _ < <(getent passwd "$SUDO_USER") || return 0
+  if [ -x "$home/.cargo/bin/cargo" ]; then PATH=$home/.cargo/bin:$PATH; fi
+  if [ -d "$home/.rustup" ]; then export RUSTUP_HOME=${RUSTUP_HOME:-$home/.rustup}; fi
+  caller=(setpriv --reuid "$SUDO_USER" --regid "$group" --init-groups env -u SUDO_USER "HOME=$home" "USER=$SUDO_USER" "LOGNAME=$SUDO_USER")
+  if "${caller[@]}" sh -c 'cargo --version && mkdir -p "$1" && test -w "$1"' - "$target" >/dev/null 2>&1; then BUILDER=("${caller[@]}"); fi
+}
+
 need_cargo() {
   local wanted found
   wanted=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' "$ROOT/Cargo.toml")
-  if ! command -v cargo >/dev/null && [ -x "$HOME/.cargo/bin/cargo" ]; then PATH=$HOME/.cargo/bin:$PATH; fi
-  command -v cargo >/dev/null || die 98 "cargo is missing: install Rust $wanted or later for this user from https://rustup.rs"
-  found=$(cargo --version | cut -d ' ' -f 2)
+  if [ "$(id -u)" = 0 ] && [ "${SUDO_USER:-root}" != root ]; then use_callers_rust; fi
+  if ! type -P cargo >/dev/null && [ -x "$HOME/.cargo/bin/cargo" ]; then PATH=$HOME/.cargo/bin:$PATH; fi
+  type -P cargo >/dev/null || die 98 "cargo is missing: install Rust $wanted or later from https://rustup.rs"
+  read -r _ found _ < <(cargo --version 2>/dev/null) || die 98 "cargo finds no Rust toolchain: run \`rustup default stable\`"
   [ "$(printf '%s\n' "$wanted" "$found" | sort -V | head -n 1)" = "$wanted" ] ||
     die 98 "cargo is $found, but Rust $wanted or later is needed: run \`rustup update\`, or install it from https://rustup.rs"
 }
@@ -157,7 +178,16 @@ declared_version() { sed -n 's/^version = "\(.*\)"/\1/p' "$ROOT/Cargo.toml" | he
 
 host_triple() { rustc -vV | sed -n 's/^host: //p'; }
 
-# build_for TIME PACKAGE…: builds the packages' binaries and sets $BIN to their directory. Virtual
+# build_programs PROFILE PROGRAM…: the selected packages decide the features of all dependencies.
+# Unoptimised builds get those of the unit tests, and optimised ones those of the simulations.
+build_programs() {
+  local names=("${@:2}") selected=(--workspace --features shared-build)
+  [ "$1" = dev ] || selected=(-p cluster-tests -p lvs-agent -p lvs-robustness --features testing)
+  [ "$1" != lab ] || local -x RUSTC_WRAPPER=${RUSTC_WRAPPER:-$ROOT/scripts/rustc-fixed-address}
+  static_cargo "$1" build "${selected[@]}" "${names[@]/#/--bin=}"
+}
+
+# build_for TIME PROGRAM…: builds these programs and sets $BIN to their directory. Virtual
 # time does not count CPU time, so the faster unoptimised build is enough there; LVS_LAB_PROFILE
 # overrides that. With $LVS_LAB_BIN nothing is built.
 build_for() {
@@ -167,20 +197,18 @@ build_for() {
     return
   fi
   need_cargo
-  local package args=() profile
+  local profile
   profile=${LVS_LAB_PROFILE:-$(if [ "$1" = virtual ]; then echo dev; else echo lab; fi)}
   BIN=$(programs "$profile")
-  [ "$profile" != lab ] || local -x RUSTC_WRAPPER=${RUSTC_WRAPPER:-$ROOT/scripts/rustc-fixed-address}
-  for package in "${@:2}"; do args+=(-p "$package"); done
-  quietly "building lvs-agent and the lab" static_cargo "$profile" build --bins "${args[@]}" || die 98 "the build failed; see above"
+  quietly "building ${*:2}" build_programs "$profile" "${@:2}" || die 98 "the build failed; see above"
 }
 
-# unit_test_binary CRATE: builds the unit tests as scripts/check does, and prints the path of the
-# binary for src/CRATE. Building only that crate would change the features of its dependencies.
-unit_test_binary() {
+# unit_test_programs OPTION…: builds the libraries' unit tests that cargo's options select, and prints
+# "FOLDER<tab>PROGRAM" for each.
+unit_test_programs() {
   install_missing jq:jq
-  static_cargo dev test -q --workspace --all-targets --no-run --message-format=json-render-diagnostics |
-    jq -r --arg name "lvs_$1" 'select(.reason == "compiler-artifact" and .executable != null and .target.name == $name) | .executable' | grep .
+  static_cargo dev test -q --lib "$@" --no-run --message-format=json-render-diagnostics |
+    jq -r 'select(.executable != null and .profile.test) | [(.manifest_path | rtrimstr("/Cargo.toml")), .executable] | @tsv' | grep .
 }
 
 # fill_in FILE JSON VERSION: prints a package's script with packaging/lifecycle.sh in the place of
