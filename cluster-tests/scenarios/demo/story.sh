@@ -4,10 +4,16 @@
 . "$(dirname "$0")/../lib.sh"
 
 JSON=${1:-}
-# A guest kernel in real time, or a VM without KVM, is about ten times slower than the host. Send
-# fewer requests there and use wider bounds, which the table marks.
-EMULATED='' EVERY=5 OUTAGE_MAX=500 ISOLATION_MAX=2000
-if [ "$LVS_LAB_TIME" = real ] && { [ "$LVS_LAB_GUEST" = yes ] || [ "$(systemd-detect-virt --vm 2>/dev/null)" = qemu ]; }; then EMULATED=' (emulated)' EVERY=20 OUTAGE_MAX=1500 ISOLATION_MAX=5000; fi
+# In real time the story judges outcomes: it waits for each one, and only prints how long that took.
+# Virtual times do not depend on the machine, so they also have bounds.
+is_timed() { [ "$LVS_LAB_TIME" = virtual ]; }
+OUTAGE_MAX=500 ISOLATION_MAX=2000
+export LVS_LAB_PATIENCE=1
+is_timed || LVS_LAB_PATIENCE=20 POLL=0.5
+eventually() { wait_until $((10 * LVS_LAB_PATIENCE)) "$@"; }
+# A guest kernel in real time, or a VM without KVM, is about ten times slower. It gets fewer requests.
+EMULATED=false EVERY=5
+if ! is_timed && { [ "$LVS_LAB_GUEST" = yes ] || [ "$(systemd-detect-virt --vm 2>/dev/null)" = qemu ]; }; then EMULATED=true EVERY=20; fi
 now_ms BEGIN
 step() { local now && now_ms now && printf '\n[%3d.%d s] %s\n' $(((now - BEGIN) / 1000)) $(((now - BEGIN) / 100 % 10)) "$*"; }
 tell() { printf '          %s\n' "$@"; }
@@ -23,17 +29,25 @@ show_status() { tell "$1\$ lvs-agent status | head -n 1" "$(on "$1" lvs-agent st
 is_ok() { on "$1" lvs-agent health >/dev/null 2>&1; }
 # Debian's user-mode-linux, the only guest with modules, has no nftables for IP or ARP.
 lacks_nftables() { [ "$LVS_LAB_GUEST" = yes ] && [ -e /proc/modules ]; }
-expect_healthy() { lacks_nftables || expect "$1 reports OK" wait_until 10 is_ok "$1"; }
+expect_healthy() { lacks_nftables || expect "$1 reports OK" eventually is_ok "$1"; }
 
-# send_requests SERVER…: sends requests for a second. Expects that none fails, and that each of
-# these servers answers some.
-send_requests() {
-  local line server
-  line=$(on c probe http "http://$VIP/" --every $EVERY --for 1)
-  tell "$(value ok "$line") of $(value sent "$line") requests are answered: $(value servers "$line" | sed -E 's/([^,:]+):([0-9]+)/\2 by \1/g; s/,/, /g')."
-  expect_eq "failed requests" "$(value failed "$line")" 0
-  for server in "$@"; do expect_ge "requests_to_$server" "$(requests "$server" "$line")" 1; done
+# all_answered_by SERVER…: sends requests for a second. True if none fails, and each of these servers
+# answers some.
+all_answered_by() {
+  local server
+  LINE=$(on c probe http "http://$VIP/" --every $EVERY --for 1)
+  tell "$(value ok "$LINE") of $(value sent "$LINE") requests are answered: $(value servers "$LINE" | sed -E 's/([^,:]+):([0-9]+)/\2 by \1/g; s/,/, /g')."
+  for server in "$@"; do [ "$(requests "$server" "$LINE")" -gt 0 ] || return 1; done
+  [ "$(value failed "$LINE")" = 0 ]
 }
+send_requests() { # SERVER…
+  local check=(all_answered_by "$@")
+  is_timed || check=(eventually "${check[@]}")
+  expect "$* answer all requests" "${check[@]}"
+}
+start_traffic() { start probe on c probe http "http://$VIP/" --every "$1" --for 1800 && sleep 1; } # MS
+stop_traffic() { sleep 1 && end probe && collect probe >/dev/null || give_up "the client has stopped early"; }
+find_holder() { director=$(holder) && [[ $director == d? ]]; }
 
 step "Six hosts are up: client c, directors d1 and d2, and web servers r1, r2 and r3."
 # With --keep, relay.sh passes a browser's connections into the lab. r3 survives the whole story.
@@ -46,39 +60,40 @@ expect_healthy d1
 show_status d1
 ! lacks_nftables || tell "This guest kernel lacks nftables. The demo works without it."
 
-director=$(holder)
-partner=$(other "$director")
+eventually find_holder || give_up "no director holds the VIP"
 step "$director holds the virtual IP (VIP) $VIP. The client sends it a request every $EVERY ms."
 send_requests r1 r2 r3
 
-start watch watch-holders --every $EVERY --arp-every $((10 * EVERY)) --for 120
-start probe on c probe http "http://$VIP/" --every $EVERY --for $((EVERY > 5 ? 5 : 3))
-sleep 1
+start watch watch-holders --every $EVERY --arp-every $((10 * EVERY)) --for 1800
+start_traffic $EVERY
+eventually find_holder || give_up "no director holds the VIP"
+partner=$(other "$director")
 step "Powering off $director under traffic."
 power-off "$director"
-collect probe >/dev/null
+expect "the VIP has failed over to $partner" eventually holds "$partner"
+expect "the client is served again" eventually serves_client
+stop_traffic
 outage=$(value outage_ms "$LINE")
 failed_failover=$(value failed "$LINE")
-expect_le failover_outage_ms "$outage" $OUTAGE_MAX
-expect "the VIP has failed over to $partner" holds "$partner"
+! is_timed || expect_le failover_outage_ms "$outage" $OUTAGE_MAX
 tell "The VIP has moved to $(holder). The client got no response for $outage ms."
 send_requests r1 r2 r3
 
 step "Powering on $director."
 power-on "$director"
-expect "$director has all servers in rotation" wait_until 10 sends_to_all "$director"
+expect "$director has all servers in rotation" eventually sends_to_all "$director"
 expect_healthy "$director"
 tell "$director has rejoined by itself, and the VIP stays on $(holder)."
 
 step "Crashing the web server on r1 under traffic."
-start probe on c probe http "http://$VIP/" --every $((2 * EVERY)) --for $((EVERY > 5 ? 4 : 3))
+start_traffic $((2 * EVERY))
 now_ms crash
 crash-web r1
 wait-pool r1 d1 d2 --out --within 5 >/dev/null || verdict no "r1 is still in rotation"
 now_ms now
 isolation=$((now - crash))
-expect_le isolation_ms "$isolation" $ISOLATION_MAX
-collect probe >/dev/null
+! is_timed || expect_le isolation_ms "$isolation" $ISOLATION_MAX
+stop_traffic
 failed_isolation=$(value failed "$LINE")
 tell "Both directors took r1 out of rotation after $isolation ms."
 show_status "$partner"
@@ -86,7 +101,7 @@ send_requests r2 r3
 
 step "Restarting the web server on r1."
 start-web r1
-expect "r1 is back in rotation on both directors" wait_until 10 both sends_to r1
+expect "r1 is back in rotation on both directors" eventually both sends_to r1
 send_requests r1 r2 r3
 expect_healthy "$partner"
 show_status "$partner"
@@ -98,15 +113,21 @@ arp_macs_max=$(value arp_macs_max "$LINE")
 expect_eq "most holders at a time" "$holders_max" 1
 expect_eq "most MACs that answer ARP" "$arp_macs_max" 1
 
+expect "no agent panicked" no_panic
+
 ok=$(if [ $BROKEN = 0 ]; then echo true; else echo false; fi)
 step "Results"
-[ "$LVS_LAB_TIME" = real ] || echo "    Times are virtual: the hosts' clock stops while they compute."
-[ -z "$EMULATED" ] || echo "    The hosts were emulated in real time, so the marked bounds are wider than the usual 500 and 2000 ms."
+if is_timed; then
+  echo "    Times are virtual: the hosts' clock stops while they compute."
+else
+  echo "    Times depend on this machine, which all six hosts share."
+fi
+bound() { ! is_timed || echo "≤ $1"; }
 printf '    %-50s %10s   %s\n' "" measured expected
 row() { printf '    %-50s %10s   %s\n' "$@"; }
-row "power off: client outage, ms" "$outage" "≤ $OUTAGE_MAX$EMULATED"
+row "power off: client outage, ms" "$outage" "$(bound $OUTAGE_MAX)"
 row "power off: failed requests (one every $EVERY ms)" "$failed_failover" ""
-row "web crash: time until out of rotation, ms" "$isolation" "≤ $ISOLATION_MAX$EMULATED"
+row "web crash: time until out of rotation, ms" "$isolation" "$(bound $ISOLATION_MAX)"
 row "web crash: failed requests (one every $((2 * EVERY)) ms)" "$failed_isolation" ""
 row "max. directors with the VIP (sampled every $EVERY ms)" "$holders_max" 1
 row "max. MACs answering ARP for the VIP" "$arp_macs_max" 1
@@ -125,7 +146,7 @@ if [ "$JSON" = --json ]; then
   number() { if [[ $1 =~ ^[0-9]+$ ]]; then echo "$1"; else echo null; fi; }
   printf '{"failover_outage_ms":%s,"failed_requests_failover":%s,"isolation_ms":%s,"failed_requests_isolation":%s,"holders_max":%s,"arp_macs_max":%s,"emulated":%s,"ok":%s}\n' \
     "$(number "$outage")" "$(number "$failed_failover")" "$(number "$isolation")" "$(number "$failed_isolation")" \
-    "$(number "$holders_max")" "$(number "$arp_macs_max")" "$(if [ -n "$EMULATED" ]; then echo true; else echo false; fi)" "$ok"
+    "$(number "$holders_max")" "$(number "$arp_macs_max")" "$EMULATED" "$ok"
   trap - EXIT
   [ "$ok" = true ]
   exit

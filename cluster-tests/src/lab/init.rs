@@ -13,16 +13,10 @@ use std::{fs::OpenOptions, os::fd::AsRawFd, path::Path};
 
 /// Entry point for PID 1 of a guest kernel.
 pub fn guest(job_folder: &Path) -> ! {
-    let status = match console()
+    let status = console()
         .and_then(|()| mounts::guest(job_folder))
         .and_then(|()| run_job(Path::new(paths::JOB)))
-    {
-        Ok(status) => status,
-        Err(error) => {
-            report::note(format!("lab: {error:#}"));
-            SETUP_FAILED
-        }
-    };
+        .unwrap_or_else(setup_failed);
     let _ = std::fs::write(Path::new(paths::JOB).join(job::STATUS), status.to_string());
     for fd in [1, 2] {
         // SAFETY: waits for the console to drain. The kernel rejects a descriptor that is not a
@@ -39,6 +33,12 @@ pub fn on_host_kernel(job_folder: &Path) -> Result<i32> {
     wall_clock::protect_host()?;
     mounts::host(job_folder)?;
     run_job(Path::new(paths::JOB))
+}
+
+/// Reports an error of the lab itself, and returns the exit status that tells it from a failed check.
+pub fn setup_failed(error: anyhow::Error) -> i32 {
+    report::note(format!("lab: {error:#}"));
+    SETUP_FAILED
 }
 
 fn run_job(job_folder: &Path) -> Result<i32> {

@@ -118,8 +118,13 @@ fn sweep(parent: &Path) {
     }
 }
 
-/// Runs a lab to its end; the exit status is the script's, or [`TIMED_OUT`], or [`GUEST_DIED`].
-pub fn run(plan: &Plan) -> Result<i32> {
+/// Runs a lab to its end. The exit status is the script's, [`TIMED_OUT`], [`GUEST_DIED`] or
+/// [`script::SETUP_FAILED`].
+pub fn run(plan: &Plan) -> i32 {
+    supervise(plan).unwrap_or_else(init::setup_failed)
+}
+
+fn supervise(plan: &Plan) -> Result<i32> {
     if !rustix::process::geteuid().is_root() {
         bail!("the lab needs root: it creates namespaces");
     }
@@ -131,7 +136,7 @@ pub fn run(plan: &Plan) -> Result<i32> {
         // Copy it, because the guest sees only some host files and a build may replace the
         // original.
         std::fs::copy(agent, folder.path.join(job::AGENT))
-            .with_context(|| format!("read the agent {}", agent.display()))?;
+            .with_context(|| format!("copy {} to {}", agent.display(), folder.path.display()))?;
     }
     if let Some(cluster) = &plan.cluster {
         std::fs::copy(cluster, folder.path.join(job::CLUSTER))
@@ -285,7 +290,7 @@ fn supports_seccomp(kernel: &Path) -> Result<bool> {
 /// itself.
 pub fn keep(folder: &Path, kernel: Option<&Path>, memory_mb: u32) -> Result<i32> {
     let Some(kernel) = kernel else {
-        return init::on_host_kernel(folder);
+        return Ok(init::on_host_kernel(folder).unwrap_or_else(init::setup_failed));
     };
     let job_spec = Job::read(folder)?;
     // Held until the guest exits. Failing to pin only makes the lab slower.

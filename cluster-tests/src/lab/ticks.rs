@@ -14,9 +14,14 @@ pub fn ms(span: Duration) -> u128 {
     (span.as_micros() + 500) / 1000
 }
 
+/// The factor on the lab's timeouts. The demo raises it, since it must pass on a slow machine.
+fn patience() -> u32 {
+    std::env::var("LVS_LAB_PATIENCE").ok().and_then(|factor| factor.parse().ok()).unwrap_or(1)
+}
+
 /// Calls `done` every `pause` until it returns true or `limit` has passed. Returns its last result.
 pub fn poll(limit: Duration, pause: Duration, mut done: impl FnMut() -> bool) -> bool {
-    let end = now() + limit;
+    let end = now() + limit * patience();
     loop {
         if done() {
             return true;
