@@ -23,7 +23,7 @@ agents_lan() {
   start-agent d1 d2 r1 r2 r3
   for host in d1 d2 r1 r2 r3; do wait_until 10 answers $host || return 1; done
   show_output on d1 lvs-agent init || return 1
-  for host in d2 r1 r2 r3; do show_output on $host lvs-agent join "$(agents_address d1)" --token "$(token d1 --roles director,witness)" || return 1; done
+  for host in d2 r1 r2 r3; do stagger $host && show_output on $host lvs-agent join "$(agents_address d1)" --token "$(token d1 --roles director,witness)" || return 1; done
   {
     printf '[[vip]]\nname = "web"\naddresses = ["%s"]\ninterface = "eth0"\n' "$VIP"
     printf '[[service]]\nname = "web"\nvip = "web"\nport = 80\nscheduler = "rr"\n  [service.check]\n  type = "tcp"\n  interval = "200ms"\n'

@@ -84,7 +84,7 @@ bgp_cluster() {
   local host
   for host in "$@"; do start_daemon "$host" || give_up "the routing daemon does not start on $host"; done
   start-agent d1 && wait_until 10 init_cluster || give_up "d1 does not found a cluster"
-  for host in "${@:2}" $SERVERS; do join_node "$host" || give_up "$host does not join"; done
+  for host in "${@:2}" $SERVERS; do stagger "$host" && join_node "$host" || give_up "$host does not join"; done
 }
 
 # bgp_group MODE ADDRESS…, and bgp_service NAME LINE…, with servers whose addresses begin with

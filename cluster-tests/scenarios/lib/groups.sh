@@ -25,7 +25,7 @@ directors_form() {
   for host in d1 d2 r1 r2 r3; do wait_until 30 answers $host || give_up "the agent of $host does not answer"; done
   on d1 lvs-agent init >"$SCRATCH/init" 2>&1 || { cat "$SCRATCH/init" && give_up "no cluster"; }
   token=$(token d1 --uses 4 --roles director,real-server)
-  for host in d2 r1 r2 r3; do on $host lvs-agent join 10.0.0.11 --token "$token" >"$SCRATCH/join" 2>&1 || { cat "$SCRATCH/join" && give_up "$host does not join"; }; done
+  for host in d2 r1 r2 r3; do stagger $host && on $host lvs-agent join 10.0.0.11 --token "$token" >"$SCRATCH/join" 2>&1 || { cat "$SCRATCH/join" && give_up "$host does not join"; }; done
   apply_groups 1
   POLL=0.25 wait_until 60 five_vote || give_up "not all five vote"
 }

@@ -7,9 +7,12 @@ revision=$(status d1 .cluster.revision)
 id=$(status d1 .cluster.id)
 for host in d1 d2 r1 r2 r3; do power-off $host; done
 sleep 2
-for host in r3 r2 r1 d2 d1; do power-on $host; done
+now_ms BEGUN
+power-on r3
+for host in r2 r1 d2 d1; do stagger $host && power-on $host; done
 expect "the cluster serves again" wait_until 30 serves
-expect_le "serves_again_ms" "$WAITED" 15000
+now_ms NOW
+expect_le "serves_again_ms" $((NOW - BEGUN)) 15000
 expect_eq "the cluster's id" "$(status d1 .cluster.id)" "$id"
 expect_ge revision "$(status d1 .cluster.revision)" "$revision"
 start probe on c probe http "http://$VIP/" --every 10 --for 3

@@ -107,6 +107,12 @@ pub enum LabCommand {
         #[arg(required = true)]
         hosts: Vec<Host>,
     },
+    /// Pause before a host starts or joins, so that its timers are offset by $LVS_LAB_SEED
+    #[command(
+        after_help = "form-cluster and start-agent pause between their hosts themselves.\n\n\
+            Example:\n  for host in d1 d2; do stagger $host && power-on $host; done"
+    )]
+    Stagger { host: Host },
     /// Stop a host's agent and wait until it has exited
     StopAgent {
         host: Host,

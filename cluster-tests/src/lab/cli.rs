@@ -12,7 +12,7 @@ use super::{
     namespaces::{self, HostNamespaces},
     pauses, pool, power,
     probe::{self, flows::Traffic},
-    relay, report, skew, stall, supervise, wall_clock, watch, web,
+    relay, report, skew, stagger, stall, supervise, wall_clock, watch, web,
 };
 use anyhow::{Context, Result, bail};
 use clap::Parser;
@@ -152,7 +152,8 @@ fn run_on_switch(command: LabCommand) -> Result<i32> {
         }
         LabCommand::CrashWeb { host } => daemons::crash_web(host)?,
         LabCommand::StartWeb { host } => daemons::start_web(host)?,
-        LabCommand::StartAgent { hosts } => hosts.into_iter().try_for_each(daemons::start_agent)?,
+        LabCommand::StartAgent { hosts } => stagger::each(&hosts, daemons::start_agent)?,
+        LabCommand::Stagger { host } => stagger::pause(host, Host::nodes().count())?,
         LabCommand::StopAgent { host, signal, wait } => daemons::stop_agent(host, signal, wait)?,
         LabCommand::AgentPids { host } => return agent_pids(host),
         LabCommand::StallNetlink { host, lock, taken, span } => {
@@ -207,7 +208,7 @@ fn agent_pids(host: Host) -> Result<i32> {
 
 fn host_run(args: HostRun) -> Result<i32> {
     let kernel = Some(args.kernel).filter(|kernel| kernel != Path::new("none"));
-    let job = Job {
+    let mut job = Job {
         script: args.script,
         each: args.each,
         cwd: std::env::current_dir().context("find the current directory")?,
@@ -225,12 +226,13 @@ fn host_run(args: HostRun) -> Result<i32> {
         guest: kernel.is_some(),
         kernel_args: args.kernel_arg,
     };
-    supervise::run(&supervise::Plan {
+    job.env.insert(stagger::SEED.to_owned(), stagger::seed()?.to_string());
+    Ok(supervise::run(&supervise::Plan {
         kernel,
         job,
         agent: args.agent,
         cluster: args.cluster,
         timeout: args.timeout,
         memory_mb: args.memory_mb,
-    })
+    }))
 }

@@ -6,7 +6,7 @@ use super::{
     hosts::Host,
     ipvs::{self, Service},
     marks::{self, Mark},
-    report, ticks,
+    report, stagger, ticks,
 };
 use anyhow::{Context, Result, bail};
 use std::{
@@ -236,7 +236,7 @@ pub fn form(file: &Path, members: &[Host], strict: bool) -> Result<()> {
     let expected = Expected::read(file)?;
     let [founder, others @ ..] = members else { bail!("no hosts given") };
     marks::set(&Mark::Form);
-    members.iter().copied().try_for_each(daemons::start_agent)?;
+    stagger::each(members, daemons::start_agent)?;
     let mut token = token(&agent(*founder, &["init", "--json"])?)?;
     if others.len() > INIT_TOKEN_USES {
         let uses = others.len().to_string();
@@ -246,9 +246,10 @@ pub fn form(file: &Path, members: &[Host], strict: bool) -> Result<()> {
         )?)?;
     }
     let seed = founder.address().to_string();
-    others
-        .iter()
-        .try_for_each(|&host| agent(host, &["join", &seed, "--token", &token]).map(drop))?;
+    for &host in others {
+        stagger::pause(host, members.len())?;
+        agent(host, &["join", &seed, "--token", &token])?;
+    }
     agent(*founder, &["apply", &file.display().to_string()])?;
     wait_ready(&expected, members, strict)?;
     marks::set(&Mark::Formed);

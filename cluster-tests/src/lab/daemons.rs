@@ -6,7 +6,7 @@ use super::{
     namespaces::{self, HostNamespaces},
     paths,
     procs::{self, Process},
-    ticks,
+    stagger, ticks,
 };
 use anyhow::{Context, Result, bail};
 use rustix::process::Signal;
@@ -23,15 +23,18 @@ const WEB_PORTS: [&str; 2] = ["80", "7"];
 /// Timeout for a daemon to become ready.
 const START_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Starts the daemons that a host runs at boot.
-pub fn boot(host: Host) -> Result<()> {
-    if host.role() == Role::RealServer {
-        start_web(host)?;
+/// Starts the daemons that the hosts run at boot.
+pub fn boot(hosts: &[Host]) -> Result<()> {
+    let mut enabled = Vec::new();
+    for &host in hosts {
+        if host.role() == Role::RealServer {
+            start_web(host)?;
+        }
+        if disk::enabled(host).exists() {
+            enabled.push(host);
+        }
     }
-    if disk::enabled(host).exists() {
-        start_agent(host)?;
-    }
-    Ok(())
+    stagger::each(&enabled, start_agent)
 }
 
 /// Builds a command that runs in the host's namespaces.

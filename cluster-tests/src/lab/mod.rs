@@ -11,7 +11,7 @@
 //! [`marks`] times these phases.
 //!
 //! The script's commands ([`args`], [`cli`]) are all this same binary:
-//! - Hosts: [`namespaces`], [`disk`], [`power`], [`daemons`], [`web`].
+//! - Hosts: [`namespaces`], [`disk`], [`power`], [`daemons`], [`stagger`], [`web`].
 //! - Faults: [`faults`] (network), [`skew`] (clocks), [`stall`] (netlink); the last two use
 //!   [`traced`]. [`attack`] sends hostile traffic.
 //! - Observation: [`probe`], [`holders`], [`watch`], [`pool`], [`arp`], and [`pauses`] for pauses
@@ -52,6 +52,7 @@ pub mod run;
 pub mod script;
 pub mod setup;
 pub mod skew;
+pub mod stagger;
 pub mod stall;
 pub mod supervise;
 pub mod ticks;

@@ -24,8 +24,5 @@ pub fn on(hosts: &[Host]) -> Result<()> {
     }
     lan::plug(hosts)?;
     faults::reapply(hosts)?;
-    for &host in hosts {
-        daemons::boot(host)?;
-    }
-    Ok(())
+    daemons::boot(hosts)
 }
