@@ -8,20 +8,41 @@ set -u
 
 EXPECTED=0 BROKEN=0
 SCRATCH=$(mktemp -d /tmp/scenario.XXXXXX)
+# Lists the queries that got no answer since the last check. It is a file, because most queries run
+# in subshells.
+UNANSWERED=$SCRATCH/unanswered
+
+# at_exit CMD…: runs CMD when the scenario ends, before the commands that were added earlier.
+AT_EXIT=''
+at_exit() { AT_EXIT="${*@Q}; $AT_EXIT"; }
 
 finish() {
-  local status=$?
+  local status=$? seed=${LVS_LAB_SEED:+ (LVS_LAB_SEED=$LVS_LAB_SEED)}
+  # A background job that is killed right after its fork still has the trap.
+  [ $BASHPID = $$ ] || return
   trap - EXIT
+  [ ! -s "$UNANSWERED" ] || verdict no "the last queries were answered"
+  eval "$AT_EXIT"
+  no_panic || verdict no "no agent panicked"
   if [ $BROKEN -gt 0 ] || [ $EXPECTED = 0 ]; then
-    echo "FAIL $BROKEN of $EXPECTED checks failed" && exit 1
+    echo "FAIL $BROKEN of $EXPECTED checks failed$seed" && exit 1
   fi
+  [ $status = 0 ] || echo "FAIL the script ended with status $status$seed"
   exit $status
 }
+# An agent that the lab did not start must log to one of these files.
+no_panic() { ! grep -asH -m 1 -A 1 "panicked at" "${LVS_LAB_LOG:-$SCRATCH}"/*.log "$SCRATCH"/*.log | grep -a .; }
 trap finish EXIT
 
 figure() { printf 'figure %s %s\n' "$1" "$2"; }
 
-verdict() { # yes|no TEXT
+# verdict yes|no TEXT: records a check. It fails after an unanswered `status` or `ask`, whose empty
+# output would satisfy any negative check. Test with `answers` first where an agent may be silent.
+verdict() {
+  if [ -s "$UNANSWERED" ]; then
+    set -- no "$2 ($(sort -u "$UNANSWERED" | paste -sd ';'))"
+    : >"$UNANSWERED"
+  fi
   EXPECTED=$((EXPECTED + 1))
   if [ "$1" = yes ]; then printf 'ok   %s\n' "$2"; else BROKEN=$((BROKEN + 1)) && printf 'FAIL %s\n' "$2"; fi
 }
@@ -37,6 +58,7 @@ expect() { if "${@:2}"; then verdict yes "$1"; else verdict no "$1"; fi; }
 give_up() { verdict no "$*" && exit 1; }
 
 not() { ! "$@"; }
+twice() { "$@" && "$@"; }
 
 # In virtual time the script uses up no time slice, so other work may wait until it sleeps.
 let_others_run() { sleep 0.01; }
@@ -47,12 +69,20 @@ now_ms() { local _micros=${EPOCHREALTIME/./} && printf -v "$1" %s $((_micros / 1
 # wait_until SECONDS CMD…: polls until CMD succeeds, and fails on timeout. Sets $WAITED to the
 # elapsed milliseconds. Polls cost real time, so the interval grows from 50 ms to 250 ms (after 3 s)
 # and 2 s (after 10 s). $POLL sets a fixed interval in seconds.
+#
+# A poll with an unanswered query is repeated. Such queries fail the next check only after a
+# timeout, so that `not wait_until` needs answers throughout.
 wait_until() {
-  local start now limit=$(($1 * 1000))
+  local start now limit=$(($1 * 1000)) _silence='' _outer=$UNANSWERED
+  local UNANSWERED=$_outer.$BASHPID
   now_ms start
-  while ! "${@:2}"; do
+  until "${@:2}" && [ ! -s "$UNANSWERED" ]; do
+    if [ -s "$UNANSWERED" ]; then read -r _silence <"$UNANSWERED" && : >"$UNANSWERED"; fi
     now_ms now
-    if [ $((now - start)) -ge $limit ]; then WAITED=over_$limit && return 1; fi
+    if [ $((now - start)) -ge $limit ]; then
+      [ -z "$_silence" ] || echo "$_silence" >>"$_outer"
+      WAITED=over_$limit && return 1
+    fi
     if [ -n "${POLL:-}" ]; then sleep "$POLL"; elif [ $((now - start)) -lt 3000 ]; then sleep 0.05; elif [ $((now - start)) -lt 10000 ]; then sleep 0.25; else sleep 2; fi
   done
   now_ms now
@@ -110,7 +140,23 @@ sends_to_all() { sends_to "$1" r1 && sends_to "$1" r2 && sends_to "$1" r3; }
 both() { "$1" d1 "${@:2}" && "$1" d2 "${@:2}"; }
 
 # status HOST JQ: queries the host's `status --json`.
-status() { on "$1" lvs-agent status --json 2>/dev/null | jq -r "$2"; }
+status() {
+  on "$1" lvs-agent status --json 2>/dev/null | jq -r "$2"
+  case ${PIPESTATUS[*]} in
+  *' '[35]) unanswered "jq cannot evaluate the query to $1" ;;
+  [!0]*) unanswered "no answer from $1" ;;
+  esac
+}
+# ask HOST ARG…: runs lvs-agent for a check that silence would satisfy. A failure counts as an answer
+# if it prints a result, unless the agent was unreachable (status 3).
+ask() {
+  local output status=0
+  output=$(on "$1" lvs-agent "${@:2}") || status=$?
+  if [[ $status = 3 || ($status != 0 && -z $output) ]]; then unanswered "no answer from $1 to $2"; fi
+  [ -z "$output" ] || printf '%s\n' "$output"
+  return $status
+}
+unanswered() { echo "$1" >>"$UNANSWERED" && return 1; }
 # problems HOST: prints the problems in its status. problem HOST WORDS: true if one matches WORDS
 # (an extended regular expression).
 problems() { status "$1" '.problems | join("; ")'; }
@@ -184,6 +230,8 @@ logged() {
   done
   return 1
 }
+# clear_log HOST: empties its agent's log, and keeps the lines for `no_panic`.
+clear_log() { cat "$LVS_LAB_LOG/$1.agent.log" >>"$LVS_LAB_LOG/$1.earlier.log" && : >"$LVS_LAB_LOG/$1.agent.log"; }
 # last_us HOST TEXT: the time of the host's last log line with TEXT, in microseconds.
 last_us() { date -d "$(grep -F "$2" "$LVS_LAB_LOG/$1.agent.log" | tail -n 1 | cut -d ' ' -f 1)" +%s%6N; }
 
@@ -203,7 +251,6 @@ snapshot() {
   on d1 ipvsadm -Sn && on d2 ipvsadm -Sn
   pids d1 d2 r1 r2 r3
 }
-no_panic() { ! grep -l "panicked at" "$LVS_LAB_LOG"/*.agent.log; }
 # short_or_long SHORT LONG: prints LONG if scripts/lab was run with --long, otherwise SHORT.
 short_or_long() { if [ -n "${LVS_LONG:-}" ]; then echo "$2"; else echo "$1"; fi; }
 # traffic SECONDS: sends a request every 20 ms and watches the holder, for at most SECONDS.

@@ -94,7 +94,6 @@ holder() {
     if on "$name" ip -o addr show 2>/dev/null | grep -v ': lo ' | grep -q " $VIP/"; then echo "$name"; fi
   done
 }
-status() { on "$1" lvs-agent status --json 2>/dev/null | jq -r "$2"; }
 reachable_count_is() { [ "$(status "$1" '[.nodes[] | select(.reachable)] | length')" = "$2" ]; }
 pool() { status "$1" '[.services[].servers[] | select(.state == "in") | .name] | sort | join(" ")'; }
 serves() { curl -s -o "$SCRATCH/page" -m $((2 + SLOW / 5)) "http://$VIP/"; }
@@ -108,4 +107,4 @@ down() {
   kill "$DNSMASQ" 2>/dev/null
   wait 2>/dev/null
 }
-trap 'status=$?; trap - EXIT; down; (exit $status); finish' EXIT
+at_exit down

@@ -125,3 +125,6 @@ on d1 rm -rf /opt/lvs-agent
 picture >"$VM_WORK/after"
 diff "$VM_WORK/before" "$VM_WORK/after" >"$VM_WORK/left"
 expect_eq "leftovers after scripts/install --purge" "$(cat "$VM_WORK/left")" ""
+
+# `finish` searches it for panics.
+on d1 journalctl -q -u lvs-agent -o cat --no-pager >"$SCRATCH/journal.log"

@@ -114,4 +114,3 @@ expect "its own earlier events are listed" wait_until 5 has_event "leader-electe
 sleep 3
 expect_eq "duplicate events at the webhook" "$(jq -r .id $BOARD/posts | sort | uniq -d | wc -l)" 0
 kill $RECEIVER
-no_panic

@@ -43,4 +43,3 @@ expect "r2 resolves the alert that r1 has fired" wait_until 10 not fires http/r3
 power-on r1
 expect "nothing fires in the end" wait_until 40 are_firing ""
 kill $alertmanager
-no_panic

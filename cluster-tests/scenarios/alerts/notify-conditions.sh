@@ -52,4 +52,3 @@ expect "the receiver has nothing raised" wait_until 8 told ""
 expect "nor has the history" wait_until 12 listed ""
 accepted plain | jq -r '"\(.node) \(.kind) \(.subject)"'
 stop_mock
-no_panic

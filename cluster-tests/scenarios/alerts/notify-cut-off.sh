@@ -24,4 +24,3 @@ for host in r1 r2 r3; do start-web $host; done
 sleep 40
 expect_eq "the last message about it" "$(accepted plain | jq -r 'select(.subject == "service_down http") | .kind' | tail -n 1)" condition-cleared
 stop_mock
-expect "no agent panicked" no_panic

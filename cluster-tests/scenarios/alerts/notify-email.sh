@@ -45,6 +45,7 @@ tlsmgr  unix - - n 1000? 1 tlsmgr
 anvil   unix - - n - 1 anvil
 CONF
 on c postfix -c $POSTFIX/etc start-fg >"$LVS_LAB_LOG/postfix.log" 2>&1 &
+at_exit on c postfix -c $POSTFIX/etc stop
 wait_until 60 listens 465 || give_up "Postfix does not start: $(cat "$LVS_LAB_LOG/postfix.log")"
 mails() { find $POSTFIX/spool/incoming -type f -perm -u+x -exec postcat -c $POSTFIX/etc {} +; }
 has_mail() { mails | grep -q -- "$1"; }
@@ -85,5 +86,3 @@ on c postfix -c $POSTFIX/etc reload
 expect "status names the rejected recipient" wait_until 30 problem r1 'recipient gone@example.org: 550'
 expect_eq "copies for the other two" "$(copies first) $(copies grey)" "1 1"
 expect "no password is logged" not grep -q SECRET "$LVS_LAB_LOG"/*.agent.log
-on c postfix -c $POSTFIX/etc stop
-no_panic

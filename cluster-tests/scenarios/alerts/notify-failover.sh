@@ -53,4 +53,3 @@ expect "its FAULT is sent" wait_until 10 has_accepted plain '"vip-fault".*d2 can
 echo 0 >$BOARD/track
 expect "and so is the end" wait_until 10 has_accepted plain vip-fault-ended
 stop_mock
-no_panic

@@ -37,4 +37,3 @@ expect_eq "proxy headers inside the tunnel" "$(grep -ci proxy-auth $BOARD/tunnel
 expect_eq "passwords in logs and status" "$({ cat "$LVS_LAB_LOG"/*.agent.log && status r1 .; } | grep -c ECRET)" 0
 end tls proxy
 stop_mock
-no_panic

@@ -74,4 +74,3 @@ visible() {
 }
 expect_eq "secrets in logs, status, events and data directories" "$(visible | grep -ac SECRET)" 0
 stop_mock
-no_panic

@@ -70,4 +70,3 @@ on r1 lvs-agent health >"$SCRATCH/line"
 expect "the headline names the effect, then the cause" \
   grep -q '^CRITICAL: VIPs side and web are down: d1 and d2 are unreachable' "$SCRATCH/line"
 expect_eq "the leader" "$(status r1 .cluster.leader)" null
-expect "no agent panicked" no_panic

@@ -61,4 +61,3 @@ expect_eq "without a quorum" "$(unmuted c NoQuorum DirectorDown,node=d1 AgentDow
 expect_eq "with one director down" "$(unmuted d DirectorDown,node=d1 AgentDown,node=d1 AgentDown,node=r1 VipNoStandby)" "AgentDownr1 DirectorDownd1"
 expect_eq "with one service down" "$(unmuted e ServiceDown,service=a VipProbeFailing,service=a VipProbeFailing,service=b)" "ServiceDowna VipProbeFailingb"
 stop_mock
-no_panic

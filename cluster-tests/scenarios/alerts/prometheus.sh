@@ -74,4 +74,3 @@ expect "a killed director fires an alert" wait_until 70 fires Director
 expect_eq "the alerts" "$(firing)" "LvsDirectorDown $active"
 expect "the standby counts one takeover" is "$takeovers" $((before + 1))
 end prometheus probe
-no_panic

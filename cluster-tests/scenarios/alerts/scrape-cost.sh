@@ -51,4 +51,3 @@ start busy on c bash -c "while :; do curl -s -o /dev/null $url/metrics; done"
 start slow on c bash -c "for _ in {1..24}; do exec {fd}<>/dev/tcp/$(address d1)/7480; printf 'GET /metrics HTTP/1.1\r\nHost: d1\r\n\r\n' >&\$fd; done; exec sleep 600"
 removal removal_ms_while_scraped
 end busy slow
-no_panic

@@ -63,7 +63,7 @@ expect "the cluster serves with a quorum" wait_until 20 serves
 receive_as stranger
 verdict_of() { status d1 ".services[0].servers[] | select(.name == \"$1\") | .verdict"; }
 is_found() { [ "$(verdict_of "$1")" = "$2" ]; }
-service_events() { on d1 lvs-agent events --json --kind service 2>/dev/null | jq -r '.kind + " " + .subject + ": " + .text'; }
+service_events() { ask d1 events --json --kind service 2>/dev/null | jq -r '.kind + " " + .subject + ": " + .text'; }
 crash-web r1
 crash-web r2
 expect "r1 is down" wait_until 5 is_found r1 down
@@ -100,4 +100,3 @@ expect "the webhook gets service-restored" wait_until 20 has_posted "service-sho
 expect "so do the scripts of both directors, once each" wait_until 10 ran "d1 service-restored,d1 service-short,d2 service-restored,d2 service-short,"
 jq -r .text $BOARD/posts
 kill $RECEIVER
-no_panic

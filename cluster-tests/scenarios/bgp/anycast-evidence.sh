@@ -44,4 +44,3 @@ load 20
 refused "maintenance" 'must keep running' on d1 lvs-agent maintenance on d2
 expect "the route that stays is a condition" has_condition "bgp_route_stale d2"
 unharmed "a route that stays"
-expect "no agent panicked" no_panic

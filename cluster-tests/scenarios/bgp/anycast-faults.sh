@@ -24,7 +24,7 @@ echo "== A director drops the VIP's packets"
 firewall r4 "ip daddr $VIP drop"
 expect_routes "it gets no traffic" 10 "d1 d2 r5"
 expect_le firewall_ms "$WAITED" 5000
-expect "verify reports it" not show_output on d1 lvs-agent verify
+expect "verify reports it" not show_output ask d1 verify
 expect "verify names the fault" grep -q 'service http fails' "$SCRATCH/last-output"
 no_firewall r4
 expect_routes "it returns once it is repaired" 15 "$DIRECTORS"
@@ -40,7 +40,7 @@ all_fit
 expect_routes "all announce once it passes" 2 "$DIRECTORS"
 stop_bird r5
 expect "a routing daemon that is down is a condition" wait_until 3 has_condition "bgp_daemon_down r5"
-expect "health reports it" not show_output on d1 lvs-agent health
+expect "health reports it" not show_output ask d1 health
 birdc -s "$SCRATCH/gw.ctl" disable r5 >/dev/null && start_daemon r5
 expect "so is a session that is down" wait_until 3 has_condition "bgp_session_down r5"
 birdc -s "$SCRATCH/gw.ctl" enable r5 >/dev/null
@@ -67,5 +67,3 @@ expect_routes "all are a last resort without agents" 0 "$DIRECTORS"
 start-agent $DIRECTORS
 expect "they announce again" wait_until 20 eval '[ "$(status r1 "[.vips[0].bgp[].route] | unique[]")" = announced ]'
 unharmed "shared faults"
-
-expect "no agent panicked" no_panic

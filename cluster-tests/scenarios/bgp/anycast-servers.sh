@@ -50,4 +50,3 @@ start-agent r5
 expect_routes "r5 is back" 20 "$DIRECTORS"
 expect "maintenance begins" show_output on d1 lvs-agent maintenance on d2
 unharmed "connection sync"
-expect "no agent panicked" no_panic

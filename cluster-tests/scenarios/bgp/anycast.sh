@@ -54,4 +54,3 @@ unharmed "withdrawn"
 
 echo "== A director loses power"
 expect_power_off r4
-expect "no agent panicked" no_panic

@@ -18,7 +18,7 @@ router_imports none "$second"
 load 20
 refused "the switchover" "do not reach $second" on d1 lvs-agent switchover web
 expect "the route is a condition" wait_until 3 has_condition "bgp_route_unused $second"
-expect "health reports it" not show_output on d1 lvs-agent health
+expect "health reports it" not show_output ask d1 health
 expect_eq "the director that gets the traffic" "$(status r1 '.vips[0].holders[]')" "$first"
 router_imports all "$second"
 expect "the former holder withdraws once the filter is gone" wait_until 3 has_no_route "$first"

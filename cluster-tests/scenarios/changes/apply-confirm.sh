@@ -47,4 +47,3 @@ said "too late"
 exits 0 events on "$survivor" lvs-agent events --kind rules
 said "rules-confirmed +revision 2"
 said "not confirmed, rollback to 3"
-expect "no agent panicked" no_panic

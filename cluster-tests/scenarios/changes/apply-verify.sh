@@ -31,4 +31,3 @@ breaks server_port "fails through its VIP" 10000
 edited check_port 's/^path = .*/&\nport = 81/'
 breaks check_port "no healthy server" 8000
 expect_eq "the last entry" "$(newest d1 '[.source, .message] | join(": ")')" "rollback: --verify: service http failed"
-expect "no agent panicked" no_panic

@@ -49,4 +49,3 @@ power-off d1 && power-off r1 && power-off r2
 stop-agent d2 && on d2 sh -c 'rm -rf /var/lib/lvs-agent/*' && start-agent d2 && wait_until 10 answers d2
 exits 0 recover bob recover --from "$SCRATCH/backup" --yes
 expect_eq "the restored deadline" "$(bob history --json | jq .confirm_by_unix_s)" "$deadline"
-expect "no agent panicked" no_panic

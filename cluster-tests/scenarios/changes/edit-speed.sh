@@ -53,4 +53,3 @@ for table in 1000x10 10x1000; do
     missed "$table.${edit}_ms" 50 -
   done
 done
-expect "no panic" no_panic

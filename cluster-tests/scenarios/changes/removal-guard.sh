@@ -97,4 +97,3 @@ expect "the agent's own port is not busy" show_output on "$director" lvs-agent r
 POLL=2 expect "the dead server expires" wait_until 150 not knows d1 r3
 expect "an event reports why" eval 'on d1 lvs-agent events | grep -q remove_servers_after'
 expect_eq "the pool" "$(pool)" "r1 r2"
-expect "no panic" no_panic

@@ -56,4 +56,3 @@ returns
 exits 0 verify on d1 lvs-agent verify
 applied shifted
 expect "r2 has its weight again" both weighs r2 1
-expect "no agent panicked" no_panic

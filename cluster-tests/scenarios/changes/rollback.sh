@@ -50,9 +50,8 @@ stop-agent r3 && wait_until 15 not sees_reachable d1 r3
 exits 14 "--wait without r3" on d1 lvs-agent apply --wait --timeout 1s "$SCRATCH/heavy.toml"
 said "node r3: it is unreachable"
 stop-agent d1 && start-agent d1 r3
-has_history() { [ "$(on "$1" lvs-agent history --json --diff 2>/dev/null)" = "$before" ]; }
+has_history() { [ "$(ask "$1" history --json --diff 2>/dev/null)" = "$before" ]; }
 expect "a restarted node has the history" wait_until 10 has_history d1
 power-off d1 && stop-agent d2 && on d2 sh -c 'rm -rf /var/lib/lvs-agent/*' && start-agent d2 && wait_until 10 answers d2
 expect "an empty director restores the backup" show_output on d2 lvs-agent recover --from "$SCRATCH/backup" --yes
 expect "and has the history" wait_until 10 has_history d2
-expect "no agent panicked" no_panic

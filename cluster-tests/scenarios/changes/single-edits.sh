@@ -58,4 +58,3 @@ expect "they are enabled" show_output on d2 lvs-agent enable --node r2,r3
 expect "and reweighted" show_output on d2 lvs-agent weight r2 http/third 7
 expect "both have weight 7" wait_until 5 eval 'both weight_is 10.0.0.22 80 7 && both weight_is 10.0.0.23 80 7'
 undisturbed
-expect "no panic" no_panic

@@ -44,4 +44,3 @@ stop-agent r1 && start-agent r1
 expect "r1 restarts with the stored names" wait_until 15 is_known
 is_back() { [ "$(status r1 '"\(.self) \(.services[0].name)"')" = "r1 Shop" ]; }
 expect "and is the same member" wait_until 15 is_back
-no_panic

@@ -44,4 +44,3 @@ crash-web r3
 variant good -e 's/^scheduler = .*/scheduler = "rr"/'
 verified 0 good 10
 said "not verified.*http/r3"
-expect "no agent panicked" no_panic

@@ -12,7 +12,7 @@ runs() {
   expect_eq "the exit code of ${*:3}" $code "$1"
 }
 said() { expect "it says '$1'" grep -qE -- "$1" "$SCRATCH/last-output"; }
-subjects() { on r1 lvs-agent events --json "$@" | jq -r .subject | sort -u | xargs; }
+subjects() { ask r1 events --json "$@" | jq -r .subject | sort -u | xargs; }
 
 expect "the cluster serves" wait_until 20 serves
 active=$(holder) && standby=$(other "$active")
@@ -115,4 +115,3 @@ said '^skipped  firewall: not checked: reading it needs CAP_NET_ADMIN$'
 on r3 sed -i '1i sokcet = "/run/other.sock"' /etc/lvs-agent/agent.toml
 runs 5 r3 restart
 expect_eq "mentions of the wrong key" "$(grep -c 'has no key' "$SCRATCH/last-output")" 1
-expect "no agent panicked" no_panic

@@ -103,4 +103,3 @@ expect "the file is applied" show_output on d1 lvs-agent apply "$SCRATCH/cluster
 expect "and gives the director the same table" wait_until 10 has_table d1
 again() { on d1 lvs-agent ipvs save | diff "$RULES" - >&2; }
 expect "ipvs save prints the same table" again
-expect "no agent panicked" no_panic

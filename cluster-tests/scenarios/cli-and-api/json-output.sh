@@ -104,4 +104,3 @@ fails 5 refused r1 drain r1
 fails 5 refused r2 join 10.0.0.11 --if-needed
 run d1 health --no-such-option
 expect "health reports a usage error as unknown" is out "$CODE == 3 and .[0].health == \"unknown\""
-expect "no agent panicked" no_panic

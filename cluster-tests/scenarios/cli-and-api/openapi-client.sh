@@ -27,4 +27,3 @@ expect "the generator has no warning" show_output not grep -iE -A 4 'warning|err
 expect_eq "generated operations" "$(find lvs_client/api -name '[a-z]*.py' | wc -l)" "$(jq '[.paths[][]] | length' openapi.json)"
 while read -r passed name; do verdict "$passed" "$name"; done <called
 expect_eq "read-only operations called" "$(grep -c '^yes' called)" "$(jq '[.paths[][] | select(."x-access" == "read-only")] | length' openapi.json)"
-expect "no agent panicked" no_panic

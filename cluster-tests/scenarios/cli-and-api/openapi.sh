@@ -131,4 +131,3 @@ expect_ge bodies "$(jq length bodies.json)" 50
 expect "all match the document" validate bodies.json
 jq '(.[] | objects | select(.self) | .nodes[]?) += {colour: 1}' bodies.json >wrong.json
 expect "an undocumented field would fail" not validate wrong.json
-expect "no agent panicked" no_panic

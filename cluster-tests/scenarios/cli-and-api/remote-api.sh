@@ -48,5 +48,4 @@ refused "admin: leave, which is local only" "node|itself" remote ops leave
 expect_eq "the members" "$(members d1)" "d1 d2 r1 r2"
 not_open() { ! on c timeout 2 bash -c "exec 3<>/dev/tcp/$1/7443" 2>/dev/null; }
 expect "nothing listens where it is not configured" not_open 10.0.0.12
-expect "no agent panicked" no_panic
 undisturbed

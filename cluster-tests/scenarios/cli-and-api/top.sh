@@ -104,4 +104,3 @@ gone() { ! kill -0 "$1" 2>/dev/null || grep -q '^State:.Z' "/proc/$1/status"; }
 expect "it ends with its terminal" wait_until 5 gone "${pid:?}"
 
 expect_eq "top --json" "$(on d1 lvs-agent top --json | head -n 2 | jq -r '[.status.self, (.events | type)] | join(" ")' | xargs)" "d1 array d1 array"
-expect "no agent panicked" no_panic

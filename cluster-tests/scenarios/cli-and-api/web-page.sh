@@ -123,4 +123,3 @@ stop-agent "$viewer"
 view_from r1
 in_browser outage
 end relay
-no_panic

@@ -61,4 +61,3 @@ stop-agent "$from"
 reused stopped 22000
 start-agent "$from"
 expect "backup_only is off again" wait_until 10 eval '[ "$(on $from sysctl -n net.ipv4.vs.backup_only)" = 0 ]'
-expect "no agent panicked" no_panic

@@ -18,4 +18,3 @@ expect "the VIP moves" on d1 lvs-agent switchover web
 survived switchover 300
 expect "the tunnel serves" on c curl -sf -m 1 -o /dev/null "http://[$V6]/"
 expect_eq "sync daemons afterwards" "$(on "$next" ipvsadm -L --daemon)" ""
-expect "no agent panicked" no_panic

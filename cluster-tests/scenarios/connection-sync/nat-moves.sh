@@ -71,4 +71,3 @@ moves VRRP 21000
 applied "plain NAT" < <(file "$vrrp" false)
 moves "plain NAT" 22000
 expect_eq "packets that ran out of hops" "$(on c nstat -asz IcmpInTimeExcds Icmp6InTimeExcds | awk '/^Icmp/ { print $2 }' | xargs)" "0 0"
-expect "no agent panicked" no_panic

@@ -65,13 +65,13 @@ requests_end "restart and moves"
 failover() {
   local seen
   idle_connections
-  seen=$(on d2 lvs-agent events | wc -l)
+  seen=$(ask d2 events | wc -l)
   power-off d1
   expect "$1: d2 takes web" wait_until 6 holds d2
   sleep 0.5
   pushed "$1"
   sleep 2
-  expect_eq "$1: events about servers" "$(on d2 lvs-agent events | tail -n +$((seen + 1)) | grep -cE 'r[123]-v[46]')" 0
+  expect_eq "$1: events about servers" "$(ask d2 events | tail -n +$((seen + 1)) | grep -cE 'r[123]-v[46]')" 0
   for family in 4 6; do for vip in 100 101; do
     expect_eq "$1: failed requests to $(at $family $vip)" "$(failures c "http://$(at $family $vip)/")" 0
   done; done
@@ -84,4 +84,3 @@ wait_until 30 all_in d2 || give_up "d1 is not back"
 file '[vip.vrrp]' 'vrid = 51' 'excluded = ["2001:db8::100"]' >"$SCRATCH/vrrp.toml"
 nat_applied "$SCRATCH/vrrp.toml" && sleep 5 && apart || give_up "no virtual router on d1"
 failover vrrp
-expect "no panic" no_panic

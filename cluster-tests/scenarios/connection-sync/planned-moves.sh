@@ -95,4 +95,3 @@ start lost on c probe tcp "$VIP:80" --every 50 --for 15
 sleep 0.5 && power-off "$(holder)"
 collect lost
 expect_eq "a connection after a power loss" "$(value end "$LINE")" reset
-expect "no agent panicked" no_panic

@@ -19,4 +19,3 @@ for move in 1 2 3; do
   figure "pause_ms.$move" "$(value outage_ms "$LINE")"
   sleep 3
 done
-expect "no agent panicked" no_panic

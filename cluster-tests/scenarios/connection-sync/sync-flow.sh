@@ -46,4 +46,3 @@ for host in d1 d2; do on $host sysctl -qw net.ipv6.conf.sync0.disable_ipv6=0 && 
 sleep 5
 flows "a group of IPv6" 20006
 POLL=1 expect "which raises no condition" not wait_until 12 not conditions_are ""
-expect "no agent panicked" no_panic

@@ -110,4 +110,3 @@ if [ -n "${LVS_LONG:-}" ]; then
   for last in 201 202 203 204; do on c ip addr add "10.0.0.$last/24" dev eth0; done
   crowd 100000 1 --from 10.0.0.201,10.0.0.202,10.0.0.203,10.0.0.204
 fi
-expect "no agent panicked" no_panic

@@ -39,4 +39,3 @@ for how in by_vrrp by_lease; do
   collect $how
   expect_eq "the idle connection through the VIP held $how" "$(value end "$LINE") $(value echoed "$LINE")" "alive 2"
 done
-expect "no agent panicked" no_panic

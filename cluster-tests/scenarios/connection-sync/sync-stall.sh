@@ -88,4 +88,3 @@ if [ -n "${LVS_LONG:-}" ]; then
 fi
 summary return_stall_ms 20 20
 summary switchover_stall_ms 20 20
-expect "no agent panicked" no_panic

@@ -73,4 +73,3 @@ start-agent "$first"
 expect "$first is back" wait_until 10 answers "$first"
 expect "$first is withdrawn" show_output on "$first" lvs-agent withdraw
 expect "no daemon is left there" no_daemons "$first"
-expect "no agent panicked" no_panic

@@ -42,4 +42,3 @@ expect "the client has spoken until here" end live
 collect live
 expect_eq "surviving connections" "$(value alive "$LINE")" 1
 figure stall_ms "$(value stall_ms "$LINE")"
-expect "no agent panicked" no_panic

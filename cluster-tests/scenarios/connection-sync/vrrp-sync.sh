@@ -57,4 +57,3 @@ expect "d1 is a backup" wait_until 20 vrrp_is r1 backup
 expect "d1 runs the backup sync daemon" wait_until 10 runs d1 backup
 expect "d1 has its servers" wait_until 20 sends_to_all d1
 outlive d2 d1
-expect "no agent panicked" no_panic

@@ -30,7 +30,7 @@ quiet() {
   expect_eq "transactions $1" $(($(generation "$active") - before)) 0
   expect "both VIPs answer $1" answers_neighbours
 }
-fenced_again() { expect "the fence is back after $1" wait_until 1 has_fence "$active" && sleep 0.3; }
+fenced_again() { expect "the fence is back after $1" wait_until 1 has_fence "$active"; sleep 0.3; }
 has_six() { on "$active" nft list set ip6 lvs-agent-nd guarded 2>/dev/null | grep -qF $V6; }
 
 traffic 60
@@ -112,4 +112,3 @@ collect watch
 expect_eq "directors with the address" "$(value holders_max "$LINE")" 2
 expect_eq "directors that answer ARP" "$(value arp_macs_max "$LINE")" 1
 expect "$standby holds the VIP" wait_until 5 holds "$standby"
-expect "no agent panicked" no_panic

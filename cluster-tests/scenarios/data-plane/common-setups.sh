@@ -108,4 +108,3 @@ pause d1 4
 expect "maintenance ends" on d2 sh -c "$(example Paused sh 2 | tail -n 1)"
 end probe && collect probe
 expect_eq "failed requests around a long pause" "$(value failed "$LINE")" 0
-expect "no agent panicked" no_panic

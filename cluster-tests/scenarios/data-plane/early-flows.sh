@@ -33,4 +33,3 @@ applied "a UDP service" < <(file && service udp 'port = 5000' 'protocol = "udp"'
 are_masqueraded() { [ "$(on r1 nft list table inet seen | grep -c 'packets [1-9]')" = 2 ]; }
 expect "both older flows are masqueraded" wait_until 5 are_masqueraded
 end flows
-expect "no agent panicked" no_panic

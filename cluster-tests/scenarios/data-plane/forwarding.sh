@@ -122,4 +122,3 @@ expect "another port of the list answers, too" echoed 7
 # After all these methods, `leave` restores the server's original state.
 expect "r2 leaves" show_output on r2 lvs-agent leave --yes
 expect_eq "leftovers on r2" "$(diff "$SCRATCH/r2.before" <(machine r2))" ""
-no_panic

@@ -59,4 +59,3 @@ expect "the VIP moves" show_output on d1 lvs-agent switchover web --wait
 touch "$SCRATCH/moved"
 collect session
 expect_eq "transfers" "$LINE" "before=12 after=12"
-expect "no agent panicked" no_panic

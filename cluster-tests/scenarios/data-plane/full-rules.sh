@@ -81,4 +81,3 @@ restarted() { [ "$(status d2 .counts.servers)" = $((SERVICES * SERVERS)) ] && [ 
 POLL=0.5 expect "the worker of d2 is back with the whole configuration" wait_until 60 restarted
 now_ms now
 figure restart_ms $((now - begun))
-no_panic

@@ -42,4 +42,3 @@ power-off "$standby" && wait_until 5 not could_take "$standby" && power-on "$sta
 wait_until 30 could_take "$standby" && show_output on "$standby" lvs-agent switchover web --wait
 expect "the rebooted director holds the VIP" wait_until 2 holds "$standby"
 expect_eq "mh with a drained server: clients there" "$(mapping "http://$VIP/")" "$first"
-expect "no agent panicked" no_panic

@@ -109,4 +109,3 @@ expect "a director takes it once the other machine releases it" wait_until 5 one
 sleep 1
 expect "and one alone has it" one_has_v6
 expect_eq "in fallback mode" "$(status "$(have_v6)" '.vips[0].mode')" fallback
-no_panic

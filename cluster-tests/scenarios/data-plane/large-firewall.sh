@@ -11,7 +11,7 @@ vips_alone | sed "s/\"$VIP\"/&, \"2001:db8::100\"/" >"$SCRATCH/rules.toml"
 # The longer lease of `wan` keeps the VIP in place on a busy machine.
 setting d1 'timing = "wan"'
 start-agent d1 d2 && wait_until 20 both answers || give_up "the agents do not start"
-on d1 lvs-agent init >/dev/null && on d2 lvs-agent join 10.0.0.11 --token "$(token d1 --roles director)" >/dev/null &&
+on d1 lvs-agent init >/dev/null && stagger d2 && on d2 lvs-agent join 10.0.0.11 --token "$(token d1 --roles director)" >/dev/null &&
   on d1 lvs-agent apply "$SCRATCH/rules.toml" >/dev/null || give_up "no cluster"
 wait_until 60 held || give_up "the VIP is unheld"
 sleep 5

@@ -50,4 +50,3 @@ head -c 30000 /dev/zero >"$SCRATCH/upload"
 expect_eq "tun: bytes that are echoed" "$(on "$(holder)" timeout 3 socat -t 1 - "TCP:$VIP:7,shut-none" <"$SCRATCH/upload" | wc -c)" 30000
 applied "no service" < <(group "$VIP" $V6)
 expect_eq "tables that are left" "$(on "$active" nft list tables | grep -c lvs-agent-local)" 0
-expect "no agent panicked" no_panic

@@ -82,4 +82,3 @@ lost=$(holder) alone=$(other "$(holder)")
 power-off "$lost"
 alone_answers() { [ "$(for at in "$VIP" "[$V6]" "$VIP" "[$V6]"; do on c curl -s -m 0.3 "http://$at/"; done | sort | uniq -c | awk '{ print $1, $2 }')" = "4 $alone" ]; }
 expect "$alone answers alone" wait_until 10 alone_answers
-no_panic

@@ -80,4 +80,3 @@ collect probe
 expect_eq "failed requests" "$(value failed "$LINE")" 0
 expect_eq "changes of the kernel" "$(changes)" "$changed"
 expect_eq "the kernel's table" "$(table)" "$before"
-expect "no agent panicked" no_panic

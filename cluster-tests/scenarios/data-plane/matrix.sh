@@ -189,4 +189,3 @@ cat "$SCRATCH/table"
 figure not_in_this_kernel $ABSENT
 expect_ge services "${#GOT[@]}" 600
 expect_eq "services with an unexpected distribution" "$WRONG" ""
-no_panic

@@ -32,4 +32,3 @@ for new in dr tun dr nat dr source_nat tun nat source_nat nat; do
   done
   old=$new
 done
-expect "no agent panicked" no_panic

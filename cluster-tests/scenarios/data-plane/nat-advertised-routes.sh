@@ -7,7 +7,7 @@
 
 for host in c d1 d2 r1 r2 r3; do add_v6_address $host; done
 ip netns add router
-trap 'ip netns del router; finish' EXIT
+at_exit ip netns del router
 # uplink NAME: an interface of d1 with a router at its other end.
 uplink() {
   ip -n d1 link add "$1" type veth peer name "$1" netns router
@@ -50,4 +50,3 @@ applied "no NAT" < <(group "$VIP" $V6)
 expect "forwarding is off again" not forwards
 expect_eq "routes after NAT" "$(learned)" "early late"
 expect_eq "accept_ra after NAT" "$(on d1 sysctl -n net.ipv6.conf.{default,early,deaf,late}.accept_ra | xargs)" "1 1 0 1"
-expect "no agent panicked" no_panic

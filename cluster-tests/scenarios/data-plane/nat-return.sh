@@ -130,4 +130,3 @@ expect "without nftables, r1 is in again" wait_until 20 all_in
 expect "it routes by source port" wait_until 5 eval 'return_path r1 | grep -q "from 10.0.0.21 ipproto tcp sport 80 "'
 expect "it serves" serves_both
 expect "status reports the limit" wait_until 5 problem d1 "routed by source port"
-expect "no panic" no_panic

@@ -33,4 +33,3 @@ expect "clients are served" wait_until 2 serves_client
 lock "$standby"
 is_critical() { [ "$(status "$(holder)" 'any(.conditions[]; .code == "kernel_not_programmed" and .severity == "critical")')" = true ]; }
 expect "without a better director, that is critical" wait_until 10 is_critical
-expect "no panic" no_panic

@@ -109,4 +109,3 @@ tamper() { on "$1" sh -c 'for link in /sys/class/net/vip4-* /sys/class/net/tunl0
   echo 1 >"/proc/sys/net/ipv4/conf/${link##*/}/rp_filter" && ip link set "${link##*/}" down
 done'; }
 survives "the agent's devices are set down and filtered" tamper
-expect "no agent panicked" no_panic

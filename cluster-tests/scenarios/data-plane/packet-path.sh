@@ -67,4 +67,3 @@ expect "the VIP moves" show_output on d1 lvs-agent switchover web --wait
 expect "the new holder removes the chains for its probes" wait_until 15 has_no_bypass
 steady NAT fence "fence nd:fence" "reply:postrouting reply:prerouting reply:responses reply:unmark-output"
 expect_eq "hooks of the former holder's fence" "$(for table in 'ip lvs-agent' 'ip6 lvs-agent' 'ip6 lvs-agent-nd'; do on "$former" nft list table "$table"; done | grep -c hook)" 0
-expect "no agent panicked" no_panic

@@ -115,4 +115,3 @@ expect_eq "mixed pool: forwarding methods" "$(methods)" "Masq Route Tunnel "
 expect_eq "mixed pool: distribution" "$(by_http "http://$VIP:8000/")" 4/4/4
 expect_eq "IPv4 within IPv6 by GRE" "$(by_http "http://$VIP:8001/")" 4/4/4
 end answer-r1 answer-r2 answer-r3 web-r1 web-r2 web-r3
-no_panic

@@ -27,7 +27,7 @@ ufw() {
   on "$1" sh -c 'cp /usr/share/ufw/iptables/*.rules /usr/share/ufw/ufw.conf /etc/ufw/ && sed -i s/^LOGLEVEL=.*/LOGLEVEL=off/ /etc/ufw/ufw.conf &&
     sed -i "/-m rt /d; s/-m hl --hl-eq [0-9]*//" /etc/ufw/before6.rules && ufw --force enable'
 }
-findings() { on "$1" lvs-agent doctor --json | jq -r ".findings[] | select(.topic == \"firewall\" and .severity != \"ok\") | .$2"; }
+findings() { ask "$1" doctor --json | jq -r ".findings[] | select(.topic == \"firewall\" and .severity != \"ok\") | .$2"; }
 # obey HOST WORDS: expects a finding with these words, runs all fixes, and expects none.
 obey() {
   findings "$1" 'what + "\n  " + .fix' | tee "$SCRATCH/findings"
@@ -123,4 +123,3 @@ expect "firewalld still loads the zone" on d1 sh -c 'firewall-cmd -q --reload &&
 
 end_daemon d1 firewalld
 POLL=1 expect "the table goes with the firewall" wait_until 10 not exempts d1
-expect "no agent panicked" no_panic

@@ -99,9 +99,9 @@ before=$(routes_of_ipv6)
 on d1 lvs-agent realserver-script --os linux --vip 2001:db8::100 --forward nat >"$SCRATCH/six"
 six() { on r3 sh "$SCRATCH/six" "$1"; }
 expect "nat of IPv6: nothing is in place" not six status
-expect "nat of IPv6: start, twice" six start && six start
+expect "nat of IPv6: start, twice" twice six start
 expect "nat of IPv6: status" six status
-expect "nat of IPv6: stop, twice" six stop && six stop
+expect "nat of IPv6: stop, twice" twice six stop
 expect_eq "nat of IPv6: leftovers after it" "$(diff <(echo "$before") <(routes_of_ipv6))" ""
 
 # The FreeBSD script, with an ifconfig stub that records its arguments.
@@ -115,9 +115,9 @@ chmod +x "$SCRATCH/bin/ifconfig"
 on d1 lvs-agent realserver-script --os freebsd --vip "$VIP" >"$SCRATCH/freebsd"
 bsd() { PATH=$SCRATCH/bin:$PATH sh "$SCRATCH/freebsd" "$1"; }
 expect "freebsd: nothing is in place" not bsd status
-expect "freebsd: start, twice" bsd start && bsd start
+expect "freebsd: start, twice" twice bsd start
 expect "freebsd: status" bsd status
-expect "freebsd: stop, twice" bsd stop && bsd stop
+expect "freebsd: stop, twice" twice bsd stop
 expect_eq "freebsd: calls of ifconfig" "$(paste -sd ';' "$SCRATCH/ifconfig-calls")" "lo0 alias $VIP netmask 255.255.255.255 -arp;lo0 -alias $VIP"
 
 # FreeBSD's default route for NAT, with a route(8) stub that stores one gateway.
@@ -133,10 +133,9 @@ ROUTE
 chmod +x "$SCRATCH/bin/route"
 on d1 lvs-agent realserver-script --os freebsd --vip "$VIP" --forward nat >"$SCRATCH/freebsd"
 expect "freebsd, nat: nothing is in place" not bsd status
-expect "freebsd, nat: start, twice" bsd start && bsd start
+expect "freebsd, nat: start, twice" twice bsd start
 expect "freebsd, nat: status" bsd status
 expect_eq "freebsd, nat: the default route" "$(cat "$SCRATCH/gateway")" "$VIP"
-expect "freebsd, nat: stop, twice" bsd stop && bsd stop
+expect "freebsd, nat: stop, twice" twice bsd stop
 expect_eq "freebsd, nat: the default route after it" "$(cat "$SCRATCH/gateway")" 10.0.0.1
 expect "windows: there is a script" sh -c "ip netns exec d1 lvs-agent realserver-script --os windows --vip $VIP | grep -q WeakHostReceive"
-no_panic

@@ -87,4 +87,3 @@ for host in $NODES; do
   [ "$host" != r1 ] || start-agent r1
   expect "$host: removes them" wait_until 5 is_clean "$host"
 done
-expect "no panic" no_panic

@@ -138,4 +138,3 @@ close stay
 expect "thresholds: all are forgotten" wait_until 150 has_all 0/0/0
 expect_eq "thresholds: r1 gets connections again" "$(by_http "http://$VIP:10900/")" 4/4/4
 end web-r1 web-r2 web-r3
-no_panic

@@ -17,6 +17,7 @@ on r1 sed -i "s/^address = .*/address = \"$SERVER\"/" /etc/lvs-agent/agent.toml
 start-agent d1 r1
 for host in d1 r1; do wait_until 10 answers $host || give_up "the agent of $host does not answer"; done
 show_output on d1 lvs-agent init || give_up "no cluster"
+stagger r1
 show_output on r1 lvs-agent join $DIRECTOR --token "$(token d1)" || give_up "r1 does not join"
 start web on r1 web r1 $PORT
 
@@ -35,7 +36,8 @@ by() {
   } >"$SCRATCH/$1.toml"
   expect "$1 is applied" show_output on d1 lvs-agent apply "$SCRATCH/$1.toml"
   expect "$1: the kernel forwards to the server like that" wait_until 15 forwards "$2"
-  expect "$1: what the client sends arrives" wait_until 5 arrives && arrives && PASSED=$((PASSED + 1))
+  expect "$1: what the client sends arrives" wait_until 5 arrives
+  arrives && PASSED=$((PASSED + 1))
   figure "ip_forward_$1" "$(on d1 sysctl -n net.ipv4.ip_forward)"
 }
 by dr Route
@@ -46,4 +48,3 @@ ip -n r1 link set eth0 up
 by tun Tunnel
 expect_eq "cases that pass" "$PASSED of 3" "3 of 3"
 end web
-no_panic

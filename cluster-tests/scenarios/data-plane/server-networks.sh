@@ -8,7 +8,7 @@
 
 router_setup
 ip netns add container
-trap 'for name in gw far container; do ip netns del $name; done; finish' EXIT
+for name in gw far container; do at_exit ip netns del $name; done
 for host in c d1 d2 r1 r2 r3; do add_v6_address $host; done
 SERVICE_ADDRESSES="\"$VIP\""
 expect "the cluster serves at first" wait_until 20 serves
@@ -60,4 +60,3 @@ is_up() { [ "$(status d1 '.services[0].servers[0].verdict')" = up ]; }
 wait_until 10 is_up || give_up "the container is not up"
 end proxy
 POLL=0.5 expect "it stays up without Docker's proxy" not wait_until 2 not is_up
-expect "no agent panicked" no_panic

@@ -103,4 +103,3 @@ for active in d2 d1; do stay_open "after a move to $active" d2 wait_until 20 pla
 
 applied "one service" < <(group "$VIP" $V6 && service http 'port = 80' && server r1 && server6 r1)
 expect_eq "tables that are left" "$(on r1 nft list tables | grep -c lvs-agent-local)" 0
-expect "no agent panicked" no_panic

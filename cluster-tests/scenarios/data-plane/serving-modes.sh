@@ -63,7 +63,7 @@ goes_on() {
   expect_eq "$1: failed requests by IPv6" "$(value failed "$LINE")" 0
 }
 # comes_back NAME: allows a short interruption, then expects no failed request.
-comes_back() { expect "$1: it answers" wait_until 10 answered && figure "$1: back_ms" "$WAITED" && goes_on "$1" 1; }
+comes_back() { expect "$1: it answers" wait_until 10 answered; figure "$1: back_ms" "$WAITED"; goes_on "$1" 1; }
 has_vips() { vip_on_lo r2 && on r2 ip -6 -o addr show dev lo | grep -q " $V6/128 "; }
 is_silent() { [ "$(on r2 sysctl -n net.ipv4.conf.{all,lo}.arp_{ignore,announce} | tr '\n' ' ')" = "1 2 1 2 " ]; }
 in_every_kernel() { [ "$(status d1 '.cluster.revision as $new | [.nodes[].revision == $new] | all')" = true ]; }
@@ -140,4 +140,3 @@ expect "modules missing: gre is applied" show_output on d1 lvs-agent apply "$SCR
 expect "modules missing: every node's kernel has it" wait_until 20 in_every_kernel
 expect "modules missing: r2 serves both VIPs" wait_until 20 in_service
 goes_on "modules missing" 1
-no_panic

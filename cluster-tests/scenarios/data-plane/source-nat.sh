@@ -100,4 +100,3 @@ expect "nft lists the tables" show_output on "$active" nft list table ip6 lvs-ag
 applied "without source_nat again" < <(plain)
 expect_eq "conntrack for all services at the end" "$(conntrack)" 0
 expect_eq "tables that are left" "$(on "$active" nft list tables | grep -c lvs-agent-nat)" 0
-expect "no agent panicked" no_panic

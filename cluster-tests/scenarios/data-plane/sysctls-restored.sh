@@ -77,4 +77,3 @@ for host in r1 d1; do expect "$host withdraws" show_output on $host lvs-agent wi
 expect_eq "forwarding on an interface that came meanwhile" "$(on d1 sysctl -n net.ipv{4,6}.conf.late.forwarding | xargs)" "0 0"
 on d1 ip link del late
 unchanged "after withdraw and leave" boot
-expect "no agent panicked" no_panic

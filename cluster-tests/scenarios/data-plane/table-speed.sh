@@ -94,5 +94,3 @@ for table in 100x20 1000x10 ${LVS_LONG:+44000x1}; do
   summary "$table.commit_to_kernel_us" 10000 -
   summary "$table.commit_to_kernel_cpu_us" 5000 -
 done
-
-no_panic

@@ -54,4 +54,3 @@ expect "one with an address stays up" is_up r2
 
 expect "r1 leaves" show_output on r1 lvs-agent leave --yes
 expect_eq "leftovers on r1" "$(on r1 sh -c 'ip -o link; ip fou show' | grep -cE 'lvs-|gue')" 0
-no_panic

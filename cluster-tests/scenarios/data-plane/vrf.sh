@@ -8,7 +8,7 @@
 INNER=10.0.1.100
 SERVICE_ADDRESSES="\"$INNER\", \"$V6\""
 ip link add inner type bridge mcast_snooping 0 && ip link set inner up
-trap 'ip link del inner; finish' EXIT
+at_exit ip link del inner
 for host in c d1 d2 r1; do
   number=$(address $host | cut -d. -f4)
   ip link add "$host-inner" type veth peer name eth1 netns $host && ip link set "$host-inner" master inner up
@@ -57,4 +57,3 @@ by_virtual_mac() { on c ip neigh flush all && answered $INNER && on c ip neigh s
 expect "the service is reached at the virtual MAC" wait_until 10 by_virtual_mac
 applied "no service" < <(vips $INNER)
 expect_eq "policy rules at the end" "$(policy)" "$before"
-expect "no agent panicked" no_panic

@@ -42,4 +42,3 @@ collect probe
 expect_eq "failed requests with a voter whose clock is fast" "$(value failed "$LINE")" 0
 expect "the VIP stays on $first" holds "$first"
 end skew_r3 || give_up "the clock of r3 was not skewed until here"
-expect "no agent panicked" no_panic

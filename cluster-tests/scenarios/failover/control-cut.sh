@@ -11,4 +11,3 @@ for round in 1 2; do
   without_agents_network "cut_$round" $((round * 29)) d1 d2 r1 r2 r3
   expect "five nodes vote again" wait_until 30 five_vote
 done
-expect "no panic" no_panic

@@ -62,7 +62,6 @@ mkfifo "$SCRATCH/wrote"
 exec {WRITTEN}<>"$SCRATCH/wrote"
 writer() { # DIRECTOR BEGUN_MS
   local tries
-  trap - EXIT
   [ "$2" = 0 ] || sleep_ms "$2"
   for ((tries = 0; tries < 200; tries++)); do
     if on "$1" lvs-agent apply "$SCRATCH/next.$1.$2.toml" >"$SCRATCH/applied.$1.$2" 2>&1; then echo "$1 $2" >"$SCRATCH/wrote" && return; fi
@@ -225,4 +224,3 @@ for class in loss30 jitter200; do
   missed $class.resume - 1000
   missed $class.write - 1000
 done
-expect "no agent panicked" no_panic

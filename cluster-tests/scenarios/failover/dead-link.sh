@@ -71,4 +71,3 @@ expect "status reports why the VIP is unheld" problem "$second" "VIP web2 is dow
 set_at_switch up "$second"
 expect "$second takes the second VIP when its link is back" wait_until 5 second_by "$second"
 expect_ge "taken_after_link_ms" "$WAITED" 900
-expect "no panic" no_panic

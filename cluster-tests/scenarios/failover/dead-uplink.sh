@@ -33,4 +33,3 @@ for round in first second; do
   on c ip link set "$from" up
   expect "$round: $from recovers" wait_until 15 not problem "$to" 'no other host responds'
 done
-expect "no agent panicked" no_panic

@@ -66,4 +66,3 @@ expect "and the IPv4 VIP, once the client asks for it" wait_until 2 holds "$seco
 mark
 sleep 2
 expect "and keeps them on a quiet network" not logged "VIP released" "$second"
-expect "no panic" no_panic

@@ -31,4 +31,3 @@ collect watch
 expect_eq "changes of holder when the other returns" "$(value changes "$LINE")" 0
 collect probe
 expect_eq "failed requests when the other returns" "$(value failed "$LINE")" 0
-expect "no panic" no_panic

@@ -44,4 +44,3 @@ for what in killed stopped; do
     summary $what.$profile.macs 1 1
   done
 done
-expect "no agent panicked" no_panic

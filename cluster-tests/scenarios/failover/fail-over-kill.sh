@@ -69,4 +69,3 @@ summary kill_vrrp_child.keepalived_default - -
 summary kill_vrrp_child.keepalived_default.failed - -
 summary kill_vrrp_child.keepalived_50ms - -
 summary kill_vrrp_child.keepalived_50ms.failed - -
-expect "no agent panicked" no_panic

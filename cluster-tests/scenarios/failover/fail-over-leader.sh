@@ -46,4 +46,3 @@ summary leader_alone.failed 0 0
 summary leader_alone.moves 0 0
 summary leader_and_holder "$(median 300)" 350
 summary holder_alone "$(median 280)" 330
-expect "no agent panicked" no_panic

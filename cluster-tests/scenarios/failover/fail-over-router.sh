@@ -30,4 +30,3 @@ summary router.fast - 150
 summary router.lan - 350
 summary router.keepalived_50ms - -
 summary router.keepalived_default - -
-expect "no agent panicked" no_panic

@@ -30,4 +30,3 @@ if [ -n "${LVS_LONG:-}" ]; then
   summary power_off.keepalived_50ms - -
   summary power_off.keepalived_default - -
 fi
-expect "no agent panicked" no_panic

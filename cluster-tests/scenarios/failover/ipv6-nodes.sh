@@ -24,7 +24,9 @@ expect "configure on r1" configured r1 --roles real-server
 start-agent d1 d2 r1
 for host in d1 d2 r1; do expect "$host answers" wait_until 10 answers $host; done
 token=$(on d1 lvs-agent init --json | jq -r .token.token)
+stagger d2
 expect "d2 joins by its seed" show_output on d2 lvs-agent join --token "$token"
+stagger r1
 expect "r1 joins by an address in brackets" show_output on r1 lvs-agent join "[$(v6 d1)]" --token "$token"
 {
   printf '[[vip]]\nname = "web"\naddresses = ["%s"]\ninterface = "eth0"\n' $V6
@@ -67,4 +69,3 @@ start live on c probe tcp "[$V6]:80" --every 40 --for 7
 sleep 4
 power-off "$(have_vip)"
 lives 224.0.0.81
-expect "no panic" no_panic

@@ -9,8 +9,8 @@
 
 SPINNERS=()
 spin() { local n && for ((n = 0; n < 8; n++)); do sh -c 'while :; do :; done' & SPINNERS+=($!); done; }
-rest() { kill "${SPINNERS[@]}" && SPINNERS=(); }
-trap '[ ${#SPINNERS[@]} = 0 ] || rest; finish' EXIT
+rest() { [ ${#SPINNERS[@]} = 0 ] || kill "${SPINNERS[@]}"; SPINNERS=(); }
+at_exit rest
 
 # The longest pause that a holder tolerates: the lease, minus 2% for drift, the renewal interval,
 # and the margin for removing the VIP.
@@ -55,4 +55,3 @@ for profile in fast lan; do
   # Even after a pause, two directors must never answer.
   expect_eq "$profile: duplicate ARP replies" "$(value arp_twice "$holders")" 0
 done
-expect "no agent panicked" no_panic

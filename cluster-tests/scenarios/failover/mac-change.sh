@@ -47,4 +47,3 @@ on r1 nft "add table arp seen; add chain arp seen in { type filter hook input pr
 sleep 4
 expect_eq "ARP frames with the former address" "$(on r1 nft list table arp seen | grep -o 'packets [0-9]*')" "packets 0"
 expect "the VIP has not moved" holds "$active"
-expect "no panic" no_panic

@@ -58,4 +58,3 @@ read -ra one <<<"$(tr ' ' '\n' <<<"${KEPT[groups_1.last]}" | sort -n | tr '\n' '
 summary groups_1.last - 330
 summary "groups_$MANY.first" - -
 summary "groups_$MANY.last" - $((2 * one[${#one[@]} - 1]))
-expect "no agent panicked" no_panic

@@ -79,4 +79,3 @@ sleep 3
 expect_eq "holders with on_quorum_loss = release" "$(holder)" ""
 regain_majority
 expect "the VIP is held again" wait_until 20 held
-expect "no panic" no_panic

@@ -47,4 +47,3 @@ stop-agent r1 || give_up "the agent does not stop"
 expect "$second waits for the kernel" stalled "$second"
 undisturbed_by voter
 collect "stall_$second"
-expect "no agent panicked" no_panic

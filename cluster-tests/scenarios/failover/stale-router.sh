@@ -46,4 +46,3 @@ ip -n gw neigh replace "$VIP" lladdr 02:00:0a:00:00:42 nud reachable dev eth0
 wait_until 20 reaches
 expect_le corrected_after_ms "$WAITED" 6000
 expect "it is named no more" wait_until 6 not names_gateway r1
-expect "no agent panicked" no_panic

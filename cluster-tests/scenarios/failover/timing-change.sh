@@ -27,4 +27,3 @@ expect_ge moves_in_a_pause_with_lan "$(moves_in_pause)" 1
 expect "repeating it changes nothing" eval '[ "$(on d1 lvs-agent timing lan --json | jq .changed)" = false ]'
 power-off r3 && power-off "$(other "$(holder)")" && sleep 3
 refused "a change with a director down" "reach" on "$(holder)" lvs-agent timing wan
-expect "no agent panicked" no_panic

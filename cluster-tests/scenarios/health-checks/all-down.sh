@@ -57,4 +57,3 @@ changes() {
 changes down crash-web all_out
 changes back start-web all_in
 expect_eq "the leader" "$(leader)" "$led"
-no_panic

@@ -108,4 +108,3 @@ now_ms NOW
 expect_le udp.isolated_ms $((NOW - BEGUN)) 100
 expect "udp: the reason is reported" wait_until 5 explains 'no process listens on 10\.0\.0\.21:5300'
 end answer-r2 answer-r3
-no_panic

@@ -43,4 +43,3 @@ sleep $((61 - (now - began) / 1000))
 expect_eq "the agents' processes" "$(pids "$standby" r1 r2 r3)" "$workers"
 kill "${tracers[@]}" 2>/dev/null
 expect "the takeover reaches the disk" wait_until 10 on "$standby" grep -q 'took over from' /var/lib/lvs-agent/events.jsonl
-expect "no panic" no_panic

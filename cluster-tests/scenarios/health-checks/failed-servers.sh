@@ -104,4 +104,3 @@ power-off r3
 sleep 11
 held_result 81 && expect_eq "busy connections that were reset" "$(value reset "$LINE")" "$busy"
 held_result 82 && expect_eq "idle connections that were reset" "$(value reset "$LINE")" "$idle"
-expect "no agent panicked" no_panic

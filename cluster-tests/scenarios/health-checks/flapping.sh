@@ -33,4 +33,3 @@ expect_ge "changes of the kernel within a minute" "$LINE" 3
 expect "explain showed why it is out" grep -m 1 "held back for flapping" "$SCRATCH/explained"
 expect "explain showed how long it must stay up" grep -m 1 "must stay up for up to .* more" "$SCRATCH/explained"
 expect "it is back once it stays up" wait_until 70 both sends_to r1
-no_panic

@@ -93,4 +93,3 @@ reports_inhibit() { on d1 lvs-agent status --json | grep -q "kept in IPVS with w
 expect "inhibit: status reports it" reports_inhibit
 start-web r1
 expect "inhibit: r1 has its weight again" wait_until 10 not inhibited
-no_panic

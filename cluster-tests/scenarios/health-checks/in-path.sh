@@ -107,4 +107,3 @@ expect_eq "those that were ever out" "$down" "http/r1 http/r2 dns/r1 six/r2 tunn
 show_output on d1 lvs-agent apply "$SCRATCH/off.toml"
 sleep 3
 expect "without in_path only the check counts, although no server has the VIP" all_in
-no_panic

@@ -53,4 +53,3 @@ lvs-agent realserver-script --os linux --vip "$VIP" >"$SCRATCH/lvs_real"
 has_no_agent r1 && has_no_agent r2
 fails crash.agentless crash-web start-web 500 1200 r1 r2
 fails silence.agentless silence unsilence_agentless 1500 1500 r2 r1
-no_panic

@@ -33,4 +33,3 @@ for dead in d2 d1; do
   # Wait for flap damping to expire before the next round.
   [ $dead = d1 ] || sleep 60
 done
-expect "no agent panicked" no_panic

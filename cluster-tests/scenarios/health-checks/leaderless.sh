@@ -34,5 +34,3 @@ for _ in $(seq 60); do
 done
 expect_eq "samples in which r4 was out of rotation during the election" "$out" 0
 expect "all serve once more" wait_until 30 serves
-
-expect "no panic" no_panic

@@ -113,4 +113,3 @@ loss "$first" 0
 
 down=$(on "$first" lvs-agent events --json --kind server 2>/dev/null | jq -r 'select(.kind == "server-down") | .text')
 expect_eq "servers that were found down" "$down" ""
-no_panic

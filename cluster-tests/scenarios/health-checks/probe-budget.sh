@@ -29,4 +29,3 @@ for services in $(short_or_long "1 2" 1); do
   within_budget "services_$services.probes" $((probes - probes_before)) $((now - begun))
   within_budget "services_$services.questions_for_port_80" $((questions - questions_before)) $((now - begun))
 done
-expect "no agent panicked" no_panic

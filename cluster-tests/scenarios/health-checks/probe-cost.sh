@@ -79,4 +79,3 @@ expect_ge default.path_probes "$PATH_PROBES" $((OUR_PROBES * 9 / 10))
 sed -i 's/connect_timeout 1/connect_timeout 2/' "$SCRATCH/keepalived.conf"
 kill -HUP "$parent"
 beside_keepalived changed_to_no_in_path 'in_path = false'
-expect "no agent panicked" no_panic

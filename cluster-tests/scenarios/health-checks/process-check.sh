@@ -62,4 +62,3 @@ expect "a missing process marks the server down" wait_until 5 is_judged r2 down
 expect "explain gives the reason" wait_until 5 explain_shows r2 "no process named nobody"
 sed '$a agentless = true' "$SCRATCH/name.toml" >"$SCRATCH/agentless.toml"
 refused "a server without an agent" 'agentless.toml:[0-9]+:[0-9]+: a process check needs an agent on the server' on d1 lvs-agent apply "$SCRATCH/agentless.toml"
-no_panic

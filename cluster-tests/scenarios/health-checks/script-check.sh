@@ -204,4 +204,3 @@ runner=$(pid d1 runner)
 expect "d1's agent stops" stop-agent d1
 gone() { ! [ -d "/proc/$runner" ] && [ "$(alive $BOARD/hangs.d1)" = 0 ]; }
 expect "its runner and scripts have exited" wait_until 5 gone
-expect "no agent panicked" no_panic

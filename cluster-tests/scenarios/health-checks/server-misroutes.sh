@@ -12,4 +12,3 @@ expect "r2 is named" wait_until 20 problem r1 'their connections to r2 never com
 on r2 ip route del blackhole "$(address c)"
 expect "the report ends with the fault" wait_until 6 on r1 lvs-agent health
 end probe && collect probe
-expect "no agent panicked" no_panic

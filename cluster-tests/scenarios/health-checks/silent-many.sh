@@ -39,4 +39,3 @@ for ((run = 0; run < RUNS; run++)); do
 done
 figure isolated_ms "${times[*]}"
 expect_le isolated_ms_max "$(printf '%s\n' "${times[@]}" | sort -n | tail -n 1)" 1200
-no_panic

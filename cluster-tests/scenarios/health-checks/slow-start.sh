@@ -75,4 +75,3 @@ show_output on d1 lvs-agent enable r2
 expect "and a slow start after that" wait_until 3 both weights "10 1 10"
 show_output on d1 lvs-agent apply "$LVS_LAB_CLUSTER"
 expect "without the key the file's weights are in IPVS" wait_until 3 both weights "1 1 1"
-no_panic

@@ -28,4 +28,3 @@ power-off r3
 expect "r3 leaves both services" wait_until 30 rotation_is "r2 r2"
 expect "it stays out" not wait_until 12 not rotation_is "r2 r2"
 end sink-r2
-expect "no agent panicked" no_panic

@@ -30,7 +30,7 @@ apply < <(
   service vip-only 'port = 82' 'check = { type = "tcp" }'
 )
 expect "UDP: r3 is named" wait_until 20 names server_not_listening dns r3
-expect "health is not OK" not on d1 lvs-agent health
+expect "health is not OK" not ask d1 health
 is_down() { [ "$(status d1 ".services[] | select(.name == \"$1\") | [.servers[].verdict] | join(\" \")")" = "up up down" ]; }
 expect "TCP: r3 is taken out" wait_until 10 is_down own
 expect "a server on the VIP alone gets advice" wait_until 10 names server_not_listening vip-only "r3.*listens on the VIP, but not"
@@ -42,4 +42,3 @@ listen r3 udp 54 10.0.0.23
 stop-agent r3
 apply < <(group "\"$VIP\"" && service dns 'protocol = "udp"' 'port = 54' 'scheduler = "rr"' "$UDP" | sed 's/^node = "r3"/agentless = true/')
 expect "the VIP probes report that some clients fail" wait_until 60 names vip_probe_partial dns .
-expect "no agent panicked" no_panic

@@ -16,7 +16,7 @@ form_pair() {
   form-cluster --hosts d1,d2 "$SCRATCH/cluster.toml" || give_up "the pair does not form"
   pair_is_whole
 }
-is_ok() { on "$1" lvs-agent health >/dev/null 2>&1; }
+is_ok() { ask "$1" health >/dev/null 2>&1; }
 can_fail_over() { held && [ "$(status "$1" '.vips[0].could_hold | length')" = 1 ] && is_ok "$1"; }
 pair_is_whole() { POLL=0.5 wait_until 60 both can_fail_over || give_up "the pair is not whole: $(problems d1); $(problems d2)"; }
 voter() { status "$1" '.cluster.voters | join(" ")'; }

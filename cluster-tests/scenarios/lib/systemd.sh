@@ -38,6 +38,12 @@ BOOT
 chmod +x "$SCRATCH/boot"
 
 declare -A INIT=()
+# save_unit_log HOST: copies the agent's log to where `finish` searches for panics. The log does not
+# survive `power-off`.
+save_unit_log() { inside "$1" cat /run/lvs/log >>"$LVS_LAB_LOG/unit.$1.log" 2>/dev/null; }
+save_unit_logs() { local host && for host in "${!INIT[@]}"; do save_unit_log "$host"; done; }
+at_exit save_unit_logs
+
 # boot HOST [UNIT]: stops the host's agent and starts systemd. inside HOST CMD…: runs CMD in that
 # systemd's namespaces.
 boot() {

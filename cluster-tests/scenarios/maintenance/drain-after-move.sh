@@ -30,4 +30,3 @@ drains
 expect_eq "exit status of a drain with open connections" $? 11
 survived "second move" 10
 expect "the drain ends once they close" drains
-expect "no agent panicked" no_panic

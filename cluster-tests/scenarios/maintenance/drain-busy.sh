@@ -71,4 +71,3 @@ expect_eq "UDP: answers while the server is drained" "$(value answers "$LINE")" 
 expect "UDP: the drain waits for the flow" kill -0 "${PIDS[drain]}"
 expect "UDP: it ends when IPVS has forgotten the flow" wait "${PIDS[drain]}"
 end answer
-no_panic

@@ -22,7 +22,7 @@ now_ms BEGUN
 exits 0 "the removal" on d1 lvs-agent apply --wait "$SCRATCH/two.toml"
 start probe on c probe http "http://$VIP/" --every 50 --for 60
 expect "r3 has weight 0 on both directors" both weighs r3 0
-expect "the export lacks r3" not grep -q r3 <(on d1 lvs-agent export)
+expect "the export lacks r3" not grep -q r3 <<<"$(ask d1 export)"
 expect_eq "the condition" "$(status r1 '.conditions[] | select(.code == "removed_server_draining") | .message')" "removed servers are draining: http/r3"
 exits 0 switchover on d1 lvs-agent switchover
 exits 0 verify on d1 lvs-agent verify
@@ -40,7 +40,8 @@ expect_eq "new requests to r3" "$(requests r3 "$LINE")" 0
 echo "== With NAT and --drain; connections that outlast the drain are reset"
 edited nat -e 's/^forward = .*/forward = "nat"/' -e 's/^scheduler = .*/scheduler = "rr"\nvip_probe = false/'
 exits 0 NAT on d1 lvs-agent apply --wait "$SCRATCH/nat.toml"
-expect "NAT works" wait_until 10 serves && wait_until 10 serves_client
+expect "NAT works" wait_until 10 serves
+expect "a client is served through NAT" wait_until 10 serves_client
 open_connections 3
 without_r3 "$SCRATCH/nat.toml"
 exits 0 "the removal" on d2 lvs-agent apply --drain 1h "$SCRATCH/two.toml"
@@ -53,4 +54,3 @@ open_connections 5
 exits 0 "a short drain" on d2 lvs-agent apply --drain 1s "$SCRATCH/two.toml"
 collect echo
 expect_eq "connections alive after the drain" "$(value alive "$LINE")" 4
-expect "no agent panicked" no_panic

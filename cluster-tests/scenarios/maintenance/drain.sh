@@ -80,4 +80,3 @@ start probe on c probe http "http://$VIP/" --every 20 --for 2
 collect probe
 expect_eq "failed requests at last" "$(value failed "$LINE")" 0
 expect_ge "requests to r1 at last" "$(requests r1 "$LINE")" 20
-no_panic

@@ -46,4 +46,3 @@ summary sigterm.keepalived_default - -
 summary sigterm.keepalived_default.failed - -
 summary sigterm.keepalived_50ms - -
 summary sigterm.keepalived_50ms.failed - -
-expect "no agent panicked" no_panic

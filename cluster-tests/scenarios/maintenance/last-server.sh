@@ -81,4 +81,3 @@ does d1 backup "$SCRATCH/backup"
 said 'will be outdated'
 does d1 token create
 said 'token stops working'
-expect "no panic" no_panic

@@ -51,4 +51,3 @@ expect "the reason is that of its agent" wait_until 3 why_has r2 "^its agent on 
 power-off r1
 expect "the reason follows the new fault" wait_until 15 why_has r2 "^3 of 3 checkers: \(timeout\|no route\|.*unreachable\)"
 show_output on d1 lvs-agent status
-expect "no agent panicked" no_panic

@@ -30,4 +30,3 @@ start probe on c probe http "http://$VIP/" --every 50 --for 60
 roll deploy && roll rollback
 end probe && collect probe
 expect_le outage_ms_with_sorry_server "$(value outage_ms "$LINE")" 500
-expect "no agent panicked" no_panic

@@ -55,4 +55,3 @@ expect "r3 is in" both weighs r3 10
 events() { on d2 lvs-agent events | grep -qE -- "$1"; }
 expect "there is an event for the drain" events 'http/r1: local override on r1: drained by'
 expect "there is an event for its end" events 'http/r1: local override on r1: back in service'
-no_panic

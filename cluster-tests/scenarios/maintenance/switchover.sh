@@ -134,4 +134,3 @@ summary maintenance 10 10
 summary maintenance.failed 0 0
 summary maintenance.reported_us 10000 10000
 summary back 10 10
-expect "no agent panicked" no_panic

@@ -186,4 +186,3 @@ echo "ms/s: CPU time per node; rss: resident memory; own: rss without the execut
 echo "(keepalived: PSS, including the executable). An agent's total is the worker's rss plus the guard's own."
 figure agent_memory_kb $((RSS[worker] / NODES[worker] + OWN[guard_with_vip]))
 figure keepalived_memory_kb "${OWN[keepalived_1s]}"
-expect "no agent panicked" no_panic

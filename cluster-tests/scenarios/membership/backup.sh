@@ -43,4 +43,3 @@ stop-agent d2 && on d2 sh -c "rm -rf $DATA/*" && start-agent d2 && wait_until 10
 expect "the cluster is recovered after 40 days" show_output on d2 lvs-agent recover --from "$file" --yes
 POLL=1 expect "the real servers get certificates and rejoin" wait_until 90 agree d2 4
 expect "clients are served again" wait_until 20 serves_client
-expect "no panic" no_panic

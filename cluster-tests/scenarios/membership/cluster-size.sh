@@ -147,4 +147,3 @@ for size in $SIZES; do
   isolation "$size"
   failover "$size"
 done
-expect "no agent panicked" no_panic

@@ -55,4 +55,3 @@ start probe on c probe http "http://$VIP/" --every 20 --for 4
 collect probe
 expect_eq failed "$(value failed "$LINE")" 0
 expect_ge requests_of_r3 "$(requests r3 "$LINE")" 1
-expect "no agent panicked" no_panic

@@ -48,4 +48,3 @@ echo "== there is room again"
 on "$full" rm $DATA/ballast
 expect "the conditions end" wait_until 20 both is_healthy
 expect "it has caught up" have_revision "$(status "$peer" .cluster.revision)" "$full"
-expect "no agent panicked" no_panic

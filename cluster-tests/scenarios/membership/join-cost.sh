@@ -46,4 +46,3 @@ figure r9_cpu_ms_per_s_at_rest "$(spent $(($(cpu_ms "$other") - cpu_r9)))"
 figure leader_bytes_per_s_at_rest "$(spent $(($(sent_bytes) - bytes)))"
 figure leader_memory_kb "$(awk '$1 == "VmRSS:" { print $2 }' "/proc/$leader/status")"
 figure leader "$(status d1 .cluster.leader)"
-expect "no agent panicked" no_panic

@@ -30,4 +30,3 @@ expect_joined r2 "the worker restarts after the node is admitted"
 block r3 && begin_join r3 && sleep 25
 unblock r3
 expect_joined r3 "the state arrives after 25 s"
-expect "no agent panicked" no_panic

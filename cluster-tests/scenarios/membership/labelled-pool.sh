@@ -68,4 +68,3 @@ undisturbed
 served=$(value servers "$(cat "$SCRATCH/probe")" | tr ',' '\n' | wc -l)
 expect_eq "servers that answered" "$served" 12
 expect_eq "the revision after two labels" "$(status d1 .cluster.revision)" $((revision + 2))
-expect "no panic" no_panic

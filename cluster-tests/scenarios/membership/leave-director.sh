@@ -28,4 +28,3 @@ collect probe
 expect_eq failed "$(value failed "$LINE")" 0
 expect "$second holds the VIP" holds "$second"
 expect "it could copy the connections" not logged "could not copy connections" "$second"
-expect "no panic" no_panic

@@ -40,4 +40,3 @@ renumber() {
 }
 renumber d1:51 d2:52 r1:61
 renumber d1:52 d2:51 r1:62
-expect "no panic" no_panic

@@ -36,4 +36,3 @@ traffic 100
 expect "d2 recovers the cluster" show_output on d2 lvs-agent recover --yes
 expect "the real servers follow it" wait_until 30 agree d2 4
 undisturbed
-expect "no panic" no_panic

@@ -13,4 +13,3 @@ for ((n = 1; n <= 40; n++)); do
 done
 expect_eq "refused connections" "$(grep -hF 'too many are open' "$LVS_LAB_LOG"/*.agent.log)" ''
 expect "d2 can change the configuration through the leader" wait_until 60 on d2 lvs-agent drain r1
-no_panic

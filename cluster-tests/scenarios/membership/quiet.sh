@@ -72,4 +72,3 @@ sleep 2
 power-on "$standby"
 expect "$standby returns" wait_until 10 sees_reachable "${NODE[server]}" "$standby"
 at_rest after_faults
-expect "no agent panicked" no_panic

@@ -4,7 +4,7 @@
 . "$(dirname "$0")/../lib.sh"
 
 log=/var/lib/lvs-agent/raft.redb
-back() { [ "$(status "$1" '[.nodes[] | select(.reachable)] | length')" = 5 ]; }
+back() { answers "$1" && [ "$(status "$1" '[.nodes[] | select(.reachable)] | length')" = 5 ]; }
 three_voters() { [ "$(status "$1" '[.nodes[] | select(.reachable and .voter)] | length')" = 3 ]; }
 decided() { back "$1" || grep -qs $log "$LVS_LAB_LOG/$1.agent.log"; }
 start probe on c probe http "http://$VIP/" --every 10 --for 20
@@ -18,7 +18,7 @@ for damage in truncated overwritten; do
   truncated) on "$node" truncate -s $((size / 2)) $log ;;
   overwritten) on "$node" dd if=/dev/urandom of=$log bs=4096 count=$((size / 4096)) conv=notrunc status=none ;;
   esac
-  : >"$LVS_LAB_LOG/$node.agent.log"
+  clear_log "$node"
   start-agent "$node"
   wait_until 10 decided "$node"
   if back "$node"; then

@@ -59,4 +59,3 @@ expect "the loss is reported" wait_until 10 reports "$winner" "on $loser: .*revi
 on "$loser" rm $DATA/discarded.toml
 expect "deleting the file ends the report" wait_until 10 not reports "$winner" .
 expect "the revision can still be exported" exported_weight "$loser" "${made[$loser]}" "${weights[$loser]}"
-expect "no panic" no_panic

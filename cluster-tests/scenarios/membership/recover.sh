@@ -28,4 +28,3 @@ expect_eq "the VIP is held by" "$(status "$survivor" '.vips[0].mode')" lease
 power-on "$lost" && power-on r1
 expect "the lost voters take the recovered state" wait_until 30 agree "$survivor" 5
 undisturbed
-expect "no panic" no_panic

@@ -35,4 +35,3 @@ new=$(token d1)
 expect "r3 comes back with a new token, under its name" show_output on r3 lvs-agent join 10.0.0.11 --token "$new"
 expect "r3 is reachable" wait_until 10 sees_reachable d1 r3
 expect "both directors send to r3 again" wait_until 20 both sends_to r3
-expect "no agent panicked" no_panic

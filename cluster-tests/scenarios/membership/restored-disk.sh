@@ -56,4 +56,3 @@ roll_back d2 d2-voter
 power-on d1
 expect "all agree once two voters are back" wait_until 40 agree d1 2
 expect_eq "the settings on d2" "$(settings d2 | md5sum)" "$(md5sum <<<"$current")"
-expect "no panic" no_panic

@@ -19,4 +19,3 @@ expect "two nodes are removed at once" show_output on d1 lvs-agent node remove r
 POLL=1 expect "the last server is kept" wait_until 15 problem d1 "r1 is the last server of http"
 expect_eq "the members" "$(members d1)" "d1 d2 r1"
 expect "the VIP is still held by a lease" eval '[ "$(status d1 ".vips[0] | select(.holder) | .mode")" = lease ]'
-expect "no panic" no_panic

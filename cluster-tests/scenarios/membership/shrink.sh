@@ -40,4 +40,3 @@ start change on d2 lvs-agent keys rotate
 sleep 0.2
 expect "recover overtakes the change" show_output on d2 lvs-agent recover --yes
 expect "the change fails" not collect change
-expect "no panic" no_panic

@@ -25,4 +25,3 @@ expect_eq "the term after that" "$(status "$director" .cluster.term)" "$term"
 expect "status names the slow disk" problem "$director" "disk of node $director is slow"
 kill "${tracers[@]}"
 POLL=2 expect "and stops when it is fast again" wait_until 40 not problem "$director" "is slow"
-expect "no panic" no_panic

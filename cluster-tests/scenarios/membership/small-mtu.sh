@@ -55,4 +55,3 @@ expect_eq fragments "$(count 'ip[6:2] & 0x3fff != 0')" 0
 expect_eq "long datagrams" "$(count 'udp and greater 1295')" 0
 expect_ge datagrams "$(count 'udp port 7400')" 100
 expect_eq "datagrams without the DF flag" "$(count '(udp port 7400 or udp port 7401) and ip[6:2] & 0x4000 == 0')" 0
-expect "no agent panicked" no_panic

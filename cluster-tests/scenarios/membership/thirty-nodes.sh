@@ -54,4 +54,3 @@ sleep 20
 figure leader_bytes_per_s_at_rest $((($(sent_bytes "$leader") - bytes) / 20))
 undisturbed
 expect_eq "the voters" "$(status d1 '.cluster.voters | join(" ")')" "$voters"
-expect "no agent panicked" no_panic

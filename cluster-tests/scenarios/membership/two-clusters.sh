@@ -47,4 +47,3 @@ expect_eq "failed requests in the second cluster" "$(value failed "$LINE")" 0
 expect_eq "servers of the second cluster" "$(value servers "$LINE" | sed 's/:.*//')" r2
 collect watch_second
 expect_eq "changes of holder in the second cluster" "$(value changes "$LINE")" 0
-expect "no agent panicked" no_panic

@@ -56,4 +56,3 @@ for host in d1 d2 r1 r2 r3 r4 r5; do case " $alive " in *" $host "*) ;; *) power
 five() { [ "$(status "$(seen_by)" '.cluster.voters | length')" = 5 ] && [ -z "$(unreachable_nodes "$(seen_by)")" ]; }
 POLL=2 expect "all nodes return, and five vote again" wait_until 120 five
 figure five_again_ms "$WAITED"
-expect "no agent panicked" no_panic

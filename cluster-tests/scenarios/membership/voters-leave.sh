@@ -44,4 +44,3 @@ for host in d2 r1; do
 done
 expect "d1 decides alone and holds the VIP" wait_until 10 decides_alone d1
 expect "d1 accepts a configuration change" applies d1
-expect "no agent panicked" no_panic

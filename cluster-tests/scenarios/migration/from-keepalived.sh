@@ -68,5 +68,3 @@ sleep 3
 expect "lb1 holds the lease" mode_is "lease lb1"
 clients_unharmed lease
 refused "an undo without VRRP" "no longer uses VRRP" inside d1 /run/lvs/lvs-agent takeover --undo
-for host in d1 d2; do inside $host cat /run/lvs/log >"$LVS_LAB_LOG/$host.agent.log"; done
-expect "no agent panicked" no_panic

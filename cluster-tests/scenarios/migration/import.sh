@@ -57,4 +57,3 @@ echo '# edited' >>"$SCRATCH/out/cluster.toml"
 expect_eq "an edited file is not replaced" "$(code_of written)" 5
 expect "it keeps the edit" grep -q edited "$SCRATCH/out/cluster.toml"
 expect_eq "--force replaces it" "$(written --force | jq .changed)" true
-no_panic

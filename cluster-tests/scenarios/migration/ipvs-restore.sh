@@ -67,4 +67,3 @@ printf 'VIP=$(hostname -i)\nipvsadm -A -t $VIP:80 -s rr\n' >"$SCRATCH/dynamic.sh
 refused "a variable that is set at run time" "dynamic.sh:2: .*ipvsadm -S -n" on d1 lvs-agent ipvs restore "$SCRATCH/dynamic.sh"
 printf -- '-A -t www.nowhere.invalid:80 -s rr\n' >"$SCRATCH/named.rules"
 refused "an unresolvable name" "named.rules:1: .*ipvsadm -S -n" on d1 lvs-agent ipvs restore "$SCRATCH/named.rules"
-no_panic

@@ -149,6 +149,8 @@ compare() { # SEED
   cp $PAIR/d?.conf "$OUT"
   play keepalived
   play agent
+  # `finish` searches it for panics.
+  cat "$OUT"/*agent.log >>"$SCRATCH/agents.log"
   echo "seed $1: $OUTCOME"
   sed -n 's/^[^0-9]/    &/p' "$OUT/difference"
 }

@@ -95,5 +95,5 @@ expect "a route from the VIP is back" on d1 ip route del 10.7.0.0/16
 expect "d1 has keepalived's flags, routes and rules" diff <(echo "$BEFORE") <(network)
 expect "only d1 holds the VIP" holds d1
 expect "no dump is left" on d1 test ! -e /tmp/keepalived.data
-for host in d1 d2; do on $host cat /var/lib/lvs-agent/agent.log >"$LVS_LAB_LOG/$host.agent.log"; done
-expect "no agent panicked" no_panic
+save_logs() { for host in d1 d2; do on $host cat /var/lib/lvs-agent/agent.log >>"$LVS_LAB_LOG/$host.agent.log"; done; }
+at_exit save_logs

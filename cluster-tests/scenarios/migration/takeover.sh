@@ -173,5 +173,5 @@ expect_eq "links with the virtual MAC" "$(on d2 ip -br link show type macvlan | 
 expect_eq "keepalived's nftables tables" "$(on d2 nft list tables | grep -c keepalived)" 0
 expect "that is undone too" show_output on d2 lvs-agent takeover --undo
 expect "keepalived serves again" wait_until 10 serves_client
-for host in d1 d2; do on $host cat /var/lib/lvs-agent/agent.log >"$LVS_LAB_LOG/$host.agent.log"; done
-expect "no agent panicked" no_panic
+save_logs() { for host in d1 d2; do on $host cat /var/lib/lvs-agent/agent.log >>"$LVS_LAB_LOG/$host.agent.log"; done; }
+at_exit save_logs

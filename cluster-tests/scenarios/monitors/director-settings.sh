@@ -48,4 +48,3 @@ on "$first" sh -c "ip addr del $(address "$first")/24 dev eth0 && ip addr add 10
 expect "a lost address is named" wait_until 10 has "$first" node_address_lost
 sleep 3
 expect "recovery is not advised" not has "$first" no_quorum
-expect "no agent panicked" no_panic

@@ -6,7 +6,7 @@
 . "$(dirname "$0")/../lib/keepalived.sh"
 
 # found TOPIC FIELD [OPTION…]: prints that field of each problem of the topic on d1.
-found() { on d1 lvs-agent doctor --json "${@:3}" | jq -r ".findings[] | select(.topic == \"$1\" and .severity != \"ok\") | .$2"; }
+found() { ask d1 doctor --json "${@:3}" | jq -r ".findings[] | select(.topic == \"$1\" and .severity != \"ok\") | .$2"; }
 finds() { found "$1" what "${@:3}" | tee /dev/stderr | grep -qE -- "$2"; }
 run_fixes() { found "$1" fix | grep -oE '`(nft|ip) [^`]*`' | tr -d '`' | on d1 sh; }
 

@@ -130,4 +130,3 @@ power-off d1 && power-off d2
 planted "both directors lose power"
 
 expect_ge faults_planted $PLANTED 12
-expect "no agent has panicked" no_panic

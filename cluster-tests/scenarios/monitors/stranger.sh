@@ -57,4 +57,3 @@ expect_le gone_after_ms "$WAITED" 6000
 expect "nor is it named for the IPv6 VIP" wait_until 6 not names_v6 r1
 expect "the log reports that all agree again" wait_until 1 logged "neighbours resolve the VIP correctly again" "$director"
 expect "the client has the holder's MAC" wait_until 1 knows_mac "$(on "$director" cat /sys/class/net/eth0/address)"
-expect "no agent panicked" no_panic

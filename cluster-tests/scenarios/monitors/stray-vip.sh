@@ -87,4 +87,3 @@ expect "so does the log" logged "another program keeps adding the VIP" r2
 touch "$SCRATCH/enough"
 wait $contest
 POLL=0.25 expect "the last one is removed, too" wait_until 20 not on_eth0 r2
-expect "no panic" no_panic

@@ -113,14 +113,14 @@ expect "all NAT servers are in rotation" wait_until 10 in_pool 3
 finds "10 no way back to the director" r3 "do not return through the director"
 on d1 lvs-agent realserver-script --os linux --vip "$VIP" --forward nat >"$SCRATCH/nat"
 on r3 sh "$SCRATCH/nat" start
-expect_eq "return path problems once it exists" "$(on d1 lvs-agent verify --json | jq -r '.problems[].what | select(contains("do not return"))')" ""
+expect_eq "return path problems once it exists" "$(ask d1 verify --json | jq -r '.problems[].what | select(contains("do not return"))')" ""
 
 # A VIP that no director can hold gets no ARP replies, until a misconfigured machine has it.
 NOBODYS=10.0.0.109
 { cat "$SCRATCH/nat.toml" && printf '[[vip]]\nname = "nobodys"\naddresses = ["%s"]\ninterface = "eth0"\nonly = ["d9"]\n' $NOBODYS; } >"$SCRATCH/nobodys.toml"
 expect "a VIP that no director can hold is applied" show_output on d1 lvs-agent apply "$SCRATCH/nobodys.toml"
 expect "it does not answer a ping" not on c ping -c 1 -W 1 $NOBODYS
-expect_eq "problems of an unheld VIP" "$(on d1 lvs-agent verify --json | jq -r --arg vip $NOBODYS '.problems[].what | select(contains($vip))')" ""
+expect_eq "problems of an unheld VIP" "$(ask d1 verify --json | jq -r --arg vip $NOBODYS '.problems[].what | select(contains($vip))')" ""
 on r3 ip addr add $NOBODYS/32 dev lo
 finds "11 somebody answers for a VIP that nobody holds" "$(mac r3)" "answers for $NOBODYS, but VIP group nobodys has no active director"
 on r3 ip addr del $NOBODYS/32 dev lo
@@ -139,4 +139,3 @@ done
 on c curl -s -m 0.3 "http://$VIP/" >/dev/null
 connections_of_all() { on r1 lvs-agent ipvs list --conn --all -n | grep -cE "^d[12]:|$VIP:80"; }
 expect_ge "directors and their connections, fetched from another node" "$(connections_of_all)" 3
-no_panic

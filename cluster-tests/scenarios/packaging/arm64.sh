@@ -28,4 +28,3 @@ expect "it serves there" serves_client
 power-on "$first"
 expect "$first has its server again" wait_until 20 sends_to "$first" r1
 expect "health is OK again" wait_until 20 is_healthy
-expect "no panic" no_panic

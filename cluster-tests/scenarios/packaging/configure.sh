@@ -144,6 +144,5 @@ expect "with force" show_output d1 configure --roles director --node d1 --zone z
 words "lvs-agent.service is enabled and was started"
 expect "d1 is a member again" wait_until 20 says d1 ' of cluster '
 expect "the cluster still serves" wait_until 20 serves
-expect "no panic" no_panic
 inside d1 systemctl stop lvs-agent
 [ $BROKEN = 0 ] || { inside d1 tail -n 40 /run/lvs/log; tail -n 20 "$SCRATCH"/systemd.*.log; }

@@ -89,4 +89,3 @@ crash-web r1 && crash-web r2 && cut "$standby" r1 && cut "$standby" r2
 POLL=1 expect "the cluster is critical" wait_until 20 eval '[ "$(status_within "$standby" .health)" = critical ]'
 sleep 3
 expect "without quorum and web servers, the container is healthy" is_healthy "$standby"
-expect "no agent panicked" no_panic

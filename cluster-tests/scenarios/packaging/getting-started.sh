@@ -81,6 +81,7 @@ holds d2 || active=lb1 standby=lb2 SWAP='s/lb1/lb0/g; s/lb2/lb1/g; s/lb0/lb2/g'
 next_block
 expect_eq "the crash" "$(xargs <<<"$COMMANDS")" "# on $active reboot -ff"
 FROM=$(wc -l <"$SCRATCH/client")
+save_unit_log "${HOST[$active]}"
 power-off "${HOST[$active]}"
 follow 'lvs-agent events'
 expect "$standby has the VIP" holds "${HOST[$standby]}"
@@ -100,5 +101,3 @@ shape <"$SCRATCH/said" >"$SCRATCH/printed"
 for n in $(seq "$(grep -c '^```text' "$PAGE")"); do
   expect_eq "lines of sample $n that were not printed" "$(block text "$n" | shape | grep -vxFf "$SCRATCH/printed")" ""
 done
-for host in "${HOST[@]}"; do inside "$host" cat /run/lvs/log >"$LVS_LAB_LOG/$host.agent.log"; done
-expect "no agent panicked" no_panic

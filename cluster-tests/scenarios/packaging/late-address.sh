@@ -19,7 +19,7 @@ traffic 45
 
 # The address appears long after the agent starts, as with slow DHCP.
 stop-agent "$late"
-: >"$LVS_LAB_LOG/$late.agent.log"
+clear_log "$late"
 on "$late" ip addr del "$(address "$late")/24" dev eth0
 start-agent "$late"
 expect "$late reports that it waits for its address" wait_until 5 waits_for "$late" "waiting for address $(address "$late") to appear on this machine"
@@ -35,7 +35,7 @@ expect "$late is reachable again" wait_until 10 sees_reachable "$director" "$lat
 expect_eq "guard and worker of $late, still" "$(agent-pids "$late")" "$before"
 
 # agent.toml has a different node name than the cluster.
-: >"$LVS_LAB_LOG/r1.agent.log"
+clear_log r1
 stop-agent r1
 renamed r1 r9
 start-agent r1
@@ -73,4 +73,3 @@ stop-agent "$director"
 expect "$late takes the second VIP on eth1" wait_until 10 second_on "$late"
 expect "$late holds the first VIP on eth0" wait_until 10 holds "$late"
 expect "the second is nowhere else" not on "$late" sh -c 'ip -o addr show dev eth0 | grep -q 10.0.1.100'
-expect "no panic" no_panic

@@ -82,4 +82,3 @@ for vip in 10.0.0.105 2001:db8::105; do expect "$vip answers" show_output on c p
 sed '/^vip = "dr"/a scheduler = "twos"' "$SCRATCH/cluster.toml" >"$SCRATCH/twos.toml"
 show_output on d2 lvs-agent plan "$SCRATCH/twos.toml"
 expect "plan warns of ip_vs_twos" grep -q 'ip_vs_twos' "$SCRATCH/last-output"
-expect "no panic" no_panic

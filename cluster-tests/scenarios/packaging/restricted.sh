@@ -66,4 +66,3 @@ expect "a server names the sysctl that it needs" wait_until 10 problem r1 'arp_i
 expect "the standby is fit" wait_until 15 fitness_is r2 ""
 on "$ACTIVE" sysctl -qw net.ipv4.conf.eth0.arp_ignore=8
 expect "a holder that ignores ARP hands the VIP over" wait_until 5 holds "$STANDBY"
-expect "no agent panicked" no_panic

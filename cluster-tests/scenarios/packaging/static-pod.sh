@@ -67,4 +67,3 @@ expect_ok "health afterwards" d1
 echo "== the active node loses power"
 power-off "$(holder)"
 expect "clients reach another node" wait_until 2 api_is_ready
-expect "no agent panicked" no_panic

@@ -113,4 +113,3 @@ for name in "${ROWS[@]}"; do
   expect "$name: $judged is no worse than ${RESULT[keepalived $name]}" no_worse "$judged" "${RESULT[keepalived $name]}"
 done
 expect_eq "harm of a pause with the patient setting" "${RESULT[patient pause, active]}" "0 / 0 / 0"
-expect "no agent panicked" no_panic

@@ -27,4 +27,3 @@ on d2 redis-cli replicaof no one
 expect "the VIP follows a promotion" wait_until 5 holds d2
 on d2 redis-cli replicaof "$(address d1)" 6379
 expect "a replica gives it up" wait_until 3 not held
-expect "no agent panicked" no_panic

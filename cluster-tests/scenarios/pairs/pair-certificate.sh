@@ -35,4 +35,3 @@ expect "clients are served" serves_https
 expect "the standby's certificate is reported" problem "$renewed" 'track certificate fails'
 serve "$stale" 60
 expect "a renewal ends the warning" wait_until 12 both is_ok
-expect "no agent panicked" no_panic

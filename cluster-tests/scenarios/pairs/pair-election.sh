@@ -41,4 +41,3 @@ for mode in vrrp lease; do
     judged $mode "outage_by_cut_from_${role}_ms" "$(value outage_ms "$LINE")" 600
   done
 done
-expect "no agent panicked" no_panic

@@ -27,4 +27,3 @@ expect "health is not OK" not is_ok "$standby"
 
 start repaired on "$standby" web "$standby" 81 82
 expect "the reports end with the fault" wait_until 12 both is_ok
-expect "no agent panicked" no_panic

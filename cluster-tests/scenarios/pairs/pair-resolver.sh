@@ -24,4 +24,3 @@ restart_with yes
 expect "the report ends with the fault" wait_until 4 both is_ok
 expect "clients are served" resolves
 expect "the VIP has stayed" not logged 'VIP released' "$active"
-expect "no agent panicked" no_panic

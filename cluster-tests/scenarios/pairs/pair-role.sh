@@ -34,4 +34,3 @@ demote d1
 expect "no primary is critical" wait_until 15 both_say vip_unheld
 show_output on d1 lvs-agent status
 expect "no standby has the VIP" not holder
-expect "no agent panicked" no_panic

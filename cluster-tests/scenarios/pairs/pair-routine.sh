@@ -61,4 +61,3 @@ expect "$node makes a change" change "$node" 105
 guide_file | sed 's/d1 = 100/d1 = 200/' | run d1 apply -
 too_light() { status d1 '.conditions[].message' | grep -q 'would stay on d1 if its tracks failed'; }
 expect "a weight that cannot move the VIP is noted" wait_until 15 too_light
-expect "no agent panicked" no_panic

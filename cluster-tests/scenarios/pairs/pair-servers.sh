@@ -36,4 +36,3 @@ heal && ready && node=$(holder)
 start probe on c probe http "http://$VIP/" --every 20 --for 8
 sleep 1 && power-off "$node" && collect probe
 expect_eq "failed requests once the lost server is out" "$(value failed "$(on c probe http "http://$VIP/" --every 20 --for 1)")" 0
-expect "no agent panicked" no_panic

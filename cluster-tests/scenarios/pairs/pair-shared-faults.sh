@@ -55,4 +55,3 @@ is_critical() { [ "$(status d2 .health)" = critical ]; }
 expect "a shared fault behind the proxies pages nobody" not is_critical
 kill -KILL "$(cat "$SCRATCH/haproxy.d1")"
 POLL=0.5 expect "health is critical without any proxy" wait_until 8 is_critical
-expect "no agent panicked" no_panic

@@ -14,4 +14,3 @@ for phase in 0 2 4 6 8; do
   voter_is "$stays" "$stays" || give_up "the vote has not moved to $stays at phase $phase"
   start-agent "$node" && pair_is_whole
 done
-expect "no agent panicked" no_panic

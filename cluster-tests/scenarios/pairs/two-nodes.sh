@@ -140,5 +140,3 @@ expect "lb1 serves within a second of losing lb2" wait_until 1 served_by d1
 expect "changes work without lb2" show_output agent d1 token create
 
 expect "no command mentions IPVS" not grep -iE 'ipvs|ip_vs' "$SCRATCH/said"
-for host in d1 d2; do inside $host cat /run/lvs/log >"$LVS_LAB_LOG/$host.agent.log"; done
-expect "no agent panicked" no_panic

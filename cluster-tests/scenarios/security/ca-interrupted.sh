@@ -21,6 +21,7 @@ pid=$(worker d1)
 on d1 lvs-agent ca rotate --no-wait || give_up "the rotation did not begin"
 kill -KILL "$pid"
 expect "the new CA issues certificates" wait_until 20 has_new_ca r1
+expect "d1 has a worker again" wait_until 10 knows d1 d1
 expect "d1 still has its key" not has_condition d1 ca_key_lost
 
 for host in "${absent[@]}"; do power-on "$host"; done

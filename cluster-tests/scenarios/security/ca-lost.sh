@@ -64,4 +64,3 @@ expect "the VIP is off lo of r2" wait_until 5 not vip_on_lo r2
 expect "no key is left on r2" on r2 sh -c '! ls /var/lib/lvs-agent/*.key'
 expect "the cluster still counts r2" knows d2 r2
 expect "r2 is removed on a director" on d2 lvs-agent node remove r2 --yes
-expect "no agent panicked" no_panic

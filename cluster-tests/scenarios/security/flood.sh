@@ -39,7 +39,6 @@ sleep 5
 after=$(rss_kb "$victim")
 expect_le rss_after_kb "$after" $((before * 110 / 100))
 expect_eq "guards and workers" "$(pids d1 d2 r1 r2 r3)" "$everybody"
-expect "no agent panicked" no_panic
 expect_eq "unreachable nodes" "$(unreachable_nodes d1)" ""
 expect "the cluster takes changes" on d1 lvs-agent apply "$LVS_LAB_CLUSTER"
 undisturbed

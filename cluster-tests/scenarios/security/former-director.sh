@@ -52,4 +52,3 @@ for host in r1 r2; do
 done
 expect "the survivors follow" wait_until 40 agree d2 3
 expect "clients are served" wait_until 20 serves_client
-expect "no panic" no_panic

@@ -98,6 +98,5 @@ sleep 40
 expect "r6 leaves with --yes, which ends its cluster" show_output on r6 lvs-agent leave --yes
 expect "r4 joins with a good token" on r4 lvs-agent join 10.0.0.11 --token "$good"
 expect "r4 is reachable" wait_until 10 sees_reachable d1 r4
-expect "no agent panicked" no_panic
 expect "no token is in a log" not grep -l "lvs1_" "$LVS_LAB_LOG"/*.agent.log
 undisturbed

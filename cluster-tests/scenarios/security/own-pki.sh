@@ -133,4 +133,3 @@ refused "a second node allow" "not barred" on d1 lvs-agent node allow r3
 expect "r3 joins again" show_output joins r3
 expect "both directors send to r3 again" wait_until 20 both sends_to r3
 expect "no private key is in a log" not grep -l "PRIVATE KEY" "$LVS_LAB_LOG"/*.agent.log
-expect "no agent panicked" no_panic

@@ -48,4 +48,3 @@ expect "a whole cluster comes back after 63 days" wait_until 60 serves
 figure all_back_after_63_days_ms "$WAITED"
 expect "all have other certificates" wait_until 90 good_for 29 d1 d2 r1 r2 r3
 expect "the cluster accepts a configuration change" on d1 lvs-agent apply "$LVS_LAB_CLUSTER"
-expect "no agent panicked" no_panic

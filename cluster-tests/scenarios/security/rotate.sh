@@ -47,5 +47,4 @@ expect_eq "guards and workers" "$(pids d1 d2 r1 r2 r3)" "$everybody"
 expect "the cluster accepts a configuration change" on d2 lvs-agent apply "$LVS_LAB_CLUSTER"
 stop-agent r3 && start-agent r3
 expect "r3 is back" wait_until 10 sees_reachable d1 r3
-expect "no agent panicked" no_panic
 undisturbed

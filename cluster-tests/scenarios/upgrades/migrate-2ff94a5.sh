@@ -52,4 +52,3 @@ expect "r3 joins again with a token of the old version" on r3 lvs-agent join 10.
 expect "all members are reachable" wait_until 30 all_reachable
 expect "d2 leaves" on d2 lvs-agent leave
 expect_eq "the sysctls of d2" "$(sysctls d2)" "${original[d2]}"
-expect "no agent has panicked" no_panic

@@ -30,4 +30,3 @@ announce 5
 expect_eq "the events that have arrived" "$(accepted plain | grep -o 'weight [0-9]' | xargs)" "weight 2 weight 3 weight 4 weight 5"
 for host in r1 r2; do expect "$host no longer stores the token" not stores_token $host; done
 stop_mock
-no_panic

@@ -24,4 +24,3 @@ for requester in "$old" "$new"; do
   survived "requested on $requester" 300
   expect "the group moves back to the old build" show_output on "$new" lvs-agent switchover web --to "$old"
 done
-expect "no agent panicked" no_panic

@@ -49,4 +49,3 @@ done
 applied "no service" <"$SCRATCH/vips.toml"
 expect_eq "differences from boot in forwarding and accept_ra" "$(diff <(echo "$at_boot") <(forwarding d1))" ""
 expect_eq "tables that are left" "$(on d1 nft list tables | grep -c lvs-agent-nat)" 0
-expect "no agent panicked" no_panic

@@ -93,4 +93,3 @@ expect "it has waited for the private address before it used it" not grep ' ec2 
 
 expect "no secret was on a command line" not test -e "$CLOUD/leaked"
 expect "or is in a log" not grep -E 'dummy-(hetzner-token|aws-secret)' "$LVS_LAB_LOG"/*.agent.log
-expect "no agent panicked" no_panic

@@ -88,4 +88,3 @@ expect "a leased group is applied" show_output on d1 lvs-agent apply "$SCRATCH/c
 has_own() { addresses | grep -q 10.0.0.101/32; }
 expect "the director holds it" wait_until 10 has_own
 expect "it is still healthy" wait_until 10 on d1 lvs-agent health
-no_panic

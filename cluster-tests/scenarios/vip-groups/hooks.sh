@@ -136,4 +136,3 @@ kill "$(keepalived_pid d2)"
 expect "both run the command for STOP" wait_until 10 both last_is state stop
 wait_until 5 both last_is change 'INSTANCE web STOP 100'
 for log in state change quorum server; do expect_eq "the commands for $log" "$(noted d1 $log)" "$(noted d2 $log)"; done
-no_panic

@@ -62,4 +62,3 @@ ip netns add stranger && ip link add stranger-0 type veth peer name eth0 address
 ip -n stranger addr add $INNER/32 dev eth0 && ip -n stranger link set eth0 up
 named() { problem r1 "$INNER of VIP group web, active on $second, is also answered by $MAC, which is not a cluster member"; }
 expect "status names a foreign host that answers for the gateway" wait_until 20 named
-expect "no panic" no_panic

@@ -39,4 +39,3 @@ for many in $(short_or_long 20 "20 200"); do
   missed "guards_us_per_s.groups_$many" - $((3 * one[0]))
   summary "packets_per_s.groups_$many" - -
 done
-expect "no agent panicked" no_panic

@@ -66,4 +66,3 @@ expect "d1 hands over several groups" show_output on d1 lvs-agent switchover
 expect "d2 holds all four" wait_until 5 has d2 4
 expect "d2 is emptied of them" wait_until 10 show_output on d2 lvs-agent maintenance on
 expect "d1 holds all four again" wait_until 5 has d1 4
-expect "no agent panicked" no_panic

@@ -75,4 +75,3 @@ done
 expect "they are on two directors" not [ "$(on_host $OTHER)" = "$(on_host $VIP)" ]
 wait_until 20 serves_at $OTHER || give_up "$OTHER is not served"
 undisturbed_by merge_across 10 1 both=$VIP,$OTHER
-expect "no agent panicked" no_panic

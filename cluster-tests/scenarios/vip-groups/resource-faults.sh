@@ -104,5 +104,3 @@ expect "its units stop" wait_until 10 both idle
 has_stopped() { inside "$1" grep -q STOP /run/states; }
 expect "both hooks get STOP" wait_until 5 both has_stopped
 expect_eq "the states of the standby's hook" "$(inside "$b" cat /run/states | xargs)" STOP
-for host in d1 d2; do inside $host cat /run/lvs/log >"$LVS_LAB_LOG/unit.$host.log"; done
-no_panic

@@ -106,5 +106,3 @@ moves "a unit that stops by itself" stop_by_hand
 inside "$from" sh -c 'rm /run/systemd/system/db.service && systemctl daemon-reload && systemctl restart lvs-agent'
 lacks_unit() { less_fit r1 | grep -q "^$from 1 unit db could not start (not-found)"; }
 POLL=0.5 expect "a standby without a unit is degraded before any failover" wait_until 30 lacks_unit
-for host in d1 d2; do inside $host cat /run/lvs/log >"$LVS_LAB_LOG/unit.$host.log"; done
-no_panic

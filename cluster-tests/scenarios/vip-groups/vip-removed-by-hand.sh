@@ -53,4 +53,3 @@ expect_eq "lines that were read" "$(grep -c drift-put-back "$SCRATCH/first")" 1
 expect_le "ms until events --follow ends without its reader" $((now - begun)) 1000
 expect_eq "lines of a VIP that moves" "$(since d1 'VIP (acquired|released)') $(since d2 'VIP (acquired|released)')" "0 0"
 kill "${PIDS[arp]}"
-expect "no panic" no_panic

@@ -85,4 +85,3 @@ unharmed "admitted clients, then none"
 client
 moves allow_list
 end client
-expect "no agent has panicked" no_panic

@@ -65,4 +65,3 @@ for protocol in udp sctp; do
   stop-agent "$second" && start-agent "$second" && sleep 7
 done
 end answer-r1 answer-r2 answer-r3
-expect "no agent panicked" no_panic

@@ -113,4 +113,3 @@ expect "VRRP passes" wait_until 15 probes_are passing
 fault vrrp input "ip daddr $VIP drop"
 stop-agent "$first"
 expect_eq "tables of probes after a stop" "$(on "$first" nft list tables | grep -c lvs-agent-probe)" 0
-expect "no agent has panicked" no_panic

@@ -110,4 +110,3 @@ index=$(on d1 cat /sys/class/net/vrrp.54/ifindex)
 start-agent d1
 is_swept() { [ "$(on d1 cat /sys/class/net/vrrp.54/ifindex 2>/dev/null)" != "$index" ]; }
 expect "the leftover link is deleted" wait_until 10 is_swept
-no_panic

@@ -49,4 +49,3 @@ for to in d2 d1; do
   sleep 1
 done
 moves stop d2 stop-agent d1
-expect "no agent panicked" no_panic

@@ -22,4 +22,3 @@ knows_d1() { on c ip neigh show "$VIP" | grep -qF "$(on d1 cat /sys/class/net/et
 expect "the client learns of d1" wait_until 5 knows_d1
 figure announced_ms "$WAITED"
 expect "it is served" wait_until 10 serves_client
-expect "no agent panicked" no_panic

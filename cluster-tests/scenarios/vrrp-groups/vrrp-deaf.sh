@@ -43,4 +43,3 @@ power-on d1 && cut d1 && own_web d1
 expect "a director alone on a silent network takes the VIP" wait_until 80 holds d1
 heal && on c ip neigh flush all
 expect "it serves the first client" serves_client
-expect "no agent panicked" no_panic

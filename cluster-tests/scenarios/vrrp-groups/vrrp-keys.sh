@@ -75,4 +75,3 @@ expect "an owner is applied" show_output on d1 lvs-agent apply "$SCRATCH/cluster
 expect "an owner answers a ping" wait_until 5 pings
 expect "its priority is 255" wait_until 5 priority_is 255
 expect_eq problems "$(problems d1)" ''
-expect "no agent panicked" no_panic

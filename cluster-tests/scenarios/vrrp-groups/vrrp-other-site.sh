@@ -29,4 +29,3 @@ expect "after the change of address, only the other node has the VIP" holds "$st
 expect "clients are served" serves_client
 show_output on "$active" lvs-agent status
 expect "the cut-off node does not claim that the VIP is down" not grep 'is down' "$SCRATCH/last-output"
-expect "no agent panicked" no_panic

@@ -91,4 +91,3 @@ for step in power_off power_on stop start; do
     for pair in agent_master keepalived_master; do summary $step.$pair$way - $most; done
   done
 done
-expect "no agent panicked" no_panic

@@ -82,4 +82,3 @@ expect "d2 reports why" wait_until 10 is_left_alone
 
 summary switchover - 140
 summary goes_blind - 2000
-expect "no agent panicked" no_panic

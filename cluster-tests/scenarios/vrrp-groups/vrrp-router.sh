@@ -54,7 +54,7 @@ expect_eq "the route of the MASTER" "$(route_of d1)" "dev eth1 src 10.1.0.11"
 expect "status shows a passing track" track_is d2 passing
 expect_eq problems "$(problems d1)" ""
 for command in doctor status health verify; do
-  expect_eq "the advice of $command about IPVS" "$(on d1 lvs-agent $command 2>&1 | grep -iE 'ip_?vs')" ""
+  expect_eq "the advice of $command about IPVS" "$(ask d1 $command 2>&1 | grep -iE 'ip_?vs')" ""
 done
 
 touch $BOARD/d1
@@ -75,4 +75,3 @@ expect "d1 does not preempt the other group" holds d2
 expect "the same link-local address stays on another interface" both has docker0 fe80::1
 expect_eq "the other program's service" "$(on d1 ipvsadm -Sn)" "-A -t $VIP:80 -s rr"
 expect_eq "the sysctls of IPVS" "$(sysctls)" "$before"
-expect "no agent panicked" no_panic

@@ -102,4 +102,3 @@ summary keepalived_dies.50ms - 180
 summary agent_dies.200ms - 625
 summary agent_dies.use_vmac - 740
 summary agent_comes_back.use_vmac - 50
-expect "no agent panicked" no_panic

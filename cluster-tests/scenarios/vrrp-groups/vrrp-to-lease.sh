@@ -33,4 +33,3 @@ start probe on c probe http "http://$VIP/" --every 5 --for 2
 sleep 0.5 && power-off d2
 collect probe
 expect_le failover_ms "$(value outage_ms "$LINE")" 500
-expect "no agent panicked" no_panic

@@ -155,4 +155,3 @@ summary one_of_two_agents_dies.signed - 3625
 summary agent_comes_back.signed - 20
 summary one_of_two_agents_dies.virtual_mac - 3625
 summary agent_comes_back.virtual_mac - 20
-expect "no agent panicked" no_panic

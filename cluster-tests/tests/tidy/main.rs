@@ -1,8 +1,11 @@
 //! Checks the conventions of the repository that neither the compiler nor clippy can.
 
+mod builds;
+mod checks;
 mod circles;
 mod conventions;
 mod documents;
+mod scenario_library;
 mod scenarios;
 mod source;
 mod threat_model;
@@ -84,6 +87,11 @@ fn slow_scenarios_give_a_reason() {
 fn scenarios_lie_in_topics_that_ci_covers() {
     let topics = read("cluster-tests/scenarios/topics");
     assert_none(scenarios::check_topics(&scenarios::find(&sources(".sh")), &topics));
+}
+
+#[test]
+fn scenarios_discard_no_result() {
+    assert_none(sources(".sh").iter().flat_map(checks::check));
 }
 
 #[test]

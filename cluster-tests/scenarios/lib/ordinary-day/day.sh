@@ -67,5 +67,4 @@ play_day() {
   prepare_hosts || give_up "the hosts could not be prepared"
   for EVENT in $EVENTS; do play_event; done
   for scheduler in $SCHEDULERS; do print_table "$scheduler"; done
-  expect "no panic" no_panic
 }
