@@ -1,8 +1,9 @@
 //! Limits the rate at which each of many peers may cause work.
 
+use crate::io::BootClock;
 use lvs_base::{
     allowance::Allowance,
-    clock::{BootClock, BootInstant, Clock},
+    clock::{BootInstant, Clock},
 };
 use std::{
     collections::BTreeMap,

@@ -9,7 +9,10 @@
 mod allowances;
 pub mod directors;
 pub mod gossip;
+mod io;
 pub mod members;
 mod overrides;
 pub mod raft;
 pub mod rpc;
+#[cfg(test)]
+mod test_effort;

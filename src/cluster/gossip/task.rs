@@ -21,12 +21,12 @@ use super::{
     verified_states::{StateChange, VerifiedStates},
     view::{ClusterView, Incarnation, NodeState, NodeView, ViewBuilder},
 };
+use crate::io::{BootClock, BootTimer};
 use chitchat::{Chitchat, ChitchatHandle, ChitchatId, Deserializable, Heartbeat, spawn_chitchat};
 use lvs_base::{
     allowance::Allowance,
-    clock::{BootClock, BootInstant, Clock},
+    clock::{BootInstant, Clock},
     debounce::debounce_interval,
-    io::timer::BootTimer,
 };
 use lvs_model::{NodeId, NodeName, verdict::TargetIndexes};
 use lvs_transport::{

@@ -6,12 +6,8 @@ use super::{
     join_settings::{gossip_seeds, join_settings},
     locate::{Locator, parking_ip},
 };
-use crate::raft::RaftNode;
-use lvs_base::{
-    clock::{BootClock, Clock},
-    errors::with_sources,
-    repeats::LogThrottles,
-};
+use crate::{io::BootClock, raft::RaftNode};
+use lvs_base::{clock::Clock, errors::with_sources, repeats::LogThrottles};
 use lvs_model::{
     NodeRecord,
     config::AgentConfig,

@@ -6,10 +6,11 @@ use super::{
     request::{JoinAccepted, JoinRefusal, SignedJoin, VerifiedJoin},
 };
 use crate::{
+    io::BootClock,
     raft::{NotLeading, Proposed, RaftNode},
     rpc::CallError,
 };
-use lvs_base::clock::{BootClock, Clock};
+use lvs_base::clock::Clock;
 use lvs_model::{
     NodeId, NodeRecord,
     state::{ClusterState, Command},

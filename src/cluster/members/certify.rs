@@ -11,11 +11,12 @@ use super::{
 };
 use crate::{
     allowances::LogAllowances,
+    io::BootClock,
     raft::RaftNode,
     rpc::{BootstrapPeer, CallError, Peers},
 };
 use futures_util::future::join_all;
-use lvs_base::clock::{BootClock, Clock};
+use lvs_base::clock::Clock;
 use lvs_model::{Fingerprint, NodeId, NodeName, NodeRecord, PublicKey, state::ClusterState};
 use lvs_transport::{
     authority::{self, Authority, NodeSubject},

@@ -1,9 +1,12 @@
 //! The leader rolls back changes that are not confirmed in time, and ends the drains of removed
 //! servers. The deadlines are in the replicated state, so any later leader keeps them.
 
-use crate::raft::{ProposeError, RaftNode};
+use crate::{
+    io::BootClock,
+    raft::{ProposeError, RaftNode},
+};
 use lvs_base::{
-    clock::{BootClock, BootInstant, Clock},
+    clock::{BootInstant, Clock},
     errors::with_sources,
     repeats::LogThrottle,
     tasks::blocking,

@@ -2,10 +2,11 @@
 //! voter.
 
 use super::io::identity::{IdentityError, NodeIdentity};
-use crate::raft::{
-    BootstrapError, Founder, StoreError, bootstrap as found_log, create_log, discard_log,
+use crate::{
+    io::BootClock,
+    raft::{BootstrapError, Founder, StoreError, bootstrap as found_log, create_log, discard_log},
 };
-use lvs_base::clock::{BootClock, Clock};
+use lvs_base::clock::Clock;
 use lvs_model::{
     Labels, Level, NodeId, NodeName, Role, Roles, Secret, TimingProfile, ZoneName,
     state::{

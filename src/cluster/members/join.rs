@@ -8,10 +8,11 @@ use super::{
     request::{JoinAccepted, JoinRefusal, JoinRequest, SignedJoin},
 };
 use crate::{
+    io::BootClock,
     raft::{StoreError, create_log, discard_log},
     rpc::{BootstrapPeer, CallError, HelloRefusal, Peers},
 };
-use lvs_base::clock::{BootClock, Clock};
+use lvs_base::clock::Clock;
 use lvs_model::{Fingerprint, NodeName, NodeRecord, Roles, TimingProfile, ZoneName};
 use lvs_transport::{
     authority::{self, AuthorityError, NodeSubject},

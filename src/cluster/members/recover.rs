@@ -12,11 +12,12 @@ use super::{
     renewal_task,
 };
 use crate::{
+    io::BootClock,
     raft::{LogPosition, RaftNode, Replacement, StoreError},
     rpc::{Directory, Peers, PublishedState},
 };
 use futures_util::future::join_all;
-use lvs_base::clock::{BootClock, Clock};
+use lvs_base::clock::Clock;
 use lvs_model::{
     Fingerprint, NodeName, VipName,
     codec::CodecError,

@@ -11,13 +11,8 @@ use super::{
     member::ClusterMember,
     renewal::{self, Backoff, OwnCertificate},
 };
-use crate::gossip::KeyInventory;
-use lvs_base::{
-    clock::{BootClock, Clock},
-    errors::with_sources,
-    repeats::LogThrottles,
-    tasks::send_if_changed,
-};
+use crate::{gossip::KeyInventory, io::BootClock};
+use lvs_base::{clock::Clock, errors::with_sources, repeats::LogThrottles, tasks::send_if_changed};
 use lvs_model::{
     Fingerprint, NodeRecord, Roles,
     config::{AgentConfig, agent::TlsConfig},

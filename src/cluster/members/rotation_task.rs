@@ -4,10 +4,11 @@
 use super::key_inventory::key_inventory;
 use crate::{
     gossip::ClusterView,
+    io::BootClock,
     raft::{RaftNode, RaftView},
 };
 use lvs_base::{
-    clock::{BootClock, BootInstant, Clock},
+    clock::{BootInstant, Clock},
     errors::with_sources,
     repeats::LogThrottles,
 };

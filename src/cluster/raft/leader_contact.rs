@@ -1,6 +1,7 @@
 //! Tracks the last contact with the leader: whether it had a quorum, and what it had committed.
 
-use lvs_base::clock::{BootClock, BootInstant, Clock};
+use crate::io::BootClock;
+use lvs_base::clock::{BootInstant, Clock};
 use std::{
     sync::{
         Mutex, MutexGuard,

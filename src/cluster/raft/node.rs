@@ -24,13 +24,13 @@ use super::{
     view::RaftView,
     voters::{Liveness, SuccessorWanted, current_reasons},
 };
-use crate::allowances::Allowances;
 use crate::rpc::{
     BootstrapPeer, CallError, Directory, Peers, PublishedState, RpcHandler, RpcServer, VotingPeer,
     serve,
 };
+use crate::{allowances::Allowances, io::BootClock};
 use lvs_base::{
-    clock::{BootClock, BootInstant, Clock},
+    clock::{BootInstant, Clock},
     tasks::Tasks,
 };
 use lvs_model::{
@@ -384,7 +384,6 @@ impl RaftNode {
     /// True if `id` was recently reported to be a voter.
     #[cfg(test)]
     pub(crate) fn is_reported_voter(&self, id: NodeId) -> bool {
-        use lvs_base::clock::{BootClock, Clock};
         self.reported_voters().contains(id, BootClock.now())
     }
 

@@ -39,6 +39,11 @@ pub fn may_propose(peer: &NodeRecord, director: bool, change: &Command) -> bool 
     }
 }
 
+/// True for a change that a leader derives from its own observations, and accepts from no member.
+pub fn is_leaders_decision(change: &Command) -> bool {
+    matches!(change, Command::Verdicts(_) | Command::ServerExpired(_) | Command::DrainsEnded { .. })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

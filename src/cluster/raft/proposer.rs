@@ -7,13 +7,14 @@ use super::{
     io::state_machine::OpenRaft,
     message::{Propose, Proposed},
     packed_command::PackedCommand,
+    permissions::is_leaders_decision,
     timing::RaftTiming,
     types::AppliedEntry,
     voters::{SuccessorWanted, ends_leadership},
 };
-use crate::allowances::Allowances;
 use crate::rpc::{CallError, Directory, Peers, transfer_time};
-use lvs_base::clock::{BootClock, Clock};
+use crate::{allowances::Allowances, io::BootClock};
+use lvs_base::clock::Clock;
 use lvs_model::{
     NodeId, NodeName,
     codec::CodecError,
@@ -277,6 +278,13 @@ impl Proposer {
             Some(Proposed::Forbidden(why)) => Attempt::Forbidden(why),
             Some(Proposed::NotLeader { leader: None }) => {
                 Attempt::NotWritten("no leader is known".to_owned())
+            }
+            // The new leader decides afresh, and would log the proposal as misbehaviour.
+            Some(Proposed::NotLeader { leader: Some(_) }) if is_leaders_decision(change) => {
+                Attempt::Forbidden(format!(
+                    "only the leader makes this change, and {} no longer leads",
+                    self.name
+                ))
             }
             Some(Proposed::NotLeader { leader: Some(leader) }) => self
                 .unless_replaced(leader, self.attempt_at(leader, packed))

@@ -5,8 +5,9 @@ use super::{
     message::{GetVoters, Voters},
     node::RaftNode,
 };
+use crate::io::BootClock;
 use futures_util::{StreamExt, stream};
-use lvs_base::clock::{BootClock, Clock};
+use lvs_base::clock::Clock;
 use lvs_model::{NodeId, Role};
 use std::{
     collections::{BTreeMap, BTreeSet},

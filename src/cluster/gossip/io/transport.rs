@@ -3,12 +3,15 @@
 //! A message takes one datagram or is split into a few. Longer ones go over the members' TLS
 //! connections, because many networks drop IP fragments.
 
-use crate::gossip::{
-    invalid::{Invalid, InvalidCounts},
-    pace::Pacer,
-    parts::{self, Reassembler},
-    ping::Ping,
-    validation::{Sender, Validated, Validator},
+use crate::{
+    gossip::{
+        invalid::{Invalid, InvalidCounts},
+        pace::Pacer,
+        parts::{self, Reassembler},
+        ping::Ping,
+        validation::{Sender, Validated, Validator},
+    },
+    io::BootClock,
 };
 use chitchat::{
     ChitchatMessage, Serializable,
@@ -16,7 +19,7 @@ use chitchat::{
 };
 use lvs_base::{
     allowance::Allowance,
-    clock::{BootClock, BootInstant, Clock},
+    clock::{BootInstant, Clock},
 };
 use lvs_model::{NodeId, state::MAX_MEMBERS};
 use lvs_transport::{

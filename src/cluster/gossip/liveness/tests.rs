@@ -1,6 +1,7 @@
 //! Clusters of [`Liveness`] on a simulated network. Nodes 0 and 1 are the directors.
 
 use super::*;
+use crate::test_effort::usual_or_full;
 use lvs_model::{Level, NodeName};
 use lvs_transport::node_key::NodeKey;
 use proptest::prelude::*;
@@ -188,7 +189,7 @@ fn heartbeats_count_only_below_level_5() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(48))]
+    #![proptest_config(ProptestConfig::with_cases(usual_or_full(12, 48)))]
 
     #[test]
     fn linked_nodes_stay_live_and_rest_after_any_cut(links: [[bool; 6]; 6]) {

@@ -7,7 +7,7 @@ mod misbehaviour;
 mod up_bitmap;
 
 use super::*;
-use crate::gossip::NodeInfo;
+use crate::{gossip::NodeInfo, io::simulate_time};
 use lvs_base::io::test_address::free_addr;
 use lvs_model::{
     KeyId, Level, Role, Roles, Secret,
@@ -24,7 +24,7 @@ use std::{
 };
 use tokio::task::JoinHandle;
 
-/// Generous, for busy machines.
+/// Only a failing test waits this long.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 fn node_state(addr: SocketAddr, revision: u64) -> NodeState {
@@ -199,8 +199,9 @@ fn revision(view: &ClusterView, node: &str) -> Option<u64> {
     view.nodes.get(&node.parse::<NodeName>().unwrap()).map(|view| view.revision)
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn one_seed_connects_all_nodes() {
+    let _time = simulate_time();
     let addrs = [free_addr(), free_addr(), free_addr()];
     let members: Vec<_> = ["a", "b", "c"].into_iter().zip(addrs).collect();
     let start = |(name, addr): &(&str, SocketAddr)| {
@@ -235,8 +236,9 @@ async fn one_seed_connects_all_nodes() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn dead_node_keeps_last_state_until_restart() {
+    let _time = simulate_time();
     let (one, two) = (free_addr(), free_addr());
     let members = peer_keys(&[("a", one), ("b", two)]);
     let mut a = Node::start(settings("a", "blue", one, 1, INTERVAL), &[], members.clone());
@@ -252,8 +254,9 @@ async fn dead_node_keeps_last_state_until_restart() {
     b.wait_for("a", live("a b")).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn stopping_node_says_goodbye() {
+    let _time = simulate_time();
     let (one, two) = (free_addr(), free_addr());
     // The peer is a bare chitchat, so the test sees the goodbye itself and not the later timeout.
     let members = peer_keys(&[("a", one), ("b", two)]);
@@ -293,8 +296,9 @@ async fn stopping_node_says_goodbye() {
     timeout(TIMEOUT, goodbye.notified()).await.unwrap();
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn other_cluster_is_ignored() {
+    let _time = simulate_time();
     let addrs = [free_addr(), free_addr(), free_addr()];
     // `x` has the same key ring and is wrongly registered as a member.
     let members = peer_keys(&[("a", addrs[0]), ("x", addrs[1]), ("c", addrs[2])]);
@@ -309,8 +313,9 @@ async fn other_cluster_is_ignored() {
     assert!(live("a c")(&a.view.borrow()) && a.view.borrow().nodes.len() == 2);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn view_follows_membership() {
+    let _time = simulate_time();
     let addrs = [free_addr(), free_addr(), free_addr()];
     let [a, b, c] = [("a", addrs[0]), ("b", addrs[1]), ("c", addrs[2])];
     let start = |(name, addr): (&str, SocketAddr), members| {
@@ -338,8 +343,9 @@ async fn view_follows_membership() {
     assert!(one.view.borrow().nodes.len() == 2 && two.view.borrow().nodes.len() == 2);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn key_rotation_keeps_all_nodes_live() {
+    let _time = simulate_time();
     let addrs = [free_addr(), free_addr()];
     let members = [("a", addrs[0]), ("b", addrs[1])];
     let start = |(name, addr): &(&str, SocketAddr)| {
@@ -368,8 +374,9 @@ async fn key_rotation_keeps_all_nodes_live() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn impersonated_state_is_ignored() {
+    let _time = simulate_time();
     let (one, two, attacker_addr) = (free_addr(), free_addr(), free_addr());
     let members = peer_keys(&[("a", one), ("b", two), ("z", attacker_addr)]);
     let mut a = Node::start(
@@ -421,8 +428,9 @@ async fn impersonated_state_is_ignored() {
     assert!(live("a b")(&a.view.borrow()));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn bind_error_names_the_address() {
+    let _time = simulate_time();
     let taken = UdpSocket::bind("127.0.0.1:0").unwrap();
     let listen = taken.local_addr().unwrap();
     let error = Node::start(settings("a", "blue", listen, 1, INTERVAL), &[], PeerKeys::default())

@@ -109,7 +109,7 @@ fn messages_round_trip() {
 }
 
 /// An empty digest makes chitchat reply with its whole state.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn real_chitchat_message_is_parsed() {
     const KEYS: usize = 2000;
     let transport = ChannelTransport::default();

@@ -1,4 +1,4 @@
-//! Tests of whole clusters in one process, over loopback sockets and real files.
+//! Tests of whole clusters in one process, with loopback sockets, real files and simulated time.
 
 mod admission;
 mod changes;
@@ -15,6 +15,7 @@ mod voters;
 
 use super::*;
 use crate::{
+    io::{is_time_simulated, simulate_time},
     members::{InitSettings, JoinError, JoinRefusal, JoinSettings, init, join},
     raft::{
         MembershipObserver, MembershipObserverError, ProposeError, RaftFault, RaftStartError,
@@ -26,6 +27,7 @@ use crate::{
         message::MAX_FRAME_BYTES,
         stream,
     },
+    test_effort::usual_or_full,
 };
 use lvs_base::io::scratch::Scratch;
 use lvs_model::{
@@ -52,7 +54,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 use zeroize::Zeroizing;
 
-/// Generous; only a failing test waits this long.
+/// In simulated time. Only a failing test waits this long.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 fn roles() -> Roles {
@@ -93,6 +95,7 @@ struct Member {
 
 impl Member {
     fn new(name: &str) -> Self {
+        assert!(is_time_simulated(), "the test must call `simulate_time` first");
         let name = name.parse().unwrap();
         Self {
             name,
@@ -257,7 +260,7 @@ impl Cluster {
         self.members.iter().filter(|member| member.node.is_some())
     }
 
-    /// Waits until every running member sees these voters and a quorum.
+    /// Waits until every running member sees these voters and a quorum, and no joint configuration.
     async fn wait_for_voters(&self, ids: &[u64]) {
         let ids: BTreeSet<NodeId> = ids.iter().copied().map(NodeId).collect();
         for member in self.running() {
@@ -271,6 +274,7 @@ impl Cluster {
                     member.node().view().borrow().clone()
                 );
             }
+            member.node().voters_settled(ids.len(), TIMEOUT).await;
         }
     }
 
@@ -301,7 +305,7 @@ impl Cluster {
         }
     }
 
-    /// Waits for a leader, since an election may be in progress on a busy machine.
+    /// Waits for a leader, since an election may be in progress.
     async fn leader(&self) -> usize {
         let leads = |member: &Member| {
             member.node.as_ref().is_some_and(|node| node.raft().is_leader_with_quorum())
@@ -317,13 +321,14 @@ impl Cluster {
         timeout(TIMEOUT, found).await.expect("a leader is elected")
     }
 
-    /// Commits a change that only the leader may propose, also if leadership moves meanwhile.
-    async fn propose_as_leader(&self, change: Command) {
-        loop {
-            let leader = self.leader().await;
-            let proposed = self.members[leader].node().propose(change.clone(), TIMEOUT).await;
-            let Err(error) = proposed else { return };
-            assert_ne!(self.leader().await, leader, "{error}");
+    /// Makes `successor` the leader, and waits until every running member follows it.
+    async fn transfer_leadership(&self, successor: NodeId) {
+        let leader = self.members[self.leader().await].node();
+        leader.openraft().trigger().transfer_leader(successor.0).await.unwrap();
+        for member in self.running() {
+            let mut view = member.node().view();
+            let follows = view.wait_for(|view| view.leader == Some(successor) && view.quorum);
+            timeout(TIMEOUT, follows).await.unwrap().unwrap();
         }
     }
 
@@ -388,8 +393,9 @@ fn apply(base: u64, n: u8) -> Command {
     Command::Apply { base_revision: Some(base), rules: rules(n).into() }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn three_nodes_survive_losing_the_leader() {
+    let _time = simulate_time();
     let mut cluster = Cluster::with_nodes(3).await;
     cluster.wait_for_voters(&[1, 2, 3]).await;
     cluster.follower().await.node().propose(apply(0, 1), TIMEOUT).await.unwrap();
@@ -422,8 +428,9 @@ async fn three_nodes_survive_losing_the_leader() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn minority_has_no_quorum_and_commits_nothing() {
+    let _time = simulate_time();
     let mut cluster = Cluster::with_nodes(3).await;
     cluster.wait_for_voters(&[1, 2, 3]).await;
     let leader = cluster.leader().await;
@@ -442,8 +449,9 @@ async fn minority_has_no_quorum_and_commits_nothing() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn full_restart_restores_configuration() {
+    let _time = simulate_time();
     let mut cluster = Cluster::with_nodes(3).await;
     cluster.wait_for_voters(&[1, 2, 3]).await;
     cluster.members[1].node().propose(apply(0, 7), TIMEOUT).await.unwrap();
@@ -467,35 +475,40 @@ async fn full_restart_restores_configuration() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn lagging_node_catches_up_by_snapshot() {
+    let _time = simulate_time();
     let mut cluster = Cluster::with_nodes(3).await;
     cluster.wait_for_voters(&[1, 2, 3]).await;
     let has = cluster.members[2].node().view().borrow().applied;
     cluster.members[2].crash().await;
     let leader = cluster.running().next().unwrap().node().clone();
-    for n in 0..700_u64 {
+    // A full run has enough changes for Raft to take a snapshot by itself.
+    let (changes, forces_snapshot) = usual_or_full((10, true), (700, false));
+    for n in 0..changes {
         leader.propose(apply(n, if n % 2 == 0 { 1 } else { 2 }), TIMEOUT).await.unwrap();
     }
+    cluster.wait_for_revision(changes).await;
     // Once the missing entries are purged everywhere, only a snapshot can help.
     for member in cluster.running() {
+        let raft = member.node().openraft();
+        if forces_snapshot {
+            raft.trigger().snapshot().await.unwrap();
+            let taken = |metrics: &openraft::RaftMetrics<TypeConfig>| metrics.snapshot.is_some();
+            raft.wait(Some(TIMEOUT)).metrics(taken, "there is a snapshot").await.unwrap();
+            raft.trigger().purge_log(has + changes).await.unwrap();
+        }
         let purged = |metrics: &openraft::RaftMetrics<TypeConfig>| {
             metrics.purged.is_some_and(|id| id.index > has)
         };
-        member
-            .node()
-            .openraft()
-            .wait(Some(TIMEOUT))
-            .metrics(purged, "entries are purged")
-            .await
-            .unwrap();
+        raft.wait(Some(TIMEOUT)).metrics(purged, "entries are purged").await.unwrap();
     }
     let live = cluster.live.clone();
     cluster.members[2].try_start(&live).await.unwrap();
-    cluster.wait_for_revision(700).await;
+    cluster.wait_for_revision(changes).await;
     cluster.wait_for_voters(&[1, 2, 3]).await;
     cluster.members[2].crash().await;
     cluster.members[2].try_start(&live).await.unwrap();
-    assert_eq!(cluster.members[2].node().state().borrow().revision, 700);
+    assert_eq!(cluster.members[2].node().state().borrow().revision, changes);
     cluster.stop().await;
 }

@@ -2,10 +2,11 @@
 
 use super::*;
 use crate::{
+    io::simulate_time,
     members::{InitSettings, MemberSettings, NodeIdentity, init},
     raft::{MembershipObserver, MembershipObserverError},
 };
-use lvs_base::io::scratch::Scratch;
+use lvs_base::io::{scratch::Scratch, test_address::free_addr};
 use lvs_model::{
     Fingerprint, LeaseMembership, Role, TimingProfile,
     state::{Command, SecurityChange},
@@ -13,7 +14,7 @@ use lvs_model::{
 use std::{collections::BTreeSet, net::SocketAddr};
 use tokio::time::timeout;
 
-/// Generous; only a failing test waits this long.
+/// In simulated time. Only a failing test waits this long.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 struct NoGuard;
@@ -39,10 +40,7 @@ impl Director {
     /// `before` modifies the data directory before the task starts.
     async fn start(before: impl FnOnce(&std::path::Path)) -> Self {
         let dir = Scratch::new();
-        let free = std::net::TcpListener::bind((std::net::Ipv4Addr::LOCALHOST, 0))
-            .unwrap()
-            .local_addr()
-            .unwrap();
+        let free = free_addr();
         let config = config(dir.path(), free, "");
         let settings = InitSettings {
             level: lvs_model::Level::MAX,
@@ -114,8 +112,9 @@ fn ca_key(dir: &std::path::Path) -> std::path::PathBuf {
     found.into_iter().find(|path| path.to_string_lossy().contains("/ca-")).unwrap()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn rotation_repairs_a_damaged_ca_key() {
+    let _time = simulate_time();
     let mut director = Director::start(|dir| std::fs::write(ca_key(dir), "rubbish").unwrap()).await;
     let reported = director.wait_for_inventory(|inventory| inventory.issuer.is_some()).await;
     let old = reported.issuer.unwrap();
@@ -156,8 +155,9 @@ async fn rotation_repairs_a_damaged_ca_key() {
     director.member.raft().shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn adopted_ca_stays_trusted_until_in_state() {
+    let _time = simulate_time();
     let new = Authority::generate("c", BootClock.unix_now());
     let mut director = Director::start(|dir| {
         let (key, mut trusted) = (files::node_key(dir).unwrap(), files::trusted(dir).unwrap());
@@ -200,8 +200,9 @@ async fn adopted_ca_stays_trusted_until_in_state() {
     director.member.raft().shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn lagging_state_keeps_files_that_are_ahead() {
+    let _time = simulate_time();
     let mut director = Director::start(|_| {}).await;
     director.wait_for_inventory(|inventory| inventory.issuer.is_some()).await;
     director.stop.cancel();

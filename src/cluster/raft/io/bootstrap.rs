@@ -8,13 +8,14 @@ use super::{
     store_error::StoreError,
 };
 use crate::{
+    io::BootClock,
     raft::{
         membership_observer::NoGuard, node::open_raft, packed_command::PackedCommand,
         recipients::Recipients, timing::RaftTiming, types::RaftMember,
     },
     rpc::Peers,
 };
-use lvs_base::clock::{BootClock, Clock};
+use lvs_base::clock::Clock;
 use lvs_model::{
     NodeId, NodeName, TimingProfile,
     state::{Command, Origin},

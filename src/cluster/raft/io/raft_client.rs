@@ -4,6 +4,7 @@
 use super::{directors_first::DirectorsFirst, log_store::LogStore};
 use crate::{
     allowances::{Allowances, LogAllowances},
+    io::BootClock,
     raft::{
         higher_term::HigherTermLimiter,
         message::{RaftRequest, RaftResponse},
@@ -14,7 +15,7 @@ use crate::{
     },
     rpc::{CallError, Directory, Peers},
 };
-use lvs_base::clock::{BootClock, Clock};
+use lvs_base::clock::Clock;
 use lvs_model::{NodeId, packed};
 use openraft::{
     OptionalSend,

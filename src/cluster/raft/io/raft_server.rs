@@ -4,6 +4,7 @@
 use super::state_machine::is_readable;
 use crate::{
     allowances::LogAllowances,
+    io::BootClock,
     raft::{
         message::{
             FetchState, GetVoters, Propose, Proposed, RaftRequest, RaftResponse, StateResponse,
@@ -18,7 +19,7 @@ use crate::{
     },
     rpc::{HelloRefusal, Method, PeerStatus, RpcRequest, RpcResponse},
 };
-use lvs_base::clock::{BootClock, Clock};
+use lvs_base::clock::Clock;
 use lvs_model::{NodeId, NodeRecord};
 use lvs_transport::certificate::Certificate;
 use openraft::{

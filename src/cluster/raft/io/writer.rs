@@ -153,12 +153,18 @@ pub struct LogWriter {
 impl LogWriter {
     /// Starts the thread. The sender fires once the observer has the stored membership. The thread
     /// ends on [`LogCommand::Close`] or when all command senders are dropped.
-    pub fn spawn(self, ready: DurabilitySender) -> std::io::Result<std::thread::JoinHandle<()>> {
+    pub fn spawn(self, ready: DurabilitySender) -> std::io::Result<()> {
+        #[cfg(test)]
+        if crate::io::is_time_simulated() {
+            tokio::spawn(self.run(ready));
+            return Ok(());
+        }
         // A separate runtime, so that commits block nothing else.
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
         std::thread::Builder::new()
             .name("raft-log".to_owned())
-            .spawn(move || runtime.block_on(self.run(ready)))
+            .spawn(move || runtime.block_on(self.run(ready)))?;
+        Ok(())
     }
 
     async fn run(mut self, ready: DurabilitySender) {

@@ -9,11 +9,14 @@ use super::{
     },
     succession,
 };
-use crate::raft::{
-    node::RaftNode,
-    types::{LogId, RaftMember, TypeConfig},
+use crate::{
+    io::BootClock,
+    raft::{
+        node::RaftNode,
+        types::{LogId, RaftMember, TypeConfig},
+    },
 };
-use lvs_base::clock::{BootClock, BootInstant, Clock};
+use lvs_base::clock::{BootInstant, Clock};
 use lvs_model::{NodeId, NodeName, NodeRecord};
 use openraft::{
     ChangeMembers, Precondition, RaftMetrics, ServerState, async_runtime::WatchReceiver,

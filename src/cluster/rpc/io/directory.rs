@@ -1,11 +1,14 @@
 //! Looks up cluster members and their addresses.
 
-use crate::rpc::{
-    address_hints::AddressHints,
-    hello::HelloRefusal,
-    identify::{BootstrapPeer, KnownMembers, PeerStatus},
+use crate::{
+    io::BootClock,
+    rpc::{
+        address_hints::AddressHints,
+        hello::HelloRefusal,
+        identify::{BootstrapPeer, KnownMembers, PeerStatus},
+    },
 };
-use lvs_base::clock::{BootClock, Clock};
+use lvs_base::clock::Clock;
 use lvs_model::{
     Level, NodeId, NodeName, NodeRecord,
     state::{ClusterState, TRUST_LEVEL},

@@ -1,8 +1,8 @@
 //! Limits on inbound connections: in total, per source, and on a source's work and failures.
 
-use crate::allowances::Allowances;
+use crate::{allowances::Allowances, io::BootClock};
 use lvs_base::{
-    clock::{BootClock, BootInstant, Clock},
+    clock::{BootInstant, Clock},
     host::host_near,
     per_source::{PerSource, SourcePermit},
     rate_limit::RateLimit,
@@ -218,8 +218,8 @@ mod tests {
         assert!(limits.inner.by_source.sources() == 0);
     }
 
-    #[test]
-    fn ipv6_failures_do_not_block_neighbours() {
+    #[tokio::test(start_paused = true)]
+    async fn ipv6_failures_do_not_block_neighbours() {
         let limits = limits();
         let waits = |source: &str| limits.retry_after(source.parse().unwrap()).is_some();
         for n in 0..20 {

@@ -9,13 +9,14 @@ use super::{
 };
 use crate::{
     allowances::LogAllowances,
+    io::BootClock,
     rpc::{
         hello::{Accepted, Hello, HelloRefusal, MAX_HELLO_BYTES, PROTOCOL_VERSION},
         message::{MAX_FRAME_BYTES, Rpc, RpcRequest, RpcResponse, transfer_time},
         removal_report::RemovalReports,
     },
 };
-use lvs_base::clock::{BootClock, Clock};
+use lvs_base::clock::Clock;
 use lvs_model::{Fingerprint, Level, NodeId, Role, codec};
 use lvs_transport::{
     certificate::{Certificate, Subject},

@@ -6,15 +6,18 @@ use super::{
     limits::{AddressClass, Client, ConnectionLimits, ConnectionSlot},
     stream::{self, Stream},
 };
-use crate::rpc::{
-    hello::{Accepted, Hello, HelloRefusal, MAX_HELLO_BYTES, PROTOCOL_VERSION},
-    message::{
-        MAX_FRAME_BYTES, MAX_NON_DIRECTOR_REQUEST_BYTES, MAX_NON_MEMBER_REQUEST_BYTES, Method,
-        RpcRequest, RpcResponse,
+use crate::{
+    io::BootClock,
+    rpc::{
+        hello::{Accepted, Hello, HelloRefusal, MAX_HELLO_BYTES, PROTOCOL_VERSION},
+        message::{
+            MAX_FRAME_BYTES, MAX_NON_DIRECTOR_REQUEST_BYTES, MAX_NON_MEMBER_REQUEST_BYTES, Method,
+            RpcRequest, RpcResponse,
+        },
     },
 };
 use futures_util::future::BoxFuture;
-use lvs_base::clock::{BootClock, Clock};
+use lvs_base::clock::Clock;
 use lvs_model::{Level, NodeId, NodeName};
 use lvs_transport::{
     certificate::{Certificate, Subject},

@@ -3,9 +3,12 @@
 mod attacks;
 
 use super::*;
-use crate::gossip::wire::{
-    Message,
-    craft::{digest, syn},
+use crate::{
+    gossip::wire::{
+        Message,
+        craft::{digest, syn},
+    },
+    io::simulate_time,
 };
 use chitchat::ChitchatId;
 use lvs_model::{
@@ -62,8 +65,9 @@ fn nodes(clusters: [&str; 3]) -> [Node; 3] {
     nodes
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn only_valid_member_messages_are_delivered() {
+    let _time = simulate_time();
     let [here, there, non_member] = nodes(["blue", "blue", "green"]);
     let mut receiver = here.transport.open(here.addr).await.unwrap();
     let mut sender = there.transport.open(there.addr).await.unwrap();
@@ -113,8 +117,9 @@ fn message(message: &ChitchatMessage) -> Vec<u8> {
     bytes
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn unreachable_address_is_not_an_error() {
+    let _time = simulate_time();
     let [here, ..] = nodes(["blue"; 3]);
     let far: SocketAddr = "192.0.2.1:7400".parse().unwrap();
     let ring = KeyRing {
@@ -146,8 +151,9 @@ fn is_syn(message: &ChitchatMessage) -> bool {
     matches!(message, ChitchatMessage::Syn { .. })
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn long_messages_use_parts_then_bulk_queue() {
+    let _time = simulate_time();
     let [here, there, other] = nodes(["blue"; 3]);
     for node in [&here, &there] {
         node.transport.validator().update(&peer_keys([&here, &there, &other]));

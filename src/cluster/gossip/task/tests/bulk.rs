@@ -30,8 +30,9 @@ pub fn bulk_queues(
 }
 
 /// The previous state stays in effect until the last datagram has arrived.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn large_state_arrives_atomically() {
+    let _time = simulate_time();
     use rand::{Rng, SeedableRng, rngs::StdRng};
     const TARGETS: usize = 1000;
     let addrs = [free_addr(), free_addr()];

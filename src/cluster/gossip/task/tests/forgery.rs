@@ -1,8 +1,11 @@
 //! Tests in which a member sends one node false claims about another.
 
 use super::*;
-use crate::gossip::wire::craft::{ack, digest, node, set, syn};
-use lvs_base::clock::{BootClock, Clock};
+use crate::{
+    gossip::wire::craft::{ack, digest, node, set, syn},
+    io::BootClock,
+};
+use lvs_base::clock::Clock;
 use lvs_transport::datagram::{MAX_DATAGRAM_BYTES, Opened};
 
 struct Scene {
@@ -60,8 +63,9 @@ impl Scene {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn forged_heartbeat_does_not_mark_node_dead() {
+    let _time = simulate_time();
     let mut scene = Scene::new().await;
     for lead in [1000, 60_000, u64::MAX] {
         scene.send_forged(&syn("blue", &digest(&[(&scene.target, lead, 0, 0)]))).await;
@@ -69,8 +73,9 @@ async fn forged_heartbeat_does_not_mark_node_dead() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn forged_higher_versions_are_overridden() {
+    let _time = simulate_time();
     let mut scene = Scene::new().await;
     let target = scene.target.clone();
     for (round, version) in (2..).zip([50_u64, 60_000, 100_000]) {
@@ -86,8 +91,9 @@ async fn forged_higher_versions_are_overridden() {
 }
 
 /// The forged state has as many versions as the real one, so the digests do not differ.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn forged_equal_versions_are_detected() {
+    let _time = simulate_time();
     let mut scene = Scene::new().await;
     let target = scene.target.clone();
     let forged = (4..60).map(|version| set(&format!("junk{version}"), "1", version));

@@ -79,8 +79,9 @@ fn condition(code: &str, subject: &str) -> Condition {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn real_server_cannot_claim_a_vip_or_a_route() {
+    let _time = simulate_time();
     let mut pair = Pair::with("r2").await;
     let honest = pair.publish(|_| {}).await;
     let seen = pair.publish(act_as_director).await;
@@ -88,8 +89,9 @@ async fn real_server_cannot_claim_a_vip_or_a_route() {
     assert_eq!(seen, NodeView { live, returns, revision, ..honest });
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn demoted_director_loses_its_claims() {
+    let _time = simulate_time();
     let mut pair = Pair::with("d2").await;
     assert_eq!(pair.publish(act_as_director).await.holding.len(), 2);
     pair.director
@@ -98,8 +100,9 @@ async fn demoted_director_loses_its_claims() {
     pair.director.wait_for("no claim", |view| view.nodes[&name("d2")].holding.is_empty()).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn real_servers_conditions_are_about_itself() {
+    let _time = simulate_time();
     let posted = [("vip_unheld", "front"), ("stray_vip", "front"), ("vip_unheld front", "")];
     let posted = posted.map(|(code, subject)| condition(code, subject));
     let seen = Pair::with("r2").await.publish(|state| state.conditions = posted.into()).await;
@@ -109,18 +112,21 @@ async fn real_servers_conditions_are_about_itself() {
     assert_eq!(seen, ["vip_unheld r2 on r2", "stray_vip front on r2"]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn real_server_cannot_flood_alarms() {
-    let (mut pair, started, mut raised) = (Pair::with("r2").await, Instant::now(), 0);
+    let _time = simulate_time();
+    let mut pair = Pair::with("r2").await;
+    let mut raised = 0;
     for round in 0..12 {
         let posted = (0..24).map(|number| condition(&format!("fault_{round}_{number}"), "r2"));
         raised += pair.publish(|state| state.conditions = posted.collect()).await.conditions.len();
     }
-    assert!((100..=130 + started.elapsed().as_secs() as usize / 10).contains(&raised), "{raised}");
+    assert!((100..=130).contains(&raised), "{raised}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn real_servers_text_has_no_control_characters() {
+    let _time = simulate_time();
     let text = || "a\n\x1b[2J\u{202e}b".to_owned();
     let mut pair = Pair::with("r2").await;
     let seen = pair.publish(|state| {
@@ -132,8 +138,9 @@ async fn real_servers_text_has_no_control_characters() {
     assert_eq!(all, ["a  [2J b"; 4]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn real_servers_state_cannot_outgrow_the_configuration() {
+    let _time = simulate_time();
     let mut pair = Pair::with("r2").await;
     let groups = (0..500).map(|number| (name(&format!("v{number}")), Ok(())));
     pair.member.update_state(|state| state.in_place = groups.collect());
@@ -143,18 +150,19 @@ async fn real_servers_state_cannot_outgrow_the_configuration() {
     pair.director.wait_for("all", |view| view.nodes[&name("r2")].in_place.len() == 500).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn real_servers_message_flood_is_dropped() {
+    let _time = simulate_time();
     let mut pair = Pair::with("r2").await;
     let inbox = bulk::inbox(pair.settings.listen);
     let message =
         BulkMessage { member: key_of("r2").0, session: 1, body: syn("blue", &digest(&[])) };
-    let flood = async {
-        while pair.settings.losses.invalid.load(Ordering::Relaxed) < 100 {
-            let _ = inbox.push(message.clone());
-            tokio::task::yield_now().await;
-        }
-    };
-    timeout(TIMEOUT, flood).await.unwrap();
+    let dropped = || pair.settings.losses.invalid.load(Ordering::Relaxed);
+    // No time passes meanwhile.
+    for _ in (0..100_000).take_while(|_| dropped() < 100) {
+        let _ = inbox.push(message.clone());
+        tokio::task::yield_now().await;
+    }
+    assert!(dropped() >= 100, "{}", dropped());
     assert!(pair.publish(|state| state.info.withdrawn = true).await.info.unwrap().withdrawn);
 }

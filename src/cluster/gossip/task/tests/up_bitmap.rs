@@ -7,8 +7,9 @@ use lvs_model::{
     verdict::{TargetIndex, UpBitmap, fingerprint_or_zero},
 };
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn bitmap_is_decoded_once_the_index_is_known() {
+    let _time = simulate_time();
     let (one, two) = (free_addr(), free_addr());
     let members = peer_keys(&[("a", one), ("b", two)]);
     let mut a = Node::start(settings("a", "blue", one, 1, INTERVAL), &[], members.clone());

@@ -63,7 +63,7 @@ fn config(me: &ChitchatId) -> ChitchatConfig {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn largest_digest_fits_and_cannot_grow() {
     let now = BootInstant::from_boot(Duration::from_secs(9));
     let sender = |number: usize, session| Sender { node: NodeId(number as u64), session, now };

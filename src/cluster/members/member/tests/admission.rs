@@ -1,6 +1,8 @@
 //! Tests of admission and its error messages.
 
 use super::*;
+use crate::io::BootClock;
+use lvs_base::clock::Clock;
 use lvs_model::{
     NodeRecord, PublicKey, TokenId,
     state::{SecurityChange, SecurityRefusal, security::Token},
@@ -37,7 +39,7 @@ impl Cluster {
     }
 
     async fn make_token(&self, id: TokenId, key: PublicKey, uses_left: u32, lives_s: u64) {
-        let now = lvs_base::clock::Clock::unix_now(&lvs_base::clock::BootClock).as_secs();
+        let now = BootClock.unix_now().as_secs();
         let (roles, made_by, authority) = (real_server(), "n1".parse().unwrap(), self.authority());
         let token = Token {
             key,
@@ -72,8 +74,9 @@ fn server(member: &Member, token: Option<&JoinToken>) -> JoinSettings {
     JoinSettings { roles: real_server(), ..member.settings(token) }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn tokens_are_limited_by_role_uses_and_time() {
+    let _time = simulate_time();
     let cluster = Cluster::with_nodes(1).await;
     let node = Member::new("r1");
 
@@ -108,10 +111,11 @@ async fn tokens_are_limited_by_role_uses_and_time() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn token_expiry_uses_the_leaders_clock() {
+    let _time = simulate_time();
     let cluster = Cluster::with_nodes(2).await;
-    let now = lvs_base::clock::Clock::unix_now(&lvs_base::clock::BootClock).as_secs();
+    let now = BootClock.unix_now().as_secs();
     let old = cluster.token(1, 3600).await;
     for maker in [now + 30 * 86_400, now - 30 * 86_400] {
         let secret = JoinToken::generate(cluster.authority());
@@ -134,8 +138,9 @@ async fn token_expiry_uses_the_leaders_clock() {
         cluster.members[1].node().propose(made, TIMEOUT).await.unwrap();
         let tokens = cluster.node().published().borrow().state.security.tokens.clone();
         let lasts = tokens[&secret.id()].expires_unix_s;
+        let later = BootClock.unix_now().as_secs();
         assert!(
-            (now + 3600..now + 3600 + 2 * TIMEOUT.as_secs()).contains(&lasts),
+            (now + 3600..=later + 3600).contains(&lasts),
             "{lasts} is not in an hour from {now}"
         );
         assert!(tokens.contains_key(&old.id()), "other tokens are kept");
@@ -143,8 +148,9 @@ async fn token_expiry_uses_the_leaders_clock() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn other_clusters_token_fails_the_handshake() {
+    let _time = simulate_time();
     let (cluster, other) = (Cluster::with_nodes(1).await, Cluster::with_nodes(1).await);
     let node = Member::new("r1");
     let error = cluster.join_with(server(&node, Some(&other.token))).await.unwrap_err();
@@ -164,8 +170,9 @@ async fn other_clusters_token_fails_the_handshake() {
     other.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn failed_join_reports_the_reason() {
+    let _time = simulate_time();
     let cluster = Cluster::with_nodes(2).await;
     let token = Some(&cluster.token);
     let newcomer = Member::new("n3");
@@ -200,8 +207,9 @@ async fn failed_join_reports_the_reason() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn concurrent_joins_with_one_name_admit_one() {
+    let _time = simulate_time();
     let cluster = Cluster::with_nodes(1).await;
     let (one, two) = (Member::new("r1"), Member::new("r1"));
     let (first, second) = tokio::join!(cluster.join(&one), cluster.join(&two));
@@ -214,8 +222,9 @@ async fn concurrent_joins_with_one_name_admit_one() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn returning_node_keeps_its_id_without_token() {
+    let _time = simulate_time();
     let mut cluster = Cluster::with_nodes(3).await;
     cluster.wait_for_voters(&[1, 2, 3]).await;
     let before = NodeIdentity::load(cluster.members[2].dir.path()).unwrap().unwrap();
@@ -252,8 +261,9 @@ async fn returning_node_keeps_its_id_without_token() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn join_resumes_after_certificate_failure() {
+    let _time = simulate_time();
     let mut cluster = Cluster::with_nodes(1).await;
     let live = cluster.live.clone();
     let key = std::fs::read_dir(cluster.members[0].dir.path()).unwrap();
@@ -278,8 +288,9 @@ async fn join_resumes_after_certificate_failure() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn join_is_retried_while_the_seed_sheds_connections() {
+    let _time = simulate_time();
     let cluster = Cluster::with_nodes(1).await;
     let (seed, relay) = (cluster.members[0].addr, address());
     let listener = TcpListener::bind(relay).await.unwrap();

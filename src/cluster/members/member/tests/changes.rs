@@ -3,8 +3,9 @@
 use super::*;
 use tokio::time::Instant;
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn change_is_visible_on_the_proposing_node() {
+    let _time = simulate_time();
     let cluster = Cluster::with_nodes(4).await;
     cluster.wait_for_voters(&[1, 2, 3]).await;
     // Covers the leader, followers and the learner.
@@ -19,8 +20,9 @@ async fn change_is_visible_on_the_proposing_node() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn identical_configuration_is_not_a_change() {
+    let _time = simulate_time();
     let cluster = Cluster::with_nodes(3).await;
     cluster.wait_for_voters(&[1, 2, 3]).await;
     let node = cluster.follower().await.node();
@@ -34,8 +36,9 @@ async fn identical_configuration_is_not_a_change() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn lagging_node_reports_committed_but_not_applied() {
+    let _time = simulate_time();
     let cluster = Cluster::with_nodes(1).await;
     let node = cluster.members[0].node();
     let made = node.propose_and_apply(apply(0, 1), TIMEOUT).await.unwrap();

@@ -3,8 +3,9 @@
 use super::*;
 use std::path::Path;
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn damaged_log_prevents_start_of_that_node_only() {
+    let _time = simulate_time();
     let mut cluster = Cluster::with_nodes(3).await;
     cluster.wait_for_voters(&[1, 2, 3]).await;
     cluster.members[2].crash().await;
@@ -45,12 +46,11 @@ async fn damaged_log_prevents_start_of_that_node_only() {
 struct SmallDisk<'a>(&'a Path);
 
 impl<'a> SmallDisk<'a> {
-    /// Returns `None` without permission to mount.
-    fn over(dir: &'a Path) -> Option<Self> {
+    fn over(dir: &'a Path) -> Self {
         let flags = rustix::mount::MountFlags::empty();
         rustix::mount::mount("tmpfs", dir, "tmpfs", flags, Some(c"size=8m"))
-            .ok()
-            .map(|()| Self(dir))
+            .expect("this test needs permission to mount");
+        Self(dir)
     }
 }
 
@@ -60,11 +60,13 @@ impl Drop for SmallDisk<'_> {
     }
 }
 
-/// Skipped without permission to mount; the log file's own test simulates a full disk.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+/// The log file's own test simulates a full disk, and needs no root.
+#[tokio::test(start_paused = true)]
+#[ignore = "needs root"]
 async fn member_restarts_on_a_full_disk_and_catches_up() {
+    let _time = simulate_time();
     let scratch = Scratch::new();
-    let Some(_disk) = SmallDisk::over(scratch.path()) else { return };
+    let _disk = SmallDisk::over(scratch.path());
     let mut cluster = Cluster::with_nodes(2).await;
     let mut member = Member { dir: scratch.nested(), ..Member::new("n3") };
     cluster.join(&member).await.unwrap();
@@ -74,21 +76,21 @@ async fn member_restarts_on_a_full_disk_and_catches_up() {
 
     let filler = cluster.members[2].dir.path().join("filler");
     let _ = std::fs::write(&filler, vec![1; 16 << 20]);
-    let long: Vec<_> = (0..3000_u32)
+    let long: Vec<_> = (0..30_u32)
         .map(|n| lvs_model::state::VerdictChange {
             target: lvs_model::state::Target {
                 service: "s".parse().unwrap(),
                 server: format!("r{n}").parse().unwrap(),
             },
             to: lvs_model::state::Verdict::Up,
-            why: data_encoding::HEXLOWER
-                .encode(&[rand::random::<[u8; 32]>(), rand::random()].concat())
-                .into(),
+            why: data_encoding::HEXLOWER.encode(&rand::random::<[u8; 6400]>()).into(),
         })
         .collect();
     // More than the log has reserved. The cluster keeps committing.
+    let entry = packed(&Command::Verdicts(long));
     for _ in 0..12 {
-        cluster.propose_as_leader(Command::Verdicts(long.clone())).await;
+        let written = cluster.members[0].node().openraft().client_write(entry.clone());
+        timeout(TIMEOUT, written).await.unwrap().unwrap();
     }
     cluster.members[2].node().shutdown().await;
     cluster.members[2].crash().await;
@@ -101,8 +103,9 @@ async fn member_restarts_on_a_full_disk_and_catches_up() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn panicking_task_is_a_fault_but_shutdown_is_not() {
+    let _time = simulate_time();
     let cluster = Cluster::with_nodes(2).await;
     let [hit, stopped] = [0, 1].map(|member| cluster.members[member].node().clone());
     hit.tasks()

@@ -82,8 +82,9 @@ impl Pki {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn removed_node_is_barred_until_allowed() {
+    let _time = simulate_time();
     let pki = Pki::new();
     let mut cluster = pki.cluster(4).await;
     cluster.wait_for_voters(&[1, 2, 3]).await;
@@ -151,8 +152,9 @@ async fn removed_node_is_barred_until_allowed() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn non_member_certificate_is_rejected_with_any_id() {
+    let _time = simulate_time();
     let pki = Pki::new();
     let cluster = pki.cluster(1).await;
     let non_member = pki.member("x1");
@@ -167,8 +169,9 @@ async fn non_member_certificate_is_rejected_with_any_id() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn returning_node_needs_a_leader_it_knows() {
+    let _time = simulate_time();
     let pki = Pki::new();
     let mut cluster = pki.cluster(3).await;
     cluster.wait_for_voters(&[1, 2, 3]).await;
@@ -178,23 +181,14 @@ async fn returning_node_needs_a_leader_it_knows() {
     }
     cluster.wait_for_voters(&[1, 2, 3, 4, 5]).await;
     let new = cluster.members[3].node().clone();
-    timeout(TIMEOUT, async {
-        while !new.is_leader_with_quorum() {
-            for member in cluster.running() {
-                let _ = member.node().openraft().trigger().transfer_leader(4).await;
-            }
-            sleep(Duration::from_millis(200)).await;
-        }
-    })
-    .await
-    .unwrap();
+    cluster.transfer_leadership(new.id()).await;
     new.propose(apply(0, 1), TIMEOUT).await.unwrap();
     let live = cluster.live.clone();
     cluster.members[2].try_start(&live).await.unwrap();
     let mut state = cluster.members[2].node().state();
     let soon = Duration::from_secs(2);
     let accepted = timeout(soon, state.wait_for(|state| state.revision == 1)).await.is_ok();
-    assert!(!accepted || !new.is_leader_with_quorum(), "it does not know n4");
+    assert!(!accepted, "it does not know n4");
 
     // Follow the logged advice: restart the leaders that it does not know.
     drop(new);

@@ -6,13 +6,14 @@ use super::{
     *,
 };
 use crate::{
+    io::BootClock,
     raft::{
         message::{FetchState, RaftRequest},
         types::Vote,
     },
     rpc::{Directory, HelloRefusal},
 };
-use lvs_base::clock::{BootClock, Clock};
+use lvs_base::clock::Clock;
 use lvs_model::state::Origin;
 use lvs_transport::{
     authority::{self, NodeSubject},
@@ -46,8 +47,9 @@ fn recovered_heartbeat(of: NodeId) -> RaftRequest {
     message
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn former_director_can_neither_join_nor_certify_nor_recover() {
+    let _time = simulate_time();
     let server = Roles::new([Role::RealServer]).unwrap();
     let name: NodeName = "n4".parse().unwrap();
     for change in [Command::NodeRemoved(name.clone()), Command::NodeRoles { name, roles: server }] {
@@ -78,8 +80,9 @@ async fn former_director_can_neither_join_nor_certify_nor_recover() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn proposal_written_behind_a_removal_is_refused() {
+    let _time = simulate_time();
     let cluster = Cluster::with_nodes(2).await;
     let (leader, gone) = (cluster.members[0].node(), &cluster.members[1].name);
     leader.propose(Command::NodeRemoved(gone.clone()), TIMEOUT).await.unwrap();
@@ -92,8 +95,9 @@ async fn proposal_written_behind_a_removal_is_refused() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn director_learns_of_its_removal_after_the_ca_was_replaced() {
+    let _time = simulate_time();
     let mut cluster = Cluster::with_nodes(2).await;
     cluster.wait_for_voters(&[1]).await;
     cluster.wait_for_state(|state| state.nodes.len() == 2).await;

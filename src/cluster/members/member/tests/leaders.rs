@@ -11,8 +11,9 @@ fn term(of: &Member) -> u64 {
     of.node().openraft().metrics().borrow_watched().current_term
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn majority_of_real_servers_elects_none_of_them() {
+    let _time = simulate_time();
     let mut cluster = Cluster::with_servers(Level::MAX, 1, 2).await;
     cluster.members[0].crash().await;
     let before = term(&cluster.members[1]);
@@ -24,8 +25,9 @@ async fn majority_of_real_servers_elects_none_of_them() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn director_that_missed_a_change_waits_for_the_other() {
+    let _time = simulate_time();
     let mut cluster = Cluster::with_servers(Level::MAX, 2, 1).await;
     let leader = cluster.leader().await;
     let behind = 1 - leader;
@@ -45,8 +47,9 @@ async fn director_that_missed_a_change_waits_for_the_other() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn sole_voter_hands_over_before_its_demotion() {
+    let _time = simulate_time();
     let cluster = Cluster::with_nodes(2).await;
     cluster.wait_for_voters(&[1]).await;
     let (founder, other) = (&cluster.members[0], &cluster.members[1]);
@@ -66,8 +69,9 @@ async fn sole_voter_hands_over_before_its_demotion() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn leader_steps_down_when_its_demotion_was_already_written() {
+    let _time = simulate_time();
     let cluster = Cluster::with_nodes(3).await;
     cluster.wait_for_voters(&[1, 2, 3]).await;
     let former = cluster.leader().await;
@@ -81,13 +85,26 @@ async fn leader_steps_down_when_its_demotion_was_already_written() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn failed_handover_ends_in_a_new_election() {
+    let _time = simulate_time();
     let mut cluster = Cluster::with_servers(Level::MAX, 2, 1).await;
     let leader = cluster.leader().await;
     cluster.members[1 - leader].crash().await;
     let node = cluster.members[leader].node();
     assert!(node.leave(Duration::from_secs(1)).await.is_err());
     node.propose(apply(0, 1), TIMEOUT).await.unwrap();
+    cluster.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn former_leader_does_not_forward_its_verdicts() {
+    let _time = simulate_time();
+    let cluster = Cluster::with_nodes(3).await;
+    cluster.wait_for_voters(&[1, 2, 3]).await;
+    cluster.transfer_leadership(NodeId(2)).await;
+    let former = cluster.members[0].node();
+    let error = former.propose(Command::Verdicts(Vec::new()), TIMEOUT).await.unwrap_err();
+    assert_eq!(error.to_string(), "only the leader makes this change, and n1 no longer leads");
     cluster.stop().await;
 }

@@ -94,8 +94,9 @@ async fn assert_directors_go_on(lie: impl Fn(RpcRequest) -> RpcResponse + Send +
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn voter_can_neither_write_nor_stand() {
+    let _time = simulate_time();
     let mut cluster = cluster().await;
     for director in 0..2 {
         assert_rejected(&cluster.members[director], &cluster.members[2]).await;
@@ -117,30 +118,35 @@ async fn voter_can_neither_write_nor_stand() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn higher_terms_neither_name_a_leader_nor_prevent_one() {
+    let _time = simulate_time();
     assert_directors_go_on(raft_lie(1, AppendResponse::HigherVote)).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn terms_cannot_be_exhausted() {
+    let _time = simulate_time();
     assert_directors_go_on(raft_lie(u64::MAX, AppendResponse::HigherVote)).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn impossible_acknowledgements_do_not_stop_the_leader() {
+    let _time = simulate_time();
     let beyond =
         |vote: Vote| AppendResponse::PartialSuccess(Some(LogId::new(vote.leader_id, u64::MAX)));
     assert_directors_go_on(raft_lie(0, beyond)).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn endless_conflicts_do_not_stop_the_leader() {
+    let _time = simulate_time();
     assert_directors_go_on(raft_lie(0, |_| AppendResponse::Conflict)).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn reports_of_a_removal_are_not_believed() {
+    let _time = simulate_time();
     let mut cluster = Cluster::with_servers(Level::MAX, 1, 2).await;
     let lie = |_| RpcResponse::Refused(HelloRefusal::Removed { id: NodeId(1), barred: None });
     for server in [1, 2] {
@@ -156,8 +162,9 @@ async fn reports_of_a_removal_are_not_believed() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn connections_and_request_sizes_are_bounded() {
+    let _time = simulate_time();
     let mut cluster = cluster().await;
     cluster.members[2].crash().await;
     let (addr, server) = (cluster.members[cluster.leader().await].addr, &cluster.members[2]);
@@ -181,8 +188,9 @@ async fn connections_and_request_sizes_are_bounded() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn huge_response_is_not_read() {
+    let _time = simulate_time();
     #[derive(serde::Serialize, serde::Deserialize)]
     struct Query;
     impl crate::rpc::Rpc for Query {
@@ -200,8 +208,9 @@ async fn huge_response_is_not_read() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn own_changes_cannot_fill_the_log() {
+    let _time = simulate_time();
     let cluster = cluster().await;
     let server = &cluster.members[2];
     let mut refusal = None;
@@ -218,8 +227,9 @@ async fn own_changes_cannot_fill_the_log() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn neither_a_role_nor_another_servers_address_can_be_claimed() {
+    let _time = simulate_time();
     use lvs_model::state::fixture::{host, server_of, web};
     let cluster = cluster().await;
     let (director, server) = (cluster.members[0].node(), &cluster.members[2]);
@@ -248,8 +258,9 @@ async fn neither_a_role_nor_another_servers_address_can_be_claimed() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn seed_cannot_change_a_directors_identity_or_timing() {
+    let _time = simulate_time();
     let mut cluster = cluster().await;
     let lie = |request: RpcRequest| match request.method {
         Method::Join => RpcResponse::encode::<SignedJoin>(&Ok(JoinAccepted {

@@ -2,8 +2,9 @@
 
 use super::*;
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn voters_are_added_one_at_a_time_with_spacing() {
+    let _time = simulate_time();
     let cluster = Cluster::with_nodes(6).await;
     cluster.wait_for_voters(&[1, 2, 3, 4, 5]).await;
     assert_eq!(cluster.members[5].node().view().borrow().learners, BTreeSet::from([NodeId(6)]));
@@ -19,7 +20,8 @@ async fn voters_are_added_one_at_a_time_with_spacing() {
                 unreachable!("windows of two")
             };
             let (old, new) = (before.voters.last().unwrap(), after.voters.last().unwrap());
-            assert!(after.id > before.id);
+            // Only a new leader could truncate the log, and so revert a membership.
+            assert!(after.id > before.id, "{before:?} -> {after:?}");
             // A follower may see only the last of several, and others may have led between terms.
             if member.name.as_str() != "n1" || before.id.term != after.id.term {
                 continue;
@@ -34,8 +36,9 @@ async fn voters_are_added_one_at_a_time_with_spacing() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn wiped_node_gets_new_id_and_votes_again() {
+    let _time = simulate_time();
     let mut cluster = Cluster::with_nodes(3).await;
     cluster.wait_for_voters(&[1, 2, 3]).await;
     cluster.members[1].node().propose(apply(0, 3), TIMEOUT).await.unwrap();
@@ -63,8 +66,9 @@ async fn wiped_node_gets_new_id_and_votes_again() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn leaving_leader_loses_its_vote() {
+    let _time = simulate_time();
     let mut cluster = Cluster::with_nodes(4).await;
     cluster.wait_for_voters(&[1, 2, 3]).await;
     let leader = cluster.leader().await;
@@ -75,8 +79,9 @@ async fn leaving_leader_loses_its_vote() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn only_director_cannot_leave_others_behind() {
+    let _time = simulate_time();
     let cluster = Cluster::with_nodes(1).await;
     let server = Member::new("r1");
     let roles = Roles::new([Role::RealServer]).unwrap();
@@ -97,8 +102,9 @@ async fn only_director_cannot_leave_others_behind() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn sole_voter_hands_over_before_leaving() {
+    let _time = simulate_time();
     let mut cluster = Cluster::with_nodes(2).await;
     cluster.wait_for_voters(&[1]).await;
     cluster.members[0].node().leave(TIMEOUT).await.unwrap();
@@ -108,8 +114,9 @@ async fn sole_voter_hands_over_before_leaving() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn sole_voter_leaves_without_gossip() {
+    let _time = simulate_time();
     let mut cluster = Cluster::with_nodes(2).await;
     cluster.wait_for_voters(&[1]).await;
     let leaver = cluster.members[0].node();
@@ -125,8 +132,9 @@ async fn sole_voter_leaves_without_gossip() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn majority_can_leave_at_once() {
+    let _time = simulate_time();
     let mut cluster = Cluster::with_nodes(3).await;
     cluster.wait_for_voters(&[1, 2, 3]).await;
     let (one, two) = (cluster.members[0].node(), cluster.members[1].node());
@@ -141,8 +149,9 @@ async fn majority_can_leave_at_once() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn returning_node_accepts_a_newer_leader() {
+    let _time = simulate_time();
     let mut cluster = Cluster::with_nodes(3).await;
     cluster.wait_for_voters(&[1, 2, 3]).await;
     cluster.members[2].crash().await;
@@ -153,6 +162,8 @@ async fn returning_node_accepts_a_newer_leader() {
         cluster.members.push(member);
     }
     cluster.wait_for_voters(&[1, 2, 3, 4, 5]).await;
+    // The second leaves within the spacing of voter changes. Otherwise the leader would make the
+    // four voters three by demoting the crashed one.
     for gone in [0, 1] {
         cluster.members[gone].node().leave(TIMEOUT).await.unwrap();
         cluster.members[gone].stop().await;

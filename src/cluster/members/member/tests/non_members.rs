@@ -63,8 +63,9 @@ async fn with_real_server() -> (Cluster, Member) {
     (cluster, server)
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn anonymous_client_may_only_join_and_certify() {
+    let _time = simulate_time();
     let cluster = Cluster::with_nodes(1).await;
     let addr = cluster.members[0].addr;
     let trusted = files::trusted(cluster.members[0].dir.path()).unwrap();
@@ -91,8 +92,9 @@ async fn anonymous_client_may_only_join_and_certify() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn repeated_refusals_are_rate_limited_and_a_join_waits_that_out() {
+    let _time = simulate_time();
     let cluster = Cluster::with_nodes(1).await;
     let trusted = files::trusted(cluster.members[0].dir.path()).unwrap();
     let peers = Peers::for_non_member(Credentials::new(None, Trust::Authorities(trusted)).unwrap());
@@ -120,8 +122,9 @@ async fn repeated_refusals_are_rate_limited_and_a_join_waits_that_out() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn real_server_cannot_impersonate_or_change_cluster() {
+    let _time = simulate_time();
     let (cluster, mut server) = with_real_server().await;
     let (addr, id) = (cluster.members[0].addr, server.id());
 
@@ -156,8 +159,9 @@ async fn real_server_cannot_impersonate_or_change_cluster() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn hello_only_connection_is_not_pooled() {
+    let _time = simulate_time();
     let (cluster, mut server) = with_real_server().await;
     let (addr, peers) = (cluster.members[0].addr, server.peers_as(server.id()));
     peers.greet(NodeId(1), addr, GreetingPurpose::HelloOnly).await.unwrap();
@@ -168,8 +172,9 @@ async fn hello_only_connection_is_not_pooled() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn removed_node_is_rejected_at_its_next_request() {
+    let _time = simulate_time();
     let (cluster, mut server) = with_real_server().await;
     let (addr, id) = (cluster.members[0].addr, server.id());
     let peers = server.peers_as(id);
@@ -213,8 +218,9 @@ async fn removed_node_is_rejected_at_its_next_request() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn directors_sign_certificates_and_share_ca_key() {
+    let _time = simulate_time();
     let cluster = Cluster::with_nodes(2).await;
     let second = &cluster.members[1];
     let mut state = second.node().state();
@@ -247,8 +253,9 @@ async fn directors_sign_certificates_and_share_ca_key() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn wrong_node_at_an_address_is_rejected() {
+    let _time = simulate_time();
     let (cluster, mut server) = with_real_server().await;
     let peers = cluster.members[0].peers_as(NodeId(1));
     let response = peers.call(Some(NodeId(1)), server.addr, &vote_for(1), TIMEOUT).await;

@@ -66,8 +66,9 @@ pub(super) async fn assert_rejected(member: &Member, by: &Member) {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn non_voter_cannot_take_over_raft() {
+    let _time = simulate_time();
     let mut cluster = Cluster::with_nodes(3).await;
     cluster.wait_for_voters(&[1, 2, 3]).await;
     let mut server = cluster.real_server("r4").await;
@@ -101,8 +102,9 @@ async fn non_voter_cannot_take_over_raft() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn restarted_sole_voter_distrusts_its_only_peer() {
+    let _time = simulate_time();
     let mut cluster = Cluster::with_nodes(1).await;
     let mut server = cluster.real_server("r2").await;
     let mut state = server.node().state();
@@ -126,31 +128,17 @@ async fn restarted_sole_voter_distrusts_its_only_peer() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn real_server_leads_only_until_the_upgrade_is_finished() {
+    let _time = simulate_time();
     let mut cluster = Cluster::with_servers(Level(3), 1, 2).await;
-    let second = cluster.members[1].node().clone();
-    timeout(TIMEOUT, async {
-        while !second.is_leader_with_quorum() {
-            for member in cluster.running() {
-                let _ = member.node().openraft().trigger().transfer_leader(2).await;
-            }
-            sleep(Duration::from_millis(200)).await;
-        }
-    })
-    .await
-    .unwrap();
-    let term = second.view().borrow().term;
+    cluster.transfer_leadership(NodeId(2)).await;
     let newcomer = cluster.real_server("r4").await;
     let mut state = newcomer.node().state();
     let seen = timeout(TIMEOUT, state.wait_for(|state| state.nodes.len() == 4)).await;
     seen.expect("the newcomer has the state").unwrap();
     let is_reported = newcomer.node().is_reported_voter(NodeId(2));
-    assert!(
-        is_reported || second.view().borrow().term > term,
-        "it accepted a leader that it could not verify"
-    );
-    drop(second);
+    assert!(is_reported, "it accepted a leader that it could not verify");
     cluster.members.push(newcomer);
 
     cluster.members[0].node().propose(Command::RaiseLevel(Level::MAX), TIMEOUT).await.unwrap();

@@ -2,13 +2,14 @@
 
 use super::*;
 use crate::{
+    io::BootClock,
     members::{
         CertifyRequest, JoinAccepted, RejoinError, SignedJoin, certify::verify_issued,
         contact_task::contact,
     },
     rpc::{GreetingPurpose, Method},
 };
-use lvs_base::clock::{BootClock, Clock};
+use lvs_base::clock::Clock;
 use lvs_model::{NodeRecord, state::SecurityChange};
 use lvs_transport::{
     authority::{self, Authority, NodeSubject},
@@ -84,8 +85,9 @@ impl Cluster {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn overloaded_peers_are_no_certificate_problem() {
+    let _time = simulate_time();
     let cluster = Cluster::with_nodes(1).await;
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let (node, addr) = (cluster.members[0].node(), listener.local_addr().unwrap());
@@ -96,8 +98,9 @@ async fn overloaded_peers_are_no_certificate_problem() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn member_that_missed_ca_rotation_rejoins_by_token() {
+    let _time = simulate_time();
     // Use a learner: a voter would keep requesting votes, from a loopback address that counts as a
     // non-member's.
     let mut cluster = Cluster::with_nodes(4).await;
@@ -133,17 +136,8 @@ async fn member_that_missed_ca_rotation_rejoins_by_token() {
     assert!(error.to_string().contains("lvs-agent leave --force"), "{error}");
     other.stop().await;
 
-    // Any member can be the seed: the second has no CA key and redirects. Retry, because in tests
-    // all calls come from one rate-limited non-member address.
-    let asked = async {
-        loop {
-            match node.rejoin(&[cluster.members[1].addr], &token).await {
-                Ok(chain) => break chain,
-                Err(error) => assert!(matches!(error, RejoinError::AllFailed(_)), "{error}"),
-            }
-        }
-    };
-    let chain = timeout(3 * TIMEOUT, asked).await.unwrap();
+    // Any member can be the seed: the second has no CA key and redirects.
+    let chain = node.rejoin(&[cluster.members[1].addr], &token).await.unwrap();
     assert_eq!(chain[1], new.certificate());
     files::save_certificate(dir, &chain).unwrap();
     cluster.members[3].set_trusted(&[old, new.certificate().to_vec()]);
@@ -154,8 +148,9 @@ async fn member_that_missed_ca_rotation_rejoins_by_token() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn promoted_node_is_a_director_on_its_open_connections() {
+    let _time = simulate_time();
     let cluster = Cluster::with_servers(Level::MAX, 1, 2).await;
     let (server, director) = (&cluster.members[1], cluster.members[0].node());
     let issuing = director.state().borrow().security.authorities.issuing.unwrap();
@@ -180,8 +175,9 @@ async fn seed(
     addr
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn joining_node_rejects_forged_ca_from_member() {
+    let _time = simulate_time();
     let cluster = Cluster::with_nodes(1).await;
     let server = Member::new("r1");
     let settings = JoinSettings { roles: real_servers(), ..server.settings(Some(&cluster.token)) };
@@ -247,8 +243,9 @@ async fn joining_node_rejects_forged_ca_from_member() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn director_returns_with_its_key_files() {
+    let _time = simulate_time();
     let mut cluster = Cluster::with_servers(Level::MAX, 2, 1).await;
     // The survivor must not lack an entry that the real server has.
     cluster.members[0].node().propose(apply(0, 1), TIMEOUT).await.unwrap();

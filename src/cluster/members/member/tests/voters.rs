@@ -3,16 +3,6 @@
 use super::*;
 use lvs_model::state::Command;
 
-/// Waits for a leader and returns its index. On a busy machine it can change at any time.
-async fn leader(cluster: &Cluster) -> usize {
-    let mut view = cluster.running().next().expect("somebody runs").node().view();
-    let led = timeout(TIMEOUT, view.wait_for(|view| view.quorum && view.leader.is_some()))
-        .await
-        .expect("somebody leads");
-    let id = led.expect("it runs").leader.expect("just seen");
-    usize::try_from(id.0).unwrap() - 1
-}
-
 /// Waits until every running member sees a leader other than `former`.
 async fn wait_for_new_leader(cluster: &Cluster, former: NodeId) {
     for member in cluster.running() {
@@ -26,13 +16,14 @@ async fn wait_for_new_leader(cluster: &Cluster, former: NodeId) {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn leaving_follower_learns_of_its_demotion() {
+    let _time = simulate_time();
     let mut cluster = Cluster::with_nodes(5).await;
     cluster.wait_for_voters(&[1, 2, 3, 4, 5]).await;
     // Followers can only learn it from the leader.
     for _ in 0..3 {
-        let leader = leader(&cluster).await;
+        let leader = cluster.leader().await;
         let leaver = (0..5)
             .find(|n| *n != leader && cluster.members[*n].node.is_some())
             .expect("one follows");
@@ -57,11 +48,12 @@ async fn leaving_follower_learns_of_its_demotion() {
     cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn demoted_leader_hands_over_first() {
+    let _time = simulate_time();
     let cluster = Cluster::with_nodes(4).await;
     cluster.wait_for_voters(&[1, 2, 3]).await;
-    let leader = leader(&cluster).await;
+    let leader = cluster.leader().await;
     let name = cluster.members[leader].name.clone();
     let roles = Roles::new([Role::RealServer]).unwrap();
     cluster.members[leader]

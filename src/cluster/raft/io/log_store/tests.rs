@@ -1,10 +1,13 @@
 //! Tests of the log store: openraft's own suite, the ordering with the guard, and durability.
 
 use super::*;
-use crate::raft::{
-    io::state_machine::StateMachine,
-    membership_observer::{MembershipObserverError, NoGuard},
-    packed_command::PackedCommand,
+use crate::{
+    io::simulate_time,
+    raft::{
+        io::state_machine::StateMachine,
+        membership_observer::{MembershipObserverError, NoGuard},
+        packed_command::PackedCommand,
+    },
 };
 use lvs_base::io::scratch::Scratch;
 use lvs_model::{LeaseMembership, state::Command};
@@ -65,7 +68,8 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, Scratch> for Builder {
     }
 }
 
-#[tokio::test]
+/// The suite has no timeouts, and the paused clock skips its sleeps.
+#[tokio::test(start_paused = true)]
 async fn openrafts_own_suite_passes() {
     Suite::test_all(Builder).await.unwrap();
 }
@@ -185,8 +189,9 @@ async fn guard_timeout_stops_the_log() {
     assert!(error.to_string().contains("did not respond"), "{error}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn commit_index_is_persisted() {
+    let _time = simulate_time();
     let scratch = Scratch::new();
     let mut log = fresh(&scratch, Arc::new(NoGuard)).await;
     append(&mut log, (0..5).map(|index| blank_ent::<TypeConfig>(1, 1, index))).await.unwrap();
@@ -206,18 +211,14 @@ async fn commit_index_is_persisted() {
         Disk::open(&copy.path().join(RAFT_LOG), &stamp()).unwrap().1.committed
     };
     assert_eq!(on_disk(crashed), Some(id(2)), "written with the next entry");
-    for _ in 0..100 {
-        tokio::time::sleep(Duration::from_millis(20)).await;
-        if on_disk(std::fs::read(&path).unwrap()) == Some(id(5)) {
-            return;
-        }
-    }
-    panic!("the commit index was not written by the timer");
+    tokio::time::sleep(Duration::from_millis(110)).await;
+    assert_eq!(on_disk(std::fs::read(&path).unwrap()), Some(id(5)), "written by the timer");
 }
 
 /// Random hex text, which compresses to half at best.
 fn incompressible(bytes: usize) -> String {
-    let random: Vec<u8> = (0..bytes / 2).map(|_| rand::random()).collect();
+    let mut random = vec![0_u8; bytes / 2];
+    rand::fill(&mut random[..]);
     data_encoding::HEXLOWER.encode(&random)
 }
 
@@ -225,7 +226,7 @@ fn incompressible(bytes: usize) -> String {
 async fn follower_batches_fit_a_frame() {
     let scratch = Scratch::new();
     let mut log = fresh(&scratch, Arc::new(NoGuard)).await;
-    let big = |index| {
+    let packed = {
         let why = incompressible(APPEND_BYTES * 4 / 5);
         let target = lvs_model::state::Target {
             service: "s".parse().unwrap(),
@@ -236,10 +237,11 @@ async fn follower_batches_fit_a_frame() {
             to: lvs_model::state::Verdict::Up,
             why: why.into(),
         }]);
-        Entry {
-            payload: openraft::EntryPayload::Normal(PackedCommand::pack(&change).unwrap()),
-            ..blank_ent::<TypeConfig>(1, 1, index)
-        }
+        PackedCommand::pack(&change).unwrap()
+    };
+    let big = |index| Entry {
+        payload: openraft::EntryPayload::Normal(packed.clone()),
+        ..blank_ent::<TypeConfig>(1, 1, index)
     };
     append(&mut log, (0..5).map(big)).await.unwrap();
     assert_eq!(log.limited_get_log_entries(0, 5).await.unwrap().len(), 2);

@@ -2,9 +2,12 @@
 //! behind this transport, which must survive.
 
 use super::{super::*, Node, nodes};
-use crate::gossip::{
-    invalid::Invalid,
-    wire::craft::{ack, deleted, digest, max_version, node, set, syn},
+use crate::{
+    gossip::{
+        invalid::Invalid,
+        wire::craft::{ack, deleted, digest, max_version, node, set, syn},
+    },
+    io::simulate_time,
 };
 use chitchat::{
     ChitchatConfig, ChitchatHandle, ChitchatId, FailureDetectorConfig, spawn_chitchat,
@@ -163,8 +166,9 @@ async fn crashes_only_bare_chitchat(
 }
 
 /// `state.rs`, `apply_delta`: `assert!(node_delta.max_version >= self.max_version)`.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn max_version_below_key_version() {
+    let _time = simulate_time();
     let messages =
         |scene: &Scene| vec![ack(&[node(&scene.other, 0, 3), set("rev", "8", 13), max_version(4)])];
     crashes_only_bare_chitchat(Some(Invalid::OutOfOrder), messages).await;
@@ -172,8 +176,9 @@ async fn max_version_below_key_version() {
 
 /// `state.rs`, `set` and `delete`: `self.max_version + 1`; in release `assert!(version >
 /// self.max_version)`.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn own_version_at_u64_max() {
+    let _time = simulate_time();
     let messages = |scene: &Scene| vec![ack(&[node(&scene.me, 0, 0), max_version(u64::MAX)])];
     crashes_only_bare_chitchat(Some(Invalid::OutOfRange), messages).await;
     let messages = |scene: &Scene| vec![ack(&[node(&scene.me, 0, 0), set("rev", "8", u64::MAX)])];
@@ -184,8 +189,9 @@ async fn own_version_at_u64_max() {
 
 /// `delta.rs`, `try_add_op`: `assert!(self.delta_builder.apply_op(delta_op).is_ok())`, when
 /// relaying the delta.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn two_keys_with_same_version() {
+    let _time = simulate_time();
     let twice = |scene: &Scene| {
         let changes =
             [node(&scene.other, 0, 3), set("a", "1", 10), max_version(5), set("b", "1", 10)];
@@ -195,16 +201,18 @@ async fn two_keys_with_same_version() {
 }
 
 /// `listener.rs`, `trigger_event`: `&key[0..1]`.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn key_starting_with_multibyte_character() {
+    let _time = simulate_time();
     let messages = |scene: &Scene| vec![ack(&[node(&scene.other, 0, 3), set("\u{e9}", "1", 4)])];
     crashes_only_bare_chitchat(Some(Invalid::BadEntry), messages).await;
 }
 
 /// `lib.rs`, `process_message`: `MAX_UDP_DATAGRAM_PAYLOAD_SIZE - 1 - self_digest.serialized_len()`;
 /// `delta.rs`, `with_mtu`: `assert!(mtu >= 100)`.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn digest_overflow() {
+    let _time = simulate_time();
     let unknown_nodes = |scene: &Scene| {
         let named = |last: char| {
             ChitchatId::new(last.to_string().repeat(40_000), 1, scene.other.gossip_advertise_addr)
@@ -227,8 +235,9 @@ async fn digest_overflow() {
 
 /// `state.rs`, `apply_delta`: a GC version above the node's own would silently clear its state and
 /// reset its heartbeat.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn own_state_is_not_reset() {
+    let _time = simulate_time();
     for bare in [true, false] {
         let scene = Scene::new(bare).await;
         scene.send(&ack(&[node(&scene.me, 1000, 0), set("junk", "1", 2000)])).await;
@@ -246,8 +255,9 @@ async fn own_state_is_not_reset() {
 
 /// `types.rs`, `Heartbeat::inc`: messages cannot change a node's own heartbeat, but another node's
 /// would stay at the maximum forever.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn heartbeat_at_u64_max() {
+    let _time = simulate_time();
     for bare in [true, false] {
         let scene = Scene::new(bare).await;
         scene

@@ -6,6 +6,7 @@ use crate::raft::voters::{
     next_change::{DEAD_AFTER, MembershipChange, MembershipInput, RaftMembers, next_change},
     selection::max_voters_for,
 };
+use crate::test_effort::usual_or_full;
 use lvs_base::clock::BootInstant;
 use lvs_model::{NodeId, NodeName, NodeRecord, Role, ZoneName};
 use std::{
@@ -330,8 +331,9 @@ fn majority_survives_slow_failures_in_any_order() {
     // All 840 orders in which four of seven nodes can fail.
     let orders =
         (0..7_u64.pow(4)).map(|n| [n % 7 + 1, n / 7 % 7 + 1, n / 49 % 7 + 1, n / 343 % 7 + 1]);
-    let mut counted = 0;
-    for order in orders.filter(|order| order.iter().collect::<BTreeSet<_>>().len() == 4) {
+    let orders: Vec<_> = orders.filter(|order| BTreeSet::from(*order).len() == 4).collect();
+    assert_eq!(orders.len(), 840);
+    for order in orders.into_iter().step_by(usual_or_full(13, 1)) {
         let mut world = World::with_nodes(&SEVEN);
         world.advance_by(minutes(3), LONG_TICK);
         for victim in order {
@@ -339,9 +341,7 @@ fn majority_survives_slow_failures_in_any_order() {
             world.advance_by(minutes(2), LONG_TICK);
             assert!(world.has_majority(), "{order:?}: {:?}", world.ids());
         }
-        counted += 1;
     }
-    assert_eq!(counted, 840);
 }
 
 #[test]
@@ -355,7 +355,7 @@ fn flapping_node_changes_voters_rarely() {
         let mut world = World::with_nodes(&specs);
         world.advance(minutes(2));
         let before = world.changes.len();
-        for _ in 0..8 * 3600 / (2 * half) {
+        for _ in 0..usual_or_full(2, 8) * 3600 / (2 * half) {
             world.kill(2);
             world.advance(Duration::from_secs(half));
             world.alive.insert(NodeId(2));

@@ -60,7 +60,7 @@ impl World {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(150))]
+    #![proptest_config(ProptestConfig::with_cases(usual_or_full(20, 150)))]
     /// No step loses the majority, the changes converge, and the final voters are optimal.
     #[test]
     fn voters_converge_to_the_best_set(
