@@ -21,7 +21,14 @@ const MAX_GUESTS_PER_CPU: usize = 8;
 #[derive(Debug)]
 pub struct Slot {
     pub processor: usize,
-    _lock: File,
+    lock: File,
+}
+
+impl Drop for Slot {
+    fn drop(&mut self) {
+        // Closing is not enough: a child that another thread forks shares the file until its exec.
+        let _ = rustix::fs::flock(&self.lock, FlockOperation::Unlock);
+    }
 }
 
 /// Pins this process, and so its guest, to the CPU with the fewest guests (the highest-numbered on
@@ -54,7 +61,7 @@ fn take(folder: &Path, processors: &[usize]) -> Result<Option<Slot>> {
             let open = OpenOptions::new().create(true).truncate(false).write(true).open(&path);
             let lock = open.with_context(|| format!("open {}", path.display()))?;
             match rustix::fs::flock(&lock, FlockOperation::NonBlockingLockExclusive) {
-                Ok(()) => return Ok(Some(Slot { processor, _lock: lock })),
+                Ok(()) => return Ok(Some(Slot { processor, lock })),
                 Err(rustix::io::Errno::WOULDBLOCK) => {}
                 Err(error) => {
                     return Err(error).with_context(|| format!("lock {}", path.display()));

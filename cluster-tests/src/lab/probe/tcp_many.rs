@@ -83,11 +83,17 @@ struct Connection {
 
 /// Opens the connections, rotating through the source addresses in `from`. Each sends a message
 /// every `plan.every`. Waits for the last echoes.
-pub fn run(
+pub fn run(target: TcpTarget, connections: u32, from: &[IpAddr], plan: &Plan) -> Result<Stats> {
+    sigterm::install()?;
+    run_until(target, connections, from, plan, |_| sigterm::received())
+}
+
+fn run_until(
     TcpTarget(address): TcpTarget,
     connections: u32,
     from: &[IpAddr],
     plan: &Plan,
+    ends_early: impl Fn(&[Connection]) -> bool,
 ) -> Result<Stats> {
     open_files::allow(u64::from(connections) + OTHER_FILES);
     let count = usize::try_from(connections)?;
@@ -97,10 +103,9 @@ pub fn run(
     let mut turns: VecDeque<(Duration, usize)> = VecDeque::with_capacity(count);
     let start = ticks::now();
     let mut stop = start + plan.span;
-    sigterm::install()?;
     let end = loop {
         let now = ticks::now();
-        if sigterm::received() {
+        if ends_early(&connections_open) {
             stop = stop.min(now);
         }
         let is_running = now < stop;
@@ -297,13 +302,15 @@ mod tests {
             }
             kept
         });
-        let plan = Plan {
-            every: Duration::from_secs(60),
-            span: Duration::from_secs(1),
-            timeout: Duration::from_secs(10),
-            log: None,
+        let never = Duration::from_secs(600);
+        let plan = Plan { every: never, span: never, timeout: never, log: None };
+        let has_seen_all = |open: &[Connection]| {
+            open.len() == 10
+                && open.iter().all(|line| line.echoed > 0 || line.lost.is_some())
+                && open.iter().any(|line| line.lost.is_some())
         };
-        let stats = run(target, 10, &[Ipv4Addr::LOCALHOST.into()], &plan).unwrap().to_string();
+        let from = [Ipv4Addr::LOCALHOST.into()];
+        let stats = run_until(target, 10, &from, &plan, has_seen_all).unwrap().to_string();
         assert!(
             stats.starts_with(
                 "connections=10 alive=9 reset=0 closed=1 unanswered=0 sent=10 echoed=10 "
