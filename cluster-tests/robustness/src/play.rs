@@ -15,6 +15,7 @@ use crate::{
     },
     plan::{
         config::{Config, Group},
+        dice::Dice,
         step::{Invariant, Line, Manner, Plan, Setup, Step},
         topology::{Host, REAL_SERVER},
     },
@@ -101,7 +102,7 @@ impl Player {
             is_planned: false,
             ends_connections: false,
         };
-        form_cluster(&mut run)?;
+        form_cluster(&mut run, setup.stagger)?;
         Ok(Self { run, pristine, period: None, connections: None, dumped: 0 })
     }
 
@@ -223,9 +224,13 @@ impl Player {
     }
 }
 
-fn form_cluster(run: &mut Run) -> Result<()> {
+/// A node's timers count from its start and its join, so both are spread over about a second.
+fn form_cluster(run: &mut Run, seed: u64) -> Result<()> {
     let nodes = run.topology.nodes();
+    let mut dice = Dice::new(seed);
+    let mut gap = || Duration::from_millis((dice.between(500, 1500) / nodes.len()) as u64);
     for &node in &nodes {
+        run.sleep(gap())?;
         run.start_agent(node)?;
     }
     let succeeds = |run: &mut Run, node, line: &str| {
@@ -244,6 +249,7 @@ fn form_cluster(run: &mut Run) -> Result<()> {
         let label = if roles.contains(REAL_SERVER) { "--label role=web" } else { "" };
         let created = succeeds(run, Host::D1, &format!("token create --roles {roles} {label}"))?;
         let token = created["token"].as_str().unwrap_or_default();
+        run.sleep(gap())?;
         succeeds(run, node, &format!("join {} --token {token}", Host::D1.address(false)))?;
     }
     let file = changes::write_file(run, &run.site.config)?;

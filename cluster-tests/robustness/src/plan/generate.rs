@@ -23,7 +23,7 @@ macro_rules! steps {
 /// servers, and interrupted work.
 pub fn generate(seed: u64, rounds: usize, is_pair: bool) -> String {
     let mut generator = Generator::new(seed, is_pair);
-    let mut lines = vec![format!("# seed {seed}"), generator.setup()];
+    let mut lines = vec![format!("# seed {seed}"), generator.setup(seed)];
     for _ in 0..rounds {
         match generator.dice.below(20) {
             0 => lines.extend(["0 heal".into(), generator.recovery()]),
@@ -103,8 +103,8 @@ impl Generator {
         Self { dice, topology, topology_name, is_mixed, delay: 0, groups: "web", fixed, keys }
     }
 
-    fn setup(&mut self) -> String {
-        let mut words = vec![format!("setup {}", self.topology_name)];
+    fn setup(&mut self, seed: u64) -> String {
+        let mut words = vec![format!("setup {} --stagger={seed}", self.topology_name)];
         self.delay = self.dice.pick(&[0, 1, 3]);
         words.push(format!("--delay={}", self.delay));
         if self.is_mixed {
@@ -366,10 +366,8 @@ mod tests {
     #[test]
     fn seed_determines_the_plan() {
         assert_eq!(generate(7, 2, false), generate(7, 2, false));
-        assert_ne!(
-            generate(7, 2, false).split_once('\n').unwrap().1,
-            generate(8, 2, false).split_once('\n').unwrap().1
-        );
+        assert!(generate(7, 2, false).lines().skip(2).ne(generate(8, 2, false).lines().skip(2)));
+        assert_eq!(Plan::parse(&generate(7, 2, false)).unwrap().setup.stagger, 7);
     }
 
     #[test]

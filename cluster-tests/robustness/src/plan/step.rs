@@ -43,6 +43,9 @@ pub struct Setup {
     /// Milliseconds of delay on the directors' links, which widens races.
     #[arg(long, default_value_t = 0)]
     pub delay: u8,
+    /// Seed of the offsets between the nodes' timers.
+    #[arg(long, default_value_t = 1)]
+    pub stagger: u64,
     /// Nodes that start with the last release.
     #[arg(long, value_delimiter = ',')]
     pub old: Vec<Host>,
