@@ -1,13 +1,14 @@
 #!/bin/bash
 # Runs the unit tests that need a real kernel: the data plane contract, IPVS against ipvsadm, the
-# fence and the reconcile loop. Each test gets its own network namespace.
+# fence and the reconcile loop. They are named in_lab_…, and each gets its own network namespace.
 # Usage, inside the lab: kernel-tests.sh TEST-BINARY
 set -u
 binary=$1 failed=0 count=0
-for name in $("$binary" --list | sed -n 's/^\(\(kernel\|reconcile\)::io::\(fence::driver::\)\?tests::.*\): test$/\1/p'); do
+for name in $("$binary" --list | sed -n 's/^\(.*::in_lab_.*\): test$/\1/p'); do
   count=$((count + 1))
   ip netns add "t$count"
-  if LVS_LAB=1 ip netns exec "t$count" "$binary" --exact "$name" --nocapture >"/tmp/t$count" 2>&1 && ! grep -q '^SKIPPED' "/tmp/t$count"; then
+  if LVS_LAB=1 ip netns exec "t$count" "$binary" --ignored --exact "$name" --nocapture >"/tmp/t$count" 2>&1 &&
+    grep -q '^test result: ok. 1 passed' "/tmp/t$count"; then
     echo "ok   $name"
     sed -n 's/.*LAB /figure /p' "/tmp/t$count"
   else

@@ -246,6 +246,8 @@ impl<P: DataPlane> Reconciler<P> {
         }
         let begun = clock.now();
         let (found, cost) = with_cpu_time(self.plane.check_drift()).await;
+        // This matters only with a simulated clock, on which computing takes no time.
+        let cost = cost.min(clock.now().saturating_since(begun));
         trace!(?found, ?cost, "checked the kernel for drift");
         match found {
             DriftCheck::Unchanged => (self.last_checked, self.check_cost) = (Some(begun), cost),

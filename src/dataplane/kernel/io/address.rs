@@ -699,6 +699,7 @@ fn mac_of(neighbour: &NeighbourMessage) -> Option<Mac> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use lvs_base::io::test_clock;
 
     #[test]
     fn lifetime_rounds_up_and_avoids_zero_and_forever() {
@@ -707,8 +708,9 @@ mod tests {
         assert_eq!(whole_seconds(Duration::from_secs(1 << 40)), FOREVER - 1);
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn missing_interface_fails_install_but_not_remove() {
+        let _clock = test_clock::stop();
         let addresses = Addresses::open().unwrap();
         let vip = IpAddr::from([192, 0, 2, 10]);
         let refused = addresses.install("no-such-if", vip, None).await.unwrap_err();
@@ -722,8 +724,9 @@ mod tests {
         assert!(!is_local_address(IpAddr::from([192, 0, 2, 10])));
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn loopback_is_listed_with_its_address() {
+        let _clock = test_clock::stop();
         let list = Addresses::open().unwrap().list().await.unwrap();
         let found = list.iter().find(|found| {
             found.interface == LOOPBACK && found.address == IpAddr::from([127, 0, 0, 1])
@@ -731,8 +734,9 @@ mod tests {
         assert_eq!(found.map(|found| (found.prefix, found.valid_lft)), Some((8, None)), "{list:?}");
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn concurrent_dumps_both_succeed() {
+        let _clock = test_clock::stop();
         let addresses = Addresses::open().unwrap();
         let all = RouteNetlinkMessage::GetAddress(AddressMessage::default());
         let dump = || addresses.request(all.clone(), NLM_F_DUMP);
@@ -740,8 +744,9 @@ mod tests {
         assert!(!first.is_empty() && !second.is_empty());
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn interrupted_address_dump_is_repeated() {
+        let _clock = test_clock::stop();
         let entry = RouteNetlinkMessage::NewAddress(AddressMessage::default());
         let mut dumps = [(1, NLM_F_DUMP_INTR), (2, 0)].into_iter().map(|(entries, flags)| {
             let mut all = vec![NetlinkMessage::from(entry.clone()); entries];

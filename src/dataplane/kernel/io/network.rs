@@ -98,6 +98,7 @@ fn is_global(address: IpAddr) -> bool {
 mod tests {
     use super::*;
     use crate::kernel::io::address::MARK;
+    use lvs_base::io::test_clock;
 
     #[test]
     fn parses_interface_names() {
@@ -138,8 +139,9 @@ mod tests {
         );
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn network_lists_loopback_but_not_its_address() {
+        let _clock = test_clock::stop();
         let (addresses, localhost) = (Addresses::open().unwrap(), IpAddr::from([127, 0, 0, 1]));
         let network = node_network(&addresses).await.unwrap();
         assert!(network.interfaces.contains(LOOPBACK) && !network.more, "{network:?}");

@@ -161,9 +161,11 @@ fn ip(address: &RouteAddress) -> Option<IpAddr> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use lvs_base::io::test_clock;
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn host_network_classifies_loopback() {
+        let _clock = test_clock::stop();
         let network = host_network(&Addresses::open().unwrap()).await.unwrap();
         let loopback =
             network.addresses.iter().find(|found| found.address == IpAddr::from([127, 0, 0, 1]));

@@ -39,8 +39,9 @@ fn restore(settings: &[Setting]) -> Vec<Step> {
 }
 
 #[tokio::test]
-async fn linux_passes_the_contract() {
-    let Some(dir) = lab("contract") else { return };
+#[ignore = "needs the lab"]
+async fn in_lab_linux_passes_the_contract() {
+    let dir = lab("contract");
     let before = sysctls();
     run_suite(&mut Linux::open(&dir).unwrap()).await;
     assert_eq!(sysctls(), before);
@@ -59,8 +60,9 @@ async fn linux_passes_the_contract() {
 }
 
 #[tokio::test]
-async fn tables_match_ipvsadm() {
-    let Some(dir) = lab("ipvsadm") else { return };
+#[ignore = "needs the lab"]
+async fn in_lab_tables_match_ipvsadm() {
+    let dir = lab("ipvsadm");
     let mut linux = Linux::open(&dir).unwrap();
     let udp = ServiceKey::Address { protocol: Protocol::Udp, address: vip(), port: 53 };
     let steps = [
@@ -116,8 +118,9 @@ async fn tables_match_ipvsadm() {
 }
 
 #[tokio::test]
-async fn ipvs_sysctls_are_set_and_restored() {
-    let Some(dir) = lab("tuned") else { return };
+#[ignore = "needs the lab"]
+async fn in_lab_ipvs_sysctls_are_set_and_restored() {
+    let dir = lab("tuned");
     let mut linux = Linux::open(&dir).unwrap();
     observe(&mut linux).await; // loads the module
     fs::write("/proc/sys/net/ipv4/vs/conn_reuse_mode", "0").unwrap();
@@ -129,8 +132,9 @@ async fn ipvs_sysctls_are_set_and_restored() {
 }
 
 #[tokio::test]
-async fn pipelines_a_thousand_services() {
-    let Some(dir) = lab("thousand") else { return };
+#[ignore = "needs the lab"]
+async fn in_lab_pipelines_a_thousand_services() {
+    let dir = lab("thousand");
     let mut linux = Linux::open(&dir).unwrap();
     let keys: Vec<ServiceKey> = (0..1000).map(|index| service(10_000 + index)).collect();
     let dests: Vec<DestKey> = (1..=10).map(dest).collect();
@@ -186,8 +190,9 @@ async fn with_large_tables(dir: &Path) -> Linux {
 }
 
 #[tokio::test]
-async fn drift_missing_from_proc_is_found_in_ten_checks() {
-    let Some(dir) = lab("slices") else { return };
+#[ignore = "needs the lab"]
+async fn in_lab_drift_missing_from_proc_is_found_in_ten_checks() {
+    let dir = lab("slices");
     let mut linux = with_large_tables(&dir).await;
     for edit in [
         "-e -t 192.0.2.100:10150 -r 192.0.2.22:80 -g -w 1 -x 7",
@@ -208,8 +213,9 @@ async fn drift_missing_from_proc_is_found_in_ten_checks() {
 }
 
 #[tokio::test]
-async fn drift_check_ignores_own_changes_and_finds_others() {
-    let Some(dir) = lab("quick") else { return };
+#[ignore = "needs the lab"]
+async fn in_lab_drift_check_ignores_own_changes_and_finds_others() {
+    let dir = lab("quick");
     let mut linux = with_large_tables(&dir).await;
     let mark = |family| ServiceKey::Mark { mark: 5, family };
     let persistence = Persistence {
@@ -249,8 +255,9 @@ async fn drift_check_ignores_own_changes_and_finds_others() {
 }
 
 #[tokio::test]
-async fn manual_vip_on_lo_is_observed_and_removed() {
-    let Some(dir) = lab("by-hand") else { return };
+#[ignore = "needs the lab"]
+async fn in_lab_manual_vip_on_lo_is_observed_and_removed() {
+    let dir = lab("by-hand");
     run("ip address add 192.0.2.100/32 dev lo label lo:0");
     run("ip address add 192.0.2.77/24 dev lo");
     fs::write("/proc/sys/net/ipv4/conf/all/arp_ignore", "1").unwrap();
@@ -271,10 +278,9 @@ async fn manual_vip_on_lo_is_observed_and_removed() {
 }
 
 #[tokio::test]
-async fn refresh_reports_a_removed_address() {
-    if lab("refreshed").is_none() {
-        return;
-    }
+#[ignore = "needs the lab"]
+async fn in_lab_refresh_reports_a_removed_address() {
+    lab("refreshed");
     let addresses = Addresses::open().unwrap();
     let lifetime = Duration::from_secs(60);
     let lease = LeaseLifetime { valid_lft: lifetime, until: BootClock.now() + lifetime };

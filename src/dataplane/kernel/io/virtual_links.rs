@@ -181,6 +181,7 @@ fn prepare(name: &str, mac: Mac) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use lvs_base::io::test_clock;
 
     #[test]
     fn link_name_encodes_the_parent_index() {
@@ -197,8 +198,9 @@ mod tests {
         }
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn missing_link_deletes_fine_and_missing_parent_fails() {
+        let _clock = test_clock::stop();
         let addresses = Addresses::open().unwrap();
         delete_virtual_link(&addresses, "vip4-51-ffffff").await.unwrap();
         let refused =

@@ -55,8 +55,9 @@ fn rules() -> Vec<String> {
 }
 
 #[tokio::test]
-async fn manual_edits_are_reverted_within_a_second() {
-    let Some(dir) = lab("drift") else { return };
+#[ignore = "needs the lab"]
+async fn in_lab_manual_edits_are_reverted_within_a_second() {
+    let dir = lab("drift");
     run("ipvsadm -A -t 192.0.2.200:443 -s rr -p 60");
     run("ipvsadm -a -t 192.0.2.200:443 -r 192.0.2.31:443 -m");
     let foreign = rules();
@@ -121,8 +122,9 @@ async fn manual_edits_are_reverted_within_a_second() {
 }
 
 #[tokio::test]
-async fn vip_survives_agent_stop_and_goes_with_the_config() {
-    let Some(dir) = lab("real-server") else { return };
+#[ignore = "needs the lab"]
+async fn in_lab_vip_survives_agent_stop_and_goes_with_the_config() {
+    let dir = lab("real-server");
     let before = sysctls();
     let on_lo = || run("ip -o address show dev lo").contains("192.0.2.100/32");
     let (_inputs, mut reports, cancel, task) = start(&dir, real_server());

@@ -138,7 +138,14 @@ fn last_checker_decides_alone() {
     assert_eq!(pools.last().unwrap(), &[21, 23]);
 }
 
+/// `scripts/test --all` sets `LVS_FULL_TESTS`.
+fn cases() -> u32 {
+    if std::env::var_os("LVS_FULL_TESTS").is_some() { 256 } else { 48 }
+}
+
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(cases()))]
+
     #[test]
     fn no_dead_server_while_a_healthy_one_is_out(
         floor in prop::option::of(0_u16..4),

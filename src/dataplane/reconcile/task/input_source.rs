@@ -148,7 +148,7 @@ mod tests {
         assert_eq!(source.take().await, *inputs.borrow());
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn newest_state_is_taken_alone_or_with_its_inputs() {
         let first = director();
         let (inputs, inputs_rx) = watch::channel(first.clone());

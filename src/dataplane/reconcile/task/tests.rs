@@ -1,4 +1,4 @@
-//! Tests of the reconcile loop on the fake kernel.
+//! Tests of the reconcile loop on the fake kernel, with a paused clock.
 
 use super::*;
 use crate::{
@@ -12,7 +12,6 @@ use crate::{
         withdraw,
     },
 };
-use lvs_base::clock::BootClock;
 use lvs_model::{ConnectionSync, ForwardMethod, Protocol, state::ClusterState};
 use std::{path::PathBuf, sync::Arc};
 use tokio::task::JoinHandle;
@@ -25,6 +24,15 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 
 fn set(setting: &Setting) -> Step {
     Step::Setting(SettingStep::Set(setting.name.to_string(), setting.value.to_string()))
+}
+
+/// Follows tokio's paused clock.
+struct PausedClock(tokio::time::Instant);
+
+impl Clock for PausedClock {
+    fn now(&self) -> BootInstant {
+        BootInstant::from_boot(self.0.elapsed())
+    }
 }
 
 /// A running reconciler with the other ends of its channels.
@@ -48,15 +56,7 @@ impl Rig {
 
     /// Starts a reconciler on an existing data directory.
     fn restart(dir: PathBuf, fake: &FakeDataPlane, inputs: ReconcileInputs) -> Self {
-        Self::with_clock(dir, fake, inputs, BootClock)
-    }
-
-    fn with_clock(
-        dir: PathBuf,
-        fake: &FakeDataPlane,
-        inputs: ReconcileInputs,
-        clock: impl Clock,
-    ) -> Self {
+        let clock = PausedClock(tokio::time::Instant::now());
         let (state, state_rx) = watch::channel(inputs.state.clone());
         let (inputs, inputs_rx) = watch::channel(inputs);
         let source = InputSource::new(inputs_rx, state_rx);
@@ -108,7 +108,7 @@ fn pool(fake: &FakeDataPlane) -> usize {
     fake.state().services.get(&http()).map_or(0, |service| service.dests.len())
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn does_nothing_until_the_state_is_loaded() {
     let fake = FakeDataPlane::default();
     let rig = Rig::new("unloaded", &fake, ReconcileInputs { loaded: false, ..director() });
@@ -122,7 +122,7 @@ async fn does_nothing_until_the_state_is_loaded() {
     rig.stop().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn configuration_and_changes_reach_the_kernel() {
     let fake = FakeDataPlane::default();
     let mut rig = Rig::new("rules", &fake, director());
@@ -152,7 +152,7 @@ async fn configuration_and_changes_reach_the_kernel() {
     assert_eq!(fake.state().services.len(), 1, "stopping leaves the kernel as it is");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn matching_kernel_is_adopted_without_steps() {
     let fake = FakeDataPlane::default();
     let mut first = Rig::new("adopt", &fake, director());
@@ -166,7 +166,7 @@ async fn matching_kernel_is_adopted_without_steps() {
     second.stop().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn hidden_fault_is_reported_while_it_lasts() {
     let fake = FakeDataPlane::default();
     fake.set_hidden_fault(Some("new connections may hang"));
@@ -180,7 +180,7 @@ async fn hidden_fault_is_reported_while_it_lasts() {
     rig.stop().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn drift_is_reverted_and_foreign_services_stay() {
     let fake = FakeDataPlane::default();
     let foreign = ServiceKey::Address { protocol: Protocol::Tcp, address: host(200), port: 80 };
@@ -205,7 +205,7 @@ async fn drift_is_reverted_and_foreign_services_stay() {
     rig.stop().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn slow_kernel_uses_drift_checks() {
     let fake = FakeDataPlane::default();
     fake.set_read_delay(Duration::from_millis(100));
@@ -235,7 +235,7 @@ async fn slow_kernel_uses_drift_checks() {
     rig.stop().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn group_is_left_alone_once_its_last_service_is_cleaned_up() {
     let fake = FakeDataPlane::default();
     let original = fake.state().settings;
@@ -258,7 +258,7 @@ async fn group_is_left_alone_once_its_last_service_is_cleaned_up() {
     rig.stop().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn vip_removed_while_stopped_is_cleaned_up() {
     let fake = FakeDataPlane::default();
     let mut rig = Rig::new("left", &fake, director());
@@ -276,7 +276,7 @@ async fn vip_removed_while_stopped_is_cleaned_up() {
     rig.stop().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn former_director_restores_ipvs_settings() {
     let fake = FakeDataPlane::default();
     let mut rig = Rig::new("demoted", &fake, director());
@@ -292,7 +292,7 @@ async fn former_director_restores_ipvs_settings() {
     rig.stop().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn ip_forward_is_on_only_for_nat() {
     let fake = FakeDataPlane::default();
     let names = [
@@ -327,7 +327,7 @@ async fn ip_forward_is_on_only_for_nat() {
     rig.stop().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn read_only_sysctls_are_reported_but_not_fatal() {
     let fake = FakeDataPlane::default();
     fake.fail_steps(vec![set(&RESCHEDULING[0])]);
@@ -337,7 +337,7 @@ async fn read_only_sysctls_are_reported_but_not_fatal() {
     rig.stop().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn real_server_reports_ready_only_when_it_is() {
     let fake = FakeDataPlane::default();
     fake.fail_steps(vec![set(&ARP_SILENCE[0])]);
@@ -359,7 +359,7 @@ async fn real_server_reports_ready_only_when_it_is() {
     rig.stop().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn only_persistent_failures_end_readiness() {
     let fake = FakeDataPlane::default();
     let mut rig = Rig::new("failing", &fake, director());
@@ -384,7 +384,7 @@ async fn only_persistent_failures_end_readiness() {
     rig.stop().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn read_errors_are_reported_and_keep_readiness() {
     let fake = FakeDataPlane::default();
     fake.set_fail_reads(true);
@@ -397,7 +397,7 @@ async fn read_errors_are_reported_and_keep_readiness() {
     rig.stop().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn ipvs_is_needed_only_with_services() {
     let mut inputs = director();
     let rules = inputs.state.rules.clone();
@@ -410,7 +410,7 @@ async fn ipvs_is_needed_only_with_services() {
     rig.stop().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn withdraw_removes_only_our_state() {
     let fake = FakeDataPlane::default();
     let foreign = ServiceKey::Address { protocol: Protocol::Tcp, address: host(200), port: 80 };
@@ -452,7 +452,7 @@ async fn withdraw_removes_only_our_state() {
     assert_eq!(Owned::open(&dir).unwrap().claims(), &Claims::default());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn sync_daemon_starts_are_last_and_counted() {
     let fake = FakeDataPlane::default();
     fake.edit(|kernel| {

@@ -302,23 +302,22 @@ async fn send(daemon: &SyncDaemon, connections: &[(SyncedConnection, Route)]) ->
 #[cfg(test)]
 mod tests {
     use super::*;
+    use futures_util::FutureExt as _;
     use lvs_model::Protocol;
-    use std::thread;
-    use tokio::{sync::oneshot, time::timeout};
+    use std::sync::mpsc;
+    use tokio::sync::oneshot;
 
     #[tokio::test]
     async fn blocking_work_is_cancelled_on_drop() {
-        let (inject, sent_count) = oneshot::channel();
+        let (resume, resumed) = mpsc::channel();
+        let (report, was_cancelled) = oneshot::channel();
         let work = move |cancelled: &CancellationToken| {
-            // Wait up to ten seconds.
-            let was_cancelled = (0..1000).any(|_| {
-                thread::sleep(Duration::from_millis(10));
-                cancelled.is_cancelled()
-            });
-            let _ = inject.send(was_cancelled);
+            resumed.recv().unwrap();
+            report.send(cancelled.is_cancelled()).unwrap();
         };
-        assert!(timeout(Duration::from_millis(1), run_cancellable(work)).await.is_err());
-        assert!(sent_count.await.unwrap());
+        assert!(run_cancellable(work).now_or_never().is_none());
+        resume.send(()).unwrap();
+        assert!(was_cancelled.await.unwrap());
     }
 
     #[test]

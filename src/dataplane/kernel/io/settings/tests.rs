@@ -1,6 +1,7 @@
 //! Tests of settings against a fake /proc/sys.
 
 use super::*;
+use lvs_base::io::test_clock::{self, StoppedClock};
 
 const IGNORE: &str = "net/ipv4/conf/all/arp_ignore";
 const ANNOUNCE: &str = "net/ipv4/conf/all/arp_announce";
@@ -9,6 +10,7 @@ const ANNOUNCE: &str = "net/ipv4/conf/all/arp_announce";
 struct Machine {
     root: PathBuf,
     settings: Settings,
+    _clock: StoppedClock,
 }
 
 impl Machine {
@@ -26,6 +28,7 @@ impl Machine {
                 ..Settings::open(&root, Addresses::open().unwrap())
             },
             root,
+            _clock: test_clock::stop(),
         };
         machine.boot("first");
         machine
@@ -57,7 +60,7 @@ impl Drop for Machine {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn restore_affects_only_its_setting() {
     let machine = Machine::new("comes-and-goes");
     machine.settings.set(IGNORE, "1").await.unwrap();
@@ -76,7 +79,7 @@ async fn restore_affects_only_its_setting() {
     assert!(!machine.settings.record.exists());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn own_values_never_become_the_original() {
     let machine = Machine::new("own");
     machine.write(ANNOUNCE, 1);
@@ -88,7 +91,7 @@ async fn own_values_never_become_the_original() {
     assert_eq!(machine.values(ANNOUNCE).await, (1, None));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn restore_keeps_an_operators_later_value() {
     let machine = Machine::new("chosen");
     machine.settings.set(ANNOUNCE, "2").await.unwrap();
@@ -97,7 +100,7 @@ async fn restore_keeps_an_operators_later_value() {
     assert_eq!(machine.values(ANNOUNCE).await, (1, None));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn value_switched_by_the_kernel_is_still_restored() {
     let machine = Machine::new("switched");
     let drop_entry = "net/ipv4/vs/drop_entry";
@@ -110,7 +113,7 @@ async fn value_switched_by_the_kernel_is_still_restored() {
     assert_eq!(machine.values(drop_entry).await, (0, None));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn record_of_an_earlier_boot_is_ignored() {
     let machine = Machine::new("reboot");
     machine.write(ANNOUNCE, 1);
@@ -122,7 +125,7 @@ async fn record_of_an_earlier_boot_is_ignored() {
     assert_eq!(machine.values(ANNOUNCE).await, (0, None));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn original_is_kept_in_memory_until_it_can_be_saved() {
     let mut machine = Machine::new("disk");
     let directory = machine.root.join("not-yet");
@@ -136,7 +139,7 @@ async fn original_is_kept_in_memory_until_it_can_be_saved() {
     assert_eq!(machine.values(IGNORE).await, (0, None));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn all_ipvs_sysctls_are_read_and_missing_ones_fail() {
     let machine = Machine::new("ipvs");
     assert!(matches!(
@@ -160,7 +163,7 @@ async fn all_ipvs_sysctls_are_read_and_missing_ones_fail() {
     machine.settings.restore("net/ipv4/vs/of_a_newer_kernel").await.unwrap();
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn interface_names_may_contain_dots() {
     let (machine, redirects) = (Machine::new("vlan"), "net/ipv4/conf/eth0.100/send_redirects");
     fs::create_dir_all(machine.settings.directory.join("net/ipv4/conf/eth0.100")).unwrap();
@@ -179,7 +182,7 @@ fn with_legacy_record(name: &str) -> Machine {
     machine
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_legacy_record_is_restored_and_removed() {
     let machine = with_legacy_record("legacy");
     machine.settings.restore(IGNORE).await.unwrap();
@@ -192,7 +195,7 @@ async fn a_legacy_record_is_restored_and_removed() {
     assert_eq!(machine.values(ANNOUNCE).await, (1, None));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_crash_before_the_legacy_record_is_removed_loses_nothing() {
     let machine = with_legacy_record("legacy-crash");
     let path = machine.root.join("arp-former.json");
@@ -206,14 +209,14 @@ async fn a_crash_before_the_legacy_record_is_removed_loses_nothing() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_legacy_record_of_an_earlier_boot_is_ignored() {
     let machine = with_legacy_record("legacy-reboot");
     machine.boot("second");
     assert_eq!(machine.settings.original_values().unwrap(), BTreeMap::new());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn every_release_keeps_its_original_sysctls() {
     let folders = |path: PathBuf| {
         fs::read_dir(path).unwrap().map(|entry| entry.unwrap().path()).filter(|path| path.is_dir())
@@ -238,7 +241,7 @@ async fn every_release_keeps_its_original_sysctls() {
     assert!(checked > 0);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn only_unneeded_ipvs_sysctls_are_cached() {
     let (needed, other) = ("net/ipv4/vs/sloppy_tcp", "net/ipv4/vs/drop_entry");
     let mut machine = Machine::new("cached");

@@ -38,10 +38,9 @@ async fn wait_for_state(changes: &mut LinkEvents, interface: u32, wanted: LinkSt
 }
 
 #[tokio::test]
-async fn address_and_link_changes_produce_events() {
-    if lab("changes").is_none() {
-        return;
-    }
+#[ignore = "needs the lab"]
+async fn in_lab_address_and_link_changes_produce_events() {
+    lab("changes");
     run("ip link add one type veth peer name two");
     run("ip link property add dev one altname uplink");
     let (mut changes, addresses) = (LinkEvents::open().unwrap(), Addresses::open().unwrap());
@@ -79,10 +78,9 @@ async fn address_and_link_changes_produce_events() {
 }
 
 #[tokio::test]
-async fn overflow_is_reported_as_lost() {
-    if lab("changes-lost").is_none() {
-        return;
-    }
+#[ignore = "needs the lab"]
+async fn in_lab_overflow_is_reported_as_lost() {
+    lab("changes-lost");
     run("ip link add many type veth peer name many-peer");
     let mut changes = LinkEvents::open().unwrap();
     let lines: String = (0..20_000)
@@ -102,10 +100,9 @@ async fn overflow_is_reported_as_lost() {
 }
 
 #[tokio::test]
-async fn secondary_address_survives_vip_removal() {
-    if lab("secondaries").is_none() {
-        return;
-    }
+#[ignore = "needs the lab"]
+async fn in_lab_secondary_address_survives_vip_removal() {
+    lab("secondaries");
     run("ip link add three type veth peer name three-peer");
     let (addresses, sysctl) =
         (Addresses::open().unwrap(), "/proc/sys/net/ipv4/conf/three/promote_secondaries");

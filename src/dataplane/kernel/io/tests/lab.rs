@@ -1,6 +1,6 @@
-//! Support for tests that need a real kernel with IPVS, root, and an empty network namespace:
-//! `LVS_LAB=1 ip netns exec NAMESPACE TEST-BINARY --exact TEST --nocapture`. Without `LVS_LAB` they
-//! are skipped.
+//! Support for tests that need a real kernel with IPVS, root, and an empty network namespace. They
+//! are ignored and named `in_lab_…`, by which `cluster-tests/kernel-tests.sh` finds them. Their
+//! deadlines rely on the lab's virtual time.
 
 use std::{
     fs,
@@ -8,16 +8,15 @@ use std::{
     process::Command,
 };
 
-/// Prepares the lab and returns a data directory. `None` outside the lab.
-pub fn lab(test: &str) -> Option<PathBuf> {
-    if std::env::var_os("LVS_LAB").is_none() {
-        eprintln!("SKIPPED {test}: needs a kernel with IPVS and root; set LVS_LAB=1 in the lab");
-        return None;
-    }
+/// Prepares the lab and returns a data directory. Call it first: outside the lab it panics, before
+/// the test can change the host's kernel.
+pub fn lab(test: &str) -> PathBuf {
+    let is_in_lab = std::env::var_os("LVS_LAB").is_some();
+    assert!(is_in_lab, "this test needs the lab: see cluster-tests/kernel-tests.sh");
     let dir = std::env::temp_dir().join(format!("lvs-agent-{test}-{}", std::process::id()));
     fs::create_dir_all(&dir).unwrap();
     run("ip link set lo up"); // without a routing table the kernel rejects destinations (EINVAL)
-    Some(dir)
+    dir
 }
 
 /// Prints a measurement.

@@ -37,8 +37,9 @@ async fn change_in_use(linux: &mut Linux, method: ForwardMethod) {
 }
 
 #[tokio::test]
-async fn surviving_connections_are_reported_until_the_server_is_removed() {
-    let Some(dir) = lab("method-change") else { return };
+#[ignore = "needs the lab"]
+async fn in_lab_surviving_connections_are_reported_until_the_server_is_removed() {
+    let dir = lab("method-change");
     run("ip link add one type veth peer name two");
     run("ip link set one up");
     run("ip link set two up");

@@ -4,7 +4,7 @@ use super::*;
 use crate::reconcile::fixture::{down, target};
 use lvs_base::io::scratch::Scratch;
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn verdict_is_applied_once_ahead_of_the_dispatcher() {
     let fake = FakeDataPlane::default();
     let mut rig = Rig::new("ahead", &fake, director());
@@ -19,7 +19,7 @@ async fn verdict_is_applied_once_ahead_of_the_dispatcher() {
     rig.stop().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn change_does_not_wait_for_a_full_read() {
     let fake = FakeDataPlane::default();
     fake.set_read_delay(Duration::from_millis(100));
@@ -33,7 +33,7 @@ async fn change_does_not_wait_for_a_full_read() {
     rig.stop().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn drift_is_found_despite_constant_changes() {
     let fake = FakeDataPlane::default();
     let mut rig = Rig::new("endless", &fake, director());
@@ -51,20 +51,10 @@ async fn drift_is_found_despite_constant_changes() {
     rig.stop().await;
 }
 
-/// Follows tokio's paused clock.
-struct PausedClock(tokio::time::Instant);
-
-impl Clock for PausedClock {
-    fn now(&self) -> BootInstant {
-        BootInstant::from_boot(self.0.elapsed())
-    }
-}
-
 #[tokio::test(start_paused = true)]
 async fn change_does_not_postpone_the_next_drift_check() {
     let (fake, dir) = (FakeDataPlane::default(), Scratch::new());
-    let clock = PausedClock(tokio::time::Instant::now());
-    let mut rig = Rig::with_clock(dir.path().to_owned(), &fake, director(), clock);
+    let mut rig = Rig::restart(dir.path().to_owned(), &fake, director());
     rig.until(|report| report.ready).await;
     rig.reads(2).await;
     let checks = fake.drift_checks();
@@ -134,7 +124,7 @@ async fn undone_fast_path_change_is_not_drift() {
     rig.stop().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn burst_of_changes_is_batched() {
     let fake = FakeDataPlane::default();
     let mut rig = Rig::new("burst", &fake, director());

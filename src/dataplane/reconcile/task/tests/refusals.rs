@@ -29,7 +29,7 @@ async fn until_pool(fake: &FakeDataPlane, size: usize) {
     tokio::time::timeout(TIMEOUT, changed).await.expect("timed out waiting for the pool to change");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn missing_scheduler_blocks_no_other_service() {
     let fake = FakeDataPlane::default();
     fake.set_missing_scheduler(Some(Scheduler::Mh));
@@ -64,7 +64,7 @@ async fn missing_scheduler_blocks_no_other_service() {
     rig.stop().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn failed_setting_blocks_no_service() {
     let fake = FakeDataPlane::default();
     fake.fail_steps(vec![set(&RESCHEDULING[0])]);
@@ -78,7 +78,7 @@ async fn failed_setting_blocks_no_service() {
     rig.stop().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn cancel_does_not_wait_for_a_full_read() {
     let fake = FakeDataPlane::default();
     fake.set_read_delay(TIMEOUT * 2);

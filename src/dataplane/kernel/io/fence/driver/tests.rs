@@ -34,8 +34,8 @@ fn sleep_until(instant: BootInstant) {
 }
 
 /// The addresses are on `near`, one end of a veth pair, and `VIP` has a lease of 300 ms.
-fn fence_with_lease(test: &str) -> Option<Fence> {
-    lab(test)?;
+fn fence_with_lease(test: &str) -> Fence {
+    lab(test);
     run("ip link add near type veth peer name far");
     run(
         "sysctl -qw net.ipv4.conf.far.arp_ignore=8 net.ipv6.conf.near.accept_dad=0 net.ipv6.conf.far.accept_dad=0",
@@ -51,7 +51,7 @@ fn fence_with_lease(test: &str) -> Option<Fence> {
     let mut fence = Fence::default();
     fence.open(VIP, after(300), after(5000), Packets::Stop);
     fence.sync();
-    Some(fence)
+    fence
 }
 
 /// Returns the end of the lease.
@@ -88,8 +88,9 @@ fn generation() -> Vec<u8> {
 }
 
 #[test]
-fn closes_at_the_end_of_the_lease() {
-    let Some(mut fence) = fence_with_lease("fence-closes") else { return };
+#[ignore = "needs the lab"]
+fn in_lab_closes_at_the_end_of_the_lease() {
+    let mut fence = fence_with_lease("fence-closes");
     fence.open(SERVED, after(300), after(5000), Packets::Take);
     fence.open(VIP6, after(300), after(5000), Packets::Stop);
     fence.sync();
@@ -119,8 +120,9 @@ fn closes_at_the_end_of_the_lease() {
 }
 
 #[test]
-fn a_shorter_lease_closes_sooner() {
-    let Some(mut fence) = fence_with_lease("fence-shorter") else { return };
+#[ignore = "needs the lab"]
+fn in_lab_a_shorter_lease_closes_sooner() {
+    let mut fence = fence_with_lease("fence-shorter");
     for millis in [100, 15] {
         renew(&mut fence, 2000);
         sleep_until(renew(&mut fence, millis));
@@ -129,8 +131,9 @@ fn a_shorter_lease_closes_sooner() {
 }
 
 #[test]
-fn closes_single_vips() {
-    let Some(mut fence) = fence_with_lease("fence-single") else { return };
+#[ignore = "needs the lab"]
+fn in_lab_closes_single_vips() {
+    let mut fence = fence_with_lease("fence-single");
     fence.open(OTHER, after(300), after(5000), Packets::Stop);
     renew(&mut fence, 2000);
     fence.close(VIP, Closed::Claims);
@@ -145,8 +148,9 @@ fn closes_single_vips() {
 }
 
 #[test]
-fn delayed_and_forged_renewals_do_nothing() {
-    let Some(mut fence) = fence_with_lease("fence-delayed") else { return };
+#[ignore = "needs the lab"]
+fn in_lab_delayed_and_forged_renewals_do_nothing() {
+    let mut fence = fence_with_lease("fence-delayed");
     sleep_until(after(1300));
     let (secret, renewer) = (fence.secret, fence.renewer.as_mut().unwrap());
     for &table in tables(Families::V4) {
@@ -178,8 +182,9 @@ fn delayed_and_forged_renewals_do_nothing() {
 }
 
 #[test]
-fn removed_tables_are_rebuilt() {
-    let Some(mut fence) = fence_with_lease("fence-removed") else { return };
+#[ignore = "needs the lab"]
+fn in_lab_removed_tables_are_rebuilt() {
+    let mut fence = fence_with_lease("fence-removed");
     sleep_until(after(300));
     remove_stale_fence();
     assert!(answers_arp());
@@ -192,8 +197,9 @@ fn removed_tables_are_rebuilt() {
 }
 
 #[test]
-fn abandoned_tables_disarm() {
-    let Some(fence) = fence_with_lease("fence-abandoned") else { return };
+#[ignore = "needs the lab"]
+fn in_lab_abandoned_tables_disarm() {
+    let fence = fence_with_lease("fence-abandoned");
     drop(fence);
     sleep_until(after(5000));
     assert_eq!((answers_arp(), arrives(VIP)), (false, false));
@@ -202,8 +208,9 @@ fn abandoned_tables_disarm() {
 }
 
 #[test]
-fn falls_back_to_transactions_without_loopback() {
-    let Some(mut fence) = fence_with_lease("fence-fallback") else { return };
+#[ignore = "needs the lab"]
+fn in_lab_falls_back_to_transactions_without_loopback() {
+    let mut fence = fence_with_lease("fence-fallback");
     run("ip link set lo down");
     sleep_until(after(300));
     let until = renew(&mut fence, 300);
@@ -244,9 +251,10 @@ fn hooks(family: u8) -> Vec<(String, u32, usize)> {
 }
 
 #[test]
-fn only_needed_rules_are_hooked() {
+#[ignore = "needs the lab"]
+fn in_lab_only_needed_rules_are_hooked() {
     const INPUT: u32 = 1;
-    let Some(mut fence) = fence_with_lease("fence-hooks") else { return };
+    let mut fence = fence_with_lease("fence-hooks");
     let ip_hooks_after = |fence: &mut Fence| {
         renew(fence, 300);
         hooks(2)
@@ -267,8 +275,9 @@ fn only_needed_rules_are_hooked() {
 }
 
 #[test]
-fn renews_on_output_if_loopback_drops_ip() {
-    let Some(mut fence) = fence_with_lease("fence-output") else { return };
+#[ignore = "needs the lab"]
+fn in_lab_renews_on_output_if_loopback_drops_ip() {
+    let mut fence = fence_with_lease("fence-output");
     let firewall = |first| {
         let mut batch = Batch::begin(first);
         let create = NLM_F_REQUEST | NLM_F_CREATE;
@@ -290,8 +299,9 @@ fn renews_on_output_if_loopback_drops_ip() {
 }
 
 #[test]
-fn renews_ipv6_without_it_on_loopback() {
-    let Some(mut fence) = fence_with_lease("fence-ipv6") else { return };
+#[ignore = "needs the lab"]
+fn in_lab_renews_ipv6_without_it_on_loopback() {
+    let mut fence = fence_with_lease("fence-ipv6");
     run("sysctl -qw net.ipv6.conf.lo.disable_ipv6=1");
     sleep_until(after(1500));
     fence.open(VIP6, after(300), after(5000), Packets::Stop);
@@ -300,8 +310,9 @@ fn renews_ipv6_without_it_on_loopback() {
 }
 
 #[test]
-fn many_vips_share_one_renewal() {
-    let Some(mut fence) = fence_with_lease("fence-many") else { return };
+#[ignore = "needs the lab"]
+fn in_lab_many_vips_share_one_renewal() {
+    let mut fence = fence_with_lease("fence-many");
     let (until, guarded_until) = (after(2000), after(70_000));
     (0..4096).for_each(|number| {
         fence.open(
