@@ -154,9 +154,14 @@ fn print_failure(failure: &CommandFailure) {
     }
 }
 
+/// Returns true if a person can answer on stdin. Unit tests never prompt, even in a terminal.
+pub(super) fn can_prompt() -> bool {
+    !cfg!(test) && stdin().is_terminal()
+}
+
 /// Prompts for confirmation. Without a terminal, fails with a message that ends in `hint`.
 pub(super) fn confirm(question: &str, hint: &str) -> Result<bool, CommandFailure> {
-    if !stdin().is_terminal() {
+    if !can_prompt() {
         return Err(CommandFailure::new(
             Exit::Invalid,
             format!("no terminal to prompt on: {hint}"),

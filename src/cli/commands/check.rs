@@ -166,9 +166,11 @@ fn json(CheckResult { target, address, result }: &CheckResult) -> ProbedJson<'_>
 #[cfg(test)]
 mod tests {
     use super::*;
+    use lvs_base::io::test_clock;
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn selected_servers_are_probed_once_in_order() {
+        let _clock = test_clock::stop();
         let directory =
             std::env::temp_dir().join(format!("lvs-agent-check-{:x}", rand::random::<u64>()));
         std::fs::create_dir_all(&directory).unwrap();

@@ -8,7 +8,7 @@ use lvs_model::NodeName;
 use serde::Serialize;
 use std::{
     fs::File,
-    io::{self, IsTerminal, Read},
+    io::{self, Read},
     path::Path,
     time::Duration,
 };
@@ -79,7 +79,7 @@ async fn confirm(
     file: Option<&[u8]>,
     source: &str,
 ) -> Result<String, CommandFailure> {
-    let planned = if io::stdin().is_terminal() { dry_run(client, file).await? } else { None };
+    let planned = if terminal::can_prompt() { dry_run(client, file).await? } else { None };
     let effects = planned.as_ref().map(render::recovery_effects).unwrap_or_default();
     terminal::warn(&effects);
     let question = format!("Recover the cluster from {source}? The lost voters must be shut down.");

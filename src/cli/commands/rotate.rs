@@ -4,10 +4,7 @@ use super::{member_status, print_change};
 use crate::{CommandFailure, Exit, args::RotateArgs, progress, terminal};
 use lvs_api::{Client, ClientError, IdentityStatus, status::SecurityStatus};
 use lvs_model::state::join_abbreviated;
-use std::{
-    io::{IsTerminal, stdin},
-    time::Duration,
-};
+use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 const POLL: Duration = Duration::from_millis(500);
@@ -72,7 +69,8 @@ pub(super) async fn confirm_lockout(client: &Client, yes: bool) -> Result<(), Co
          --token T` with a new token\n",
         join_abbreviated(&down)
     ));
-    if !yes && stdin().is_terminal() && !terminal::confirm("Rotate the CA anyway?", "pass --yes")? {
+    if !yes && terminal::can_prompt() && !terminal::confirm("Rotate the CA anyway?", "pass --yes")?
+    {
         return Err(CommandFailure::new(Exit::Failed, "the CA was not rotated"));
     }
     Ok(())

@@ -3,35 +3,42 @@
 mod standing;
 
 use super::*;
-use clap::{CommandFactory, Parser};
+use clap::{CommandFactory, FromArgMatches, Parser};
 use lvs_api::{
     AdminListener, SecurityAdmin, TokenRequest,
     fake::{Fake, SocketDir},
 };
+use lvs_base::io::test_clock;
 use lvs_model::{Role, Roles, state::Warning};
 use lvs_transport::files;
-use std::{
-    io::{self, IsTerminal},
-    os::unix::fs::PermissionsExt,
-    sync::Arc,
-};
-use tokio::net::TcpListener;
+use std::{cell::RefCell, os::unix::fs::PermissionsExt, sync::Arc, time::Duration};
+use tokio::net::{TcpListener, TcpSocket};
 use tokio_util::sync::CancellationToken;
 
+/// The time that a message between a command and the agent takes.
+const STEP: Duration = Duration::from_millis(2);
 const WEB: &str = "[[vip]]\nname = \"web\"\naddresses = [\"10.0.0.100\"]\ninterface = \"eth0\"\n";
+
+fn parse(dir: &SocketDir, line: &str) -> Args {
+    thread_local! {
+        /// Building the parser takes longer than most commands.
+        static PARSER: RefCell<clap::Command> = RefCell::new(Args::command());
+    }
+    let socket = dir.socket();
+    let argv =
+        ["lvs-agent", "--socket", socket.to_str().unwrap()].into_iter().chain(line.split(' '));
+    let matches = PARSER.with_borrow_mut(|parser| parser.try_get_matches_from_mut(argv));
+    Args::from_arg_matches(&matches.unwrap()).unwrap()
+}
 
 /// Runs a command line, without the program name, against the agent in `dir`.
 async fn exit(dir: &SocketDir, line: &str) -> Exit {
-    let argv = ["lvs-agent", "--socket"]
-        .map(str::to_owned)
-        .into_iter()
-        .chain([dir.socket().display().to_string()]);
-    let args = Args::try_parse_from(argv.chain(line.split(' ').map(str::to_owned))).unwrap();
-    dispatch(&args).await.unwrap_or_else(|failure| failure.exit)
+    dispatch(&parse(dir, line)).await.unwrap_or_else(|failure| failure.exit)
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn revisions_are_verified_confirmed_and_rolled_back() {
+    let _clock = test_clock::step_by(STEP);
     use lvs_api::{PendingPart, ProbeResult, ServiceProbe, ServiceProbes};
     let (dir, fake) = (SocketDir::new("revisions"), Arc::new(Fake::default()));
     let listener = AdminListener::bind(&dir.socket()).unwrap();
@@ -82,8 +89,9 @@ async fn revisions_are_verified_confirmed_and_rolled_back() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn commands_exit_as_documented() {
+    let _clock = test_clock::step_by(STEP);
     let (dir, fake) = (SocketDir::new("commands"), Arc::new(Fake::default()));
     assert_eq!(exit(&dir, "status").await, Exit::NotReachable);
     assert_eq!(exit(&dir, "version --json").await, Exit::Ok, "version needs no agent");
@@ -140,8 +148,9 @@ async fn commands_exit_as_documented() {
     assert_eq!(exit(&dir, "status").await, Exit::Ok);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn drain_wait_has_its_own_timeout_exit_code() {
+    let _clock = test_clock::step_by(STEP);
     let (dir, fake) = (SocketDir::new("drain"), Arc::new(Fake::default()));
     serve(&dir, &fake);
     assert_eq!(exit(&dir, "drain r9").await, Exit::Invalid);
@@ -164,8 +173,9 @@ async fn drain_wait_has_its_own_timeout_exit_code() {
     assert!(!is_drained(&fake));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn lists_events_and_enable_exit_codes() {
+    let _clock = test_clock::step_by(STEP);
     let (dir, fake) = (SocketDir::new("lists"), Arc::new(Fake::default()));
     serve(&dir, &fake);
     for (line, code) in [
@@ -186,8 +196,9 @@ async fn lists_events_and_enable_exit_codes() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn switchover_and_maintenance_exit_codes() {
+    let _clock = test_clock::step_by(STEP);
     let (dir, fake) = (SocketDir::new("switchover"), Arc::new(Fake::default()));
     serve(&dir, &fake);
     assert_eq!(exit(&dir, "switchover").await, Exit::Refused);
@@ -218,8 +229,9 @@ async fn switchover_and_maintenance_exit_codes() {
     assert_eq!(in_maintenance(&fake), ["d2"]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn warnings_fail_only_with_strict() {
+    let _clock = test_clock::step_by(STEP);
     let (dir, fake) = (SocketDir::new("warnings"), Arc::new(Fake::default()));
     serve(&dir, &fake);
     let file = dir.socket().with_file_name("web.toml");
@@ -256,8 +268,9 @@ fn serve(dir: &SocketDir, fake: &Arc<Fake>) {
     tokio::spawn(lvs_api::serve(listener, fake.clone(), CancellationToken::new()));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn restart_stops_at_an_internal_error_or_a_broken_file() {
+    let _clock = test_clock::step_by(STEP);
     let restart_error = Some(AdminError::Internal("a task panicked".to_owned()));
     let (dir, fake) = (SocketDir::new("restart"), Fake { restart_error, ..Fake::default() });
     // Otherwise the address would be a new one, whose ports are tried.
@@ -290,8 +303,9 @@ async fn restart_stops_at_an_internal_error_or_a_broken_file() {
     fails("node = 'd1'", Exit::Failed, "the agent failed: a task panicked").await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn ipvs_zero_targets_the_named_nodes() {
+    let _clock = test_clock::step_by(STEP);
     let (dir, fake) = (SocketDir::new("zero"), Arc::new(Fake::default()));
     serve(&dir, &fake);
     assert_eq!(exit(&dir, "ipvs zero --all").await, Exit::Ok);
@@ -304,8 +318,9 @@ async fn ipvs_zero_targets_the_named_nodes() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn join_token_is_read_from_argument_or_file() {
+    let _clock = test_clock::step_by(STEP);
     let (dir, fake) = (SocketDir::new("token"), Arc::new(Fake::default()));
     serve(&dir, &fake);
     let request = TokenRequest {
@@ -339,8 +354,9 @@ async fn join_token_is_read_from_argument_or_file() {
     assert_eq!(*fake.joined_with.lock().unwrap(), None, "a malformed token is never sent");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn security_commands_exit_as_documented() {
+    let _clock = test_clock::step_by(STEP);
     let (dir, fake) = (SocketDir::new("security"), Arc::new(Fake::default()));
     serve(&dir, &fake);
     assert_eq!(
@@ -370,16 +386,12 @@ async fn security_commands_exit_as_documented() {
 
 /// Runs a command that is expected to fail.
 async fn failure(dir: &SocketDir, line: &str) -> CommandFailure {
-    let argv = ["lvs-agent", "--socket"]
-        .map(str::to_owned)
-        .into_iter()
-        .chain([dir.socket().display().to_string()]);
-    let args = Args::try_parse_from(argv.chain(line.split(' ').map(str::to_owned))).unwrap();
-    dispatch(&args).await.unwrap_err()
+    dispatch(&parse(dir, line)).await.unwrap_err()
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn single_edits_change_one_item_each() {
+    let _clock = test_clock::step_by(STEP);
     let (dir, fake) = (SocketDir::new("edits"), Arc::new(Fake::default()));
     serve(&dir, &fake);
     for (line, expected) in [
@@ -423,8 +435,9 @@ fn every_command(file: &str, output: &str) -> Vec<String> {
     lines.split(';').map(|line| line.replace("FILE", file).replace("OUTPUT", output)).collect()
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn commands_outside_a_cluster_fail_alike() {
+    let _clock = test_clock::step_by(STEP);
     let (dir, fake) =
         (SocketDir::new("outside"), Arc::new(Fake { outside: true, ..Fake::default() }));
     serve(&dir, &fake);
@@ -482,8 +495,9 @@ async fn commands_outside_a_cluster_fail_alike() {
     assert_eq!(exit(&dir, "withdraw").await, Exit::Ok, "there is nothing to withdraw");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn validate_checks_both_kinds_of_file_without_an_agent() {
+    let _clock = test_clock::step_by(STEP);
     let dir = SocketDir::new("validate");
     let file = |name: &str, text: &str| {
         let path = dir.socket().parent().unwrap().with_file_name(name);
@@ -515,8 +529,9 @@ async fn validate_checks_both_kinds_of_file_without_an_agent() {
     assert_eq!(exit(&dir, &format!("validate {own}.missing")).await, Exit::Invalid);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn empty_file_needs_prune() {
+    let _clock = test_clock::step_by(STEP);
     let (dir, fake) = (SocketDir::new("empty"), Arc::new(Fake::default()));
     serve(&dir, &fake);
     let file = |name: &str, text: &str| {
@@ -560,16 +575,13 @@ async fn empty_file_needs_prune() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn only_node_needs_yes_to_leave() {
+    let _clock = test_clock::step_by(STEP);
     let (dir, fake) = (SocketDir::new("only"), Arc::new(Fake::default()));
     fake.status.lock().unwrap().nodes.truncate(1);
     serve(&dir, &fake);
     for line in ["leave", "leave --json"] {
-        // `cargo test` in a terminal would prompt.
-        if io::stdin().is_terminal() {
-            break;
-        }
         let failed = failure(&dir, line).await;
         assert_eq!(failed.exit, Exit::Invalid);
         let expected = failed.lines.join(" ");
@@ -585,13 +597,15 @@ async fn only_node_needs_yes_to_leave() {
 
 #[tokio::test(start_paused = true)]
 async fn rotation_timeout_exits_with_no_quorum() {
+    let _clock = test_clock::step_by(STEP);
     let (dir, fake) = (SocketDir::new("rotation"), Arc::new(Fake::default()));
     serve(&dir, &fake);
     assert_eq!(exit(&dir, "ca rotate --timeout 30").await, Exit::NoQuorum);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn identity_file_is_enough_for_remote_use() {
+    let _clock = test_clock::stop();
     let (dir, fake) = (SocketDir::new("remote"), Arc::new(Fake::default()));
     serve(&dir, &fake);
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -650,14 +664,18 @@ async fn identity_file_is_enough_for_remote_use() {
         Exit::Refused,
         "wrong ca"
     );
+    let not_listening = TcpSocket::new_v4().unwrap();
+    not_listening.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let closed = not_listening.local_addr().unwrap();
     assert_eq!(
-        exit(&dir, &format!("--server 127.0.0.1:1 --cert {ann} status")).await,
+        exit(&dir, &format!("--server {closed} --cert {ann} status")).await,
         Exit::NotReachable
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn failed_identity_create_leaves_no_file() {
+    let _clock = test_clock::step_by(STEP);
     let dir = SocketDir::new("unmade");
     let file = dir.socket().parent().unwrap().with_file_name("nobody.pem");
     std::fs::create_dir_all(file.parent().unwrap()).unwrap();

@@ -9,11 +9,11 @@ use lvs_api::{
     describe,
 };
 use lvs_model::state::GUARD_LEVEL;
-use std::io::{IsTerminal, stderr, stdin};
+use std::io::{IsTerminal, stderr};
 
 /// True if a person can answer, and has not passed `--yes`.
 pub(super) fn may_ask(yes: bool) -> bool {
-    !yes && stdin().is_terminal() && stderr().is_terminal()
+    !yes && terminal::can_prompt() && stderr().is_terminal()
 }
 
 /// Asks `question` if a service or VIP with traffic would stop, and returns whether it did ask.

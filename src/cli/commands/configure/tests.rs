@@ -4,6 +4,7 @@ use super::*;
 use crate::CliCommand;
 use clap::Parser;
 use lvs_api::fake::SocketDir;
+use lvs_base::io::test_clock;
 use lvs_model::{
     NodeId, TimingProfile,
     config::{agent_file::TEMPLATE, load_agent},
@@ -61,8 +62,9 @@ fn identity(name: &str) -> NodeIdentity {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn file_is_written_once_and_backed_up_on_change() {
+    let _clock = test_clock::stop();
     let dir = ConfigDir::new("written");
     dir.write(TEMPLATE);
     assert_eq!(
@@ -102,8 +104,9 @@ async fn file_is_written_once_and_backed_up_on_change() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn edited_file_is_replaced_only_with_force() {
+    let _clock = test_clock::stop();
     let dir = ConfigDir::new("edited");
     let edited =
         "node = \"d1\"\nroles = [\"director\"]\naddress = \"192.0.2.11\"\nlog = \"debug\"\n";
@@ -130,8 +133,9 @@ async fn edited_file_is_replaced_only_with_force() {
     assert_eq!(fs::read_to_string(&dir.backups()[0]).unwrap(), edited);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn symlink_is_followed_and_directory_created() {
+    let _clock = test_clock::stop();
     let dir = ConfigDir::new("link");
     let target = dir.file().with_file_name("folder").join("real.toml");
     fs::create_dir(target.parent().unwrap()).unwrap();
@@ -153,8 +157,9 @@ async fn symlink_is_followed_and_directory_created() {
     assert!(load_agent(&deep).is_ok());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn member_keeps_its_name_and_is_warned_of_changes() {
+    let _clock = test_clock::stop();
     let dir = ConfigDir::new("member");
     let data = dir.file().with_file_name("data");
     fs::create_dir(&data).unwrap();

@@ -118,16 +118,19 @@ fn listens_on(process: &Process, port: u16) -> Option<bool> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::process::{Command, Stdio};
 
     #[test]
     fn port_in_use_is_an_obstacle_unless_the_worker_has_it() {
+        let mut other = Command::new("cat").stdin(Stdio::piped()).spawn().unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let check = |pid| {
             let worker = Process::read(pid);
             check_listener("[api] listen", listener.local_addr().unwrap(), worker.as_ref())
         };
         assert_eq!(check(std::process::id()), Ok(()));
-        let parent = check(std::os::unix::process::parent_id());
-        assert!(parent.unwrap_err().starts_with("[api] listen needs 127.0.0.1:"));
+        let with_other_worker = check(other.id());
+        other.wait().unwrap();
+        assert!(with_other_worker.unwrap_err().starts_with("[api] listen needs 127.0.0.1:"));
     }
 }

@@ -1,11 +1,12 @@
 //! Runs the table of docs/change-details.md: every command in every state of the last change.
 
-use super::{WEB, exit};
+use super::{STEP, WEB, exit};
 use crate::Exit;
 use lvs_api::{
     AdminListener, Change, PendingPart,
     fake::{Fake, SocketDir},
 };
+use lvs_base::io::test_clock;
 use lvs_model::state::{
     ChangeNote, ChangeSource, ClusterState, Command, HISTORY_LEVEL, Revise, RuleSet,
 };
@@ -84,8 +85,9 @@ impl Agent {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn every_command_in_every_state() {
+    let _clock = test_clock::step_by(STEP);
     const STATES: [&str; 5] = ["settled", "pending", "theirs", "expired", "rejected"];
     // Each cell has the exit code, and the file that is in force afterwards.
     const TABLE: &str = "\
@@ -118,8 +120,9 @@ async fn every_command_in_every_state() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn rollback_during_a_wait_fails_the_command() {
+    let _clock = test_clock::step_by(STEP);
     let agent = Agent::start("standing-wait").await;
     let late = PendingPart { subject: "node r1".to_owned(), why: String::new() };
     agent.fake.pending.lock().unwrap().push(late);

@@ -94,8 +94,13 @@ mod tests {
         let mode = std::fs::metadata(dir.join("guard.lock")).unwrap().permissions().mode();
         assert_eq!(mode & 0o077, 0);
         drop(first);
+        // A child that another test is starting shares the lock until it executes its program.
+        let file = File::open(dir.join("guard.lock")).unwrap();
+        flock(&file, FlockOperation::LockShared).unwrap();
+        flock(&file, FlockOperation::Unlock).unwrap();
+        let second = DataDirLock::take(&dir).unwrap();
+        flock(&second._file, FlockOperation::Unlock).unwrap();
         assert_eq!(lock_holder(&dir), None);
-        DataDirLock::take(&dir).unwrap();
         std::fs::remove_dir_all(dir).unwrap();
     }
 }

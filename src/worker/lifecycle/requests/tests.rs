@@ -1,7 +1,8 @@
 //! Tests of requests outside a cluster, with a real data directory.
 
 use super::*;
-use lvs_base::io::scratch::Scratch;
+use lvs_base::io::{scratch::Scratch, test_clock};
+use tokio::net::TcpSocket;
 
 /// The configuration of a node at `10.0.0.21` with these roles and extra lines.
 fn config(dir: &Scratch, roles: &str, more: &str) -> AgentConfig {
@@ -109,14 +110,15 @@ async fn joining_itself_suggests_init() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn unreachable_seed_is_reported_once() {
+    let _clock = test_clock::stop();
     let dir = Scratch::new();
     let config = config(&dir, "\"real-server\"", "");
-    let free = std::net::TcpListener::bind((std::net::Ipv4Addr::LOCALHOST, 0))
-        .unwrap()
-        .local_addr()
-        .unwrap();
+    // It does not listen, and keeps others from taking the port.
+    let closed = TcpSocket::new_v4().unwrap();
+    closed.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let free = closed.local_addr().unwrap();
     let token = JoinToken::generate(lvs_model::Fingerprint([7; 32]));
     let Err(AdminError::NoSeed(lines)) = join(&config, vec![free], Some(token)).await else {
         panic!("the seed should be unreachable")

@@ -2,10 +2,10 @@
 
 use super::*;
 use lvs_api::{AdminError, LeaveRequest};
-use lvs_base::tasks::Tasks;
+use lvs_base::{io::test_clock, tasks::Tasks};
 use lvs_transport::frame;
 use lvs_vip::guard::protocol::ToGuard;
-use std::os::unix::net::UnixStream as StdUnixStream;
+use std::{env, os::unix::net::UnixStream as StdUnixStream, process::Command};
 use tokio::{net::UnixStream, sync::oneshot};
 
 fn config(node: &str, address: &str) -> AgentConfig {
@@ -184,8 +184,25 @@ async fn lost_guard_is_fatal() {
     assert_eq!(error.to_string(), GuardGone.to_string());
 }
 
-#[tokio::test]
-async fn withdraw_works_before_the_member_starts() {
+/// A withdrawal reads IPVS and deletes the agent's links, so this test starts itself again in an
+/// empty network namespace.
+#[test]
+#[ignore = "needs root"]
+fn withdraw_works_before_the_member_starts() {
+    const ISOLATED: &str = "LVS_TEST_ISOLATED";
+    if env::var_os(ISOLATED).is_some() {
+        return withdraw_while_waiting();
+    }
+    let mut child = Command::new("unshare");
+    child.arg("--net").arg(env::current_exe().unwrap()).env(ISOLATED, "1");
+    child.args(["--ignored", "withdraw_works_before_the_member_starts"]);
+    let output = child.output().unwrap();
+    assert!(String::from_utf8_lossy(&output.stdout).contains(" 1 passed"), "{output:?}");
+}
+
+#[tokio::main(flavor = "current_thread", start_paused = true)]
+async fn withdraw_while_waiting() {
+    let _clock = test_clock::stop();
     let mut fixture = fixture(None);
     let dir = lvs_base::io::scratch::Scratch::new();
     fixture.config.data_dir = dir.path().to_owned();
@@ -211,14 +228,16 @@ async fn withdraw_works_before_the_member_starts() {
             .unwrap();
         let answer = answer.await.unwrap().unwrap();
         assert!(answer.withdrawn && answer.changes == 0, "{answer:?}");
+        tokio::time::advance(LONGEST_PAUSE).await;
     };
     let (next, ()) = tokio::join!(waiting.wait(renamed(), guard, requests_rx, &withdrawn), talk);
     assert_eq!(next.unwrap(), Next::Retry);
     assert!(*withdrawn.borrow(), "a member that starts later is withdrawn");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn restart_request_exits_while_waiting() {
+    let _clock = test_clock::stop();
     let mut fixture = fixture(None);
     let Fixture {
         config, reread, stage, stop, guard, requests: (requests_tx, requests_rx), ..

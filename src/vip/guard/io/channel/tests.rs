@@ -1,6 +1,7 @@
 //! Tests of the worker's end of the channel against a scripted guard.
 
 use super::*;
+use lvs_base::io::test_clock;
 use lvs_model::{Holding, KeyId, Secret};
 
 fn pair() -> (GuardChannel, UnixStream) {
@@ -22,8 +23,9 @@ async fn send(guard: &mut UnixStream, message: ToWorker) {
     frame::write_frame(guard, &message, MAX_FRAME_BYTES).await.unwrap();
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn membership_waits_for_matching_ack() {
+    let _clock = test_clock::stop();
     let (channel, mut guard) = pair();
     let membership = LeaseMembership {
         id: MembershipId { term: 1, leader: NodeId(1), index: 7 },
@@ -42,8 +44,9 @@ async fn membership_waits_for_matching_ack() {
     assert_eq!(call.await.unwrap(), Ok(()));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn guard_exit_fails_requests_and_stops_worker() {
+    let _clock = test_clock::stop();
     let (channel, mut guard) = pair();
     let call = tokio::spawn({
         let handle = channel.handle.clone();

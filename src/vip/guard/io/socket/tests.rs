@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::lease::{AdvertState, RefusalReason};
+use lvs_base::io::test_clock;
 use lvs_model::{
     Fitness, KeyId, LeaseMembership, MembershipId, Secret,
     address_set::{self, MAX_ADDRESS_SET_BYTES},
@@ -63,8 +64,9 @@ fn handover(group: &str) -> LeaseMessage {
     LeaseMessage::HandOver { group: group.parse().unwrap(), first: None }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn only_first_message_needs_a_handshake() {
+    let _clock = test_clock::stop();
     let (mut a, mut b) = (Guard::new(1), Guard::new(2));
     let all = members(&[&a, &b]);
     a.socket.set_peer_keys(&keyring(7), &all);
@@ -100,8 +102,9 @@ async fn only_first_message_needs_a_handshake() {
     assert_eq!(b.receive().await, None, "a is no longer a member");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn nothing_passes_before_peer_keys_are_set() {
+    let _clock = test_clock::stop();
     let (mut a, mut b) = (Guard::new(1), Guard::new(2));
     let all = members(&[&a, &b]);
     b.socket.set_peer_keys(&keyring(7), &all);
@@ -115,8 +118,9 @@ async fn nothing_passes_before_peer_keys_are_set() {
     assert_eq!(b.receive().await.map(|expected| expected.messages), Some(vec![handover("one")]));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn previous_session_reading_is_not_echoed() {
+    let _clock = test_clock::stop();
     let (mut a, mut b) = (Guard::new(1), Guard::new(2));
     let all = members(&[&a, &b]);
     a.socket.set_peer_keys(&keyring(7), &all);
