@@ -30,47 +30,49 @@ fn each_lan_converges_to_one_holder() {
     assert!(taken > 0);
 }
 
-/// The seeds of an optimised run must find each violation.
-fn found(rules: Rules, wanted: Violation) -> bool {
-    (1..=ALL_SEEDS).any(|seed| World::new(seed, rules).run(CHANGES) == Err(wanted))
+/// The seeds of an optimised run must find each violation. To save time, the search starts with
+/// `likely_seed`, which has found it before.
+fn found(rules: Rules, wanted: Violation, likely_seed: u64) -> bool {
+    let mut seeds = (likely_seed..=ALL_SEEDS).chain(1..likely_seed);
+    seeds.any(|seed| World::new(seed, rules).run(CHANGES) == Err(wanted))
 }
 
 #[test]
 fn ignoring_probe_replies_causes_double_takeover() {
-    assert!(found(Rules { probe: false, ..Rules::ON }, Violation::DoubleTakeover));
+    assert!(found(Rules { probe: false, ..Rules::ON }, Violation::DoubleTakeover, 91));
 }
 
 #[test]
 fn ignoring_arp_conflicts_causes_long_conflict() {
-    assert!(found(Rules { conflict: false, ..Rules::ON }, Violation::LongConflict));
+    assert!(found(Rules { conflict: false, ..Rules::ON }, Violation::LongConflict, 87));
 }
 
 #[test]
 fn ignoring_lease_holders_keeps_two_holders() {
-    assert!(found(Rules { lease: false, ..Rules::ON }, Violation::NotYielded));
+    assert!(found(Rules { lease: false, ..Rules::ON }, Violation::NotYielded, 22));
 }
 
 #[test]
 fn ignoring_better_holders_keeps_two_holders() {
-    assert!(found(Rules { better: false, ..Rules::ON }, Violation::NotYielded));
+    assert!(found(Rules { better: false, ..Rules::ON }, Violation::NotYielded, 103));
 }
 
 #[test]
 fn ignoring_rank_causes_double_takeover() {
-    assert!(found(Rules { rank: false, ..Rules::ON }, Violation::DoubleTakeover));
+    assert!(found(Rules { rank: false, ..Rules::ON }, Violation::DoubleTakeover, 159));
 }
 
 #[test]
 fn without_deference_vip_moves_when_quorum_returns() {
-    assert!(found(Rules { deference: false, ..Rules::ON }, Violation::Moved));
+    assert!(found(Rules { deference: false, ..Rules::ON }, Violation::Moved, 60));
 }
 
 #[test]
 fn trusting_silence_lets_a_deaf_director_claim() {
-    assert!(found(Rules { hears_to_claim: false, ..Rules::ON }, Violation::DeafClaim));
+    assert!(found(Rules { hears_to_claim: false, ..Rules::ON }, Violation::DeafClaim, 3));
 }
 
 #[test]
 fn trusting_silence_keeps_a_deaf_holder() {
-    assert!(found(Rules { hears_to_hold: false, ..Rules::ON }, Violation::DeafHolder));
+    assert!(found(Rules { hears_to_hold: false, ..Rules::ON }, Violation::DeafHolder, 5));
 }

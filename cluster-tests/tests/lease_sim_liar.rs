@@ -11,7 +11,7 @@ use std::{collections::BTreeSet, time::Duration};
 type Lie = fn(&LeaseMessage) -> Option<LeaseMessage>;
 
 const THIRD: usize = 2;
-const SEEDS: u64 = 5;
+const SEEDS: u64 = if cfg!(debug_assertions) { 1 } else { 5 };
 const LONG: Duration = Duration::from_secs(3600);
 
 /// Director 0 holds a group with two addresses, which has fallback mode.

@@ -31,7 +31,7 @@ fn search_for(what: Violation, rule: &str, options: Options) -> Option<u64> {
 /// If a single voter's hint is trusted, a liar can cause two holders or none.
 #[test]
 #[cfg_attr(debug_assertions, ignore = "takes minutes without optimisation: cargo test --release")]
-fn no_holder_if_a_single_hint_is_trusted() {
+fn long_search_no_holder_if_a_single_hint_is_trusted() {
     let mut options = Options::default();
     options.product.two_voter_hints = false;
     let found = (1..=SEEDS).find_map(|seed| match run_seed(seed, options) {
@@ -45,7 +45,7 @@ fn no_holder_if_a_single_hint_is_trusted() {
 /// Removals take longer than the minimum reserve, and the reserve does not adapt.
 #[test]
 #[cfg_attr(debug_assertions, ignore = "takes minutes without optimisation: cargo test --release")]
-fn addresses_outlast_lease_with_a_fixed_reserve() {
+fn long_search_addresses_outlast_lease_with_a_fixed_reserve() {
     let mut options = Options::default();
     options.product.learned_reserve = false;
     assert!(search_for(Violation::AddressOutlivedLease, "learned_reserve", options).is_some());
@@ -66,20 +66,20 @@ macro_rules! found_without {
 }
 
 found_without! {
-    two_hold_if_a_starting_guard_does_not_remove_first: product.removal_at_start, too same_incarnation;
-    two_hold_if_hints_from_non_voters_are_trusted: product.only_round_voters, too two_voter_hints;
-    two_hold_if_an_adopted_membership_stands_alone: product.reported_and_adopted, too two_voter_hints;
-    two_hold_if_released_rounds_are_not_dead: product.dead_rounds;
-    two_hold_if_a_holder_releases_a_failed_renewal: product.no_release_while_holding;
-    two_hold_if_a_renewal_shrinks_a_promise: product.max_of_until;
-    two_hold_if_a_voter_grants_right_after_its_start: product.quiet_after_restart;
-    two_hold_if_old_rounds_are_granted: product.old_rounds;
-    two_hold_if_a_lease_counts_from_its_grant: product.count_from_t0;
-    two_hold_if_a_single_hint_is_trusted: product.two_voter_hints;
-    two_hold_if_promises_ignore_addresses: product.by_address;
-    two_hold_if_older_memberships_are_granted: product.refuse_older_membership;
-    two_hold_if_release_precedes_removal: product.removal_before_release;
-    two_hold_if_release_precedes_the_fence: product.fence_before_release;
-    two_hold_if_an_unknown_batch_is_renewed: product.whole_batch;
-    two_hold_if_several_voters_change_at_once: log.one_at_a_time;
+    long_search_two_hold_if_a_starting_guard_does_not_remove_first: product.removal_at_start, too same_incarnation;
+    long_search_two_hold_if_hints_from_non_voters_are_trusted: product.only_round_voters, too two_voter_hints;
+    long_search_two_hold_if_an_adopted_membership_stands_alone: product.reported_and_adopted, too two_voter_hints;
+    long_search_two_hold_if_released_rounds_are_not_dead: product.dead_rounds;
+    long_search_two_hold_if_a_holder_releases_a_failed_renewal: product.no_release_while_holding;
+    long_search_two_hold_if_a_renewal_shrinks_a_promise: product.max_of_until;
+    long_search_two_hold_if_a_voter_grants_right_after_its_start: product.quiet_after_restart;
+    long_search_two_hold_if_old_rounds_are_granted: product.old_rounds;
+    long_search_two_hold_if_a_lease_counts_from_its_grant: product.count_from_t0;
+    long_search_two_hold_if_a_single_hint_is_trusted: product.two_voter_hints;
+    long_search_two_hold_if_promises_ignore_addresses: product.by_address;
+    long_search_two_hold_if_older_memberships_are_granted: product.refuse_older_membership;
+    long_search_two_hold_if_release_precedes_removal: product.removal_before_release;
+    long_search_two_hold_if_release_precedes_the_fence: product.fence_before_release;
+    long_search_two_hold_if_an_unknown_batch_is_renewed: product.whole_batch;
+    long_search_two_hold_if_several_voters_change_at_once: log.one_at_a_time;
 }

@@ -6,7 +6,7 @@
 use cluster_tests::sim::verdicts::{Cluster, Millis, RunStats, VerdictRules, Violation, run};
 
 /// Takes a few seconds in a debug build.
-const SEEDS: u64 = if cfg!(debug_assertions) { 5 } else { 1_000 };
+const SEEDS: u64 = if cfg!(debug_assertions) { 2 } else { 1_000 };
 /// The search for a violation gives up after this many seeds, far more than it needs.
 const MAX_SEEDS: u64 = 5_000;
 /// The simulated duration of each seed.
@@ -86,13 +86,13 @@ macro_rules! found_without {
 }
 
 found_without! {
-    stale_verdict_if_unreachable_nodes_vote: silence, WrongDecision;
-    liar_decides_if_one_vote_is_enough: majority, WrongDecision;
-    no_verdict_if_unable_observers_count: able_only, NotCommitted;
-    wrong_verdict_if_old_check_results_count: fingerprint, WrongDecision;
-    wrong_verdict_if_a_suspicion_is_a_vote: suspicion, WrongDecision;
-    verdict_flaps_without_damping: damping, TooOften;
-    wrong_weight_if_one_observer_is_enough: median, WrongWeight;
-    wrong_weight_if_non_observers_count: observers_only, WrongWeight;
-    pool_stays_wrong_if_lost_observers_count: lost_observers, DeadServer;
+    long_search_stale_verdict_if_unreachable_nodes_vote: silence, WrongDecision;
+    long_search_liar_decides_if_one_vote_is_enough: majority, WrongDecision;
+    long_search_no_verdict_if_unable_observers_count: able_only, NotCommitted;
+    long_search_wrong_verdict_if_old_check_results_count: fingerprint, WrongDecision;
+    long_search_wrong_verdict_if_a_suspicion_is_a_vote: suspicion, WrongDecision;
+    long_search_verdict_flaps_without_damping: damping, TooOften;
+    long_search_wrong_weight_if_one_observer_is_enough: median, WrongWeight;
+    long_search_wrong_weight_if_non_observers_count: observers_only, WrongWeight;
+    long_search_pool_stays_wrong_if_lost_observers_count: lost_observers, DeadServer;
 }

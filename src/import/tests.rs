@@ -12,6 +12,7 @@ mod scripts;
 
 use crate::{Import, ImportError, MemoryFiles, Options, Source, Treatment};
 use lvs_model::config::cluster;
+use proptest::test_runner::Config;
 
 const MASTER: &str = include_str!("tests/master.conf");
 const LDIRECTORD: &str = include_str!("tests/ldirectord.cf");
@@ -20,6 +21,12 @@ const HARESOURCES: &str = include_str!("tests/haresources");
 
 /// The path of the main file.
 const MAIN: &str = "/copy/keepalived.conf";
+
+/// For properties that run whole imports. `scripts/test --all` sets `LVS_FULL_TESTS`.
+fn few_cases() -> Config {
+    let is_full = std::env::var_os("LVS_FULL_TESTS").is_some();
+    if is_full { Config::default() } else { Config::with_cases(24) }
+}
 
 fn try_keepalived(text: impl AsRef<[u8]>, options: &Options) -> Result<Import, ImportError> {
     crate::keepalived(&[Source::new(MAIN)], options, &MemoryFiles::default().with(MAIN, text))

@@ -53,6 +53,8 @@ mod service;
 pub mod shared;
 mod shell_command;
 pub mod state;
+#[cfg(test)]
+mod test_effort;
 mod track;
 pub mod verdict;
 mod vip;

@@ -100,6 +100,8 @@ mod tests {
     use proptest::prelude::*;
 
     proptest! {
+        #![proptest_config(crate::test_effort::cases(32))]
+
         #[test]
         fn values_round_trip_and_junk_never_panics(text in "[a-c]{0,9000}", bytes: Vec<u8>) {
             let packed = pack(&text, 1 << 20).unwrap();

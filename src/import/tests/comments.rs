@@ -152,6 +152,8 @@ fn any_comment() -> impl Strategy<Value = String> {
 }
 
 proptest! {
+    #![proptest_config(few_cases())]
+
     #[test]
     fn comments_never_change_the_configuration(
         comments in prop::collection::vec((any_comment(), 0..3), 30),

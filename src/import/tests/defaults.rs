@@ -56,6 +56,8 @@ fn many_servers_take_one_line_each() {
 }
 
 proptest! {
+    #![proptest_config(few_cases())]
+
     #[test]
     fn each_service_is_what_it_would_be_alone(
         common in subsequence(LINES.to_vec(), 0..4),

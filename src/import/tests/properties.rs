@@ -116,6 +116,8 @@ fn every_keyword_is_accounted_for() {
 }
 
 proptest! {
+    #![proptest_config(few_cases())]
+
     #[test]
     fn damaged_keepalived_file_gives_valid_output(
         text in damaged(MASTER, any_statement()),

@@ -217,6 +217,8 @@ fn any_edit() -> impl Strategy<Value = SingleEdit> {
 }
 
 proptest! {
+    #![proptest_config(crate::test_effort::cases(64))]
+
     #[test]
     fn shortcut_agrees_with_parsing_everything(
         text in select(vec![PLAIN, SHARED]),

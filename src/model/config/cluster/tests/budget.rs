@@ -37,6 +37,7 @@ fn every_large_shape_meets_a_readers_limit() {
         ("[[service]]\n".repeat(4097), "4097 services: 4096 at most"),
         (format!("{SERVICE}{}", "[[service.server]]\n".repeat(16385)), "16384 at most"),
         (format!("{SERVICE}port = 1\n{ranges}").repeat(2), "limit of 32 MiB"),
+        (parts::inherited_large_checks(), "limit of 32 MiB"),
         (pool + &(1..170).map(user).collect::<String>(), "above 16384 servers"),
         (format!("{VIP}{SERVICE}port = '1-30000'\n{}", servers("service", 3)), "limit is 65536"),
     ] {

@@ -253,6 +253,8 @@ fn method() -> impl Strategy<Value = ForwardMethod> {
 }
 
 proptest! {
+    #![proptest_config(crate::test_effort::cases(64))]
+
     #[test]
     fn export_round_trips(rules in rules()) {
         let text = to_toml(&rules);

@@ -111,18 +111,18 @@ fn check_and_destination_limits_are_reported() {
     );
 }
 
-/// Uses a sixteenth of the maximum size, which would take a minute in a debug build.
+/// Uses a part of the maximum size, which would take a minute in a debug build.
 #[test]
 fn large_file_round_trips() {
-    const PART: usize = 16;
+    let part = if crate::test_effort::is_full() { 16 } else { 128 };
     let text =
-        VIP.to_owned() + &services(MAX_SERVICES / PART, &(1..=4).map(server).collect::<String>());
+        VIP.to_owned() + &services(MAX_SERVICES / part, &(1..=4).map(server).collect::<String>());
     let rules = parse("c.toml", &text).unwrap();
     assert_eq!(
         (rules.services.len(), rules.targets().count()),
-        (MAX_SERVICES / PART, MAX_SERVERS / PART)
+        (MAX_SERVICES / part, MAX_SERVERS / part)
     );
     let written = to_toml(&rules);
-    assert!(written.len() < MAX_FILE_BYTES / PART, "{} bytes", written.len());
+    assert!(written.len() < MAX_FILE_BYTES / part, "{} bytes", written.len());
     assert_eq!(parse("c.toml", &written).unwrap(), rules);
 }

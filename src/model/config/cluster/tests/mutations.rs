@@ -1,6 +1,6 @@
 //! Randomly mutated cluster files either parse or fail with a position, and never panic.
 
-use crate::config::cluster::parse;
+use crate::{config::cluster::parse, test_effort};
 use rand::{Rng, SeedableRng, rngs::SmallRng, seq::IndexedRandom};
 
 const FILES: [(&str, &str); 4] = [
@@ -118,8 +118,9 @@ const WORDS: [&str; 16] = [
     "#",
 ];
 
-/// Minimum per file. `PROPTEST_CASES` can raise it; 10,000 take half a minute.
-const MUTATIONS: usize = 1_000;
+/// Minimum per file, usually and in a full run. `PROPTEST_CASES` can raise it.
+const MUTATIONS: usize = 100;
+const ALL_MUTATIONS: usize = 1_000;
 
 /// Deletes, duplicates or swaps a line, truncates the text, or inserts a token.
 fn mutate(text: &mut String, random: &mut SmallRng) {
@@ -156,7 +157,8 @@ fn mutate(text: &mut String, random: &mut SmallRng) {
 fn mutated_files_parse_or_fail_with_positions() {
     let mut random = SmallRng::seed_from_u64(11);
     let requested = std::env::var("PROPTEST_CASES").ok().and_then(|cases| cases.parse().ok());
-    let mutations = requested.unwrap_or(MUTATIONS).max(MUTATIONS);
+    let least = if test_effort::is_full() { ALL_MUTATIONS } else { MUTATIONS };
+    let mutations = requested.unwrap_or(least).max(least);
     for (name, file) in FILES {
         assert!(parse(name, file).is_ok(), "{name}: {:?}", parse(name, file));
         let mut refused = 0;

@@ -54,30 +54,38 @@ fn large_pool_is_read_in_batches() {
     assert_eq!(parse("c.toml", &text).unwrap().targets().count(), 3000);
 }
 
-#[test]
-fn every_large_shape_meets_a_limit() {
-    let ranges = format!("addresses = [{}]\n", "\"10.0.0.1-10.0.0.255\",".repeat(1000));
+/// A small file in which each server gets its own copy of a large check.
+pub(super) fn inherited_large_checks() -> String {
     let headers: String = (0..32).map(|n| format!("h{n} = \"{}\"\n", "x".repeat(1000))).collect();
     let urls = format!("[[service.check.url]]\n[service.check.url.headers]\n{headers}").repeat(15);
     let inheriting_servers = format!("{SERVER}check = {{}}\n").repeat(2000);
-    for (text, limit) in [
-        (
-            format!("{VIP}{SERVICE}{}", "[[service.server]]\n".repeat(MAX_SERVERS + 1)),
-            "262145 servers: 262144 at most",
-        ),
-        (format!("a = [{}]", "{},".repeat(300_000)), "over the limit of 6 million tokens"),
+    format!("{VIP}{SERVICE}[service.check]\ntype = \"http\"\n{urls}{inheriting_servers}")
+}
+
+#[test]
+fn every_large_shape_meets_a_limit() {
+    let ranges = format!("addresses = [{}]\n", "\"10.0.0.1-10.0.0.255\",".repeat(1000));
+    let mut shapes = vec![
         (format!("{VIP}prefer = [{}]", "\"a\",".repeat(2000)), "2000 entries: 1024 at most"),
-        (format!("{SERVICE}{ranges}").repeat(20), "limit of 512 MiB"),
-        (
-            format!("{VIP}{SERVICE}[service.check]\ntype = \"http\"\n{urls}{inheriting_servers}"),
-            "limit of 512 MiB",
-        ),
         (format!("a = {}", "[".repeat(50_000)), "nested more than 12 deep"),
         (
             format!("a = {}1{}", format!("{{{}a = ", "a.".repeat(77)).repeat(78), "}".repeat(78)),
             "nested more than 12 deep",
         ),
-    ] {
+    ];
+    // These take seconds each. The tests of a reader's budget always try them at a lower limit.
+    if crate::test_effort::is_full() {
+        shapes.extend([
+            (
+                format!("{VIP}{SERVICE}{}", "[[service.server]]\n".repeat(MAX_SERVERS + 1)),
+                "262145 servers: 262144 at most",
+            ),
+            (format!("a = [{}]", "{},".repeat(300_000)), "over the limit of 6 million tokens"),
+            (format!("{SERVICE}{ranges}").repeat(20), "limit of 512 MiB"),
+            (inherited_large_checks(), "limit of 512 MiB"),
+        ]);
+    }
+    for (text, limit) in shapes {
         let lines = problems(&text);
         assert!(lines.len() == 1 && lines[0].contains(limit), "{limit}: {lines:?}");
     }
