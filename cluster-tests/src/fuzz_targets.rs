@@ -50,6 +50,8 @@ pub struct Target {
     pub memory: (usize, usize),
     /// The CPU time allowed, as a multiple of the usual.
     pub time_factor: u32,
+    /// Whether an input fails if it takes longer, which depends on the machine.
+    pub is_timed: bool,
 }
 
 impl Target {
@@ -68,6 +70,7 @@ impl Target {
             max_bytes,
             memory: (200, 4 << 20),
             time_factor: 1,
+            is_timed: true,
         }
     }
 }

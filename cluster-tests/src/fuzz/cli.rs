@@ -21,6 +21,8 @@ use std::{
 const MEMORY_BYTES: u64 = 4 << 30;
 /// A child that overruns its time by this much is considered hung.
 const GRACE_S: u64 = 20;
+/// With `--inputs`, a child is considered hung after this much CPU time per thousand inputs.
+const HUNG_S: u64 = 120;
 /// The slowdown from writing every input to the trace file.
 const TRACE_SLOWDOWN: u64 = 20;
 
@@ -33,6 +35,10 @@ struct Args {
     /// Total time for all targets, in seconds. Each gets at least one.
     #[arg(long, default_value_t = 60)]
     seconds: u64,
+    /// Try this many mutations per target (fewer for slow parsers) and do not time them, so that
+    /// the result does not depend on the machine's speed.
+    #[arg(long, conflicts_with = "seconds")]
+    inputs: Option<u64>,
     /// Random seed. The same seed tries the same inputs.
     #[arg(long, default_value_t = 1)]
     seed: u64,
@@ -83,6 +89,9 @@ fn run(args: &Args) -> Result<bool> {
     wanted.retain(|target| {
         args.targets.is_empty() || args.targets.iter().any(|name| name == target.name)
     });
+    for target in &mut wanted {
+        target.is_timed = args.inputs.is_none();
+    }
     match (&args.replay, &wanted[..]) {
         _ if args.list => wanted.iter().for_each(|target| print_line(target.name)),
         (Some(file), [target]) => return replay(target, file),
@@ -115,7 +124,11 @@ fn replay(target: &Target, file: &Path) -> Result<bool> {
 fn fuzz_one(args: &Args, target: &Target) -> Result<bool> {
     let seconds =
         args.seconds.saturating_mul(if args.trace.is_some() { TRACE_SLOWDOWN } else { 1 });
-    setrlimit(Resource::Cpu, Rlimit { current: Some(seconds + GRACE_S), maximum: None })?;
+    let hung_after_s = match args.inputs {
+        Some(inputs) => HUNG_S * inputs.div_ceil(1000).max(1),
+        None => seconds + GRACE_S,
+    };
+    setrlimit(Resource::Cpu, Rlimit { current: Some(hung_after_s), maximum: None })?;
     setrlimit(Resource::As, Rlimit { current: Some(MEMORY_BYTES), maximum: None })?;
     // Panics are reported together with their input, so silence the default hook.
     std::panic::set_hook(Box::new(|_| ()));
@@ -137,12 +150,11 @@ fn fuzz_one(args: &Args, target: &Target) -> Result<bool> {
     // input.
     let begun = BootClock.now();
     let limit = Duration::from_secs(seconds);
-    match fuzz(
-        target,
-        seed_of(args.seed, target.name),
-        |tried| tried % 64 == 0 && BootClock.now() - begun >= limit,
-        note,
-    ) {
+    let is_over = |tried: u64| match args.inputs {
+        Some(inputs) => tried - target.seeds.len() as u64 >= inputs / u64::from(target.time_factor),
+        None => tried.is_multiple_of(64) && BootClock.now() - begun >= limit,
+    };
+    match fuzz(target, seed_of(args.seed, target.name), is_over, note) {
         Ok(FuzzStats { tried, accepted: taken, outcomes: answers, peak_bytes }) => {
             print_line(&format!(
                 "ok   {:26} {tried:>9} inputs, {taken:>8} accepted, {answers:>4} distinct \
@@ -225,7 +237,11 @@ fn fuzz_in_child(args: &Args, target: &str, seconds: u64) -> Result<bool> {
 fn child(args: &Args, target: &str, seconds: u64, trace: Option<&Path>) -> Command {
     let mut command = Command::new(std::env::current_exe().expect("this program is running"));
     command.arg("--one").arg(target).arg("--out").arg(&args.out);
-    command.args(["--seconds", &seconds.to_string(), "--seed", &args.seed.to_string()]);
+    match args.inputs {
+        Some(inputs) => command.args(["--inputs", &inputs.to_string()]),
+        None => command.args(["--seconds", &seconds.to_string()]),
+    };
+    command.args(["--seed", &args.seed.to_string()]);
     for (name, value) in [("--regressions", args.regressions.as_deref()), ("--trace", trace)] {
         command.args(value.map(|value| [Path::new(name), value]).into_iter().flatten());
     }

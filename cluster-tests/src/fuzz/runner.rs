@@ -55,7 +55,7 @@ pub fn try_one(target: &Target, input: &[u8], stats: &mut FuzzStats) -> Result<O
     }
     let time_limit = TIME.0 + TIME.1 * u32::try_from(input.len() >> 10).unwrap_or(u32::MAX);
     let time_limit = time_limit * target.time_factor;
-    if took > time_limit {
+    if target.is_timed && took > time_limit {
         return Err(found(format!(
             "{took:?} for an input of {} bytes; {time_limit:?} are allowed",
             input.len()
@@ -137,6 +137,7 @@ mod tests {
             max_bytes: 100,
             memory: (10, 1000),
             time_factor: 1,
+            is_timed: false,
         }
     }
 
@@ -158,11 +159,12 @@ mod tests {
 
     #[test]
     fn slow_parser_is_found() {
-        let slow = target(|_| {
+        let mut slow = target(|_| {
             let begun = processor_time();
             while processor_time() - begun < 2 * TIME.0 {}
             Outcome::Accepted
         });
+        slow.is_timed = true;
         assert!(
             try_one(&slow, b"x", &mut FuzzStats::default()).unwrap_err().what.contains("allowed")
         );
