@@ -6,7 +6,7 @@
 mod fixtures;
 
 use fixtures::{
-    Exchange, Recording, assert_none, content_length, losses, recordings, releases, unpack,
+    Exchange, Recording, assert_none, content_length, losses, recordings, releases, text, unpack,
 };
 use serde_json::{Value, json};
 use std::{
@@ -119,11 +119,16 @@ fn correct(args: &[&str], recorded: &mut Value) {
     }
 }
 
-/// Removes the kinds of warning that 0.4.0 added, for settings that the recorded files have.
-fn remove_later_warnings(current: &mut Value) {
+/// Removes the kinds of warning that 0.4.0 added, for settings that the recorded files have,
+/// unless the release printed them too.
+fn remove_later_warnings(current: &mut Value, recorded: &Value) {
+    let later = ["threshold-counts-closed", "slow-start-floods"];
+    let is_later = |found: &Value| later.iter().any(|kind| found["warning"] == *kind);
+    if recorded[0]["warnings"].as_array().is_some_and(|warnings| warnings.iter().any(is_later)) {
+        return;
+    }
     if let Some(warnings) = current.pointer_mut("/0/warnings").and_then(Value::as_array_mut) {
-        let later = ["threshold-counts-closed", "slow-start-floods"];
-        warnings.retain(|found| later.iter().all(|kind| found["warning"] != *kind));
+        warnings.retain(|found| !is_later(found));
     }
 }
 
@@ -159,7 +164,7 @@ fn problems(dir: &Path, recording: &Recording, others: &[Recording]) -> Vec<Stri
     let mut recorded = documents(recording.command["stdout"].as_str().expect("a text").as_bytes());
     correct(&args, &mut recorded);
     let mut current = documents(&output.stdout);
-    remove_later_warnings(&mut current);
+    remove_later_warnings(&mut current, &recorded);
     losses(
         &format!("{line}: "),
         &recorded,
@@ -168,12 +173,22 @@ fn problems(dir: &Path, recording: &Recording, others: &[Recording]) -> Vec<Stri
     )
 }
 
+/// The replay is about the output of `check`, not about whether it reads a file within 500 ms.
+fn lift_check_timeout(file: &Path) {
+    if file.exists() {
+        let lifted =
+            text(file).replace("check = { ", "check = { interval = '1h', timeout = '1h', ");
+        fs::write(file, lifted).expect("a writable folder");
+    }
+}
+
 #[test]
 fn commands_keep_their_exit_codes_and_json() {
     for release in releases() {
         let dir = std::env::temp_dir().join(format!("lvs-agent-replay-{}", std::process::id()));
         fs::create_dir(&dir).unwrap();
         unpack(&release.join("config"), &dir);
+        lift_check_timeout(&dir.join("check.toml"));
         let all = recordings(&release);
         let found = all.iter().flat_map(|recording| problems(&dir, recording, &all)).collect();
         fs::remove_dir_all(&dir).unwrap();

@@ -67,6 +67,7 @@ pub struct Exchange {
 
 /// The recorded commands of a release.
 pub fn recordings(release: &Path) -> Vec<Recording> {
+    let updated = if release.ends_with("2ff94a5c") { with_known_changes } else { str::to_owned };
     let recording = |line: &str| {
         let mut command: Value = serde_json::from_str(line).expect("a line of JSON");
         let [requests, responses] = ["requests", "responses"]
@@ -82,12 +83,12 @@ pub fn recordings(release: &Path) -> Vec<Recording> {
                         .nth(1)
                         .and_then(|code| code.parse().ok())
                         .expect("a status line"),
-                    response_body: with_known_changes(&body),
+                    response_body: updated(&body),
                 }
             });
         let exchanges = exchanges.collect();
         if let Some(stdout) = command["stdout"].as_str() {
-            command["stdout"] = with_known_changes(stdout).into();
+            command["stdout"] = updated(stdout).into();
         }
         Recording { command, exchanges }
     };

@@ -19,6 +19,7 @@ use lvs_model::{Level, codec, state::Command};
 use lvs_vip::{guard::ClockStamp, lease::LeaseMessage};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::Value;
+use std::sync::LazyLock;
 
 const LIMIT: usize = 1 << 20;
 
@@ -34,7 +35,7 @@ pub struct Sample {
 }
 
 /// Decodes a message, checks that this build encodes it the same way, and returns its content.
-type Decode = dyn Fn(&[u8]) -> Result<Value, String>;
+type Decode = dyn Fn(&[u8]) -> Result<Value, String> + Send + Sync;
 
 /// One kind of message.
 pub struct Kind {
@@ -46,8 +47,11 @@ pub struct Kind {
     pub decode: Box<Decode>,
 }
 
-/// All kinds. A new message type or topic needs a line here.
-pub fn kinds() -> Vec<Kind> {
+/// All kinds. Generating their samples takes seconds, so the tests share them.
+pub static KINDS: LazyLock<Vec<Kind>> = LazyLock::new(kinds);
+
+/// A new message type or topic needs a line here.
+fn kinds() -> Vec<Kind> {
     let mut kinds = vec![
         generated::<Hello>("hello"),
         generated::<Accepted>("welcome"),
@@ -81,7 +85,7 @@ pub fn kinds() -> Vec<Kind> {
 /// The text of `messages.jsonl` for this build.
 pub fn record() -> String {
     let mut lines = String::new();
-    for kind in kinds() {
+    for kind in &*KINDS {
         for bytes in &kind.samples {
             let content = (kind.decode)(bytes)
                 .unwrap_or_else(|why| panic!("a sample of {}: {why}", kind.name));

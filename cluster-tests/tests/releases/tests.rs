@@ -8,16 +8,15 @@ mod state;
 
 use super::{
     fixtures::{assert_none, losses, releases, text},
-    messages::{self, Sample},
+    messages::{self, KINDS, Sample},
 };
 use data_encoding::HEXLOWER;
 use serde_json::{Value, json};
 
 fn message_problems(recorded: &str) -> Vec<String> {
-    let kinds = messages::kinds();
     let problems = |line: &str| {
         let Sample { kind, bytes, content } = serde_json::from_str(line).unwrap();
-        let Some(current_kind) = kinds.iter().find(|known| known.name == kind) else {
+        let Some(current_kind) = KINDS.iter().find(|known| known.name == kind) else {
             return vec![format!("{kind} is gone")];
         };
         match (current_kind.decode)(&HEXLOWER.decode(bytes.as_bytes()).unwrap()) {

@@ -9,6 +9,7 @@ use lvs_api::{
     fake::{Fake, SocketDir},
     verification::Verification,
 };
+use lvs_base::io::test_clock;
 use lvs_cli::Args;
 use lvs_events::EventHistory;
 use lvs_model::{
@@ -17,12 +18,25 @@ use lvs_model::{
 };
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
-use std::{path::Path, sync::Arc};
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+    sync::{Arc, LazyLock},
+};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::UnixStream,
 };
 use tokio_util::sync::CancellationToken;
+
+/// Each release with its recorded traffic, which takes seconds to read.
+static EXCHANGES: LazyLock<Vec<(PathBuf, Vec<Exchange>)>> = LazyLock::new(|| {
+    let with_exchanges = |release: PathBuf| {
+        let exchanges = recordings(&release).into_iter().flat_map(|recording| recording.exchanges);
+        (release, exchanges.collect())
+    };
+    releases().into_iter().map(with_exchanges).collect()
+});
 
 /// The lines of `interface.tsv`: the command, the kind of item, and the item.
 fn items(release: &Path) -> Vec<[String; 3]> {
@@ -144,16 +158,25 @@ async fn status_of(request: &str, body: &str) -> u16 {
     response.split(' ').nth(1).unwrap().parse().unwrap()
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn routes_exist_and_accept_recorded_requests() {
-    for release in releases() {
+    let _clock = test_clock::stop();
+    // Most requests recur, within a release and in later ones.
+    let mut sent_routes = BTreeSet::new();
+    let mut sent_requests = BTreeSet::new();
+    for (release, exchanges) in &*EXCHANGES {
         let mut problems = Vec::new();
-        for [_, _, route] in items(&release).iter().filter(|[_, kind, _]| kind == "route") {
-            if matches!(status_of(&route.replace(['{', '}'], ""), "").await, 404 | 405) {
+        for [_, _, route] in items(release).iter().filter(|[_, kind, _]| kind == "route") {
+            if sent_routes.insert(route.clone())
+                && matches!(status_of(&route.replace(['{', '}'], ""), "").await, 404 | 405)
+            {
                 problems.push(format!("{route} is gone"));
             }
         }
-        for exchange in recordings(&release).into_iter().flat_map(|recording| recording.exchanges) {
+        for exchange in exchanges {
+            if !sent_requests.insert((&exchange.request, &exchange.request_body)) {
+                continue;
+            }
             let status = status_of(&exchange.request, &exchange.request_body).await;
             if matches!(status, 400 | 404 | 405) {
                 problems.push(format!(
@@ -162,14 +185,14 @@ async fn routes_exist_and_accept_recorded_requests() {
                 ));
             }
         }
-        assert_none(&release, problems);
+        assert_none(release, problems);
     }
 }
 
 /// Round-trips a response through the current type, which drops any field that the type has lost.
 fn response_losses(exchange: &Exchange) -> Vec<String> {
-    fn through<T: Serialize + DeserializeOwned>(json: Value) -> serde_json::Result<Value> {
-        serde_json::to_value(serde_json::from_value::<T>(json)?)
+    fn through<T: Serialize + DeserializeOwned>(json: &Value) -> serde_json::Result<Value> {
+        serde_json::to_value(T::deserialize(json)?)
     }
     let route = exchange.request.split('?').next().unwrap();
     let convert = match route {
@@ -199,7 +222,7 @@ fn response_losses(exchange: &Exchange) -> Vec<String> {
         _ => return Vec::new(),
     };
     let recorded: Value = serde_json::from_str(&exchange.response_body).unwrap();
-    match convert(recorded.clone()) {
+    match convert(&recorded) {
         Ok(current) => losses(&format!("{route}: "), &recorded, &current, Value::eq),
         Err(error) => vec![format!("{route}: {error}")],
     }
@@ -207,8 +230,7 @@ fn response_losses(exchange: &Exchange) -> Vec<String> {
 
 #[test]
 fn responses_keep_their_fields() {
-    for release in releases() {
-        let exchanges = recordings(&release).into_iter().flat_map(|recording| recording.exchanges);
-        assert_none(&release, exchanges.flat_map(|exchange| response_losses(&exchange)).collect());
+    for (release, exchanges) in &*EXCHANGES {
+        assert_none(release, exchanges.iter().flat_map(response_losses).collect());
     }
 }

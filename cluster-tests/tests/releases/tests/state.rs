@@ -200,7 +200,8 @@ fn check_files(dir: &Path, state: &ClusterState) {
         let recorded = text(&dir.join("events.jsonl"));
         let events = EventLog::open(dir, &state.cluster_id)
             .since(EventQuery { since_unix_ms: 0, most: u32::MAX });
-        for line in recorded.lines().skip(1) {
+        // Since 0.4.0, each start of the agent adds an empty line.
+        for line in recorded.lines().skip(1).filter(|line| !line.is_empty()) {
             let recorded: Value = serde_json::from_str(line).unwrap();
             let current = events.iter().find(|event| recorded["id"] == event.id);
             assert_none(dir, losses("event", &recorded, &json!(current), Value::eq));
