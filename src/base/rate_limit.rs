@@ -101,7 +101,7 @@ mod tests {
         for _ in 0..BURST {
             limit.record_failure(persistent, at(1));
         }
-        for n in 0..10_000_u32 {
+        for n in 0..2 * u32::try_from(MAX_SOURCES).unwrap() {
             limit.record_failure(IpAddr::from((0x0a00_0000 + n).to_be_bytes()), at(2));
         }
         assert!(limit.sources.len() <= MAX_SOURCES);

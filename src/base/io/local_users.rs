@@ -133,15 +133,15 @@ mod tests {
         ] {
             let status = format!("Name:\tUid: 0\nUid:\t{uid}\t0\t0\t0\nGid:\t{gid}\t0\t0\t0\n");
             let owner = ProcessOwner::parse(&status, &format!("0::{group}\n"), login).unwrap();
-            assert_eq!(owner == ProcessOwner::Service, is_service, "{uid} in {group}");
+            // The account that runs this test stands for the agent's own.
+            let is_own = uid != 0 && uid == rustix::process::geteuid().as_raw();
+            assert_eq!(owner == ProcessOwner::Service, is_service || is_own, "{uid} in {group}");
         }
     }
 
     #[test]
+    #[ignore = "needs root"]
     fn users_entry_in_a_shared_directory_is_missing() {
-        if !rustix::process::geteuid().is_root() {
-            return;
-        }
         let scratch = Scratch::new();
         let at = |name| scratch.path().join(name);
         fs::create_dir(at("app")).unwrap();

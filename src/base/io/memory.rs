@@ -176,7 +176,7 @@ fn touch_stack() {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::process::Command;
+    use crate::io::test_process::run_alone;
 
     /// Resident size of the program's segments.
     fn program_kb() -> u64 {
@@ -199,18 +199,10 @@ mod tests {
     #[test]
     fn dropping_program_pages_lowers_rss() {
         // Needs its own process: concurrent tests would fault the pages back in.
-        let test = "io::memory::tests::drop_pages_in_child";
-        let output = Command::new(std::env::current_exe().unwrap())
-            .args(["--exact", test, "--ignored"])
-            .output()
-            .unwrap();
-        let stdout = String::from_utf8_lossy(&output.stdout);
-        assert!(output.status.success() && stdout.contains("1 passed"), "{stdout}");
+        run_alone(assert_pages_are_dropped);
     }
 
-    #[test]
-    #[ignore = "runs in a child process of the test above"]
-    fn drop_pages_in_child() {
+    fn assert_pages_are_dropped() {
         // Touch every page, so that there is something to drop.
         for segment in program_segments() {
             // SAFETY: the segment is mapped and readable.

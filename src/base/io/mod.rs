@@ -18,6 +18,10 @@ pub mod scratch;
 pub mod task_thread;
 #[cfg(any(test, feature = "testing"))]
 pub mod test_address;
+#[cfg(any(test, feature = "testing"))]
+pub mod test_clock;
+#[cfg(test)]
+mod test_process;
 pub mod timer;
 pub mod write_behind;
 pub mod write_failures;

@@ -183,11 +183,8 @@ fn format_set(capabilities: &CapsHashSet) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::io::test_process::run_alone;
     use std::{collections::BTreeMap, process::Command};
-
-    /// Set in the child that drops its privileges; the test process must keep its own.
-    const CHILD: &str = "LVS_AGENT_TEST_PRIVILEGE";
-    const TEST: &str = "io::privilege::tests::dropped_privileges_stay_dropped_in_children";
 
     fn status(text: &str) -> BTreeMap<&str, &str> {
         text.lines()
@@ -204,18 +201,22 @@ mod tests {
         u64::from_str_radix(text, 16).unwrap()
     }
 
-    /// Runs in a child process with the privileges of the test run: all as root, none otherwise.
     #[test]
+    #[ignore = "needs root"]
     fn dropped_privileges_stay_dropped_in_children() {
-        if std::env::var_os(CHILD).is_none() {
-            let output = Command::new(std::env::current_exe().unwrap())
-                .args(["--exact", TEST, "--nocapture", "--test-threads=1"])
-                .env(CHILD, "1")
-                .output()
-                .unwrap();
-            assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
-            return;
-        }
+        assert!(caps::has_cap(None, CapSet::Permitted, Capability::CAP_SETPCAP).unwrap());
+        run_alone(assert_privileges_are_dropped);
+    }
+
+    #[test]
+    fn dropping_privileges_needs_no_capability() {
+        run_alone(|| {
+            caps::clear(None, CapSet::Permitted).unwrap();
+            assert_privileges_are_dropped();
+        });
+    }
+
+    fn assert_privileges_are_dropped() {
         let had = caps::read(None, CapSet::Permitted).unwrap();
         drop_privileges(&AGENT, &[Capability::CAP_IPC_LOCK]).unwrap();
         assert_eq!(missing(&SCRIPT_RUNNER).unwrap(), Some(SCRIPT_RUNNER[0]));

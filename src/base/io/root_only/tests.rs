@@ -1,5 +1,4 @@
-//! Tests on real files. They need root, which owns the files and gives some away, and skip
-//! otherwise.
+//! Tests on real files. They need root, which owns the files and gives some away.
 
 use super::*;
 use crate::io::scratch::Scratch;
@@ -13,8 +12,8 @@ const OTHER: u32 = 54_321;
 struct Tree(Scratch);
 
 impl Tree {
-    fn new() -> Option<Self> {
-        let tree = rustix::process::geteuid().is_root().then(|| Self(Scratch::new()))?;
+    fn new() -> Self {
+        let tree = Self(Scratch::new());
         tree.mode("", 0o755);
         for (name, mode) in [("bin", 0o755), ("user", 0o755), ("shared", 0o1777)] {
             fs::create_dir(tree.path(name)).unwrap();
@@ -26,7 +25,7 @@ impl Tree {
         for name in ["bad", "user"] {
             chown(tree.path(name), Some(OTHER), None).unwrap();
         }
-        Some(tree)
+        tree
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -61,8 +60,9 @@ impl Tree {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn every_directory_and_link_on_the_way_counts() {
-    let Some(tree) = Tree::new() else { return };
+    let tree = Tree::new();
     let links = [("to-ok", "./bin/../ok"), ("to-bad", "bad"), ("user/back", "../ok")];
     for (name, target) in links.into_iter().chain([("via", "user/back"), ("loop", "loop")]) {
         symlink(target, tree.path(name)).unwrap();
@@ -82,8 +82,9 @@ fn every_directory_and_link_on_the_way_counts() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn sticky_directory_protects_only_roots_own_entries() {
-    let Some(tree) = Tree::new() else { return };
+    let tree = Tree::new();
     fs::hard_link(tree.path("ok"), tree.path("shared/hard")).unwrap();
     for name in ["shared/missing", "shared/hard", "shared/*"] {
         assert_eq!(tree.check(name), Err(Exposure::Creatable(tree.path(name))));
@@ -95,8 +96,9 @@ fn sticky_directory_protects_only_roots_own_entries() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn only_roots_group_may_write_a_program() {
-    let Some(tree) = Tree::new() else { return };
+    let tree = Tree::new();
     let refused = |name| Err(Exposure::Writable(tree.path(name)));
     tree.mode("ok", 0o775);
     assert_eq!((tree.run("@/ok"), tree.check("ok")), (Ok(()), refused("ok")));
@@ -110,9 +112,8 @@ fn only_roots_group_may_write_a_program() {
         acl.extend([&tag.to_le_bytes()[..], &rights.to_le_bytes(), &id.to_le_bytes()].concat());
     }
     let path = tree.path("bin/tool");
-    if setxattr(&path, "system.posix_acl_access", &acl, XattrFlags::empty()).is_ok() {
-        assert_eq!(tree.run("@/bin/tool"), refused("bin/tool"));
-    }
+    setxattr(&path, "system.posix_acl_access", &acl, XattrFlags::empty()).unwrap();
+    assert_eq!(tree.run("@/bin/tool"), refused("bin/tool"));
 }
 
 #[test]
@@ -126,8 +127,9 @@ fn group_with_a_member_is_not_trusted() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn program_is_found_anywhere_in_a_line() {
-    let Some(tree) = Tree::new() else { return };
+    let tree = Tree::new();
     tree.write("by-bad", "#!@/bad -x\n");
     tree.write("by-env", "#!/usr/bin/env @/bad\n");
     let lines = r#"@/bad
@@ -180,8 +182,9 @@ fn program_is_found_anywhere_in_a_line() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn text_that_may_be_code_is_checked() {
-    let Some(tree) = Tree::new() else { return };
+    let tree = Tree::new();
     let deep = format!("{}@/bad", "echo $(".repeat(32));
     for line in [
         "sh <<E\n@/bad\nE",
@@ -203,8 +206,9 @@ fn text_that_may_be_code_is_checked() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn program_behind_a_continuation_comment_or_document_is_checked() {
-    let Some(tree) = Tree::new() else { return };
+    let tree = Tree::new();
     for line in [
         "true && \\\n  @/bad",
         "sudo -u \\\n  root @/bad",
@@ -217,8 +221,9 @@ fn program_behind_a_continuation_comment_or_document_is_checked() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn wrappers_own_arguments_are_skipped() {
-    let Some(tree) = Tree::new() else { return };
+    let tree = Tree::new();
     for line in ["env -C @ ./bad", "env -S 'sh @/bad'", "env PATH=@ bad", "command -p @/bad"] {
         assert_eq!(tree.run(line), tree.owned("bad"), "{line}");
     }
@@ -228,8 +233,9 @@ fn wrappers_own_arguments_are_skipped() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn data_and_other_users_commands_are_not_programs() {
-    let Some(tree) = Tree::new() else { return };
+    let tree = Tree::new();
     let lines = r#"tool @/bad
         not-installed
         @/ok "$*" > @/shared/log 2>&1 < @/bad
@@ -254,8 +260,9 @@ fn data_and_other_users_commands_are_not_programs() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn search_path_loses_exposed_directories() {
-    let Some(tree) = Tree::new() else { return };
+    let tree = Tree::new();
     let safe = Writers::SystemGroups.safe_part(&tree.text("@/user:@/shared:@/bin:@/missing"));
     assert_eq!(safe, tree.text("@/bin:@/missing"));
 }
