@@ -92,6 +92,7 @@ async fn follow(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::local::io::test_support::HUNG;
     use lvs_model::{FileExpectation, TrackKind};
     use std::time::Duration;
 
@@ -112,12 +113,11 @@ mod tests {
         let path = std::env::temp_dir().join(format!("lvs-track-task-{}", std::process::id()));
         let kind = TrackKind::File { path: path.clone(), expects: FileExpectation::Absent };
         let (every, vips) = (Duration::from_millis(10), Default::default());
-        let limit = Duration::from_secs(10);
         let track = Track {
             name: "drain".parse().unwrap(),
             kind,
             interval: every,
-            timeout: limit,
+            timeout: HUNG,
             fall: 2,
             rise: 2,
             weight: Some(-5),
@@ -136,22 +136,19 @@ mod tests {
         ));
         let passes =
             |states: &Arc<TrackStates>| states.get(&track.name) == Some(&TrackState::passes(0));
-        tokio::time::timeout(limit, states.wait_for(passes)).await.unwrap().unwrap();
+        tokio::time::timeout(HUNG, states.wait_for(passes)).await.unwrap().unwrap();
         std::fs::write(&path, "").unwrap();
         let fails = TrackState::Fails {
             cost: Some(5),
             priority_delta: -5,
             why: format!("{} exists", path.display()),
         };
-        tokio::time::timeout(
-            limit,
-            states.wait_for(|found| found.get(&track.name) == Some(&fails)),
-        )
-        .await
-        .unwrap()
-        .unwrap();
+        tokio::time::timeout(HUNG, states.wait_for(|found| found.get(&track.name) == Some(&fails)))
+            .await
+            .unwrap()
+            .unwrap();
         std::fs::remove_file(&path).unwrap();
-        tokio::time::timeout(limit, states.wait_for(passes)).await.unwrap().unwrap();
+        tokio::time::timeout(HUNG, states.wait_for(passes)).await.unwrap().unwrap();
         shutdown.cancel();
         task.await.unwrap();
     }

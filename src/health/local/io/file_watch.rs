@@ -240,6 +240,7 @@ fn open() -> io::Result<AsyncFd<OwnedFd>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::local::io::test_support::{HUNG, write_and_close};
     use std::fs;
 
     fn target(server: &str) -> Target {
@@ -247,7 +248,7 @@ mod tests {
     }
 
     async fn changed(watch: &mut FileWatch) -> Vec<String> {
-        let changed = tokio::time::timeout(Duration::from_secs(20), watch.changed()).await.unwrap();
+        let changed = tokio::time::timeout(HUNG, watch.changed()).await.unwrap();
         changed.into_iter().map(|target| target.server.to_string()).collect()
     }
 
@@ -269,16 +270,16 @@ mod tests {
             ["r1", "r2"],
             "files may have changed before the watch began"
         );
-        fs::write(dir.join("r1"), "1").unwrap();
+        write_and_close(&dir.join("r1"), "1");
         assert_eq!(changed(&mut watch).await, ["r1"]);
-        fs::write(dir.join("other"), "2").unwrap();
+        write_and_close(&dir.join("other"), "2");
         fs::rename(dir.join("other"), dir.join("r2")).unwrap();
         assert_eq!(changed(&mut watch).await, ["r2"]);
         fs::remove_file(dir.join("r1")).unwrap();
         assert_eq!(changed(&mut watch).await, ["r1"]);
         fs::create_dir(dir.join("later")).unwrap();
         assert_eq!(changed(&mut watch).await, ["r3"]);
-        fs::write(dir.join("later/r3"), "3").unwrap();
+        write_and_close(&dir.join("later/r3"), "3");
         assert_eq!(changed(&mut watch).await, ["r3"]);
         watch.set([file("r2", "r2")].into());
         assert_eq!(watch.watched.len(), 1);
@@ -301,9 +302,9 @@ mod tests {
         while watch.watched.is_empty() {
             assert_eq!(changed(&mut watch).await, ["r1"]);
         }
-        fs::write(now.join("r1"), "1").unwrap();
+        write_and_close(&now.join("r1"), "1");
         assert_eq!(changed(&mut watch).await, ["r1"]);
-        fs::write(dir.join("former/r1"), "1").unwrap();
+        write_and_close(&dir.join("former/r1"), "1");
         fs::remove_file(now.join("r1")).unwrap();
         assert_eq!(changed(&mut watch).await, ["r1"]);
         fs::remove_dir_all(&dir).unwrap();

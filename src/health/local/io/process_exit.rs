@@ -117,6 +117,7 @@ fn start_time(pid: Pid) -> Option<u64> {
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
+    use crate::local::io::test_support::HUNG;
     use std::{
         io::{BufRead, BufReader},
         process::{Command, Stdio},
@@ -152,7 +153,7 @@ pub(crate) mod tests {
         let watched = handle.watch().unwrap();
         assert!(timeout(Duration::from_millis(20), watched.exited()).await.is_err());
         rustix::process::kill_process(pid, rustix::process::Signal::KILL).unwrap();
-        timeout(Duration::from_secs(20), watched.exited()).await.unwrap();
+        timeout(HUNG, watched.exited()).await.unwrap();
         shell.wait().unwrap();
         assert!(ProcessHandle::open(pid).unwrap().has_ended(pid));
     }

@@ -185,6 +185,7 @@ fn watch_error(number: i32, error: &io::Error) -> ProcessState {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::local::io::test_support::HUNG;
     use lvs_base::io::scratch::Scratch;
     use std::{
         os::unix::{
@@ -221,7 +222,7 @@ mod tests {
         let watched = found.watch().unwrap();
         assert!(tokio::time::timeout(Duration::from_millis(20), watched.exited()).await.is_err());
         child.kill().unwrap();
-        tokio::time::timeout(Duration::from_secs(20), watched.exited()).await.unwrap();
+        tokio::time::timeout(HUNG, watched.exited()).await.unwrap();
         // Not reaped yet, so it is a zombie.
         let ended = missing(&format!("process {} from {} has exited", child.id(), path.display()));
         assert_eq!(find_one(pidfile.clone()).unwrap_err(), ended);
@@ -239,14 +240,12 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs root"]
     fn users_process_counts_only_through_its_pidfile() {
-        if !rustix::process::geteuid().is_root() {
-            return;
-        }
         let (scratch, name) = (Scratch::new(), format!("shop{}", std::process::id()));
         let (program, path) = (scratch.path().join(&name), scratch.path().join("pid"));
         symlink("/bin/sleep", &program).unwrap();
-        let mut child = Command::new(program).arg("60").uid(4000).gid(4000).spawn().unwrap();
+        let mut child = Command::new(program).arg("600").uid(4000).gid(4000).spawn().unwrap();
         // True if the tests themselves run in a system unit.
         let is_service = ProcessOwner::of(child.id()) == Some(ProcessOwner::Service);
         let by_file = || find_one(ProcessCheck::Pidfile(path.display().to_string())).is_ok();

@@ -123,10 +123,11 @@ pub(super) fn encode(inet_request: InetRequest, flags: u16, sequence: u32) -> Ve
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::local::io::test_support::wait_until;
     use std::net::{TcpListener, UdpSocket};
 
     /// `socket` must be bound to `local`.
-    fn assert_found_until_closed<S>(transport: Transport, local: SocketAddr, socket: S) {
+    async fn assert_found_until_closed<S>(transport: Transport, local: SocketAddr, socket: S) {
         let mut listeners = SockDiag::open().unwrap();
         // An address that no other test uses.
         let queried = if local.ip().is_unspecified() {
@@ -140,23 +141,29 @@ mod tests {
             "{transport} {local}"
         );
         drop(socket);
-        assert_eq!(
-            listeners.is_listening(transport, queried).unwrap(),
-            Some(false),
-            "{transport} {local}"
-        );
+        // A child of another test may have inherited the socket for a moment.
+        let is_closed = || listeners.is_listening(transport, queried).unwrap() == Some(false);
+        wait_until(&format!("{transport} {local} to close"), is_closed).await;
     }
 
-    #[test]
-    fn listener_is_found_until_closed() {
-        for local in ["127.3.2.2:0", "0.0.0.0:0", "[::1]:0", "[::]:0"] {
-            if let Ok(listener) = TcpListener::bind(local) {
-                assert_found_until_closed(Transport::Tcp, listener.local_addr().unwrap(), listener);
-            }
-            if let Ok(socket) = UdpSocket::bind(local) {
-                assert_found_until_closed(Transport::Udp, socket.local_addr().unwrap(), socket);
-            }
-        }
+    async fn assert_both_transports_are_found(local: &str) {
+        let listener = TcpListener::bind(local).unwrap();
+        assert_found_until_closed(Transport::Tcp, listener.local_addr().unwrap(), listener).await;
+        let socket = UdpSocket::bind(local).unwrap();
+        assert_found_until_closed(Transport::Udp, socket.local_addr().unwrap(), socket).await;
+    }
+
+    #[tokio::test]
+    async fn listener_is_found_until_closed() {
+        assert_both_transports_are_found("127.3.2.2:0").await;
+        assert_both_transports_are_found("0.0.0.0:0").await;
+    }
+
+    #[tokio::test]
+    #[ignore = "needs IPv6"]
+    async fn ipv6_listener_is_found_until_closed() {
+        assert_both_transports_are_found("[::1]:0").await;
+        assert_both_transports_are_found("[::]:0").await;
     }
 
     #[test]
@@ -169,10 +176,8 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs root"]
     fn users_listener_proves_nothing() {
-        if !rustix::process::geteuid().is_root() {
-            return;
-        }
         let listener = TcpListener::bind("127.3.2.2:0").unwrap();
         let local = listener.local_addr().unwrap();
         for (uid, expected) in [(105, Some(true)), (4000, None)] {

@@ -455,6 +455,11 @@ impl Prober for SilentButOne {
     }
 }
 
+/// Chooses the size of a costly test. `scripts/test --all` sets `LVS_FULL_TESTS`.
+fn usual_or_full<T>(usual: T, full: T) -> T {
+    if std::env::var_os("LVS_FULL_TESTS").is_some() { full } else { usual }
+}
+
 /// Inputs with this many servers, each with a timeout of one second.
 fn many(servers: usize) -> HealthInputs {
     let names: Vec<String> = (0..servers).map(|i| format!("s{i}")).collect();
@@ -470,11 +475,12 @@ fn many(servers: usize) -> HealthInputs {
 async fn silent_servers_are_probed_with_bounded_concurrency() {
     lvs_base::io::privilege::raise_open_file_limit();
     let servers = SilentButOne::default();
-    let node = Node::start(servers.clone(), many(5000), Instant::now(), Duration::ZERO);
-    sleep(Duration::from_secs(12)).await;
+    let (count, seconds) = usual_or_full((2500, 6), (5000, 12));
+    let node = Node::start(servers.clone(), many(count), Instant::now(), Duration::ZERO);
+    sleep(Duration::from_secs(seconds)).await;
     assert_eq!(
         node.published.borrow().values().filter(|state| state.state == HealthState::Down).count(),
-        4999
+        count - 1
     );
     let limit = max_probes(lvs_base::io::privilege::open_file_limit());
     assert_eq!(servers.max_in_flight.load(Ordering::Relaxed), limit);
@@ -485,7 +491,7 @@ async fn silent_servers_do_not_delay_other_probes() {
     lvs_base::io::privilege::raise_open_file_limit();
     let servers = SilentButOne::default();
     let node = Node::start(servers.clone(), many(1500), Instant::now(), Duration::ZERO);
-    sleep(Duration::from_secs(20)).await;
+    sleep(Duration::from_secs(usual_or_full(7, 20))).await;
     assert_eq!(node.state("s0"), Some(HealthState::Up));
     servers.first.crashed.store(true, Ordering::Relaxed);
     // One interval until the next probe, plus two retries.
@@ -527,12 +533,13 @@ async fn reason_only_changes_are_debounced_longer() {
     let names: Vec<String> = (0..1200).map(|i| format!("s{i}")).collect();
     let targets: Vec<(&str, usize)> = names.iter().map(|name| (name.as_str(), 0)).collect();
     let mut node = Node::start(Chatty::default(), inputs(&targets), Instant::now(), Duration::ZERO);
-    sleep(Duration::from_secs(10)).await;
+    let seconds = usual_or_full(3, 10);
+    sleep(Duration::from_secs(seconds)).await;
     assert_eq!(node.published.borrow_and_update().len(), 1200);
-    let (end, mut updates) = (Instant::now() + Duration::from_secs(10), 0);
+    let (end, mut updates) = (Instant::now() + Duration::from_secs(seconds), 0);
     while tokio::time::timeout_at(end, node.published.changed()).await.is_ok() {
         updates += 1;
     }
     // Once per 100 ms, whereas state changes are published once per 10 ms.
-    assert!((30..=100).contains(&updates), "{updates}");
+    assert!((3 * seconds..=10 * seconds).contains(&updates), "{updates}");
 }

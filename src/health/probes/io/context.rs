@@ -175,6 +175,8 @@ async fn source_address(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use lvs_base::io::test_clock;
+    use rustix::thread::{CapabilitySet, CapabilitySets, capabilities, set_capabilities};
     use tokio::{net::TcpListener, time::Instant};
 
     fn context(address: SocketAddr, source: &ProbeSource) -> ProbeContext<'_> {
@@ -207,8 +209,9 @@ mod tests {
         }
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn bind_sets_the_source_address() {
+        let _clock = test_clock::stop();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let server = listener.local_addr().unwrap();
         // All of 127/8 is local, but only 127.0.0.1 is configured on an interface.
@@ -230,6 +233,7 @@ mod tests {
     }
 
     #[tokio::test]
+    #[ignore = "needs root"]
     async fn mark_and_interface_are_applied() {
         let server = "127.0.0.1:9".parse().unwrap();
         let source = ProbeSource {
@@ -237,20 +241,24 @@ mod tests {
             mark: Some(7),
             ..ProbeSource::default()
         };
-        match context(server, &source).socket(Type::DGRAM, Protocol::UDP).await {
-            Ok(socket) => assert_eq!(
-                (socket.mark().unwrap(), socket.device().unwrap()),
-                (7, Some(b"lo".to_vec()))
-            ),
-            // Unprivileged users cannot set a mark.
-            Err(fault) => {
-                assert!(
-                    fault.outcome == ProbeOutcome::Unable
-                        && fault.reason.to_string().starts_with("cannot "),
-                    "{fault:?}"
-                )
-            }
-        }
+        let socket = context(server, &source).socket(Type::DGRAM, Protocol::UDP).await.unwrap();
+        assert_eq!((socket.mark().unwrap(), socket.device().unwrap()), (7, Some(b"lo".to_vec())));
+    }
+
+    #[tokio::test]
+    async fn refused_mark_and_missing_interface_are_local_faults() {
+        // This affects only the test's own thread.
+        let own = capabilities(None).unwrap();
+        set_capabilities(None, CapabilitySets { effective: CapabilitySet::empty(), ..own })
+            .unwrap();
+        let server = "127.0.0.1:9".parse().unwrap();
+        let source = ProbeSource { mark: Some(7), ..ProbeSource::default() };
+        let fault = context(server, &source).socket(Type::DGRAM, Protocol::UDP).await.unwrap_err();
+        assert!(
+            fault.outcome == ProbeOutcome::Unable
+                && fault.reason.to_string().starts_with("cannot set the firewall mark"),
+            "{fault:?}"
+        );
         let source = ProbeSource { interface: Some("none0".to_owned()), ..ProbeSource::default() };
         let fault = context(server, &source).socket(Type::STREAM, Protocol::TCP).await.unwrap_err();
         assert!(

@@ -86,8 +86,13 @@ pub fn is_reply(peer: IpAddr, packet: &[u8], request: &[u8; ECHO_BYTES]) -> bool
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{probes::io::probe::tests::run_probe, result::ProbeOutcome};
+    use crate::{
+        probes::io::probe::tests::{TIMEOUT, run_probe},
+        result::ProbeOutcome,
+    };
     use lvs_model::CheckKind;
+    use rustix::thread::{UnshareFlags, unshare_unsafe};
+    use std::{fs, process::Command};
 
     #[test]
     fn reply_must_match_the_request() {
@@ -112,16 +117,18 @@ mod tests {
         assert!(is_reply(v6, &reply, &sent) && !is_reply(v6, &sent, &sent));
     }
 
-    #[tokio::test]
-    async fn loopback_responds_and_discard_prefix_does_not() {
-        let up = run_probe("127.0.0.1:0".parse().unwrap(), CheckKind::Ping, 2_000).await;
-        // Raw sockets need CAP_NET_RAW, which the test run may lack.
-        if up.reason.to_string().contains("not permitted") {
-            return;
-        }
+    #[tokio::test(start_paused = true)]
+    #[ignore = "needs root"]
+    async fn only_a_responding_host_passes() {
+        // SAFETY: this thread gets its own network, and still shares its descriptors.
+        unsafe { unshare_unsafe(UnshareFlags::NEWNET) }.unwrap();
+        let address = "127.0.0.1:0".parse().unwrap();
+        let unrouted = run_probe(address, CheckKind::Ping).await;
+        assert_eq!(unrouted.outcome, ProbeOutcome::Failed, "{}", unrouted.reason);
+        assert!(Command::new("ip").args(["link", "set", "lo", "up"]).status().unwrap().success());
+        let up = run_probe(address, CheckKind::Ping).await;
         assert_eq!((up.outcome, &*up.reason.to_string()), (ProbeOutcome::Passed, "responded"));
-        // The discard prefix of RFC 6666.
-        let down = run_probe("[100::1]:0".parse().unwrap(), CheckKind::Ping, 100).await;
-        assert_eq!(down.outcome, ProbeOutcome::Failed, "{}", down.reason);
+        fs::write("/proc/sys/net/ipv4/icmp_echo_ignore_all", "1").unwrap();
+        assert_eq!(echo(address.ip(), TIMEOUT).await.unwrap_err(), "timeout after 200 ms in ping");
     }
 }

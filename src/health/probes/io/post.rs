@@ -208,18 +208,17 @@ fn reason(fault: ProbeError) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use lvs_base::io::test_clock;
     use tokio::{
         io::{AsyncReadExt, AsyncWriteExt},
         net::TcpListener,
     };
 
-    /// Debian's whole CA bundle must parse, so that the error comes from the handshake.
-    #[tokio::test]
+    /// The system's whole CA bundle must parse, so that the error comes from the handshake.
+    #[tokio::test(start_paused = true)]
     async fn system_ca_bundle_is_usable() {
+        let _clock = test_clock::stop();
         let ca = "/etc/ssl/certs/ca-certificates.crt";
-        if !std::path::Path::new(ca).exists() {
-            return;
-        }
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let served = tokio::spawn(async move {

@@ -86,17 +86,67 @@ async fn dispatch(
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
-    use std::time::Duration;
+    use crate::local::io::test_support::wait_until;
+    use lvs_base::io::test_clock;
+    use std::{os::fd::AsRawFd, time::Duration};
+    use tokio::{
+        io::AsyncWriteExt,
+        net::{TcpListener, TcpStream},
+        task::yield_now,
+        time::advance,
+    };
 
-    /// Runs a probe without a script runner.
-    pub(crate) async fn run_probe(
-        address: SocketAddr,
-        kind: CheckKind,
-        timeout_ms: u64,
-    ) -> ProbeResult {
+    pub(crate) const TIMEOUT: Duration = Duration::from_millis(200);
+
+    /// Runs a probe without a script runner. It times out only if the test advances the clock.
+    pub(crate) async fn run_probe(address: SocketAddr, kind: CheckKind) -> ProbeResult {
+        let _clock = test_clock::stop();
+        // Panics if the test lacks `start_paused`.
+        advance(Duration::ZERO).await;
         let target = Target { service: "web".parse().unwrap(), server: "r1".parse().unwrap() };
-        let check = Check { timeout: Duration::from_millis(timeout_ms), ..Check::new(kind) };
+        let check = Check { timeout: TIMEOUT, ..Check::new(kind) };
         probe(&ScriptRunner::off(), &target, address, &check).await
+    }
+
+    /// Probes a server that sends `first`, and then `more` at intervals. Time passes only after
+    /// the probe has received each part. The probe must end exactly at its timeout.
+    pub(crate) async fn probe_slow_server(
+        kind: CheckKind,
+        first: &[u8],
+        more: &[u8],
+    ) -> ProbeResult {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let server = async {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            deliver(&mut stream, first).await;
+            for _ in 0..4 {
+                deliver(&mut stream, more).await;
+                advance(TIMEOUT / 4).await;
+            }
+            yield_now().await;
+        };
+        let result = tokio::select! {
+            biased;
+            result = run_probe(listener.local_addr().unwrap(), kind) => result,
+            () = server => panic!("the probe has outlasted its timeout"),
+        };
+        assert_eq!(result.took, TIMEOUT, "{}", result.reason);
+        result
+    }
+
+    /// Sends bytes, and gives the peer a turn once they have arrived.
+    async fn deliver(stream: &mut TcpStream, bytes: &[u8]) {
+        stream.write_all(bytes).await.unwrap();
+        wait_until("an acknowledgement", || {
+            let mut queued: libc::c_int = 0;
+            // SAFETY: the descriptor is open, and SIOCOUTQ writes one int (tcp(7)).
+            let status =
+                unsafe { libc::ioctl(stream.as_raw_fd(), libc::TIOCOUTQ, &raw mut queued) };
+            assert_eq!(status, 0);
+            queued == 0
+        })
+        .await;
+        yield_now().await;
     }
 
     /// Hundreds of probes are in flight at startup.

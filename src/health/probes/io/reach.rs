@@ -84,10 +84,12 @@ async fn handshake(context: ProbeContext<'_>) -> Option<Reach> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use lvs_base::io::test_clock;
     use tokio::net::TcpListener;
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn open_and_closed_ports_are_told_apart() {
+        let _clock = test_clock::stop();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let bound = TcpSocket::new_v4().unwrap();
         bound.bind("127.0.0.1:0".parse().unwrap()).unwrap();

@@ -156,11 +156,12 @@ async fn value<T>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use lvs_base::io::scratch::Scratch;
+    use lvs_base::io::{scratch::Scratch, test_clock};
     use std::time::Duration;
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn keys_and_kernel_files_are_no_passwords() {
+        let _clock = test_clock::stop();
         let (scratch, total) = (Scratch::new(), Duration::from_secs(60));
         let deadline = ProbeDeadline { total, until: tokio::time::Instant::now() + total };
         let key = scratch.path().join("key").display().to_string();

@@ -13,11 +13,11 @@ mod tests {
     use lvs_model::CheckKind;
     use tokio::net::{TcpListener, TcpSocket};
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn listener_passes_and_closed_port_fails() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let result = run_probe(address, CheckKind::Tcp, 10_000).await;
+        let result = run_probe(address, CheckKind::Tcp).await;
         assert_eq!(
             (result.outcome, result.reason.to_string().as_str()),
             (ProbeOutcome::Passed, "connected")
@@ -25,7 +25,7 @@ mod tests {
         // Bound but not listening, so that no other test takes the port.
         let silent = TcpSocket::new_v4().unwrap();
         silent.bind("127.0.0.1:0".parse().unwrap()).unwrap();
-        let result = run_probe(silent.local_addr().unwrap(), CheckKind::Tcp, 10_000).await;
+        let result = run_probe(silent.local_addr().unwrap(), CheckKind::Tcp).await;
         assert_eq!(
             (result.outcome, result.timed_reason().to_string().as_str()),
             (ProbeOutcome::Failed, "connection refused")

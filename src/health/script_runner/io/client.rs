@@ -425,7 +425,7 @@ async fn read_reports(line: Arc<RunnerSocket>) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use lvs_base::io::runner_channel;
+    use lvs_base::io::{runner_channel, test_clock};
     use tokio::task::JoinHandle;
 
     fn runner() -> (ScriptRunner, PacketSocket) {
@@ -471,8 +471,9 @@ mod tests {
         (ProbeOutcome::Unable, why.to_owned())
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn reports_are_routed_by_id_and_worker() {
+        let _clock = test_clock::stop();
         let (scripts, runner) = runner();
         let first = spawn_probe(&scripts, "a");
         let a = request(&runner).await;
@@ -487,8 +488,9 @@ mod tests {
         assert_eq!(first.await.unwrap(), (ProbeOutcome::Failed, "exit 2: no".to_owned()));
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn runner_exit_fails_pending_and_later_runs() {
+        let _clock = test_clock::stop();
         let (scripts, runner) = runner();
         let waiting = spawn_probe(&scripts, "a");
         request(&runner).await;

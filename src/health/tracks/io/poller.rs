@@ -276,6 +276,7 @@ pub(crate) fn file(path: &Path, expects: FileExpectation) -> TrackResult {
 mod tests {
     use super::*;
     use crate::script_runner::messages::SCRIPTS_DISABLED;
+    use lvs_base::io::{test_address::free_addr, test_clock};
 
     fn track(kind: TrackKind) -> Track {
         let second = Duration::from_secs(1);
@@ -295,10 +296,11 @@ mod tests {
     }
 
     async fn poll(kind: TrackKind) -> TrackResult {
+        let _clock = test_clock::stop();
         TrackPoller::new(ScriptRunner::off()).poll(&track(kind), Vec::new).await
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn file_presence_and_number_are_read() {
         let dir = std::env::temp_dir().join(format!("lvs-track-{}", std::process::id()));
         std::fs::create_dir_all(&dir).unwrap();
@@ -338,7 +340,7 @@ mod tests {
         std::fs::remove_dir_all(&dir).unwrap();
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn process_track_fails_after_exit() {
         let path = std::env::temp_dir().join(format!("lvs-track-{}.pid", std::process::id()));
         let mut child = std::process::Command::new("sleep").arg("600").spawn().unwrap();
@@ -364,19 +366,16 @@ mod tests {
         std::fs::remove_file(&path).unwrap();
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
+    #[ignore = "needs root"]
     async fn ping_passes_if_any_host_responds() {
-        // Raw sockets need CAP_NET_RAW, which the test run may lack.
         let hosts = ["::1", "127.0.0.1"].map(|host| host.parse().unwrap());
-        match poll(TrackKind::Ping(hosts.into())).await {
-            TrackResult::Failed(why) => assert!(why.contains("not permitted"), "{why}"),
-            result => assert_eq!(result, TrackResult::Passed),
-        }
+        assert_eq!(poll(TrackKind::Ping(hosts.into())).await, TrackResult::Passed);
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn port_track_follows_its_listener() {
-        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let listener = std::net::TcpListener::bind(free_addr()).unwrap();
         let address = listener.local_addr().unwrap();
         let kind =
             TrackKind::Check { address, check: Check::new(lvs_model::CheckKind::Tcp).into() };
@@ -386,13 +385,13 @@ mod tests {
         assert!(matches!(poll(kind).await, TrackResult::Failed(why) if why.contains("refused")));
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn missing_interface_fails() {
         let found = poll(TrackKind::Interface("no-such-if".to_owned())).await;
         assert_eq!(found, TrackResult::Failed("interface no-such-if does not exist".to_owned()));
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn script_track_fails_without_a_runner() {
         let found =
             poll(TrackKind::Script { script: "a".parse().unwrap(), args: Vec::new() }).await;
@@ -400,11 +399,9 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs root"]
     fn planted_file_changes_no_track() {
         use std::os::unix::fs::{PermissionsExt, chown};
-        if !rustix::process::geteuid().is_root() {
-            return;
-        }
         let scratch = lvs_base::io::scratch::Scratch::new();
         let path = scratch.path().join("drain");
         std::fs::set_permissions(scratch.path(), PermissionsExt::from_mode(0o1777)).unwrap();

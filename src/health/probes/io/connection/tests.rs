@@ -2,7 +2,11 @@
 
 use super::{Channel, MAX_RESPONSE_BYTES, ProbeConnection};
 use crate::{
-    probes::io::{context::ProbeContext, deadline::ProbeDeadline, probe::tests::run_probe},
+    probes::io::{
+        context::ProbeContext,
+        deadline::ProbeDeadline,
+        probe::tests::{TIMEOUT, probe_slow_server, run_probe},
+    },
     result::ProbeOutcome::{self, Failed, Passed},
 };
 use lvs_model::{
@@ -19,7 +23,7 @@ use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, join, repeat, sink},
     net::{TcpListener, TcpStream, UdpSocket},
     task::JoinHandle,
-    time::Instant,
+    time::{Instant, advance},
 };
 
 /// The bytes that a server expects, and its response.
@@ -59,13 +63,6 @@ async fn serve_script(exchanges: &'static [Exchange]) -> (SocketAddr, JoinHandle
     .await
 }
 
-/// Sends single bytes until the client disconnects.
-async fn drip(mut stream: TcpStream) {
-    while stream.write_all(b"2").await.is_ok() {
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
-}
-
 fn protocol(protocol: AppProtocol) -> CheckKind {
     CheckKind::Protocol(ProtocolCheck::new(protocol))
 }
@@ -79,13 +76,13 @@ fn expect(pattern: &str) -> Step {
 }
 
 async fn result(address: SocketAddr, kind: CheckKind) -> (ProbeOutcome, String) {
-    let probed = run_probe(address, kind, 10_000).await;
+    let probed = run_probe(address, kind).await;
     (probed.outcome, probed.reason.to_string())
 }
 
 /// Recorded from the servers of Debian 12: Postfix 3.7, Dovecot 2.3, vsftpd 3.0, Leafnode 1.12,
 /// Redis 7.0, OpenLDAP 2.5, MariaDB 10.11, PostgreSQL 15.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn recorded_servers_pass() {
     const EHLO: &[u8] =
         b"250-vm\r\n250-PIPELINING\r\n250-SIZE 10240000\r\n250-VRFY\r\n250-ETRN\r\n250-STARTTLS\r\n250-ENHANCEDSTATUSCODES\r\n\
@@ -132,7 +129,7 @@ async fn recorded_servers_pass() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn smtp_falls_back_to_helo() {
     const UNKNOWN: Exchange =
         (b"EHLO lvs-agent\r\n", b"502 5.5.2 Error: command not recognized\r\n");
@@ -166,7 +163,7 @@ async fn smtp_falls_back_to_helo() {
 }
 
 /// These refusals are also recorded from real servers.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn refusal_fails_at_once_with_the_servers_text() {
     let dialogues: [(AppProtocol, &'static [Exchange], &str); 6] = [
         (
@@ -199,10 +196,9 @@ async fn refusal_fails_at_once_with_the_servers_text() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn hostile_responses_hit_timeout_or_size_limit() {
-    let (address, _server) = serve(drip).await;
-    let probed = run_probe(address, steps(vec![expect("^220 ")]), 200).await;
+    let probed = probe_slow_server(steps(vec![expect("^220 ")]), b"", b"2").await;
     assert!(
         probed.outcome == Failed
             && probed.reason.to_string().starts_with(
@@ -211,7 +207,6 @@ async fn hostile_responses_hit_timeout_or_size_limit() {
         "{}",
         probed.reason
     );
-    assert!(probed.took < Duration::from_secs(2), "{:?}", probed.took);
 
     let flood = |mut stream: TcpStream| async move {
         while stream.write_all(&[b'2'; 9000]).await.is_ok() {}
@@ -222,26 +217,20 @@ async fn hostile_responses_hit_timeout_or_size_limit() {
         (Failed, "response exceeds 16384 bytes while waiting for \"^220 \"".to_owned())
     );
 
-    let (address, _server) = serve_script(&[]).await;
-    let probed = run_probe(address, steps(vec![expect("^220 ")]), 100).await;
+    let probed = probe_slow_server(steps(vec![expect("^220 ")]), b"", b"").await;
     assert_eq!(
         probed.reason,
-        "timeout after 100 ms while waiting for \"^220 \"; received so far: nothing"
+        "timeout after 200 ms while waiting for \"^220 \"; received so far: nothing"
     );
 
     // Each notice is a complete message, so the size limit never applies.
-    let notices = |mut stream: TcpStream| async move {
-        play(&mut stream, &[NO_TLS]).await;
-        while stream.write_all(&b"N\0\0\0\x04".repeat(1000)).await.is_ok() {}
-    };
-    let (address, _server) = serve(notices).await;
-    let probed = run_probe(address, protocol(AppProtocol::Postgresql), 200).await;
+    let notices = b"N\0\0\0\x04".repeat(MAX_RESPONSE_BYTES / 4);
+    let probed = probe_slow_server(protocol(AppProtocol::Postgresql), NO_TLS.1, &notices).await;
     assert!(
         probed.outcome == Failed && probed.reason.to_string().starts_with("timeout after 200 ms"),
         "{}",
         probed.reason
     );
-    assert!(probed.took < Duration::from_secs(2), "{:?}", probed.took);
 
     let (address, _server) = serve(|stream| async move { drop(stream) }).await;
     assert_eq!(
@@ -250,7 +239,7 @@ async fn hostile_responses_hit_timeout_or_size_limit() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn endless_response_uses_bounded_memory() {
     let (source, total) = (ProbeSource::default(), Duration::from_secs(1));
     let deadline = ProbeDeadline { total, until: Instant::now() + total };
@@ -264,7 +253,7 @@ async fn endless_response_uses_bounded_memory() {
     assert!(held <= 2 * MAX_RESPONSE_BYTES, "{held} bytes");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn hanging_up_on_quit_passes() {
     let (address, _server) = serve(|mut stream| async move {
         play(&mut stream, &[(b"", b"+OK\r\n"), (b"QUIT\r\n", b"")]).await
@@ -273,7 +262,7 @@ async fn hanging_up_on_quit_passes() {
     assert_eq!(result(address, protocol(AppProtocol::Pop3)).await.0, Passed);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_echoed_payload_is_masked() {
     let (address, _server) =
         serve_script(&[(b"AUTH hunter2\r\n", b"-ERR bad password 'hunter2'\r\n")]).await;
@@ -283,7 +272,7 @@ async fn an_echoed_payload_is_masked() {
     assert_eq!(why, "unexpected response: \"-ERR bad password '<redacted>'\"");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn hex_pattern_ignores_wildcard_bytes() {
     let binary = || {
         steps(vec![
@@ -301,7 +290,7 @@ async fn hex_pattern_ignores_wildcard_bytes() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn udp_passes_on_silence_and_fails_on_closed_port() {
     let udp = |more: Vec<Step>| {
         let steps = [vec![Step::Send(b"ping".to_vec())], more].concat();
@@ -309,7 +298,11 @@ async fn udp_passes_on_silence_and_fails_on_closed_port() {
     };
     let server = UdpSocket::bind("127.0.0.1:0").await.unwrap();
     let address = server.local_addr().unwrap();
-    let silent = run_probe(address, udp(Vec::new()), 100).await;
+    let silence = async {
+        server.recv_from(&mut [0; 9]).await.unwrap();
+        advance(TIMEOUT).await;
+    };
+    let (silent, ()) = tokio::join!(run_probe(address, udp(Vec::new())), silence);
     assert_eq!((silent.outcome, &*silent.reason.to_string()), (Passed, "not refused"));
     let responder = async {
         let mut bytes = [0; 9];
@@ -322,7 +315,8 @@ async fn udp_passes_on_silence_and_fails_on_closed_port() {
         probed = result(address, udp(vec![expect("pong")])) => assert_eq!(probed, (Passed, "response matched".to_owned())),
         () = responder => {}
     }
-    drop(server);
+    // A connected socket refuses other peers, and keeps the port from other tests.
+    server.connect(address).await.unwrap();
     assert_eq!(result(address, udp(Vec::new())).await, (Failed, "port unreachable".to_owned()));
 }
 
@@ -358,7 +352,7 @@ impl Drop for Certificate {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn starttls_verifies_the_certificate() {
     let certificate = Certificate::new();
     let ca = certificate.file.to_str().unwrap().to_owned();
@@ -409,7 +403,7 @@ async fn starttls_verifies_the_certificate() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn steps_use_tls_from_the_start_or_after_starttls() {
     let certificate = Certificate::new();
     let with_tls = |steps| {
@@ -432,28 +426,19 @@ async fn steps_use_tls_from_the_start_or_after_starttls() {
         server.await.unwrap();
     }
     // Send the header of a 16 kB record, then its bytes one at a time.
-    let (address, _server) = serve(|mut stream| async move {
-        play(&mut stream, &[(b"", b"\x16\x03\x03\x40\x00")]).await;
-        drip(stream).await;
-    })
-    .await;
-    let probed = run_probe(address, with_tls(Vec::new()), 200).await;
+    let probed = probe_slow_server(with_tls(Vec::new()), b"\x16\x03\x03\x40\x00", b"2").await;
     assert_eq!(
         (probed.outcome, &*probed.reason.to_string()),
         (Failed, "timeout after 200 ms in TLS handshake")
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn slow_http_response_times_out() {
     let head = b"HTTP/1.1 200 OK\r\nContent-Length: 60000\r\n\r\n";
     for (prefix, step) in [(&b"HTTP/1.1 200 OK\r\nX: "[..], "request"), (head, "response body")] {
-        let (address, _server) = serve(move |mut stream| async move {
-            play(&mut stream, &[(b"GET", prefix)]).await;
-            drip(stream).await;
-        })
-        .await;
-        let probed = run_probe(address, CheckKind::Http(HttpRequest::get("/").into()), 200).await;
+        let kind = CheckKind::Http(HttpRequest::get("/").into());
+        let probed = probe_slow_server(kind, prefix, b"2").await;
         assert_eq!(
             (probed.outcome, probed.reason.to_string()),
             (Failed, format!("timeout after 200 ms in {step}"))

@@ -4,6 +4,7 @@ use crate::{
     probes::io::probe::tests::run_probe,
     result::ProbeOutcome::{self, Failed, Passed},
 };
+use lvs_base::io::test_address::free_addr;
 use lvs_model::{
     CheckKind,
     check::{dns::DnsCheck, steps::Transport},
@@ -56,7 +57,7 @@ async fn serve_udp() -> SocketAddr {
 
 /// Serves TCP, omitting the last `cut` bytes of each response.
 async fn serve_tcp(cut: usize) -> SocketAddr {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let listener = TcpListener::bind(free_addr()).await.unwrap();
     let address = listener.local_addr().unwrap();
     tokio::spawn(async move {
         while let Ok((mut stream, _)) = listener.accept().await {
@@ -77,16 +78,13 @@ async fn result(
     wanted: Option<&str>,
 ) -> (ProbeOutcome, String) {
     let (name, record, wanted) = (name.to_owned(), "A".to_owned(), wanted.map(str::to_owned));
-    let answer = run_probe(
-        address,
-        CheckKind::Dns(DnsCheck { transport, name, record, answer: wanted }),
-        10_000,
-    )
-    .await;
+    let answer =
+        run_probe(address, CheckKind::Dns(DnsCheck { transport, name, record, answer: wanted }))
+            .await;
     (answer.outcome, answer.reason.to_string())
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn responses_are_evaluated_over_udp_and_tcp() {
     for (transport, address) in
         [(Transport::Udp, serve_udp().await), (Transport::Tcp, serve_tcp(0).await)]
@@ -108,7 +106,7 @@ async fn responses_are_evaluated_over_udp_and_tcp() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn truncated_response_is_retried_over_tcp() {
     let address = serve_tcp(0).await;
     let socket = UdpSocket::bind(address).await.unwrap();
@@ -121,7 +119,7 @@ async fn truncated_response_is_retried_over_tcp() {
     assert_eq!(result(address, Transport::Udp, "example.org", Some("10.0.0.1")).await.0, Passed);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn incomplete_response_fails() {
     let (outcome, reason) = result(serve_tcp(1).await, Transport::Tcp, "example.org", None).await;
     assert_eq!((outcome, &*reason), (Failed, "connection closed before the end of the response"));

@@ -53,19 +53,15 @@ async fn serve(
     (address, server)
 }
 
-async fn run_check(
-    address: SocketAddr,
-    host: Option<&str>,
-    timeout_ms: u64,
-) -> (ProbeOutcome, String) {
+async fn run_check(address: SocketAddr, host: Option<&str>) -> (ProbeOutcome, String) {
     let status = vec![StatusRange { first: 200, last: 299 }, StatusRange { first: 301, last: 301 }];
     let request =
         HttpRequest { host: host.map(str::to_owned), status, ..HttpRequest::get("/up?x=1") };
-    let response = tests::run_probe(address, CheckKind::Http(request.into()), timeout_ms).await;
+    let response = tests::run_probe(address, CheckKind::Http(request.into())).await;
     (response.outcome, response.reason.to_string())
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn status_decides_and_reason_names_expected_codes() {
     for (response, open, expected) in [
         ("HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok", true, (ProbeOutcome::Passed, "200")),
@@ -84,58 +80,59 @@ async fn status_decides_and_reason_names_expected_codes() {
     ] {
         let (address, _server) = serve(response, open).await;
         assert_eq!(
-            run_check(address, None, 10_000).await,
+            run_check(address, None).await,
             (expected.0, expected.1.to_owned()),
             "{response}"
         );
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn non_http_response_fails() {
     let (address, _server) = serve("220 mail.example.org ESMTP\r\n", true).await;
-    let (outcome, what) = run_check(address, None, 10_000).await;
+    let (outcome, what) = run_check(address, None).await;
     assert_eq!(
         (outcome, &*what),
         (ProbeOutcome::Failed, "no HTTP response: received \"220 mail.example.org ESMTP\"")
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn timeout_names_the_step() {
     for (response, step) in
         [("", "request"), ("HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nshort", "response body")]
     {
-        let (address, _server) = serve(response, true).await;
+        let kind = CheckKind::Http(HttpRequest::get("/").into());
+        let probed = tests::probe_slow_server(kind, response.as_bytes(), b"").await;
         assert_eq!(
-            run_check(address, None, 200).await,
+            (probed.outcome, probed.reason.to_string()),
             (ProbeOutcome::Failed, format!("timeout after 200 ms in {step}"))
         );
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn endless_head_is_bounded() {
     let address =
         serve_endless("HTTP/1.1 200 OK\r\n", format!("X: {}\r\n", "y".repeat(1000))).await;
-    let (outcome, what) = run_check(address, None, 10_000).await;
+    let (outcome, what) = run_check(address, None).await;
     assert!(
         outcome == ProbeOutcome::Failed && what == "response headers exceed 307200 bytes",
         "{what}"
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn endless_body_is_not_awaited() {
     let address = serve_endless("HTTP/1.1 200 OK\r\n\r\n", "x".repeat(1000)).await;
-    assert_eq!(run_check(address, None, 10_000).await, (ProbeOutcome::Passed, "200".to_owned()));
+    assert_eq!(run_check(address, None).await, (ProbeOutcome::Passed, "200".to_owned()));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn request_has_host_user_agent_and_close() {
     for host in [Some("www.example.org"), None] {
         let (address, server) = serve("HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n", true).await;
-        run_check(address, host, 10_000).await;
+        run_check(address, host).await;
         let request = server.await.unwrap();
         let expected = host.map_or(address.to_string(), str::to_owned);
         assert!(request.starts_with("GET /up?x=1 HTTP/1.1\r\n"), "{request}");
@@ -151,7 +148,7 @@ async fn request_has_host_user_agent_and_close() {
 
 /// Each row has curl 7.88.1's exit status for the response, and the expected failure if any. The
 /// server closes after responding.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn leniency_matches_curl() {
     let many =
         |count: usize| (0..count).map(|i| format!("X-{i}: y\r\n")).collect::<String>().into_bytes();
@@ -231,7 +228,7 @@ async fn leniency_matches_curl() {
     let mut mismatches = Vec::new();
     for (what, curl, response, why) in rows {
         let (address, _server) = serve(response, false).await;
-        let result = run_check(address, None, 10_000).await;
+        let result = run_check(address, None).await;
         let as_expected = match &why {
             None => result.0 == ProbeOutcome::Passed,
             Some(why) => result.0 == ProbeOutcome::Failed && result.1 == *why,

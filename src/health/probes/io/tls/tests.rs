@@ -1,7 +1,7 @@
 //! End-to-end HTTPS probes against servers with a private CA.
 
 use crate::{
-    probes::io::probe::tests::run_probe,
+    probes::io::probe::tests::{probe_slow_server, run_probe},
     result::ProbeOutcome::{self, Failed, Passed, Unable},
 };
 use lvs_model::{
@@ -122,13 +122,13 @@ impl Drop for Pki {
     }
 }
 
-async fn result(address: SocketAddr, tls: TlsCheck, timeout_ms: u64) -> (ProbeOutcome, String) {
+async fn result(address: SocketAddr, tls: TlsCheck) -> (ProbeOutcome, String) {
     let check = HttpCheck { tls: Some(tls), ..HttpRequest::get("/").into() };
-    let probed = run_probe(address, CheckKind::Http(check), timeout_ms).await;
+    let probed = run_probe(address, CheckKind::Http(check)).await;
     (probed.outcome, probed.reason.to_string())
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn certificate_must_be_trusted_and_current() {
     let (ours, theirs) = (Pki::new(), Pki::new());
     let of = |pki: &Pki| TlsCheck {
@@ -144,11 +144,11 @@ async fn certificate_must_be_trusted_and_current() {
         (-1, TlsCheck::default(), (Passed, "200; certificate has expired or is not valid yet")),
     ] {
         let address = ours.serve(hours, false).await;
-        assert_eq!(result(address, tls, 10_000).await, (expected.0, expected.1.to_owned()));
+        assert_eq!(result(address, tls).await, (expected.0, expected.1.to_owned()));
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn expiring_certificate_warns_but_passes() {
     let pki = Pki::new();
     for (hours, expiry_hours, expected) in [
@@ -163,11 +163,11 @@ async fn expiring_certificate_warns_but_passes() {
             ..TlsCheck::default()
         };
         let address = pki.serve(hours, false).await;
-        assert_eq!(result(address, tls, 10_000).await, (Passed, expected.to_owned()));
+        assert_eq!(result(address, tls).await, (Passed, expected.to_owned()));
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn client_certificate_is_sent_on_request() {
     let (ours, theirs) = (Pki::new(), Pki::new());
     let broken = ClientCertificate { key: ours.write("broken", "no key\n"), ..ours.client() };
@@ -179,34 +179,31 @@ async fn client_certificate_is_sent_on_request() {
     ] {
         let address = ours.serve(1000, true).await;
         let (outcome, what) =
-            result(address, TlsCheck { client: client.clone(), ..TlsCheck::default() }, 10_000)
-                .await;
+            result(address, TlsCheck { client: client.clone(), ..TlsCheck::default() }).await;
         assert_eq!(outcome, expected, "{client:?}: {what}");
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn tcp_check_detects_rejection_after_handshake() {
     let pki = Pki::new();
     for (client, expected) in [(Some(pki.client()), Passed), (None, Failed)] {
         let tls = Some(TlsCheck { client, ..TlsCheck::default() });
         let kind =
             CheckKind::Steps(StepsCheck { transport: Transport::Tcp, tls, steps: Vec::new() });
-        assert_eq!(run_probe(pki.serve(1000, true).await, kind, 10_000).await.outcome, expected);
+        assert_eq!(run_probe(pki.serve(1000, true).await, kind).await.outcome, expected);
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn non_tls_fails_and_silence_times_out() {
-    for (response, keep_open, timeout_ms, expected) in [
+    for (response, keep_open, expected) in [
         (
             "220 mail.example.org\r\n",
             true,
-            10_000,
             "TLS: received corrupt message of type InvalidContentType",
         ),
-        ("", false, 10_000, "TLS: tls handshake eof"),
-        ("", true, 200, "timeout after 200 ms in TLS handshake"),
+        ("", false, "TLS: tls handshake eof"),
     ] {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
@@ -217,14 +214,17 @@ async fn non_tls_fails_and_silence_times_out() {
             let _ = stream.write_all(response.as_bytes()).await;
             while keep_open && stream.read(&mut [0; 4096]).await.is_ok_and(|count| count > 0) {}
         });
-        assert_eq!(
-            result(address, TlsCheck::default(), timeout_ms).await,
-            (Failed, expected.to_owned())
-        );
+        assert_eq!(result(address, TlsCheck::default()).await, (Failed, expected.to_owned()));
     }
+    let check = HttpCheck { tls: Some(TlsCheck::default()), ..HttpRequest::get("/").into() };
+    let silent = probe_slow_server(CheckKind::Http(check), b"", b"").await;
+    assert_eq!(
+        (silent.outcome, &*silent.reason.to_string()),
+        (Failed, "timeout after 200 ms in TLS handshake")
+    );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn errors_do_not_quote_a_file() {
     let pki = Pki::new();
     let path = pki.write("broken", "-----BEGIN s3cret\n");
@@ -235,7 +235,7 @@ async fn errors_do_not_quote_a_file() {
             ..TlsCheck::default()
         },
     ] {
-        let (outcome, reason) = result(pki.serve(1000, false).await, tls, 10_000).await;
+        let (outcome, reason) = result(pki.serve(1000, false).await, tls).await;
         let is_plain = ["valid PEM", "PEM private key"].iter().any(|end| reason.ends_with(end));
         assert!(outcome == Unable && is_plain, "{reason}");
     }

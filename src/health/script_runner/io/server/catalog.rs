@@ -189,10 +189,8 @@ mod tests {
     }
 
     #[tokio::test]
+    #[ignore = "needs root"]
     async fn program_is_checked_before_each_run() {
-        if !rustix::process::geteuid().is_root() {
-            return;
-        }
         let scratch = Scratch::new();
         let file = scratch.path().join("hook");
         fs::write(&file, "").unwrap();

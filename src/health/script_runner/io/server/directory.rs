@@ -109,6 +109,7 @@ fn may_execute(mode: u32, group: u32, user: &Account) -> bool {
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
+    use crate::local::io::test_support::write_and_close;
     use rustix::process::{Gid, geteuid};
     use std::{
         fs::{self, Permissions},
@@ -138,7 +139,7 @@ pub(super) mod tests {
 
         pub(in super::super) fn write(&self, script: &str, text: &str) {
             let path = self.path(&format!("etc/checks/{script}"));
-            fs::write(&path, text).unwrap();
+            write_and_close(&path, text);
             self.mode(&format!("etc/checks/{script}"), 0o755);
         }
 

@@ -1,19 +1,24 @@
-//! Runs real scripts as an unprivileged user. Switching users needs root, so these tests print a
-//! notice and skip otherwise.
+//! Runs real scripts as an unprivileged user. Switching users needs root. The clock is stopped, so
+//! a script times out only when its test advances the clock.
 
 use super::{
     catalog::KnownCommand,
     directory::tests::{Scratch, checker},
     *,
 };
-use crate::script_runner::{messages::RunId, slots::MAX_PER_OWNER};
-use lvs_base::io::runner_channel;
+use crate::{
+    local::io::test_support::wait_until,
+    script_runner::{messages::RunId, slots::MAX_PER_OWNER},
+};
+use lvs_base::io::{
+    runner_channel,
+    test_clock::{self, StoppedClock},
+};
 use lvs_model::{Environment, GroupMove, MoveState, MoveSubject, RunAs, ScriptUser, ShellCommand};
 use std::{collections::BTreeMap, fs, path::Path};
-use tokio::{
-    task::JoinHandle,
-    time::{Instant, sleep},
-};
+use tokio::{task::JoinHandle, time::advance};
+
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 struct Harness {
     scratch: Scratch,
@@ -21,14 +26,12 @@ struct Harness {
     runner: JoinHandle<()>,
     worker_id: u64,
     requests: u64,
+    _clock: StoppedClock,
 }
 
-/// Starts a runner with these scripts. Returns `None` unless running as root.
-fn harness(scripts: &[(&str, &str)]) -> Option<Harness> {
-    if !rustix::process::geteuid().is_root() {
-        eprintln!("SKIPPED: not root, so no script can be run as another user");
-        return None;
-    }
+/// Starts a runner with these scripts.
+fn harness(scripts: &[(&str, &str)]) -> Harness {
+    assert!(rustix::process::geteuid().is_root(), "only root can run a script as another user");
     let scratch = Scratch::new();
     scripts.iter().for_each(|(name, text)| scratch.write(name, &format!("#!/bin/sh\n{text}\n")));
     let (worker, runner) = runner_channel::pair().unwrap();
@@ -39,13 +42,14 @@ fn harness(scripts: &[(&str, &str)]) -> Option<Harness> {
         ..Catalog::default()
     };
     let runner = tokio::spawn(serve(runner, catalog));
-    Some(Harness {
+    Harness {
         scratch,
         worker: PacketSocket::new(worker).unwrap(),
         runner,
         worker_id: 1,
         requests: 0,
-    })
+        _clock: test_clock::stop(),
+    }
 }
 
 impl Harness {
@@ -80,16 +84,13 @@ impl Harness {
     }
 
     async fn run(&mut self, script: &str, args: &[&str]) -> (ScriptEnd, String) {
-        self.run_for(script, args, Duration::from_secs(20)).await
+        let id = self.request(script, args, TIMEOUT).await;
+        self.end_after(id, Duration::ZERO).await
     }
 
-    async fn run_for(
-        &mut self,
-        script: &str,
-        args: &[&str],
-        timeout: Duration,
-    ) -> (ScriptEnd, String) {
-        let id = self.request(script, args, timeout).await;
+    /// Lets `time` pass, and returns the end and first line of a run.
+    async fn end_after(&self, id: RunId, time: Duration) -> (ScriptEnd, String) {
+        advance(time).await;
         let report = self.report().await;
         assert_eq!(report.id, id);
         (report.ended, report.line)
@@ -110,23 +111,26 @@ fn is_alive(pid: &str) -> bool {
     stat.rsplit_once(") ").is_some_and(|(_, rest)| !rest.starts_with('Z'))
 }
 
-async fn wait_until(what: &str, holds: impl Fn() -> bool) {
-    let start = Instant::now();
-    while !holds() {
-        assert!(start.elapsed() < Duration::from_secs(20), "timeout waiting for {what}");
-        sleep(Duration::from_millis(10)).await;
-    }
+/// Waits until a script has written a whole line to a file, and returns it.
+async fn written(folder: &str, name: &str) -> String {
+    let read = || fs::read_to_string(Path::new(folder).join(name)).unwrap_or_default();
+    wait_until(name, || read().ends_with('\n')).await;
+    read().trim().to_owned()
 }
 
-#[tokio::test]
+fn file_names(folder: &str) -> Vec<String> {
+    let entries = fs::read_dir(folder).unwrap();
+    entries.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect()
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "needs root"]
 async fn exit_code_and_first_line_are_reported() {
-    let Some(mut harness) = harness(&[
+    let mut harness = harness(&[
         ("good", "echo fine"),
         ("bad", "echo >&2; echo \"no $1 here\" >&2; echo more; exit 3"),
         ("killed", "kill -SEGV $$"),
-    ]) else {
-        return;
-    };
+    ]);
     assert_eq!(harness.run("good", &[]).await, (ScriptEnd::Exited(0), "fine".to_owned()));
     assert_eq!(
         harness.run("bad", &["a b"]).await,
@@ -135,11 +139,12 @@ async fn exit_code_and_first_line_are_reported() {
     assert_eq!(harness.run("killed", &[]).await.0, ScriptEnd::Killed(11));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
+#[ignore = "needs root"]
 async fn script_gets_no_privileges_environment_or_descriptors() {
     let text = "exec >$1/said; env; pwd; umask; echo groups=$(id -G); grep -E '^(Uid|Gid|Groups|CapEff|CapPrm|CapAmb):' /proc/self/status; \
                 echo session=$(($(cut -d' ' -f6 /proc/$$/stat) - $$)); ls -l /proc/$$/fd; ulimit -c";
-    let Some(mut harness) = harness(&[("look", text)]) else { return };
+    let mut harness = harness(&[("look", text)]);
     // Descriptors that the runner inherited must not reach scripts.
     let (leak, _other) = rustix::net::socketpair(
         rustix::net::AddressFamily::UNIX,
@@ -182,52 +187,52 @@ async fn script_gets_no_privileges_environment_or_descriptors() {
     drop(leak);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
+#[ignore = "needs root"]
 async fn hung_script_is_killed_with_its_children() {
-    let Some(mut harness) = harness(&[(
-        "hang",
-        "sleep 1000 & echo $! >$1/child; echo $$ >$1/self; echo hanging; trap '' TERM; sleep 1000",
-    )]) else {
-        return;
-    };
+    let hang =
+        "sleep 1000 & echo $! >$1/child; echo hanging; trap '' TERM; echo $$ >$1/self; sleep 1000";
+    let mut harness = harness(&[("hang", hang), ("good", "exit 0")]);
     let folder = harness.output_dir();
-    let start = Instant::now();
-    let ended = harness.run_for("hang", &[&folder], Duration::from_millis(500)).await;
-    assert_eq!(ended, (ScriptEnd::TimedOut, "hanging".to_owned()));
-    assert!(start.elapsed() >= Duration::from_millis(500));
-    for who in ["child", "self"] {
-        let pid = fs::read_to_string(Path::new(&folder).join(who)).unwrap();
-        wait_until("the process to exit", || !is_alive(&pid)).await;
-    }
+    let id = harness.request("hang", &[&folder], TIMEOUT).await;
+    let pids = [written(&folder, "child").await, written(&folder, "self").await];
+    let moment = Duration::from_millis(1);
+    advance(TIMEOUT - moment).await;
+    // An early report of the timeout would arrive before this one.
+    assert_eq!(harness.run("good", &[]).await.0, ScriptEnd::Exited(0));
+    assert!(pids.iter().all(|pid| is_alive(pid)));
+    assert_eq!(harness.end_after(id, moment).await, (ScriptEnd::TimedOut, "hanging".to_owned()));
+    wait_until("the processes to exit", || !pids.iter().any(|pid| is_alive(pid))).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
+#[ignore = "needs root"]
 async fn leftover_children_are_killed_without_delay() {
-    let Some(mut harness) = harness(&[("leave", "sleep 1000 & echo $!; exit 0")]) else { return };
+    let mut harness = harness(&[("leave", "sleep 1000 & echo $!; exit 0")]);
     let (ended, child) = harness.run("leave", &[]).await;
     assert_eq!(ended, ScriptEnd::Exited(0));
     assert!(child.parse::<u32>().is_ok(), "{child}");
     wait_until("the process to exit", || !is_alive(&child)).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
+#[ignore = "needs root"]
 async fn excess_output_is_discarded() {
-    let Some(mut harness) = harness(&[
+    let mut harness = harness(&[
         ("much", "echo first; head -c 5000000 /dev/zero; exit 1"),
-        ("endless", "exec yes"),
-    ]) else {
-        return;
-    };
+        ("endless", "yes & yes | head -n 100000; echo >$1/started; wait"),
+    ]);
     assert_eq!(harness.run("much", &[]).await, (ScriptEnd::Exited(1), "first".to_owned()));
-    assert_eq!(
-        harness.run_for("endless", &[], Duration::from_millis(300)).await,
-        (ScriptEnd::TimedOut, "y".to_owned())
-    );
+    let folder = harness.output_dir();
+    let id = harness.request("endless", &[&folder], TIMEOUT).await;
+    written(&folder, "started").await;
+    assert_eq!(harness.end_after(id, TIMEOUT).await, (ScriptEnd::TimedOut, "y".to_owned()));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
+#[ignore = "needs root"]
 async fn unrunnable_script_reports_why() {
-    let Some(mut harness) = harness(&[("interpreter", "")]) else { return };
+    let mut harness = harness(&[("interpreter", "")]);
     harness.scratch.write("interpreter", "#!/no/such/program\n");
     for (script, args, expected) in [
         ("missing", &[][..], "put the script there"),
@@ -243,45 +248,29 @@ async fn unrunnable_script_reports_why() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
+#[ignore = "needs root"]
 async fn timeout_kills_daemons_and_other_groups() {
     let stay = "sh -c 'echo $$ >$0/$$; exec sleep 1000' $1";
-    let Some(mut harness) =
-        harness(&[("escape", &format!("(setsid {stay} &); setsid {stay} & timeout 1000 {stay}"))])
-    else {
-        return;
-    };
+    let mut harness =
+        harness(&[("escape", &format!("(setsid {stay} &); setsid {stay} & timeout 1000 {stay}"))]);
     let folder = harness.output_dir();
-    assert_eq!(
-        harness.run_for("escape", &[&folder], Duration::from_secs(3)).await.0,
-        ScriptEnd::TimedOut
-    );
-    let pids: Vec<String> = fs::read_dir(&folder)
-        .unwrap()
-        .map(|entry| entry.unwrap().file_name().into_string().unwrap())
-        .collect();
-    assert_eq!(pids.len(), 3);
+    let id = harness.request("escape", &[&folder], TIMEOUT).await;
+    wait_until("the processes to start", || file_names(&folder).len() == 3).await;
+    assert_eq!(harness.end_after(id, TIMEOUT).await.0, ScriptEnd::TimedOut);
+    let pids = file_names(&folder);
     wait_until("the processes to exit", || !pids.iter().any(|pid| is_alive(pid))).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
+#[ignore = "needs root"]
 async fn slots_are_limited_and_scripts_die_with_the_runner() {
-    let Some(mut harness) =
-        harness(&[("wait", "echo $$ >$1/$$; exec sleep 1000"), ("good", "exit 0")])
-    else {
-        return;
-    };
+    let mut harness = harness(&[("wait", "echo $$ >$1/$$; exec sleep 1000"), ("good", "exit 0")]);
     let folder = harness.output_dir();
     for _ in 0..MAX_PER_OWNER {
         harness.request("wait", &[&folder], Duration::from_secs(600)).await;
     }
-    let pids = || {
-        fs::read_dir(&folder)
-            .unwrap()
-            .map(|entry| entry.unwrap().file_name().into_string().unwrap())
-            .collect::<Vec<_>>()
-    };
-    wait_until("all scripts to start", || pids().len() == MAX_PER_OWNER).await;
+    wait_until("all scripts to start", || file_names(&folder).len() == MAX_PER_OWNER).await;
     let (ended, _) = harness.run("good", &[]).await;
     assert_eq!(
         ended,
@@ -290,27 +279,19 @@ async fn slots_are_limited_and_scripts_die_with_the_runner() {
     let (address, service, server) =
         ("10.0.0.21:80".parse().unwrap(), "web".parse().unwrap(), "r1".parse().unwrap());
     harness
-        .request_for(
-            ScriptSubject::Server { address, service, server },
-            "good",
-            &[],
-            Duration::from_secs(20),
-        )
+        .request_for(ScriptSubject::Server { address, service, server }, "good", &[], TIMEOUT)
         .await;
     assert_eq!(harness.report().await.ended, ScriptEnd::Exited(0), "another service's script runs");
-    let pids = pids();
+    let pids = file_names(&folder);
     assert!(pids.iter().all(|pid| is_alive(pid)));
     harness.runner.abort();
     wait_until("the processes to exit", || !pids.iter().any(|pid| is_alive(pid))).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
+#[ignore = "needs root"]
 async fn new_worker_kills_old_vip_notify_scripts() {
-    let Some(mut harness) =
-        harness(&[("wait", "echo $$ >$1/$2; exec sleep 1000"), ("good", "exit 0")])
-    else {
-        return;
-    };
+    let mut harness = harness(&[("wait", "echo $$ >$1/$2; exec sleep 1000"), ("good", "exit 0")]);
     let (folder, long) = (harness.output_dir(), Duration::from_secs(600));
     let (subject, state) = (MoveSubject::Vip("web".parse().unwrap()), MoveState::Master);
     let subject = ScriptSubject::Move(GroupMove {
@@ -340,21 +321,22 @@ async fn new_worker_kills_old_vip_notify_scripts() {
     assert!(is_running("check"));
 }
 
-const BACKGROUND: &str = "sleep 20 & echo $! $(id -u)";
+const BACKGROUND: &str = "sleep 1000 & echo $! $(id -u)";
 
 fn background() -> ShellCommand {
     ShellCommand { line: BACKGROUND.to_owned(), user: RunAs::Root, environment: Environment::Agent }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
+#[ignore = "needs root"]
 async fn only_hooks_leave_daemons_and_commands_take_no_args() {
-    let Some(harness) = harness(&[]) else { return };
+    let harness = harness(&[]);
     let run = async |subject, args: &[&str]| {
         let request = ScriptRequest {
             id: RunId { life: 1, number: 1 },
             program: Program::Command(background().id()),
             args: args.iter().map(|arg| (*arg).to_owned()).collect(),
-            timeout: Duration::from_secs(20),
+            timeout: TIMEOUT,
             subject,
         };
         harness.worker.send(&request, MAX_RUN_BYTES).await.unwrap();
@@ -376,42 +358,53 @@ fn starts_daemon(folder: impl AsRef<Path>) -> ShellCommand {
     let folder = folder.as_ref().display();
     ShellCommand {
         line: format!(
-            "cd {folder}; setsid sleep 20 & echo $! $$ $(id -un) $(id -gn) >ids; sleep 20"
+            "cd {folder}; setsid sh -c 'echo $$ >daemon; exec sleep 1000' & \
+             echo $$ $(id -un) $(id -gn) >ids; sleep 1000"
         ),
         user: RunAs::User(ScriptUser::Name("nobody".to_owned())),
         environment: Environment::Keepalived { group: Some("daemon".to_owned()) },
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
+#[ignore = "needs root"]
 async fn daemon_outlives_a_timed_out_track_like_keepalived() {
-    let Some(harness) = harness(&[]) else { return };
+    let harness = harness(&[]);
     let folder = harness.output_dir();
     fs::set_permissions(&folder, std::os::unix::fs::PermissionsExt::from_mode(0o777)).unwrap();
     let request = ScriptRequest {
         id: RunId { life: 1, number: 1 },
         program: Program::Command(starts_daemon(&folder).id()),
         args: Vec::new(),
-        timeout: Duration::from_secs(3),
+        timeout: TIMEOUT,
         subject: ScriptSubject::Track("t".parse().unwrap()),
     };
     harness.worker.send(&request, MAX_RUN_BYTES).await.unwrap();
-    assert_eq!(harness.report().await.ended, ScriptEnd::TimedOut);
-    let ids = fs::read_to_string(format!("{folder}/ids")).unwrap();
+    let daemon = &written(&folder, "daemon").await;
+    let ids = written(&folder, "ids").await;
+    assert_eq!(harness.end_after(request.id, TIMEOUT).await.0, ScriptEnd::TimedOut);
     let ids: Vec<&str> = ids.split_whitespace().collect();
-    let [daemon, script, "nobody", "daemon"] = ids[..] else { panic!("{ids:?}") };
+    let [script, "nobody", "daemon"] = ids[..] else { panic!("{ids:?}") };
     wait_until("the script to end", || !is_alive(script)).await;
     assert!(is_alive(daemon));
     let daemon = rustix::process::Pid::from_raw(daemon.parse().unwrap()).unwrap();
     rustix::process::kill_process(daemon, rustix::process::Signal::KILL).unwrap();
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
+#[ignore = "needs root"]
 async fn scripts_run_and_time_out_without_pidfd() {
     crate::local::io::process_exit::tests::refuse_pidfd_open(rustix::io::Errno::NOSYS);
-    let scripts = [("bad", "sleep 0.05; echo no; exit 3"), ("hangs", "sleep 600")];
-    let Some(mut harness) = harness(&scripts) else { return };
-    assert_eq!(harness.run("bad", &[]).await, (ScriptEnd::Exited(3), "no".to_owned()));
-    let (ended, _) = harness.run_for("hangs", &[], Duration::from_millis(50)).await;
-    assert_eq!(ended, ScriptEnd::TimedOut);
+    let mut harness = harness(&[
+        ("bad", "echo $$ >$1/bad; sleep 0.05; echo no; exit 3"),
+        ("hangs", "echo >$1/hangs; sleep 1000"),
+    ]);
+    let folder = harness.output_dir();
+    let id = harness.request("bad", &[&folder], TIMEOUT).await;
+    let pid = written(&folder, "bad").await;
+    wait_until("the script to exit", || !is_alive(&pid)).await;
+    assert_eq!(harness.end_after(id, TIMEOUT / 2).await, (ScriptEnd::Exited(3), "no".to_owned()));
+    let id = harness.request("hangs", &[&folder], TIMEOUT).await;
+    written(&folder, "hangs").await;
+    assert_eq!(harness.end_after(id, TIMEOUT).await.0, ScriptEnd::TimedOut);
 }

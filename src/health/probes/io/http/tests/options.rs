@@ -2,7 +2,7 @@
 
 use super::serve;
 use crate::{
-    probes::io::probe::tests::run_probe,
+    probes::io::probe::tests::{TIMEOUT, probe_slow_server, run_probe},
     result::ProbeOutcome::{self, Failed, Passed},
 };
 use http_body_util::{BodyExt, Full, StreamBody};
@@ -25,16 +25,16 @@ use std::{
     io::{Read, repeat},
     net::SocketAddr,
 };
-use tokio::net::TcpListener;
+use tokio::{net::TcpListener, time::advance};
 
 const PAGE: &str = "HTTP/1.1 200 OK\r\nContent-Length: 10\r\n\r\nall is up\n";
 
 async fn result(address: SocketAddr, kind: CheckKind) -> (ProbeOutcome, String) {
-    let response = run_probe(address, kind, 10_000).await;
+    let response = run_probe(address, kind).await;
     (response.outcome, response.reason.to_string())
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn body_patterns_and_checksums() {
     let text = |text: &str| Some(text.to_owned());
     let page = HttpRequest::get("/");
@@ -75,7 +75,7 @@ async fn body_patterns_and_checksums() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_compressed_bomb_is_not_unpacked() {
     let bomb = zstd::encode_all(repeat(b'x').take(64 << 20), 1).unwrap();
     let head = format!(
@@ -94,7 +94,7 @@ async fn a_compressed_bomb_is_not_unpacked() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn method_headers_and_version_are_sent() {
     let (address, server) = serve(PAGE, false).await;
     let headers =
@@ -112,7 +112,7 @@ async fn method_headers_and_version_are_sent() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn proxy_gets_absolute_url_and_body() {
     let (address, server) = serve(PAGE, true).await;
     let url = "http://www.example.org:8080/up?x=1";
@@ -131,7 +131,7 @@ async fn proxy_gets_absolute_url_and_body() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn bodiless_requests_and_responses() {
     for (method, sent) in [("POST", "Content-Length: 0\r\n"), ("HEAD", "HEAD / ")] {
         let (address, server) = serve(PAGE, true).await;
@@ -144,7 +144,7 @@ async fn bodiless_requests_and_responses() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_echoed_request_is_masked() {
     let (address, _server) = serve("GET /?token=hunter2 HTTP/1.1\r\n", true).await;
     let (_, why) =
@@ -152,8 +152,8 @@ async fn an_echoed_request_is_masked() {
     assert_eq!(why, "no HTTP response: received \"GET /?<redacted> HTTP/1.1\"");
 }
 
-/// Serves cleartext HTTP/2: `/up`, a gRPC health service that knows `shop`, and an endless body at
-/// `/endless`.
+/// Serves cleartext HTTP/2: `/up`, a gRPC health service that knows `shop`, and endless bodies at
+/// `/endless` and `/slow`.
 async fn serve_http2() -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
@@ -168,6 +168,15 @@ async fn serve_http2() -> SocketAddr {
                 ("/endless", _) => {
                     let frames = futures_util::stream::repeat_with(|| {
                         Ok::<_, Infallible>(Frame::data(Bytes::from_static(&[b'x'; 9000])))
+                    });
+                    response.body(BodyExt::boxed(StreamBody::new(frames)))
+                }
+                // The timeout passes after 900 kB. That exceeds the flow control window, so the
+                // probe is reading the body by then.
+                ("/slow", _) => {
+                    let frames = futures_util::stream::unfold((), |()| async {
+                        advance(TIMEOUT / 100).await;
+                        Some((Ok(Frame::data(Bytes::from_static(&[b'x'; 9000]))), ()))
                     });
                     response.body(BodyExt::boxed(StreamBody::new(frames)))
                 }
@@ -196,7 +205,7 @@ async fn serve_http2() -> SocketAddr {
     address
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn http2_works_and_bodies_are_bounded() {
     let address = serve_http2().await;
     let by = |request: HttpRequest| {
@@ -213,16 +222,15 @@ async fn http2_works_and_bodies_are_bounded() {
         result(address, by(HttpRequest::get("/no"))).await,
         (Failed, "status 404, expected 200-299".to_owned())
     );
-    let endless = HttpRequest { md5: Some("0".repeat(32)), ..HttpRequest::get("/endless") };
+    assert_eq!(probe_slow_server(by(HttpRequest::get("/")), b"", b"").await.outcome, Failed);
+    let endless = HttpRequest { md5: Some("0".repeat(32)), ..HttpRequest::get("/slow") };
     assert_eq!(
-        run_probe(address, by(endless), 200).await.reason,
+        run_probe(address, by(endless)).await.reason,
         "timeout after 200 ms in response body"
     );
-    let (address, _server) = serve("", true).await;
-    assert_eq!(run_probe(address, by(HttpRequest::get("/")), 200).await.outcome, Failed);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn failing_url_is_named() {
     let address = serve_http2().await;
     for (paths, expected) in [
@@ -240,7 +248,7 @@ async fn failing_url_is_named() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn grpc_status_decides() {
     let address = serve_http2().await;
     for (name, expected) in [
