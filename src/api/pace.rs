@@ -13,13 +13,23 @@ const TIME_PER_COST: u32 = 3;
 const CREDIT: Duration = Duration::from_secs(1);
 
 /// Delays work until earlier work has been paid for with idle time.
-#[derive(Default)]
 pub struct Pace {
     /// The time at which the debt will be paid.
     paid_at: Mutex<Option<Instant>>,
+    credit: Duration,
+}
+
+impl Default for Pace {
+    fn default() -> Self {
+        Self::with_credit(CREDIT)
+    }
 }
 
 impl Pace {
+    pub(crate) fn with_credit(credit: Duration) -> Self {
+        Self { paid_at: Mutex::default(), credit }
+    }
+
     /// Waits for its turn, then runs `work` and charges the CPU time of polling it.
     pub async fn run<T>(&self, work: impl Future<Output = T>) -> T {
         self.wait().await;
@@ -31,8 +41,8 @@ impl Pace {
     /// Waits until the present debt is within the credit. Cancel-safe.
     pub(crate) async fn wait(&self) {
         let paid_at = *self.paid_at.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(paid_at) = paid_at.filter(|paid_at| *paid_at > Instant::now() + CREDIT) {
-            sleep_until(paid_at - CREDIT).await;
+        if let Some(paid_at) = paid_at.filter(|paid_at| *paid_at > Instant::now() + self.credit) {
+            sleep_until(paid_at - self.credit).await;
         }
     }
 

@@ -55,9 +55,19 @@ pub async fn serve_remote(
     authoriser: Arc<dyn Authoriser>,
     shutdown: CancellationToken,
 ) {
+    serve_at_pace(listener, credentials, admin, authoriser, Arc::default(), shutdown).await;
+}
+
+async fn serve_at_pace(
+    listener: TcpListener,
+    credentials: Credentials,
+    admin: Arc<dyn Admin>,
+    authoriser: Arc<dyn Authoriser>,
+    pace: Arc<Pace>,
+    shutdown: CancellationToken,
+) {
     let routes = router(&admin);
     let connection_limit = ConnectionLimit::new(MAX_CONNECTIONS, MAX_PER_SOURCE);
-    let pace = Arc::new(Pace::default());
     let mut connections = JoinSet::new();
     loop {
         let next = async { (connection_limit.wait().await, listener.accept().await) };

@@ -5,24 +5,31 @@ use crate::{
     ApplyRequest, Client, ClientError, IdentityRequest, JoinClusterRequest, LeaveRequest,
     RemoteAgent, SecurityAdmin, TokenRequest, Version, fake::Fake, limits::MAX_REQUEST_BYTES,
 };
-use lvs_base::clock::{BootClock, Clock};
+use lvs_base::{
+    clock::{BootClock, Clock},
+    io::test_clock::{self, StoppedClock},
+};
 use lvs_model::{Access, Role, Roles};
 use lvs_transport::tls::{TlsIdentity, Trust};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 const WEB: &str = "[[vip]]\nname = \"web\"\naddresses = [\"10.0.0.100\"]\ninterface = \"eth0\"\n";
 
-async fn start(fake: &Arc<Fake>) -> SocketAddr {
+/// Starts a server whose deadlines cannot expire until the clock is dropped.
+async fn start(fake: &Arc<Fake>) -> (SocketAddr, StoppedClock) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
-    tokio::spawn(serve_remote(
+    // A stopped clock never pays for the CPU time of earlier connections.
+    let pace = Pace::with_credit(Duration::from_secs(86_400));
+    tokio::spawn(serve_at_pace(
         listener,
         fake.credentials(),
         fake.clone(),
         fake.clone(),
+        pace.into(),
         CancellationToken::new(),
     ));
-    address
+    (address, test_clock::stop())
 }
 
 fn client(address: SocketAddr, presented: Option<TlsIdentity>, trusts: &Fake) -> Client {
@@ -98,10 +105,10 @@ fn trust_error<T: std::fmt::Debug>(response: Result<T, ClientError>) -> String {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn read_only_identity_cannot_change() {
     let fake = Arc::new(Fake::default());
-    let address = start(&fake).await;
+    let (address, _clock) = start(&fake).await;
     let reader = registered(&fake, address, "grafana", Access::ReadOnly).await;
     assert!(reader.status().await.unwrap().cluster.is_some());
     assert_eq!(reader.version().await.unwrap(), Version::current());
@@ -118,10 +125,10 @@ async fn read_only_identity_cannot_change() {
     assert!(fake.tokens().await.unwrap().is_empty());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn history_names_the_identity_and_shows_no_secret() {
     let fake = Arc::new(Fake::default());
-    let address = start(&fake).await;
+    let (address, _clock) = start(&fake).await;
     let with_secrets = |byte: &str| {
         let key = byte.repeat(32);
         format!(
@@ -151,10 +158,10 @@ async fn history_names_the_identity_and_shows_no_secret() {
     assert_eq!(admin.export().await.unwrap().matches(&"1e".repeat(32)).count(), 2);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn export_hides_vrrp_keys_from_read_only_identities() {
     let fake = Arc::new(Fake::default());
-    let address = start(&fake).await;
+    let (address, _clock) = start(&fake).await;
     let key = format!("hex:{}", "0f".repeat(32));
     let signed =
         format!("{WEB}[vip.vrrp]\nvrid = 51\n[vip.vrrp.auth_hmac]\nkeys = {{ 1 = \"{key}\" }}\n");
@@ -172,10 +179,10 @@ async fn export_hides_vrrp_keys_from_read_only_identities() {
     assert!(admin.export().await.unwrap().contains(&key));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn remote_admin_cannot_use_local_only_routes() {
     let fake = Arc::new(Fake::default());
-    let address = start(&fake).await;
+    let (address, _clock) = start(&fake).await;
     let admin = registered(&fake, address, "ann", Access::Admin).await;
     assert_eq!(admin.apply(&apply_request(WEB)).await.unwrap().revision, 1);
     let token = admin.create_token(&token_request()).await.unwrap();
@@ -194,10 +201,10 @@ async fn remote_admin_cannot_use_local_only_routes() {
     assert_eq!(names, ["ann"]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn revocation_applies_to_the_next_request() {
     let fake = Arc::new(Fake::default());
-    let address = start(&fake).await;
+    let (address, _clock) = start(&fake).await;
     let admin = registered(&fake, address, "ann", Access::Admin).await;
     admin.status().await.unwrap();
     fake.revoke_identity("ann".parse().unwrap()).await.unwrap();
@@ -209,10 +216,10 @@ async fn revocation_applies_to_the_next_request() {
     assert_eq!(refusal(unknown.status().await).0, 403);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn missing_certificate_gets_401_with_a_hint() {
     let fake = Arc::new(Fake::default());
-    let address = start(&fake).await;
+    let (address, _clock) = start(&fake).await;
     let anonymous = client(address, None, &fake);
     for (code, reason) in [
         refusal(anonymous.status().await),
@@ -225,10 +232,10 @@ async fn missing_certificate_gets_401_with_a_hint() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn both_sides_reject_another_clusters_certificate() {
     let (fake, other) = (Arc::new(Fake::default()), Fake::default());
-    let address = start(&fake).await;
+    let (address, _clock) = start(&fake).await;
     let foreign =
         client(address, Some(certificate(&other, "ann", Access::Admin, Duration::ZERO)), &fake);
     let reason = trust_error(foreign.status().await);
@@ -246,10 +253,10 @@ async fn both_sides_reject_another_clusters_certificate() {
     assert!(reason.contains("expired"), "{reason}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn oversized_body_gets_413() {
     let fake = Arc::new(Fake::default());
-    let address = start(&fake).await;
+    let (address, _clock) = start(&fake).await;
     let admin = registered(&fake, address, "ann", Access::Admin).await;
     assert_eq!(
         refusal(admin.apply(&apply_request(&"x".repeat(MAX_REQUEST_BYTES + (1 << 20)))).await).0,
@@ -258,8 +265,9 @@ async fn oversized_body_gets_413() {
     admin.status().await.unwrap();
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn connection_failures_are_not_trust_errors() {
+    let _clock = test_clock::stop();
     let fake = Fake::default();
     // Bound but not listening, so that no other test takes the port.
     let unlistened = tokio::net::TcpSocket::new_v4().unwrap();
@@ -281,7 +289,8 @@ async fn connection_failures_are_not_trust_errors() {
 #[tokio::test(start_paused = true)]
 async fn slow_clients_are_disconnected() {
     let fake = Arc::new(Fake::default());
-    let address = start(&fake).await;
+    let (address, clock) = start(&fake).await;
+    drop(clock);
     let started = tokio::time::Instant::now();
     let mut idle = TcpStream::connect(address).await.unwrap();
     let mut response = Vec::new();
@@ -293,19 +302,21 @@ async fn slow_clients_are_disconnected() {
     let credentials =
         Credentials::new(Some(certificate(&fake, "ann", Access::Admin, Duration::ZERO)), trust)
             .unwrap();
+    let clock = test_clock::stop();
     let (mut slow, _) =
         handshake::connect(TcpStream::connect(address).await.unwrap(), &credentials).await.unwrap();
     slow.write_all(b"GET /v1/sta").await.unwrap();
     let started = tokio::time::Instant::now();
+    drop(clock);
     let _ = slow.read_to_end(&mut response).await;
     assert!(!String::from_utf8_lossy(&response).contains("200 OK"));
     assert!(started.elapsed() >= READ_DEADLINE, "{:?}", started.elapsed());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn revocation_during_a_request_rejects_it() {
     let fake = Arc::new(Fake::default());
-    let address = start(&fake).await;
+    let (address, _clock) = start(&fake).await;
     let trust = Trust::Authorities(vec![fake.authority.certificate().to_vec()]);
     let credentials =
         Credentials::new(Some(identity(&fake, "ann", Access::Admin).await), trust).unwrap();
@@ -334,10 +345,10 @@ async fn revocation_during_a_request_rejects_it() {
     assert!(fake.tokens().await.unwrap().is_empty());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn one_address_cannot_take_all_slots() {
     let fake = Arc::new(Fake::default());
-    let address = start(&fake).await;
+    let (address, _clock) = start(&fake).await;
     let mut idle = Vec::new();
     for _ in 0..MAX_PER_SOURCE {
         idle.push(TcpStream::connect(address).await.unwrap());
@@ -357,10 +368,10 @@ async fn one_address_cannot_take_all_slots() {
     assert!(!response.is_empty(), "another address should still get a slot");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn response_reaches_a_client_that_writes_first() {
     let fake = Arc::new(Fake::default());
-    let address = start(&fake).await;
+    let (address, _clock) = start(&fake).await;
     let mut eager = TcpStream::connect(address).await.unwrap();
     let line = b"POST /v1/apply HTTP/1.1\r\n";
     eager
@@ -372,10 +383,10 @@ async fn response_reaches_a_client_that_writes_first() {
     assert_eq!(response.first(), Some(&21), "a TLS alert");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn oversized_head_gets_431() {
     let fake = Arc::new(Fake::default());
-    let address = start(&fake).await;
+    let (address, _clock) = start(&fake).await;
     let trust = Trust::Authorities(vec![fake.authority.certificate().to_vec()]);
     let credentials =
         Credentials::new(Some(certificate(&fake, "ann", Access::Admin, Duration::ZERO)), trust)
@@ -396,10 +407,10 @@ async fn oversized_head_gets_431() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn only_a_read_only_plan_has_lower_limits() {
     let fake = Arc::new(Fake::default());
-    let address = start(&fake).await;
+    let (address, _clock) = start(&fake).await;
     let reader = registered(&fake, address, "ci", Access::ReadOnly).await;
     let admin = registered(&fake, address, "ops", Access::Admin).await;
     let plan = |text: String| crate::PlanRequest {

@@ -10,6 +10,7 @@ use crate::{
     limits::{CHANGE_DEADLINE, JOIN_DEADLINE},
 };
 use axum::http::StatusCode;
+use lvs_base::io::test_clock;
 use lvs_model::{
     Access, IdentityName, Role, Roles,
     state::{RuleSet, Warning},
@@ -19,6 +20,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 const WEB: &str = "[[vip]]\nname = \"web\"\naddresses = [\"10.0.0.100\"]\ninterface = \"eth0\"\n";
 
+/// Starts a server, and stops the clock until its shutdown begins.
 fn start(
     dir: &SocketDir,
     fake: &Arc<Fake>,
@@ -26,6 +28,12 @@ fn start(
     let listener = AdminListener::bind(&dir.socket()).unwrap();
     let shutdown = CancellationToken::new();
     let server = tokio::spawn(serve(listener, fake.clone(), shutdown.clone()));
+    let clock = test_clock::stop();
+    let cancelled = shutdown.clone().cancelled_owned();
+    tokio::spawn(async move {
+        cancelled.await;
+        drop(clock);
+    });
     (Client::new(dir.socket()), shutdown, server)
 }
 
@@ -71,7 +79,7 @@ async fn raw(socket: &Path, request: &str) -> String {
     response
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn plan_apply_and_export_round_trip() {
     let (dir, fake) = (SocketDir::new("apply"), Arc::new(Fake::default()));
     let (client, _shutdown, _server) = start(&dir, &fake);
@@ -120,7 +128,7 @@ async fn plan_apply_and_export_round_trip() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn next_holder_reports_synced_connections() {
     let (dir, fake) = (SocketDir::new("next-holder"), Arc::new(Fake::default()));
     let (client, _shutdown, _server) = start(&dir, &fake);
@@ -131,7 +139,7 @@ async fn next_holder_reports_synced_connections() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn strict_apply_with_warnings_changes_nothing() {
     let (dir, fake) = (SocketDir::new("strict"), Arc::new(Fake::default()));
     let (client, _shutdown, _server) = start(&dir, &fake);
@@ -166,7 +174,7 @@ async fn strict_apply_with_warnings_changes_nothing() {
     assert_eq!(fake.rules.lock().unwrap().0, 2, "no warnings are left");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn invalid_file_is_refused_with_all_problems() {
     let (dir, fake) = (SocketDir::new("wrong"), Arc::new(Fake::default()));
     let (client, _shutdown, _server) = start(&dir, &fake);
@@ -177,7 +185,7 @@ async fn invalid_file_is_refused_with_all_problems() {
     assert_eq!(*fake.rules.lock().unwrap(), (0, RuleSet::default().into()));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn errors_map_to_http_statuses() {
     let (dir, fake) = (SocketDir::new("codes"), Arc::new(Fake::default()));
     let (client, _shutdown, _server) = start(&dir, &fake);
@@ -209,7 +217,7 @@ async fn errors_map_to_http_statuses() {
     assert!(raw(&socket, &post(&long, long.len())).await.starts_with("HTTP/1.1 413"));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn token_node_key_and_identity_routes_work() {
     let (dir, fake) = (SocketDir::new("security"), Arc::new(Fake::default()));
     let (client, _shutdown, _server) = start(&dir, &fake);
@@ -249,7 +257,7 @@ async fn token_node_key_and_identity_routes_work() {
     assert_eq!(refusal(client.revoke_identity(&name).await).0, 409);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn out_of_range_values_are_refused() {
     let (dir, fake) = (SocketDir::new("bounds"), Arc::new(Fake::default()));
     let (client, _shutdown, _server) = start(&dir, &fake);
@@ -290,7 +298,7 @@ async fn out_of_range_values_are_refused() {
     assert!(fake.tokens().await.unwrap().is_empty() && fake.identities().await.unwrap().is_empty());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn status_outside_a_cluster_gives_the_next_step() {
     let (dir, fake) =
         (SocketDir::new("outside"), Arc::new(Fake { outside: true, ..Fake::default() }));
@@ -306,7 +314,7 @@ async fn status_outside_a_cluster_gives_the_next_step() {
 
 const SOON: Duration = Duration::from_millis(20);
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn change_outlives_its_client_and_blocks_others() {
     let fake = Arc::new(Fake::default());
     let api = Api::new(fake.clone(), &ChangeLock::default());
@@ -323,7 +331,7 @@ async fn change_outlives_its_client_and_blocks_others() {
     assert_eq!(fake.finished.load(Ordering::SeqCst), 1);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn timed_out_change_releases_the_lock() {
     let api = Api::new(Arc::new(Fake::default()), &ChangeLock::default());
     let late = api.change::<()>(SOON, std::future::pending()).await.unwrap_err();
@@ -336,7 +344,7 @@ async fn timed_out_change_releases_the_lock() {
     assert!(api.change(CHANGE_DEADLINE, async { Ok(()) }).await.is_ok());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn only_a_stale_socket_is_replaced() {
     let (dir, fake) = (SocketDir::new("stale"), Arc::new(Fake::default()));
     let (_client, shutdown, server) = start(&dir, &fake);
@@ -344,6 +352,7 @@ async fn only_a_stale_socket_is_replaced() {
     shutdown.cancel();
     server.await.unwrap();
     assert!(!dir.socket().exists(), "the socket is removed at shutdown");
+    let _clock = test_clock::stop();
     // A dead agent leaves its socket behind.
     drop(std::os::unix::net::UnixListener::bind(dir.socket()).unwrap());
     assert!(matches!(
@@ -358,20 +367,19 @@ async fn only_a_stale_socket_is_replaced() {
     assert_eq!(std::fs::read_to_string(dir.socket()).unwrap(), "precious");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn shutdown_does_not_wait_for_slow_clients() {
     let (dir, fake) = (SocketDir::new("dawdle"), Arc::new(Fake::default()));
-    let (_client, shutdown, server) = start(&dir, &fake);
+    let (client, shutdown, server) = start(&dir, &fake);
     let mut slow = UnixStream::connect(dir.socket()).await.unwrap();
     slow.write_all(b"GET /v1/sta").await.unwrap();
+    // Connections are accepted in order.
+    client.version().await.unwrap();
     shutdown.cancel();
-    timeout(Duration::from_secs(30), server)
-        .await
-        .expect("it must not wait for the client")
-        .unwrap();
+    timeout(SHUTDOWN_GRACE + SOON, server).await.expect("it must not wait for the client").unwrap();
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn committed_change_is_reported_without_the_state() {
     let fake = Arc::new(Fake { stops_at: Some(1), ..Fake::default() });
     let dir = SocketDir::new("committed");

@@ -182,3 +182,16 @@ async fn serve_request(
         .await
         .map_err(io::Error::other)
 }
+
+/// Serves until a fault on the caller's runtime, whose clock a test controls.
+#[cfg(test)]
+pub(super) async fn serve_here(
+    config: HttpConfig,
+    node: NodeName,
+    source: Arc<dyn Source>,
+    problem: watch::Sender<Option<String>>,
+) {
+    let worker = Worker { source, runtime: Handle::current() };
+    let listener = Listener { config, node, worker, problem };
+    listener.report(Some(listener.run().await));
+}

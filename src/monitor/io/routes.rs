@@ -36,7 +36,7 @@ use tokio::time::timeout;
 /// Open to every client, since load balancers and supervisors rarely send a password or a name.
 const HEALTHZ: &str = "/healthz";
 /// A worker that takes longer to answer counts as hung.
-const LIVENESS_DEADLINE: Duration = Duration::from_secs(2);
+pub(super) const LIVENESS_DEADLINE: Duration = Duration::from_secs(2);
 const DATA_DEADLINE: Duration = Duration::from_secs(20);
 
 const SECURITY_HEADERS: [(&str, &str); 5] = [
