@@ -238,7 +238,14 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
+/// `scripts/test --all` sets `LVS_FULL_TESTS`.
+fn cases() -> u32 {
+    if std::env::var_os("LVS_FULL_TESTS").is_some() { 256 } else { 32 }
+}
+
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(cases()))]
+
     #[test]
     fn last_message_and_event_match_the_present(
         steps in prop::collection::vec(step(), 0..80),

@@ -119,14 +119,16 @@ async fn probe_directly(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use lvs_base::io::test_clock;
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn closed_udp_port_fails_and_a_silent_one_is_untested() {
         let (server, source) = (UdpSocket::bind("127.0.0.1:0").await.unwrap(), Default::default());
         let address = server.local_addr().unwrap();
         assert_eq!(probe_directly(address, Protocol::Udp, &source).await, None);
         // A connected socket refuses other peers, and keeps the port from other tests.
         server.connect(address).await.unwrap();
+        let _clock = test_clock::stop();
         assert!(probe_directly(address, Protocol::Udp, &source).await.unwrap().is_err());
     }
 }

@@ -146,6 +146,7 @@ async fn read_credentials(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use lvs_base::io::test_clock;
     use tokio::{
         io::{AsyncReadExt, AsyncWriteExt},
         net::TcpListener,
@@ -153,6 +154,7 @@ mod tests {
 
     /// Posts to a server that gives these responses. Returns the result and the request lines.
     async fn posted(responses: Vec<&'static str>) -> (Result<(), SendError>, Vec<String>) {
+        let _clock = test_clock::stop();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}/hook?x=1", listener.local_addr().unwrap()).parse().unwrap();
         let server = async {
@@ -186,14 +188,14 @@ mod tests {
 
     const MOVED: &str = "308 Moved\r\nlocation: /there\r\ncontent-length: 0\r\n\r\n";
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn redirect_repeats_the_post() {
         let (result, lines) = posted(vec![MOVED, "204 No Content\r\n\r\n"]).await;
         assert_eq!(result, Ok(()));
         assert_eq!(lines, ["POST /hook?x=1&sign=2 HTTP/1.1", "POST /there HTTP/1.1"]);
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn redirect_loop_is_a_refusal() {
         assert_eq!(
             posted(vec![MOVED; 6]).await.0,
@@ -201,12 +203,12 @@ mod tests {
         );
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn status_survives_a_cut_body() {
         assert_eq!(posted(vec!["200 OK\r\ncontent-length: 9\r\n\r\nok"]).await.0, Ok(()));
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn chunked_refusal_is_read() {
         let result = posted(vec![
             "200 OK\r\ntransfer-encoding: chunked\r\n\r\n5\r\n{\"err\r\n8\r\ncode\":7}\r\n\
