@@ -83,9 +83,9 @@ expect_eq "warnings in the journal after the reboot" "$(unexpected <"$VM_WORK/jo
 
 step "The demo, on this machine's own ip_vs."
 on d1 systemctl stop lvs-agent
-tar -C "$VM_ROOT" -cz Cargo.toml scripts cluster-tests -C "$(dirname "$VM_LAB")" lvs-lab lvs-agent | on d1 sh -c 'mkdir -p /opt/lvs-agent && tar -C /opt/lvs-agent -xz'
+tar -C "$VM_ROOT" -cz Cargo.toml scripts cluster-tests -C "$VM_DEMO_BIN" lvs-lab lvs-agent | on d1 sh -c 'mkdir -p /opt/lvs-agent && tar -C /opt/lvs-agent -xz'
 for run in $(seq "$VM_DEMOS"); do
-  if on d1 env LVS_LAB_BIN=/opt/lvs-agent LVS_LAB_KERNEL=none "LVS_LAB_OUT=/opt/lvs-agent/logs.$run" /opt/lvs-agent/scripts/demo --time real --json >"$VM_WORK/demo.$run" 2>&1; then held=yes; else held=no; fi
+  if on d1 env LVS_LAB_BIN=/opt/lvs-agent "LVS_LAB_OUT=/opt/lvs-agent/logs.$run" /opt/lvs-agent/scripts/demo --json >"$VM_WORK/demo.$run" 2>&1; then held=yes; else held=no; fi
   on d1 tar -C /opt/lvs-agent -c "logs.$run" | tar -C "$VM_WORK" -x
   tail -n 12 "$VM_WORK/demo.$run"
   verdict $held "the demo holds, run $run of $VM_DEMOS"

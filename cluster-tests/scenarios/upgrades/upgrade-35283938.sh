@@ -19,5 +19,5 @@ expect_eq "changes in the plan of the export" "$(changes "$SCRATCH/export.toml")
 show_output on d1 lvs-agent plan "$SCRATCH/cluster.toml"
 for key in drain_failed fail_open; do expect "the plan of the file shows $key" grep -q $key "$SCRATCH/last-output"; done
 expect "the file is applied" show_output on d1 lvs-agent apply --yes "$SCRATCH/cluster.toml"
-expect_eq "exported keys that turn the new defaults off" "$(on d1 lvs-agent export | grep -cE 'drain_failed|fail_open')" 0
+expect_eq "exported keys that turn the new defaults off" "$(ask d1 export | grep -cE 'drain_failed|fail_open')" 0
 expect_no_failed_request
