@@ -49,6 +49,7 @@ pub fn step_by(step: Duration) -> SteppingClock {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::clock::{BootClock, Clock};
     use std::thread;
     use tokio::{
         net::UnixDatagram,
@@ -70,9 +71,9 @@ mod tests {
         assert_eq!(timeout(STEP, finished).await, Ok(Ok(())));
         assert_eq!(start.elapsed(), Duration::ZERO);
         drop(clock);
-        let released = std::time::Instant::now();
+        let released = BootClock.now();
         sleep(HUNG).await;
-        assert!(released.elapsed() < HUNG / 2, "only the watchdog released the clock");
+        assert!(BootClock.now() - released < HUNG / 2, "only the watchdog released the clock");
     }
 
     #[tokio::test(start_paused = true)]

@@ -10,22 +10,20 @@ use crate::{
 };
 use futures_util::future::BoxFuture;
 use lvs_api::status::{Status, sample};
-use lvs_base::io::{
-    scratch::Scratch,
-    test_address::free_addr,
-    test_clock::{self, StoppedClock},
+use lvs_base::{
+    clock::{BootClock, Clock},
+    io::{
+        scratch::Scratch,
+        test_address::free_addr,
+        test_clock::{self, StoppedClock},
+    },
 };
 use lvs_events::EventHistory;
 use lvs_model::{
     config::agent::{HttpConfig, HttpLogin},
     state::fixture::name,
 };
-use std::{
-    fs, io,
-    net::SocketAddr,
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{fs, io, net::SocketAddr, sync::Arc, time::Duration};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
@@ -175,7 +173,7 @@ async fn password_is_required_reloaded_and_throttled() {
     let login = HttpLogin { user: "monitor".to_owned(), password_file: file.clone() };
     fs::write(&file, "first\n").unwrap();
     let server = Server::start(Some(login), true).await;
-    let start = Instant::now();
+    let start = BootClock.now();
     for path in paths() {
         assert_eq!(server.send(&format!("GET {path}"), "Host: d1").await.0, 401, "{path}");
     }
@@ -198,7 +196,7 @@ async fn password_is_required_reloaded_and_throttled() {
             401 => guesses += 1,
             code => break code,
         }
-        assert!(guesses <= 10 + start.elapsed().as_secs() / 3, "{guesses} guesses");
+        assert!(guesses <= 10 + (BootClock.now() - start).as_secs() / 3, "{guesses} guesses");
     };
     assert_eq!(refusal, 429);
 }
@@ -220,8 +218,8 @@ async fn thread_serves_once_the_password_file_exists() {
     timeout(Duration::from_secs(300), problem.wait_for(Option::is_none)).await.unwrap().unwrap();
 
     // The thread's deadlines follow the real clock, so it may refuse a request that took long.
-    let start = Instant::now();
+    let start = BootClock.now();
     let response = exchange(address, "GET /healthz", "Host: d1").await;
     let is_served = response.as_ref().is_ok_and(|bytes| bytes.starts_with(b"HTTP/1.1 200"));
-    assert!(is_served || start.elapsed() >= LIVENESS_DEADLINE, "{response:?}");
+    assert!(is_served || BootClock.now() - start >= LIVENESS_DEADLINE, "{response:?}");
 }

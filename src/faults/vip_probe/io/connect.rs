@@ -109,7 +109,10 @@ fn has_unacknowledged(stream: &TcpStream) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use lvs_base::io::test_clock;
+    use lvs_base::{
+        clock::{BootClock, Clock},
+        io::test_clock,
+    };
     use tokio::{io::AsyncReadExt, net::TcpListener};
 
     /// The kernel withholds an ACK for 200 ms, less one of its ticks.
@@ -147,9 +150,9 @@ mod tests {
     async fn server_never_sees_a_handshake_only_probe() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let clock = test_clock::stop();
-        let start = std::time::Instant::now();
+        let start = BootClock.now();
         assert_eq!(attempt(listener.local_addr().unwrap(), true).await, Ok(()));
-        let was_reset_late = start.elapsed() >= ACK_DELAY;
+        let was_reset_late = BootClock.now() - start >= ACK_DELAY;
         drop(clock);
         assert!(timeout(POLL, listener.accept()).await.is_err() || was_reset_late);
     }

@@ -1,21 +1,19 @@
 //! Helpers for tests that wait for the kernel or for other processes.
 
-use lvs_base::tasks::blocking;
-use std::{
-    path::Path,
-    process::Command,
-    thread,
-    time::{Duration, Instant},
+use lvs_base::{
+    clock::{BootClock, Clock},
+    tasks::blocking,
 };
+use std::{path::Path, process::Command, thread, time::Duration};
 
 /// The real time after which a test counts as hung.
 pub const HUNG: Duration = Duration::from_secs(300);
 
 /// Polls in real time, so it also works while the runtime's clock is stopped.
 pub async fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
-    let start = Instant::now();
+    let start = BootClock.now();
     while !holds() {
-        assert!(start.elapsed() < HUNG, "timeout waiting for {what}");
+        assert!(BootClock.now() - start < HUNG, "timeout waiting for {what}");
         blocking(|| thread::sleep(Duration::from_millis(5))).await;
     }
 }
