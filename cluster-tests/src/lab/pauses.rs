@@ -95,7 +95,8 @@ fn sample_cpu(processor: usize, end: Duration, over: &AtomicBool) -> Result<Paus
     sched_setaffinity(None, &one).with_context(|| format!("pin a thread to CPU {processor}"))?;
     let mut pauses = Pauses { not_real_time: u64::from(!become_real_time()), ..Pauses::default() };
     let mut last = ticks::now();
-    while last < end && !over.load(Ordering::Relaxed) {
+    // A thread that starts late still takes one sample.
+    while pauses.samples == 0 || (last < end && !over.load(Ordering::Relaxed)) {
         thread::sleep(SAMPLE_INTERVAL);
         let now = ticks::now();
         pauses.record((now - last).saturating_sub(SAMPLE_INTERVAL));
@@ -129,8 +130,8 @@ mod tests {
     }
 
     #[test]
-    fn watch_takes_samples() {
-        let pauses = watch(Duration::from_millis(50), || false).unwrap();
+    fn watch_takes_samples_however_late_it_starts() {
+        let pauses = watch(Duration::ZERO, || false).unwrap();
         assert!(pauses.samples > 0, "{pauses}");
     }
 }
