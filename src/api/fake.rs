@@ -312,9 +312,9 @@ impl ServersAdmin for Fake {
                 .iter()
                 .flat_map(|service| service.servers.iter().map(move |server| (service, server)));
             let selected = all.filter(|(service, server)| {
-                request
-                    .selectors()
-                    .any(|of| of.matches_at(&service.name, &server.name, server.address))
+                request.selectors().any(|selector| {
+                    selector.matches_at(&service.name, &server.name, server.address)
+                })
             });
             let servers: Vec<_> = selected
                 .map(|(service, server)| ServerOfService {
@@ -654,7 +654,8 @@ impl VipsAdmin for Fake {
                 .iter_mut()
                 .filter(|vip| request.group.as_ref().is_none_or(|group| *group == vip.name));
             let moves = selected.filter_map(|vip| {
-                let (group, from) = (vip.name.clone(), vip.holder.replace(to.clone())?);
+                let group = vip.name.clone();
+                let from = vip.holder.replace(to.clone())?;
                 let confirmed_by = vec![to.clone()];
                 let to = Some(to.clone());
                 Some(MovedGroup {

@@ -209,7 +209,8 @@ impl RulesAdmin for Agent {
     fn warnings<'a>(&'a self, rules: &'a RuleSet) -> AdminFuture<'a, Vec<Warning>> {
         Box::pin(async move {
             let member = self.member()?;
-            let (state, view) = (member.state(), member.view());
+            let state = member.state();
+            let view = member.view();
             let examined = (rules.clone(), state.clone(), view.clone());
             let mut found = blocking(move || {
                 let (rules, state, view) = examined;
@@ -273,7 +274,8 @@ impl RulesAdmin for Agent {
     fn rollout(&self, revision: Option<u64>) -> AdminFuture<'_, Rollout> {
         Box::pin(async move {
             let member = self.member()?;
-            let (state, view) = (member.state(), member.view());
+            let state = member.state();
+            let view = member.view();
             Ok(blocking(move || rollout(&state, &view, revision.unwrap_or(state.revision))).await)
         })
     }
@@ -414,7 +416,8 @@ impl LifecycleAdmin for Agent {
 
     fn finish_upgrade(&self) -> AdminFuture<'_, FinishResponse> {
         Box::pin(async move {
-            let (member, status) = (self.director()?, self.upgrade_status().await?);
+            let member = self.director()?;
+            let status = self.upgrade_status().await?;
             let (level, changed) = (status.max_level, status.level < status.max_level);
             let blockers: Vec<&str> = status.blockers().collect();
             if !blockers.is_empty() {

@@ -536,7 +536,8 @@ async fn reason_only_changes_are_debounced_longer() {
     let seconds = usual_or_full(3, 10);
     sleep(Duration::from_secs(seconds)).await;
     assert_eq!(node.published.borrow_and_update().len(), 1200);
-    let (end, mut updates) = (Instant::now() + Duration::from_secs(seconds), 0);
+    let end = Instant::now() + Duration::from_secs(seconds);
+    let mut updates = 0;
     while tokio::time::timeout_at(end, node.published.changed()).await.is_ok() {
         updates += 1;
     }
