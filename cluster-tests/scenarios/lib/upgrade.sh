@@ -102,17 +102,18 @@ upgrade_and_go_back() {
   expect_weight 2
   expect "the new build makes a change" reweight d2 4
   expect_weight 4
-  new_history=$(history d1)
+  # Only the node that made a change is sure to report it at once. Others update their kernel first.
+  new_history=$(history d2)
 
   echo "== Downgrade"
   active=$(nat_holder)
   switch old r3 "$(other "$active")" r1 r2 "$active"
   all_run "$OLD_VERSION"
-  expect_eq "the history after the downgrade" "$(history d2)" "$new_history"
+  expect_eq "the history after the downgrade" "$(history d1)" "$new_history"
   expect "the old build rolls back across the changes of both" show_output on d1 lvs-agent rollback "$first_revision"
   expect_weight 1
-  expect "the configuration is the first one again" [ "$(configuration d2)" = "$first_export" ]
   expect "all nodes have the same state" wait_until 20 agree d1 5
+  expect "the configuration is the first one again" [ "$(configuration d2)" = "$first_export" ]
 }
 
 upgrade_for_good() {
