@@ -7,7 +7,7 @@ use crate::{
 };
 use lvs_base::clock::BootInstant;
 use lvs_dataplane::kernel::{RoutingEntry, fence::Packets};
-use lvs_model::{AddressOptions, VipName, vrrp_router::Advertisement};
+use lvs_model::{AddressOptions, NodeId, VipName, vrrp_router::Advertisement};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::{IpAddr, SocketAddr},
@@ -22,6 +22,13 @@ pub enum HeldBy {
     Fallback,
     /// Its virtual router is MASTER.
     Vrrp,
+}
+
+/// An action requested by a group.
+#[derive(Debug)]
+pub enum GroupEffect {
+    Send(NodeId, LeaseMessage),
+    Effect(Effect),
 }
 
 /// An action for the driver. Effects are applied in order.

@@ -1,6 +1,6 @@
 //! Messages between guard and worker: one length-prefixed bincode frame each, over a socket pair.
 
-use super::problem::GuardProblem;
+use super::{placement::Placement, problem::GuardProblem};
 use lvs_dataplane::kernel::fence::Packets;
 use lvs_model::{
     Fitness, HoldBlockers, LeaseMembership, NodeId, Ownership, PublicKey, TimingProfile, VipGroup,
@@ -41,6 +41,11 @@ pub struct GroupSpec {
 }
 
 impl GroupSpec {
+    /// Returns true if the group has this address on this interface.
+    pub fn has_place(&self, (interface, address): &Placement) -> bool {
+        self.group.addresses.contains(address) && self.group.interface_of(*address) == interface
+    }
+
     /// Returns true if silence on the networks of its VIPs counts against this node.
     pub fn needs_reception(&self) -> bool {
         !self.group.addresses.is_empty()

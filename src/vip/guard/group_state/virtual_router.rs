@@ -99,12 +99,20 @@ pub struct Participation {
     pub hearing: Hearing,
     /// The end of this machine's start-up delay.
     pub not_before: BootInstant,
+    /// A planned release may leave the addresses behind the fence for a moment.
+    pub may_linger: bool,
 }
 
 impl Participation {
     pub fn stopped() -> Self {
-        let (hearing, not_before) = (Hearing::Good, BootInstant::default());
-        Self { eligible: None, source: None, can_receive: false, hearing, not_before }
+        Self {
+            eligible: None,
+            source: None,
+            can_receive: false,
+            hearing: Hearing::Good,
+            not_before: BootInstant::default(),
+            may_linger: false,
+        }
     }
 }
 
@@ -125,10 +133,6 @@ pub struct VirtualRouter {
     source: IpAddr,
     /// The effective priority, as last computed.
     priority: u8,
-    /// As Master: time by which others may have taken over.
-    pub until: Option<BootInstant>,
-    /// Advertise priority 0 once the addresses are removed.
-    pub resign_pending: bool,
     /// Skip the Backup state, because keepalived on this machine has just been Master.
     pub starts_as_master: bool,
     /// As Backup: the current Master.
@@ -207,8 +211,6 @@ impl VirtualRouter {
             router,
             source,
             priority: 0,
-            until: None,
-            resign_pending: false,
             starts_as_master: false,
             master: None,
             mismatches: BTreeMap::new(),

@@ -8,8 +8,10 @@ use std::{collections::BTreeMap, net::SocketAddr};
 /// address.
 const MAX_PEERS: usize = 1024;
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub(super) struct PeerAddresses {
+    /// Messages to this node need no address.
+    pub me: NodeId,
     /// Voters' addresses, from the last membership and from refusals that named a newer one.
     listening: BTreeMap<NodeId, SocketAddr>,
     /// All members' addresses. Two non-voting candidates would otherwise never learn each other's.
@@ -20,6 +22,10 @@ pub(super) struct PeerAddresses {
 }
 
 impl PeerAddresses {
+    pub fn new(me: NodeId) -> Self {
+        Self { me, listening: BTreeMap::new(), members: BTreeMap::new(), learn: BTreeMap::new() }
+    }
+
     pub fn set_membership(&mut self, membership: &LeaseMembership) {
         self.listening.clone_from(&membership.addresses);
     }
@@ -79,7 +85,7 @@ mod tests {
             addresses: [(node, at(1))].into(),
             ..LeaseMembership::default()
         };
-        let mut peers = PeerAddresses::default();
+        let mut peers = PeerAddresses::new(NodeId(3));
         peers.set_membership(&listing(voter));
         peers.set_members([(voter, at(1)), (director, at(2))].into());
         let (group, why) =

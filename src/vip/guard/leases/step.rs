@@ -3,8 +3,8 @@
 use super::{Moment, peer_addresses::PeerAddresses};
 use crate::{
     guard::{
-        effect::Effect,
-        group_state::{GroupEffect, VrrpEvent},
+        effect::{Effect, GroupEffect},
+        group_state::VrrpEvent,
     },
     lease::{FallbackEvent, HolderEffect, HolderEvent, LeaseMessage, Round, VoterEvent},
 };
@@ -19,20 +19,33 @@ pub(super) struct Step {
     pub effects: VecDeque<Effect>,
     /// Scratch buffer for holder effects.
     pub holder_effects: Vec<HolderEffect>,
+    /// Group states may need to be created or retired.
+    pub groups_changed: bool,
+    /// The interfaces whose reception is watched may have changed.
+    pub watches_changed: bool,
+    /// A group's deadline or expiry may have changed.
+    pub deadlines_changed: bool,
 }
 
 impl Step {
-    pub fn apply(&mut self, me: NodeId, peers: &PeerAddresses, action: GroupEffect) {
-        match action {
-            GroupEffect::Send(to, message) => self.post(me, peers, to, message),
-            GroupEffect::Effect(effect) => self.effects.push_back(effect),
+    pub fn apply(&mut self, peers: &PeerAddresses, actions: impl IntoIterator<Item = GroupEffect>) {
+        for action in actions {
+            match action {
+                GroupEffect::Send(to, message) => self.post(peers, to, message),
+                GroupEffect::Effect(effect) => self.effects.push_back(effect),
+            }
         }
     }
 
+    /// Queues an event for a group's holder.
+    pub fn tell(&mut self, group: &VipName, event: HolderEvent) {
+        self.queue.push_back(Work::Holder(group.clone(), event));
+    }
+
     /// Delivers a message locally, or emits a datagram if the peer's address is known.
-    pub fn post(&mut self, me: NodeId, peers: &PeerAddresses, to: NodeId, message: LeaseMessage) {
-        if to == me {
-            self.queue.push_back(route(me, message));
+    pub fn post(&mut self, peers: &PeerAddresses, to: NodeId, message: LeaseMessage) {
+        if to == peers.me {
+            self.queue.push_back(route(to, message));
         } else if let Some(to) = peers.destination(to, &message) {
             self.effects.push_back(Effect::Send { to, message });
         }

@@ -17,7 +17,7 @@ use crate::guard::{
     group_state::LINGER_TIME, interface_monitor::Claims, kernel_queue::KernelQueue,
 };
 use lvs_dataplane::kernel::fence::Packets;
-use lvs_model::{Holding, OnQuorumLoss, Ownership, VipGroup, VrrpPriority};
+use lvs_model::{Holding, LeaseMembership, OnQuorumLoss, Ownership, VipGroup, VrrpPriority};
 
 const D1: NodeId = NodeId(1);
 const D2: NodeId = NodeId(2);
