@@ -116,6 +116,16 @@ holds() { [ "$(holder)" = "$1" ]; }
 held() { [ "$(holder | wc -l)" = 1 ]; }
 other() { if [ "$1" = d1 ]; then echo d2; else echo d1; fi; }
 
+# pause_machines SECONDS HOST…: meanwhile they neither run nor respond. Ends all network faults.
+pause_machines() {
+  local host pids=()
+  for host in "${@:2}"; do mapfile -t -O ${#pids[@]} pids < <(ip netns pids "$host") && cut "$host"; done
+  kill -STOP "${pids[@]}" 2>/dev/null
+  sleep "$1"
+  heal
+  kill -CONT "${pids[@]}" 2>/dev/null || true
+}
+
 # vips_alone: the lab's cluster file without its services.
 vips_alone() { sed '/^\[\[service\]\]/,$d' "$LVS_LAB_CLUSTER"; }
 

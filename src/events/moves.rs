@@ -466,6 +466,20 @@ mod tests {
     }
 
     #[test]
+    fn holder_that_outlasts_its_voters_sends_nothing() {
+        let mut listener = Listener::new();
+        listener.update(&[("web", HELD)], &[]);
+        listener.drain();
+        let since_unix_ms = 1000;
+        for holding in
+            [Holding::Fallback { since_unix_ms }, Holding::Held { epoch: 6, since_unix_ms }]
+        {
+            listener.update(&[("web", holding)], &[]);
+            assert_eq!(listener.drain(), [""; 0]);
+        }
+    }
+
+    #[test]
     fn stop_is_sent_on_removal_but_not_worker_restart() {
         let mut listener = Listener::new();
         listener.vips = ["web".parse().unwrap()].into();

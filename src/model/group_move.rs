@@ -71,12 +71,13 @@ pub struct GroupMove {
 }
 
 impl GroupMove {
-    /// True if both describe one uninterrupted state. Winning the lease after holding in fallback
-    /// mode counts as a change, since there is now an epoch. So does detecting a second MASTER.
-    pub fn is_same(&self, other: &Self) -> bool {
-        let is_undisturbed = self.state != MoveState::Master
-            || (self.epoch, self.rivals) == (other.epoch, other.rivals);
-        (self.state, self.since_unix_ms) == (other.state, other.since_unix_ms) && is_undisturbed
+    /// True if this state has lasted until `later`. The first lease of a hold counts as a change,
+    /// since there is now an epoch. So does detecting a second MASTER.
+    pub fn is_same(&self, later: &Self) -> bool {
+        let gains_epoch = self.epoch.is_none() && later.epoch.is_some();
+        let is_undisturbed =
+            self.state != MoveState::Master || (!gains_epoch && self.rivals == later.rivals);
+        (self.state, self.since_unix_ms) == (later.state, later.since_unix_ms) && is_undisturbed
     }
 
     /// The arguments that keepalived passes to a `notify` script. `MASTER_RX_LOWER_PRI`, which has

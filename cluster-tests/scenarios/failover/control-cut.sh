@@ -1,6 +1,6 @@
 #!/bin/bash
-# Only the agents' network fails, completely. The directors elect a fallback holder by ARP on the
-# VIP's network within 1.5 s, and one MAC answers at every sample.
+# Only the agents' network fails, completely. The holder keeps the VIP in fallback mode,
+# and one MAC answers at every sample.
 # lab: --figures --cluster none --real-servers 6
 . "$(dirname "$0")/../lib.sh"
 . "$(dirname "$0")/../lib/phases.sh"

@@ -48,7 +48,7 @@ heal
 on c arping -q -c 1 -w 1 -I eth0 "$(address "$second")"
 power-off r1
 power-off "$first"
-expect "$second holds the VIP in fallback mode" wait_until 3 logged "VIP acquired in fallback mode.*web" "$second"
+expect "$second holds the VIP in fallback mode" wait_until 3 logged "holding the VIP in fallback mode.*web" "$second"
 deafen "$second"
 expect "deaf, it releases the VIP" wait_until 2 logged "nothing is received on the VIP's network" "$second"
 sleep 0.5

@@ -1,6 +1,6 @@
 #!/bin/bash
 # Both directors are partitioned from all agents including each other, then only from the other
-# agents. One holds the VIP in fallback mode within 1.5 s.
+# agents. The holder keeps the VIP in fallback mode.
 # lab: --cluster none --real-servers 6 -- nine agents run
 . "$(dirname "$0")/../lib.sh"
 . "$(dirname "$0")/../lib/agents-lan.sh"

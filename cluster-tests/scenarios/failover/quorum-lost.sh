@@ -1,6 +1,6 @@
 #!/bin/bash
-# Three voting real servers lose power, and with them the quorum. A director holds the VIP in
-# fallback mode within 1.5 s, and regains the lease without a move when they return. With
+# Three voting real servers lose power, and with them the quorum. The director keeps the VIP in
+# fallback mode, and regains the lease without a move when they return. With
 # on_quorum_loss = "release" the VIP is dropped.
 # lab: --gate --real-servers 4 -- the quorum is lost and regained twice
 . "$(dirname "$0")/../lib.sh"
@@ -22,15 +22,14 @@ watching 6
 sleep 1
 lose_majority
 collect watch
-expect_le unheld_ms "$(value unheld_ms "$LINE")" 1500
+expect_le unheld_ms "$(value unheld_ms "$LINE")" 0
 expect_eq "most MACs that answer ARP" "$(value arp_macs_max "$LINE")" 1
 collect probe
 expect_le outage_ms "$(value outage_ms "$LINE")" 1500
 figure failed_requests "$(value failed "$LINE")"
 second=$(holder)
-figure moved "$([ "$first" = "$second" ] && echo 0 || echo 1)"
-expect "one director holds the VIP" held
-expect "it logs fallback mode" logged "VIP acquired in fallback mode" "$second"
+expect_eq "the holder" "$second" "$first"
+expect "it logs fallback mode" logged "holding the VIP in fallback mode" "$second"
 expect "status reports it" mode_is "$second" fallback
 expect "status calls it a problem" problem "$second" "VIP group web (is|has been) active on $second in fallback mode"
 expect "the dead servers are out of both pools, though there is no quorum" wait_until 10 both uses_only_r4

@@ -43,8 +43,8 @@ watching() {
 }
 
 # without_agents_network NAME PHASE HOST…: blocks these hosts on the agents' switch, then unblocks
-# them. PHASE (ms) shifts the fault relative to lease renewals. One director must serve the VIP
-# within 1.5 s, one MAC must answer at every sample, and the VIP must not move on recovery.
+# them. PHASE (ms) shifts the fault relative to lease renewals. The holder must serve throughout,
+# and one MAC must answer at every sample.
 without_agents_network() {
   local name=$1 phase=$2 first second && shift 2
   first=$(holder)
@@ -53,17 +53,16 @@ without_agents_network() {
   sleep "1.$(printf %03d "$phase")"
   agents_cut "$@"
   collect watch
-  expect_le "unheld_ms_$name" "$(value unheld_ms "$LINE")" 1500
+  expect_le "unheld_ms_$name" "$(value unheld_ms "$LINE")" 0
   expect_eq "$name: most MACs that answer ARP" "$(value arp_macs_max "$LINE")" 1
   expect_eq "$name: most holders at a time" "$(value holders_max "$LINE")" 1
   collect probe
-  expect_le "outage_ms_$name" "$(value outage_ms "$LINE")" 1500
-  figure "failed_requests_$name" "$(value failed "$LINE")"
+  figure "outage_ms_$name" "$(value outage_ms "$LINE")"
+  expect_le "failed_requests_$name" "$(value failed "$LINE")" 0
   second=$(holder)
-  figure "moved_$name" "$([ "$first" = "$second" ] && echo 0 || echo 1)"
-  expect "$name: one director holds the VIP" held
+  expect_eq "$name: the holder" "$second" "$first"
   expect "$name: $second reports that it does so in fallback mode" mode_is "$second" fallback
-  expect "$name: so does its log" logged "VIP acquired in fallback mode" "$second"
+  expect "$name: so does its log" logged "holding the VIP in fallback mode" "$second"
   watching 8
   sleep "1.$(printf %03d $((phase * 3)))"
   agents_heal

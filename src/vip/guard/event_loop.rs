@@ -751,11 +751,16 @@ impl EventLoop {
     fn log_fallbacks(&mut self) {
         let now = self.leases.as_ref().map(Leases::fallbacks).unwrap_or_default();
         let before = std::mem::take(&mut self.fallbacks);
-        for (group, _) in now.iter().filter(|(group, _)| !before.contains_key(*group)) {
-            tracing::warn!(
-                vip = %group,
-                "lease quorum lost; electing the active director in fallback mode"
-            );
+        for (group, role) in now.iter().filter(|(group, _)| !before.contains_key(*group)) {
+            match role {
+                FallbackRole::Holding => {
+                    tracing::warn!(vip = %group, "lease quorum lost; holding the VIP in fallback mode")
+                }
+                FallbackRole::Electing => tracing::warn!(
+                    vip = %group,
+                    "lease quorum lost; electing the active director in fallback mode"
+                ),
+            }
         }
         for (group, was) in before.iter().filter(|(group, _)| !now.contains_key(*group)) {
             match was {

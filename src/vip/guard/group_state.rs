@@ -58,14 +58,14 @@ impl GroupState {
             if lease.has_lease() {
                 self.end_vrrp(Election::Lease);
             }
-            actions.extend(effects.into_iter().filter_map(|effect| self.apply(effect)));
+            actions.extend(effects.into_iter().filter_map(|effect| self.apply(effect, now)));
         }
         actions
     }
 
     /// Carries out an effect of the holder.
-    pub fn apply(&mut self, effect: HolderEffect) -> Option<GroupEffect> {
-        self.election.lease()?.apply(effect, &mut self.installer, &self.spec)
+    pub fn apply(&mut self, effect: HolderEffect, now: BootInstant) -> Option<GroupEffect> {
+        self.election.lease_mut()?.apply(effect, &mut self.installer, &self.spec, now)
     }
 
     /// Also call this after every holder step.
@@ -319,8 +319,7 @@ impl GroupState {
     /// Records frames from other hosts. One of the group's interfaces is enough, since another
     /// holder would answer a probe on each.
     pub fn heard(&mut self, interfaces: &BTreeSet<String>, now: BootInstant) {
-        if self.election.is_probing()
-            && self.is_on(interfaces)
+        if self.is_on(interfaces)
             && let Some(lease) = self.election.lease_mut()
         {
             lease.fallback.heard(now);

@@ -13,6 +13,7 @@ mod senders;
 mod step;
 mod timing_change;
 mod transfers;
+mod waking;
 
 pub use events::{ArpInterest, LeaseEvent, Moment, VrrpInterest, VrrpSources};
 
@@ -27,6 +28,7 @@ use self::{
     step::{Step, Work, route},
     timing_change::TimingChange,
     transfers::{Transfers, protect_other_groups},
+    waking::Waking,
 };
 use super::{
     clock_rates::OwnClock,
@@ -85,6 +87,7 @@ pub struct Leases {
     /// Groups that are being adopted, or are moving from VRRP to a lease.
     in_transition: BTreeSet<VipName>,
     reception: Reception,
+    waking: Waking,
     clock_messages: ClockMessages,
     vrrp: VrrpMachine,
     peers: PeerAddresses,
@@ -121,6 +124,8 @@ struct Summary {
     first_expiry: Option<BootInstant>,
     /// True if any group probes for its VIPs.
     is_probing: bool,
+    /// True if this node is a candidate for a lease that it does not hold.
+    has_standby: bool,
     /// See [`Leases::take_hearing_changed`].
     hearing_changed: bool,
 }
@@ -157,6 +162,7 @@ impl Leases {
             transfers: Transfers::default(),
             in_transition: BTreeSet::new(),
             reception: Reception::default(),
+            waking: Waking::default(),
             clock_messages: ClockMessages::default(),
             vrrp: VrrpMachine::default(),
             peers: PeerAddresses::new(me),
@@ -184,6 +190,9 @@ impl Leases {
                 | LeaseEvent::Removed(_)
                 | LeaseEvent::Closed(_)
         );
+        if self.waking.step(self.deadline(), self.terms.timing.ttl, at.now) {
+            self.listen_after_pause(&mut step);
+        }
         self.handle(event, &mut step);
         self.drain_queue(&mut step);
         self.advance_transitions(&mut step);
@@ -376,7 +385,21 @@ impl Leases {
 
     /// Time of the next `LeaseEvent::Tick`.
     pub fn deadline(&self) -> Option<BootInstant> {
-        self.summary.deadline
+        let pulse = self.summary.has_standby.then(|| self.waking.next_pulse(self.terms.timing.ttl));
+        earlier(self.summary.deadline, pulse)
+    }
+
+    /// If all directors were paused together, the holder ends its listening first.
+    fn listen_after_pause(&mut self, step: &mut Step) {
+        let now = step.at.now;
+        for state in self.groups.values_mut() {
+            if state.installer.is_held() {
+                state.election.listen(now + self.terms.timing.ttl / 2, now);
+            } else {
+                state.election.listen(self.waking.listens_until(), now);
+            }
+        }
+        step.deadlines_changed = true;
     }
 
     /// Recomputes the deadline and the earliest expiry in one pass, and renews the fence if that
@@ -385,11 +408,13 @@ impl Leases {
         let own = [self.reception.deadline(), self.timing_change.deadline(), self.transfers.until];
         self.summary.deadline = own.into_iter().fold(self.clock_messages.compare_at, earlier);
         self.summary.is_probing = false;
+        self.summary.has_standby = false;
         let mut first_expiry = None;
         for state in self.groups.values() {
             self.summary.deadline = earlier(self.summary.deadline, state.deadline());
             first_expiry = earlier(first_expiry, state.expiry());
             self.summary.is_probing |= state.election.is_probing();
+            self.summary.has_standby |= !state.uses_vrrp() && !state.election.has_lease();
         }
         if first_expiry != std::mem::replace(&mut self.summary.first_expiry, first_expiry) {
             step.effects.extend(first_expiry.map(|until| Effect::Extend { until }));
@@ -408,6 +433,10 @@ impl Leases {
         let renews = self.groups.values().any(|state| {
             state.election.has_lease() && is_due(state.election.holder_deadline(), now)
         });
+        if renews && self.groups.values().any(|state| state.election.has_unanswered_renewal()) {
+            // Fallback mode continues the hold only if the voters are silent and the network is not.
+            self.reception.solicit_now(now);
+        }
         let batched = renews && self.batch.renew(&mut self.groups, &self.terms, &self.peers, step);
         let due = self.groups.iter().filter(|(_, state)| is_due(state.deadline(), now));
         let due: Vec<VipName> = due.map(|(group, _)| group.clone()).collect();
@@ -495,6 +524,7 @@ impl Leases {
     fn set_groups(&mut self, specs: Vec<GroupSpec>, step: &mut Step) {
         step.groups_changed = true;
         self.senders.set_groups(&specs);
+        self.waking.configured(self.terms.timing.ttl, step.at.now);
         let transition_ends = step.at.now + transition_time(self.terms.timing.ttl);
         self.transfers.until = Some(transition_ends);
         // Grant no lease for a VRRP group, even to a node with an outdated configuration.
@@ -583,6 +613,7 @@ impl Leases {
             None => {
                 let mut lease = self.terms.election(self.peers.me, &spec, step.at.unix);
                 lease.holder.set_new(step.at.now);
+                lease.holder.listen(self.waking.listens_until());
                 Election::Lease(lease)
             }
         };

@@ -112,6 +112,13 @@ impl Reception {
         has_changed
     }
 
+    /// Makes a solicitation due on every interface that has none outstanding.
+    pub fn solicit_now(&mut self, now: BootInstant) {
+        for watch in self.watches.values_mut().filter(|watch| watch.unanswered == 0) {
+            watch.next = now;
+        }
+    }
+
     pub fn deadline(&self) -> Option<BootInstant> {
         self.watches.values().map(|watch| watch.next).min()
     }

@@ -50,7 +50,8 @@ enum Phase {
 /// ```
 ///
 /// `Standby` and `Probing` return to `Off` when a majority responds. Winning the lease leads to
-/// `Off` from any state, without a removal.
+/// `Off` from any state, without a removal. A lease that expires for lack of responses leads from
+/// `Off` straight to `Holding`.
 #[derive(Clone, Debug)]
 pub struct Fallback {
     me: NodeId,
@@ -124,6 +125,29 @@ impl Fallback {
     /// Records that some other host's frame arrived on the VIP's network. Changes no deadline.
     pub fn heard(&mut self, now: BootInstant) {
         (self.heard_at, self.may_be_deaf) = (now, false);
+    }
+
+    /// Takes over the addresses of an expiring lease, if the voters fell silent but other hosts did
+    /// not. Nobody else can have them yet, so this needs no probe. Returns true if it did.
+    pub fn continue_lease(&mut self, context: FallbackContext, now: BootInstant) -> bool {
+        let Some(unanswered_since) = context.unanswered_since else { return false };
+        // An only candidate does not test its reception, since nobody could do better.
+        let receives = self.heard_at > unanswered_since || self.candidates == [self.me];
+        if context.eligible.is_none() || !receives {
+            return false;
+        }
+        self.heard(now);
+        self.answered_since = None;
+        self.phase = Phase::Holding { until: now + self.timing.ttl, renew_at: now };
+        true
+    }
+
+    /// Starts no election before `until`, because this node may have missed adverts and answers.
+    pub fn listen(&mut self, until: BootInstant) {
+        self.not_before = self.not_before.max(until);
+        if let Phase::Standby { .. } | Phase::Probing { .. } = self.phase {
+            self.phase = Phase::Standby { next: self.not_before + self.skew() };
+        }
     }
 
     /// Time of the next [`FallbackEvent::Tick`].

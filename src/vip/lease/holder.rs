@@ -97,6 +97,8 @@ pub struct Holder {
     rival_adverts: Option<(BootInstant, BootInstant)>,
     /// See [`Holder::set_new`].
     new_since: Option<BootInstant>,
+    /// See [`Holder::listen`].
+    listens_until: Option<BootInstant>,
     retiring: bool,
     /// See [`HolderEvent::Deleted`].
     is_deleted: bool,
@@ -196,6 +198,7 @@ impl Holder {
             no_failback: None,
             rival_adverts: None,
             new_since: None,
+            listens_until: None,
             retiring: false,
             is_deleted: false,
             rounds: Rounds::new(first_round),
@@ -267,7 +270,7 @@ impl Holder {
                 if now >= until.saturating_sub(self.timing.removal) =>
             {
                 self.silent_since = Some(self.rounds.sent_at());
-                self.remove("lease expired without renewal", Successor::Nobody, effects);
+                self.end_hold(HolderEffect::Expire { until }, Successor::Nobody, effects);
             }
             HolderPhase::Holding { .. }
             | HolderPhase::Idle
@@ -383,7 +386,7 @@ impl Holder {
             .silent_since
             .take()
             .is_some_and(|since| !self.responses.has_majority_since(membership, since));
-        let pre_vote = (silent || self.quorum.is_pre_vote(now))
+        let pre_vote = (silent || now < self.pre_vote_until())
             && !matches!(self.phase, HolderPhase::Holding { .. });
         self.quorum.on_request(pre_vote, self.timing.ttl, now);
         let params =
@@ -449,8 +452,16 @@ impl Holder {
     }
 
     fn remove(&mut self, why: &'static str, successor: Successor, effects: &mut Vec<HolderEffect>) {
+        self.end_hold(self.release_effect(why, successor), successor, effects);
+    }
+
+    fn end_hold(
+        &mut self,
+        effect: HolderEffect,
+        successor: Successor,
+        effects: &mut Vec<HolderEffect>,
+    ) {
         self.renew_soon = false;
-        let effect = self.release_effect(why, successor);
         let skips_fence =
             !self.toggles.fence_before_release && matches!(effect, HolderEffect::HandOver { .. });
         effects.push(effect);
@@ -792,7 +803,7 @@ impl Holder {
         let is_newest = self.rounds.newest().is_some_and(|tally| tally.round == round);
         if self.phase == HolderPhase::Requesting && is_newest {
             self.silent_since = None;
-            if self.quorum.is_pre_vote(now) {
+            if now < self.pre_vote_until() {
                 return self.defer_to_fallback_holder(now);
             }
             self.request(now, effects);
@@ -835,6 +846,7 @@ impl Holder {
         now: BootInstant,
         effects: &mut Vec<HolderEffect>,
     ) {
+        self.listens_until = None;
         self.rank.record_handover(from, first, now + self.timing.renewal);
         if matches!(self.phase, HolderPhase::Holding { .. }) {
             return self.request_missing_addresses();
@@ -1169,6 +1181,29 @@ impl Holder {
         self.quorum.pre_vote_until = until;
     }
 
+    /// Sends only pre-votes until `until` or a handover, because this node has been away and may
+    /// not know of a fallback holder yet.
+    pub fn listen(&mut self, until: BootInstant) {
+        self.listens_until = Some(until);
+    }
+
+    /// Fallback mode has taken over the addresses after [`HolderEffect::Expire`].
+    pub fn on_continued(&mut self, now: BootInstant) {
+        self.rounds.close_all();
+        self.switchover = None;
+        self.phase = HolderPhase::Waiting { retry_at: now };
+    }
+
+    fn pre_vote_until(&self) -> BootInstant {
+        let has_rivals = self.rank.others().next().is_some();
+        match self.listens_until {
+            Some(until) if has_rivals => {
+                self.rank.turn(until, self.timing).max(self.quorum.pre_vote_until)
+            }
+            Some(_) | None => self.quorum.pre_vote_until,
+        }
+    }
+
     /// Records a voter's response, which may complete a majority.
     fn record_timely_vote(&mut self, by: NodeId, round: Round, vote: Vote, now: BootInstant) {
         let is_late =
@@ -1178,9 +1213,9 @@ impl Holder {
         }
     }
 
-    /// The pre-vote succeeded, but the fallback holder still has precedence.
+    /// The pre-vote succeeded, but a fallback holder may still have precedence.
     fn defer_to_fallback_holder(&mut self, now: BootInstant) {
-        let retry_at = self.quorum.pre_vote_until.min(now + self.timing.renewal);
+        let retry_at = self.pre_vote_until().min(now + self.timing.renewal);
         self.phase = HolderPhase::Waiting { retry_at };
     }
 }

@@ -97,6 +97,7 @@ impl Router {
             RouterEvent::GiveWay => self.give_way(now),
             RouterEvent::HandedOver => self.update_timer(MasterDownTimer::on_handover),
             RouterEvent::Outranked => self.update_timer(MasterDownTimer::on_better_offer),
+            RouterEvent::ReturnAt(deadline) => self.update_timer(|timer| timer.end_at(deadline)),
             RouterEvent::SendFailed(to) => self.on_send_failed(&to, now),
         });
         effects
@@ -137,17 +138,20 @@ impl Router {
         (self.priority, self.settings) = (settings.priority, settings);
     }
 
-    /// Runs before every event, because others may have taken over from a paused Master.
+    /// Returns true for a Master that has been silent for so long that others may have taken over.
+    pub fn has_lapsed(&self, now: BootInstant) -> bool {
+        matches!(self.phase, Phase::Master { until, .. } if now >= until)
+    }
+
+    /// Runs before every event.
     fn detect_pause(&mut self, now: BootInstant) -> Vec<RouterEffect> {
-        match self.phase {
-            Phase::Master { until, .. } if now >= until => {
-                self.phase = Phase::Backup(MasterDownTimer::new(self.settings.interval, now));
-                vec![RouterEffect::Remove {
-                    why: "missed the advertisement deadline; another router may be master",
-                }]
-            }
-            Phase::Master { .. } | Phase::Down | Phase::Backup(_) => vec![],
+        if !self.has_lapsed(now) {
+            return vec![];
         }
+        self.phase = Phase::Backup(MasterDownTimer::new(self.settings.interval, now));
+        vec![RouterEffect::Remove {
+            why: "missed the advertisement deadline; another router may be master",
+        }]
     }
 
     /// RFC 3768 §6.4.1, RFC 9568 §6.4.1.
@@ -313,7 +317,7 @@ impl Router {
         }
     }
 
-    fn update_timer(&mut self, update: fn(&mut MasterDownTimer)) -> Vec<RouterEffect> {
+    fn update_timer(&mut self, update: impl FnOnce(&mut MasterDownTimer)) -> Vec<RouterEffect> {
         if let Phase::Backup(timer) = &mut self.phase {
             update(timer);
         }

@@ -83,6 +83,22 @@ impl Election {
         self.lease().is_some_and(LeaseElection::has_lease)
     }
 
+    pub fn has_unanswered_renewal(&self) -> bool {
+        self.lease()
+            .is_some_and(|lease| lease.has_lease() && lease.holder.unanswered_since().is_some())
+    }
+
+    /// Claims nothing before `until`, because this node was paused. A hold that is still valid goes on.
+    pub fn listen(&mut self, until: BootInstant, now: BootInstant) {
+        if let Some(lease) = self.lease_mut() {
+            lease.holder.listen(until);
+            lease.fallback.listen(until);
+        }
+        if let Some(router) = self.router_mut() {
+            router.listen(until, now);
+        }
+    }
+
     pub(super) fn hold(&self) -> Option<Hold> {
         self.lease().and_then(LeaseElection::hold).or_else(|| self.vrrp()?.hold())
     }

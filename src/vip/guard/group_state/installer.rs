@@ -138,7 +138,7 @@ impl Installer {
             self.set_removal_deadline(hold.until);
             if let Some(request) = self.request_mut() {
                 request.hold = Hold { until: request.hold.until, ..hold };
-                request.announce |= former.is_some();
+                request.announce |= former.is_some() && hold.by == HeldBy::Lease;
             }
             return None;
         }
@@ -151,7 +151,9 @@ impl Installer {
         match former {
             // Installed as new, because addresses may move off a virtual MAC link.
             Some(HeldBy::Vrrp) => Some(self.install(hold, true, scope)),
-            Some(HeldBy::Fallback | HeldBy::Lease) => Some(self.install_and_announce(hold, scope)),
+            Some(HeldBy::Fallback) => Some(self.install_and_announce(hold, scope)),
+            // No announcement, since another director may be about to win the lease.
+            Some(HeldBy::Lease) => Some(self.install(hold, false, scope)),
             // This needs only `Effect::Extend`, which covers all groups.
             None if !fresh && self.outlasts(hold.until, scope) => None,
             None => Some(self.install(hold, fresh, scope)),

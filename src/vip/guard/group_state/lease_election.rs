@@ -63,10 +63,11 @@ impl LeaseElection {
 
     /// Carries out an effect of the holder.
     pub(super) fn apply(
-        &self,
+        &mut self,
         effect: HolderEffect,
         installer: &mut Installer,
         spec: &GroupSpec,
+        now: BootInstant,
     ) -> Option<GroupEffect> {
         let by = HeldBy::Lease;
         let request = match effect {
@@ -76,6 +77,19 @@ impl LeaseElection {
             }
             HolderEffect::Extend { until, epoch } => {
                 installer.extend(Hold { until, epoch, by }, self.scope(spec))
+            }
+            HolderEffect::Expire { until } => {
+                // Addresses that were never leased or installed need the probes of an election.
+                let is_serving = now < until
+                    && installer.is_held()
+                    && !spec.group.addresses.is_empty()
+                    && spec.group.addresses == *self.holder.leased();
+                if is_serving && self.fallback.continue_lease(self.fallback_context(spec, now), now)
+                {
+                    self.holder.on_continued(now);
+                    return None;
+                }
+                installer.release("lease expired without renewal", None, spec)
             }
             HolderEffect::Remove { why } => installer.release(why, None, spec),
             HolderEffect::HandOver { why, by } => installer.release(why, Some(by), spec),

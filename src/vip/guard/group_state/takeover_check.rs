@@ -63,6 +63,16 @@ impl TakeoverCheck {
         Self { has_heard_master: true, ..Self::new(interval, now) }
     }
 
+    /// For a MASTER that was paused. It probes at once for a router that has taken over.
+    pub fn after_lapse(interval: Duration, now: BootInstant) -> Self {
+        Self { silent_since: now.saturating_sub(interval * 2), ..Self::new(interval, now) }
+    }
+
+    /// This node was paused, so the silence until now means nothing.
+    pub fn restart(&mut self, now: BootInstant) {
+        *self = Self::new(self.interval, now);
+    }
+
     pub fn is_probing(&self) -> bool {
         self.probing.is_some()
     }

@@ -251,6 +251,7 @@ impl VirtualRouter {
         unix: Duration,
     ) -> Vec<RouterEffect> {
         self.update_restraint(participation.hearing, now);
+        let mut effects = self.end_lapsed_hold(spec, now);
         let mut events = self.prepare(participation, spec, now);
         let due = self.timer_ends();
         self.wants_probe = self.check.as_mut().is_some_and(|check| check.take_probe(due, now));
@@ -313,8 +314,7 @@ impl VirtualRouter {
             VrrpEvent::Removed => None,
         };
         let was_down = self.router.state() == RouterState::Down;
-        let effects: Vec<RouterEffect> =
-            events.into_iter().flat_map(|event| self.router.step(event, now)).collect();
+        effects.extend(events.into_iter().flat_map(|event| self.router.step(event, now)));
         self.await_former_master(was_down, now);
         if let Some((source, advertisement, problem)) = received {
             let discarded = effects.iter().find_map(|effect| match effect {
@@ -380,6 +380,15 @@ impl VirtualRouter {
     /// Returns true while it probes for the VIPs, before it takes over.
     pub fn is_probing(&self) -> bool {
         self.check.is_some_and(|check| check.is_probing())
+    }
+
+    /// This node was paused. A BACKUP waits for an advertisement, at least until `until`.
+    pub fn listen(&mut self, until: BootInstant, now: BootInstant) {
+        if self.router.state() == RouterState::Backup {
+            let heard_by = until.max(now + self.router.settings().interval * 2);
+            self.confirmed_until = self.confirmed_until.max(heard_by);
+            self.check.iter_mut().for_each(|check| check.restart(now));
+        }
     }
 
     /// Records a frame of another host on a network of the VIPs.
@@ -523,6 +532,18 @@ impl VirtualRouter {
             }
             RouterState::Backup | RouterState::Down => {}
         }
+    }
+
+    /// The others may have been paused too, or be down. So a MASTER that was paused returns as soon
+    /// as nobody answers for the VIP, or else once an advertisement is overdue.
+    fn end_lapsed_hold(&mut self, spec: &GroupSpec, now: BootInstant) -> Vec<RouterEffect> {
+        if !self.router.has_lapsed(now) {
+            return Vec::new();
+        }
+        let interval = self.router.settings().interval;
+        self.check = spec.needs_reception().then(|| TakeoverCheck::after_lapse(interval, now));
+        let earliest = if self.check.is_some() { now } else { now + interval * 3 / 2 };
+        self.router.step(RouterEvent::ReturnAt(earliest), now)
     }
 
     /// Starts the check when the router becomes BACKUP, and drops it afterwards.

@@ -121,11 +121,12 @@ fn for_each_holding(
     notify: impl Fn(&mut Holder, &mut Vec<HolderEffect>),
 ) {
     step.deadlines_changed = true;
+    let now = step.at.now;
     let mut effects = std::mem::take(&mut step.holder_effects);
     for state in groups.values_mut() {
         if let Some(lease) = state.election.lease_mut().filter(|lease| lease.has_lease()) {
             notify(&mut lease.holder, &mut effects);
-            step.apply(peers, effects.drain(..).filter_map(|effect| state.apply(effect)));
+            step.apply(peers, effects.drain(..).filter_map(|effect| state.apply(effect, now)));
         }
     }
     step.holder_effects = effects;

@@ -42,6 +42,8 @@ struct Node {
     stalled: Option<KernelQueue<Effect>>,
     /// Datagrams to and from this node are dropped.
     cut: bool,
+    /// It misses its deadlines.
+    is_paused: bool,
     /// Nobody responds on the VIP's network.
     is_deaf: bool,
     /// Its firewall drops advertisements, while a holder still answers its probes.
@@ -107,7 +109,9 @@ impl World {
         };
         for id in [D1, D2, WITNESS] {
             let started = BootInstant::from_boot(START.saturating_sub(Duration::from_secs(60)));
-            let leases = Leases::new(id, TimingProfile::Lan, started, id.0 << 32);
+            let mut leases = Leases::new(id, TimingProfile::Lan, started, id.0 << 32);
+            let at = Moment { now: started, unix: started.since_boot() };
+            leases.step(LeaseEvent::Groups(Vec::new()), at, &mut VecDeque::new());
             let node = Node {
                 leases,
                 kernel: BTreeSet::new(),
@@ -118,6 +122,7 @@ impl World {
                 lacks_fence: false,
                 stalled: None,
                 cut: false,
+                is_paused: false,
                 is_deaf: false,
                 drops_vrrp: false,
                 log: Vec::new(),
@@ -236,6 +241,7 @@ impl World {
             let deadlines = self
                 .nodes
                 .iter()
+                .filter(|(_, node)| !node.is_paused)
                 .filter_map(|(id, node)| Some((node.leases.deadline()?.since_boot(), *id)));
             let tick = deadlines.min();
             let arrival = self.in_flight.front().map(|(at, ..)| *at);
@@ -257,6 +263,14 @@ impl World {
         let (from, to) = (id(source), id(to));
         if !self.nodes[&from].cut && !self.nodes[&to].cut {
             self.event(to, LeaseEvent::Received { from, source, messages: vec![message] });
+        }
+    }
+
+    /// A paused machine neither runs nor receives.
+    fn set_paused(&mut self, nodes: &[NodeId], is_paused: bool) {
+        for id in nodes {
+            self.node(*id).is_paused = is_paused;
+            self.node(*id).cut = is_paused;
         }
     }
 

@@ -72,6 +72,9 @@ pub enum HolderEffect {
         until: BootInstant,
         epoch: u64,
     },
+    /// The lease ends at `until`. Either treat this as [`HolderEffect::Remove`], or continue in
+    /// fallback mode and call `Holder::on_continued`.
+    Expire { until: BootInstant },
     /// Remove the VIP now. Retry until it is gone, then confirm with [`HolderEvent::Removed`].
     Remove {
         /// One-line reason for the log.

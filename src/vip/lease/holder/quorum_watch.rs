@@ -126,10 +126,6 @@ impl QuorumWatch {
         self.living.as_ref().is_some_and(BTreeSet::is_empty)
             && self.votes.get(&me) == Some(&Vote::Granted)
     }
-
-    pub fn is_pre_vote(&self, now: BootInstant) -> bool {
-        now < self.pre_vote_until
-    }
 }
 
 /// Time of each voter's last response to this incarnation, grant or refusal. Responses count even

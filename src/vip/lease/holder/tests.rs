@@ -265,7 +265,7 @@ fn expiring_lease_is_removed_then_released() {
     assert_eq!(holder.deadline(), Some(at(1279)));
     assert_eq!(
         holder.step(HolderEvent::Tick, at(1279)),
-        vec![remove("lease expired without renewal")]
+        vec![HolderEffect::Expire { until: at(1294) }]
     );
     assert_eq!(holder.state(), HolderState::Removing);
     assert_eq!(holder.step(grant(1, 102), at(1280)), vec![], "too late");
@@ -278,7 +278,7 @@ fn late_wakeup_removes_first_on_any_event() {
     for event in
         [grant(3, 101), HolderEvent::Tick, HolderEvent::Ready(false), HolderEvent::Installed]
     {
-        assert_eq!(holding().step(event, at(5000)), vec![remove("lease expired without renewal")]);
+        assert_eq!(holding().step(event, at(5000)), vec![HolderEffect::Expire { until: at(1294) }]);
     }
 }
 

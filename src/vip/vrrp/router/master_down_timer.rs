@@ -20,6 +20,8 @@ pub(super) struct MasterDownTimer {
     is_outranked: bool,
     /// End of the preemption delay. `None` until a lower-priority Master is seen.
     preempts_at: Option<BootInstant>,
+    /// Replaces the deadline until the next reset.
+    ends_at: Option<BootInstant>,
 }
 
 impl MasterDownTimer {
@@ -32,6 +34,7 @@ impl MasterDownTimer {
             is_handed_over: false,
             is_outranked: false,
             preempts_at: None,
+            ends_at: None,
         }
     }
 
@@ -42,6 +45,9 @@ impl MasterDownTimer {
 
     /// Takeover time for a Backup with this priority.
     pub fn deadline(&self, version: VrrpVersion, priority: u8) -> BootInstant {
+        if let Some(ends_at) = self.ends_at {
+            return ends_at;
+        }
         let skew = intervals::skew(version, priority, self.interval);
         self.since
             + match (self.has_resigned, self.is_handed_over) {
@@ -50,6 +56,10 @@ impl MasterDownTimer {
                 (true, false) => skew,
                 (false, _) => intervals::master_down(version, priority, self.interval),
             }
+    }
+
+    pub fn end_at(&mut self, deadline: BootInstant) {
+        self.ends_at = Some(deadline);
     }
 
     pub fn on_handover(&mut self) {

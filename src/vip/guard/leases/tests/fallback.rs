@@ -35,9 +35,34 @@ fn holding(world: &mut World) -> Holding {
 }
 
 #[test]
-fn lost_lease_is_followed_by_fallback_hold() {
+fn unanswered_lease_continues_in_fallback_mode() {
     let mut world = alone();
     world.run_ms(400);
+    assert!(matches!(holding(&mut world), Holding::Fallback { .. }));
+    world.run_ms(5000);
+    assert!(!world.node(D1).log.iter().any(|effect| matches!(effect, Effect::Remove { .. })));
+}
+
+#[test]
+fn standby_that_keeps_stalling_replaces_a_dead_holder() {
+    let mut world = World::new(&[D1, D2, WITNESS]);
+    world.run_ms(1000);
+    world.node(D1).cut = true;
+    for _ in 0..10 {
+        world.set_paused(&[D2], true);
+        world.run_ms(160);
+        world.set_paused(&[D2], false);
+        world.run_ms(100);
+    }
+    assert_eq!(world.holders(), [D2]);
+}
+
+#[test]
+fn holder_that_hears_nobody_releases_before_fallback() {
+    let mut world = alone();
+    world.node(D1).is_deaf = true;
+    world.run_ms(400);
+    world.node(D1).is_deaf = false;
     assert_eq!((world.holders(), holding(&mut world)), (vec![], Holding::NotHeld));
     assert!(world.node(D1).leases.arp_interest().is_empty());
     world.run_ms(300);
@@ -83,6 +108,7 @@ fn regained_lease_keeps_vip_and_announces() {
     assert!(log.iter().any(|effect| matches!(effect, Effect::Announce { .. })));
     assert_eq!(world.node(D1).leases.fallbacks(), BTreeMap::new());
     // From here on it is an ordinary lease.
+    world.node(D1).is_deaf = true;
     cut(&mut world, true);
     world.run_ms(310);
     assert_eq!(world.holders(), []);

@@ -12,6 +12,7 @@ use lvs_model::{
 use std::net::IpAddr;
 
 mod deaf;
+mod pauses;
 mod succession;
 mod sync_group;
 mod transition;
