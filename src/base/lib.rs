@@ -21,4 +21,6 @@ pub mod rate_limit;
 pub mod repeats;
 pub mod shell;
 pub mod tasks;
+#[cfg(feature = "testing")]
+pub mod test_effort;
 pub mod text;

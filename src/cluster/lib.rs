@@ -14,5 +14,3 @@ pub mod members;
 mod overrides;
 pub mod raft;
 pub mod rpc;
-#[cfg(test)]
-mod test_effort;

@@ -11,6 +11,7 @@ mod properties;
 mod scripts;
 
 use crate::{Import, ImportError, MemoryFiles, Options, Source, Treatment};
+use lvs_base::test_effort::usual_or_full;
 use lvs_model::config::cluster;
 use proptest::test_runner::Config;
 
@@ -22,10 +23,9 @@ const HARESOURCES: &str = include_str!("tests/haresources");
 /// The path of the main file.
 const MAIN: &str = "/copy/keepalived.conf";
 
-/// For properties that run whole imports. `scripts/test --all` sets `LVS_FULL_TESTS`.
+/// For properties that run whole imports.
 fn few_cases() -> Config {
-    let is_full = std::env::var_os("LVS_FULL_TESTS").is_some();
-    if is_full { Config::default() } else { Config::with_cases(24) }
+    usual_or_full(Config::with_cases(24), Config::default())
 }
 
 fn try_keepalived(text: impl AsRef<[u8]>, options: &Options) -> Result<Import, ImportError> {

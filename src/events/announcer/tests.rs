@@ -3,6 +3,7 @@
 
 use super::*;
 use crate::{Alarms, EventHistory, Notifier, ProgressByReceiver, SeenEvents, alarms::tests::down};
+use lvs_base::test_effort::usual_or_full;
 use lvs_model::{Condition, Severity, state::fixture::name};
 use proptest::prelude::*;
 use std::collections::VecDeque;
@@ -238,13 +239,8 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// `scripts/test --all` sets `LVS_FULL_TESTS`.
-fn cases() -> u32 {
-    if std::env::var_os("LVS_FULL_TESTS").is_some() { 256 } else { 32 }
-}
-
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(cases()))]
+    #![proptest_config(ProptestConfig::with_cases(usual_or_full(32, 256)))]
 
     #[test]
     fn last_message_and_event_match_the_present(

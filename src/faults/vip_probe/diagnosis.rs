@@ -384,8 +384,7 @@ mod tests {
     #[test]
     fn packet_loss_confirms_nothing() {
         let mut rng = StdRng::seed_from_u64(1);
-        // `scripts/test --all` sets this variable.
-        let runs = if std::env::var_os("LVS_FULL_TESTS").is_some() { 20_000 } else { 2000 };
+        let runs = lvs_base::test_effort::usual_or_full(2000, 20_000);
         for _ in 0..runs {
             let (end, _) = run(checked(), Duration::ZERO, |_, _| {
                 if rng.random_bool(0.59) { Err(Symptom::Silent) } else { Ok(()) }

@@ -1,7 +1,7 @@
 //! Clusters of [`Liveness`] on a simulated network. Nodes 0 and 1 are the directors.
 
 use super::*;
-use crate::test_effort::usual_or_full;
+use lvs_base::test_effort::usual_or_full;
 use lvs_model::{Level, NodeName};
 use lvs_transport::node_key::NodeKey;
 use proptest::prelude::*;

@@ -9,7 +9,7 @@ use crate::{
         fixture::{all_vips_ready, cluster, dest, director, host, http, name, own},
     },
 };
-use lvs_base::clock::BootInstant;
+use lvs_base::{clock::BootInstant, test_effort::usual_or_full};
 use lvs_model::{
     Floor, RealServer,
     verdict::{
@@ -138,13 +138,8 @@ fn last_checker_decides_alone() {
     assert_eq!(pools.last().unwrap(), &[21, 23]);
 }
 
-/// `scripts/test --all` sets `LVS_FULL_TESTS`.
-fn cases() -> u32 {
-    if std::env::var_os("LVS_FULL_TESTS").is_some() { 256 } else { 48 }
-}
-
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(cases()))]
+    #![proptest_config(ProptestConfig::with_cases(usual_or_full(48, 256)))]
 
     #[test]
     fn no_dead_server_while_a_healthy_one_is_out(

@@ -6,6 +6,7 @@ use crate::{
     observer::{assign::peer_alarms, in_path::InPath, io::probe_queue::max_probes},
     path_probe::ProbeDestination,
 };
+use lvs_base::test_effort::usual_or_full;
 use lvs_model::{
     Check, CheckKind, ForwardMethod, NodeName, VipName, Weight,
     verdict::{HealthState, ObserverReport},
@@ -453,11 +454,6 @@ impl Prober for SilentButOne {
     ) -> Option<lvs_model::verdict::Reason> {
         None
     }
-}
-
-/// Chooses the size of a costly test. `scripts/test --all` sets `LVS_FULL_TESTS`.
-fn usual_or_full<T>(usual: T, full: T) -> T {
-    if std::env::var_os("LVS_FULL_TESTS").is_some() { full } else { usual }
 }
 
 /// Inputs with this many servers, each with a timeout of one second.

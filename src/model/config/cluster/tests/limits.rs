@@ -114,7 +114,7 @@ fn check_and_destination_limits_are_reported() {
 /// Uses a part of the maximum size, which would take a minute in a debug build.
 #[test]
 fn large_file_round_trips() {
-    let part = if crate::test_effort::is_full() { 16 } else { 128 };
+    let part = lvs_base::test_effort::usual_or_full(128, 16);
     let text =
         VIP.to_owned() + &services(MAX_SERVICES / part, &(1..=4).map(server).collect::<String>());
     let rules = parse("c.toml", &text).unwrap();

@@ -1,6 +1,7 @@
 //! Randomly mutated cluster files either parse or fail with a position, and never panic.
 
-use crate::{config::cluster::parse, test_effort};
+use crate::config::cluster::parse;
+use lvs_base::test_effort::usual_or_full;
 use rand::{Rng, SeedableRng, rngs::SmallRng, seq::IndexedRandom};
 
 const FILES: [(&str, &str); 4] = [
@@ -157,7 +158,7 @@ fn mutate(text: &mut String, random: &mut SmallRng) {
 fn mutated_files_parse_or_fail_with_positions() {
     let mut random = SmallRng::seed_from_u64(11);
     let requested = std::env::var("PROPTEST_CASES").ok().and_then(|cases| cases.parse().ok());
-    let least = if test_effort::is_full() { ALL_MUTATIONS } else { MUTATIONS };
+    let least = usual_or_full(MUTATIONS, ALL_MUTATIONS);
     let mutations = requested.unwrap_or(least).max(least);
     for (name, file) in FILES {
         assert!(parse(name, file).is_ok(), "{name}: {:?}", parse(name, file));

@@ -74,7 +74,7 @@ fn every_large_shape_meets_a_limit() {
         ),
     ];
     // These take seconds each. The tests of a reader's budget always try them at a lower limit.
-    if crate::test_effort::is_full() {
+    if lvs_base::test_effort::usual_or_full(false, true) {
         shapes.extend([
             (
                 format!("{VIP}{SERVICE}{}", "[[service.server]]\n".repeat(MAX_SERVERS + 1)),

@@ -6,8 +6,7 @@ use crate::raft::voters::{
     next_change::{DEAD_AFTER, MembershipChange, MembershipInput, RaftMembers, next_change},
     selection::max_voters_for,
 };
-use crate::test_effort::usual_or_full;
-use lvs_base::clock::BootInstant;
+use lvs_base::{clock::BootInstant, test_effort::usual_or_full};
 use lvs_model::{NodeId, NodeName, NodeRecord, Role, ZoneName};
 use std::{
     cmp::Reverse,
