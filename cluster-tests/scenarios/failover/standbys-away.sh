@@ -33,12 +33,12 @@ has_both || give_up "d2 does not get the addresses"
 stays() {
   POLL=0.5 wait_until 30 is_whole || give_up "the directors are not ready"
   mark
-  "${@:2}"
+  "${@:2}" || give_up "the lab cannot play this: $1"
   sleep 2
   expect "$1: d2 has both addresses" has_both
   expect_eq "$1: claims of the others" "$(logged "VIP acquired" d1; logged "VIP acquired" r1)" ""
 }
-reboot_standbys() { stop-agent d1 r1 && power-off d1 && power-off r1 && sleep 3 && power-on d1 && power-on r1; }
+reboot_standbys() { stop-agent d1 && stop-agent r1 && power-off d1 && power-off r1 && sleep 3 && power-on d1 && power-on r1; }
 
 start leased on c probe tcp "$VIP:7" --connections 3 --every 500 --for 900 --timeout 8000
 start routed on c probe tcp 10.0.0.101:7 --connections 3 --every 500 --for 900 --timeout 8000
