@@ -6,6 +6,7 @@ use crate::{
         planned::Period,
         service,
         survival::{self, Connections},
+        tenure::{SETTLING, Tenures},
     },
     lab::{
         client::Client,
@@ -16,11 +17,11 @@ use crate::{
     plan::{
         config::{Config, Group},
         dice::Dice,
-        step::{Invariant, Line, Manner, Plan, Setup, Step},
+        step::{Invariant, Line, Manner, Plan, Step},
         topology::{Host, REAL_SERVER},
     },
     run::{
-        changes, faults,
+        absence, changes, faults,
         job::Order,
         ledger::{Effect, Ledger, Outcome},
         lifecycle, operations,
@@ -49,7 +50,7 @@ const POLL: Duration = Duration::from_millis(100);
 pub fn play(file: &Path) -> Result<bool> {
     let text = std::fs::read_to_string(file).with_context(|| format!("read {}", file.display()))?;
     let (plan, start) = (Plan::parse(&text)?, now());
-    let mut player = Player::set_up(&plan.setup)?;
+    let mut player = Player::set_up(&plan)?;
     for (text, line) in &plan.lines {
         player.run.sleep(line.pause)?;
         player.run.report.say(format!("> {text}"));
@@ -57,6 +58,7 @@ pub fn play(file: &Path) -> Result<bool> {
             break;
         }
     }
+    player.tenures.judge(&mut player.run);
     player.dump()?;
     let mut run = player.run;
     logs::judge(&mut run);
@@ -66,16 +68,18 @@ pub fn play(file: &Path) -> Result<bool> {
 
 struct Player {
     run: Run,
-    /// Each node's kernel before its agent first ran.
+    /// Each node's kernel before its agent first ran, if the plan has `dismantle`.
     pristine: BTreeMap<Host, BTreeSet<String>>,
     period: Option<Period>,
     connections: Option<Connections>,
+    tenures: Tenures,
     /// The number of violations at the last dump.
     dumped: usize,
 }
 
 impl Player {
-    fn set_up(setup: &Setup) -> Result<Self> {
+    fn set_up(plan: &Plan) -> Result<Self> {
+        let setup = &plan.setup;
         let (topology, config) = (setup.topology, Config::default().with(&setup.settings));
         let (site, mut world) = (Site { topology, config: config.clone() }, World::default());
         site.prepare(!setup.old.is_empty())?;
@@ -83,9 +87,12 @@ impl Player {
             world[host].is_old = setup.old.contains(&host);
             site.boot(host, world[host].is_old)?;
         }
-        let nodes = topology.nodes();
-        let pristine = nodes.iter().map(|&node| Ok((node, kernel::settings(node)?)));
-        let pristine = pristine.collect::<Result<_>>()?;
+        let mut pristine = BTreeMap::new();
+        if plan.lines.iter().any(|(_, line)| matches!(line.step, Step::Dismantle)) {
+            for node in topology.nodes() {
+                pristine.insert(node, kernel::settings(node)?);
+            }
+        }
         let mut run = Run {
             site,
             topology,
@@ -103,17 +110,22 @@ impl Player {
             ends_connections: false,
         };
         form_cluster(&mut run, setup.stagger)?;
-        Ok(Self { run, pristine, period: None, connections: None, dumped: 0 })
+        let mut tenures = Tenures::default();
+        tenures.begin(&run, Duration::ZERO);
+        Ok(Self { run, pristine, period: None, connections: None, tenures, dumped: 0 })
     }
 
     /// Returns false if the plan cannot go on.
     fn step(&mut self, line: &Line) -> Result<bool> {
         let run = &mut self.run;
+        self.tenures.judge(run);
+        self.tenures.allow_for(run, &line.step);
         let has_applied = match &line.step {
             Step::Fault(fault) => faults::inject(run, fault)?,
             Step::Change(change) => changes::start(run, change, line.manner)?,
             Step::Operation(operation) => operations::start(run, operation, line.manner)?,
             Step::Lifecycle(step) => lifecycle::start(run, step, line.manner)?,
+            Step::Absent { kind, time, nodes } => absence::play(run, *kind, *time, nodes)?,
             Step::Plant { host, words } => {
                 system::shell(run.resolve(*host), &words.join(" ")).map(|_| true)?
             }
@@ -156,9 +168,16 @@ impl Player {
                 }
             }
             Step::Judge { dwell } => service::judge(run, dwell)?,
-            Step::Heal => {
+            Step::Heal | Step::Steady => {
                 (run.is_planned, self.period) = (false, None);
-                return heal::heal(run);
+                if !heal::heal(run)? {
+                    return Ok(false);
+                }
+                self.tenures.judge(run);
+                self.tenures.begin(run, SETTLING);
+                if matches!(step, Step::Steady) {
+                    self.tenures.await_all(run)?;
+                }
             }
             Step::Dismantle => self.dismantle()?,
             Step::Inspect => {
@@ -178,6 +197,7 @@ impl Player {
             | Step::Change(_)
             | Step::Operation(_)
             | Step::Lifecycle(_)
+            | Step::Absent { .. }
             | Step::Plant { .. } => unreachable!("these are not checks"),
         }
         Ok(true)

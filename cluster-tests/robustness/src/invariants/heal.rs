@@ -121,7 +121,7 @@ pub fn inspect(run: &mut Run) -> Result<Option<Difference>> {
 fn settle(run: &mut Run) -> Result<(), Difference> {
     let broken = |invariant| move |error: anyhow::Error| (invariant, format!("{error:#}"));
     let (status, history) = (http::api(Host::D1, "status"), http::api(Host::D1, "history"));
-    if status["health"] != "ok" {
+    if status["health"] != "ok" && !truth::has_only_flapped(&status) {
         let conditions = items(&status["conditions"]).iter().map(|it| it["message"].to_string());
         return Err((
             Invariant::Truth,
@@ -137,16 +137,19 @@ fn settle(run: &mut Run) -> Result<(), Difference> {
     if is_pending || !items(&history["draining"]).is_empty() {
         return Err((Invariant::Convergence, "a change is unconfirmed, or a server drains".into()));
     }
+    if let Some(alarm) = truth::open_notification(run) {
+        return Err((Invariant::Truth, alarm));
+    }
     let registers =
         durability::registers(run, &status, &history).map_err(broken(Invariant::Durability))?;
     let revisions = durability::revisions(run, &history).map_err(broken(Invariant::Durability))?;
     let config = revisions.values().next_back().expect("there is a first revision");
-    kernel::compare_holders(run, config).map_err(broken(Invariant::Convergence))?;
     if let Some((group, _)) =
         config.groups().find(|&(group, _)| !run.client.seen(group).is_served())
     {
         return Err((Invariant::Service, format!("requests to {} fail", group.name())));
     }
+    kernel::compare_holders(run, config).map_err(broken(Invariant::Convergence))?;
     for node in run.topology.nodes() {
         kernel::compare(run, node, config, &registers).map_err(broken(Invariant::Convergence))?;
     }

@@ -8,4 +8,5 @@ pub mod logs;
 pub mod planned;
 pub mod service;
 pub mod survival;
+pub mod tenure;
 pub mod truth;

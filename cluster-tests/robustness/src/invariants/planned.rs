@@ -3,6 +3,7 @@
 use super::{
     heal,
     survival::{CONNECTIONS, Connections},
+    truth,
 };
 use crate::{
     lab::{
@@ -90,9 +91,10 @@ fn is_ready(run: &Run) -> bool {
     let status = http::api(director, "status");
     let is_fit = |vip| items(vip).is_empty();
     let is_pending = |condition: &serde_json::Value| {
-        condition["severity"] != "info" || condition["code"] == "change_unconfirmed"
+        let code = &condition["code"];
+        code == "change_unconfirmed" || (condition["severity"] != "info" && code != "vip_flapping")
     };
-    status["health"] == "ok"
+    (status["health"] == "ok" || truth::has_only_flapped(&status))
         && !items(&status["conditions"]).iter().any(is_pending)
         && items(&status["vips"]).iter().all(|vip| is_fit(&vip["less_fit"]))
 }

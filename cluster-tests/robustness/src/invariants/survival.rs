@@ -6,7 +6,7 @@ use crate::{
         http, system,
     },
     plan::{
-        config::{Forward, Group, Mode},
+        config::{Forward, Group},
         step::Invariant,
         topology::Host,
     },
@@ -54,15 +54,11 @@ impl Connections {
 /// True if preemption has yet to move a group with source NAT, which resets its connections.
 fn awaits_resetting_move(run: &Run, group: Group) -> bool {
     let status = http::api(Host::D1, "status");
-    let vip = http::items(&status["vips"]).iter().find(|vip| vip["name"] == group.name());
-    run.ledger.may(group, |config| {
-        let first = match config.mode {
-            Mode::Lease | Mode::Release => config.prefer,
-            Mode::Vrrp => Some(Host::D1),
-            Mode::Anycast => None,
-        };
-        config.forward == Forward::Snat
-            && first.zip(vip).is_some_and(|(first, vip)| vip["holder"] != first.name())
+    let holder =
+        http::named(&status["vips"], group.name())["holder"].as_str().and_then(Host::named);
+    run.ledger.possible.iter().any(|config| {
+        config.group(group).forward == Forward::Snat
+            && holder.is_some_and(|holder| run.may_be_preempted(config, group, holder))
     })
 }
 

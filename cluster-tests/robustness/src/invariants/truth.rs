@@ -26,6 +26,15 @@ pub fn health(node: Host) -> Value {
     output.ok().and_then(|output| serde_json::from_slice(&output.stdout).ok()).unwrap_or_default()
 }
 
+/// True if a status warns only of repeated moves, which outlasts the faults that caused them.
+pub fn has_only_flapped(status: &Value) -> bool {
+    let conditions = http::items(&status["conditions"]);
+    status["health"] == "warning"
+        && conditions
+            .iter()
+            .all(|condition| condition["severity"] == "info" || condition["code"] == "vip_flapping")
+}
+
 /// If the network `is_split`, only the partition that gets the traffic can know of the outage.
 pub fn judge_outage(run: &mut Run, group: Group, is_split: bool) -> Result<()> {
     let mut lie = None;
@@ -84,17 +93,19 @@ fn scrape(run: &Run) -> [Job; 2] {
     [Job { name: "lvs", targets: all }, Job { name: "lvs-directors", targets: directors }]
 }
 
-/// Returns the first source that is not OK in a healed cluster.
+/// Returns what the webhook still takes for critical in a healed cluster.
+pub fn open_notification(run: &Run) -> Option<String> {
+    let critical = run.receiver.critical();
+    (!critical.is_empty()).then(|| format!("the last notification is critical for {critical:?}"))
+}
+
+/// Returns the first other source that is not OK in a healed cluster.
 pub fn false_alarm(run: &Run) -> Option<String> {
     for node in run.topology.nodes() {
         let (health, metric) = (health(node), http::health_metric(node));
         if health["health"] != "ok" || metric.as_deref() != Some("ok") {
             return Some(format!("on {node}, lvs_health is {metric:?} and `health` is {health}"));
         }
-    }
-    let critical = run.receiver.critical();
-    if !critical.is_empty() {
-        return Some(format!("the last notification is critical for {critical:?}"));
     }
     // Healing does not end a director's maintenance.
     let rests = |host: &Host| run.ledger.may_be_set(&Register::Maintenance(*host));

@@ -34,6 +34,13 @@ pub struct Request {
     pub result: Option<Result<(), ErrorKind>>,
 }
 
+/// The hosts that answered for a VIP in consecutive rounds.
+#[derive(Debug)]
+pub struct Answers {
+    pub since: Duration,
+    pub hosts: BTreeSet<Host>,
+}
+
 /// The client's requests and ARP results for one group.
 #[derive(Debug, Default)]
 pub struct Observations {
@@ -42,6 +49,8 @@ pub struct Observations {
     pub requests: Vec<Request>,
     /// The hosts that answered in the last complete round.
     pub holders: BTreeSet<Host>,
+    /// Every change of `holders`.
+    pub history: Vec<Answers>,
     /// The rounds in which several hosts answered, until they are judged.
     pub conflicts: Vec<(Duration, BTreeSet<Host>)>,
 }
@@ -153,6 +162,9 @@ impl Traffic {
     fn begin_round(&mut self, group: Group, with_request: bool) -> Result<()> {
         let mut seen = self.client.seen(group);
         if let Some((asker, answers)) = self.askers.get_mut(&group) {
+            if seen.holders != *answers {
+                seen.history.push(Answers { since: now(), hosts: answers.clone() });
+            }
             seen.holders = std::mem::take(answers);
             if seen.holders.len() > 1 {
                 let conflict = (now(), seen.holders.clone());

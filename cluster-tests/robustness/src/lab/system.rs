@@ -54,6 +54,11 @@ pub fn agent_pid(host: Host, process: &str) -> Option<Pid> {
     Pid::from_raw(pid.trim().parse().ok()?)
 }
 
+/// Parses one PID on each line.
+pub fn parse_pids(listed: &str) -> Vec<Pid> {
+    listed.lines().filter_map(|pid| Pid::from_raw(pid.parse().ok()?)).collect()
+}
+
 pub fn is_alive(pid: Pid) -> bool {
     rustix::process::test_kill_process(pid).is_ok()
 }

@@ -207,6 +207,29 @@ impl Config {
         self.spares[spare as usize] || (spare == Spare::Vip && self.has(Spare::Service))
     }
 
+    /// The directors that take the group from any later or unlisted one.
+    pub fn preemptors(&self, group: Group, topology: Topology) -> Vec<Host> {
+        match self.group(group).mode {
+            Mode::Lease | Mode::Release => self.group(group).prefer.into_iter().collect(),
+            Mode::Anycast => Vec::new(),
+            Mode::Vrrp => {
+                // In the order of their names, each group's priorities start at the next director.
+                let position = match group {
+                    Group::Aux => 0,
+                    Group::Web => {
+                        let aux = self.group(Group::Aux);
+                        usize::from(aux.on && aux.mode != Mode::Anycast)
+                            + usize::from(self.has(Spare::Vip))
+                    }
+                };
+                let mut directors = topology.directors();
+                let first = position % directors.len();
+                directors.rotate_left(first);
+                directors
+            }
+        }
+    }
+
     pub fn uses_anycast(&self) -> bool {
         self.groups.iter().any(|config| config.mode == Mode::Anycast)
     }

@@ -20,7 +20,7 @@ macro_rules! steps {
 }
 
 /// Returns the text of a plan. Each round ends with `heal`. Extra rounds have passing faults of
-/// servers, and interrupted work.
+/// servers, interrupted work, and absent nodes.
 pub fn generate(seed: u64, rounds: usize, is_pair: bool) -> String {
     let mut generator = Generator::new(seed, is_pair);
     let mut lines = vec![format!("# seed {seed}"), generator.setup(seed)];
@@ -36,6 +36,9 @@ pub fn generate(seed: u64, rounds: usize, is_pair: bool) -> String {
     lines.extend(generator.interrupted_work());
     lines.push("0 heal".into());
     lines.extend(generator.passing_faults());
+    lines.push("0 steady".into());
+    lines.extend(generator.absences());
+    lines.push("3 heal".into());
     lines.extend(dismantle);
     lines.join("\n") + "\n"
 }
@@ -173,7 +176,25 @@ impl Generator {
             starts.push(format!("{} {}", self.dice.word("0 0.1 1"), steps[0]));
             ends.extend(steps.get(1).map(|step| format!("{} {step}", self.dice.word("1 2 2.5"))));
         }
-        [starts, ends, vec!["0 reuse".into(), "0 heal".into()]].concat()
+        [starts, ends, vec!["0 reuse".into()]].concat()
+    }
+
+    /// Nodes other than the holder go away together, once or twice.
+    fn absences(&mut self) -> Vec<String> {
+        let mut lines = Vec::new();
+        let mut pause = "0";
+        for _ in 0..self.dice.between(1, 2) {
+            let mut nodes: Vec<&str> = self.topology.nodes().into_iter().map(Host::name).collect();
+            // At least two remain, since the step spares the holder.
+            for _ in 0..self.dice.below(nodes.len() - 1) {
+                nodes.remove(self.dice.below(nodes.len()));
+            }
+            let kind = self.dice.word("pause pause pause restart reboot power-loss");
+            let time = self.dice.word("0.2 0.25 0.3 0.4 0.5 0.7 1 1.5 2 3");
+            lines.push(format!("{pause} absent {kind} {time} {}", nodes.join(",")));
+            pause = self.dice.word("0.1 0.5 1");
+        }
+        lines
     }
 
     /// Commands on a healthy cluster, each killed at a random moment and run again.

@@ -111,6 +111,14 @@ pub enum Step {
     Operation(Operation),
     #[command(flatten)]
     Lifecycle(Lifecycle),
+    /// Takes these nodes away together for so many seconds, except the one that is the holder.
+    Absent {
+        kind: Absence,
+        #[arg(value_parser = seconds)]
+        time: Duration,
+        #[arg(value_delimiter = ',')]
+        nodes: Vec<Host>,
+    },
     /// Waits until every command has ended, and its repetition too.
     Finish,
     /// Starts planned work: until `heal`, steps run one at a time and must lose no request.
@@ -128,6 +136,8 @@ pub enum Step {
     },
     /// Ends all faults, and judges convergence and durability.
     Heal,
+    /// Heals, and waits until every VIP is on a holder that must keep it.
+    Steady,
     /// Withdraws every node, which must leave nothing behind.
     Dismantle,
     /// Runs a shell command that the model does not know of, to show that an invariant can fail.
@@ -140,6 +150,16 @@ pub enum Step {
     Inspect,
     /// Requires that this invariant has just failed, and forgives that.
     Expect { invariant: Invariant },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Absence {
+    /// Of the whole machine, as by a hypervisor.
+    Pause,
+    /// Of the agent.
+    Restart,
+    Reboot,
+    PowerLoss,
 }
 
 #[derive(Clone, Debug, Subcommand)]
@@ -370,6 +390,7 @@ pub enum Lifecycle {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub enum Invariant {
     Holder,
+    Tenure,
     Service,
     Durability,
     Convergence,

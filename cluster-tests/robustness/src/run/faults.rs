@@ -47,6 +47,9 @@ pub fn inject(run: &mut Run, fault: &Fault) -> Result<bool> {
         Fault::PowerOn { .. } => power_on(run, host),
         Fault::Kill { process, for_good, .. } => Ok(kill(run, host, process, for_good)),
         Fault::Freeze { process, time, .. } => Ok(freeze(run, host, process, time)),
+        Fault::Cut { ref from, deaf: false, mute: false, .. } if from.is_empty() => {
+            isolate(run, host)
+        }
         Fault::Cut { ref from, deaf, mute, .. } => {
             let mut others: Vec<Host> = from.iter().map(|&other| run.resolve(other)).collect();
             if others.is_empty() {
@@ -104,7 +107,7 @@ pub fn power_off(run: &mut Run, host: Host) -> Result<bool> {
     Ok(true)
 }
 
-fn power_on(run: &mut Run, host: Host) -> Result<bool> {
+pub fn power_on(run: &mut Run, host: Host) -> Result<bool> {
     let machine = &mut run.world[host];
     if !machine.is_off {
         return Ok(false);
@@ -155,8 +158,7 @@ fn freeze_web(run: &mut Run, host: Host, time: Duration) -> Result<bool> {
         return Ok(false);
     }
     let listed = system::shell(host, "ss -Hltnp sport = :80 | grep -o 'pid=[0-9]*' | cut -c5-")?;
-    let pids: Vec<Pid> =
-        listed.lines().filter_map(|pid| Pid::from_raw(pid.parse().ok()?)).collect();
+    let pids = system::parse_pids(&listed);
     ensure!(!pids.is_empty(), "{host} has no web server");
     pids.iter().for_each(|&pid| system::signal(pid, Signal::STOP));
     run.timers.push((now() + time, Timer::Thaw(pids)));
@@ -171,7 +173,16 @@ fn cut(run: &mut Run, pairs: Vec<(Host, Host)>) -> Result<bool> {
     Ok(!pairs.is_empty())
 }
 
-fn uncut(run: &mut Run) -> Result<bool> {
+/// Cuts a host off from all others, in both directions.
+pub fn isolate(run: &mut Run, host: Host) -> Result<bool> {
+    system::run(&["cut", host.name()])?;
+    for other in Host::MACHINES.into_iter().chain([Host::C]).filter(|&other| other != host) {
+        run.world.cuts.extend([(host, other), (other, host)]);
+    }
+    Ok(true)
+}
+
+pub fn uncut(run: &mut Run) -> Result<bool> {
     if run.world.cuts.is_empty() {
         return Ok(false);
     }

@@ -1,5 +1,6 @@
 //! Carries out the steps of a plan, and tracks what they did.
 
+pub mod absence;
 pub mod changes;
 pub mod faults;
 pub mod job;

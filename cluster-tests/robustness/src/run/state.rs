@@ -16,7 +16,7 @@ use crate::{
         system::{self, now},
     },
     plan::{
-        config::Group,
+        config::{Config, Group},
         step::{Invariant, Manner, Who},
         topology::{Host, Topology},
     },
@@ -262,6 +262,15 @@ impl Run {
         self.world[host].may_have_left
             || self.world[host].may_be_withdrawn
             || self.ledger.may_be_set(&Register::Maintenance(host))
+    }
+
+    /// True if another director may take the group from this holder under this configuration.
+    pub fn may_be_preempted(&self, config: &Config, group: Group, holder: Host) -> bool {
+        let may_work = |director: &Host| {
+            self.ledger.final_values(&Register::Maintenance(*director)).contains("")
+        };
+        let first = config.preemptors(group, self.topology).into_iter().find(may_work);
+        first.is_some_and(|director| director != holder)
     }
 
     /// True if every node takes the host for an enabled server of the group.
