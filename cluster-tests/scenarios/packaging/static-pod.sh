@@ -24,7 +24,7 @@ configure() {
 
 echo "== the first node"
 configure d1
-on d1 sh -c 'cat >/var/lib/lvs-agent/first-cluster.toml' <"$EXAMPLES/kubernetes/first-cluster.toml"
+sed 's/cp1/d1/; s/cp2/d2/; s/cp3/r1/' "$EXAMPLES/kubernetes/first-cluster.toml" | on d1 sh -c 'cat >/var/lib/lvs-agent/first-cluster.toml'
 expect "its pod starts" start_pod d1
 expect "the hook prints no token" not grep -q lvs1_ "$SCRATCH/last-output"
 expect "it has the VIP without an API server" wait_until 10 holds d1
@@ -50,10 +50,16 @@ end watch && collect watch
 expect_eq "changes of holder" "$(value changes "$LINE")" 0
 expect "doctor passes" show_output within d1 lvs-agent doctor --vip-only
 
+echo "== the active node pauses"
+start watch watch-holders --every 20 --for 4
+pause_machines 2 d1 && collect watch
+expect_eq "changes of holder in a pause of 2 s" "$(value changes "$LINE")" 0
+
 echo "== an API server that is not ready"
 respond d1 '500 Internal Server Error'
 expect "the VIP leaves it" wait_until 10 eval 'held && ! holds d1'
-expect_le moved_after_ms "$WAITED" 4000
+# Two failed tests, and the 3.6 s for which a backup awaits a better advertisement.
+expect_le moved_after_ms "$WAITED" 6000
 expect "clients reach a ready one" wait_until 2 api_is_ready
 expect "its liveness probe still passes" is_healthy d1
 expect_eq zombies "$(zombies d1)" 0
@@ -66,4 +72,4 @@ expect_ok "health afterwards" d1
 
 echo "== the active node loses power"
 power-off "$(holder)"
-expect "clients reach another node" wait_until 2 api_is_ready
+expect "clients reach another node" wait_until 4 api_is_ready

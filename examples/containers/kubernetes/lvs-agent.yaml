@@ -17,7 +17,7 @@ spec:
       image: localhost/lvs-agent:0.5.0
       imagePullPolicy: Never
       resources:
-        # A CPU limit would delay the lease renewals.
+        # A CPU limit would delay the VRRP advertisements.
         requests: { cpu: 50m, memory: 64Mi }
       securityContext:
         readOnlyRootFilesystem: true
