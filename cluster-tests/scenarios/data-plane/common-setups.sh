@@ -92,11 +92,7 @@ pg r2 pg_ctl stop
 
 echo "== Paused machines"
 apply < <(example 'A sorry' toml)
-pause() { # HOST SECONDS
-  local pids && mapfile -t pids < <(ip netns pids "$1")
-  cut "$1" && kill -STOP "${pids[@]}" && sleep "$2"
-  heal && kill -CONT "${pids[@]}" && sleep 3
-}
+pause() { pause_machines "$2" "$1" && sleep 3; }
 active=$(holder) && pause "$active" 1
 expect "by default, a pause of 1 s moves the VIP" holds "$(other "$active")"
 expect "the profile changes" show_output on d1 sh -ec "$(example Paused sh)"

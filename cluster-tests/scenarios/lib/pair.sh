@@ -2,13 +2,18 @@
 # shellcheck shell=bash
 
 PAGE=$(dirname "${BASH_SOURCE[0]}")/../../../docs/two-nodes.md
-# block FIRST_LINE: prints the page's code block that starts with this line, with the real token.
-block() { awk -v first="$1" '$0 == first { found = 1 } found && /^```/ { exit } found' "$PAGE" | sed "s/lvs1_\.\.\./${TOKEN:-}/"; }
-# The page's track, its cluster file, and that file with the setting for paused machines.
-guide_track() { block '# on lb1 and lb2' | sed -n '/^\[\[track/,/^END/p' | sed '$d'; }
+# block FIRST_LINE [HEADING]: prints the page's first code block that starts with this line, after
+# the heading if one is given, with the real token.
+block() {
+  awk -v first="$1" -v heading="${2:-}" '$0 == heading { heading = "" } heading == "" && $0 == first { found = 1 }
+    found && /^```/ { exit } found' "$PAGE" | sed "s/lvs1_\.\.\./${TOKEN:-}/"
+}
 as_lab() { sed 's/lb\([12]\)/d\1/g'; }
-guide_file() { block '# cluster.toml' | as_lab; }
-patient_file() { guide_file | sed "s/interval = .*/$(grep -o 'write `interval = "[^"]*"`' "$PAGE" | cut -d '`' -f 2)/"; }
+ports_file() { block '# cluster.toml' '### Named ports' | as_lab; }
+# The floating address: its track, its cluster file, and that file with the page's fast option.
+guide_track() { block '# on lb1 and lb2, for a floating address' | sed -n '/^\[\[track/,/^END/p' | sed '$d'; }
+floating_file() { block '# cluster.toml' '### Floating address' | as_lab; }
+guide_file() { floating_file | sed 's/interval = .*/interval = "100ms"/'; }
 
 # form_pair: forms the cluster of d1 and d2 with the file on standard input.
 form_pair() {

@@ -1,5 +1,5 @@
 #!/bin/bash
-# Why docs/two-nodes.md uses fast VRRP: it measures that and a lease with fallback, for power loss of
+# Why docs/two-nodes.md uses VRRP: it measures 100 ms and a lease with fallback, for power loss of
 # the voter and of the other node, 20% packet loss, and a cut between the two nodes.
 # lab: --cluster none --real-servers 1 --figures -- twelve power losses and four minutes of packet loss
 . "$(dirname "$0")/../lib.sh"
