@@ -64,8 +64,9 @@ pub(super) fn list(input: &StatusInput<'_>, max_servers: usize) -> Listed {
         // A node that does not forward, or has not reconciled yet, has no decisions of its own.
         let own = input.report.decisions.for_service(name);
         // A standby that is a real server itself forwards to nobody, which says nothing of them.
-        let stands_by = !input.view.holds(input.me, &service.vip)
-            && own.iter().any(|decision| decision.presence == Presence::Out(OutReason::NotHolder));
+        // Its decisions stay that way for a moment after a takeover.
+        let stands_by =
+            own.iter().any(|decision| decision.presence == Presence::Out(OutReason::NotHolder));
         let has_decided = !stands_by
             && own.iter().map(|decision| &decision.target.server).eq(service.servers.keys());
         let decisions = if has_decided {

@@ -120,7 +120,7 @@ fn server_without_vip_is_out_unless_agentless() {
 #[test]
 fn local_decisions_override_derived_ones() {
     let mut world = World::healthy();
-    world.set_decision("r1", Presence::Out(OutReason::NotHolder));
+    world.set_decision("r1", Presence::Out(OutReason::Disabled));
     world.set_decision("r2", Presence::In { weight: Weight(1) });
     world.set_verdict("r2", Verdict::Down);
     for (server, verdict, state) in
@@ -212,10 +212,19 @@ fn empty_pool_is_a_problem() {
     assert_eq!(world.problems(), [""; 0]);
     ["r1", "r2"]
         .into_iter()
-        .for_each(|server| world.set_decision(server, Presence::Out(OutReason::NotHolder)));
+        .for_each(|server| world.set_decision(server, Presence::Out(OutReason::Disabled)));
     assert_eq!(world.problems(), empty);
     service(&mut world.state.rules).servers.clear();
     assert_eq!(world.problems(), empty);
+}
+
+#[test]
+fn takeover_by_a_serving_standby_raises_no_alarm() {
+    let mut world = World::healthy();
+    for server in ["r1", "r2"] {
+        world.set_decision(server, Presence::Out(OutReason::NotHolder));
+    }
+    assert_eq!(world.alarms(), [""; 0]);
 }
 
 #[test]
