@@ -4,6 +4,7 @@
 //! 2. Before a planned move, the successor copies the holder's connections over TLS.
 //! 3. After any move, the new holder copies what it lacks from the former one, and only then resets
 //!    unknown connections again. A client whose entry came late retransmits once.
+//! 4. After a failover, it waits a few seconds for the former holder to return.
 //!
 //! `Transits` tracks the moving groups, `Forwarded` derives the nftables rules, and `Handovers`
 //! exchanges the tables.
@@ -13,6 +14,7 @@ mod ended;
 mod filter_task;
 mod groups;
 pub(crate) mod message;
+mod rivals;
 mod task;
 mod transits;
 mod turns_task;

@@ -4,7 +4,7 @@ use super::{
     ended::{ActiveBefore, ended},
     groups::{retain_movable, services_of, table_addresses},
     message::{Extent, Handover, HandoverAnswer},
-    transits::{Groups, Transits},
+    transits::{Groups, LEAVING_FOR, Transits},
     turns_task::Turns,
 };
 use crate::{MachineQuery, PackedConnections};
@@ -30,7 +30,7 @@ use lvs_model::{NodeName, state::ClusterState};
 use std::{mem::take, sync::Arc, time::Duration};
 use tokio::{
     sync::{Mutex, watch},
-    time::{Instant, sleep_until, timeout},
+    time::{Instant, sleep, sleep_until, timeout},
 };
 
 /// A move waits this long for the copy at most. The rest is copied afterwards.
@@ -39,8 +39,11 @@ const PREPARE_TIMEOUT: Duration = Duration::from_millis(2500);
 const QUICK_LISTING_TIMEOUT: Duration = Duration::from_millis(600);
 /// Kernels before Linux 6.13 take half a minute to list a hundred thousand connections.
 const FULL_LISTING_TIMEOUT: Duration = Duration::from_secs(90);
-/// A former holder that does not respond within this time is considered dead.
 const PING_TIMEOUT: Duration = Duration::from_secs(2);
+/// A former holder that gossip has not heard this long after a takeover is considered dead. That
+/// allows for an absence of 3 s.
+const RETURN_TIMEOUT: Duration = Duration::from_secs(4);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// The former holder keeps forwarding for 100 ms after the release, and may accept connections.
 const FORWARDING_TAIL: Duration = Duration::from_millis(120);
 /// The former holder of a routed group forwards until the routers have the new route.
@@ -161,6 +164,13 @@ impl Handovers {
                 tracing::info!(%from, known, missing, "copied connections before a move");
                 Ok(HandoverAnswer::Prepared)
             }
+            Handover::Tenures => {
+                let transits = self.transits.borrow();
+                Ok(HandoverAnswer::Tenures {
+                    held: transits.held().clone(),
+                    released: transits.leaving(),
+                })
+            }
             Handover::Table { groups, extent } => {
                 let addresses = table_addresses(&self.state(), &groups);
                 let time_limit = if extent == Extent::Quick {
@@ -173,7 +183,11 @@ impl Handovers {
                     .map_err(|error| with_sources(&error))?;
                 let packed = blocking(move || PackedConnections::pack(&connections)).await;
                 if extent == Extent::Final {
-                    self.transits.send_modify(|transits| transits.collected(&groups));
+                    self.transits.send_modify(|transits| {
+                        transits.collected(&groups);
+                        // Only a director that has taken the groups asks for this.
+                        transits.contest(&groups, BootClock.now());
+                    });
                 }
                 packed.map(HandoverAnswer::Table).map_err(|error| with_sources(&error))
             }
@@ -205,7 +219,7 @@ impl Handovers {
         from: &NodeName,
         groups: &Groups,
     ) -> Result<ImportResult, String> {
-        let (state, taken_at) = (self.state(), Instant::now());
+        let state = self.state();
         let copies: &[(Extent, Duration)] =
             if groups.iter().any(|group| state.rules.mode_of(group).uses_bgp()) {
                 &[
@@ -217,18 +231,12 @@ impl Handovers {
                 &[(Extent::Quick, Duration::ZERO), (Extent::Final, FORWARDING_TAIL)]
             };
         let mut before = self.active_before.lock().await.take(&table_addresses(&state, groups));
-        let mut view = self.view.clone();
-        let is_gone = async {
-            view.wait_for(|view| !view.nodes.get(from).is_some_and(|node| node.live)).await.is_ok()
-        };
-        // Both arms are cancel-safe. After a failover, clients should get their resets soon.
-        let is_current = tokio::select! {
-            answer = self.ping(from) => answer?.is_some(),
-            true = is_gone => return Err("unreachable".to_owned()),
-        };
+        let is_current = self.await_return(from).await?.is_some();
+        // A director that was away may only now learn of the move.
+        let answered_at = Instant::now();
         let mut filled = ImportResult::default();
         for &(extent, delay) in copies {
-            sleep_until(taken_at + delay).await;
+            sleep_until(answered_at + delay).await;
             let requested_at = Instant::now();
             let connections = if is_current {
                 self.table(from, groups, extent).await?
@@ -249,6 +257,60 @@ impl Handovers {
             }
         }
         Ok(filled)
+    }
+
+    /// Waits until no group is held both here and by `rival`. Returns those that it has just
+    /// released to this director. Its entries for any other group would be stale.
+    pub(super) async fn released_by(
+        &self,
+        rival: &NodeName,
+        groups: &Groups,
+    ) -> Result<Groups, String> {
+        self.await_return(rival).await?;
+        let deadline = Instant::now() + RETURN_TIMEOUT;
+        loop {
+            let answer = self.call(rival, &Handover::Tenures, PING_TIMEOUT).await?;
+            let HandoverAnswer::Tenures { held, released } = answer else {
+                return Err("unexpected response".to_owned());
+            };
+            let own = groups & self.transits.borrow().held();
+            if own.is_disjoint(&held) || Instant::now() >= deadline {
+                return Ok(&own & &released);
+            }
+            sleep(RETRY_DELAY).await;
+        }
+    }
+
+    /// Pings a director until it answers or counts as dead. Its clients wait meanwhile.
+    async fn await_return(&self, node: &NodeName) -> Result<Option<HandoverAnswer>, String> {
+        let is_live = |view: &Arc<ClusterView>| view.nodes.get(node).is_some_and(|peer| peer.live);
+        let answered = async {
+            let mut view = self.view.clone();
+            loop {
+                // TCP backs off while a node is away, so a new request is quicker than an old one.
+                let has_returned = async {
+                    let _ = view.wait_for(|view| !is_live(view)).await;
+                    view.wait_for(is_live).await.is_ok()
+                };
+                // Both arms are cancel-safe.
+                tokio::select! {
+                    answer = self.ping(node) => match answer {
+                        Ok(answer) => return answer,
+                        Err(_) => sleep(RETRY_DELAY).await,
+                    },
+                    true = has_returned => {}
+                }
+            }
+        };
+        let is_dead = async {
+            sleep(RETURN_TIMEOUT).await;
+            let _ = self.view.clone().wait_for(|view| !is_live(view)).await;
+        };
+        // Both arms are cancel-safe.
+        tokio::select! {
+            answer = answered => Ok(answer),
+            _ = timeout(LEAVING_FOR, is_dead) => Err("unreachable".to_owned()),
+        }
     }
 
     /// Copies the connections that `from` may have failed to announce by multicast.
@@ -281,12 +343,11 @@ impl Handovers {
         extent: Extent,
     ) -> Result<Vec<SyncedConnection>, String> {
         let request = Handover::Table { groups: groups.clone(), extent };
-        match self.call(from, &request, FULL_LISTING_TIMEOUT + PREPARE_TIMEOUT).await? {
-            HandoverAnswer::Table(packed) => unpack(packed).await,
-            HandoverAnswer::Running { .. } | HandoverAnswer::Prepared => {
-                Err("unexpected response".to_owned())
-            }
-        }
+        let answer = self.call(from, &request, FULL_LISTING_TIMEOUT + PREPARE_TIMEOUT).await?;
+        let HandoverAnswer::Table(packed) = answer else {
+            return Err("unexpected response".to_owned());
+        };
+        unpack(packed).await
     }
 
     /// An older agent lists groups that it no longer holds only for `ipvs list`, up to 20,000

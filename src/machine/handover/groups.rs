@@ -74,20 +74,22 @@ impl Forwarded {
             .filter(|_| !directors.is_empty())
             .cloned()
             .collect();
-        let quiet = standby
-            .difference(&self.served)
-            .chain(arriving)
-            .filter(|group| self.all.contains(*group));
+        let quiet = &(standby - &self.served) | &(standby & arriving);
+        let patient = &(arriving - standby) & &self.all;
+        let serving = if directors.is_empty() { Groups::new() } else { standby & &self.served };
+        let needs_directors = !crossing.is_empty() || !serving.is_empty();
         let nat_servers = services_of(state, arriving)
             .flat_map(|service| reached_by(state, service, ForwardMethod::Nat));
         HandoverRules {
             unrouted: self.masqueraded(active),
             relayed: self.masqueraded(standby),
             paused: unhashed(state, paused),
-            quiet: vips(state, quiet),
+            quiet: vips(state, quiet.iter()),
+            patient: vips(state, patient.iter()),
+            serving: vips(state, serving.iter()),
             nat_servers: nat_servers.collect(),
             local: vips(state, (&(standby & &self.served) - &crossing).iter()),
-            directors: if crossing.is_empty() { BTreeSet::new() } else { directors },
+            directors: if needs_directors { directors } else { BTreeSet::new() },
             crossing: vips(state, crossing.iter()),
         }
     }
@@ -201,7 +203,7 @@ mod tests {
         [name("front")].into()
     }
 
-    /// The sizes of the sets on d1: quiet VIPs, NAT servers, local VIPs.
+    /// The sizes of the sets on d1: quiet or patient VIPs, NAT servers, local VIPs.
     fn sizes(state: &ClusterState, standby: &Groups, arriving: &Groups) -> [usize; 3] {
         let rules = Forwarded::new(state, &name("d1")).rules(
             state,
@@ -211,7 +213,7 @@ mod tests {
             &Groups::new(),
             [].into(),
         );
-        [rules.quiet.len(), rules.nat_servers.len(), rules.local.len()]
+        [rules.quiet.len() + rules.patient.len(), rules.nat_servers.len(), rules.local.len()]
     }
 
     #[test]

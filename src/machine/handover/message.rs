@@ -16,6 +16,9 @@ pub enum Handover {
     Prepare { from: NodeName, groups: BTreeSet<VipName> },
     /// Lists the connections of these groups, whether or not the receiver still holds them.
     Table { groups: BTreeSet<VipName>, extent: Extent },
+    /// Asks which groups the receiver holds or has just released. Version 0.4.0 answers this and
+    /// later requests with an error.
+    Tenures,
 }
 
 /// How much of a large table is listed.
@@ -34,6 +37,7 @@ pub enum HandoverAnswer {
     Running { sends_beacons: bool },
     Prepared,
     Table(PackedConnections),
+    Tenures { held: BTreeSet<VipName>, released: BTreeSet<VipName> },
 }
 
 impl Rpc for Handover {

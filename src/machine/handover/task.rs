@@ -6,14 +6,16 @@ use super::{
     ended::ActiveBefore,
     filter_task::Filter,
     groups::{Forwarded, vips},
+    rivals::Rivals,
     transits::{Groups, Transits},
 };
+use futures_util::future::join_all;
 use lvs_base::{
     clock::{BootClock, Clock},
     errors::with_sources,
     tasks::{blocking, send_if_changed},
 };
-use lvs_cluster::gossip::ClusterView;
+use lvs_cluster::gossip::{ClusterView, NodeView};
 use lvs_dataplane::kernel::{
     DataPlane, IPVS_SYSCTLS, SettingStep, Step,
     io::{ImportResult, Ipvs, Linux, forget_untranslated, schedules_mid_stream},
@@ -58,10 +60,12 @@ pub async fn run(
     let (mut may_have_daemon, mut prepared) = (true, handovers.prepared.subscribe());
     let (mut held_before, mut cleanups) = (Groups::new(), JoinSet::new());
     let mut masqueraded = BTreeSet::new();
+    let mut rivals = Rivals::default();
     loop {
         let (state, seen) = (states.borrow_and_update().clone(), view.borrow_and_update().clone());
         let forwarded = groups.get(&state, &handovers.me);
-        let (held, mut standby) = split(&ownership.borrow_and_update(), forwarded);
+        let own = ownership.borrow_and_update().clone();
+        let (held, mut standby) = split(&own, forwarded);
         if held != held_before {
             if !held.is_subset(&held_before) {
                 cleanups.spawn(forget_taken(vips(&state, held.difference(&held_before))));
@@ -73,7 +77,11 @@ pub async fn run(
             cleanups.spawn(admit_early_flows(handovers.clone(), &masqueraded - &before));
         }
         for (from, taken) in step(&handovers, held, (&state, &seen)) {
-            copies.spawn(copy(handovers.clone(), from, taken));
+            copies.spawn(copy_from_holder(handovers.clone(), from, taken));
+        }
+        let contested = contest(&handovers, &mut rivals, &own, (&state, &seen));
+        if !contested.is_empty() {
+            copies.spawn(copy_from_rivals(handovers.clone(), contested));
         }
         let now = transits.borrow_and_update().clone();
         let (arriving, active) = (now.arriving(), now.active());
@@ -175,16 +183,22 @@ fn split(ownership: &Ownership, forwarded: &Forwarded) -> (Groups, Groups) {
     known.cloned().partition(|group| ownership[group].is_held())
 }
 
+/// The other directors that gossip hears.
+fn reachable_directors<'a>(
+    state: &'a ClusterState,
+    view: &'a ClusterView,
+    me: &'a NodeName,
+) -> impl Iterator<Item = (&'a NodeName, &'a NodeView)> {
+    let others = state.directors().filter(move |record| record.name != *me);
+    others.filter_map(|record| view.nodes.get_key_value(&record.name)).filter(|(_, node)| node.live)
+}
+
 fn step(
     handovers: &Handovers,
     held: Groups,
     (state, view): (&ClusterState, &ClusterView),
 ) -> Vec<(NodeName, Groups)> {
-    let directors = state.directors().filter(|record| record.name != handovers.me);
-    let reachable = directors
-        .filter_map(|record| view.nodes.get_key_value(&record.name))
-        .filter(|(_, node)| node.live);
-    let elsewhere = reachable.flat_map(|(name, node)| {
+    let elsewhere = reachable_directors(state, view, &handovers.me).flat_map(|(name, node)| {
         node.holding
             .iter()
             .filter(|(_, holding)| holding.is_held())
@@ -197,8 +211,45 @@ fn step(
     taken
 }
 
-async fn copy(handovers: Handovers, from: NodeName, groups: Groups) {
-    match handovers.copy_after(&from, &groups).await {
+/// Returns the groups that have become contested.
+fn contest(
+    handovers: &Handovers,
+    rivals: &mut Rivals,
+    ownership: &Ownership,
+    (state, view): (&ClusterState, &ClusterView),
+) -> Groups {
+    let reachable = reachable_directors(state, view, &handovers.me).map(|(name, _)| name.clone());
+    let suspected = rivals.step(ownership, reachable.collect());
+    let mut contested = Groups::new();
+    handovers.transits.send_modify(|transits| {
+        transits.contest(&suspected, BootClock.now());
+        contested = transits.take_contested();
+    });
+    contested
+}
+
+async fn copy_from_rivals(handovers: Handovers, groups: Groups) {
+    let state = handovers.raft.state().borrow().clone();
+    let mut copies = Vec::new();
+    for rival in state.directors().filter(|record| record.name != handovers.me) {
+        copies.push(async {
+            let released = handovers.released_by(&rival.name, &groups).await.unwrap_or_default();
+            if !released.is_empty() {
+                copy(&handovers, &rival.name, &released).await;
+            }
+        });
+    }
+    join_all(copies).await;
+    handovers.transits.send_modify(|transits| transits.arrived(&groups));
+}
+
+async fn copy_from_holder(handovers: Handovers, from: NodeName, groups: Groups) {
+    copy(&handovers, &from, &groups).await;
+    handovers.transits.send_modify(|transits| transits.arrived(&groups));
+}
+
+async fn copy(handovers: &Handovers, from: &NodeName, groups: &Groups) {
+    match handovers.copy_after(from, groups).await {
         Ok(ImportResult { known, missing }) => {
             tracing::info!(%from, known, missing, "copied connections after a move")
         }
@@ -210,7 +261,6 @@ async fn copy(handovers: Handovers, from: NodeName, groups: Groups) {
             )
         }
     }
-    handovers.transits.send_modify(|transits| transits.arrived(&groups));
 }
 
 /// Lets source NAT apply to the flows that reached this director before it had these services.

@@ -3,7 +3,8 @@
 use lvs_base::clock::BootInstant;
 use lvs_model::{NodeName, VipName};
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, btree_map::Entry},
+    mem::take,
     time::Duration,
 };
 
@@ -14,8 +15,9 @@ const ARRIVING_FOR: Duration = Duration::from_secs(10);
 /// Connections pause for at most this long after an announced takeover, so that TCP's second
 /// retransmission passes even if the copy is slow.
 const PAUSED_FOR: Duration = Duration::from_millis(500);
-/// A former holder keeps its entries for its successor for at most this long.
-const LEAVING_FOR: Duration = Duration::from_secs(3);
+/// A former holder keeps its entries for its successor for at most this long, and the successor
+/// waits no longer. After an absence of 3 s, ARP and TCP may each need a second to retry.
+pub const LEAVING_FOR: Duration = Duration::from_secs(6);
 
 pub type Groups = BTreeSet<VipName>;
 
@@ -26,6 +28,7 @@ pub type Groups = BTreeSet<VipName>;
 /// standby                                               │ released
 ///    └◀──── table collected ─── leaving ◀───────────────┘
 /// ```
+/// A held group arrives again if it is contested: another director may have held it unnoticed.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Transits {
     held: Groups,
@@ -35,6 +38,10 @@ pub struct Transits {
     /// The arriving groups whose move was announced.
     paused: BTreeMap<VipName, BootInstant>,
     leaving: BTreeMap<VipName, BootInstant>,
+    /// The groups that this director has held earlier.
+    released: Groups,
+    /// The contested groups about which the other directors have yet to be asked.
+    contested: Groups,
 }
 
 impl Transits {
@@ -58,13 +65,18 @@ impl Transits {
         for group in held.difference(&self.held) {
             self.leaving.remove(group);
             self.paused.entry(group.clone()).and_modify(|until| *until = now + PAUSED_FOR);
+            let has_returned = self.released.remove(group);
             if let Some(former) = self.holders.remove(group) {
                 self.arriving.insert(group.clone(), now + ARRIVING_FOR);
                 taken.entry(former).or_default().insert(group.clone());
+            } else if has_returned {
+                self.arriving.insert(group.clone(), now + ARRIVING_FOR);
+                self.contested.insert(group.clone());
             }
         }
         for group in self.held.difference(&held) {
             self.arriving.remove(group);
+            self.released.insert(group.clone());
             self.leaving.insert(group.clone(), now + LEAVING_FOR);
         }
         self.holders.extend(
@@ -79,6 +91,21 @@ impl Transits {
         taken
     }
 
+    /// Another director may have accepted connections for those of the groups that are held here.
+    pub fn contest(&mut self, groups: &Groups, now: BootInstant) {
+        for group in groups.intersection(&self.held) {
+            if let Entry::Vacant(arrival) = self.arriving.entry(group.clone()) {
+                arrival.insert(now + ARRIVING_FOR);
+                self.contested.insert(group.clone());
+            }
+        }
+    }
+
+    /// Returns the groups that were contested since the last call.
+    pub fn take_contested(&mut self) -> Groups {
+        take(&mut self.contested)
+    }
+
     /// The copy after a takeover has ended. A group that is expected anew by now stays in transit.
     pub fn arrived(&mut self, groups: &Groups) {
         self.arriving.retain(|group, _| !(groups.contains(group) && self.held.contains(group)));
@@ -88,6 +115,14 @@ impl Transits {
     /// The successor has the final table of these groups.
     pub fn collected(&mut self, groups: &Groups) {
         self.leaving.retain(|group, _| !groups.contains(group));
+    }
+
+    pub const fn held(&self) -> &Groups {
+        &self.held
+    }
+
+    pub fn leaving(&self) -> Groups {
+        self.leaving.keys().cloned().collect()
     }
 
     pub fn arriving(&self) -> Groups {
@@ -179,6 +214,21 @@ mod tests {
     }
 
     #[test]
+    fn group_that_returns_from_an_unknown_holder_is_contested_once() {
+        let mut transits = Transits::default();
+        for holder in [Some("me"), None, Some("me")] {
+            assert_eq!(transits.take_contested(), Groups::new());
+            step(&mut transits, holder, 1);
+        }
+        assert_eq!((transits.take_contested(), transits.arriving()), (web(), web()));
+        transits.contest(&web(), at(2));
+        assert_eq!(transits.take_contested(), Groups::new());
+        transits.arrived(&web());
+        transits.contest(&web(), at(3));
+        assert_eq!(transits.take_contested(), web());
+    }
+
+    #[test]
     fn move_that_never_happens_expires() {
         let mut transits = Transits::default();
         transits.expect(&name("d1"), &web(), at(1));
@@ -196,7 +246,9 @@ mod tests {
         assert_eq!((transits.is_relieved(), transits.active()), (false, web()));
         let mut uncollected = transits.clone();
         transits.collected(&web());
-        step(&mut uncollected, Some("d2"), 5);
+        step(&mut uncollected, Some("d2"), 6);
+        assert_eq!(uncollected.leaving(), web(), "it may have been cut off until now");
+        step(&mut uncollected, Some("d2"), 8);
         assert!(transits.is_relieved() && uncollected.is_relieved());
     }
 }

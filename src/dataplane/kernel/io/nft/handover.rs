@@ -5,6 +5,10 @@
 //!     flags owner
 //!     chain quiet { hook output priority 0;
 //!         ip saddr @quiet tcp flags rst drop    # also SCTP ABORT and ICMP "protocol unreachable"
+//!         ip saddr @patient tcp flags rst / rst,ack drop    # the same for @reached
+//!     }
+//!     chain reached { hook input priority 96;
+//!         tcp flags ack ip daddr @serving ether saddr != DIRECTOR update @reached { ip daddr }
 //!     }
 //!     chain untranslated { hook forward priority 110; ip saddr . th sport @servers drop }
 //!     chain unrouted { hook forward priority 0;
@@ -37,11 +41,12 @@
 use super::{
     Batch, NftError, Socket,
     batch::{
-        DROP, NEW_CHAIN, NEW_RULE, NEW_SET, chain, expression, in_table, load, lookup, number,
-        octets, rule, verdict,
+        DROP, DYNAMIC, NEW_CHAIN, NEW_RULE, NEW_SET, chain, expression, in_table, load, lookup,
+        number, octets, rule, verdict,
     },
     keys::add_keys,
     register::{Operator, bitwise, compare, equals, meta, set_meta},
+    reply::expressions::update,
 };
 use crate::kernel::{Family, io::ipvs::frame::Attributes};
 use lvs_model::Mac;
@@ -72,12 +77,21 @@ const ETHERNET: u16 = 1; // ARPHRD_ETHER
 const REGISTER: u32 = 8; // NFT_REG32_00
 const ADDRESS_FLIP: u8 = 0xf0;
 const MARK_FLIP: u32 = 1 << 31;
+const TCP: u8 = 6;
+const RST: u8 = 0x04;
+const ACK: u8 = 0x10;
 
 /// The content of the table.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct HandoverRules {
     /// This machine resets no connection to these VIPs, so the client retransmits instead.
     pub quiet: BTreeSet<IpAddr>,
+    /// Like `quiet`, but a closed TCP port still refuses clients, and a program can abort its own
+    /// connections. Those resets have the flag ACK.
+    pub patient: BTreeSet<IpAddr>,
+    /// Like `patient`, but only for a second after a packet that none of `directors` has forwarded.
+    /// After a takeover, clients arrive sooner than these rules can change.
+    pub serving: BTreeSet<IpAddr>,
     /// Responses of these NAT servers are dropped unless IPVS has translated them. A client would
     /// answer them with a reset.
     pub nat_servers: BTreeSet<SocketAddr>,
@@ -109,8 +123,12 @@ impl HandoverTable {
     /// Replaces the rules in one transaction. Blocks while another transaction runs.
     pub fn set(&mut self, rules: &HandoverRules) -> Result<(), NftError> {
         let used = |family: &Family| {
-            let vips = rules.quiet.iter().chain(&rules.local).chain(&rules.crossing).copied();
-            vips.chain(rules.unrouted.iter().chain(&rules.relayed).map(SocketAddr::ip))
+            let vips =
+                [&rules.quiet, &rules.patient, &rules.serving, &rules.local, &rules.crossing];
+            vips.into_iter()
+                .flatten()
+                .copied()
+                .chain(rules.unrouted.iter().chain(&rules.relayed).map(SocketAddr::ip))
                 .any(|vip| Family::of(&vip) == *family)
         };
         let families: Vec<Family> = [Family::V4, Family::V6].into_iter().filter(used).collect();
@@ -185,42 +203,15 @@ const fn family_info(family: Family) -> FamilyInfo {
 }
 
 fn add_table(batch: &mut Batch, family: Family, rules: &HandoverRules) {
-    let FamilyInfo { protocol, source, address_bytes, kind, unknown_protocol } =
-        family_info(family);
+    let FamilyInfo { protocol, source, address_bytes, kind, .. } = family_info(family);
     batch.put(
         NEW_TABLE,
         NLM_F_REQUEST | NLM_F_CREATE,
         protocol,
         &number(in_table(TABLE), 2, OWNER),
     );
-    let keys = |vips: &BTreeSet<IpAddr>| {
-        vips.iter().filter(|vip| Family::of(vip) == family).map(|vip| octets(*vip)).collect()
-    };
-    let (quiet, local): (Vec<Vec<u8>>, Vec<Vec<u8>>) = (keys(&rules.quiet), keys(&rules.local));
     let mut table = Table { batch, protocol, sets: 0 };
-    if !quiet.is_empty() {
-        let from_vip =
-            [load(REGISTER, NETWORK, source, address_bytes), table.set("quiet", kind, &quiet)];
-        let tcp_reset = vec![
-            load(REGISTER, TRANSPORT, 13, 1),
-            bitwise(REGISTER, &[4], &[0]),
-            equals(REGISTER, &[4]),
-        ];
-        let sctp_abort = vec![load(REGISTER, TRANSPORT, 12, 1), equals(REGISTER, &[6])];
-        let icmp = vec![load(REGISTER, TRANSPORT, 0, 2), equals(REGISTER, &unknown_protocol.1)];
-        let drops = [(6, tcp_reset), (132, sctp_abort), (unknown_protocol.0, icmp)].map(
-            |(transport, matches)| {
-                [
-                    &[meta(REGISTER, META_PROTOCOL), equals(REGISTER, &[transport])][..],
-                    &matches,
-                    &from_vip,
-                    &[verdict(DROP)],
-                ]
-                .concat()
-            },
-        );
-        table.chain("quiet", (OUTPUT, 0), &drops);
-    }
+    table.withhold_resets(family, rules);
     let servers = rules.nat_servers.iter().filter(|server| Family::of(&server.ip()) == family);
     let servers: Vec<_> = servers.map(address_and_port).collect();
     if !servers.is_empty() {
@@ -246,10 +237,29 @@ fn add_table(batch: &mut Batch, family: Family, rules: &HandoverRules) {
     );
     table.hide(
         (destination, address_bytes, kind),
-        &local,
-        &keys(&rules.crossing),
+        &keys(family, &rules.local),
+        &keys(family, &rules.crossing),
         &rules.directors,
     );
+}
+
+fn keys(family: Family, vips: &BTreeSet<IpAddr>) -> Vec<Vec<u8>> {
+    vips.iter().filter(|vip| Family::of(vip) == family).map(|vip| octets(*vip)).collect()
+}
+
+fn is_transport(protocol: u8) -> Vec<Attributes> {
+    vec![meta(REGISTER, META_PROTOCOL), equals(REGISTER, &[protocol])]
+}
+
+fn has_tcp_flags(mask: u8, flags: u8) -> Vec<Attributes> {
+    let mut test = is_transport(TCP);
+    test.push(load(REGISTER, TRANSPORT, 13, 1));
+    test.extend([bitwise(REGISTER, &[mask], &[0]), equals(REGISTER, &[flags])]);
+    test
+}
+
+fn link_type(operator: Operator) -> Vec<Attributes> {
+    vec![meta(REGISTER, META_LINK_TYPE), compare(REGISTER, operator, &ETHERNET.to_ne_bytes())]
 }
 
 /// For TCP without the flag SYN, and for SCTP whose first chunk is not INIT.
@@ -291,18 +301,80 @@ struct Table<'a> {
 impl Table<'_> {
     /// Adds a set of at least one key, and returns the expression that looks the register up in it.
     fn set(&mut self, name: &str, kind: u32, keys: &[Vec<u8>]) -> Attributes {
-        self.sets += 1;
         let key_bytes = u32::try_from(keys[0].len()).expect("a key is at most 20 bytes");
-        let set =
-            number(number(number(in_table(TABLE).put_text(2, name), 3, 0), 4, kind), 5, key_bytes);
+        let is_in = self.empty_set(name, 0, kind, key_bytes);
+        add_keys(self.batch, self.protocol, TABLE, name, keys);
+        is_in
+    }
+
+    fn empty_set(&mut self, name: &str, flags: u32, kind: u32, key_bytes: u32) -> Attributes {
+        self.sets += 1;
+        let set = number(in_table(TABLE).put_text(2, name), 3, flags);
+        let set = number(number(set, 4, kind), 5, key_bytes);
         self.batch.put(
             NEW_SET,
             NLM_F_REQUEST | NLM_F_CREATE,
             self.protocol,
             &number(set, 10, self.sets),
         );
-        add_keys(self.batch, self.protocol, TABLE, name, keys);
         lookup(REGISTER, name, self.sets, false)
+    }
+
+    /// Adds the chains for `quiet`, `patient` and `serving`.
+    fn withhold_resets(&mut self, family: Family, rules: &HandoverRules) {
+        let FamilyInfo { source, address_bytes, kind, unknown_protocol, .. } = family_info(family);
+        let drop_from =
+            |is_in| vec![load(REGISTER, NETWORK, source, address_bytes), is_in, verdict(DROP)];
+        let mut sctp_abort = is_transport(132);
+        sctp_abort.extend([load(REGISTER, TRANSPORT, 12, 1), equals(REGISTER, &[6])]);
+        let mut icmp = is_transport(unknown_protocol.0);
+        icmp.extend([load(REGISTER, TRANSPORT, 0, 2), equals(REGISTER, &unknown_protocol.1)]);
+        let mut drops = Vec::new();
+        for (name, vips, mask) in
+            [("quiet", &rules.quiet, RST), ("patient", &rules.patient, RST | ACK)]
+        {
+            let vips = keys(family, vips);
+            if vips.is_empty() {
+                continue;
+            }
+            let drop = drop_from(self.set(name, kind, &vips));
+            for reset in [has_tcp_flags(mask, RST), sctp_abort.clone(), icmp.clone()] {
+                drops.push([reset, drop.clone()].concat());
+            }
+        }
+        let serving = keys(family, &rules.serving);
+        if !serving.is_empty() {
+            let is_reached = self.note_clients(family, &serving, &rules.directors);
+            drops.push([has_tcp_flags(RST | ACK, RST), drop_from(is_reached)].concat());
+        }
+        if !drops.is_empty() {
+            self.chain("quiet", (OUTPUT, 0), &drops);
+        }
+    }
+
+    /// Adds the set of the VIPs that clients have just reached directly, and returns its lookup.
+    fn note_clients(
+        &mut self,
+        family: Family,
+        vips: &[Vec<u8>],
+        directors: &BTreeSet<Mac>,
+    ) -> Attributes {
+        let FamilyInfo { source, address_bytes, kind, .. } = family_info(family);
+        let is_reached = self.empty_set("reached", DYNAMIC, kind, address_bytes);
+        let destination = load(REGISTER, NETWORK, source + address_bytes, address_bytes);
+        let mut note = link_type(Operator::Equal);
+        for mac in directors {
+            note.extend([
+                load(REGISTER, LINK, 6, 6),
+                compare(REGISTER, Operator::NotEqual, &mac.0),
+            ]);
+        }
+        note.extend([destination.clone(), self.set("serving", kind, vips)]);
+        note.extend(has_tcp_flags(ACK, ACK));
+        note.push(destination);
+        note.extend(update("reached", 1));
+        self.chain("reached", (INPUT, 96), &[note]);
+        is_reached
     }
 
     /// Adds a chain that applies `actions` to the packets for `services`, if the family has any.
@@ -361,12 +433,6 @@ impl Table<'_> {
         }
         if !crossing.is_empty() {
             let hide_crossing = flip(self.set("crossing", kind, crossing));
-            let link_type = |operator| {
-                vec![
-                    meta(REGISTER, META_LINK_TYPE),
-                    compare(REGISTER, operator, &ETHERNET.to_ne_bytes()),
-                ]
-            };
             let from_director = directors.iter().map(|mac| {
                 let source = vec![load(REGISTER, LINK, 6, 6), equals(REGISTER, &mac.0)];
                 [link_type(Operator::Equal), source].concat()

@@ -1,6 +1,6 @@
 //! Installs and inspects the table `lvs-agent-reply`, which marks a NAT server's responses.
 
-mod expressions;
+pub(super) mod expressions;
 mod ruleset;
 
 use super::{
