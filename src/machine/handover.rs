@@ -7,14 +7,16 @@
 //! 4. After a failover, it waits a few seconds for the former holder to return.
 //!
 //! `Transits` tracks the moving groups, `Forwarded` derives the nftables rules, and `Handovers`
-//! exchanges the tables.
+//! exchanges the tables. `Stranded` ends the connections that cannot move, when `Places` says so.
 
 mod copy_task;
 mod ended;
 mod filter_task;
 mod groups;
 pub(crate) mod message;
+mod places;
 mod rivals;
+mod stranded_task;
 mod task;
 mod transits;
 mod turns_task;

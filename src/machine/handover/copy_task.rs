@@ -2,13 +2,13 @@
 
 use super::{
     ended::{ActiveBefore, ended},
-    groups::{retain_movable, services_of, table_addresses},
+    groups::{Forwarded, retain_movable, services_of, table_addresses},
     message::{Extent, Handover, HandoverAnswer},
     transits::{Groups, LEAVING_FOR, Transits},
     turns_task::Turns,
 };
 use crate::{MachineQuery, PackedConnections};
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use lvs_base::{
     clock::{BootClock, Clock},
     errors::with_sources,
@@ -22,7 +22,9 @@ use lvs_cluster::{
 use lvs_dataplane::{
     kernel::{
         ImportMode, SyncedConnection, WantedConnections,
-        io::{ImportResult, Ipvs, connections_to, import_connections},
+        io::{
+            Ends, ImportResult, Ipvs, MAX_REMNANTS, Remnants, connections_to, import_connections,
+        },
     },
     reconcile::{Decision, OutReason, Presence, ReconcileReport},
 };
@@ -52,6 +54,8 @@ const ROUTING_TAIL: Duration = Duration::from_millis(800);
 const SERVICES_TIMEOUT: Duration = Duration::from_millis(500);
 /// A stopping worker waits this long for its successors. The guard kills it after 3 s.
 const LINGER_TIMEOUT: Duration = Duration::from_millis(1200);
+/// Room for a former holder's listings: the sockets of two families, and conntrack.
+const MAX_STRANDED: usize = 3 * MAX_REMNANTS;
 
 /// This director's side of moves. Clones share their state.
 #[derive(Clone)]
@@ -69,6 +73,8 @@ pub struct Handovers {
     pub(super) active_before: Arc<Mutex<ActiveBefore>>,
     /// Changes when a copy before a move has ended, which may be after the move.
     pub(super) prepared: watch::Sender<()>,
+    /// The connections that former holders have reported, until the task takes them.
+    pub(super) stranded: watch::Sender<Vec<Ends>>,
 }
 
 impl Handovers {
@@ -91,6 +97,7 @@ impl Handovers {
             imports,
             active_before,
             prepared,
+            stranded: watch::Sender::default(),
         }
     }
 
@@ -121,14 +128,16 @@ impl Handovers {
         join_all(successors.iter().map(|to| self.prepare(holder, to, held.clone()))).await;
     }
 
-    /// After this director has given up its groups: waits until their new holders have its table.
+    /// After this director has given up its groups: waits until their new holders have its table,
+    /// and know the clients that it leaves behind.
     pub async fn linger(&self) {
         let served = self.in_transit.borrow().clone();
         let has_successors = !successors(&self.state(), &self.view.borrow(), &self.me).is_empty();
         if has_successors {
-            let _ =
-                timeout(LINGER_TIMEOUT, self.transits.subscribe().wait_for(Transits::is_relieved))
-                    .await;
+            let relieved = async {
+                let _ = self.transits.subscribe().wait_for(Transits::is_relieved).await;
+            };
+            let _ = timeout(LINGER_TIMEOUT, join(relieved, self.report_all_stranded())).await;
         }
         // Once the worker and its nftables rules are gone, a standby that is also a real server
         // must not have these services in IPVS.
@@ -149,6 +158,26 @@ impl Handovers {
         let _ = timeout(SERVICES_TIMEOUT, self.report.clone().wait_for(is_gone)).await;
     }
 
+    async fn report_all_stranded(&self) {
+        let state = self.state();
+        if state.is_director(&self.me) {
+            let groups = state.rules.vips.keys().cloned().collect();
+            let vips = Forwarded::new(&state, &self.me).moved_vips(&state, &groups);
+            self.report_stranded(Remnants::find(&vips).await.connections()).await;
+        }
+    }
+
+    /// Tells the other directors of connections that ended here. This one may be about to stop, or
+    /// unable to send from the VIP.
+    pub(super) async fn report_stranded(&self, connections: Vec<Ends>) {
+        if connections.is_empty() {
+            return;
+        }
+        let successors = successors(&self.state(), &self.view.borrow(), &self.me);
+        let request = Handover::Stranded(connections);
+        join_all(successors.iter().map(|node| self.call(node, &request, PING_TIMEOUT))).await;
+    }
+
     pub async fn answer(&self, request: Handover) -> Result<HandoverAnswer, String> {
         match request {
             Handover::Ping => {
@@ -162,6 +191,13 @@ impl Handovers {
                 let ImportResult { known, missing } =
                     copied.map_err(|_| "the table is too large to copy in time".to_owned())??;
                 tracing::info!(%from, known, missing, "copied connections before a move");
+                Ok(HandoverAnswer::Prepared)
+            }
+            Handover::Stranded(connections) => {
+                self.stranded.send_modify(|queue| {
+                    queue.extend(connections);
+                    queue.truncate(MAX_STRANDED);
+                });
                 Ok(HandoverAnswer::Prepared)
             }
             Handover::Tenures => {
@@ -283,14 +319,13 @@ impl Handovers {
 
     /// Pings a director until it answers or counts as dead. Its clients wait meanwhile.
     async fn await_return(&self, node: &NodeName) -> Result<Option<HandoverAnswer>, String> {
-        let is_live = |view: &Arc<ClusterView>| view.nodes.get(node).is_some_and(|peer| peer.live);
         let answered = async {
             let mut view = self.view.clone();
             loop {
                 // TCP backs off while a node is away, so a new request is quicker than an old one.
                 let has_returned = async {
-                    let _ = view.wait_for(|view| !is_live(view)).await;
-                    view.wait_for(is_live).await.is_ok()
+                    let _ = view.wait_for(|view| !is_live(view, node)).await;
+                    view.wait_for(|view| is_live(view, node)).await.is_ok()
                 };
                 // Both arms are cancel-safe.
                 tokio::select! {
@@ -304,7 +339,7 @@ impl Handovers {
         };
         let is_dead = async {
             sleep(RETURN_TIMEOUT).await;
-            let _ = self.view.clone().wait_for(|view| !is_live(view)).await;
+            let _ = self.view.clone().wait_for(|view| !is_live(view, node)).await;
         };
         // Both arms are cancel-safe.
         tokio::select! {
@@ -423,19 +458,32 @@ impl Handovers {
         let id =
             self.state().nodes.get(node).map(|record| record.id).ok_or("not a cluster member")?;
         let addr = self.raft.directory().address_of(id).ok_or("address unknown")?;
-        Ok(self.raft.peers().call(Some(id), addr, request, time_limit).await)
+        let deadline = Instant::now() + time_limit;
+        loop {
+            let left = deadline.saturating_duration_since(Instant::now());
+            let result = self.raft.peers().call(Some(id), addr, request, left).await;
+            let may_retry = left > RETRY_DELAY && is_live(&self.view.borrow(), node);
+            match result {
+                // Attempts from the time of its absence still fill the pool.
+                Err(CallError::Connecting { .. }) if may_retry => sleep(RETRY_DELAY).await,
+                result => return Ok(result),
+            }
+        }
     }
 
-    fn state(&self) -> Arc<ClusterState> {
+    pub(super) fn state(&self) -> Arc<ClusterState> {
         self.raft.state().borrow().clone()
     }
 }
 
+fn is_live(view: &ClusterView, node: &NodeName) -> bool {
+    view.nodes.get(node).is_some_and(|peer| peer.live)
+}
+
 fn successors(state: &ClusterState, view: &ClusterView, holder: &NodeName) -> Vec<NodeName> {
-    let is_live = |name: &NodeName| view.nodes.get(name).is_some_and(|node| node.live);
     let others = state.directors().map(|record| &record.name).filter(|name| *name != holder);
     others
-        .filter(|name| is_live(name) && !state.nodes_in_maintenance.contains_key(*name))
+        .filter(|name| is_live(view, name) && !state.nodes_in_maintenance.contains_key(*name))
         .cloned()
         .collect()
 }

@@ -1,15 +1,21 @@
 //! Derives the nftables rules that protect the connections of VIP groups during a move.
 
 use super::transits::Groups;
-use lvs_dataplane::kernel::{Family, SyncedConnection, io::HandoverRules, mark_address};
+use lvs_dataplane::kernel::{
+    Family, SyncedConnection,
+    io::{HandoverRules, MovedVip, MovedVips, VipUse},
+    mark_address,
+};
 use lvs_model::{
-    ForwardMethod, Listener, Mac, NodeName, RealServer, Role, Scheduler, Service, VipName,
-    state::ClusterState,
+    ForwardMethod, Listener, Mac, NodeName, Protocol, RealServer, Role, Scheduler, Service,
+    VipName, state::ClusterState,
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::{IpAddr, SocketAddr},
 };
+
+const FTP_PORT: u16 = 21;
 
 /// The groups that matter to one director.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -50,6 +56,34 @@ impl Forwarded {
     /// The addresses and ports of these groups' services with `source_nat`.
     pub fn masqueraded(&self, groups: &Groups) -> BTreeSet<SocketAddr> {
         groups.iter().filter_map(|group| self.masqueraded.get(group)).flatten().copied().collect()
+    }
+
+    /// The addresses that these groups have on a LAN, with this director's use of them.
+    pub fn moved_vips(&self, state: &ClusterState, groups: &Groups) -> MovedVips {
+        let mut ports = BTreeMap::<IpAddr, BTreeSet<u16>>::new();
+        for service in services_of(state, &(groups & &self.served)) {
+            if matches!(service.listener, Listener::Ports(Protocol::Tcp, _) | Listener::Mark(_)) {
+                for end in ends(state, service) {
+                    // A persistent FTP service also forwards its data connections, on any port.
+                    let is_ftp = end.port() == FTP_PORT;
+                    ports.entry(end.ip()).or_default().insert(if is_ftp { 0 } else { end.port() });
+                }
+            }
+        }
+        let mut vips = MovedVips::new();
+        for group in groups.iter().filter_map(|group| state.rules.vips.get(group)) {
+            for (interface, address) in group.placements() {
+                let usage = if self.served.contains(&group.name) {
+                    VipUse::Served(ports.remove(&address).unwrap_or_default())
+                } else if self.all.contains(&group.name) {
+                    VipUse::Forwarded
+                } else {
+                    VipUse::Floating
+                };
+                vips.insert(address, MovedVip { interface: interface.to_owned(), usage });
+            }
+        }
+        vips
     }
 
     /// A standby that is a real server must reset connections as any server does, so it is quiet
@@ -195,7 +229,7 @@ fn reached_by<'a>(
 mod tests {
     use super::*;
     use lvs_model::{
-        Protocol, Roles, ServiceName,
+        Roles, ServiceName,
         state::fixture::{cluster, name, server_of},
     };
 

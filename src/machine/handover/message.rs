@@ -2,6 +2,7 @@
 
 use crate::PackedConnections;
 use lvs_cluster::rpc::{Method, Rpc};
+use lvs_dataplane::kernel::io::Ends;
 use lvs_model::{NodeName, VipName};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -19,6 +20,8 @@ pub enum Handover {
     /// Asks which groups the receiver holds or has just released. Version 0.4.0 answers this and
     /// later requests with an error.
     Tenures,
+    /// These connections ended on the sender. Whoever holds their VIP should prompt the peers.
+    Stranded(Vec<Ends>),
 }
 
 /// How much of a large table is listed.

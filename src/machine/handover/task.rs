@@ -6,7 +6,9 @@ use super::{
     ended::ActiveBefore,
     filter_task::Filter,
     groups::{Forwarded, vips},
+    places::sightings,
     rivals::Rivals,
+    stranded_task::Stranded,
     transits::{Groups, Transits},
 };
 use futures_util::future::join_all;
@@ -61,6 +63,8 @@ pub async fn run(
     let (mut held_before, mut cleanups) = (Groups::new(), JoinSet::new());
     let mut masqueraded = BTreeSet::new();
     let mut rivals = Rivals::default();
+    let stranded = Stranded::new(handovers.clone());
+    let mut reported = handovers.stranded.subscribe();
     loop {
         let (state, seen) = (states.borrow_and_update().clone(), view.borrow_and_update().clone());
         let forwarded = groups.get(&state, &handovers.me);
@@ -83,6 +87,7 @@ pub async fn run(
         if !contested.is_empty() {
             copies.spawn(copy_from_rivals(handovers.clone(), contested));
         }
+        stranded.step(sightings(&state, &seen, &handovers.me, &own), &mut cleanups);
         let now = transits.borrow_and_update().clone();
         let (arriving, active) = (now.arriving(), now.active());
         let mut in_transit = &active & &forwarded.served;
@@ -96,7 +101,9 @@ pub async fn run(
         let macs = lans.flat_map(|lans| lans.values().map(|lan| lan.mac)).collect();
         let may_pause = !arriving.is_empty() && schedules_mid_stream();
         let paused = if may_pause { now.paused() } else { Groups::new() };
-        let rules = forwarded.rules(&state, &standby, &arriving, &active, &paused, macs);
+        let mut rules = forwarded.rules(&state, &standby, &arriving, &active, &paused, macs);
+        let lent = stranded.places.borrow().lent();
+        rules.patient.extend(vips(&state, lent.difference(&forwarded.all)));
         if !filter.set(rules, has_moves).await {
             in_transit.clear();
         }
@@ -108,13 +115,14 @@ pub async fn run(
             *handovers.active_before.lock().await = ActiveBefore::default();
             stop_private_daemon().await;
         }
+        let deadline = now.deadline().into_iter().chain(stranded.places.borrow().deadline()).min();
         let due = async {
-            match now.deadline() {
+            match deadline {
                 Some(at) => sleep(at - BootClock.now()).await,
                 None => std::future::pending().await,
             }
         };
-        let directs = !forwarded.all.is_empty();
+        let directs = state.is_director(&handovers.me);
         // All arms are cancel-safe. A closed watch means that the worker is ending.
         tokio::select! {
             () = shutdown.cancelled() => break,
@@ -122,6 +130,7 @@ pub async fn run(
             Ok(()) = states.changed() => {}
             Ok(()) = withdrawn.changed() => {}
             Ok(()) = transits.changed() => {}
+            Ok(()) = reported.changed() => {}
             Ok(()) = prepared.changed() => may_have_daemon = true,
             Ok(()) = view.changed(), if directs => {}
             Some(_) = copies.join_next() => {}

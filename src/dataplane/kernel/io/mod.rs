@@ -7,6 +7,7 @@
 //! - `nft` writes the agent's nftables tables, and `fence` the ones that enforce leases.
 //! - `bgp_links` hands VIPs to a routing daemon, and `arrivals` watches their traffic leave.
 //! - `takeover` passes a running director between keepalived and the agent.
+//! - `remnants` removes what a VIP leaves on its former holder, and `prompt` wakes its clients.
 //! - `settings` sets and restores sysctls and other settings.
 
 pub mod address;
@@ -27,7 +28,9 @@ mod network;
 mod nft;
 mod own_address;
 mod packet;
+mod prompt;
 mod records;
+mod remnants;
 mod reply_routes;
 mod restrictions;
 mod routing_entries;
@@ -71,6 +74,8 @@ pub use packet::{
     ETH_P_ARP, ETH_P_IPV6, PacketSocket, arp_socket, hardware_address, link_address,
     neighbour_socket,
 };
+pub use prompt::{Ends, prompt};
+pub use remnants::{MAX_REMNANTS, MovedVip, MovedVips, Remnants, VipUse};
 pub use restrictions::{Restricted, Restriction};
 pub use routing_entries::{add_routing_entry, remove_routing_entry, remove_stale_routing_entries};
 pub use secondaries::PromoteSecondaries;

@@ -1,4 +1,4 @@
-//! Deletes the conntrack entries of flows that began before source NAT could apply to them.
+//! Reads conntrack entries, and deletes those of flows that began before source NAT could apply.
 //!
 //! Only a flow's first packet passes the NAT rules. If the VIP or the service was missing then, the
 //! flow is never masqueraded, and each retry of its client keeps the entry alive. The numbers are
@@ -14,8 +14,8 @@ use crate::kernel::{Family, io::ipvs::frame::Attributes};
 use netlink_packet_core::NLA_F_NESTED;
 use std::{collections::BTreeSet, net::SocketAddr};
 
-const GET: u16 = 1 << 8 | 1; // IPCTNL_MSG_CT_*
-const DELETE: u16 = 1 << 8 | 2;
+pub const GET: u16 = 1 << 8 | 1; // IPCTNL_MSG_CT_*
+pub const DELETE: u16 = 1 << 8 | 2;
 const ORIGINAL: u16 = 1; // CTA_*
 const REPLY: u16 = 2;
 const STATUS: u16 = 3;
@@ -26,6 +26,7 @@ const ADDRESSES: u16 = 1; // CTA_TUPLE_*
 const TRANSPORT: u16 = 2;
 const SEEN_REPLY: u32 = 1 << 1; // IPS_*
 const SOURCE_NAT: u32 = 1 << 4;
+const TCP: u8 = 6;
 const UDP: u8 = 17;
 
 /// The attributes of one end of a tuple: IPv4 address, IPv6 address and port.
@@ -44,7 +45,8 @@ pub fn forget_untranslated(services: &BTreeSet<SocketAddr>) -> Result<usize, Nft
     for family in families {
         let mut stale = Vec::new();
         let listed = socket.list(GET, family, &unmasqueraded, |entry| {
-            stale.extend(deletion(entry, services));
+            let flow = Flow::parse(entry).filter(|flow| bypasses_source_nat(flow, services));
+            stale.extend(flow.map(|flow| flow.key));
             Ok(())
         });
         for entry in stale {
@@ -59,21 +61,55 @@ pub fn forget_untranslated(services: &BTreeSet<SocketAddr>) -> Result<usize, Nft
     Ok(deleted)
 }
 
-/// The request that deletes this entry, if it is stale. Without a tuple it would flush the table.
-fn deletion(entry: &[u8], services: &BTreeSet<SocketAddr>) -> Option<Attributes> {
-    let original = find(entry, &[ORIGINAL])?;
-    let to = end(original, DESTINATION)?;
+fn bypasses_source_nat(flow: &Flow, services: &BTreeSet<SocketAddr>) -> bool {
+    let to = flow.original.to;
     let is_for_service = services.contains(&to) || services.contains(&SocketAddr::new(to.ip(), 0));
     // IPVS puts the real server here.
-    let is_untranslated = end(find(entry, &[REPLY])?, SOURCE)? == to;
+    let is_untranslated = flow.reply.from == to;
     // An answered connection may belong to a program on this director.
-    let is_connected =
-        number(entry, &[STATUS])? & SEEN_REPLY != 0 && find(original, &[TRANSPORT, 1])? != [UDP];
-    (is_for_service && is_untranslated && !is_connected).then(|| {
-        let tuple = Attributes::default().put(ORIGINAL | NLA_F_NESTED, original);
-        let rest = [ID, ZONE].into_iter().filter_map(|kind| Some((kind, find(entry, &[kind])?)));
-        rest.fold(tuple, |request, (kind, value)| request.put(kind, value))
-    })
+    let is_connected = flow.status & SEEN_REPLY != 0 && flow.protocol != UDP;
+    is_for_service && is_untranslated && !is_connected
+}
+
+/// One direction of a flow, as its packets arrive.
+#[derive(Clone, Copy)]
+pub struct Tuple {
+    pub from: SocketAddr,
+    pub to: SocketAddr,
+}
+
+/// A conntrack entry of a protocol with ports.
+pub struct Flow {
+    pub original: Tuple,
+    pub reply: Tuple,
+    /// Names the entry in a deletion. Without a tuple that would flush the table.
+    pub key: Attributes,
+    protocol: u8,
+    status: u32,
+}
+
+impl Flow {
+    pub fn parse(entry: &[u8]) -> Option<Self> {
+        let original = find(entry, &[ORIGINAL])?;
+        let mut key = Attributes::default().put(ORIGINAL | NLA_F_NESTED, original);
+        for kind in [ID, ZONE] {
+            if let Some(value) = find(entry, &[kind]) {
+                key = key.put(kind, value);
+            }
+        }
+        let tuple = |bytes| Some(Tuple { from: end(bytes, SOURCE)?, to: end(bytes, DESTINATION)? });
+        Some(Self {
+            original: tuple(original)?,
+            reply: tuple(find(entry, &[REPLY])?)?,
+            key,
+            protocol: *find(original, &[TRANSPORT, 1])?.first()?,
+            status: number(entry, &[STATUS])?,
+        })
+    }
+
+    pub const fn is_tcp(&self) -> bool {
+        self.protocol == TCP
+    }
 }
 
 fn end(tuple: &[u8], [ipv4, ipv6, port]: End) -> Option<SocketAddr> {

@@ -6,7 +6,7 @@ pub(crate) mod conntrack;
 pub(crate) mod fields;
 mod firewall;
 pub(crate) mod handover;
-mod keys;
+pub(crate) mod keys;
 pub(crate) mod mss;
 pub(crate) mod one_way;
 pub mod probe_bypass;

@@ -1,0 +1,141 @@
+//! Ends the connections that cannot follow a VIP, because they end on its former holder.
+
+use super::{
+    copy_task::Handovers,
+    groups::{Forwarded, vips},
+    places::{GRACE, Place, Places, Sighting},
+    transits::Groups,
+};
+use lvs_base::{
+    clock::{BootClock, BootInstant, Clock},
+    tasks::blocking,
+};
+use lvs_dataplane::kernel::io::{Ends, MAX_REMNANTS, MovedVips, Remnants, prompt};
+use lvs_model::VipName;
+use std::{collections::BTreeMap, mem::take, time::Duration};
+use tokio::{sync::watch, task::JoinSet, time::sleep};
+
+/// Every prompted client will connect again, so prompts are paced to 10,000 a second.
+const BURST: usize = 100;
+const BURST_GAP: Duration = Duration::from_millis(10);
+/// After this time, a new holder's addresses are usable and its neighbours know of the move.
+const SETTLE_DELAY: Duration = Duration::from_millis(300);
+
+/// Clones share their state.
+#[derive(Clone)]
+pub(super) struct Stranded {
+    handovers: Handovers,
+    pub places: watch::Sender<Places>,
+}
+
+impl Stranded {
+    pub fn new(handovers: Handovers) -> Self {
+        Self { handovers, places: watch::Sender::default() }
+    }
+
+    /// Starts the work that is due.
+    pub fn step(&self, sightings: BTreeMap<VipName, Sighting>, work: &mut JoinSet<()>) {
+        let now = BootClock.now();
+        let mut due = Groups::new();
+        self.places.send_modify(|places| {
+            places.step(sightings, now);
+            due = places.take_due(now);
+        });
+        if !due.is_empty() {
+            work.spawn(self.clone().clean_up(due.clone(), now));
+            work.spawn(verify_sockets(self.vips_at(Place::Here, &due, now)));
+        }
+        let mut reported = Vec::new();
+        self.handovers.stranded.send_if_modified(|queue| {
+            reported = take(queue);
+            false
+        });
+        if !reported.is_empty() {
+            work.spawn(self.clone().prompt_as_holder(reported));
+        }
+    }
+
+    /// The former holder's part. Each step leaves out the groups that have come back.
+    async fn clean_up(self, groups: Groups, since: BootInstant) {
+        let away = || self.vips_at(Place::Elsewhere, &groups, since);
+        let still_away = |mut connections: Vec<Ends>| {
+            let vips = away();
+            connections.retain(|ends| vips.contains_key(&ends.local.ip()));
+            connections
+        };
+        loop {
+            let remnants = Remnants::find(&away()).await;
+            if remnants.is_empty() {
+                return;
+            }
+            tokio::join!(self.handovers.report_stranded(remnants.connections()), sleep(GRACE));
+            // The holder may be keepalived or an older agent, which prompts nobody.
+            prompt_paced(&still_away(remnants.sockets())).await;
+            sleep(GRACE).await;
+            // An entry with NAT would change the port of its prompt, which then leaves a new entry.
+            let flows = remnants.delete_flows(&away()).await;
+            prompt_paced(&still_away(remnants.connections())).await;
+            remnants.delete_flows(&away()).await;
+            let sockets = remnants.abort_sockets(&away()).await;
+            if sockets + flows > 0 {
+                tracing::info!(sockets, flows, "ended the connections of a VIP that has moved");
+            }
+            // A listing of this size may have been cut short.
+            if sockets + flows < MAX_REMNANTS / 2 {
+                return;
+            }
+        }
+    }
+
+    /// The new holder's part. It prompts twice, since a packet may be lost.
+    async fn prompt_as_holder(self, connections: Vec<Ends>) {
+        for _ in 0..2 {
+            sleep(GRACE).await;
+            // Resets are withheld until then. The sender is in `self`, so the wait cannot fail.
+            let _ = self
+                .handovers
+                .transits
+                .subscribe()
+                .wait_for(|transits| transits.arriving().is_empty())
+                .await;
+            let groups = self.places.borrow().stayed(Place::Here, BootClock.now());
+            let held = vips(&self.handovers.state(), groups.iter());
+            let own: Vec<Ends> = connections
+                .iter()
+                .filter(|ends| held.contains(&ends.local.ip()))
+                .copied()
+                .collect();
+            prompt_paced(&own).await;
+        }
+    }
+
+    fn vips_at(&self, place: Place, groups: &Groups, since: BootInstant) -> MovedVips {
+        let groups = groups & &self.places.borrow().stayed(place, since);
+        if groups.is_empty() {
+            return MovedVips::new();
+        }
+        let state = self.handovers.state();
+        Forwarded::new(&state, &self.handovers.me).moved_vips(&state, &groups)
+    }
+}
+
+/// Prompts this machine's own sockets on VIPs that have returned. That ends those whose client was
+/// reset meanwhile, also on a kernel that cannot abort sockets.
+async fn verify_sockets(vips: MovedVips) {
+    let sockets = Remnants::find_sockets(&vips).await.sockets();
+    let reversed: Vec<Ends> =
+        sockets.iter().map(|ends| Ends { local: ends.peer, peer: ends.local }).collect();
+    if !reversed.is_empty() {
+        sleep(SETTLE_DELAY).await;
+        prompt_paced(&reversed).await;
+    }
+}
+
+async fn prompt_paced(connections: &[Ends]) {
+    for burst in connections.chunks(BURST).map(<[Ends]>::to_vec) {
+        if let Err(error) = blocking(move || prompt(&burst)).await {
+            tracing::debug!(%error, "cannot prompt the clients of a VIP that has moved");
+        }
+        sleep(BURST_GAP).await;
+    }
+}
