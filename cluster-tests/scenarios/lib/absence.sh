@@ -4,14 +4,8 @@
 # absent HOST pause|cut|flap SECONDS: a paused machine neither runs nor responds. One that is cut off
 # runs and keeps its carrier, and in a flap its link goes down.
 absent() {
-  local pids
   case $2 in
-  pause)
-    mapfile -t pids < <(ip netns pids "$1")
-    cut "$1" && kill -STOP "${pids[@]}"
-    sleep "$3"
-    heal && kill -CONT "${pids[@]}"
-    ;;
+  pause) pause_machines "$3" "$1" ;;
   cut) cut "$1" && sleep "$3" && heal ;;
   flap)
     on "$1" sysctl -qw net.ipv6.conf.eth0.keep_addr_on_down=1
