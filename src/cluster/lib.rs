@@ -14,3 +14,5 @@ pub mod members;
 mod overrides;
 pub mod raft;
 pub mod rpc;
+
+pub use overrides::settings_lacking_in;

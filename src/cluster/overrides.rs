@@ -19,7 +19,25 @@ pub(crate) fn overrides(state: &ClusterState) -> BTreeSet<String> {
 
 /// The overrides that `state` has set or ended, and `other` has not.
 pub(crate) fn overrides_lacking_in(state: &ClusterState, other: &ClusterState) -> Vec<String> {
-    let (ours, theirs) = (overrides(state), overrides(other));
-    let ended = theirs.difference(&ours).map(|ended| format!("the end of {ended}"));
-    ours.difference(&theirs).cloned().chain(ended).collect()
+    lacking(&overrides(state), &overrides(other))
+}
+
+/// Like [`overrides_lacking_in`], with the other settings that have no history.
+pub fn settings_lacking_in(state: &ClusterState, other: &ClusterState) -> Vec<String> {
+    let settings = |state: &ClusterState| {
+        let mut all = overrides(state);
+        all.extend(state.security.tokens.keys().map(|id| format!("the token {id}")));
+        all.extend(state.security.identities.keys().map(|name| format!("the identity {name}")));
+        all
+    };
+    let mut lost = lacking(&settings(state), &settings(other));
+    if state.timing != other.timing {
+        lost.push(format!("the timing profile {}", state.timing));
+    }
+    lost
+}
+
+fn lacking(ours: &BTreeSet<String>, theirs: &BTreeSet<String>) -> Vec<String> {
+    let ended = theirs.difference(ours).map(|ended| format!("the end of {ended}"));
+    ours.difference(theirs).cloned().chain(ended).collect()
 }

@@ -4,9 +4,11 @@
 //! - `voters` chooses the voters and changes the membership.
 //! - `heartbeat_task` sends the leader's heartbeats, and `view_task` publishes the [`RaftView`].
 //! - `sender_trust`, `higher_term` and `permissions` decide which messages are accepted.
+//! - `dispute` decides between the states of a pair whose nodes disagree on the voter.
 //! - `io` has the log, the state machine, and the RPC client and server.
 //! - `message`, `wire`, `record` and `format3` define the bytes on the network and on disk.
 
+mod dispute;
 mod effective_membership;
 mod fault;
 mod format3;
@@ -36,6 +38,7 @@ mod voter_lookup_task;
 mod voters;
 mod wire;
 
+pub use dispute::Ruling;
 pub use fault::{RaftFault, RaftStartError};
 pub use io::{
     discarded::Discarded,
@@ -45,7 +48,7 @@ pub use io::{
 };
 pub use membership_observer::{MembershipObserver, MembershipObserverError};
 pub use message::Proposed;
-pub use node::{FetchedState, NewerReplica, RaftNode};
+pub use node::{FetchedState, OtherReplica, RaftNode};
 pub use proposer::{Committed, ProposeError};
 pub use replacement::{LogPosition, Replacement};
 pub use types::{AppliedEntry, RaftMember};

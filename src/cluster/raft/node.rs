@@ -1,6 +1,7 @@
 //! The handle to this node's Raft: its state, proposals, replica checks, leaving and shutdown.
 
 use super::{
+    dispute::{Ruling, Side},
     fault::{RaftFault, RaftStartError},
     io::{
         discarded::Keeper,
@@ -89,23 +90,26 @@ pub(super) struct TaskOutputs {
     pub quorum_flag: QuorumFlag,
 }
 
-/// A director that has applied entries missing from this node's log.
+/// Another director's replica, compared with this node's.
 #[derive(Clone, Copy, Debug)]
-pub struct NewerReplica {
+pub struct OtherReplica {
     pub id: NodeId,
     pub addr: SocketAddr,
     /// The revision of its cluster configuration.
     pub revision: u64,
     /// The cluster was recovered after this node's last entry.
     pub is_recovered: bool,
+    /// It has applied entries that this node's log lacks. False if it has missed a recovery or this
+    /// node's last administrative change, which takes precedence over older ones.
+    pub is_ahead: bool,
+    /// It may not follow the same voter, which only its state can show.
+    pub is_out_of_step: bool,
 }
 
 /// Another member's applied state.
 #[derive(Debug)]
 pub struct FetchedState {
-    /// Index of the last applied entry.
-    pub index: u64,
-    pub state: ClusterState,
+    pub applied: AppliedState,
     /// The same state as a replacement for this node's log.
     pub replacement: Replacement,
 }
@@ -171,7 +175,7 @@ impl RaftNode {
         let (timing, ttl) = (RaftTiming::for_profile(timing), timing.ttl());
         let (machine, published) = StateMachine::new(log.clone(), snapshot);
         let keeper = Keeper { data_dir: data_dir.clone(), me };
-        let machine = machine.on_replacement(move |old, new| keeper.keep(old, new));
+        let machine = machine.on_replacement(move |old, new| keeper.keep(old, new, false));
         let (events, priority_state, applied) =
             (machine.events(), machine.priority_state(), machine.positioned_state());
         let directory = Directory::new(me, &cluster_id, published.clone(), &bootstrap_peers);
@@ -515,54 +519,79 @@ impl RaftNode {
         *self.inner.conflict.lock().expect("the lock is not poisoned")
     }
 
-    /// Queries the replica at `addr`. Returns `None` if it is not a director, is not ahead, has
-    /// missed a recovery, or lacks the last administrative change made on this node, which takes
-    /// precedence over older ones.
+    /// Queries the replica at `addr`. Returns `None` if it is not a director.
     ///
     /// # Errors
     /// The call failed. Version 0.1.0 closes the connection.
-    pub async fn newer_replica_at(
+    pub async fn replica_at(
         &self,
         id: Option<NodeId>,
         addr: SocketAddr,
         within: Duration,
-    ) -> Result<Option<NewerReplica>, CallError> {
+    ) -> Result<Option<OtherReplica>, CallError> {
         let request =
             FetchState { snapshot: false, entry: self.inner.applied.borrow().last_change };
         let (response, certificate) = self.peers().call_at(id, addr, &request, within).await?;
         let is_director = self.directory().is_director(&certificate, response.node);
-        let is_ahead = !response.lacks_entry
-            && response.applied.is_some_and(|applied| !self.log().has(&applied));
+        let has_unknown_entries = response.applied.is_some_and(|applied| !self.log().has(&applied));
         let own_term = self.log().vote().map_or(0, |vote| vote.leader_id.term);
         let is_recovered = response.term >= own_term.saturating_add(RECOVERY_TERMS);
         let is_superseded = own_term >= response.term.saturating_add(RECOVERY_TERMS);
-        Ok((is_director && is_ahead && !is_superseded).then_some(NewerReplica {
+        Ok(is_director.then_some(OtherReplica {
             id: response.node,
             addr,
             revision: response.revision,
             is_recovered,
+            is_ahead: has_unknown_entries && !response.lacks_entry && !is_superseded,
+            is_out_of_step: has_unknown_entries
+                || (self.is_sole_voter() && response.term != own_term),
         }))
+    }
+
+    /// True if this node is the only voter in the newest membership of its log.
+    pub fn is_sole_voter(&self) -> bool {
+        leadership::is_sole_voter(&self.raft().metrics().borrow_watched())
+    }
+
+    /// Compares this node's state with that of the other node of its pair.
+    pub fn ruling_on(&self, theirs: &AppliedState) -> Ruling {
+        let applied = self.inner.applied.borrow().clone();
+        let side = Side {
+            me: self.id(),
+            applied: &applied,
+            is_sole_voter: self.is_sole_voter(),
+            has_their_entries: theirs.meta.last_log_id.is_none_or(|last| self.log().has(&last)),
+        };
+        side.ruling(theirs)
     }
 
     /// Fetches a member's applied state. The error is a one-line message.
     pub async fn fetch_state(&self, id: NodeId, addr: SocketAddr) -> Result<FetchedState, String> {
+        let last_change = self.inner.applied.borrow().last_change;
+        let entry = last_change.or(self.raft().metrics().borrow_watched().snapshot);
         let called = self
             .peers()
-            .call_at(Some(id), addr, &FetchState { snapshot: true, entry: None }, FETCH_TIMEOUT)
+            .call_at(Some(id), addr, &FetchState { snapshot: true, entry }, FETCH_TIMEOUT)
             .await;
         let (response, _) = called.map_err(|error| error.to_string())?;
         let snapshot = response.snapshot.ok_or("it sent no state")?;
-        let index = snapshot.meta.last_log_id.ok_or("it has no state yet")?.index;
+        snapshot.meta.last_log_id.ok_or("it has no state yet")?;
         let state = state_machine::decode(&snapshot.data)
             .map_err(|error| error.to_string())?
             .deduplicated();
         if state.cluster_id != self.cluster_id() {
             return Err("its state belongs to another cluster".to_owned());
         }
+        let own_membership = *self.inner.applied.borrow().meta.last_membership.log_id();
+        let has_diverged =
+            response.lacks_entry || own_membership > *snapshot.meta.last_membership.log_id();
         Ok(FetchedState {
-            index,
-            state,
-            replacement: Replacement { snapshot, term: response.term },
+            applied: AppliedState {
+                meta: snapshot.meta.clone(),
+                last_change: None,
+                state: state.into(),
+            },
+            replacement: Replacement { snapshot, term: response.term, has_diverged },
         })
     }
 
@@ -577,7 +606,8 @@ impl RaftNode {
     ) -> Result<(), StoreError> {
         if let Ok(new) = state_machine::decode(&replacement.snapshot.data) {
             let old = self.inner.applied.borrow().clone();
-            Keeper { data_dir: data_dir.to_owned(), me: self.id() }.keep(&old, &new);
+            let keeper = Keeper { data_dir: data_dir.to_owned(), me: self.id() };
+            keeper.keep(&old, &new, replacement.has_diverged);
         }
         replacement.install_keeping(
             self.log().vote(),

@@ -59,6 +59,8 @@ pub struct Replacement {
     pub(super) snapshot: StoredSnapshot,
     /// Minimum term of the new log's vote.
     pub(super) term: u64,
+    /// The old log may have changes that the new one never had.
+    pub has_diverged: bool,
 }
 
 impl Replacement {
@@ -91,6 +93,7 @@ impl Replacement {
         Ok(Self {
             snapshot: StoredSnapshot { meta, data: state_machine::encode(state)? },
             term: term.saturating_add(1),
+            has_diverged: false,
         })
     }
 

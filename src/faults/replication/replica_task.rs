@@ -1,8 +1,9 @@
 //! Reports on this node's replica of the cluster state, and repairs it after a disk was restored.
 //!
-//! Raft itself updates a replica that merely lags. Two cases need a new log instead: a follower
-//! whose history differs from the leader's takes the leader's state, and a sole voter that has lost
-//! committed entries takes the state of a director that still has them.
+//! Raft itself updates a replica that merely lags. Three cases need a new log instead: a follower
+//! whose history differs from the leader's takes the leader's state, a sole voter that has lost
+//! committed entries takes the state of a director that still has them, and a pair that disagrees
+//! on its voter keeps the newer of its two states.
 
 use super::divergence::{Comparison, DivergenceTracker};
 use futures_util::future::join_all;
@@ -12,8 +13,9 @@ use lvs_base::{
 };
 use lvs_cluster::{
     gossip::{ClusterView, ReplicaInfo},
-    raft::{AppliedState, NewerReplica, RaftNode, Replacement},
+    raft::{AppliedState, FetchedState, OtherReplica, RaftNode, RaftView, Replacement, Ruling},
     rpc::{CallError, HelloRefusal},
+    settings_lacking_in,
 };
 use lvs_model::{NodeId, state::ClusterState};
 use std::{
@@ -186,10 +188,11 @@ impl ReplicaWatch {
     async fn resync(&self, leader: NodeId, conflict: bool) -> Result<Option<Replacement>, String> {
         let addr = self.raft.directory().address_of(leader).ok_or("address unknown")?;
         let own = self.raft.applied().borrow().clone();
-        let theirs = self.raft.fetch_state(leader, addr).await?;
+        let FetchedState { applied: theirs, mut replacement } =
+            self.raft.fetch_state(leader, addr).await?;
         if !conflict
-            && (theirs.index > own.index()
-                || (theirs.index == own.index() && theirs.state == *own.state))
+            && (theirs.index() > own.index()
+                || (theirs.index() == own.index() && theirs.state == own.state))
         {
             return Ok(None);
         }
@@ -200,17 +203,20 @@ impl ReplicaWatch {
             revision,
             "this node's state differs from the leader's: replacing it"
         );
-        Ok(Some(theirs.replacement))
+        replacement.has_diverged = true;
+        Ok(Some(replacement))
     }
 
-    /// A sole voter has no majority to reveal lost entries, so it polls the other directors.
+    /// Polls the other directors while no majority can reveal lost entries: as the sole voter, or
+    /// in a pair without a leader.
     async fn poll_directors(&self) -> Replacement {
-        let (me, mut view) = (self.raft.id(), self.raft.view());
-        // The state at which this node began to accept changes.
+        let mut view = self.raft.view();
+        let votes_alone = |view: &RaftView| view.voters.iter().eq([&self.raft.id()]);
+        // The state at which this node began to accept changes that no other director has.
         let mut baseline: Option<Arc<ClusterState>> = None;
         // Here and below, a Raft failure is reported elsewhere.
         let _ = view.wait_for(|view| view.loaded).await;
-        if !view.borrow().voters.iter().eq([&me]) {
+        if !votes_alone(&view.borrow()) {
             let knows_of_recovery = AtomicBool::new(false);
             let has_current_leader = async {
                 let _ = view.wait_for(|view| view.quorum).await;
@@ -220,55 +226,94 @@ impl ReplicaWatch {
                     pending::<()>().await;
                 }
             };
-            // Both arms are cancel-safe: by then a leader is updating this node.
+            // All arms are cancel-safe: they only read.
             tokio::select! {
                 () = self.wait_while_outdated(&knows_of_recovery) => {}
                 () = has_current_leader => {}
+                Some(replacement) = self.newer_state(None) => return replacement,
             }
         }
         loop {
-            if !view.borrow().voters.iter().eq([&me]) {
+            if !votes_alone(&view.borrow()) {
                 self.update(|replica| replica.checked = true);
                 baseline = None;
-                let _ = view.wait_for(|view| view.voters.iter().eq([&me])).await;
+                let _ = view.wait_for(|view| votes_alone(view) || !view.quorum).await;
             }
-            let state = self.raft.state().borrow().clone();
-            let newer = self
-                .newest_replica(&state)
-                .await
-                .filter(|newer| newer.is_recovered || newer.revision >= state.revision);
-            // Changes made since this start take precedence, even if a lost entry had the same id.
-            // One may also arrive while the other director is being called.
-            let gives_way = |newer: &NewerReplica| {
-                let now = self.raft.state().borrow().clone();
-                newer.is_recovered
-                    || baseline.as_ref().is_none_or(|then| has_same_settings(then, &now))
-            };
-            if let Some(newer) = newer.filter(gives_way) {
-                match self.raft.fetch_state(newer.id, newer.addr).await {
-                    Ok(_) if !gives_way(&newer) => {}
-                    Ok(theirs) => {
-                        let (own_revision, revision) = (state.revision, theirs.state.revision);
-                        tracing::warn!(
-                            director = %newer.id,
-                            own_revision,
-                            revision,
-                            "this voter has lost committed entries: restoring another director's \
-                             state"
-                        );
-                        return theirs.replacement;
-                    }
-                    Err(why) => {
-                        tracing::warn!(director = %newer.id, why, "cannot fetch a newer state")
-                    }
-                }
+            let applied = self.raft.applied().borrow().clone();
+            if let Some(replacement) = self.newer_state(baseline.as_deref()).await {
+                return replacement;
             }
-            if view.borrow().quorum {
-                baseline.get_or_insert(state);
+            let has_quorum = view.borrow().quorum;
+            if has_quorum && (baseline.is_none() || self.is_on_another_director(&applied)) {
+                baseline = Some(applied.state.clone());
             }
+            drop(applied);
             self.update(|replica| replica.checked = true);
             sleep(POLL).await;
         }
+    }
+
+    fn committed(&self) -> Arc<ClusterState> {
+        self.raft.applied().borrow().state.clone()
+    }
+
+    fn is_on_another_director(&self, applied: &AppliedState) -> bool {
+        let own = self.replica.borrow().info;
+        let view = self.view.borrow().clone();
+        let has_it = |report: ReplicaInfo| {
+            report.applied == applied.index() && report.hash.is_some() && report.hash == own.hash
+        };
+        view.others(self.raft.name()).any(|(name, node)| {
+            applied.state.is_director(name)
+                && node.info.as_ref().is_some_and(|info| has_it(info.replica))
+        })
+    }
+
+    /// Returns another director's state, if it must replace this node's.
+    async fn newer_state(&self, baseline: Option<&ClusterState>) -> Option<Replacement> {
+        let state = self.committed();
+        let partner = state.partner_of(self.raft.name()).map(|partner| partner.id);
+        let was_sole_voter = self.raft.is_sole_voter();
+        if !was_sole_voter && partner.is_none() {
+            return None;
+        }
+        // Changes made since the baseline take precedence, even if a lost entry had the same id.
+        // One may also arrive while the other director is being called.
+        let gives_way = |other: &OtherReplica| {
+            let loses_nothing = other.revision >= state.revision
+                && baseline.is_none_or(|then| has_same_settings(then, &self.committed()));
+            was_sole_voter && other.is_ahead && (other.is_recovered || loses_nothing)
+        };
+        let is_partner = |other: &OtherReplica| partner == Some(other.id);
+        let mut others = self.other_replicas(&state).await;
+        others.retain(|other| gives_way(other) || (is_partner(other) && other.is_out_of_step));
+        let other = others.into_iter().max_by_key(|other| (other.is_recovered, other.revision))?;
+        let mut theirs = match self.raft.fetch_state(other.id, other.addr).await {
+            Ok(theirs) => theirs,
+            Err(why) => {
+                tracing::warn!(director = %other.id, why, "cannot fetch a newer state");
+                return None;
+            }
+        };
+        let ruling = if is_partner(&other) {
+            self.raft.ruling_on(&theirs.applied)
+        } else {
+            Ruling::NoDispute
+        };
+        match ruling {
+            Ruling::Adopt => {}
+            Ruling::NoDispute if gives_way(&other) => {}
+            Ruling::NoDispute | Ruling::Keep => return None,
+        }
+        tracing::warn!(
+            director = %other.id,
+            own_revision = state.revision,
+            revision = theirs.applied.state.revision,
+            "this voter has lost committed entries: restoring another director's state"
+        );
+        theirs.replacement.has_diverged |=
+            baseline.is_some_and(|then| !settings_lacking_in(&self.committed(), then).is_empty());
+        Some(theirs.replacement)
     }
 
     /// Keeps a starting director from taking a VIP while another one is ahead. Lost voters that
@@ -278,7 +323,8 @@ impl ReplicaWatch {
         loop {
             let state = self.raft.state().borrow().clone();
             let newer = if state.is_director(self.raft.name()) {
-                self.newest_replica(&state).await
+                let others = self.other_replicas(&state).await.into_iter();
+                others.filter(|other| other.is_ahead).max_by_key(|other| other.is_recovered)
             } else {
                 None
             };
@@ -293,7 +339,7 @@ impl ReplicaWatch {
     }
 
     /// Only directors are trusted: they have the CA key and could take over the cluster anyway.
-    async fn newest_replica(&self, state: &ClusterState) -> Option<NewerReplica> {
+    async fn other_replicas(&self, state: &ClusterState) -> Vec<OtherReplica> {
         let (me, directory) = (self.raft.id(), self.raft.directory());
         let known = state.directors().filter(|node| node.id != me);
         let known =
@@ -301,7 +347,7 @@ impl ReplicaWatch {
         // A director that joined after the restored image was taken is known only by its calls.
         let unknown = directory.unknown_callers(me).into_iter().map(|addr| (None, addr));
         let calls = known.chain(unknown).map(|(id, addr)| async move {
-            let answer = self.raft.newer_replica_at(id, addr, POLL_DEADLINE).await;
+            let answer = self.raft.replica_at(id, addr, POLL_DEADLINE).await;
             if id.is_some()
                 && matches!(
                     answer,
@@ -312,11 +358,7 @@ impl ReplicaWatch {
             }
             answer.ok().flatten()
         });
-        join_all(calls)
-            .await
-            .into_iter()
-            .flatten()
-            .max_by_key(|newer| (newer.is_recovered, newer.revision))
+        join_all(calls).await.into_iter().flatten().collect()
     }
 }
 

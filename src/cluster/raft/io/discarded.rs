@@ -1,7 +1,10 @@
 //! Saves a state that is replaced by one that lacks some of its changes, as after a recovery.
 
 use super::state_machine::{self, AppliedState};
-use crate::{overrides::overrides_lacking_in, raft::message::MAX_SNAPSHOT_BYTES};
+use crate::{
+    overrides::{overrides_lacking_in, settings_lacking_in},
+    raft::message::MAX_SNAPSHOT_BYTES,
+};
 use lvs_base::{
     errors::with_sources,
     io::durable::{self, FileIoError},
@@ -70,10 +73,10 @@ impl Discarded {
             state.complete((*old.rules).clone()) == *state.rules
                 && old.nodes.keys().filter(|node| state.nodes.contains_key(*node)).all(has_labels)
         };
-        (old.revision != state.revision || old.revisions != state.revisions)
+        old != state
             && !state.cluster_id.is_empty()
             && (self.revisions.is_empty() || has_revisions())
-            && overrides_lacking_in(old, state).iter().all(|lost| !self.overrides.contains(lost))
+            && settings_lacking_in(old, state).iter().all(|lost| !self.overrides.contains(lost))
     }
 }
 
@@ -86,7 +89,7 @@ pub struct Keeper {
 impl Keeper {
     /// Saves `old` if `new` lacks some of its changes. Only directors and voters do, so that a large
     /// cluster reports a loss only a few times. A failure must not keep the node out of its cluster.
-    pub fn keep(&self, old: &AppliedState, new: &ClusterState) {
+    pub fn keep(&self, old: &AppliedState, new: &ClusterState, has_diverged: bool) {
         let has_a_say = old.state.directors().any(|node| node.id == self.me)
             || old.meta.last_membership.voter_ids().any(|id| id == self.me.0);
         let revisions = old.state.revisions_lacking_in(new);
@@ -94,6 +97,7 @@ impl Keeper {
         let kept_until = new.revisions.recovered_since(&old.state.revisions);
         let overrides = match old.last_change.zip(kept_until) {
             Some((change, kept)) if change.index > kept => overrides_lacking_in(&old.state, new),
+            None if has_diverged && kept_until.is_none() => settings_lacking_in(&old.state, new),
             Some(_) | None => Vec::new(),
         };
         if !has_a_say || (revisions.is_empty() && overrides.is_empty()) {
@@ -149,7 +153,8 @@ mod tests {
         let dir = Scratch::new();
         let last_change = Some(LogId::new(Vote::new(2, 1).leader_id, changed_at));
         let applied = AppliedState { last_change, state: old.clone().into(), ..Default::default() };
-        Keeper { data_dir: dir.path().into(), me: old.nodes[&name("d1")].id }.keep(&applied, new);
+        Keeper { data_dir: dir.path().into(), me: old.nodes[&name("d1")].id }
+            .keep(&applied, new, true);
         let found = Discarded::load(dir.path());
         assert_eq!(Discarded::config_file(dir.path()).exists(), found.is_some());
         found
@@ -165,6 +170,23 @@ mod tests {
         assert!(!kept.is_restored_in(&old) && !kept.is_restored_in(&new));
         new.apply(&Command::Revise(revise(&new, &RuleSet::default()).into())).unwrap();
         assert!(kept.is_restored_in(&new));
+    }
+
+    #[test]
+    fn override_lost_to_a_restored_disk_is_kept_until_it_is_made_again() {
+        let disable = |at_unix_s| Command::Maintenance {
+            of: name("r1"),
+            change: MaintenanceChange::Disable,
+            at_unix_s,
+        };
+        let mut old = cluster();
+        let mut restored = cluster();
+        old.apply(&disable(1)).unwrap();
+        let kept = discarded(&old, 21, &restored).unwrap();
+        assert_eq!(kept.overrides, ["the disabling of http/r1"]);
+        assert!(!kept.is_restored_in(&old) && !kept.is_restored_in(&restored));
+        restored.apply(&disable(2)).unwrap();
+        assert!(kept.is_restored_in(&restored));
     }
 
     #[test]

@@ -149,8 +149,14 @@ impl RaftClient {
         if self.standing() == Standing::Electable {
             return Ok(theirs);
         }
-        let RaftNetwork { higher_terms, higher_term_lines, .. } = &self.network;
-        let accepted = higher_terms.accept((self.to, &theirs), ours, has_quorum, BootClock.now());
+        let RaftNetwork { higher_terms, higher_term_lines, directory, .. } = &self.network;
+        // The other node of a pair may have led until a moment ago, and must not wait for minutes.
+        let is_partner = directory.as_ref().is_some_and(|directory| {
+            let state = directory.state();
+            state.node_by_id(self.to).is_some_and(|node| state.partner_of(&node.name).is_some())
+        });
+        let can_wait = has_quorum && !is_partner;
+        let accepted = higher_terms.accept((self.to, &theirs), ours, can_wait, BootClock.now());
         if theirs.leader_id > ours.leader_id && higher_term_lines.is_due(self.to) {
             tracing::warn!(
                 node = %self.to,
