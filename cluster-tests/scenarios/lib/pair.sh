@@ -29,6 +29,22 @@ voter_is() { [ "$(voter "$1")" = "$2" ]; }
 # own_web HOST: starts a web server on a director, in place of a proxy.
 own_web() { (on "$1" web "$1" 80 7 8080 >/dev/null 2>&1 &); }
 
+# form_serving_pair: forms a pair whose nodes are their own real servers, as in docs/common-setups.md.
+# use_lease: replaces its VRRP with a lease.
+setup_block() { PAGE=${PAGE%/*}/common-setups.md block "$1"; }
+serving_file() { guide_file && setup_block '# cluster.toml (excerpt)' | as_lab; }
+form_serving_pair() {
+  local host
+  for host in d1 d2; do
+    own_web $host
+    on $host rm /etc/lvs-agent/agent.toml
+    expect "$host is configured" show_output on $host sh -c "$(setup_block '# on both web servers')"
+  done
+  form_pair < <(guide_file)
+  serving_file | show_output on d1 lvs-agent apply - || give_up "the service is refused"
+}
+use_lease() { serving_file | sed '/vip.vrrp/,/priorities/d' | show_output on d1 lvs-agent apply - || give_up "no lease"; }
+
 # restart_agent HOST: `restart`, and then what systemd would do. Without it, only the worker restarts.
 restart_agent() { show_output on "$1" lvs-agent restart && stop-agent "$1" && start-agent "$1"; }
 

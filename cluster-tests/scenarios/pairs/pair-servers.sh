@@ -5,23 +5,15 @@
 . "$(dirname "$0")/../lib.sh"
 . "$(dirname "$0")/../lib/pair.sh"
 
-setup() { PAGE=${PAGE%/*}/common-setups.md block "$1"; }
-file() { guide_file && setup '# cluster.toml (excerpt)' | as_lab; }
 run() { show_output on "$1" lvs-agent "${@:2}"; }
-for host in d1 d2; do
-  own_web $host
-  on $host rm /etc/lvs-agent/agent.toml
-  expect "$host is configured" show_output on $host sh -c "$(setup '# on both web servers')"
-done
-form_pair < <(guide_file)
-file | run d1 apply - || give_up "the service is refused"
+form_serving_pair
 lists_both() { [ "$(status "$1" '[.services[].servers[].state == "in"] | all')" = true ]; }
 ready() { pair_is_whole && wait_until 30 both lists_both || give_up "a server is not in rotation"; }
 
 delay c 50
 EVERY=10
 for mode in vrrp lease; do
-  [ $mode = vrrp ] || file | sed '/vip.vrrp/,/priorities/d' | run d1 apply - || give_up "no lease"
+  [ $mode = vrrp ] || use_lease
   ready && start open on c probe tcp "$VIP:80" --connections 10 --every 200 --for 120
   lossless "$mode: switchover" run d1 switchover web --wait
   ready && lossless "$mode: restart" restart_agent "$(holder)"

@@ -5,9 +5,11 @@
 //! - `heartbeat_task` sends the leader's heartbeats, and `view_task` publishes the [`RaftView`].
 //! - `sender_trust`, `higher_term` and `permissions` decide which messages are accepted.
 //! - `dispute` decides between the states of a pair whose nodes disagree on the voter.
+//! - `acting_state` and `own_maintenance_task` end this node's maintenance without a quorum.
 //! - `io` has the log, the state machine, and the RPC client and server.
 //! - `message`, `wire`, `record` and `format3` define the bytes on the network and on disk.
 
+mod acting_state;
 mod dispute;
 mod effective_membership;
 mod fault;
@@ -20,6 +22,7 @@ mod leadership;
 mod membership_observer;
 pub(crate) mod message;
 mod node;
+mod own_maintenance_task;
 pub(crate) mod packed_command;
 mod permissions;
 mod proposer;
@@ -59,6 +62,7 @@ pub(crate) use io::{
     bootstrap::{BootstrapError, Founder, bootstrap, create_log, discard_log},
     discarded::DISCARDED_FILES,
     disk::migration::MIGRATION_FILES,
+    own_maintenance::MAINTENANCE_END_FILE,
     raft_server::RaftServer,
     store_error::RejoinHint,
 };

@@ -7,6 +7,7 @@ use super::{
         discarded::Keeper,
         disk::LogOwner,
         log_store::LogStore,
+        own_maintenance::OwnMaintenance,
         raft_client::RaftNetwork,
         state_machine::{self, AppliedState, OpenRaft, StateMachine},
         store_error::StoreError,
@@ -147,6 +148,7 @@ struct Inner {
     state: watch::Receiver<Arc<ClusterState>>,
     priority_state: watch::Receiver<Arc<ClusterState>>,
     applied: watch::Receiver<Arc<AppliedState>>,
+    own_maintenance: OwnMaintenance,
     conflict: Mutex<Option<(NodeId, BootInstant)>>,
     proposer: Proposer,
     view: watch::Receiver<RaftView>,
@@ -176,8 +178,10 @@ impl RaftNode {
         let (machine, published) = StateMachine::new(log.clone(), snapshot);
         let keeper = Keeper { data_dir: data_dir.clone(), me };
         let machine = machine.on_replacement(move |old, new| keeper.keep(old, new, false));
-        let (events, priority_state, applied) =
-            (machine.events(), machine.priority_state(), machine.positioned_state());
+        let events = machine.events();
+        let applied = machine.positioned_state();
+        let own_maintenance = OwnMaintenance::load(&data_dir, machine.acting_state()).await;
+        let priority_state = own_maintenance.acting.subscribe();
         let directory = Directory::new(me, &cluster_id, published.clone(), &bootstrap_peers);
         let peers = Peers::for_member(me, directory.clone(), credentials);
         let recipients = Recipients::default();
@@ -193,7 +197,7 @@ impl RaftNode {
         let raft =
             raft.await.map_err(|why| RaftStartError::Raft { data_dir: data_dir.clone(), why })?;
         let (view_sender, view) = watch::channel(RaftView::default());
-        let (state_sender, state) = watch::channel(published.borrow().state.clone());
+        let (state_sender, state) = watch::channel(priority_state.borrow().clone());
         let (liveness_sender, liveness) = watch::channel(Arc::default());
         let (fault_sender, fault) = watch::channel(None);
         let proposer = Proposer {
@@ -230,6 +234,7 @@ impl RaftNode {
                 state,
                 priority_state,
                 applied,
+                own_maintenance,
                 conflict: Default::default(),
                 proposer,
                 view,
@@ -264,7 +269,7 @@ impl RaftNode {
         tasks.spawn(PEER_SERVER, shutdown, serve(listener, server, stop_serving.clone()));
     }
 
-    /// The cluster state as applied on this node.
+    /// The cluster state as applied on this node, with an uncommitted end of its own maintenance.
     pub fn state(&self) -> watch::Receiver<Arc<ClusterState>> {
         self.inner.state.clone()
     }
@@ -288,6 +293,10 @@ impl RaftNode {
     /// Like [`RaftNode::state`], but woken first. Reserved for the task that updates the kernel.
     pub fn priority_state(&self) -> watch::Receiver<Arc<ClusterState>> {
         self.inner.priority_state.clone()
+    }
+
+    pub fn own_maintenance(&self) -> &OwnMaintenance {
+        &self.inner.own_maintenance
     }
 
     pub fn view(&self) -> watch::Receiver<RaftView> {

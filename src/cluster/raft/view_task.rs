@@ -29,6 +29,7 @@ pub async fn run(
     let mut published = node.published();
     let mut server = node.raft().server_metrics();
     let mut removed = node.peers().removed();
+    let mut sources = node.own_maintenance().acting.sources();
     loop {
         publish(&node, &view, &state);
         elect_if_needed(&node);
@@ -36,6 +37,7 @@ pub async fn run(
             // All arms are cancel-safe.
             () = shutdown.cancelled() => return,
             changed = published.changed() => if changed.is_err() { break },
+            changed = sources.changed() => if changed.is_err() { break },
             changed = removed.changed() => if changed.is_err() { break },
             changed = server.changed() => if changed.is_err() { break },
             () = sleep(next_poll(&node)) => {}
@@ -89,9 +91,10 @@ fn publish(
 ) {
     let published = node.published().borrow().clone();
     let now = view_of(node, &published.state, published.applied);
+    let acting = node.priority_state().borrow().clone();
     state.send_if_modified(|state| {
-        let newer = !Arc::ptr_eq(state, &published.state);
-        *state = published.state.clone();
+        let newer = !Arc::ptr_eq(state, &acting);
+        *state = acting;
         newer
     });
     view.send_if_modified(|view| {

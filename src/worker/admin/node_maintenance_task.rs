@@ -6,8 +6,11 @@ use lvs_anycast::DRAIN_WAIT;
 use lvs_api::{
     AdminError, MovedGroup, NodeMaintenanceRequest, NodeMaintenanceResponse, TrafficGuard,
 };
-use lvs_base::clock::{BootClock, Clock};
-use lvs_cluster::{directors::Directors, gossip::ClusterView};
+use lvs_base::{
+    clock::{BootClock, Clock},
+    errors::with_sources,
+};
+use lvs_cluster::{directors::Directors, gossip::ClusterView, raft::Committed};
 use lvs_director::{moves_off, traffic_remains};
 use lvs_model::{
     Claim, Holding, NodeName, VipGroup, VipName,
@@ -21,6 +24,8 @@ use tokio::time::timeout;
 /// A node in maintenance releases its remaining VIPs at once, and gossip reports that within a few
 /// rounds. VRRP takes longer if no router follows quickly.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
+/// A director waits this long for the end of its maintenance to be committed, and then goes ahead.
+const END_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Turns maintenance on or off. The VIPs move first, each to a director that offered to take it;
 /// then the node stops being a candidate.
@@ -34,6 +39,12 @@ pub async fn change(
     let me = member.raft().name();
     let claim = Claim { author, node: me.clone(), reason };
     let node = node.unwrap_or_else(|| me.clone());
+    // The earlier end would otherwise be committed after this request, and undo it.
+    if on && node == *me && !member.raft().own_maintenance().settle().await {
+        return Err(AdminError::NoQuorum(format!(
+            "{me} stays in service, because there is no quorum: use `lvs-agent withdraw` instead"
+        )));
+    }
     let before = member.state();
     if !before.nodes.contains_key(&node) {
         return Err(AdminError::Invalid(format!(
@@ -54,8 +65,22 @@ pub async fn change(
         // VRRP groups are still held, and move when the change is committed.
         member.handovers().prepare_successors(&node).await;
     }
-    let committed = guard_task::commit(member, command, (guard, Some(&claim)), is_free).await;
-    let committed = committed.map_err(|error| match error {
+    let commit = guard_task::commit(member, command, (guard, Some(&claim)), is_free);
+    let returns_director = !on
+        && before.is_director(&node)
+        && member.raft().applied().borrow().state.is_in_maintenance(&node);
+    let outcome = if returns_director && node == *me {
+        match timeout(END_TIMEOUT, commit).await {
+            Ok(Err(AdminError::NoQuorum(_))) | Err(_) => Ok(end_without_quorum(member).await),
+            Ok(result) => result.map(Outcome::from),
+        }
+    } else {
+        commit.await.map(Outcome::from)
+    };
+    let outcome = outcome.map_err(|error| match error {
+        AdminError::NoQuorum(why) if returns_director => {
+            AdminError::NoQuorum(format!("{why}; on {node} itself, this command needs no quorum"))
+        }
         AdminError::Warned(lines) if !moves.is_empty() => AdminError::Refused(format!(
             "refused because of --strict, after the VIP groups had left {node}: {}",
             lines.join("; ")
@@ -84,6 +109,7 @@ pub async fn change(
         !moves.is_empty() || before.is_in_maintenance(&node) != state.is_in_maintenance(&node);
     let emptied = guard_task::emptied(member, &before, &state).await;
     let mut warnings = consequences(&state, &member.report().decisions, &servers, &emptied);
+    warnings.extend(outcome.warning);
     warnings.extend(foreign(&before).into_iter().chain(claims::unrecorded(&before, &claim)));
     if on {
         warnings.extend(still_holding(member, &node).await);
@@ -106,8 +132,37 @@ pub async fn change(
         moves,
         servers,
         warnings,
-        log_index: committed.index,
+        log_index: outcome.log_index,
     })
+}
+
+/// A change that is in force on this node.
+struct Outcome {
+    log_index: u64,
+    warning: Option<String>,
+}
+
+impl From<Committed> for Outcome {
+    fn from(committed: Committed) -> Self {
+        Self { log_index: committed.index, warning: None }
+    }
+}
+
+async fn end_without_quorum(member: &Member) -> Outcome {
+    let raft = member.raft();
+    let me = raft.name();
+    let committed = raft.applied().borrow().state.clone();
+    let warning = match raft.own_maintenance().end(me, &committed).await {
+        Ok(()) => {
+            format!("there is no quorum: the other nodes learn later that {me} is back in service")
+        }
+        Err(error) => format!(
+            "{me} returns to maintenance if its agent restarts before there is a quorum: {}",
+            with_sources(&error)
+        ),
+    };
+    let _ = timeout(END_TIMEOUT, raft.state().wait_for(|state| !state.is_in_maintenance(me))).await;
+    Outcome { log_index: member.applied(), warning: Some(warning) }
 }
 
 /// Moves all groups off the node. With `force`, groups that cannot be moved fail over once the node

@@ -1,7 +1,7 @@
 //! `identity.json`, which records this node's cluster, ID and name.
 
 use crate::{
-    raft::{DISCARDED_FILES, MIGRATION_FILES, RejoinHint},
+    raft::{DISCARDED_FILES, MAINTENANCE_END_FILE, MIGRATION_FILES, RejoinHint},
     rpc::BootstrapPeer,
 };
 use lvs_base::io::durable::{self, FileIoError};
@@ -70,9 +70,8 @@ impl NodeIdentity {
     /// # Errors
     /// An I/O error. The remaining files may be removed by hand.
     pub fn remove_all(data_dir: &Path) -> Result<(), IdentityError> {
-        for file in
-            [FILE, files::RAFT_LOG].into_iter().chain(MIGRATION_FILES).chain(DISCARDED_FILES)
-        {
+        let own = [FILE, files::RAFT_LOG, MAINTENANCE_END_FILE];
+        for file in own.into_iter().chain(MIGRATION_FILES).chain(DISCARDED_FILES) {
             durable::remove(&data_dir.join(file))?;
         }
         files::remove_credentials(data_dir)?;

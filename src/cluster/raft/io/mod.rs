@@ -5,6 +5,7 @@ mod directors_first;
 pub mod discarded;
 pub mod disk;
 pub mod log_store;
+pub mod own_maintenance;
 pub mod raft_client;
 pub mod raft_server;
 pub mod state_machine;

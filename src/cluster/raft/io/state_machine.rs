@@ -4,6 +4,7 @@
 use super::{disk::StoredSnapshot, log_store::LogStore};
 use crate::{
     raft::{
+        acting_state::ActingState,
         message::MAX_SNAPSHOT_BYTES,
         types::{AppliedEntry, Entry, LogId, SnapshotMeta, StoredMembership, TypeConfig},
     },
@@ -119,7 +120,7 @@ pub struct StateMachine {
     last_change: Option<LogId>,
     membership: StoredMembership,
     state: Arc<ClusterState>,
-    priority: watch::Sender<Arc<ClusterState>>,
+    acting: ActingState,
     publish: watch::Sender<PublishedState>,
     positioned: watch::Sender<Arc<AppliedState>>,
     events: broadcast::Sender<Arc<Vec<Event>>>,
@@ -159,16 +160,15 @@ impl StateMachine {
         let (events, _) = broadcast::channel(EVENT_CAPACITY);
         let snapshots = Snapshots { log, newest: Arc::new(Mutex::new(stored)) };
         let membership = StoredMembership::default();
-        let (first, whole) = Default::default();
         (
             Self {
                 applied: None,
                 last_change: None,
                 membership,
                 state: Arc::default(),
-                priority: first,
+                acting: ActingState::default(),
                 publish,
-                positioned: whole,
+                positioned: watch::Sender::default(),
                 events,
                 snapshots,
                 on_replacement: None,
@@ -187,8 +187,8 @@ impl StateMachine {
 
     /// A separate channel for the one task that must run first after a change. Tasks run in the
     /// order in which they are woken, and a shared `watch` wakes its receivers in any order.
-    pub fn priority_state(&self) -> watch::Receiver<Arc<ClusterState>> {
-        self.priority.subscribe()
+    pub(in crate::raft) fn acting_state(&self) -> ActingState {
+        self.acting.clone()
     }
 
     /// The state with its log position.
@@ -259,11 +259,7 @@ impl StateMachine {
     }
 
     fn publish(&self) {
-        self.priority.send_if_modified(|first| {
-            let changed = !Arc::ptr_eq(first, &self.state);
-            *first = self.state.clone();
-            changed
-        });
+        self.acting.set_committed(&self.state);
         let applied = self.applied.as_ref().map_or(0, |id| id.index);
         let voters = self.membership.membership().voter_ids().map(NodeId).collect();
         self.publish.send_replace(PublishedState { state: self.state.clone(), applied, voters });
