@@ -12,10 +12,10 @@ use crate::{
     HistoryQuery, IdentityRequest, IdentityStatus, InitRequest, InitResponse, JoinClusterRequest,
     JoinClusterResponse, LabelRequest, LabelResponse, LeaveRequest, MaintenanceList,
     MaintenanceRequest, MaintenanceResponse, MemberPlanRequest, NextHolder, NodeIpvs,
-    NodeMaintenanceRequest, NodeMaintenanceResponse, NodeTable, NodeZeroed, PlanRequest,
-    PlanResponse, RecoverRequest, RecoverResponse, RolesRequest, RollbackRequest, Rollout,
-    ServiceProbes, Status, SwitchoverRequest, SwitchoverResponse, TimingRequest, TimingStatus,
-    TokenRequest, TokenStatus, TrafficEffect, TrafficGuard, UpgradeStatus, Version,
+    NodeMaintenanceRequest, NodeMaintenanceResponse, NodeTable, NodeZeroed, OtherRestarts,
+    PlanRequest, PlanResponse, RecoverRequest, RecoverResponse, RolesRequest, RollbackRequest,
+    Rollout, ServiceProbes, Status, SwitchoverRequest, SwitchoverResponse, TimingRequest,
+    TimingStatus, TokenRequest, TokenStatus, TrafficEffect, TrafficGuard, UpgradeStatus, Version,
     WithdrawResponse, ZeroRequest,
     limits::{CHANGE_DEADLINE, JOIN_DEADLINE, READ_DEADLINE, switchover_deadline, time_for_bytes},
     verification::Verification,
@@ -270,6 +270,11 @@ impl Client {
     /// Restarts the worker process.
     pub async fn restart_worker(&self) -> Result<(), ClientError> {
         self.send_unit(Method::POST, "/v1/restart-worker", &(), CHANGE_DEADLINE).await
+    }
+
+    /// Lists the other nodes that may be restarting.
+    pub async fn other_restarts(&self) -> Result<OtherRestarts, ClientError> {
+        self.get("/v1/restarts").await
     }
 
     /// Returns the cluster's level and the level that each member supports.

@@ -8,10 +8,10 @@ use super::{
     JoinClusterResponse, LabelRequest, LabelResponse, LeaveRequest, LifecycleAdmin, MachinesAdmin,
     MaintainedServer, MaintenanceList, MaintenanceRequest, MaintenanceResponse, MaintenanceStatus,
     MembersAdmin, MovedConnections, MovedGroup, NextHolder, NodeIpvs, NodeMaintenanceRequest,
-    NodeMaintenanceResponse, NodeTable, NodeZeroed, RecoverResponse, RemoteAdmin, RulesAdmin,
-    SecurityAdmin, ServerOfService, ServersAdmin, Status, SwitchoverRequest, SwitchoverResponse,
-    TimingStatus, TokenRequest, TokenStatus, UpgradeStatus, VipsAdmin, WithdrawResponse,
-    ZeroRequest, status::sample,
+    NodeMaintenanceResponse, NodeTable, NodeZeroed, OtherRestarts, RecoverResponse, RemoteAdmin,
+    RulesAdmin, SecurityAdmin, ServerOfService, ServersAdmin, Status, SwitchoverRequest,
+    SwitchoverResponse, TimingStatus, TokenRequest, TokenStatus, UpgradeStatus, VipsAdmin,
+    WithdrawResponse, ZeroRequest, status::sample,
 };
 use crate::{
     Change, PendingPart, Rollout, ServiceProbes, TrafficEffect, TrafficGuard,
@@ -430,6 +430,10 @@ impl MembersAdmin for Fake {
     /// Does nothing: the fake has no guard.
     fn restart_worker(&self) -> AdminFuture<'_, ()> {
         Box::pin(async move { self.restart_error.clone().map_or(Ok(()), Err) })
+    }
+
+    fn other_restarts(&self) -> AdminFuture<'_, OtherRestarts> {
+        Box::pin(async { Ok(OtherRestarts::default()) })
     }
 
     fn remove_node(&self, name: NodeName, _: TrafficGuard) -> AdminFuture<'_, ()> {

@@ -103,7 +103,9 @@ impl MemberLanes {
             MachineQuery::Connections => {
                 return Err(RpcResponse::Failed("only directors may copy connections".into()));
             }
-            MachineQuery::Events(_) | MachineQuery::EventsAsJson(_) => &mut self.events,
+            MachineQuery::Events(_) | MachineQuery::EventsAsJson(_) | MachineQuery::Restarting => {
+                &mut self.events
+            }
             MachineQuery::Ipvs => &mut self.tables,
             MachineQuery::IpvsState(_) | MachineQuery::OpenConnections => &mut self.connections,
             MachineQuery::Verify
@@ -145,7 +147,11 @@ pub(super) async fn serve<F: Future<Output = RpcResponse> + Send + 'static>(
             }
             let lane = match work {
                 Work::Command(_) => &commands,
-                Work::Query(MachineQuery::Events(_) | MachineQuery::EventsAsJson(_)) => &events,
+                Work::Query(
+                    MachineQuery::Events(_)
+                    | MachineQuery::EventsAsJson(_)
+                    | MachineQuery::Restarting,
+                ) => &events,
                 Work::Query(MachineQuery::Connections) => &connections,
                 Work::Query(_) => &others,
             };

@@ -33,6 +33,8 @@ pub enum MachineQuery {
     Probes,
     /// Tests the ports that clients reach on each server. Older releases do not understand it.
     ServerProbes,
+    /// Asks whether `lvs-agent restart` runs on it. Older releases do not understand it.
+    Restarting,
 }
 
 impl MachineQuery {
@@ -45,6 +47,7 @@ impl MachineQuery {
             | MachineQuery::ServerProbes => true,
             MachineQuery::Verify
             | MachineQuery::Causes
+            | MachineQuery::Restarting
             | MachineQuery::Probes
             | MachineQuery::Events(_)
             | MachineQuery::EventsAsJson(_)
@@ -72,6 +75,7 @@ pub enum MachineResponse {
     /// For each service that it could probe: passed, or the failure.
     Probes(ProbeResults),
     ServerProbes(ServerResults),
+    Restarting(bool),
 }
 
 const UNEXPECTED_RESPONSE: &str = "unexpected response";
@@ -91,6 +95,7 @@ impl MachineResponse {
     accessor!(causes, Causes, Causes);
     accessor!(probes, Probes, ProbeResults);
     accessor!(server_probes, ServerProbes, ServerResults);
+    accessor!(restarting, Restarting, bool);
     accessor!(ipvs, Ipvs, Option<Listing>);
     accessor!(connections, Connections, PackedConnections);
     accessor!(open_connections, OpenConnections, BTreeMap<VipName, OpenConnections>);

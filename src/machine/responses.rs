@@ -41,6 +41,7 @@ pub(super) fn restrict(
             | MachineResponse::IpvsState(_)
             | MachineResponse::Connections(_)
             | MachineResponse::OpenConnections(_)
+            | MachineResponse::Restarting(_)
             | MachineResponse::Events(..)
             | MachineResponse::EventsAsJson(..),
         ) => {}

@@ -16,6 +16,7 @@ use futures_util::{Stream, StreamExt, stream};
 use lvs_base::{
     clock::{BootClock, Clock, unix_ms},
     errors::with_sources,
+    io::command_lock::CommandLock,
     tasks::blocking,
 };
 use lvs_cluster::{
@@ -36,6 +37,7 @@ use lvs_model::{Event, EventKind, NodeId, NodeName, VipName, state::ClusterState
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
+    path::PathBuf,
     sync::Arc,
     time::Duration,
 };
@@ -72,6 +74,7 @@ pub struct Machine {
     pub vip_prober: VipProber,
     pub handovers: Handovers,
     pub conditions: ConditionBoard,
+    pub restart_lock: PathBuf,
 }
 
 impl Machine {
@@ -114,6 +117,10 @@ impl Machine {
                     // Earlier releases skip this last entry, as they do an unknown kind.
                     .chain(serde_json::to_string(&self.events.alarm_report()).ok());
                 Ok(MachineResponse::EventsAsJson(json.collect(), self.handed_over.borrow().clone()))
+            }
+            MachineQuery::Restarting => {
+                let lock = self.restart_lock.clone();
+                Ok(MachineResponse::Restarting(blocking(move || CommandLock::is_held(&lock)).await))
             }
             MachineQuery::Causes => {
                 let state = self.state.borrow().clone();
@@ -240,7 +247,9 @@ impl Machine {
             | MachineQuery::ServerProbes
             | MachineQuery::Ipvs
             | MachineQuery::IpvsState(_) => RPC_TIMEOUT,
-            MachineQuery::Events(_) | MachineQuery::EventsAsJson(_) => EVENTS_TIMEOUT,
+            MachineQuery::Events(_) | MachineQuery::EventsAsJson(_) | MachineQuery::Restarting => {
+                EVENTS_TIMEOUT
+            }
             MachineQuery::Connections => CONNECTIONS_TIMEOUT,
             MachineQuery::OpenConnections => OPEN_CONNECTIONS_TIMEOUT,
         };

@@ -303,7 +303,12 @@ impl Worker {
 fn build_info(guard_version: &str) -> BuildInfo {
     let old_guard = (guard_version != build_info::version()).then(|| guard_version.to_owned());
     let max_level = if old_guard.is_some() { Level::FIRST } else { Level::MAX };
-    BuildInfo { commit: build_info::commit().map(str::to_owned), max_level, old_guard }
+    BuildInfo {
+        commit: build_info::commit().map(str::to_owned),
+        max_level,
+        old_guard,
+        reports_restarts: true,
+    }
 }
 
 fn stop_on_signals(tasks: &Tasks, stop: CancellationToken) -> Result<(), AgentError> {

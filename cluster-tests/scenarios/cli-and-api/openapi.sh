@@ -106,6 +106,7 @@ call 409 d1 POST 'nodes/{name=r3}/allow'
 call 200 r3 POST leave '{"force": true}'
 set_roles r3 director && stop-agent r3 && start-agent r3 && wait_until 5 answers r3
 call 200 r3 POST init '{}'
+call 200 r3 GET restarts
 call 200 r3 GET backup && backup=$(jq -c '{backup, confirmed: true}' response)
 call 200 r3 POST leave '{"force": true, "confirmed": true}'
 call 200 r3 POST recover "$backup"

@@ -56,6 +56,9 @@ pub trait MembersAdmin: Send + Sync + 'static {
     /// Shuts the worker down cleanly. The guard keeps running and starts the binary now on disk.
     fn restart_worker(&self) -> AdminFuture<'_, ()>;
 
+    /// Asks the nodes that must not restart together with this one whether they are restarting.
+    fn other_restarts(&self) -> AdminFuture<'_, OtherRestarts>;
+
     /// Removes another node permanently and revokes its certificate and keys. With an external CA
     /// its name is barred, even if it is no longer a member.
     fn remove_node(&self, name: NodeName, guard: TrafficGuard) -> AdminFuture<'_, ()>;
@@ -83,6 +86,7 @@ pub(crate) fn routes() -> Vec<Route<dyn MembersAdmin>> {
         Route::post(LocalOnly, "/v1/leave", leave, "Leave the cluster"),
         Route::post(LocalOnly, "/v1/withdraw", withdraw, "Take this node out of service"),
         Route::post(LocalOnly, "/v1/restart-worker", restart_worker, "Restart the worker"),
+        Route::get(LocalOnly, "/v1/restarts", other_restarts, "List other nodes that restart"),
         Route::delete(Change, "/v1/nodes/{name}", remove_node, "Remove a node"),
         Route::post(Change, "/v1/nodes/{name}/allow", allow_node, "Readmit a removed node"),
         Route::put(Change, "/v1/nodes/{name}/roles", set_roles, "Set a node's roles"),
@@ -155,6 +159,18 @@ pub struct LeaveRequest {
     /// request gets 428.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub confirmed: bool,
+}
+
+/// The file in the data directory that `lvs-agent restart` locks to announce itself.
+pub const RESTART_LOCK: &str = "restart.lock";
+
+/// The other directors and voters that may be restarting. Empty on a node that is neither.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct OtherRestarts {
+    /// The nodes on which `lvs-agent restart` has announced itself.
+    pub announced: BTreeSet<NodeName>,
+    /// The nodes that did not respond.
+    pub silent: BTreeSet<NodeName>,
 }
 
 /// The result of `withdraw`.
@@ -262,6 +278,12 @@ async fn withdraw(
 
 async fn restart_worker(State(api): State<Api<dyn MembersAdmin>>) -> EmptyResponse {
     api.change_unit(CHANGE_DEADLINE, |admin| async move { admin.restart_worker().await }).await
+}
+
+async fn other_restarts(
+    State(api): State<Api<dyn MembersAdmin>>,
+) -> Result<Json<OtherRestarts>, FailureResponse> {
+    slow_read(api.admin.other_restarts()).await.map(Json)
 }
 
 async fn remove_node(

@@ -1,6 +1,7 @@
 //! Utilities for files, processes and privileges.
 
 pub mod clock_sync;
+pub mod command_lock;
 pub mod datagram;
 pub mod durable;
 pub mod inherit;

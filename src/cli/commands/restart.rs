@@ -5,6 +5,7 @@ mod decide;
 mod preflight;
 mod scope;
 mod service;
+mod turn;
 
 pub use scope::guard_settings;
 
@@ -21,6 +22,7 @@ use lvs_cluster::members::NodeIdentity;
 use lvs_vip::guard;
 use std::{path::Path, time::Duration};
 use tokio::time::{Instant, sleep};
+use turn::Turn;
 
 const POLL: Duration = Duration::from_millis(250);
 /// Time for the new director to copy the connections, unless there are very many.
@@ -51,6 +53,7 @@ pub(super) async fn run(
         steps: Vec::new(),
         replaced: false,
         traffic: None,
+        turn: Turn::new(data_dir),
     };
     restart.require_startable()?;
     let by_systemd = service::manages_guard(data_dir).await;
@@ -131,6 +134,7 @@ struct Restart<'a> {
     replaced: bool,
     /// The effect of a forced restart on clients.
     traffic: Option<TrafficEffect>,
+    turn: Turn,
 }
 
 impl Restart<'_> {
@@ -150,24 +154,56 @@ impl Restart<'_> {
             && self.agent.pid.and_then(scope::is_edit_for_worker) == Some(true)
     }
 
+    /// Checks that the cluster can spare this node, and that it is this command's turn.
+    async fn safety(&mut self, watched: Duration) -> Result<RestartSafety, ClientError> {
+        let wait_for = |what: &str| Ok(RestartSafety::NotYet(vec![what.to_owned()]));
+        let status = self.client.status().await?;
+        if status.cluster.is_none() {
+            return wait_for("the new worker of this node");
+        }
+        self.turn.watch(&status);
+        let safety = restart_safety(&status, watched);
+        if safety != RestartSafety::Safe || self.turn.is_taken() {
+            // This node may be waiting for one that needs a restart itself.
+            self.turn.step_back();
+            return Ok(safety);
+        }
+        if !self.turn.announce() {
+            return wait_for("another `lvs-agent restart` on this node");
+        }
+        let others = match self.client.other_restarts().await {
+            // In an upgrade, the new worker is asked before the guard restarts.
+            Err(ClientError::Refused { code: NOT_FOUND, .. }) => return Ok(safety),
+            others => others?,
+        };
+        // A silent node may have stopped since the first status.
+        let status = self.client.status().await?;
+        match restart_safety(&status, watched) {
+            RestartSafety::Safe => match self.turn.take(&others, &status, Instant::now()) {
+                Some(awaited) => wait_for(&awaited),
+                None => Ok(RestartSafety::Safe),
+            },
+            unsafe_now => Ok(unsafe_now),
+        }
+    }
+
     async fn wait_until_safe(&mut self) -> Result<(), CommandFailure> {
         let started = Instant::now();
         loop {
             if self.args.force {
+                self.turn.announce();
                 break;
             }
-            let last = match self.client.status().await {
-                Ok(status) => match restart_safety(&status, started.elapsed()) {
-                    RestartSafety::Safe => break,
-                    RestartSafety::NotYet(waits) => waits.join("; "),
-                    RestartSafety::Never(reason) => {
-                        let line = format!(
-                            "{}: {reason}; use --force to restart anyway",
-                            self.abort_summary()
-                        );
-                        return Err(CommandFailure::new(Exit::Refused, line));
-                    }
-                },
+            let last = match self.safety(started.elapsed()).await {
+                Ok(RestartSafety::Safe) => break,
+                Ok(RestartSafety::NotYet(waits)) => waits.join("; "),
+                Ok(RestartSafety::Never(reason)) => {
+                    let line = format!(
+                        "{}: {reason}; use --force to restart anyway",
+                        self.abort_summary()
+                    );
+                    return Err(CommandFailure::new(Exit::Refused, line));
+                }
                 Err(error) if is_transient(&error) => error.to_string(),
                 Err(error) => return Err(error.into()),
             };

@@ -7,7 +7,6 @@ mod compare;
 mod dump;
 mod failure;
 mod keepalived;
-mod lock;
 mod pair;
 mod proof;
 mod record;

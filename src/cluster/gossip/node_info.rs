@@ -44,6 +44,9 @@ pub struct BuildInfo {
     /// The guard's version, if it differs from the worker's.
     #[serde(skip_serializing_if = "is_default")]
     pub old_guard: Option<String>,
+    /// It can be asked whether `lvs-agent restart` runs on it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub reports_restarts: bool,
 }
 
 /// A node's own assessment of its replica of the cluster state.

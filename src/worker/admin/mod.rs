@@ -14,6 +14,7 @@ mod members_task;
 mod monitor;
 mod node_maintenance_task;
 mod renamed_groups;
+mod restarts_task;
 mod revise_task;
 mod security;
 mod switchover_task;
@@ -35,10 +36,10 @@ use lvs_api::{
     JoinClusterResponse, LabelRequest, LabelResponse, LeaveRequest, LifecycleAdmin, MachinesAdmin,
     MaintenanceList, MaintenanceRequest, MaintenanceResponse, MemberPlanRequest, MembersAdmin,
     NextHolder, NodeIpvs, NodeMaintenanceRequest, NodeMaintenanceResponse, NodeTable, NodeZeroed,
-    RecoverResponse, Rollout, RulesAdmin, SecurityAdmin, ServersAdmin, ServiceProbes, Status,
-    SwitchoverRequest, SwitchoverResponse, TimingStatus, TokenRequest, TokenStatus, TrafficEffect,
-    TrafficGuard, UpgradeStatus, VipsAdmin, WithdrawResponse, ZeroRequest,
-    verification::Verification,
+    OtherRestarts, RecoverResponse, Rollout, RulesAdmin, SecurityAdmin, ServersAdmin,
+    ServiceProbes, Status, SwitchoverRequest, SwitchoverResponse, TimingStatus, TokenRequest,
+    TokenStatus, TrafficEffect, TrafficGuard, UpgradeStatus, VipsAdmin, WithdrawResponse,
+    ZeroRequest, verification::Verification,
 };
 use lvs_base::{
     build_info,
@@ -372,6 +373,10 @@ impl MembersAdmin for Agent {
 
     fn restart_worker(&self) -> AdminFuture<'_, ()> {
         Box::pin(async move { self.send_request(WorkerRequest::RestartWorker).await })
+    }
+
+    fn other_restarts(&self) -> AdminFuture<'_, OtherRestarts> {
+        Box::pin(async move { Ok(restarts_task::others(&*self.member()?).await) })
     }
 
     fn remove_node(&self, name: NodeName, guard: TrafficGuard) -> AdminFuture<'_, ()> {

@@ -205,6 +205,7 @@ impl Channels {
             vip_prober: self.vip_prober.clone(),
             handovers: self.handovers.clone(),
             conditions: self.conditions.clone(),
+            restart_lock: config.data_dir.join(lvs_api::RESTART_LOCK),
         }
     }
 }

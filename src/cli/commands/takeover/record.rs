@@ -3,11 +3,11 @@
 use super::{
     failure::{failed, failure},
     keepalived::Launch,
-    lock::Lock,
     trust::untrusted,
 };
 use crate::{CommandFailure, Exit};
 use lvs_base::io::{
+    command_lock::CommandLock,
     durable::{self, ignore_not_found},
     root_only::{Exposure, Writers},
 };
@@ -55,10 +55,10 @@ impl Files {
     }
 
     /// Keeps a second `takeover` out until the result is dropped.
-    pub(super) fn lock(&self) -> Result<Lock, CommandFailure> {
+    pub(super) fn lock(&self) -> Result<CommandLock, CommandFailure> {
         let parent = self.config.parent().unwrap_or(Path::new("/"));
         let path = parent.join("takeover.lock");
-        let taken = create_directory(parent).and_then(|()| Lock::take(path.clone()));
+        let taken = create_directory(parent).and_then(|()| CommandLock::take(path.clone()));
         taken.map_err(|error| file_error("open", &path, &error))?.ok_or_else(|| {
             CommandFailure::new(Exit::Refused, "another `takeover` is running: wait for it")
         })
