@@ -34,8 +34,8 @@ pub(super) enum ClusterProblem {
         lost_partner: Option<NodeName>,
     },
     /// A majority of the voters is reachable, but cannot elect a director.
-    #[error("no leader: the configuration is frozen, because only a director can lead and {0}")]
-    NoLeader(Unelectable),
+    #[error("no leader: the configuration is frozen, because only a director can lead and {why}")]
+    NoLeader { why: Unelectable, is_pair: bool },
     #[error("former director {former} still has the key of a trusted CA, which is being replaced")]
     AuthorityExposed {
         former: NodeName,
@@ -114,7 +114,7 @@ impl Problem for ClusterProblem {
     fn code(&self) -> Code {
         match self {
             Self::DirectorsDown { .. } => Code::DirectorsDown,
-            Self::NoQuorum { .. } | Self::NoLeader(_) => Code::NoQuorum,
+            Self::NoQuorum { .. } | Self::NoLeader { .. } => Code::NoQuorum,
             Self::AuthorityExposed { .. } => Code::CaExposed,
             Self::NoDirector { .. } => Code::NoDirector,
             Self::IssuingKeyLost(_) | Self::UpcomingKeyLost(_) => Code::CaKeyLost,
@@ -129,10 +129,11 @@ impl Problem for ClusterProblem {
                 effect: QuorumEffect::Held | QuorumEffect::Unknown,
                 lost_partner: Some(_),
                 ..
-            } => Severity::Warning,
+            }
+            | Self::NoLeader { is_pair: true, .. } => Severity::Warning,
             Self::DirectorsDown { .. }
             | Self::NoQuorum { .. }
-            | Self::NoLeader(_)
+            | Self::NoLeader { .. }
             | Self::NoDirector { .. } => Severity::Critical,
             Self::AuthorityExposed { .. } | Self::IssuingKeyLost(_) | Self::UpcomingKeyLost(_) => {
                 Severity::Warning
@@ -160,7 +161,7 @@ impl Problem for ClusterProblem {
                 "restore a majority of the voters, or run `lvs-agent recover` on a director if \
                  they are permanently lost"
             }
-            Self::NoLeader(why) => return why.fix(),
+            Self::NoLeader { why, .. } => return why.fix(),
             Self::AuthorityExposed { awaited, .. } if awaited.is_empty() => {
                 "wait about a minute, then create a new backup, tokens and remote identities"
             }
@@ -185,7 +186,7 @@ impl Problem for ClusterProblem {
         match self {
             Self::DirectorsDown { .. } => GRACE,
             // Covers the election after a leader has failed.
-            Self::NoQuorum { .. } | Self::NoLeader(_) => LONGEST_GRACE,
+            Self::NoQuorum { .. } | Self::NoLeader { .. } => LONGEST_GRACE,
             Self::AuthorityExposed { .. }
             | Self::NoDirector { .. }
             | Self::IssuingKeyLost(_)
@@ -219,8 +220,9 @@ fn no_quorum(input: &StatusInput<'_>, vips: &[VipStatus]) -> Option<ClusterProbl
         return None;
     }
     let is_shut_out = input.raft.untrusted.is_some() || input.raft.refused.is_some();
+    let partner = input.state.partner_of(input.me).filter(|_| !is_shut_out);
     if let Some(why) = unelectable(input).filter(|_| !is_shut_out) {
-        return Some(ClusterProblem::NoLeader(why));
+        return Some(ClusterProblem::NoLeader { why, is_pair: partner.is_some() });
     }
     let released = released_groups(input, vips);
     let effect = if is_shut_out || vips.is_empty() {
@@ -232,7 +234,6 @@ fn no_quorum(input: &StatusInput<'_>, vips: &[VipStatus]) -> Option<ClusterProbl
     } else {
         QuorumEffect::Unknown
     };
-    let partner = input.state.partner_of(input.me).filter(|_| !is_shut_out);
     let lost_partner = partner.filter(|node| !is_live(input, node)).map(|node| node.name.clone());
     Some(ClusterProblem::NoQuorum { effect, is_shut_out, lost_partner })
 }
