@@ -9,6 +9,7 @@ mod leaderless;
 mod lost_observers;
 mod observers;
 mod reason;
+pub mod second_opinion;
 mod summary;
 mod target_indexes;
 mod target_observers;

@@ -5,7 +5,10 @@ use super::{VipsReady, weight::takes_new};
 use lvs_model::{
     ForwardMethod, GroupMode, NodeName, RealServer, Service, ServiceName, VipName,
     state::{ClusterState, RuleSet, Target, Verdict},
-    verdict::{HealthState, Observation, ObserverReports, others_find_up, server_fingerprint},
+    verdict::{
+        HealthState, Observation, ObserverReports, others_find_up, second_opinion,
+        server_fingerprint,
+    },
 };
 use std::{
     cell::LazyCell,
@@ -146,6 +149,10 @@ fn is_path_fault(
     server: &RealServer,
     failed: &[HealthState],
 ) -> bool {
+    // A dead partner's last word on its own server must not delay that server's removal.
+    if second_opinion::giver(input.state, service, server).is_some() {
+        return false;
+    }
     let target = target(service, server);
     let is_down = |own: &Observation| {
         failed.contains(&own.state) && server_fingerprint(service, server) == Some(own.fingerprint)

@@ -107,6 +107,8 @@ pub struct Alarm {
 pub struct HealthInputs {
     /// The targets to observe.
     pub assignments: Arc<Assignments>,
+    /// Those of them on which this node only gives a second opinion.
+    pub second_opinions: BTreeSet<Target>,
     /// See [`peer_alarms`].
     pub peer_alarms: BTreeMap<Target, BTreeSet<Alarm>>,
     /// Members that were reachable and no longer are.

@@ -29,7 +29,7 @@ use lvs_model::{
     check::server_file_path,
     shared::Shared,
     state::Target,
-    verdict::{HealthState, Observation},
+    verdict::{HealthState, Observation, second_opinion},
 };
 use std::{
     collections::{BTreeMap, BTreeSet, btree_map::Entry},
@@ -479,7 +479,14 @@ impl<P: Prober> HealthTask<P> {
         self.publish_at = None;
         // Receivers rescan all observations on every update.
         self.debounce_until = now + debounce_interval(self.observations.len());
-        self.out.send_replace(self.observations.clone());
+        let mut published = self.observations.clone();
+        for target in &self.inputs.second_opinions {
+            let results = Arc::make_mut(&mut published);
+            if let Some(result) = results.remove(target).and_then(second_opinion::reported) {
+                results.insert(target.clone(), result);
+            }
+        }
+        self.out.send_replace(published);
     }
 }
 

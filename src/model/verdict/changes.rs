@@ -4,6 +4,7 @@ use super::{
     Ballot, ChosenObservers, HealthState, ObserverReports, TargetObservers, VoteOutcome, decide,
     failure::failure_kind,
     fingerprint::{fingerprint_or_zero, target_fingerprint},
+    second_opinion,
     summary::change_reason,
 };
 use crate::{
@@ -125,6 +126,11 @@ fn changes(
             let VoteOutcome::Decided(to) = decide(&ballots) else { return None };
             let has_kind = to == Verdict::Down && state.level >= FAILURE_KIND_LEVEL;
             let failure = has_kind.then(|| failure_kind(service, server, &ballots)).flatten();
+            if failure.is_some_and(second_opinion::may_overrule)
+                && stays_up_by_second_opinion(state, reports, &target, service, server)
+            {
+                return None;
+            }
             // A damped server gets a fresh reason when damping ends, even if it is down by then.
             let current = state.verdicts.get(&target).is_some_and(|(known, why)| {
                 *known == to && why.held_back.is_none() && why.failure == failure
@@ -135,6 +141,19 @@ fn changes(
             })
         })
         .collect()
+}
+
+fn stays_up_by_second_opinion(
+    state: &ClusterState,
+    reports: &ObserverReports<'_>,
+    target: &Target,
+    service: &Service,
+    server: &RealServer,
+) -> bool {
+    state.verdicts.get(target).is_some_and(|(verdict, _)| *verdict == Verdict::Up)
+        && second_opinion::giver(state, service, server).is_some()
+        && unsolicited(state, reports, target, service, server)
+            .is_some_and(|own| own.vote() == Some(Verdict::Up))
 }
 
 /// The ballots of a target's observers by name, plus its own agent's self-report if any. Empty for

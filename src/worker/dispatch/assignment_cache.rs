@@ -4,15 +4,16 @@
 use lvs_health::Assignments;
 use lvs_model::{
     NodeName,
-    state::ClusterState,
+    state::{ClusterState, Target},
     verdict::{self, ObserverPool, TargetObservers},
 };
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 /// The current assignments and the observer sets they were derived from.
 #[derive(Default)]
 pub struct AssignmentCache {
     from: Arc<TargetObservers>,
+    second_opinions: BTreeSet<Target>,
     assignments: Arc<Assignments>,
     max_observers: usize,
 }
@@ -29,28 +30,25 @@ impl AssignmentCache {
         state: &ClusterState,
         pool: &ObserverPool,
         observers: &Arc<TargetObservers>,
+        second_opinions: &BTreeSet<Target>,
     ) -> &Arc<Assignments> {
-        if !Arc::ptr_eq(&self.from, observers) {
+        if !Arc::ptr_eq(&self.from, observers) || self.second_opinions != *second_opinions {
             self.max_observers = verdict::max_observers(observers);
-            let mut with_retries = observers.clone();
-            for target in pool
-                .unable
-                .iter()
-                .filter(|(_, unable)| unable.contains(me))
-                .map(|(target, _)| target)
-            {
-                let keeps_trying = verdict::is_replaced(state, pool, &with_retries, target, me);
-                if keeps_trying
-                    && let Some(chosen) = Arc::make_mut(&mut with_retries).get_mut(target)
-                {
+            let retried = pool.unable.iter().filter(|(target, unable)| {
+                unable.contains(me) && verdict::is_replaced(state, pool, observers, target, me)
+            });
+            let mut probing = observers.clone();
+            for target in retried.map(|(target, _)| target).chain(second_opinions) {
+                if let Some(chosen) = Arc::make_mut(&mut probing).get_mut(target) {
                     chosen.names.insert(me.clone());
                 }
             }
-            let assignments = lvs_health::assignments(me, state, &with_retries);
+            let assignments = lvs_health::assignments(me, state, &probing);
             if *self.assignments != assignments {
                 self.assignments = Arc::new(assignments);
             }
             self.from = observers.clone();
+            self.second_opinions.clone_from(second_opinions);
         }
         &self.assignments
     }
@@ -95,7 +93,7 @@ mod tests {
             let known = self.known.get(state, pool);
             let observers = known
                 .unwrap_or_else(|| self.known.put(state, pool, observers_of_targets(state, pool)));
-            self.assigned.update(&name(me), state, pool, &observers).clone()
+            self.assigned.update(&name(me), state, pool, &observers, &BTreeSet::new()).clone()
         }
     }
 

@@ -18,7 +18,7 @@ use lvs_model::{
     state::{ClusterState, RuleSet, Target},
     verdict::{
         Observation, ObserverPool, ObserverReports, TargetIndex, TargetIndexes, UpBitmap, compact,
-        others_suffice,
+        others_suffice, second_opinion,
     },
 };
 use std::{collections::BTreeMap, sync::Arc};
@@ -156,10 +156,14 @@ impl ChecksTask {
     ) {
         let pool = ObserverPool::from_reports(state, reports);
         let observers = self.observers.get(state, &pool).await;
-        let assignments = self.assignments.update(&self.me, state, &pool, &observers).clone();
+        let second_opinions =
+            second_opinion::targets(state, &self.me, |vip| view.holds(&self.me, vip));
+        let assignments =
+            self.assignments.update(&self.me, state, &pool, &observers, &second_opinions).clone();
         let inputs = HealthInputs {
             peer_alarms: lvs_health::peer_alarms(&self.me, reports, &assignments),
             assignments,
+            second_opinions,
             unreachable: view.unreachable(),
             vips_ready: Arc::new(projections::vips_ready(view)),
             held: projections::held(view),

@@ -1,0 +1,112 @@
+//! The active director of a pair also checks its own server. Its partner is otherwise the only
+//! observer, so a bad link of the standby would take out a server that clients reach without it.
+//!
+//! The result counts only in the server's favour, since a check may not work from its own machine.
+
+use super::{HealthState, Observation};
+use crate::{
+    NodeName, RealServer, Service, VipName,
+    state::{ClusterState, FailureKind, Target},
+};
+use std::collections::BTreeSet;
+
+/// The node that checks this server on its own machine while it holds the VIP.
+pub fn giver<'a>(
+    state: &'a ClusterState,
+    service: &Service,
+    server: &RealServer,
+) -> Option<&'a NodeName> {
+    let node = &state.node_of(server)?.name;
+    let applies =
+        state.partner_of(node).is_some() && !server.agentless && !service.needs_process(server);
+    applies.then_some(node)
+}
+
+/// The targets on which `me` gives a second opinion.
+pub fn targets(
+    state: &ClusterState,
+    me: &NodeName,
+    holds: impl Fn(&VipName) -> bool,
+) -> BTreeSet<Target> {
+    let mut targets = BTreeSet::new();
+    if state.partner_of(me).is_none() {
+        return targets;
+    }
+    for (target, service, server) in state.rules.checked_targets() {
+        if giver(state, service, server) == Some(me) && holds(&service.vip) {
+            targets.insert(target);
+        }
+    }
+    targets
+}
+
+/// The part of a result that is reported. A weight would pass for the server's own override.
+pub fn reported(result: Observation) -> Option<Observation> {
+    (result.state == HealthState::Up).then_some(Observation { weight: None, ..result })
+}
+
+/// Returns true for the failures that a bad link can cause. An answer is never overruled.
+pub(super) const fn may_overrule(failure: FailureKind) -> bool {
+    matches!(failure, FailureKind::Slow | FailureKind::Hung | FailureKind::Silent)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        state::{
+            FAILURE_KIND_LEVEL, Verdict, VerdictReason,
+            fixture::{cluster, host, name, server_of, target},
+        },
+        verdict::{ObserverPool, ObserverReport, Reason, observers_of_targets, verdict_changes},
+    };
+    use std::collections::BTreeMap;
+
+    /// The server r1 runs on d1, and is up.
+    fn pair() -> ClusterState {
+        let mut state = cluster();
+        state.level = FAILURE_KIND_LEVEL;
+        state.nodes.retain(|node, _| node.as_str().starts_with('d'));
+        server_of(&mut state.rules, "r1").address = host(11);
+        let why = VerdictReason::from(String::new());
+        state.verdicts.insert(target("http", "r1"), (Verdict::Up, why.into()));
+        state
+    }
+
+    /// d2 finds that server down with this failure, and d1 has this result.
+    fn is_taken_out(failure: FailureKind, own: HealthState) -> bool {
+        let state = pair();
+        let target = target("http", "r1");
+        let observers = observers_of_targets(&state, &ObserverPool::default());
+        let down = Observation {
+            state: HealthState::Down,
+            reason: Reason::from("failed").classified(failure),
+            weight: None,
+            since_unix_ms: 0,
+            fingerprint: observers[&target].fingerprint,
+        };
+        let results = [reported(Observation { state: own, ..down.clone() }), Some(down)]
+            .map(|result| BTreeMap::from_iter(Some(target.clone()).zip(result)));
+        let reports = results.iter().map(|observations| ObserverReport {
+            live: true,
+            observations,
+            up_bitmap: None,
+        });
+        let reports = state.nodes.keys().zip(reports).collect();
+        !verdict_changes(&state, &reports, &observers, &BTreeSet::new()).is_empty()
+    }
+
+    #[test]
+    fn own_check_overrules_only_the_partners_timeouts() {
+        assert!(!is_taken_out(FailureKind::Silent, HealthState::Up));
+        assert!(is_taken_out(FailureKind::Slow, HealthState::Suspect));
+        assert!(is_taken_out(FailureKind::Unhealthy, HealthState::Up));
+    }
+
+    #[test]
+    fn only_the_holder_checks_its_own_server() {
+        assert_eq!(targets(&pair(), &name("d1"), |_| true), [target("http", "r1")].into());
+        assert_eq!(targets(&pair(), &name("d1"), |_| false), [].into());
+        assert_eq!(targets(&cluster(), &name("r1"), |_| true), [].into());
+    }
+}
