@@ -53,6 +53,8 @@ pub struct Router {
     source: IpAddr,
     /// Effective priority, after tracks and fitness.
     priority: u8,
+    /// The priority in the last advertisement.
+    advertised: u8,
     phase: Phase,
     /// Earliest time to become Master again after the kernel rejected the addresses.
     not_before: BootInstant,
@@ -68,6 +70,7 @@ impl Router {
         Self {
             source,
             priority: settings.priority,
+            advertised: settings.priority,
             phase: Phase::Down,
             not_before: BootInstant::default(),
             no_preempt_until: BootInstant::default(),
@@ -256,6 +259,7 @@ impl Router {
         let fresh = self.state() != RouterState::Master;
         let until = now + intervals::max_master_down(self.settings.version, self.settings.interval);
         self.phase = Phase::Master { next, until };
+        self.advertised = self.priority;
         vec![RouterEffect::Send { priority: self.priority }, RouterEffect::Hold { until, fresh }]
     }
 
@@ -348,6 +352,12 @@ impl Router {
     fn set_priority(&mut self, priority: u8) -> Vec<RouterEffect> {
         if !self.settings.is_owner() {
             self.priority = priority.clamp(1, OWNER - 1);
+        }
+        if let Phase::Master { next, .. } = &mut self.phase
+            && self.priority > self.advertised
+        {
+            // Advertise now: a Backup may be about to preempt the lower priority.
+            *next = BootInstant::default();
         }
         vec![]
     }
