@@ -222,6 +222,17 @@ impl<'a> Directors<'a> {
         others.peek().is_some() && others.all(has_failed)
     }
 
+    /// The highest round in which another reachable director has tested the track of that name.
+    pub fn latest_round(self, me: &NodeName, track: &Track) -> u64 {
+        let others = self
+            .view
+            .nodes
+            .iter()
+            .filter(|(node, peer)| *node != me && peer.live && self.state.is_director(node));
+        let tests = others.filter_map(|(_, peer)| peer.tracks.get(&track.name)?.last_test);
+        tests.map(|test| test.round).max().unwrap_or(0)
+    }
+
     /// The fitness that a director has last reported.
     pub fn fitness(self, node: &NodeName, vip: &VipName) -> Fitness {
         let degraded = self.view.nodes.get(node).and_then(|peer| peer.degraded.get(vip));

@@ -1,20 +1,21 @@
 //! Tracks this director's fitness for each VIP group. Fitness falls once a fault is confirmed, and
-//! rises after the fault has been absent for a while.
+//! rises after the fault has been absent for a while. As with tracks, the holder falls last and
+//! rises first.
 
 use lvs_base::{clock::BootInstant, debounce::debounce_interval};
 use lvs_dataplane::reconcile::UnreachablePool;
 use lvs_model::{
-    Check, Degraded, DegradedGroups, Fitness, Penalties, Penalty, ServiceName, TimingProfile,
-    VipName, state::ClusterState,
+    Check, Degraded, DegradedGroups, Fitness, Holding, Ownership, Penalties, Penalty, ServiceName,
+    TimingProfile, VipName, state::ClusterState,
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
 };
 
-/// Fitness rises only after this long without a worse result, so that a flapping fault does not
-/// move VIPs back and forth. A new worker also waits this long before reporting full fitness,
-/// because its predecessor may have known of a fault.
+/// A standby's fitness rises only after this long without a worse result, so that a flapping fault
+/// does not move VIPs back and forth. A new worker also waits this long before reporting full
+/// fitness, because its predecessor may have known of a fault.
 pub const RISE_DELAY: Duration = Duration::from_secs(5);
 /// Time from one observer's first failed probe to the others' first, excluding gossip latency.
 const PEER_PROBE_DELAY: Duration = Duration::from_millis(100);
@@ -29,10 +30,17 @@ pub struct Evidence<'a> {
     pub lost: &'a BTreeMap<ServiceName, UnreachablePool>,
     /// The pools in which this director finds most servers down, regardless of other observers.
     pub down: &'a BTreeSet<ServiceName>,
-    /// The penalties that need no time to settle.
+    /// The penalties other than those of pools.
     pub penalties: &'a [(VipName, Penalty)],
     /// True if another node is reachable.
     pub has_peers: bool,
+    pub ownership: &'a Ownership,
+}
+
+impl Evidence<'_> {
+    fn holds(&self, vip: &VipName) -> bool {
+        self.ownership.get(vip).is_some_and(Holding::is_held)
+    }
 }
 
 /// Applies hysteresis to this director's fitness. Each pool and each group has a state:
@@ -43,7 +51,7 @@ pub struct Evidence<'a> {
 /// ```
 ///
 /// Only a settled pool is a penalty. A suspect pool that is reached again is forgotten at once, and
-/// a rising group that gets as bad again is degraded anew.
+/// a rising group that gets as bad again is degraded anew. A held group skips `rising`.
 #[derive(Clone, Debug)]
 pub struct FitnessTracker {
     settle: Duration,
@@ -56,6 +64,9 @@ pub struct FitnessTracker {
     /// Since when another node has been reachable.
     has_peers_since: Option<BootInstant>,
     groups: BTreeMap<VipName, DegradedGroup>,
+    /// For the groups with a penalty that [`may_be_shared`]: the time from which it counts, or
+    /// `None` once it does.
+    deferred: BTreeMap<VipName, Option<BootInstant>>,
     /// True once the fitness may be reported.
     is_known: bool,
 }
@@ -71,6 +82,8 @@ struct PoolLoss {
     /// True once other observers would have noticed too, had the servers really failed.
     is_settled: bool,
     ended: Option<BootInstant>,
+    /// It was reached, and lost again before it was forgotten.
+    has_relapsed: bool,
 }
 
 /// A group for which this director is degraded.
@@ -100,6 +113,7 @@ impl FitnessTracker {
             down_since: BTreeMap::new(),
             has_peers_since: None,
             groups: BTreeMap::new(),
+            deferred: BTreeMap::new(),
             is_known: false,
         }
     }
@@ -108,6 +122,7 @@ impl FitnessTracker {
     pub fn step(&mut self, evidence: &Evidence<'_>, now: BootInstant) {
         self.debounce = debounce_interval(evidence.state.verdicts.len()) * DEBOUNCE_HOPS;
         self.update_pools(evidence, now);
+        self.update_deferred(evidence, now);
         let current = self.current(evidence);
         self.groups.retain(|vip, _| evidence.state.rules.vips.contains_key(vip));
         let vips: BTreeSet<VipName> = self.groups.keys().chain(current.keys()).cloned().collect();
@@ -121,7 +136,8 @@ impl FitnessTracker {
                 reported.fitness == Fitness::NONE
                     && (uses_vrrp || reported.penalties.iter().any(is_standby))
             };
-            if self.groups.get(&vip).is_some_and(ends_at_once) {
+            let rises_first = evidence.holds(&vip) && !self.has_flapping_path(&vip, evidence.state);
+            if rises_first || self.groups.get(&vip).is_some_and(ends_at_once) {
                 self.groups.remove(&vip);
             }
             self.update_group(&vip, current.get(&vip), now);
@@ -153,7 +169,24 @@ impl FitnessTracker {
             .values()
             .filter_map(|group| Some(group.rising.as_ref()?.since + RISE_DELAY));
         let start = (!self.is_known).then(|| self.started + RISE_DELAY);
-        pools.chain(groups).chain(start).min()
+        pools.chain(groups).chain(start).chain(self.deferred.values().flatten().copied()).min()
+    }
+
+    /// Such a fault is this director's alone and has not ended. VRRP would never move the group if
+    /// the priority kept returning.
+    fn has_flapping_path(&self, vip: &VipName, state: &ClusterState) -> bool {
+        let relapsed = self.pools.iter().filter(|(_, loss)| loss.has_relapsed);
+        let mut services = relapsed.filter_map(|(name, _)| state.rules.services.get(name));
+        services.any(|service| service.vip == *vip)
+    }
+
+    fn update_deferred(&mut self, evidence: &Evidence<'_>, now: BootInstant) {
+        let before = std::mem::take(&mut self.deferred);
+        for (vip, _) in evidence.penalties.iter().filter(|(_, penalty)| may_be_shared(penalty)) {
+            let until = before.get(vip).copied().unwrap_or(Some(now + self.settle));
+            let until = until.filter(|until| now < *until && evidence.holds(vip));
+            self.deferred.insert(vip.clone(), until);
+        }
     }
 
     fn update_pools(&mut self, evidence: &Evidence<'_>, now: BootInstant) {
@@ -175,9 +208,17 @@ impl FitnessTracker {
                 let lags =
                     checks.flat_map(|of| of.all_checks()).map(|of| observer_lag(of, was_down));
                 let lag = lags.max().unwrap_or_default();
-                PoolLoss { pool: *pool, since: now, lag, is_settled: false, ended: None }
+                PoolLoss {
+                    pool: *pool,
+                    since: now,
+                    lag,
+                    is_settled: false,
+                    ended: None,
+                    has_relapsed: false,
+                }
             });
             loss.is_settled |= now >= loss.since + self.settle + self.debounce + loss.lag;
+            loss.has_relapsed |= loss.ended.is_some();
             (loss.pool, loss.ended) = (*pool, None);
         }
         for (service, loss) in &mut self.pools {
@@ -203,7 +244,11 @@ impl FitnessTracker {
         });
         let mut all: Penalties = of_pools.chain(evidence.penalties.iter().cloned()).collect();
         all.retain(|(vip, penalty)| {
-            penalty.fitness() < Fitness::FULL && evidence.state.rules.vips.contains_key(vip)
+            let is_deferred =
+                may_be_shared(penalty) && self.deferred.get(vip).is_some_and(Option::is_some);
+            !is_deferred
+                && penalty.fitness() < Fitness::FULL
+                && evidence.state.rules.vips.contains_key(vip)
         });
         all.sort_by_key(|(_, penalty)| penalty.fitness());
         let mut current = DegradedGroups::new();
@@ -243,6 +288,15 @@ impl FitnessTracker {
             None => drop(self.groups.remove(vip)),
         }
     }
+}
+
+/// True for the faults that one change can cause on all directors, and that each finds by itself at
+/// about the same moment. The holder lets the others fall first.
+const fn may_be_shared(penalty: &Penalty) -> bool {
+    matches!(
+        penalty,
+        Penalty::Unprogrammed { .. } | Penalty::Interface { .. } | Penalty::NoDefaultRoute
+    )
 }
 
 /// How long this director's result may differ from the others' without a fault of its path.

@@ -1,8 +1,9 @@
 //! Derives the VIP groups that the guard should compete for, and the reasons why it cannot.
 
+use crate::track_order::GroupTracks;
 use lvs_cluster::directors::Unable;
 use lvs_dataplane::kernel::fence::Packets;
-use lvs_health::{TrackStates, priority_delta_of};
+use lvs_health::priority_delta_of;
 use lvs_model::{
     ForwardMethod, GroupMode, HoldBlockers, Holding, NodeId, NodeName, OnQuorumLoss, Ownership,
     Role, SyncName, Track, VipGroup, VipName, state::ClusterState,
@@ -98,7 +99,7 @@ fn sync_of(group: &VipGroup) -> Option<&SyncName> {
 pub fn apply_tracks(
     specs: &mut [GroupSpec],
     tracks: &[Track],
-    track_states: &TrackStates,
+    in_effect: &GroupTracks,
     ownership: &Ownership,
 ) {
     let mut together = BTreeMap::<SyncName, Vec<VipName>>::new();
@@ -113,6 +114,9 @@ pub fn apply_tracks(
         let alone = std::slice::from_ref(&group.name);
         let groups =
             sync_of(group).and_then(|sync| together.get(sync)).map_or(alone, Vec::as_slice);
+        let Some(track_states) = groups.first().and_then(|first| in_effect.get(first)) else {
+            continue;
+        };
         let concerned =
             || tracks.iter().filter(|track| groups.iter().any(|group| track.applies_to(group)));
         *priority = priority.with_tracks(priority_delta_of(concerned(), track_states));

@@ -1,6 +1,6 @@
 //! Decides which VIP groups this director should hold, and where groups move.
 //!
-//! - `policy` combines `readiness`, `fitness`, `path_grace` and `sync_restarts`.
+//! - `policy` combines `readiness`, `fitness`, `track_order`, `path_grace` and `sync_restarts`.
 //! - `groups`, `interfaces` and `new_addresses` derive the VIP groups for the guard.
 //! - `relocation` and `switchover` plan automatic and requested moves.
 //! - `withdrawal` has what a withdrawn node reports.
@@ -19,6 +19,7 @@ mod switchover;
 mod sync_restarts;
 #[cfg(test)]
 mod tests;
+mod track_order;
 mod withdrawal;
 
 pub use groups::{apply_tracks, group_specs, hold_blockers, in_maintenance};
@@ -36,4 +37,5 @@ pub use resources::{
 };
 pub use switchover::{ManualMove, moves, moves_off, successor};
 pub use sync_restarts::SyncRestarts;
+pub use track_order::GroupTracks;
 pub use withdrawal::{last_director_warning, traffic_remains, withdrawn};

@@ -5,6 +5,7 @@ use super::{
     path_grace::PathGrace,
     readiness::{Readiness, has_informed_director},
     sync_restarts::{FirstSyncRound, SyncRestarts},
+    track_order::{GroupTracks, Situation, TrackOrder},
 };
 use crate::resources::{UnitStates, is_given_up};
 use lvs_base::clock::BootInstant;
@@ -70,6 +71,7 @@ pub struct Decisions {
     pub in_grace: BTreeSet<Target>,
     /// True if verdicts computed from gossip replace the committed ones.
     pub use_local_verdicts: bool,
+    pub tracks: GroupTracks,
 }
 
 /// A director's timed state machines. Other nodes step them too, since roles can change.
@@ -79,6 +81,7 @@ pub struct Policy {
     path_grace: PathGrace,
     fitness: FitnessTracker,
     readiness: Readiness,
+    track_order: TrackOrder,
 }
 
 impl Policy {
@@ -89,6 +92,7 @@ impl Policy {
             path_grace: PathGrace::default(),
             fitness: FitnessTracker::new(timing, now),
             readiness: Readiness::default(),
+            track_order: TrackOrder::default(),
         }
     }
 
@@ -96,7 +100,16 @@ impl Policy {
         let PolicyInputs { config, state, view, report, .. } = *inputs;
         let use_local_verdicts = self.step_leaderless(inputs, now);
         self.first_sync_round.step(report.sync_starts, now);
-        let (degraded, kept_whole) = self.step_fitness(inputs, now);
+        let situation = Situation {
+            me: &config.node,
+            tracks: &config.tracks,
+            states: inputs.tracks,
+            state,
+            view,
+            ownership: inputs.ownership,
+        };
+        let tracks = self.track_order.step(situation, now);
+        let (degraded, kept_whole) = self.step_fitness(inputs, &tracks, now);
         let yielding = degraded.iter().flatten().filter(|(vip, entry)| {
             let has_fitter =
                 || Directors::of(state, view).has_fitter(&config.node, vip, entry.fitness);
@@ -116,6 +129,7 @@ impl Policy {
             kept_whole,
             in_grace: self.path_grace.servers(),
             use_local_verdicts,
+            tracks,
         }
     }
 
@@ -127,6 +141,7 @@ impl Policy {
             self.path_grace.deadline(),
             self.fitness.deadline(),
             self.readiness.deadline(),
+            self.track_order.deadline(),
         ];
         deadlines.into_iter().flatten().min()
     }
@@ -155,15 +170,18 @@ impl Policy {
     fn step_fitness(
         &mut self,
         inputs: &PolicyInputs<'_>,
+        tracks: &GroupTracks,
         now: BootInstant,
     ) -> (Option<DegradedGroups>, BTreeSet<ServiceName>) {
         let PolicyInputs { config, state, view, checker_reports, vips_ready, observations, .. } =
             *inputs;
         let me = &config.node;
+        let ownership = inputs.ownership;
         let has_peers = view.others(me).next().is_some();
         if !state.is_director(me) {
             let (lost, down) = (&BTreeMap::new(), &BTreeSet::new());
-            self.fitness.step(&Evidence { state, lost, down, penalties: &[], has_peers }, now);
+            let evidence = Evidence { state, lost, down, penalties: &[], has_peers, ownership };
+            self.fitness.step(&evidence, now);
             self.path_grace.step(BTreeMap::new(), now);
             return Default::default();
         }
@@ -173,8 +191,9 @@ impl Policy {
             state,
             lost: &unreachable_pools(&reach),
             down: &pools_found_down(&reach),
-            penalties: &penalties(inputs, self.first_sync_round.deadline().is_some()),
+            penalties: &penalties(inputs, tracks, self.first_sync_round.deadline().is_some()),
             has_peers,
+            ownership,
         };
         self.fitness.step(&evidence, now);
         // Unless another director can do better, unreachable servers are taken out of rotation.
@@ -189,7 +208,11 @@ impl Policy {
 }
 
 /// The reasons for reduced fitness other than unreachable servers.
-fn penalties(inputs: &PolicyInputs<'_>, is_first_sync_round: bool) -> Penalties {
+fn penalties(
+    inputs: &PolicyInputs<'_>,
+    tracks: &GroupTracks,
+    is_first_sync_round: bool,
+) -> Penalties {
     let groups = &inputs.state.rules.vips;
     let mut penalties = Vec::new();
     for (vip, Unprogrammed { failed, services, why }) in inputs.report.unprogrammed.iter() {
@@ -207,7 +230,13 @@ fn penalties(inputs: &PolicyInputs<'_>, is_first_sync_round: bool) -> Penalties 
         let penalty = Penalty::Restricted(restriction.to_string());
         penalties.extend(ruled_out.map(|group| (group.name.clone(), penalty.clone())));
     }
-    penalties.extend(fitness_by_group(&inputs.config.tracks, inputs.tracks, groups.values()));
+    for (vip, states) in tracks {
+        penalties.extend(fitness_by_group(
+            &inputs.config.tracks,
+            states,
+            groups.get(vip).into_iter(),
+        ));
+    }
     penalties.extend(inputs.units.penalties(&inputs.state.rules));
     let unsynced = unsynced_groups(inputs, is_first_sync_round);
     penalties.extend(unsynced.into_iter().map(|vip| (vip, Penalty::Unsynced)));

@@ -90,7 +90,10 @@ fn track_affects_whole_vrrp_sync_group() {
         |specs: &[GroupSpec]| specs.iter().map(|spec| spec.priority.well).collect::<Vec<_>>();
     assert_eq!(priorities(&specs), [150, 150, 150, 0]);
     let (tracks, rules) = (config(lines).tracks, specs.clone());
-    apply_tracks(&mut specs, &tracks, &TrackStates::new(), &Ownership::new());
+    let for_all = |states: TrackStates| -> crate::GroupTracks {
+        state.rules.vips.keys().map(|vip| (vip.clone(), states.clone())).collect()
+    };
+    apply_tracks(&mut specs, &tracks, &for_all(TrackStates::new()), &Ownership::new());
     assert_eq!(priorities(&specs), [120, 120, 150, 0]);
     // The previous worker knew that the track passes.
     let master = |group: &str| {
@@ -98,11 +101,16 @@ fn track_affects_whole_vrrp_sync_group() {
     };
     let ownership: Ownership = ["a", "b"].map(master).into();
     specs = rules.clone();
-    apply_tracks(&mut specs, &tracks, &TrackStates::new(), &ownership);
+    apply_tracks(&mut specs, &tracks, &for_all(TrackStates::new()), &ownership);
     assert_eq!(priorities(&specs), [150, 150, 150, 0]);
     let fails = TrackState::Fails { cost: Some(30), priority_delta: -30, why: String::new() };
     specs = rules;
-    apply_tracks(&mut specs, &tracks, &[(name("uplink"), fails)].into(), &ownership);
+    apply_tracks(
+        &mut specs,
+        &tracks,
+        &for_all([(name("uplink"), fails.into())].into()),
+        &ownership,
+    );
     assert_eq!(priorities(&specs), [120, 120, 150, 0]);
 }
 
@@ -200,7 +208,7 @@ fn no_directors_means_no_candidates() {
 }
 
 /// agent.toml of d1 with these lines.
-fn config(lines: &str) -> AgentConfig {
+pub(crate) fn config(lines: &str) -> AgentConfig {
     let text = format!("node = \"d1\"\nroles = [\"director\"]\naddress = \"10.0.0.11\"\n{lines}");
     AgentConfig::parse("agent.toml", &text, "d1").unwrap()
 }

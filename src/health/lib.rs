@@ -42,8 +42,8 @@ pub use probes::io::{
 pub use result::{ProbeOutcome, ProbeResult};
 pub use script_runner::io::client::{RunnerChannelError, ScriptRunner};
 pub use tracks::{
-    Caveat, TrackContext, TrackState, TrackStates, fitness_by_group, priority_delta_of,
-    watch_tracks,
+    Caveat, TrackContext, TrackState, TrackStates, TrackStatus, fitness_by_group,
+    priority_delta_of, watch_tracks,
 };
 
 /// Internals for the simulations and fuzz targets.
@@ -60,6 +60,10 @@ pub mod testing {
         },
         script_runner::messages::{
             MAX_RUN_BYTES, Program, RunId, ScriptEnd, ScriptReport, ScriptRequest, ScriptSubject,
+        },
+        tracks::{
+            rounds::{TrackPoll, TrackRounds},
+            tracker::TrackResult,
         },
     };
 }

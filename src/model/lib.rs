@@ -104,7 +104,7 @@ pub use scheduler::{Persistence, PersistenceEngine, Scheduler, SchedulerFlags};
 pub use server::{RealServer, ServerOrigin, Thresholds, Weight};
 pub use service::Service;
 pub use shell_command::{CommandId, Environment, RunAs, ScriptUser, ShellCommand};
-pub use track::{FileExpectation, Track, TrackHealth, TrackKind, TrackReport};
+pub use track::{FileExpectation, Track, TrackHealth, TrackKind, TrackReport, TrackTest, Trend};
 pub use vip::{
     GroupMode, HoldBlockers, Holding, OnQuorumLoss, Ownership, TimingProfile, VipGroup,
     describe_address,

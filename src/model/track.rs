@@ -107,6 +107,26 @@ pub struct TrackReport {
     /// It is passing, but got a wrong or late response in the last few seconds.
     #[serde(default, skip_serializing_if = "is_default")]
     pub unsteady: bool,
+    /// Absent without a result, for a role, and from releases up to 0.4.0.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub last_test: Option<TrackTest>,
+}
+
+/// The last test of a track, from which directors tell whether they share a fault.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct TrackTest {
+    /// A director raises this number when its track changes. The others then test, and repeat it.
+    pub round: u64,
+    pub trend: Trend,
+}
+
+/// How a test compares with the track's state, which follows only after `fall` or `rise` tests.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum Trend {
+    Falling,
+    Steady,
+    Rising,
 }
 
 impl TrackReport {

@@ -16,6 +16,8 @@ struct Fixture {
     down: BTreeSet<ServiceName>,
     penalties: Vec<(VipName, Fitness, String)>,
     has_peers: bool,
+    lacks_route: bool,
+    ownership: Ownership,
 }
 
 fn at_ms(ms: u64) -> BootInstant {
@@ -26,7 +28,21 @@ impl Fixture {
     fn new() -> Self {
         let fitness = FitnessTracker::new(TimingProfile::Lan, at_ms(0));
         let (lost, down, penalties) = Default::default();
-        Self { fitness, state: cluster(), lost, down, penalties, has_peers: true }
+        Self {
+            fitness,
+            state: cluster(),
+            lost,
+            down,
+            penalties,
+            has_peers: true,
+            lacks_route: false,
+            ownership: Ownership::new(),
+        }
+    }
+
+    fn holder() -> Self {
+        let ownership = [(name("front"), Holding::Held { epoch: 1, since_unix_ms: 0 })].into();
+        Self { ownership, ..Self::new() }
     }
 
     /// Sets how many of the three servers of `http` are reachable.
@@ -43,8 +59,11 @@ impl Fixture {
         let down = self.down.iter().chain(self.lost.keys()).cloned().collect();
         let (state, lost, has_peers) = (&self.state, &self.lost, self.has_peers);
         let penalty = |(vip, fitness, why)| (vip, Penalty::Tracks { fitness, why });
-        let penalties: Penalties = self.penalties.iter().cloned().map(penalty).collect();
-        let evidence = Evidence { state, lost, down: &down, penalties: &penalties, has_peers };
+        let mut penalties: Penalties = self.penalties.iter().cloned().map(penalty).collect();
+        penalties.extend(self.lacks_route.then(|| (name("front"), Penalty::NoDefaultRoute)));
+        let ownership = &self.ownership;
+        let evidence =
+            Evidence { state, lost, down: &down, penalties: &penalties, has_peers, ownership };
         self.fitness.step(&evidence, at_ms(ms));
         let reported = self.fitness.degraded().unwrap_or_default();
         reported
@@ -234,4 +253,32 @@ fn vrrp_fault_ends_with_its_cause() {
     fixture.penalties.clear();
     assert_eq!(fixture.reported(2000), None);
     assert_eq!(fixture.fitness.degraded(), Some(DegradedGroups::new()), "the guard is told");
+}
+
+#[test]
+fn holder_falls_last_and_rises_first() {
+    let mut pair = [Fixture::holder(), Fixture::new()];
+    for (ms, lacks_route, expected) in [
+        (0, true, [false, true]),
+        (300, true, [true, true]),
+        (1000, false, [false, true]),
+        (6000, false, [false, false]),
+    ] {
+        for (fixture, is_degraded) in pair.iter_mut().zip(expected) {
+            fixture.lacks_route = lacks_route;
+            assert_eq!(fixture.reported(ms).is_some(), is_degraded, "{ms} ms");
+        }
+    }
+}
+
+#[test]
+fn holder_with_a_flapping_path_stays_degraded() {
+    let mut fixture = Fixture::holder();
+    for (ms, reached, is_degraded) in
+        [(0, 0, false), (300, 0, true), (1000, 3, false), (2000, 0, true), (3000, 3, true)]
+    {
+        fixture.reaches(reached);
+        assert_eq!(fixture.reported(ms).is_some(), is_degraded, "{ms} ms");
+    }
+    assert_eq!(fixture.reported(8000), None);
 }

@@ -7,7 +7,7 @@ use super::{
 };
 use lvs_base::{
     budget::Budget,
-    clock::{BootClock, Clock},
+    clock::{BootClock, Clock, unix_ms},
     errors::with_sources,
     repeats::LogThrottles,
     tasks::{send_if_changed, with_cpu_time},
@@ -79,8 +79,8 @@ impl HostWatch {
     pub async fn run(mut self, shutdown: CancellationToken) {
         let watching = async {
             loop {
-                let (poll_at, basis) =
-                    (Instant::now() + POLL, basis(&self.state.borrow(), &self.config));
+                let poll_at = Instant::now() + until_next_poll(BootClock.unix_now());
+                let basis = basis(&self.state.borrow(), &self.config);
                 let known = self.out.borrow().clone();
                 // All arms are cancel-safe: unread events stay in the socket.
                 let are_links_stale = tokio::select! {
@@ -148,6 +148,11 @@ impl HostWatch {
             tracing::warn!(error, times, "cannot read this node's network configuration");
         }
     }
+}
+
+/// Nodes poll at the same wall-clock times, so that they find a shared fault together.
+fn until_next_poll(unix_now: Duration) -> Duration {
+    POLL.saturating_sub(Duration::from_millis(unix_ms(unix_now) % unix_ms(POLL)))
 }
 
 fn read_listeners(facts: &mut HostFacts, state: &ClusterState, config: &AgentConfig) {

@@ -69,7 +69,7 @@ impl Problem for TrackProblem {
 fn problems(tracks: &[Track], states: &TrackStates) -> impl Iterator<Item = TrackProblem> {
     let selects_role =
         |name: &TrackName| tracks.iter().any(|track| track.name == *name && track.selects_role);
-    states.iter().filter_map(move |(name, state)| match state {
+    states.iter().filter_map(move |(name, status)| match &status.state {
         TrackState::Passes { caveat, .. } => {
             caveat.map(|caveat| TrackProblem::Passes(name.clone(), caveat))
         }
@@ -82,7 +82,9 @@ fn problems(tracks: &[Track], states: &TrackStates) -> impl Iterator<Item = Trac
 /// The state of every track, including those without a result.
 pub fn reports(tracks: &[Track], states: &TrackStates) -> BTreeMap<TrackName, TrackReport> {
     let report = |track: &Track| {
-        let state = match states.get(&track.name) {
+        let status = states.get(&track.name);
+        let found = status.map(|status| &status.state);
+        let state = match found {
             None => TrackHealth::Pending,
             Some(TrackState::Passes { .. }) => TrackHealth::Passing,
             Some(TrackState::Fails { .. }) => TrackHealth::Failing,
@@ -94,10 +96,8 @@ pub fn reports(tracks: &[Track], states: &TrackStates) -> BTreeMap<TrackName, Tr
             priority_change: priority_delta_of([track].into_iter(), states),
             selects_role: track.selects_role,
             vips: track.vips.clone(),
-            unsteady: matches!(
-                states.get(&track.name),
-                Some(TrackState::Passes { is_unsteady: true, .. })
-            ),
+            unsteady: matches!(found, Some(TrackState::Passes { is_unsteady: true, .. })),
+            last_test: status.and_then(|status| status.last_test),
         }
     };
     tracks.iter().map(|track| (track.name.clone(), report(track))).collect()
@@ -106,7 +106,7 @@ pub fn reports(tracks: &[Track], states: &TrackStates) -> BTreeMap<TrackName, Tr
 /// A group that this node holds although the track, a weighted one of a port, counts against it, or
 /// its role gives no answer. Other kinds often only express a preference.
 fn held_despite<'a>(facts: &'a Facts, track: &Track) -> Option<&'a VipName> {
-    let Some(TrackState::Fails { cost: Some(cost), .. }) = facts.tracks.get(&track.name) else {
+    let TrackState::Fails { cost: Some(cost), .. } = &facts.tracks.get(&track.name)?.state else {
         return None;
     };
     if *cost == 0 && !track.selects_role {
@@ -162,7 +162,7 @@ mod tests {
         for (cost, priority_delta) in [(None, 0), (Some(2), 0), (Some(20), -20), (Some(0), 0)] {
             let fails = TrackState::Fails { cost, priority_delta, why: "exit 1".to_owned() };
             let passes = TrackState::passes(2);
-            let states = [(name("proxy"), fails), (name("uplink"), passes)].into();
+            let states = [(name("proxy"), fails.into()), (name("uplink"), passes.into())].into();
             let found: Vec<String> = problems(&[], &states).map(|of| of.to_string()).collect();
             assert_eq!(found, ["track proxy fails: exit 1"]);
         }

@@ -3,9 +3,10 @@
 
 mod caveat;
 pub(crate) mod io;
+pub(crate) mod rounds;
 mod task;
 pub(crate) mod tracker;
 
 pub use caveat::Caveat;
 pub use task::{TrackContext, watch_tracks};
-pub use tracker::{TrackState, TrackStates, fitness_by_group, priority_delta_of};
+pub use tracker::{TrackState, TrackStates, TrackStatus, fitness_by_group, priority_delta_of};

@@ -1,8 +1,9 @@
-//! Polls each of this node's tracks at its interval and publishes their states.
+//! Polls each of this node's tracks when it is due or asked for, and publishes their states.
 
 use super::{
     io::poller::TrackPoller,
-    tracker::{TrackState, TrackStates, Tracker},
+    rounds::{TrackPoll, TrackRounds},
+    tracker::{TrackState, TrackStates},
 };
 use crate::script_runner::io::client::ScriptRunner;
 use futures_util::future::join_all;
@@ -17,8 +18,14 @@ use tokio_util::sync::CancellationToken;
 
 /// The part of the cluster's state that tracks depend on.
 pub trait TrackContext: Sync {
-    /// See [`Tracker::state`].
+    /// True if the track fails on all other directors too.
     fn is_shared(&self, track: &Track) -> bool;
+
+    /// The highest round of the track on the other directors.
+    fn latest_round(&self, track: &Track) -> u64;
+
+    /// Waits until that is above `round`. Cancel-safe.
+    fn round_after(&self, track: &Track, round: u64) -> impl Future<Output = ()> + Send;
 
     /// The addresses of the track's groups that this node holds, and IPVS does not forward.
     fn own_vips(&self, track: &Track) -> Vec<IpAddr>;
@@ -47,21 +54,33 @@ async fn follow(
     context: &impl TrackContext,
     out: &watch::Sender<Arc<TrackStates>>,
 ) {
-    let (mut poller, mut tracker) = (TrackPoller::new(scripts), Tracker::new(track.clone()));
+    let mut poller = TrackPoller::new(scripts);
+    let mut rounds = TrackRounds::new(track.clone());
     let mut due = interval(track.interval);
     due.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
-        due.tick().await;
+        // Both arms are cancel-safe.
+        let is_extra = tokio::select! {
+            biased;
+            _ = due.tick() => false,
+            () = context.round_after(track, rounds.round()) => true,
+        };
+        let round = context.latest_round(track);
         let start = BootClock.now();
         let result = poller.poll(track, || context.own_vips(track)).await;
-        tracker.step(result, start..BootClock.now());
-        let Some(state) = tracker.state(|| context.is_shared(track)) else { continue };
+        let end = BootClock.now();
+        let poll = TrackPoll { result, during: start..end, round, is_extra };
+        if rounds.step(poll, context.is_shared(track)) {
+            due.reset_after(track.interval.saturating_sub(end.saturating_since(start)));
+        }
+        let Some(status) = rounds.status() else { continue };
         out.send_if_modified(|states| {
             let before = states.get(&track.name);
-            if before == Some(&state) {
+            if before == Some(status) {
                 return false;
             }
-            match (&state, before) {
+            match (&status.state, before.map(|before| &before.state)) {
+                (state, Some(before)) if state == before => {}
                 (TrackState::Fails { why, cost: None, .. }, _) if track.selects_role => {
                     tracing::info!(track = %track.name, why, "track makes this node a standby")
                 }
@@ -83,7 +102,7 @@ async fn follow(
                 // Only a detail changed.
                 (TrackState::Passes { .. }, Some(TrackState::Passes { .. })) => {}
             }
-            Arc::make_mut(states).insert(track.name.clone(), state.clone());
+            Arc::make_mut(states).insert(track.name.clone(), status.clone());
             true
         });
     }
@@ -101,6 +120,14 @@ mod tests {
     impl TrackContext for Alone {
         fn is_shared(&self, _: &Track) -> bool {
             false
+        }
+
+        fn latest_round(&self, _: &Track) -> u64 {
+            0
+        }
+
+        async fn round_after(&self, _: &Track, _: u64) {
+            std::future::pending().await
         }
 
         fn own_vips(&self, _: &Track) -> Vec<IpAddr> {
@@ -134,8 +161,8 @@ mod tests {
             out,
             shutdown.clone(),
         ));
-        let passes =
-            |states: &Arc<TrackStates>| states.get(&track.name) == Some(&TrackState::passes(0));
+        let state = |states: &TrackStates| Some(states.get(&track.name)?.state.clone());
+        let passes = |states: &Arc<TrackStates>| state(states) == Some(TrackState::passes(0));
         tokio::time::timeout(HUNG, states.wait_for(passes)).await.unwrap().unwrap();
         std::fs::write(&path, "").unwrap();
         let fails = TrackState::Fails {
@@ -143,7 +170,7 @@ mod tests {
             priority_delta: -5,
             why: format!("{} exists", path.display()),
         };
-        tokio::time::timeout(HUNG, states.wait_for(|found| found.get(&track.name) == Some(&fails)))
+        tokio::time::timeout(HUNG, states.wait_for(|found| state(found).as_ref() == Some(&fails)))
             .await
             .unwrap()
             .unwrap();

@@ -8,7 +8,7 @@
 use super::caveat::{Caveat, Lapses};
 use crate::{hysteresis::Hysteresis, result::ProbeOutcome};
 use lvs_base::clock::BootInstant;
-use lvs_model::{Fitness, Penalties, Penalty, Track, TrackName, VipGroup};
+use lvs_model::{Fitness, Penalties, Penalty, Track, TrackName, TrackTest, VipGroup};
 use std::{collections::BTreeMap, ops::Range, time::Duration};
 
 /// The result of polling a track once.
@@ -62,10 +62,33 @@ impl TrackState {
     pub const fn passes(priority_delta: i64) -> Self {
         Self::Passes { priority_delta, is_unsteady: false, caveat: None }
     }
+
+    /// Orders the states of one track by their effect: the higher, the better for the director.
+    pub const fn rank(&self) -> i64 {
+        match self {
+            Self::Fails { cost: None, .. } | Self::Refused { .. } => i64::MIN,
+            Self::Passes { priority_delta, .. } | Self::Fails { priority_delta, .. } => {
+                *priority_delta
+            }
+        }
+    }
+}
+
+/// A track's state, with the test that the other directors compare with theirs.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct TrackStatus {
+    pub state: TrackState,
+    pub last_test: Option<TrackTest>,
+}
+
+impl From<TrackState> for TrackStatus {
+    fn from(state: TrackState) -> Self {
+        Self { state, last_test: None }
+    }
 }
 
 /// The state of each track. A track without a first result is absent.
-pub type TrackStates = BTreeMap<TrackName, TrackState>;
+pub type TrackStates = BTreeMap<TrackName, TrackStatus>;
 
 /// Applies hysteresis and weights to the polls of one track.
 #[derive(Clone, Debug)]
@@ -82,6 +105,8 @@ pub struct Tracker {
     last_bad: Option<BootInstant>,
     /// True if the last failing poll had a bad response.
     may_be_shared: bool,
+    /// True if the last poll that ran has passed.
+    has_passed: bool,
     lapses: Lapses,
 }
 
@@ -96,6 +121,7 @@ impl Tracker {
             bad_since: None,
             last_bad: None,
             may_be_shared: false,
+            has_passed: false,
             lapses: Lapses::default(),
         }
     }
@@ -165,6 +191,9 @@ impl Tracker {
                 ProbeOutcome::Unable
             }
         };
+        if outcome != ProbeOutcome::Skipped {
+            self.has_passed = outcome == ProbeOutcome::Passed;
+        }
         let next = self.hysteresis.after(outcome, self.track.fall, self.track.rise);
         let ends_lapse =
             matches!((self.hysteresis, next), (Hysteresis::Suspect(_), Hysteresis::Up));
@@ -179,10 +208,9 @@ impl Tracker {
     /// The current state, or `None` before the first result. `is_shared` returns true if the
     /// track fails on all other directors too.
     pub fn state(&self, is_shared: impl FnOnce() -> bool) -> Option<TrackState> {
-        let priority_delta = self.track.signed_weight().map_or(0, |weight| weight.max(0));
-        Some(match (self.hysteresis, &self.failed) {
-            (Hysteresis::Unknown | Hysteresis::Doubtful(_), _) => return None,
-            (Hysteresis::Up | Hysteresis::Suspect(_), _) => {
+        Some(match self.hysteresis {
+            Hysteresis::Unknown | Hysteresis::Doubtful(_) => return None,
+            Hysteresis::Up | Hysteresis::Suspect(_) => {
                 let mut passed = self.passed.clone();
                 if let TrackState::Passes { is_unsteady, caveat, .. } = &mut passed {
                     *caveat = self.lapses.caveat().or(*caveat);
@@ -190,13 +218,23 @@ impl Tracker {
                 }
                 passed
             }
-            (Hysteresis::Down(_), TrackState::Fails { why, .. })
-                if self.may_be_shared && is_shared() =>
-            {
+            Hysteresis::Down(_) | Hysteresis::Unable => self.failure(is_shared()),
+        })
+    }
+
+    /// The rank of the state that the last poll would give without `fall` and `rise`.
+    pub fn last_rank(&self, is_shared: bool) -> i64 {
+        if self.has_passed { self.passed.rank() } else { self.failure(is_shared).rank() }
+    }
+
+    fn failure(&self, is_shared: bool) -> TrackState {
+        let priority_delta = self.track.signed_weight().map_or(0, |weight| weight.max(0));
+        match &self.failed {
+            TrackState::Fails { why, .. } if self.may_be_shared && is_shared => {
                 TrackState::Fails { cost: Some(0), priority_delta, why: why.clone() }
             }
-            (Hysteresis::Down(_) | Hysteresis::Unable, failed) => failed.clone(),
-        })
+            failed => failed.clone(),
+        }
     }
 }
 
@@ -207,7 +245,7 @@ pub fn fitness_by_group<'a>(
     states: &TrackStates,
     groups: impl Iterator<Item = &'a VipGroup>,
 ) -> Penalties {
-    let failing = tracks.iter().filter_map(|track| match states.get(&track.name)? {
+    let failing = tracks.iter().filter_map(|track| match &states.get(&track.name)?.state {
         TrackState::Passes { .. }
         | TrackState::Fails { cost: Some(0), .. }
         | TrackState::Refused { .. } => None,
@@ -244,7 +282,7 @@ pub fn fitness_by_group<'a>(
     let refusal = |group: &VipGroup| {
         let mut concerned = tracks.iter().filter(|track| track.applies_to(&group.name));
         concerned.find_map(|Track { name, .. }| {
-            let TrackState::Refused { why } = states.get(name)? else { return None };
+            let TrackState::Refused { why } = &states.get(name)?.state else { return None };
             let why = format!("track {name} is {why}");
             Some((group.name.clone(), Penalty::Tracks { fitness: Fitness::LAST_RESORT, why }))
         })
@@ -256,7 +294,7 @@ pub fn fitness_by_group<'a>(
 /// keepalived.conf(5). A track without a result counts as failing, so that a starting agent does
 /// not take a group because of it.
 pub fn priority_delta_of<'a>(tracks: impl Iterator<Item = &'a Track>, states: &TrackStates) -> i64 {
-    let of_track = |track: &Track| match states.get(&track.name) {
+    let of_track = |track: &Track| match states.get(&track.name).map(|status| &status.state) {
         Some(
             TrackState::Passes { priority_delta, .. } | TrackState::Fails { priority_delta, .. },
         ) => *priority_delta,
@@ -397,7 +435,7 @@ mod tests {
     #[test]
     fn director_without_the_role_never_holds_even_a_leased_group() {
         let tracks = [Track { selects_role: true, ..track("primary", None, &["db"]) }];
-        let states = [(tracks[0].name.clone(), fails(None, 0, "x").unwrap())].into();
+        let states = [(tracks[0].name.clone(), fails(None, 0, "x").unwrap().into())].into();
         let groups = ["db", "web"].map(|name| vip(name, 1));
         let why = "it is a standby, according to track primary".to_owned();
         assert_eq!(
@@ -415,7 +453,7 @@ mod tests {
             let mut tracker = Tracker::new(track.clone());
             tracker.step(TrackResult::Passed, ms(0)..ms(0));
             tracker.step(TrackResult::Refused("not run".to_owned()), ms(0)..ms(0));
-            let states = [(track.name.clone(), tracker.state(|| false).unwrap())].into();
+            let states = [(track.name.clone(), tracker.state(|| false).unwrap().into())].into();
             assert_eq!(priority_delta_of([&track].into_iter(), &states), 0);
             assert_eq!(
                 fitness_and_reasons(&[track], &states, [&group].into_iter()),
@@ -487,7 +525,7 @@ mod tests {
             ("c", state(None, "z")),
             ("d", TrackState::passes(0)),
         ]
-        .map(|(name, state)| (name.parse().unwrap(), state))
+        .map(|(name, state)| (name.parse().unwrap(), state.into()))
         .into();
         let groups = ["db", "mail", "web"].map(|name| vip(name, 1));
         let fitness: Vec<_> = fitness_and_reasons(&tracks, &states, groups.iter());
@@ -520,7 +558,7 @@ mod tests {
             let state = |track: &Track| {
                 (
                     track.name.clone(),
-                    after(track.weight, &[result.clone(), result.clone()]).unwrap(),
+                    after(track.weight, &[result.clone(), result.clone()]).unwrap().into(),
                 )
             };
             tracks.iter().map(state).collect()

@@ -319,7 +319,7 @@ impl DirectorTask {
         if current.is_loaded {
             let (wanted, tracks) = (&self.groups.specs, &self.config.tracks);
             let groups = &self.new_addresses.step(wanted, &current.state, &current.report);
-            self.guard.send_groups(groups, tracks, &current.tracks, &current.ownership)?;
+            self.guard.send_groups(groups, tracks, &decisions.tracks, &current.ownership)?;
             let degraded = decisions.degraded.as_ref();
             let degraded = degraded.map(|all| current.units.for_guard(all, &current.state.rules));
             self.guard.send_fitness_and_readiness(degraded.as_ref(), decisions.ready)?;

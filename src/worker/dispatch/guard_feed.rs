@@ -1,6 +1,6 @@
 //! Sends the guard its VIP groups, fitness and readiness, each only when it has changed.
 
-use lvs_director::apply_tracks;
+use lvs_director::{GroupTracks, apply_tracks};
 use lvs_events::{TrackedRouter, VrrpPriorities};
 use lvs_health::TrackStates;
 use lvs_model::{DegradedGroups, Fitness, Ownership, Track, VipName};
@@ -15,7 +15,7 @@ pub struct GuardFeed {
     guard: GuardHandle,
     groups: Option<Vec<GroupSpec>>,
     /// The inputs from which `groups` was derived.
-    groups_inputs: Option<(Arc<Vec<GroupSpec>>, Arc<TrackStates>, Ownership)>,
+    groups_inputs: Option<(Arc<Vec<GroupSpec>>, GroupTracks, Ownership)>,
     fitness: Option<BTreeMap<VipName, Fitness>>,
     ready: Option<bool>,
 }
@@ -35,7 +35,7 @@ impl GuardFeed {
         &mut self,
         groups: &Arc<Vec<GroupSpec>>,
         tracks: &[Track],
-        track_states: &Arc<TrackStates>,
+        track_states: &GroupTracks,
         ownership: &Ownership,
     ) -> Result<(), GuardGone> {
         let inputs = self.groups_inputs.as_ref().map(|inputs| (&inputs.0, &inputs.1, &inputs.2));

@@ -3,7 +3,7 @@
 use lvs_cluster::{directors::Directors, gossip::ClusterView};
 use lvs_health::TrackContext;
 use lvs_model::{NodeName, Track, state::ClusterState};
-use std::{net::IpAddr, sync::Arc};
+use std::{future::pending, net::IpAddr, sync::Arc};
 use tokio::sync::watch;
 
 pub(super) struct ClusterContext {
@@ -16,6 +16,22 @@ impl TrackContext for ClusterContext {
     fn is_shared(&self, track: &Track) -> bool {
         let (state, view) = (self.state.borrow().clone(), self.view.borrow().clone());
         Directors::of(&state, &view).all_share_fault(&self.me, track)
+    }
+
+    fn latest_round(&self, track: &Track) -> u64 {
+        let state = self.state.borrow().clone();
+        let view = self.view.borrow().clone();
+        Directors::of(&state, &view).latest_round(&self.me, track)
+    }
+
+    async fn round_after(&self, track: &Track, round: u64) {
+        let mut view = self.view.clone();
+        while self.latest_round(track) <= round {
+            if view.changed().await.is_err() {
+                // The member is stopping.
+                pending::<()>().await;
+            }
+        }
     }
 
     fn own_vips(&self, track: &Track) -> Vec<IpAddr> {

@@ -75,7 +75,7 @@ fn every_key() -> Entries {
         json!({ "service": "http", "working": "few", "yields": true, "failed_retest": true });
     let role_track = json!({
         "state": "failing", "priority_change": 0, "selects_role": true, "vips": ["a"],
-        "unsteady": true,
+        "unsteady": true, "last_test": { "round": 3, "trend": "rising" },
     });
     let entries = [
         ("facts", &*facts.to_string()),

@@ -164,6 +164,7 @@ fn vip_only_cluster_shows_tracks_and_no_ipvs() {
         selects_role: false,
         vips: [].into(),
         unsteady: false,
+        last_test: None,
     };
     shown.nodes[0].tracks.insert("proxy".parse().unwrap(), track);
     let text = status(&shown, VERBOSE);

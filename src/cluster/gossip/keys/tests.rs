@@ -21,6 +21,7 @@ const TRACK: lvs_model::TrackReport = lvs_model::TrackReport {
     selects_role: false,
     vips: std::collections::BTreeSet::new(),
     unsteady: false,
+    last_test: None,
 };
 
 prop_compose! {

@@ -79,6 +79,7 @@ fn track_that_only_the_agent_finds_failing_is_predicted() {
             weight: Some(-20),
             priority_change,
             unsteady: false,
+            last_test: None,
         };
         own.tracks = [(tracks[0].name.clone(), report)].into();
         (lacks_track_results(&status).is_some(), proof.predict(&status, &tracks).concat())

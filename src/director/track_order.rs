@@ -1,0 +1,179 @@
+//! Decides when the change of a track takes effect for a group: the holder falls last and rises
+//! first. A fault that all directors share thus never makes a standby look better than the holder.
+//!
+//! Directors gossip their tracks without this delay, so no two can wait for each other.
+
+use lvs_base::clock::BootInstant;
+use lvs_cluster::{directors::Directors, gossip::ClusterView};
+use lvs_health::{TrackStates, TrackStatus};
+use lvs_model::{
+    Holding, NodeName, Ownership, Track, TrackHealth, TrackName, TrackReport, TrackTest, Trend,
+    VipGroup, VipName, state::ClusterState,
+};
+use std::{cmp::Ordering, collections::BTreeMap, time::Duration};
+
+/// The time for another director's answer, besides its test. It covers lost gossip.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+/// A VRRP router that leaves FAULT becomes MASTER within this many intervals.
+const ELECTION_INTERVALS: u32 = 4;
+
+/// The states of the tracks that are in effect for each group.
+pub type GroupTracks = BTreeMap<VipName, TrackStates>;
+
+/// What a director knows about tracks and holders.
+#[derive(Clone, Copy)]
+pub struct Situation<'a> {
+    pub me: &'a NodeName,
+    pub tracks: &'a [Track],
+    pub states: &'a TrackStates,
+    pub state: &'a ClusterState,
+    pub view: &'a ClusterView,
+    pub ownership: &'a Ownership,
+}
+
+/// What a change waits for, the weakest reason first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+enum Wait {
+    Nothing,
+    /// Another director's next step, for this long at most.
+    Answer(Duration),
+    /// A track that is counting to its `fall` or `rise`.
+    Hysteresis,
+}
+
+#[derive(Debug, Default)]
+pub struct TrackOrder {
+    groups: BTreeMap<VipName, Group>,
+}
+
+#[derive(Debug, Default)]
+struct Group {
+    /// The holder, or the last one while there is none.
+    holder: Option<NodeName>,
+    in_effect: TrackStates,
+    /// The start and the limit of each [`Wait::Answer`].
+    waits: BTreeMap<TrackName, (BootInstant, Duration)>,
+}
+
+impl TrackOrder {
+    pub fn step(&mut self, situation: Situation<'_>, now: BootInstant) -> GroupTracks {
+        let mut in_effect = GroupTracks::new();
+        if situation.tracks.is_empty() {
+            return in_effect;
+        }
+        let groups = &situation.state.rules.vips;
+        self.groups.retain(|vip, _| groups.contains_key(vip));
+        for (vip, rules) in groups {
+            let group = self.groups.entry(vip.clone()).or_default();
+            group.step(situation, rules, now);
+            in_effect.insert(vip.clone(), group.in_effect.clone());
+        }
+        in_effect
+    }
+
+    /// The time at which [`Self::step`] must run even if nothing changes.
+    pub fn deadline(&self) -> Option<BootInstant> {
+        let waits = self.groups.values().flat_map(|group| group.waits.values());
+        waits.map(|(since, limit)| *since + *limit).min()
+    }
+}
+
+impl Group {
+    fn step(&mut self, situation: Situation<'_>, rules: &VipGroup, now: BootInstant) {
+        let me = situation.me;
+        let is_held = situation.ownership.get(&rules.name).is_some_and(Holding::is_held);
+        if is_held {
+            self.holder = Some(me.clone());
+        } else if let Some(holder) = situation.directors().latest_holder_besides(me, &rules.name) {
+            self.holder = Some(holder.clone());
+        }
+        let other_holder = self.holder.as_ref().filter(|holder| *holder != me);
+        for track in situation.tracks {
+            let Some(own) = situation.states.get(&track.name) else { continue };
+            let before = self.in_effect.get(&track.name).unwrap_or(own);
+            let wait = match (own.state.rank().cmp(&before.state.rank()), other_holder) {
+                (Ordering::Less, _) if is_held => situation.wait_to_fall(rules, track, own),
+                (Ordering::Greater, Some(holder)) => {
+                    situation.wait_to_rise(rules, track, own, holder)
+                }
+                _ => Wait::Nothing,
+            };
+            let since = self.waits.remove(&track.name).map_or(now, |(since, _)| since);
+            match wait {
+                Wait::Hysteresis => {}
+                Wait::Answer(limit) if now < since + limit => {
+                    self.waits.insert(track.name.clone(), (since, limit));
+                }
+                Wait::Answer(_) | Wait::Nothing => {
+                    self.in_effect.insert(track.name.clone(), own.clone());
+                }
+            }
+        }
+    }
+}
+
+impl<'a> Situation<'a> {
+    pub const fn directors(self) -> Directors<'a> {
+        Directors::of(self.state, self.view)
+    }
+
+    /// The holder waits until a standby proves to be better, or all have fallen.
+    fn wait_to_fall(self, group: &VipGroup, track: &Track, own: &TrackStatus) -> Wait {
+        let Some(own_test) = own.last_test else { return Wait::Nothing };
+        if own_test.trend == Trend::Rising {
+            return Wait::Hysteresis;
+        }
+        let mut longest = Wait::Nothing;
+        for standby in self.directors().able(group).filter(|node| *node != self.me) {
+            let Some(report) = self.report(standby, track) else { return Wait::Nothing };
+            let wait = wait_for(report, Trend::Falling, own_test, track);
+            let is_better =
+                report.state == TrackHealth::Passing && report.priority_change > own.state.rank();
+            if wait == Wait::Nothing && is_better {
+                return Wait::Nothing;
+            }
+            longest = longest.max(wait);
+        }
+        longest
+    }
+
+    /// A standby waits until the holder has risen, or proves to be still broken. If all were in
+    /// FAULT, it also lets the former holder become MASTER.
+    fn wait_to_rise(
+        self,
+        group: &VipGroup,
+        track: &Track,
+        own: &TrackStatus,
+        holder: &NodeName,
+    ) -> Wait {
+        let Some(own_test) = own.last_test else { return Wait::Nothing };
+        let Some(report) = self.report(holder, track) else { return Wait::Nothing };
+        let wait = wait_for(report, Trend::Rising, own_test, track);
+        let holding = self.view.nodes.get(holder).and_then(|peer| peer.holding.get(&group.name));
+        let is_returning = report.state == TrackHealth::Passing
+            && matches!(holding, Some(Holding::NotHeld | Holding::Backup { master: None, .. }));
+        match &group.vrrp {
+            Some(instance) if is_returning => {
+                wait.max(Wait::Answer(instance.interval * ELECTION_INTERVALS + ANSWER_TIMEOUT))
+            }
+            Some(_) | None => wait,
+        }
+    }
+
+    fn report(self, node: &NodeName, track: &Track) -> Option<&'a TrackReport> {
+        self.view.nodes.get(node).filter(|peer| peer.live)?.tracks.get(&track.name)
+    }
+}
+
+/// Waits for another director's result of the same round, and while that has this trend. Older
+/// releases have no rounds.
+fn wait_for(other: &TrackReport, trend: Trend, own: TrackTest, track: &Track) -> Wait {
+    match other.last_test {
+        Some(test) if test.round != own.round => Wait::Answer(track.timeout * 2 + ANSWER_TIMEOUT),
+        Some(test) if test.trend == trend => Wait::Hysteresis,
+        Some(_) | None => Wait::Nothing,
+    }
+}
+
+#[cfg(test)]
+mod tests;
