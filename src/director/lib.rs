@@ -1,6 +1,7 @@
 //! Decides which VIP groups this director should hold, and where groups move.
 //!
-//! - `policy` combines `readiness`, `fitness`, `track_order`, `path_grace` and `sync_restarts`.
+//! - `policy` combines `readiness`, `fitness`, `track_order`, `path_grace`, `sync_restarts` and
+//!   `repeated_moves`.
 //! - `groups`, `interfaces` and `new_addresses` derive the VIP groups for the guard.
 //! - `relocation` and `switchover` plan automatic and requested moves.
 //! - `withdrawal` has what a withdrawn node reports.
@@ -14,6 +15,7 @@ mod path_grace;
 mod policy;
 mod readiness;
 mod relocation;
+mod repeated_moves;
 mod resources;
 mod switchover;
 mod sync_restarts;

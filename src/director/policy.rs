@@ -4,6 +4,7 @@ use super::{
     fitness::{Evidence, FitnessTracker},
     path_grace::PathGrace,
     readiness::{Readiness, has_informed_director},
+    repeated_moves::{KeepsMoving, RepeatedMoves},
     sync_restarts::{FirstSyncRound, SyncRestarts},
     track_order::{GroupTracks, Situation, TrackOrder},
 };
@@ -54,6 +55,8 @@ pub struct PolicyInputs<'a> {
     /// The penalties that the monitors have found on this machine.
     pub host_penalties: &'a [(VipName, Penalty)],
     pub restrictions: &'a [Restriction],
+    /// Until then, this director is handing a group over on request.
+    pub planned_until: BootInstant,
 }
 
 /// The result of [`Policy::step`].
@@ -72,6 +75,7 @@ pub struct Decisions {
     /// True if verdicts computed from gossip replace the committed ones.
     pub use_local_verdicts: bool,
     pub tracks: GroupTracks,
+    pub repeated_moves: Vec<KeepsMoving>,
 }
 
 /// A director's timed state machines. Other nodes step them too, since roles can change.
@@ -82,6 +86,7 @@ pub struct Policy {
     fitness: FitnessTracker,
     readiness: Readiness,
     track_order: TrackOrder,
+    repeated_moves: RepeatedMoves,
 }
 
 impl Policy {
@@ -93,6 +98,7 @@ impl Policy {
             fitness: FitnessTracker::new(timing, now),
             readiness: Readiness::default(),
             track_order: TrackOrder::default(),
+            repeated_moves: RepeatedMoves::default(),
         }
     }
 
@@ -110,6 +116,8 @@ impl Policy {
         };
         let tracks = self.track_order.step(situation, now);
         let (degraded, kept_whole) = self.step_fitness(inputs, &tracks, now);
+        let repeated_moves =
+            self.repeated_moves.step(situation, degraded.as_ref(), inputs.planned_until, now);
         let yielding = degraded.iter().flatten().filter(|(vip, entry)| {
             let has_fitter =
                 || Directors::of(state, view).has_fitter(&config.node, vip, entry.fitness);
@@ -130,6 +138,7 @@ impl Policy {
             in_grace: self.path_grace.servers(),
             use_local_verdicts,
             tracks,
+            repeated_moves,
         }
     }
 
@@ -142,6 +151,7 @@ impl Policy {
             self.fitness.deadline(),
             self.readiness.deadline(),
             self.track_order.deadline(),
+            self.repeated_moves.deadline(),
         ];
         deadlines.into_iter().flatten().min()
     }

@@ -1,5 +1,6 @@
 //! Hands over a VIP group that this node holds, at a director's request.
 
+use lvs_base::clock::{BootClock, BootInstant, Clock};
 use lvs_cluster::rpc::{Method, Rpc};
 use lvs_director::Resources;
 use lvs_model::{Holding, NodeId, Ownership, TimingProfile, VipGroup, VipName};
@@ -46,6 +47,8 @@ pub struct OwnVips {
     pub switched_over: watch::Receiver<Option<(VipName, Duration)>>,
     /// The groups that an administrator moved away from this director.
     pub moved_off: watch::Sender<BTreeSet<VipName>>,
+    /// The deadline of the latest handover. Until then, the loss of a group is no fault.
+    pub planned_until: watch::Sender<BootInstant>,
     pub resources: Resources,
 }
 
@@ -67,8 +70,9 @@ impl OwnVips {
         }
         let is_by_vrrp = matches!(ownership.borrow().get(&group), Some(Holding::Master { .. }));
         let _units_stopped = self.resources.pause(Some(&group)).await;
-        self.guard.switch_over(group.clone(), to).map_err(|gone| gone.to_string())?;
         let offer_timeout = timing.ttl() * (OFFERS_WITHIN_TTLS + 1);
+        self.planned_until.send_replace(BootClock.now() + offer_timeout);
+        self.guard.switch_over(group.clone(), to).map_err(|gone| gone.to_string())?;
         match timeout(offer_timeout, ownership.wait_for(|ownership| !holds(ownership))).await {
             Ok(Ok(_)) => {}
             Ok(Err(_)) => return Err("its guard process has exited".to_owned()),

@@ -22,7 +22,11 @@ form_pair() {
   pair_is_whole
 }
 is_ok() { ask "$1" health >/dev/null 2>&1; }
-can_fail_over() { held && [ "$(status "$1" '.vips[0].could_hold | length')" = 1 ] && is_ok "$1"; }
+# The warning about repeated moves outlasts the faults that caused them.
+has_healed() {
+  [ "$(status "$1" 'all(.conditions[]; .severity == "info" or .code == "vip_flapping")')" = true ]
+}
+can_fail_over() { held && [ "$(status "$1" '.vips[0].could_hold | length')" = 1 ] && has_healed "$1"; }
 pair_is_whole() { POLL=0.5 wait_until 60 both can_fail_over || give_up "the pair is not whole: $(problems d1); $(problems d2)"; }
 voter() { status "$1" '.cluster.voters | join(" ")'; }
 voter_is() { [ "$(voter "$1")" = "$2" ]; }

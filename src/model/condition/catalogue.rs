@@ -420,6 +420,16 @@ catalogue! {
             it and it is in service, or the weights of the MASTER's tracks are too small to move \
             it",
     }
+    VipFlapping = "vip_flapping" {
+        topic: Groups,
+        effect: AtRisk,
+        causes: [],
+        severity: "warning",
+        explanation: "a running director has lost the group twice in the last 10 minutes for the \
+            same reason: a track, its path to the servers, or pauses of a machine or the network. \
+            Planned moves and failbacks do not count. A change of the group or the timing profile \
+            resets the count, as does a restart of that agent",
+    }
     DefaultRouteLost = "default_route_lost" {
         topic: Groups,
         effect: SomeFail,

@@ -10,7 +10,7 @@ use super::{
 };
 use lvs_anycast::{BgpReport, MandateTracker, Mandates};
 use lvs_base::{
-    clock::{BootClock, Clock},
+    clock::{BootClock, BootInstant, Clock},
     io::write_behind,
     tasks::{blocking, send_if_changed},
 };
@@ -24,7 +24,7 @@ use lvs_director::{
     hold_blockers, in_maintenance, not_ready_reason,
 };
 use lvs_events::VrrpPriorities;
-use lvs_faults::{HostFacts, Replica, local_names};
+use lvs_faults::{ConditionBoard, HostFacts, Replica, local_names};
 use lvs_health::TrackStates;
 use lvs_model::{
     DegradedGroups, HoldBlockers, Holding, NodeName, Ownership, Penalties, Role, Roles,
@@ -87,6 +87,8 @@ pub struct DirectorInputs {
     pub host_penalties: watch::Receiver<Penalties>,
     pub host: watch::Receiver<Arc<HostFacts>>,
     pub restrictions: Vec<Restriction>,
+    /// See [`PolicyInputs::planned_until`].
+    pub planned_until: watch::Receiver<BootInstant>,
 }
 
 impl DirectorInputs {
@@ -170,6 +172,7 @@ pub struct DirectorOutputs {
     /// See [`Decisions::yielding`].
     pub yielding: watch::Sender<BTreeSet<VipName>>,
     pub priorities: watch::Sender<Arc<VrrpPriorities>>,
+    pub conditions: ConditionBoard,
 }
 
 /// Cached projections, valid until the state or the view changes.
@@ -331,6 +334,7 @@ impl DirectorTask {
         }
         // After the guard, since a VIP must be removed before its services.
         send_if_changed(&self.outputs.reconcile, for_reconciler);
+        self.outputs.conditions.set("repeated moves", decisions.repeated_moves);
         Ok(())
     }
 
@@ -367,6 +371,7 @@ impl DirectorTask {
             bgp_penalties: &self.inputs.bgp.borrow_and_update().faults,
             host_penalties: &self.inputs.host_penalties.borrow_and_update(),
             restrictions: &self.inputs.restrictions,
+            planned_until: *self.inputs.planned_until.borrow(),
         };
         let now = BootClock.now();
         let decisions = self.policy.step(&inputs, now);

@@ -169,6 +169,7 @@ impl Channels {
                 ownership: guard.ownership.clone(),
                 switched_over: guard.switched_over.clone(),
                 moved_off: watch::Sender::new(BTreeSet::new()),
+                planned_until: watch::Sender::default(),
                 resources: Default::default(),
             },
             probe_stats: ProbeStats::default(),

@@ -460,6 +460,7 @@ impl Parts {
         let problems = restrictions.iter().filter_map(|one| one.problem(&config.roles));
         channels.conditions.set("restrictions", problems);
         let inputs = DirectorInputs {
+            planned_until: channels.vips.planned_until.subscribe(),
             host: channels.host.clone(),
             host_penalties: channels.host_penalties.1.clone(),
             restrictions,
@@ -478,6 +479,7 @@ impl Parts {
             bgp: channels.bgp.reports(),
         };
         let outputs = DirectorOutputs {
+            conditions: channels.conditions.clone(),
             reconcile: channels.reconcile.0.clone(),
             vip_report: channels.vip_report.0.clone(),
             bgp_mandates: channels.bgp_mandates.0.clone(),

@@ -103,7 +103,12 @@ pub fn open_notification(run: &Run) -> Option<String> {
 pub fn false_alarm(run: &Run) -> Option<String> {
     for node in run.topology.nodes() {
         let (health, metric) = (health(node), http::health_metric(node));
-        if health["health"] != "ok" || metric.as_deref() != Some("ok") {
+        // The warning about repeated moves outlasts the faults that caused them.
+        let conditions = http::items(&health["conditions"]);
+        let has_only_flapped = !conditions.is_empty()
+            && conditions.iter().all(|condition| condition["code"] == "vip_flapping");
+        let expected = if has_only_flapped { "warning" } else { "ok" };
+        if health["health"] != expected || metric.as_deref() != Some(expected) {
             return Some(format!("on {node}, lvs_health is {metric:?} and `health` is {health}"));
         }
     }

@@ -27,7 +27,8 @@ pub fn without_page(jobs: &[Job]) -> Result<Option<String>> {
 /// Returns the alerts that are pending or fire, as promtool prints them. The regular expression
 /// `expected` names those to leave out.
 pub fn alerts(jobs: &[Job], expected: Option<&str>) -> Result<Option<String>> {
-    samples(jobs, &format!(r#"ALERTS{{alertname!~"{}"}}"#, expected.unwrap_or_default()))
+    let expected = expected.unwrap_or_default();
+    samples(jobs, &format!(r#"ALERTS{{alertname!~"{expected}",code!="vip_flapping"}}"#))
 }
 
 /// promtool prints the result of a query only if it differs from the expected one, which is empty.
