@@ -102,12 +102,9 @@ pub fn open_notification(run: &Run) -> Option<String> {
 /// Returns the first other source that is not OK in a healed cluster.
 pub fn false_alarm(run: &Run) -> Option<String> {
     for node in run.topology.nodes() {
-        let (health, metric) = (health(node), http::health_metric(node));
-        // The warning about repeated moves outlasts the faults that caused them.
-        let conditions = http::items(&health["conditions"]);
-        let has_only_flapped = !conditions.is_empty()
-            && conditions.iter().all(|condition| condition["code"] == "vip_flapping");
-        let expected = if has_only_flapped { "warning" } else { "ok" };
+        let health = health(node);
+        let metric = http::health_metric(node);
+        let expected = if has_only_flapped(&health) { "warning" } else { "ok" };
         if health["health"] != expected || metric.as_deref() != Some(expected) {
             return Some(format!("on {node}, lvs_health is {metric:?} and `health` is {health}"));
         }

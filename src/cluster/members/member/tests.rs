@@ -27,9 +27,8 @@ use crate::{
         message::MAX_FRAME_BYTES,
         stream,
     },
-    test_effort::usual_or_full,
 };
-use lvs_base::io::scratch::Scratch;
+use lvs_base::{io::scratch::Scratch, test_effort::usual_or_full};
 use lvs_model::{
     LeaseMembership, Level, NodeId, NodeName, Role, Roles, TimingProfile,
     state::{ClusterState, Command, CommandRefusal, RuleSet},
