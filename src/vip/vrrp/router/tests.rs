@@ -312,10 +312,10 @@ fn priority_change_is_advertised_unless_owner() {
 
 #[test]
 fn higher_priority_is_advertised_at_once() {
-    let mut router = master(settings(V3).with_priority(64).unwrap());
-    router.step(RouterEvent::SetPriority(128), at(100));
-    assert_eq!(router.step(RouterEvent::Tick, at(100))[0], RouterEffect::Send { priority: 128 });
-    router.step(RouterEvent::SetPriority(128), at(101));
+    let mut router = master(settings(V3).with_priority(128).unwrap());
+    router.step(RouterEvent::SetPriority(192), at(100));
+    assert_eq!(router.step(RouterEvent::Tick, at(100))[0], RouterEffect::Send { priority: 192 });
+    router.step(RouterEvent::SetPriority(192), at(101));
     assert_eq!(router.step(RouterEvent::Tick, at(101)), []);
 }
 
