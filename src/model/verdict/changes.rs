@@ -124,13 +124,14 @@ fn changes(
             let mut ballots = collect_ballots(state, reports, observers, &target, service, server);
             ballots.extend(self_reports.get(&target).cloned());
             let VoteOutcome::Decided(to) = decide(&ballots) else { return None };
+            if to == Verdict::Down {
+                let own = unsolicited(state, reports, &target, service, server);
+                if second_opinion::keeps_up(state, &target, own.as_slice()) {
+                    return None;
+                }
+            }
             let has_kind = to == Verdict::Down && state.level >= FAILURE_KIND_LEVEL;
             let failure = has_kind.then(|| failure_kind(service, server, &ballots)).flatten();
-            if failure.is_some_and(second_opinion::may_overrule)
-                && stays_up_by_second_opinion(state, reports, &target, service, server)
-            {
-                return None;
-            }
             // A damped server gets a fresh reason when damping ends, even if it is down by then.
             let current = state.verdicts.get(&target).is_some_and(|(known, why)| {
                 *known == to && why.held_back.is_none() && why.failure == failure
@@ -141,19 +142,6 @@ fn changes(
             })
         })
         .collect()
-}
-
-fn stays_up_by_second_opinion(
-    state: &ClusterState,
-    reports: &ObserverReports<'_>,
-    target: &Target,
-    service: &Service,
-    server: &RealServer,
-) -> bool {
-    state.verdicts.get(target).is_some_and(|(verdict, _)| *verdict == Verdict::Up)
-        && second_opinion::giver(state, service, server).is_some()
-        && unsolicited(state, reports, target, service, server)
-            .is_some_and(|own| own.vote() == Some(Verdict::Up))
 }
 
 /// The ballots of a target's observers by name, plus its own agent's self-report if any. Empty for

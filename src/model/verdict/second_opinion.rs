@@ -3,22 +3,24 @@
 //!
 //! The result counts only in the server's favour, since a check may not work from its own machine.
 
-use super::{HealthState, Observation};
+use super::{Ballot, HealthState, Observation};
 use crate::{
     NodeName, RealServer, Service, VipName,
-    state::{ClusterState, FailureKind, Target},
+    state::{ClusterState, Target, Verdict},
 };
 use std::collections::BTreeSet;
 
-/// The node that checks this server on its own machine while it holds the VIP.
+/// The node that checks this server on its own machine while it holds the VIP. Only checks
+/// of a port qualify, since files and scripts may differ by node.
 pub fn giver<'a>(
     state: &'a ClusterState,
     service: &Service,
     server: &RealServer,
 ) -> Option<&'a NodeName> {
     let node = &state.node_of(server)?.name;
-    let applies =
-        state.partner_of(node).is_some() && !server.agentless && !service.needs_process(server);
+    let applies = state.partner_of(node).is_some()
+        && !server.agentless
+        && service.checks_of(server).all(|check| check.kind.transport().is_some());
     applies.then_some(node)
 }
 
@@ -45,9 +47,14 @@ pub fn reported(result: Observation) -> Option<Observation> {
     (result.state == HealthState::Up).then_some(Observation { weight: None, ..result })
 }
 
-/// Returns true for the failures that a bad link can cause. An answer is never overruled.
-pub(super) const fn may_overrule(failure: FailureKind) -> bool {
-    matches!(failure, FailureKind::Slow | FailureKind::Hung | FailureKind::Silent)
+/// Returns true if a second opinion among these ballots keeps a server up.
+pub fn keeps_up(state: &ClusterState, target: &Target, ballots: &[Ballot<'_>]) -> bool {
+    let Some((service, server)) = state.rules.server(target) else { return false };
+    let Some(giver) = giver(state, service, server) else { return false };
+    state.verdicts.get(target).is_some_and(|(verdict, _)| *verdict == Verdict::Up)
+        && ballots
+            .iter()
+            .any(|ballot| ballot.observer == *giver && ballot.vote() == Some(Verdict::Up))
 }
 
 #[cfg(test)]
@@ -55,17 +62,16 @@ mod tests {
     use super::*;
     use crate::{
         state::{
-            FAILURE_KIND_LEVEL, Verdict, VerdictReason,
+            VerdictReason,
             fixture::{cluster, host, name, server_of, target},
         },
-        verdict::{ObserverPool, ObserverReport, Reason, observers_of_targets, verdict_changes},
+        verdict::{ObserverPool, ObserverReport, observers_of_targets, verdict_changes},
     };
     use std::collections::BTreeMap;
 
     /// The server r1 runs on d1, and is up.
     fn pair() -> ClusterState {
         let mut state = cluster();
-        state.level = FAILURE_KIND_LEVEL;
         state.nodes.retain(|node, _| node.as_str().starts_with('d'));
         server_of(&mut state.rules, "r1").address = host(11);
         let why = VerdictReason::from(String::new());
@@ -73,14 +79,14 @@ mod tests {
         state
     }
 
-    /// d2 finds that server down with this failure, and d1 has this result.
-    fn is_taken_out(failure: FailureKind, own: HealthState) -> bool {
+    /// d2 finds that server down, and d1 has this result.
+    fn is_taken_out(own: HealthState) -> bool {
         let state = pair();
         let target = target("http", "r1");
         let observers = observers_of_targets(&state, &ObserverPool::default());
         let down = Observation {
             state: HealthState::Down,
-            reason: Reason::from("failed").classified(failure),
+            reason: "timeout".into(),
             weight: None,
             since_unix_ms: 0,
             fingerprint: observers[&target].fingerprint,
@@ -97,10 +103,9 @@ mod tests {
     }
 
     #[test]
-    fn own_check_overrules_only_the_partners_timeouts() {
-        assert!(!is_taken_out(FailureKind::Silent, HealthState::Up));
-        assert!(is_taken_out(FailureKind::Slow, HealthState::Suspect));
-        assert!(is_taken_out(FailureKind::Unhealthy, HealthState::Up));
+    fn server_stays_up_while_its_own_check_passes() {
+        assert!(!is_taken_out(HealthState::Up));
+        assert!(is_taken_out(HealthState::Suspect));
     }
 
     #[test]

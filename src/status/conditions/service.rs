@@ -7,7 +7,7 @@ use lvs_dataplane::reconcile::{Decision, OutReason, Presence};
 use lvs_model::{
     Code, Problem, ServerName, Service, ServiceName, Severity, Subject,
     state::{ClusterState, FailureKind, Target, Verdict, join_abbreviated},
-    verdict::{Ballot, HealthState, current_down_reason},
+    verdict::{Ballot, HealthState, current_down_reason, second_opinion},
 };
 use std::time::Duration;
 
@@ -183,7 +183,12 @@ impl PoolProblems {
         let problem = pool_problem(input, service, decisions).or_else(|| {
             // Without quorum the verdicts are frozen, but the votes are not.
             let mut pool = decisions.iter().filter(|decision| decision.takes_new());
-            let is_down = !input.raft.quorum && pool.all(|of| is_voted_down(&ballots(&of.target)));
+            let is_down = !input.raft.quorum
+                && pool.all(|Decision { target, .. }| {
+                    let ballots = ballots(target);
+                    is_voted_down(&ballots)
+                        && !second_opinion::keeps_up(input.state, target, &ballots)
+                });
             is_down.then(|| ServiceProblem::NoHealthyServer {
                 service: service.name.clone(),
                 outcome: Outcome::Unconfirmed,
