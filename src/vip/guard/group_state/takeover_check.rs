@@ -63,7 +63,7 @@ impl TakeoverCheck {
         Self { has_heard_master: true, ..Self::new(interval, now) }
     }
 
-    /// For a MASTER that was paused. It probes at once for a router that has taken over.
+    /// For a MASTER that was away. It probes at once for a router that has taken over.
     pub fn after_lapse(interval: Duration, now: BootInstant) -> Self {
         Self { silent_since: now.saturating_sub(interval * 2), ..Self::new(interval, now) }
     }

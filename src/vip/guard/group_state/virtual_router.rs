@@ -135,6 +135,8 @@ pub struct VirtualRouter {
     priority: u8,
     /// Skip the Backup state, because keepalived on this machine has just been Master.
     pub starts_as_master: bool,
+    /// The end of a hold that a fault of the interface cut short.
+    pub interrupted_hold: Option<BootInstant>,
     /// As Backup: the current Master.
     master: Option<IpAddr>,
     mismatches: BTreeMap<IpAddr, Mismatch>,
@@ -212,6 +214,7 @@ impl VirtualRouter {
             source,
             priority: 0,
             starts_as_master: false,
+            interrupted_hold: None,
             master: None,
             mismatches: BTreeMap::new(),
             all_ready: Self::initial_ready_at(instance),
@@ -316,6 +319,12 @@ impl VirtualRouter {
         let was_down = self.router.state() == RouterState::Down;
         effects.extend(events.into_iter().flat_map(|event| self.router.step(event, now)));
         self.await_former_master(was_down, now);
+        if self.router.state() != RouterState::Down
+            && let Some(until) = self.interrupted_hold.take()
+        {
+            // Before that time, the BACKUPs are still waiting.
+            effects.extend(self.return_early(now < until, spec, now));
+        }
         if let Some((source, advertisement, problem)) = received {
             let discarded = effects.iter().find_map(|effect| match effect {
                 RouterEffect::Discard { why } => Some(*why),
@@ -534,15 +543,23 @@ impl VirtualRouter {
         }
     }
 
-    /// The others may have been paused too, or be down. So a MASTER that was paused returns as soon
-    /// as nobody answers for the VIP, or else once an advertisement is overdue.
+    /// The others may have been paused too, or be down.
     fn end_lapsed_hold(&mut self, spec: &GroupSpec, now: BootInstant) -> Vec<RouterEffect> {
-        if !self.router.has_lapsed(now) {
-            return Vec::new();
-        }
+        if self.router.has_lapsed(now) { self.return_early(true, spec, now) } else { Vec::new() }
+    }
+
+    /// Lets a former MASTER return once nobody answers for the VIP. Unless those probes suffice, it
+    /// also waits until an advertisement is overdue.
+    fn return_early(
+        &mut self,
+        probes_suffice: bool,
+        spec: &GroupSpec,
+        now: BootInstant,
+    ) -> Vec<RouterEffect> {
         let interval = self.router.settings().interval;
         self.check = spec.needs_reception().then(|| TakeoverCheck::after_lapse(interval, now));
-        let earliest = if self.check.is_some() { now } else { now + interval * 3 / 2 };
+        let earliest =
+            if probes_suffice && self.check.is_some() { now } else { now + interval * 3 / 2 };
         self.router.step(RouterEvent::ReturnAt(earliest), now)
     }
 

@@ -183,7 +183,8 @@ impl VrrpElection {
             RouterEffect::Announce => (installer.is_settled() && self.router.may_announce())
                 .then(|| Scope::whole(spec).announcement()),
             RouterEffect::Remove { why } => {
-                self.until = None;
+                let until = self.until.take();
+                self.router.interrupted_hold = until.filter(|_| installer.blocker.is_some());
                 installer.release(why, lingers_until, spec)
             }
             RouterEffect::Discard { .. } => None,

@@ -45,7 +45,7 @@ pub enum RouterEvent {
     HandedOver,
     /// A better Backup offers to take over from that director.
     Outranked,
-    /// A Master that was paused returns at this time, unless another has advertised by then.
+    /// A Master that was away returns at this time, unless another has advertised by then.
     ReturnAt(BootInstant),
     /// Sending to these unicast or multicast destinations failed.
     SendFailed(Vec<IpAddr>),

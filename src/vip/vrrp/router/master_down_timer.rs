@@ -20,7 +20,7 @@ pub(super) struct MasterDownTimer {
     is_outranked: bool,
     /// End of the preemption delay. `None` until a lower-priority Master is seen.
     preempts_at: Option<BootInstant>,
-    /// Replaces the deadline until the next reset.
+    /// Replaces the deadline until another Master is heard.
     ends_at: Option<BootInstant>,
 }
 
@@ -82,6 +82,7 @@ impl MasterDownTimer {
     /// Handles a lower-priority Master. Its advertisements reset the timer only until `delay` has
     /// passed.
     pub fn on_lower_priority(&mut self, interval: Duration, delay: Duration, now: BootInstant) {
+        self.ends_at = None;
         let preempts_at = *self.preempts_at.get_or_insert(now + delay);
         if now < preempts_at {
             *self = Self { preempts_at: Some(preempts_at), ..Self::new(interval, now) };

@@ -1,4 +1,4 @@
-//! Tests of routers with equal priorities whose machines pause.
+//! Tests of routers with equal priorities whose machines pause or lose their link.
 
 use super::*;
 
@@ -50,4 +50,35 @@ fn paused_backup_replaces_a_dead_master() {
     pause(&mut world, &[D2], 5000);
     run(&mut world, 2100);
     assert!(holding(&mut world, D2).is_held());
+}
+
+fn flap(world: &mut World, nodes: &[NodeId], millis: u64) {
+    for &node in nodes {
+        world.node(node).cut = true;
+        world.event(node, LeaseEvent::Links([(web(), "no carrier".to_owned())].into()));
+    }
+    run(world, millis);
+    for &node in nodes {
+        world.node(node).cut = false;
+        world.event(node, LeaseEvent::Links(HoldBlockers::new()));
+    }
+}
+
+#[test]
+fn master_returns_early_after_a_link_flap() {
+    for (nodes, down_ms, back_ms) in [(&[D1][..], 1500, 100), (&[D1, D2], 6000, 1600)] {
+        let mut world = pair();
+        flap(&mut world, nodes, down_ms);
+        run(&mut world, back_ms);
+        assert_eq!(world.holders(), [D1], "{nodes:?}");
+    }
+}
+
+#[test]
+fn master_with_a_long_link_fault_waits_for_its_successor() {
+    let mut world = pair();
+    flap(&mut world, &[D1], 6000);
+    world.node(D1).log.clear();
+    run(&mut world, 5000);
+    assert_eq!((world.holders(), advertised(&world, D1)), (vec![D2], vec![]));
 }
