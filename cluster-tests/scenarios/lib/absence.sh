@@ -1,12 +1,17 @@
 # Sourced after lib.sh by scenarios in which a machine is away for a moment.
 # shellcheck shell=bash
 
-# absent HOST pause|cut|flap SECONDS: a paused machine neither runs nor responds. One that is cut off
-# runs and keeps its carrier, and in a flap its link goes down.
+# absent HOST pause|cut|flap|crash SECONDS: a paused machine neither runs nor responds. One that is cut off
+# runs and keeps its carrier, and in a flap its link goes down. A crash ends only the agent.
 absent() {
   case $2 in
   pause) pause_machines "$3" "$1" ;;
   cut) cut "$1" && sleep "$3" && heal ;;
+  crash)
+    agent-pids "$1" | awk '{ print $2 }' | xargs kill -KILL
+    stop-agent "$1" >/dev/null 2>&1
+    sleep "$3" && start-agent "$1"
+    ;;
   flap)
     on "$1" sysctl -qw net.ipv6.conf.eth0.keep_addr_on_down=1
     on "$1" ip link set eth0 down && sleep "$3" && on "$1" ip link set eth0 up

@@ -2,7 +2,7 @@
 
 use super::{
     ended::{ActiveBefore, ended},
-    groups::{Forwarded, retain_movable, services_of, table_addresses},
+    groups::{Forwarded, retain_movable, services_of, table_address, table_addresses},
     message::{Extent, Handover, HandoverAnswer},
     transits::{Groups, LEAVING_FOR, Transits},
     turns_task::Turns,
@@ -99,6 +99,24 @@ impl Handovers {
             prepared,
             stranded: watch::Sender::default(),
         }
+    }
+
+    /// Call before the first reconcile pass. On a director that is a real server too, that would
+    /// remove the services of a crashed holder before its successor has copied their connections.
+    pub async fn inherit_services(&self) {
+        let state = self.state();
+        let mut groups = Forwarded::new(&state, &self.me).served;
+        if groups.is_empty() || state.directors().count() < 2 {
+            return;
+        }
+        let Ok(Some(services)) = Ipvs::default().list_services().await else { return };
+        let present = services.iter().map(|service| table_address(&service.key)).collect();
+        groups.retain(|group| {
+            !table_addresses(&state, &[group.clone()].into()).is_disjoint(&present)
+        });
+        self.transits.send_modify(|transits| transits.inherit(&groups, BootClock.now()));
+        let mut kept = self.in_transit.subscribe();
+        let _ = timeout(SERVICES_TIMEOUT, kept.wait_for(|kept| groups.is_subset(kept))).await;
     }
 
     /// Makes `to` copy the connections of groups that `from` holds. A failure does not stop the

@@ -2,7 +2,7 @@
 
 use super::transits::Groups;
 use lvs_dataplane::kernel::{
-    Family, SyncedConnection,
+    Family, ServiceKey, SyncedConnection,
     io::{HandoverRules, MovedVip, MovedVips, VipUse},
     mark_address,
 };
@@ -146,6 +146,14 @@ pub fn table_addresses(state: &ClusterState, groups: &Groups) -> BTreeSet<IpAddr
         Listener::Ports(..) => None,
     });
     vips(state, groups.iter()).into_iter().chain(marks.flatten()).collect()
+}
+
+/// The one of [`table_addresses`] that stands for this service.
+pub fn table_address(key: &ServiceKey) -> IpAddr {
+    match *key {
+        ServiceKey::Address { address, .. } => address,
+        ServiceKey::Mark { mark, family } => mark_address(mark, family),
+    }
 }
 
 /// Removes connections through `source_nat`. Their server knows the former director as its peer,

@@ -54,6 +54,13 @@ impl Transits {
         }
     }
 
+    /// An earlier agent held these groups when it ended.
+    pub fn inherit(&mut self, groups: &Groups, now: BootInstant) {
+        for group in groups.difference(&self.held) {
+            self.leaving.insert(group.clone(), now + LEAVING_FOR);
+        }
+    }
+
     /// Takes the groups held here and elsewhere. Returns those just taken over, by former holder.
     pub fn step<'a>(
         &mut self,

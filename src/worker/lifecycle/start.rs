@@ -137,7 +137,11 @@ impl Parts {
         // A withdrawn node does not program the kernel.
         let running = (!*withdrawn.borrow()).then(|| {
             let _entered = threads.kernel.enter();
-            tasks.spawn("reconcile", &stop, reconcile)
+            let handovers = channels.handovers.clone();
+            tasks.spawn("reconcile", &stop, async move {
+                handovers.inherit_services().await;
+                reconcile.await
+            })
         });
         let (view, kernel, ending) =
             (channels.view.1, ReconcileTask { running, stop, report }, channels.ending);
