@@ -5,11 +5,10 @@
 //! - `heartbeat_task` sends the leader's heartbeats, and `view_task` publishes the [`RaftView`].
 //! - `sender_trust`, `higher_term` and `permissions` decide which messages are accepted.
 //! - `dispute` decides between the states of a pair whose nodes disagree on the voter.
-//! - `acting_state` and `own_maintenance_task` end this node's maintenance without a quorum.
+//! - `io::acting_state` and `own_maintenance_task` end this node's maintenance without a quorum.
 //! - `io` has the log, the state machine, and the RPC client and server.
 //! - `message`, `wire`, `record` and `format3` define the bytes on the network and on disk.
 
-mod acting_state;
 mod dispute;
 mod effective_membership;
 mod fault;

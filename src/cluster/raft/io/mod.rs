@@ -1,5 +1,6 @@
 //! Raft's I/O: the log, the state machine, and the RPC client and server.
 
+mod acting_state;
 pub mod bootstrap;
 mod directors_first;
 pub mod discarded;

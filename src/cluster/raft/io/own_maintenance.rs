@@ -1,9 +1,7 @@
 //! Stores the end of this node's maintenance until it is committed.
 
-use crate::{
-    io::BootClock,
-    raft::acting_state::{ActingState, MaintenanceEnd},
-};
+use super::acting_state::{ActingState, MaintenanceEnd};
+use crate::io::BootClock;
 use lvs_base::{
     clock::Clock,
     errors::with_sources,

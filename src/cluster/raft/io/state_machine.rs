@@ -1,10 +1,9 @@
 //! openraft's state machine: applies committed changes, publishes the state, and builds and
 //! installs snapshots.
 
-use super::{disk::StoredSnapshot, log_store::LogStore};
+use super::{acting_state::ActingState, disk::StoredSnapshot, log_store::LogStore};
 use crate::{
     raft::{
-        acting_state::ActingState,
         message::MAX_SNAPSHOT_BYTES,
         types::{AppliedEntry, Entry, LogId, SnapshotMeta, StoredMembership, TypeConfig},
     },

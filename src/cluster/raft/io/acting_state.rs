@@ -11,7 +11,7 @@ use tokio::sync::watch;
 
 /// The uncommitted end of one particular maintenance. It does not apply to a later one.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(super) struct MaintenanceEnd {
+pub(in crate::raft) struct MaintenanceEnd {
     node: NodeName,
     since_unix_s: u64,
     claims: Vec<Claim>,
@@ -41,14 +41,14 @@ impl MaintenanceEnd {
 }
 
 #[derive(Default)]
-pub(super) struct Sources {
+pub(in crate::raft) struct Sources {
     committed: Arc<ClusterState>,
     pub end: Option<MaintenanceEnd>,
 }
 
 /// Publishes that state. Clones share it.
 #[derive(Clone, Default)]
-pub(super) struct ActingState {
+pub(in crate::raft) struct ActingState {
     sources: watch::Sender<Sources>,
     state: watch::Sender<Arc<ClusterState>>,
 }
