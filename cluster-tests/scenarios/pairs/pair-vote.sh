@@ -11,6 +11,6 @@ for phase in 0 2 4 6 8; do
   node=$(voter d1) stays=$(other "$node")
   sleep "1.$phase"
   on "$node" lvs-agent withdraw >/dev/null 2>&1 && stop-agent "$node" || give_up "$node does not stop"
-  voter_is "$stays" "$stays" || give_up "the vote has not moved to $stays at phase $phase"
+  expect "the vote has moved to $stays at phase $phase" voter_is "$stays" "$stays"
   start-agent "$node" && pair_is_whole
 done
