@@ -240,7 +240,18 @@ impl ReplicaWatch {
                 let _ = view.wait_for(|view| votes_alone(view) || !view.quorum).await;
             }
             let applied = self.raft.applied().borrow().clone();
-            if let Some(replacement) = self.newer_state(baseline.as_deref()).await {
+            // A partner that falls silent while it sends its state must not keep the VIPs unheld.
+            let stop_waiting = async {
+                sleep(POLL).await;
+                self.update(|replica| replica.checked = true);
+                pending().await
+            };
+            // Both arms are cancel-safe.
+            let newer = tokio::select! {
+                newer = self.newer_state(baseline.as_deref()) => newer,
+                never = stop_waiting => never,
+            };
+            if let Some(replacement) = newer {
                 return replacement;
             }
             let has_quorum = view.borrow().quorum;
