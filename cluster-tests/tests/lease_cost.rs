@@ -10,21 +10,24 @@ use lvs_vip::{
 };
 use std::{
     alloc::{GlobalAlloc, Layout, System},
+    cell::Cell,
     collections::{BTreeMap, VecDeque},
     net::SocketAddr,
-    sync::atomic::{AtomicU64, Ordering},
     time::Duration,
 };
 
 /// Counts allocations.
 struct Counting;
 
-static ALLOCATIONS: AtomicU64 = AtomicU64::new(0);
+thread_local! {
+    /// Counted per thread, because the test harness allocates while the test runs.
+    static ALLOCATIONS: Cell<u64> = const { Cell::new(0) };
+}
 
 // SAFETY: every call is forwarded to the system allocator.
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        ALLOCATIONS.fetch_add(1, Ordering::Relaxed);
+        ALLOCATIONS.set(ALLOCATIONS.get() + 1);
         // SAFETY: the caller upholds the `GlobalAlloc` contract.
         unsafe { System.alloc(layout) }
     }
@@ -35,7 +38,7 @@ unsafe impl GlobalAlloc for Counting {
     }
 
     unsafe fn realloc(&self, pointer: *mut u8, layout: Layout, size: usize) -> *mut u8 {
-        ALLOCATIONS.fetch_add(1, Ordering::Relaxed);
+        ALLOCATIONS.set(ALLOCATIONS.get() + 1);
         // SAFETY: as above.
         unsafe { System.realloc(pointer, layout, size) }
     }
@@ -97,11 +100,11 @@ impl Guards {
         while let Some((node, event)) = events.pop_front() {
             let at = Moment { now: BootInstant::from_boot(self.now), unix: self.now };
             let leases = self.leases.get_mut(&node).expect("known node");
-            let before = ALLOCATIONS.load(Ordering::Relaxed);
+            let before = ALLOCATIONS.get();
             leases.step(event, at, &mut self.effects);
             // Periodic announcements may allocate.
             if !self.effects.iter().any(|act| matches!(act, Effect::Announce { .. })) {
-                self.allocations += ALLOCATIONS.load(Ordering::Relaxed) - before;
+                self.allocations += ALLOCATIONS.get() - before;
             }
             let mut sent: Vec<(NodeId, Vec<LeaseMessage>)> = Vec::new();
             for effect in self.effects.drain(..) {
