@@ -17,7 +17,7 @@ impl Level {
     /// The formats of version 0.1.0 (commit 0badd444), byte for byte.
     pub const FIRST: Level = Level(1);
     /// The highest level that this build supports.
-    pub const MAX: Level = Level(5);
+    pub const MAX: Level = Level(6);
 
     pub fn is_supported(self) -> bool {
         (Self::FIRST..=Self::MAX).contains(&self)

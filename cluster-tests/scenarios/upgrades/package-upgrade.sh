@@ -47,14 +47,14 @@ inside r1 rm /usr/sbin/policy-rc.d
 echo "== Upgrade and finish"
 switch_to new "${nodes[@]}"
 expect "the upgrade is finished" show_output debian d1 lvs-agent upgrade finish
-at_level_5() { [ "$(debian "$1" lvs-agent version --json | jq .agent_level)" = 5 ]; }
-expect "d2 is at level 5" wait_until 10 at_level_5 d2
+at_level_6() { [ "$(debian "$1" lvs-agent version --json | jq .agent_level)" = 6 ]; }
+expect "d2 is at level 6" wait_until 10 at_level_6 d2
 guard=$(property d2 MainPID)
 refused "the old package" "cannot work together" install_package d2 old
 expect_eq "the package on d2" "$(installed d2)" "${VERSION[new]}"
 expect_eq "the guard of d2" "$(property d2 MainPID)" "$guard"
 dpkg-deb --ctrl-tarfile "$SCRATCH/new.deb" | tar -xO ./preinst | sed "s/^max_level=.*/max_level=1/" >"$SCRATCH/preinst"
-refused "a new package that supports only level 1" "at level 5, and this version supports levels up to 1" debian d2 sh -s upgrade <"$SCRATCH/preinst"
+refused "a new package that supports only level 1" "at level 6, and this version supports levels up to 1" debian d2 sh -s upgrade <"$SCRATCH/preinst"
 switch_to new d2
 expect "requests ran to the end" end probe
 collect probe

@@ -63,11 +63,11 @@ switch_to new d2
 
 echo "== The finish"
 expect "the upgrade is finished" show_output debian d1 lvs-agent upgrade finish
-at_level_5() { [ "$(debian "$1" lvs-agent version --json | jq .agent_level)" = 5 ]; }
+at_level_6() { [ "$(debian "$1" lvs-agent version --json | jq .agent_level)" = 6 ]; }
 for host in "${nodes[@]}"; do
-  expect "$host is at level 5" wait_until 10 at_level_5 "$host"
+  expect "$host is at level 6" wait_until 10 at_level_6 "$host"
   guard=$(property "$host" MainPID)
-  refused "the old package on $host" "at level 5, and this version supports levels up to 3" take "$host" old
+  refused "the old package on $host" "at level 6, and this version supports levels up to 3" take "$host" old
   expect_eq "the program and the guard of $host" "$(installed "$host") $(property "$host" MainPID)" "${VERSION[new]} $guard"
 done
 for host in d1 d2; do

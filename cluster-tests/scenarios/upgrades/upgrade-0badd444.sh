@@ -101,7 +101,7 @@ expect "the upgrade is finished" show_output on d1 lvs-agent upgrade finish
 expect "the newer key is accepted" show_output new_key d2 apply
 expect "the first recorded change can be undone" show_output on d1 lvs-agent rollback --wait
 expect "all nodes have the same state" wait_until 20 agree d1 5
-level=5
+level=6
 expect_eq "the level on r1" "$(status r1 .cluster.level)" "$level"
 expect "a node restarts at the new level" restart r1
 expect "the probe ran to the end" end probe
