@@ -38,8 +38,6 @@ pub struct Transits {
     /// The arriving groups whose move was announced.
     paused: BTreeMap<VipName, BootInstant>,
     leaving: BTreeMap<VipName, BootInstant>,
-    /// The groups that this director has held earlier.
-    released: Groups,
     /// The contested groups about which the other directors have yet to be asked.
     contested: Groups,
 }
@@ -72,18 +70,15 @@ impl Transits {
         for group in held.difference(&self.held) {
             self.leaving.remove(group);
             self.paused.entry(group.clone()).and_modify(|until| *until = now + PAUSED_FOR);
-            let has_returned = self.released.remove(group);
+            self.arriving.insert(group.clone(), now + ARRIVING_FOR);
             if let Some(former) = self.holders.remove(group) {
-                self.arriving.insert(group.clone(), now + ARRIVING_FOR);
                 taken.entry(former).or_default().insert(group.clone());
-            } else if has_returned {
-                self.arriving.insert(group.clone(), now + ARRIVING_FOR);
+            } else {
                 self.contested.insert(group.clone());
             }
         }
         for group in self.held.difference(&held) {
             self.arriving.remove(group);
-            self.released.insert(group.clone());
             self.leaving.insert(group.clone(), now + LEAVING_FOR);
         }
         self.holders.extend(
@@ -212,21 +207,9 @@ mod tests {
     }
 
     #[test]
-    fn first_holder_copies_nothing() {
+    fn group_from_an_unknown_holder_is_contested_once() {
         let mut transits = Transits::default();
-        assert_eq!(
-            (step(&mut transits, Some("me"), 1), transits.arriving()),
-            ([].into(), Groups::new())
-        );
-    }
-
-    #[test]
-    fn group_that_returns_from_an_unknown_holder_is_contested_once() {
-        let mut transits = Transits::default();
-        for holder in [Some("me"), None, Some("me")] {
-            assert_eq!(transits.take_contested(), Groups::new());
-            step(&mut transits, holder, 1);
-        }
+        assert_eq!(step(&mut transits, Some("me"), 1), [].into());
         assert_eq!((transits.take_contested(), transits.arriving()), (web(), web()));
         transits.contest(&web(), at(2));
         assert_eq!(transits.take_contested(), Groups::new());

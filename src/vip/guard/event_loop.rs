@@ -487,6 +487,7 @@ impl EventLoop {
                 } else {
                     tracing::warn!(status, "worker exited; restarting it");
                 }
+                self.lease_event(LeaseEvent::WorkerExited);
                 self.worker_event(WorkerEvent::Exited);
             }
         }

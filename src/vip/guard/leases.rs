@@ -235,6 +235,7 @@ impl Leases {
             LeaseEvent::Adopt(groups) => self.configured.to_adopt = groups,
             LeaseEvent::Ready(ready) => {
                 self.eligibility.ready = ready;
+                self.eligibility.worker_exited = false;
                 self.broadcast_readiness(step);
             }
             LeaseEvent::Links(blocked_links) => self.set_blocked_links(blocked_links, step),
@@ -250,6 +251,10 @@ impl Leases {
             LeaseEvent::Fitness(fitness) => {
                 self.eligibility.fitness = fitness;
                 self.broadcast_fitness(step);
+            }
+            LeaseEvent::WorkerExited => {
+                self.eligibility.worker_exited = true;
+                self.broadcast_readiness(step);
             }
             LeaseEvent::WorkerAlive(worker_alive) => {
                 self.eligibility.worker_alive = worker_alive;
@@ -1106,6 +1111,7 @@ impl Leases {
             hearing: self.hearing(group),
             not_before: self.vrrp.not_before,
             may_linger: true,
+            awaits_worker: self.eligibility.awaits_worker(),
         };
         let Some(state) = self.groups.get_mut(group) else { return };
         let from = step.effects.len();

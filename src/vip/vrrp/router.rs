@@ -60,6 +60,8 @@ pub struct Router {
     not_before: BootInstant,
     /// No preemption before this time.
     no_preempt_until: BootInstant,
+    /// A due preemption waits while this is set. Its timers keep running.
+    defers_preemption: bool,
     /// The last other Master seen, and when it times out.
     other_master: Option<(IpAddr, BootInstant)>,
 }
@@ -74,6 +76,7 @@ impl Router {
             phase: Phase::Down,
             not_before: BootInstant::default(),
             no_preempt_until: BootInstant::default(),
+            defers_preemption: false,
             other_master: None,
             settings,
         }
@@ -111,7 +114,11 @@ impl Router {
         match self.phase {
             Phase::Down => None,
             Phase::Backup(timer) => {
-                Some(timer.deadline(self.settings.version, self.priority).max(self.not_before))
+                let due = timer.deadline(self.settings.version, self.priority).max(self.not_before);
+                match self.other_master {
+                    Some((_, alive_until)) if self.defers_preemption => Some(due.max(alive_until)),
+                    Some(_) | None => Some(due),
+                }
             }
             Phase::Master { next, .. } => Some(next),
         }
@@ -139,6 +146,10 @@ impl Router {
             *next = BootInstant::default();
         }
         (self.priority, self.settings) = (settings.priority, settings);
+    }
+
+    pub fn defer_preemption(&mut self, defers: bool) {
+        self.defers_preemption = defers;
     }
 
     /// Returns true for a Master that has been silent for so long that others may have taken over.

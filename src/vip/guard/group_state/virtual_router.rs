@@ -101,6 +101,8 @@ pub struct Participation {
     pub not_before: BootInstant,
     /// A planned release may leave the addresses behind the fence for a moment.
     pub may_linger: bool,
+    /// No worker could take over the connections of a living MASTER just now.
+    pub awaits_worker: bool,
 }
 
 impl Participation {
@@ -112,6 +114,7 @@ impl Participation {
             hearing: Hearing::Good,
             not_before: BootInstant::default(),
             may_linger: false,
+            awaits_worker: false,
         }
     }
 }
@@ -254,6 +257,7 @@ impl VirtualRouter {
         unix: Duration,
     ) -> Vec<RouterEffect> {
         self.update_restraint(participation.hearing, now);
+        self.router.defer_preemption(participation.awaits_worker);
         let mut effects = self.end_lapsed_hold(spec, now);
         let mut events = self.prepare(participation, spec, now);
         let due = self.timer_ends();

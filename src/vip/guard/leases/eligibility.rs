@@ -9,6 +9,8 @@ use std::collections::BTreeMap;
 pub(super) struct Eligibility {
     pub ready: bool,
     pub fitness: BTreeMap<VipName, Fitness>,
+    /// Set until the next worker reports its readiness.
+    pub worker_exited: bool,
     pub worker_alive: bool,
     pub blocked_links: HoldBlockers,
     pub clock: OwnClock,
@@ -19,6 +21,7 @@ impl Default for Eligibility {
         Self {
             ready: false,
             fitness: BTreeMap::new(),
+            worker_exited: false,
             worker_alive: true,
             blocked_links: HoldBlockers::new(),
             clock: OwnClock::Good,
@@ -44,6 +47,11 @@ impl Eligibility {
         (self.ready || state.election.is_adopting())
             && self.blocker(&state.spec().group.name).is_none()
             && !state.installer.is_given_up()
+    }
+
+    /// Returns true while the worker restarts, unless that takes too long.
+    pub fn awaits_worker(&self) -> bool {
+        self.worker_exited && self.worker_alive
     }
 
     pub fn fitness(&self, group: &VipName, is_deaf: bool) -> Fitness {

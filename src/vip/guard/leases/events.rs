@@ -41,6 +41,8 @@ pub enum LeaseEvent {
     Ready(bool),
     /// This node's fitness per group, from the worker. Groups that are not listed are fully fit.
     Fitness(BTreeMap<VipName, Fitness>),
+    /// The worker has ended. The next one sends `Ready` when it has started.
+    WorkerExited,
     /// True if a worker is running or was recently. Without one, this node is the last resort.
     WorkerAlive(bool),
     /// The eligible groups whose interface is unusable, with the reasons.

@@ -224,6 +224,30 @@ fn degraded_master_is_preempted() {
 }
 
 #[test]
+fn preemption_waits_for_a_restarting_worker() {
+    let mut world = world();
+    run(&mut world, 3300);
+    world.event(D1, LeaseEvent::Fitness([(web(), Fitness(500))].into()));
+    run(&mut world, 3000);
+    world.event(D2, LeaseEvent::WorkerExited);
+    run(&mut world, 5000);
+    assert_eq!(world.holders(), [D1]);
+    deliver_after(&mut world, |world| world.event(D2, LeaseEvent::Ready(true)));
+    run(&mut world, 1100);
+    assert_eq!(world.holders(), [D2]);
+}
+
+#[test]
+fn failover_does_not_wait_for_a_restarting_worker() {
+    let mut world = world();
+    run(&mut world, 3300);
+    world.event(D2, LeaseEvent::WorkerExited);
+    world.node(D1).cut = true;
+    run(&mut world, 3800);
+    assert_eq!(world.holders(), [D1, D2]);
+}
+
+#[test]
 fn failed_track_is_a_reported_fault() {
     let mut world = world();
     run(&mut world, 3300);
