@@ -34,6 +34,9 @@ pub enum AdminError {
     /// This agent is in no cluster yet.
     #[error("not in a cluster: run `lvs-agent init`, or `lvs-agent join SEED --token TOKEN`")]
     NotInCluster,
+    /// This agent enters its cluster by itself, and waits for this reason.
+    #[error("not in a cluster yet: {0}")]
+    Enrolling(String),
     /// This agent is in a cluster already.
     #[error("this node is already in cluster {0}")]
     InCluster(String),

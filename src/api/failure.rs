@@ -32,6 +32,7 @@ impl From<AdminError> for FailureResponse {
     fn from(error: AdminError) -> Self {
         let code = match &error {
             AdminError::NotInCluster
+            | AdminError::Enrolling(_)
             | AdminError::InCluster(_)
             | AdminError::Refused(_)
             | AdminError::Warned(_) => StatusCode::CONFLICT,

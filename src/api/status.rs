@@ -198,7 +198,7 @@ impl fmt::Display for NoMember<'_> {
 
 impl Problem for NoMember<'_> {
     fn code(&self) -> Code {
-        if matches!(self.0, AdminError::NotInCluster) {
+        if matches!(self.0, AdminError::NotInCluster | AdminError::Enrolling(_)) {
             Code::NotInCluster
         } else {
             Code::MemberNotStarted
@@ -206,7 +206,7 @@ impl Problem for NoMember<'_> {
     }
 
     fn severity(&self) -> Severity {
-        if matches!(self.0, AdminError::NotInCluster) {
+        if matches!(self.0, AdminError::NotInCluster | AdminError::Enrolling(_)) {
             Severity::Warning
         } else {
             Severity::Critical

@@ -165,6 +165,8 @@ impl From<LoadError> for CommandFailure {
     fn from(error: LoadError) -> Self {
         match error {
             LoadError::Invalid(problems) => problems.into(),
+            // Unlike `Exit::Invalid`, this lets systemd retry until the address has appeared.
+            LoadError::NotListed { .. } => Self::new(Exit::Failed, error.to_string()),
             LoadError::Missing { .. } | LoadError::Unconfigured { .. } | LoadError::Read { .. } => {
                 Self::new(Exit::Invalid, with_sources(&error))
             }

@@ -90,6 +90,7 @@ const ADDITIONS: &[Addition] = &[
     added(5, &["Command"], "SetTiming", "a change of the timing profile"),
     added(5, &["Command"], "Guarded", "the author of a drain, or --strict"),
     added(5, &["Maintenance", "NodeMaintenance"], "claims", "the author of a drain"),
+    added(6, &["Security"], "former_directors", "the addresses of former directors"),
 ];
 
 /// Older builds cannot decode a name with capital letters, wherever it occurs.

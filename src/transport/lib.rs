@@ -1,6 +1,7 @@
 //! Transport security: keys, certificates, TLS and encrypted datagrams.
 //!
-//! - [`node_key`] is a node's signing key, and [`token`] the join token.
+//! - [`node_key`] is a node's signing key, and [`token`] the join token. [`enrol_secret`] lets
+//!   directors get a token by themselves.
 //! - [`authority`] is the built-in CA, and [`certificate`] parses what it or an external CA issues.
 //! - [`tls`] holds the credentials, [`handshake`] connects with them, and [`frame`] delimits the
 //!   messages on a stream.
@@ -11,6 +12,7 @@
 pub mod authority;
 pub mod certificate;
 pub mod datagram;
+pub mod enrol_secret;
 pub mod fingerprint;
 mod io;
 pub mod node_key;

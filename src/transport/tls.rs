@@ -55,6 +55,8 @@ pub enum Trust {
     Pinned([u8; 16]),
     /// A server that has this key, whichever CA certified it. A node's key outlasts CA rotations.
     Key(PublicKey),
+    /// Any server that has the key of its certificate. The caller must authenticate that itself.
+    Any,
 }
 
 /// A replaceable certificate and trust list. Clones share state.
@@ -158,6 +160,7 @@ impl Material {
             Trust::Authorities(authorities) => Anchors::roots(roots(&authorities)?, &provider)?,
             Trust::Pinned(pin) => Anchors::Pinned(pin),
             Trust::Key(key) => Anchors::Key(key),
+            Trust::Any => Anchors::Any,
         };
         Ok(Self { provider, identity, anchors })
     }

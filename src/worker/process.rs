@@ -15,6 +15,7 @@
 use crate::{
     admin::{Agent, WorkerState, authorisation},
     lifecycle::{
+        enrol_task::Enrolment,
         member::{Member, Stage},
         member_error::MemberError,
         remote_task::RemoteApi,
@@ -159,6 +160,7 @@ pub async fn run(config: AgentConfig, reread: Reread) -> Result<(), AgentError> 
         remote,
         withdrawn,
         requests: requests_rx,
+        has_left: false,
         stop: stop.clone(),
     };
     let running_worker = worker.run_until_stopped(stage, reread);
@@ -202,6 +204,8 @@ struct Worker {
     /// True while an administrator has withdrawn this node. Reset by a guard restart or by `leave`.
     withdrawn: watch::Sender<bool>,
     requests: mpsc::Receiver<WorkerRequest>,
+    /// Set by `leave`, which enrolment must not undo.
+    has_left: bool,
     stop: CancellationToken,
 }
 
@@ -245,6 +249,7 @@ impl Worker {
                 Ended::Left { reply, answer } => {
                     tracing::info!(node = %self.config.node, "left the cluster");
                     self.withdrawn.send_replace(false);
+                    self.has_left = true;
                     // The API caller may have timed out; the node has left regardless.
                     let _ = reply.send(answer);
                 }
@@ -264,9 +269,12 @@ impl Worker {
             Some(identity) => identity,
             None => {
                 stage.send_replace(Stage::Outside);
-                match requests::serve_outside(config, &mut self.requests, &self.stop).await {
+                let enrolment = if self.has_left { None } else { Enrolment::new(config, stage) };
+                match requests::serve_outside(config, &mut self.requests, enrolment, &self.stop)
+                    .await
+                {
                     Some((identity, by)) => {
-                        *pending_entry = Some(by);
+                        *pending_entry = by;
                         identity
                     }
                     None => return Ok(None),

@@ -63,7 +63,9 @@ fn toml_examples_are_valid() {
 fn template_has_every_key_of_agent_toml() {
     let keys = schema::agent_sections().into_iter().flat_map(|section| section.keys);
     let is_in_template = |key: &str| {
-        [format!("\n#{key} = "), format!("[{key}]")].iter().any(|text| TEMPLATE.contains(text))
+        [format!("\n#{key} = "), format!("\n#   {key} = "), format!("[{key}]")]
+            .iter()
+            .any(|text| TEMPLATE.contains(text))
     };
     // The template leaves the keys of health checks to their reference.
     let of_checks = ["port", "connect_address", "check_name"];

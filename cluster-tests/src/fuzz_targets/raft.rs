@@ -5,6 +5,7 @@ use lvs_cluster::{
     members::{
         CertifyRequest, FetchAuthorityKey, JoinAccepted, JoinRefusal, JoinRequest,
         MAX_JOIN_REQUEST_BYTES, NodeIdentity, SignedJoin,
+        enrol::{Answer, EnrolRequest, EnrolResponse, Question, Sealed},
     },
     raft::{
         AppliedEntry, Proposed, RaftMember,
@@ -20,10 +21,13 @@ use lvs_cluster::{
     },
 };
 use lvs_model::{
-    Fingerprint, NodeId, TimingProfile, TokenId, packed,
+    Fingerprint, NodeId, TimingProfile, TokenId, codec, packed,
     state::{ClusterState, Command, CommandRefusal, Joining},
 };
-use lvs_transport::node_key::Signature;
+use lvs_transport::{
+    enrol_secret::{Binding, EnrolSecret},
+    node_key::Signature,
+};
 use openraft::{
     EntryPayload, Membership,
     raft::{AppendEntriesRequest, VoteRequest, VoteResponse},
@@ -91,6 +95,7 @@ pub fn targets() -> Vec<Target> {
             MAX_JOIN_REQUEST_BYTES,
             |bytes| round_trip::<JoinRequest>(bytes, MAX_JOIN_REQUEST_BYTES),
         ),
+        enrol_target(),
         Target::new("raft-record", records, MAX_ENTRY_BYTES, |bytes| {
             record::open::<Wired<Entry>>(PLACE, bytes, MAX_ENTRY_BYTES).into()
         }),
@@ -219,6 +224,37 @@ fn join_request() -> JoinRequest {
         authority: Some(Fingerprint([1; 32])),
         at_unix_s: 1_800_000_000,
     }
+}
+
+/// Each input is read as a message from the network, and as the content of an authentic one.
+fn enrol_target() -> Target {
+    let secret = EnrolSecret::new(b"b1946ac92492d2347c6235b4d2611184").expect("it is random");
+    let binding = Binding::Request(Fingerprint([1; 32]));
+    let addr = sample::addr(11);
+    let question = Question::Token { name: sample::name("d1"), addr };
+    let request = EnrolRequest { nonce: [1; 16], question };
+    let response = EnrolResponse { from: addr, answer: Answer::Blank([addr].into()) };
+    let sealed_response: <Sealed as Rpc>::Response = Ok(Sealed::new(&secret, binding, &response));
+    let seeds = vec![
+        encoded(&request),
+        encoded(&response),
+        encoded(&Sealed::new(&secret, binding, &request)),
+        encoded(&sealed_response),
+    ];
+    let limit = Sealed::METHOD.response_limit();
+    Target::new("member-enrol", seeds, limit, move |bytes| {
+        let outcomes = [
+            match codec::decode::<Sealed>(bytes, limit) {
+                Ok(sealed) => sealed.open::<EnrolRequest>(&secret, binding).into(),
+                Err(_) => super::rejected("not sealed"),
+            },
+            round_trip::<<Sealed as Rpc>::Response>(bytes, limit),
+            round_trip::<EnrolRequest>(bytes, limit),
+            round_trip::<EnrolResponse>(bytes, limit),
+        ];
+        let accepted = outcomes.into_iter().find(|outcome| matches!(outcome, Outcome::Accepted));
+        accepted.unwrap_or_else(|| super::rejected("no enrolment message"))
+    })
 }
 
 fn join() -> SignedJoin {

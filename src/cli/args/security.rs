@@ -329,7 +329,8 @@ Examples:
 
 Then run `lvs-agent join SEED` on the node, after `lvs-agent leave` if it still has the cluster's \
 data. `lvs-agent node list` shows barred names. With the built-in CA, a removed node rejoins with \
-a token instead.";
+a token instead. Only a former director with [enrol] needs this command, and then rejoins by \
+itself.";
 
 const NODE_ROLES_HELP: &str = "\
 Replaces a node's roles. The node renews its certificate automatically. The cluster's record takes \

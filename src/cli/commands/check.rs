@@ -73,7 +73,9 @@ pub(super) async fn run(args: &Args, opts: &CheckArgs) -> Result<Exit, CommandFa
         Err(
             LoadError::Missing { .. } | LoadError::Unconfigured { .. } | LoadError::Read { .. },
         ) => {}
-        Err(invalid @ LoadError::Invalid(_)) => return Err(invalid.into()),
+        Err(invalid @ (LoadError::Invalid(_) | LoadError::NotListed { .. })) => {
+            return Err(invalid.into());
+        }
     }
     // Drop to the agent's privileges, so that a check passes here only if it would pass there.
     drop_privileges(&AGENT, &[])

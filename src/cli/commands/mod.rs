@@ -304,9 +304,7 @@ fn require_member(status: Status) -> Result<Status, CommandFailure> {
             Exit::NotStarted,
             AdminError::NotStarted(reason.clone()).to_string(),
         )),
-        (None, None) => {
-            Err(CommandFailure::new(Exit::Refused, AdminError::NotInCluster.to_string()))
-        }
+        (None, None) => Err(CommandFailure::new(Exit::Refused, status.problems.join("; "))),
     }
 }
 

@@ -31,7 +31,9 @@ pub(super) async fn run(client: &Client, command: &NodeCommand) -> Result<Exit, 
             if args.json {
                 print_change(&serde_json::json!({ "allowed": name }), true)?;
             } else {
-                terminal::print(&format!("{name} may rejoin: run `lvs-agent join SEED` on it\n"))?;
+                terminal::print(&format!(
+                    "{name} may rejoin: run `lvs-agent join SEED` on it, unless it has [enrol]\n"
+                ))?;
             }
         }
         NodeCommand::SetRoles(args) => set_roles(client, args).await?,

@@ -8,12 +8,18 @@ use crate::{
     args::{PlanArgs, ValidateArgs},
     render, terminal,
 };
-use lvs_base::text::{Format, decode};
+use lvs_base::{
+    errors::with_sources,
+    text::{Format, decode},
+};
 use lvs_health::script_runner::refused_commands;
 use lvs_model::{
-    config::{AgentConfig, Files, cluster, decode_file, load_agent, mysql_port, parse_agent},
+    config::{
+        AgentConfig, Files, LoadError, cluster, decode_file, load_agent, mysql_port, parse_agent,
+    },
     state::{RuleSet, removals},
 };
+use lvs_transport::files;
 use std::path::Path;
 
 pub(super) fn run(args: &Args, opts: &ValidateArgs) -> Result<Exit, CommandFailure> {
@@ -32,7 +38,12 @@ pub(super) fn run(args: &Args, opts: &ValidateArgs) -> Result<Exit, CommandFailu
     let text = decode_file(&name, bytes, format)?;
     match format {
         Format::AgentFile => {
-            report_agent_file(&name, &parse_agent(Path::new(&name), &text)?, opts.json)
+            let config = match parse_agent(Path::new(&name), &text) {
+                // The file may be meant for other machines.
+                Err(LoadError::NotListed { first_director, .. }) => *first_director,
+                parsed => parsed?,
+            };
+            report_agent_file(&name, &config, opts.json)
         }
         _ => validate_cluster(Files::new((name, text), []), opts.prune, opts.json),
     }
@@ -62,7 +73,12 @@ fn report_agent_file(
     let AgentConfig { node, roles, address, .. } = config;
     // The file may be meant for another machine, so these do not make it invalid.
     let warning = |(line, why)| format!("`{line}` will not run as root on this machine: {why}");
-    let warnings: Vec<String> = refused_commands(config).into_iter().map(warning).collect();
+    let mut warnings: Vec<String> = refused_commands(config).into_iter().map(warning).collect();
+    if let Some(enrol) = &config.enrol
+        && let Err(error) = files::enrol_secret(&enrol.secret_file)
+    {
+        warnings.push(format!("[enrol] will not work on this machine: {}", with_sources(&error)));
+    }
     if is_json {
         print_json(&serde_json::json!({
             "file": name,

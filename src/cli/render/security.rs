@@ -25,7 +25,8 @@ pub(crate) fn cluster_created(created: &InitResponse) -> String {
     let instructions = |created| join_instructions(created, &[*seed]);
     match (token, real_server_token) {
         (Some(any), Some(servers)) => format!(
-            "{head}\nNext, on the other directors and on witnesses:\n{}\nOn real servers, use a \
+            "{head}\nNext, on the other \
+         directors and on witnesses:\n{}\nOn real servers, use a \
              token that cannot make them directors:\n{}",
             instructions(any),
             instructions(servers)
@@ -60,7 +61,7 @@ pub(crate) fn director_gone(before: &Status, name: &NodeName) -> String {
     };
     format!(
         "{name} had the CA key: {step}\nafterwards, create a new backup, and replace join tokens \
-         and remote identities\n"
+         and remote identities\nif it had the secret of [enrol], replace that on the other directors\n"
     )
 }
 

@@ -3,6 +3,7 @@
 use super::{
     admit::Admitter,
     certify::Certifier,
+    enrol::{Enroller, no_secret},
     locate::handle_locate,
     message::{CertifyRequest, FetchAuthorityKey, Locate},
     request::{CertifyRefusal, JoinAccepted, JoinRefusal, SignedJoin},
@@ -17,7 +18,7 @@ use crate::{
 use futures_util::{FutureExt, future::BoxFuture};
 use lvs_model::NodeId;
 use lvs_transport::{bulk_message::BulkInbox, certificate::Certificate};
-use std::{net::SocketAddr, time::Duration};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 /// Routes each request to the part of the member that serves it.
 pub(super) struct MemberHandler {
@@ -25,6 +26,7 @@ pub(super) struct MemberHandler {
     pub raft_server: RaftServer,
     pub admitter: Admitter,
     pub certifier: Certifier,
+    pub enroller: Option<Arc<Enroller>>,
     /// This node's listen address.
     pub addr: SocketAddr,
     pub bulk_inbox: BulkInbox,
@@ -70,6 +72,10 @@ impl MemberHandler {
                 let CertifyRequest { csr } = request.decode()?;
                 Ok(RpcResponse::encode::<CertifyRequest>(&self.certify(caller, &csr).await))
             }
+            Method::Enrol => match &self.enroller {
+                Some(enroller) => Ok(enroller.handle(caller, request).await),
+                None => Ok(no_secret()),
+            },
             Method::Raft
             | Method::Propose
             | Method::Voters
@@ -121,6 +127,7 @@ impl MemberHandler {
                 id,
                 request.decode()?,
             ))),
+            Method::Enrol => Err(RpcResponse::Failed("a member cannot enrol".to_owned())),
             Method::BulkMessage => receive_bulk_message(&self.bulk_inbox, id, request),
             Method::Machine => {
                 let is_director = self.raft.directory().is_director(certificate, id);

@@ -372,7 +372,7 @@ impl JoinAttempt<'_> {
         let (mut any_responded, mut is_transient, mut has_connected) = (false, false, false);
         while let Some(seed) = seeds.pop_front() {
             let response = peers
-                .call_with_authorities(seed, |presented| self.request(presented), SEED_TIMEOUT)
+                .call_with_chain(seed, |_, presented| self.request(presented), SEED_TIMEOUT)
                 .await;
             has_connected |= !matches!(response, Err(CallError::Connect { .. }));
             let why = match response {

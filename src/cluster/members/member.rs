@@ -4,6 +4,7 @@ use super::{
     admit::Admitter,
     certify::Certifier,
     contact_task,
+    enrol::{Enroller, Remedy},
     handler::MemberHandler,
     io::identity::NodeIdentity,
     rejoin::{RejoinError, rejoin},
@@ -12,7 +13,7 @@ use crate::{
     raft::{self, MembershipObserver, RaftNode, RaftServer, RaftSettings, RaftStartError},
     rpc::RequestInbox,
 };
-use lvs_model::NodeName;
+use lvs_model::{NodeName, config::EnrolConfig};
 use lvs_transport::{bulk_message::BulkInbox, tls::Credentials, token::JoinToken};
 use std::{collections::BTreeSet, io, net::SocketAddr, path::PathBuf, sync::Arc};
 use tokio::{net::TcpListener, sync::watch};
@@ -26,6 +27,7 @@ pub struct MemberSettings {
     pub addr: SocketAddr,
     /// Updated in place by certificate renewal.
     pub credentials: Credentials,
+    pub enrol: Option<EnrolConfig>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -49,6 +51,7 @@ pub struct ClusterMember {
     raft: RaftNode,
     admitter: Admitter,
     certifier: Certifier,
+    enroller: Option<Arc<Enroller>>,
     data_dir: PathBuf,
     bulk_inbox: BulkInbox,
     request_inbox: RequestInbox,
@@ -69,7 +72,7 @@ impl ClusterMember {
         live: watch::Receiver<BTreeSet<NodeName>>,
         shutdown: CancellationToken,
     ) -> Result<Self, MemberStartError> {
-        let MemberSettings { data_dir, identity, addr, credentials } = settings;
+        let MemberSettings { data_dir, identity, addr, credentials, enrol } = settings;
         // Bind first, so that a repeatedly failing start does not read the log each time.
         let listener = TcpListener::bind(addr)
             .await
@@ -85,10 +88,17 @@ impl ClusterMember {
             credentials: credentials.clone(),
         };
         let raft = raft::start(settings, membership_observer, live, shutdown.clone()).await?;
+        let enroller = match enrol {
+            Some(enrol) => {
+                Some(Enroller::new(raft.clone(), enrol, addr, credentials.clone()).await)
+            }
+            None => None,
+        };
         let member = Self {
             raft: raft.clone(),
             admitter: Admitter::new(raft.clone()),
             certifier: Certifier::new(raft.clone(), data_dir.clone()),
+            enroller: enroller.map(Arc::new),
             data_dir,
             bulk_inbox: BulkInbox::default(),
             request_inbox: RequestInbox::default(),
@@ -100,9 +110,19 @@ impl ClusterMember {
     }
 
     fn handler(&self, addr: SocketAddr) -> MemberHandler {
-        let Self { raft, admitter, certifier, bulk_inbox, request_inbox, .. } = self.clone();
+        let Self { raft, admitter, certifier, enroller, bulk_inbox, request_inbox, .. } =
+            self.clone();
         let raft_server = RaftServer::new(raft.clone());
-        MemberHandler { raft, raft_server, admitter, certifier, addr, bulk_inbox, request_inbox }
+        MemberHandler {
+            raft,
+            raft_server,
+            admitter,
+            certifier,
+            enroller,
+            addr,
+            bulk_inbox,
+            request_inbox,
+        }
     }
 
     pub fn raft(&self) -> &RaftNode {
@@ -117,6 +137,15 @@ impl ClusterMember {
     /// The inbox for other members' requests about this machine.
     pub fn request_inbox(&self) -> &RequestInbox {
         &self.request_inbox
+    }
+
+    /// Resolves if this director has `[enrol]`, and the others have lost their data and with it the
+    /// quorum. Cancel-safe.
+    pub async fn others_wiped(&self) -> Remedy {
+        match &self.enroller {
+            Some(enroller) => enroller.others_wiped().await,
+            None => std::future::pending().await,
+        }
     }
 
     pub(super) fn certifier(&self) -> &Certifier {

@@ -2,6 +2,7 @@
 //! backup and recovery.
 //!
 //! - `init` founds a cluster and `join` requests admission to one, with the types in `request`.
+//! - `enrol` lets directors do both by themselves, with a shared secret.
 //! - `member` has [`ClusterMember`], a running member. Its `handler` routes other nodes' requests
 //!   to `admit` (which applies the rules in `admission`), `certify` and `locate`.
 //! - `renewal_task` and `rotation_task` replace certificates and keys. `rejoin` catches up after a
@@ -19,6 +20,7 @@ mod certify;
 mod clone_check;
 mod contact_task;
 pub mod deadline_task;
+pub mod enrol;
 mod handler;
 mod init;
 mod io;

@@ -61,19 +61,21 @@ pub enum Method {
     Locate,
     /// Transfers the connections of a moving VIP group between directors.
     Handover,
+    /// Asks a director that has the same secret whether it is a member, or for a join token.
+    Enrol,
 }
 
 impl Method {
     /// True if non-members may call this method.
     pub fn allows_non_members(self) -> bool {
-        matches!(self, Method::Join | Method::Certify)
+        matches!(self, Method::Join | Method::Certify | Method::Enrol)
     }
 
     /// The sustained interval between such requests from one peer that is not a director.
     pub fn cost(self) -> Duration {
         Duration::from_millis(match self {
             Method::State => 1000,
-            Method::Join | Method::Certify => 200,
+            Method::Join | Method::Certify | Method::Enrol => 200,
             Method::Machine => 100,
             Method::Raft
             | Method::Propose
@@ -116,6 +118,7 @@ impl Method {
             | Method::BulkMessage
             | Method::SwitchOver
             | Method::Locate
+            | Method::Enrol
             | Method::ZeroCounters => MAX_RESPONSE_BYTES,
         }
     }

@@ -2,12 +2,14 @@
 
 mod bgp;
 mod command;
+mod enrol;
 mod hook;
 mod http;
 mod notify;
 mod track;
 mod vrrp;
 
+pub use enrol::EnrolConfig;
 pub use http::{HttpConfig, HttpLogin, HttpTls};
 pub use vrrp::VrrpDelays;
 
@@ -56,6 +58,9 @@ pub struct AgentConfig {
     pub interfaces: BTreeMap<String, String>,
     /// Members to contact when joining, in the same family as `address`. May include this node.
     pub seeds: Vec<SocketAddr>,
+    /// Holds a token with which the node joins through `seeds` by itself.
+    pub token_file: Option<PathBuf>,
+    pub enrol: Option<EnrolConfig>,
     /// Holds the Raft log, snapshots and the sysctl values to restore.
     pub data_dir: PathBuf,
     /// The admin API's Unix socket.
@@ -113,6 +118,7 @@ pub struct ScriptsConfig {
 
 impl AgentConfig {
     /// Parses `text`. `file` names it in messages, and `hostname` is the default node name.
+    /// With `[enrol]` and no `address`, the result is that of the first director.
     ///
     /// # Errors
     /// All problems in the file.
@@ -140,6 +146,8 @@ impl AgentConfig {
     /// Every file with a key or password that this configuration names.
     pub fn secret_files(&self) -> Vec<PathBuf> {
         let mut files: Vec<PathBuf> = self.tls.iter().map(|tls| tls.key.clone()).collect();
+        files.extend(self.token_file.clone());
+        files.extend(self.enrol.iter().map(|enrol| enrol.secret_file.clone()));
         if let Some(http) = &self.http {
             files.extend(http.tls.iter().map(|tls| tls.key.clone()));
             files.extend(http.login.iter().map(|login| login.password_file.clone()));
@@ -214,9 +222,16 @@ fn read(
 ) -> Option<AgentConfig> {
     let named = table.optional("node", text(value::node_name), problems);
     let roles = roles(&mut table, problems);
-    let address = table.required("address", text(value::node_address), problems);
+    let address = if table.has("enrol") {
+        table.optional("address", text(value::node_address), problems).map(inner)
+    } else {
+        table.required("address", text(value::node_address), problems).map(inner)
+    };
+    let enrol = enrol::read(&mut table, roles.as_ref(), address, problems);
+    let address = address.or_else(|| enrol.as_ref()?.directors.first().copied());
     let interface = table.optional("interface", text(value::interface), problems);
-    let seeds = seeds(&mut table, address.as_ref().map(|address| address.value), problems);
+    let seeds = seeds(&mut table, address, problems);
+    let token_file = enrol::token_file(&mut table, &seeds, problems);
     let data_dir = table
         .optional("data_dir", text(absolute_path), problems)
         .map_or_else(|| DEFAULT_DATA_DIR.into(), inner);
@@ -253,10 +268,12 @@ fn read(
     Some(AgentConfig {
         node: node?,
         roles: roles?,
-        address: address?.value,
+        address: address?,
         interface: interface.map(inner),
         interfaces,
         seeds,
+        token_file,
+        enrol,
         data_dir,
         socket: socket.map_or_else(|| DEFAULT_SOCKET.into(), inner),
         socket_group: socket_group.map(inner),

@@ -6,7 +6,10 @@ use crate::{
     TokenId, level::is_default,
 };
 use serde::{Deserialize, Serialize};
-use std::{collections::BTreeMap, net::SocketAddr};
+use std::{
+    collections::BTreeMap,
+    net::{IpAddr, SocketAddr},
+};
 
 mod authorities;
 mod barred;
@@ -36,6 +39,10 @@ pub struct Security {
     pub identities: BTreeMap<IdentityName, RemoteIdentity>,
     /// Names of removed nodes. Only used with an external CA.
     pub barred: Barred,
+    /// Directors that have left, were removed or lost the role. They may still have the enrolment
+    /// secret, so it admits no node at their addresses.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub former_directors: BTreeMap<IpAddr, NodeName>,
 }
 
 /// The data needed to verify datagrams: the gossip keys, and each member's address and public key.
@@ -208,8 +215,16 @@ impl Security {
                 .map(|_| ())
                 .ok_or_else(|| SecurityRefusal::NoSuchIdentity(name.clone())),
             SecurityChange::NodeAllowed(name) if self.uses_external_ca() => self.barred.lift(name),
-            SecurityChange::NodeAllowed(name) => Err(SecurityRefusal::NeedsToken(name.clone())),
+            SecurityChange::NodeAllowed(name) => self.allow_enrolment(name),
         }
+    }
+
+    fn allow_enrolment(&mut self, name: &NodeName) -> Result<(), SecurityRefusal> {
+        if !self.former_directors.values().any(|former| former == name) {
+            return Err(SecurityRefusal::NeedsToken(name.clone()));
+        }
+        self.former_directors.retain(|_, former| former != name);
+        Ok(())
     }
 
     fn create_token(

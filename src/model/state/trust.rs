@@ -7,6 +7,8 @@ use std::{borrow::Cow, collections::BTreeMap, net::IpAddr};
 /// From this level on, only directors lead, entries are authorised when they are applied, and a
 /// director's departure replaces the CA.
 pub const TRUST_LEVEL: Level = Level(4);
+/// From this level on, former directors are recorded, so that others may enrol by a shared secret.
+pub const ENROL_LEVEL: Level = Level(6);
 
 impl ClusterState {
     /// True if this node may be the Raft leader.
@@ -44,6 +46,9 @@ impl ClusterState {
         self.authorise(&origin.node, &plain)?;
         let before = plain.member().and_then(|name| self.nodes.get(name)).cloned();
         let id = self.apply_at(change, unix_s)?;
+        if let Some(name) = plain.member().filter(|_| self.level >= ENROL_LEVEL) {
+            self.update_former_directors(name, before.as_ref());
+        }
         if let Some(before) = before {
             self.record_member_change(before, &plain);
         }
@@ -101,6 +106,16 @@ impl ClusterState {
         claimed.map_or(Ok(()), |server| {
             Err(CommandRefusal::AgentlessServer { node: node.clone(), server })
         })
+    }
+
+    fn update_former_directors(&mut self, name: &NodeName, before: Option<&NodeRecord>) {
+        let is_director = |node: &&NodeRecord| node.roles.has(Role::Director);
+        let former = &mut self.security.former_directors;
+        if let Some(director) = self.nodes.get(name).filter(is_director) {
+            former.remove(&director.addr.ip());
+        } else if let Some(departed) = before.filter(is_director) {
+            former.insert(departed.addr.ip(), name.clone());
+        }
     }
 
     fn record_member_change(&mut self, before: NodeRecord, change: &Command) {

@@ -14,11 +14,13 @@
 //! A private key that other users can access is rejected. All functions block; the files are small
 //! and used only at startup and during rotations.
 
+mod enrol;
 mod external;
 pub mod pem;
 mod store;
 mod web;
 
+pub use enrol::{enrol_secret, join_token};
 pub use external::{ChainAndKey, external, external_authorities};
 pub use web::WebCertificate;
 
@@ -94,7 +96,7 @@ pub enum FileError {
         revocation_hint(path)
     )]
     Exposed { path: PathBuf, mode: u32 },
-    /// A file named in `[tls]` is invalid.
+    /// A file named in agent.toml is invalid.
     #[error("{} cannot be used: {why}; {hint}", path.display())]
     Invalid {
         path: PathBuf,

@@ -39,6 +39,8 @@ pub(super) enum Anchors {
     Pinned([u8; 16]),
     /// No CA: the leaf must have this key.
     Key(PublicKey),
+    /// No CA, and any key.
+    Any,
 }
 
 impl Anchors {
@@ -133,6 +135,7 @@ impl ServerCertVerifier for Verifier {
                 let other_key = CertificateError::ApplicationVerificationFailure;
                 return has_key.then(ServerCertVerified::assertion).ok_or(other_key.into());
             }
+            Anchors::Any => return Ok(ServerCertVerified::assertion()),
         };
         let leaf = ParsedCertificate::try_from(leaf)?;
         verify_server_cert_signed_by_trust_anchor(
@@ -187,7 +190,7 @@ impl Verifier {
     fn clients(&self) -> Option<&Arc<dyn ClientCertVerifier>> {
         match &self.anchors {
             Anchors::Roots { clients, .. } => clients.as_ref(),
-            Anchors::Pinned(_) | Anchors::Key(_) => None,
+            Anchors::Pinned(_) | Anchors::Key(_) | Anchors::Any => None,
         }
     }
 }

@@ -67,6 +67,8 @@ const MAX_TABLE_WAIT: Duration = Duration::from_secs(2);
 pub enum Stage {
     /// The node is not in a cluster.
     Outside,
+    /// The node enters its cluster by itself, and waits for this reason.
+    Enrolling(String),
     /// The member cannot start, for this reason.
     NotStarted(String),
     Running(Arc<Member>),
@@ -77,6 +79,7 @@ impl Stage {
     pub fn member(&self) -> Result<Arc<Member>, AdminError> {
         match self {
             Self::Outside => Err(AdminError::NotInCluster),
+            Self::Enrolling(why) => Err(AdminError::Enrolling(why.clone())),
             Self::NotStarted(why) => Err(AdminError::NotStarted(why.clone())),
             Self::Running(member) => Ok(member.clone()),
         }
@@ -420,6 +423,7 @@ impl Member {
             identity: identity.clone(),
             addr: config.address,
             credentials: credentials.clone(),
+            enrol: config.enrol.clone(),
         };
         // This is the last fallible step, because it would have to be undone. Raft outlives the
         // tasks that use it, so it has its own token.

@@ -1,12 +1,13 @@
 //! Starts and stops the worker's cluster member.
 //!
 //! `member` and `start` build a member and spawn its tasks, `running` supervises them, and
-//! `requests` serves init, join and leave.
+//! `requests` serves init, join and leave. `enrol_task` enters a cluster without a request.
 
 pub mod admin_errors;
 pub mod boot_task;
 pub mod channels;
 mod drain_task;
+pub mod enrol_task;
 pub mod member;
 pub mod member_error;
 pub mod recovery_task;

@@ -1,7 +1,13 @@
 //! Requests that only the worker's main loop can serve: init, join, leave, withdraw, recover and
 //! restart.
 
-use super::{admin_errors::refusal_from, recovery_task::recover_outside, withdraw_task};
+use super::{
+    admin_errors::refusal_from,
+    enrol_task::{Enrolled, Enrolment},
+    recovery_task::recover_outside,
+    withdraw_task,
+};
+use futures_util::future::OptionFuture;
 use lvs_api::{
     AdminError, CreatedToken, InitResponse, JOIN_DEADLINE, JoinClusterResponse, LeaveRequest,
     RecoverResponse, TokenStatus, WithdrawResponse,
@@ -129,35 +135,45 @@ fn acknowledge_restart(reply: oneshot::Sender<Result<(), AdminError>>) {
     let _ = reply.send(Ok(()));
 }
 
-/// Serves requests while the node is in no cluster. Returns its identity and the pending reply once
+/// Serves requests while the node is in no cluster. Returns its identity and any pending reply once
 /// it enters one, or `None` if stopped.
 pub async fn serve_outside(
     config: &AgentConfig,
     requests: &mut mpsc::Receiver<WorkerRequest>,
+    mut enrolment: Option<Enrolment<'_>>,
     stop: &CancellationToken,
-) -> Option<(NodeIdentity, PendingEntry)> {
-    tracing::info!(
-        node = %config.node,
-        "not in a cluster: waiting for `lvs-agent init` or `lvs-agent join SEED --token TOKEN`"
-    );
+) -> Option<(NodeIdentity, Option<PendingEntry>)> {
+    if enrolment.is_none() {
+        tracing::info!(
+            node = %config.node,
+            "not in a cluster: waiting for `lvs-agent init` or `lvs-agent join SEED --token TOKEN`"
+        );
+    }
     loop {
-        // Both are cancel-safe.
+        // All arms are cancel-safe.
         let request = tokio::select! {
             () = stop.cancelled() => return None,
             request = requests.recv() => request?,
+            Some(enrolled) = OptionFuture::from(enrolment.as_mut().map(Enrolment::run)) => {
+                match finish_enrolment(config, enrolled).await {
+                    Ok(identity) => return Some((identity, None)),
+                    Err(error) => enrolment.as_mut()?.fail(error.to_string()),
+                }
+                continue;
+            }
         };
         // The API caller may have timed out; the change stands.
         match request {
             WorkerRequest::Init(level, reply) => match init(config, level).await {
                 Ok((identity, founded)) => {
-                    return Some((identity, PendingEntry::Created(Box::new(founded), reply)));
+                    return Some((identity, Some(PendingEntry::Created(Box::new(founded), reply))));
                 }
                 Err(error) => drop(reply.send(Err(error))),
             },
             WorkerRequest::Join { seeds, token, reply } => match join(config, seeds, token).await {
                 Ok(identity) => {
                     let membership = membership(&identity);
-                    return Some((identity, PendingEntry::Joined(membership, reply)));
+                    return Some((identity, Some(PendingEntry::Joined(membership, reply))));
                 }
                 Err(error) => drop(reply.send(Err(error))),
             },
@@ -166,7 +182,7 @@ pub async fn serve_outside(
             WorkerRequest::Recover(backup, reply) => {
                 match recover_outside(config, backup.map(|backup| *backup)).await {
                     Ok((identity, answer)) => {
-                        return Some((identity, PendingEntry::Recovered(answer, reply)));
+                        return Some((identity, Some(PendingEntry::Recovered(answer, reply))));
                     }
                     Err(error) => drop(reply.send(Err(error))),
                 }
@@ -247,6 +263,21 @@ pub fn triage_waiting(request: WorkerRequest, why: &str) -> WaitingAction {
 
 pub fn membership(identity: &NodeIdentity) -> JoinClusterResponse {
     JoinClusterResponse { cluster_id: identity.cluster_id.clone(), node: identity.name.clone() }
+}
+
+async fn finish_enrolment(
+    config: &AgentConfig,
+    enrolled: Enrolled,
+) -> Result<NodeIdentity, AdminError> {
+    if let Enrolled::Joined(identity) = enrolled {
+        tracing::info!(cluster = identity.cluster_id, "joined the cluster");
+        return Ok(identity);
+    }
+    // A log without an identity is left over from a crash in an earlier attempt.
+    NodeIdentity::remove_all(&config.data_dir).map_err(|error| refusal_from(&error))?;
+    let (identity, _) = init(config, Level::MAX).await?;
+    tracing::info!(cluster = identity.cluster_id, "founded a cluster, since no director had one");
+    Ok(identity)
 }
 
 async fn init(

@@ -17,7 +17,7 @@ use lvs_base::{
 };
 use lvs_cluster::{
     gossip::ClusterView,
-    members::{ClusterMember, NodeIdentity, RemovalCheck},
+    members::{ClusterMember, NodeIdentity, RemovalCheck, enrol::Remedy},
     raft::Replacement,
 };
 use lvs_dataplane::reconcile::ReconcileReport;
@@ -147,6 +147,12 @@ impl Running {
                     return Ok(Ended::Stopped);
                 }
                 request = requests.recv() => request,
+                remedy = self.cluster.others_wiped() => {
+                    if self.apply_remedy(remedy).await {
+                        return Ok(Ended::Stopped);
+                    }
+                    continue;
+                }
             };
             let Some(request) = request else { break Ok(Ended::Stopped) };
             match requests::triage_running(request, &self.identity) {
@@ -203,6 +209,31 @@ impl Running {
         };
         self.stop_tasks().await;
         ended
+    }
+
+    /// Acts on the loss of the other directors' data. Returns true if the member has stopped for it.
+    async fn apply_remedy(&mut self, remedy: Remedy) -> bool {
+        if remedy == Remedy::StartOver {
+            tracing::warn!("the cluster was lost before this node got its state: enrolling again");
+            // Any failure is logged where it happens.
+            let _ = self.clean_up().await;
+            return true;
+        }
+        tracing::warn!("the other directors have lost their data: recovering the cluster");
+        let view = self.view.borrow().clone();
+        match recovery_task::prepare_inside(&self.config, self.cluster.raft(), &view, None).await {
+            Ok(recovery) => {
+                self.stop_tasks().await;
+                if let Err(error) = recovery_task::write(&recovery, &self.config) {
+                    tracing::error!(%error, "cannot store the recovered cluster");
+                }
+                true
+            }
+            Err(error) => {
+                tracing::warn!(%error, "the cluster was not recovered");
+                false
+            }
+        }
     }
 
     /// When the whole agent stops, the VIPs have just moved, and their new holders need this table.

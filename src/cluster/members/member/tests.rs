@@ -153,6 +153,7 @@ impl Member {
         let credentials = self.credentials();
         self.active_credentials = Some(credentials.clone());
         let settings = MemberSettings {
+            enrol: None,
             data_dir: self.dir.path().to_owned(),
             identity,
             addr: self.addr,

@@ -57,6 +57,7 @@ impl Director {
         let credentials = load(&config).unwrap();
         let identity = NodeIdentity::load(dir.path()).unwrap().unwrap();
         let settings = MemberSettings {
+            enrol: None,
             data_dir: dir.path().to_owned(),
             identity,
             addr: free,

@@ -60,6 +60,7 @@ impl RaftServer {
             },
             Method::Join
             | Method::Certify
+            | Method::Enrol
             | Method::AuthorityKey
             | Method::BulkMessage
             | Method::Machine

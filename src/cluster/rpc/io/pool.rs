@@ -201,16 +201,16 @@ impl Peers {
         decode_response::<Q>(addr, reply?)
     }
 
-    /// Calls whichever node is at `addr`, building the request from the CAs that it presents.
-    pub async fn call_with_authorities<Q: Rpc>(
+    /// Calls whichever node is at `addr`, building the request from its certificate and CAs.
+    pub async fn call_with_chain<Q: Rpc>(
         &self,
         addr: SocketAddr,
-        rpc: impl FnOnce(&[Fingerprint]) -> Q,
+        rpc: impl FnOnce(&Certificate, &[Fingerprint]) -> Q,
         within: Duration,
     ) -> Result<Q::Response, CallError> {
         let exchanged = async {
             let mut connected = self.connect((None, addr)).await?;
-            let request = RpcRequest::encode(&rpc(&connected.authorities))
+            let request = RpcRequest::encode(&rpc(&connected.certificate, &connected.authorities))
                 .map_err(|source| CallError::TooLong { addr, source })?;
             let reply = self.exchange((None, addr), &mut connected, &request).await?;
             self.check_reply((None, addr), &connected.certificate, reply)

@@ -177,7 +177,9 @@ async fn serve_connection(
         Ok(accepted) => accepted,
         Err(HelloError::Harmless) => return,
         Err(HelloError::Rejected(why)) => {
-            if limits.record_failure(from.ip()) {
+            // A wiped node expects calls from its former cluster.
+            let is_blank = server.directory.cluster_id().is_empty();
+            if limits.record_failure(from.ip()) && !is_blank {
                 tracing::warn!(%from, why, "raft connection refused");
             }
             return;

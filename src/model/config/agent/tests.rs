@@ -30,6 +30,8 @@ fn two_lines_are_enough() {
         interface: None,
         interfaces: BTreeMap::new(),
         seeds: Vec::new(),
+        token_file: None,
+        enrol: None,
         data_dir: "/var/lib/lvs-agent".into(),
         socket: "/run/lvs-agent/agent.sock".into(),
         socket_group: None,
@@ -145,7 +147,8 @@ colour = true
             "agent.toml:8:7: `log`: `inof` is not a log filter: use a log level (off, error, warn, \
              info, debug, trace), or module=level, separated by commas",
             "agent.toml:9:1: agent.toml has no key `colour`: expected one of node, roles, \
-             address, interface, seeds, data_dir, socket, socket_group, secret_dirs, timing, log, \
+             address, enrol, interface, seeds, token_file, \
+             data_dir, socket, socket_group, secret_dirs, timing, log, \
              zone, bgp, tls, scripts, api, http, command, hook, resource, track, vrrp, notify, \
              interfaces",
         ]

@@ -1,4 +1,6 @@
-//! Loads configuration files from disk, and finds the node's default name.
+//! Loads configuration files from disk, and finds the node's default name and address.
+
+mod own_address;
 
 use super::{
     agent::{AgentConfig, DEFAULT_FILE},
@@ -26,6 +28,13 @@ pub enum LoadError {
     /// valid.
     #[error("{} is not configured yet: run `{}`, or set `roles` and `address` in it", path.display(), configure_command(path))]
     Unconfigured { path: PathBuf },
+    /// The file is valid, but the machine may be another one or still lack its address.
+    #[error(
+        "{}: this machine must have exactly one of the addresses in `directors`: correct the \
+         list, or set `address`",
+        path.display()
+    )]
+    NotListed { path: PathBuf, first_director: Box<AgentConfig> },
     #[error("cannot read {}", path.display())]
     Read {
         path: PathBuf,
@@ -75,12 +84,25 @@ pub fn read_agent(path: &Path) -> Result<Vec<u8>, LoadError> {
 /// # Errors
 /// All problems in the file.
 pub fn parse_agent(path: &Path, text: &str) -> Result<AgentConfig, LoadError> {
+    let config = parse_with_own_name(path, text)?;
+    let Some(enrol) = &config.enrol else { return Ok(config) };
+    if agent_file::keys(text).is_some_and(|keys| keys.contains("address")) {
+        return Ok(config);
+    }
+    match own_address::find(&enrol.directors, &config.data_dir) {
+        Some(address) => Ok(AgentConfig { address, ..config }),
+        None => Err(LoadError::NotListed { path: path.to_owned(), first_director: config.into() }),
+    }
+}
+
+fn parse_with_own_name(path: &Path, text: &str) -> Result<AgentConfig, LoadError> {
     let host = rustix::system::uname();
     let hostname = host.nodename().to_string_lossy();
     AgentConfig::parse_on_node(&path.display().to_string(), text, &hostname, &member_name).map_err(
         |problems| {
-            let sets_neither = agent_file::keys(text)
-                .is_some_and(|keys| !keys.contains("roles") && !keys.contains("address"));
+            let sets_neither = agent_file::keys(text).is_some_and(|keys| {
+                !["roles", "address", "enrol"].iter().any(|key| keys.contains(*key))
+            });
             // Exactly the two missing keys. Any further problem must be shown.
             if sets_neither && problems.list.len() == 2 {
                 return LoadError::Unconfigured { path: path.to_owned() };

@@ -18,7 +18,7 @@ pub(super) fn keys() -> Vec<Key> {
              director. After joining, the cluster's record counts: use `lvs-agent node \
              set-roles`.",
         ),
-        Key::new("address", text()).required().about(
+        Key::new("address", text()).if_absent("required without `[enrol]`").about(
             "The cluster address: `\"10.0.0.11\"`, `\"10.0.0.11:7400\"` or \
              `\"[2001:db8::11]:7400\"`, not link-local. It uses that port (UDP and TCP) and \
              the next (UDP), and needs a path MTU of 1280. All nodes use one family for the \
@@ -32,6 +32,10 @@ pub(super) fn keys() -> Vec<Key> {
         Key::new("seeds", list(text()))
             .default(json!([]))
             .about("Members that `lvs-agent join` contacts by default. May include this node."),
+        Key::new("token_file", text()).about(
+            "A file with a join token, with mode 0600. A node that is in no cluster then \
+             [joins by itself](enrolment.md#real-servers-and-witnesses) through `seeds`.",
+        ),
         Key::new("interface", text())
             .if_absent("as in the cluster file")
             .about("This director's VIP interface. Ignored if the VIP groups use several."),
@@ -66,6 +70,10 @@ pub(super) fn keys() -> Vec<Key> {
         Key::new("log", text()).default("info").about(
             "The log level: `off`, `error`, `warn`, `info`, `debug` or `trace`, or a \
              comma-separated list with `module=level`.",
+        ),
+        Key::table("enrol", enrol()).about(
+            "Directors with this table [form a cluster by themselves](enrolment.md), and return \
+             to it after a loss of their data.",
         ),
         Key::table("api", api()).about(
             "The remote API, over mutual TLS. It is off without this table, and read-only on \
@@ -107,6 +115,18 @@ pub(super) fn keys() -> Vec<Key> {
             "A receiver, at most 16. Each has one of five keys. `script`, `url` and `smtp` \
              receive [cluster events](notifications.md). `move_script` and `fifo` receive \
              this director's own VIP state, so put them on every director.",
+        ),
+    ]
+}
+
+fn enrol() -> Vec<Key> {
+    vec![
+        Key::new("directors", list(text())).required().about(
+            "The cluster addresses of all directors, 1 to 16. `address` defaults to the one that \
+             this machine has.",
+        ),
+        Key::new("secret_file", text()).required().about(
+            "A file with mode 0600 and at least 32 random characters, the same on all directors.",
         ),
     ]
 }

@@ -72,6 +72,7 @@ fn agent_openings() -> Openings {
     let receivers = ["script = 'a'", "url = 'a'", "smtp = 'a'", "move_script = 'a'", "fifo = 'a'"];
     [
         ("", one("")),
+        ("enrol", one("[enrol]")),
         ("api", one("[api]")),
         ("http", one("[http]")),
         ("tls", one("[tls]")),

@@ -48,7 +48,7 @@ pub enum SecurityRefusal {
     NotBarred(NodeName),
     /// Names are only barred with an external CA.
     #[error(
-        "this cluster bars no names: create a token with `lvs-agent token create`, and run \
+        "{0} is not barred: create a token with `lvs-agent token create`, and run \
          `lvs-agent join SEED --token T` on {0}"
     )]
     NeedsToken(NodeName),

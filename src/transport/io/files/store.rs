@@ -15,7 +15,7 @@ pub(super) const MAX_FILE_BYTES: u64 = 1 << 20;
 /// Permission bits that a private key must not have.
 const GROUP_AND_WORLD: u32 = 0o077;
 
-fn io_error(doing: &'static str, path: &Path) -> impl FnOnce(io::Error) -> FileError {
+pub(super) fn io_error(doing: &'static str, path: &Path) -> impl FnOnce(io::Error) -> FileError {
     move |source| FileError::Io { path: path.to_owned(), doing, source }
 }
 

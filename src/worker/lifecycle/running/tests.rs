@@ -45,7 +45,8 @@ async fn founder(dir: &Scratch) -> (Arc<AgentConfig>, NodeIdentity, ClusterMembe
     };
     let identity = init(settings).await.unwrap().identity;
     let credentials = renewal_task::load(&config).unwrap();
-    let settings = MemberSettings { data_dir, identity: identity.clone(), addr, credentials };
+    let settings =
+        MemberSettings { enrol: None, data_dir, identity: identity.clone(), addr, credentials };
     let live = watch::channel(BTreeSet::new()).1;
     let cluster = ClusterMember::start(settings, Arc::new(NoGuard), live, CancellationToken::new())
         .await

@@ -1,0 +1,4 @@
+//! Network I/O of enrolment.
+
+pub(super) mod exchange;
+pub(super) mod listener;

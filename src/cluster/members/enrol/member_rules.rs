@@ -1,0 +1,58 @@
+//! Decides whom a member admits by the secret, and what it does if the other directors were wiped.
+
+use super::message::{Answer, EnrolRefusal, Round};
+use lvs_model::{
+    NodeId, NodeName,
+    state::{ClusterState, ENROL_LEVEL},
+};
+use std::{collections::BTreeSet, net::SocketAddr};
+
+/// Checks that a node with the secret may become a director under this name and address.
+pub fn check_applicant(
+    state: &ClusterState,
+    listed: &BTreeSet<SocketAddr>,
+    name: &NodeName,
+    addr: SocketAddr,
+) -> Result<(), EnrolRefusal> {
+    if state.level < ENROL_LEVEL {
+        return Err(EnrolRefusal::Level(state.level));
+    }
+    if let Some(former) = state.security.former_directors.get(&addr.ip()) {
+        return Err(EnrolRefusal::Removed(former.clone()));
+    }
+    if !listed.contains(&addr) {
+        return Err(EnrolRefusal::NotListed);
+    }
+    for member in state.nodes.get(name).into_iter().chain(state.node_at(addr.ip())) {
+        if member.name != *name || member.addr != addr || !state.is_director(name) {
+            return Err(EnrolRefusal::Taken { name: member.name.clone(), addr: member.addr });
+        }
+    }
+    Ok(())
+}
+
+/// The way out for a director whose cluster can never have a leader again.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Remedy {
+    /// It has the only copy of the state.
+    Recover,
+    /// It was admitted, but no director is left to send it the state.
+    StartOver,
+}
+
+/// True if every node in the round has proved that it has no copy of the state.
+pub fn are_all_empty(round: &Round, listed: &BTreeSet<SocketAddr>) -> bool {
+    round.iter().all(|(_, answer)| match answer {
+        Ok(Answer::Blank(theirs)) => theirs == listed,
+        Ok(Answer::Joining) => true,
+        Ok(Answer::Member | Answer::Token(_) | Answer::Refused(_)) | Err(_) => false,
+    })
+}
+
+/// True if `me` can be elected without any other director.
+pub fn is_electable_alone(state: &ClusterState, voters: &BTreeSet<NodeId>, me: NodeId) -> bool {
+    let is_no_director =
+        |id| state.node_by_id(id).is_some_and(|node| !state.is_director(&node.name));
+    let votes = voters.iter().filter(|voter| **voter == me || is_no_director(**voter)).count();
+    voters.contains(&me) && 2 * votes > voters.len()
+}

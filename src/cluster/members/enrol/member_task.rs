@@ -1,0 +1,161 @@
+//! A member gives tokens to directors that have the secret, and notices when all others were wiped.
+
+use super::{
+    io::exchange::{Responder, load_secret, survey},
+    member_rules::{Remedy, are_all_empty, check_applicant, is_electable_alone},
+    message::{Answer, EnrolRefusal, Question},
+};
+use crate::{
+    io::BootClock,
+    raft::RaftNode,
+    rpc::{Caller, RpcRequest, RpcResponse},
+};
+use lvs_base::{clock::Clock, errors::with_sources};
+use lvs_model::{
+    NodeName, Role, Roles,
+    config::EnrolConfig,
+    state::{Command, SecurityChange, security::Token},
+};
+use lvs_transport::{tls::Credentials, token::JoinToken};
+use std::{collections::BTreeMap, net::SocketAddr, time::Duration};
+use tokio::sync::{Mutex, Notify};
+
+const TOKEN_LIFETIME_S: u64 = 600;
+/// It outlasts the caller's patience, so that on a slow disk the next request finds the token.
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
+
+pub struct Enroller {
+    raft: RaftNode,
+    responder: Responder,
+    /// The last token for each listed address, so that a join that keeps failing fills no log.
+    tokens: Mutex<BTreeMap<SocketAddr, JoinToken>>,
+    asked_without_quorum: Notify,
+}
+
+impl Enroller {
+    pub async fn new(
+        raft: RaftNode,
+        enrol: EnrolConfig,
+        addr: SocketAddr,
+        credentials: Credentials,
+    ) -> Self {
+        if let Err(error) = load_secret(&enrol).await {
+            tracing::warn!(error = with_sources(&error), "no director can enrol through this node");
+        }
+        let responder = Responder { enrol, addr, credentials };
+        Self { raft, responder, tokens: Mutex::default(), asked_without_quorum: Notify::new() }
+    }
+
+    pub async fn handle(&self, caller: &Caller, request: &RpcRequest) -> RpcResponse {
+        self.responder.respond(caller, request, |question| self.answer(question)).await
+    }
+
+    async fn answer(&self, question: Question) -> Answer {
+        match question {
+            Question::Membership if self.is_joining() => Answer::Joining,
+            Question::Membership => Answer::Member,
+            Question::Token { name, addr } => match self.grant(&name, addr).await {
+                Ok(token) => Answer::Token(token.text()),
+                Err(refusal) => Answer::Refused(refusal),
+            },
+        }
+    }
+
+    /// True if this node has joined, and its state does not reach its own admission yet.
+    fn is_joining(&self) -> bool {
+        let directory = self.raft.directory();
+        !directory.bootstrap_peers().is_empty() && directory.state().next_node < self.raft.id().0
+    }
+
+    fn is_director(&self) -> bool {
+        let view = self.raft.view().borrow().clone();
+        view.loaded
+            && view.refused.is_none()
+            && self.raft.directory().state().is_director(self.raft.name())
+    }
+
+    fn has_quorum(&self) -> bool {
+        self.raft.view().borrow().quorum
+    }
+
+    fn check(&self, name: &NodeName, addr: SocketAddr) -> Result<(), EnrolRefusal> {
+        if !self.is_director() {
+            return Err(EnrolRefusal::NoDirector);
+        }
+        check_applicant(&self.raft.directory().state(), &self.responder.enrol.directors, name, addr)
+    }
+
+    async fn grant(&self, name: &NodeName, addr: SocketAddr) -> Result<JoinToken, EnrolRefusal> {
+        if !self.is_joining() {
+            self.check(name, addr)?;
+        }
+        if self.is_joining() || !self.has_quorum() {
+            self.asked_without_quorum.notify_one();
+            return Err(EnrolRefusal::NoQuorum);
+        }
+        let mut tokens = self.tokens.lock().await;
+        let token = match tokens.remove(&addr) {
+            Some(token) if self.is_usable(&token) => token,
+            _ => self.create_token(name).await?,
+        };
+        // A removal may have been committed before the token. A later one revokes it.
+        self.check(name, addr)?;
+        tokens.insert(addr, token.clone());
+        Ok(token)
+    }
+
+    fn is_usable(&self, token: &JoinToken) -> bool {
+        let state = self.raft.directory().state();
+        let Some(record) = state.security.tokens.get(&token.id()) else { return false };
+        state.security.authorities.issuing == Some(record.authority)
+            && record.expires_unix_s > BootClock.unix_now().as_secs() + TOKEN_LIFETIME_S / 2
+    }
+
+    async fn create_token(&self, name: &NodeName) -> Result<JoinToken, EnrolRefusal> {
+        let state = self.raft.directory().state();
+        let authority = state.security.authorities.issuing.ok_or(EnrolRefusal::NoDirector)?;
+        let secret = JoinToken::generate(authority);
+        let at_unix_s = BootClock.unix_now().as_secs();
+        let token = Token {
+            key: secret.public(),
+            roles: Roles::new(Role::ALL).expect("the list of roles is not empty"),
+            uses_left: 1,
+            expires_unix_s: at_unix_s + TOKEN_LIFETIME_S,
+            made_by: self.raft.name().clone(),
+            authority,
+            labels: state.labels.get(name).cloned().unwrap_or_default(),
+        };
+        let made =
+            Command::Security(SecurityChange::TokenMade { id: secret.id(), token, at_unix_s });
+        if let Err(error) = self.raft.propose_and_apply(made, COMMIT_TIMEOUT).await {
+            tracing::warn!(node = %name, %error, "cannot create a token for an enrolling director");
+            return Err(EnrolRefusal::NoQuorum);
+        }
+        tracing::info!(node = %name, "a director has the enrolment secret, and may join");
+        Ok(secret)
+    }
+
+    /// Resolves once the other directors have proved that no leader can be elected any more.
+    /// Cancel-safe, since a blank director keeps asking.
+    pub async fn others_wiped(&self) -> Remedy {
+        let Responder { enrol, addr, .. } = &self.responder;
+        loop {
+            self.asked_without_quorum.notified().await;
+            let Ok(secret) = load_secret(enrol).await else { continue };
+            let state = self.raft.directory().state();
+            let mut directors = enrol.directors.clone();
+            directors.extend(state.directors().map(|director| director.addr));
+            let round = survey(&secret, &directors, *addr).await;
+            let view = self.raft.view().borrow().clone();
+            if view.quorum || view.refused.is_some() || !are_all_empty(&round, &enrol.directors) {
+                continue;
+            }
+            if self.is_joining() {
+                return Remedy::StartOver;
+            }
+            if self.is_director() && !is_electable_alone(&state, &view.voters, self.raft.id()) {
+                return Remedy::Recover;
+            }
+        }
+    }
+}

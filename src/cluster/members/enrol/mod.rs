@@ -1,0 +1,23 @@
+//! Directors form a cluster, and return to it, by a shared secret. docs/internals/enrolment.md has
+//! the design.
+//!
+//! - `message` has the questions and answers, which `io::exchange` sends and serves.
+//! - `blank_task` runs on a director without an identity, and `founding` decides its next step.
+//! - `member_task` answers on a member, by the rules in `member_rules`.
+
+mod blank_task;
+mod founding;
+mod io;
+mod member_rules;
+mod member_task;
+mod message;
+
+pub use blank_task::{Entrance, REFUSED_PAUSE, find_entrance};
+pub(super) use io::exchange::no_secret;
+pub use member_rules::Remedy;
+pub(super) use member_task::Enroller;
+#[cfg(any(test, feature = "testing"))]
+pub use message::{Answer, EnrolRequest, EnrolResponse, Question, Sealed};
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,94 @@
+//! Takes a node into its cluster without a command, by `[enrol]` or `token_file` in agent.toml.
+
+use super::member::Stage;
+use lvs_base::{errors::with_sources, tasks::blocking};
+use lvs_cluster::members::{
+    self, MemberStartError, NodeIdentity,
+    enrol::{Entrance, REFUSED_PAUSE, find_entrance},
+};
+use lvs_model::config::AgentConfig;
+use lvs_transport::{files, token::JoinToken};
+use std::{collections::BTreeSet, net::SocketAddr};
+use tokio::{sync::watch, time::sleep};
+
+/// The end of a node's wait.
+pub enum Enrolled {
+    /// The caller founds the cluster, since that must not be cancelled.
+    Founder,
+    Joined(NodeIdentity),
+}
+
+pub struct Enrolment<'a> {
+    config: &'a AgentConfig,
+    stage: &'a watch::Sender<Stage>,
+    has_failed: bool,
+}
+
+impl<'a> Enrolment<'a> {
+    /// Returns `None` if agent.toml leaves it to `init` and `join`.
+    pub fn new(config: &'a AgentConfig, stage: &'a watch::Sender<Stage>) -> Option<Self> {
+        let peers: Vec<String> = match (&config.enrol, &config.token_file) {
+            (Some(enrol), _) => enrol.directors.iter().map(ToString::to_string).collect(),
+            (None, Some(_)) => config.seeds.iter().map(ToString::to_string).collect(),
+            (None, None) => return None,
+        };
+        let enrolment = Self { config, stage, has_failed: false };
+        enrolment.report(format!("looking for one at {}", peers.join(", ")));
+        Some(enrolment)
+    }
+
+    /// Retries until it works. Cancel-safe, because a join resumes.
+    pub async fn run(&mut self) -> Enrolled {
+        loop {
+            if self.has_failed {
+                sleep(REFUSED_PAUSE).await;
+            }
+            match self.attempt().await {
+                Ok(enrolled) => return enrolled,
+                Err(why) => self.fail(why),
+            }
+        }
+    }
+
+    /// Reports a failed attempt, and delays the next.
+    pub fn fail(&mut self, why: String) {
+        self.has_failed = true;
+        self.report(why);
+    }
+
+    async fn attempt(&self) -> Result<Enrolled, String> {
+        let config = self.config;
+        let Some(enrol) = &config.enrol else {
+            let path = config.token_file.clone().unwrap_or_default();
+            let token = blocking(move || files::join_token(&path)).await;
+            return self.join(&config.seeds, token.map_err(|error| with_sources(&error))?).await;
+        };
+        let other_nodes = other_nodes(config);
+        match find_entrance(config, enrol, &other_nodes, &|why| self.report(why)).await {
+            Ok(Entrance::Found) => Ok(Enrolled::Founder),
+            Ok(Entrance::Join { seeds, token }) => self.join(&seeds, token).await,
+            Err(source) => {
+                Err(with_sources(&MemberStartError::Listen { addr: config.address, source }))
+            }
+        }
+    }
+
+    async fn join(&self, seeds: &[SocketAddr], token: JoinToken) -> Result<Enrolled, String> {
+        let settings = members::join_settings(self.config, Some(token))?;
+        let joined = members::join(seeds, settings).await;
+        joined.map(Enrolled::Joined).map_err(|error| with_sources(&error))
+    }
+
+    /// Shows the reason for waiting in `status`, and logs it when it changes.
+    fn report(&self, why: String) {
+        if !matches!(&*self.stage.borrow(), Stage::Enrolling(shown) if *shown == why) {
+            tracing::info!(why, "not in a cluster yet");
+            self.stage.send_replace(Stage::Enrolling(why));
+        }
+    }
+}
+
+/// The nodes that may be members of a cluster that has outlived its directors.
+fn other_nodes(config: &AgentConfig) -> BTreeSet<SocketAddr> {
+    config.seeds.iter().copied().collect()
+}
