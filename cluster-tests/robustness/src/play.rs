@@ -17,7 +17,7 @@ use crate::{
     plan::{
         config::{Config, Group},
         dice::Dice,
-        step::{Invariant, Line, Manner, Plan, Step},
+        step::{Invariant, Lifecycle, Line, Manner, Plan, Step},
         topology::{Host, REAL_SERVER},
     },
     run::{
@@ -81,7 +81,12 @@ impl Player {
     fn set_up(plan: &Plan) -> Result<Self> {
         let setup = &plan.setup;
         let (topology, config) = (setup.topology, Config::default().with(&setup.settings));
-        let (site, mut world) = (Site { topology, config: config.clone() }, World::default());
+        let enrols = plan
+            .lines
+            .iter()
+            .any(|(_, line)| matches!(line.step, Step::Lifecycle(Lifecycle::Wipe { .. })));
+        let site = Site { topology, config: config.clone(), enrols };
+        let mut world = World::default();
         site.prepare(!setup.old.is_empty())?;
         for host in Host::MACHINES {
             world[host].is_old = setup.old.contains(&host);
@@ -120,6 +125,10 @@ impl Player {
         let run = &mut self.run;
         self.tenures.judge(run);
         self.tenures.allow_for(run, &line.step);
+        if let Step::Lifecycle(Lifecycle::Wipe { nodes, power_loss: false }) = &line.step {
+            // The record of the original settings is lost, so `withdraw` cannot restore them.
+            self.pristine.retain(|node, _| !nodes.contains(node));
+        }
         let has_applied = match &line.step {
             Step::Fault(fault) => faults::inject(run, fault)?,
             Step::Change(change) => changes::start(run, change, line.manner)?,

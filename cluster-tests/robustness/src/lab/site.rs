@@ -6,7 +6,10 @@ use crate::plan::{
     topology::{DIRECTOR, Host, Topology},
 };
 use anyhow::{Context, Result};
-use std::{fs, os::unix::fs::symlink};
+use std::{
+    fs,
+    os::unix::fs::{PermissionsExt, symlink},
+};
 
 const IPV6_CONF: &str = "net.ipv6.conf.eth0";
 
@@ -23,6 +26,8 @@ pub struct Site {
     pub topology: Topology,
     /// The first configuration. Later ones have the same addresses.
     pub config: Config,
+    /// True if the directors have `[enrol]`.
+    pub enrols: bool,
 }
 
 impl Site {
@@ -57,6 +62,14 @@ impl Site {
              [http]\nlisten = '{metrics}'\n\
              [[notify]]\nurl = 'http://{webhook}/'\nkinds = ['condition']\n"
         );
+        if self.enrols && roles.contains(&DIRECTOR) {
+            let directors = self.topology.directors().into_iter();
+            let listed: Vec<String> =
+                directors.map(|host| host.address(false).to_string()).collect();
+            text += &format!(
+                "[enrol]\ndirectors = {listed:?}\nsecret_file = '/etc/lvs-agent/secret'\n"
+            );
+        }
         if self.runs_bgp(node) {
             text += "[bgp]\nlocal_as = 65001\n";
             for ipv6 in self.families() {
@@ -139,6 +152,17 @@ pub fn install(host: Host, is_old: bool) -> Result<()> {
     let (link, next) = (system::runtime(host).join("program"), system::runtime(host).join("next"));
     symlink(if is_old { OLD } else { NEW }, &next)?;
     Ok(fs::rename(next, link)?)
+}
+
+pub fn write_secret(host: Host) -> Result<()> {
+    let file = system::disk(host).join("etc/secret");
+    fs::write(&file, "b1946ac92492d2347c6235b4d2611184")?;
+    Ok(fs::set_permissions(file, fs::Permissions::from_mode(0o600))?)
+}
+
+pub fn erase_data(host: Host) -> Result<()> {
+    let data = system::disk(host).join("var");
+    system::run(&["find", &data.to_string_lossy(), "-mindepth", "1", "-delete"]).map(drop)
 }
 
 fn start_bird(host: Host) -> Result<()> {

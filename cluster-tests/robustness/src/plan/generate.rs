@@ -20,7 +20,7 @@ macro_rules! steps {
 }
 
 /// Returns the text of a plan. Each round ends with `heal`. Extra rounds have passing faults of
-/// servers, interrupted work, and absent nodes.
+/// servers, interrupted work, absent nodes and wiped directors.
 pub fn generate(seed: u64, rounds: usize, is_pair: bool) -> String {
     let mut generator = Generator::new(seed, is_pair);
     let mut lines = vec![format!("# seed {seed}"), generator.setup(seed)];
@@ -39,6 +39,7 @@ pub fn generate(seed: u64, rounds: usize, is_pair: bool) -> String {
     lines.push("0 steady".into());
     lines.extend(generator.absences());
     lines.push("3 heal".into());
+    lines.extend(generator.wipe());
     lines.extend(dismantle);
     lines.join("\n") + "\n"
 }
@@ -265,6 +266,27 @@ impl Generator {
         ]);
         steps.truncate(dice.between(1, 2));
         steps
+    }
+
+    /// Some directors lose their data, and a fault may hit their return. Only some seeds do this,
+    /// because the replacement of the CA takes a minute.
+    fn wipe(&mut self) -> Vec<String> {
+        if self.is_mixed || !self.dice.chance(50) {
+            return Vec::new();
+        }
+        let mut nodes: Vec<&str> = self.topology.directors().into_iter().map(Host::name).collect();
+        for _ in 0..self.dice.between(1, nodes.len() - 1) {
+            nodes.remove(self.dice.below(nodes.len()));
+        }
+        let how = self.dice.pick(&["", " --power-loss"]);
+        let mut lines = vec![format!("0 wipe {}{how}", nodes.join(","))];
+        if self.dice.chance(60) {
+            for step in self.fault() {
+                lines.push(format!("{} {step}", self.dice.word(PAUSES)));
+            }
+        }
+        lines.push("0 heal".into());
+        lines
     }
 
     fn recovery(&mut self) -> String {

@@ -337,7 +337,7 @@ pub enum Operation {
     FinishUpgrade,
     /// `init --if-needed` on a member.
     Init,
-    /// `node allow`, which a cluster with its own CA must refuse.
+    /// `node allow`, which changes no member.
     Allow {
         node: Host,
     },
@@ -377,6 +377,14 @@ pub enum Lifecycle {
     /// Makes a real server a witness too, or ends that.
     SetRoles {
         node: Host,
+    },
+    /// These directors lose their data, and must return by themselves.
+    Wipe {
+        #[arg(value_delimiter = ',', required = true)]
+        nodes: Vec<Host>,
+        /// Lose power too. Otherwise the kernel keeps its state, as when a container is replaced.
+        #[arg(long)]
+        power_loss: bool,
     },
     /// Powers off all other nodes, and recovers the cluster on this director.
     Recover {

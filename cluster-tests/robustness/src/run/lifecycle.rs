@@ -28,6 +28,7 @@ const POLL: Duration = Duration::from_millis(250);
 /// Returns false if the step does not apply.
 pub fn start(run: &mut Run, step: &Lifecycle, manner: Manner) -> Result<bool> {
     let node = match *step {
+        Lifecycle::Wipe { ref nodes, power_loss } => return wipe(run, nodes, power_loss),
         Lifecycle::SetRoles { node } | Lifecycle::Recover { node, .. } => node,
         Lifecycle::Restart { node }
         | Lifecycle::Stop { node }
@@ -76,6 +77,7 @@ pub fn start(run: &mut Run, step: &Lifecycle, manner: Manner) -> Result<bool> {
         Lifecycle::Join { .. } => rejoin(run, node, manner),
         Lifecycle::SetRoles { .. } => toggle_witness(run, node, manner),
         Lifecycle::Recover { from_backup, .. } => recover(run, node, from_backup, manner),
+        Lifecycle::Wipe { .. } => unreachable!("it names several nodes"),
     }
 }
 
@@ -207,4 +209,34 @@ fn recover(run: &mut Run, node: Host, from_backup: bool, manner: Manner) -> Resu
     let source = if from_backup { format!("--from {file}") } else { String::new() };
     run.order(Order::new(node, &format!("recover --yes {source}"), Effect::Other, manner))?;
     run.finish_jobs().map(|()| true)
+}
+
+/// Applies only straight after `heal`, like `recover`, and only if a director keeps its data.
+fn wipe(run: &mut Run, nodes: &[Host], power_loss: bool) -> Result<bool> {
+    let directors = run.topology.directors();
+    let is_whole =
+        |director: &Host| run.is_running(*director) && run.world[*director].causes.is_empty();
+    if !run.ledger.is_settled() || !directors.iter().all(is_whole) || nodes.len() >= directors.len()
+    {
+        return Ok(false);
+    }
+    // Until now no director had the secret, so that the steps for `init` and `join` were needed.
+    for &director in &directors {
+        site::write_secret(director)?;
+    }
+    run.world.blame_all(Cause::FormerDirector);
+    for &node in nodes {
+        if power_loss {
+            faults::power_off(run, node)?;
+        } else {
+            stop(run, node);
+        }
+    }
+    run.finish_timers()?;
+    for &node in nodes {
+        site::erase_data(node)?;
+        faults::power_on(run, node)?;
+        revive(run, node)?;
+    }
+    Ok(true)
 }
