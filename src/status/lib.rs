@@ -88,6 +88,11 @@ impl<'a> StatusInput<'a> {
     pub const fn directors(&self) -> Directors<'a> {
         Directors::of(self.state, self.view)
     }
+
+    /// True from this node's admission until it has received the state that lists it.
+    fn is_joining(&self) -> bool {
+        !self.raft.loaded && !self.state.nodes.contains_key(self.me)
+    }
 }
 
 /// The status of a member.

@@ -96,6 +96,15 @@ fn holder_clock_ahead_gives_zero_duration() {
 }
 
 #[test]
+fn joining_node_does_not_judge_the_cluster() {
+    let mut world = World::healthy();
+    world.state = ClusterState::default();
+    world.raft = RaftView::default();
+    let problems = world.problems();
+    assert!(matches!(&problems[..], [line] if line.contains("still joining")), "{problems:?}");
+}
+
+#[test]
 fn unreachable_nodes_claim_is_ignored() {
     let mut world = World::healthy();
     world.holds("d2", 9, 9_000);

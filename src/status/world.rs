@@ -62,6 +62,7 @@ impl World {
             term: 7,
             voters,
             quorum: true,
+            loaded: true,
             ..RaftView::default()
         };
         let (report, own) = (ReconcileReport::default(), BTreeMap::new());

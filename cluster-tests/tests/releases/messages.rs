@@ -9,7 +9,7 @@ mod signed;
 
 use data_encoding::HEXLOWER;
 use lvs_cluster::{
-    members::{CertifyRequest, FetchAuthorityKey, JoinRequest, Locate, SignedJoin},
+    members::{CertifyRequest, CheckPath, FetchAuthorityKey, JoinRequest, Locate, SignedJoin},
     raft::testing::{FetchState, GetVoters, Propose},
     rpc::{Accepted, BulkRequest, Hello, Rpc, RpcRequest, RpcResponse},
 };
@@ -75,6 +75,7 @@ fn kinds() -> Vec<Kind> {
     // Its response holds a snapshot with its metadata, whose bytes the Raft kinds cover.
     kinds.push(generated::<FetchState>("state-request"));
     kinds.extend(topic::<Locate>("locate"));
+    kinds.extend(topic::<CheckPath>("check-path"));
     kinds.extend(topic::<Handover>("handover"));
     kinds.extend(raft::kinds());
     kinds.extend(gossip::kinds());

@@ -129,6 +129,9 @@ Examples:
 The token comes from `lvs-agent init` or `lvs-agent token create`, and authenticates both sides. \
 Other local users can see command-line arguments, so prefer --token-file or LVS_AGENT_TOKEN.
 
+If the leader and this node cannot reach each other, it fails with the address and port (exit code \
+4). Correct that, and repeat the command.
+
 A member that still has its data needs no token, even at a new address. A member that lost its \
 disk can rejoin under its old name once the cluster sees it as unreachable; it needs a token for \
 all its former roles. A member that was offline during a CA rotation and is no longer trusted (see \

@@ -1,5 +1,7 @@
 //! `lvs-agent join`: joins a cluster and waits until this node has the configuration.
 
+mod lease_port;
+
 use super::print_change;
 use crate::{
     CommandFailure, Exit,
@@ -36,7 +38,10 @@ pub(super) async fn run(client: &Client, args: &JoinArgs) -> Result<Exit, Comman
         None => get_admitted(client, &request, timeout).await?,
     };
     progress::step(&format!("admitted to cluster {} as {}", joined.cluster_id, joined.node));
-    let revision = wait_for_rules(client, timeout).await?;
+    let (revision, status) = wait_for_rules(client, timeout).await?;
+    if changed {
+        lease_port::check(&status).await?;
+    }
     let JoinClusterResponse { cluster_id, node } = joined;
     if args.json {
         print_change(
@@ -59,8 +64,11 @@ fn membership(
 ) -> Result<Option<JoinClusterResponse>, CommandFailure> {
     let Some(cluster) = &status.cluster else { return Ok(None) };
     let is_member = |seed: &SocketAddr| status.nodes.iter().any(|node| node.address == *seed);
-    // A node that has just joined may not know any member yet.
-    if !seeds.is_empty() && !status.nodes.is_empty() && !seeds.iter().any(is_member) {
+    if status.nodes.is_empty() {
+        // Its join is unfinished.
+        return Ok(None);
+    }
+    if !seeds.is_empty() && !seeds.iter().any(is_member) {
         let line = format!(
             "this node is in cluster {}, which has none of the seeds as a member: check the seeds, \
              or run `lvs-agent leave` first",
@@ -118,6 +126,7 @@ async fn get_admitted(
             let Some(status) = poll(client).await? else { continue };
             match &status.cluster {
                 None => break,
+                Some(_) if status.nodes.is_empty() => break,
                 // Without a leader, this may be an untrusted member whose request was lost.
                 Some(cluster) if !cluster.quorum => {}
                 Some(cluster) => {
@@ -143,16 +152,19 @@ async fn poll(client: &Client) -> Result<Option<Status>, ClientError> {
     }
 }
 
-async fn wait_for_rules(client: &Client, timeout: Duration) -> Result<u64, CommandFailure> {
+async fn wait_for_rules(
+    client: &Client,
+    timeout: Duration,
+) -> Result<(u64, Status), CommandFailure> {
     let deadline = Instant::now() + timeout;
     loop {
         let begun = Instant::now();
         let status = poll(client).await?;
-        let stage = status
-            .map_or(JoinProgress::WaitingForAgent, |status| JoinProgress::from_status(&status));
-        match &stage {
-            JoinProgress::Done { revision } => return Ok(*revision),
-            waiting => progress::step(&waiting.to_string()),
+        let stage =
+            status.as_ref().map_or(JoinProgress::WaitingForAgent, JoinProgress::from_status);
+        match (&stage, status) {
+            (JoinProgress::Done { revision }, Some(status)) => return Ok((*revision, status)),
+            (waiting, _) => progress::step(&waiting.to_string()),
         }
         if Instant::now() >= deadline {
             let line = format!(
@@ -203,7 +215,9 @@ impl std::fmt::Display for JoinProgress {
         match self {
             JoinProgress::WaitingForAgent => f.write_str("waiting for the agent"),
             JoinProgress::WaitingForLog => f.write_str("waiting for the Raft log"),
-            JoinProgress::WaitingForOwnEntry => f.write_str("waiting for the member list"),
+            JoinProgress::WaitingForOwnEntry => f.write_str(
+                "waiting for the leader to connect; `lvs-agent doctor` checks the firewall",
+            ),
             JoinProgress::WaitingForRules { have, want } => {
                 write!(f, "applying the configuration (revision {have} of {want})")
             }

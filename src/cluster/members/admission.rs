@@ -52,11 +52,11 @@ pub fn decide(input: &AdmissionInput<'_>) -> Result<Admission, JoinRefusal> {
     };
     // Only the key proves identity, not the address, and two live nodes cannot share it. A
     // reachable member has not lost its log, so a request without a log comes from a copy of its
-    // key or machine.
+    // key or machine. A member that was never seen may correct its address at once.
     let is_another = |record: &NodeRecord| record.key != request.key || record.addr != request.addr;
     let is_taken = |record: &&NodeRecord| {
         ((input.is_reachable)(record) && (is_another(record) || request.known.is_none()))
-            || ((input.is_awaited)(record) && is_another(record))
+            || ((input.is_awaited)(record) && is_another(record) && returning.is_none())
     };
     if let Some(record) = same_name.filter(is_taken) {
         return Err(JoinRefusal::NameTaken { name: record.name.clone(), addr: record.addr });

@@ -49,6 +49,8 @@ pub enum CertifyError {
     /// Every director failed or refused.
     #[error("no director fulfilled the request: {0}")]
     AllFailed(String),
+    #[error("no director accepts a TCP connection: {0}")]
+    Unreachable(String),
     #[error("{director} signs with CA {authority}, which this node does not trust")]
     Untrusted { director: NodeName, authority: Fingerprint },
 }
@@ -312,26 +314,30 @@ pub(super) async fn ask_directors(
     let peers = Peers::for_non_member(credentials);
     let request = CertifyRequest { csr };
     let (mut tried, mut untrusted) = (Vec::new(), None);
+    let mut has_connected = false;
     for director in directors {
-        let why =
-            match peers.call(Some(director.id), director.addr, &request, DIRECTOR_TIMEOUT).await {
-                Ok(Ok(chain)) => match verify_issued(&chain, key, &trusted) {
-                    Ok(certificate) => return Ok((chain, certificate)),
-                    Err(why) => {
-                        let issuer = untrusted_issuer(&chain, &trusted);
-                        untrusted = untrusted
-                            .or(issuer.map(|authority| (director.name.clone(), authority)));
-                        why
-                    }
-                },
-                Ok(Err(refusal)) => refusal.to_string(),
-                Err(CallError::Failed { reason, .. }) => reason,
-                Err(error) => error.to_string(),
-            };
+        let response =
+            peers.call(Some(director.id), director.addr, &request, DIRECTOR_TIMEOUT).await;
+        has_connected |= !matches!(response, Err(CallError::Connect { .. }));
+        let why = match response {
+            Ok(Ok(chain)) => match verify_issued(&chain, key, &trusted) {
+                Ok(certificate) => return Ok((chain, certificate)),
+                Err(why) => {
+                    let issuer = untrusted_issuer(&chain, &trusted);
+                    untrusted =
+                        untrusted.or(issuer.map(|authority| (director.name.clone(), authority)));
+                    why
+                }
+            },
+            Ok(Err(refusal)) => refusal.to_string(),
+            Err(CallError::Failed { reason, .. }) => reason,
+            Err(error) => error.to_string(),
+        };
         tried.push(format!("{}: {why}", director.name));
     }
     match untrusted {
         Some((director, authority)) => Err(CertifyError::Untrusted { director, authority }),
+        None if !has_connected => Err(CertifyError::Unreachable(tried.join("; "))),
         None => Err(all_failed(tried)),
     }
 }

@@ -129,7 +129,7 @@ fn next_batch(members: Vec<(NodeId, SocketAddr)>, turn: usize) -> Vec<(NodeId, S
 }
 
 /// The other members, directors first: no CA is rotated without one.
-fn others(node: &RaftNode) -> Vec<(NodeId, SocketAddr)> {
+pub(super) fn others(node: &RaftNode) -> Vec<(NodeId, SocketAddr)> {
     let state = node.published().borrow().state.clone();
     let peer_addrs = node.directory().bootstrap_peers().iter().map(|peer| (peer.id, peer.addr));
     let members: Vec<_> = if state.nodes.is_empty() {

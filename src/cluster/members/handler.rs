@@ -5,7 +5,8 @@ use super::{
     certify::Certifier,
     enrol::{Enroller, no_secret},
     locate::handle_locate,
-    message::{CertifyRequest, FetchAuthorityKey, Locate},
+    message::{CertifyRequest, CheckPath, FetchAuthorityKey, Locate},
+    path_check_task,
     request::{CertifyRefusal, JoinAccepted, JoinRefusal, SignedJoin},
 };
 use crate::{
@@ -85,6 +86,7 @@ impl MemberHandler {
             | Method::SwitchOver
             | Method::State
             | Method::Locate
+            | Method::CheckPath
             | Method::Handover
             | Method::ZeroCounters => {
                 Err(RpcResponse::Failed("only members may make this request".to_owned()))
@@ -128,6 +130,10 @@ impl MemberHandler {
                 request.decode()?,
             ))),
             Method::Enrol => Err(RpcResponse::Failed("a member cannot enrol".to_owned())),
+            Method::CheckPath => {
+                let report = path_check_task::report(&self.raft, id, request.decode()?).await;
+                Ok(RpcResponse::from_result::<CheckPath>(report))
+            }
             Method::BulkMessage => receive_bulk_message(&self.bulk_inbox, id, request),
             Method::Machine => {
                 let is_director = self.raft.directory().is_director(certificate, id);

@@ -35,7 +35,7 @@ const MAX_REDIRECTS: usize = 3;
 /// Range of the pause before a retry. It is random, so that nodes that start together spread out.
 const RETRY_PAUSE: Range<Duration> = Duration::from_millis(500)..Duration::from_secs(3);
 /// A firewall is more likely than overload if no seed accepts a connection for this long.
-const SILENT_SEEDS_TIMEOUT: Duration = Duration::from_secs(60);
+const SILENT_SEEDS_TIMEOUT: Duration = Duration::from_secs(7);
 
 /// Settings for joining, or for a member that reports a new address or zone.
 pub struct JoinSettings {
@@ -77,8 +77,7 @@ pub enum JoinError {
     /// Some seeds responded but cannot admit nodes now.
     #[error(
         "no seed can admit this node now: {}; try again when the cluster has a leader \
-         (`lvs-agent status` on a member), or run `lvs-agent recover --from FILE` if this was its \
-         only director",
+         (`lvs-agent status` on a member says why it has none)",
         TriedSeeds(tried)
     )]
     Unavailable {
@@ -139,7 +138,9 @@ impl JoinError {
         match self {
             Self::Unreachable { is_transient, .. } => *is_transient,
             Self::Unavailable { .. } => true,
-            Self::NoCertificate { why } => matches!(why, CertifyError::AllFailed(_)),
+            Self::NoCertificate { why } => {
+                matches!(why, CertifyError::AllFailed(_) | CertifyError::Unreachable(_))
+            }
             // Each attempt gets a new ID, and a director that lags still signs for an earlier one.
             Self::Contradiction { .. } => is_retry,
             _ => false,
@@ -149,7 +150,10 @@ impl JoinError {
     /// The time from the first attempt after which this error is final.
     fn retry_limit(&self, retry_for: Duration) -> Duration {
         match self {
-            Self::Unreachable { has_connected: false, .. } => retry_for.min(SILENT_SEEDS_TIMEOUT),
+            Self::Unreachable { has_connected: false, .. }
+            | Self::NoCertificate { why: CertifyError::Unreachable(_) } => {
+                retry_for.min(SILENT_SEEDS_TIMEOUT)
+            }
             _ => retry_for,
         }
     }
@@ -166,6 +170,7 @@ fn certificate_hint(why: &CertifyError) -> &'static str {
             "the cluster's CA was or is being replaced: create a new token with `lvs-agent token \
              create` on a director, and run `lvs-agent join SEED --token T` with it"
         }
+        CertifyError::Unreachable(_) => UNREACHABLE_HINT,
         CertifyError::NoDirector => {
             "if this node was the cluster's only director, run `lvs-agent recover --from FILE` \
              here with a backup; without one, create a new cluster"
@@ -211,7 +216,7 @@ pub async fn join(seeds: &[SocketAddr], settings: JoinSettings) -> Result<NodeId
 }
 
 /// Like [`join`], but repeats attempts that fail as they would in a busy cluster. No attempt starts
-/// after `retry_for`, or after [`SILENT_SEEDS_TIMEOUT`] while no seed accepts a connection.
+/// after `retry_for`, or after [`SILENT_SEEDS_TIMEOUT`] if no connection was ever accepted.
 ///
 /// # Errors
 /// The error of the last attempt.
@@ -221,17 +226,18 @@ pub async fn join_with_retries(
     retry_for: Duration,
 ) -> Result<NodeIdentity, JoinError> {
     let (begun, mut is_retry) = (Instant::now(), false);
+    let mut limit = Duration::ZERO;
     loop {
         let pause = rand::random_range(RETRY_PAUSE);
-        match join_once(seeds, &settings).await {
-            Err(error)
-                if error.is_transient(is_retry)
-                    && begun.elapsed() + pause < error.retry_limit(retry_for) =>
-            {
-                tracing::warn!(%error, "join failed, retrying");
-            }
-            result => return result,
+        let error = match join_once(seeds, &settings).await {
+            Ok(identity) => return Ok(identity),
+            Err(error) => error,
+        };
+        limit = limit.max(error.retry_limit(retry_for));
+        if !error.is_transient(is_retry) || begun.elapsed() + pause >= limit {
+            return Err(error);
         }
+        tracing::warn!(%error, "join failed, retrying");
         is_retry = true;
         sleep(pause).await;
     }
@@ -320,7 +326,7 @@ impl JoinAttempt<'_> {
         if claimed != certified {
             return Err(JoinError::Contradiction {
                 seed,
-                what: format!("{claimed:?} or {certified:?}"),
+                what: "they differ in the cluster, or in this node's name or ID".to_owned(),
             });
         }
         files::save_certificate(data_dir, &chain)?;
@@ -374,7 +380,11 @@ impl JoinAttempt<'_> {
             let response = peers
                 .call_with_chain(seed, |_, presented| self.request(presented), SEED_TIMEOUT)
                 .await;
-            has_connected |= !matches!(response, Err(CallError::Connect { .. }));
+            // After a redirect, only the connection to the leader counts.
+            has_connected |= !matches!(
+                response,
+                Err(CallError::Connect { .. }) | Ok(Err(JoinRefusal::AskLeader(_)))
+            );
             let why = match response {
                 Ok(Ok(accepted)) => return Ok((seed, accepted)),
                 Ok(Err(JoinRefusal::AskLeader(leader))) if redirects < MAX_REDIRECTS => {
@@ -470,6 +480,6 @@ mod tests {
                 JoinError::Unreachable { tried: Vec::new(), is_transient: true, has_connected };
             error.retry_limit(Duration::from_secs(300)).as_secs()
         };
-        assert_eq!([true, false].map(limit_s), [300, 60]);
+        assert_eq!([true, false].map(limit_s), [300, 7]);
     }
 }

@@ -58,3 +58,31 @@ pub struct LocateResponse {
     /// The sender's registered address, if the responder has a quorum and so a current state.
     pub recorded: Option<SocketAddr>,
 }
+
+/// Asks the leader whether it reaches the sender at its registered address.
+#[derive(Serialize, Deserialize)]
+pub struct CheckPath {
+    /// Also test TCP, by connecting to the sender.
+    pub call_back: bool,
+}
+
+impl Rpc for CheckPath {
+    const METHOD: Method = Method::CheckPath;
+    type Response = PathReport;
+}
+
+/// The response to [`CheckPath`].
+#[derive(Serialize, Deserialize)]
+pub enum PathReport {
+    AskLeader(NodeId, SocketAddr),
+    /// The leader's TCP connection to the sender failed.
+    NoConnection {
+        to: SocketAddr,
+        why: String,
+    },
+    Gossip {
+        hears_sender: bool,
+        /// The number of members that the leader hears.
+        live: usize,
+    },
+}

@@ -2,6 +2,7 @@
 //! backup and recovery.
 //!
 //! - `init` founds a cluster and `join` requests admission to one, with the types in `request`.
+//!   `path_check_task` then tests that the leader and the new member reach each other.
 //! - `enrol` lets directors do both by themselves, with a shared secret.
 //! - `member` has [`ClusterMember`], a running member. Its `handler` routes other nodes' requests
 //!   to `admit` (which applies the rules in `admission`), `certify` and `locate`.
@@ -30,6 +31,7 @@ mod key_inventory;
 mod locate;
 mod member;
 mod message;
+mod path_check_task;
 mod recent_admissions;
 mod recover;
 mod recovery_plan;
@@ -52,6 +54,7 @@ pub use join::{JoinError, JoinSettings, UNREACHABLE_HINT, join, join_with_retrie
 pub use join_settings::{external_credentials, gossip_seeds, join_settings};
 pub use key_inventory::key_inventory;
 pub use member::{ClusterMember, MemberSettings, MemberStartError};
+pub use path_check_task::{PathFault, check_paths};
 pub use recover::{RecoverError, Recovery};
 pub use recovery_report::RecoveryReport;
 pub use rejoin::RejoinError;
@@ -60,6 +63,6 @@ pub use request::{JoinAccepted, JoinRefusal, JoinRequest, SignedJoin};
 
 #[cfg(any(test, feature = "testing"))]
 pub use {
-    message::{CertifyRequest, FetchAuthorityKey, Locate},
+    message::{CertifyRequest, CheckPath, FetchAuthorityKey, Locate},
     request::MAX_JOIN_REQUEST_BYTES,
 };

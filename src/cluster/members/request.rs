@@ -145,9 +145,10 @@ pub enum JoinRefusal {
     /// A live member has the name.
     #[error(
         "the name {name} belongs to the node at {addr}, which is still reachable or was just \
-         admitted: give this node another name; or, to replace that node, stop that one and wait \
-         until `lvs-agent node list` shows it as unreachable, or run `lvs-agent node remove \
-         {name}` on a director"
+         admitted: give this node another name (repeat `lvs-agent configure` with `--node NAME`, \
+         or set `node` in agent.toml and restart the agent); or, to replace that node, stop that \
+         one and wait until `lvs-agent node list` shows it as unreachable, or run `lvs-agent node \
+         remove {name}` on a director"
     )]
     NameTaken { name: NodeName, addr: SocketAddr },
     #[error(
@@ -162,13 +163,13 @@ pub enum JoinRefusal {
     },
     /// The node's ID no longer belongs to a member.
     #[error(
-        "{id} is no longer a member; it left or was replaced: run `lvs-agent leave` here, then \
-         `lvs-agent join SEED --token T`"
+        "this node is no longer a member; it left or was replaced: run `lvs-agent leave` here, \
+         then `lvs-agent join SEED --token T`"
     )]
     Forgotten { id: NodeId },
     /// The node has a member's data but not its key.
     #[error(
-        "{id} is registered with a different key than this node's node.key: run `lvs-agent \
+        "this node is registered with a different key than its node.key: run `lvs-agent \
          leave` here, then `lvs-agent join SEED --token T`"
     )]
     OtherKey { id: NodeId },

@@ -63,6 +63,8 @@ pub enum Method {
     Handover,
     /// Asks a director that has the same secret whether it is a member, or for a join token.
     Enrol,
+    /// Asks the leader whether it reaches the sender, which has just joined.
+    CheckPath,
 }
 
 impl Method {
@@ -76,7 +78,7 @@ impl Method {
         Duration::from_millis(match self {
             Method::State => 1000,
             Method::Join | Method::Certify | Method::Enrol => 200,
-            Method::Machine => 100,
+            Method::Machine | Method::CheckPath => 100,
             Method::Raft
             | Method::Propose
             | Method::Voters
@@ -119,6 +121,7 @@ impl Method {
             | Method::SwitchOver
             | Method::Locate
             | Method::Enrol
+            | Method::CheckPath
             | Method::ZeroCounters => MAX_RESPONSE_BYTES,
         }
     }

@@ -196,6 +196,10 @@ impl Problem for ClusterProblem {
 }
 
 pub(super) fn problems(input: &StatusInput<'_>, vips: &[VipStatus]) -> Vec<ClusterProblem> {
+    if input.is_joining() {
+        // It knows nothing about the cluster yet.
+        return Vec::new();
+    }
     let lost = [without_directors(input), no_quorum(input, vips), exposed(input)];
     lost.into_iter().flatten().chain(lost_keys(input)).collect()
 }

@@ -137,6 +137,8 @@ pub enum LocalProblem {
     HttpFailed(String),
     #[error("this node is cut off from the cluster: its address {0} is gone from this machine")]
     AddressLost(std::net::IpAddr),
+    #[error("this node is still joining: it has not received the cluster's state")]
+    Joining { address: Option<std::net::SocketAddr> },
     #[error("withdrawn")]
     Withdrawn,
 }
@@ -147,6 +149,7 @@ impl Problem for LocalProblem {
             Self::RolesDiffer { .. } => Code::RolesDiffer,
             Self::AddressLost(_) => Code::NodeAddressLost,
             Self::Refused(_) => Code::NodeRefused,
+            Self::Joining { .. } => Code::ReplicaBehind,
             Self::Untrusted { .. } => Code::NodeUntrusted,
             Self::InterfaceMissing { .. } => Code::InterfaceMissing,
             Self::InterfaceUnused { .. } => Code::InterfaceKeyUnused,
@@ -193,6 +196,11 @@ impl Problem for LocalProblem {
                     roles.join(",")
                 )
             }
+            Self::Joining { address } => format!(
+                "the leader must reach {} by TCP; check the firewall with `lvs-agent doctor`, and \
+                 repeat `lvs-agent join`",
+                address.map_or_else(|| "it".to_owned(), |address| address.to_string())
+            ),
             Self::Refused(_) => "`lvs-agent node list` on a director shows the members".to_owned(),
             Self::Untrusted { has_external_ca: true, .. } => {
                 "reissue its certificate or theirs; see [tls] in agent.toml".to_owned()
@@ -347,7 +355,10 @@ pub(super) fn own_problems(input: &StatusInput<'_>) -> Vec<LocalProblem> {
             && !state.cluster_id.is_empty(),
     });
     let cut_off = raft.refused.clone().map(LocalProblem::Refused).or(untrusted);
-    roles.into_iter().chain(cut_off).chain(lost_address(input)).collect()
+    let info = input.view.nodes.get(me).and_then(|node| node.info.as_ref());
+    let joining =
+        input.is_joining().then(|| LocalProblem::Joining { address: info.map(|info| info.addr) });
+    roles.into_iter().chain(cut_off.or(joining)).chain(lost_address(input)).collect()
 }
 
 /// The last failure to program this node's kernel, or else what an earlier change has left behind.

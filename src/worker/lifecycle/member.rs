@@ -353,7 +353,11 @@ impl Member {
         build: fn(&StatusInput<'_>) -> Status,
     ) -> Status {
         self.post_own_problems();
-        let status = self.with_status_input(service, build);
+        let mut status = self.with_status_input(service, build);
+        if let Some(cluster) = &mut status.cluster {
+            // A joining node has no state yet.
+            self.raft().cluster_id().clone_into(&mut cluster.id);
+        }
         *self.start_times.lock().unwrap_or_else(PoisonError::into_inner) =
             Arc::new(start_times(&status.conditions));
         status

@@ -15,7 +15,8 @@ use lvs_api::{
 use lvs_base::errors::with_sources;
 use lvs_cluster::{
     members::{
-        self, Backup, InitSettings, JoinError, NodeIdentity, UNREACHABLE_HINT, join_settings,
+        self, Backup, InitSettings, JoinError, NodeIdentity, PathFault, UNREACHABLE_HINT,
+        join_settings,
     },
     raft::RaftNode,
 };
@@ -24,7 +25,7 @@ use lvs_transport::token::JoinToken;
 use std::{net::SocketAddr, time::Duration};
 use tokio::{
     sync::{mpsc, oneshot},
-    time::timeout,
+    time::{Instant, timeout, timeout_at},
 };
 use tokio_util::sync::CancellationToken;
 
@@ -68,13 +69,18 @@ pub enum PendingEntry {
 impl PendingEntry {
     /// Replies as soon as the replicated state includes this node, so that a following `status`
     /// shows a member. A join succeeds even if that takes too long, since the node is admitted and
-    /// the caller waits for the configuration anyway.
+    /// the caller waits for the configuration anyway. It fails if a path to the leader is blocked.
     pub fn reply_when_applied(self, raft: RaftNode) {
         tokio::spawn(async move {
+            let deadline = Instant::now() + STATE_TIMEOUT;
+            if matches!(self, Self::Joined(..))
+                && let Ok(Err(fault)) = timeout_at(deadline, members::check_paths(&raft)).await
+            {
+                return self.send_reply(Err(path_error(&fault)));
+            }
             let (mut state, id) = (raft.state(), raft.id());
             let seen =
-                timeout(STATE_TIMEOUT, state.wait_for(|state| state.node_by_id(id).is_some()))
-                    .await;
+                timeout_at(deadline, state.wait_for(|state| state.node_by_id(id).is_some())).await;
             let has_succeeded = match seen {
                 Ok(seen) => seen.is_ok(),
                 Err(_) => matches!(self, Self::Joined(..)),
@@ -98,6 +104,13 @@ impl PendingEntry {
     }
 }
 
+fn path_error(fault: &PathFault) -> AdminError {
+    AdminError::Timeout(format!(
+        "this node was admitted, but {fault}; then repeat this command. `lvs-agent doctor` checks \
+         a node's firewall"
+    ))
+}
+
 fn state_timeout() -> AdminError {
     let seconds = STATE_TIMEOUT.as_secs();
     AdminError::Timeout(format!(
@@ -110,10 +123,10 @@ fn state_timeout() -> AdminError {
 pub enum MemberAction {
     /// The request did not apply and has been answered.
     Answered,
-    /// Adopt the CA that a join token authenticates.
-    Refresh {
+    /// Finish a join, or adopt the CA that a join token authenticates.
+    Rejoin {
         seeds: Vec<SocketAddr>,
-        token: JoinToken,
+        token: Option<JoinToken>,
         reply: oneshot::Sender<Result<JoinClusterResponse, AdminError>>,
     },
     Leave {
@@ -214,18 +227,10 @@ pub fn triage_running(request: WorkerRequest, identity: &NodeIdentity) -> Member
             acknowledge_restart(reply);
             return MemberAction::End;
         }
-        WorkerRequest::Join { seeds, token: Some(token), reply } => {
-            return MemberAction::Refresh { seeds, token, reply };
+        WorkerRequest::Join { seeds, token, reply } => {
+            return MemberAction::Rejoin { seeds, token, reply };
         }
         WorkerRequest::Init(_, reply) => drop(reply.send(Err(already()))),
-        WorkerRequest::Join { token: None, reply, .. } => {
-            let refusal = format!(
-                "{}: to join another, run `lvs-agent leave` first; to regain its trust after a CA \
-                 rotation, pass --token from `lvs-agent token create` on a director",
-                already()
-            );
-            drop(reply.send(Err(AdminError::Refused(refusal))))
-        }
     }
     MemberAction::Answered
 }
@@ -311,7 +316,7 @@ fn token_status(secret: &JoinToken, token: &Token) -> TokenStatus {
     TokenStatus { id: secret.id(), roles, uses_left, expires_unix_s, made_by, labels }
 }
 
-async fn join(
+pub async fn join(
     config: &AgentConfig,
     seeds: Vec<SocketAddr>,
     token: Option<JoinToken>,

@@ -5,7 +5,7 @@ use super::{
     drain_task::connections_end,
     member_error::MemberError,
     recovery_task,
-    requests::{self, MemberAction, WorkerRequest},
+    requests::{self, MemberAction, PendingEntry, WorkerRequest},
     withdraw_task::restore_kernel,
 };
 use lvs_anycast::{BgpControl, DRAIN_WAIT, HANDOVER_TIME};
@@ -24,7 +24,7 @@ use lvs_dataplane::reconcile::ReconcileReport;
 use lvs_director::{Resources, last_director_warning, traffic_remains};
 use lvs_health::{SelfReports, drain_reports};
 use lvs_machine::{Handovers, Machine};
-use lvs_model::config::AgentConfig;
+use lvs_model::{NodeRecord, config::AgentConfig};
 use lvs_transport::{files, token::JoinToken};
 use lvs_vip::guard::GuardHandle;
 use std::{net::SocketAddr, sync::Arc, time::Duration};
@@ -157,10 +157,12 @@ impl Running {
             let Some(request) = request else { break Ok(Ended::Stopped) };
             match requests::triage_running(request, &self.identity) {
                 MemberAction::Answered => {}
-                MemberAction::Refresh { seeds, token, reply } => {
-                    // The API caller may have timed out; the change stands.
-                    let refreshed = self.refresh(seeds, &token).await;
-                    let _ = reply.send(refreshed.map(|()| requests::membership(&self.identity)));
+                MemberAction::Rejoin { seeds, token, reply } => {
+                    match self.rejoin(seeds, token).await {
+                        Ok(()) => PendingEntry::Joined(requests::membership(&self.identity), reply)
+                            .reply_when_applied(self.cluster.raft().clone()),
+                        Err(error) => drop(reply.send(Err(error))),
+                    }
                 }
                 MemberAction::Recover(backup, reply) => {
                     let (view, backup) = (self.view.borrow().clone(), backup.map(|backup| *backup));
@@ -257,6 +259,34 @@ impl Running {
         }
     }
 
+    /// Serves `join` on a member, whose earlier `join` may have failed after its admission.
+    async fn rejoin(
+        &self,
+        seeds: Vec<SocketAddr>,
+        token: Option<JoinToken>,
+    ) -> Result<(), AdminError> {
+        let raft = self.cluster.raft();
+        let view = raft.view().borrow().clone();
+        if !view.loaded && view.untrusted.is_none() {
+            // This registers the address, which may have been corrected.
+            return requests::join(&self.config, seeds, token).await.map(drop);
+        }
+        if let Some(token) = token {
+            return self.refresh(seeds, &token).await;
+        }
+        let state = raft.state().borrow().clone();
+        let seeds = if seeds.is_empty() { &self.config.seeds } else { &seeds };
+        let is_seed = |node: &NodeRecord| node.id != raft.id() && seeds.contains(&node.addr);
+        if view.quorum && view.refused.is_none() && state.nodes.values().any(is_seed) {
+            return Ok(());
+        }
+        Err(AdminError::Refused(format!(
+            "{}: to join another, run `lvs-agent leave` first; to regain its trust after a CA \
+             rotation, pass --token from `lvs-agent token create` on a director",
+            AdminError::InCluster(self.identity.cluster_id.clone())
+        )))
+    }
+
     /// Adopts the CA that a token names and gets a certificate from it. The CAs in the local state
     /// are ignored until it has caught up.
     async fn refresh(&self, seeds: Vec<SocketAddr>, token: &JoinToken) -> Result<(), AdminError> {
@@ -278,7 +308,7 @@ impl Running {
         let written = files::save_adopted_authorities(dir, &pinned)
             .and_then(|()| files::save_certificate(dir, &chain));
         written.map_err(|error| AdminError::Internal(with_sources(&error)))?;
-        tracing::info!(node = %self.config.node, "adopted the cluster's new CA from a join token");
+        tracing::info!(node = %self.config.node, "adopted the cluster's CA from a join token");
         self.renew_now.notify_one();
         Ok(())
     }

@@ -357,3 +357,14 @@ fn external_ca_admits_by_certificate_only() {
     case.state.apply(&Command::Security(SecurityChange::NodeAllowed(name("r9")))).unwrap();
     assert!(case.decide_as(&new_key_request, Some(&right)).is_ok());
 }
+
+#[test]
+fn unseen_member_may_correct_its_address() {
+    let mut case = Case::new();
+    let id = case.commit(&case.request());
+    case.awaited.push(name("r9"));
+    let copy = JoinRequest { addr: "192.0.2.98:7420".parse().unwrap(), ..case.request() };
+    assert!(matches!(case.decide(&copy), Err(JoinRefusal::NameTaken { .. })));
+    let corrected = JoinRequest { known: Some(("test".to_owned(), id)), ..copy };
+    assert!(joining(case.decide(&corrected)).keeps_id);
+}

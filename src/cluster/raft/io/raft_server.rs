@@ -66,6 +66,7 @@ impl RaftServer {
             | Method::Machine
             | Method::SwitchOver
             | Method::Locate
+            | Method::CheckPath
             | Method::Handover
             | Method::ZeroCounters => return None,
         };

@@ -140,6 +140,11 @@ impl Directory {
         self.with_members(|known| known.name_of(id))
     }
 
+    /// A member's name for messages, or its ID if this node does not know it.
+    pub fn label(&self, id: NodeId) -> String {
+        self.name_of(id).map_or_else(|| format!("node #{}", id.0), |name| name.to_string())
+    }
+
     /// True if `id` is a voter in the committed membership.
     pub fn is_voter(&self, id: NodeId) -> bool {
         self.published.borrow().voters.contains(&id)

@@ -10,7 +10,14 @@ use std::{
     net::{IpAddr, SocketAddr},
     time::Duration,
 };
-use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use tokio::{
+    net::{TcpListener, TcpSocket, TcpStream},
+    time::timeout,
+};
+
+/// The kernel accepts connections even for a busy agent, so this much silence means a firewall or a
+/// dead machine. It is below the pool's timeout for connecting, so that errors tell the two apart.
+const TCP_TIMEOUT: Duration = Duration::from_millis(2500);
 
 /// TCP keepalive idle time. A machine that loses power never closes its connections.
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(10);
@@ -43,8 +50,9 @@ pub async fn connect(
     own: Option<IpAddr>,
     credentials: &Credentials,
 ) -> Result<OpenConnection, ConnectError> {
-    let stream =
-        connect_tcp(addr, own).await.and_then(set_socket_options).map_err(ConnectError::Tcp)?;
+    let connected = timeout(TCP_TIMEOUT, connect_tcp(addr, own)).await;
+    let connected = connected.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
+    let stream = connected.and_then(set_socket_options).map_err(ConnectError::Tcp)?;
     let presented = credentials.presented();
     let (stream, certificate) =
         handshake::connect(stream, credentials).await.map_err(ConnectError::Tls)?;

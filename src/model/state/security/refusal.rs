@@ -18,7 +18,8 @@ pub enum SecurityRefusal {
     TokenExpired(TokenId),
     #[error(
         "token {id} allows {allowed}, but this node requests {asked}: create one with `lvs-agent \
-         token create --roles {asked}`"
+         token create --roles {asked}`; if the roles are the mistake, run `lvs-agent configure \
+         --roles ROLES` here"
     )]
     TokenRoles {
         id: TokenId,
