@@ -1,10 +1,10 @@
 //! The options of a configuration change, and reports on its effect.
 
-use crate::{access::Author, error::AdminError};
+use crate::{access::Author, describe, error::AdminError};
 use lvs_base::text::characters::is_unsafe;
 use lvs_model::{
     Claim, DurationText, ServerName, ServiceName,
-    state::{ChangeSource, MAX_DRAIN},
+    state::{ChangeSource, MAX_DRAIN, Warning},
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -37,7 +37,8 @@ pub struct TrafficGuard {
     /// drain or maintenance.
     #[serde(default)]
     pub strict: bool,
-    /// Respond with 428 if a service or VIP would stop, so that a person can be asked.
+    /// Respond with 428 if a service or VIP would stop, or a warning foresees other harm, so that a
+    /// person can be asked.
     #[serde(default)]
     pub ask: bool,
 }
@@ -46,6 +47,22 @@ impl TrafficGuard {
     /// True if the change may be refused.
     pub fn is_on(self) -> bool {
         self.strict || self.ask
+    }
+
+    /// Fails if a person must first agree to `warnings`. There is only one question, so it also
+    /// names the outages in `traffic`.
+    pub fn ask_about(
+        self,
+        warnings: &[Warning],
+        traffic: &TrafficEffect,
+    ) -> Result<(), AdminError> {
+        if !self.ask || !warnings.iter().any(Warning::needs_consent) {
+            return Ok(());
+        }
+        let outages = traffic.removed.iter().filter(|removal| removal.is_outage());
+        let mut lines: Vec<String> = outages.map(describe::removal).collect();
+        lines.extend(warnings.iter().map(ToString::to_string));
+        Err(AdminError::Unconfirmed(lines.join("; ")))
     }
 }
 

@@ -20,6 +20,11 @@ exits 5 "apply --strict" on d1 lvs-agent apply --strict "$cut"
 answer() { echo "$1" | on d1 script -qec "lvs-agent apply $2" /dev/null; }
 exits 1 "a declined apply" answer n "$cut"
 said "service http stops answering.*open connections"
+{ cat "$LVS_LAB_CLUSTER" && printf '%s\n' '[[vip]]' 'name = "more"' 'addresses = ["10.0.0.10"]' 'interface = "eth0"'; } >"$SCRATCH/taken.toml"
+exits 1 "a declined apply of the client's address" answer n "$SCRATCH/taken.toml"
+said "10.0.0.10 is in use"
+exits 1 "a declined edit with a wrong interface" on d1 sh -c "echo n | script -qec 'lvs-agent vip add more addresses=10.0.0.101 interface=eht0' /dev/null"
+said "has no eht0"
 expect "nothing has changed" has_lab_file d1
 
 exits 0 "apply without a terminal" on d2 env SUDO_USER=ann lvs-agent apply -m "tidy up" "$cut"

@@ -368,6 +368,7 @@ pub(super) async fn commit(
     if change.message.is_some() && read(admin.state()).await?.level < HISTORY_LEVEL {
         file_notes.push(format!("the message is not recorded below cluster level {HISTORY_LEVEL}"));
     }
+    let has_changes = !changes.is_empty();
     // Hold the change lock across both, so that this node changes nothing in between.
     let work = async move {
         let (warnings, traffic) = tokio::try_join!(
@@ -379,6 +380,9 @@ pub(super) async fn commit(
             return Err(AdminError::Warned(
                 warnings.iter().map(|warning| format!("warning: {warning}")).collect(),
             ));
+        }
+        if has_changes {
+            change.guard.ask_about(&warnings, &traffic)?;
         }
         admin.apply(wanted, base, change).await.map(|applied| (applied, warnings, traffic))
     };

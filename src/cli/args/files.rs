@@ -70,7 +70,7 @@ pub struct ApplyArgs {
     /// Refuse the file if there are warnings, or a service would lose its last server in rotation.
     #[arg(long)]
     pub strict: bool,
-    /// Do not ask before removing a service or VIP that has traffic.
+    /// Do not ask before a change that may do harm.
     #[arg(long, short)]
     pub yes: bool,
     /// Probe the services and changed servers, and roll back if one breaks.
@@ -144,12 +144,13 @@ Examples:
   lvs-agent apply --if-revision 7 cluster.toml   # refuse if it has changed since
   lvs-agent apply --prune empty.toml             # delete the whole configuration
 
-It prints the same warnings as `plan`, but applies the file anyway. For example, a VIP whose \
-interface no director has is released immediately. With --strict, the agent refuses a file with \
-warnings before changing anything (exit code 5).
+On a terminal, it asks before any harm that `plan` foresees, such as a missing interface, an \
+address in use, or the end of open connections. In a script it prints the warnings and applies the \
+file anyway. With --strict, the agent refuses a file with warnings before changing anything (exit \
+code 5).
 
-A file without any [[vip]] is refused unless --prune is given. On a terminal, it asks before \
-removing a service or VIP that has traffic. `lvs-agent rollback` undoes the change.
+A file without any [[vip]] is refused unless --prune is given. `lvs-agent rollback` undoes the \
+change.
 
 --verify also rolls back if a service leaves its address or port, unless --prune is given.
 

@@ -16,19 +16,19 @@ pub(super) fn may_ask(yes: bool) -> bool {
     !yes && terminal::can_prompt() && stderr().is_terminal()
 }
 
-/// Asks `question` if a service or VIP with traffic would stop, and returns whether it did ask.
+/// Asks `question` if a service or VIP with traffic would stop.
 ///
 /// # Errors
 /// The answer is no.
-pub(super) fn ask(effect: &TrafficEffect, question: &str) -> Result<bool, CommandFailure> {
+fn ask(effect: &TrafficEffect, question: &str) -> Result<(), CommandFailure> {
     if !effect.needs_consent() {
-        return Ok(false);
+        return Ok(());
     }
     terminal::warn(&render::traffic_effect(effect));
-    confirm(question).map(|()| true)
+    confirm(question)
 }
 
-fn confirm(question: &str) -> Result<(), CommandFailure> {
+pub(super) fn confirm(question: &str) -> Result<(), CommandFailure> {
     if !terminal::confirm(question, "pass --yes")? {
         return Err(CommandFailure::new(Exit::Failed, "nothing was changed"));
     }

@@ -228,6 +228,21 @@ impl Warning {
         })
     }
 
+    /// True if a person is asked before the change is made.
+    pub fn needs_consent(&self) -> bool {
+        match self {
+            // A setting without effect harms nothing.
+            Warning::IpvsNamesNoDirector { .. } | Warning::DirectorsLackSysctl { .. } => false,
+            Warning::VipNamesNoDirectors { nobody, .. } => *nobody,
+            Warning::ObserversLackScripts { decided, .. } => !decided,
+            // Removals are judged by their traffic.
+            Warning::ServicesAreRemoved { .. }
+            | Warning::ServiceHasNoServers { .. }
+            | Warning::VipHasNoServices { .. } => false,
+            _ => true,
+        }
+    }
+
     /// The text without [`Warning::fix`].
     pub fn fault(&self) -> impl fmt::Display {
         fmt::from_fn(|f| self.write_fault(f))

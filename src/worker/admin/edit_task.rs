@@ -8,6 +8,7 @@ use super::{
 use crate::lifecycle::member::Member;
 use lvs_api::{AdminError, ApplyOutcome, ApplyResponse, Change, TrafficEffect};
 use lvs_base::tasks::blocking;
+use lvs_cluster::gossip::ClusterView;
 use lvs_model::{
     Service,
     config::{
@@ -15,7 +16,7 @@ use lvs_model::{
         pitfalls,
     },
     shared::Shared,
-    state::{ClusterState, RuleSet, diff},
+    state::{ClusterState, RuleSet, Warning, diff},
 };
 use lvs_status::warnings;
 
@@ -64,6 +65,15 @@ pub(super) async fn edit(
         Ok(after) => outage_effect(member, after.clone(), change.drain).await,
         Err(_) => TrafficEffect::default(),
     };
+    if change.guard.ask
+        && let Ok(after) = attempt.after.clone()
+    {
+        let state = state.clone();
+        let view = view.clone();
+        let mut found = blocking(move || new_warnings(&state.rules, &after, &state, &view)).await;
+        found.extend(answering.iter().cloned());
+        change.guard.ask_about(&found, &traffic)?;
+    }
     let ApplyOutcome { revision, changed, confirm_within_s } =
         revise(member, &change, base, |state| {
             if !attempt.before.is_same(&state.rules) {
@@ -76,11 +86,7 @@ pub(super) async fn edit(
         .await?;
     let (before, after) = (attempt.before, attempt.after?);
     let describe = move || {
-        let known = warnings(&changed_part(&before, &after), &state, &view);
-        let mut found = warnings(&changed_part(&after, &before), &state, &view);
-        found.retain(|warning| !known.contains(warning));
-        let known = pitfalls(&before);
-        found.extend(pitfalls(&after).into_iter().filter(|pitfall| !known.contains(pitfall)));
+        let mut found = new_warnings(&before, &after, &state, &view);
         found.extend(answering);
         ApplyResponse {
             revision,
@@ -93,6 +99,21 @@ pub(super) async fn edit(
         }
     };
     Ok(blocking(describe).await)
+}
+
+/// The warnings that `after` has and `before` lacks.
+fn new_warnings(
+    before: &RuleSet,
+    after: &RuleSet,
+    state: &ClusterState,
+    view: &ClusterView,
+) -> Vec<Warning> {
+    let known = warnings(&changed_part(before, after), state, view);
+    let mut found = warnings(&changed_part(after, before), state, view);
+    found.retain(|warning| !known.contains(warning));
+    let known = pitfalls(before);
+    found.extend(pitfalls(after).into_iter().filter(|pitfall| !known.contains(pitfall)));
+    found
 }
 
 /// `rules` without the services and servers that `other` has too. Warnings about those are not
