@@ -184,7 +184,7 @@ fn identify(peer: &RequestOrigin) -> Result<Requester, FailureResponse> {
             if let Some(unlogged) = refusal_is_due() {
                 tracing::warn!(
                     %source,
-                    subject = ?certificate.subject,
+                    subject = %certificate.subject,
                     certificate = %certificate.fingerprint,
                     why,
                     unlogged,
@@ -195,6 +195,9 @@ fn identify(peer: &RequestOrigin) -> Result<Requester, FailureResponse> {
         }
     }
 }
+
+/// These need an administrator, but neither change anything nor reveal a secret.
+const UNLOGGED_PATHS: [&str; 2] = ["/v1/restarts", "/v1/plan/members"];
 
 /// Passes a request to its handler if the sender is authorised. Logs changes with their result.
 pub(super) async fn authorise(
@@ -234,13 +237,15 @@ pub(super) async fn authorise(
         Err(failure) => return failure.into_response(),
     };
     let response = next.run(request).await;
-    if matches!(required, RouteAccess::Change | RouteAccess::LocalOnly) {
+    if matches!(required, RouteAccess::Change | RouteAccess::LocalOnly)
+        && !UNLOGGED_PATHS.contains(&path.as_str())
+    {
         tracing::info!(
             who = %requester,
             %method,
             path,
             code = response.status().as_u16(),
-            "handled an admin change request"
+            "handled an admin request"
         );
     }
     response

@@ -61,15 +61,13 @@ pub fn start(args: &LogArgs, configured: &str) {
     let is_json = matches!(args.format(), LogFormat::Json);
     let builder = tracing_subscriber::fmt()
         .with_env_filter(filter)
-        .with_writer(move || writer::Stderr { colours, is_json })
+        .with_writer(writer::Stderr::new(colours, is_json))
         .with_ansi(colours);
     // Fails only if a subscriber is already installed, which is harmless.
     let _ = match args.format() {
         LogFormat::Json => builder.json().flatten_event(true).try_init(),
         // The journal adds its own timestamps.
-        LogFormat::Text if std::env::var_os("JOURNAL_STREAM").is_some() => {
-            builder.compact().without_time().try_init()
-        }
+        LogFormat::Text if writer::is_journal() => builder.compact().without_time().try_init(),
         LogFormat::Text => builder.compact().try_init(),
     };
 }

@@ -111,6 +111,18 @@ pub enum MaintenanceChange {
     ResetWeight,
 }
 
+impl fmt::Display for MaintenanceChange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Drain => f.write_str("drain"),
+            Self::Disable => f.write_str("disable"),
+            Self::Enable => f.write_str("enable"),
+            Self::Weight(Weight(weight)) => write!(f, "weight {weight}"),
+            Self::ResetWeight => f.write_str("reset weight"),
+        }
+    }
+}
+
 impl Maintenance {
     /// Applies a change. Repeating an override keeps its original timestamp.
     pub fn change(&mut self, change: MaintenanceChange, unix_s: u64) {

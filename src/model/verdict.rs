@@ -63,6 +63,18 @@ pub enum HealthState {
     Late,
 }
 
+impl std::fmt::Display for HealthState {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Up => f.write_str("up"),
+            Self::Suspect => f.write_str("suspect"),
+            Self::Down => f.write_str("down"),
+            Self::Unable => f.write_str("unable"),
+            Self::Late => f.write_str("late"),
+        }
+    }
+}
+
 /// An observer's result for a target. It is gossiped on change and stays valid while its node is
 /// alive.
 #[derive(Clone, PartialEq, Eq, Debug)]

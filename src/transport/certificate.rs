@@ -56,6 +56,15 @@ pub enum Subject {
     Identity { name: IdentityName, access: Access },
 }
 
+impl std::fmt::Display for Subject {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Node { name, .. } => write!(f, "node {name}"),
+            Self::Identity { name, .. } => write!(f, "remote identity {name}"),
+        }
+    }
+}
+
 /// A parsed certificate. Parsing does not establish trust; TLS does.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Certificate {

@@ -14,7 +14,7 @@ use lvs_cluster::{
 use lvs_dataplane::reconcile::short_pools;
 use lvs_model::{
     NodeName, ServiceName,
-    state::{ClusterState, Command, VerdictChange},
+    state::{ClusterState, Command, Target, Verdict, VerdictChange},
     verdict::{self, Damping, LostObservers, ObserverPool},
 };
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
@@ -98,13 +98,15 @@ async fn commit(
     counted: &ClusterState,
 ) -> Result<(), ProposeError> {
     for change in due.iter().take(MAX_LOGGED) {
-        tracing::info!(
-            service = %change.target.service,
-            server = %change.target.server,
-            to = ?change.to,
-            why = change.why.text,
-            "proposing a health state change"
-        );
+        let Target { service, server } = &change.target;
+        let why = &change.why.text;
+        match change.to {
+            Verdict::Up => tracing::info!(%service, %server, why, "marking a server up"),
+            Verdict::Down if change.why.is_standby() => {
+                tracing::info!(%service, %server, why, "marking a server as a standby");
+            }
+            Verdict::Down => tracing::warn!(%service, %server, why, "marking a server down"),
+        }
     }
     if due.len() > MAX_LOGGED {
         tracing::info!(

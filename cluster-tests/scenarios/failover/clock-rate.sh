@@ -20,7 +20,7 @@ expect "the VIP is on $second within 15 s" wait_until 15 holds "$second"
 expect "$first reports why in its log" logged "local clock rate is wrong.*slower than most voters' clocks" "$first"
 expect "$first logs why it released the VIP" logged "VIP released.*this node's clock rate differs from the voters'" "$first"
 expect "$first reports its clock in status" wait_until 3 problem "$first" "this node's clock runs 5[.][0-9]% slower than most voters' clocks"
-expect "$second names $first" wait_until 10 problem "$second" "clock of node n[0-9]+ runs [45][.][0-9]% slow"
+expect "$second names $first" wait_until 10 problem "$second" "clock of node $first runs [45][.][0-9]% slow"
 collect probe
 expect_le "outage_ms_of_the_hand_over" "$(value outage_ms "$LINE")" 50
 expect "$first reports no clock fault once its clock is correct" wait_until 60 not problem "$first" "this node's clock"
@@ -36,7 +36,7 @@ mark
 start probe on c probe http "http://$VIP/" --every 5 --for 40
 expect "the clock of r3 is fast from now on" skew r3 50 25
 expect "r3 reports its clock in status" wait_until 20 problem r3 "this node's clock runs [45][.][0-9]% faster than most voters' clocks"
-expect "$first names r3" wait_until 10 problem "$first" "clock of node n[0-9]+ runs [45][.][0-9]% fast"
+expect "$first names r3" wait_until 10 problem "$first" "clock of node r3 runs [45][.][0-9]% fast"
 expect "r3 reports no clock fault once its clock is correct" wait_until 30 not problem r3 "this node's clock"
 collect probe
 expect_eq "failed requests with a voter whose clock is fast" "$(value failed "$LINE")" 0

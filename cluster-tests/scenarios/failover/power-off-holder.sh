@@ -23,6 +23,8 @@ collect probe
 expect_eq "failed requests afterwards" "$(value failed "$LINE")" 0
 expect "the log names both directors and the reason" wait_until 10 \
   grep -q "active director changed vip=web from=$first to=$second why=\"$first is unreachable\"" "$LVS_LAB_LOG/$second.agent.log"
+expect "the death is a warning" grep -q "WARN.*node is unreachable node=$first" "$LVS_LAB_LOG/$second.agent.log"
+expect "no log has debug notation or node IDs" not grep -E '(INFO|WARN) .*(Some\(|=None|[=( ]n[0-9]+\b)' "$LVS_LAB_LOG"/*.agent.log
 expect "stats counts the connections" grep -qE "^TCP +$VIP:80 +[1-9]" <(on r1 lvs-agent stats)
 
 start probe on c probe http "http://$VIP/" --every 5 --for 10

@@ -92,7 +92,7 @@ at_rest() {
 
 # Without IPVS, isolation is timed until the leader's verdict.
 is_isolated() {
-  if [ -e /proc/net/ip_vs ]; then not sends_to d1 "$1" && not sends_to d2 "$1"; else logged "health state change service=http server=$1 to=Down" "$LEADER" >/dev/null; fi
+  if [ -e /proc/net/ip_vs ]; then not sends_to d1 "$1" && not sends_to d2 "$1"; else logged "marking a server down service=http server=$1 " "$LEADER" >/dev/null; fi
 }
 isolation() {
   local server times=()

@@ -18,6 +18,7 @@ expect_joined() {
 
 vips_alone >"$SCRATCH/vip.toml"
 form-cluster --hosts d1,d2 "$SCRATCH/vip.toml" || give_up "no cluster"
+expect "a clean join logs no warning" not grep WARN "$LVS_LAB_LOG"/d[12].agent.log
 # No other host has a route to this address.
 on r6 ip address add 10.9.0.26/32 dev eth0
 on r6 sed -i '/^address/s/10.0.0.26/10.9.0.26/' /etc/lvs-agent/agent.toml

@@ -15,6 +15,8 @@ use std::{
         atomic::{AtomicU64, Ordering},
     },
 };
+use tracing::{Level, Metadata};
+use tracing_subscriber::fmt::MakeWriter;
 
 /// The time that a reader gets to make room, once. It is less than a lease's renewal interval.
 const PATIENCE: Timespec = Timespec { tv_sec: 0, tv_nsec: 20_000_000 };
@@ -27,11 +29,47 @@ static DROPPED: AtomicU64 = AtomicU64::new(0);
 /// Escapes control characters in fields. Each write is one event.
 #[derive(Clone, Copy)]
 pub(super) struct Stderr {
-    pub(super) colours: bool,
-    pub(super) is_json: bool,
+    colours: bool,
+    is_json: bool,
+    is_journal: bool,
+    level: Level,
+}
+
+/// True if stderr leads to the journal. The variable alone may be inherited; see systemd.exec(5).
+pub(super) fn is_journal() -> bool {
+    let Ok(stream) = std::env::var("JOURNAL_STREAM") else { return false };
+    fstat(stderr()).is_ok_and(|file| stream == format!("{}:{}", file.st_dev, file.st_ino))
+}
+
+impl MakeWriter<'_> for Stderr {
+    type Writer = Self;
+
+    fn make_writer(&self) -> Self {
+        *self
+    }
+
+    fn make_writer_for(&self, event: &Metadata<'_>) -> Self {
+        Self { level: *event.level(), ..*self }
+    }
 }
 
 impl Stderr {
+    pub(super) fn new(colours: bool, is_json: bool) -> Self {
+        Self { colours, is_json, is_journal: is_journal(), level: Level::INFO }
+    }
+
+    /// Starts each line with its syslog priority, which the journal removes; see sd-daemon(3).
+    fn with_priority(&self, level: Level, text: &str) -> String {
+        let prefix = match level {
+            _ if !self.is_journal => "",
+            Level::ERROR => "<3>",
+            Level::WARN => "<4>",
+            Level::INFO => "<6>",
+            _ => "<7>",
+        };
+        text.split_inclusive('\n').flat_map(|line| [prefix, line]).collect()
+    }
+
     fn write_to(
         &self,
         out: &mut (impl Write + AsFd),
@@ -46,7 +84,10 @@ impl Stderr {
             ),
             _ => format!("WARN the log's reader stalled dropped={lost}\n"),
         };
-        let text = notice + &terminal::printable(&String::from_utf8_lossy(event), self.colours);
+        let event = String::from_utf8_lossy(event);
+        let event = terminal::printable(&event, self.colours);
+        let text =
+            self.with_priority(Level::WARN, &notice) + &self.with_priority(self.level, &event);
         let wait = if lost == 0 { PATIENCE } else { Timespec::default() };
         for part in text.as_bytes().chunks(SURE_ROOM) {
             if poll(&mut [PollFd::new(&out, PollFlags::OUT)], Some(&wait)) == Ok(0) {
@@ -95,7 +136,8 @@ mod tests {
     #[test]
     fn stalled_reader_costs_lines_and_is_told_so() {
         let (mut reader, mut pipe) = io::pipe().unwrap();
-        let (log, dropped) = (Stderr { colours: false, is_json: true }, AtomicU64::new(0));
+        let (log, dropped) =
+            (Stderr { is_journal: false, ..Stderr::new(false, true) }, AtomicU64::new(0));
         let mut written = 0;
         while dropped.load(Ordering::Relaxed) < 3 {
             log.write_to(&mut pipe, &dropped, &[b'x'; 1000]).unwrap();
@@ -108,5 +150,15 @@ mod tests {
         let lines: Vec<serde_json::Value> =
             rest.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
         assert_eq!((lines.len(), &lines[0]["dropped"]), (2, &3.into()));
+    }
+
+    #[test]
+    fn journal_gets_a_priority_on_every_line() {
+        let (reader, mut pipe) = io::pipe().unwrap();
+        let log = Stderr { is_journal: true, level: Level::ERROR, ..Stderr::new(false, false) };
+        log.write_to(&mut pipe, &AtomicU64::new(2), b"one\ntwo\n").unwrap();
+        drop(pipe);
+        let expected = "<4>WARN the log's reader stalled dropped=2\n<3>one\n<3>two\n";
+        assert_eq!(io::read_to_string(reader).unwrap(), expected);
     }
 }

@@ -650,7 +650,7 @@ fn log_changes(before: &ClusterView, after: &ClusterView) {
         let was = before.nodes.get(node).is_some_and(|view| view.live);
         match (was, view.live) {
             (false, true) => tracing::info!(%node, "node is reachable"),
-            (true, false) => tracing::info!(%node, "node is unreachable"),
+            (true, false) => tracing::warn!(%node, "node is unreachable"),
             (true, true) | (false, false) => {}
         }
     }

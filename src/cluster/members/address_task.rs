@@ -133,7 +133,7 @@ impl AddressUpdate {
                 tracing::info!(
                     node = %config.node,
                     address = %config.address,
-                    zone = ?config.zone,
+                    zone = config.zone.as_ref().map(|zone| zone.as_str()),
                     "registering the new address or zone from agent.toml"
                 );
             }

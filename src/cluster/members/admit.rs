@@ -101,7 +101,7 @@ impl Admitter {
         self.admit_here(&signed.verify()?, None).await.map_err(|error| match error {
             NotAdmitted::Refused(refusal) => refusal,
             NotAdmitted::NotLeader(_) => {
-                JoinRefusal::NoQuorum(format!("{} is no longer the leader", self.raft.id()))
+                JoinRefusal::NoQuorum(format!("{} is no longer the leader", self.raft.name()))
             }
         })
     }
@@ -113,7 +113,7 @@ impl Admitter {
     ) -> Result<JoinAccepted, JoinRefusal> {
         let no_quorum = |why: String| Err(JoinRefusal::NoQuorum(why));
         let Some(addr) = self.raft.address_of(leader) else {
-            return no_quorum(format!("leader {leader} has no known address"));
+            return no_quorum("the leader has no known address".to_owned());
         };
         if self.raft.published().borrow().state.security.authorities.issuing.is_none() {
             // With an external CA the leader needs the certificate, which only its owner can
@@ -143,9 +143,8 @@ impl Admitter {
                 recent_admissions.record(&request.name, BootClock.now());
                 tracing::info!(
                     node = %request.name,
-                    %id,
                     addr = %request.addr,
-                    version = ?request.version,
+                    version = request.version,
                     "node joined"
                 );
                 id

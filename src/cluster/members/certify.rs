@@ -238,7 +238,6 @@ impl Certifier {
         if self.signed_lines.is_due(node.id) {
             tracing::info!(
                 node = %node.name,
-                id = %node.id,
                 certificate = %certificate.fingerprint,
                 until_unix_s = certificate.not_after_unix_s,
                 "certificate signed"

@@ -3,7 +3,7 @@
 
 use crate::{
     io::BootClock,
-    raft::{ProposeError, RaftNode},
+    raft::{ProposeError, Proposed, RaftNode},
 };
 use lvs_base::{
     clock::{BootInstant, Clock},
@@ -44,7 +44,8 @@ async fn watch(raft: &RaftNode) {
             if state.draining.next_end_unix_s().is_some_and(|end| end <= unix_s) {
                 let ended = Command::DrainsEnded { until_unix_s: unix_s };
                 let outcome = raft.proposer().propose_here(ended, raft.name()).await;
-                tracing::info!(?outcome, "ending the drain of removed servers");
+                let committed = matches!(outcome, Proposed::Done(_));
+                tracing::info!(committed, "ending the drain of removed servers");
             }
             if is_overdue {
                 let (revision, me) = (state.revision, raft.name().clone());

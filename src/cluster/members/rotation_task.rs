@@ -155,13 +155,13 @@ async fn propose_step(
 ) {
     let proposed = async {
         let change = Command::Security(change?);
-        tracing::info!(wanted = ?next_step, "next step of the key rotation");
+        tracing::info!(step = %next_step, "next step of the key rotation");
         // Wait until the change is applied, or it would be proposed again.
         raft.propose_and_apply(change, PROPOSAL_TIMEOUT).await.map_err(|error| error.to_string())
     };
     if let Err(error) = proposed.await {
         if let Some(times) = failing.due(&(), &error, BootClock.now()) {
-            tracing::warn!(wanted = ?next_step, error, times, "key rotation step failed, retrying");
+            tracing::warn!(step = %next_step, error, times, "key rotation step failed, retrying");
         }
         sleep(RETRY_DELAY).await;
     }

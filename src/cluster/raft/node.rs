@@ -717,8 +717,8 @@ impl RaftNode {
         }
         self.inner.stop_serving.cancel();
         let closed = timeout(STOP_TIMEOUT, self.inner.log.close()).await;
-        if !matches!(closed, Ok(Ok(()))) {
-            tracing::warn!(?closed, "raft log was not closed cleanly");
+        if let Err(error) = closed.unwrap_or_else(|elapsed| Err(elapsed.into())) {
+            tracing::warn!(%error, "raft log was not closed cleanly");
         }
         if timeout(STOP_TIMEOUT, self.inner.tasks.all_ended()).await.is_err() {
             tracing::warn!(tasks = self.inner.tasks.running(), "raft tasks did not stop in time");
@@ -799,7 +799,8 @@ impl RaftNode {
             )
         };
         let Some(successor) = successor.filter(|_| leads) else { return };
-        tracing::info!(node = %NodeId(successor), "transferring raft leadership");
+        let node = self.directory().label(NodeId(successor));
+        tracing::info!(%node, "transferring raft leadership");
         if !self.transfer_to(successor).await {
             return;
         }

@@ -270,7 +270,12 @@ impl Proposer {
     }
 
     async fn attempt(&self, change: &Command, packed: &PackedCommand) -> Attempt {
-        let replaced = |leader| Attempt::MaybeWritten(format!("{leader} was replaced as leader"));
+        let replaced = |leader| {
+            Attempt::MaybeWritten(format!(
+                "{} was replaced as leader",
+                self.directory.label(leader)
+            ))
+        };
         match self.unless_replaced(self.me, self.propose_here(change.clone(), &self.name)).await {
             None => replaced(self.me),
             Some(Proposed::Done(applied)) => Attempt::Done(applied),
@@ -313,7 +318,7 @@ impl Proposer {
 
     async fn attempt_at(&self, leader: NodeId, change: &PackedCommand) -> Attempt {
         let Some(addr) = self.address_of(leader) else {
-            return Attempt::NotWritten(format!("leader {leader} has no known address"));
+            return Attempt::NotWritten("the leader has no known address".to_owned());
         };
         let request = Propose(change.clone());
         match self
@@ -327,9 +332,10 @@ impl Proposer {
             .await
         {
             Ok(Proposed::Done(applied)) => Attempt::Done(applied),
-            Ok(Proposed::NotLeader { .. }) => {
-                Attempt::NotWritten(format!("{leader} is no longer the leader"))
-            }
+            Ok(Proposed::NotLeader { .. }) => Attempt::NotWritten(format!(
+                "{} is no longer the leader",
+                self.directory.label(leader)
+            )),
             Ok(Proposed::Unknown(why)) | Err(CallError::Failed { reason: why, .. }) => {
                 Attempt::MaybeWritten(why)
             }
@@ -363,7 +369,7 @@ impl Proposer {
             Ok(Err(error)) => Proposed::Unknown(error.to_string()),
             Err(_) => Proposed::Unknown(format!(
                 "{} is the leader, but no majority stored the change within {within:?}",
-                self.me
+                self.name
             )),
         }
     }
@@ -479,7 +485,7 @@ impl Proposer {
                 Err(NotLeading::Other(leader))
             }
             Ok(Err(error)) => no_quorum(error.to_string()),
-            Err(_) => no_quorum(format!("{} is the leader, but no majority responds", self.me)),
+            Err(_) => no_quorum(format!("{} is the leader, but no majority responds", self.name)),
         }
     }
 }

@@ -99,15 +99,7 @@ fn publish(
     });
     view.send_if_modified(|view| {
         let newer = *view != now;
-        if view.leader != now.leader || view.quorum != now.quorum {
-            tracing::info!(
-                from = ?view.leader,
-                to = ?now.leader,
-                term = now.term,
-                quorum = now.quorum,
-                "raft leader or quorum changed"
-            );
-        }
+        log_leader_change(node, view, &now);
         if let Some(why) =
             now.refused.as_ref().filter(|_| view.refused.is_none() && !node.is_leaving())
         {
@@ -116,6 +108,21 @@ fn publish(
         *view = now;
         newer
     });
+}
+
+/// Logs the outcome of an election, not its steps.
+fn log_leader_change(node: &RaftNode, before: &RaftView, now: &RaftView) {
+    let working_leader = |view: &RaftView| view.leader.filter(|_| view.quorum);
+    let name = |id| node.directory().label(id);
+    match (working_leader(before), working_leader(now)) {
+        (former, Some(leader)) if former != Some(leader) => {
+            tracing::info!(leader = %name(leader), term = now.term, "the cluster has a leader");
+        }
+        (Some(former), None) => {
+            tracing::info!(former = %name(former), "waiting for a leader with a quorum");
+        }
+        _ => {}
+    }
 }
 
 fn view_of(node: &RaftNode, state: &ClusterState, applied: u64) -> RaftView {

@@ -39,7 +39,7 @@ pub enum HelloRefusal {
     #[error("it belongs to another cluster, {theirs}")]
     WrongCluster { theirs: String },
     /// The address belongs to another node.
-    #[error("that address belongs to node {theirs}")]
+    #[error("that address belongs to another node")]
     #[serde(rename = "SomebodyElse")]
     WrongNode { theirs: NodeId },
     /// The sender is a former member.

@@ -198,7 +198,7 @@ impl ReplicaWatch {
         }
         let (own_revision, revision) = (own.state.revision, theirs.state.revision);
         tracing::warn!(
-            %leader,
+            leader = %self.raft.directory().label(leader),
             own_revision,
             revision,
             "this node's state differs from the leader's: replacing it"
@@ -299,10 +299,11 @@ impl ReplicaWatch {
         let mut others = self.other_replicas(&state).await;
         others.retain(|other| gives_way(other) || (is_partner(other) && other.is_out_of_step));
         let other = others.into_iter().max_by_key(|other| (other.is_recovered, other.revision))?;
+        let director = self.raft.directory().label(other.id);
         let mut theirs = match self.raft.fetch_state(other.id, other.addr).await {
             Ok(theirs) => theirs,
             Err(why) => {
-                tracing::warn!(director = %other.id, why, "cannot fetch a newer state");
+                tracing::warn!(%director, why, "cannot fetch a newer state");
                 return None;
             }
         };
@@ -317,7 +318,7 @@ impl ReplicaWatch {
             Ruling::NoDispute | Ruling::Keep => return None,
         }
         tracing::warn!(
-            director = %other.id,
+            %director,
             own_revision = state.revision,
             revision = theirs.applied.state.revision,
             "this voter has lost committed entries: restoring another director's state"

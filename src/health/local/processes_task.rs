@@ -49,7 +49,7 @@ pub async fn watch_processes(
                 tracing::info!(
                     service = %target.service,
                     real_server = %target.server,
-                    ?to,
+                    %to,
                     why = why.to_string(),
                     "process check state changed"
                 );

@@ -28,7 +28,7 @@ use lvs_model::{
     CheckKind, NodeName,
     check::server_file_path,
     shared::Shared,
-    state::Target,
+    state::{FailureKind, Target},
     verdict::{HealthState, Observation, second_opinion},
 };
 use std::{
@@ -450,12 +450,20 @@ impl<P: Prober> HealthTask<P> {
                     "cannot run a health check on this node"
                 );
             }
+            HealthState::Down if why.notes().failure != Some(FailureKind::Standby) => {
+                tracing::warn!(
+                    service = %target.service,
+                    real_server = %target.server,
+                    why = why.to_string(),
+                    "a server fails its health check"
+                );
+            }
             HealthState::Up | HealthState::Suspect | HealthState::Down | HealthState::Late => {
                 tracing::info!(
                     service = %target.service,
                     real_server = %target.server,
-                    ?from,
-                    ?to,
+                    from = from.map(tracing::field::display),
+                    %to,
                     why = why.to_string(),
                     "health check state changed"
                 );

@@ -25,6 +25,18 @@ pub(super) enum Owner {
     Actions,
 }
 
+impl std::fmt::Display for Owner {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Service(service) => write!(f, "service {service}"),
+            Self::Track(track) => write!(f, "track {track}"),
+            Self::Events => f.write_str("event notifications"),
+            Self::Moves => f.write_str("VIP notifications"),
+            Self::Actions => f.write_str("hooks and units"),
+        }
+    }
+}
+
 impl From<&ScriptSubject> for Owner {
     fn from(subject: &ScriptSubject) -> Self {
         match subject {

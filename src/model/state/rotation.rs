@@ -114,6 +114,19 @@ pub enum RotationStep {
     DropAuthority(Fingerprint),
 }
 
+impl fmt::Display for RotationStep {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::AddKey => f.write_str("add a gossip key"),
+            Self::PromoteKey(key) => write!(f, "use gossip key {key}"),
+            Self::DropKey(key) => write!(f, "drop gossip key {key}"),
+            Self::AddAuthority => f.write_str("add a CA"),
+            Self::PromoteAuthority(ca) => write!(f, "use CA {ca}"),
+            Self::DropAuthority(ca) => write!(f, "drop CA {ca}"),
+        }
+    }
+}
+
 /// The next step that is both needed and safe now.
 pub fn next(input: &RotationInput) -> Option<RotationStep> {
     if !input.live.contains_key(input.me) {

@@ -23,33 +23,35 @@ pub enum Rejected {
     #[error("datagram is from another cluster")]
     Cluster,
     /// The sender is not in this node's member list.
-    #[error("datagram is from {0}, which is not a peer in this cluster")]
+    #[error("datagram is from a node that is not a peer in this cluster")]
     Sender(NodeId),
-    #[error("datagram claims to be from {0} but has a different source address")]
+    #[error("datagram claims to be from a member but has a different source address")]
     Address(NodeId),
     #[error("datagram is encrypted with {0}, which this node does not have")]
     Key(KeyId),
     #[error(
-        "datagram is from an old session of {0}: it was replayed, or that node's clock and data \
+        "datagram is from an old session: it was replayed, or its sender's clock and data \
          directory were rolled back"
     )]
     OldSession(NodeId),
     /// Already received, or older than the replay window.
-    #[error("datagram from {0} is a duplicate")]
+    #[error("datagram from a member is a duplicate")]
     Replayed(NodeId),
     /// Decryption failed.
-    #[error("datagram claiming to be from {0} is forged or corrupt")]
+    #[error("datagram claiming to be from a member is forged or corrupt")]
     Forged(NodeId),
-    #[error("{0} sends too many signed datagrams: it receives no replies, or it is compromised")]
+    #[error("a member sends too many signed datagrams: it gets no replies, or is compromised")]
     TooManySigned(NodeId),
     /// Encrypted by a member, but not by the claimed sender.
-    #[error("datagram claiming to be from {0} has a bad signature: another member forged it")]
+    #[error("datagram claiming to be from a member has a bad signature: another member forged it")]
     Signature(NodeId),
     /// The session key is a low-order point, which yields no secret.
-    #[error("datagram from {0} offers a low-order session key: that agent may be compromised")]
+    #[error("datagram from a member offers a low-order session key: that agent may be compromised")]
     SessionKey(NodeId),
     /// It belongs to another pair of sessions, and no notice is due.
-    #[error("datagram from {0} is for another session of this node, or from an unknown session")]
+    #[error(
+        "datagram from a member is for another session of this node, or from an unknown session"
+    )]
     WrongSession(NodeId),
 }
 

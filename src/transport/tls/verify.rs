@@ -2,7 +2,7 @@
 
 use super::error::TlsError;
 use crate::{
-    certificate::{self, BadCertificate, Certificate, Subject},
+    certificate::{self, BadCertificate, Certificate},
     fingerprint::fingerprint,
 };
 use lvs_model::PublicKey;
@@ -93,10 +93,7 @@ impl PeerLeaf {
             None => "it presented no certificate".to_owned(),
             Some(Err(error)) => error.to_string(),
             Some(Ok(shown)) => {
-                let owner = match &shown.subject {
-                    Subject::Node { name, .. } => format!("node {name}"),
-                    Subject::Identity { name, .. } => format!("remote identity {name}"),
-                };
+                let owner = &shown.subject;
                 let cluster = shown
                     .cluster_id
                     .as_ref()

@@ -5,7 +5,7 @@ use super::{
     problem::GuardProblem,
 };
 use lvs_model::NodeId;
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, net::SocketAddr};
 
 /// The clock rate estimates, and what has been reported about them.
 pub struct ClockMonitor {
@@ -30,7 +30,11 @@ impl ClockMonitor {
             Some(deviation) => vec![GuardProblem::OwnClock { deviation }],
             None => {
                 let peer_problem = |(node, rate): (&NodeId, &Rate)| {
-                    Some(GuardProblem::PeerClock { node: *node, deviation: describe(*rate)? })
+                    Some(GuardProblem::PeerClock {
+                        node: *node,
+                        name: None,
+                        deviation: describe(*rate)?,
+                    })
                 };
                 self.reported_peers.iter().filter_map(peer_problem).collect()
             }
@@ -38,17 +42,26 @@ impl ClockMonitor {
     }
 
     /// Logs changes. Returns the local clock's state if it changed.
-    pub fn log_changes(&mut self) -> Option<OwnClock> {
+    pub fn log_changes(
+        &mut self,
+        address_of: impl Fn(NodeId) -> Option<SocketAddr>,
+    ) -> Option<OwnClock> {
         let own = self.rates.own();
         for (node, rate) in self.rates.rates() {
             let before = self.reported_peers.insert(node, rate).unwrap_or(Rate::Unknown);
+            // The guard does not know the names of other nodes.
+            let peer = || address_of(node).map(|address| address.ip().to_string());
             match describe(rate) {
                 _ if rate.same_kind(before) => (),
                 Some(rate) => {
-                    tracing::warn!(%node, rate, "peer clock rate differs from the local clock")
+                    tracing::warn!(
+                        peer = peer(),
+                        rate,
+                        "peer clock rate differs from the local clock"
+                    )
                 }
                 None if rate == Rate::Within && describe(before).is_some() => {
-                    tracing::info!(%node, "peer clock rate is back to normal");
+                    tracing::info!(peer = peer(), "peer clock rate is back to normal");
                 }
                 None => (),
             }

@@ -585,7 +585,7 @@ impl EventLoop {
         // as now.
         let quiet_since = if self.identity.is_none() { self.started } else { BootClock.now() };
         tracing::info!(
-            node = %identity.id, cluster = identity.cluster_id, %timing,
+            cluster = identity.cluster_id, %timing,
             "guard joined the lease protocol"
         );
         let mut leases = Leases::new(identity.id, timing, quiet_since, rand::random());
@@ -858,7 +858,7 @@ impl EventLoop {
         let Incoming { from, session, stamp, at, .. } = incoming;
         if clocks.rates.record(*from, *session, *stamp, *at) {
             self.dirty = true;
-            if let Some(own) = clocks.log_changes() {
+            if let Some(own) = clocks.log_changes(|node| self.executor.socket.address_of(node)) {
                 self.lease_event(LeaseEvent::Clock(own));
             }
         }
@@ -912,10 +912,7 @@ impl EventLoop {
             worker: self.supervisor.is_running(),
             other_build: self.other_build,
             withdrawn: self.withdrawn,
-            node: self
-                .identity
-                .as_ref()
-                .map(|identity| (identity.id, identity.cluster_id.as_str())),
+            cluster: self.identity.as_ref().map(|identity| identity.cluster_id.as_str()),
             not_started: waits_for.as_deref(),
             held,
         };

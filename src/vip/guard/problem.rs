@@ -27,8 +27,14 @@ pub enum GuardProblem {
     StrayStuck { group: VipName, address: IpAddr, interface: String, error: String },
     #[error("this node's clock {deviation}, so this node leaves VIPs to other directors")]
     OwnClock { deviation: String },
-    #[error("clock of node {node} {deviation}")]
-    PeerClock { node: NodeId, deviation: String },
+    #[error("clock of node {} {deviation}", name.clone().unwrap_or_else(|| node.to_string()))]
+    PeerClock {
+        node: NodeId,
+        /// Filled in by the worker.
+        #[serde(skip)]
+        name: Option<String>,
+        deviation: String,
+    },
     #[error(
         "cannot send VRRP advertisements for VIP group {group} on {interface} ({error}), so \
          other routers consider this node down"

@@ -1,7 +1,7 @@
 //! Decides which sd_notify(3) notifications to send to the service manager.
 
 use lvs_base::clock::BootInstant;
-use lvs_model::{NodeId, Ownership};
+use lvs_model::Ownership;
 use std::time::Duration;
 
 /// VIP groups listed by name in the status line.
@@ -30,8 +30,8 @@ pub struct GuardStatus<'a> {
     pub other_build: bool,
     /// An operator withdrew the node.
     pub withdrawn: bool,
-    /// Node id and cluster id, if in a cluster.
-    pub node: Option<(NodeId, &'a str)>,
+    /// The cluster id, if in a cluster.
+    pub cluster: Option<&'a str>,
     /// The reason why this node cannot start as a member.
     pub not_started: Option<&'a str>,
     pub held: &'a Ownership,
@@ -86,17 +86,17 @@ impl StatusReporter {
 }
 
 fn status(guard: GuardStatus<'_>) -> String {
-    let summary = match (guard.not_started, guard.node) {
+    let summary = match (guard.not_started, guard.cluster) {
         (Some(why), _) => format!("not started: {}", why.replace(char::is_control, " ")),
-        (None, Some((id, cluster))) if guard.withdrawn => {
+        (None, Some(cluster)) if guard.withdrawn => {
             format!(
-                "{id} of cluster {cluster}, withdrawn by an operator: run systemctl restart \
+                "member of cluster {cluster}, withdrawn by an operator: run systemctl restart \
                  lvs-agent to return it to service"
             )
         }
         (None, None) => "not in a cluster: waiting for init or join".to_owned(),
-        (None, Some((id, cluster))) => {
-            format!("{id} of cluster {cluster}, {}", holding(guard.held))
+        (None, Some(cluster)) => {
+            format!("member of cluster {cluster}, {}", holding(guard.held))
         }
     };
     match (guard.other_build, guard.worker) {
@@ -139,7 +139,7 @@ mod tests {
             worker: true,
             other_build: false,
             withdrawn: false,
-            node: Some((NodeId(3), "blue")),
+            cluster: Some("blue"),
             not_started: None,
             held: ownership,
         }
@@ -148,7 +148,7 @@ mod tests {
     #[test]
     fn ready_is_sent_once_after_worker_responds() {
         let (none, mut report) = (Ownership::new(), StatusReporter::new(None, at(0)));
-        let waits = GuardStatus { served: false, node: None, ..guard(&none) };
+        let waits = GuardStatus { served: false, cluster: None, ..guard(&none) };
         assert_eq!(
             report.step(waits, at(0)),
             [SdNotify::Status("not in a cluster: waiting for init or join".to_owned())]
@@ -166,12 +166,14 @@ mod tests {
             ("db".parse().unwrap(), Holding::NotHeld),
         ]);
         let mut report = StatusReporter::new(None, at(0));
-        let expected =
-            SdNotify::Status("n3 of cluster blue, active for 1 of 2 VIP groups: web".to_owned());
+        let expected = SdNotify::Status(
+            "member of cluster blue, active for 1 of 2 VIP groups: web".to_owned(),
+        );
         assert_eq!(report.step(guard(&ownership), at(0)), [SdNotify::Ready, expected]);
         assert_eq!(report.step(guard(&ownership), at(1)), []);
         let expected = SdNotify::Status(
-            "n3 of cluster blue, active for 1 of 2 VIP groups: web; worker is down, restarting it"
+            "member of cluster blue, active for 1 of 2 VIP groups: web; worker is down, \
+             restarting it"
                 .to_owned(),
         );
         assert_eq!(
@@ -184,14 +186,14 @@ mod tests {
     fn startup_blocker_is_one_line_and_still_ready() {
         let (none, mut report) = (Ownership::new(), StatusReporter::new(None, at(0)));
         let waits = GuardStatus {
-            node: None,
+            cluster: None,
             not_started: Some("waiting for address 10.0.0.11\nREADY=0"),
             ..guard(&none)
         };
         let expected =
             SdNotify::Status("not started: waiting for address 10.0.0.11 READY=0".to_owned());
         assert_eq!(report.step(waits, at(0)), [SdNotify::Ready, expected]);
-        let expected = SdNotify::Status("n3 of cluster blue, no active VIP groups".to_owned());
+        let expected = SdNotify::Status("member of cluster blue, no active VIP groups".to_owned());
         assert_eq!(report.step(guard(&none), at(1)), [expected]);
     }
 
@@ -200,8 +202,8 @@ mod tests {
         let none = Ownership::new();
         let other = GuardStatus { other_build: true, ..guard(&none) };
         let mut report = StatusReporter::new(None, at(0));
-        let expected = "n3 of cluster blue, no active VIP groups; no worker, because the binary \
-             on disk is a different build than the running guard: run systemctl restart \
+        let expected = "member of cluster blue, no active VIP groups; no worker, because the \
+             binary on disk is a different build than the running guard: run systemctl restart \
              lvs-agent";
         assert_eq!(
             report.step(other, at(0)),
@@ -210,14 +212,14 @@ mod tests {
         assert_eq!(report.step(GuardStatus { worker: false, ..other }, at(1)), []);
         assert_eq!(
             report.step(guard(&none), at(2)),
-            [SdNotify::Status("n3 of cluster blue, no active VIP groups".to_owned())]
+            [SdNotify::Status("member of cluster blue, no active VIP groups".to_owned())]
         );
     }
 
     #[test]
     fn withdrawn_status_names_the_way_back() {
         let none = Ownership::new();
-        let expected = "n3 of cluster blue, withdrawn by an operator: run systemctl restart \
+        let expected = "member of cluster blue, withdrawn by an operator: run systemctl restart \
              lvs-agent to return it to service";
         assert_eq!(status(GuardStatus { withdrawn: true, ..guard(&none) }), expected);
     }

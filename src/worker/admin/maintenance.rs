@@ -70,7 +70,7 @@ pub async fn change(
             guard_task::commit(member, command, (guard, Some(&claim)), is_free).await?.index;
     }
     let real_server = join_abbreviated(&selectors);
-    tracing::info!(%real_server, ?change, "administrator changed server maintenance");
+    tracing::info!(%real_server, %change, "administrator changed server maintenance");
     // The change is applied on this node by now.
     let state = member.state();
     let servers: BTreeSet<Target> =

@@ -8,7 +8,7 @@ use lvs_api::{
 use lvs_base::tasks::blocking;
 use lvs_model::{
     NodeName,
-    state::{ClusterState, Command, LABEL_HISTORY_LEVEL, RuleSet},
+    state::{ClusterState, Command, LABEL_HISTORY_LEVEL, RuleSet, join_abbreviated},
 };
 use lvs_status::Impact;
 use std::{collections::BTreeMap, sync::Arc};
@@ -35,7 +35,7 @@ pub(super) async fn label(
             .await?;
         (labels_in(&member.state()) != labels_in(&before), None)
     };
-    tracing::info!(?nodes, "node labels changed");
+    tracing::info!(nodes = join_abbreviated(&Vec::from_iter(&nodes)), "node labels changed");
     Ok(LabelResponse { changed, labels: labels_in(&member.state()), revision })
 }
 

@@ -30,7 +30,7 @@ use lvs_model::{
     DegradedGroups, HoldBlockers, Holding, NodeName, Ownership, Penalties, Role, Roles,
     TimingProfile, VipName, VipProbeReport,
     config::AgentConfig,
-    state::{ClusterState, Target},
+    state::{ClusterState, Target, join_abbreviated},
     verdict::{
         DynamicWeights, LocalVerdicts, Observation, ObserverPool, ObserverReports, local_verdicts,
     },
@@ -293,7 +293,8 @@ impl DirectorTask {
     }
 
     fn adopt(&mut self, groups: BTreeSet<VipName>) -> Result<(), GuardGone> {
-        tracing::info!(master_of = ?groups, "taking over from keepalived");
+        let master_of = join_abbreviated(&Vec::from_iter(&groups));
+        tracing::info!(master_of, "taking over from keepalived");
         self.guard.adopt(groups)?;
         self.is_beside_keepalived = false;
         let config = self.config.clone();

@@ -43,7 +43,7 @@ async fn expire(raft: &RaftNode, board: &ConditionBoard) {
                     raft.propose(Command::ServerExpired(name.clone()), POLL_INTERVAL).await;
                 tracing::info!(
                     node = %name,
-                    ?outcome,
+                    error = outcome.err().map(|error| error.to_string()),
                     "removing a real server that has been unreachable too long"
                 );
             }

@@ -366,7 +366,13 @@ impl Member {
     /// Posts the problems of the guard, and of the tasks that report on their own channels.
     fn post_own_problems(&self) {
         let board = &self.machine.conditions;
-        board.set("guard", self.guard_problems.borrow().iter().cloned());
+        let mut guard_problems = self.guard_problems.borrow().clone();
+        for problem in &mut guard_problems {
+            if let GuardProblem::PeerClock { node, name, .. } = problem {
+                *name = Some(self.raft().directory().label(*node));
+            }
+        }
+        board.set("guard", guard_problems);
         board.set(
             "renewal",
             self.renewal_errors.borrow().iter().cloned().map(LocalProblem::RenewalFailed),

@@ -369,7 +369,6 @@ impl GossipSocket {
                     match self.rejections.count(why, sender.now) {
                         Some(count) => {
                             tracing::warn!(
-                                node = %sender.node,
                                 %from,
                                 %why,
                                 count,
@@ -393,7 +392,6 @@ impl GossipSocket {
                 match self.rejections.count(why, sender.now) {
                     Some(count) => {
                         tracing::warn!(
-                            node = %sender.node,
                             %from,
                             %why,
                             count,

@@ -9,7 +9,11 @@ use lvs_base::{
     errors::with_sources,
     io::durable::{self, FileIoError},
 };
-use lvs_model::{NodeId, codec, config::cluster::to_toml, state::ClusterState};
+use lvs_model::{
+    NodeId, codec,
+    config::cluster::to_toml,
+    state::{ClusterState, join_abbreviated},
+};
 use serde::{Deserialize, Serialize};
 use std::{
     error::Error,
@@ -103,7 +107,11 @@ impl Keeper {
         if !has_a_say || (revisions.is_empty() && overrides.is_empty()) {
             return;
         }
-        tracing::warn!(?revisions, overrides = overrides.len(), "discarding committed changes");
+        tracing::warn!(
+            revisions = join_abbreviated(&revisions),
+            overrides = overrides.len(),
+            "discarding committed changes"
+        );
         if let Err(error) = self.save(old, revisions, overrides) {
             tracing::error!(error = with_sources(&*error), "cannot save the discarded changes");
         }

@@ -159,7 +159,7 @@ impl RaftClient {
         let accepted = higher_terms.accept((self.to, &theirs), ours, can_wait, BootClock.now());
         if theirs.leader_id > ours.leader_id && higher_term_lines.is_due(self.to) {
             tracing::warn!(
-                node = %self.to,
+                node = directory.as_ref().map(|directory| directory.label(self.to)),
                 term = theirs.leader_id.term,
                 believed = accepted.is_some(),
                 "a node that cannot lead responded with a higher term"

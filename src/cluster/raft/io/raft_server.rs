@@ -157,8 +157,8 @@ impl RaftServer {
         if claimed != id {
             if self.rejection_lines.is_due(id) {
                 tracing::warn!(
-                    from = %id,
-                    speaks_for = %claimed,
+                    from = %node.directory().label(id),
+                    speaks_for = %node.directory().label(claimed),
                     "rejected a raft message sent in another node's name"
                 );
             }

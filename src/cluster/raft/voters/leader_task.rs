@@ -207,7 +207,8 @@ async fn apply_change(node: &RaftNode, seen: &RaftMetrics<TypeConfig>, change: M
     if let MembershipChange::Promote(learner) = change {
         await_fresh_ack(node, learner).await;
     }
-    tracing::info!(?change, term = seen.current_term, "changing the raft membership");
+    let step = describe(&change, seen);
+    tracing::info!(step, term = seen.current_term, "changing the raft membership");
     // Apply the change only under the leader and the membership for which it was planned.
     let preconditions = [
         Precondition::CommittedLeaderId { committed_leader_id: seen.vote.leader_id },
@@ -222,8 +223,8 @@ async fn apply_change(node: &RaftNode, seen: &RaftMetrics<TypeConfig>, change: M
     .await
     {
         Ok(Ok(_)) => {}
-        Ok(Err(error)) => tracing::warn!(?change, %error, "membership change failed"),
-        Err(_) => tracing::warn!(?change, "membership change was not committed in time"),
+        Ok(Err(error)) => tracing::warn!(step, %error, "membership change failed"),
+        Err(_) => tracing::warn!(step, "membership change was not committed in time"),
     }
 }
 
@@ -241,6 +242,22 @@ async fn await_fresh_ack(node: &RaftNode, learner: NodeId) {
         }
     };
     let _ = timeout(timing.contact_timeout(false), fresh).await;
+}
+
+/// Names come from Raft's membership, because the state no longer has a node that has left.
+fn describe(change: &MembershipChange, seen: &RaftMetrics<TypeConfig>) -> String {
+    let membership = seen.membership_config.membership();
+    let name = |id: &NodeId| membership.get_node(&id.0).map_or("a node", |node| node.name.as_str());
+    match change {
+        MembershipChange::Complete => "finish the previous leader's change".to_owned(),
+        MembershipChange::RemoveVoter(id) | MembershipChange::Demote(id) => {
+            format!("make {} a non-voter", name(id))
+        }
+        MembershipChange::Promote(id) => format!("make {} a voter", name(id)),
+        MembershipChange::AddLearner(record) => format!("add {} as a non-voter", record.name),
+        MembershipChange::SetAddress(record) => format!("move {} to {}", record.name, record.addr),
+        MembershipChange::RemoveLearner(id) => format!("remove {}", name(id)),
+    }
 }
 
 fn to_openraft(change: &MembershipChange) -> ChangeMembers<u64, RaftMember> {

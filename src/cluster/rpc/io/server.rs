@@ -25,6 +25,7 @@ use lvs_transport::{
     tls::Credentials,
 };
 use std::{
+    io::ErrorKind,
     net::{IpAddr, Ipv4Addr, SocketAddr},
     sync::Arc,
     time::Duration,
@@ -176,6 +177,11 @@ async fn serve_connection(
     let (mut stream, identity) = match accepted {
         Ok(accepted) => accepted,
         Err(HelloError::Harmless) => return,
+        Err(HelloError::Abandoned) => {
+            limits.record_failure(from.ip());
+            tracing::debug!(%from, "a client closed its connection during the TLS handshake");
+            return;
+        }
         Err(HelloError::Rejected(why)) => {
             // A wiped node expects calls from its former cluster.
             let is_blank = server.directory.cluster_id().is_empty();
@@ -290,6 +296,8 @@ fn is_stale(since: Instant, caller: &Caller) -> bool {
 enum HelloError {
     /// A failure that counts against the client.
     Rejected(String),
+    /// Counted, but no reason to warn: a member that cancels a call ends like this.
+    Abandoned,
     /// Not counted, for example after a disk replacement.
     Harmless,
 }
@@ -300,7 +308,14 @@ async fn accept_hello(
 ) -> Result<(Stream, ClientIdentity), HelloError> {
     let reason = |error: &dyn std::fmt::Display| HelloError::Rejected(error.to_string());
     let (mut stream, certificate) =
-        stream::accept_tls(stream, &server.credentials).await.map_err(|e| reason(&e))?;
+        stream::accept_tls(stream, &server.credentials).await.map_err(|error| {
+            match error.kind() {
+                ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset | ErrorKind::BrokenPipe => {
+                    HelloError::Abandoned
+                }
+                _ => reason(&error),
+            }
+        })?;
     let hello = read_frame::<Hello>(&mut stream, MAX_HELLO_BYTES).await.map_err(|e| reason(&e))?;
     // Probably a port check.
     let hello = hello.ok_or(HelloError::Harmless)?;

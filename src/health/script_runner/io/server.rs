@@ -18,6 +18,7 @@ mod unit_claim;
 use super::socket::{PacketError, PacketSocket};
 use crate::script_runner::messages::{
     MAX_RUN_BYTES, Program, RunId, ScriptEnd, ScriptReport, ScriptRequest, ScriptSubject,
+    evaluate_exit,
 };
 use crate::script_runner::slots::{Owner, Slots};
 use catalog::Catalog;
@@ -230,7 +231,7 @@ impl Runner {
         if !self.slots.try_acquire(&owner) {
             if self.full.insert(owner.clone()) {
                 tracing::warn!(
-                    ?owner,
+                    %owner,
                     "too many scripts running, skipping further ones: they hang or their \
                      interval is too short"
                 );
@@ -301,7 +302,8 @@ impl Runner {
                 Ok(mut script) => script.wait(request.timeout).await.0,
                 Err(ended) => ended,
             };
-            tracing::warn!(%unit, ?ended, "the agent is gone; stopped its unit");
+            let (_, result) = evaluate_exit(ended, "", request.timeout);
+            tracing::warn!(%unit, %result, "the agent is gone; stopped its unit");
         }
     }
 

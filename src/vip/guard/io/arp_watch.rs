@@ -40,6 +40,15 @@ enum Resolution {
     NeighbourDiscovery,
 }
 
+impl std::fmt::Display for Resolution {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Arp => f.write_str("ARP"),
+            Self::NeighbourDiscovery => f.write_str("neighbour discovery"),
+        }
+    }
+}
+
 impl Resolution {
     const ALL: [Self; 2] = [Self::Arp, Self::NeighbourDiscovery];
 
@@ -235,7 +244,7 @@ impl ArpWatch {
         if let Some(times) = self.failing.due(key, &error.to_string(), BootClock.now()) {
             let (interface, by) = key;
             tracing::warn!(
-                interface, ?by, what, %error, times,
+                interface, %by, what, %error, times,
                 "cannot probe for other owners of a VIP; retrying"
             );
         }

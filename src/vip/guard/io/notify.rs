@@ -31,7 +31,8 @@ impl ServiceManager {
             env::var_os(ENVIRONMENT[0]).and_then(|path| match connection(path.as_bytes()) {
                 Ok(connection) => Some(connection),
                 Err(error) => {
-                    tracing::warn!(%error, ?path, "cannot connect to the service manager");
+                    let path = path.display();
+                    tracing::warn!(%error, %path, "cannot connect to the service manager");
                     None
                 }
             });

@@ -142,13 +142,18 @@ impl LeaseSocket {
             Err(error) => {
                 if let Some(count) = self.undecodable.due(now) {
                     tracing::warn!(
-                        %error, %source, node = %header.sender, count,
+                        %error, %source, count,
                         "cannot decode lease messages"
                     );
                 }
                 None
             }
         }
+    }
+
+    /// The address from which a member's messages have come.
+    pub fn address_of(&self, node: NodeId) -> Option<SocketAddr> {
+        self.peer_clocks.iter().find(|(_, clock)| clock.node == node).map(|(address, _)| *address)
     }
 
     /// Sends an encoded message list without blocking. The protocol retries lost messages.
