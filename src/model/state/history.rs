@@ -45,6 +45,7 @@ impl Origin {
 pub struct EventBaseline<'a> {
     command: &'a Command,
     captured: Captured,
+    reason: Option<&'a str>,
     losses: Option<Losses<'a>>,
     without_quorum: Shared<BTreeSet<ServiceName>>,
 }
@@ -102,7 +103,21 @@ impl<'a> EventBaseline<'a> {
             | Command::DrainsEnded { .. } => Captured::Nothing,
         };
         let losses = Losses::capture(state, command);
-        Self { command, captured, losses, without_quorum: state.without_quorum.clone() }
+        Self {
+            command,
+            captured,
+            reason: None,
+            losses,
+            without_quorum: state.without_quorum.clone(),
+        }
+    }
+
+    /// Adds the operator's reason, which only the `written` form of the command has.
+    pub fn with_reason_of(mut self, written: &'a Command) -> Self {
+        if let Command::Guarded(guarded) = written {
+            self.reason = guarded.claim.as_ref().and_then(|claim| claim.reason.as_deref());
+        }
+        self
     }
 
     /// The events for the command. `state` is the state after it, and `index` its log index.
@@ -197,6 +212,11 @@ impl<'a> EventBaseline<'a> {
             }
             _ => Vec::new(),
         };
+        if let Some(reason) = self.reason {
+            for (_, _, text) in &mut entries {
+                *text = format!("{text}; \"{reason}\"");
+            }
+        }
         if let Some(losses) = self.losses {
             losses.report(state, &mut entries);
         }

@@ -230,7 +230,7 @@ impl StateMachine {
                 ) {
                     self.last_change = Some(id);
                 }
-                let before = EventBaseline::capture(&self.state, &change);
+                let before = EventBaseline::capture(&self.state, &change).with_reason_of(&written);
                 let state = Arc::make_mut(&mut self.state);
                 let result = match packed.origin() {
                     Some(origin) => state.apply_from(origin, &written),

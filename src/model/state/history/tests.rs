@@ -11,7 +11,8 @@ use crate::{
 
 /// Applies a command issued on d1 and returns the kind, subject and text of its events.
 fn events_of(state: &mut ClusterState, command: &Command) -> Vec<(EventKind, String, String)> {
-    let before = EventBaseline::capture(state, command);
+    let plain = command.plain();
+    let before = EventBaseline::capture(state, &plain).with_reason_of(command);
     state.apply(command).unwrap();
     let origin = Origin { node: name("d1"), unix_ms: 5 };
     let events = before.events(state, 7, &origin);
@@ -93,6 +94,20 @@ fn repeated_drain_produces_one_event() {
     let event = one(EventKind::ServerMaintained, "r1", "drained by an administrator on d1");
     assert_eq!(events_of(&mut state, &drain), event);
     assert_eq!(events_of(&mut state, &drain), [], "it is drained already");
+}
+
+#[test]
+fn events_show_the_reason() {
+    let mut state = ClusterState { level: crate::Level::MAX, ..cluster() };
+    let reason = Some("new disk".to_owned());
+    let claim = crate::Claim { author: "ann".to_owned(), node: name("d1"), reason };
+    let server = |change| Command::Maintenance { of: "r1".parse().unwrap(), change, at_unix_s: 1 };
+    let node = Command::NodeMaintenance { name: name("d2"), on: true, force: false, at_unix_s: 1 };
+    for command in [server(MaintenanceChange::Drain), server(MaintenanceChange::Enable), node] {
+        let command = command.guarded(state.level, None, Some(claim.clone()));
+        let (_, _, text) = events_of(&mut state, &command).remove(0);
+        assert!(text.ends_with("; \"new disk\""), "{text}");
+    }
 }
 
 #[test]
