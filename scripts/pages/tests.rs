@@ -26,7 +26,7 @@ fn plain(page: &str) -> String {
         .replace("\\[u2026]", "…")
 }
 
-/// Parses the command names out of `lvs-agent --help`.
+/// Parses the command names out of `lvs-agent help`.
 fn listed(help: &str) -> Vec<String> {
     let (_, commands) = help.split_once("\nUsage:").expect("there is a usage line");
     let (commands, _) = commands.split_once("\nGlobal options:").expect("there are options");

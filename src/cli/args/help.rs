@@ -8,7 +8,7 @@ use crate::Exit;
 use clap::{Command, Subcommand, builder::StyledStr};
 use std::fmt::Write;
 
-/// The commands by task, as `lvs-agent --help` lists them.
+/// The commands by task, as `lvs-agent help` lists them.
 pub const GROUPS: [(&str, &[&str]); 9] = [
     ("See what is happening", &["status", "top", "explain", "events", "health", "stats", "verify"]),
     (
@@ -29,6 +29,31 @@ pub const GROUPS: [(&str, &[&str]); 9] = [
     ),
     ("Control access", &["token", "identity", "keys", "ca"]),
 ];
+
+/// The text of `lvs-agent --help`. With the next prompt, it fits 80 columns and 24 lines.
+pub(super) const EVERYDAY: &str = "\
+Cluster agent for Linux Virtual Server (IPVS) load balancers
+
+Usage: lvs-agent [OPTIONS] <COMMAND>
+
+First steps:
+  configure      Write agent.toml and start the service, on every node
+  init, join     Create a cluster on one director, and add the other nodes
+  plan, apply    Preview a cluster file, and put it in force
+
+Every day:
+  status, top    Show nodes, VIPs, services and servers, once or live
+  explain        Say why a server, VIP, service or node is in its state
+  events         Show what has happened
+  drain, enable  Take a real server out of rotation, and put it back
+  switchover     Move VIPs to another director
+  maintenance    Take a node out of service, and put it back
+  reload         Load this node's edited files
+  rollback       Undo a change of the cluster configuration
+  doctor         Check this machine's kernel, firewall and ports
+
+All commands, options and exit codes:  lvs-agent help
+One command, with examples:            lvs-agent help COMMAND";
 
 pub(super) const FIRST_STEPS: &str = "\
 First steps:
@@ -66,13 +91,13 @@ Minimal agent.toml:
   roles = [\"director\"]
   address = \"10.0.0.11\"";
 
-/// The end of `lvs-agent --help`.
+/// The end of `lvs-agent help`.
 pub(super) fn overview_help() -> String {
     let codes = Exit::ALL.iter().map(|(exit, meaning, _)| format!("  {:<4}{meaning}", *exit as u8));
     format!("{OVERVIEW}\n\nExit codes:\n{}\n\n{FILES}", codes.collect::<Vec<_>>().join("\n"))
 }
 
-/// The layout of `lvs-agent --help`. clap can list commands only under one heading.
+/// The layout of `lvs-agent help`. clap can list commands only under one heading.
 pub(super) fn overview_template() -> StyledStr {
     let root = CliCommand::augment_subcommands(Command::new("lvs-agent"));
     let (heading, literal) = (root.get_styles().get_header(), root.get_styles().get_literal());

@@ -3,7 +3,7 @@
 //! Arguments are recognised by their type, so a new one needs nothing here. Those that take a
 //! [`ServerSelector`] are left alone, because it holds an address itself.
 
-use super::{Args, ObjectKind};
+use super::{Args, ObjectKind, help};
 use clap::{Arg, Command, CommandFactory, FromArgMatches};
 use lvs_model::{NodeName, ServerSelector, ServiceName, VipName, config::value::lower_case_name};
 use std::{any::TypeId, ffi::OsString, str::FromStr};
@@ -32,6 +32,10 @@ pub fn parse_with_names(
         None => Ok(text.to_owned()),
     };
     let mut root = Args::command().mut_subcommands(|command| accept(command, "", &resolve));
+    // Only `lvs-agent help` and the manual list every command.
+    if !words.iter().any(|word| word == "help") {
+        root = root.override_help(help::EVERYDAY);
+    }
     let mut matches = root.try_get_matches_from_mut(words)?;
     Args::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut root))
 }

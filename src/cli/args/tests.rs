@@ -35,6 +35,21 @@ fn help_lists_all_commands_within_100_columns() {
 }
 
 #[test]
+fn short_help_fits_one_screen_and_leads_to_the_rest() {
+    let output = |line: &str| {
+        let words: Vec<OsString> = line.split(' ').map(Into::into).collect();
+        parse_with_names(&words, |_, _| Ok(String::new())).unwrap_err().to_string()
+    };
+    for line in ["lvs-agent", "lvs-agent -h", "lvs-agent --help"] {
+        let help = output(line);
+        assert!(help.lines().count() < 24 && help.lines().all(|line| line.len() <= 80), "{help}");
+        assert!(help.contains("lvs-agent help\n"), "{help}");
+    }
+    assert!(output("lvs-agent help").contains("realserver-script"));
+    assert!(output("lvs-agent join --help").contains("--token-file"));
+}
+
+#[test]
 fn help_opens_with_the_first_steps_and_groups_every_command() {
     let help = Args::command().render_long_help().to_string();
     assert_eq!(help.lines().nth(2), Some("First steps:"), "{help}");

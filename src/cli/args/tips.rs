@@ -3,7 +3,7 @@
 use clap::error::{ContextKind, ContextValue, Error, ErrorKind};
 
 /// Commands of other programs, each with the way to do that here.
-const POINTERS: [(&[&str], &str); 4] = [
+const POINTERS: &[(&[&str], &str)] = &[
     (
         &["reload"],
         "`lvs-agent apply FILE` loads a cluster file, and `lvs-agent restart` loads agent.toml",
@@ -22,6 +22,16 @@ const POINTERS: [(&[&str], &str); 4] = [
         &["list", "ls"],
         "use `lvs-agent server list`, or the same with `service`, `vip`, `pool`, `node`, `token` \
          or `identity`",
+    ),
+    (
+        &["start", "stop"],
+        "`systemctl start lvs-agent` and `systemctl stop lvs-agent` control the agent, and \
+         `lvs-agent maintenance on` takes a running node out of service",
+    ),
+    (
+        &["test", "configtest"],
+        "`lvs-agent validate FILE` tests a file, `lvs-agent doctor` this machine, and `lvs-agent \
+         verify` the running cluster",
     ),
 ];
 
@@ -65,6 +75,8 @@ mod tests {
             ("logs", "journalctl"),
             ("show", "lvs-agent status"),
             ("list", "lvs-agent server list"),
+            ("stop", "systemctl stop"),
+            ("test", "lvs-agent validate"),
         ] {
             let text = message(typed);
             assert!(text.contains(pointer) && !text.contains("similar"), "{text}");
