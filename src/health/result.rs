@@ -34,6 +34,15 @@ pub struct ProbeResult {
 }
 
 impl ProbeResult {
+    /// Labels a timeout after `short_timeout`, which would seem to contradict the configuration.
+    pub(crate) fn label_if_shortened(&mut self, short_timeout: Duration) {
+        if let [Cause::Timeout { after_ms, .. }] = self.reason.causes()[..]
+            && *after_ms == short_timeout.as_millis()
+        {
+            self.reason = self.reason.clone().labelled("shortened probe of a silent node");
+        }
+    }
+
     /// The result with its duration: `200 in 1 ms`, `status 503, expected 200-299 (after 812 ms)`.
     pub fn timed_reason(&self) -> Reason {
         // A timeout already states its duration.

@@ -112,7 +112,8 @@ fn unreachable_nodes_claim_is_ignored() {
     assert_eq!((world.vip().holder, world.vip().holders), (Some(name("d1")), names(&["d1"])));
     assert_eq!(
         world.problems(),
-        ["node d2 is unreachable: check the machine, its agent and the network"]
+        ["node d2 is unreachable, so no standby director is left for VIP front: check the \
+          machine, its agent and the network"]
     );
     world.node("d1").live = false;
     let vip = world.vip();

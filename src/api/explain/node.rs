@@ -33,7 +33,8 @@ pub fn node(status: &Status, node: &NodeStatus) -> Explanation {
         .iter()
         .map(|(service, one)| format!("{}/{}: {}", service.name, one.name, server::summary(one)));
     out.add_first("servers", lines);
-    out.add("checks", checks(status, node));
+    // The last votes of an unreachable node no longer count.
+    out.add("checks", checks(status, node).filter(|_| node.reachable));
     out.add_conditions(status, |condition| node.is_subject_of(condition));
     out
 }

@@ -15,7 +15,7 @@ use super::{client, palette, print_json, require_local};
 use crate::{
     Args, CommandFailure, Exit,
     args::DoctorArgs,
-    render::{self, Grade},
+    render::{self, Grade, Topic},
     terminal,
 };
 use lvs_api::status::Status;
@@ -37,6 +37,7 @@ pub(super) async fn run(args: &Args, opts: &DoctorArgs) -> Result<Exit, CommandF
     let config = config.as_ref();
     let director = || Roles::new([Role::Director]).expect("the set of roles is not empty");
     let roles = opts.roles.clone().or_else(|| Some(config?.roles.clone()));
+    let is_role_assumed = roles.is_none();
     let own_interface = config.and_then(|config| config.interface.clone());
     let status = status(args).await;
     let is_vip_only = opts.vip_only || status.as_ref().is_some_and(Status::is_vip_only);
@@ -57,6 +58,15 @@ pub(super) async fn run(args: &Args, opts: &DoctorArgs) -> Result<Exit, CommandF
     let mut findings = privileges::diagnose_privileges(&intent.roles, config);
     findings.extend(diagnose(&Facts::gather(intent).await?));
     findings.extend(config.into_iter().flat_map(diagnose_commands));
+    for finding in &mut findings {
+        if is_role_assumed
+            && finding.topic == Topic::ConnectionTable
+            && let Some(fix) = &mut finding.fix
+        {
+            *fix =
+                format!("nothing on a real server or witness (see --roles); on a director, {fix}");
+        }
+    }
     let is_ok = findings.iter().all(|finding| finding.severity != Grade::Error);
     if opts.json {
         print_json(&serde_json::json!({ "ok": is_ok, "findings": findings }))?;

@@ -12,6 +12,7 @@ use super::{
         prober::{ProbedTarget, Prober},
     },
     lateness::Lateness,
+    schedule::short_timeout,
     sharing::SharedProbes,
     state_machine::{Observer, ObserverEffect, ObserverEvent},
 };
@@ -417,6 +418,7 @@ impl<P: Prober> HealthTask<P> {
             result.outcome = ProbeOutcome::Skipped;
         }
         let observer = &entry.observer;
+        result.label_if_shortened(short_timeout(observer.assignment().check.timeout));
         self.follow_ups.record(&probed.check, observer.assignment(), observer.is_up(), &result);
         self.step(&probed.check, ObserverEvent::Finished(result));
         self.reclassify(&probed.check);

@@ -194,7 +194,7 @@ impl AgentConfig {
         let config = parser
             .parse(&whole, |document, _| {
                 read(
-                    Table::root(document, &whole, "agent.toml"),
+                    Table::root(document, &whole, super::schema::AGENT_FILE),
                     hostname,
                     member_name,
                     &mut problems,

@@ -408,6 +408,7 @@ impl<'t> Table<'t> {
             let near_hint = || closest(name, hints.iter().map(|(key, _)| *key)).and_then(hint_for);
             let all = || format!("expected one of {}", self.accepted_keys().join(", "));
             let hint = hint_for(name)
+                .or_else(|| super::schema::other_file_hint(self.title, name).map(str::to_owned))
                 .or_else(|| keepalived::keyword_hint(name))
                 .or_else(near)
                 .or_else(near_hint)

@@ -1,7 +1,7 @@
 //! Hints for keepalived and ldirectord keywords that appear in a configuration file.
 
 /// Keywords of keepalived.conf(5) and ldirectord(8), with the equivalent key and its table.
-const KEYWORDS: [(&[&str], &str, &str); 29] = [
+const KEYWORDS: [(&[&str], &str, &str); 31] = [
     (&["lb_kind", "lvs_method"], "forward", "[[service]]"),
     (&["lb_algo", "lvs_sched"], "scheduler", "[[service]]"),
     (&["fwmark"], "mark", "[[service]]"),
@@ -36,6 +36,8 @@ const KEYWORDS: [(&[&str], &str, &str); 29] = [
     (&["virtual_ipaddress"], "addresses", "[[vip]]"),
     (&["vrrp_instance"], "name", "[[vip]]"),
     (&["virtual_router_id"], "vrid", "[vip.vrrp]"),
+    (&["priority"], "priorities", "[vip.vrrp]"),
+    (&["nopreempt"], "preempt", "[vip.vrrp]"),
     (&["advert_int"], "interval", "[vip.vrrp]"),
     (&["auth_pass"], "password", "[vip.vrrp]"),
     (&["unicast_peer"], "peers", "[vip.vrrp]"),

@@ -25,6 +25,28 @@ pub use sections::Section;
 
 use sections::sections;
 use serde_json::Value;
+use std::sync::LazyLock;
+
+/// The title of the top level of agent.toml in messages.
+pub(super) const AGENT_FILE: &str = "agent.toml";
+/// The same for a cluster file.
+pub(super) const CLUSTER_FILE: &str = "a cluster file";
+
+/// A hint for a key of the table `title`, if it belongs at the top level of the other file.
+pub(super) fn other_file_hint(title: &str, key: &str) -> Option<&'static str> {
+    fn names(keys: &[Key]) -> Vec<&'static str> {
+        keys.iter().map(|key| key.name).collect()
+    }
+    static AGENT_KEYS: LazyLock<Vec<&str>> = LazyLock::new(|| names(&agent::keys()));
+    static CLUSTER_KEYS: LazyLock<Vec<&str>> = LazyLock::new(|| names(&cluster::keys()));
+    match title {
+        AGENT_FILE if CLUSTER_KEYS.contains(&key) => {
+            Some("it belongs in the cluster file, which `lvs-agent apply FILE` loads")
+        }
+        CLUSTER_FILE if AGENT_KEYS.contains(&key) => Some("it belongs in each node's agent.toml"),
+        _ => None,
+    }
+}
 
 /// The JSON Schema of a cluster file, or of one of several that are applied together.
 pub fn cluster_schema() -> Value {

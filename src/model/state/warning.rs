@@ -253,8 +253,8 @@ impl Warning {
             Warning::ServerIsNoMember { service, server, address } => write!(
                 f,
                 "server {service}/{server}: no cluster member has the address {address}, so no \
-                 agent configures the VIP there and it gets no traffic; correct the address, or \
-                 join that machine to the cluster"
+                 agent configures the VIP there and it gets no traffic; correct the address, join \
+                 that machine to the cluster, or set `agentless = true` if you configure it by hand"
             ),
             Warning::ServerHasOtherRoles { service, server, node, roles } => write!(
                 f,

@@ -1,8 +1,10 @@
 //! Problems of single members.
 
 use crate::StatusInput;
-use lvs_api::status::{NodeStatus, Status};
-use lvs_model::{Code, NodeName, Problem, Roles, Severity, Subject, VipName};
+use lvs_api::status::{NodeStatus, Status, VipStatus};
+use lvs_model::{
+    Code, NodeName, Problem, Roles, Severity, Subject, VipName, state::join_abbreviated,
+};
 use std::time::Duration;
 
 /// A certificate lasts 30 days and is renewed after 20, so one that expires this soon is overdue.
@@ -13,6 +15,8 @@ const EXPIRES_SOON: Duration = Duration::from_secs(5 * 86_400);
 enum MemberFault {
     #[error("is unreachable")]
     Unreachable,
+    #[error("is unreachable, so no standby director is left for VIP {}", join_abbreviated(.0))]
+    LastStandbyUnreachable(Vec<VipName>),
     #[error("gossips more health results than other nodes can accept")]
     GossipOverflow,
     #[error("is withdrawn")]
@@ -47,6 +51,7 @@ impl MemberFault {
     fn part(&self) -> &'static str {
         match self {
             Self::Unreachable
+            | Self::LastStandbyUnreachable(_)
             | Self::GossipOverflow
             | Self::Withdrawn
             | Self::SmallMtu { .. }
@@ -61,7 +66,9 @@ impl MemberFault {
 impl Problem for MemberProblem {
     fn code(&self) -> Code {
         match self.fault {
-            MemberFault::Unreachable => Code::NodeUnreachable,
+            MemberFault::Unreachable | MemberFault::LastStandbyUnreachable(_) => {
+                Code::NodeUnreachable
+            }
             MemberFault::GossipOverflow => Code::GossipOverflow,
             MemberFault::Withdrawn => Code::NodeWithdrawn,
             MemberFault::StateDiffers => Code::ReplicaDiffers,
@@ -85,7 +92,9 @@ impl Problem for MemberProblem {
 
     fn fix(&self) -> String {
         match self.fault {
-            MemberFault::Unreachable => "check the machine, its agent and the network",
+            MemberFault::Unreachable | MemberFault::LastStandbyUnreachable(_) => {
+                "check the machine, its agent and the network"
+            }
             MemberFault::GossipOverflow => "reduce the number of checked servers",
             MemberFault::Withdrawn => {
                 "`systemctl restart lvs-agent` there (or a reboot) puts it back in service"
@@ -242,17 +251,36 @@ impl Problem for LocalProblem {
 pub(super) fn problems(input: &StatusInput<'_>, status: &Status) -> Vec<impl Problem + use<>> {
     let of_node = |node: &NodeStatus| {
         let name = node.name.clone();
-        faults(input, node)
+        faults(input, node, &status.vips)
             .into_iter()
             .map(move |fault| MemberProblem { node: name.clone(), fault })
     };
     status.nodes.iter().flat_map(of_node).collect()
 }
 
-fn faults(input: &StatusInput<'_>, node: &NodeStatus) -> Vec<MemberFault> {
+fn unreachable_fault(input: &StatusInput<'_>, node: &NodeName, vips: &[VipStatus]) -> MemberFault {
+    let mut exposed = Vec::new();
+    for vip in vips {
+        let group = input.state.rules.vips.get(&vip.name);
+        let was_candidate = input.state.is_director(node)
+            && group.is_some_and(|group| group.preference.allows(node));
+        let has_standby =
+            vip.could_hold.iter().flatten().chain(&vip.role_standbys).next().is_some();
+        if was_candidate && vip.holder.is_some() && !has_standby {
+            exposed.push(vip.name.clone());
+        }
+    }
+    if exposed.is_empty() {
+        MemberFault::Unreachable
+    } else {
+        MemberFault::LastStandbyUnreachable(exposed)
+    }
+}
+
+fn faults(input: &StatusInput<'_>, node: &NodeStatus, vips: &[VipStatus]) -> Vec<MemberFault> {
     let peer = input.view.nodes.get(&node.name);
     let mut faults = Vec::new();
-    faults.extend((!node.reachable).then_some(MemberFault::Unreachable));
+    faults.extend((!node.reachable).then(|| unreachable_fault(input, &node.name, vips)));
     faults
         .extend(peer.is_some_and(|peer| peer.is_oversized).then_some(MemberFault::GossipOverflow));
     // A withdrawn node reports that itself, even without a running member.

@@ -303,3 +303,14 @@ fn member_needs_no_valid_host_name() {
         "d7"
     );
 }
+
+#[test]
+fn table_of_the_other_file_names_that_file() {
+    let text = "roles = ['director']\naddress = '10.0.0.11'\n[[vip]]\nname = 'web'\n";
+    let error = AgentConfig::parse("a", text, "lb1").unwrap_err().to_string();
+    assert!(error.contains("`vip`: it belongs in the cluster file"), "{error}");
+    let text = "[[vip]]\nname = 'web'\npriority = 100\n[[track]]\nname = 'proxy'\n";
+    let error = crate::config::cluster::parse("c", text).unwrap_err().to_string();
+    assert!(error.contains("`track`: it belongs in each node's agent.toml"), "{error}");
+    assert!(error.contains("`priorities` in [vip.vrrp]"), "{error}");
+}

@@ -78,7 +78,7 @@ impl Draft {
         let rests: Vec<&Part> = outlines.iter().map(|outline| &outline.rest).collect();
         parser.parse_together(&rests, |documents, parser| {
             let (no_keys, no_part) = (DeTable::new(), Part::default());
-            let root = |document, part| Table::root(document, part, "a cluster file");
+            let root = |document, part| Table::root(document, part, super::schema::CLUSTER_FILE);
             let documents = documents.iter().map(|document| document.as_ref().unwrap_or(&no_keys));
             let mut roots: Vec<Table<'_>> =
                 documents.zip(&rests).map(|(document, part)| root(document, *part)).collect();
@@ -122,7 +122,7 @@ impl Draft {
             }
             parser.parse(part, |document, parser| {
                 self.read_entries(
-                    &mut Table::root(document, part, "a cluster file"),
+                    &mut Table::root(document, part, super::schema::CLUSTER_FILE),
                     servers,
                     context,
                     parser,

@@ -175,7 +175,7 @@ fn faults_are_reported_once_where_they_are_written() {
         ("slow_start = false", "", "(used by service mail)"),
         ("weight = 2", "select = {}", "`select` needs 1 to 32 labels"),
         ("weight = 2", "address = '10.0.0.9'", "[[pool]] cannot have `address`"),
-        ("weight = 2", "port = 80", "they must be the same (used by service mail)"),
+        ("weight = 2", "port = 80", "`forward = \"nat\"` (used by service mail)"),
         ("\"r3\"", "\"r1\"", "another server of this service is already named `r1`"),
     ] {
         let found = problems(&SHORT.replace(from, to).replace("check = { port = 81 }", ""));

@@ -71,7 +71,7 @@ fn invalid_service_options_are_rejected() {
         (
             "port = 80\n[service.sorry_server]\naddress = \"127.0.0.1\"\nport = 8080",
             "port 8080 differs from the service's 80: direct routing does not change ports, so \
-             they must be the same",
+             use the same, or `forward = \"nat\"`",
         ),
         (
             "port = 80\n[service.sorry_server]\naddress = \"::1\"",
@@ -149,17 +149,18 @@ fn server_keys_must_suit_the_forwarding_method() {
             "{service}\n[[service.server]]\nname = \"r1\"\naddress = \"10.0.0.21\"\n{server}"
         ))
     };
+    let remedy = "use the same, or `forward = \"nat\"`";
     let other = "port 8080 differs from the service's 80: ";
     for (service, keys, expected) in [
         (
             "port = 80",
             "port = 8080",
-            format!("{other}direct routing does not change ports, so they must be the same"),
+            format!("{other}direct routing does not change ports, so {remedy}"),
         ),
         (
             "port = 80\nforward = \"tun\"",
             "port = 8080",
-            format!("{other}tunnels do not change ports, so they must be the same"),
+            format!("{other}tunnels do not change ports, so {remedy}"),
         ),
         (
             "port = [80, 81]",

@@ -171,7 +171,7 @@ fn ports(service: &DraftService, problems: &mut ProblemCollector<'_>) {
             Some(own) => {
                 format!(
                     "port {port} differs from the service's {own}: {how} not change ports, so \
-                     they must be the same"
+                     use the same, or `forward = \"nat\"`"
                 )
             }
             None => format!(
