@@ -52,7 +52,7 @@ const FIGURES = [
   trafficFigure("connections_per_s", "Conn/s", "New connections per second"),
   trafficFigure("in_bytes_per_s", "In/s", "Bytes per second from clients", byteRate),
   trafficFigure("out_bytes_per_s", "Out/s", "Bytes per second to clients, with NAT", byteRate),
-  trafficFigure("connections", "Conns", "Total connections on the active director"),
+  trafficFigure("connections", "Total", "Connections so far on the active director"),
   trafficFigure("in_bytes", "Bytes in", "Total bytes from clients on the active director", bytes),
 ];
 
@@ -168,7 +168,33 @@ function group(service, figures) {
     own,
     reasonRow(reasons.join("; "), columns),
     pool?.items.flatMap((server) => serverRows(server, figures)),
+    remainderRow(service, figures),
     end && html("tr", { "data-key": "end" }, html("td", { colspan: columns }, end)),
+  );
+}
+
+/**
+ * IPVS drops a server's totals when it leaves the table, but the service's still include them.
+ * @param {ServiceRow} service
+ * @param {Figure[]} figures
+ */
+function remainderRow({ pool, servers, traffic }, figures) {
+  if (!pool || !traffic || pool.items.length !== servers) return null;
+  const rest = { connections: traffic.connections, in_bytes: traffic.in_bytes };
+  for (const { server } of pool.items) {
+    rest.connections -= server.traffic?.connections ?? 0;
+    rest.in_bytes -= server.traffic?.in_bytes ?? 0;
+  }
+  if (rest.connections <= 0) return null;
+  const cell = (/** @type {Figure} */ { key, format }) => {
+    const text = key === "connections" || key === "in_bytes" ? format(Math.max(rest[key], 0)) : "";
+    return html("td", { class: `number ${key}` }, text);
+  };
+  return html(
+    "tr",
+    { class: "remainder wide-only muted", "data-key": "remainder" },
+    html("td", { colspan: TEXTS.length }, "Servers that failed or were removed, and sorry servers"),
+    figures.map(cell),
   );
 }
 
