@@ -11,14 +11,11 @@ use lvs_base::{
 };
 use lvs_cli::{Args, CliCommand, CommandFailure, Exit, LogArgs};
 use lvs_health::{restrict_check_files, script_runner};
-use lvs_model::{
-    Resource,
-    bgp::DAEMON_GROUPS,
-    config::{AgentConfig, LoadError, load_agent},
-    guard_addr,
+use lvs_model::{Role, bgp::DAEMON_GROUPS, config::AgentConfig, guard_addr};
+use lvs_vip::guard::{
+    self, GuardOptions, RunnerCommand, RunnerNeed, SdNotify, ServiceManager, WorkerCommand,
 };
-use lvs_vip::guard::{self, GuardOptions, RunnerCommand, SdNotify, ServiceManager, WorkerCommand};
-use lvs_worker::AgentError;
+use lvs_worker::{AgentError, AgentFile};
 use std::{
     ffi::OsString,
     path::{Path, PathBuf},
@@ -72,9 +69,6 @@ fn start_guard(
 ) -> anyhow::Result<()> {
     // SAFETY: neither loading the configuration nor logging has started a thread.
     unsafe { init::leave_pid_1() }.context("cannot start the guard process")?;
-    let (variable, digest) = lvs_cli::guard_settings(&config);
-    // SAFETY: there is still no other thread.
-    unsafe { std::env::set_var(variable, digest) };
     let program = std::env::current_exe().context("cannot find the path of this executable")?;
     let listen = guard_addr(config.address);
     create_private(&config.data_dir).with_context(|| {
@@ -86,10 +80,17 @@ fn start_guard(
     {
         tracing::warn!(%error, "cannot join the groups of the routing daemon's control socket");
     }
-    let command = |process| RunnerCommand { program: program.clone(), args: arguments(process) };
-    let runner = config.needs_script_runner().then(|| command("script-runner"));
-    let root_runner = config.needs_root_runner().then(|| command("root-runner"));
-    let unit_stop_time = config.resources.iter().map(Resource::stop_time).max().unwrap_or_default();
+    let command = |process, has_work| {
+        let need = match has_work {
+            true => RunnerNeed::Required,
+            false if config.roles.has(Role::Director) => RunnerNeed::Spare,
+            false => RunnerNeed::None,
+        };
+        RunnerCommand { program: program.clone(), args: arguments(process), need }
+    };
+    let runner = command("script-runner", config.needs_script_runner());
+    let root_runner = command("root-runner", config.needs_root_runner());
+    let unit_stop_time = config.unit_stop_time();
     let worker =
         WorkerCommand { program, args: arguments("worker"), config_file, runners: Vec::new() };
     let (data_dir, vrrp_delays) = (config.data_dir, config.vrrp_delays);
@@ -113,26 +114,13 @@ fn start_worker(config: AgentConfig, args: &Args) -> anyhow::Result<()> {
     write_behind::start().context("cannot start a thread")?;
     // Each thread has its own runtime. Threads that share one wake each other for every datagram.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let (path, socket) = (args.config_path(), args.socket.clone());
-    restrict_check_files(&config, &path);
-    let reread: lvs_worker::Reread = Box::new(move || {
-        let config = with_socket(load_agent(&path), socket.as_deref()).ok()?;
-        restrict_check_files(&config, &path);
-        Some(config)
-    });
-    Ok(runtime.context("cannot start the runtime")?.block_on(lvs_worker::run(config, reread))?)
+    let file = agent_file(args);
+    restrict_check_files(&config, &file.path);
+    Ok(runtime.context("cannot start the runtime")?.block_on(lvs_worker::run(config, file))?)
 }
 
-/// Applies `--socket`, if given.
-fn with_socket(
-    loaded: Result<AgentConfig, LoadError>,
-    socket: Option<&Path>,
-) -> Result<AgentConfig, LoadError> {
-    let mut config = loaded?;
-    if let Some(socket) = socket {
-        config.socket = socket.to_owned();
-    }
-    Ok(config)
+fn agent_file(args: &Args) -> AgentFile {
+    AgentFile { path: args.config_path(), socket: args.socket.clone() }
 }
 
 /// Shows the failure in `systemctl status`. The unit does not restart for this, since only an
@@ -150,7 +138,7 @@ fn run_process(
     log: &LogArgs,
     process: impl FnOnce(AgentConfig) -> anyhow::Result<()>,
 ) -> ExitCode {
-    let config = match with_socket(load_agent(&args.config_path()), args.socket.as_deref()) {
+    let config = match agent_file(args).load() {
         Ok(config) => config,
         Err(error) => {
             let failure = error.into();

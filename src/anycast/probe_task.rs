@@ -66,7 +66,8 @@ pub async fn run(mut inputs: BgpInputs, control: BgpControl, shutdown: Cancellat
             }
             let (state, view) = (inputs.state.borrow().clone(), inputs.view.borrow().clone());
             let own = own_addresses(&inputs.host.borrow());
-            if let Err(error) = prober.round(&inputs.config, &state, &view, &own, &served).await {
+            let config = inputs.config.borrow().clone();
+            if let Err(error) = prober.round(&config, &state, &view, &own, &served).await {
                 tracing::debug!(error = with_sources(&error), "cannot probe the local forwarding");
                 prober.socket = None;
             }

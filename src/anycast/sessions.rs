@@ -91,9 +91,15 @@ pub struct Sessions {
 }
 
 impl Sessions {
+    #[cfg(test)]
     pub fn new(neighbors: &[Neighbor]) -> Self {
-        let neighbors = neighbors.iter().map(|neighbor| neighbor.address).collect();
-        Self { neighbors, ..Self::default() }
+        let mut sessions = Self::default();
+        sessions.set_neighbors(neighbors);
+        sessions
+    }
+
+    pub fn set_neighbors(&mut self, neighbors: &[Neighbor]) {
+        self.neighbors = neighbors.iter().map(|neighbor| neighbor.address).collect();
     }
 
     /// Records a poll. The first is trusted, so that a restart of the worker changes nothing.

@@ -134,7 +134,7 @@ impl BgpControl {
 /// The inputs of both tasks.
 #[derive(Clone)]
 pub struct BgpInputs {
-    pub config: Arc<AgentConfig>,
+    pub config: watch::Receiver<Arc<AgentConfig>>,
     pub state: watch::Receiver<Arc<ClusterState>>,
     pub view: watch::Receiver<Arc<ClusterView>>,
     /// `None` until they are known. The kernel is left alone meanwhile.
@@ -192,7 +192,7 @@ pub async fn run(
     let (offered, flows) = (offers.subscribe(), flow.subscribe());
     let host = inputs.host.clone();
     let task = Task {
-        sessions: Sessions::new(inputs.config.bgp.as_ref().map_or(&[][..], |bgp| &bgp.neighbors)),
+        sessions: Sessions::default(),
         inputs,
         control,
         conditions,
@@ -222,6 +222,8 @@ impl Task {
             let (mandates, phase) =
                 (self.inputs.mandates.borrow_and_update().clone(), *phases.borrow_and_update());
             let forwarding = probes.borrow_and_update().clone();
+            let config = self.inputs.config.borrow().clone();
+            self.sessions.set_neighbors(config.bgp.as_ref().map_or(&[], |bgp| &bgp.neighbors));
             let has_groups = mandates.as_ref().is_some_and(|mandates| !mandates.is_empty());
             if let Some(mandates) = mandates {
                 self.update(mandates, phase, &forwarding).await;
@@ -335,7 +337,9 @@ impl Task {
         view: &ClusterView,
         answer: Option<&Answer>,
     ) -> (Announcements, Assessments, BTreeSet<VipName>) {
-        let (me, state) = (&self.inputs.config.node, self.inputs.state.borrow().clone());
+        let config = self.inputs.config.borrow().clone();
+        let me = &config.node;
+        let state = self.inputs.state.borrow().clone();
         let (mut announcements, mut findings) = (Announcements::new(), Assessments::new());
         let (mut can_leave, watched) = (BTreeSet::new(), sample(mandates));
         let mut offers =

@@ -13,11 +13,14 @@ use crate::{
     JoinClusterResponse, LabelRequest, LabelResponse, LeaveRequest, MaintenanceList,
     MaintenanceRequest, MaintenanceResponse, MemberPlanRequest, NextHolder, NodeIpvs,
     NodeMaintenanceRequest, NodeMaintenanceResponse, NodeTable, NodeZeroed, OtherRestarts,
-    PlanRequest, PlanResponse, RecoverRequest, RecoverResponse, RolesRequest, RollbackRequest,
-    Rollout, ServiceProbes, Status, SwitchoverRequest, SwitchoverResponse, TimingRequest,
-    TimingStatus, TokenRequest, TokenStatus, TrafficEffect, TrafficGuard, UpgradeStatus, Version,
-    WithdrawResponse, ZeroRequest,
-    limits::{CHANGE_DEADLINE, JOIN_DEADLINE, READ_DEADLINE, switchover_deadline, time_for_bytes},
+    PlanRequest, PlanResponse, RecoverRequest, RecoverResponse, ReloadPlan, ReloadResponse,
+    RolesRequest, RollbackRequest, Rollout, ServiceProbes, Status, SwitchoverRequest,
+    SwitchoverResponse, TimingRequest, TimingStatus, TokenRequest, TokenStatus, TrafficEffect,
+    TrafficGuard, UpgradeStatus, Version, WithdrawResponse, ZeroRequest,
+    limits::{
+        CHANGE_DEADLINE, JOIN_DEADLINE, READ_DEADLINE, RELOAD_DEADLINE, switchover_deadline,
+        time_for_bytes,
+    },
     verification::Verification,
 };
 use connect::AgentEndpoint;
@@ -265,6 +268,16 @@ impl Client {
     /// Takes the node out of service.
     pub async fn withdraw(&self) -> Result<WithdrawResponse, ClientError> {
         self.send(Method::POST, "/v1/withdraw", &(), CHANGE_DEADLINE).await
+    }
+
+    /// Loads the agent's files.
+    pub async fn reload(&self) -> Result<ReloadResponse, ClientError> {
+        self.send(Method::POST, "/v1/reload", &(), RELOAD_DEADLINE).await
+    }
+
+    /// Compares agent.toml with the loaded settings.
+    pub async fn plan_reload(&self) -> Result<ReloadPlan, ClientError> {
+        self.get_slow("/v1/reload", None).await
     }
 
     /// Restarts the worker process.

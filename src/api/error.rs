@@ -4,7 +4,7 @@ use futures_util::future::BoxFuture;
 use lvs_base::errors::with_sources;
 use lvs_model::{
     Level,
-    config::cluster::EditError,
+    config::{Problems, cluster::EditError},
     state::{CommandRefusal, HISTORY_LEVEL, RevisionError, StandingRefusal},
 };
 use schemars::JsonSchema;
@@ -49,6 +49,9 @@ pub enum AdminError {
     /// The request is invalid regardless of the cluster's state.
     #[error("{0}")]
     Invalid(String),
+    /// A file on the agent's machine is invalid.
+    #[error("{}: nothing was changed", .0.headline())]
+    InvalidFile(Problems),
     /// The request is strict, and there are warnings.
     #[error("refused because of --strict: nothing was changed")]
     Warned(

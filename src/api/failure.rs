@@ -38,7 +38,7 @@ impl From<AdminError> for FailureResponse {
             | AdminError::Warned(_) => StatusCode::CONFLICT,
             AdminError::RolledBack(_) => StatusCode::GONE,
             AdminError::NotStarted(_) => StatusCode::FAILED_DEPENDENCY,
-            AdminError::Invalid(_) => StatusCode::UNPROCESSABLE_ENTITY,
+            AdminError::Invalid(_) | AdminError::InvalidFile(_) => StatusCode::UNPROCESSABLE_ENTITY,
             AdminError::Unconfirmed(_) => StatusCode::PRECONDITION_REQUIRED,
             AdminError::NoSeed(_) => StatusCode::BAD_GATEWAY,
             AdminError::NoQuorum(_) => StatusCode::SERVICE_UNAVAILABLE,
@@ -48,6 +48,7 @@ impl From<AdminError> for FailureResponse {
         let error_line = error.to_string();
         let details = match error {
             AdminError::NoSeed(lines) | AdminError::Warned(lines) => lines,
+            AdminError::InvalidFile(problems) => problems.details(),
             _ => Vec::new(),
         };
         Self { code, body: ErrorBody { error: error_line, details } }

@@ -14,8 +14,8 @@ use super::{
     WithdrawResponse, ZeroRequest, status::sample,
 };
 use crate::{
-    Change, PendingPart, Rollout, ServiceProbes, TrafficEffect, TrafficGuard,
-    verification::Verification,
+    Change, PendingPart, ReloadPlan, ReloadResponse, Rollout, ServiceProbes, TrafficEffect,
+    TrafficGuard, verification::Verification,
 };
 use futures_util::future::BoxFuture;
 use lvs_base::clock::{BootClock, Clock};
@@ -742,6 +742,14 @@ impl LifecycleAdmin for Fake {
                 changed: timing != TimingProfile::default(),
             })
         })
+    }
+
+    fn reload(&self, _: String) -> AdminFuture<'_, ReloadResponse> {
+        Box::pin(async { Ok(ReloadResponse::default()) })
+    }
+
+    fn plan_reload(&self) -> AdminFuture<'_, ReloadPlan> {
+        Box::pin(async { Ok(ReloadPlan::default()) })
     }
 
     fn backup(&self) -> AdminFuture<'_, BackupResponse> {

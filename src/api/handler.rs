@@ -47,7 +47,7 @@ impl<A: ?Sized> Api<A> {
         Self { admin, lock: lock.clone() }
     }
 
-    /// Returns a state whose change does not wait for others. Only for a change that ends them.
+    /// Returns a state whose change does not wait for others.
     pub(crate) fn overtaking(&self) -> Self {
         Self::new(self.admin.clone(), &ChangeLock::default())
     }

@@ -10,7 +10,7 @@
 //! - `access`: authentication and authorisation.
 //! - `readers`, `pace`: the limits on the work that read-only clients cause.
 //! - `handler`, `failure`, `error`, `limits`: timeouts, validation and error responses.
-//! - `client`: one method per endpoint.
+//! - `client`: one method per endpoint. `input`: reads the files of a request.
 //! - `formats`: the protocol and storage versions of this build.
 //!
 //! docs/api.md describes the API for users.
@@ -29,6 +29,7 @@ mod failure;
 pub mod fake;
 mod formats;
 mod handler;
+mod input;
 mod limits;
 mod openapi;
 mod pace;
@@ -54,9 +55,10 @@ pub use endpoints::{
 };
 pub use error::{AdminError, AdminFuture, ErrorBody, UNCONFIRMED};
 pub use formats::Formats;
+pub use input::{ClusterFiles, InputError, input_file};
 pub use limits::{CHANGE_DEADLINE, JOIN_DEADLINE, MAX_REQUEST_BYTES, MAX_RESPONSE_BYTES};
 pub use pace::Pace;
 pub use remote::serve_remote;
 pub use server::serve;
-pub use socket::{AdminListener, BindError, GroupError};
+pub use socket::{AdminListener, BindError, GroupError, SocketReaders};
 pub use status::Status;

@@ -13,6 +13,8 @@ pub const MAX_RESPONSE_BYTES: usize = 256 << 20;
 pub(crate) const READ_DEADLINE: Duration = Duration::from_secs(5);
 /// Timeout for a change through Raft. After it, the outcome is unknown.
 pub const CHANGE_DEADLINE: Duration = Duration::from_secs(20);
+/// A reload may wait for another one, for its runners and for a change.
+pub(crate) const RELOAD_DEADLINE: Duration = Duration::from_secs(60);
 /// Cluster file bytes that a slow machine parses, compares or writes per second. Scales timeouts.
 const SLOWEST_BYTES_PER_S: usize = 256 << 10;
 /// Base timeout for a switchover: the new director may have to request a lease first.

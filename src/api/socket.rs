@@ -10,6 +10,10 @@ use std::{
     io,
     os::unix::fs::{DirBuilderExt, FileTypeExt, PermissionsExt},
     path::{Path, PathBuf},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 use tokio::net::{UnixListener, UnixSocket, UnixStream};
 
@@ -40,7 +44,30 @@ pub struct AdminListener {
     inner: UnixListener,
     path: PathBuf,
     /// True if the file's ACL lets a group connect.
-    has_readers: bool,
+    has_readers: Arc<AtomicBool>,
+}
+
+/// Decides who may read through an [`AdminListener`], also while that is being served.
+#[derive(Clone, Debug)]
+pub struct SocketReaders {
+    path: PathBuf,
+    exist: Arc<AtomicBool>,
+}
+
+impl SocketReaders {
+    /// Gives read-only access to the members of a group, by its name or ID, and to no others.
+    ///
+    /// # Errors
+    /// See [`GroupError`]. The access then stays as it was.
+    pub fn admit(&self, group: Option<&str>) -> Result<(), GroupError> {
+        match group {
+            Some(name) => group::admit(&self.path, name)?,
+            // The mode's group bits are the mask of the ACL.
+            None => set_mode(&self.path, 0o600).map_err(GroupError::Acl)?,
+        }
+        self.exist.store(group.is_some(), Ordering::Relaxed);
+        Ok(())
+    }
 }
 
 impl AdminListener {
@@ -65,17 +92,11 @@ impl AdminListener {
         // Listen last, so that nobody can connect while the mode still depends on the umask.
         set_mode(path, 0o600).map_err(failed)?;
         let inner = socket.listen(BACKLOG).map_err(failed)?;
-        Ok(Self { inner, path: path.to_owned(), has_readers: false })
+        Ok(Self { inner, path: path.to_owned(), has_readers: Arc::default() })
     }
 
-    /// Gives read-only access to the members of a group, which is given by name or ID.
-    ///
-    /// # Errors
-    /// See [`GroupError`]. The socket then stays closed to other users.
-    pub fn admit_group(&mut self, name: &str) -> Result<(), GroupError> {
-        group::admit(&self.path, name)?;
-        self.has_readers = true;
-        Ok(())
+    pub fn readers(&self) -> SocketReaders {
+        SocketReaders { path: self.path.clone(), exist: self.has_readers.clone() }
     }
 
     /// Accepts the next connection from an allowed user. Cancel-safe.
@@ -85,7 +106,7 @@ impl AdminListener {
             match stream.peer_cred() {
                 Ok(peer) if is_admin(peer.uid()) => return Ok((stream, RequestOrigin::Local)),
                 // The kernel has checked the group when the peer connected.
-                Ok(peer) if self.has_readers => {
+                Ok(peer) if self.has_readers.load(Ordering::Relaxed) => {
                     return Ok((stream, RequestOrigin::LocalReader { uid: peer.uid() }));
                 }
                 Ok(peer) => {

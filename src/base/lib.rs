@@ -3,7 +3,7 @@
 //! - Time: [`clock`], [`debounce`] and [`budget`].
 //! - Tasks: [`tasks`] supervises them.
 //! - Limits per peer: [`allowance`], [`host`], [`per_source`] and [`rate_limit`].
-//! - Messages: [`errors`] formats error chains, and [`repeats`] throttles log lines.
+//! - Messages: [`errors`] formats error chains. [`repeats`] and [`log_filter`] limit the log.
 //! - Input: [`text`] decodes files and detects pasting mistakes. [`shell`] reads shell code.
 //! - The operating system: [`io`] has durable files, privileges and memory locking.
 //! - [`build_info`] has the version and commit.
@@ -16,6 +16,7 @@ pub mod debounce;
 pub mod errors;
 pub mod host;
 pub mod io;
+pub mod log_filter;
 pub mod per_source;
 pub mod rate_limit;
 pub mod repeats;

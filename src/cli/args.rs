@@ -40,7 +40,7 @@ pub use import::{ImportArgs, ImportCommand};
 pub use ipvs::{
     IpvsCommand, IpvsListArgs, IpvsRestoreArgs, IpvsServiceArgs, IpvsZeroArgs, StatsArgs,
 };
-pub use lifecycle::{BackupArgs, RecoverArgs, TimingArgs, UpgradeCommand};
+pub use lifecycle::{BackupArgs, RecoverArgs, ReloadArgs, TimingArgs, UpgradeCommand};
 pub use membership::{InitArgs, JoinArgs, LeaveArgs, RestartArgs, TokenText};
 pub use moves::{MaintenanceArgs, MaintenanceSwitch, SwitchoverArgs, WithdrawArgs};
 pub use names::parse_with_names;
@@ -177,6 +177,9 @@ pub enum CliCommand {
     /// Take this node out of service and revert its kernel settings.
     #[command(after_help = moves::WITHDRAW_HELP)]
     Withdraw(WithdrawArgs),
+    /// Load this node's edited files, without moving a VIP.
+    #[command(after_help = lifecycle::RELOAD_HELP)]
+    Reload(ReloadArgs),
     /// Restart this node's agent without failing new requests.
     #[command(after_help = membership::RESTART_HELP)]
     Restart(RestartArgs),

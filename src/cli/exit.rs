@@ -1,6 +1,6 @@
 //! Stable exit codes, and conversion of errors to messages on stderr.
 
-use lvs_api::{ClientError, UNCONFIRMED};
+use lvs_api::{ClientError, InputError, UNCONFIRMED};
 use lvs_base::errors::with_sources;
 use lvs_cluster::members::IdentityError;
 use lvs_model::config::{LoadError, Problems};
@@ -158,6 +158,15 @@ impl From<Problems> for CommandFailure {
         let mut lines = vec![problems.headline()];
         lines.extend(problems.details());
         Self { exit: Exit::Invalid, lines }
+    }
+}
+
+impl From<InputError> for CommandFailure {
+    fn from(error: InputError) -> Self {
+        match error {
+            InputError::Unusable(line) => Self::new(Exit::Invalid, line),
+            InputError::Undecodable(problems) => problems.into(),
+        }
     }
 }
 

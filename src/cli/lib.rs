@@ -23,7 +23,7 @@ mod terminal;
 mod top;
 
 pub use args::{Args, COMMAND_GROUPS, CliCommand, LogArgs};
-pub use commands::{guard_settings, run};
+pub use commands::run;
 pub use exit::{CommandFailure, Exit};
 pub use terminal::fail;
 

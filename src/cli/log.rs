@@ -7,7 +7,7 @@ use super::{
     terminal,
 };
 use std::io::stderr;
-use tracing_subscriber::EnvFilter;
+use tracing_subscriber::{EnvFilter, Layer, layer::SubscriberExt, reload, util::SubscriberInitExt};
 
 /// These libraries log on every heartbeat what the agent already logs. openraft reports leader
 /// changes and unreachable peers as errors, and its fatal errors end the worker, which logs them.
@@ -54,22 +54,29 @@ const COMPONENTS: [(&str, &str); 32] = [
 
 /// Starts logging, with the filter from `--log` or `LVS_AGENT_LOG`, or else the `configured` one.
 pub fn start(args: &LogArgs, configured: &str) {
-    let wanted = resolve_components(args.log.as_deref().unwrap_or(configured));
-    let filter = EnvFilter::try_new(format!("{QUIET},{wanted}"))
-        .unwrap_or_else(|_| EnvFilter::new(lvs_model::config::agent::DEFAULT_LOG));
+    let (filter, handle) = reload::Layer::new(parse(args.log.as_deref().unwrap_or(configured)));
+    if args.log.is_none() {
+        // Fails only if this subscriber was not installed.
+        lvs_base::log_filter::register(move |wanted| drop(handle.reload(parse(wanted))));
+    }
     let colours = terminal::colours(&stderr());
     let is_json = matches!(args.format(), LogFormat::Json);
-    let builder = tracing_subscriber::fmt()
-        .with_env_filter(filter)
+    let builder = tracing_subscriber::fmt::layer()
         .with_writer(writer::Stderr::new(colours, is_json))
         .with_ansi(colours);
-    // Fails only if a subscriber is already installed, which is harmless.
-    let _ = match args.format() {
-        LogFormat::Json => builder.json().flatten_event(true).try_init(),
+    let output = match args.format() {
+        LogFormat::Json => builder.json().flatten_event(true).boxed(),
         // The journal adds its own timestamps.
-        LogFormat::Text if writer::is_journal() => builder.compact().without_time().try_init(),
-        LogFormat::Text => builder.compact().try_init(),
+        LogFormat::Text if writer::is_journal() => builder.compact().without_time().boxed(),
+        LogFormat::Text => builder.compact().boxed(),
     };
+    // Fails only if a subscriber is already installed, which is harmless.
+    let _ = tracing_subscriber::registry().with(filter).with(output).try_init();
+}
+
+fn parse(filter: &str) -> EnvFilter {
+    EnvFilter::try_new(format!("{QUIET},{}", resolve_components(filter)))
+        .unwrap_or_else(|_| EnvFilter::new(lvs_model::config::agent::DEFAULT_LOG))
 }
 
 /// Replaces each `lvs_agent::COMPONENT` in `filter` with its module, and a bare `lvs_agent` with

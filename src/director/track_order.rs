@@ -59,6 +59,7 @@ impl TrackOrder {
     pub fn step(&mut self, situation: Situation<'_>, now: BootInstant) -> GroupTracks {
         let mut in_effect = GroupTracks::new();
         if situation.tracks.is_empty() {
+            self.groups.clear();
             return in_effect;
         }
         let groups = &situation.state.rules.vips;
@@ -88,6 +89,10 @@ impl Group {
             self.holder = Some(holder.clone());
         }
         let other_holder = self.holder.as_ref().filter(|holder| *holder != me);
+        // A reload may have removed tracks.
+        let exists = |name: &TrackName| situation.tracks.iter().any(|track| track.name == *name);
+        self.in_effect.retain(|name, _| exists(name));
+        self.waits.retain(|name, _| exists(name));
         for track in situation.tracks {
             let Some(own) = situation.states.get(&track.name) else { continue };
             let before = self.in_effect.get(&track.name).unwrap_or(own);

@@ -6,12 +6,14 @@ use super::{
     moves::{LastSent, MoveStates, VrrpPriorities, record_sent},
     pools::PoolStates,
 };
-use futures_util::future::{join, join_all};
-use lvs_base::{errors::with_sources, io::durable};
+use lvs_base::{
+    errors::with_sources,
+    io::{durable, follow::for_each_item},
+};
 use lvs_health::ScriptRunner;
 use lvs_model::{
     FifoLines, GroupMove, HoldBlockers, Hook, MoveReceiver, MoveState, MoveSubject, MoveTarget,
-    Ownership, ScriptName, VipName, state::ClusterState,
+    Ownership, Role, ScriptName, VipName, config::AgentConfig, state::ClusterState,
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -70,15 +72,47 @@ pub struct MoveNotifier {
     pub errors: watch::Sender<NotifyErrors>,
 }
 
+/// A table of agent.toml that gets the changes.
+#[derive(Clone, PartialEq)]
+enum Subscriber {
+    Target(MoveTarget),
+    Hook(Hook),
+}
+
+impl Subscriber {
+    fn all(config: &AgentConfig) -> Vec<Self> {
+        if !config.roles.has(Role::Director) {
+            return Vec::new();
+        }
+        let targets = config.moves.iter().cloned().map(Self::Target);
+        targets.chain(config.hooks.iter().cloned().map(Self::Hook)).collect()
+    }
+
+    /// Its key in [`NotifyErrors`].
+    fn name(&self) -> String {
+        match self {
+            Self::Target(target) => match &target.receiver {
+                MoveReceiver::Script(script, _) => script_name(script),
+                MoveReceiver::Fifo(path, _) => path.display().to_string(),
+            },
+            Self::Hook(hook) => hook.to_string(),
+        }
+    }
+}
+
+fn script_name(script: &ScriptName) -> String {
+    format!("script {script}")
+}
+
 /// Sends changes until `shutdown`, then briefly sends the final ones.
 pub async fn run(
-    targets: Vec<MoveTarget>,
-    hooks: Vec<Hook>,
+    mut config: watch::Receiver<Arc<AgentConfig>>,
     sources: MoveSources,
     notifier: MoveNotifier,
     shutdown: CancellationToken,
 ) {
-    if targets.is_empty() && hooks.is_empty() {
+    let first = config.wait_for(|config| !Subscriber::all(config).is_empty());
+    if !matches!(shutdown.run_until_cancelled(first).await, Some(Ok(_))) {
         return shutdown.cancelled().await;
     }
     let (states, seen) = watch::channel(MoveStates::default());
@@ -98,22 +132,30 @@ pub async fn run(
         }
     };
     let (notifier, seen, pools) = (&notifier, &seen, &pools);
-    let hooks = hooks.iter().map(|hook| notifier.follow_hook(hook, seen.clone(), pools.clone()));
-    let sending = targets.iter().map(|MoveTarget { receiver, vips }| async move {
-        match receiver {
-            MoveReceiver::Script(script, limit) => {
-                notifier.notify_script((script, *limit), vips, seen.clone()).await
-            }
-            MoveReceiver::Fifo(path, lines) => {
-                notifier.notify_fifo((path, *lines), vips, seen.clone(), pools.clone()).await
+    let send = |subscriber| async move {
+        match subscriber {
+            Subscriber::Target(MoveTarget { receiver, vips }) => match &receiver {
+                MoveReceiver::Script(script, limit) => {
+                    notifier.notify_script((script, *limit), &vips, seen.clone()).await
+                }
+                MoveReceiver::Fifo(path, lines) => {
+                    notifier.notify_fifo((path, *lines), &vips, seen.clone(), pools.clone()).await
+                }
+            },
+            Subscriber::Hook(hook) => {
+                notifier.follow_hook(&hook, seen.clone(), pools.clone()).await
             }
         }
-    });
+    };
+    let retire = |subscriber: &Subscriber, _: &[Subscriber]| {
+        notifier.errors.send_if_modified(|errors| errors.remove(&subscriber.name()).is_some());
+    };
+    let sending = for_each_item(config, |config| Subscriber::all(config), send, retire, &shutdown);
     // A running script finishes by itself. Its outcome is unknown, so the state is resent after a
     // restart.
     tokio::select! {
         () = watching => {}
-        _ = join(join_all(sending), join_all(hooks)) => {}
+        () = sending => {}
     }
 }
 
@@ -220,7 +262,7 @@ impl MoveNotifier {
         mut states: watch::Receiver<MoveStates>,
     ) {
         let file = self.directory.join(format!("moves-{script}.json"));
-        let name = format!("script {script}");
+        let name = script_name(script);
         let mut last_sent = load(&file);
         let mut failed = Retries::default();
         loop {

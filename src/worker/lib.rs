@@ -3,7 +3,7 @@
 //!
 //! A module uses only those that follow it in this list.
 //!
-//! - `process` is the main loop, and `admin` implements the admin API.
+//! - `process` is the main loop, `reload` loads edited files, and `admin` implements the admin API.
 //! - `lifecycle` starts and stops the cluster member, and connects its tasks.
 //! - `event_log` feeds the event log and the notifications.
 //! - `verdict_task` commits verdicts; `expiry` removes dead servers.
@@ -15,7 +15,9 @@ mod event_log;
 mod expiry;
 mod lifecycle;
 mod process;
+mod reload;
 mod verdict_task;
 
-pub use lifecycle::{boot_task::add_boot_addresses, start_retry::Reread};
+pub use lifecycle::boot_task::add_boot_addresses;
 pub use process::{AgentError, run};
+pub use reload::AgentFile;

@@ -24,11 +24,12 @@ use crate::{
         start_retry::{Next, NotStarted, Reread, StartRetry},
         threads::Threads,
     },
+    reload::{AgentFile, Reloader, Settings},
 };
 use lvs_base::{
     build_info,
     errors::with_sources,
-    io::task_thread::TaskThread,
+    io::{follow::restart_on_change, task_thread::TaskThread},
     tasks::{TaskFault, Tasks},
 };
 use lvs_cluster::{
@@ -51,6 +52,8 @@ use tokio_util::sync::CancellationToken;
 const FIRST_START_WAIT: std::time::Duration = std::time::Duration::from_secs(2);
 /// Capacity of the API request queue. The API runs one change at a time, besides `recover`.
 const REQUEST_QUEUE: usize = 1;
+/// Each `status` makes a request to the reloader too.
+const RELOAD_QUEUE: usize = 4;
 
 /// A fatal worker error. The guard restarts the worker.
 #[derive(Debug, thiserror::Error)]
@@ -95,21 +98,28 @@ impl AgentError {
     }
 }
 
-/// Runs the worker until the guard or a signal stops it. `reread` reloads agent.toml.
-pub async fn run(config: AgentConfig, reread: Reread) -> Result<(), AgentError> {
+/// Runs the worker until the guard or a signal stops it. `config` was read from `file`.
+pub async fn run(config: AgentConfig, file: AgentFile) -> Result<(), AgentError> {
     let guard_version = guard_version()?;
     // Bind first: once the guard receives a message from this worker, it reports the node as ready.
-    let mut listener = lvs_api::AdminListener::bind(&config.socket)?;
+    let listener = lvs_api::AdminListener::bind(&config.socket)?;
     // A mistake in a setting for monitoring must not keep a director down.
-    if let Some(Err(error)) = config.socket_group.as_ref().map(|name| listener.admit_group(name)) {
+    let readers = listener.readers();
+    if let Err(error) = readers.admit(config.socket_group.as_deref()) {
         tracing::error!(%error, "`socket_group` has no effect, so only root can use the socket");
     }
     let (tasks, threads) = (Tasks::default(), Threads::start().map_err(AgentError::Thread)?);
-    let (guard, scripts) = connect(&config, &tasks, &threads)?;
+    let (mut guard, scripts) = connect(&config, &tasks, &threads)?;
     let stop = guard.stop.clone();
     stop_on_signals(&tasks, stop.clone())?;
-    reload_on_signals(&tasks, guard.reload.clone(), stop.clone())?;
+    // Signals go to the reloader, which then wakes the tasks that wait on `guard.reload`.
+    let signalled = std::mem::take(&mut guard.reload);
+    reload_on_signals(&tasks, signalled.clone(), stop.clone())?;
+    guard.handle.settings(&config).map_err(MemberError::from)?;
     let config = Arc::new(config);
+    // It outlives the member, whose tasks take a closed channel for a fault.
+    let loaded = watch::Sender::new(config.clone());
+    let (reloads, reloads_rx) = mpsc::channel(RELOAD_QUEUE);
     let (stage, stage_rx) = watch::channel(Stage::Outside);
     let (withdrawn, withdrawn_rx) = watch::channel(is_withdrawn());
     let (requests_tx, requests_rx) = mpsc::channel(REQUEST_QUEUE);
@@ -117,6 +127,7 @@ pub async fn run(config: AgentConfig, reread: Reread) -> Result<(), AgentError> 
     let build = build_info(&guard_version);
     let (report_http, http_problem) = watch::channel(None);
     let worker_state = WorkerState {
+        reloads,
         guard_version,
         stage: stage_rx.clone(),
         withdrawn: withdrawn_rx,
@@ -131,16 +142,23 @@ pub async fn run(config: AgentConfig, reread: Reread) -> Result<(), AgentError> 
         let _ = tokio::time::timeout(FIRST_START_WAIT, first_stage.changed()).await;
         serve.await
     });
-    if let Some(http) = config.http.clone() {
-        let (node, source) = (config.node.clone(), agent.clone());
-        let serve = lvs_monitor::serve(http, node, source.clone(), report_http, stop.clone());
-        let thread = Threads::start_http().map_err(AgentError::Thread)?;
-        let _entered = thread.enter();
-        tasks.spawn("http", &stop, async move {
-            source.start_counting().await;
-            serve.await;
-        });
-    }
+    tasks.spawn(
+        "http",
+        &stop,
+        serve_http(loaded.subscribe(), agent.clone(), report_http, stop.clone()),
+    );
+    let settings = Settings {
+        file: file.clone(),
+        loaded: loaded.clone(),
+        has_bgp_groups: config.bgp.is_some(),
+        guard: guard.handle.clone(),
+        scripts: scripts.clone(),
+        readers,
+        tasks: tasks.clone(),
+        stop: stop.clone(),
+    };
+    let reloader = Reloader::new(settings, agent.clone(), stage_rx.clone(), guard.reload.clone());
+    tasks.spawn("reload", &stop, reloader.run(reloads_rx, signalled));
     let remote = RemoteApi {
         admin: agent,
         authoriser: Arc::new(authorisation::ClusterAuthoriser::new(stage_rx)),
@@ -153,6 +171,7 @@ pub async fn run(config: AgentConfig, reread: Reread) -> Result<(), AgentError> 
     );
     let worker = Worker {
         config,
+        loaded: loaded.subscribe(),
         build,
         guard,
         scripts,
@@ -163,7 +182,7 @@ pub async fn run(config: AgentConfig, reread: Reread) -> Result<(), AgentError> 
         has_left: false,
         stop: stop.clone(),
     };
-    let running_worker = worker.run_until_stopped(stage, reread);
+    let running_worker = worker.run_until_stopped(stage, Box::new(move || file.load().ok()));
     tokio::pin!(running_worker);
     // Cancel-safe: the lifecycle future is awaited again below, and a fault is not consumed.
     let ended = tokio::select! {
@@ -177,6 +196,33 @@ pub async fn run(config: AgentConfig, reread: Reread) -> Result<(), AgentError> 
     // The server enforces its own deadlines on requests in flight.
     let _ = serving.await;
     ended
+}
+
+/// Serves `[http]` whenever agent.toml has that table.
+async fn serve_http(
+    mut loaded: watch::Receiver<Arc<AgentConfig>>,
+    agent: Arc<Agent>,
+    problem: watch::Sender<Option<String>>,
+    stop: CancellationToken,
+) -> std::io::Result<()> {
+    if loaded.wait_for(|config| config.http.is_some()).await.is_err() {
+        return Ok(());
+    }
+    let thread = Threads::start_http()?;
+    let serving = async move {
+        agent.start_counting().await;
+        let serve = move |config: Arc<AgentConfig>, stop: CancellationToken| {
+            let agent = agent.clone();
+            let problem = problem.clone();
+            async move {
+                let Some(http) = config.http.clone() else { return stop.cancelled().await };
+                lvs_monitor::serve(http, config.node.clone(), agent, problem, stop).await;
+            }
+        };
+        restart_on_change(loaded, |config| config.http.clone(), stop, serve).await;
+    };
+    thread.run(serving).await;
+    Ok(())
 }
 
 /// Serves the channels to the guard and to the script runner on the deciding thread.
@@ -196,6 +242,7 @@ fn connect(
 /// The resources of one worker process.
 struct Worker {
     config: Arc<AgentConfig>,
+    loaded: watch::Receiver<Arc<AgentConfig>>,
     build: BuildInfo,
     guard: GuardChannel,
     scripts: ScriptRunner,
@@ -257,6 +304,29 @@ impl Worker {
         }
     }
 
+    /// Waits until the node enters a cluster, with the settings of the last reload.
+    async fn wait_for_cluster(
+        &mut self,
+        stage: &watch::Sender<Stage>,
+    ) -> Option<(NodeIdentity, Option<PendingEntry>)> {
+        loop {
+            let config = self.loaded.borrow_and_update().clone();
+            let stop = self.stop.child_token();
+            stage.send_replace(Stage::Outside);
+            let enrolment = if self.has_left { None } else { Enrolment::new(&config, stage) };
+            let serving = requests::serve_outside(&config, &mut self.requests, enrolment, &stop);
+            tokio::pin!(serving);
+            // It is awaited in either arm, since a join that has begun must finish.
+            tokio::select! {
+                entered = &mut serving => return entered,
+                Ok(()) = self.loaded.changed() => stop.cancel(),
+            }
+            if let Some(entered) = serving.await {
+                return Some(entered);
+            }
+        }
+    }
+
     /// Tries once to start the member. Returns `None` if stopped while outside a cluster. A pending
     /// `init` or `join` reply is left in `pending_entry`.
     async fn start(
@@ -264,22 +334,16 @@ impl Worker {
         stage: &watch::Sender<Stage>,
         pending_entry: &mut Option<PendingEntry>,
     ) -> Result<Option<(Arc<Member>, Running)>, NotStarted> {
-        let config = &self.config;
+        let config = self.config.clone();
         let identity = match NodeIdentity::load(&config.data_dir)? {
             Some(identity) => identity,
-            None => {
-                stage.send_replace(Stage::Outside);
-                let enrolment = if self.has_left { None } else { Enrolment::new(config, stage) };
-                match requests::serve_outside(config, &mut self.requests, enrolment, &self.stop)
-                    .await
-                {
-                    Some((identity, by)) => {
-                        *pending_entry = by;
-                        identity
-                    }
-                    None => return Ok(None),
+            None => match self.wait_for_cluster(stage).await {
+                Some((identity, by)) => {
+                    *pending_entry = by;
+                    identity
                 }
-            }
+                None => return Ok(None),
+            },
         };
         if !is_local_address(config.address.ip()) {
             return Err(NotStarted::Address(config.address.ip()));
@@ -293,7 +357,7 @@ impl Worker {
         let identity_and_build = (identity, self.build.clone());
         Ok(Some(
             Member::start(
-                config.clone(),
+                self.loaded.clone(),
                 identity_and_build,
                 &mut self.guard,
                 &self.scripts,

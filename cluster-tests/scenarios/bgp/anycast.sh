@@ -36,6 +36,17 @@ expect_eq "announcing directors in the metrics" "$(grep -c '^lvs_vip_bgp_route{.
 expect_eq "d1's share in the metrics" "$(grep -cE '^lvs_vip_connections_open.*"d1". [1-9]' "$SCRATCH/metrics")" 1
 refused "a switchover" 'is anycast' on d1 lvs-agent switchover web
 
+echo "== All directors reload"
+mark
+for host in $DIRECTORS; do
+  setting "$host" '[[track]]' 'name = "link"' 'type = "interface"' 'interface = "eth0"'
+  start "reload-$host" on "$host" lvs-agent reload
+done
+for host in $DIRECTORS; do expect "$host reloads" collect "reload-$host"; done
+sleep 1
+# shellcheck disable=SC2086
+expect "no route has changed" not logged 'BGP route changed' $DIRECTORS
+
 echo "== Directors are withdrawn"
 expect "maintenance begins" show_output on d1 lvs-agent maintenance on d2
 expect "d2 has no route once the command returns" has_no_route d2

@@ -110,6 +110,8 @@ call 200 r3 GET restarts
 call 200 r3 GET backup && backup=$(jq -c '{backup, confirmed: true}' response)
 call 200 r3 POST leave '{"force": true, "confirmed": true}'
 call 200 r3 POST recover "$backup"
+call 200 r1 GET reload
+call 200 r1 POST reload
 call 200 r1 POST restart-worker
 
 echo "== The document"

@@ -24,7 +24,7 @@ wait_until 20 fitness_is "$active" "" || give_up "$standby does not recover"
 echo 0 >"$SCRATCH/off"
 lock() {
   local worker
-  for worker in $(agent-pids "$1"); do :; done
+  worker=$(agent-pids "$1" | sed -n 's/^worker //p')
   nsenter -t "$worker" -m -n sh -c "mount --bind $SCRATCH/off $SWITCH && mount -o remount,bind,ro $SWITCH" || give_up "no read-only sysctl"
 }
 lock "$active"

@@ -43,7 +43,7 @@ dpkg-deb -Znone --build /tmp/base /tmp/base.deb >/dev/null
 PATH=/usr/sbin:/usr/bin:/sbin:/bin dpkg --log=/dev/null --install /tmp/base.deb >/dev/null
 cd /run/systemd/system
 rm lvs-agent.service lvs-agent-root.socket lvs-agent-root@.service
-sed -i /^ExecStart=/d lvs-agent.service.d/lab.conf lvs-agent-root@.service.d/lab.conf
+sed -i /^Exec/d lvs-agent.service.d/lab.conf lvs-agent-root@.service.d/lab.conf
 for unit in lvs-agent-withdraw lvs-agent-addresses; do
   mkdir $unit.service.d
   printf '[Unit]\nDefaultDependencies=no\n' >$unit.service.d/lab.conf

@@ -26,10 +26,12 @@ DefaultDependencies=no
 [Service]
 ExecStart=
 ExecStart=/run/lvs/lvs-agent run
+ExecReload=
+ExecReload=/run/lvs/lvs-agent reload
 StandardOutput=append:/run/lvs/log
 StandardError=inherit
 CONF
-sed 's/ run$/ root-runner/' /run/systemd/system/lvs-agent.service.d/lab.conf >/run/systemd/system/lvs-agent-root@.service.d/lab.conf
+sed '/^ExecReload=/d; s/ run$/ root-runner/' /run/systemd/system/lvs-agent.service.d/lab.conf >/run/systemd/system/lvs-agent-root@.service.d/lab.conf
 printf '[Unit]\nDefaultDependencies=no\n' >/run/systemd/system/lvs-agent-root.socket.d/lab.conf
 printf '[Unit]\nDefaultDependencies=no\n%s\n' "\${1:+Wants=\$1}" >/run/systemd/system/lab.target
 printf '[Unit]\nDefaultDependencies=no\n' >/run/systemd/system/network-online.target

@@ -55,6 +55,12 @@ replace() { stop_container "$1" && start_container "$1" "$NEW" "${2:-.}" && wait
 names() { status_within "$active" '.problems[]' | grep -E -- "$1"; }
 doctor_names() { within "$1" lvs-agent doctor 2>&1 | grep -E -- "$2"; }
 
+echo "== SIGHUP to PID 1"
+setting "$active" '[[track]]' 'name = "own"' 'type = "command"' 'command = "true"'
+within "$active" sh -c 'kill -HUP 1'
+has_track() { [ "$(status_within "$active" 'any(.nodes[]; .tracks.own.state == "passing")')" = true ]; }
+POLL=1 expect "the new track is loaded" wait_until 10 has_track
+
 echo "== a director without NET_RAW"
 replace "$standby" '.capabilities -= ["NET_RAW"]'
 POLL=1 expect "status names it" wait_until 15 names "NET_RAW"

@@ -1,12 +1,15 @@
-//! Endpoints for versions, upgrade, the timing profile, backup and recovery.
+//! Endpoints for versions, reload, upgrade, the timing profile, backup and recovery.
 
 use crate::{
-    access::RouteAccess::{Change, LocalOnly, Read},
+    access::{
+        Author,
+        RouteAccess::{Change, LocalOnly, Read},
+    },
     error::{AdminError, AdminFuture},
     failure::FailureResponse,
     formats::Formats,
     handler::{Api, JsonBody, read, run_blocking, slow_read},
-    limits::CHANGE_DEADLINE,
+    limits::{CHANGE_DEADLINE, RELOAD_DEADLINE},
     route::Route,
 };
 use axum::{Json, extract::State};
@@ -19,10 +22,16 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use zeroize::Zeroizing;
 
-/// Upgrade, backup and recovery.
+/// Reload, upgrade, backup and recovery.
 pub trait LifecycleAdmin: Send + Sync + 'static {
     /// The cluster's level; `None` without a running member.
     fn level(&self) -> Option<Level>;
+
+    /// Loads this node's agent.toml, and applies its `cluster_file`.
+    fn reload(&self, author: String) -> AdminFuture<'_, ReloadResponse>;
+
+    /// Compares agent.toml with the loaded settings.
+    fn plan_reload(&self) -> AdminFuture<'_, ReloadPlan>;
 
     /// Returns the cluster's level and the level that each member supports.
     fn upgrade_status(&self) -> AdminFuture<'_, UpgradeStatus>;
@@ -49,6 +58,8 @@ pub trait LifecycleAdmin: Send + Sync + 'static {
 pub(crate) fn routes() -> Vec<Route<dyn LifecycleAdmin>> {
     vec![
         Route::get(Read, "/v1/version", version, "Get the version of the agent"),
+        Route::get(LocalOnly, "/v1/reload", plan_reload, "Compare agent.toml with what is loaded"),
+        Route::post(LocalOnly, "/v1/reload", reload, "Reload this node's files"),
         Route::get(Read, "/v1/upgrade", upgrade_status, "Get the upgrade progress"),
         Route::post(Change, "/v1/upgrade/finish", finish_upgrade, "Finish the upgrade"),
         Route::get(Read, "/v1/timing", timing, "Get the timing profile"),
@@ -95,6 +106,41 @@ impl Version {
             level,
         }
     }
+}
+
+/// The difference between agent.toml and the loaded settings.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct ReloadPlan {
+    /// True if any setting differs.
+    pub edited: bool,
+    /// The edits that a reload cannot load.
+    pub needs_restart: Vec<String>,
+}
+
+/// The result of a reload.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct ReloadResponse {
+    /// True if agent.toml had new settings.
+    pub agent_file_changed: bool,
+    /// Null without `cluster_file`.
+    pub cluster_file: Option<ClusterFileOutcome>,
+    /// The revision that the cluster file has become, if it was applied.
+    pub revision: Option<u64>,
+    /// The warnings of `apply`, one line each.
+    pub warnings: Vec<String>,
+}
+
+/// What a reload has done with `cluster_file`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum ClusterFileOutcome {
+    Applied,
+    /// The cluster has this configuration already.
+    InForce,
+    /// The file is unchanged, and the cluster keeps its different configuration.
+    Superseded,
+    /// The node is not in a cluster yet.
+    Waiting,
 }
 
 /// The cluster's level and the level that each member supports.
@@ -246,6 +292,22 @@ fn from_base64(text: &str) -> Option<Zeroizing<Vec<u8>>> {
 
 async fn version(State(api): State<Api<dyn LifecycleAdmin>>) -> Json<Version> {
     Json(Version::running_at(api.admin.level()))
+}
+
+async fn plan_reload(
+    State(api): State<Api<dyn LifecycleAdmin>>,
+) -> Result<Json<ReloadPlan>, FailureResponse> {
+    slow_read(api.admin.plan_reload()).await.map(Json)
+}
+
+async fn reload(
+    State(api): State<Api<dyn LifecycleAdmin>>,
+    Author(author): Author,
+) -> Result<Json<ReloadResponse>, FailureResponse> {
+    let admin = api.admin.clone();
+    let work = async move { admin.reload(author).await };
+    // A join, or a change without a quorum, must not hold it up.
+    api.overtaking().change(RELOAD_DEADLINE, work).await.map(Json)
 }
 
 async fn upgrade_status(

@@ -14,7 +14,7 @@ const GROUPS: &str = "/etc/group";
 pub enum GroupError {
     #[error(
         "group {0} is not in {GROUPS}: create it (groupadd --system {0}) or give its numeric ID, \
-         then run `lvs-agent restart`"
+         then run `lvs-agent reload`"
     )]
     Unknown(String),
     #[error("cannot read {GROUPS}: {0}")]

@@ -4,6 +4,7 @@ pub mod clock_sync;
 pub mod command_lock;
 pub mod datagram;
 pub mod durable;
+pub mod follow;
 pub mod inherit;
 pub mod init;
 pub mod local_users;

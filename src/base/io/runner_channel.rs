@@ -1,7 +1,7 @@
 //! The socket pair between the worker and the script runner, which the guard creates.
 
 use rustix::net::{
-    AddressFamily, SocketFlags, SocketType, socketpair,
+    AddressFamily, SocketFlags, SocketType, getpeername, socketpair,
     sockopt::{socket_domain, socket_type},
 };
 use std::{
@@ -32,4 +32,9 @@ pub fn pair() -> io::Result<(OwnedFd, OwnedFd)> {
 pub fn is_packet_socket(fd: impl AsFd) -> bool {
     socket_domain(&fd).ok() == Some(AddressFamily::UNIX)
         && socket_type(&fd).ok() == Some(SocketType::SEQPACKET)
+}
+
+/// Returns false for the socket to a root runner that systemd has not been asked to start yet.
+pub fn is_connected(fd: impl AsFd) -> bool {
+    getpeername(fd).is_ok()
 }

@@ -25,7 +25,7 @@ pub const GROUPS: [(&str, &[&str]); 9] = [
     ("Migrate from keepalived or ipvsadm", &["takeover", "import", "ipvs"]),
     (
         "Run, upgrade and recover",
-        &["run", "restart", "version", "upgrade", "timing", "backup", "recover", "leave"],
+        &["run", "reload", "restart", "version", "upgrade", "timing", "backup", "recover", "leave"],
     ),
     ("Control access", &["token", "identity", "keys", "ca"]),
 ];
@@ -84,8 +84,7 @@ Examples:
   lvs-agent run --log-format json
 
 The agent listens on `address` from agent.toml, on the next port for leases, on the admin socket, \
-and on `[api] listen` if set. SIGTERM and SIGINT stop it. SIGHUP reloads the [tls] files, which \
-are otherwise reloaded within a minute.
+and on `[api] listen` if set. SIGTERM and SIGINT stop it. SIGHUP acts like `lvs-agent reload`.
 
 Minimal agent.toml:
   roles = [\"director\"]

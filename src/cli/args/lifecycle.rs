@@ -1,7 +1,26 @@
-//! Arguments and help of `upgrade`, `backup` and `recover`.
+//! Arguments and help of `reload`, `upgrade`, `backup` and `recover`.
 
 use clap::{Args as ClapArgs, Subcommand};
 use std::path::PathBuf;
+
+pub(super) const RELOAD_HELP: &str = "\
+Makes the running agent load agent.toml, and apply its `cluster_file` if that has changed. No \
+process restarts, and an invalid file changes nothing. `systemctl reload lvs-agent` and SIGHUP do \
+the same.
+
+Examples:
+  lvs-agent reload
+  lvs-agent reload --json | jq .changed
+
+A few edits, such as those of `node`, `address` and `data_dir`, need `lvs-agent restart`. A cluster \
+file that stops a service or VIP needs `lvs-agent apply`.
+
+Exit codes:
+  0  loaded, or nothing has changed
+  2  a file is invalid
+  3  the agent is not running
+  4  agent.toml is loaded, but the cluster file needs a quorum
+  5  refused: the edit needs `restart` or `apply`";
 
 pub(super) const UPGRADE_HELP: &str = "\
 A cluster is upgraded node by node, under traffic. Until `upgrade finish` it stays at its \
@@ -81,6 +100,14 @@ its worker. All directors and voters must be reachable. VRRP groups keep their o
 Examples:
   lvs-agent timing
   lvs-agent timing wan";
+
+/// Arguments of `reload`.
+#[derive(Clone, PartialEq, Eq, Debug, ClapArgs)]
+pub struct ReloadArgs {
+    /// Print JSON: the result for each file.
+    #[arg(long)]
+    pub json: bool,
+}
 
 /// Arguments of `timing`.
 #[derive(Clone, PartialEq, Eq, Debug, ClapArgs)]

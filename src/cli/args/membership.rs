@@ -180,8 +180,8 @@ without this node, another director can take over its VIPs, and no other node is
 
 Next it restarts the worker, which moves no VIPs, and waits until the kernel is programmed again. \
 Finally systemd restarts the service, and the guard hands its VIPs over before it exits. Without \
-systemd, only the worker is restarted. The same applies after an edit of only [api], [http], \
-notifications, or most tracks, hooks and commands, unless --force is given.
+systemd, only the worker is restarted. The same applies without any wait after an edit of \
+agent.toml that `lvs-agent reload` could load, unless --force is given.
 
 Exit codes:
   0  restarted (perhaps only the worker)

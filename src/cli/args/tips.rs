@@ -5,10 +5,6 @@ use clap::error::{ContextKind, ContextValue, Error, ErrorKind};
 /// Commands of other programs, each with the way to do that here.
 const POINTERS: &[(&[&str], &str)] = &[
     (
-        &["reload"],
-        "`lvs-agent apply FILE` loads a cluster file, and `lvs-agent restart` loads agent.toml",
-    ),
-    (
         &["logs", "log"],
         "`lvs-agent events` shows the cluster's events, and `journalctl -u lvs-agent` this node's \
          log",
@@ -71,7 +67,6 @@ mod tests {
     #[test]
     fn commands_of_other_programs_get_a_pointer() {
         for (typed, pointer) in [
-            ("reload", "lvs-agent apply"),
             ("logs", "journalctl"),
             ("show", "lvs-agent status"),
             ("list", "lvs-agent server list"),

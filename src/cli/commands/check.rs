@@ -121,8 +121,11 @@ pub(super) fn script_runner(args: &Args, tasks: &Tasks, stop: &CancellationToken
             .map_err(|error| format!("cannot find the path of this program: {error}"))?;
         let config = load_agent(&args.config_path()).map_err(|error| with_sources(&error))?;
         let start = |process| {
-            let command =
-                RunnerCommand { program: program.clone(), args: args.for_child(process, &log) };
+            let command = RunnerCommand {
+                program: program.clone(),
+                args: args.for_child(process, &log),
+                need: runner::RunnerNeed::Required,
+            };
             runner::start(&command).map_err(|error| with_sources(&error))
         };
         let as_root = config.commands.values().any(ShellCommand::needs_root_runner);

@@ -18,7 +18,6 @@ mod history;
 mod identity;
 mod import;
 mod init;
-mod input;
 mod ipvs;
 mod join;
 mod leave;
@@ -31,6 +30,7 @@ mod output;
 mod plan;
 mod processes;
 mod recover;
+mod reload;
 mod remote;
 mod restart;
 mod rollout;
@@ -52,8 +52,6 @@ mod verify;
 mod version;
 mod withdraw;
 
-pub use restart::guard_settings;
-
 pub(super) use addresses::{ParseError, parse};
 
 use super::{
@@ -64,8 +62,7 @@ use super::{
     render::Palette,
     terminal,
 };
-use input::{ClusterFiles, input_file};
-use lvs_api::{AdminError, Client, Status};
+use lvs_api::{AdminError, Client, ClusterFiles, Status, input_file};
 use lvs_model::config::{
     LoadError,
     agent::{DEFAULT_DATA_DIR, DEFAULT_SOCKET},
@@ -165,6 +162,7 @@ async fn dispatch(args: &Args) -> Result<Exit, CommandFailure> {
         }
         CliCommand::Switchover(opts) => switchover::run(&client(args)?, opts).await,
         CliCommand::Maintenance(opts) => maintenance::run(&client(args)?, opts).await,
+        CliCommand::Reload(opts) => reload::run(&local_client(args, "reload")?, args, opts).await,
         CliCommand::Restart(restart) => {
             let (client, data_dir, warning) = local_client_lenient(args, "restart")?;
             let result = restart::run(&client, &data_dir, args, restart).await;
@@ -261,8 +259,25 @@ fn socket(args: &Args) -> Result<PathBuf, CommandFailure> {
         Err(LoadError::Missing { .. } | LoadError::Read { .. }) if args.config.is_none() => {
             Ok(DEFAULT_SOCKET.into())
         }
+        // An agent keeps running after a bad edit, and reports it.
+        Err(
+            error @ (LoadError::Invalid(_)
+            | LoadError::Unconfigured { .. }
+            | LoadError::NotListed { .. }),
+        ) => {
+            let text = std::fs::read_to_string(args.config_path()).unwrap_or_default();
+            let socket = PathBuf::from(socket_in_invalid_file(&text).unwrap_or(DEFAULT_SOCKET));
+            if socket.exists() { Ok(socket) } else { Err(error.into()) }
+        }
         Err(error) => Err(error.into()),
     }
+}
+
+/// Finds the value of `socket` in an agent.toml that cannot be parsed.
+fn socket_in_invalid_file(text: &str) -> Option<&str> {
+    let mut settings = text.lines().filter_map(|line| line.split_once('='));
+    let (_, value) = settings.find(|(key, _)| key.trim() == "socket")?;
+    Some(value.split(['"', '\'']).nth(1).unwrap_or(value.trim()))
 }
 
 /// Returns the local client and data directory for commands that package scripts run. These must

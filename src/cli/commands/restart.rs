@@ -3,11 +3,8 @@
 
 mod decide;
 mod preflight;
-mod scope;
 mod service;
 mod turn;
-
-pub use scope::guard_settings;
 
 use super::{print_change, traffic_guard};
 use crate::{Args, CommandFailure, Exit, args::RestartArgs, progress, terminal};
@@ -28,7 +25,7 @@ const POLL: Duration = Duration::from_millis(250);
 /// Time for the new director to copy the connections, unless there are very many.
 const CONNECTION_COPY_TIME: Duration = Duration::from_secs(1);
 /// HTTP status from an agent too old to have the route.
-const NOT_FOUND: u16 = 404;
+pub(super) const NOT_FOUND: u16 = 404;
 /// HTTP status of any internal fault, and also from a worker that is already stopping.
 const INTERNAL_ERROR: u16 = 500;
 /// The time in which a stopping worker is gone, or killed by its guard.
@@ -57,13 +54,18 @@ pub(super) async fn run(
     };
     restart.require_startable()?;
     let by_systemd = service::manages_guard(data_dir).await;
-    let spares_guard = restart.can_spare_guard();
+    let spares_guard = restart.can_spare_guard(&this).await;
     if restart.before.cluster.is_some() {
         if !args.force {
             check_compatible(&this, &restart.agent, &restart.before)
                 .map_err(|reason| CommandFailure::new(Exit::Refused, reason))?;
         }
-        restart.wait_until_safe().await?;
+        if spares_guard {
+            // The guard keeps its VIPs and its vote on leases, so no successor is needed.
+            restart.turn.announce();
+        } else {
+            restart.wait_until_safe().await?;
+        }
         match check_guard_channel(&this, &restart.agent) {
             Ok(()) => restart.replace_worker().await?,
             Err(reason) => {
@@ -100,7 +102,7 @@ pub(super) async fn run(
 
 /// Returns the worker's version and status. An interrupted `restart` may have left the agent
 /// between two workers, so this waits briefly for the next one to start as a member.
-async fn wait_for_worker(
+pub(super) async fn wait_for_worker(
     client: &Client,
     data_dir: &Path,
 ) -> Result<(Version, Status), ClientError> {
@@ -146,12 +148,18 @@ impl Restart<'_> {
         self.steps.push((step, started.elapsed()));
     }
 
-    /// Only a new guard ends a withdrawal.
-    fn can_spare_guard(&self) -> bool {
-        let Status { this, nodes, .. } = &self.before;
-        !self.args.force
-            && !nodes.iter().any(|node| node.name == *this && node.withdrawn)
-            && self.agent.pid.and_then(scope::is_edit_for_worker) == Some(true)
+    /// True if the only reason to restart is an edit of agent.toml that needs no new guard.
+    async fn can_spare_guard(&self, program: &Version) -> bool {
+        let Status { this, nodes, guard_version, .. } = &self.before;
+        let is_withdrawn = nodes.iter().any(|node| node.name == *this && node.withdrawn);
+        let is_same_build = self.agent.version == program.version
+            && self.agent.commit == program.commit
+            && guard_version.as_ref() == Some(&program.version);
+        if self.args.force || is_withdrawn || !is_same_build {
+            return false;
+        }
+        let plan = self.client.plan_reload().await;
+        plan.is_ok_and(|plan| plan.edited && plan.needs_restart.is_empty())
     }
 
     /// Checks that the cluster can spare this node, and that it is this command's turn.

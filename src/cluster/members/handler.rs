@@ -20,6 +20,7 @@ use futures_util::{FutureExt, future::BoxFuture};
 use lvs_model::NodeId;
 use lvs_transport::{bulk_message::BulkInbox, certificate::Certificate};
 use std::{net::SocketAddr, sync::Arc, time::Duration};
+use tokio::sync::watch;
 
 /// Routes each request to the part of the member that serves it.
 pub(super) struct MemberHandler {
@@ -27,7 +28,7 @@ pub(super) struct MemberHandler {
     pub raft_server: RaftServer,
     pub admitter: Admitter,
     pub certifier: Certifier,
-    pub enroller: Option<Arc<Enroller>>,
+    pub enroller: watch::Sender<Option<Arc<Enroller>>>,
     /// This node's listen address.
     pub addr: SocketAddr,
     pub bulk_inbox: BulkInbox,
@@ -73,10 +74,11 @@ impl MemberHandler {
                 let CertifyRequest { csr } = request.decode()?;
                 Ok(RpcResponse::encode::<CertifyRequest>(&self.certify(caller, &csr).await))
             }
-            Method::Enrol => match &self.enroller {
-                Some(enroller) => Ok(enroller.handle(caller, request).await),
-                None => Ok(no_secret()),
-            },
+            Method::Enrol => {
+                let enroller = self.enroller.borrow().clone();
+                let Some(enroller) = enroller else { return Ok(no_secret()) };
+                Ok(enroller.handle(caller, request).await)
+            }
             Method::Raft
             | Method::Propose
             | Method::Voters

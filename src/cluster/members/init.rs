@@ -72,7 +72,7 @@ pub enum InitError {
     #[error(
         "{name} is not a director: agent.toml has `roles = [{}]`, and a cluster without a \
          director cannot be changed or admit nodes; run `lvs-agent init` on a director, or add \
-         \"director\" to `roles` in agent.toml, restart the agent and try again",
+         \"director\" to `roles` in agent.toml, reload the agent and try again",
         quoted(roles)
     )]
     NoDirector { name: NodeName, roles: Roles },

@@ -51,7 +51,8 @@ pub struct ClusterMember {
     raft: RaftNode,
     admitter: Admitter,
     certifier: Certifier,
-    enroller: Option<Arc<Enroller>>,
+    enroller: watch::Sender<Option<Arc<Enroller>>>,
+    credentials: Credentials,
     data_dir: PathBuf,
     bulk_inbox: BulkInbox,
     request_inbox: RequestInbox,
@@ -88,25 +89,32 @@ impl ClusterMember {
             credentials: credentials.clone(),
         };
         let raft = raft::start(settings, membership_observer, live, shutdown.clone()).await?;
-        let enroller = match enrol {
-            Some(enrol) => {
-                Some(Enroller::new(raft.clone(), enrol, addr, credentials.clone()).await)
-            }
-            None => None,
-        };
         let member = Self {
             raft: raft.clone(),
             admitter: Admitter::new(raft.clone()),
             certifier: Certifier::new(raft.clone(), data_dir.clone()),
-            enroller: enroller.map(Arc::new),
+            enroller: watch::Sender::new(None),
+            credentials: credentials.clone(),
             data_dir,
             bulk_inbox: BulkInbox::default(),
             request_inbox: RequestInbox::default(),
         };
+        member.set_enrol(enrol, addr).await;
         raft.serve(listener, credentials, Arc::new(member.handler(addr)));
         let contact = contact_task::run(raft.clone(), shutdown.clone());
         raft.tasks().spawn("lost contact", &shutdown, contact);
         Ok(member)
+    }
+
+    /// Puts this `[enrol]` in force on the member that listens on `addr`.
+    pub async fn set_enrol(&self, enrol: Option<EnrolConfig>, addr: SocketAddr) {
+        let enroller = match enrol {
+            Some(enrol) => {
+                Some(Enroller::new(self.raft.clone(), enrol, addr, self.credentials.clone()).await)
+            }
+            None => None,
+        };
+        self.enroller.send_replace(enroller.map(Arc::new));
     }
 
     fn handler(&self, addr: SocketAddr) -> MemberHandler {
@@ -142,7 +150,8 @@ impl ClusterMember {
     /// Resolves if this director has `[enrol]`, and the others have lost their data and with it the
     /// quorum. Cancel-safe.
     pub async fn others_wiped(&self) -> Remedy {
-        match &self.enroller {
+        let enroller = self.enroller.borrow().clone();
+        match enroller {
             Some(enroller) => enroller.others_wiped().await,
             None => std::future::pending().await,
         }

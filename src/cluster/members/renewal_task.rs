@@ -87,6 +87,7 @@ fn load_built_in(config: &AgentConfig) -> Result<(Option<TlsIdentity>, Trust), S
 }
 
 /// The inputs and outputs of the renewal task.
+#[derive(Clone)]
 pub struct Renewal {
     pub config: Arc<AgentConfig>,
     pub member: ClusterMember,

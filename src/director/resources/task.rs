@@ -4,15 +4,16 @@
 //! guard is not told until the units have stopped.
 
 use super::{Started, UnitAction, UnitInput, UnitStates, UnitSupervisor, monitor::UnitMonitor};
-use futures_util::future::{join, join_all};
+use futures_util::future::join;
 use lvs_base::{
     clock::{BootClock, Clock},
+    io::follow::for_each_item,
     tasks::send_if_changed,
 };
 use lvs_events::NotifyErrors;
 use lvs_health::ScriptRunner;
-use lvs_model::{Ownership, Resource, VipName};
-use std::{collections::BTreeSet, pin::pin, time::Duration};
+use lvs_model::{Ownership, Resource, VipName, config::AgentConfig};
+use std::{collections::BTreeSet, pin::pin, sync::Arc, time::Duration};
 use tokio::{
     sync::watch,
     time::{Instant, sleep, sleep_until},
@@ -80,13 +81,40 @@ pub struct ResourcesTask {
 
 impl ResourcesTask {
     /// Runs until `shutdown`, and leaves the units as they are: this may be a worker restart.
-    pub async fn run(self, configured: Vec<Resource>, shutdown: CancellationToken) {
-        let all = join_all(configured.iter().map(|resource| self.follow(resource)));
+    pub async fn run(self, config: watch::Receiver<Arc<AgentConfig>>, shutdown: CancellationToken) {
+        let all = for_each_item(
+            config,
+            |config| config.resources.clone(),
+            |resource| self.follow(resource),
+            |resource, remaining| self.retire(resource, remaining),
+            &shutdown,
+        );
         shutdown.run_until_cancelled(all).await;
-        shutdown.cancelled().await;
     }
 
-    async fn follow(&self, resource: &Resource) {
+    /// Forgets a table that a reload has removed or edited. Its units stay as they are, since
+    /// stopping them would end their connections.
+    fn retire(&self, resource: &Resource, remaining: &[Resource]) {
+        let vip = &resource.vip;
+        self.report_strays(resource, &[]);
+        for unit in &resource.units {
+            if !remaining.iter().any(|kept| kept.units.contains(unit)) {
+                tracing::warn!(%vip, %unit, "unit no longer follows its VIP group; it is left as it is");
+                self.errors
+                    .send_if_modified(|errors| errors.remove(&format!("unit {unit}")).is_some());
+            }
+        }
+        if !remaining.iter().any(|kept| kept.vip == *vip) {
+            self.update(|states| {
+                states.running.remove(vip);
+                states.started.remove(vip);
+                states.failed.remove(vip);
+            });
+        }
+    }
+
+    async fn follow(&self, resource: Resource) {
+        let resource = &resource;
         let vip = &resource.vip;
         let mut group = GroupWatch {
             vip,

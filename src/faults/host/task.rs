@@ -76,7 +76,11 @@ impl HostWatch {
     }
 
     /// Runs until `shutdown`.
-    pub async fn run(mut self, shutdown: CancellationToken) {
+    pub async fn run(
+        mut self,
+        mut config: watch::Receiver<Arc<AgentConfig>>,
+        shutdown: CancellationToken,
+    ) {
         let watching = async {
             loop {
                 let poll_at = Instant::now() + until_next_poll(BootClock.unix_now());
@@ -85,9 +89,11 @@ impl HostWatch {
                 // All arms are cancel-safe: unread events stay in the socket.
                 let are_links_stale = tokio::select! {
                     () = sleep_until(poll_at) => self.events.is_none(),
+                    Ok(()) = config.changed() => true,
                     () = next_change(&mut self.events, &known) => true,
                     Ok(_) = self.state.wait_for(|now| self::basis(now, &self.config) != basis) => true,
                 };
+                self.config = config.borrow().clone();
                 self.links_read_at.take_if(|_| are_links_stale);
                 let ((), cost) = with_cpu_time(self.read()).await;
                 if are_links_stale {

@@ -45,7 +45,7 @@ const DEBOUNCE: Duration = Duration::from_millis(100);
 /// The sources of [`Facts`].
 #[derive(Clone)]
 pub struct MonitorInputs {
-    pub config: Arc<AgentConfig>,
+    pub config: watch::Receiver<Arc<AgentConfig>>,
     pub state: watch::Receiver<Arc<ClusterState>>,
     pub view: watch::Receiver<Arc<ClusterView>>,
     pub host: watch::Receiver<Arc<HostFacts>>,
@@ -62,7 +62,7 @@ impl MonitorInputs {
         let tracks = self.tracks.borrow_and_update().clone();
         Facts {
             now: BootClock.now(),
-            config: self.config.clone(),
+            config: self.config.borrow_and_update().clone(),
             state,
             view,
             host,
@@ -74,6 +74,7 @@ impl MonitorInputs {
     /// Cancel-safe.
     async fn changed(&mut self, facts: &[Fact]) {
         tokio::select! {
+            Ok(()) = self.config.changed() => {}
             Ok(()) = self.state.changed(), if facts.contains(&Fact::State) => {}
             Ok(()) = self.view.changed(), if facts.contains(&Fact::View) => {}
             Ok(()) = self.host.changed(), if facts.contains(&Fact::Host) => {}

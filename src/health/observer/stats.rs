@@ -4,7 +4,10 @@ use crate::result::{ProbeOutcome, ProbeResult};
 use lvs_model::{ServiceName, state::Target};
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
@@ -14,7 +17,10 @@ pub const PROBE_BUCKETS_S: [f64; 10] =
 
 /// A handle to the counts. Clones share them.
 #[derive(Clone, Debug, Default)]
-pub struct ProbeStats(Arc<Mutex<ProbeCounts>>);
+pub struct ProbeStats {
+    counts: Arc<Mutex<ProbeCounts>>,
+    is_paused: Arc<AtomicBool>,
+}
 
 /// The probes since the member started.
 #[derive(Clone, PartialEq, Debug, Default)]
@@ -37,8 +43,16 @@ pub struct ServiceProbes {
 }
 
 impl ProbeStats {
+    /// Without a listener for metrics, counting would only cost memory.
+    pub fn set_paused(&self, is_paused: bool) {
+        self.is_paused.store(is_paused, Ordering::Relaxed);
+    }
+
     /// Counts a result of the `nth` check of `target`.
     pub fn record(&self, target: &Target, nth: usize, result: &ProbeResult) {
+        if self.is_paused.load(Ordering::Relaxed) {
+            return;
+        }
         let mut counts = self.lock();
         let service = counts.services.entry(target.service.clone()).or_default();
         match result.outcome {
@@ -75,7 +89,7 @@ impl ProbeStats {
     }
 
     fn lock(&self) -> MutexGuard<'_, ProbeCounts> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.counts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

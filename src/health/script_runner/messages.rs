@@ -48,13 +48,15 @@ pub struct ScriptRequest {
     pub subject: ScriptSubject,
 }
 
-/// The program to run. Neither form lets the worker supply code.
+/// The program to run. No form lets the worker supply code.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Program {
     /// A file in the script directory.
     Script(ScriptName),
     /// A command line of agent.toml.
     Command(CommandId),
+    /// Nothing runs: the runner reads agent.toml again, and reports whether it could.
+    Reload,
 }
 
 /// The purpose of a run, which determines the script's environment.
@@ -141,7 +143,7 @@ impl ScriptRequest {
     pub fn is_valid(&self) -> bool {
         let max_args = match self.program {
             Program::Script(_) => MAX_ARGS,
-            Program::Command(_) => 0,
+            Program::Command(_) | Program::Reload => 0,
         };
         let max_timeout = if self.subject.is_action() { NO_HOOK_TIMEOUT } else { MAX_TIMEOUT };
         self.args.len() <= max_args

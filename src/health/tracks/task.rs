@@ -6,9 +6,11 @@ use super::{
     tracker::{TrackState, TrackStates},
 };
 use crate::script_runner::io::client::ScriptRunner;
-use futures_util::future::join_all;
-use lvs_base::clock::{BootClock, Clock};
-use lvs_model::Track;
+use lvs_base::{
+    clock::{BootClock, Clock},
+    io::follow::for_each_item,
+};
+use lvs_model::{Track, config::AgentConfig};
 use std::{net::IpAddr, sync::Arc};
 use tokio::{
     sync::watch,
@@ -31,29 +33,32 @@ pub trait TrackContext: Sync {
     fn own_vips(&self, track: &Track) -> Vec<IpAddr>;
 }
 
-/// Runs until `shutdown`.
+/// Runs until `shutdown`. A track that a reload edits keeps its state until it has a new one.
 pub async fn watch_tracks(
-    tracks: Arc<Vec<Track>>,
+    config: watch::Receiver<Arc<AgentConfig>>,
     scripts: ScriptRunner,
     context: impl TrackContext,
     out: watch::Sender<Arc<TrackStates>>,
     shutdown: CancellationToken,
 ) {
-    let followed = tracks.iter().map(|track| follow(track, scripts.clone(), &context, &out));
-    // Polls have no side effects, so they may be cancelled at any point. Without tracks this just
-    // waits for shutdown.
-    tokio::select! {
-        () = shutdown.cancelled() => {}
-        () = async { join_all(followed).await; std::future::pending().await } => {}
-    }
+    let retire = |track: &Track, tracks: &[Track]| {
+        if !tracks.iter().any(|kept| kept.name == track.name) {
+            out.send_if_modified(|states| Arc::make_mut(states).remove(&track.name).is_some());
+        }
+    };
+    let task = |track| follow(track, scripts.clone(), &context, &out);
+    let followed = for_each_item(config, |config| config.tracks.clone(), task, retire, &shutdown);
+    // Polls have no side effects, so they may be cancelled at any point.
+    shutdown.run_until_cancelled(followed).await;
 }
 
 async fn follow(
-    track: &Track,
+    track: Track,
     scripts: ScriptRunner,
     context: &impl TrackContext,
     out: &watch::Sender<Arc<TrackStates>>,
 ) {
+    let track = &track;
     let mut poller = TrackPoller::new(scripts);
     let mut rounds = TrackRounds::new(track.clone());
     let mut due = interval(track.interval);
@@ -154,8 +159,12 @@ mod tests {
         };
         let (out, mut states) = watch::channel(Arc::default());
         let shutdown = CancellationToken::new();
+        let text = "roles = ['director']\naddress = '10.0.0.11'";
+        let without_tracks = AgentConfig::parse("a", text, "d1").unwrap();
+        let with_track = AgentConfig { tracks: vec![track.clone()], ..without_tracks.clone() };
+        let config = watch::Sender::new(Arc::new(with_track));
         let task = tokio::spawn(watch_tracks(
-            Arc::new(vec![track.clone()]),
+            config.subscribe(),
             ScriptRunner::off(),
             Alone,
             out,
@@ -176,6 +185,11 @@ mod tests {
             .unwrap();
         std::fs::remove_file(&path).unwrap();
         tokio::time::timeout(HUNG, states.wait_for(passes)).await.unwrap().unwrap();
+        config.send_replace(Arc::new(without_tracks));
+        tokio::time::timeout(HUNG, states.wait_for(|found| found.is_empty()))
+            .await
+            .unwrap()
+            .unwrap();
         shutdown.cancel();
         task.await.unwrap();
     }

@@ -904,6 +904,14 @@ catalogue! {
         explanation: "the `[http]` listener cannot bind its address or load its files; only its \
             own node reports it",
     }
+    FileNotLoaded = "file_not_loaded" {
+        topic: Nodes,
+        effect: Unaffected,
+        causes: [],
+        severity: "warning or info",
+        explanation: "a node's agent.toml or `cluster_file` differs from what is in force; a \
+            warning if the file is invalid or its [reload](reload.md) has failed",
+    }
     GuardOutdated = "guard_outdated" {
         topic: Nodes,
         effect: Unaffected,

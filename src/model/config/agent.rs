@@ -19,7 +19,7 @@ use super::{
     value,
 };
 use crate::{
-    EventReceiver, Hook, MoveTarget, NodeName, NotifyTarget, Resource, Roles, ScriptName,
+    EventReceiver, Hook, MoveTarget, NodeName, NotifyTarget, Resource, Role, Roles, ScriptName,
     ScriptUser, ShellCommand, TimingProfile, Track, TrackKind, ZoneName, bgp::BgpConfig,
 };
 use command::{DefaultUser, script_user};
@@ -28,6 +28,7 @@ use std::{
     collections::BTreeMap,
     net::SocketAddr,
     path::{Path, PathBuf},
+    time::Duration,
 };
 use toml::de::DeValue;
 
@@ -61,6 +62,8 @@ pub struct AgentConfig {
     /// Holds a token with which the node joins through `seeds` by itself.
     pub token_file: Option<PathBuf>,
     pub enrol: Option<EnrolConfig>,
+    /// The cluster file, or a folder of them, that this director applies at a reload.
+    pub cluster_file: Option<PathBuf>,
     /// Holds the Raft log, snapshots and the sysctl values to restore.
     pub data_dir: PathBuf,
     /// The admin API's Unix socket.
@@ -170,6 +173,11 @@ impl AgentConfig {
         files
     }
 
+    /// The longest time that stopping the units of `[[resource]]` can take.
+    pub fn unit_stop_time(&self) -> Duration {
+        self.resources.iter().map(Resource::stop_time).max().unwrap_or_default()
+    }
+
     /// True if scripts or commands run inside the sandbox.
     pub fn needs_script_runner(&self) -> bool {
         self.scripts.is_some() || self.shell_commands().any(|command| !command.needs_root_runner())
@@ -240,6 +248,7 @@ fn read(
     } else {
         member_name(&data_dir).or_else(|| name_from_hostname(&table, hostname, problems))
     };
+    let cluster_file = cluster_file(&mut table, roles.as_ref(), problems);
     let socket = table.optional("socket", text(socket_path), problems);
     let socket_group = table.optional("socket_group", group, problems);
     let secret_dirs = table.list("secret_dirs", text(absolute_path), problems);
@@ -274,6 +283,7 @@ fn read(
         seeds,
         token_file,
         enrol,
+        cluster_file,
         data_dir,
         socket: socket.map_or_else(|| DEFAULT_SOCKET.into(), inner),
         socket_group: socket_group.map(inner),
@@ -331,6 +341,18 @@ fn roles(table: &mut Table<'_>, problems: &mut ProblemCollector<'_>) -> Option<R
         );
     }
     roles
+}
+
+fn cluster_file(
+    table: &mut Table<'_>,
+    roles: Option<&Roles>,
+    problems: &mut ProblemCollector<'_>,
+) -> Option<PathBuf> {
+    let path = table.optional("cluster_file", text(absolute_path), problems)?;
+    if roles.is_some_and(|roles| !roles.has(Role::Director)) {
+        problems.add(path.at, "`cluster_file`: only a director can apply it: remove the key here");
+    }
+    Some(path.value)
 }
 
 /// Gossip is sent from the address `own`, so it cannot reach seeds of the other family.

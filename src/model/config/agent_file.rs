@@ -55,7 +55,7 @@ impl AgentFile {
         let timing = self.timing.map(|timing| quoted(&timing.to_string()));
         let text = [
             "# This node's configuration, written by `lvs-agent configure`. See agent.toml(5) for \
-             all keys.\n# After editing, run `systemctl restart lvs-agent`. `configure` replaces \
+             all keys.\n# After editing, run `systemctl reload lvs-agent`. `configure` replaces \
              an edited file only with --force.\n"
                 .to_owned(),
             key(

@@ -49,13 +49,14 @@ pub async fn serve(
 ) {
     let worker = Worker { source, runtime: Handle::current() };
     let listener = Arc::new(Listener { config, node, worker, problem });
-    let retry = async {
-        loop {
-            listener.report(Some(listener.clone().run_on_thread(shutdown.clone()).await));
-            sleep(RETRY_INTERVAL).await;
+    // The port is free on return, so that a reload can bind it again.
+    while let Some(why) = listener.clone().run_on_thread(shutdown.clone()).await {
+        listener.report(Some(why));
+        if shutdown.run_until_cancelled(sleep(RETRY_INTERVAL)).await.is_none() {
+            break;
         }
-    };
-    shutdown.run_until_cancelled(retry).await;
+    }
+    listener.report(None);
 }
 
 struct Listener {
@@ -73,8 +74,8 @@ impl Listener {
         send_if_changed(&self.problem, problem);
     }
 
-    /// Returns the reason why the listener stopped. After `shutdown` it never returns.
-    async fn run_on_thread(self: Arc<Self>, shutdown: CancellationToken) -> String {
+    /// Returns the reason why the listener stopped, or `None` after `shutdown`.
+    async fn run_on_thread(self: Arc<Self>, shutdown: CancellationToken) -> Option<String> {
         let (stopped, why) = oneshot::channel();
         let run = move || {
             let why = match Builder::new_current_thread().enable_all().build() {
@@ -85,13 +86,9 @@ impl Listener {
             let _ = stopped.send(why);
         };
         if let Err(error) = thread::Builder::new().name("http".to_owned()).spawn(run) {
-            return format!("cannot start a thread: {error}");
+            return Some(format!("cannot start a thread: {error}"));
         }
-        match why.await {
-            Ok(Some(why)) => why,
-            Ok(None) => std::future::pending().await,
-            Err(_) => "its thread panicked".to_owned(),
-        }
+        why.await.unwrap_or_else(|_| Some("its thread panicked".to_owned()))
     }
 
     /// Serves until a fault, and describes it.

@@ -538,6 +538,10 @@ impl EventLoop {
             ToGuard::Fitness(fitness) => self.lease_event(LeaseEvent::Fitness(fitness)),
             ToGuard::SwitchOver { group, to } => self.switch_over(group, to),
             ToGuard::Timing(timing) => self.change_timing(timing),
+            ToGuard::Settings { log, unit_stop_time } => {
+                lvs_base::log_filter::set(&log);
+                self.options.unit_stop_time = unit_stop_time;
+            }
             ToGuard::MayStop => self.retire_to_stop(),
             ToGuard::Leave => {
                 tracing::info!("leaving the cluster; releasing all VIPs");

@@ -46,7 +46,7 @@ pub use self::{
         environment::{OtherBuild, guard_version, is_withdrawn},
         lock::{DataDirLock, LockError, lock_holder},
         notify::ServiceManager,
-        runner::{self, RunnerCommand},
+        runner::{self, RunnerCommand, RunnerNeed},
         sweep::{SweepError, disown_vips, sweep_leftovers},
         takeover_file::TakeoverStage,
         worker::WorkerCommand,
@@ -89,11 +89,11 @@ pub fn run(mut options: GuardOptions) -> Result<(), GuardError> {
     let _lock = DataDirLock::take(&options.data_dir)?;
     // Start the runner while its privileges can still be granted, and before this process becomes
     // real-time.
-    if let Some(command) = &options.runner {
-        options.worker.runners.push((RUNNER_FD, Arc::new(runner::start(command)?)));
+    if let Some(socket) = runner::start_unprivileged(&options.runner)? {
+        options.worker.runners.push((RUNNER_FD, Arc::new(socket)));
     }
-    if let Some(command) = &options.root_runner {
-        options.worker.runners.push((ROOT_RUNNER_FD, Arc::new(runner::start_root(command)?)));
+    if let Some(socket) = runner::start_root(&options.root_runner)? {
+        options.worker.runners.push((ROOT_RUNNER_FD, Arc::new(socket)));
     }
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()

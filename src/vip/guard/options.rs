@@ -11,10 +11,8 @@ pub struct GuardOptions {
     pub listen: SocketAddr,
     pub data_dir: PathBuf,
     pub worker: WorkerCommand,
-    /// `None` if this node runs no scripts.
-    pub runner: Option<RunnerCommand>,
-    /// `None` if it runs no commands as root.
-    pub root_runner: Option<RunnerCommand>,
+    pub runner: RunnerCommand,
+    pub root_runner: RunnerCommand,
     /// The longest time that the worker may need to stop the units of `[[resource]]`.
     pub unit_stop_time: Duration,
     pub vrrp_delays: VrrpDelays,

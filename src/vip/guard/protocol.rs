@@ -16,7 +16,7 @@ use zeroize::Zeroizing;
 
 /// Version of all messages between guard, worker and script runner. Increment it with every change:
 /// after a package upgrade, the running guard starts the new binary.
-pub const GUARD_CHANNEL: u32 = 17;
+pub const GUARD_CHANNEL: u32 = 18;
 /// Exit status of a worker whose guard has a different channel version (`EX_PROTOCOL` in
 /// sysexits.h). It is the only signal that any two builds share.
 pub const OTHER_BUILD: u8 = 76;
@@ -132,6 +132,8 @@ pub enum ToGuard {
     /// The other directors that are known to run, sent on every change. A single voter is not
     /// believed that any other node holds a group.
     LivingDirectors(BTreeSet<NodeId>),
+    /// The guard's part of agent.toml. Sent by each worker, and after a reload.
+    Settings { log: String, unit_stop_time: std::time::Duration },
 }
 
 /// From guard to worker.
@@ -160,7 +162,7 @@ pub enum ToWorker {
     /// The guard is shutting down (SIGTERM). Exit within [`WORKER_STOP_TIMEOUT`], plus three
     /// leases to pass on the vote of a pair.
     Stop,
-    /// The guard got SIGHUP: reload the files of `[tls]`.
+    /// The guard got SIGHUP: reload agent.toml and the files that it names.
     Reload,
     /// The guard will release its VIPs on [`ToGuard::MayStop`], or after [`PREPARE_STOP`].
     AboutToStop,

@@ -46,9 +46,9 @@ pub(super) async fn edit(
         blocking(move || Attempt::new(&edit, &state)).await
     };
     let renamed = attempt.after.iter();
-    let renamed: Vec<_> = renamed
-        .flat_map(|after| RenamedGroup::find(member.config(), &state.rules, after))
-        .collect();
+    let config = member.loaded();
+    let renamed: Vec<_> =
+        renamed.flat_map(|after| RenamedGroup::find(&config, &state.rules, after)).collect();
     if let Some(group) = renamed.iter().find(|group| group.stops_units()) {
         let remedy = "Nothing was changed: rename it with `lvs-agent apply` when you are ready";
         return Err(AdminError::Refused(format!("{group}. {remedy}")));

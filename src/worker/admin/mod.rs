@@ -13,9 +13,10 @@ mod maintenance;
 mod members_task;
 mod monitor;
 mod node_maintenance_task;
+pub mod reloads_task;
 mod renamed_groups;
 mod restarts_task;
-mod revise_task;
+pub mod revise_task;
 mod security;
 mod switchover_task;
 mod traffic_effect;
@@ -36,10 +37,10 @@ use lvs_api::{
     JoinClusterResponse, LabelRequest, LabelResponse, LeaveRequest, LifecycleAdmin, MachinesAdmin,
     MaintenanceList, MaintenanceRequest, MaintenanceResponse, MemberPlanRequest, MembersAdmin,
     NextHolder, NodeIpvs, NodeMaintenanceRequest, NodeMaintenanceResponse, NodeTable, NodeZeroed,
-    OtherRestarts, RecoverResponse, Rollout, RulesAdmin, SecurityAdmin, ServersAdmin,
-    ServiceProbes, Status, SwitchoverRequest, SwitchoverResponse, TimingStatus, TokenRequest,
-    TokenStatus, TrafficEffect, TrafficGuard, UpgradeStatus, VipsAdmin, WithdrawResponse,
-    ZeroRequest, verification::Verification,
+    OtherRestarts, RecoverResponse, ReloadPlan, ReloadResponse, Rollout, RulesAdmin, SecurityAdmin,
+    ServersAdmin, ServiceProbes, Status, SwitchoverRequest, SwitchoverResponse, TimingStatus,
+    TokenRequest, TokenStatus, TrafficEffect, TrafficGuard, UpgradeStatus, VipsAdmin,
+    WithdrawResponse, ZeroRequest, verification::Verification,
 };
 use lvs_base::{
     build_info,
@@ -59,6 +60,7 @@ use lvs_model::{
 };
 use lvs_status::{LocalProblem, rollout, warnings};
 use lvs_transport::token::JoinToken;
+use reloads_task::ReloadRequest;
 use std::{
     collections::BTreeMap,
     net::SocketAddr,
@@ -82,6 +84,8 @@ pub struct Agent {
 
 /// The worker state that the admin API reads.
 pub struct WorkerState {
+    /// Leads to the task that reloads this node's files.
+    pub reloads: mpsc::Sender<ReloadRequest>,
     /// The version of the guard that started this worker.
     pub guard_version: String,
     /// Holds the running member, if any.
@@ -104,12 +108,12 @@ impl Agent {
         Self { config, worker, requests, first_seen: Mutex::default(), totals: Arc::default() }
     }
 
-    fn member(&self) -> Result<Arc<Member>, AdminError> {
+    pub fn member(&self) -> Result<Arc<Member>, AdminError> {
         self.worker.stage.borrow().member()
     }
 
     /// Only directors may change the cluster, so that a compromised real server cannot.
-    fn director(&self) -> Result<Arc<Member>, AdminError> {
+    pub fn director(&self) -> Result<Arc<Member>, AdminError> {
         let member = self.member()?;
         security::require_director(&member.state(), &self.config.node)?;
         Ok(member)
@@ -155,17 +159,32 @@ impl Agent {
         &self,
         make: impl FnOnce(oneshot::Sender<Result<T, AdminError>>) -> WorkerRequest,
     ) -> Result<T, AdminError> {
-        let (reply, answer) = oneshot::channel();
-        let gone = || AdminError::Internal("the agent is stopping".to_owned());
-        self.requests.send(make(reply)).await.map_err(|_| gone())?;
-        answer.await.map_err(|_| gone())?
+        call(&self.requests, make).await
     }
+}
+
+/// Sends a request to a task, and waits for its reply.
+async fn call<R, T>(
+    task: &mpsc::Sender<R>,
+    make: impl FnOnce(oneshot::Sender<Result<T, AdminError>>) -> R,
+) -> Result<T, AdminError> {
+    let (reply, answer) = oneshot::channel();
+    let gone = || AdminError::Internal("the agent is stopping".to_owned());
+    task.send(make(reply)).await.map_err(|_| gone())?;
+    answer.await.map_err(|_| gone())?
 }
 
 impl RulesAdmin for Agent {
     fn status(&self, service: Option<ServiceName>) -> BoxFuture<'_, Status> {
         Box::pin(async move {
-            self.status_with_traffic(move |member| member.status(service.as_ref())).await
+            let not_loaded = reloads_task::compare_files(&self.worker.reloads).await;
+            let mut status =
+                self.status_with_traffic(move |member| member.status(service.as_ref())).await;
+            // A member has it on its board.
+            if let Some(problem) = not_loaded.filter(|_| status.cluster.is_none()) {
+                status.add(&*problem, unix_ms(BootClock.unix_now()));
+            }
+            status
         })
     }
 
@@ -201,7 +220,8 @@ impl RulesAdmin for Agent {
             let Ok(member) = self.member() else { return Vec::new() };
             let state = member.state();
             let mut notes = lvs_status::override_notes(&state, rules, unix_s);
-            let renamed = renamed_groups::RenamedGroup::find(member.config(), &state.rules, rules);
+            let config = member.loaded();
+            let renamed = renamed_groups::RenamedGroup::find(&config, &state.rules, rules);
             notes.extend(renamed.iter().map(ToString::to_string));
             notes
         })
@@ -410,6 +430,14 @@ impl MembersAdmin for Agent {
 impl LifecycleAdmin for Agent {
     fn level(&self) -> Option<Level> {
         self.member().ok().map(|member| member.state().level)
+    }
+
+    fn reload(&self, author: String) -> AdminFuture<'_, ReloadResponse> {
+        Box::pin(call(&self.worker.reloads, |reply| ReloadRequest::Reload { author, reply }))
+    }
+
+    fn plan_reload(&self) -> AdminFuture<'_, ReloadPlan> {
+        Box::pin(call(&self.worker.reloads, ReloadRequest::Plan))
     }
 
     fn upgrade_status(&self) -> AdminFuture<'_, UpgradeStatus> {

@@ -45,7 +45,7 @@ impl fmt::Display for RenamedGroup<'_> {
         write!(
             f,
             "when VIP group {} is renamed, {effect}: agent.toml on {} names it in {}. Change that \
-             file on every director, and restart the agents",
+             file on every director, and reload the agents",
             self.name,
             self.config.node,
             self.tables.join(", ")

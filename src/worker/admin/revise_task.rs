@@ -25,7 +25,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 /// Commits the configuration that `make` derives from the current state. If another change comes
 /// first, this fails if `base` is given, and otherwise calls `make` again on the newer state.
-pub(super) async fn revise(
+pub async fn revise(
     member: &Member,
     change: &Change,
     base: Option<u64>,

@@ -6,6 +6,7 @@ use lvs_model::Access;
 fn seen() -> WorkerState {
     let (stage, withdrawn) = (watch::channel(Stage::Outside).1, watch::channel(false).1);
     WorkerState {
+        reloads: mpsc::channel(1).0,
         http_problem: watch::channel(None).1,
         guard_version: build_info::version().to_owned(),
         stage,

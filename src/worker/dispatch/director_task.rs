@@ -68,6 +68,7 @@ pub struct VipReport {
 }
 
 pub struct DirectorInputs {
+    pub config: watch::Receiver<Arc<AgentConfig>>,
     pub state: watch::Receiver<Arc<ClusterState>>,
     pub raft: watch::Receiver<RaftView>,
     pub replica: watch::Receiver<Replica>,
@@ -127,6 +128,7 @@ impl DirectorInputs {
         });
         tokio::select! {
             changed = per_server => changed,
+            changed = self.config.changed() => changed,
             changed = self.replica.changed() => changed,
             changed = self.ownership.changed() => changed,
             changed = self.blockers.changed() => changed,
@@ -309,6 +311,13 @@ impl DirectorTask {
     /// Updates all outputs.
     async fn update(&mut self) -> Result<(), GuardGone> {
         let mut current = self.inputs.snapshot();
+        // Read last, so that a removed track is never taken for one without a result.
+        let config = self.inputs.config.borrow_and_update().clone();
+        if !Arc::ptr_eq(&config, &self.config) {
+            self.config = config;
+            self.groups.refresh(current.state.clone(), &self.config, &current.host);
+            self.guard.forget_inputs();
+        }
         current.is_loaded &= !self.is_beside_keepalived;
         let reports = current.view.observer_reports();
         self.refresh_cache(&current, &reports).await;

@@ -30,6 +30,11 @@ impl GuardFeed {
         self.guard.adopt(groups)
     }
 
+    /// Makes [`Self::send_groups`] derive the groups again, since the tracks may have been edited.
+    pub fn forget_inputs(&mut self) {
+        self.groups_inputs = None;
+    }
+
     /// Sends the groups, with this node's tracks applied to their VRRP priorities.
     pub fn send_groups(
         &mut self,

@@ -15,7 +15,7 @@ use tokio::sync::watch::{self, error::RecvError};
 use tokio_util::sync::CancellationToken;
 
 pub struct NodeStateTask {
-    pub config: Arc<AgentConfig>,
+    pub config: watch::Receiver<Arc<AgentConfig>>,
     /// The information that does not change while this worker runs.
     pub node_info: NodeInfo,
     pub state: watch::Receiver<Arc<ClusterState>>,
@@ -52,16 +52,18 @@ impl NodeStateTask {
 
     /// Returns `None` until the director task has reported.
     fn assemble(&mut self) -> Option<NodeState> {
+        let config = self.config.borrow_and_update().clone();
         let vips = self.vip_report.borrow_and_update().clone()?;
         let results = self.check_results.borrow_and_update();
         let mut observations = results.records.clone();
         self.self_reports.borrow_and_update().add_to(&mut observations);
         let host = self.host.borrow_and_update().clone();
         let started = self.units.borrow_and_update().started.clone();
-        let with_units = self.config.resources.iter().map(|resource| resource.vip.clone());
+        let with_units = config.resources.iter().map(|resource| resource.vip.clone());
         let node_state = NodeState {
             info: NodeInfo {
                 roles: vips.roles,
+                lacks_scripts: config.scripts.is_none() && config.commands.is_empty(),
                 unstarted_units: with_units.filter(|vip| !started.contains(vip)).collect(),
                 key_inventory: self.key_inventory.borrow_and_update().clone(),
                 replica: self.replica.borrow_and_update().info,
@@ -81,14 +83,14 @@ impl NodeStateTask {
             },
             vip_probes: self.vip_probes.borrow_and_update().clone(),
             announcements: self.bgp.borrow_and_update().announcements.clone(),
-            tracks: track_reports(&self.config.tracks, &self.tracks.borrow_and_update()),
+            tracks: track_reports(&config.tracks, &self.tracks.borrow_and_update()),
             conditions: self.conditions.borrow_and_update().values().flatten().cloned().collect(),
             revision: vips.applied_revision,
             informed: vips.has_server_state,
         };
         if *self.withdrawn.borrow_and_update() {
             let state = self.state.borrow_and_update().clone();
-            return Some(lvs_director::withdrawn(node_state, &state, &self.config));
+            return Some(lvs_director::withdrawn(node_state, &state, &config));
         }
         Some(node_state)
     }
@@ -98,6 +100,7 @@ impl NodeStateTask {
         let (is_withdrawn, servers) =
             (*self.withdrawn.borrow(), self.state.borrow().verdicts.len());
         tokio::select! {
+            changed = self.config.changed() => changed,
             changed = self.vip_report.changed() => changed,
             changed = self.check_results.changed() => changed,
             changed = self.self_reports.changed() => changed,

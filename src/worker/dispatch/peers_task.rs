@@ -24,7 +24,7 @@ use tokio_util::sync::CancellationToken;
 const FIRST_CONTACT: Duration = Duration::from_secs(3);
 
 pub struct PeersTask {
-    pub config: Arc<AgentConfig>,
+    pub config: watch::Receiver<Arc<AgentConfig>>,
     pub state: watch::Receiver<Arc<ClusterState>>,
     pub view: watch::Receiver<Arc<ClusterView>>,
     pub raft_view: watch::Receiver<RaftView>,
@@ -44,31 +44,34 @@ impl PeersTask {
         let mut voters = BTreeSet::new();
         let (mut pulses, mut sent_living) = (Pulses::default(), None);
         let started = Instant::now();
+        let mut config = self.config.borrow().clone();
         loop {
+            let former_config = mem::replace(&mut config, self.config.borrow_and_update().clone());
             let state = self.state.borrow_and_update().clone();
             let former_voters = mem::replace(&mut voters, self.raft_view.borrow().voters.clone());
             let is_same_state = previous
                 .replace(state.clone())
                 .is_some_and(|previous| Arc::ptr_eq(&previous, &state));
-            if !is_same_state || voters != former_voters {
+            if !is_same_state || voters != former_voters || config.seeds != former_config.seeds {
                 let peer_keys = Arc::new(projections::peer_keys(&state));
                 self.send_to_guard(&peer_keys.keys, &voters, &mut sent_to_guard)?;
                 send_if_changed(&self.peer_keys, peer_keys);
-                let seeds = gossip_seeds(&state, &self.config.node, &self.config.seeds);
+                let seeds = gossip_seeds(&state, &config.node, &config.seeds);
                 send_if_changed(&self.seeds, seeds);
             }
             let view = self.view.borrow_and_update().clone();
             send_if_changed(&self.live, view.live());
             // A worker that has just started knows less than its guard.
             let is_informed = view.nodes.len() > 1 || started.elapsed() >= FIRST_CONTACT;
-            if is_informed && state.is_director(&self.config.node) {
-                let living = pulses.living(&self.config.node, &state, &view, BootClock.now());
+            if is_informed && state.is_director(&config.node) {
+                let living = pulses.living(&config.node, &state, &view, BootClock.now());
                 if sent_living.replace(living.clone()).as_ref() != Some(&living) {
                     self.guard.living_directors(living)?;
                 }
             }
             let change = debounced(state.verdicts.len(), async {
                 tokio::select! {
+                    changed = self.config.changed() => changed,
                     changed = self.state.changed() => changed,
                     changed = self.view.changed() => changed,
                     seen = self.raft_view.wait_for(|raft| raft.voters != voters) => seen.map(drop),

@@ -156,6 +156,7 @@ struct Timers {
 }
 
 /// The task that drives the receivers of agent.toml.
+#[derive(Clone)]
 pub struct Notifications {
     pub config: Arc<AgentConfig>,
     pub cluster_id: String,
@@ -172,6 +173,10 @@ impl Notifications {
     /// Runs until `shutdown`. Anything undelivered is sent after the next start.
     pub async fn run(self, tasks: Tasks, shutdown: CancellationToken) {
         if self.config.notify.is_empty() {
+            // A reload may have removed the last receiver, which another member must take over.
+            self.machine.conditions.set::<NotifyFailed>("notifications", []);
+            self.machine.events.report_ledgers(Ledgers::new());
+            send_if_changed(&self.handed_over, ProgressByReceiver::new());
             // An earlier release may have left a webhook's token in the file.
             self.save(PROGRESS_FILE, &ProgressByReceiver::new()).await;
             return shutdown.cancelled().await;

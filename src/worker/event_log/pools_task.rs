@@ -23,20 +23,15 @@ const QUORUM_TIMEOUT: Duration = Duration::from_secs(6);
 /// Time for the last committed verdicts to reach the reconciler once there is a leader.
 const CATCH_UP: Duration = Duration::from_millis(500);
 
-/// Runs until `shutdown`. Does nothing unless `config` has a use for the result.
+/// Runs until `shutdown`. Does nothing until `config` has a use for the result.
 pub async fn run(
-    config: Arc<AgentConfig>,
+    mut config: watch::Receiver<Arc<AgentConfig>>,
     mut state: watch::Receiver<Arc<ClusterState>>,
     mut raft: watch::Receiver<RaftView>,
     mut report: watch::Receiver<ReconcileReport>,
     out: watch::Sender<Arc<PoolStates>>,
     shutdown: CancellationToken,
 ) {
-    let mut hooks = config.hooks.iter().map(|hook| &hook.subject);
-    let mut receivers = config.moves.iter().map(|target| &target.receiver);
-    let is_needed = hooks
-        .any(|hook| matches!(hook, HookSubject::Service(_) | HookSubject::Server(..)))
-        || receivers.any(|receiver| matches!(receiver, MoveReceiver::Fifo(_, lines) if lines.lvs));
     let follow = async {
         // The commit index is saved lazily, so a new worker may start with outdated verdicts. They
         // must not run hooks.
@@ -56,10 +51,18 @@ pub async fn run(
             }
         }
     };
-    if is_needed {
+    let needed = config.wait_for(|config| is_needed(config));
+    if matches!(shutdown.run_until_cancelled(needed).await, Some(Ok(_))) {
         shutdown.run_until_cancelled(follow).await;
     }
     shutdown.cancelled().await;
+}
+
+fn is_needed(config: &AgentConfig) -> bool {
+    let mut hooks = config.hooks.iter().map(|hook| &hook.subject);
+    let mut receivers = config.moves.iter().map(|target| &target.receiver);
+    hooks.any(|hook| matches!(hook, HookSubject::Service(_) | HookSubject::Server(..)))
+        || receivers.any(|receiver| matches!(receiver, MoveReceiver::Fifo(_, lines) if lines.lvs))
 }
 
 fn pool_states(

@@ -29,7 +29,7 @@ use lvs_dataplane::{
 };
 use lvs_director::{interface_problems, without_subject};
 use lvs_events::{EventHistory, NotifyErrors};
-use lvs_faults::{HostFacts, HostWatch};
+use lvs_faults::{ConditionBoard, HostFacts, HostWatch};
 use lvs_health::{ProbeStats, ScriptRunner};
 use lvs_machine::{
     Handovers, Machine, MachineQuery, MachineResponse, MoveVip, TableCache, VipMoved, ZeroCounters,
@@ -89,6 +89,7 @@ impl Stage {
 /// The API's handle to a running member.
 pub struct Member {
     config: Arc<AgentConfig>,
+    loaded: watch::Receiver<Arc<AgentConfig>>,
     cluster: ClusterMember,
     state: watch::Receiver<Arc<ClusterState>>,
     raft_view: watch::Receiver<RaftView>,
@@ -208,6 +209,25 @@ impl Member {
     /// This node's agent.toml, as read at startup.
     pub fn config(&self) -> &AgentConfig {
         &self.config
+    }
+
+    /// This node's agent.toml, as of the last reload.
+    pub fn loaded(&self) -> Arc<AgentConfig> {
+        self.loaded.borrow().clone()
+    }
+
+    /// The VIP interfaces that this machine would lack with `config`.
+    pub fn missing_interfaces(&self, config: &AgentConfig) -> BTreeSet<String> {
+        let host = self.host.borrow().clone();
+        host.missing_interfaces(&self.state(), config)
+    }
+
+    pub fn board(&self) -> &ConditionBoard {
+        &self.machine.conditions
+    }
+
+    pub fn probe_stats(&self) -> &ProbeStats {
+        &self.probe_stats
     }
 
     /// The timing profile with which this worker started.
@@ -337,8 +357,8 @@ impl Member {
             report: &report,
             own: &own,
             voters_why: &self.raft().voter_reasons(),
-            configured: &self.config.roles,
-            interfaces: &interface_problems(&state, &self.config, &host),
+            configured: &self.loaded().roles,
+            interfaces: &interface_problems(&state, &self.loaded(), &host),
             posted: &self.machine.conditions.all(),
             start_times: &start_times,
             unix_now: BootClock.unix_now(),
@@ -378,7 +398,7 @@ impl Member {
             self.renewal_errors.borrow().iter().cloned().map(LocalProblem::RenewalFailed),
         );
         let mut moves = self.hook_errors.borrow().clone();
-        let unused = without_subject(&self.config, &self.state().rules).into_iter();
+        let unused = without_subject(&self.loaded(), &self.state().rules).into_iter();
         moves.extend(unused.map(|table| (table, "matches nothing in the cluster file".to_owned())));
         let moves =
             moves.into_iter().map(|(receiver, error)| LocalProblem::HookFailed { receiver, error });
@@ -391,7 +411,7 @@ impl Member {
     /// Starts all tasks. On return, the guard has this node's identity and the membership stored on
     /// disk.
     pub async fn start(
-        config: Arc<AgentConfig>,
+        loaded: watch::Receiver<Arc<AgentConfig>>,
         (identity, build): (NodeIdentity, BuildInfo),
         guard: &mut GuardChannel,
         scripts: &ScriptRunner,
@@ -399,6 +419,7 @@ impl Member {
         remote: &RemoteApi,
         withdrawn: &watch::Sender<bool>,
     ) -> Result<(Arc<Self>, Running), MemberError> {
+        let config = loaded.borrow().clone();
         if config.node != identity.name {
             return Err(MemberError::Renamed {
                 config: config.node.clone(),
@@ -458,6 +479,7 @@ impl Member {
         let channels =
             Channels::new(&config, &raft, info.clone(), host.subscribe(), guard, withdrawn);
         let member = Arc::new(Self {
+            loaded: loaded.clone(),
             config: config.clone(),
             cluster: cluster.clone(),
             state: raft.state(),
@@ -480,6 +502,7 @@ impl Member {
         });
         let parts = Parts {
             config,
+            loaded: loaded.clone(),
             identity,
             cluster,
             node_info: info,
@@ -498,9 +521,7 @@ impl Member {
             restart: guard.stop.clone(),
             shutdown,
         };
-        if let Some(listener) = listener {
-            remote.serve(listener, parts.credentials.clone(), &parts.tasks, &parts.shutdown);
-        }
+        remote.serve(listener, loaded, parts.credentials.clone(), &parts.tasks, &parts.shutdown);
         parts.tasks.spawn(
             "conditions",
             &parts.shutdown,

@@ -356,11 +356,11 @@ pub fn usable_seeds(
         }
         Some(own) => format!(
             "`seeds` in agent.toml names only this node itself ({own}): a seed must be an \
-             existing member; {todo}, or add it to `seeds` and restart the agent{instead}"
+             existing member; {todo}, or add it to `seeds` and reload the agent{instead}"
         ),
         None => format!(
             "no seed given: a seed must be an existing member; {todo}, or set `seeds` in \
-             agent.toml and restart the agent{instead}"
+             agent.toml and reload the agent{instead}"
         ),
     }))
 }

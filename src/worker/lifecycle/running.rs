@@ -96,6 +96,7 @@ impl ReconcileTask {
 /// The tasks of a member.
 pub struct Running {
     pub(super) config: Arc<AgentConfig>,
+    pub(super) loaded: watch::Receiver<Arc<AgentConfig>>,
     pub(super) identity: NodeIdentity,
     pub(super) cluster: ClusterMember,
     pub(super) view: watch::Receiver<Arc<ClusterView>>,
@@ -145,6 +146,10 @@ impl Running {
                     self.cluster.raft().replace_log(&self.config.data_dir, &replacement)?;
                     // The guard starts the next worker, on the new log.
                     return Ok(Ended::Stopped);
+                }
+                Ok(()) = self.loaded.changed() => {
+                    self.follow_reload().await;
+                    continue;
                 }
                 request = requests.recv() => request,
                 remedy = self.cluster.others_wiped() => {
@@ -211,6 +216,14 @@ impl Running {
         };
         self.stop_tasks().await;
         ended
+    }
+
+    async fn follow_reload(&mut self) {
+        let config = self.loaded.borrow().clone();
+        if config.enrol != self.config.enrol {
+            self.cluster.set_enrol(config.enrol.clone(), config.address).await;
+        }
+        self.config = config;
     }
 
     /// Acts on the loss of the other directors' data. Returns true if the member has stopped for it.

@@ -22,7 +22,7 @@ use crate::{
 use lvs_anycast::BgpInputs;
 use lvs_base::{
     clock::{BootClock, Clock},
-    io::task_thread::TaskThread,
+    io::{follow::restart_on_change, task_thread::TaskThread},
     tasks::{TaskOutput, Tasks},
 };
 use lvs_cluster::{
@@ -48,7 +48,7 @@ use lvs_health::{
     watch_listeners, watch_overrides, watch_processes, watch_tracks,
 };
 use lvs_machine::{ConnectionResync, Machine, Relocation};
-use lvs_model::{NodeName, Role, config::AgentConfig};
+use lvs_model::{NodeName, config::AgentConfig};
 use lvs_transport::{bulk_message::BulkQueues, node_key::NodeKey, tls::Credentials};
 use lvs_vip::guard::GuardHandle;
 use std::{
@@ -61,7 +61,9 @@ use tokio_util::sync::CancellationToken;
 
 /// The resources from which a member's tasks are built.
 pub struct Parts {
+    /// agent.toml at the start. Settings that a reload can change must come from `loaded`.
     pub config: Arc<AgentConfig>,
+    pub loaded: watch::Receiver<Arc<AgentConfig>>,
     pub identity: NodeIdentity,
     pub cluster: ClusterMember,
     pub node_info: NodeInfo,
@@ -116,6 +118,7 @@ impl Parts {
         self.start_node_state(&channels);
         let Self {
             config,
+            loaded,
             identity,
             cluster,
             key_files,
@@ -147,6 +150,7 @@ impl Parts {
             (channels.view.1, ReconcileTask { running, stop, report }, channels.ending);
         Running {
             config,
+            loaded,
             identity,
             cluster,
             view,
@@ -211,17 +215,18 @@ impl Parts {
             handed_over: channels.handed_over.0.clone(),
             conditions: channels.all_conditions.1.clone(),
         };
-        self.run("notifications", |stop| notifications.run(self.tasks.clone(), stop));
-        let (targets, hooks) = if config.roles.has(Role::Director) {
-            (config.moves.clone(), config.hooks.clone())
-        } else {
-            Default::default()
+        let tasks = self.tasks.clone();
+        let notify = move |config, stop| {
+            Notifications { config, ..notifications.clone() }.run(tasks.clone(), stop)
         };
+        self.run("notifications", |stop| {
+            restart_on_change(self.loaded.clone(), |config| config.notify.clone(), stop, notify)
+        });
         let (pools_out, pools) = watch::channel(Arc::default());
         self.run("pool states", |stop| {
             let report = channels.report.1.clone();
             event_log::pools_task::run(
-                config.clone(),
+                self.loaded.clone(),
                 raft.state(),
                 raft.view(),
                 report,
@@ -243,7 +248,7 @@ impl Parts {
             (scripts.clone(), runtime_dir(config), channels.hook_errors.0.clone());
         let notifier = MoveNotifier { scripts, directory, errors };
         self.run("vip hooks", |stop| {
-            lvs_events::notify_moves(targets, hooks, sources, notifier, stop)
+            lvs_events::notify_moves(self.loaded.clone(), sources, notifier, stop)
         });
     }
 
@@ -278,7 +283,7 @@ impl Parts {
             scripts: self.scripts.clone(),
             errors: channels.hook_errors.0.clone(),
         };
-        self.run("resources", |stop| resources.run(self.config.resources.clone(), stop));
+        self.run("resources", |stop| resources.run(self.loaded.clone(), stop));
         self.run("sync flow", |stop| lvs_machine::watch_sync_flow(machine.clone(), stop));
         let relocation = Relocation { machine: machine.clone(), raft: raft.clone() };
         self.run("relocation", |stop| relocation.run(stop));
@@ -319,16 +324,18 @@ impl Parts {
     fn start_health(&self, channels: &Channels) {
         let (config, raft, scripts) = (&self.config, self.cluster.raft(), &self.scripts);
         let clock: Arc<dyn Clock> = Arc::new(BootClock);
-        let (tracks, found) = (Arc::new(config.tracks.clone()), channels.tracks.0.clone());
+        let loaded = self.loaded.clone();
+        let found = channels.tracks.0.clone();
         let (me, state, view) = (config.node.clone(), raft.state(), channels.view.1.clone());
         self.run_on(&self.threads.kernel, "tracks", |stop| {
-            watch_tracks(tracks, scripts.clone(), ClusterContext { me, state, view }, found, stop)
+            watch_tracks(loaded, scripts.clone(), ClusterContext { me, state, view }, found, stop)
         });
         let (path_prober, path_probes) = PathProber::new();
         self.run_on(&self.threads.decisions, "path probes", |stop| {
             path_probe::run(path_probes, stop)
         });
-        let stats = config.http.is_some().then(|| channels.probe_stats.clone());
+        channels.probe_stats.set_paused(config.http.is_none());
+        let stats = Some(channels.probe_stats.clone());
         let prober = NetworkProber::new(scripts.clone(), path_prober, stats);
         let (inputs, runs_late) = (channels.health.1.clone(), channels.runs_late.0.clone());
         let (own, found) = watch::channel(Arc::default());
@@ -364,9 +371,9 @@ impl Parts {
     }
 
     fn start_monitors(&self, channels: &Channels, host: HostWatch) {
-        self.run("host", |stop| host.run(stop));
+        self.run("host", |stop| host.run(self.loaded.clone(), stop));
         let inputs = MonitorInputs {
-            config: self.config.clone(),
+            config: self.loaded.clone(),
             state: self.cluster.raft().state(),
             view: channels.view.1.clone(),
             host: channels.host.clone(),
@@ -396,7 +403,7 @@ impl Parts {
 
     fn start_bgp(&self, channels: &Channels) {
         let inputs = BgpInputs {
-            config: self.config.clone(),
+            config: self.loaded.clone(),
             state: self.cluster.raft().state(),
             view: channels.view.1.clone(),
             mandates: channels.bgp_mandates.1.clone(),
@@ -415,7 +422,15 @@ impl Parts {
     /// Starts the upkeep of addresses, keys and certificates.
     fn start_membership(&self, channels: &Channels) {
         let (config, raft) = (&self.config, self.cluster.raft());
-        self.run("address update", |stop| address_task::run(config.clone(), raft.clone(), stop));
+        self.run("address update", |stop| {
+            let raft = raft.clone();
+            restart_on_change(
+                self.loaded.clone(),
+                |config| (config.zone.clone(), config.seeds.clone()),
+                stop,
+                move |config, stop| address_task::run(config, raft.clone(), stop),
+            )
+        });
         let timing = TimingTask {
             data_dir: config.data_dir.clone(),
             identity: self.identity.clone(),
@@ -442,14 +457,21 @@ impl Parts {
             key_files: self.key_files.clone(),
             poll_now: self.renew_now.clone(),
         };
-        self.run_on(&self.threads.files, "certificate renewal", |stop| renewal.run(stop));
+        self.run_on(&self.threads.files, "certificate renewal", |stop| {
+            restart_on_change(
+                self.loaded.clone(),
+                |config| (config.tls.clone(), config.roles.clone()),
+                stop,
+                move |config, stop| Renewal { config, ..renewal.clone() }.run(stop),
+            )
+        });
     }
 
     /// Starts the tasks that derive the other tasks' inputs.
     fn start_dispatch(&self, channels: &Channels, observers: SharedObservers) {
         let (config, raft) = (&self.config, self.cluster.raft());
         let peers = PeersTask {
-            config: config.clone(),
+            config: self.loaded.clone(),
             state: raft.state(),
             view: channels.view.1.clone(),
             raft_view: raft.view(),
@@ -464,6 +486,7 @@ impl Parts {
         let problems = restrictions.iter().filter_map(|one| one.problem(&config.roles));
         channels.conditions.set("restrictions", problems);
         let inputs = DirectorInputs {
+            config: self.loaded.clone(),
             planned_until: channels.vips.planned_until.subscribe(),
             host: channels.host.clone(),
             host_penalties: channels.host_penalties.1.clone(),
@@ -518,7 +541,7 @@ impl Parts {
         let (me, state, view) = (config.node.clone(), raft.state(), channels.view.1.clone());
         let neighbours = NeighbourInputs { me, state, view, guard: self.guard.clone() };
         let task = NodeStateTask {
-            config: config.clone(),
+            config: self.loaded.clone(),
             node_info: self.node_info.clone(),
             state: raft.state(),
             units: channels.vips.resources.states.subscribe(),

@@ -51,7 +51,7 @@ async fn monitor_runs_only_while_it_applies_and_then_starts_afresh() {
     let (state, active) = healthy();
     let (view, board) = (watch::Sender::default(), ConditionBoard::new(name("d1")));
     let inputs = MonitorInputs {
-        config: Arc::new(agent_config()),
+        config: watch::channel(Arc::new(agent_config())).1,
         state: watch::channel(Arc::new(state)).1,
         view: view.subscribe(),
         host: watch::channel(Arc::default()).1,

@@ -12,22 +12,26 @@ use crate::{
 use lvs_base::{
     io::{
         inherit::{self, NotInherited},
-        runner_channel::{MAX_REPORT_BYTES, ROOT_RUNNER_FD, RUNNER_FD, is_packet_socket},
+        runner_channel::{
+            MAX_REPORT_BYTES, ROOT_RUNNER_FD, RUNNER_FD, is_connected, is_packet_socket,
+        },
     },
     tasks::Tasks,
 };
 use lvs_model::{
-    Environment, Event, GroupMove, RunAs, ScriptName, ServerName, ServiceName, ShellCommand,
-    config::AgentConfig,
+    Event, GroupMove, ScriptName, ServerName, ServiceName, ShellCommand, config::AgentConfig,
 };
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
     io,
     os::fd::OwnedFd,
-    sync::{Arc, Mutex},
+    sync::{Arc, Mutex, OnceLock},
     time::Duration,
 };
-use tokio::{sync::oneshot, time::timeout};
+use tokio::{
+    sync::{oneshot, watch},
+    time::timeout,
+};
 use tokio_util::sync::CancellationToken;
 
 /// The runner kills a script at its timeout and reports at once. A report later than this means
@@ -46,9 +50,11 @@ pub enum RunnerChannelError {
 #[derive(Clone, Debug, Default)]
 pub struct ScriptRunner {
     unprivileged: Option<Arc<RunnerSocket>>,
-    root: Option<Arc<RunnerSocket>>,
+    root: Arc<OnceLock<Arc<RunnerSocket>>>,
+    /// The socket for a root runner that systemd starts on demand.
+    spare_root: Option<Arc<OwnedFd>>,
     /// The only commands that a check, and so the cluster file, can name.
-    checks: Arc<BTreeMap<ScriptName, ShellCommand>>,
+    checks: watch::Sender<BTreeMap<ScriptName, ShellCommand>>,
 }
 
 #[derive(Debug)]
@@ -92,10 +98,11 @@ impl ScriptRunner {
         let client =
             Self::serve(take(RUNNER_FD)?, take(ROOT_RUNNER_FD)?, &config.commands, tasks, stop)
                 .map_err(RunnerChannelError::Socket)?;
-        for socket in client.unprivileged.iter().chain(&client.root) {
+        for socket in client.unprivileged.iter().chain(client.root.get()) {
             let (socket, stopped) = (socket.clone(), stop.clone());
             tasks.spawn("runner greeting", stop, async move {
-                stopped.run_until_cancelled(socket.greet()).await;
+                // The file may be edited again before a hook is due. The runner logs a failure.
+                stopped.run_until_cancelled(socket.reload()).await;
                 stopped.cancelled().await;
             });
         }
@@ -115,11 +122,61 @@ impl ScriptRunner {
     ) -> io::Result<Self> {
         let connect =
             |fd: Option<OwnedFd>| fd.map(|fd| RunnerSocket::connect(fd, tasks, stop)).transpose();
+        let (root, spare_root) = match root {
+            Some(socket) if !is_connected(&socket) => (None, Some(Arc::new(socket))),
+            root => (root, None),
+        };
         Ok(Self {
             unprivileged: connect(unprivileged)?,
-            root: connect(root)?,
-            checks: Arc::new(checks.clone()),
+            root: Arc::new(connect(root)?.map(OnceLock::from).unwrap_or_default()),
+            spare_root,
+            checks: watch::Sender::new(checks.clone()),
         })
+    }
+
+    /// True if the runners that `config` needs are running, or can still be started.
+    pub fn can_serve(&self, config: &AgentConfig) -> bool {
+        let has_root = self.root.get().is_some() || self.spare_root.is_some();
+        (self.unprivileged.is_some() || !config.needs_script_runner())
+            && (has_root || !config.needs_root_runner())
+    }
+
+    /// The socket that must be connected before a command can run as root, if there is one.
+    pub fn spare_root(&self) -> Option<Arc<OwnedFd>> {
+        self.spare_root.clone().filter(|_| self.root.get().is_none())
+    }
+
+    /// Starts to use [`Self::spare_root`], which has been connected.
+    ///
+    /// # Errors
+    /// The socket cannot be registered with the runtime.
+    pub fn attach_root(&self, tasks: &Tasks, stop: &CancellationToken) -> io::Result<()> {
+        if let Some(spare) = self.spare_root() {
+            let socket = RunnerSocket::connect(spare.try_clone()?, tasks, stop)?;
+            self.root.get_or_init(|| socket);
+        }
+        Ok(())
+    }
+
+    /// Makes the runners read agent.toml again, which now contains `config`.
+    ///
+    /// # Errors
+    /// The reason why a runner that `config` needs could not.
+    pub async fn reload(&self, config: &AgentConfig) -> Result<(), String> {
+        let runners = [
+            (self.root.get(), config.needs_root_runner()),
+            (self.unprivileged.as_ref(), config.needs_script_runner()),
+        ];
+        for (socket, is_needed) in runners {
+            if let Some(socket) = socket
+                && let ScriptEnd::Unable(why) = socket.reload().await
+                && is_needed
+            {
+                return Err(why);
+            }
+        }
+        self.checks.send_replace(config.commands.clone());
+        Ok(())
     }
 
     /// Runs a hook's command for this node's new state in a VIP group.
@@ -257,7 +314,8 @@ impl ScriptRunner {
         args: &[String],
         limit: Duration,
     ) -> (ScriptEnd, String) {
-        match self.checks.get(script) {
+        let command = self.checks.borrow().get(script).cloned();
+        match &command {
             Some(command) if args.is_empty() => self.run_command(subject, command, limit).await,
             Some(_) => (ScriptEnd::Unable(COMMAND_WITH_ARGS.to_owned()), String::new()),
             None => self.run(subject, script, args, limit).await,
@@ -271,7 +329,8 @@ impl ScriptRunner {
         command: &ShellCommand,
         limit: Duration,
     ) -> (ScriptEnd, String) {
-        let socket = if command.needs_root_runner() { &self.root } else { &self.unprivileged };
+        let socket =
+            if command.needs_root_runner() { self.root.get() } else { self.unprivileged.as_ref() };
         let Some(socket) = socket else {
             let why = format!(
                 "no runner for commands of {} was started: restart the agent",
@@ -301,17 +360,15 @@ impl RunnerSocket {
         Ok(socket)
     }
 
-    /// Makes the runner reload agent.toml now, since the file may be edited again before a hook is
-    /// due. The request names an empty command, which runners of all versions refuse.
-    async fn greet(&self) {
-        let empty = ShellCommand {
-            line: String::new(),
-            user: RunAs::Root,
-            environment: Environment::Agent,
+    async fn reload(&self) -> ScriptEnd {
+        let request = |id| ScriptRequest {
+            id,
+            program: Program::Reload,
+            args: Vec::new(),
+            timeout: GRACE,
+            subject: ScriptSubject::Unit,
         };
-        let (program, subject) = (Program::Command(empty.id()), ScriptSubject::Unit);
-        let request = |id| ScriptRequest { id, program, args: Vec::new(), timeout: GRACE, subject };
-        self.run(request, GRACE).await;
+        self.run(request, GRACE).await.ended
     }
 
     async fn run(

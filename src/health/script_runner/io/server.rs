@@ -2,7 +2,7 @@
 //!
 //! The script runner is separate because only it needs the capabilities to switch users and to kill
 //! their processes. It has one socket to the worker, no network access and no keys. The root runner
-//! keeps all privileges, and exists only if agent.toml has commands for root, or commands that run
+//! keeps all privileges, for the commands that agent.toml gives to root, and those that run
 //! outside the sandbox as they did under keepalived.
 
 pub(crate) mod account;
@@ -38,17 +38,20 @@ use lvs_model::{
     CommandId, Resource,
     config::{AgentConfig, load_agent},
 };
-use std::{collections::BTreeSet, io, path::Path, sync::Arc, time::Duration};
+use rustix::process::Pid;
+use std::{cell::OnceCell, collections::BTreeSet, io, path::Path, sync::Arc, time::Duration};
 use tokio::{
     signal::unix::{SignalKind, signal},
     task::{JoinError, JoinSet},
-    time::timeout,
+    time::{Instant, timeout},
 };
 use tokio_util::sync::CancellationToken;
 use unit_claim::UnitClaim;
 
 /// A report that is not read within this time is dropped, since the worker is gone or hangs.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
+/// A runner reloads before its worker, whose tracks and hooks must not fail in between.
+const RELOAD_OVERLAP: Duration = Duration::from_secs(30);
 
 /// Runs the scripts of `config`, read from `file`, until the guard exits. Call this on the main
 /// thread before starting any other: scripts are killed when the calling thread exits.
@@ -56,7 +59,7 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 /// # Errors
 /// Setup failed. The error has also been sent to the guard.
 pub fn run(config: &AgentConfig, file: &Path) -> Result<(), RunnerError> {
-    serve_stdin(|| Ok((prepare(config)?, None)), || Catalog::unprivileged(&load_agent(file)?))
+    serve_stdin(&config.data_dir, || prepare(config), || Catalog::unprivileged(&reread(file)?))
 }
 
 /// Like [`run`], for the commands that `config` gives to root.
@@ -68,16 +71,15 @@ pub fn run_as_root(config: &AgentConfig, file: &Path) -> Result<(), RunnerError>
         if !rustix::process::geteuid().is_root() {
             return Err(RunnerError::NotRoot);
         }
-        if !config.needs_root_runner() {
+        // systemd starts a runner only on demand, whereas a guard may start a spare one.
+        let is_on_demand = rustix::process::getppid().is_some_and(Pid::is_init);
+        if is_on_demand && !config.needs_root_runner() {
             return Err(RunnerError::NoRootCommands(file.to_owned()));
         }
-        let catalog = Catalog::root(config, file)?;
-        let claim = (!config.resources.is_empty()).then(|| UnitClaim::take(&config.data_dir));
-        Ok((catalog, claim.and_then(Result::ok)))
+        Catalog::root(config, file)
     };
-    serve_stdin(prepare, || {
-        // The units stay the same, since this runner must be able to stop those that it started.
-        let config = AgentConfig { resources: config.resources.clone(), ..load_agent(file)? };
+    serve_stdin(&config.data_dir, prepare, || {
+        let config = reread(file)?;
         let catalog = Catalog::root(&config, file)?;
         // A hook may not be due before the next failover. This must not delay any request.
         let warn = move || {
@@ -90,8 +92,15 @@ pub fn run_as_root(config: &AgentConfig, file: &Path) -> Result<(), RunnerError>
     })
 }
 
+fn reread(file: &Path) -> Result<AgentConfig, RunnerError> {
+    let config = load_agent(file)?;
+    lvs_base::log_filter::set(&config.log);
+    Ok(config)
+}
+
 fn serve_stdin(
-    prepare: impl FnOnce() -> Result<(Catalog, Option<UnitClaim>), RunnerError>,
+    data_dir: &Path,
+    prepare: impl FnOnce() -> Result<Catalog, RunnerError>,
     reload: impl Fn() -> Result<Catalog, RunnerError>,
 ) -> Result<(), RunnerError> {
     let socket = rustix::io::fcntl_dupfd_cloexec(io::stdin(), 3)
@@ -104,9 +113,17 @@ fn serve_stdin(
         .enable_all()
         .build()
         .map_err(RunnerError::Runtime)?;
-    let prepared = prepare();
+    let unit_claim = OnceCell::new();
+    let claim_units = |catalog: &Catalog| {
+        if !catalog.resources.is_empty() {
+            unit_claim.get_or_init(|| UnitClaim::take(data_dir).ok());
+        }
+    };
+    let prepared = prepare().inspect(claim_units);
     runtime.block_on(async {
         let mut terminate = signal(SignalKind::terminate()).map_err(RunnerError::Runtime)?;
+        // `killall -HUP lvs-agent` must not end a runner.
+        let _hang_up = signal(SignalKind::hangup()).map_err(RunnerError::Runtime)?;
         let packets = PacketSocket::new(socket).map_err(RunnerError::Runtime)?;
         let greeting: RunnerReady =
             prepared.as_ref().map(drop).map_err(|error| with_sources(error));
@@ -115,29 +132,33 @@ fn serve_stdin(
             .send(&greeting, MAX_REPORT_BYTES)
             .await
             .map_err(|error| RunnerError::Runtime(io::Error::other(error)))?;
-        let (catalog, unit_claim) = prepared?;
+        let catalog = prepared?;
         let (user, directory) = catalog
             .scripts
             .as_ref()
             .map(|(user, directory)| (&user.name, directory.to_string()))
             .unzip();
-        tracing::info!(user, directory, commands = catalog.commands.len(), "script runner started");
+        if !catalog.is_empty() {
+            tracing::info!(
+                user,
+                directory,
+                commands = catalog.commands.len(),
+                "script runner started"
+            );
+        }
         let mut runner = Runner::new(packets, catalog);
         tokio::select! {
-            () = runner.serve(reload) => {}
+            () = runner.serve(|| reload().inspect(claim_units)) => {}
             // Sent when the guard exits.
             _ = terminate.recv() => {}
         }
-        runner.finish(unit_claim.as_ref()).await;
+        runner.finish(unit_claim.get().and_then(Option::as_ref)).await;
         Ok(())
     })
 }
 
 /// Looks up the users, then drops all privileges that the runner does not need.
 fn prepare(config: &AgentConfig) -> Result<Catalog, RunnerError> {
-    if !config.needs_script_runner() {
-        return Err(RunnerError::NotConfigured);
-    }
     let catalog = Catalog::unprivileged(config)?;
     if let Some((capability, without)) = missing(&SCRIPT_RUNNER)? {
         return Err(RunnerError::Missing { capability, without });
@@ -150,6 +171,8 @@ fn prepare(config: &AgentConfig) -> Result<Catalog, RunnerError> {
 struct Runner {
     packets: Arc<PacketSocket>,
     catalog: Arc<Catalog>,
+    /// The catalog before the last reload, and the time until which it may be used.
+    previous: Option<(Arc<Catalog>, Instant)>,
     /// The start commands of the units that have not been stopped since.
     started_units: BTreeSet<CommandId>,
     /// Cancelled when the agent is gone.
@@ -168,6 +191,7 @@ impl Runner {
         Self {
             packets: packets.into(),
             catalog: catalog.into(),
+            previous: None,
             started_units: BTreeSet::new(),
             ending: CancellationToken::new(),
             running: JoinSet::new(),
@@ -188,7 +212,11 @@ impl Runner {
                         if request.id.life != self.worker.0 {
                             self.replace_worker(request.id.life, reload());
                         }
-                        self.dispatch(request);
+                        if request.program == Program::Reload {
+                            self.replace_catalog(request.id, reload()).await;
+                        } else {
+                            self.dispatch(request);
+                        }
                     }
                     Err(error @ PacketError::Codec(_)) => {
                         tracing::warn!(
@@ -222,6 +250,28 @@ impl Runner {
         }
     }
 
+    /// Running scripts go on.
+    async fn replace_catalog(&mut self, id: RunId, reloaded: Result<Catalog, RunnerError>) {
+        let ended = match reloaded {
+            Ok(catalog) => {
+                let previous = std::mem::replace(&mut self.catalog, catalog.into());
+                self.previous = Some((previous, Instant::now() + RELOAD_OVERLAP));
+                ScriptEnd::Exited(0)
+            }
+            Err(error) => ScriptEnd::Unable(with_sources(&error)),
+        };
+        send_report(&self.packets, ScriptReport { id, ended, line: String::new() }).await;
+    }
+
+    fn catalog_for(&self, program: &Program) -> Arc<Catalog> {
+        match &self.previous {
+            Some((previous, until)) if Instant::now() < *until && !self.catalog.knows(program) => {
+                previous.clone()
+            }
+            Some(_) | None => self.catalog.clone(),
+        }
+    }
+
     fn dispatch(&mut self, request: ScriptRequest) {
         let (packets, id) = (self.packets.clone(), request.id);
         while let Some(ended) = self.running.try_join_next() {
@@ -247,7 +297,7 @@ impl Runner {
         }
         self.follow_units(&request);
         let (catalog, replaced, ending) =
-            (self.catalog.clone(), self.worker.1.clone(), self.ending.clone());
+            (self.catalog_for(&request.program), self.worker.1.clone(), self.ending.clone());
         self.running.spawn(async move {
             let is_action = request.subject.is_action();
             // Dropping the run kills its script.
@@ -377,6 +427,6 @@ async fn send_report(packets: &PacketSocket, report: ScriptReport) {
 #[cfg(test)]
 async fn serve(socket: std::os::fd::OwnedFd, catalog: Catalog) {
     let mut runner = Runner::new(PacketSocket::new(socket).expect("a socket"), catalog);
-    runner.serve(|| Err(RunnerError::NotConfigured)).await;
+    runner.serve(|| Err(RunnerError::NoGuard)).await;
     runner.finish(None).await;
 }

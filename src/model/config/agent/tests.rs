@@ -32,6 +32,7 @@ fn two_lines_are_enough() {
         seeds: Vec::new(),
         token_file: None,
         enrol: None,
+        cluster_file: None,
         data_dir: "/var/lib/lvs-agent".into(),
         socket: "/run/lvs-agent/agent.sock".into(),
         socket_group: None,

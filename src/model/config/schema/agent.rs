@@ -54,6 +54,10 @@ pub(super) fn keys() -> Vec<Key> {
         Key::new("data_dir", text())
             .default("/var/lib/lvs-agent")
             .about("Holds the Raft log, keys and the settings that `leave` restores."),
+        Key::new("cluster_file", text()).about(
+            "Directors only: the absolute path of a cluster file, or of a folder of them, which a \
+             [reload](reload.md#the-cluster-file) applies.",
+        ),
         Key::new("socket", text())
             .default("/run/lvs-agent/agent.sock")
             .about("The admin socket, for root."),

@@ -9,7 +9,7 @@ use crate::guard::{
 use lvs_base::{io::inherit, tasks::Tasks};
 use lvs_model::{
     Fitness, HoldBlockers, LeaseMembership, MembershipId, NodeId, Ownership, PublicKey,
-    TimingProfile, VipName, state::security::KeyRing,
+    TimingProfile, VipName, config::AgentConfig, state::security::KeyRing,
 };
 use lvs_transport::frame;
 use rustix::net::{AddressFamily, sockopt::socket_domain};
@@ -237,6 +237,12 @@ impl GuardHandle {
     /// Starts the change to another timing profile.
     pub fn timing(&self, timing: TimingProfile) -> Result<(), GuardGone> {
         self.send(ToGuard::Timing(timing))
+    }
+
+    /// Sends the guard's part of agent.toml.
+    pub fn settings(&self, config: &AgentConfig) -> Result<(), GuardGone> {
+        let log = config.log.clone();
+        self.send(ToGuard::Settings { log, unit_stop_time: config.unit_stop_time() })
     }
 
     /// Lets a stopping guard give its VIPs up.

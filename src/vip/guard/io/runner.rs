@@ -4,7 +4,10 @@
 use crate::guard::io::child;
 use lvs_base::{
     errors::with_sources,
-    io::runner_channel::{self, MAX_REPORT_BYTES, RunnerReady},
+    io::{
+        privilege::{SCRIPT_RUNNER, missing},
+        runner_channel::{self, MAX_REPORT_BYTES, RunnerReady},
+    },
 };
 use lvs_model::{codec, config::load_agent};
 use rustix::{
@@ -25,7 +28,7 @@ use std::{
 };
 
 /// The variable in which the systemd unit names the socket of lvs-agent-root.socket.
-pub const ROOT_SOCKET: &str = "LVS_AGENT_ROOT_SOCKET";
+const ROOT_SOCKET: &str = "LVS_AGENT_ROOT_SOCKET";
 /// The runner reads two files before it reports readiness.
 const READY_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -34,6 +37,16 @@ pub struct RunnerCommand {
     pub program: PathBuf,
     /// Its end of the socket pair is passed as standard input.
     pub args: Vec<OsString>,
+    pub need: RunnerNeed,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum RunnerNeed {
+    /// agent.toml has work for the runner.
+    Required,
+    /// A reload may bring work, and restarting the guard for it would move VIPs.
+    Spare,
+    None,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -77,39 +90,61 @@ pub fn start(command: &RunnerCommand) -> Result<OwnedFd, RunnerStartError> {
     Ok(ours)
 }
 
-/// Like [`start`], for the root runner. A child would inherit the unit's sandbox, so under the unit
-/// systemd starts the runner, which then exits when the connection closes.
-///
-/// # Errors
-/// Fails if the runner cannot be reached or does not become ready.
-pub fn start_root(command: &RunnerCommand) -> Result<OwnedFd, RunnerStartError> {
-    std::env::var_os(ROOT_SOCKET).map_or_else(|| start(command), |path| activate(path.into()))
+/// A spare runner never keeps the agent from starting.
+fn start_as_needed(
+    command: &RunnerCommand,
+    has_privileges: bool,
+) -> Result<Option<OwnedFd>, RunnerStartError> {
+    match command.need {
+        RunnerNeed::Required => start(command).map(Some),
+        RunnerNeed::Spare if has_privileges => Ok(start(command).ok()),
+        RunnerNeed::Spare | RunnerNeed::None => Ok(None),
+    }
+}
+
+pub(crate) fn start_unprivileged(
+    command: &RunnerCommand,
+) -> Result<Option<OwnedFd>, RunnerStartError> {
+    start_as_needed(command, matches!(missing(&SCRIPT_RUNNER), Ok(None)))
+}
+
+/// A child would inherit the unit's sandbox, so under the unit systemd starts the root runner,
+/// which exits when the connection closes. The socket stays unconnected until there is work.
+pub(crate) fn start_root(command: &RunnerCommand) -> Result<Option<OwnedFd>, RunnerStartError> {
+    if std::env::var_os(ROOT_SOCKET).is_none() {
+        return start_as_needed(command, rustix::process::geteuid().is_root());
+    }
+    let socket =
+        socket_with(AddressFamily::UNIX, SocketType::SEQPACKET, SocketFlags::CLOEXEC, None)
+            .map_err(|errno| RunnerStartError::Spawn(errno.into()))?;
+    if command.need == RunnerNeed::Required {
+        activate_root(&socket)?;
+    }
+    Ok(Some(socket))
 }
 
 /// Has systemd start the root runner if `config_file` now has commands for it.
-pub(super) fn start_root_after_edit(config_file: &Path) -> Option<OwnedFd> {
-    let path = std::env::var_os(ROOT_SOCKET)?;
+pub(super) fn activate_root_after_edit(socket: &OwnedFd, config_file: &Path) {
     // The worker reports an invalid file.
-    if !load_agent(config_file).is_ok_and(|config| config.needs_root_runner()) {
-        return None;
+    if !runner_channel::is_connected(socket)
+        && load_agent(config_file).is_ok_and(|config| config.needs_root_runner())
+        && let Err(error) = activate_root(socket)
+    {
+        tracing::error!(error = %with_sources(&error), "commands for root will not run");
     }
-    let log = |error: &RunnerStartError| {
-        tracing::error!(error = %with_sources(error), "commands for root will not run");
-    };
-    activate(path.into()).inspect_err(log).ok()
 }
 
-/// Connects to systemd's socket at `path`, which starts a runner.
-fn activate(path: PathBuf) -> Result<OwnedFd, RunnerStartError> {
-    let connected = || -> io::Result<OwnedFd> {
-        let ours =
-            socket_with(AddressFamily::UNIX, SocketType::SEQPACKET, SocketFlags::CLOEXEC, None)?;
-        connect(&ours, &SocketAddrUnix::new(&path)?)?;
-        Ok(ours)
-    };
-    let ours = connected().map_err(|error| RunnerStartError::Connect(path.clone(), error))?;
-    wait_until_ready(&ours)?;
-    Ok(ours)
+/// Connects `socket` to systemd, which starts the root runner. A worker shares the socket with its
+/// guard, so a runner that it activates outlives it.
+///
+/// # Errors
+/// Fails if the runner cannot be reached or does not become ready.
+pub fn activate_root(socket: &OwnedFd) -> Result<(), RunnerStartError> {
+    let path = PathBuf::from(std::env::var_os(ROOT_SOCKET).unwrap_or_default());
+    SocketAddrUnix::new(&path)
+        .and_then(|address| connect(socket, &address))
+        .map_err(|errno| RunnerStartError::Connect(path, errno.into()))?;
+    wait_until_ready(socket)
 }
 
 fn wait_until_ready(ours: &OwnedFd) -> Result<(), RunnerStartError> {

@@ -42,7 +42,7 @@ impl Workers {
         let runtime = Handle::current();
         thread::Builder::new()
             .name("guard-workers".to_owned())
-            .spawn(move || start_all(command, &runtime, &receiver))?;
+            .spawn(move || start_all(&command, &runtime, &receiver))?;
         Ok(Self { requests, current: Current::None })
     }
 
@@ -85,17 +85,17 @@ impl Workers {
     }
 }
 
-fn start_all(mut command: WorkerCommand, runtime: &Handle, receiver: &Receiver<SpawnRequest>) {
+fn start_all(command: &WorkerCommand, runtime: &Handle, receiver: &Receiver<SpawnRequest>) {
     let _within = runtime.enter();
+    let root_runner = command.runners.iter().find(|(variable, _)| *variable == ROOT_RUNNER_FD);
     for (earlier, (withdrawn, ready)) in receiver.iter().enumerate() {
         if earlier > 0
-            && !command.runners.iter().any(|(variable, _)| *variable == ROOT_RUNNER_FD)
-            && let Some(socket) = runner::start_root_after_edit(&command.config_file)
+            && let Some((_, socket)) = root_runner
         {
-            command.runners.push((ROOT_RUNNER_FD, socket.into()));
+            runner::activate_root_after_edit(socket, &command.config_file);
         }
         // If the receiver is gone, dropping the value kills the worker.
-        let _ = ready.send(WorkerProcess::start(&command, withdrawn));
+        let _ = ready.send(WorkerProcess::start(command, withdrawn));
     }
 }
 

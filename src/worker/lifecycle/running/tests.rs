@@ -75,6 +75,7 @@ async fn task_exit_stops_the_member_and_names_the_task() {
     tasks.spawn("verdicts", &shutdown, verdicts);
     let report = watch::channel(ReconcileReport::default()).0;
     let running = Running {
+        loaded: watch::channel(config.clone()).1,
         machine: channels.machine(&config, cluster.raft()),
         bgp: Default::default(),
         resources: Resources::default(),

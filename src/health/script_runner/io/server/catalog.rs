@@ -14,7 +14,7 @@ use lvs_model::{CommandId, Environment, Resource, RunAs, ShellCommand, config::A
 use std::{collections::BTreeMap, path::Path};
 
 const SHELL: &str = "/bin/sh";
-const UNKNOWN_COMMAND: &str = "agent.toml has changed since the agent started: restart the agent";
+const UNKNOWN_COMMAND: &str = "agent.toml has changed since it was loaded: run `lvs-agent reload`";
 
 #[derive(Debug, Default)]
 pub struct Catalog {
@@ -83,6 +83,18 @@ impl Catalog {
         })
     }
 
+    pub fn is_empty(&self) -> bool {
+        self.scripts.is_none() && self.commands.is_empty()
+    }
+
+    pub fn knows(&self, program: &Program) -> bool {
+        match program {
+            Program::Script(_) => self.scripts.is_some(),
+            Program::Command(id) => self.commands.contains_key(id),
+            Program::Reload => false,
+        }
+    }
+
     /// Resolves a request, and checks the programs of a command for root.
     ///
     /// # Errors
@@ -108,6 +120,7 @@ impl Catalog {
     fn find(&self, request: &ScriptRequest) -> Result<Launch<'_>, String> {
         let search_path = SEARCH_PATH.to_owned();
         match &request.program {
+            Program::Reload => Err("a reload is not a program".to_owned()),
             Program::Script(script) => {
                 let (user, directory) = self.scripts.as_ref().ok_or(SCRIPTS_DISABLED)?;
                 let file = directory.find(script, user)?;

@@ -13,8 +13,6 @@ pub enum RunnerError {
          hand"
     )]
     NoGuard,
-    #[error("agent.toml has no [scripts] section")]
-    NotConfigured,
     #[error(
         "{0} has no commands for root: if the agent reads another file, set LVS_AGENT_CONFIG in \
          lvs-agent-root@.service too"

@@ -1,17 +1,25 @@
-//! Reads the files and folders that are named on the command line.
+//! Reads the files and folders that are named on the command line, or in `cluster_file`.
 
-use crate::{CommandFailure, Exit};
-use lvs_api::FurtherFile;
+use crate::FurtherFile;
 use lvs_base::{errors::with_sources, text::Format};
-use lvs_model::config::{Files, cluster::MAX_FILE_BYTES, decode_file, read_bytes};
+use lvs_model::config::{Files, Problems, cluster::MAX_FILE_BYTES, decode_file, read_bytes};
 use std::{
     fs::{self, File},
     io,
     path::{Path, PathBuf},
 };
 
+/// The reason why files cannot be read.
+#[derive(Debug, thiserror::Error)]
+pub enum InputError {
+    #[error("{0}")]
+    Unusable(String),
+    #[error(transparent)]
+    Undecodable(#[from] Problems),
+}
+
 /// Cluster files in the form of the API's requests.
-pub(super) struct ClusterFiles {
+pub struct ClusterFiles {
     pub file_name: String,
     pub text: String,
     pub more_files: Vec<FurtherFile>,
@@ -19,7 +27,7 @@ pub(super) struct ClusterFiles {
 
 impl ClusterFiles {
     /// Reads files, folders and `-` for stdin.
-    pub fn read(paths: &[PathBuf]) -> Result<Self, CommandFailure> {
+    pub fn read(paths: &[PathBuf]) -> Result<Self, InputError> {
         let paths =
             paths.iter().map(|path| files_in(path)).collect::<Result<Vec<_>, _>>()?.concat();
         let (mut files, mut bytes) = (Vec::new(), 0);
@@ -51,7 +59,7 @@ impl ClusterFiles {
 }
 
 /// The visible `*.toml` files of a folder, sorted by name; or else the path itself.
-fn files_in(path: &Path) -> Result<Vec<PathBuf>, CommandFailure> {
+fn files_in(path: &Path) -> Result<Vec<PathBuf>, InputError> {
     if path == Path::new("-") || !path.is_dir() {
         return Ok(vec![path.to_owned()]);
     }
@@ -77,7 +85,7 @@ fn files_in(path: &Path) -> Result<Vec<PathBuf>, CommandFailure> {
 }
 
 /// Reads a file (`-` for stdin) and returns its display name and bytes.
-pub(super) fn input_file(path: &Path) -> Result<(String, Vec<u8>), CommandFailure> {
+pub fn input_file(path: &Path) -> Result<(String, Vec<u8>), InputError> {
     let limit = MAX_FILE_BYTES as u64;
     let (name, read) = if path == Path::new("-") {
         ("<stdin>".to_owned(), read_bytes(io::stdin().lock(), limit))
@@ -88,18 +96,18 @@ pub(super) fn input_file(path: &Path) -> Result<(String, Vec<u8>), CommandFailur
     Ok((name, bytes))
 }
 
-fn unreadable(name: &str, error: &io::Error) -> CommandFailure {
+fn unreadable(name: &str, error: &io::Error) -> InputError {
     invalid(format!("cannot read {name}: {}", with_sources(error)))
 }
 
-fn invalid(line: String) -> CommandFailure {
-    CommandFailure::new(Exit::Invalid, line)
+fn invalid(line: String) -> InputError {
+    InputError::Unusable(line)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use lvs_api::fake::SocketDir;
+    use crate::fake::SocketDir;
 
     #[test]
     fn folder_stands_for_its_visible_toml_files() {
@@ -107,9 +115,9 @@ mod tests {
         let folder = scratch.socket().with_file_name("cluster.d");
         fs::create_dir_all(folder.join("old.toml")).unwrap();
         let read = || ClusterFiles::read(std::slice::from_ref(&folder));
-        assert!(read().is_err_and(|failure| failure.lines[0].ends_with("has no *.toml files")));
+        assert!(read().is_err_and(|failure| failure.to_string().ends_with("has no *.toml files")));
         fs::write(folder.join("ha.cf"), "").unwrap();
-        assert!(read().is_err_and(|failure| failure.lines[0].contains("import heartbeat DIR")));
+        assert!(read().is_err_and(|failure| failure.to_string().contains("import heartbeat DIR")));
         for name in ["b.toml", "a.toml", ".#a.toml", "a.toml~", "README.md"] {
             fs::write(folder.join(name), format!("# {name}")).unwrap();
         }

@@ -1,0 +1,67 @@
+//! `lvs-agent reload`: makes the running agent load its files.
+
+use super::{
+    print_change,
+    restart::{NOT_FOUND, wait_for_worker},
+};
+use crate::{Args, CommandFailure, Exit, args::ReloadArgs, terminal};
+use lvs_api::{Client, ClientError, ClusterFileOutcome, ReloadResponse};
+use lvs_model::config::{agent::DEFAULT_DATA_DIR, load_agent};
+use lvs_vip::guard;
+
+pub(super) async fn run(
+    client: &Client,
+    global: &Args,
+    args: &ReloadArgs,
+) -> Result<Exit, CommandFailure> {
+    let response = match client.reload().await {
+        Err(ClientError::NotReachable { .. }) => {
+            await_agent(client, global).await?;
+            client.reload().await?
+        }
+        Err(ClientError::Refused { code: NOT_FOUND, .. }) => {
+            let line = "the running agent is too old to reload its files: run `lvs-agent restart`";
+            return Err(CommandFailure::new(Exit::Refused, line));
+        }
+        response => response?,
+    };
+    if args.json {
+        print_change(&response, response.agent_file_changed || response.revision.is_some())?;
+    } else {
+        terminal::print(&summary(&response))?;
+        for warning in &response.warnings {
+            terminal::warn(&format!("warning: {warning}\n"));
+        }
+    }
+    Ok(Exit::Ok)
+}
+
+/// Waits for an agent that is between two workers.
+async fn await_agent(client: &Client, global: &Args) -> Result<(), CommandFailure> {
+    let config = load_agent(&global.config_path());
+    let data_dir = config.map_or_else(|_| DEFAULT_DATA_DIR.into(), |config| config.data_dir);
+    let Err(error) = wait_for_worker(client, &data_dir).await else { return Ok(()) };
+    let mut failure = CommandFailure::from(error);
+    if guard::lock_holder(&data_dir).is_some() {
+        let hint = "its guard is running: an edit of `socket` needs `systemctl restart lvs-agent`";
+        failure.lines.push(hint.to_owned());
+    }
+    Err(failure)
+}
+
+fn summary(response: &ReloadResponse) -> String {
+    let agent_file = if response.agent_file_changed { "loaded" } else { "unchanged" };
+    let cluster_file = match response.cluster_file {
+        None => return format!("agent.toml: {agent_file}\n"),
+        Some(ClusterFileOutcome::Applied) => {
+            &format!("applied as revision {}", response.revision.unwrap_or_default())
+        }
+        Some(ClusterFileOutcome::InForce) => "already in force",
+        Some(ClusterFileOutcome::Superseded) => {
+            "unchanged, so the cluster keeps its different configuration; `lvs-agent apply` \
+             replaces that"
+        }
+        Some(ClusterFileOutcome::Waiting) => "valid; this node is waiting for its cluster",
+    };
+    format!("agent.toml: {agent_file}\ncluster file: {cluster_file}\n")
+}
