@@ -205,6 +205,7 @@ fn reach(run: &mut Run, step: &Step) -> Reach {
             | Lifecycle::Start { node }
             | Lifecycle::Withdraw { node },
         ) => Reach::DependentOn(vec![run.resolve(*node)]),
+        Step::Lifecycle(Lifecycle::Reload { .. }) => Reach::Nothing,
         Step::Lifecycle(_) | Step::Dismantle => Reach::Everything,
         _ => Reach::Nothing,
     }

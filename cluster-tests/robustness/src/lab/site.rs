@@ -80,6 +80,22 @@ impl Site {
         Ok(fs::write(system::disk(node).join("etc/agent.toml"), text)?)
     }
 
+    /// Adds or removes a log filter, and on a director a command track that passes.
+    pub fn toggle_edit(&self, node: Host) -> Result<()> {
+        let mut edit = "log = 'info,openraft=off'\n".to_owned();
+        if self.topology.directors().contains(&node) {
+            edit += "track = [{ name = 'edit', type = 'command', command = 'true', \
+                     user = 'nobody', interval = '5s', timeout = '1m' }]\n";
+        }
+        let path = system::disk(node).join("etc/agent.toml");
+        let text = fs::read_to_string(&path)?;
+        let edited = text.strip_prefix(&edit).map_or_else(|| edit.clone() + &text, str::to_owned);
+        // An earlier reload may be reading the file.
+        let draft = path.with_extension("new");
+        fs::write(&draft, edited)?;
+        Ok(fs::rename(draft, path)?)
+    }
+
     /// Does what a machine does between power-on and the start of its agent.
     pub fn boot(&self, host: Host, is_old: bool) -> Result<()> {
         install(host, is_old)?;

@@ -20,7 +20,7 @@ macro_rules! steps {
 }
 
 /// Returns the text of a plan. Each round ends with `heal`. Extra rounds have passing faults of
-/// servers, interrupted work, absent nodes and wiped directors.
+/// servers, interrupted work, reloads, absent nodes and wiped directors.
 pub fn generate(seed: u64, rounds: usize, is_pair: bool) -> String {
     let mut generator = Generator::new(seed, is_pair);
     let mut lines = vec![format!("# seed {seed}"), generator.setup(seed)];
@@ -37,6 +37,8 @@ pub fn generate(seed: u64, rounds: usize, is_pair: bool) -> String {
     lines.push("0 heal".into());
     lines.extend(generator.passing_faults());
     lines.push("0 steady".into());
+    lines.extend(generator.topology.nodes().iter().map(|node| format!("0 reload {node}")));
+    lines.push("0 finish".into());
     lines.extend(generator.absences());
     lines.push("3 heal".into());
     lines.extend(generator.wipe());
@@ -384,6 +386,7 @@ impl Generator {
             (1, steps!["backup", "zero"]),
             (1, steps!["init", "allow {member}"]),
             (1 + 3 * mixed, steps!["finish-upgrade"]),
+            (4, steps!["reload {node}"]),
             (4, steps!["restart {node}"]),
             (5, steps!["stop {node}", "start {node}"]),
             (3, steps!["withdraw {node}", "start {node}"]),

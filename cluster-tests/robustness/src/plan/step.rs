@@ -346,6 +346,10 @@ pub enum Operation {
 /// A planned change to a node's membership or processes.
 #[derive(Clone, Debug, Subcommand)]
 pub enum Lifecycle {
+    /// Makes or undoes a harmless edit of agent.toml, and loads it.
+    Reload {
+        node: Who,
+    },
     Restart {
         node: Who,
     },

@@ -30,7 +30,8 @@ pub fn start(run: &mut Run, step: &Lifecycle, manner: Manner) -> Result<bool> {
     let node = match *step {
         Lifecycle::Wipe { ref nodes, power_loss } => return wipe(run, nodes, power_loss),
         Lifecycle::SetRoles { node } | Lifecycle::Recover { node, .. } => node,
-        Lifecycle::Restart { node }
+        Lifecycle::Reload { node }
+        | Lifecycle::Restart { node }
         | Lifecycle::Stop { node }
         | Lifecycle::Start { node }
         | Lifecycle::Withdraw { node }
@@ -44,6 +45,7 @@ pub fn start(run: &mut Run, step: &Lifecycle, manner: Manner) -> Result<bool> {
     // Two nodes have one voter, so neither can go without costing the quorum.
     let is_pair = run.topology.nodes().len() == 2;
     match *step {
+        Lifecycle::Reload { .. } => reload(run, node, manner),
         Lifecycle::Restart { .. } => run.order(order(node, "restart --timeout 8")),
         Lifecycle::Stop { .. }
         | Lifecycle::Withdraw { .. }
@@ -79,6 +81,14 @@ pub fn start(run: &mut Run, step: &Lifecycle, manner: Manner) -> Result<bool> {
         Lifecycle::Recover { from_backup, .. } => recover(run, node, from_backup, manner),
         Lifecycle::Wipe { .. } => unreachable!("it names several nodes"),
     }
+}
+
+fn reload(run: &mut Run, node: Host, manner: Manner) -> Result<bool> {
+    if !run.is_running(node) || run.world[node].is_disk_full || run.world[node].is_old {
+        return Ok(false);
+    }
+    run.site.toggle_edit(node)?;
+    run.order(Order::new(node, "reload", Effect::Other, manner))
 }
 
 pub fn stop(run: &mut Run, node: Host) -> bool {
