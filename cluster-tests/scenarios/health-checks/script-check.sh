@@ -129,7 +129,7 @@ sleep 1
 expect "the reason has the timeout and the script's output" votes r2 d1 '^down timeout after 500 ms: waits for an answer$'
 rm $BOARD/r2
 expect "r2 is back when it passes" is_in r2
-# A checker's last follow-up runs the script with a timeout of 5 s.
+# The last checker may still be waiting for a run that hangs.
 sleep 5
 alive() { local child && for child in $(cat "$@"); do if [ -d "/proc/$child" ]; then echo "$child"; fi; done | wc -l; } # FILE…
 figure scripts_that_hung "$(cat $BOARD/hangs.* | wc -l)"

@@ -3,6 +3,9 @@
 //! A failed probe often leaves that open. A timeout may be a slow server or a hung one, and a
 //! script fails alike for a sick server and a dead machine. So further questions are asked beside
 //! the regular probes. They never delay or change a vote.
+//!
+//! A server goes on working on a probe that has been given up. So once a slow server is down, the
+//! regular probes become patient: each waits for its response before the next one starts.
 
 use super::assign::{Assignment, ServicePort};
 use crate::{
@@ -20,8 +23,10 @@ use lvs_model::{
 };
 use std::time::Duration;
 
-/// A server that takes longer counts as hung. It is keepalived's default timeout.
+/// The least time before a server counts as hung. It is keepalived's default timeout.
 const PATIENCE: Duration = Duration::from_secs(5);
+/// The longest wait of a patient probe. One that is never answered delays a recovery by this much.
+const LONGEST_PATIENCE: Duration = Duration::from_secs(20);
 /// Attempts, one a second, to reach a machine that has just fallen silent. They notice its return
 /// before its connections are ended, however long the check's interval is.
 const RETURN_ATTEMPTS: u32 = 7;
@@ -37,7 +42,7 @@ const MISSING: [u16; 2] = [403, 404];
 pub enum Question {
     /// Whether its machine responds, and accepts connections to the service's port.
     Reach { attempts: u32 },
-    /// Whether the check gets a response within this longer timeout.
+    /// Whether a check that did not reach the program gets a response within this longer timeout.
     LateResponse { timeout: Duration },
     /// Whether `GET /` fails too, or only the health URL.
     FrontPage,
@@ -62,6 +67,10 @@ pub fn front_page(check: &Check) -> Option<CheckKind> {
 pub fn denies_role(reason: &Reason, check: &Check) -> bool {
     let check = Check { selects_role: true, ..check.clone() };
     Symptom::of(reason, &check).denies_role(&check)
+}
+
+fn least_patience(check: &Check) -> Duration {
+    PATIENCE.max(2 * check.timeout)
 }
 
 /// What a failed probe shows by itself.
@@ -146,6 +155,8 @@ pub struct FollowUp {
     reach: Option<Reach>,
     /// A server that has just been up is taken to be slow until it proves hung.
     late: Late,
+    /// The expected response time, if the last probe was late and its request may have been queued.
+    waited: Option<Duration>,
     /// It was up, and has not been stopped, gone or broken for clients since.
     was_serving: bool,
     /// The last probe passed.
@@ -162,6 +173,7 @@ impl FollowUp {
             symptom: Symptom::NoResponse,
             reach: None,
             late: if was_up { Late::Passes } else { Late::Never },
+            waited: None,
             was_serving: was_up,
             is_recovering: false,
             asks_reach: None,
@@ -176,6 +188,7 @@ impl FollowUp {
             ProbeOutcome::Failed => self.is_recovering = false,
             ProbeOutcome::Passed => {
                 (self.is_recovering, self.late) = (true, Late::Passes);
+                self.waited = None;
                 return Vec::new();
             }
             ProbeOutcome::Skipped | ProbeOutcome::Unable => return Vec::new(),
@@ -184,6 +197,12 @@ impl FollowUp {
         if !self.symptom.is_timeout() {
             self.late = Late::Fails(self.symptom);
         }
+        let is_late = self.symptom.is_timeout() || result.took > of.check.timeout;
+        let has_requests = of.check.kind.transport().is_some()
+            || matches!(of.check.kind, CheckKind::Script { .. });
+        let was_sent = has_requests && result.reason.unconnected().is_none();
+        // The first patient probe queues behind those that all checkers have given up.
+        self.waited = (is_late && was_sent).then_some(result.took.max(PATIENCE));
         let proven = self.symptom.reach(&of.check);
         let is_known = proven.is_some() && of.service_port == ServicePort::Checked;
         if is_known {
@@ -221,15 +240,7 @@ impl FollowUp {
             }
             Answer::LateResponse(result) => {
                 self.asks_late_response = false;
-                let symptom = Symptom::of(&result.reason, &of.check);
-                match result.outcome {
-                    // A regular probe has got a response meanwhile.
-                    _ if self.is_recovering || !self.symptom.is_timeout() => {}
-                    ProbeOutcome::Passed => self.late = Late::Passes,
-                    ProbeOutcome::Failed if symptom.is_timeout() => self.late = Late::Never,
-                    ProbeOutcome::Failed => self.late = Late::Fails(symptom),
-                    ProbeOutcome::Skipped | ProbeOutcome::Unable => {}
-                }
+                self.record_patient(&result, &of.check);
                 Vec::new()
             }
             Answer::FrontPage(result) => {
@@ -245,6 +256,33 @@ impl FollowUp {
                 Vec::new()
             }
         }
+    }
+
+    /// Records how a probe with a longer timeout has ended.
+    pub fn record_patient(&mut self, result: &ProbeResult, check: &Check) {
+        self.waited = self.waited.and(Some(result.took));
+        let symptom = Symptom::of(&result.reason, check);
+        match result.outcome {
+            // The last regular probe has got a response.
+            _ if self.is_recovering || !self.symptom.is_timeout() => {}
+            ProbeOutcome::Passed => self.late = Late::Passes,
+            ProbeOutcome::Failed if symptom.is_timeout() => self.late = Late::Never,
+            ProbeOutcome::Failed => self.late = Late::Fails(symptom),
+            ProbeOutcome::Skipped | ProbeOutcome::Unable => {}
+        }
+    }
+
+    /// The timeout of the next regular probe, if the server keeps probes waiting.
+    pub fn patience(&self, check: &Check) -> Option<Duration> {
+        let waited = self.waited.filter(|_| self.responds())?;
+        // Whole seconds keep the reason of a timeout constant.
+        let doubled = Duration::from_secs(2 * waited.as_secs());
+        Some(doubled.min(LONGEST_PATIENCE).max(least_patience(check)))
+    }
+
+    fn responds(&self) -> bool {
+        matches!(self.symptom, Symptom::Stalled | Symptom::WrongResponse)
+            || matches!(self.reach, Some(Reach::Open | Reach::Host))
     }
 
     fn ask_front_page(&mut self, of: &Assignment) -> Option<Question> {
@@ -268,11 +306,12 @@ impl FollowUp {
     }
 
     fn ask_late_response(&mut self, check: &Check) -> Option<Question> {
-        let responds = self.symptom == Symptom::Stalled
-            || matches!(self.reach, Some(Reach::Open | Reach::Host));
-        let is_due = self.symptom.is_timeout() && responds && !self.is_recovering;
+        let is_due = self.symptom.is_timeout()
+            && self.waited.is_none()
+            && self.responds()
+            && !self.is_recovering;
         (is_due && !std::mem::replace(&mut self.asks_late_response, true))
-            .then(|| Question::LateResponse { timeout: PATIENCE.max(2 * check.timeout) })
+            .then(|| Question::LateResponse { timeout: least_patience(check) })
     }
 
     /// The kind of the failure, as far as it is known.

@@ -28,8 +28,8 @@ pub enum ObserverEvent {
     Alarm,
     /// The agent on the server's node has become unreachable.
     NodeUnreachable,
-    /// The file that the check reads may have changed.
-    FileChanged,
+    /// A probe is needed before the next slot, as when the check's file may have changed.
+    Recheck,
 }
 
 /// An output of an [`Observer`].
@@ -77,7 +77,7 @@ struct Published {
 ///     └─────── Finished ──────┘   └──────── Finished ───────┘
 /// ```
 ///
-/// In `Waiting`, `Alarm` and `FileChanged` bring the deadline forward. `NodeUnreachable` replaces
+/// In `Waiting`, `Alarm` and `Recheck` bring the deadline forward. `NodeUnreachable` replaces
 /// any running probe with a short one, whose failure alone marks the target down.
 #[derive(Clone, Debug)]
 pub struct Observer {
@@ -184,12 +184,12 @@ impl Observer {
                     ProbePhase::Waiting { until: until.min(self.next_probe_time(now, true)) };
                 Vec::new()
             }
-            (ObserverEvent::FileChanged, ProbePhase::Waiting { until }) => {
+            (ObserverEvent::Recheck, ProbePhase::Waiting { until }) => {
                 self.phase =
                     ProbePhase::Waiting { until: until.min(self.next_probe_time(now, true)) };
                 Vec::new()
             }
-            (ObserverEvent::FileChanged, ProbePhase::Probing { overlapping, .. }) => {
+            (ObserverEvent::Recheck, ProbePhase::Probing { overlapping, .. }) => {
                 self.phase = ProbePhase::Probing { repeat: true, overlapping };
                 Vec::new()
             }

@@ -303,6 +303,7 @@ impl<P: Prober> HealthTask<P> {
         for effect in effects {
             match effect {
                 ObserverEffect::Probe { timeout, replaces } => {
+                    let timeout = self.follow_ups.patience(check_key).unwrap_or(timeout);
                     self.wanted.insert(check_key.clone(), ProbeRequest { timeout, replaces });
                 }
                 ObserverEffect::Publish(found) => {
@@ -315,6 +316,10 @@ impl<P: Prober> HealthTask<P> {
 
     /// Publishes a down vote again if the kind of its failure has changed.
     fn reclassify(&mut self, check_key: &TargetCheck) {
+        // Only that probe tells a slow server from a hung one, and the interval may be long.
+        if self.follow_ups.becomes_patient(check_key) {
+            self.step(check_key, ObserverEvent::Recheck);
+        }
         if let Some(found) = self.follow_ups.current(check_key) {
             self.record_check(check_key, found);
         }
@@ -355,17 +360,21 @@ impl<P: Prober> HealthTask<P> {
             if !wanted.replaces {
                 others.iter().for_each(|other| self.step(other, ObserverEvent::Shared));
             }
+            let mut granted = wanted;
+            if !self.probes.has_room_for_patience() {
+                granted.timeout = wanted.timeout.min(assignment.check.timeout);
+            }
             let mut together: Vec<ProbedTarget> =
-                self.number_probe(check_key, wanted).into_iter().collect();
+                self.number_probe(check_key, granted).into_iter().collect();
             for other in others {
                 if self.wanted.get(&other) == Some(&wanted) {
                     self.wanted.remove(&other);
-                    together.extend(self.number_probe(other, wanted));
+                    together.extend(self.number_probe(other, granted));
                 }
             }
-            // Writing would unshare the check, so do it only for the rare shortened timeout.
-            if assignment.check.timeout != wanted.timeout {
-                assignment.check.timeout = wanted.timeout;
+            // Writing would unshare the check, so do it only for the rare other timeout.
+            if assignment.check.timeout != granted.timeout {
+                assignment.check.timeout = granted.timeout;
             }
             self.probes.add(assignment, together);
         }
@@ -385,12 +394,19 @@ impl<P: Prober> HealthTask<P> {
         let in_path = entry.observer.assignment().in_path.clone();
         let in_path = in_path
             .filter(|(_, in_path)| in_path.can_run(&self.inputs.vips_ready, &self.inputs.held));
-        Some(ProbedTarget { check: check_key, number: self.last_probe_number, in_path })
+        let timeout = entry.observer.assignment().check.timeout;
+        let usual_timeout = (wanted.timeout > timeout).then_some(timeout);
+        Some(ProbedTarget {
+            check: check_key,
+            number: self.last_probe_number,
+            in_path,
+            usual_timeout,
+        })
     }
 
     fn on_files_changed(&mut self, of: &BTreeSet<Target>) {
         self.read_clocks();
-        of.iter().for_each(|target| self.step_each(target, &ObserverEvent::FileChanged));
+        of.iter().for_each(|target| self.step_each(target, &ObserverEvent::Recheck));
     }
 
     fn on_results(&mut self, results: Vec<(ProbedTarget, ProbeResult)>) {
@@ -419,8 +435,13 @@ impl<P: Prober> HealthTask<P> {
         }
         let observer = &entry.observer;
         result.label_if_shortened(short_timeout(observer.assignment().check.timeout));
-        self.follow_ups.record(&probed.check, observer.assignment(), observer.is_up(), &result);
-        self.step(&probed.check, ObserverEvent::Finished(result));
+        let late_failure = probed.late_failure(&result);
+        let counted = late_failure.as_ref().unwrap_or(&result);
+        self.follow_ups.record(&probed.check, observer.assignment(), observer.is_up(), counted);
+        if probed.usual_timeout.is_some() {
+            self.follow_ups.record_patient(&probed.check, &result);
+        }
+        self.step(&probed.check, ObserverEvent::Finished(late_failure.unwrap_or(result)));
         self.reclassify(&probed.check);
     }
 

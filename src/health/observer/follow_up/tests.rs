@@ -91,10 +91,10 @@ fn response_from_the_service_port_needs_no_question() {
 #[test]
 fn slow_server_is_hung_once_a_patient_probe_fails() {
     let mut rig = Rig::direct();
-    assert_eq!((rig.fails(timeout()), rig.kind()), (vec![LATE], Slow));
-    assert_eq!(rig.fails(timeout()), [], "one question at a time");
+    assert_eq!((rig.fails(timeout()), rig.kind()), (vec![], Slow));
+    assert_eq!(rig.0.patience(&rig.1.check), Some(2 * PATIENCE));
     rig.responds_late(ProbeOutcome::Failed, timeout());
-    assert_eq!((rig.fails(timeout()), rig.kind()), (vec![LATE], Hung));
+    assert_eq!((rig.fails(timeout()), rig.kind()), (vec![], Hung));
     rig.responds_late(ProbeOutcome::Passed, passed());
     assert_eq!(rig.kind(), Slow);
 }
@@ -104,6 +104,8 @@ fn full_backlog_is_slowness_if_the_machine_responds() {
     let mut rig = Rig::direct();
     assert_eq!((rig.fails(unconnected(timeout())), rig.kind()), (vec![ONCE], Silent));
     assert_eq!((rig.reaches(Reach::Host), rig.kind()), (vec![LATE], Slow));
+    assert_eq!(rig.fails(unconnected(timeout())), [ONCE], "one longer probe at a time");
+    assert_eq!(rig.0.patience(&rig.1.check), None);
 }
 
 #[test]

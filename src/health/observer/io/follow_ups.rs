@@ -17,6 +17,7 @@ use std::{
     collections::{BTreeMap, VecDeque},
     future::pending,
     panic::resume_unwind,
+    time::Duration,
 };
 use tokio::task::JoinSet;
 
@@ -35,9 +36,15 @@ struct Entry {
     assignment: Shared<Assignment>,
     /// The check's last observation, if that is a down vote.
     down: Option<Observation>,
+    has_been_patient: bool,
 }
 
 impl Entry {
+    /// The probes that confirm a failure keep their timeout, so that no vote is delayed.
+    fn patience(&self) -> Option<Duration> {
+        self.down.as_ref().and(self.follow_up.patience(&self.assignment.check))
+    }
+
     fn classified(&self) -> Option<Observation> {
         let down = self.down.clone()?;
         let kind = self.follow_up.kind(&self.assignment.check);
@@ -72,13 +79,37 @@ impl<P: Prober> FollowUps<P> {
         if result.outcome == ProbeOutcome::Failed && !self.entries.contains_key(check) {
             self.last_number += 1;
             let (number, assignment) = (self.last_number, assignment.clone());
-            let entry = Entry { number, follow_up: FollowUp::new(was_up), assignment, down: None };
+            let entry = Entry {
+                number,
+                follow_up: FollowUp::new(was_up),
+                assignment,
+                down: None,
+                has_been_patient: false,
+            };
             self.entries.insert(check.clone(), entry);
         }
         let Some(entry) = self.entries.get_mut(check) else { return };
         entry.assignment = assignment.clone();
         let (number, questions) = (entry.number, entry.follow_up.record(result, assignment));
         self.ask((check, number), questions);
+    }
+
+    /// See [`FollowUp::record_patient`].
+    pub fn record_patient(&mut self, check: &TargetCheck, result: &ProbeResult) {
+        if let Some(entry) = self.entries.get_mut(check) {
+            entry.follow_up.record_patient(result, &entry.assignment.check);
+        }
+    }
+
+    /// The timeout of the check's next probe, if that is to be patient.
+    pub fn patience(&self, check: &TargetCheck) -> Option<Duration> {
+        self.entries.get(check)?.patience()
+    }
+
+    /// Returns true once, when the check first needs a patient probe.
+    pub fn becomes_patient(&mut self, check: &TargetCheck) -> bool {
+        let Some(entry) = self.entries.get_mut(check) else { return false };
+        entry.patience().is_some() && !std::mem::replace(&mut entry.has_been_patient, true)
     }
 
     /// Records an observation of the check, and adds the kind of failure to a down vote.

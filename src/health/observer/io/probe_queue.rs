@@ -69,6 +69,11 @@ impl<P: Prober> ProbeQueue<P> {
         self.start();
     }
 
+    /// Patient probes take seconds, so they must leave half of the limit to the others.
+    pub fn has_room_for_patience(&self) -> bool {
+        self.in_flight.len() + self.waiting.len() < self.limit / 2
+    }
+
     /// Waits for a probe to finish and returns the results of all finished probes. Pends while none
     /// is in flight. Cancel-safe.
     pub async fn next_results(&mut self) -> ProbeResults {

@@ -132,6 +132,21 @@ pub struct ProbedTarget {
     pub number: u64,
     /// The in-path check to run if the probe passes.
     pub in_path: Option<ServerInPath>,
+    /// The check's own timeout, if the probe is patient and waits longer.
+    pub usual_timeout: Option<Duration>,
+}
+
+impl ProbedTarget {
+    /// The failure that a patient probe counts as if it has passed too late.
+    pub fn late_failure(&self, result: &ProbeResult) -> Option<ProbeResult> {
+        let timeout = self.usual_timeout?;
+        if result.outcome != ProbeOutcome::Passed || result.took <= timeout {
+            return None;
+        }
+        let detail = ", but it passes later".to_owned();
+        let reason = Cause::Timeout { after_ms: timeout.as_millis(), detail }.into();
+        Some(ProbeResult { outcome: ProbeOutcome::Failed, reason, weight: None, took: result.took })
+    }
 }
 
 /// Runs the check of `assignment` once and derives each target's result from it.
@@ -149,6 +164,10 @@ pub async fn probe_for<P: Prober>(
         check.timeout
     };
     let evaluate = |probed: ProbedTarget| async move {
+        if let Some(failure) = probed.late_failure(result) {
+            prober.record(&probed.check, &failure);
+            return (probed, result.clone());
+        }
         let fault = match probed.in_path.as_ref().filter(|_| result.outcome == ProbeOutcome::Passed)
         {
             Some(in_path) => prober.check_in_path(in_path, reply_timeout).await,

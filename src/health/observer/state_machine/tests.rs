@@ -145,7 +145,7 @@ fn changed_file_is_read_at_once_even_when_down() {
     assert_eq!(harness.fail().as_deref(), Some("Down: connection refused"));
     harness.ms += 100;
     assert!(harness.wait_ms().unwrap() > 100);
-    harness.observer.step(ObserverEvent::FileChanged, harness.now());
+    harness.observer.step(ObserverEvent::Recheck, harness.now());
     assert_eq!(harness.wait_ms(), Some(0));
     harness.observer.assignment.check.kind = CheckKind::File { path: "/x".to_owned() };
     assert_eq!(harness.pass().as_deref(), Some("Down: recovering: 200 in 1 ms"));

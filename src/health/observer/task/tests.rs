@@ -9,7 +9,9 @@ use crate::{
 use lvs_base::test_effort::usual_or_full;
 use lvs_model::{
     Check, CheckKind, ForwardMethod, NodeName, VipName, Weight,
-    verdict::{HealthState, ObserverReport},
+    check::steps::{StepsCheck, Transport},
+    state::FailureKind,
+    verdict::{Cause, HealthState, ObserverReport, Reason},
 };
 use std::{
     net::SocketAddr,
@@ -69,11 +71,7 @@ impl Prober for Server {
     }
 
     /// Responds only on VIPs with port 80.
-    async fn check_in_path(
-        &self,
-        (_, probed): &ServerInPath,
-        _: Duration,
-    ) -> Option<lvs_model::verdict::Reason> {
+    async fn check_in_path(&self, (_, probed): &ServerInPath, _: Duration) -> Option<Reason> {
         probed
             .vips
             .iter()
@@ -389,11 +387,7 @@ impl Prober for OnePort {
         ProbeResult { outcome, reason: "by its port".into(), weight: None, took: Duration::ZERO }
     }
 
-    async fn check_in_path(
-        &self,
-        _: &ServerInPath,
-        _: Duration,
-    ) -> Option<lvs_model::verdict::Reason> {
+    async fn check_in_path(&self, _: &ServerInPath, _: Duration) -> Option<Reason> {
         None
     }
 }
@@ -447,11 +441,7 @@ impl Prober for SilentButOne {
         }
     }
 
-    async fn check_in_path(
-        &self,
-        _: &ServerInPath,
-        _: Duration,
-    ) -> Option<lvs_model::verdict::Reason> {
+    async fn check_in_path(&self, _: &ServerInPath, _: Duration) -> Option<Reason> {
         None
     }
 }
@@ -515,11 +505,7 @@ impl Prober for Chatty {
         }
     }
 
-    async fn check_in_path(
-        &self,
-        _: &ServerInPath,
-        _: Duration,
-    ) -> Option<lvs_model::verdict::Reason> {
+    async fn check_in_path(&self, _: &ServerInPath, _: Duration) -> Option<Reason> {
         None
     }
 }
@@ -539,4 +525,59 @@ async fn reason_only_changes_are_debounced_longer() {
     }
     // Once per 100 ms, whereas state changes are published once per 10 ms.
     assert!((3 * seconds..=10 * seconds).contains(&updates), "{updates}");
+}
+
+/// Serves one request at a time, even if its client has left.
+#[derive(Clone)]
+struct Serial {
+    time_per_request: Arc<Mutex<Duration>>,
+    busy_until: Arc<Mutex<Instant>>,
+}
+
+impl Prober for Serial {
+    async fn reach(&self, _: &Assignment, _: u32) -> Reach {
+        Reach::Host
+    }
+
+    async fn probe(&self, _: &Target, assignment: &Assignment) -> ProbeResult {
+        let start = Instant::now().max(*self.busy_until.lock().unwrap());
+        let end = start + *self.time_per_request.lock().unwrap();
+        *self.busy_until.lock().unwrap() = end;
+        let took = assignment.check.timeout.min(end - Instant::now());
+        sleep(took).await;
+        let (outcome, cause) = if took < assignment.check.timeout {
+            (ProbeOutcome::Passed, Cause::Passed("200".to_owned()))
+        } else {
+            (ProbeOutcome::Failed, Cause::Timeout { after_ms: 0, detail: String::new() })
+        };
+        ProbeResult { outcome, reason: cause.into(), weight: None, took }
+    }
+
+    async fn check_in_path(&self, _: &ServerInPath, _: Duration) -> Option<Reason> {
+        None
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn slow_server_gets_one_probe_at_a_time() {
+    let udp =
+        CheckKind::Steps(StepsCheck { transport: Transport::Udp, tls: None, steps: Vec::new() });
+    let script = CheckKind::script("page".parse().unwrap(), Vec::new(), false);
+    for (kind, seconds) in [(CheckKind::Tcp, 2), (CheckKind::Tcp, 8), (udp, 2), (script, 2)] {
+        let slow = Duration::from_secs(seconds);
+        let server = Serial {
+            time_per_request: Arc::new(Mutex::new(slow)),
+            busy_until: Arc::new(Mutex::new(Instant::now())),
+        };
+        let mut first = inputs(&[("r1", 0)]);
+        Arc::make_mut(&mut first.assignments).get_mut(&target("r1")).unwrap().check.kind = kind;
+        let node = Node::start(server.clone(), first, Instant::now(), Duration::ZERO);
+        sleep(Duration::from_secs(120)).await;
+        assert!(*server.busy_until.lock().unwrap() <= Instant::now() + slow);
+        let failure = node.published.borrow()[&target("r1")].reason.notes().failure;
+        assert_eq!(failure, Some(FailureKind::Slow));
+        *server.time_per_request.lock().unwrap() = Duration::from_millis(1);
+        sleep(slow + Duration::from_secs(2)).await;
+        assert_eq!(node.state("r1"), Some(HealthState::Up));
+    }
 }
