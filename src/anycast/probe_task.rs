@@ -99,10 +99,7 @@ impl Prober {
             let is_expected = view.others(&config.node).any(|(_, peer)| {
                 peer.announcements.get(&service.vip).is_some_and(|theirs| theirs.probes_pass)
             });
-            // A drain pauses the probes, but must not make a failing director look repaired.
-            let is_suspect = self.forwarding.suspects().any(|name| *name == service.name);
-            let mode = if is_suspect { ProbeMode::OnDemand } else { ProbeMode::Continuous };
-            let probes = plan(state, view, service, own, mode);
+            let probes = plan(state, view, service, own);
             let mut of_service = Vec::new();
             for Probe { protocol, from, to, isolation_time } in probes {
                 if protocol == Protocol::Tcp {
@@ -189,10 +186,10 @@ fn plan(
     view: &ClusterView,
     service: &Shared<Service>,
     own: &[InstalledAddress],
-    during_drain: ProbeMode,
 ) -> Vec<Probe> {
     let all = match endpoints(state, view, service, ProbeMode::Continuous) {
-        Err(Unprobed::Draining) => endpoints(state, view, service, during_drain),
+        // These probes close their entries in IPVS.
+        Err(Unprobed::HalfOpen) => endpoints(state, view, service, ProbeMode::OnDemand),
         all => all,
     };
     let all = match all {
@@ -202,9 +199,7 @@ fn plan(
         Err(_) => return Vec::new(),
     };
     let healthy = healthy_servers(state, view, service);
-    // The port changes with the pool, so that no entry of IPVS is kept alive on a former server.
-    let pool: Vec<&str> = healthy.iter().map(|server| server.name.as_str()).collect();
-    let port = source_port(stable_hash(pool.join(" ").as_bytes()));
+    let port = source_port(stable_hash(service.name.as_str().as_bytes()));
     let probe = |protocol, to: SocketAddr, isolation_time| {
         let near = healthy.iter().find(|server| server.can_serve(&to.ip()))?.address;
         let from = SocketAddr::new(source(own, ForwardMethod::Dr, near, to.ip())?, port);

@@ -40,5 +40,5 @@ expect "UDP: the condition ends when r3 listens" wait_until 10 not names server_
 echo "== Without an agent"
 listen r3 udp 54 10.0.0.23
 stop-agent r3
-apply < <(group "\"$VIP\"" && service dns 'protocol = "udp"' 'port = 54' 'scheduler = "rr"' "$UDP" | sed 's/^node = "r3"/agentless = true/')
+apply < <(group "\"$VIP\"" && service dns 'protocol = "udp"' 'port = 54' 'one_packet = true' 'scheduler = "rr"' "$UDP" | sed 's/^node = "r3"/agentless = true/')
 expect "the VIP probes report that some clients fail" wait_until 60 names vip_probe_partial dns .

@@ -15,36 +15,23 @@ expect "plan warns of the LAN" wait_until 5 eval 'on d1 lvs-agent plan "$SCRATCH
 apply < <(
   bgp_group anycast "$VIP" "$V6"
   bgp_service http "addresses = [\"$VIP\"]" 'port = 80'
-  bgp_service udp4 "addresses = [\"$VIP\"]" 'protocol = "udp"' 'port = 80'
-  PREFIX=2001:db8::2 bgp_service udp6 "addresses = [\"$V6\"]" 'protocol = "udp"' 'port = 80'
+  bgp_service udp4 "addresses = [\"$VIP\"]" 'protocol = "udp"' 'port = 80' 'one_packet = true'
+  PREFIX=2001:db8::2 bgp_service udp6 "addresses = [\"$V6\"]" 'protocol = "udp"' 'port = 80' 'one_packet = true'
 )
 expect_routes "both announce" 20 "d1 d2"
 all_fit
 sleep 2
+is_idle() { [ "$(on d2 ipvsadm -Ln | awk '$1 == "->" { n += $5 } END { print n }')" = 0 ]; }
+expect "probes leave no active connection" wait_until 2 is_idle
 
 for family in 4 6; do
   echo "== d2 drops UDP over IPv$family"
   firewall "meta nfproto ipv$family udp dport 80 drop"
   expect_routes "it gets no traffic" 5 d1
-  expect "the service is named" fitness_is r1 "d2 300 service udp$family fails through this director"
+  expect "the service is named" fitness_is d2 "d2 300 service udp$family fails through this director"
   on d2 nft delete table inet fw
   expect_routes "it returns" 10 "d1 d2"
 done
-
-echo "== A drain in a persistent service does not clear a fault"
-cp "$SCRATCH/cluster.toml" "$SCRATCH/first.toml"
-apply < <(bgp_group anycast "$VIP" && bgp_service http 'port = 80' 'persistence = { timeout = "1m" }')
-sleep 4
-firewall "ip daddr $VIP drop"
-expect_routes "d2 withdraws" 15 d1
-on d1 lvs-agent drain r3 >/dev/null
-sleep 8
-expect_routes "it stays withdrawn" 0 d1
-on d2 nft delete table inet fw
-expect_routes "it returns during the drain" 20 "d1 d2"
-on d1 lvs-agent enable r3 >/dev/null
-apply <"$SCRATCH/first.toml"
-sleep 4
 
 echo "== d2 admits only its uplink, and no client sends"
 firewall 'iifname != { lo, eth0 } drop'

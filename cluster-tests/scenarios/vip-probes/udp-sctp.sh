@@ -1,6 +1,6 @@
 #!/bin/bash
 # UDP and SCTP services, by DR and NAT: VIP probes pass and find a director that drops them, and
-# flows keep their server over a switchover.
+# flows keep their server over a switchover. UDP is probed only with one_packet.
 # lab: --ci --packages nft:nftables -- two protocols, each with two forwarding methods
 . "$(dirname "$0")/../lib.sh"
 . "$(dirname "$0")/../lib/spread.sh"
@@ -10,16 +10,17 @@ UDP='check = { type = "udp", steps = [{ send = "x" }, { expect = "r" }] }'
 for server in r1 r2 r3; do
   own=$(address $server)
   on $server sysctl -qw net.ipv4.ip_nonlocal_bind=1
-  start answer-$server on $server perl "$SCRATCH/answer.pl" $server "udp,$VIP,5300" "udp,$own,"{5300,5301} "sctp,$VIP,5302" "sctp,$own,5303"
+  start answer-$server on $server perl "$SCRATCH/answer.pl" $server "udp,$VIP,"{5300,5304} "udp,$own,"{5300,5301,5304} "sctp,$VIP,5302" "sctp,$own,5303"
 done
 apply < <(
   group "\"$VIP\", \"10.0.0.101\""
   service udp-dr "addresses = [\"$VIP\"]" 'scheduler = "rr"' 'protocol = "udp"' 'port = 5300' "$UDP"
   service udp-nat "addresses = [\"$VIP\"]" 'scheduler = "rr"' 'protocol = "udp"' 'port = 5301' 'forward = "nat"' "$UDP"
+  service udp-ops "addresses = [\"$VIP\"]" 'scheduler = "rr"' 'protocol = "udp"' 'port = 5304' 'one_packet = true' "$UDP"
   service sctp-dr "addresses = [\"$VIP\"]" 'scheduler = "rr"' 'protocol = "sctp"' 'port = 5302'
   service sctp-nat "addresses = [\"$VIP\"]" 'scheduler = "rr"' 'protocol = "sctp"' 'port = 5303' 'forward = "nat"'
 )
-expect "all probes pass" wait_until 20 probes_are "passing passing passing passing"
+expect "all probes pass" wait_until 20 probes_are "passing passing unprobed unprobed passing"
 status r1 '.services[] | "\(.name) \(.vip_probe)"'
 
 # flows.pl FILE: opens three flows to each service, waits until FILE exists, and uses them again.
@@ -53,7 +54,7 @@ touch "$SCRATCH/go" && collect flows
 expect_eq "flows that were kept" "$(grep -c kept <<<"$LINE")" 12
 
 for protocol in udp sctp; do
-  expect "all probes pass" wait_until 20 probes_are "passing passing passing passing"
+  expect "all probes pass" wait_until 20 probes_are "passing passing unprobed unprobed passing"
   first=$(holder) && second=$(other "$first")
   firewall "$first" input "ip daddr $VIP meta l4proto $protocol drop"
   expect "$protocol: the VIP moves to $second" wait_until 10 holds "$second"

@@ -92,10 +92,10 @@ expect "but move nothing" holds "$first"
 for server in r1 r2 r3; do start-web $server; done
 
 apply < <(group "\"$VIP\"" && service marked 'mark = 1' 'check = { type = "http", port = 80, path = "/" }')
-expect "a missing mark rule is reported" wait_until 10 has r1 "warning vip_probe_never_passed $first"
+expect "a missing mark rule is reported" wait_until 10 problem r1 'no firewall rule sets the mark 1'
 refused "verify" "service marked fails through its VIP" on d1 lvs-agent verify
 both firewall prerouting "ip daddr $VIP tcp dport 80 meta mark set 1"
-expect "the mark service passes with its rule" wait_until 5 probes_are passing
+expect "the mark service passes with its rule" wait_until 5 show_output on d1 lvs-agent verify
 no_firewall d1 d2
 
 apply < <(group "\"$VIP\"" && service off 'port = 80' 'vip_probe = false' "$HTTP")

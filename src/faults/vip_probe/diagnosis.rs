@@ -109,10 +109,13 @@ struct Tally {
 #[derive(Clone, Debug)]
 pub struct Diagnosis {
     has_check: bool,
+    is_udp: bool,
     /// The kind of attempt that counts now.
     phase: Attempt,
     layer: Layer,
     has_check_failed: bool,
+    /// The checks through the VIP that the diagnosis has started, and that have not ended.
+    open_checks: u32,
     failures: u32,
     symptom: Option<Symptom>,
     /// The first failure through the VIP, of either kind of attempt.
@@ -141,13 +144,15 @@ impl Diagnosis {
         }
         Self {
             has_check: endpoint.check().is_some(),
-            phase: if endpoint.protocol == Protocol::Udp {
+            is_udp: endpoint.protocol == Protocol::Udp,
+            phase: if endpoint.check().is_some() && !endpoint.allows_bare_connections() {
                 Attempt::Check
             } else {
                 Attempt::Connect
             },
             layer: Layer::Forwarding,
             has_check_failed: false,
+            open_checks: 0,
             failures: 0,
             symptom: None,
             missed: None,
@@ -184,7 +189,12 @@ impl Diagnosis {
         }
         let mut attempts = Vec::new();
         // Further attempts only notice a recovery while the last ones time out.
-        if self.started_in_phase < self.needed() || self.ticks.is_multiple_of(WAITING_TICKS) {
+        let is_due =
+            self.started_in_phase < self.needed() || self.ticks.is_multiple_of(WAITING_TICKS);
+        // Checks overlap only once a server has proved prompt, or they would pile up on slow ones.
+        let may_overlap = self.controls.iter().any(|tally| tally.has_passed);
+        if is_due && (self.open_checks == 0 || may_overlap) {
+            self.open_checks += u32::from(self.phase == Attempt::Check);
             (self.started, self.started_in_phase) = (self.started + 1, self.started_in_phase + 1);
             attempts.push(self.phase);
         }
@@ -212,7 +222,10 @@ impl Diagnosis {
     }
 
     pub fn record(&mut self, attempt: Attempt, result: Result<(), Symptom>) {
-        self.has_check_failed |= attempt == Attempt::Check && result.is_err();
+        if attempt == Attempt::Check {
+            self.has_check_failed |= result.is_err();
+            self.open_checks = self.open_checks.saturating_sub(1);
+        }
         match (attempt, result) {
             (Attempt::Control(index), Ok(())) => self.controls[index].has_passed = true,
             (Attempt::Control(index), Err(symptom)) => self.controls[index].symptom = Some(symptom),
@@ -226,8 +239,12 @@ impl Diagnosis {
             (Attempt::Connect | Attempt::Check, Err(symptom)) => {
                 self.missed.get_or_insert_with(|| symptom.clone());
                 if attempt == self.phase {
-                    self.is_intermittent |= self.layer == Layer::Response
-                        && !matches!(symptom, Symptom::Check(_) | Symptom::TurnedAway(_));
+                    let has_connected = !self.is_udp
+                        && matches!(symptom, Symptom::Check(_) | Symptom::TurnedAway(_));
+                    if has_connected {
+                        self.layer = Layer::Response;
+                    }
+                    self.is_intermittent |= self.layer == Layer::Response && !has_connected;
                     (self.failures, self.symptom) = (self.failures + 1, Some(symptom));
                 }
             }
@@ -297,7 +314,7 @@ mod tests {
     use super::*;
     use crate::vip_probe::fixture::endpoint;
     use lvs_model::{
-        Check,
+        Check, Listener, Ports,
         state::fixture::{check, http},
     };
     use rand::{Rng, SeedableRng, rngs::StdRng};
@@ -420,5 +437,26 @@ mod tests {
         let mut diagnosis = Diagnosis::new(&endpoint(|service| service.check = checked()));
         diagnosis.record(Attempt::Connect, Ok(()));
         assert_eq!(diagnosis.tick(), []);
+    }
+
+    #[test]
+    fn checks_overlap_only_beside_a_prompt_server() {
+        let mut diagnosis = Diagnosis::new(&endpoint(|service| service.check = checked()));
+        diagnosis.record(Attempt::Connect, Ok(()));
+        diagnosis.record(Attempt::Check, Err(Symptom::Check("timeout".to_owned())));
+        let attempts = (0..10).flat_map(|_| diagnosis.tick());
+        assert_eq!(attempts.filter(|attempt| *attempt == Attempt::Check).count(), 1);
+        diagnosis.record(Attempt::Control(0), Ok(()));
+        assert!(diagnosis.tick().contains(&Attempt::Check));
+    }
+
+    #[test]
+    fn penalising_server_gets_no_half_open_attempt() {
+        let mut diagnosis = Diagnosis::new(&endpoint(|service| {
+            service.listener = Listener::Ports(Protocol::Tcp, Ports::one(25));
+            service.check = checked();
+        }));
+        diagnosis.record(Attempt::Check, Err(Symptom::Silent));
+        assert_eq!(diagnosis.tick(), [Attempt::Check]);
     }
 }

@@ -55,8 +55,12 @@ pub enum Unprobed {
     NoServer,
     /// Probes could reach the sorry server, or failed servers that `floor` keeps in.
     Degraded,
-    /// Probes would keep a persistence template alive on a drained server.
-    Draining,
+    /// A probe's persistence template would hold up a drain, and bind its whole prefix to a server.
+    Persistent,
+    /// Each probe would count as an open flow for minutes, as with UDP and firewall marks.
+    Flows,
+    /// Probes could not complete their handshake, and would count as active for a minute.
+    HalfOpen,
     /// Probes would count against `upper_threshold`.
     Thresholds,
     /// UDP has no generic probe.
@@ -77,7 +81,11 @@ impl fmt::Display for Unprobed {
             }
             Self::NoServer => "no healthy server takes new connections",
             Self::Degraded => "the sorry server or failed servers get its traffic",
-            Self::Draining => "it is persistent and a server has weight 0",
+            Self::Persistent => "probes would count as persistent clients",
+            Self::Flows => "probes would count as open flows of UDP or a firewall mark",
+            Self::HalfOpen => {
+                "its servers penalise bare connections, and no check can replace them"
+            }
             Self::Thresholds => "probes would count against a server's connection limit",
             Self::NoUdpCheck => "it has no UDP check on its own port",
             Self::NoPort => "no check names one of its ports",
@@ -121,6 +129,11 @@ impl Endpoint {
         let mut ports = self.sample().filter_map(|server| server.port).chain([self.address.port()]);
         ports.any(|port| PENALISING_PORTS.contains(&port))
             || self.service.all_checks().any(penalises)
+    }
+
+    /// Whether a complete connection without data can take the place of the check.
+    pub fn allows_bare_connections(&self) -> bool {
+        self.protocol != Protocol::Udp && !self.is_handshake_only()
     }
 
     /// The time between probes: that of the check which they run, or else of the service's most
@@ -211,7 +224,13 @@ pub fn endpoints(
             }
         }
     }
-    if all.is_empty() { Err(Unprobed::NoServer) } else { Ok(all) }
+    if all.is_empty() {
+        return Err(Unprobed::NoServer);
+    }
+    if mode == ProbeMode::Continuous {
+        all.retain(|endpoint| endpoint.check.is_some() || endpoint.allows_bare_connections());
+    }
+    if all.is_empty() { Err(Unprobed::HalfOpen) } else { Ok(all) }
 }
 
 /// Refuses a pool in which probes would be meaningless or harmful.
@@ -240,8 +259,21 @@ fn admit(
         Err(Unprobed::Degraded)
     } else if mode == ProbeMode::OnDemand {
         Ok(())
-    } else if service.persistence.is_some() && enabled < service.servers.len() {
-        Err(Unprobed::Draining)
+    } else {
+        admit_repeated(service)
+    }
+}
+
+/// Refuses a service in which IPVS would count past probes as present clients.
+fn admit_repeated(service: &Service) -> Result<(), Unprobed> {
+    let has_flows = match service.listener {
+        Listener::Ports(protocol, _) => protocol == Protocol::Udp && !service.one_packet,
+        Listener::Mark(_) => true,
+    };
+    if service.persistence.is_some() {
+        Err(Unprobed::Persistent)
+    } else if has_flows {
+        Err(Unprobed::Flows)
     } else if service.servers.values().any(|server| server.thresholds.upper > 0) {
         Err(Unprobed::Thresholds)
     } else {

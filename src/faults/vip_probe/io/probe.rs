@@ -18,7 +18,7 @@ use lvs_health::{
     path_probe::{send_as_stand_in, stand_in_address},
 };
 use lvs_model::{
-    Check, Layer, ProbeFailure, ProbeObstacle, ProbeSource, Protocol, RealServer, Symptom,
+    Check, Layer, ProbeFailure, ProbeObstacle, ProbeSource, RealServer, Symptom,
     verdict::{Cause, Reason, check_address},
 };
 use std::{
@@ -193,7 +193,7 @@ impl<'a> Probe<'a> {
             let check = Check { source, ..check.clone() };
             let result = self.check(self.server(0), address, &check).await;
             // This node may lack the check's password file.
-            if result.is_ok() || protocol == Protocol::Udp {
+            if result.is_ok() || !self.endpoint.allows_bare_connections() {
                 return result;
             }
         }

@@ -78,16 +78,16 @@ fn single_ports_are_probed_and_ranges_are_not() {
 
 #[test]
 fn mark_uses_the_port_of_its_check() {
-    assert_eq!(
-        with(|service| (service.listener, service.check) = (Listener::Mark(1), http_at(81)))
-            .unwrap(),
-        ["81 check guess"]
-    );
+    let checked = planned(ProbeMode::OnDemand, |state| {
+        service(&mut state.rules).listener = Listener::Mark(1);
+        service(&mut state.rules).check = http_at(81);
+    });
+    assert_eq!(checked.unwrap(), ["81 check guess"]);
     let unchecked = |state: &mut ClusterState| {
         let service = service(&mut state.rules);
         (service.listener, service.check) = (Listener::Mark(1), None);
     };
-    assert_eq!(planned(ProbeMode::Continuous, unchecked), Err(Unprobed::NoPort));
+    assert_eq!(planned(ProbeMode::Continuous, unchecked), Err(Unprobed::Flows));
     assert_eq!(
         planned(ProbeMode::OnDemand, unchecked).unwrap(),
         ["80 connect guess", "443 connect guess"]
@@ -95,11 +95,24 @@ fn mark_uses_the_port_of_its_check() {
 }
 
 #[test]
-fn udp_needs_a_udp_check() {
-    assert_eq!(
-        with(|service| service.listener = Listener::Ports(Protocol::Udp, Ports::one(80))),
-        Err(Unprobed::NoUdpCheck)
-    );
+fn udp_needs_one_packet_and_a_udp_check() {
+    for (one_packet, expected) in [(false, Unprobed::Flows), (true, Unprobed::NoUdpCheck)] {
+        let planned = with(|service| {
+            service.listener = Listener::Ports(Protocol::Udp, Ports::one(80));
+            service.one_packet = one_packet;
+        });
+        assert_eq!(planned, Err(expected));
+    }
+}
+
+#[test]
+fn half_open_probes_run_only_on_demand() {
+    let database = |state: &mut ClusterState| {
+        service(&mut state.rules).listener = Listener::Ports(Protocol::Tcp, Ports::one(3306));
+        service(&mut state.rules).check = http_at(9200);
+    };
+    assert_eq!(planned(ProbeMode::Continuous, database), Err(Unprobed::HalfOpen));
+    assert_eq!(planned(ProbeMode::OnDemand, database).unwrap(), ["3306 connect"]);
 }
 
 #[test]
@@ -108,8 +121,7 @@ fn probes_that_would_distort_the_pool_run_only_on_demand() {
         |state: &mut ClusterState| server_of(&mut state.rules, "r1").thresholds.upper = 10;
     assert_eq!(planned(ProbeMode::Continuous, limited), Err(Unprobed::Thresholds));
     assert!(planned(ProbeMode::OnDemand, limited).is_ok());
-    let draining = |state: &mut ClusterState| {
-        server_of(&mut state.rules, "r1").weight = Weight(0);
+    let persistent = |state: &mut ClusterState| {
         service(&mut state.rules).persistence = Some(Persistence {
             timeout: Duration::from_secs(60),
             ipv4_prefix: 32,
@@ -117,7 +129,7 @@ fn probes_that_would_distort_the_pool_run_only_on_demand() {
             engine: None,
         });
     };
-    assert_eq!(planned(ProbeMode::Continuous, draining), Err(Unprobed::Draining));
+    assert_eq!(planned(ProbeMode::Continuous, persistent), Err(Unprobed::Persistent));
 }
 
 #[test]

@@ -40,6 +40,9 @@ const REPLAN: Duration = Duration::from_millis(200);
 /// Interval for checking the bypass. A diagnosis takes longer, so a flushed ruleset raises no
 /// alarm.
 const UPKEEP: Duration = Duration::from_secs(1);
+/// Stretches the time between probes. In step with a periodic client, they would always take the
+/// same turns of a round robin, and leave that client the others.
+const DRIFT: f64 = 1.07;
 /// A job sends at most two. One that is dropped only delays the active director's evidence.
 const SUSPICIONS_QUEUED: usize = 64;
 
@@ -88,7 +91,7 @@ pub async fn run_prober(inputs: ProbeInputs, handle: VipProber, shutdown: Cancel
     let (mut requests, mut rounds) = (handle.take_requests(), JoinSet::new());
     prober.replan().await;
     loop {
-        let job_at = prober.tracker.gap().map(|gap| prober.last_job + gap);
+        let job_at = prober.tracker.gap().map(|gap| prober.last_job + gap.mul_f64(DRIFT));
         let upkeep_at = (job_at.is_some() || !prober.host.is_idle()).then_some(prober.upkeep_at);
         // Cancel-safe: each arm waits on a channel, a set of tasks or a fixed instant.
         tokio::select! {

@@ -49,11 +49,9 @@ impl IngressProber {
             answered.extend(syns.iter().map(|syn| syn.sequence).find(|sent| *sent == sequence));
         }
         for syn in syns {
-            // IPVS ignores a reset in SYN_RECV, so every probe would reuse the first one's entry,
-            // with its server and forwarding method. After an ACK, the reset closes the entry.
-            if !answered.contains(&syn.sequence) {
-                send(syn.acknowledgement_from(PORT))?;
-            }
+            // IPVS ignores a reset in SYN_RECV. The entry would count as an active connection, and
+            // keep its server and forwarding method. After an ACK, the reset closes it.
+            send(syn.acknowledgement_from(PORT))?;
             // Also without a reply, which the server may have sent elsewhere.
             let reset = Segment { sequence: syn.sequence.wrapping_add(1), is_reset: true, ..*syn };
             send(reset.packet_from(PORT, 0))?;
