@@ -25,7 +25,11 @@ mod tracks;
 
 pub use local::{
     LocalNode, SelfReports, drain_reports,
-    io::tcp_sockets::{tcp_connections, tcp_listeners},
+    io::{
+        process_table::ignored_process,
+        tcp_sockets::{tcp_connections, tcp_listeners},
+    },
+    processes::IgnoredProcess,
     watch_listeners, watch_overrides, watch_processes,
 };
 pub use observer::{
@@ -38,6 +42,7 @@ pub use probes::io::{
     ping,
     post::{Connection, Deadline, read_file},
     probe::probe,
+    refusals::check_refusals,
 };
 pub use result::{ProbeOutcome, ProbeResult};
 pub use script_runner::io::client::{RunnerChannelError, ScriptRunner};

@@ -60,5 +60,14 @@ rules 'name = "nobody"' >"$SCRATCH/nobody.toml"
 show_output on d1 lvs-agent apply "$SCRATCH/nobody.toml"
 expect "a missing process marks the server down" wait_until 5 is_judged r2 down
 expect "explain gives the reason" wait_until 5 explain_shows r2 "no process named nobody"
+
+# A program that an ordinary account has started.
+cp /bin/sleep /run/shop
+start shop setpriv --reuid 4000 --regid 4000 --clear-groups /run/shop 600
+rules 'name = "shop"' | show_output on d1 lvs-agent apply -
+expect "the reason names the account" wait_until 5 explain_shows r2 "shop is ignored, since user 4000"
+rules $'name = "shop"\nuser = 4000' | show_output on d1 lvs-agent apply -
+expect "it counts once the check names that" wait_until 5 explain_shows r2 "r2 (its own agent): up .*shop is running"
+end shop
 sed '$a agentless = true' "$SCRATCH/name.toml" >"$SCRATCH/agentless.toml"
 refused "a server without an agent" 'agentless.toml:[0-9]+:[0-9]+: a process check needs an agent on the server' on d1 lvs-agent apply "$SCRATCH/agentless.toml"

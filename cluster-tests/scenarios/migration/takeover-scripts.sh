@@ -55,6 +55,14 @@ chmod 700 $BOARD/notify
 refused "a script that its user cannot run" "not executable for nobody" inside d1 /run/lvs/lvs-agent takeover
 chmod 755 $BOARD/notify
 
+# keepalived cannot track processes on the lab's kernel, so only its file gets such a track.
+cp /bin/sleep $BOARD/shop
+inside d1 setsid -f setpriv --reuid 4000 --regid 4000 --clear-groups $BOARD/shop 900 >/dev/null 2>&1
+sed -i.loaded 's/^vrrp_instance.*/vrrp_track_process shop {\nprocess shop\n}\n&\ntrack_process {\nshop\n}/' $BOARD/keepalived.conf
+inside d1 /run/lvs/lvs-agent takeover --dry-run --force --json | jq -r .agent_file >"$SCRATCH/agent.toml"
+expect "a process track gets the account of its program" grep -qx 'user = "4000"' "$SCRATCH/agent.toml"
+mv $BOARD/keepalived.conf{.loaded,}
+
 # fail_and_recover NAME: the track fails, starts its daemon, and passes again.
 fail_and_recover() {
   inside d1 touch /tmp/no-proxy

@@ -48,6 +48,24 @@ pub enum ProcessState {
     Missing(String),
     /// Unknown until an operator fixes something on this node, with the reason.
     Hidden(String),
+    /// Counts as not running, since any user could have made the evidence.
+    Ignored(IgnoredProcess),
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum IgnoredProcess {
+    #[error(
+        "process {name} is ignored, since user {user} runs it outside a system unit: set \
+         `user = \"{user}\"`"
+    )]
+    OfUser { name: String, user: String },
+    #[error(
+        "process {pid} is ignored, since it is newer than {pidfile} and has another owner: let \
+         its account write that file"
+    )]
+    NewerThanPidfile { pid: i32, pidfile: String },
+    #[error("{0}")]
+    PlantedPidfile(String),
 }
 
 /// Builds the self-reports from the process states. `previous` has the last reports, whose start
@@ -64,6 +82,7 @@ pub fn self_reports(
                 (HealthState::Up, format!("{process} is running (PID {number})").into())
             }
             ProcessState::Missing(why) => (HealthState::Down, why.as_str().into()),
+            ProcessState::Ignored(why) => (HealthState::Down, why.to_string().into()),
             ProcessState::Hidden(why) => (HealthState::Unable, why.as_str().into()),
         })
     };

@@ -14,15 +14,28 @@ pub enum ProcessCheck {
     Name(String),
     /// The process whose PID is in this file.
     Pidfile(String),
+    /// Like `Name`, but a process of this account, given by name or UID, counts too.
+    NameWithUser { name: String, user: String },
 }
 
 impl ProcessCheck {
+    pub fn named(name: String, user: Option<String>) -> Self {
+        match user {
+            Some(user) => Self::NameWithUser { name, user },
+            None => Self::Name(name),
+        }
+    }
+
     /// The keys in cluster file syntax.
     pub fn keys(&self) -> CheckKeys {
         let mut keys = CheckKeys::default();
         match self {
             ProcessCheck::Name(name) => keys.text("name", name),
             ProcessCheck::Pidfile(path) => keys.text("pidfile", path),
+            ProcessCheck::NameWithUser { name, user } => {
+                keys.text("name", name);
+                keys.text("user", user);
+            }
         }
         keys
     }
@@ -32,7 +45,7 @@ impl ProcessCheck {
 impl fmt::Display for ProcessCheck {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            ProcessCheck::Name(name) => f.write_str(name),
+            ProcessCheck::Name(name) | ProcessCheck::NameWithUser { name, .. } => f.write_str(name),
             ProcessCheck::Pidfile(path) => write!(f, "the process of {path}"),
         }
     }

@@ -13,6 +13,8 @@ pub use enrol::EnrolConfig;
 pub use http::{HttpConfig, HttpLogin, HttpTls};
 pub use vrrp::VrrpDelays;
 
+pub(super) use command::process_user;
+
 use super::{
     document::{Decoded, Located, Parser, Part, Table, clip, integer, other_format, parsed, text},
     problem::{ProblemCollector, Problems},

@@ -39,6 +39,22 @@ pub(super) fn with_role_tracks(imported: &str, names: &[TrackName]) -> String {
     imported.lines().map(line).collect()
 }
 
+/// Adds `user` to each process track for whose program `user_of` names an account.
+pub(super) fn with_process_users(
+    imported: &str,
+    user_of: impl Fn(&str) -> Option<String>,
+) -> String {
+    let mut text = String::new();
+    for line in imported.lines() {
+        text.push_str(&format!("{line}\n"));
+        let keys = line.parse::<Table>().unwrap_or_default();
+        if let Some(user) = keys.get("process").and_then(Value::as_str).and_then(&user_of) {
+            text.push_str(&format!("user = {}\n", Value::from(user)));
+        }
+    }
+    text
+}
+
 /// Appends the imported tables that `existing` lacks. Its own text stays as it is.
 fn merge(existing: &str, imported: &str) -> String {
     let parse = |text: &str| text.parse::<Table>().unwrap_or_default();
@@ -143,5 +159,12 @@ mod tests {
         let expected = format!("{existing}\n[[track]]\nname = \"b\"\naddress = \"192.0.2.9\"");
         assert_eq!(merged.parse::<Table>().unwrap(), expected.parse::<Table>().unwrap());
         assert_eq!(merge(&merged, IMPORTED), merged);
+    }
+
+    #[test]
+    fn process_track_gets_the_account_of_its_program() {
+        let imported = "[[track]]\nprocess = \"shop\" # note\n[[track]]\nprocess = \"nginx\"\n";
+        let text = with_process_users(imported, |name| (name == "shop").then(|| "app".to_owned()));
+        assert_eq!(text, imported.replace("note\n", "note\nuser = \"app\"\n"));
     }
 }

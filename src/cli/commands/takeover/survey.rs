@@ -27,9 +27,11 @@ use lvs_dataplane::kernel::{
     io::{address::Addresses, host_network},
     own_address::{WantedAddress, choose},
 };
+use lvs_health::{IgnoredProcess, ignored_process};
 use lvs_import::{Import, Report};
 use lvs_model::{
     MoveReceiver, NodeName, Role, TrackName,
+    check::process::ProcessCheck,
     config::{
         AgentConfig, LoadError, cluster, decode_file, load_agent, parse_agent, read_agent,
         value::DEFAULT_PORT,
@@ -91,8 +93,9 @@ impl Survey {
         let is_server =
             is_own_server(&rules, address.ip()) && !kernel.vips_on_lo(&rules).is_empty();
         let own = directors.first().map_or("", |director| director.agent_file.as_str());
+        let own = agent_file::with_process_users(own, ordinary_user_of);
         let imported_agent_file = agent_file::with_identity(
-            &agent_file::with_role_tracks(own, &opts.role_track),
+            &agent_file::with_role_tracks(&own, &opts.role_track),
             address,
             is_server,
         );
@@ -291,6 +294,12 @@ pub(super) fn objections(
          right for both, or if there is no other",
     );
     lines
+}
+
+/// The account that runs a program, if keepalived counts its process and the agent would not.
+fn ordinary_user_of(program: &str) -> Option<String> {
+    let ignored = ignored_process(&ProcessCheck::Name(program.to_owned()))?;
+    if let IgnoredProcess::OfUser { user, .. } = ignored { Some(user) } else { None }
 }
 
 /// An existing agent.toml keeps its own tracks, so the option may have had no effect.

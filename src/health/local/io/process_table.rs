@@ -2,8 +2,9 @@
 
 use super::process_exit::{ProcessHandle, WatchedProcess};
 use crate::{
-    local::processes::ProcessState,
+    local::processes::{IgnoredProcess, ProcessState},
     probes::io::check_files::{self, Content},
+    script_runner::io::server::account::user_name,
 };
 use lvs_base::{
     clock::{BootClock, BootInstant, Clock},
@@ -12,6 +13,7 @@ use lvs_base::{
 use lvs_model::check::process::ProcessCheck;
 use rustix::{io::Errno, process::Pid};
 use std::{
+    cell::LazyCell,
     collections::{BTreeMap, BTreeSet},
     fs::{self, Metadata},
     io::{self, ErrorKind, Read},
@@ -83,21 +85,24 @@ impl Process {
 pub fn find(
     wanted: BTreeSet<ProcessCheck>,
 ) -> BTreeMap<ProcessCheck, Result<Process, ProcessState>> {
-    let named = wanted.iter().filter_map(|process| match process {
-        ProcessCheck::Name(name) => Some(name.as_str()),
-        ProcessCheck::Pidfile(_) => None,
-    });
-    let mut by_name = by_names(&named.collect());
+    let running = LazyCell::new(names);
     let found = wanted.into_iter().map(|process| {
         let found = match &process {
-            ProcessCheck::Name(name) => {
-                by_name.remove(name).unwrap_or_else(|| Err(no_process(name)))
-            }
+            ProcessCheck::Name(name) => by_name(&running, name, None),
+            ProcessCheck::NameWithUser { name, user } => by_name(&running, name, Some(user)),
             ProcessCheck::Pidfile(path) => by_pidfile(path),
         };
         (process, found)
     });
     found.collect()
+}
+
+/// Returns the reason if the process seems to run, but does not count.
+pub fn ignored_process(process: &ProcessCheck) -> Option<IgnoredProcess> {
+    match find([process.clone()].into()).remove(process)? {
+        Err(ProcessState::Ignored(why)) => Some(why),
+        Ok(_) | Err(_) => None,
+    }
 }
 
 /// If /proc hides other users' processes, a missing process proves nothing.
@@ -111,44 +116,40 @@ fn no_process(name: &str) -> ProcessState {
     }
 }
 
-fn by_names(names: &BTreeSet<&str>) -> BTreeMap<String, Result<Process, ProcessState>> {
-    let (mut found, mut of_users) = (BTreeMap::new(), BTreeMap::new());
-    let entries = if names.is_empty() { None } else { fs::read_dir("/proc").ok() };
-    for entry in entries.into_iter().flatten().flatten() {
-        let Some(number) = entry.file_name().to_str().and_then(|name| name.parse().ok()) else {
+/// The PID and name of every process.
+fn names() -> Vec<(i32, String)> {
+    let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
+    let numbers = entries.filter_map(|entry| entry.file_name().to_str()?.parse::<i32>().ok());
+    numbers.filter_map(|number| Some((number, name_of(number)?))).collect()
+}
+
+/// Finds a process of a service, or of the account `allowed`.
+fn by_name(
+    running: &[(i32, String)],
+    name: &str,
+    allowed: Option<&str>,
+) -> Result<Process, ProcessState> {
+    let mut ignored = None;
+    for &(number, _) in running.iter().filter(|(_, listed)| listed == name) {
+        let opened = Process::open(number).map_err(|error| watch_error(number, &error))?;
+        // The PID may have been reused meanwhile.
+        let Some(process) = opened.filter(|_| name_of(number).as_deref() == Some(name)) else {
             continue;
         };
-        let Some(name) = name_of(number)
-            .filter(|name| names.contains(name.as_str()) && !found.contains_key(name))
-        else {
-            continue;
-        };
-        let opened = Process::open(number);
-        match ProcessOwner::of(i32::unsigned_abs(number)) {
-            Some(ProcessOwner::Service) => {}
+        match ProcessOwner::of(number.unsigned_abs()) {
+            Some(ProcessOwner::Service) => return Ok(process),
             Some(ProcessOwner::User(uid)) => {
-                let why = format!(
-                    "no process named {name}, except one of user {uid} that is no service: start \
-                     it from a system unit, or use `pidfile`"
-                );
-                of_users.insert(name, Err(ProcessState::Missing(why)));
-                continue;
+                let user = user_name(uid);
+                if allowed.is_some_and(|allowed| allowed == user || allowed.parse() == Ok(uid)) {
+                    return Ok(process);
+                }
+                ignored
+                    .get_or_insert_with(|| IgnoredProcess::OfUser { name: name.to_owned(), user });
             }
-            None => continue,
-        }
-        match opened {
-            // The PID may have been reused meanwhile.
-            Ok(Some(process)) if name_of(number).as_ref() == Some(&name) => {
-                drop(found.insert(name, Ok(process)))
-            }
-            Ok(_) => {}
-            Err(error) => drop(found.insert(name, Err(watch_error(number, &error)))),
-        }
-        if found.len() == names.len() {
-            break;
+            None => {}
         }
     }
-    of_users.into_iter().chain(found).collect()
+    Err(ignored.map_or_else(|| no_process(name), ProcessState::Ignored))
 }
 
 fn name_of(number: i32) -> Option<String> {
@@ -159,14 +160,19 @@ fn name_of(number: i32) -> Option<String> {
 
 fn by_pidfile(path: &str) -> Result<Process, ProcessState> {
     let (number, file) = read_pidfile(path).map_err(|error| match error.kind() {
-        _ if Planted::cause_of(&error).is_some() => ProcessState::Missing(error.to_string()),
+        _ if Planted::cause_of(&error).is_some() => {
+            ProcessState::Ignored(IgnoredProcess::PlantedPidfile(error.to_string()))
+        }
         ErrorKind::NotFound => ProcessState::Missing(format!("{path} does not exist")),
         _ => ProcessState::Hidden(format!("cannot read {path}: {error}")),
     })?;
     let number =
         number.ok_or_else(|| ProcessState::Missing(format!("{path} does not contain a PID")))?;
     let process = Process::open(number).map_err(|error| watch_error(number, &error))?;
-    let process = process.filter(|process| !process.reuses_pid_of(&file));
+    if process.as_ref().is_some_and(|process| process.reuses_pid_of(&file)) {
+        let why = IgnoredProcess::NewerThanPidfile { pid: number, pidfile: path.to_owned() };
+        return Err(ProcessState::Ignored(why));
+    }
     process.ok_or_else(|| ProcessState::Missing(format!("process {number} from {path} has exited")))
 }
 
@@ -241,7 +247,7 @@ mod tests {
 
     #[test]
     #[ignore = "needs root"]
-    fn users_process_counts_only_through_its_pidfile() {
+    fn users_process_counts_only_by_pidfile_or_user() {
         let (scratch, name) = (Scratch::new(), format!("shop{}", std::process::id()));
         let (program, path) = (scratch.path().join(&name), scratch.path().join("pid"));
         symlink("/bin/sleep", &program).unwrap();
@@ -255,6 +261,9 @@ mod tests {
         assert_eq!(by_file(), is_service, "the file is about an earlier process");
         chown(&path, Some(4000), None).unwrap();
         assert!(by_file(), "the file is its own");
+        let with_user = |user: &str| ProcessCheck::named(name.clone(), Some(user.to_owned()));
+        assert!(find_one(with_user("4000")).is_ok());
+        assert_eq!(ignored_process(&with_user("4001")).is_none(), is_service);
         assert_eq!(find_one(ProcessCheck::Name(name)).is_ok(), is_service);
         child.kill().unwrap();
         child.wait().unwrap();

@@ -7,6 +7,7 @@ use crate::{
     local::io::planted,
     script_runner::{io::server::account::Account, reserved::Reserved},
 };
+use lvs_base::io::local_users::Planted;
 use lvs_model::{
     check::secret_file::SECRETS_DIRECTORY,
     config::{
@@ -46,6 +47,22 @@ pub(crate) fn open(path: impl AsRef<Path>, content: Content) -> io::Result<File>
     let policy = POLICY.read().unwrap_or_else(PoisonError::into_inner).clone();
     policy.open(path.as_ref(), content)
 }
+
+/// Returns the reason if [`open`] refuses the file, as opposed to failing.
+pub(crate) fn refusal(path: &Path, content: Content) -> Option<String> {
+    let error = open(path, content).err()?;
+    match Planted::cause_of(&error) {
+        Some(planted) => Some(planted.to_string()),
+        None => {
+            let refused: &Refused = error.get_ref()?.downcast_ref()?;
+            Some(format!("{} is {refused}", path.display()))
+        }
+    }
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("refused, since {0}")]
+struct Refused(String);
 
 /// The part of a file that a check uses.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -105,7 +122,7 @@ impl FilePolicy {
 
     fn open(&self, path: &Path, content: Content) -> io::Result<File> {
         let refusal = |why: &dyn std::fmt::Display| {
-            io::Error::new(io::ErrorKind::PermissionDenied, format!("refused, since {why}"))
+            io::Error::new(io::ErrorKind::PermissionDenied, Refused(why.to_string()))
         };
         let is_secret = matches!(content, Content::Secret | Content::Key);
         // A stored configuration may be older than the parser's check.

@@ -14,6 +14,7 @@ pub(crate) mod post;
 pub(crate) mod probe;
 mod protocol;
 pub mod reach;
+pub(crate) mod refusals;
 mod script;
 mod secret_files;
 mod tcp;

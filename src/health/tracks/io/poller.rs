@@ -166,6 +166,7 @@ impl TrackPoller {
             Ok(Ok(Some(Err(ProcessState::Missing(why) | ProcessState::Hidden(why))))) => {
                 TrackResult::Failed(why)
             }
+            Ok(Ok(Some(Err(ProcessState::Ignored(why))))) => TrackResult::Failed(why.to_string()),
             Ok(Ok(None)) => TrackResult::Skipped,
             Ok(Err(error)) => TrackResult::Failed(error.to_string()),
             Err(_) => {

@@ -121,6 +121,21 @@ fn run_as(value: &DeValue<'_>) -> Decoded<RunAs> {
     if is_root { Ok(RunAs::Root) } else { script_user(value).map(RunAs::User) }
 }
 
+/// Reads the `user` of a process check or track.
+pub(in crate::config) fn process_user(
+    table: &mut Table<'_>,
+    problems: &mut ProblemCollector<'_>,
+) -> Option<String> {
+    let user = table.optional("user", run_as, problems)?;
+    if table.has("pidfile") {
+        problems.add(user.at, "`user` is for a process by name: a `pidfile` needs none");
+    }
+    Some(match user.value {
+        RunAs::Root => "root".to_owned(),
+        RunAs::User(account) => account.to_string(),
+    })
+}
+
 /// Errors do not quote the line, which may hold a password.
 pub(super) fn line(text: &str) -> Decoded<String> {
     // The shell would take the carriage return for part of the last word.

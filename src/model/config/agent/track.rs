@@ -55,6 +55,7 @@ struct KindKeys {
     interface: Option<Located<String>>,
     process: Option<Located<String>>,
     pidfile: Option<Located<String>>,
+    process_user: Option<String>,
     command: Option<Located<String>>,
     user: Option<RunAs>,
     environment: Environment,
@@ -181,7 +182,11 @@ impl KindKeys {
             ("group", TrackType::Command),
             ("addresses", TrackType::Ping),
         ];
-        let given = TYPE_OF_KEY.into_iter().filter(|(key, _)| table.has(key)).collect();
+        let is_process = table.has("process") || table.has("pidfile");
+        let mut given: Vec<_> = TYPE_OF_KEY.into_iter().filter(|(key, _)| table.has(key)).collect();
+        if is_process {
+            given.retain(|(key, _)| *key != "user");
+        }
         let args = table.list("args", text(arg), problems);
         if let Some(args) = args.as_ref().filter(|args| args.items.len() > MAX_ARGS) {
             problems.add(args.at, format!("`args`: at most {MAX_ARGS}"));
@@ -192,7 +197,7 @@ impl KindKeys {
         {
             problems.add(list.at, format!("`addresses`: name 1 to {MAX_PING_ADDRESSES} hosts"));
         }
-        let has_user = table.has("command") || table.has("user");
+        let has_user = !is_process && (table.has("command") || table.has("user"));
         Self {
             script: table.optional("script", parsed::<ScriptName>, problems),
             args: args.map(|args| args.items.into_iter().map(inner).collect()).unwrap_or_default(),
@@ -201,6 +206,7 @@ impl KindKeys {
             interface: table.optional("interface", text(value::interface), problems),
             process: table.optional("process", text(value::process_name), problems),
             pidfile: table.optional("pidfile", text(pidfile), problems),
+            process_user: is_process.then(|| command::process_user(table, problems)).flatten(),
             command: table.optional("command", text(command::line), problems),
             user: has_user.then(|| command::user(table, default_user, problems)).flatten(),
             environment: command::environment(table, problems),
@@ -257,7 +263,8 @@ impl KindKeys {
             }
             TrackType::Interface => Some(TrackKind::Interface(self.interface?.value)),
             TrackType::Process => {
-                let by_name = self.process.map(|name| ProcessCheck::Name(name.value));
+                let by_name =
+                    self.process.map(|name| ProcessCheck::named(name.value, self.process_user));
                 by_name
                     .or(self.pidfile.map(|path| ProcessCheck::Pidfile(path.value)))
                     .map(TrackKind::Process)

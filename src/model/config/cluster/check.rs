@@ -112,7 +112,7 @@ const KEYS_OF_TYPES: [(&str, &str); 35] = [
     ("name", "\"process\", \"dns\", \"smtp\" and \"grpc\""),
     ("pidfile", "\"process\""),
     ("transport", "\"dns\" and \"sip\""),
-    ("user", "protocols that log in"),
+    ("user", "\"process\" and protocols that log in"),
     ("password_file", "protocols that log in"),
     ("secret_file", "\"radius\""),
     ("database", "\"mysql\" and \"postgresql\""),

@@ -257,6 +257,10 @@ fn process() -> Vec<Key> {
         Key::new("pidfile", text())
             .if_absent("required, or `name`")
             .about("A PID file on the server."),
+        Key::new("user", text()).about(
+            "With `name`: an account, by name or UID, whose process counts even if it is not \
+             [a service](security.md#local-users).",
+        ),
     ]
 }
 

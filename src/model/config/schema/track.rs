@@ -81,7 +81,7 @@ fn by_type() -> Vec<Key> {
             .about("The local interface name."),
         Key::new("process", text()).if_absent("required for `process`, or `pidfile`").about(
             "The name of [a service](security.md#local-users) as `ps -e` shows it (15 bytes \
-             at most).",
+             at most). With `user`, a process of that account counts too.",
         ),
         Key::new("pidfile", text()).about("A PID file, instead of `process`."),
         Key::new("script", name()).if_absent("required for `script`").about(

@@ -51,8 +51,7 @@ impl Account {
     /// # Errors
     /// The user does not exist or is root.
     pub fn look_up(user: &ScriptUser) -> Result<Self, AccountError> {
-        let text = File::open(Path::new(PASSWD)).and_then(|file| read_text(file, MAX_PASSWD_BYTES));
-        Self::find(&text.map_err(AccountError::LookUp)?, user)
+        Self::find(&read_passwd().map_err(AccountError::LookUp)?, user)
     }
 
     pub fn root() -> Self {
@@ -95,6 +94,17 @@ impl Account {
             }
         }
     }
+}
+
+/// The name of a local user, or else its UID.
+pub fn user_name(uid: u32) -> String {
+    let passwd = read_passwd().unwrap_or_default();
+    let found = passwd.lines().filter_map(entry).find(|(_, listed, _)| *listed == uid);
+    found.map_or_else(|| uid.to_string(), |(name, ..)| name.to_owned())
+}
+
+fn read_passwd() -> io::Result<String> {
+    read_text(File::open(PASSWD)?, MAX_PASSWD_BYTES)
 }
 
 /// Parses `name:password:uid:gid:…`. -1 is not a valid ID (setresuid(2)).

@@ -5,6 +5,7 @@ use crate::{
     CheckKind,
     check::process::ProcessCheck,
     config::{
+        agent::process_user,
         document::{Decoded, Table, clip, text},
         problem::ProblemCollector,
         value,
@@ -18,6 +19,7 @@ pub(super) fn read(
     let (has_name, has_pidfile) = (table.has("name"), table.has("pidfile"));
     let by_name = table.optional("name", text(value::process_name), problems);
     let by_file = table.optional("pidfile", text(pidfile), problems);
+    let user = process_user(table, problems);
     if has_name == has_pidfile {
         let what =
             "needs `name`, for example \"nginx\", or `pidfile`, for example \"/run/nginx.pid\"";
@@ -25,7 +27,7 @@ pub(super) fn read(
         problems.add(table.at, format!("{} of type \"process\" {what}{both}", table.title));
         return None;
     }
-    let by_name = by_name.map(|name| ProcessCheck::Name(name.value));
+    let by_name = by_name.map(|name| ProcessCheck::named(name.value, user));
     by_name.or(by_file.map(|path| ProcessCheck::Pidfile(path.value))).map(CheckKind::Process)
 }
 

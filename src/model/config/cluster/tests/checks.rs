@@ -184,7 +184,10 @@ fn kind() -> impl Strategy<Value = CheckKind> {
     });
     let file = "/[ -~é]{0,9}[a-z}]".prop_map(|path| CheckKind::File { path });
     let process = prop_oneof![
-        "[ -.0-~]{1,15}".prop_map(ProcessCheck::Name),
+        "[ -.0-~]{1,15}".prop_map(|name| {
+            let user = (name.len() > 8).then(|| "4000".to_owned());
+            ProcessCheck::named(name, user)
+        }),
         "/[ -~é]{0,9}[a-z}]".prop_map(ProcessCheck::Pidfile)
     ];
     prop_oneof![

@@ -1,0 +1,63 @@
+//! Finds the scripts and files that this node would deny to a check, without running it.
+
+use super::check_files::{Content, refusal};
+use crate::script_runner::reserved::Reserved;
+use lvs_model::{
+    CheckKind,
+    check::{secret_file::SecretFile, steps::Step},
+    config::AgentConfig,
+};
+use std::path::PathBuf;
+
+/// Returns each refusal with its remedy. Call `restrict_check_files` first, and expand the path of a
+/// `file` check.
+pub fn check_refusals(config: &AgentConfig, kind: &CheckKind) -> Vec<String> {
+    let mut refusals = Vec::new();
+    if let CheckKind::Script { script, args, .. } = kind
+        && let Some(scripts) = &config.scripts
+    {
+        let file = scripts.directory.join(script.as_str());
+        refusals.extend(Reserved::by(config).admit(script, &file, args).err());
+    }
+    for (path, content) in files(kind) {
+        refusals.extend(refusal(&path, content));
+    }
+    refusals
+}
+
+fn files(kind: &CheckKind) -> Vec<(PathBuf, Content)> {
+    let secret = |file: &SecretFile| (file.path(), Content::Secret);
+    let mut files = Vec::new();
+    match kind {
+        CheckKind::Http(check) => {
+            for request in check.requests() {
+                files.extend(request.header_files.values().chain(&request.send_file).map(secret));
+            }
+        }
+        CheckKind::Steps(check) => {
+            for step in &check.steps {
+                if let Step::SendFile(file) = step {
+                    files.push(secret(file));
+                }
+            }
+        }
+        CheckKind::Protocol(check) => {
+            for path in check.password_file.iter().chain(&check.secret_file) {
+                files.push((path.into(), Content::Secret));
+            }
+        }
+        CheckKind::Script { arg_files, .. } => files.extend(arg_files.values().map(secret)),
+        CheckKind::File { path } => files.push((path.into(), Content::Number)),
+        CheckKind::Tcp | CheckKind::Ping | CheckKind::Dns(_) | CheckKind::Process(_) => {}
+    }
+    if let Some(tls) = kind.tls() {
+        if let Some(path) = &tls.ca {
+            files.push((path.into(), Content::Certificates));
+        }
+        if let Some(client) = &tls.client {
+            files.push((PathBuf::from(&client.certificate), Content::Certificates));
+            files.push((PathBuf::from(&client.key), Content::Key));
+        }
+    }
+    files
+}
