@@ -3,6 +3,7 @@
 
 mod decide;
 mod preflight;
+mod refusals;
 mod service;
 mod turn;
 
@@ -40,6 +41,7 @@ pub(super) async fn run(
     args: &RestartArgs,
 ) -> Result<Exit, CommandFailure> {
     let (agent, before) = wait_for_worker(client, data_dir).await?;
+    refusals::require_none(client, global, &agent, &before).await?;
     let this = Version::current();
     let mut restart = Restart {
         client,

@@ -40,7 +40,7 @@ pub(super) fn obstacles(args: &Args, pid: Option<u32>, status: &Status) -> Vec<S
 }
 
 /// The file that the guard passes to its workers, which need not be the one that this command reads.
-fn config_path(worker: &Process) -> Option<PathBuf> {
+pub(super) fn config_path(worker: &Process) -> Option<PathBuf> {
     match worker.strings("cmdline").as_slice() {
         [_, process, option, path, ..] if process == "worker" && option == "--config" => {
             Some(worker.link("cwd").unwrap_or_default().join(path))
