@@ -103,12 +103,26 @@ fn align_sync_groups(groups: &mut [Group], ledger: &Ledger) {
             let (priorities, only) = shared.get_or_insert_with(|| (vrrp.priorities.clone(), only));
             if vrrp.priorities != *priorities {
                 let note = format!("it gets the priorities of {leader}, with which it moves");
-                ledger.change(at, note);
+                if is_same_ranking(&vrrp.priorities, priorities) {
+                    ledger.change(at, note);
+                } else {
+                    let advice = "but they prefer another director: make them agree";
+                    ledger.refuse(at.first_line(), format!("{note}, {advice}"));
+                }
             }
             vrrp.priorities.clone_from(priorities);
             group.only.clone_from(only);
         }
     }
+}
+
+/// Returns true if two instances have the same directors in the same order of priority.
+fn is_same_ranking(one: &BTreeMap<usize, u8>, other: &BTreeMap<usize, u8>) -> bool {
+    let rank = |priorities: &BTreeMap<usize, u8>, director: usize| {
+        priorities.values().filter(|priority| **priority > priorities[&director]).count()
+    };
+    one.keys().eq(other.keys())
+        && one.keys().all(|director| rank(one, *director) == rank(other, *director))
 }
 
 /// Assigns each service to the group of its addresses. One that spans groups is split.
@@ -322,17 +336,23 @@ fn inhibits(service: &mut Service, ledger: &Ledger) -> bool {
     let has_fallback = matches!(
         service.keys.get("scheduler_flags"), Some(Value::List(flags)) if flags.iter().any(has_fallback)
     );
-    let obstacle = match service.keys.text("scheduler") {
-        _ if service.listener.is_udp() => Some("UDP clients would stay on them"),
-        Some("dh") => Some("the scheduler would still send clients to them"),
-        Some("sh" | "mh") if !has_fallback => {
-            Some("the scheduler would still send clients to them")
-        }
-        _ => None,
+    let name = &service.name;
+    let is_hashed_to_failed = match service.keys.text("scheduler") {
+        Some("dh") => true,
+        Some("sh" | "mh") => !has_fallback,
+        _ => false,
     };
-    if let Some(obstacle) = obstacle {
-        let name = &service.name;
-        ledger.change(at, format!("{name} does not keep failed servers: at weight 0 {obstacle}"));
+    if is_hashed_to_failed {
+        let note = format!(
+            "{name} does not keep failed servers, so the clients of others may be hashed anew: use \
+             `sh` or `mh` with its fallback flag"
+        );
+        ledger.refuse(at, note);
+        return false;
+    }
+    if service.listener.is_udp() {
+        let reason = "at weight 0 UDP clients would stay on them";
+        ledger.change(at, format!("{name} does not keep failed servers: {reason}"));
         return false;
     }
     if service.persistence.is_some() {

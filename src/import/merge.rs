@@ -209,11 +209,23 @@ impl Merger<'_> {
             if owners.len() < count {
                 let text = format!("only {} had this service; now all directors do", list(owners));
                 self.ledger.difference(&format!("{}: {text}", describe(listener)));
-                self.ledger.change(self.plan.services[*index].at, text);
+                let at = self.plan.services[*index].at;
+                if self.plan.groups.iter().any(|group| moves_beyond(group, listener, owners)) {
+                    self.ledger.refuse(at.first_line(), format!("{text}: make the files agree"));
+                } else {
+                    self.ledger.change(at, text);
+                }
             }
         }
         self.plan
     }
+}
+
+/// Returns true if the group can take a service's clients to a director other than `owners`.
+fn moves_beyond(group: &Group, listener: &Listener, owners: &[usize]) -> bool {
+    let Listener::Ports { addresses, .. } = listener else { return false };
+    group.addresses.iter().any(|address| addresses.contains(&address.ip))
+        && (group.only.is_empty() || group.only.iter().any(|holder| !owners.contains(holder)))
 }
 
 impl<'a> Comparison<'a> {
@@ -274,6 +286,8 @@ impl<'a> Comparison<'a> {
         if kept.sync.is_some() != other.sync.is_some() {
             let show = |vrrp: &Vrrp| vrrp.sync.clone().unwrap_or_else(|| "none".to_owned());
             self.settled(at, "the sync group", &show(kept), &show(other), "the first is used");
+            let note = "instances move together on all directors or on none: make the files agree";
+            self.ledger.refuse(at.first_line(), note);
         }
         if kept.peers.is_empty() != other.peers.is_empty() {
             let show = |vrrp: &Vrrp| if vrrp.peers.is_empty() { "multicast" } else { "unicast" };

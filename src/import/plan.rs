@@ -361,7 +361,13 @@ impl Check {
             let allowed = time.clamp(*range.start(), *range.end());
             if allowed != time {
                 let allowed = DurationText(allowed);
-                ledger.change(at, format!("the check's `{key}` is {allowed}, the nearest allowed"));
+                let note = format!("the check's `{key}` is {allowed}, the nearest allowed");
+                // The lower limits add at most a tenth of a second.
+                if time < *range.start() {
+                    ledger.change(at, note);
+                } else {
+                    ledger.refuse(at.first_line(), note);
+                }
             }
             allowed
         };
@@ -371,7 +377,8 @@ impl Check {
             self.keys.set("retry", within("retry", timing.retry, TIMEOUTS));
         }
         if timing.fall > MAX_FALL {
-            ledger.change(at, format!("the check's `fall` is {MAX_FALL}, the highest allowed"));
+            let note = format!("the check's `fall` is {MAX_FALL}, the highest allowed");
+            ledger.refuse(at.first_line(), note);
         }
         self.keys.set("fall", timing.fall.clamp(1, MAX_FALL)).set("rise", 1);
     }

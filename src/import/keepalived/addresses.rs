@@ -10,6 +10,7 @@ pub(super) struct VirtualAddress<'a> {
     pub node: Node<'a>,
     pub ip: IpAddr,
     pub device: Option<&'a str>,
+    pub is_untracked: bool,
     prefix: u8,
     label: Option<&'a str>,
     broadcast: Option<&'a str>,
@@ -43,7 +44,15 @@ impl<'a> VirtualAddress<'a> {
             node.change("as in keepalived, the invalid prefix length is dropped");
         }
         let prefix = prefix.and_then(|prefix| u8::try_from(prefix).ok()).unwrap_or(host);
-        let mut address = Self { node, ip, prefix, device: None, label: None, broadcast: None };
+        let mut address = Self {
+            node,
+            ip,
+            prefix,
+            device: None,
+            is_untracked: false,
+            label: None,
+            broadcast: None,
+        };
         let mut options = node.args().iter().map(String::as_str);
         while let Some(option) = options.next() {
             match option {
@@ -53,7 +62,9 @@ impl<'a> VirtualAddress<'a> {
                 "scope" | "preferred_lft" => {
                     let word = options.next()?;
                     let is_implied = word == "link" && address.is_link_local();
-                    if !is_implied && !matches!(word, "global" | "universe" | "0") {
+                    if option == "scope" && matches!(word, "host" | "254" | "nowhere" | "255") {
+                        node.refuse("a VIP is never limited to its host: add it from a hook");
+                    } else if !is_implied && !matches!(word, "global" | "universe" | "0") {
                         node.change(format!("`{option} {word}` is dropped"));
                     }
                 }
@@ -69,7 +80,7 @@ impl<'a> VirtualAddress<'a> {
                     "only addresses on the group's interface get a virtual MAC: give this one its \
                      own group with the same `sync`",
                 ),
-                "no_track" => node.change("lvs-agent restores a VIP that disappears"),
+                "no_track" => address.is_untracked = true,
                 "home" | "-nodad" | "mngtmpaddr" | "autojoin" => {
                     node.change(format!("`{option}` is dropped"));
                 }

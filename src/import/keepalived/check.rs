@@ -16,7 +16,7 @@ use crate::{
 };
 use std::{net::IpAddr, time::Duration};
 
-const CHECKERS: &str =
+pub(super) const CHECKERS: &str =
     "TCP_CHECK HTTP_GET SSL_GET MISC_CHECK SMTP_CHECK DNS_CHECK UDP_CHECK PING_CHECK FILE_CHECK";
 const DNS_TYPES: [&str; 7] = ["A", "NS", "CNAME", "SOA", "MX", "TXT", "AAAA"];
 
@@ -235,7 +235,8 @@ fn request(url: Node<'_>, host: Option<Found<&str>>) -> Option<Table> {
     };
     let slash = if path.value.starts_with('/') || path.value.contains("://") { "" } else { "/" };
     if !slash.is_empty() {
-        url.ledger.change(path.at, "the path gets a leading slash");
+        let note = "the path gets a leading slash, so servers may answer differently: add it";
+        url.ledger.refuse(path.at, note);
     }
     let mut keys = Table::new(url.at());
     keys.put("path", Some(path.map(|path| url_path(&format!("{slash}{path}")))));
@@ -287,8 +288,12 @@ fn regex_flags(node: Node<'_>) -> Vec<char> {
         "multiline" => Some('m'),
         "extended" => Some('x'),
         "ungreedy" => Some('U'),
-        _ => {
+        "no_auto_capture" | "no_auto_possess" | "no_dotstar_anchor" | "no_start_optimize" => {
             node.change(format!("the option `{option}` is dropped"));
+            None
+        }
+        _ => {
+            node.refuse(format!("other bodies may match without `{option}`: rewrite the pattern"));
             None
         }
     };

@@ -364,6 +364,14 @@ impl<'a, 'g> Instance<'a, 'g> {
         for (index, mut address) in all.enumerate() {
             let node = address.node;
             address.device.take_if(|device| own_links.contains(&Some(*device)));
+            match address.device {
+                _ if !address.is_untracked => {}
+                Some(device) => node.refuse(format!(
+                    "the whole group would leave a director whose {device} is down: give this \
+                     address its own instance, or add it from a hook"
+                )),
+                None => node.change("lvs-agent restores a VIP that disappears"),
+            }
             if devices.get(&address.ip) == Some(&address.device) {
                 node.change("the instance already has this address, which is added once");
             } else if group.addresses.len() == MAX_VRRP_ADDRESSES {

@@ -25,7 +25,7 @@ pub(super) enum Shape {
 pub(super) enum Fate {
     /// The translation reads it.
     Translated,
-    /// lvs-agent needs no such setting, for this reason.
+    /// lvs-agent needs no such setting, for this reason. `dropped` has the exceptions.
     Dropped(&'static str),
     /// With what to do instead.
     Unsupported(&'static str),
@@ -67,7 +67,7 @@ const ARP: &str = "dropped: lvs-agent announces addresses on its own schedule";
 const FIREWALL: &str = "dropped: lvs-agent manages its own nftables tables";
 const PROTOCOL: &str = "dropped: lvs-agent follows RFC 9568 here, and has no such setting";
 const LINK: &str = "dropped: lvs-agent learns the state of links from netlink";
-const PRIORITY_LINES: &str = "dropped: the FIFO gets changes of state, but not of priority";
+const PRIORITY_LINES: &str = "scripts and FIFOs are not told of priorities: read `status --json`";
 const SNMP: &str = "there is no SNMP agent: scrape the Prometheus metrics, or use `status --json`";
 const BFD: &str = "BFD is not supported: track the neighbour with a track of type \"ping\"";
 
@@ -107,8 +107,7 @@ pub(super) const VRRP: &[Keywords] = &[
         "vrrp_track_process",
         &[
             settings("process param_match weight quorum quorum_max full_command"),
-            settings("delay terminate_delay fork_delay")
-                .dropped("dropped: the track changes state after two results, a second apart"),
+            settings("delay terminate_delay fork_delay"),
         ],
     ),
     blocks("garp_group", &[settings("garp_interval gna_interval interface"), lists("interfaces")])
@@ -194,7 +193,7 @@ const GLOBAL_DEFS: &[Keywords] = &[
     settings("enable_script_security"),
     settings("vmac_prefix vmac_addr_prefix")
         .dropped("dropped: unnamed virtual MAC links are called vip4-VRID-N or vip6-VRID-N"),
-    settings("vrrp_notify_priority_changes").dropped(PRIORITY_LINES),
+    settings("vrrp_notify_priority_changes").unsupported(PRIORITY_LINES),
     settings("rs_init_notifies fifo_write_vrrp_states_on_reload")
         .dropped("dropped: hooks and the FIFO follow changes of state"),
     settings("startup_script shutdown_script").unsupported(
@@ -216,7 +215,7 @@ const TRACKS: Keywords = lists("track_interface track_script track_file track_pr
 const TRACK_BFD: Keywords = lists("track_bfd").unsupported(BFD);
 const NOTIFY: Keywords =
     settings("notify notify_master notify_backup notify_fault notify_stop smtp_alert");
-const NOTIFY_PRIORITY: Keywords = settings("notify_priority_changes").dropped(PRIORITY_LINES);
+const NOTIFY_PRIORITY: Keywords = settings("notify_priority_changes").unsupported(PRIORITY_LINES);
 
 const SYNC_GROUP: &[Keywords] = &[
     lists("group"),
@@ -250,9 +249,11 @@ const INSTANCE: &[Keywords] = &[
     settings(
         "lower_prio_no_advert higher_prio_send_advert skip_check_adv_addr check_unicast_src \
          unicast_ttl unicast_fault_no_peer track_src_ip timer_expired_backup \
-         thread_timer_expired owner_ignore_adverts fault_init_exit_delay",
+         thread_timer_expired owner_ignore_adverts",
     )
     .dropped(PROTOCOL),
+    settings("fault_init_exit_delay")
+        .unsupported("a fault ends at once: use `preempt_delay`, or the `rise` of a track"),
     settings("debug kernel_rx_buf_size").dropped(PROCESS),
     settings("linkbeat_use_polling").dropped(LINK),
     settings("promote_secondaries").dropped("dropped: lvs-agent restores a VIP that disappears"),

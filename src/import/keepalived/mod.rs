@@ -7,6 +7,7 @@
 
 mod addresses;
 mod check;
+mod dropped;
 mod globals;
 mod include;
 mod instance;
@@ -107,6 +108,7 @@ fn translate(
     let (groups, address) = instance::read(root, &globals, &definitions);
     let services = virtual_server::read(root, &globals, &definitions)?;
     definitions.report_unused();
+    dropped::refuse_those_in_effect(root, defs);
     host.name = host.name.or(globals::router_id(defs));
     host.address = host.address.or(address);
     host.vrrp = globals::vrrp_delays(defs);

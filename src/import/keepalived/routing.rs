@@ -153,9 +153,6 @@ pub(super) fn rules<'a>(lines: impl Iterator<Item = Node<'a>>, own: &[Address]) 
                  address, or give it its own instance in a sync group"
             ));
         } else if !rules.iter().any(is_same) {
-            if own.iter().any(|address| address.ip.is_ipv4() != source.is_ipv4()) {
-                node.change("without `to`, the group's other address family gets the rule too");
-            }
             rules.push(table.clone());
         }
     }
@@ -191,5 +188,11 @@ fn rule(node: Node<'_>, own: &[Address]) -> Option<(IpAddr, Table)> {
         );
         return None;
     }
-    Some((source?, table))
+    let source = source?;
+    // Without `to`, the group's other address family would get the rule too.
+    let has_both_families = own.iter().any(|address| address.ip.is_ipv4() != source.is_ipv4());
+    if has_both_families && table.get("to").is_none() {
+        table.set("to", if source.is_ipv4() { "0.0.0.0/0" } else { "::/0" });
+    }
+    Some((source, table))
 }

@@ -157,7 +157,10 @@ impl Parser<'_> {
         }
         match known.fate {
             Fate::Translated => return Some(statement),
-            Fate::Dropped(reason) => statement.dismiss(Treatment::Changed, reason, self.ledger),
+            Fate::Dropped(reason) => {
+                statement.dismiss(Treatment::Changed, reason, self.ledger);
+                return Some(statement);
+            }
             Fate::Unsupported(advice) => {
                 statement.dismiss(Treatment::Unsupported, advice, self.ledger)
             }

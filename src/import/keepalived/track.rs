@@ -3,11 +3,11 @@
 use super::{
     globals::{self, Globals},
     node::Node,
-    script,
+    script, words,
 };
 use crate::{
     command::{self, ROOT},
-    ledger::Ledger,
+    ledger::{Found, Ledger},
     plan::{Group, Track},
     table::Table,
 };
@@ -183,6 +183,10 @@ impl<'a> Definitions<'a> {
             };
             (keys, Some(block))
         };
+        if let Some(block) = definition.filter(|_| kind == Kind::Process) {
+            keys.put("fall", results_spanning(block, "delay terminate_delay"));
+            keys.put("rise", results_spanning(block, "delay fork_delay"));
+        }
         let mut weight = Weight::of(kind, definition);
         match entry.args().split_first() {
             None => {}
@@ -290,14 +294,25 @@ fn command_track(block: Node<'_>, scripts: script::Scripts<'_>) -> Option<Table>
     Some(keys)
 }
 
+/// The number of results, a second apart, that span the last of these delays.
+fn results_spanning(block: Node<'_>, delays: &'static str) -> Option<Found<i64>> {
+    let node = block.last(delays)?;
+    let Some(delay) = node.arg().and_then(words::leading_seconds) else {
+        node.ignore("the value is invalid");
+        return None;
+    };
+    Some(node.found(i64::try_from(delay.as_millis().div_ceil(1000) + 1).unwrap_or(i64::MAX)))
+}
+
 /// Returns the path in a `track_file` block.
 pub(super) fn tracked_file(block: Node<'_>) -> Option<&str> {
     for init in block.all("init_file") {
         match init.args().iter().any(|word| word.parse::<i64>().is_ok_and(|value| value != 0)) {
             true => init.refuse("lvs-agent does not create the file: write it with tmpfiles.d(5)"),
-            false => {
-                init.change("the file is not created or reset, but a missing file counts as 0")
+            false if init.args().iter().any(|word| word == "overwrite") => {
+                init.refuse("an old value would outlast a restart: reset it with tmpfiles.d(5)")
             }
+            false => init.change("the file is not created, but a missing file counts as 0"),
         }
     }
     block.word("file").map(|path| path.value)

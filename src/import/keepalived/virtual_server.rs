@@ -276,7 +276,9 @@ impl<'a> VirtualServer<'a, '_> {
     fn inhibit(&self, servers: &[RealServer]) -> Option<At> {
         let at = servers.iter().find_map(|server| server.inhibit)?;
         if servers.iter().any(|it| it.inhibit.is_none() && !it.server.checks.is_empty()) {
-            self.block.ledger.change(at, "it applies to all servers of the service");
+            let note = "the service's other servers would keep their connections too when they \
+                fail: set it for all or for none";
+            self.block.ledger.refuse(at, note);
         }
         Some(at)
     }

@@ -190,13 +190,15 @@ impl<'a> Checker<'a> {
                     let note = "the check logs in, but fetches nothing to compare: use a script";
                     ledger.refuse(receive.at, note);
                 } else if let Some(request) = request {
-                    ledger.change(request.at, "the check logs in, but fetches nothing");
+                    ledger
+                        .refuse(request.at, "the check logs in, but fetches nothing: use a script");
                 }
             }
             (_, "pop3" | "imap" | "radius") => self.log_in(keys, secrets),
             (_, "sip") => {
                 keys.set("transport", if is_udp { "udp" } else { "tcp" });
-                ledger.change(self.service.at, "any response below 500 passes, not only 200");
+                let note = "any response below 500 passes, not only 200: use `steps` or a script";
+                ledger.refuse(self.service.at, note);
             }
             ("simpletcp", _) => {
                 let step =
@@ -288,7 +290,8 @@ impl<'a> Checker<'a> {
             keys.put("user", Some(login));
             keys.put("password_file", self.password.map(|password| file(&stem, password)));
         } else if let Some(login) = self.login {
-            self.section.ledger.change(login.at, "without `passwd`, the check does not log in");
+            let note = "without `passwd`, the check does not log in: set both or neither";
+            self.section.ledger.refuse(login.at, note);
         }
         let secret = self.secret.filter(|_| kind == "radius");
         keys.put("secret_file", secret.map(|secret| file("radius.secret", secret)));

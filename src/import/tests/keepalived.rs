@@ -116,7 +116,7 @@ fn inhibit_is_kept_where_it_can_work() {
     assert_has(&persistent, "inhibit = true");
     assert_has(&persistent, "[ipvs.sysctl]\nexpire_quiescent_template = 1");
     let hashed = service("lb_algo sh\ninhibit_on_failure", "TCP_CHECK {\n}");
-    assert_outcome(&hashed, "inhibit_on_failure", Changed, "does not keep failed servers");
+    assert_outcome(&hashed, "inhibit_on_failure", Unsupported, "does not keep failed servers");
     assert_eq!(servers(&hashed).len(), 1);
 }
 
@@ -413,4 +413,51 @@ fn start_up_delays_go_to_the_agent_file() {
         file.contains("[vrrp]\nstartup_delay = \"5500ms\"\ndelay_after_boot = \"1m\""),
         "{file}"
     );
+}
+
+#[test]
+fn instance_lines_that_clients_would_miss_are_unsupported() {
+    let address = |line: &str| format!("virtual_ipaddress_excluded {{\n{line}\n}}");
+    for (lines, start, outcome) in [
+        (address("10.9.0.1 dev eth1 no_track"), "10.9", Unsupported),
+        (address("10.9.0.1 dev eth0 no_track"), "10.9", Changed),
+        (address("10.9.0.1 scope host"), "10.9", Unsupported),
+        ("track_src_ip\nmcast_src_ip 10.0.0.11".to_owned(), "track_src", Unsupported),
+        ("track_src_ip".to_owned(), "track_src", Changed),
+        ("unicast_fault_no_peer".to_owned(), "unicast", Unsupported),
+        ("fault_init_exit_delay 5".to_owned(), "fault", Unsupported),
+    ] {
+        assert_outcome(&from_keepalived(&instance("A", 1, &lines)), start, outcome, "");
+    }
+}
+
+#[test]
+fn service_lines_that_clients_would_miss_are_unsupported() {
+    let checked = "real_server 10.0.0.22 80 {\nTCP_CHECK {\n}\n}";
+    let anchored = "HTTP_GET {\nurl {\npath /\nregex ok\nregex_options anchored\n}\n}";
+    for (own, server, start, outcome) in [
+        ("sorry_server 10.0.0.9 80\nsorry_server_inhibit", "", "sorry_server_", Unsupported),
+        ("sorry_server_inhibit", "", "sorry_server_", Changed),
+        ("alpha", "notify_up /bin/tell", "alpha", Unsupported),
+        ("alpha", "", "alpha", Changed),
+        (checked, "inhibit_on_failure", "inhibit", Unsupported),
+        ("", anchored, "regex_options", Unsupported),
+        ("", "TCP_CHECK {\nretry 999\n}", "TCP_CHECK", Unsupported),
+    ] {
+        assert_outcome(&service(own, server), start, outcome, "");
+    }
+}
+
+#[test]
+fn process_delays_become_fall_and_rise() {
+    let definition = "vrrp_track_process p {\nprocess haproxy\ndelay 10\nfork_delay 2.5\n}\n";
+    let text = definition.to_owned() + &instance("A", 1, "track_process {\np\n}");
+    assert_has(&from_keepalived(&text), "fall = 11\nrise = 4");
+}
+
+#[test]
+fn rule_keeps_to_its_address_family() {
+    let lines = "virtual_ipaddress_excluded {\n2001:db8::1\n}\n\
+        virtual_rules {\nfrom 10.0.0.1 table 7\n}";
+    assert_has(&from_keepalived(&instance("A", 1, lines)), "table = 7\nto = \"0.0.0.0/0\"");
 }

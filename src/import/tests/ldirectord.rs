@@ -143,3 +143,11 @@ fn unusual_checks_keep_their_effect() {
     let by_mark = try_ldirectord(by_mark, &Options::default()).unwrap().cluster_file;
     assert!(by_mark.contains("\"dns\"") && !by_mark.contains("transport"), "{by_mark}");
 }
+
+#[test]
+fn checks_that_would_pass_other_servers_are_unsupported() {
+    for (port, line) in [("5060", "service=sip"), ("389", "request=\"o=a\""), ("21", "login=\"a\"")]
+    {
+        assert_outcome(&service(port, line), line, Unsupported, "");
+    }
+}

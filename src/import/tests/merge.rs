@@ -98,3 +98,11 @@ fn interfaces_of_addresses_and_unicast_are_compared() {
     assert_has(&import, "[interfaces]\neth1 = \"ens4\"");
     assert!(import.report.differences.iter().any(|line| line.contains("VRRP is unicast")));
 }
+
+#[test]
+fn service_of_one_director_is_unsupported_if_its_vip_moves() {
+    let service = "virtual_server 10.0.0.100 25 {\nreal_server 10.0.0.21 25 {\n}\n}\n";
+    assert!(!pair(&(backup() + service)).report.is_complete());
+    let own = instance("B", 2, "") + &service.replace("10.0.0.100", "10.0.0.2");
+    assert!(pair(&(backup() + &own)).report.is_complete());
+}

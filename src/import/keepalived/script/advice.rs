@@ -49,7 +49,9 @@ pub(super) fn report(node: Node<'_>, purpose: Purpose, findings: &BTreeSet<Scrip
                  Remove that test: the VIP moves anyway when the agent stops"
             ),
             (Call::Query, Purpose::Notification) => {
-                node.change(format!("{it} looks for keepalived, which will not be running"));
+                node.refuse(format!(
+                    "{it} looks for keepalived, which will not be running: remove that test"
+                ));
                 continue;
             }
             (Call::ChangeIpvs, _) => format!(
