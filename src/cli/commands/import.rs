@@ -16,7 +16,7 @@ use std::{
 pub(super) fn run(command: &ImportCommand) -> Result<Exit, CommandFailure> {
     let disk = Disk::default();
     let (import, args) = match command {
-        ImportCommand::Ipvsadm(args) => return ipvs::restore(args).map(|()| Exit::Ok),
+        ImportCommand::Ipvsadm(args) => return ipvs::restore(args),
         ImportCommand::Keepalived(args) => {
             let sources = sources(&args.files, &args.config_id, &args.common)?;
             (lvs_import::keepalived(&sources, &options(&args.common), &disk)?, &args.common)

@@ -65,7 +65,10 @@ pub(super) async fn run(
                 print_change(&json!({}), true)?;
             }
         }
-        IpvsCommand::Restore(opts) => restore(opts)?,
+        // It stands in for `ipvsadm -R`, so only the table decides its exit code.
+        IpvsCommand::Restore(opts) => {
+            restore(opts)?;
+        }
     }
     Ok(Exit::Ok)
 }
@@ -297,7 +300,7 @@ fn table_of_file(path: &Path) -> Result<Listing, CommandFailure> {
     Ok(table)
 }
 
-pub(super) fn restore(opts: &IpvsRestoreArgs) -> Result<(), CommandFailure> {
+pub(super) fn restore(opts: &IpvsRestoreArgs) -> Result<Exit, CommandFailure> {
     let (file, bytes) = input_file(&opts.file)?;
     let invalid = |lines| CommandFailure { exit: Exit::Invalid, lines };
     // Cache lookups: each can block for the resolv.conf(5) timeout.
@@ -315,6 +318,10 @@ pub(super) fn restore(opts: &IpvsRestoreArgs) -> Result<(), CommandFailure> {
     for line in &read.skipped {
         terminal::warn(&format!("skipped {line}\n"));
     }
+    for line in &read.unsupported {
+        terminal::warn(&format!("unsupported {line}\n"));
+    }
+    let exit = if read.unsupported.is_empty() { Exit::Ok } else { Exit::Unsupported };
     // The table says nothing about failed servers, so the keys of later levels are left out.
     let text = format!("{HEADER}\n{}", cluster::to_toml_at(&rules, lvs_model::Level::FIRST));
     let warnings: String =
@@ -323,7 +330,8 @@ pub(super) fn restore(opts: &IpvsRestoreArgs) -> Result<(), CommandFailure> {
     // Report rules that IPVS allows but a cluster file does not, rather than leave that to `apply`.
     cluster::parse("the cluster file", &text)?;
     terminal::warn(&warnings);
-    output_text(&text, opts.output.as_deref(), opts.json)
+    output_text(&text, opts.output.as_deref(), opts.json)?;
+    Ok(exit)
 }
 
 /// Resolves a host name. Returns no addresses on failure.

@@ -44,6 +44,8 @@ pub struct Imported {
     pub interfaces: BTreeMap<IpAddr, String>,
     /// Skipped commands, each with its position and a description.
     pub skipped: Vec<String>,
+    /// Those whose effect clients would miss.
+    pub unsupported: Vec<String>,
     /// Caveats about information that this kind of input lacks.
     pub warnings: Vec<&'static str>,
 }
@@ -57,6 +59,10 @@ const LIVE_TABLE: &str = "a table from a running director lacks the servers that
     them with weight 0: compare the result with the configuration of keepalived or ldirectord";
 const TUNNEL_TYPE: &str =
     "`ipvsadm -L` does not show the type of a tunnel, so ipip is assumed: `ipvsadm -Sn` shows it";
+const NO_NEIGHBOURS: &str = "the script puts a VIP on a tunnel or dummy interface, where it cannot \
+    fail over: check that `interface` is the one on which clients arrive";
+const STEERS_PACKETS: &str = "the cluster file lacks the effect of this command: run it at boot on \
+    every director";
 const CONFLICTING_SYNC: &str = "all directors of a cluster share one sync configuration, but an \
     earlier line sets a different one";
 
@@ -120,6 +126,10 @@ struct Reader<'f> {
     /// The rules in `case` arms other than `start`, each with its line and the arm's label.
     in_arms: Vec<(usize, Rc<str>, Addition)>,
     marked: BTreeSet<(u32, IpAddr)>,
+    /// The addresses that the script configures, each with its line.
+    configured: BTreeMap<IpAddr, usize>,
+    /// The tunnels and dummy interfaces that it creates.
+    without_neighbours: BTreeSet<String>,
     /// Number of rules so far, used to bound memory.
     rule_count: usize,
     unlisted: usize,
@@ -173,11 +183,12 @@ impl Reader<'_> {
                 *line,
                 "a removal whose effect depends on running the script; only its additions are used",
             ),
-            (Ok(Line::Other(what)), _) => {
-                self.marked.extend(program::marked_address(words));
-                self.read.interfaces.extend(program::configured_address(words));
-                self.skip(*line, &what);
+            (Ok(Line::UnknownRemoval(what)), Branch::Always) if !self.read.table.is_empty() => {
+                self.refuse(*line, &what)
             }
+            (Ok(Line::UnknownRemoval(what)), _) => self.skip(*line, &what),
+            (Ok(Line::Unknown(what)), _) => self.refuse(*line, &what),
+            (Ok(Line::Other(what)), _) => self.other_command(*line, words, &what),
             // As in ipvsadm, the last setting wins.
             (Ok(Line::Timeouts(timeouts)), _) => {
                 let set = TIMEOUTS.into_iter().zip(timeouts).filter(|(_, seconds)| *seconds != 0);
@@ -188,7 +199,7 @@ impl Reader<'_> {
             }
             (Ok(Line::Synchronise(sync)), _) => {
                 if *self.read.settings.sync.get_or_insert_with(|| sync.clone()) != sync {
-                    self.skip(*line, CONFLICTING_SYNC);
+                    self.refuse(*line, CONFLICTING_SYNC);
                 }
             }
             (Err(reason), _) => {
@@ -202,6 +213,43 @@ impl Reader<'_> {
         } else {
             ControlFlow::Break(())
         }
+    }
+
+    fn other_command(&mut self, line: usize, words: &[String], what: &str) {
+        self.marked.extend(program::marked_address(words));
+        self.without_neighbours.extend(program::link_without_neighbours(words).map(str::to_owned));
+        if let Some((address, interface)) = program::configured_address(words) {
+            self.configured.insert(address, line);
+            if !program::lacks_neighbours(&interface)
+                && !self.without_neighbours.contains(&interface)
+            {
+                self.read.interfaces.insert(address, interface);
+            }
+        }
+        if program::steers_packets(words) {
+            self.refuse(line, STEERS_PACKETS);
+        } else {
+            self.skip(line, what);
+        }
+    }
+
+    /// Reports the script's addresses that the cluster file lacks, or has elsewhere.
+    fn check_addresses(&mut self) {
+        let mut vips = self.read.marked.clone();
+        vips.extend(self.read.table.keys().filter_map(ServiceKey::address));
+        let mut has_moved = false;
+        for (address, line) in std::mem::take(&mut self.configured) {
+            if vips.contains(&address) {
+                has_moved |= !self.read.interfaces.contains_key(&address);
+            } else {
+                let what = format!(
+                    "no service uses {address}: if it must fail over, like a gateway for NAT, list \
+                     it in `addresses`; otherwise configure it at boot"
+                );
+                self.refuse(line, &what);
+            }
+        }
+        self.read.warnings.extend(has_moved.then_some(NO_NEIGHBOURS));
     }
 
     fn add(&mut self, line: usize, addition: Addition) {
@@ -244,7 +292,8 @@ impl Reader<'_> {
         // ipvsadm does not save settings, so a file that has any was written by hand.
         let is_live = self.has_bare_rules && *settings == IpvsSettings::default();
         self.read.marked =
-            self.marked.into_iter().filter(has_service).map(|(_, address)| address).collect();
+            self.marked.iter().copied().filter(has_service).map(|(_, address)| address).collect();
+        self.check_addresses();
         self.read.warnings.extend(is_live.then_some(LIVE_TABLE));
         self.read.warnings.extend(transcript.hides_tunnel_type.then_some(TUNNEL_TYPE));
         self.read
@@ -264,6 +313,12 @@ impl Reader<'_> {
             self.read.skipped.push(self.with_position(line, what));
         } else {
             self.unlisted += 1;
+        }
+    }
+
+    fn refuse(&mut self, line: usize, what: &str) {
+        if self.read.unsupported.len() < MAX_LISTED {
+            self.read.unsupported.push(self.with_position(line, what));
         }
     }
 

@@ -49,6 +49,10 @@ pub(super) enum Line {
     Timeouts(Vec<u32>),
     /// `--start-daemon`
     Synchronise(ConnectionSync),
+    /// A command whose effect cannot be known, with a short description.
+    Unknown(String),
+    /// The same for a removal.
+    UnknownRemoval(String),
     /// Any other command, with a short description.
     Other(String),
 }
@@ -123,7 +127,7 @@ fn interpret(words: &[String], names: &Resolver<'_>) -> Result<Line, String> {
     match (options.command(), unknown) {
         (None, _) if let Some(setting) = words.iter().find(is_setting) => match unknown {
             // The table is complete without this setting.
-            Some(word) => Ok(Line::Other(format!(
+            Some(word) => Ok(Line::Unknown(format!(
                 "`ipvsadm {setting}`, because the value of `{word}` is unknown without running the \
                  script"
             ))),
@@ -133,7 +137,7 @@ fn interpret(words: &[String], names: &Resolver<'_>) -> Result<Line, String> {
         // Scripts often delete rules before adding them, and in their `stop` action.
         (Some("delete-service" | "delete-server"), _) if is_script => {
             let unparsed = || {
-                Line::Other(
+                Line::UnknownRemoval(
                     "a removal that cannot be parsed; only the script's additions are used"
                         .to_owned(),
                 )

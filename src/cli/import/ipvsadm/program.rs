@@ -93,3 +93,37 @@ pub(super) fn configured_address(words: &[String]) -> Option<(IpAddr, String)> {
     let interface = interface.split(':').next().filter(|name| !name.contains(['$', '`']))?;
     Some((address, value::interface(interface).ok()?))
 }
+
+/// Returns true for the usual names of tunnels and dummy interfaces, from which a VIP cannot be
+/// announced.
+pub(super) fn lacks_neighbours(interface: &str) -> bool {
+    let kind = interface.trim_end_matches(|letter: char| letter.is_ascii_digit());
+    ["tunl", "ipip", "gre", "sit", "ip6tnl", "ip6gre", "dummy"].contains(&kind)
+}
+
+/// For a command that creates a tunnel or dummy interface, returns its name.
+pub(super) fn link_without_neighbours(words: &[String]) -> Option<&str> {
+    let is_such = runs(words.first()?, "ip") && lacks_neighbours(after(words, &["type", "mode"])?);
+    let name = after(words, &["name"]).or(after(words, &["add"]).filter(|word| *word != "dev"));
+    name.or(after(words, &["dev"])).filter(|_| is_such)
+}
+
+/// Returns true for a command that adds a firewall rule, a gateway or a policy rule, or tunes IPVS.
+pub(super) fn steers_packets(words: &[String]) -> bool {
+    let Some((program, arguments)) = words.split_first() else { return false };
+    let is_among = |names: &[&str]| names.iter().any(|name| runs(program, name));
+    let has = |wanted: &[&str]| arguments.iter().any(|word| wanted.contains(&word.as_str()));
+    if is_among(&["iptables", "ip6tables", "arptables", "ebtables"]) {
+        has(&["-A", "-I", "--append", "--insert"])
+    } else if is_among(&["ip", "route"]) {
+        has(&["add", "replace"]) && has(&["via", "gw", "-net", "rule", "table"])
+    } else if is_among(&["nft"]) {
+        !has(&["list", "flush", "delete"])
+    } else {
+        is_among(&["sysctl", "echo", "tee"]) && arguments.iter().any(|word| is_ipvs_sysctl(word))
+    }
+}
+
+pub(super) fn is_ipvs_sysctl(word: &str) -> bool {
+    word.starts_with("net.ipv4.vs.") || word.starts_with("/proc/sys/net/ipv4/vs/")
+}

@@ -193,6 +193,7 @@ impl<'t> Reader<'_, '_, 't> {
                 self.command.has_document = true;
             }
             (Some("<<<"), _) => self.command.here_string = Some(word),
+            (Some(">"), [_, ..]) if program::is_ipvs_sysctl(&word) => words.push(word),
             (Some(_), _) => {}
             (None, [])
                 if KEYWORDS.contains(&word.as_str())

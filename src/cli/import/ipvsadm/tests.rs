@@ -65,7 +65,7 @@ fn non_ipvsadm_commands_are_skipped() {
         read.table[&key].dests.values().map(ToString::to_string).collect::<Vec<_>>(),
         ["dr weight 2"]
     );
-    assert_eq!(read.skipped.len(), 1, "{:?}", read.skipped);
+    assert_eq!(read.unsupported.len(), 1, "{:?}", read.unsupported);
     let origin = |vips: &[&str]| ImportOptions {
         interface: None,
         vips: vips.iter().map(|vip| vip.parse().unwrap()).collect(),
@@ -150,15 +150,15 @@ fn timeouts_and_daemons_become_ipvs_settings() {
         parse("lvs.sh", &format!("{daemons}ipvsadm --start-daemon backup --syncid 8\n{table}"))
             .unwrap();
     assert!(
-        other.skipped[0].starts_with("lvs.sh:3: all directors of a cluster"),
+        other.unsupported[0].starts_with("lvs.sh:3: all directors of a cluster"),
         "{:?}",
-        other.skipped
+        other.unsupported
     );
     let unknown = parse("lvs.sh", &format!("ipvsadm --start-daemon $STATE\n{table}")).unwrap();
     assert!(
-        unknown.skipped[0].contains("the value of `$STATE`") && unknown.settings.sync.is_none(),
+        unknown.unsupported[0].contains("the value of `$STATE`") && unknown.settings.sync.is_none(),
         "{:?}",
-        unknown.skipped
+        unknown.unsupported
     );
     for wrong in [
         "--set 900 120",

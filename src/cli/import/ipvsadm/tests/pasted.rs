@@ -178,4 +178,24 @@ fn script_names_the_interface() {
     assert_eq!(interface("ip addr add $V/32 dev ens4 label ens4:0", None), "ens4");
     assert_eq!(interface("ip addr add $V/32 dev ens4", Some("ens5")), "ens5");
     assert_eq!(interface("ifconfig lo:0 $V up", None), "eth0");
+    assert_eq!(interface("ifconfig tunl0 $V up", None), "eth0");
+    assert_eq!(interface("ifconfig ens4:0 $V up; ifconfig tunl0 $V up", None), "ens4");
+    assert_eq!(interface("ip link add vip type dummy; ip addr add $V dev vip", None), "eth0");
+}
+
+#[test]
+fn commands_that_clients_depend_on_are_unsupported() {
+    for (command, count) in [
+        ("iptables -t mangle -A PREROUTING -j MARK --set-mark 8", 1),
+        ("ip route add 10.2.0.0/16 via 10.0.0.9", 1),
+        ("sysctl -w net.ipv4.vs.conntrack=1", 1),
+        ("ifconfig eth1:0 10.1.0.1 up", 1),
+        ("ipvsadm -D -t $OLD", 1),
+        ("echo 1 >/proc/sys/net/ipv4/vs/conntrack", 1),
+        ("iptables -F", 0),
+        ("route add -host 198.51.100.5 dev eth0:0", 0),
+    ] {
+        let read = parse("t", &format!("{}\n{command}", prefixed_rules("ipvsadm "))).unwrap();
+        assert_eq!(read.unsupported.len(), count, "{command}");
+    }
 }
