@@ -136,11 +136,11 @@ fn packets(state: &ClusterState, me: &NodeName, group: &VipName) -> Packets {
     let mut services =
         state.rules.services.values().filter(|service| service.vip == *group).peekable();
     let forwards = services.peek().is_some();
-    let serves = services.any(|service| {
-        state.connected_servers(service).any(|server| state.is_server_at(server, node.addr.ip()))
-    });
-    match (forwards, serves) {
-        (_, true) if node.roles.has(Role::RealServer) => Packets::Take,
+    let servers = services.flat_map(|service| state.connected_servers(service));
+    let own: Vec<_> = servers.filter(|server| state.is_server_at(server, node.addr.ip())).collect();
+    let has_operators_vip = own.iter().any(|server| server.agentless && server.forward.needs_vip());
+    match (forwards, !own.is_empty()) {
+        (_, true) if has_operators_vip || node.roles.has(Role::RealServer) => Packets::Take,
         // A director that serves the group itself has its services in IPVS only while it holds the
         // VIP.
         (_, true) | (false, false) => Packets::Stop,

@@ -178,6 +178,9 @@ fn packet_policy_follows_node_roles() {
     assert_eq!(packets(&state), [Packets::Forward, Packets::Take]);
     server_of(&mut state.rules, "r2").address = state.nodes[&name("d1")].addr.ip();
     assert_eq!(packets(&state), [Packets::Stop, Packets::Take], "a pure director has no VIP on lo");
+    server_of(&mut state.rules, "r2").agentless = true;
+    assert_eq!(packets(&state), [Packets::Take; 2], "unless the operator has put it there");
+    server_of(&mut state.rules, "r2").agentless = false;
     state.nodes.get_mut(&name("d1")).unwrap().roles =
         Roles::new([Role::Director, Role::RealServer]).unwrap();
     assert_eq!(packets(&state), [Packets::Take; 2]);

@@ -8,6 +8,7 @@ mod data_plane;
 mod fake;
 mod family;
 pub mod fence;
+mod foreign_vip;
 pub(crate) mod hash_order;
 pub mod io;
 pub(crate) mod listing;
@@ -26,6 +27,7 @@ pub use data_plane::{DataPlane, DataPlaneError, DriftCheck, IpvsUse, StepError, 
 #[cfg(any(test, feature = "testing"))]
 pub use fake::FakeDataPlane;
 pub use family::Family;
+pub use foreign_vip::ForeignVip;
 pub use listing::{
     Connection, Counters, IpvsState, ListedDest, ListedService, Listing, Timeouts,
     WantedConnections, sort_key,

@@ -152,10 +152,15 @@ pub static ARP_SILENCE: [Setting; 4] = [
     Setting::new("net/ipv4/conf/lo/arp_announce", "2", AlsoAccepts::Nothing),
 ];
 
+/// The name of the sysctl `arp_ignore` of an interface, or of `all`.
+pub fn arp_ignore_name(interface: &str) -> String {
+    format!("net/ipv4/conf/{interface}/arp_ignore")
+}
+
 /// ARP suppression on the parent of a virtual MAC link. The parent must neither reply for the VIPs
 /// nor use them as the source of its requests, or neighbours would learn its MAC address for them.
 pub fn virtual_mac_parent(interface: &str) -> [Setting; 2] {
-    let silent = Setting::on_demand(format!("net/ipv4/conf/{interface}/arp_ignore"), "1");
+    let silent = Setting::on_demand(arp_ignore_name(interface), "1");
     let announce = Setting::on_demand(format!("net/ipv4/conf/{interface}/arp_announce"), "2");
     [Setting { also: AlsoAccepts::Values(&["2", "8"]), ..silent }, announce]
 }

@@ -368,6 +368,8 @@ pub struct KernelState {
     pub lo_addresses: BTreeSet<IpAddr>,
     /// IPv4 addresses on `lo` with a shorter prefix, which make the whole network local.
     pub lo_networks: BTreeSet<IpAddr>,
+    /// The addresses on `lo` that have the agent's mark, which needs Linux 5.18.
+    pub lo_marked: BTreeSet<IpAddr>,
     /// Maps each local address and prefix length to its interface.
     pub networks: BTreeMap<(IpAddr, u8), String>,
     /// The agent's routes for NAT responses.

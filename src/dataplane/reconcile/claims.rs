@@ -1,4 +1,4 @@
-//! The IPVS services that belong to the cluster. No I/O.
+//! The IPVS services, and the addresses on `lo`, that belong to the cluster. No I/O.
 
 use crate::kernel::ServiceKey;
 use lvs_model::{Listener, VipGroup, state::RuleSet};
@@ -13,6 +13,9 @@ pub struct Claims {
     /// Firewall marks of services.
     #[serde(default)]
     pub marks: BTreeSet<u32>,
+    /// The VIPs that the agent has added to `lo`. `Owned` stores them.
+    #[serde(skip)]
+    pub added_to_lo: BTreeSet<IpAddr>,
 }
 
 impl Claims {
@@ -28,6 +31,7 @@ impl Claims {
         Self {
             vips: groups.flat_map(VipGroup::routable_addresses).collect(),
             marks: marks.collect(),
+            added_to_lo: BTreeSet::new(),
         }
     }
 
@@ -40,7 +44,11 @@ impl Claims {
     }
 
     pub fn union(&self, others: &Self) -> Self {
-        Self { vips: &self.vips | &others.vips, marks: &self.marks | &others.marks }
+        Self {
+            vips: &self.vips | &others.vips,
+            marks: &self.marks | &others.marks,
+            added_to_lo: &self.added_to_lo | &others.added_to_lo,
+        }
     }
 
     /// Keeps the VIPs and marks that match the predicates.

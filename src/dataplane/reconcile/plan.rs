@@ -2,8 +2,9 @@
 
 use super::{claims::Claims, desired::Desired};
 use crate::kernel::{
-    AddressStep, IpvsService, IpvsStep, KernelState, RouteStep, ServiceKey, SettingStep, Step,
-    settings::{Setting, follows_services},
+    AddressStep, ForeignVip, IpvsService, IpvsStep, KernelState, RouteStep, ServiceKey,
+    SettingStep, Step,
+    settings::{Setting, arp_ignore_name, follows_services},
 };
 use std::net::IpAddr;
 
@@ -23,10 +24,6 @@ use std::net::IpAddr;
 /// and scans all of them for each server that is added (`ip_vs_trash_get_dest` in
 /// `net/netfilter/ipvs/ip_vs_ctl.c`).
 pub fn plan(desired: &Desired, observed: &KernelState, owned: &Claims) -> Vec<Step> {
-    let is_vip = |address: &IpAddr| {
-        let is_claimed = desired.claims.vips.contains(address) || owned.vips.contains(address);
-        is_claimed && !desired.external_vips.contains(address)
-    };
     let is_ours = |key: &ServiceKey| desired.claims.contains(key) || owned.contains(key);
     let set = |after_services: bool| {
         let of_kind = desired
@@ -50,14 +47,11 @@ pub fn plan(desired: &Desired, observed: &KernelState, owned: &Claims) -> Vec<St
             .map(|name| Step::Setting(SettingStep::Restore(name.clone())))
     };
     let mut steps = Vec::new();
-    // A VIP on `lo` with a network prefix cuts the host off from that network, so always remove it.
-    let is_stale = |address: &&IpAddr| {
-        !desired.lo_vips.contains(*address) || observed.lo_networks.contains(*address)
-    };
-    let on_lo =
-        observed.lo_addresses.union(&observed.lo_networks).filter(|address| is_vip(address));
-    steps
-        .extend(on_lo.filter(is_stale).map(|address| Step::Address(AddressStep::Remove(*address))));
+    for &address in observed.lo_addresses.union(&observed.lo_networks) {
+        if must_leave_lo(address, desired, observed, owned) {
+            steps.push(Step::Address(AddressStep::Remove(address)));
+        }
+    }
     steps.extend(return_path(desired, observed).into_iter().map(Step::Route));
     steps.extend(restore(true));
     steps.extend(set(false));
@@ -80,6 +74,49 @@ pub fn plan(desired: &Desired, observed: &KernelState, owned: &Claims) -> Vec<St
             .map(|address| Step::Address(AddressStep::Add(*address))),
     );
     steps
+}
+
+/// The agent removes what it has added. Another program's VIP stays unless it would answer ARP.
+fn must_leave_lo(
+    address: IpAddr,
+    desired: &Desired,
+    observed: &KernelState,
+    owned: &Claims,
+) -> bool {
+    let is_configured = desired.claims.vips.contains(&address);
+    let is_vip = is_configured || owned.vips.contains(&address);
+    if !is_vip || desired.external_vips.contains(&address) {
+        return false;
+    }
+    if desired.lo_vips.contains(&address) {
+        // A network prefix cuts the host off from that network, so a host address replaces it.
+        return observed.lo_networks.contains(&address);
+    }
+    if owned.added_to_lo.contains(&address) || observed.lo_marked.contains(&address) {
+        return true;
+    }
+    let answers_now =
+        answers_from_lo(address, observed, |name| observed.settings.get(name)?.parse().ok());
+    let will_answer = answers_from_lo(address, observed, |name| {
+        match desired.settings.iter().find(|setting| setting.name == name) {
+            Some(setting) => setting.value.parse().ok(),
+            None => observed.original_setting(name)?.parse().ok(),
+        }
+    });
+    // A former VIP that already answers is meant to, like that of an external group.
+    will_answer && (is_configured || !answers_now)
+}
+
+fn answers_from_lo(
+    address: IpAddr,
+    observed: &KernelState,
+    sysctl: impl Fn(&str) -> Option<u8>,
+) -> bool {
+    let networks = observed.networks.iter();
+    ForeignVip { address, has_neighbours: false }.answers(
+        networks.map(|((own, prefix), interface)| (*own, *prefix, interface.as_str())),
+        |interface| sysctl(&arp_ignore_name(interface)).unwrap_or(0),
+    )
 }
 
 /// Installs the new return path before it removes the old one, so that no response escapes.

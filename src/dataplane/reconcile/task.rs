@@ -361,7 +361,8 @@ impl<P: DataPlane> Reconciler<P> {
         self.plane.watch_settings(&wanted.settings);
         self.slow_start.record(&inputs.state.rules, &wanted.decisions, now);
         let mut problems = Vec::new();
-        let owned = self.owned.claims().union(&wanted.claims);
+        let mut owned = self.owned.claims().union(&wanted.claims);
+        owned.added_to_lo.extend(wanted.lo_vips.difference(&observed.lo_addresses));
         // Record the claims before any step that depends on them. A failure is reported, but must
         // not keep a dead server in rotation.
         problems.extend(self.owned.set(owned.clone()).err().map(|error| with_sources(&error)));
@@ -537,6 +538,8 @@ impl<P: DataPlane> Reconciler<P> {
             |vip| wanted.claims.vips.contains(vip) || traces.contains(vip),
             |mark| wanted.claims.marks.contains(mark) || marked(mark),
         );
+        kept.added_to_lo
+            .retain(|vip| wanted.lo_vips.contains(vip) || after.lo_addresses.contains(vip));
         self.owned.set(kept)
     }
 }

@@ -4,7 +4,10 @@ use lvs_api::verification::Finding;
 use lvs_base::clock::BootInstant;
 use lvs_cluster::gossip::{ClusterView, NodeView};
 use lvs_dataplane::{
-    kernel::io::address::{InstalledAddress, LOOPBACK},
+    kernel::io::{
+        address::{InstalledAddress, LOOPBACK},
+        has_neighbours,
+    },
     reconcile::ReconcileReport,
 };
 use lvs_model::{NodeName, Severity, Topic, VipGroup, host_prefix, state::ClusterState};
@@ -130,7 +133,7 @@ fn misplaced(me: &NodeName, found: &InstalledAddress, holds: bool) -> Option<Fin
         ));
     }
     // An address with a lifetime is the guard's own, from a recent handover.
-    (interface != LOOPBACK && !holds && valid_lft.is_none()).then(|| {
+    (has_neighbours(interface) && !holds && valid_lft.is_none()).then(|| {
         Finding::new(
             me,
             format!(

@@ -9,10 +9,13 @@ use super::{
     unexpected_addresses::{UnexpectedAddress, UnexpectedAddresses},
 };
 use lvs_base::clock::BootInstant;
-use lvs_dataplane::kernel::io::{
-    address::LOOPBACK,
-    changes::{Change, LinkState},
-    parent_index,
+use lvs_dataplane::kernel::{
+    ForeignVip,
+    io::{
+        address::LOOPBACK,
+        changes::{Change, LinkState},
+        parent_index,
+    },
 };
 use lvs_model::{
     HoldBlockers, NodeId, VipName, host_prefix, is_link_scoped, vrrp_router::advertised,
@@ -69,6 +72,8 @@ struct VrrpBinding {
 pub struct InterfaceMonitor {
     /// This node's own address, which is never removed.
     own: IpAddr,
+    /// Reads that sysctl of an interface. The kernel sends no event when it changes.
+    arp_ignore: fn(&str) -> u8,
     links: Links,
     addresses: BTreeSet<(u32, IpAddr, u8)>,
     /// The guard's virtual MAC links by index, each with its name and parent index.
@@ -111,9 +116,10 @@ pub struct InterfaceMonitor {
 
 impl InterfaceMonitor {
     /// `own` is this node's address.
-    pub fn new(own: IpAddr) -> Self {
+    pub fn new(own: IpAddr, arp_ignore: fn(&str) -> u8) -> Self {
         Self {
             own,
+            arp_ignore,
             links: Links::default(),
             addresses: BTreeSet::new(),
             virtual_links: BTreeMap::new(),
@@ -340,33 +346,47 @@ impl InterfaceMonitor {
             || self.virtual_links.iter().any(|(link, (_, over))| *over == interface && is_on(*link))
     }
 
-    /// Finds VIPs that the leases did not install. `lo` belongs to the real-server role. A real
-    /// server may also keep them on a dummy interface or tunnel, where nothing answers ARP. An
-    /// address with a network prefix is still unexpected there, because it blackholes that network.
+    /// Finds VIPs that the leases did not install, and that would answer on the network. The
+    /// reconciler does that for `lo`.
     fn find_unexpected(&self, ours: &BTreeSet<Placement>) -> Vec<UnexpectedAddress> {
         let ours: BTreeSet<(u32, IpAddr)> = ours
             .iter()
             .filter_map(|(interface, address)| Some((self.links.index(interface)?, *address)))
             .collect();
-        let found = self.addresses.iter().filter_map(|(index, address, prefix)| {
+        let found = self.addresses.iter().filter_map(|(index, address, _)| {
             let group = self.groups.get(address)?.clone();
             let virtual_link =
                 self.virtual_links.get(index).map(|(name, over)| (name.as_str(), *over));
             let (interface, over) =
                 virtual_link.or_else(|| Some((self.links.name(*index)?, *index)))?;
-            let is_host_without_arp =
-                *prefix == host_prefix(address) && self.without_arp.contains(index);
             let is_on_other_link =
                 self.scopes.get(address).is_some_and(|own| self.links.index(own) != Some(over));
-            let is_harmless = is_on_other_link
-                || interface == LOOPBACK
-                || is_host_without_arp && self.silent.contains(&group);
-            let is_unexpected =
-                !is_harmless && *address != self.own && !ours.contains(&(over, *address));
+            let is_exempt = is_on_other_link || interface == LOOPBACK || *address == self.own;
+            let is_unexpected = !is_exempt
+                && !ours.contains(&(over, *address))
+                && self.answers(&group, *address, *index);
             let interface = interface.to_owned();
             is_unexpected.then_some(UnexpectedAddress { group, address: *address, interface })
         });
         found.collect::<BTreeSet<_>>().into_iter().collect()
+    }
+
+    /// Returns true if a VIP on the interface with this index would draw the group's clients.
+    fn answers(&self, group: &VipName, address: IpAddr, index: u32) -> bool {
+        let has_neighbours = !self.without_arp.contains(&index);
+        // The reconciler suppresses ARP there, but may not have done so yet.
+        if !has_neighbours && self.silent.contains(group) {
+            return false;
+        }
+        let mut of_group = self.eligible.get(group).into_iter().flatten();
+        if of_group.any(|interface| self.links.index(interface) == Some(index)) {
+            return true;
+        }
+        let networks = self
+            .addresses
+            .iter()
+            .filter_map(|(link, own, prefix)| Some((*own, *prefix, self.links.name(*link)?)));
+        ForeignVip { address, has_neighbours }.answers(networks, self.arp_ignore)
     }
 
     /// Records the result of a removal and returns the number of attempts so far.

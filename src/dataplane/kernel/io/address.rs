@@ -291,12 +291,13 @@ impl Addresses {
     }
 
     /// Removes every address with the agent's mark that is not on `lo` or for BGP, and returns
-    /// them.
+    /// them. One without a lifetime was handed back to keepalived, on a kernel that keeps the mark.
     pub async fn remove_marked(&self) -> Result<Vec<InstalledAddress>, AddressError> {
         let mut ours = self.list().await?;
         ours.retain(|found| {
             let is_for_bgp = is_bgp_interface(&found.interface);
-            found.proto == Some(MARK) && found.interface != LOOPBACK && !is_for_bgp
+            let is_leased = found.proto == Some(MARK) && found.valid_lft.is_some();
+            is_leased && found.interface != LOOPBACK && !is_for_bgp
         });
         for found in &ours {
             self.remove_as(&found.interface, found.address, found.prefix).await?;
@@ -599,7 +600,7 @@ fn new_address(
 
 /// Builds a host address message with only `IFA_LOCAL`. Without `IFA_ADDRESS` the kernel deletes an
 /// IPv4 address regardless of its prefix (`inet_rtm_deladdr` in net/ipv4/devinet.c).
-fn host_address(index: u32, address: IpAddr) -> AddressMessage {
+pub(super) fn host_address(index: u32, address: IpAddr) -> AddressMessage {
     let mut message = AddressMessage::default();
     message.header.index = index;
     message.header.family =

@@ -2,7 +2,7 @@
 //! namespace.
 
 use super::{
-    address::{AddressError, Addresses, InstalledAddress, LOOPBACK},
+    address::{AddressError, Addresses, InstalledAddress, LOOPBACK, MARK},
     ipvs::{
         HashTables, Ipvs, MIN_SLICE, MethodChanges, Orphans, Slices, Summary, quick_look, size,
     },
@@ -73,6 +73,7 @@ type Tables = Shared<BTreeMap<ServiceKey, IpvsService>>;
 struct HostState {
     lo_addresses: BTreeSet<IpAddr>,
     lo_networks: BTreeSet<IpAddr>,
+    lo_marked: BTreeSet<IpAddr>,
     networks: BTreeMap<(IpAddr, u8), String>,
     reply_routes: BTreeSet<ReplyRoute>,
     return_path: ReturnPathState,
@@ -167,6 +168,7 @@ impl Linux {
         let HostState {
             lo_addresses,
             lo_networks,
+            lo_marked,
             networks,
             reply_routes,
             return_path,
@@ -177,6 +179,7 @@ impl Linux {
             services,
             lo_addresses,
             lo_networks,
+            lo_marked,
             networks,
             reply_routes,
             return_path,
@@ -199,6 +202,7 @@ impl Linux {
         let return_path =
             self.reply_filters.observe(has_filter || !reply_routes.is_empty(), &listed);
         let (lo_addresses, lo_networks) = (on_lo(&listed), networks_on_lo(&listed));
+        let lo_marked = marked_on_lo(&listed);
         let others =
             listed.into_iter().filter(|own| !own.is_host() && !is_bgp_interface(&own.interface));
         let on_other_links: Vec<_> = others.filter(|own| own.interface != LOOPBACK).collect();
@@ -209,7 +213,7 @@ impl Linux {
         let ipv4 = on_other_links.iter().filter(|installed| installed.address.is_ipv4());
         let mut settings = self
             .settings
-            .rp_filters(ipv4.map(|installed| installed.interface.as_str()).collect())?;
+            .interface_values(ipv4.map(|installed| installed.interface.as_str()).collect())?;
         settings.extend(self.settings.current_values(&original_settings).await?);
         let is_exempting = tables.iter().any(|(_, table)| table == one_way::TABLE);
         if self.firewall.as_mut().is_some_and(|watch| watch.drops_invalid(is_exempting)) {
@@ -226,6 +230,7 @@ impl Linux {
         Ok(HostState {
             lo_addresses,
             lo_networks,
+            lo_marked,
             networks: on_other_links
                 .into_iter()
                 .map(|installed| ((installed.address, installed.prefix), installed.interface))
@@ -406,6 +411,11 @@ impl DataPlane for Linux {
 fn on_lo(listed: &[InstalledAddress]) -> BTreeSet<IpAddr> {
     let hosts = listed.iter().filter(|own| own.is_host() && own.interface == LOOPBACK);
     hosts.map(|own| own.address).filter(|address| !address.is_loopback()).collect()
+}
+
+fn marked_on_lo(listed: &[InstalledAddress]) -> BTreeSet<IpAddr> {
+    let marked = listed.iter().filter(|own| own.proto == Some(MARK) && own.interface == LOOPBACK);
+    marked.map(|own| own.address).collect()
 }
 
 /// The IPv4 addresses on `lo` that have a network prefix, other than loopback addresses.

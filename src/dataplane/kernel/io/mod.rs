@@ -61,7 +61,7 @@ pub use ipvs::{frame, wire};
 pub use linux::{Linux, capabilities};
 pub use modules::Modules;
 pub use neighbours::{arp_entries, gateways};
-pub use network::{is_own, is_unresolvable, node_network};
+pub use network::{has_neighbours, is_own, is_unresolvable, node_network};
 pub use nft::{
     Block, BlockReason, ConntrackState, Device, Firewall, Packet, Ruleset,
     conntrack::forget_untranslated,
@@ -79,7 +79,7 @@ pub use remnants::{MAX_REMNANTS, MovedVip, MovedVips, Remnants, VipUse};
 pub use restrictions::{Restricted, Restriction};
 pub use routing_entries::{add_routing_entry, remove_routing_entry, remove_stale_routing_entries};
 pub use secondaries::PromoteSecondaries;
-pub use settings::ipvs_sysctls;
+pub use settings::{arp_ignore, ipvs_sysctls};
 pub use sync_beacon::{Beacon, BeaconSocket};
 pub use virtual_links::{
     create_virtual_link, delete_stale_virtual_links, delete_virtual_link, is_virtual_link_intact,

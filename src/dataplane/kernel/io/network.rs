@@ -84,6 +84,11 @@ fn is_permanent(found: &InstalledAddress) -> bool {
     !found.is_agents() && is_global(found.address)
 }
 
+/// Returns false for `lo`, dummy interfaces and tunnels.
+pub fn has_neighbours(interface: &str) -> bool {
+    interface != LOOPBACK && !is_without_arp(interface)
+}
+
 /// Returns true for a host address on an interface without ARP, which no neighbour can resolve. A
 /// real server may have a VIP there in addition to `lo`.
 pub fn is_unresolvable(found: &InstalledAddress) -> bool {

@@ -20,6 +20,7 @@ use crate::kernel::{
     settings::{
         ALL_RP_FILTER, ARP_SILENCE, GUE_PORTS, IPVS_ONLY, IPVS_SYSCTLS, IPVS_TIMEOUTS, LINKS,
         LOCAL_PORTS, MSS_CLAMP, NOT_TAKEN, OwnTunnel, RESCHEDULING, SYNC_DAEMONS, TAKEN, UP,
+        arp_ignore_name,
         director::{LOCAL_CLIENTS, LOCAL_CLIENTS_REFUSED, ONE_WAY, VRF_NETWORKS, VRF_TABLES},
         forwarding::{FORWARDING, loose_rp_filter},
         is_equivalent,
@@ -63,6 +64,12 @@ type Values = BTreeMap<String, String>;
 /// The names of this kernel's IPVS sysctls. Empty if IPVS is not loaded.
 pub fn ipvs_sysctls() -> BTreeSet<String> {
     ipvs_sysctl_names(Path::new(SYSCTLS)).collect()
+}
+
+/// The sysctl `arp_ignore` of an interface, or of `all`. 0 if it cannot be read.
+pub fn arp_ignore(interface: &str) -> u8 {
+    let text = fs::read_to_string(Path::new(SYSCTLS).join(arp_ignore_name(interface)));
+    text.unwrap_or_default().trim().parse().unwrap_or(0)
 }
 
 fn ipvs_sysctl_names(directory: &Path) -> impl Iterator<Item = String> {
@@ -194,12 +201,14 @@ impl Settings {
         Ok(present)
     }
 
-    /// The `rp_filter` of each interface, by sysctl name.
-    pub fn rp_filters(
+    /// The `rp_filter` and `arp_ignore` of each interface, by sysctl name.
+    pub fn interface_values(
         &self,
         interfaces: BTreeSet<&str>,
     ) -> Result<BTreeMap<String, String>, DataPlaneError> {
-        self.sysctl_values(interfaces.into_iter().map(|on| loose_rp_filter(on).name.into_owned()))
+        self.sysctl_values(interfaces.into_iter().flat_map(|interface| {
+            [loose_rp_filter(interface).name.into_owned(), arp_ignore_name(interface)]
+        }))
     }
 
     /// Omits the sysctls that are missing.

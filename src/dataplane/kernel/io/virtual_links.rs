@@ -161,7 +161,7 @@ pub async fn delete_stale_virtual_links(netlink: &Addresses) -> Result<(), Addre
 }
 
 /// Reads a link's attribute from sysfs. Empty if it cannot be read.
-fn attribute(link: &str, name: &str) -> String {
+pub(super) fn attribute(link: &str, name: &str) -> String {
     fs::read_to_string(format!("{LINKS}/{link}/{name}")).unwrap_or_default().trim_end().to_owned()
 }
 

@@ -30,9 +30,11 @@ pub async fn add_recorded_vips(data_dir: &Path) -> Result<(), BootError> {
     if lo_vips.is_empty() {
         return Ok(());
     }
-    owned.set(owned.claims().union(&Claims { vips: lo_vips.clone(), ..Claims::default() }))?;
     let mut plane = Linux::open(data_dir)?;
     let observed = plane.observe(IpvsUse::ToRemove).await?;
+    let added_to_lo = &lo_vips - &observed.lo_addresses;
+    let claims = Claims { vips: lo_vips.clone(), added_to_lo, ..Claims::default() };
+    owned.set(owned.claims().union(&claims))?;
     let desired = Desired { lo_vips, settings: ARP_SILENCE.to_vec(), ..Desired::default() };
     let mut steps = plan(&desired, &observed, &Claims::default());
     steps.retain(|step| {

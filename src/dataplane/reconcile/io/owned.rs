@@ -22,6 +22,9 @@ struct Content {
     claims: Claims,
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     lo_vips: BTreeSet<IpAddr>,
+    /// Absent up to 0.4.0, which adopted every VIP that it served.
+    #[serde(default)]
+    added_to_lo: Option<BTreeSet<IpAddr>>,
 }
 
 /// The record, in memory and on disk.
@@ -74,7 +77,8 @@ impl Owned {
     }
 
     fn write(&mut self, claims: Claims, lo_vips: BTreeSet<IpAddr>) -> Result<(), DataPlaneError> {
-        let content = Content { version: VERSION, claims, lo_vips };
+        let added_to_lo = Some(claims.added_to_lo.clone());
+        let content = Content { version: VERSION, claims, lo_vips, added_to_lo };
         let text = serde_json::to_vec(&content).expect("addresses and numbers are JSON");
         self.is_unsaved = match write_behind::replace(&self.path, Some(text)) {
             Ok(_) => false,
@@ -92,13 +96,16 @@ fn parse(path: &Path, content: &[u8]) -> Result<Content, DataPlaneError> {
         path: path.to_owned(),
         source,
     };
-    let content: Content = serde_json::from_slice(content).map_err(|error| broken(error.into()))?;
+    let mut content: Content =
+        serde_json::from_slice(content).map_err(|error| broken(error.into()))?;
     if content.version != VERSION {
         return Err(broken(std::io::Error::other(format!(
             "unsupported version {}",
             content.version
         ))));
     }
+    let adopted = &content.lo_vips & &content.claims.vips;
+    content.claims.added_to_lo = content.added_to_lo.take().unwrap_or(adopted);
     Ok(content)
 }
 
@@ -111,11 +118,15 @@ mod tests {
         let dir = std::env::temp_dir().join(format!("lvs-agent-owned-{}", std::process::id()));
         std::fs::create_dir_all(&dir).unwrap();
         let vips = ["192.0.2.10", "2001:db8::10"].map(|vip| vip.parse().unwrap()).into();
-        let claims = Claims { vips, marks: [8].into() };
+        let added_to_lo = [IpAddr::from([192, 0, 2, 10])].into();
+        let claims = Claims { vips, marks: [8].into(), added_to_lo };
         let mut owned = Owned::open(&dir).unwrap();
         assert_eq!(owned.claims(), &Claims::default());
         owned.set(claims.clone()).unwrap();
         assert_eq!(Owned::open(&dir).unwrap().claims(), &claims);
+        let adopting = r#"{"version":1,"vips":["192.0.2.10"],"lo_vips":["192.0.2.10"]}"#;
+        std::fs::write(dir.join(RECORD), adopting).unwrap();
+        assert_eq!(Owned::open(&dir).unwrap().claims().added_to_lo, claims.added_to_lo);
         let older = r#"{"version":1,"vips":["192.0.2.10"]}"#;
         std::fs::write(dir.join(RECORD), older).unwrap();
         assert_eq!(

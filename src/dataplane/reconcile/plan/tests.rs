@@ -19,7 +19,11 @@ fn address(number: u8) -> IpAddr {
 }
 
 fn owned() -> Claims {
-    Claims { vips: [address(1), address(3)].into(), marks: [1, 3].into() }
+    Claims {
+        vips: [address(1), address(3)].into(),
+        marks: [1, 3].into(),
+        added_to_lo: [1, 2, 3].map(address).into(),
+    }
 }
 
 fn key(number: u8) -> impl Strategy<Value = ServiceKey> {
@@ -136,7 +140,11 @@ fn desired_state() -> impl Strategy<Value = Desired> {
                 .flat_map(|(_, group)| group)
                 .cloned()
                 .collect();
-            let claims = Claims { vips: [address(1), address(2)].into(), marks: [1, 2].into() };
+            let claims = Claims {
+                vips: [address(1), address(2)].into(),
+                marks: [1, 2].into(),
+                ..Claims::default()
+            };
             let services =
                 services.into_iter().map(|(key, service)| (key, service.into())).collect();
             Desired { services, lo_vips, reply_routes, settings, claims, ..Desired::default() }
@@ -321,4 +329,30 @@ fn drift_is_reported_with_what_was_found() {
     let observed = KernelState { settings: [("a".to_owned(), String::new())].into(), ..observed };
     let set = Step::Setting(SettingStep::Set("a".to_owned(), "1".to_owned()));
     assert_eq!(describe_observed(&set, &observed), "nothing");
+}
+
+#[test]
+fn operators_vip_leaves_lo_only_if_it_would_answer() {
+    let claims = Claims { vips: [address(1)].into(), ..Claims::default() };
+    let running = Desired { claims: claims.clone(), ..Desired::default() };
+    let withdrawn = Desired::default();
+    let arp_ignore = |value: &str| (ARP_SILENCE[0].name.to_string(), value.to_owned());
+    for (case, desired, present, original, is_removed) in [
+        ("silent", &running, "1", None, false),
+        ("answering", &running, "0", None, true),
+        ("silent without the agent", &withdrawn, "1", None, false),
+        ("silenced by the agent", &withdrawn, "1", Some("0"), true),
+        ("of an external group", &withdrawn, "0", None, false),
+    ] {
+        let observed = KernelState {
+            lo_addresses: [address(1)].into(),
+            settings: [arp_ignore(present)].into(),
+            original_settings: original.map(arp_ignore).into_iter().collect(),
+            ..KernelState::default()
+        };
+        let removal = Step::Address(AddressStep::Remove(address(1)));
+        assert_eq!(plan(desired, &observed, &claims).contains(&removal), is_removed, "{case}");
+        let marked = KernelState { lo_marked: [address(1)].into(), ..observed };
+        assert!(plan(desired, &marked, &claims).contains(&removal), "{case}");
+    }
 }

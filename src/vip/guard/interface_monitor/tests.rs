@@ -51,7 +51,7 @@ fn specs(candidates: &[NodeId]) -> Vec<GroupSpec> {
 
 /// A machine with `lo`, `eth0` (its own address) and `eth1`.
 fn machine(candidates: &[NodeId], eth1: LinkState) -> InterfaceMonitor {
-    let mut monitor = InterfaceMonitor::new("192.0.2.1".parse().unwrap());
+    let mut monitor = InterfaceMonitor::new("192.0.2.1".parse().unwrap(), |_| 0);
     let links =
         [link(1, "lo", LinkState::Up), link(ETH0, "eth0", LinkState::Up), link(ETH1, "eth1", eth1)];
     let addresses = [address(1, "127.0.0.1", 8, false), address(ETH0, "192.0.2.1", 24, false)];
@@ -233,12 +233,16 @@ fn real_server_may_keep_vip_on_dummy_interface() {
     specs[0].is_silent = true;
     monitor.set_groups(&specs, ME);
     assert_eq!(monitor.find_unexpected(&BTreeSet::new()), [unexpected("eth0")]);
-    monitor.apply_event(address(9, "192.0.2.10", 24, false), at(0));
-    assert_eq!(
-        monitor.find_unexpected(&BTreeSet::new()),
-        [unexpected("dummy0"), unexpected("eth0")],
-        "with a network prefix"
-    );
+}
+
+#[test]
+fn vip_on_dummy_interface_stays_if_the_operator_suppresses_arp() {
+    let mut monitor = machine(&[ME, OTHER], LinkState::Up);
+    monitor.arp_ignore = |interface| u8::from(interface == "eth0");
+    monitor.apply_event(link(9, "dummy0", LinkState::Up), at(0));
+    monitor.apply_event(address(9, "192.0.2.10", 32, false), at(0));
+    monitor.apply_event(address(ETH0, "192.0.2.10", 32, false), at(0));
+    assert_eq!(monitor.find_unexpected(&BTreeSet::new()), [unexpected("eth0")]);
 }
 
 #[test]

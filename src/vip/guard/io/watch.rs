@@ -5,7 +5,10 @@ use lvs_base::{
     clock::BootInstant,
     repeats::{LogThrottle, LogThrottles},
 };
-use lvs_dataplane::kernel::io::changes::{Change, Drained, LinkEvents};
+use lvs_dataplane::kernel::io::{
+    arp_ignore,
+    changes::{Change, Drained, LinkEvents},
+};
 use std::{io, net::IpAddr, time::Duration};
 
 /// Retry interval after a failed dump.
@@ -34,7 +37,7 @@ impl InterfaceWatcher {
     pub fn open(own: IpAddr, now: BootInstant) -> io::Result<Self> {
         Ok(Self {
             changes: LinkEvents::open()?,
-            monitor: InterfaceMonitor::new(own),
+            monitor: InterfaceMonitor::new(own, arp_ignore),
             dump_at: Some(now),
             dumped_at: None,
             is_dumping: false,
