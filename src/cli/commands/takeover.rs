@@ -38,6 +38,7 @@ use crate::{
 use lvs_api::{
     ApplyRequest, ChangeOptions, InitRequest, JoinClusterRequest, Status, status::VerdictStatus,
 };
+use lvs_dataplane::kernel::io::takeover::replaced_keepalived;
 use lvs_model::{
     Track,
     config::{cluster, parse_agent},
@@ -128,7 +129,7 @@ async fn take_over(
         (listen(SignalKind::terminate())?, listen(SignalKind::hangup())?);
     let files = &survey.files;
     let agent = Agent::find(&files.config, survey.config.clone()).await;
-    let record = survey.record(&agent).await;
+    let record = survey.record(&agent).await?;
     let mut frozen = None;
     let steps = async {
         // The file comes first: with a record but no file, the agent has the kernel.
@@ -155,6 +156,8 @@ async fn take_over(
         let cluster = agent.status(ADOPT_LIMIT).await.and_then(|status| status.cluster);
         let voters = cluster.map(|cluster| cluster.voters).unwrap_or_default();
         summary.only_voter = voters.first().filter(|_| voters.len() == 1).cloned();
+        replaced_keepalived::record(&agent.config.data_dir)
+            .map_err(|error| failed("cannot record the takeover", &error))?;
         survey.keepalived.disable_at_boot().await
     };
     let Err(mut failure) = steps.await else { return Ok(()) };

@@ -9,6 +9,7 @@ mod drift;
 mod ftp;
 mod interfaces;
 mod io;
+mod keepalived;
 mod marks;
 mod monitor;
 mod ports;

@@ -99,6 +99,7 @@ pub enum Reading {
     FtpHelper,
     IpvsLoad,
     ConntrackLoad,
+    Keepalived,
     /// After a failed write, it tries another.
     DataDir {
         has_failed: bool,
@@ -124,6 +125,7 @@ pub struct Readings {
     pub ipvs_load: Option<IpvsLoad>,
     /// The entries of conntrack, and their limit.
     pub conntrack_load: Option<(u64, u64)>,
+    pub keepalived_runs_again: bool,
     pub has_identity_file: Option<bool>,
     /// Of a recent write to the data directory.
     pub write_error: Option<String>,

@@ -686,7 +686,8 @@ catalogue! {
         effect: SomeFail,
         causes: [],
         severity: "warning",
-        explanation: "the agent has reverted the same change three times, last within 40 s",
+        explanation: "the agent has reverted the same change three times, last within 40 s; or \
+            keepalived runs again after a takeover",
     }
     KernelNotProgrammed = "kernel_not_programmed" {
         topic: Nodes,

@@ -5,10 +5,11 @@ use crate::CommandFailure;
 use lvs_api::{Status, status::VerdictStatus};
 use lvs_dataplane::{
     kernel::{
-        Dest, DestKey, IpvsService, IpvsUse, ServiceKey, ServiceOptions,
+        Dest, DestKey, ForeignVip, IpvsService, IpvsUse, ServiceKey, ServiceOptions,
         io::{
             Ipvs,
             address::{Addresses, InstalledAddress, LOOPBACK},
+            arp_ignore, has_neighbours,
         },
     },
     reconcile::full_table,
@@ -30,13 +31,33 @@ pub(super) type Table = BTreeMap<ServiceKey, IpvsService>;
 pub(super) struct Kernel {
     pub(super) table: Table,
     pub(super) addresses: Vec<InstalledAddress>,
+    /// That sysctl, by interface and for `all`.
+    pub(super) arp_ignore: BTreeMap<String, u8>,
 }
 
 impl Kernel {
     pub(super) async fn read() -> Result<Self, CommandFailure> {
         let read_error = |error| failed("cannot read this machine's addresses", &error);
         let addresses = Addresses::open().map_err(read_error)?.list().await.map_err(read_error)?;
-        Ok(Self { table: Ipvs::default().read(IpvsUse::IfLoaded).await?, addresses })
+        let interfaces = addresses.iter().map(|found| found.interface.as_str()).chain(["all"]);
+        let arp_ignore = interfaces.map(|name| (name.to_owned(), arp_ignore(name))).collect();
+        Ok(Self { table: Ipvs::default().read(IpvsUse::IfLoaded).await?, addresses, arp_ignore })
+    }
+
+    /// The copies of a group's VIPs for which this machine answers on the network.
+    pub(super) fn answering_copies(
+        &self,
+        group: &VipGroup,
+    ) -> impl Iterator<Item = &InstalledAddress> {
+        self.addresses.iter().filter(move |found| is_copy(group, found) && self.answers(found))
+    }
+
+    fn answers(&self, copy: &InstalledAddress) -> bool {
+        let has_neighbours = has_neighbours(&copy.interface);
+        ForeignVip { address: copy.address, has_neighbours }.answers(
+            self.addresses.iter().map(|own| (own.address, own.prefix, own.interface.as_str())),
+            |interface| self.arp_ignore.get(interface).copied().unwrap_or(0),
+        )
     }
 
     /// The addresses of virtual routers that are on `lo`.
@@ -81,13 +102,17 @@ pub(super) enum Mismatch {
     },
     /// keepalived is MASTER of the group, but lacks one of its addresses.
     AddressAdded(VipName, IpAddr),
-    /// A VIP is on `lo`, although this director is not one of its servers.
-    LoopbackVipRemoved(IpAddr),
+    /// Another program has put a VIP on this interface, where it answers on the network.
+    CopyRemoved(IpAddr, String),
     /// The configuration has no virtual router like this one of keepalived.
     Router(VipName),
 }
 
 impl Mismatch {
+    pub(super) fn copy_removed(copy: &InstalledAddress) -> Self {
+        Self::CopyRemoved(copy.address, copy.interface.clone())
+    }
+
     pub(super) fn changes_traffic(&self) -> bool {
         !matches!(self, Self::ServiceForeign(_) | Self::ByCheck(..))
     }
@@ -115,9 +140,10 @@ impl fmt::Display for Mismatch {
             Self::AddressAdded(group, address) => {
                 write!(f, "address {address} of {group} would be added")
             }
-            Self::LoopbackVipRemoved(address) => write!(
+            Self::CopyRemoved(address, interface) => write!(
                 f,
-                "{address} would be removed from lo, because no real server has this node's address"
+                "{address} would be removed from {interface}, where it answers beside the active \
+                 director: keep it on lo or a dummy interface, with arp_ignore = 1"
             ),
             Self::Router(group) => write!(
                 f,
@@ -166,8 +192,13 @@ pub(super) fn differences(
         let missing = group.addresses.iter().filter(|vip| !has(group, **vip, &kernel.addresses));
         found.extend(missing.map(|vip| Mismatch::AddressAdded(group.name.clone(), *vip)));
     }
-    if !is_own_server(rules, own) {
-        found.extend(kernel.vips_on_lo(rules).into_iter().map(Mismatch::LoopbackVipRemoved));
+    // On a server, the agent suppresses ARP instead.
+    let is_server = is_own_server(rules, own);
+    for (group, _) in routers(rules) {
+        let removed = kernel
+            .answering_copies(group)
+            .filter(|copy| !(is_server && copy.interface == LOOPBACK));
+        found.extend(removed.map(Mismatch::copy_removed));
     }
     let is_replaced = |own: &&VipGroup| {
         own.vrrp.is_some() && !rules.vips.get(&own.name).is_some_and(|one| is_same_router(own, one))
@@ -278,10 +309,17 @@ pub(super) fn is_placed(group: &VipGroup, found: &InstalledAddress) -> bool {
     let may_be_virtual = if is_link_scoped(&vip) {
         given == Some(link) || link.starts_with("vrrp") || link.starts_with("vip")
     } else {
-        link != LOOPBACK
+        has_neighbours(link)
     };
     group.addresses.contains(&vip)
         && (link == group.interface_of(vip) || (group.virtual_mac().is_some() && may_be_virtual))
+}
+
+/// Returns true for a VIP that keepalived did not add, in a place where the agent looks for it.
+pub(super) fn is_copy(group: &VipGroup, found: &InstalledAddress) -> bool {
+    let is_elsewhere =
+        if group.is_external() { found.interface == LOOPBACK } else { !is_placed(group, found) };
+    is_elsewhere && group.addresses.contains(&found.address) && !is_link_scoped(&found.address)
 }
 
 fn has(group: &VipGroup, vip: IpAddr, addresses: &[InstalledAddress]) -> bool {

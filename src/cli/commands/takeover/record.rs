@@ -11,6 +11,7 @@ use lvs_base::io::{
     durable::{self, ignore_not_found},
     root_only::{Exposure, Writers},
 };
+use lvs_dataplane::kernel::io::takeover::SavedAddress;
 use serde::{Deserialize, Serialize};
 use std::{
     collections::BTreeSet,
@@ -125,7 +126,10 @@ pub(super) struct Record {
     pub(super) keepalived: Launch,
     /// keepalived's configuration, as a cluster file.
     pub(super) imported: String,
-    /// The VIPs that were on `lo`.
+    /// The copies of VIPs that keepalived did not manage, as on `lo` or a dummy interface.
+    #[serde(default)]
+    pub(super) vip_copies: Vec<SavedAddress>,
+    /// The VIPs that were on `lo`. Up to 0.4.0, a record has only these.
     pub(super) lo_vips: BTreeSet<IpAddr>,
     pub(super) had_agent_file: bool,
     pub(super) agent_was_running: bool,

@@ -8,7 +8,7 @@ use super::{
     },
     agent::Agent,
     agent_file,
-    compare::{Kernel, Mismatch, differences, is_own_server, master_of},
+    compare::{Kernel, Mismatch, differences, is_copy, is_own_server, master_of},
     failure::failed,
     keepalived::Keepalived,
     pair::{self, Names, Unshared},
@@ -24,7 +24,7 @@ use lvs_base::text::{Format, decode};
 use lvs_cluster::members::NodeIdentity;
 use lvs_dataplane::kernel::{
     Family,
-    io::{address::Addresses, host_network},
+    io::{address::Addresses, host_network, takeover::SavedAddress},
     own_address::{WantedAddress, choose},
 };
 use lvs_health::{IgnoredProcess, ignored_process};
@@ -133,8 +133,9 @@ impl Survey {
         }
         let mut mismatches = differences(&rules, &renamed, &kernel, address.ip());
         if config.roles.has(Role::RealServer) && !is_own_server(&rules, address.ip()) {
-            let external = kernel.external_vips_on_lo(&rules);
-            mismatches.extend(external.into_iter().map(Mismatch::LoopbackVipRemoved));
+            for group in rules.vips.values().filter(|group| group.is_external()) {
+                mismatches.extend(kernel.answering_copies(group).map(Mismatch::copy_removed));
+            }
         }
         Ok(Self {
             mismatches,
@@ -239,8 +240,15 @@ impl Survey {
     }
 
     /// Collects the state that `--undo` restores.
-    pub(super) async fn record(&self, agent: &Agent) -> Record {
-        Record {
+    pub(super) async fn record(&self, agent: &Agent) -> Result<Record, CommandFailure> {
+        let read_error = |error| failed("cannot read this machine's addresses", &error);
+        let netlink = Addresses::open().map_err(read_error)?;
+        let copies = SavedAddress::read(&netlink, |found| {
+            self.rules.vips.values().any(|group| is_copy(group, found))
+        })
+        .await;
+        Ok(Record {
+            vip_copies: copies.map_err(read_error)?,
             version: Record::VERSION,
             keepalived: self.keepalived.launch.clone(),
             imported: self.imported_file.clone(),
@@ -249,7 +257,7 @@ impl Survey {
             had_agent_file: self.files.config.exists(),
             agent_was_running: agent.guard().is_some(),
             agent_was_enabled: agent.starts_at_boot().await,
-        }
+        })
     }
 
     /// Writes agent.toml and the report, and removes the cluster file of an earlier takeover.

@@ -5,6 +5,8 @@ use super::{
     agent::Agent,
     compare::{Kernel, Table, master_of},
     failure::{failed, failure},
+    keepalived,
+    pair::Names,
     proof::{ADOPT_LIMIT, Doubt, Proof, RECONCILE_LIMIT, Weight},
     running::Running,
     survey::Survey,
@@ -16,7 +18,7 @@ use lvs_dataplane::kernel::io::{
     address::{AddressError, Addresses},
     takeover::{self as leftovers, AddressForm, Heir, Routes},
 };
-use lvs_model::{Mac, VipGroup, VipName, state::RuleSet};
+use lvs_model::{VipGroup, VipName, state::RuleSet};
 use lvs_vip::guard::TakeoverStage;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -71,8 +73,9 @@ pub(super) async fn swap(
     if let Some(name) = held.symmetric_difference(&adopted).find(has_addresses) {
         return Err(failure(format!("{name} has just moved: repeat the takeover")));
     }
-    let macs: Vec<Mac> = survey.imported.vips.values().filter_map(VipGroup::virtual_mac).collect();
-    leftovers::delete_links_with(&netlink, &macs).await.map_err(netlink_error)?;
+    for group in survey.imported.vips.values() {
+        leftovers::delete_keepalived_link(&netlink, group).await.map_err(netlink_error)?;
+    }
     // The packets so far are keepalived's.
     listener.read();
     agent.set_stage(&TakeoverStage::Adopt(adopted.clone()))?;
@@ -103,7 +106,9 @@ pub(super) async fn swap(
     survey.keepalived.kill().await?;
     let accepted = doubts.into_iter().filter(|doubt| doubt.weight != Weight::Wait);
     let mut warnings: Vec<String> = accepted.map(|doubt| doubt.why).collect();
-    warnings.extend(remove_leftovers(&netlink, rules, &routes).await);
+    let groups: Vec<&VipGroup> = adopted.iter().filter_map(|name| rules.vips.get(name)).collect();
+    let former = Names::between(rules, &survey.imported).renamed(&survey.imported);
+    warnings.extend(remove_leftovers(&netlink, &former, &groups, &routes).await);
     Ok(Swapped { master_of: adopted, warnings })
 }
 
@@ -131,20 +136,29 @@ fn unprogrammed(status: &Status) -> Option<String> {
     (!is_done).then(|| format!("it has not programmed IPVS ({})", status.problems.join("; ")))
 }
 
-/// Removes what a stopping keepalived would have removed and the agent has replaced. Returns
-/// warnings.
-async fn remove_leftovers(netlink: &Addresses, rules: &RuleSet, routes: &Routes) -> Vec<String> {
-    let groups: Vec<&VipGroup> = rules.vips.values().collect();
+/// Removes what a stopping keepalived would have removed and the agent has replaced. `former` is
+/// keepalived's configuration, with the cluster's names. Returns warnings.
+async fn remove_leftovers(
+    netlink: &Addresses,
+    former: &RuleSet,
+    adopted: &[&VipGroup],
+    routes: &Routes,
+) -> Vec<String> {
+    let instances: Vec<&VipGroup> =
+        adopted.iter().filter_map(|group| former.vips.get(&group.name)).collect();
     let replaced = async {
-        leftovers::remove_keepalived_routing(netlink, &groups).await?;
-        let own = groups.iter().flat_map(|group| &group.routing.routes).map(|route| route.to);
-        routes.restore(netlink, &own.filter(|to| to.address.is_ipv6()).collect(), Heir::Agent).await
+        leftovers::remove_keepalived_routing(netlink, &instances).await?;
+        let own = adopted.iter().flat_map(|group| &group.routing.routes);
+        let of_ipv6: Vec<_> = own.filter(|route| route.to.address.is_ipv6()).collect();
+        routes.restore(netlink, &of_ipv6, Heir::Agent).await
     };
     let warnings = match replaced.await {
         Ok(rejected) => rejected.iter().map(|error| with_sources(error)).collect(),
         Err(error) => vec![format!("keepalived's routes remain: {}", with_sources(&error))],
     };
-    // Without nftables there are no such tables.
-    leftovers::remove_keepalived_tables().ok();
+    // Another keepalived may use the same tables. Without nftables there are none.
+    if keepalived::running().is_empty() {
+        leftovers::remove_keepalived_tables().ok();
+    }
     warnings
 }

@@ -20,7 +20,7 @@ use lvs_dataplane::{
         PromoteSecondaries,
         address::{AddressError, Addresses},
         delete_stale_virtual_links, remove_stale_routing_entries,
-        takeover::{AddressForm, Heir, Routes, make_permanent},
+        takeover::{AddressForm, Heir, Routes, make_permanent, replaced_keepalived},
     },
     reconcile,
 };
@@ -30,7 +30,11 @@ use lvs_model::{
     state::RuleSet,
 };
 use lvs_vip::guard::{self, TakeoverStage};
-use std::{collections::BTreeMap, net::IpAddr, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+    time::Duration,
+};
 use tokio::{
     signal::unix::{SignalKind, signal},
     time::{Instant, sleep},
@@ -124,6 +128,8 @@ pub(super) async fn restore(
         Some(_) => record.keepalived.resume()?,
         None => record.keepalived.start().await?,
     }
+    let forgotten = replaced_keepalived::forget(&agent.config.data_dir);
+    warnings.extend(forgotten.err().map(|error| with_sources(&error)));
     record.keepalived.enable_at_boot().await?;
     warnings.extend(leave(agent).await?);
     if !record.agent_was_enabled {
@@ -179,7 +185,9 @@ async fn return_kernel(
     }
     // From here on, an error must not keep keepalived from resuming.
     let mut warnings = Vec::new();
-    let handed = reconcile::hand_back(&agent.config.data_dir, services, record.lo_vips.clone());
+    let lo_vips =
+        if record.vip_copies.is_empty() { record.lo_vips.clone() } else { BTreeSet::new() };
+    let handed = reconcile::hand_back(&agent.config.data_dir, services, lo_vips);
     warnings.extend(handed.await.err().map(|error| with_sources(&error)));
     if !is_running {
         // Read before keepalived starts, since it removes the VIPs for a moment.
@@ -201,6 +209,9 @@ async fn return_kernel(
     }
     let disowned = guard::disown_vips(&agent.config.data_dir);
     warnings.extend(disowned.err().map(|error| with_sources(&error)));
+    for copy in &record.vip_copies {
+        warnings.extend(copy.restore(&netlink).await.err().map(|error| with_sources(&error)));
+    }
     let kept = async {
         delete_stale_virtual_links(&netlink).await?;
         let (kept, taken): (Vec<_>, Vec<_>) = held().await?.into_iter().partition(|group| {
@@ -243,8 +254,8 @@ async fn leave_as_keepaliveds(
     if groups.is_empty() {
         return Ok(Vec::new());
     }
-    let own = groups.iter().flat_map(|group| &group.routing.routes).map(|route| route.to);
-    routes.restore(netlink, &own.collect(), Heir::Keepalived).await
+    let own: Vec<_> = groups.iter().flat_map(|group| &group.routing.routes).collect();
+    routes.restore(netlink, &own, Heir::Keepalived).await
 }
 
 fn has_virtual_mac(group: &VipGroup) -> bool {

@@ -2,23 +2,23 @@
 
 mod addresses;
 mod advertisements;
+pub mod replaced_keepalived;
 mod routes;
+mod saved_address;
+mod virtual_routing;
 
 pub use addresses::{AddressForm, make_permanent};
 pub use advertisements::{VrrpPacket, VrrpTap};
 pub use routes::{Heir, Path, Routes};
+pub use saved_address::SavedAddress;
+pub use virtual_routing::remove_keepalived_routing;
 
 use super::{
-    address::{AddressError, Addresses},
+    address::{AddressError, Addresses, interface_index},
     nft::{Batch, NftError, Socket},
-    routing_entries::{address, remove_routing_entries},
-    virtual_links::delete_virtual_link,
+    virtual_links::{attribute, delete_virtual_link},
 };
-use lvs_model::{Mac, VipGroup};
-use rtnetlink::packet_route::{
-    route::{RouteAttribute, RouteMessage, RouteProtocol},
-    rule::{RuleAttribute, RuleMessage},
-};
+use lvs_model::VipGroup;
 use std::fs;
 
 /// `RTPROT_KEEPALIVED`
@@ -28,41 +28,29 @@ const KEEPALIVED_TABLE: &str = "keepalived";
 const TABLE_FAMILIES: [u8; 2] = [2, 10];
 const LINKS: &str = "/sys/class/net";
 
-/// Deletes keepalived's macvlan links for these MAC addresses, with their VIPs. An interface cannot
+/// Deletes keepalived's macvlan link for a group's virtual MAC, with its VIPs. An interface cannot
 /// have two links with one address.
-pub async fn delete_links_with(netlink: &Addresses, macs: &[Mac]) -> Result<(), AddressError> {
-    let macs: Vec<String> = macs.iter().map(ToString::to_string).collect();
+pub async fn delete_keepalived_link(
+    netlink: &Addresses,
+    group: &VipGroup,
+) -> Result<(), AddressError> {
+    let Some(mac) = group.virtual_mac() else { return Ok(()) };
     for link in fs::read_dir(LINKS).into_iter().flatten().flatten() {
-        let mac = fs::read_to_string(link.path().join("address")).unwrap_or_default();
-        if macs.iter().any(|wanted| wanted == mac.trim()) {
-            delete_virtual_link(netlink, &link.file_name().to_string_lossy()).await?;
+        let name = link.file_name().to_string_lossy().into_owned();
+        // A router on another network may have the same ID, and so the same MAC address.
+        if attribute(&name, "address") == mac.to_string() && is_over(&name, &group.interface) {
+            delete_virtual_link(netlink, &name).await?;
         }
     }
     Ok(())
 }
 
-/// Removes keepalived's copies of the groups' routes and rules. Its `static_routes` stay.
-pub async fn remove_keepalived_routing(
-    netlink: &Addresses,
-    groups: &[&VipGroup],
-) -> Result<(), AddressError> {
-    let protocol = RouteProtocol::from(KEEPALIVED_PROTOCOL);
-    let is_replaced_rule = |rule: &RuleMessage| {
-        let has = |attribute: RuleAttribute| rule.attributes.contains(&attribute);
-        let mut own = groups.iter().flat_map(|group| &group.routing.rules);
-        has(RuleAttribute::Protocol(protocol))
-            && own.any(|own| has(RuleAttribute::Table(own.table)))
-    };
-    let is_replaced_route = |route: &RouteMessage| {
-        let mut own = groups.iter().flat_map(|group| &group.routing.routes);
-        route.header.protocol == protocol
-            && own.any(|own| {
-                let destination = RouteAttribute::Destination(address(own.to.address));
-                route.header.destination_prefix_length == own.to.length
-                    && (own.to.length == 0 || route.attributes.contains(&destination))
-            })
-    };
-    remove_routing_entries(netlink, is_replaced_rule, is_replaced_route).await
+/// If `interface` is a macvlan link itself, the kernel attaches `link` to the one below both.
+fn is_over(link: &str, interface: &str) -> bool {
+    let below = attribute(link, "iflink");
+    let is_vlan = attribute(interface, "uevent").contains("DEVTYPE=vlan");
+    interface_index(interface).is_ok_and(|index| index.to_string() == below)
+        || !is_vlan && attribute(interface, "iflink") == below
 }
 
 /// Removes the nftables rules with which keepalived implements `no_accept` and virtual MACs.

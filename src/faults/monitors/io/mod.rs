@@ -12,10 +12,11 @@ use lvs_base::{
 };
 use lvs_dataplane::kernel::{
     ListedService,
-    io::{Firewall, Ipvs, table_size},
+    io::{Firewall, Ipvs, table_size, takeover::replaced_keepalived},
 };
 use lvs_health::tcp_connections;
 use lvs_transport::files;
+use lvs_vip::guard::TakeoverStage;
 use std::{
     fs,
     sync::{Arc, Mutex, PoisonError},
@@ -65,6 +66,15 @@ impl Reader {
             }
             Reading::IpvsLoad => into.ipvs_load = ipvs_load().await,
             Reading::ConntrackLoad => into.conntrack_load = table_size::conntrack(),
+            Reading::Keepalived => {
+                let directory = facts.config.data_dir.clone();
+                // An undo starts keepalived on purpose.
+                let read = move || {
+                    replaced_keepalived::runs_again(&directory)
+                        && TakeoverStage::read(&directory).is_none()
+                };
+                into.keepalived_runs_again = slow(&mut cost, read).await;
+            }
             &Reading::DataDir { has_failed } => {
                 let directory = facts.config.data_dir.clone();
                 let read = move || {

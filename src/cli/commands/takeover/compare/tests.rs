@@ -49,9 +49,8 @@ fn described(rules: &RuleSet, kernel: &Kernel) -> Vec<String> {
 
 #[test]
 fn only_differences_that_checks_cannot_explain_change_the_traffic() {
-    let with_table = |edit| {
-        described(&unedited(), &Kernel { table: table(&rules(edit)), addresses: Vec::new() })
-    };
+    let with_table =
+        |edit| described(&unedited(), &Kernel { table: table(&rules(edit)), ..Kernel::default() });
     assert_eq!(with_table(("web", "web")), [""; 0]);
     for (edit, expected) in [
         (("weight = 2", "weight = 0"), vec!["server 192.0.2.21:80"]),
@@ -71,7 +70,7 @@ fn only_differences_that_checks_cannot_explain_change_the_traffic() {
 #[test]
 fn addresses_decide_the_master_and_lo_does_not() {
     let rules = unedited();
-    let kernel = |addresses| Kernel { table: table(&rules), addresses };
+    let kernel = |addresses| Kernel { table: table(&rules), addresses, ..Kernel::default() };
     assert_eq!(master_of(&rules, &[address("lo", 10), address("eth0", 1)]), BTreeSet::new());
     assert_eq!(master_of(&rules, &[address("eth0", 10)]), ["web".parse().unwrap()].into());
     assert_eq!(
@@ -79,18 +78,23 @@ fn addresses_decide_the_master_and_lo_does_not() {
         ["!address 192.0.2.11 of web would be added"]
     );
     assert!(described(&rules, &kernel(vec![address("lo", 10)]))[0].contains("removed from lo"));
+    let mut silent = kernel(vec![address("lo", 10)]);
+    silent.arp_ignore.insert("all".to_owned(), 1);
+    assert_eq!(described(&rules, &silent), [""; 0]);
+    silent.addresses.push(address("other7", 10));
+    assert!(described(&rules, &silent)[0].contains("removed from other7"));
 }
 
 #[test]
 fn another_router_id_is_a_difference() {
-    let kernel = Kernel { table: table(&unedited()), addresses: Vec::new() };
+    let kernel = Kernel { table: table(&unedited()), ..Kernel::default() };
     assert!(described(&rules(("51", "52")), &kernel)[0].starts_with("!the cluster has no VIP"));
 }
 
 #[test]
 fn services_on_a_group_without_services_stay() {
     let without = cluster::parse("c", FILE.split("[[service]]").next().unwrap()).unwrap();
-    let kernel = Kernel { table: table(&unedited()), addresses: Vec::new() };
+    let kernel = Kernel { table: table(&unedited()), ..Kernel::default() };
     assert_eq!(
         described(&without, &kernel),
         ["service tcp 192.0.2.10:80 is not configured, and stays"]

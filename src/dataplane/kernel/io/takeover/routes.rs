@@ -4,7 +4,7 @@ use super::{
     super::address::{AddressError, Addresses, MARK, ioctl_socket},
     KEEPALIVED_PROTOCOL,
 };
-use lvs_model::IpPrefix;
+use lvs_model::{IpPrefix, VipRoute};
 use rtnetlink::{
     packet_core::{NLM_F_CREATE, NLM_F_DUMP},
     packet_route::{
@@ -81,7 +81,7 @@ impl Routes {
         changed.collect()
     }
 
-    /// Adds those of these routes that are gone: the administrator's, and for `heir` the routes to
+    /// Adds those of these routes that are gone: the administrator's, and for `heir` the
     /// `virtual_routes`. Returns the routes that the kernel rejects.
     ///
     /// IPv6 keeps one route per metric and next hop, whoever adds it. So the heir could not add its
@@ -89,7 +89,7 @@ impl Routes {
     pub async fn restore(
         &self,
         netlink: &Addresses,
-        virtual_routes: &BTreeSet<IpPrefix>,
+        virtual_routes: &[&VipRoute],
         heir: Heir,
     ) -> Result<Vec<AddressError>, AddressError> {
         let mut rejected = Vec::new();
@@ -105,7 +105,7 @@ impl Routes {
     fn lost(
         &self,
         now: &Self,
-        virtual_routes: &BTreeSet<IpPrefix>,
+        virtual_routes: &[&VipRoute],
         heir: Heir,
     ) -> Vec<(IpPrefix, RouteMessage)> {
         let (protocol, lifetime_s) = match heir {
@@ -113,8 +113,7 @@ impl Routes {
             Heir::Agent => (MARK, Some(INHERITED_LIFETIME_S)),
         };
         let identity = |route: &RouteMessage| {
-            let place = (!is_virtual(route, protocol)).then(|| (route.header.table, metric(route)));
-            (destination(route), place)
+            (destination(route), route.header.table, metric(route), Path::of(route).via)
         };
         let present: BTreeSet<_> = now.0.iter().map(identity).collect();
         let lost = self.0.iter().filter_map(|route| {
@@ -125,7 +124,7 @@ impl Routes {
                 !matches!(attribute, RouteAttribute::CacheInfo(_) | RouteAttribute::Expires(_))
             });
             if is_virtual(&route, MARK) || is_virtual(&route, KEEPALIVED_PROTOCOL) {
-                virtual_routes.get(&to)?;
+                virtual_routes.iter().find(|wanted| is_described_by(&route, wanted))?;
                 route.header.protocol = protocol.into();
                 route.attributes.extend(lifetime_s.map(RouteAttribute::Expires));
             }
@@ -162,7 +161,15 @@ impl fmt::Display for Path {
     }
 }
 
-fn is_virtual(route: &RouteMessage, protocol: u8) -> bool {
+/// Compares the destination, next hop and metric.
+pub(super) fn is_described_by(found: &RouteMessage, route: &VipRoute) -> bool {
+    let default_metric = if route.to.address.is_ipv6() { VipRoute::DEFAULT_IPV6_METRIC } else { 0 };
+    destination(found) == Some(route.to)
+        && Path::of(found).via == route.via
+        && metric(found).unwrap_or(0) == route.metric.unwrap_or(default_metric)
+}
+
+pub(super) fn is_virtual(route: &RouteMessage, protocol: u8) -> bool {
     u8::from(route.header.protocol) == protocol && route.header.table == RouteHeader::RT_TABLE_MAIN
 }
 
@@ -229,9 +236,10 @@ mod tests {
         };
         let before = Routes(of(&[(MARK, 1), (MARK, 2), (MARK, 3), (BOOT, 4), (BOOT, 5)]));
         let now = Routes(of(&[(KEEPALIVED_PROTOCOL, 1), (BOOT, 5)]));
-        let virtual_routes = ["10.1.0.0/16", "10.2.0.0/16"].map(|to| to.parse().unwrap()).into();
+        let virtual_routes = ["10.1.0.0/16", "10.2.0.0/16"]
+            .map(|to| VipRoute::new(to.parse().unwrap(), [10, 0, 0, 100].into()));
         let lost = before
-            .lost(&now, &virtual_routes, Heir::Keepalived)
+            .lost(&now, &virtual_routes.each_ref(), Heir::Keepalived)
             .into_iter()
             .map(|(_, route)| route);
         assert_eq!(lost.collect::<Vec<_>>(), of(&[(KEEPALIVED_PROTOCOL, 2), (BOOT, 4)]));
