@@ -162,7 +162,7 @@ fn advance(
                 Presence::Kept { .. }
                 | Presence::Out(OutReason::NoVerdict | OutReason::NoReport(_)) => false,
                 Presence::In { .. } => is_probed,
-                Presence::FailOpen { .. } | Presence::Spread { .. } | Presence::Out(_) => true,
+                Presence::Floor { .. } | Presence::FailOpen { .. } | Presence::Out(_) => true,
             }
         };
         decisions(service).len() == service.servers.len() && decisions(service).iter().all(is_known)

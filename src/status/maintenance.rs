@@ -81,8 +81,8 @@ fn gets_new_connections(
             Some(
                 Presence::In { .. }
                 | Presence::Kept { .. }
-                | Presence::FailOpen { .. }
-                | Presence::Spread { .. },
+                | Presence::Floor { .. }
+                | Presence::FailOpen { .. },
             ) => true,
             // The server was disabled until now, or another director forwards to it.
             None | Some(Presence::Out(OutReason::NotHolder | OutReason::Disabled)) => is_up(),

@@ -191,7 +191,7 @@ fn server_status(
     let why = match (committed, &decision.presence) {
         (
             Some((Verdict::Down, reason)),
-            Presence::Out(OutReason::Down(_)) | Presence::FailOpen { .. } | Presence::Spread { .. },
+            Presence::Out(OutReason::Down(_)) | Presence::Floor { .. } | Presence::FailOpen { .. },
         ) => verdict::current_down_reason(reason, &ballots) + &decision.remarks,
         _ => decision.why(),
     };

@@ -16,9 +16,9 @@ pub enum Presence {
     /// Still in rotation because its state is not known yet.
     Kept { weight: Weight },
     /// Down, but kept in rotation because too few servers would remain.
-    FailOpen { weight: Weight },
+    Floor { weight: Weight },
     /// Down like most of its pool, but kept in rotation because it still responds (`fail_open`).
-    Spread { weight: Weight },
+    FailOpen { weight: Weight },
     /// Out of rotation.
     Out(OutReason),
 }
@@ -187,7 +187,7 @@ impl FromIterator<Decision> for Decisions {
 impl Presence {
     /// Returns true if `floor` or `fail_open` keeps the server in rotation.
     pub const fn is_in_although_down(&self) -> bool {
-        matches!(self, Presence::FailOpen { .. } | Presence::Spread { .. })
+        matches!(self, Presence::Floor { .. } | Presence::FailOpen { .. })
     }
 
     /// The weight, or `None` if the server is out.
@@ -195,8 +195,8 @@ impl Presence {
         match self {
             Presence::In { weight }
             | Presence::Kept { weight }
-            | Presence::FailOpen { weight }
-            | Presence::Spread { weight } => Some(*weight),
+            | Presence::Floor { weight }
+            | Presence::FailOpen { weight } => Some(*weight),
             Presence::Out(_) => None,
         }
     }

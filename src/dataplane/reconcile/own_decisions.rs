@@ -23,8 +23,8 @@ pub(super) fn own_decisions(inputs: &ReconcileInputs, decisions: &Decisions) -> 
                 (
                     Presence::In { .. }
                     | Presence::Kept { .. }
+                    | Presence::Floor { .. }
                     | Presence::FailOpen { .. }
-                    | Presence::Spread { .. }
                     | Presence::Out(_),
                     _,
                 ) => return None,

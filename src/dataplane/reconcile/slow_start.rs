@@ -72,8 +72,8 @@ impl Phase {
                 })
             }
             // It has its full share of clients, so a ramp would only overload the others.
-            Presence::Spread { .. } => Some(Phase::Full),
-            Presence::In { .. } | Presence::Kept { .. } | Presence::FailOpen { .. } => {
+            Presence::FailOpen { .. } => Some(Phase::Full),
+            Presence::In { .. } | Presence::Kept { .. } | Presence::Floor { .. } => {
                 Some(Phase::Out)
             }
             Presence::Out(OutReason::Down(_) | OutReason::QuorumLost(_) | OutReason::Disabled) => {

@@ -60,8 +60,8 @@ pub fn paths(
             Some(
                 Presence::In { .. }
                 | Presence::Kept { .. }
-                | Presence::FailOpen { .. }
-                | Presence::Spread { .. },
+                | Presence::Floor { .. }
+                | Presence::FailOpen { .. },
             ) => false,
             Some(Presence::Out(OutReason::Down(_) | OutReason::PathFault(_)))
                 if server.forward.needs_vip() && !state.is_standby(&target) =>

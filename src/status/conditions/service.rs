@@ -207,7 +207,7 @@ impl PoolProblems {
         for Decision { target, presence, .. } in decisions {
             let Some((Verdict::Down, reason)) = input.state.verdicts.get(target) else { continue };
             // The service's condition covers the servers that `fail_open` keeps.
-            if reason.is_standby() || matches!(presence, Presence::Spread { .. }) {
+            if reason.is_standby() || matches!(presence, Presence::FailOpen { .. }) {
                 continue;
             }
             // An administrator has taken it out of service, probably in order to stop it.
@@ -274,7 +274,7 @@ fn spread_problem(
     let (spread, others): (Vec<&Decision>, Vec<&Decision>) = decisions
         .iter()
         .filter(|decision| decision.takes_new())
-        .partition(|decision| matches!(decision.presence, Presence::Spread { .. }));
+        .partition(|decision| matches!(decision.presence, Presence::FailOpen { .. }));
     let kind = |decision: &&Decision| input.state.failure_of(&decision.target);
     let worst = spread.iter().copied().max_by_key(kind)?;
     // Without a kind, only this director has seen the failure so far.
@@ -308,7 +308,7 @@ fn pool_problem(
             matches!(input.state.verdicts.get(&decision.target), Some((Verdict::Down, _)));
         let is_unreachable =
             || input.own.get(&decision.target).is_some_and(|own| own.state == HealthState::Down);
-        matches!(decision.presence, Presence::FailOpen { .. }) && (is_down || is_unreachable())
+        matches!(decision.presence, Presence::Floor { .. }) && (is_down || is_unreachable())
     };
     let (dead, healthy): (Vec<&Decision>, Vec<&Decision>) =
         decisions.iter().filter(|decision| decision.takes_new()).partition(is_dead);

@@ -96,8 +96,8 @@ fn pool_states(
 fn is_up(cluster: &ClusterState, decision: &Decision) -> Option<bool> {
     match &decision.presence {
         Presence::In { .. } | Presence::Out(OutReason::QuorumLost(_)) => Some(true),
-        Presence::FailOpen { .. }
-        | Presence::Spread { .. }
+        Presence::Floor { .. }
+        | Presence::FailOpen { .. }
         | Presence::Out(
             OutReason::Down(_)
             | OutReason::PathFault(_)
@@ -156,6 +156,6 @@ mod tests {
         let serving = step(down.clone(), Presence::In { weight }, &starting);
         assert_eq!(service(&serving), Some(true));
         assert_eq!(service(&step(down.clone(), Presence::Kept { weight }, &serving)), Some(true));
-        assert_eq!(service(&step(Presence::FailOpen { weight }, down, &serving)), Some(false));
+        assert_eq!(service(&step(Presence::Floor { weight }, down, &serving)), Some(false));
     }
 }

@@ -238,8 +238,8 @@ fn decisions(
             Presence::Out(out) => out.to_string(),
             Presence::In { .. }
             | Presence::Kept { .. }
-            | Presence::FailOpen { .. }
-            | Presence::Spread { .. } => why_in,
+            | Presence::Floor { .. }
+            | Presence::FailOpen { .. } => why_in,
         };
         if reason != why {
             reason = why.into();

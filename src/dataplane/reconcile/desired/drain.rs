@@ -46,9 +46,9 @@ impl Alternative {
         match decision.presence {
             Presence::In { .. } => Self::Passing,
             Presence::Kept { .. }
-            | Presence::Spread { .. }
+            | Presence::FailOpen { .. }
             | Presence::Out(OutReason::QuorumLost(_)) => Self::Doubtful,
-            Presence::FailOpen { .. } | Presence::Out(_) => Self::None,
+            Presence::Floor { .. } | Presence::Out(_) => Self::None,
         }
     }
 }

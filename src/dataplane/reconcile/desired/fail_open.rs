@@ -57,7 +57,7 @@ pub(super) fn spread_load(input: &DesiredInput<'_>, service: &Service, decisions
     }
     for Candidate { at, weight, .. } in kept {
         decisions[at].add_remark("still receiving traffic because most servers fail (`fail_open`)");
-        decisions[at].presence = Presence::Spread { weight };
+        decisions[at].presence = Presence::FailOpen { weight };
     }
 }
 

@@ -87,7 +87,7 @@ pub(super) fn keep_floor(
     let has_failed = |decision: &Decision| match &decision.presence {
         Presence::In { .. } | Presence::Kept { .. } => is_weighted_out(input, service, decision),
         Presence::Out(why) => matches!(why, OutReason::Down(_) | OutReason::PathFault(_)),
-        Presence::FailOpen { .. } | Presence::Spread { .. } => false,
+        Presence::Floor { .. } | Presence::FailOpen { .. } => false,
     };
     let kind = |decision: &Decision| failure(input, service, decision).map(|failure| failure.kind);
     // Writers must reach neither a standby, nor a former primary beside the new one.
@@ -123,7 +123,7 @@ pub(super) fn keep_floor(
     for (decision, weight) in candidates.into_iter().take(count) {
         decision
             .add_remark("still receiving traffic because too few servers would remain (`floor`)");
-        decision.presence = Presence::FailOpen { weight };
+        decision.presence = Presence::Floor { weight };
     }
 }
 
@@ -223,8 +223,8 @@ pub(super) fn sorry_server<'a>(
     let takes_none = |decision: &Decision| match &decision.presence {
         Presence::In { weight }
         | Presence::Kept { weight }
-        | Presence::FailOpen { weight }
-        | Presence::Spread { weight } => weight.0 == 0,
+        | Presence::Floor { weight }
+        | Presence::FailOpen { weight } => weight.0 == 0,
         Presence::Out(OutReason::NoVerdict | OutReason::NoReport(_)) => below_quorum,
         Presence::Out(why) => !matches!(why, OutReason::NotHolder),
     };

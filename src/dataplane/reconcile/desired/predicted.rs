@@ -38,7 +38,7 @@ impl PredictedDecisions {
         let input =
             DesiredInput { inputs, slow_start: &slow_start, now, observed: &observed, read_kernel };
         let (mut decisions, _) = decide::decide(&input, service, &[], &[]);
-        let is_kept = |decision: &Decision| matches!(decision.presence, Presence::FailOpen { .. });
+        let is_kept = |decision: &Decision| matches!(decision.presence, Presence::Floor { .. });
         let is_down =
             |decision: &Decision| matches!(decision.presence, Presence::Out(OutReason::Down(_)));
         if decisions.iter().any(is_kept) && decisions.iter().any(is_down) {

@@ -65,7 +65,7 @@ fn every_kind_of_outage_triggers_slow_start() {
         out(OutReason::Disabled),
         out(OutReason::PathFault(String::new())),
         out(OutReason::VipNotReady(String::new())),
-        Presence::FailOpen { weight: Weight(1) },
+        Presence::Floor { weight: Weight(1) },
     ] {
         assert_eq!(percents(9, &[IN, reason.clone(), IN]), [100, 100, 10], "{reason:?}");
     }
