@@ -164,7 +164,8 @@ pub struct Removal {
     pub has_traffic: bool,
     /// A server keeps its connections for this many seconds.
     pub drain_s: Option<u64>,
-    /// The addresses that a VIP group loses. Empty from older agents.
+    /// The addresses that a VIP group loses, or at which a service loses its servers while it
+    /// keeps them at others. Empty from older agents.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub addresses: Vec<std::net::IpAddr>,
     /// The server stays, with a method of forwarding that its open connections do not have.

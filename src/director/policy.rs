@@ -25,7 +25,7 @@ use lvs_model::{
     TimingProfile, VipName, VipProbeReport,
     config::AgentConfig,
     state::{ClusterState, Target},
-    verdict::{Leaderless, Observation, ObserverReports},
+    verdict::{DynamicWeights, Leaderless, Observation, ObserverReports},
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -41,6 +41,8 @@ pub struct PolicyInputs<'a> {
     pub checker_reports: &'a ObserverReports<'a>,
     /// All nodes' VIP readiness, from `view`.
     pub vips_ready: &'a BTreeMap<NodeName, VipsReady>,
+    /// The servers' reported weights, from `view`.
+    pub weights: &'a DynamicWeights,
     /// This node's health check results.
     pub observations: &'a BTreeMap<Target, Observation>,
     pub report: &'a ReconcileReport,
@@ -195,7 +197,14 @@ impl Policy {
             self.path_grace.step(BTreeMap::new(), now);
             return Default::default();
         }
-        let reach = ReachInput { me, state, vips_ready, own: observations, checker_reports };
+        let reach = ReachInput {
+            me,
+            state,
+            vips_ready,
+            weights: inputs.weights,
+            own: observations,
+            checker_reports,
+        };
         self.path_grace.step(path_graces(&reach), now);
         let evidence = Evidence {
             state,

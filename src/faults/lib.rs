@@ -8,11 +8,13 @@
 //! - `served` finds servers that serve clients although their checks are kept out.
 //! - `neighbours` finds hosts and gateways that disagree about a VIP.
 //! - `clients` is the one source of evidence about real clients.
+//! - `gossiped` is the evidence from which any member judges a pool.
 //! - `host` is the one reading of this machine's network.
 //! - `board` collects the problems that this node's tasks find.
 
 mod board;
 mod clients;
+mod gossiped;
 mod host;
 mod monitors;
 mod neighbours;
@@ -23,6 +25,7 @@ mod vip_probe;
 
 pub use board::{ConditionBoard, LocalConditions};
 pub use clients::{ClientTap, Members, Table, read_table};
+pub use gossiped::Gossiped;
 pub use host::{HostFacts, HostWatch, local_names};
 pub use monitors::{MonitorInputs, run_monitors, track_reports};
 pub use neighbours::{

@@ -20,7 +20,7 @@ const IMPROVEMENTS: [Improvement; 8] = [
     ),
     (
         "floor",
-        "Keep servers in rotation if most of them are slow or fail in the same way, so that a load \
+        "Keep servers in rotation if most of them are slow or none of them passes, so that a load \
          peak or a wrong check cannot empty a pool (remove `floor = 0`).",
         |plan| remove_from_services(plan, "floor"),
     ),

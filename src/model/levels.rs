@@ -92,6 +92,7 @@ const ADDITIONS: &[Addition] = &[
     added(5, &["Maintenance", "NodeMaintenance"], "claims", "the author of a drain"),
     added(6, &["Security"], "former_directors", "the addresses of former directors"),
     added(6, &["ProcessCheck"], "NameWithUser", "[service.check] user of a process"),
+    added(6, &["RealServer"], "backup", "[[service.server]] backup"),
 ];
 
 /// Older builds cannot decode a name with capital letters, wherever it occurs.

@@ -51,6 +51,9 @@ pub struct RealServer {
     pub checks: Vec<Check>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub origin: ServerOrigin,
+    /// A reserve: it gets new clients only while no other server is healthy.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub backup: bool,
 }
 
 /// The reason why a server belongs to its service.
@@ -79,6 +82,7 @@ impl RealServer {
             agentless: false,
             checks: Vec::new(),
             origin: ServerOrigin::Listed,
+            backup: false,
         }
     }
 
@@ -111,6 +115,7 @@ impl fmt::Display for RealServer {
             agentless,
             checks,
             origin,
+            backup,
         } = self;
         match port {
             Some(port) => write!(f, "{}", SocketAddr::new(*address, *port))?,
@@ -122,6 +127,9 @@ impl fmt::Display for RealServer {
         write!(f, " {forward} weight {}", weight.0)?;
         if *thresholds != Thresholds::default() {
             write!(f, ", thresholds {}..{}", thresholds.lower, thresholds.upper)?;
+        }
+        if *backup {
+            f.write_str(", backup")?;
         }
         if *agentless {
             f.write_str(", agentless")?;

@@ -36,7 +36,9 @@ pub use target_observers::{
     observers_of_targets, replaced_observers,
 };
 pub use up_bitmap::{BLOCK_BITS, TargetIndex, UpBitmap};
-pub use weights::{DynamicWeight, DynamicWeights, dynamic_weights};
+pub use weights::{
+    DynamicWeight, DynamicWeights, dynamic_weights, weight_by_checks, weight_by_own_agent,
+};
 
 use crate::{
     NodeName, Weight,

@@ -3,11 +3,15 @@
 //! The result is a pair of states, which are compared like those of `apply`.
 
 use lvs_cluster::{directors::Directors, gossip::ClusterView};
-use lvs_dataplane::reconcile::{RemovedPart, removed, takes_new};
+use lvs_dataplane::{
+    kernel::Listing,
+    reconcile::{self, Evidence, Removed, RemovedPart, takes_new},
+};
+use lvs_faults::Gossiped;
 use lvs_model::{
     MaintenanceChange, NodeName, RealServer, Role, Service, ServiceName, VipGroup, VipName, Weight,
-    state::{ClusterState, Command, RuleSet, Target, Verdict},
-    verdict::{self, ObserverPool},
+    state::{ClusterState, Command, RuleSet, Target},
+    verdict::DynamicWeight,
 };
 use std::{collections::BTreeSet, net::IpAddr};
 
@@ -49,106 +53,10 @@ impl Impact {
         self
     }
 
-    /// Discounts the servers that the log counts on, but that get no clients: their node is
-    /// withdrawn or lacks the VIP, they report weight 0, or they still await their first verdict.
-    pub fn with_reports(mut self, view: &ClusterView) -> Self {
-        let (before, after) = (&self.before, &self.after);
-        let overridden = after
-            .maintenance
-            .iter()
-            .chain(before.maintenance.iter())
-            .map(|(target, _)| &target.service);
-        let overridden: BTreeSet<&ServiceName> = overridden.collect();
-        // A large cluster has too many servers to examine all for one edit.
-        let is_touched = |name: &ServiceName| {
-            overridden.contains(name)
-                || before.rules.services.get(name) != after.rules.services.get(name)
-        };
-        let reports = view.observer_reports();
-        let idle_in = |state: &ClusterState| -> Vec<Target> {
-            let touched = state.rules.services.values().filter(|service| is_touched(&service.name));
-            let servers: Vec<(&Service, &RealServer)> = touched
-                .flat_map(|service| {
-                    service.servers.values().map(move |server| (&**service, server))
-                })
-                .collect();
-            let mut checks = servers.iter().flat_map(|(service, server)| service.checks_of(server));
-            let observers = checks.any(|check| check.kind.reports_weight()).then(|| {
-                verdict::observers_of_targets(state, &ObserverPool::from_reports(state, &reports))
-            });
-            let weights = verdict::dynamic_weights(state, &reports, &observers.unwrap_or_default());
-            let idle = |&(service, server): &(&Service, &RealServer)| {
-                let target = Target { service: service.name.clone(), server: server.name.clone() };
-                let reported = weights.get(&target).copied().unwrap_or_default();
-                let is_fixed =
-                    state.maintenance.get(&target).is_some_and(|set| set.weight.is_some());
-                let is_weightless = reported.by_own_agent == Some(Weight(0))
-                    || (reported.by_checks == Some(Weight(0)) && !is_fixed);
-                let is_undecided = before.verdicts.get(&target).is_none()
-                    && service.is_checked(server)
-                    && [before, after].iter().all(|state| {
-                        state
-                            .rules
-                            .server(&target)
-                            .is_some_and(|(of, same)| same == server && of.is_checked(same))
-                            && takes_new(state, &target, server)
-                    });
-                (is_weightless || is_undecided || lacks_vip(state, view, service, server))
-                    .then_some(target)
-            };
-            servers.iter().filter_map(idle).collect()
-        };
-        let idle = [idle_in(before), idle_in(after)];
-        for (state, idle) in [&mut self.before, &mut self.after].into_iter().zip(idle) {
-            for target in idle {
-                state.verdicts.insert(target, (Verdict::Down, Default::default()));
-            }
-        }
-        self.without_absent_arrivals(view)
-    }
-
     /// The impact of replacing the configuration at `unix_s`. Servers without a member stay, so
     /// that their removal is listed.
-    pub fn of_rules(state: &ClusterState, rules: RuleSet, unix_s: u64) -> Self {
+    fn of_rules(state: &ClusterState, rules: RuleSet, unix_s: u64) -> Self {
         Self { before: state.clone(), after: state.with_rules(rules, unix_s) }
-    }
-
-    /// Takes away the added servers that need an agent which is absent or unreachable. They have
-    /// no verdict yet, and would otherwise pass for replacements. Those that an earlier change has
-    /// just added get weight 0 instead, so that they are not listed as removed.
-    fn without_absent_arrivals(mut self, view: &ClusterView) -> Self {
-        let unreachable = view.unreachable();
-        let mut absent = Vec::new();
-        for (name, service) in &self.after.rules.services {
-            let former = self.before.rules.services.get(name);
-            let Some(former) = former.filter(|former| !former.is_same(service)) else { continue };
-            let known: BTreeSet<_> =
-                former.servers.values().map(|one| former.endpoint(one)).collect();
-            let is_absent = |server: &&RealServer| {
-                !server.agentless
-                    && self
-                        .after
-                        .node_of(server)
-                        .is_none_or(|node| unreachable.contains(&node.name))
-            };
-            absent.extend(service.servers.values().filter(is_absent).map(|server| {
-                let target = Target { service: name.clone(), server: server.name.clone() };
-                (target, known.contains(&service.endpoint(server)))
-            }));
-        }
-        for (target, is_known) in absent {
-            let Some(service) = self.after.rules.services.get_mut(&target.service) else {
-                continue;
-            };
-            if !is_known {
-                service.servers.remove(&target.server);
-            } else if self.after.verdicts.get(&target).is_none()
-                && let Some(server) = service.servers.get_mut(&target.server)
-            {
-                server.weight = Weight(0);
-            }
-        }
-        self
     }
 
     /// Also takes away the VIP groups that lose their last able director. The agent of `stopped`
@@ -171,14 +79,12 @@ impl Impact {
         self
     }
 
-    /// A service that loses all its servers, or all that are in rotation.
-    pub fn emptied_service(&self) -> Option<ServiceName> {
-        self.emptied_services().next()
-    }
-
-    /// Every such service.
-    pub fn emptied_services(&self) -> impl Iterator<Item = ServiceName> + use<> {
-        removed(&self.before, &self.after, &[]).into_iter().filter_map(|one| match one.part {
+    /// The services that lose all their servers, or all that are in rotation for an address family.
+    pub fn emptied_services(
+        &self,
+        view: &ClusterView,
+    ) -> impl Iterator<Item = ServiceName> + use<> {
+        removed(&self.before, &self.after, view, &[]).into_iter().filter_map(|one| match one.part {
             RemovedPart::Pool(service) => Some(service),
             RemovedPart::Vip(_)
             | RemovedPart::Service(_)
@@ -198,24 +104,64 @@ pub fn emptied_by_rollback(state: &ClusterState, view: &ClusterView) -> Vec<Serv
             one.servers.is_empty() && one.written.as_ref().is_none_or(|of| of.selection.is_none())
         })
     };
-    let impact = Impact::of_rules(state, rules.clone(), pending.until_unix_s);
-    let Impact { before, after } = impact.without_absent_arrivals(view);
+    let Impact { before, after } = Impact::of_rules(state, rules.clone(), pending.until_unix_s);
     let impact = Impact { before: without_orphans(before), after: without_orphans(after) };
-    impact.emptied_services().filter(|name| !was_empty(name)).collect()
+    impact.emptied_services(view).filter(|name| !was_empty(name)).collect()
 }
 
-/// True if the server needs an agent, and has none or one that reports the VIP as not ready.
-fn lacks_vip(
-    state: &ClusterState,
+/// The parts of `before` that `after` lacks. `tables` has one listing per director.
+pub fn removed(
+    before: &ClusterState,
+    after: &ClusterState,
     view: &ClusterView,
-    service: &Service,
-    server: &RealServer,
-) -> bool {
-    !server.agentless
-        && state.node_of(server).is_none_or(|node| {
-            let ready = view.nodes.get(&node.name).and_then(|peer| peer.in_place.get(&service.vip));
-            matches!(ready, Some(Err(_)))
-        })
+    tables: &[Listing],
+) -> Vec<Removed> {
+    let old = Side { gossip: Gossiped::new(before, view), other: after, absent: BTreeSet::new() };
+    let new =
+        Side { gossip: Gossiped::new(after, view), other: before, absent: view.unreachable() };
+    reconcile::removed(&old, &new, tables)
+}
+
+/// The evidence on one side of a change.
+struct Side<'a> {
+    gossip: Gossiped<'a>,
+    other: &'a ClusterState,
+    /// The nodes whose agents cannot prepare a new server.
+    absent: BTreeSet<NodeName>,
+}
+
+impl Evidence for Side<'_> {
+    fn state(&self) -> &ClusterState {
+        self.gossip.state()
+    }
+
+    fn vip_report(&self, node: &NodeName, service: &Service) -> Option<&Result<(), String>> {
+        // Without a check, an absent agent's last report would be the only sign of life.
+        let is_stale = service.check.is_none() && self.absent.contains(node);
+        self.gossip.vip_report(node, service).filter(|report| !is_stale || report.is_err())
+    }
+
+    fn reported_weight(&self, target: &Target) -> DynamicWeight {
+        self.gossip.reported_weight(target)
+    }
+
+    /// A server that the change adds, edits or takes out is presumed to work, since a new one
+    /// cannot have a verdict yet. Any other needs one.
+    fn weight_so_far(&self, service: &Service, server: &RealServer) -> Option<Weight> {
+        let target = service.target(server);
+        let is_untouched = self.other.rules.server(&target).is_some_and(|(other_service, same)| {
+            same == server
+                && other_service.endpoint(same) == service.endpoint(server)
+                && other_service.is_checked(same) == service.is_checked(server)
+                && takes_new(self.other, &target, same)
+        });
+        if is_untouched {
+            return self.gossip.weight_so_far(service, server);
+        }
+        let node = self.state().node_of(server).filter(|_| !server.agentless);
+        let is_absent = node.is_some_and(|node| self.absent.contains(&node.name));
+        (!is_absent).then_some(server.weight.max(Weight(1)))
+    }
 }
 
 /// Drops the servers that need an agent but have no member. They stay in the file, and get no
@@ -242,8 +188,25 @@ mod tests {
     use lvs_cluster::gossip::NodeView;
     use lvs_model::{
         Holding,
-        state::fixture::{cluster, name, server_of, service, verdict_change},
+        state::{
+            Verdict,
+            fixture::{self, name, server_of, service, verdict_change},
+        },
     };
+
+    impl Impact {
+        fn emptied_service(&self) -> Option<ServiceName> {
+            self.emptied_services(&ClusterView::default()).next()
+        }
+    }
+
+    /// r1 and r2 are up.
+    fn cluster() -> ClusterState {
+        let mut state = fixture::cluster();
+        let up = ["r1", "r2"].map(|server| verdict_change("http", server, Verdict::Up, "200"));
+        state.apply(&Command::Verdicts(up.into())).unwrap();
+        state
+    }
 
     fn leaving(state: &ClusterState, nodes: &[&str]) -> Impact {
         let commands: Vec<_> = nodes.iter().map(|node| Command::NodeLeft(name(node))).collect();
@@ -276,7 +239,7 @@ mod tests {
             rules
         };
         let emptied = |state: &ClusterState, view: &ClusterView| {
-            Impact::of_rules(state, only("r2"), 0).without_absent_arrivals(view).emptied_service()
+            Impact::of_rules(state, only("r2"), 0).emptied_services(view).next()
         };
         let (mut state, view) = (cluster().with_rules(only("r1"), 0), ClusterView::default());
         assert_eq!(emptied(&state, &view), None);
@@ -291,8 +254,7 @@ mod tests {
         state.verdicts = Default::default();
         let mut rules = RuleSet::clone(&state.rules);
         service(&mut rules).servers.remove(&name("r1"));
-        let impact =
-            Impact::of_rules(&state, rules, 0).without_absent_arrivals(&ClusterView::default());
+        let impact = Impact::of_rules(&state, rules, 0);
         assert_eq!(impact.emptied_service(), Some(name("http")));
     }
 
@@ -312,18 +274,15 @@ mod tests {
 
     #[test]
     fn withdrawn_server_is_no_substitute_for_an_overridden_one() {
-        let mut state = cluster();
-        let up = ["r1", "r2"].map(|server| verdict_change("http", server, Verdict::Up, "200"));
-        state.apply(&Command::Verdicts(up.into())).unwrap();
+        let state = cluster();
         let in_place = [(name("front"), Err("withdrawn".to_owned()))].into();
         let withdrawn = ClusterView {
             nodes: [(name("r2"), NodeView { live: true, in_place, ..NodeView::default() })].into(),
         };
         for change in [MaintenanceChange::Drain, MaintenanceChange::Weight(Weight(0))] {
             let commands = [Command::Maintenance { of: name("r1"), change, at_unix_s: 1 }];
-            let emptied = |view: &ClusterView| {
-                Impact::of(&state, &commands).with_reports(view).emptied_service()
-            };
+            let emptied =
+                |view: &ClusterView| Impact::of(&state, &commands).emptied_services(view).next();
             assert_eq!(emptied(&ClusterView::default()), None);
             assert_eq!(emptied(&withdrawn), Some(name("http")));
         }

@@ -36,7 +36,7 @@ pub use conditions::{
     rollback::RollbackUnsafe,
     start_times,
 };
-pub use impact::{Impact, emptied_by_rollback};
+pub use impact::{Impact, emptied_by_rollback, removed};
 pub use maintenance::{consequences, override_notes, overrides};
 pub use placement::hindrance;
 pub use rollout::rollout;

@@ -1,60 +1,41 @@
 //! Warnings and notes about drained, disabled and reweighted servers.
 
 use super::conditions::note::Note;
-use lvs_dataplane::reconcile::{Decisions, OutReason, Presence, takes_new};
+use lvs_cluster::gossip::ClusterView;
+use lvs_dataplane::reconcile::{Pool, Supply, judge, takes_new};
+use lvs_faults::Gossiped;
 use lvs_model::{
-    Claim, Halt, Scheduler, ServerName, Service, ServiceName,
-    state::{ClusterState, Command, RuleSet, Target, Verdict},
+    Claim, Halt, Scheduler, Service, ServiceName,
+    state::{ClusterState, Command, RuleSet, Target},
 };
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 /// Maximum servers named in one note.
 const NAMED: usize = 8;
 
 /// Warnings about the impact on clients of a change to the `changed` servers, one line each.
-/// `decisions` are this director's current ones, and `emptied` are the services that
-/// [`Impact`](crate::Impact) finds.
-pub fn consequences(
-    state: &ClusterState,
-    decisions: &Decisions,
-    changed: &[Target],
-    emptied: &[ServiceName],
-) -> Vec<String> {
+pub fn consequences(state: &ClusterState, view: &ClusterView, changed: &[Target]) -> Vec<String> {
     let services: BTreeSet<&ServiceName> = changed
         .iter()
-        .filter(|target| !gets_new_connections(state, target, None))
+        .filter(|target| is_set_aside(state, target))
         .map(|target| &target.service)
         .collect();
     let mut lines = Vec::new();
     for service in services.into_iter().filter_map(|name| state.rules.services.get(name)) {
         let name = &service.name;
-        let known: BTreeMap<&Target, &Presence> = decisions
-            .for_service(name)
-            .iter()
-            .map(|decision| (&decision.target, &decision.presence))
-            .collect();
-        let target =
-            |server: &ServerName| Target { service: service.name.clone(), server: server.clone() };
-        if emptied.contains(name)
-            || !service
-                .servers
-                .keys()
-                .map(target)
-                .any(|target| gets_new_connections(state, &target, known.get(&target).copied()))
-        {
-            lines.push(match &service.when_down.sorry_server {
-                Some(sorry) => {
-                    format!(
-                        "service {name}: no server accepts new connections now; the sorry server \
-                         {} is active",
-                        sorry.address
-                    )
-                }
-                None => format!(
-                    "service {name}: no server accepts new connections now, and there is no sorry \
-                     server: new clients will fail"
-                ),
-            });
+        let decisions = judge(&Gossiped::new(state, view), service).decisions;
+        let mut pools = Pool::split(state, service, &decisions);
+        let families = pools.len();
+        pools.retain(|pool| pool.supply() == Supply::None);
+        if let Some(pool) = pools.first() {
+            let whose = if pools.len() < families { pool.clients.qualifier() } else { "" };
+            let outcome = match pool.clients.sorry_server(service) {
+                Some(sorry) => format!("; the sorry server {} is active", sorry.address),
+                None => ", and there is no sorry server: new clients will fail".to_owned(),
+            };
+            lines.push(format!(
+                "service {name}: no server accepts new connections{whose} now{outcome}"
+            ));
         } else if let Some(advice) = weight_zero_advice(service)
             .filter(|_| changed.iter().any(|target| is_quiesced(state, target, service)))
         {
@@ -68,26 +49,8 @@ pub fn consequences(
     lines
 }
 
-/// Returns true if the server gets new connections, as far as this director knows.
-fn gets_new_connections(
-    state: &ClusterState,
-    target: &Target,
-    presence: Option<&Presence>,
-) -> bool {
-    let server = state.rules.server(target).map(|(_, server)| server);
-    let is_up = || !matches!(state.verdicts.get(target), Some((Verdict::Down, _)));
-    server.is_some_and(|server| takes_new(state, target, server))
-        && match presence {
-            Some(
-                Presence::In { .. }
-                | Presence::Kept { .. }
-                | Presence::Floor { .. }
-                | Presence::FailOpen { .. },
-            ) => true,
-            // The server was disabled until now, or another director forwards to it.
-            None | Some(Presence::Out(OutReason::NotHolder | OutReason::Disabled)) => is_up(),
-            Some(Presence::Out(_)) => false,
-        }
+fn is_set_aside(state: &ClusterState, target: &Target) -> bool {
+    state.rules.server(target).is_none_or(|(_, server)| !takes_new(state, target, server))
 }
 
 fn is_quiesced(state: &ClusterState, target: &Target, service: &Service) -> bool {
@@ -96,7 +59,9 @@ fn is_quiesced(state: &ClusterState, target: &Target, service: &Service) -> bool
         .get(target)
         .and_then(|entry| entry.halt)
         .is_some_and(|halt| halt.value == Halt::Disabled);
-    target.service == service.name && !is_disabled && !gets_new_connections(state, target, None)
+    // Directors keep clients away from a reserve of weight 0 with any scheduler.
+    let is_reserve = service.servers.get(&target.server).is_some_and(|server| server.backup);
+    target.service == service.name && !is_disabled && !is_reserve && is_set_aside(state, target)
 }
 
 /// Returns advice if the scheduler sends clients to servers of weight 0.

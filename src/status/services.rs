@@ -10,17 +10,16 @@ use lvs_api::{
     },
 };
 use lvs_base::clock::unix_ms;
-use lvs_dataplane::reconcile::{Decision, OutReason, PredictedDecisions, Presence};
+use lvs_dataplane::reconcile::{Decision, Evidence, OutReason, Presence, SharedEvidence, judge};
 use lvs_model::{
     ForwardMethod, Listener, NodeName, RealServer, Service, Weight,
     check::describe_checks,
-    shared::Shared,
     state::{Target, Verdict, VerdictReason},
     verdict::{
         self, Ballot, DynamicWeights, Observation, ObserverPool, ObserverReports, TargetObservers,
     },
 };
-use std::{borrow::Cow, cell::LazyCell, collections::BTreeSet, time::Duration};
+use std::{borrow::Cow, collections::BTreeSet, time::Duration};
 
 /// Maximum servers per response, unless a single service has more: about 10 MB of JSON.
 pub(super) const LISTED_SERVERS: usize = 10_000;
@@ -50,11 +49,11 @@ pub(super) fn list(input: &StatusInput<'_>, max_servers: usize) -> Listed {
     let observers = verdict::observers_of_targets(state, &pool);
     let weights = verdict::dynamic_weights(state, &reports, &observers);
     let votes = Votes { reports, pool, observers, weights };
-    let directors = LazyCell::new(|| {
-        let in_place =
-            input.view.nodes.iter().map(|(name, node)| (name.clone(), node.in_place.clone()));
-        PredictedDecisions::new(state, in_place.collect(), &votes.weights)
-    });
+    let in_place =
+        input.view.nodes.iter().map(|(name, node)| (name.clone(), node.in_place.clone()));
+    let vips_ready = in_place.collect();
+    let evidence = SharedEvidence::new(state, &vips_ready, &votes.weights)
+        .with_local_verdicts(&input.report.local_verdicts);
     let ballots =
         |target: &Target| verdict::ballots(state, &votes.reports, &votes.observers, target);
     let servers = state.rules.services.values().map(|service| service.servers.len()).sum();
@@ -69,27 +68,28 @@ pub(super) fn list(input: &StatusInput<'_>, max_servers: usize) -> Listed {
             own.iter().any(|decision| decision.presence == Presence::Out(OutReason::NotHolder));
         let has_decided = !stands_by
             && own.iter().map(|decision| &decision.target.server).eq(service.servers.keys());
-        let decisions = if has_decided {
-            Cow::Borrowed(own)
-        } else {
-            Cow::Owned(directors.for_service(service))
-        };
+        let decisions =
+            if has_decided { Cow::Borrowed(own) } else { Cow::Owned(predict(&evidence, service)) };
         let each = service.servers.values().zip(decisions.iter());
         let summaries: Vec<ServerSummary<'_>> = each
-            .map(|(server, decision)| ServerSummary::new(input, service, server, decision))
+            .map(|(server, decision)| {
+                ServerSummary::new(input, &evidence, service, server, decision)
+            })
             .collect();
         let count_in = summaries.iter().filter(|server| server.is_in).count();
         counts.servers_in += count_in;
         // A standby's own path to the servers does not affect clients.
         if has_decided && !input.view.holds(input.me, &service.vip) {
-            pools.add(input, service, &directors.for_service(service), ballots);
+            pools.add(input, &evidence, service, &predict(&evidence, service), ballots);
         } else {
-            pools.add(input, service, &decisions, ballots);
+            pools.add(input, &evidence, service, &decisions, ballots);
         }
+        let in_reserve = decisions.iter().filter(|decision| decision.is_in_reserve()).count();
         let is_listed = match input.service {
             Some(requested) => requested == name,
             None => {
-                servers <= max_servers || (count_in < summaries.len() && summaries.len() <= room)
+                servers <= max_servers
+                    || (count_in + in_reserve < summaries.len() && summaries.len() <= room)
             }
         };
         if is_listed {
@@ -100,10 +100,27 @@ pub(super) fn list(input: &StatusInput<'_>, max_servers: usize) -> Listed {
     Listed { services, counts, pools }
 }
 
+/// The directors' decisions, without their own probe results and connections.
+fn predict(evidence: &dyn Evidence, service: &Service) -> Vec<Decision> {
+    let mut decisions = judge(evidence, service).decisions;
+    let is_kept = |decision: &Decision| matches!(decision.presence, Presence::Floor { .. });
+    let is_down =
+        |decision: &Decision| matches!(decision.presence, Presence::Out(OutReason::Down(_)));
+    if decisions.iter().any(is_kept) && decisions.iter().any(is_down) {
+        for decision in
+            decisions.iter_mut().filter(|decision| is_kept(decision) || is_down(decision))
+        {
+            decision.add_remark("each director chooses which of the failed servers stay");
+        }
+    }
+    decisions
+}
+
 /// The state of one server, without its votes.
 struct ServerSummary<'a> {
     server: &'a RealServer,
-    committed: Option<&'a (Verdict, Shared<VerdictReason>)>,
+    /// The verdict that directors act on.
+    in_force: Option<(Verdict, &'a VerdictReason)>,
     verdict: VerdictStatus,
     decision: &'a Decision,
     in_place: bool,
@@ -112,13 +129,14 @@ struct ServerSummary<'a> {
 
 impl<'a> ServerSummary<'a> {
     fn new(
-        input: &StatusInput<'a>,
+        input: &StatusInput<'_>,
+        evidence: &'a dyn Evidence,
         service: &Service,
         server: &'a RealServer,
         decision: &'a Decision,
     ) -> Self {
-        let committed = input.state.verdicts.get(&decision.target);
-        let verdict = match (service.is_checked(server), committed) {
+        let in_force = evidence.verdict(&decision.target);
+        let verdict = match (service.is_checked(server), in_force) {
             (false, _) => VerdictStatus::Unchecked,
             (true, None) => VerdictStatus::Undecided,
             (true, Some((Verdict::Up, _))) => VerdictStatus::Up,
@@ -134,7 +152,7 @@ impl<'a> ServerSummary<'a> {
             .get(&decision.target)
             .is_some_and(|observed| observed.halt.is_some());
         let is_in = decision.presence.weight().is_some() && !is_halted;
-        Self { server, committed, verdict, decision, in_place, is_in }
+        Self { server, in_force, verdict, decision, in_place, is_in }
     }
 }
 
@@ -175,7 +193,7 @@ fn server_status(
     service: &Service,
     summaries: ServerSummary<'_>,
 ) -> ServerStatus {
-    let ServerSummary { server, committed, verdict, decision, in_place, is_in } = summaries;
+    let ServerSummary { server, in_force, verdict, decision, in_place, is_in } = summaries;
     let target = &decision.target;
     let mut ballots = verdict::ballots(input.state, &votes.reports, &votes.observers, target);
     add_local_details(&mut ballots, input.me, input.own.get(target));
@@ -188,14 +206,15 @@ fn server_status(
             .map(Cow::Borrowed);
         Ballot { is_self_report: false, observer, reachable: true, observation }
     });
-    let why = match (committed, &decision.presence) {
+    let why = match (in_force, &decision.presence) {
         (
             Some((Verdict::Down, reason)),
             Presence::Out(OutReason::Down(_)) | Presence::Floor { .. } | Presence::FailOpen { .. },
         ) => verdict::current_down_reason(reason, &ballots) + &decision.remarks,
         _ => decision.why(),
     };
-    let cause = down_cause(input.state, input.view, target);
+    let cause =
+        down_cause(input.state, input.view, target).filter(|_| verdict == VerdictStatus::Down);
     let claims = input.state.claims_on(target).to_vec();
     let node = input.state.drained_by_node(target).cloned();
     let reported = votes.weights.get(target).copied().unwrap_or_default();
@@ -214,13 +233,15 @@ fn server_status(
         own_check: describe_checks(&server.checks),
         state: if is_in { Rotation::In } else { Rotation::Out },
         verdict,
-        failure: committed.and_then(|(_, why)| why.failure),
-        verdict_age_ms: committed.and_then(|(_, why)| age_ms(why.since_unix_ms, input.unix_now)),
+        failure: in_force.and_then(|(_, why)| why.failure),
+        verdict_age_ms: in_force.and_then(|(_, why)| age_ms(why.since_unix_ms, input.unix_now)),
         why: cause_first(cause.as_deref(), why),
         cause,
-        steady_ms: committed.and_then(|(_, why)| why.held_back).map(|time| time.as_secs() * 1000),
+        steady_ms: in_force.and_then(|(_, why)| why.held_back).map(|time| time.as_secs() * 1000),
         in_place,
         agentless: server.agentless,
+        backup: server.backup,
+        in_reserve: decision.is_in_reserve(),
         maintenance: input.state.maintenance.get(target).map(|set| MaintenanceStatus {
             node,
             claims,

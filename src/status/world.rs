@@ -6,7 +6,7 @@ use lvs_cluster::{
     gossip::{ClusterView, NodeInfo, NodeView},
     raft::RaftView,
 };
-use lvs_dataplane::reconcile::{Decision, Presence, ReconcileReport};
+use lvs_dataplane::reconcile::{Class, Decision, Presence, ReconcileReport};
 use lvs_model::{
     Condition, Holding, NodeId, NodeName, Role, Roles, ServiceName,
     state::{
@@ -118,12 +118,8 @@ impl World {
 
     pub fn set_decision(&mut self, server: &str, presence: Presence) {
         let decision = Decision {
-            target: target("http", server),
-            presence,
             reason: "as decided".into(),
-            remarks: "".into(),
-            slow_start: None,
-            drain: None,
+            ..Decision::new(target("http", server), Class::Healthy, presence)
         };
         self.report.decisions = self.report.decisions.iter().cloned().chain([decision]).collect();
     }

@@ -168,7 +168,7 @@ async fn pools_in_need(
         return BTreeSet::new();
     }
     let weights = observers.weights(state, &view.observer_reports()).await;
-    short_pools(state, due, damping, projections::vips_ready(view), &weights)
+    short_pools(state, due, damping, &projections::vips_ready(view), &weights)
 }
 
 #[cfg(test)]

@@ -28,6 +28,10 @@ pub fn removal(removal: &Removal) -> String {
         (RemovalKind::Service, _) => {
             format!("service {name} stops answering at its address and port")
         }
+        (RemovalKind::AllServers, _) if !removal.addresses.is_empty() => {
+            let addresses = join_abbreviated(&removal.addresses);
+            format!("service {name} loses all its servers in rotation at {addresses}")
+        }
         (RemovalKind::AllServers, _) => format!("service {name} loses all its servers in rotation"),
         (RemovalKind::Server, None) if removal.changes_method => {
             format!(

@@ -26,7 +26,10 @@ pub fn server(service: &ServiceStatus, server: &ServerStatus) -> Explanation {
     out.add("VIP", [vip(server).to_owned()]);
     out.add("local", server.local.as_ref().map(own_view));
     out.add("checkers", server.votes.iter().map(|vote| vote_line(server, vote)));
-    out.add("needs", (server.state == Rotation::Out).then(|| missing(service, server)));
+    out.add(
+        "needs",
+        (server.state == Rotation::Out && !server.in_reserve).then(|| missing(service, server)),
+    );
     out
 }
 
@@ -43,6 +46,7 @@ fn state(server: &ServerStatus) -> String {
         (None, Rotation::Out) if server.verdict == VerdictStatus::Standby => {
             "out of rotation as a standby".to_owned()
         }
+        (None, Rotation::Out) if server.in_reserve => "out of rotation as a reserve".to_owned(),
         (None, Rotation::Out) => "out of rotation".to_owned(),
     }
 }

@@ -47,6 +47,7 @@ impl Rating {
             (None, VerdictStatus::Down, _) if server.is_usable() => (Self::Warning, "slow"),
             (None, VerdictStatus::Down, Rotation::In) => (Self::Critical, "down, in rotation"),
             (None, VerdictStatus::Down, Rotation::Out) => (Self::Critical, "down"),
+            (None, _, Rotation::Out) if server.in_reserve => (Self::Ok, "reserve"),
             (None, _, Rotation::Out) => (Self::Warning, "out of rotation"),
             (None, VerdictStatus::Undecided, Rotation::In) => (Self::Warning, "no result yet"),
             (None, _, Rotation::In) if weight(server) == 0 => (Self::Warning, "weight 0"),

@@ -89,6 +89,8 @@ fn server(text: &str, last: u8, votes: Vec<VoteStatus>) -> ServerStatus {
         steady_ms: None,
         in_place: true,
         agentless: false,
+        backup: false,
+        in_reserve: false,
         maintenance: None,
         slow_start: None,
         traffic: None,

@@ -85,7 +85,8 @@ pub enum Rotation {
     Out,
 }
 
-/// The committed health state of a server.
+/// The health state of a server: the committed one, or without a leader the responding
+/// director's.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum VerdictStatus {
@@ -154,6 +155,12 @@ pub struct ServerStatus {
     pub in_place: bool,
     /// No agent is expected on it.
     pub agentless: bool,
+    /// It is configured as a reserve.
+    #[serde(default)]
+    pub backup: bool,
+    /// It is a healthy reserve, and out of rotation only because it is not needed.
+    #[serde(default)]
+    pub in_reserve: bool,
     /// Administrative overrides (`drain`, `disable`, `weight`), if any.
     #[serde(default)]
     pub maintenance: Option<MaintenanceStatus>,
@@ -226,6 +233,11 @@ pub fn weight(server: &ServerStatus) -> u16 {
 }
 
 impl ServerStatus {
+    /// Returns true if the server is out of rotation by design: a standby, or a reserve.
+    pub fn is_waiting(&self) -> bool {
+        self.in_reserve || self.verdict == VerdictStatus::Standby
+    }
+
     /// Returns true if the server accepts new connections, and is not down or merely slow.
     pub fn is_usable(&self) -> bool {
         let serves = self.verdict != VerdictStatus::Down || self.failure == Some(FailureKind::Slow);

@@ -34,7 +34,8 @@ fn json_field_names_are_stable() {
     let server = &json["services"][0]["servers"][1];
     assert_eq!(
         keys(server),
-        "address agentless check_weight failure in_place local maintenance name node own_check own_weight \
+        "address agentless backup check_weight failure in_place in_reserve \
+         local maintenance name node own_check own_weight \
          slow_start state steady_ms traffic verdict verdict_age_ms votes weight why"
     );
     assert_eq!(keys(&server["votes"][0]), "age_ms fresh observer own reason replaced state");

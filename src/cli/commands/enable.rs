@@ -34,7 +34,13 @@ pub(super) async fn run(client: &Client, args: &EnableArgs) -> Result<Exit, Comm
     if args.wait {
         wait(client, &response, args.timeout.unwrap_or(TIMEOUT)).await?;
         if !args.of.json {
-            report_each(&args.of, &response, |_| "is back in rotation")?;
+            let status = client.status().await.ok();
+            report_each(&args.of, &response, |server| {
+                match status.as_ref().map(|status| find(status, server)) {
+                    Some(Ok((.., found))) if found.in_reserve => "is back in reserve",
+                    _ => "is back in rotation",
+                }
+            })?;
         }
     }
     Ok(Exit::Ok)
@@ -128,6 +134,9 @@ async fn first_obstacle(
         if vip.holders.is_empty() {
             return passing(format!("no director holds VIP {}", vip.name));
         }
+        if server.in_reserve {
+            continue;
+        }
         for director in &vip.holders {
             if !tables.contains_key(director) {
                 tables.insert(director, client.ipvs(Some(director.clone())).await?);
@@ -147,7 +156,7 @@ async fn first_obstacle(
     Ok(unchecked.map(|(of, _)| (name(of), Obstacle::Unchecked)))
 }
 
-/// Finds a server that the cluster regards as healthy and in rotation.
+/// Finds a server that the cluster regards as healthy, and in rotation or in reserve.
 fn find<'a>(
     status: &'a Status,
     of: &ServerOfService,
@@ -168,7 +177,7 @@ fn find<'a>(
     }
     // A server that is down can be in rotation, if all the others are down too.
     let is_healthy = matches!(server.verdict, VerdictStatus::Up | VerdictStatus::Unchecked);
-    if server.state != Rotation::In || !is_healthy {
+    if (server.state != Rotation::In && !server.in_reserve) || !is_healthy {
         return Err(Obstacle::Passing(server.why.clone()));
     }
     // A minority that has long seen it down is outvoted. A new failure is not, yet.

@@ -44,6 +44,7 @@ fn server_state(server: &ServerStatus) -> Cell {
         (Some(halt), _) if is_down => Cell::new(Tone::Warn, format!("{halt}, and down")),
         (Some(halt), _) => Cell::new(Tone::Warn, halt.to_string()),
         (None, _) if server.verdict == VerdictStatus::Standby => Cell::new(Tone::Good, "standby"),
+        (None, _) if server.in_reserve => Cell::new(Tone::Good, "reserve"),
         (None, Rotation::Out) => Cell::new(Tone::Bad, format!("out: {why}")),
         (None, Rotation::In) if is_down => Cell::new(Tone::Bad, format!("in, but down: {why}")),
         (None, Rotation::In) => Cell::new(Tone::Good, "in"),

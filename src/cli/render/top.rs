@@ -420,8 +420,7 @@ fn cells(top: &Top, row: &Row<'_>) -> Vec<Cell> {
         Row::Server(_, server) => {
             let [state, health] = state_cells(server);
             let (name, address) = (format!("    {}", server.name), server.address.to_string());
-            let has_problem = server.state == Rotation::Out
-                && server.verdict != VerdictStatus::Standby
+            let has_problem = server.state == Rotation::Out && !server.is_waiting()
                 || server.verdict == VerdictStatus::Down;
             let cells =
                 vec![name.into(), address.into(), state, health, weight(server).to_string().into()];

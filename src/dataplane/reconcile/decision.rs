@@ -1,9 +1,45 @@
 //! A director's decision about a real server: in or out of rotation, and why.
 
+use super::pool::Clients;
 use arcstr::ArcStr;
 use lvs_base::clock::BootInstant;
-use lvs_model::{NodeName, ServerName, ServiceName, Weight, shared::Shared, state::Target};
+use lvs_model::{
+    NodeName, ServerName, ServiceName, Weight,
+    shared::Shared,
+    state::{FailureKind, Target},
+};
 use std::{collections::BTreeMap, fmt};
+
+/// What a server can do for new clients, whatever its pool makes of that.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Class {
+    /// It passes its check and has the VIP, or is in use and nothing is known against it.
+    Healthy,
+    /// It passes, but its check or its agent reports a weight of 0.
+    Idle,
+    /// The operator has drained or disabled it, or given it a weight of 0.
+    SetAside,
+    /// Its verdict or its report on the VIP is still missing.
+    Unknown,
+    /// It has no agent, or one that cannot configure the VIP.
+    WithoutVip,
+    /// It lacks the role that its check selects, or another server had that role first.
+    Standby,
+    /// Only this director's own probe fails.
+    Unreachable,
+    /// Its verdict is down.
+    Failed,
+}
+
+impl Class {
+    pub const fn passes(self) -> bool {
+        matches!(self, Self::Healthy | Self::Idle)
+    }
+
+    pub const fn has_failed(self) -> bool {
+        matches!(self, Self::Unreachable | Self::Failed)
+    }
+}
 
 /// Whether this director forwards to a real server.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -15,7 +51,7 @@ pub enum Presence {
     },
     /// Still in rotation because its state is not known yet.
     Kept { weight: Weight },
-    /// Down, but kept in rotation because too few servers would remain.
+    /// Not healthy, but kept in rotation because too few servers would remain (`floor`).
     Floor { weight: Weight },
     /// Down like most of its pool, but kept in rotation because it still responds (`fail_open`).
     FailOpen { weight: Weight },
@@ -46,6 +82,15 @@ pub enum OutReason {
     NotHolder,
     /// An administrator has disabled it.
     Disabled,
+    /// It is a healthy reserve, and not needed.
+    Reserve,
+}
+
+impl OutReason {
+    /// Returns true if it only says that something is not known yet.
+    pub const fn is_pending(&self) -> bool {
+        matches!(self, Self::NoVerdict | Self::NoReport(_))
+    }
 }
 
 impl fmt::Display for OutReason {
@@ -71,6 +116,7 @@ impl fmt::Display for OutReason {
                  VIP",
             ),
             OutReason::Disabled => f.pad("disabled by an administrator"),
+            OutReason::Reserve => f.pad("in reserve while another server is healthy (`backup`)"),
         }
     }
 }
@@ -79,7 +125,12 @@ impl fmt::Display for OutReason {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Decision {
     pub target: Target,
+    pub class: Class,
+    /// How it fails, if it does and that is known.
+    pub failure: Option<FailureKind>,
     pub presence: Presence,
+    /// Set if a tunnel lets it serve both address families, and these clients have better servers.
+    pub closed_to: Option<Clients>,
     /// One line. Most servers of a service share the same string.
     pub reason: ArcStr,
     /// Additions to the reason, each after a semicolon. Usually empty.
@@ -101,6 +152,21 @@ pub struct Drain {
 }
 
 impl Decision {
+    /// A decision without a reason.
+    pub const fn new(target: Target, class: Class, presence: Presence) -> Self {
+        Self {
+            target,
+            class,
+            failure: None,
+            presence,
+            closed_to: None,
+            reason: ArcStr::new(),
+            remarks: ArcStr::new(),
+            slow_start: None,
+            drain: None,
+        }
+    }
+
     /// The reason with its remarks.
     pub fn why(&self) -> String {
         format!("{}{}", self.reason, self.remarks)
@@ -111,15 +177,29 @@ impl Decision {
         self.presence.weight().is_some_and(|weight| weight.0 > 0)
     }
 
-    /// Appends a remark.
-    pub(super) fn add_remark(&mut self, more: impl fmt::Display) {
-        self.remarks = arcstr::format!("{}; {more}", self.remarks);
+    /// Returns true if the server is out only because its state is not known yet.
+    pub const fn is_awaited(&self) -> bool {
+        matches!(&self.presence, Presence::Out(why) if why.is_pending())
     }
 
-    /// Takes the server out, replacing any earlier decision.
-    pub(super) fn take_out(&mut self, why: OutReason) {
-        (self.reason, self.remarks, self.presence) =
-            (why.to_string().into(), ArcStr::new(), Presence::Out(why));
+    /// Returns true if the server has failed, and only `floor` keeps it in rotation.
+    pub const fn is_dead_in_rotation(&self) -> bool {
+        self.class.has_failed() && matches!(self.presence, Presence::Floor { .. })
+    }
+
+    /// Returns true if the server passes its check, and gets clients unless `quorum` forbids that.
+    pub fn is_healthy_and_needed(&self) -> bool {
+        let is_below_quorum = matches!(self.presence, Presence::Out(OutReason::QuorumLost(_)));
+        self.class.passes() && (self.takes_new() || is_below_quorum)
+    }
+
+    pub const fn is_in_reserve(&self) -> bool {
+        matches!(self.presence, Presence::Out(OutReason::Reserve))
+    }
+
+    /// Appends a remark.
+    pub fn add_remark(&mut self, more: impl fmt::Display) {
+        self.remarks = arcstr::format!("{}; {more}", self.remarks);
     }
 }
 
@@ -152,13 +232,7 @@ impl Decisions {
 
     /// Returns true unless every server is still waiting for its first verdict or readiness report.
     pub fn any_known(&self) -> bool {
-        let waits = |decision: &Decision| {
-            matches!(
-                decision.presence,
-                Presence::Out(OutReason::NoVerdict | OutReason::NoReport(_))
-            )
-        };
-        self.services.is_empty() || !self.iter().all(waits)
+        self.services.is_empty() || !self.iter().all(Decision::is_awaited)
     }
 
     /// Appends a service's decisions. Services must be pushed in order.

@@ -4,6 +4,7 @@ use super::{
     ReconcileInputs,
     claims::Claims,
     decision::{Decision, Decisions},
+    pool::{Clients, Judgement},
     slow_start::{SlowStart, weight_in_kernel},
 };
 use crate::kernel::{
@@ -17,10 +18,8 @@ use crate::kernel::{
 };
 use lvs_base::clock::BootInstant;
 use lvs_model::{
-    ForwardMethod, GroupMode, Holding, Listener, RealServer, Role, SchedulerFlags, Service,
-    VipGroup, VipName, Weight,
-    shared::Shared,
-    state::{ClusterState, Target},
+    ForwardMethod, GroupMode, Holding, Listener, RealServer, Role, Scheduler, SchedulerFlags,
+    Service, VipGroup, VipName, Weight, shared::Shared, state::ClusterState,
 };
 use std::{
     cell::Cell,
@@ -33,20 +32,15 @@ use std::{
 mod cache;
 mod decide;
 mod drain;
-mod fail_open;
 mod local_clients;
 mod one_way;
-mod pool;
-mod predicted;
 mod real_server;
 mod response_ports;
 mod return_path;
 mod reverse_path;
-mod role;
 mod source_nat;
 
 pub use cache::ServiceCache;
-pub use predicted::PredictedDecisions;
 pub use real_server::Requirements;
 pub(super) use source_nat::switched_dests;
 
@@ -272,36 +266,26 @@ fn plan_service(
         .into_iter()
         .filter(|key| belongs_here(input, service, key))
         .collect();
-    let (decisions, sorry) = match keys.is_empty() {
-        true => (decide::not_holder(service), None),
-        false => decide::decide(input, service, &keys, before.map_or(&[], |plan| &plan.decisions)),
-    };
-    let decided = decisions.iter().filter_map(|decision| {
-        let server = &service.servers[&decision.target.server];
-        Some((server, wanted_dest(&input.state, service, server, decision)?))
-    });
-    // Of two entries for one destination, the later one counts.
-    let present: Vec<(&RealServer, Dest)> = draining_dests(&input.state, service)
-        .chain(decided)
-        .chain(sorry.map(|server| (server, Dest::plain(server.weight, server.forward))))
-        .collect();
+    let Judgement { decisions, sorry_for } =
+        decide::decide(input, service, &keys, before.map_or(&[], |plan| &plan.decisions));
     let with_servers = |key: ServiceKey| {
-        let vip = key.address().unwrap_or(key.family().unspecified());
-        let dests =
-            present.iter().filter(|(server, _)| server.can_serve(&vip)).map(|(server, dest)| {
-                (
-                    dest_key(server, &key),
-                    Dest { conntrack: source_nat::needs_conntrack_flag(server), ..*dest },
-                )
+        let family = key.family();
+        let decided = service.servers.values().zip(&decisions).filter_map(|(server, decision)| {
+            Some((server, wanted_dest(&input.state, service, server, decision, family)?))
+        });
+        let is_sorry = sorry_for.iter().any(|clients| clients.include(family));
+        let sorry = service.when_down.sorry_server.as_ref().filter(|_| is_sorry);
+        // Of two entries for one destination, the later one counts.
+        let dests = draining_dests(&input.state, service)
+            .chain(decided)
+            .chain(sorry.map(|server| (server, Dest::plain(server.weight, server.forward))))
+            .filter(|(server, _)| Clients::Of(family).can_use(server))
+            .map(|(server, dest)| {
+                let conntrack = source_nat::needs_conntrack_flag(server);
+                (dest_key(server, &key), Dest { conntrack, ..dest })
             });
-        (
-            key,
-            IpvsService {
-                options: options(service, &decisions, key.family()),
-                dests: dests.collect(),
-            }
-            .into(),
-        )
+        let options = options(service, &decisions, family);
+        (key, IpvsService { options, dests: dests.collect() }.into())
     };
     let translated = input
         .state
@@ -338,21 +322,38 @@ pub(super) fn wanted_dest(
     service: &Service,
     server: &RealServer,
     decision: &Decision,
+    family: Family,
 ) -> Option<Dest> {
     if state.evicted.contains(&decision.target) {
         return None;
     }
-    let keeps_connections = decision.drain.is_some() || pool::is_inhibited(service, decision);
-    let weight = decision.presence.weight().or(keeps_connections.then_some(Weight(0)))?;
+    let weight = if is_waiting(server, decision, family) {
+        // `dh` has no fallback, so it would reject the clients that it maps to this server.
+        (service.scheduler != Scheduler::Dh).then_some(Weight(0))?
+    } else if decision.drain.is_some() || drain::is_inhibited(service, decision) {
+        Weight(0)
+    } else {
+        decision.presence.weight()?
+    };
     let dest = Dest::plain(weight, server.forward).with_thresholds(server.thresholds);
     Some(Dest { weight: weight_in_kernel(service, decision.slow_start, dest.weight), ..dest })
 }
 
-/// While a failed server drains, `sh` and `mh` need their fallback: they would reject its clients.
+/// Returns true if the server is in IPVS only in case the clients of this family come to need it.
+fn is_waiting(server: &RealServer, decision: &Decision, family: Family) -> bool {
+    decision.is_in_reserve()
+        || (server.backup && decision.presence.weight() == Some(Weight(0)))
+        || decision.closed_to == Some(Clients::Of(family))
+}
+
+/// While a server drains or waits, `sh` and `mh` need their fallback: they would reject its clients.
 pub(super) fn options(service: &Service, decisions: &[Decision], family: Family) -> ServiceOptions {
     let mut flags = service.scheduler_flags;
     if service.scheduler.rejects_clients_at_weight_zero(flags)
-        && decisions.iter().any(|decision| decision.drain.is_some())
+        && service.scheduler != Scheduler::Dh
+        && service.servers.values().zip(decisions).any(|(server, decision)| {
+            decision.drain.is_some() || is_waiting(server, decision, family)
+        })
     {
         flags = flags | SchedulerFlags::HASH_FALLBACK;
     }
@@ -436,10 +437,6 @@ fn local_servers<'a>(
 
 pub(super) fn dest_key(server: &RealServer, key: &ServiceKey) -> DestKey {
     DestKey { address: server.address, port: server.port.unwrap_or(key.port()) }
-}
-
-fn target(service: &Service, server: &RealServer) -> Target {
-    Target { service: service.name.clone(), server: server.name.clone() }
 }
 
 #[cfg(test)]

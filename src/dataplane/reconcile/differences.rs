@@ -62,7 +62,8 @@ fn service_differences(
     let present = decisions.iter().filter_map(|decision| {
         let server =
             service.servers.get(&decision.target.server).filter(|server| server.can_serve(&vip))?;
-        let (dest, to) = (dest_key(server, key), wanted_dest(state, service, server, decision)?);
+        let (dest, to) =
+            (dest_key(server, key), wanted_dest(state, service, server, decision, family)?);
         // During slow start the weight is still growing.
         let growing = actual
             .get(&dest)
@@ -150,6 +151,7 @@ fn dest_properties(dest: &Dest) -> [Property; 4] {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::reconcile::Class;
     use crate::{
         kernel::{Forward, listing::ListedDest},
         reconcile::fixture::{cluster, dest, http, target},
@@ -157,14 +159,7 @@ mod tests {
     use lvs_model::{ForwardMethod, Tunnel, TunnelChecksum, Weight};
 
     fn decided(server: &str, presence: Presence) -> Decision {
-        Decision {
-            target: target(server),
-            presence,
-            reason: "".into(),
-            remarks: "".into(),
-            slow_start: None,
-            drain: None,
-        }
+        Decision::new(target(server), Class::Healthy, presence)
     }
 
     fn present(weight: u16) -> Presence {

@@ -1,7 +1,7 @@
 //! The reconciler: keeps this node's kernel in line with the cluster configuration.
 //!
-//! - `desired` computes the desired state. `desired/decide.rs` takes servers in and out of
-//!   rotation, with `weight`, `slow_start` and `reachability`. `decision` is its result.
+//! - `pool` judges which servers get new clients, with `weight`. `decision` is its result.
+//! - `desired` computes the desired state from that, with `slow_start` and `reachability`.
 //! - `plan` computes the steps from the observed to the desired state.
 //! - `task` is the loop that executes them, fed by an [`InputSource`].
 //! - `io` records which VIPs the agent owns, and withdraws a node.
@@ -21,6 +21,7 @@ mod local_clients;
 mod own_decisions;
 mod pass_log;
 mod plan;
+mod pool;
 mod reachability;
 mod readiness;
 mod refused_steps;
@@ -36,8 +37,8 @@ pub use connections::{
     ServerConnections, clear_connections, connections, listed_dest, listed_services,
     open_connections,
 };
-pub use decision::{Decision, Decisions, Drain, OutReason, Presence};
-pub use desired::{Desired, PredictedDecisions, ServiceCache, VipsReady};
+pub use decision::{Class, Decision, Decisions, Drain, OutReason, Presence};
+pub use desired::{Desired, ServiceCache, VipsReady};
 pub use differences::differences;
 pub use director_link::DirectorLink;
 pub use full_table::full_table;
@@ -48,6 +49,7 @@ pub use io::{
 pub use local_clients::LocalClientsRefused;
 pub use own_decisions::OwnDecisions;
 pub use plan::{foreign_services, plan};
+pub use pool::{Clients, Evidence, Judgement, Pool, Reprieve, SharedEvidence, Supply, judge};
 pub use reachability::{
     ReachInput, UnreachablePool, path_graces, pools_found_down, unreachable_pools,
 };
@@ -207,6 +209,8 @@ pub struct ReconcileReport {
     pub decisions: Decisions,
     /// The decisions that differ from the committed state.
     pub own_decisions: OwnDecisions,
+    /// The verdicts that it used in place of the committed ones, for lack of a leader.
+    pub local_verdicts: Arc<LocalVerdicts>,
     /// The configuration revision that the kernel has, or 0 before the first.
     pub applied_revision: u64,
     /// True if this node is a director whose kernel is fully programmed, so that it may take VIPs.

@@ -1,12 +1,12 @@
 //! Detects pools that only this director mostly cannot reach, which points to a fault of its own.
 //! No I/O.
 
-use super::{VipsReady, weight::takes_new};
+use super::{Class, Decision, SharedEvidence, VipsReady, judge};
 use lvs_model::{
     ForwardMethod, GroupMode, NodeName, RealServer, Service, ServiceName, VipName,
     state::{ClusterState, RuleSet, Target, Verdict},
     verdict::{
-        HealthState, Observation, ObserverReports, others_find_up, second_opinion,
+        DynamicWeights, HealthState, Observation, ObserverReports, others_find_up, second_opinion,
         server_fingerprint,
     },
 };
@@ -36,6 +36,8 @@ pub struct ReachInput<'a> {
     pub state: &'a ClusterState,
     /// VIP readiness by node, from gossip.
     pub vips_ready: &'a BTreeMap<NodeName, VipsReady>,
+    /// Weights reported by checks and local overrides.
+    pub weights: &'a DynamicWeights,
     /// This node's own health check results.
     pub own: &'a BTreeMap<Target, Observation>,
     /// The results of all checkers.
@@ -44,7 +46,7 @@ pub struct ReachInput<'a> {
 
 /// The pools that only this director mostly cannot reach.
 ///
-/// A server counts if it is active: its verdict is up, its weight is above 0 and its VIP is ready.
+/// A server counts if it is active: it is checked, healthy and no waiting reserve.
 /// It is unreachable if this director finds it down while most other checkers find it up
 /// ([`others_find_up`]).
 pub fn unreachable_pools(input: &ReachInput<'_>) -> BTreeMap<ServiceName, UnreachablePool> {
@@ -83,12 +85,11 @@ pub fn pools_found_down(input: &ReachInput<'_>) -> BTreeSet<ServiceName> {
     let suspects: BTreeSet<&ServiceName> = down.map(|(target, _)| &target.service).collect();
     let exceeds_share = |service: &Service| {
         let (mut missing, mut reached) = (0, 0);
-        for server in service.servers.values() {
-            let target = target(service, server);
-            if input.own.get(&target).is_some_and(is_down) {
-                missing += usize::from(takes_new(input.state, &target, server));
-            } else {
-                reached += usize::from(is_active(input, service, server));
+        for (server, decision) in judged(input, service) {
+            if !input.own.get(&decision.target).is_some_and(is_down) {
+                reached += usize::from(is_active(service, server, &decision));
+            } else if decision.class != Class::SetAside {
+                missing += usize::from(!server.backup || decision.takes_new());
             }
         }
         service.when_down.path_faults.is_director_fault(missing, missing + reached)
@@ -123,23 +124,27 @@ fn unreachable_pool(
     service: &Service,
     failed: &[HealthState],
 ) -> Option<UnreachablePool> {
-    let servers: Vec<&RealServer> =
-        service.servers.values().filter(|server| is_active(input, service, server)).collect();
+    let servers: Vec<&RealServer> = judged(input, service)
+        .filter(|(server, decision)| is_active(service, server, decision))
+        .map(|(server, _)| server)
+        .collect();
     let missing =
         servers.iter().filter(|server| is_path_fault(input, service, server, failed)).count();
     let is_lost = service.when_down.path_faults.is_director_fault(missing, servers.len());
     is_lost.then(|| UnreachablePool { reached: servers.len() - missing, servers: servers.len() })
 }
 
-fn is_active(input: &ReachInput<'_>, service: &Service, server: &RealServer) -> bool {
-    let target = target(service, server);
-    let up = input.state.verdicts.get(&target).is_some_and(|(verdict, _)| *verdict == Verdict::Up);
-    up && takes_new(input.state, &target, server) && is_vip_ready(input, service, server)
+/// Each server with the decision of a director that has no fault of its own.
+fn judged<'a>(
+    input: &ReachInput<'_>,
+    service: &'a Service,
+) -> impl Iterator<Item = (&'a RealServer, Decision)> {
+    let evidence = SharedEvidence::new(input.state, input.vips_ready, input.weights);
+    service.servers.values().zip(judge(&evidence, service).decisions)
 }
 
-fn is_vip_ready(input: &ReachInput<'_>, service: &Service, server: &RealServer) -> bool {
-    let readiness = || input.vips_ready.get(&input.state.node_of(server)?.name)?.get(&service.vip);
-    server.agentless || readiness().is_some_and(Result::is_ok)
+fn is_active(service: &Service, server: &RealServer, decision: &Decision) -> bool {
+    service.is_checked(server) && decision.is_healthy_and_needed()
 }
 
 /// Whether this director's result is one of `failed`, while the other checkers find the server up.
@@ -153,16 +158,12 @@ fn is_path_fault(
     if second_opinion::giver(input.state, service, server).is_some() {
         return false;
     }
-    let target = target(service, server);
+    let target = service.target(server);
     let is_down = |own: &Observation| {
         failed.contains(&own.state) && server_fingerprint(service, server) == Some(own.fingerprint)
     };
     let own = input.own.get(&target).filter(|own| is_down(own));
     own.is_some_and(|own| others_find_up(input.me, input.checker_reports, &target, own.fingerprint))
-}
-
-fn target(service: &Service, server: &RealServer) -> Target {
-    Target { service: service.name.clone(), server: server.name.clone() }
 }
 
 #[cfg(test)]
@@ -203,6 +204,7 @@ mod tests {
         let checker_reports = names.iter().zip(reports).collect();
         let lost = unreachable_pools(&ReachInput {
             me: &names[0],
+            weights: &DynamicWeights::new(),
             state,
             vips_ready,
             own: &d1,
@@ -290,7 +292,15 @@ mod tests {
     fn is_found_down(state: &ClusterState, letters: &str) -> bool {
         let (me, vips_ready, own) = (&name("d1"), &all_vips_ready(), &results(letters));
         let checker_reports = &ObserverReports::default();
-        !pools_found_down(&ReachInput { me, state, vips_ready, own, checker_reports }).is_empty()
+        !pools_found_down(&ReachInput {
+            me,
+            weights: &DynamicWeights::new(),
+            state,
+            vips_ready,
+            own,
+            checker_reports,
+        })
+        .is_empty()
     }
 
     #[test]
@@ -318,6 +328,7 @@ mod tests {
             let checker_reports = names.iter().zip(reports).collect();
             path_graces(&ReachInput {
                 me: &names[0],
+                weights: &DynamicWeights::new(),
                 state,
                 vips_ready: &vips_ready,
                 own: &d1,
@@ -374,6 +385,7 @@ mod tests {
                 let checker_reports = names.iter().zip(reports).collect();
                 unreachable_pools(&ReachInput {
                     me: &names[0],
+                    weights: &DynamicWeights::new(),
                     state: &state,
                     vips_ready: &vips_ready,
                     own: d1,

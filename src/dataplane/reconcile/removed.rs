@@ -6,15 +6,15 @@
 use super::{
     connections::{combine, listed_dest, listed_service, open_connections},
     desired::{dest_key, service_keys},
-    takes_new,
+    pool::{Clients, Evidence, Pool, Supply, judge},
 };
 use crate::kernel::{
-    DestKey, ServiceKey,
+    DestKey, Family, ServiceKey,
     listing::{ListedDest, Listing},
 };
 use lvs_model::{
     ForwardMethod, RealServer, Service, ServiceName, VipName,
-    state::{ClusterState, FailureKind, Target, Verdict, Verdicts},
+    state::{ClusterState, Target},
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,8 +25,8 @@ pub enum RemovedPart {
     Vip(VipName),
     /// One or more of the service's addresses and ports.
     Service(ServiceName),
-    /// Every server of a service that remains, or every one in rotation. Each is also listed on its
-    /// own.
+    /// Every server of a service that remains, or every one in rotation for an address family.
+    /// Each is also listed on its own.
     Pool(ServiceName),
     /// A server of a service that remains.
     Server { target: Target, drains: bool },
@@ -47,7 +47,10 @@ pub struct Removed {
 }
 
 /// The parts of `before` that `after` lacks. `tables` has one listing per director.
-pub fn removed(before: &ClusterState, after: &ClusterState, tables: &[Listing]) -> Vec<Removed> {
+pub fn removed(before: &dyn Evidence, after: &dyn Evidence, tables: &[Listing]) -> Vec<Removed> {
+    let change = Change::new(before, after);
+    let before = before.state();
+    let after = after.state();
     let (old, new) = (by_key(before), by_key(after));
     let counter = Counter { state: before, tables };
     let mut found = Vec::new();
@@ -69,14 +72,13 @@ pub fn removed(before: &ClusterState, after: &ClusterState, tables: &[Listing]) 
         if !lost.is_empty() {
             found.push(counter.count(RemovedPart::Service(service.name.clone()), lost, None));
         }
-        let changed: Vec<(ServiceKey, &Service)> = kept
-            .into_iter()
-            .map(|key| (key, new[&key]))
-            .filter(|(_, successor)| {
-                successor.servers != service.servers
-                    || loses_rotation((before, service), (after, successor))
-            })
-            .collect();
+        let mut changed: Vec<(ServiceKey, &Service)> =
+            kept.into_iter().map(|key| (key, new[&key])).collect();
+        let emptied = change.emptied_keys(service, &changed);
+        if !emptied.is_empty() {
+            found.push(counter.count(RemovedPart::Pool(service.name.clone()), emptied, None));
+        }
+        changed.retain(|(_, successor)| successor.servers != service.servers);
         found.extend(removed_servers(service, &changed, after, &counter));
     }
     found
@@ -109,15 +111,6 @@ fn removed_servers(
         }
     }
     found.extend(changed_methods(service, changed, counter));
-
-    let is_emptied = |successor: &Service| {
-        successor.servers.is_empty() || loses_rotation((counter.state, service), (after, successor))
-    };
-    let emptied = changed.iter().filter(|(_, successor)| is_emptied(successor));
-    let emptied: Vec<ServiceKey> = emptied.map(|(key, _)| *key).collect();
-    if !emptied.is_empty() {
-        found.insert(0, counter.count(RemovedPart::Pool(service.name.clone()), emptied, None));
-    }
     found
 }
 
@@ -144,24 +137,52 @@ fn changed_methods(
     service.servers.values().filter_map(of_server).collect()
 }
 
-/// True if a service loses its last healthy server in rotation, or the last that still answers.
-fn loses_rotation(before: (&ClusterState, &Service), after: (&ClusterState, &Service)) -> bool {
-    let has_server = |(state, service): (&ClusterState, &Service), may_ail: bool| {
-        let serves = |server: &RealServer| {
-            let target = Target { service: service.name.clone(), server: server.name.clone() };
-            let answers = match state.verdicts.get(&target) {
-                Some((Verdict::Down, why)) => {
-                    may_ail && why.failure.is_some_and(FailureKind::may_serve)
-                }
-                Some((Verdict::Up, _)) | None => true,
-            };
-            answers && takes_new(state, &target, server)
+/// The evidence on both sides of a change.
+struct Change<'a> {
+    before: &'a dyn Evidence,
+    after: &'a dyn Evidence,
+    /// The services that have an override on either side.
+    overridden: BTreeSet<&'a ServiceName>,
+}
+
+impl<'a> Change<'a> {
+    fn new(before: &'a dyn Evidence, after: &'a dyn Evidence) -> Self {
+        let targets = before.state().maintenance.keys().chain(after.state().maintenance.keys());
+        Self { before, after, overridden: targets.map(|target| &target.service).collect() }
+    }
+
+    /// The keys that lose their last healthy server, or the last that still answers. `kept` has
+    /// each key with the service that now has it.
+    fn emptied_keys(&self, service: &Service, kept: &[(ServiceKey, &Service)]) -> Vec<ServiceKey> {
+        // A service may have a thousand keys.
+        let mut known = BTreeMap::new();
+        let mut emptied = Vec::new();
+        for (key, successor) in kept {
+            let entry = known.entry((&successor.name, key.family()));
+            if *entry.or_insert_with(|| self.empties(service, successor, key.family())) {
+                emptied.push(*key);
+            }
+        }
+        emptied
+    }
+
+    fn empties(&self, service: &Service, successor: &Service, family: Family) -> bool {
+        // A large cluster has too many servers to judge all for one edit.
+        if successor == service && !self.overridden.contains(&service.name) {
+            return false;
+        }
+        let has_servers = |service: &Service| {
+            service.servers.values().any(|server| Clients::Of(family).can_use(server))
         };
-        service.servers.values().any(serves)
-            && state.sorry_server_reason(service, &Verdicts::new()).is_none()
-    };
-    let loses = |may_ail| has_server(before, may_ail) && !has_server(after, may_ail);
-    loses(false) || (before.1.when_down.fail_open && loses(true))
+        (has_servers(service) && !has_servers(successor))
+            || supply(self.after, successor, family) < supply(self.before, service, family)
+    }
+}
+
+fn supply(evidence: &dyn Evidence, service: &Service, family: Family) -> Supply {
+    let decisions = judge(evidence, service).decisions;
+    let pools = Pool::split(evidence.state(), service, &decisions);
+    pools.iter().find(|pool| pool.clients.include(family)).map_or(Supply::None, Pool::supply)
 }
 
 fn by_key(state: &ClusterState) -> BTreeMap<ServiceKey, &Service> {
@@ -206,10 +227,13 @@ mod tests {
     use super::*;
     use crate::{
         kernel::{
-            Dest, Family, ServiceOptions,
+            Dest, ServiceOptions,
             listing::{Counters, ListedService},
         },
-        reconcile::fixture::{cluster, dest, http, name, target},
+        reconcile::{
+            SharedEvidence,
+            fixture::{all_vips_ready, cluster, dest, http, name, target, up},
+        },
     };
     use lvs_model::{
         ForwardMethod, Listener, Ports, Protocol, Scheduler, Weight,
@@ -237,6 +261,17 @@ mod tests {
         edit(&mut after.rules);
         after.draining = before.draining_after(&after.rules, None, 0);
         let tables = [Listing { services: vec![listed], ..Listing::default() }];
+        let vips_ready = all_vips_ready();
+        let weights = BTreeMap::new();
+        // A renamed service keeps its verdicts here. Those without any are tested with the guards.
+        after.verdicts = after
+            .rules
+            .targets()
+            .map(|(target, ..)| (target, up()))
+            .collect::<BTreeMap<_, _>>()
+            .into();
+        let before = SharedEvidence::new(&before, &vips_ready, &weights);
+        let after = SharedEvidence::new(&after, &vips_ready, &weights);
         removed(&before, &after, &tables).into_iter().map(|one| (one.part, one.open)).collect()
     }
 

@@ -1,6 +1,6 @@
 //! Finds the pools that need the healthy servers that flap damping is holding back. No I/O.
 
-use super::{PredictedDecisions, VipsReady};
+use super::{Pool, SharedEvidence, Supply, VipsReady, judge};
 use lvs_model::{
     NodeName, ServiceName,
     state::{ClusterState, Command, VerdictChange},
@@ -14,7 +14,7 @@ pub fn short_pools(
     state: &ClusterState,
     due: &[VerdictChange],
     damping: &Damping,
-    vips_ready: BTreeMap<NodeName, VipsReady>,
+    vips_ready: &BTreeMap<NodeName, VipsReady>,
     weights: &DynamicWeights,
 ) -> BTreeSet<ServiceName> {
     let (delayed, prompt): (Vec<_>, Vec<_>) =
@@ -26,19 +26,15 @@ pub fn short_pools(
     }
     let mut after = state.clone();
     after.apply(&Command::Verdicts(prompt)).expect("verdicts are never refused");
-    let directors = PredictedDecisions::new(&after, vips_ready, weights);
+    let evidence = SharedEvidence::new(&after, vips_ready, weights);
     let is_short = |name: &ServiceName| {
-        let decisions = after
-            .rules
-            .services
-            .get(name)
-            .map(|service| directors.for_service(service))
-            .unwrap_or_default();
+        let Some(service) = after.rules.services.get(name) else { return true };
+        let decisions = judge(&evidence, service).decisions;
         after.without_quorum.contains(name)
             || decisions.iter().any(|decision| decision.presence.is_in_although_down())
-            || decisions
+            || Pool::split(&after, service, &decisions)
                 .iter()
-                .all(|decision| decision.presence.weight().is_none_or(|weight| weight.0 == 0))
+                .any(|pool| pool.supply() == Supply::None)
     };
     services.into_iter().filter(is_short).collect()
 }

@@ -73,6 +73,8 @@ impl Phase {
             }
             // It has its full share of clients, so a ramp would only overload the others.
             Presence::FailOpen { .. } => Some(Phase::Full),
+            // When it is needed, no healthy server could take the rest of its share.
+            Presence::Out(OutReason::Reserve) => Some(Phase::Full),
             Presence::In { .. } | Presence::Kept { .. } | Presence::Floor { .. } => {
                 Some(Phase::Out)
             }

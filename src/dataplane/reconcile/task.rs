@@ -416,6 +416,7 @@ impl<P: DataPlane> Reconciler<P> {
         self.report.set_kernel_limits(&after);
         self.report.has_server_state = wanted.decisions.any_known();
         self.report.own_decisions = own_decisions(inputs, &wanted.decisions);
+        self.report.local_verdicts = inputs.local_verdicts.clone();
         self.report.decisions = take(&mut wanted.decisions);
         self.refused = RefusedSteps::from_failures(&failures);
         // The kernel also rejects steps after a concurrent external change. A new plan then has

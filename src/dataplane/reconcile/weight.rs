@@ -8,7 +8,7 @@ use lvs_model::{
 };
 
 /// A server's share of new connections.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct Share {
     /// 0 means no new connections.
     pub(super) weight: Weight,

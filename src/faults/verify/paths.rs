@@ -61,7 +61,8 @@ pub fn paths(
                 Presence::In { .. }
                 | Presence::Kept { .. }
                 | Presence::Floor { .. }
-                | Presence::FailOpen { .. },
+                | Presence::FailOpen { .. }
+                | Presence::Out(OutReason::Reserve),
             ) => false,
             Some(Presence::Out(OutReason::Down(_) | OutReason::PathFault(_)))
                 if server.forward.needs_vip() && !state.is_standby(&target) =>
@@ -194,6 +195,7 @@ pub fn evaluate(me: &NodeName, path: &Path, result: &PathResult) -> Option<Findi
 mod tests {
     use super::*;
     use crate::vip_probe::fixture::{healthy, node};
+    use lvs_dataplane::reconcile::Class;
     use lvs_dataplane::reconcile::Decision;
     use lvs_model::{
         Listener, Ports, Protocol, RealServer, ServiceName, Weight,
@@ -201,13 +203,12 @@ mod tests {
     };
 
     fn all_in<'a>(servers: impl IntoIterator<Item = &'a str>) -> ReconcileReport {
-        let decision = |server| Decision {
-            target: target("http", server),
-            presence: Presence::In { weight: Weight(1) },
-            reason: "".into(),
-            remarks: "".into(),
-            slow_start: None,
-            drain: None,
+        let decision = |server| {
+            Decision::new(
+                target("http", server),
+                Class::Healthy,
+                Presence::In { weight: Weight(1) },
+            )
         };
         let decisions = servers.into_iter().map(decision).collect();
         ReconcileReport { decisions, ..ReconcileReport::default() }
@@ -216,13 +217,8 @@ mod tests {
     #[test]
     fn servers_in_rotation_are_probed_and_silence_reported() {
         let (state, view) = healthy();
-        let decision = |server: &str, presence| Decision {
-            target: target("http", server),
-            presence,
-            reason: "".into(),
-            remarks: "".into(),
-            slow_start: None,
-            drain: None,
+        let decision = |server: &str, presence| {
+            Decision::new(target("http", server), Class::Healthy, presence)
         };
         let decisions = [
             decision("r1", Presence::In { weight: Weight(1) }),

@@ -1,15 +1,19 @@
 //! Decides how a service is probed through its VIP, or why it is not. Pure.
 
+use crate::Gossiped;
 use lvs_cluster::gossip::ClusterView;
-use lvs_dataplane::reconcile::takes_new;
+use lvs_dataplane::{
+    kernel::Family,
+    reconcile::{Decision, Pool, judge, takes_new},
+};
 use lvs_model::{
-    Check, CheckKind, Listener, NodeRecord, Protocol, RealServer, ServerName, Service,
+    Check, CheckKind, Listener, Protocol, RealServer, ServerName, Service,
     check::{
         protocol::{AppProtocol, MYSQL_PORT},
         steps::Transport,
     },
     shared::Shared,
-    state::{ClusterState, FailureKind, Target, Verdict, Verdicts},
+    state::{ClusterState, Target},
     verdict::stable_hash,
 };
 use std::{fmt, net::SocketAddr, time::Duration};
@@ -165,22 +169,12 @@ pub fn healthy_servers<'a>(
     view: &ClusterView,
     service: &'a Service,
 ) -> Vec<&'a RealServer> {
-    let is_healthy = |server: &&RealServer| {
-        let target = target(service, server);
-        let is_up = !service.is_checked(server)
-            || matches!(state.verdicts.get(&target), Some((Verdict::Up, _)));
-        // A director keeps a server in rotation until its agent reports otherwise.
-        let is_ready = |node: &NodeRecord| {
-            view.nodes
-                .get(&node.name)
-                .and_then(|peer| peer.in_place.get(&service.vip))
-                .is_none_or(Result::is_ok)
-        };
-        is_up
-            && takes_new(state, &target, server)
-            && (server.agentless || state.node_of(server).is_some_and(is_ready))
-    };
-    service.servers.values().filter(is_healthy).collect()
+    healthy_among(service, &judge(&Gossiped::new(state, view), service).decisions)
+}
+
+fn healthy_among<'a>(service: &'a Service, decisions: &[Decision]) -> Vec<&'a RealServer> {
+    let healthy = decisions.iter().filter(|decision| decision.is_healthy_and_needed());
+    healthy.map(|decision| &service.servers[&decision.target.server]).collect()
 }
 
 pub fn target(service: &Service, server: &RealServer) -> Target {
@@ -197,12 +191,19 @@ pub fn endpoints(
     if service.no_vip_probe {
         return Err(Unprobed::Disabled);
     }
-    let healthy = healthy_servers(state, view, service);
-    admit(state, service, healthy.len(), mode)?;
+    let decisions = judge(&Gossiped::new(state, view), service).decisions;
+    let healthy = healthy_among(service, &decisions);
+    let mut sound = Pool::split(state, service, &decisions);
+    sound.retain(Pool::is_sound);
+    if sound.is_empty() {
+        return Err(if healthy.is_empty() { Unprobed::NoServer } else { Unprobed::Degraded });
+    }
+    admit(state, service, mode)?;
     let names: Vec<&str> = healthy.iter().map(|server| server.name.as_str()).collect();
     let pool = stable_hash(names.join(" ").as_bytes());
     let mut all = Vec::new();
-    let addresses = state.rules.addresses_of(service);
+    let mut addresses = state.rules.addresses_of(service);
+    addresses.retain(|vip| sound.iter().any(|pool| pool.clients.include(Family::of(vip))));
     for Port { protocol, port, check, is_guess } in ports(state, service, mode)? {
         for vip in &addresses {
             let mut servers = healthy.iter().filter(|server| server.can_serve(vip));
@@ -233,31 +234,14 @@ pub fn endpoints(
     if all.is_empty() { Err(Unprobed::HalfOpen) } else { Ok(all) }
 }
 
-/// Refuses a pool in which probes would be meaningless or harmful.
-fn admit(
-    state: &ClusterState,
-    service: &Service,
-    healthy: usize,
-    mode: ProbeMode,
-) -> Result<(), Unprobed> {
+/// Refuses a pool in which probes would be harmful.
+fn admit(state: &ClusterState, service: &Service, mode: ProbeMode) -> Result<(), Unprobed> {
     let enabled = service
         .servers
         .values()
         .filter(|server| takes_new(state, &target(service, server), server))
         .count();
-    let may_serve = |server: &&RealServer| {
-        state.failure_of(&target(service, server)).is_some_and(FailureKind::may_serve)
-    };
-    let fails_open =
-        service.when_down.fail_open && service.servers.values().filter(may_serve).count() > healthy;
-    if healthy == 0 {
-        Err(Unprobed::NoServer)
-    } else if fails_open
-        || healthy < service.when_down.min_active(enabled)
-        || state.sorry_server_reason(service, &Verdicts::new()).is_some()
-    {
-        Err(Unprobed::Degraded)
-    } else if mode == ProbeMode::OnDemand {
+    if mode == ProbeMode::OnDemand {
         Ok(())
     } else {
         admit_repeated(service)

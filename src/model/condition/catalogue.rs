@@ -132,17 +132,16 @@ catalogue! {
         effect: ServiceDown,
         causes: [REJECTED, NO_DIRECTORS],
         severity: "critical",
-        explanation: "no healthy server accepts new connections, even if `floor` or `fail_open` \
-            keeps failed ones in rotation or the sorry server is active",
+        explanation: "no healthy server accepts new connections of an address family, even if \
+            `floor` or `fail_open` keeps failed ones in rotation or the sorry server is active",
     }
     ServiceFailsOpen = "service_fails_open" {
         topic: Services,
         effect: SomeFail,
         causes: [],
-        severity: "warning if they are only slow, else critical",
-        explanation: "[most servers fail their \
-            check](health-check-details.md#when-most-servers-fail), and `fail_open` keeps them in \
-            rotation",
+        severity: "warning",
+        explanation: "[most servers are slow](health-check-details.md#when-most-servers-fail), and \
+            `fail_open` or `floor` keeps them in rotation",
     }
     ServiceStarting = "service_starting" {
         topic: Services,
@@ -296,6 +295,14 @@ catalogue! {
         explanation: "a server fails its health check, and is not a standby, drained, disabled or \
             kept in rotation by `fail_open`",
         events: [ServerDown, ServerUp],
+    }
+    ServerUnused = "server_unused" {
+        topic: Services,
+        effect: AtRisk,
+        causes: [],
+        severity: "warning, after 5 s unless its node is missing",
+        explanation: "a server is neither down nor set aside, but no member has its address, it \
+            has no health check result, or the active director cannot reach it",
     }
     ServerNotListening = "server_not_listening" {
         topic: Services,

@@ -1114,21 +1114,27 @@ impl ClusterState {
     }
 
     /// The weight of the servers that are not down, drained or disabled, and the total weight.
-    /// Servers without a verdict count as up.
+    /// Servers without a verdict count as up. Reserves count only in place of all the others.
     fn pool_weights(&self, service: &Service, local_verdicts: &Verdicts) -> (u64, u64) {
-        let (mut active_weight, mut total_weight) = (0, 0);
+        let mut regular = (0, 0);
+        let mut reserves = (0, 0);
         for server in service.servers.values() {
-            let target = Target { service: service.name.clone(), server: server.name.clone() };
+            let (active_weight, total_weight) =
+                if server.backup { &mut reserves } else { &mut regular };
+            let target = service.target(server);
             let overrides = self.maintenance.get(&target).cloned().unwrap_or_default();
             let weight = u64::from(overrides.weight.map_or(server.weight, |weight| weight.value).0);
             let is_down = local_verdicts
                 .get(&target)
                 .or_else(|| self.verdicts.get(&target))
                 .is_some_and(|(to, _)| *to == Verdict::Down);
-            total_weight += weight;
-            active_weight += if is_down || overrides.halt.is_some() { 0 } else { weight };
+            *total_weight += weight;
+            *active_weight += if is_down || overrides.halt.is_some() { 0 } else { weight };
         }
-        (active_weight, total_weight)
+        match (regular, reserves) {
+            ((0, _), (1.., _)) => reserves,
+            _ => regular,
+        }
     }
 }
 

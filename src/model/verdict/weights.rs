@@ -1,11 +1,15 @@
 //! Computes dynamic server weights from check results and from the servers' own agents.
 
-use super::{ChosenObservers, HealthState, ObserverReports, TargetObservers, fingerprint_or_zero};
+use super::{
+    ChosenObservers, HealthState, Observation, ObserverReports, TargetObservers,
+    fingerprint_or_zero,
+    observers::{ObserverCriteria, observers},
+};
 use crate::{
     RealServer, Service, Weight,
     state::{ClusterState, Target},
 };
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Weights that override a server's configured weight.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -35,7 +39,10 @@ pub fn dynamic_weights(
         service.checks_of(server).any(|check| check.kind.reports_weight())
     });
     let checked = weighted.filter_map(|(service, server)| {
-        median_weight(state, reports_by_node, observers, service, server)
+        let target = service.target(server);
+        let weight =
+            median_weight(state, reports_by_node, observers.get(&target)?, &target, server)?;
+        Some((target, weight))
     });
     let mut result: DynamicWeights = checked
         .map(|(target, weight)| {
@@ -56,35 +63,63 @@ fn self_reported_weights<'a>(
     let members =
         live.filter_map(move |(node, report)| Some((state.nodes.get(*node)?.addr.ip(), report)));
     members.flat_map(move |(own, report)| {
-        // An agent that is unable to run a process check can still report a weight.
-        let weighed = report.observations.iter().filter(|(_, observed)| {
-            matches!(observed.state, HealthState::Up | HealthState::Unable)
-        });
+        let weighed = report.observations.iter().filter(|(_, observed)| observed.weight.is_some());
         weighed.filter_map(move |(target, observed)| {
-            let weight = observed.weight?;
-            let service = state.rules.services.get(&target.service)?;
-            let server = service
-                .servers
-                .get(&target.server)
-                .filter(|server| !server.agentless && state.is_server_at(server, own))?;
-            let is_current = fingerprint_or_zero(service, server) == observed.fingerprint;
-            is_current.then(|| (target.clone(), weight))
+            let (service, server) =
+                state.rules.server(target).filter(|(_, server)| state.is_server_at(server, own))?;
+            Some((target.clone(), weight_by_own_agent(service, server, observed)?))
         })
     })
+}
+
+/// [`DynamicWeight::by_own_agent`] of one server. `observed` comes from the server's own node.
+pub fn weight_by_own_agent(
+    service: &Service,
+    server: &RealServer,
+    observed: &Observation,
+) -> Option<Weight> {
+    let weight = observed.weight?;
+    // An agent that is unable to run a process check can still report a weight.
+    let counts = matches!(observed.state, HealthState::Up | HealthState::Unable)
+        && !server.agentless
+        && fingerprint_or_zero(service, server) == observed.fingerprint;
+    counts.then_some(weight)
+}
+
+/// [`DynamicWeight::by_checks`] of one server that has a weight-reporting check.
+pub fn weight_by_checks(
+    state: &ClusterState,
+    reports_by_node: &ObserverReports<'_>,
+    service: &Service,
+    server: &RealServer,
+) -> Option<Weight> {
+    let target = service.target(server);
+    let criteria = ObserverCriteria::for_server(state, &state.rules, service, server);
+    let mut live = BTreeSet::new();
+    let mut unable = BTreeSet::new();
+    for (&node, report) in reports_by_node.iter().filter(|(_, report)| report.live) {
+        live.insert(node.clone());
+        let state =
+            report.observation(&target, criteria.fingerprint).map(|observed| observed.state);
+        if matches!(state, Some(HealthState::Unable | HealthState::Late)) {
+            unable.insert(node.clone());
+        }
+    }
+    let names = observers(&criteria, &state.nodes, &live, &unable).into();
+    let chosen = ChosenObservers { fingerprint: criteria.fingerprint, names };
+    median_weight(state, reports_by_node, &chosen, &target, server)
 }
 
 fn median_weight(
     state: &ClusterState,
     reports_by_node: &ObserverReports<'_>,
-    observers: &TargetObservers,
-    service: &Service,
+    ChosenObservers { fingerprint, names }: &ChosenObservers,
+    target: &Target,
     server: &RealServer,
-) -> Option<(Target, Weight)> {
-    let target = Target { service: service.name.clone(), server: server.name.clone() };
-    let ChosenObservers { fingerprint, names } = observers.get(&target)?;
+) -> Option<Weight> {
     let vote = |observer| {
         let report = reports_by_node.get(observer).filter(|report| report.live)?;
-        let observed = report.observation(&target, *fingerprint)?;
+        let observed = report.observation(target, *fingerprint)?;
         let is_up = matches!(observed.state, HealthState::Up | HealthState::Suspect);
         is_up.then(|| (state.is_director(observer), observed.weight.unwrap_or(server.weight)))
     };
@@ -96,7 +131,7 @@ fn median_weight(
     let mut weights: Vec<Weight> = votes.into_iter().map(|(_, weight)| weight).collect();
     weights.sort_unstable();
     let middle = weights.len().checked_sub(1)? / 2;
-    Some((target, weights[middle]))
+    Some(weights[middle])
 }
 
 #[cfg(test)]
@@ -105,10 +140,9 @@ mod tests {
     use crate::{
         CheckKind, NodeName,
         state::fixture::{cluster, name, server_of, service, target},
-        verdict::{Observation, ObserverReport},
+        verdict::ObserverReport,
     };
     use proptest::prelude::*;
-    use std::collections::BTreeSet;
 
     /// The weight of r1, configured as 7, given these observations.
     fn weight(observed: &[(HealthState, Option<u16>)]) -> Option<u16> {

@@ -83,7 +83,10 @@ pub fn overview<'a>(
         cluster: status.cluster.as_ref(),
         totals: Totals {
             pools: status.counts,
-            servers_usable: status.servers().filter(|(_, server)| server.is_usable()).count(),
+            servers_usable: status
+                .servers()
+                .filter(|(_, server)| server.is_usable() || server.in_reserve)
+                .count(),
             nodes: status.nodes.len(),
             nodes_reachable: status.nodes.iter().filter(|node| node.reachable).count(),
             vips: status.vips.len(),

@@ -100,7 +100,8 @@ pub(super) fn find<'a>(
         let mut servers: Vec<_> = service.servers.iter().map(row).collect();
         let usable = || service.servers.iter().filter(|server| server.is_usable());
         let sums = Sums {
-            servers_usable: usable().count(),
+            servers_usable: usable().count()
+                + service.servers.iter().filter(|server| server.in_reserve).count(),
             weight: usable().map(|server| u64::from(weight(server))).sum(),
             check_us: servers.iter().filter_map(|row| row.check_us).max(),
         };

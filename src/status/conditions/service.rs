@@ -3,35 +3,37 @@
 use super::LONGEST_GRACE;
 use crate::StatusInput;
 use crate::down_cause::{cause_first, down_cause};
-use lvs_dataplane::reconcile::{Decision, OutReason, Presence};
+use lvs_cluster::gossip::NodeView;
+use lvs_dataplane::reconcile::{Class, Clients, Decision, Evidence, OutReason, Pool, Presence};
 use lvs_model::{
-    Code, Problem, ServerName, Service, ServiceName, Severity, Subject,
+    Code, NodeName, Problem, ServerName, Service, ServiceName, Severity, Subject,
     state::{ClusterState, FailureKind, Target, Verdict, join_abbreviated},
-    verdict::{Ballot, HealthState, current_down_reason, second_opinion},
+    verdict::{Ballot, HealthState, current_down_reason, fingerprint_or_zero, second_opinion},
 };
-use std::time::Duration;
+use std::{cmp::Reverse, time::Duration};
 
 /// Each kind of problem names at most this many services or servers, and counts the rest.
 const NAMED: usize = 20;
 
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub(crate) enum ServiceProblem {
-    #[error("service {service} is down: it has no healthy server{outcome}")]
-    NoHealthyServer { service: ServiceName, outcome: Outcome },
-    #[error("service {0} is down: no server in rotation until the first health check results")]
-    Starting(ServiceName),
+    #[error("service {service} is down{}: it has no healthy server{outcome}", clients.qualifier())]
+    NoHealthyServer { service: ServiceName, clients: Clients, outcome: Outcome },
+    #[error(
+        "service {service} is down{}: no server in rotation until the first health check results",
+        clients.qualifier()
+    )]
+    Starting { service: ServiceName, clients: Clients },
     #[error(
         "service {service} fails for some clients: `floor` keeps {} in rotation although down",
         names(servers)
     )]
     DeadServersKept { service: ServiceName, servers: Vec<ServerName> },
     #[error(
-        "service {service} {}: {} of its servers {} in rotation ({votes})",
-        if *are_slow { "is slow" } else { "may fail for most clients" },
-        servers,
-        if *are_slow { "respond late, and stay" } else { "fail their check together, but stay" }
+        "service {service} is slow: {servers} of its servers respond late, and stay in rotation \
+         ({votes})"
     )]
-    FailsOpen { service: ServiceName, servers: usize, are_slow: bool, votes: String },
+    Slow { service: ServiceName, servers: usize, votes: String },
     #[error(
         "service {service} may use the wrong primary: {other} claims the role too, and clients \
          stay on {first}"
@@ -45,6 +47,8 @@ pub(crate) enum ServiceProblem {
     MoreBelowQuorum(usize),
     #[error("server {target} is down ({votes})")]
     ServerDown { target: Target, votes: String, since_unix_ms: u64 },
+    #[error("server {target} {why}")]
+    ServerUnused { target: Target, why: Unused },
     #[error("{0} more servers are down")]
     MoreServersDown(usize),
 }
@@ -57,11 +61,23 @@ pub(crate) enum Outcome {
     #[error("; `floor` keeps a failed one in rotation")]
     DeadServer,
     #[error("; `fail_open` keeps {0} failed ones in rotation")]
-    Spread(usize),
+    FailOpen(usize),
     #[error("; the sorry server is active")]
     SorryServer,
     #[error(", according to the checkers that are reachable")]
     Unconfirmed,
+}
+
+/// What keeps clients from a server that is neither down nor set aside. A missing VIP has its own
+/// condition.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub(crate) enum Unused {
+    #[error("gets no clients: no node has its address")]
+    NoAgent,
+    #[error("gets no clients: it has no health check result yet")]
+    NoVerdict,
+    #[error("cannot be reached from the active director {director} ({reason})")]
+    Unreachable { director: NodeName, reason: String },
 }
 
 fn names(servers: &[ServerName]) -> String {
@@ -72,12 +88,13 @@ impl Problem for ServiceProblem {
     fn code(&self) -> Code {
         match self {
             Self::NoHealthyServer { .. } | Self::MoreServicesDown(_) => Code::ServiceDown,
-            Self::Starting(_) => Code::ServiceStarting,
+            Self::Starting { .. } => Code::ServiceStarting,
             Self::DeadServersKept { .. } => Code::DeadServerInPool,
             Self::RoleConflict { .. } => Code::ServiceRoleConflict,
-            Self::FailsOpen { .. } => Code::ServiceFailsOpen,
+            Self::Slow { .. } => Code::ServiceFailsOpen,
             Self::BelowQuorum { .. } | Self::MoreBelowQuorum(_) => Code::ServiceBelowQuorum,
             Self::ServerDown { .. } | Self::MoreServersDown(_) => Code::ServerDown,
+            Self::ServerUnused { .. } => Code::ServerUnused,
         }
     }
 
@@ -85,14 +102,14 @@ impl Problem for ServiceProblem {
         match self {
             Self::NoHealthyServer { .. }
             | Self::MoreServicesDown(_)
-            | Self::Starting(_)
-            | Self::FailsOpen { are_slow: false, .. }
+            | Self::Starting { .. }
             | Self::RoleConflict { .. }
             | Self::DeadServersKept { .. } => Severity::Critical,
             Self::BelowQuorum { .. }
-            | Self::FailsOpen { are_slow: true, .. }
+            | Self::Slow { .. }
             | Self::MoreBelowQuorum(_)
             | Self::ServerDown { .. }
+            | Self::ServerUnused { .. }
             | Self::MoreServersDown(_) => Severity::Warning,
         }
     }
@@ -100,12 +117,12 @@ impl Problem for ServiceProblem {
     fn subject(&self) -> Subject {
         match self {
             Self::NoHealthyServer { service, .. }
-            | Self::Starting(service)
+            | Self::Starting { service, .. }
             | Self::DeadServersKept { service, .. }
-            | Self::FailsOpen { service, .. }
+            | Self::Slow { service, .. }
             | Self::RoleConflict { service, .. }
             | Self::BelowQuorum { service, .. } => Subject::Service(service.clone()),
-            Self::ServerDown { target, .. } => {
+            Self::ServerDown { target, .. } | Self::ServerUnused { target, .. } => {
                 Subject::Server(target.service.clone(), target.server.clone())
             }
             Self::MoreServicesDown(_) | Self::MoreBelowQuorum(_) | Self::MoreServersDown(_) => {
@@ -124,14 +141,13 @@ impl Problem for ServiceProblem {
                  `selects_role`"
                     .to_owned()
             }
-            (Self::FailsOpen { are_slow: true, .. }, _) => {
+            (Self::Slow { .. }, _) => {
                 "add servers or find what slows them; if this is their usual speed, raise the \
                  check's `timeout`"
                     .to_owned()
             }
-            (Self::FailsOpen { are_slow: false, .. }, _) => {
-                "repair what they share, or the check; `drain` takes a server out regardless"
-                    .to_owned()
+            (Self::ServerUnused { why: Unused::NoAgent, .. }, _) => {
+                "run `lvs-agent join` on it, set `agentless = true`, or remove it".to_owned()
             }
             (_, Subject::Server(service, server)) => {
                 format!("see `lvs-agent explain {service}/{server}`")
@@ -152,9 +168,8 @@ impl Problem for ServiceProblem {
 
     fn grace(&self) -> Duration {
         match self {
-            Self::Starting(_) | Self::RoleConflict { .. } => LONGEST_GRACE,
-            // A pool passes through this on its way to `service_down` and back.
-            Self::FailsOpen { are_slow: false, .. } => Duration::from_secs(2),
+            Self::Starting { .. } | Self::RoleConflict { .. } => LONGEST_GRACE,
+            Self::ServerUnused { why, .. } if *why != Unused::NoAgent => LONGEST_GRACE,
             _ => Duration::ZERO,
         }
     }
@@ -167,6 +182,7 @@ pub(crate) struct PoolProblems {
     more_services: usize,
     servers: Vec<ServiceProblem>,
     more_servers: usize,
+    unused: Vec<ServiceProblem>,
 }
 
 impl PoolProblems {
@@ -174,26 +190,35 @@ impl PoolProblems {
     pub(crate) fn add<'a>(
         &mut self,
         input: &StatusInput<'_>,
+        evidence: &dyn Evidence,
         service: &Service,
         decisions: &[Decision],
         ballots: impl Fn(&Target) -> Vec<Ballot<'a>>,
     ) {
         // The requested service is always named, never only counted.
         let is_requested = input.service == Some(&service.name);
-        let problem = pool_problem(input, service, decisions).or_else(|| {
-            // Without quorum the verdicts are frozen, but the votes are not.
-            let mut pool = decisions.iter().filter(|decision| decision.takes_new());
-            let is_down = !input.raft.quorum
-                && pool.all(|Decision { target, .. }| {
-                    let ballots = ballots(target);
-                    is_voted_down(&ballots)
-                        && !second_opinion::keeps_up(input.state, target, &ballots)
-                });
-            is_down.then(|| ServiceProblem::NoHealthyServer {
-                service: service.name.clone(),
-                outcome: Outcome::Unconfirmed,
+        // Without quorum the verdicts are frozen, but the votes are not.
+        let is_outvoted = |Decision { target, .. }: &Decision| {
+            let ballots = ballots(target);
+            is_voted_down(&ballots) && !second_opinion::keeps_up(input.state, target, &ballots)
+        };
+        let pools = Pool::split(input.state, service, decisions);
+        let problems = pools.iter().filter_map(|pool| {
+            pool_problem(service, pool).or_else(|| {
+                let mut usable = pool
+                    .decisions
+                    .iter()
+                    .copied()
+                    .filter(|decision| decision.takes_new() || decision.is_in_reserve());
+                (!input.raft.quorum && usable.all(&is_outvoted))
+                    .then(|| outage(service, pool, Outcome::Unconfirmed))
             })
         });
+        let problem = worst(problems.collect());
+        if !matches!(problem, Some(ServiceProblem::Starting { .. })) {
+            let room = if is_requested { NAMED } else { NAMED.saturating_sub(self.unused.len()) };
+            self.unused.extend(unused_servers(input, service, decisions).into_iter().take(room));
+        }
         if let Some(problem) = problem {
             if is_requested || self.services.len() < NAMED {
                 self.services.push(problem);
@@ -205,7 +230,7 @@ impl PoolProblems {
         }
         let limit = if is_requested { self.servers.len() + NAMED } else { NAMED };
         for Decision { target, presence, .. } in decisions {
-            let Some((Verdict::Down, reason)) = input.state.verdicts.get(target) else { continue };
+            let Some((Verdict::Down, reason)) = evidence.verdict(target) else { continue };
             // The service's condition covers the servers that `fail_open` keeps.
             if reason.is_standby() || matches!(presence, Presence::FailOpen { .. }) {
                 continue;
@@ -254,6 +279,7 @@ impl PoolProblems {
         self.servers.extend(
             (self.more_servers > 0).then_some(ServiceProblem::MoreServersDown(self.more_servers)),
         );
+        self.servers.append(&mut self.unused);
         (self.services, self.servers)
     }
 }
@@ -265,69 +291,113 @@ fn is_voted_down(ballots: &[Ballot<'_>]) -> bool {
     results.filter(|result| result.state == HealthState::Down).count() * 2 > counted().count()
 }
 
-/// The problem of a pool in which `fail_open` keeps servers. Slow servers still serve.
-fn spread_problem(
-    input: &StatusInput<'_>,
-    service: &Service,
-    decisions: &[Decision],
-) -> Option<ServiceProblem> {
-    let (spread, others): (Vec<&Decision>, Vec<&Decision>) = decisions
-        .iter()
-        .filter(|decision| decision.takes_new())
-        .partition(|decision| matches!(decision.presence, Presence::FailOpen { .. }));
-    let kind = |decision: &&Decision| input.state.failure_of(&decision.target);
-    let worst = spread.iter().copied().max_by_key(kind)?;
-    // Without a kind, only this director has seen the failure so far.
-    let is_slow =
-        |decision: &&Decision| kind(decision).is_none_or(|kind| kind == FailureKind::Slow);
-    let (service, servers) = (service.name.clone(), spread.len());
-    if others.is_empty() && !spread.iter().any(is_slow) {
-        let outcome = if servers == 1 { Outcome::DeadServer } else { Outcome::Spread(servers) };
-        return Some(ServiceProblem::NoHealthyServer { service, outcome });
-    }
-    let (are_slow, votes) = (is_slow(&worst), worst.reason.to_string());
-    Some(ServiceProblem::FailsOpen { service, servers, are_slow, votes })
-}
-
 fn role_conflict(decision: &Decision) -> Option<ServiceProblem> {
     let Presence::Out(OutReason::RoleTaken(first)) = &decision.presence else { return None };
     let Target { service, server: other } = decision.target.clone();
     Some(ServiceProblem::RoleConflict { service, first: first.clone(), other })
 }
 
-fn pool_problem(
+fn outage(service: &Service, pool: &Pool<'_>, outcome: Outcome) -> ServiceProblem {
+    ServiceProblem::NoHealthyServer {
+        service: service.name.clone(),
+        clients: pool.clients,
+        outcome,
+    }
+}
+
+/// The problem of one address family.
+fn pool_problem(service: &Service, pool: &Pool<'_>) -> Option<ServiceProblem> {
+    let mut healthy = 0;
+    let mut responding = 0;
+    let mut slow = Vec::new();
+    let mut dead = Vec::new();
+    for decision in pool.in_rotation() {
+        match decision.presence {
+            Presence::FailOpen { .. } | Presence::Floor { .. }
+                if decision.failure == Some(FailureKind::Slow) =>
+            {
+                slow.push(decision)
+            }
+            Presence::FailOpen { .. } => responding += 1,
+            _ if decision.is_dead_in_rotation() => dead.push(decision.target.server.clone()),
+            _ => healthy += 1,
+        }
+    }
+    let name = service.name.clone();
+    if healthy == 0 && slow.is_empty() {
+        let outcome = if responding > 1 {
+            Outcome::FailOpen(responding)
+        } else if responding + dead.len() > 0 {
+            Outcome::DeadServer
+        } else if pool.decisions.iter().any(|decision| decision.is_awaited()) {
+            return Some(ServiceProblem::Starting { service: name, clients: pool.clients });
+        } else if pool.clients.sorry_server(service).is_some() {
+            Outcome::SorryServer
+        } else {
+            Outcome::EmptyPool
+        };
+        Some(outage(service, pool, outcome))
+    } else if !dead.is_empty() {
+        Some(ServiceProblem::DeadServersKept { service: name, servers: dead })
+    } else if let Some(last) = slow.last() {
+        Some(ServiceProblem::Slow {
+            service: name,
+            servers: slow.len(),
+            votes: last.reason.to_string(),
+        })
+    } else {
+        pool.decisions.iter().copied().find_map(role_conflict)
+    }
+}
+
+/// The one problem of a service, given those of its address families.
+fn worst(mut problems: Vec<ServiceProblem>) -> Option<ServiceProblem> {
+    use ServiceProblem::{NoHealthyServer, Starting};
+    if let [NoHealthyServer { clients, .. }, NoHealthyServer { .. }]
+    | [Starting { clients, .. }, Starting { .. }] = &mut problems[..]
+    {
+        *clients = Clients::All;
+    }
+    problems
+        .into_iter()
+        .min_by_key(|problem| (problem.code() != Code::ServiceDown, Reverse(problem.severity())))
+}
+
+fn unused_servers(
     input: &StatusInput<'_>,
     service: &Service,
     decisions: &[Decision],
-) -> Option<ServiceProblem> {
-    if let Some(problem) = spread_problem(input, service, decisions) {
-        return Some(problem);
+) -> Vec<ServiceProblem> {
+    // Gossip shows every node the path faults of these directors.
+    let mut active: Vec<(&NodeName, &NodeView)> = Vec::new();
+    for director in input.state.directors() {
+        if input.view.is_active(&director.name, &service.vip) {
+            active.extend(
+                input.view.nodes.get_key_value(&director.name).filter(|(_, peer)| peer.live),
+            );
+        }
     }
-    let is_dead = |decision: &&Decision| {
-        let is_down =
-            matches!(input.state.verdicts.get(&decision.target), Some((Verdict::Down, _)));
-        let is_unreachable =
-            || input.own.get(&decision.target).is_some_and(|own| own.state == HealthState::Down);
-        matches!(decision.presence, Presence::Floor { .. }) && (is_down || is_unreachable())
-    };
-    let (dead, healthy): (Vec<&Decision>, Vec<&Decision>) =
-        decisions.iter().filter(|decision| decision.takes_new()).partition(is_dead);
-    let is_waiting = |decision: &Decision| {
-        matches!(decision.presence, Presence::Out(OutReason::NoVerdict | OutReason::NoReport(_)))
-    };
-    let name = service.name.clone();
-    let outcome = match (healthy.is_empty(), dead.is_empty()) {
-        (false, true) => return decisions.iter().find_map(role_conflict),
-        (false, false) => {
-            let servers = dead.iter().map(|decision| decision.target.server.clone()).collect();
-            return Some(ServiceProblem::DeadServersKept { service: name, servers });
-        }
-        (true, false) => Outcome::DeadServer,
-        (true, true) if decisions.iter().any(is_waiting) => {
-            return Some(ServiceProblem::Starting(name));
-        }
-        (true, true) if service.when_down.sorry_server.is_some() => Outcome::SorryServer,
-        (true, true) => Outcome::EmptyPool,
-    };
-    Some(ServiceProblem::NoHealthyServer { service: name, outcome })
+    let mut found = Vec::new();
+    for (server, decision) in service.servers.values().zip(decisions) {
+        let why = match (decision.class, &decision.presence) {
+            (Class::WithoutVip, Presence::Out(OutReason::NoAgent)) => Some(Unused::NoAgent),
+            (Class::Unknown, Presence::Out(OutReason::NoVerdict)) => Some(Unused::NoVerdict),
+            (Class::Healthy | Class::Unreachable, _) => {
+                active.iter().find_map(|&(director, peer)| {
+                    let own = peer.observations.get(&decision.target)?;
+                    let fails = own.state == HealthState::Down
+                        && own.fingerprint == fingerprint_or_zero(service, server);
+                    fails.then(|| Unused::Unreachable {
+                        director: director.clone(),
+                        reason: own.reason.to_string(),
+                    })
+                })
+            }
+            _ => None,
+        };
+        found.extend(
+            why.map(|why| ServiceProblem::ServerUnused { target: decision.target.clone(), why }),
+        );
+    }
+    found
 }

@@ -1,7 +1,7 @@
 //! Codes, severities and start times of conditions, and the health that follows from them.
 
 use super::*;
-use lvs_api::status::Health;
+use lvs_api::status::{Health, Rating};
 use lvs_dataplane::reconcile::OutReason;
 use lvs_model::{Floor, NodeNetwork, Scope, Weight};
 
@@ -18,6 +18,12 @@ impl World {
                 format!("{} {} {}", condition.severity, condition.code, condition.subject)
             })
             .collect()
+    }
+
+    fn is_emptied_by_draining(&self, server: &str) -> bool {
+        let change = lvs_model::MaintenanceChange::Drain;
+        let drain = Command::Maintenance { of: name(server), change, at_unix_s: 1 };
+        Impact::of(&self.state, &[drain]).emptied_services(&self.view).next().is_some()
     }
 
     /// Pretends that the current conditions were first seen `ms` ago.
@@ -73,6 +79,66 @@ fn dead_server_kept_beside_a_healthy_one_is_critical() {
     service(&mut world.state.rules).when_down.floor = Some(Floor::Servers(2));
     world.set_verdict("r1", Verdict::Down);
     assert_eq!(world.alarms()[0], "critical dead_server_in_pool http");
+}
+
+#[test]
+fn family_without_a_server_is_critical_at_every_level() {
+    for level in [5, 6] {
+        let mut world = World::healthy();
+        world.state.level = lvs_model::Level(level);
+        let group = world.state.rules.vips.get_mut(&name("front")).unwrap();
+        group.addresses.insert(name("2001:db8::100"));
+        server_of(&mut world.state.rules, "r2").address = name("2001:db8::22");
+        server_of(&mut world.state.rules, "r2").node = Some(name("r2"));
+        assert!(world.is_emptied_by_draining("r2"));
+        world.set_verdict("r2", Verdict::Down);
+        assert_eq!(world.alarms()[0], "critical service_down http");
+        assert!(
+            world.status().conditions[0].message.starts_with("service http is down over IPv6:")
+        );
+        world.set_verdict("r1", Verdict::Down);
+        assert!(world.status().conditions[0].message.starts_with("service http is down:"));
+    }
+}
+
+#[test]
+fn server_that_is_out_without_an_order_is_a_warning() {
+    let faults: [fn(&mut World); 3] = [
+        |world| server_of(&mut world.state.rules, "r1").address = name("192.0.2.77"),
+        |world| drop(world.state.verdicts.remove(&target("http", "r1"))),
+        |world| world.reports("d1", HealthState::Down, 1),
+    ];
+    for fault in faults {
+        let mut world = World::healthy();
+        world.me = name("d2");
+        fault(&mut world);
+        world.lasts(5_000);
+        assert_eq!(world.alarms(), ["warning server_unused http/r1"]);
+        server_of(&mut world.state.rules, "r1").weight = Weight(0);
+        assert_eq!(world.alarms(), [""; 0]);
+    }
+}
+
+#[test]
+fn reserve_waits_in_silence_and_keeps_the_service_alive() {
+    let mut world = World::healthy();
+    server_of(&mut world.state.rules, "r2").backup = true;
+    world.lasts(5_000);
+    assert_eq!(world.alarms(), [""; 0]);
+    assert_eq!(Rating::of_server(&world.server("r2")), (Rating::Ok, "reserve"));
+    assert!(!world.is_emptied_by_draining("r1") && !world.is_emptied_by_draining("r2"));
+    world.set_verdict("r1", Verdict::Down);
+    assert_eq!(world.alarms(), ["warning server_down http/r1"]);
+    assert!(world.is_emptied_by_draining("r2"));
+}
+
+#[test]
+fn director_without_a_leader_shows_its_own_verdicts() {
+    let mut world = World::healthy();
+    let down = (target("http", "r1"), (Verdict::Down, "refused".to_owned().into()));
+    world.report.local_verdicts = std::sync::Arc::new([down].into());
+    assert_eq!(Rating::of_server(&world.server("r1")), (Rating::Critical, "down"));
+    assert_eq!(world.alarms(), ["warning server_down http/r1"]);
 }
 
 #[test]

@@ -3,7 +3,6 @@
 use super::*;
 use crate::maintenance::consequences;
 use lvs_api::status::Rotation;
-use lvs_dataplane::reconcile::OutReason;
 use lvs_model::{Halt, MaintenanceChange, Scheduler, ServerSelector, Weight};
 
 /// Applies a maintenance change and returns its warnings.
@@ -11,7 +10,7 @@ fn apply(world: &mut World, of: &str, change: MaintenanceChange) -> Vec<String> 
     let of: ServerSelector = of.parse().unwrap();
     world.state.apply(&Command::Maintenance { of: of.clone(), change, at_unix_s: 5 }).unwrap();
     let changed: Vec<Target> = world.state.rules.select(&of).collect();
-    consequences(&world.state, &world.report.decisions, &changed, &[])
+    consequences(&world.state, &world.view, &changed)
 }
 
 #[test]
@@ -42,7 +41,7 @@ fn draining_the_last_server_warns() {
     world.set_verdict("r1", Verdict::Down);
     assert_eq!(apply(&mut world, "r2", MaintenanceChange::Disable), [no_server]);
     world.set_verdict("r1", Verdict::Up);
-    world.set_decision("r1", Presence::Out(OutReason::NoAgent));
+    world.set_vip_ready("r1", Err("no right".to_owned()));
     assert_eq!(apply(&mut world, "r2", MaintenanceChange::Disable), [no_server]);
 }
 

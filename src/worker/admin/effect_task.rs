@@ -4,12 +4,10 @@ use super::{live_tables::live_tables, traffic_effect};
 use crate::lifecycle::member::Member;
 use lvs_api::TrafficEffect;
 use lvs_base::tasks::blocking;
-use lvs_dataplane::{
-    kernel::{Connection, Listing, WantedConnections},
-    reconcile::removed,
-};
+use lvs_dataplane::kernel::{Connection, Listing, WantedConnections};
 use lvs_machine::{MachineQuery, MachineResponse};
 use lvs_model::{NodeName, state::ClusterState};
+use lvs_status::removed;
 use std::{sync::Arc, time::Duration};
 use tokio::time::timeout;
 
@@ -36,7 +34,8 @@ async fn measured_effect(
 ) -> TrafficEffect {
     let compare = |tables: Vec<Listing>| {
         let (before, after) = (before.clone(), after.clone());
-        blocking(move || removed(&before, &after, &tables))
+        let view = member.view();
+        blocking(move || removed(&before, &after, &view, &tables))
     };
     let uncounted = compare(Vec::new()).await;
     if uncounted.is_empty() {

@@ -8,12 +8,11 @@ use lvs_cluster::{
     gossip::ClusterView,
     raft::{Committed, ProposeError},
 };
-use lvs_dataplane::reconcile::removed;
 use lvs_model::{
     Claim, ServiceName,
     state::{ChangeSource, ClusterState, Command, CommandRefusal},
 };
-use lvs_status::{Impact, emptied_by_rollback};
+use lvs_status::{Impact, emptied_by_rollback, removed};
 use std::sync::Arc;
 use tokio::time::{Instant, timeout_at};
 
@@ -68,7 +67,7 @@ pub(super) async fn judge(
     }
     let (judged, view, all) = (state.clone(), member.view(), commands.to_vec());
     let (impact, emptied_by_rollback) = blocking(move || {
-        let impact = Impact::of(&judged, &all).with_reports(&view);
+        let impact = Impact::of(&judged, &all);
         // Maintenance has its own rule for VIPs, which knows of VRRP routers outside the cluster.
         let changes_members = all.iter().any(|command| command.member().is_some());
         let impact = if changes_members { impact.with_vips(&view, None) } else { impact };
@@ -102,21 +101,12 @@ pub(super) fn newly_emptied_by_rollback(
     emptied
 }
 
-/// The services that a committed change has left without a server in rotation.
-pub(super) async fn emptied(
-    member: &Member,
-    before: &ClusterState,
-    after: &ClusterState,
-) -> Vec<ServiceName> {
-    let (impact, view) = (Impact { before: before.clone(), after: after.clone() }, member.view());
-    blocking(move || impact.with_reports(&view).emptied_services().collect()).await
-}
-
 /// The services and VIPs that stop. The directors are asked for their counters only if one does.
 pub(super) async fn outages(member: &Member, Impact { before, after }: Impact) -> TrafficEffect {
     let states = (Arc::new(before), Arc::new(after));
     let (before, after) = states.clone();
-    if !blocking(move || removed(&before, &after, &[]).iter().any(stops_service)).await {
+    let view = member.view();
+    if !blocking(move || removed(&before, &after, &view, &[]).iter().any(stops_service)).await {
         return TrafficEffect::default();
     }
     let mut effect = effect_between(member, states, None).await;

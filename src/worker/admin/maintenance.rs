@@ -76,8 +76,7 @@ pub async fn change(
     let servers: BTreeSet<Target> =
         selectors.iter().flat_map(|of| state.rules.select(of)).collect();
     let servers: Vec<Target> = servers.into_iter().collect();
-    let emptied = guard_task::emptied(member, &before, &state).await;
-    let mut warnings = consequences(&state, &member.report().decisions, &servers, &emptied);
+    let mut warnings = consequences(&state, &member.view(), &servers);
     warnings.extend(foreign(&before).into_iter().chain(claims::unrecorded(&before, &claim)));
     let rollback = RollbackUnsafe::find(&state, &member.view());
     warnings.extend(rollback.map(|problem| format!("{problem}: {}", problem.fix())));

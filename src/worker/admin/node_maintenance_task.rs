@@ -107,8 +107,7 @@ pub async fn change(
     };
     let changed =
         !moves.is_empty() || before.is_in_maintenance(&node) != state.is_in_maintenance(&node);
-    let emptied = guard_task::emptied(member, &before, &state).await;
-    let mut warnings = consequences(&state, &member.report().decisions, &servers, &emptied);
+    let mut warnings = consequences(&state, &member.view(), &servers);
     warnings.extend(outcome.warning);
     warnings.extend(foreign(&before).into_iter().chain(claims::unrecorded(&before, &claim)));
     if on {

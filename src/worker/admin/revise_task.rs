@@ -11,7 +11,6 @@ use lvs_base::{
     tasks::blocking,
 };
 use lvs_cluster::raft::ProposeError;
-use lvs_dataplane::reconcile::removed;
 use lvs_model::{
     NodeName,
     state::{
@@ -19,7 +18,7 @@ use lvs_model::{
         RulesEdit, Standing,
     },
 };
-use lvs_status::Impact;
+use lvs_status::removed;
 use std::{sync::Arc, time::Duration};
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -171,7 +170,8 @@ pub(super) async fn outage_effect(
 ) -> TrafficEffect {
     let (before, after) = states(member, rules, drain);
     let compared = (before.clone(), after.clone());
-    let found = blocking(move || removed(&compared.0, &compared.1, &[])).await;
+    let view = member.view();
+    let found = blocking(move || removed(&compared.0, &compared.1, &view, &[])).await;
     if !found.iter().any(traffic_effect::stops_service) {
         return TrafficEffect::default();
     }
@@ -186,9 +186,8 @@ fn states(
 ) -> (Arc<ClusterState>, Arc<ClusterState>) {
     let before = member.state();
     let draining = before.draining_after(&rules, drain, 0);
-    let impact = Impact::of_rules(&before, rules, BootClock.unix_now().as_secs());
-    let Impact { before, after } = impact.with_reports(&member.view());
-    (Arc::new(before), Arc::new(ClusterState { draining, ..after }))
+    let after = before.with_rules(rules, BootClock.unix_now().as_secs());
+    (before, Arc::new(ClusterState { draining, ..after }))
 }
 
 #[cfg(test)]

@@ -9,7 +9,11 @@ use lvs_model::{
     VipName,
     state::{ClusterState, RuleSet},
 };
-use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
+use std::{
+    collections::BTreeSet,
+    net::{IpAddr, SocketAddr},
+    time::Duration,
+};
 
 /// False for a single server, whose new clients go to the others.
 pub(super) fn stops_service(removed: &Removed) -> bool {
@@ -105,9 +109,17 @@ fn removal(after: &ClusterState, drain: Option<Duration>, removed: &Removed) -> 
         open_connections: None,
         has_traffic: true,
         drain_s,
-        addresses: Vec::new(),
+        addresses: emptied_addresses(after, removed),
         changes_method: matches!(removed.part, RemovedPart::Method(_)),
     }
+}
+
+/// The addresses at which a service loses its servers, if it keeps them at others.
+fn emptied_addresses(after: &ClusterState, removed: &Removed) -> Vec<IpAddr> {
+    let RemovedPart::Pool(name) = &removed.part else { return Vec::new() };
+    let Some(service) = after.rules.services.get(name) else { return Vec::new() };
+    let emptied: BTreeSet<IpAddr> = removed.keys.iter().filter_map(ServiceKey::address).collect();
+    if emptied == after.rules.addresses_of(service) { Vec::new() } else { Vec::from_iter(emptied) }
 }
 
 #[cfg(test)]

@@ -371,6 +371,7 @@ impl DirectorTask {
             view: &current.view,
             checker_reports: reports,
             vips_ready: &self.cache.vips_ready,
+            weights: &self.cache.weights,
             observations: &current.observations,
             report: &current.report,
             ownership: &current.ownership,

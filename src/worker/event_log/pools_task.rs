@@ -79,7 +79,7 @@ fn pool_states(
             let Some(is_up) = is_up(&cluster, decision).or(was_up) else { continue };
             now.servers.insert(decision.target.clone(), is_up);
             known += 1;
-            if is_up {
+            if is_up && !decision.is_in_reserve() {
                 weight += u64::from(decision.presence.weight().unwrap_or(server.weight).0);
             }
         }
@@ -95,7 +95,9 @@ fn pool_states(
 /// Returns `None` while the state is unknown. A failed server that `floor` keeps is down.
 fn is_up(cluster: &ClusterState, decision: &Decision) -> Option<bool> {
     match &decision.presence {
-        Presence::In { .. } | Presence::Out(OutReason::QuorumLost(_)) => Some(true),
+        Presence::In { .. } | Presence::Out(OutReason::QuorumLost(_) | OutReason::Reserve) => {
+            Some(true)
+        }
         Presence::Floor { .. }
         | Presence::FailOpen { .. }
         | Presence::Out(
@@ -123,7 +125,8 @@ fn is_up(cluster: &ClusterState, decision: &Decision) -> Option<bool> {
 }
 
 fn has_quorum(service: &Service, weight: u64, was_up: Option<bool>) -> bool {
-    let total = service.servers.values().map(|server| u64::from(server.weight.0)).sum();
+    let regular = service.servers.values().filter(|server| !server.backup);
+    let total = regular.map(|server| u64::from(server.weight.0)).sum();
     let quorum = service.when_down.quorum.unwrap_or(DEFAULT_QUORUM);
     !quorum.is_lost(was_up != Some(true), weight, total)
 }
@@ -131,21 +134,20 @@ fn has_quorum(service: &Service, weight: u64, was_up: Option<bool>) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use lvs_dataplane::reconcile::Class;
     use lvs_model::{Weight, state::fixture::cluster};
 
     #[test]
     fn service_is_down_only_once_every_server_is_known() {
         let cluster = Arc::new(cluster());
         let step = |first: Presence, others: Presence, before: &PoolStates| {
-            let decisions =
-                cluster.rules.targets().enumerate().map(|(at, (target, ..))| Decision {
+            let decisions = cluster.rules.targets().enumerate().map(|(at, (target, ..))| {
+                Decision::new(
                     target,
-                    presence: if at == 0 { first.clone() } else { others.clone() },
-                    reason: Default::default(),
-                    remarks: Default::default(),
-                    slow_start: None,
-                    drain: None,
-                });
+                    Class::Healthy,
+                    if at == 0 { first.clone() } else { others.clone() },
+                )
+            });
             pool_states(cluster.clone(), &decisions.collect(), before)
         };
         let service = |states: &PoolStates| states.services.values().next().copied();

@@ -6,6 +6,7 @@
 pub mod task;
 
 use lvs_base::clock::BootInstant;
+use lvs_cluster::gossip::ClusterView;
 use lvs_model::{
     Code, NodeName, NodeRecord, Problem, Role, ServiceName, Severity, Subject,
     state::{ClusterState, Command, FailureKind, Target, Verdict, join_abbreviated},
@@ -192,7 +193,8 @@ fn state_without(
         return Err(Reason::Serving(service.clone()));
     }
     let impact = Impact::of(state, &[Command::ServerExpired(node.clone())]);
-    match impact.emptied_service() {
+    // Its servers are down, so no report could change the result.
+    match impact.emptied_services(&ClusterView::default()).next() {
         Some(service) => Err(Reason::Last(service)),
         None => Ok(impact.after),
     }

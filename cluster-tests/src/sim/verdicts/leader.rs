@@ -86,7 +86,7 @@ pub(super) fn lead(cluster: &mut Cluster) {
         &cluster.state,
         &due,
         &agent.damping,
-        all_in_place(&cluster.state),
+        &all_in_place(&cluster.state),
         &DynamicWeights::default(),
     );
     for change in due

@@ -34,7 +34,7 @@ pub(super) fn sections(status: &Status, view: StatusView) -> Vec<String> {
     let PoolCounts { services, servers, servers_in } = status.counts;
     let is_large = servers > SHOWN_SERVERS;
     let shows_all = !is_large || status.services.len() == 1;
-    let is_out = |server: &ServerStatus| server.state == Rotation::Out;
+    let is_out = |server: &ServerStatus| server.state == Rotation::Out && !server.in_reserve;
     let (mut lines, mut shown, mut others) = (Vec::new(), 0, 0);
     for service in
         status.services.iter().filter(|service| shows_all || service.servers.iter().any(is_out))
@@ -126,7 +126,7 @@ struct Reason {
 fn reason(server: &ServerStatus, view: StatusView) -> Option<Reason> {
     let (text, is_a_problem) = match server.maintenance.as_ref().and_then(halted) {
         Some(halted) => (halted, false),
-        None if server.state == Rotation::In || server.verdict == VerdictStatus::Standby => {
+        None if server.state == Rotation::In || server.is_waiting() => {
             return None;
         }
         None => (format!("out: {}", why(server, view)), server.verdict == VerdictStatus::Down),
@@ -157,6 +157,7 @@ pub(in crate::render) fn state_cells(server: &ServerStatus) -> [Cell; 2] {
     let state = match (maintenance.and_then(|overrides| overrides.state), server.state) {
         (Some(halt), _) => halt.to_string(),
         (None, Rotation::In) => "in".to_owned(),
+        (None, Rotation::Out) if server.in_reserve => "reserve".to_owned(),
         (None, Rotation::Out) => "out".to_owned(),
     };
     let verdict = match server.verdict {

@@ -1,63 +1,66 @@
-//! Decides which real servers of a service this director forwards to, and why. No I/O.
+//! Makes this director's decisions on a service: the judgement of its pool, then the drains, then
+//! slow start. No I/O.
 
-use super::{DesiredInput, dest_key, drain, fail_open, pool, role, target};
+use super::{DesiredInput, dest_key, drain};
 use crate::{
     kernel::ServiceKey,
     reconcile::{
-        decision::{Decision, OutReason, Presence},
+        decision::{Class, Decision, OutReason, Presence},
+        pool::{Evidence, Judgement, Reprieve, judge},
         slow_start::{percent_from_kernel, weight_from_kernel},
         weight,
     },
 };
 use arcstr::ArcStr;
-use lvs_model::{DurationText, RealServer, Service, Weight, state::Verdict, verdict::HealthState};
+use lvs_model::{
+    NodeName, RealServer, Service, Weight,
+    state::{ClusterState, Target},
+    verdict::{DynamicWeight, LocalVerdicts, Observation},
+};
 
-/// Marks all servers out, for a service that this director does not forward.
-pub(super) fn not_holder(service: &Service) -> Vec<Decision> {
-    decisions(service, |_| (Presence::Out(OutReason::NotHolder), String::new()))
-}
-
-/// Decides each server's state, and returns the sorry server if it should receive traffic.
-/// `before` has the previous decisions, if any.
-pub(super) fn decide<'a>(
+/// `keys` are the IPVS services that belong here, and `before` has the previous decisions, if any.
+pub(super) fn decide(
     input: &DesiredInput<'_>,
-    service: &'a Service,
+    service: &Service,
     keys: &[ServiceKey],
     before: &[Decision],
-) -> (Vec<Decision>, Option<&'a RealServer>) {
-    let quorum_loss = input.state.sorry_server_reason(service, &input.local_verdicts);
-    let mut decisions = decisions(service, |server| evaluate(input, service, server, keys));
-    let is_in_use = |server: &RealServer| takes_new_in_kernel(input, server, keys);
-    role::keep_first(input, service, is_in_use, &mut decisions);
-    let was_serving = decisions.iter().any(Decision::takes_new);
-    exclude_path_faults(input, service, &mut decisions);
-    if let Some(how) = &quorum_loss {
-        pool::yield_to_sorry_server(how, &mut decisions);
-    } else if service.when_down.fail_open {
-        fail_open::spread_load(input, service, &mut decisions);
+) -> Judgement {
+    if keys.is_empty() {
+        return not_holder(service);
     }
-    // Path faults may empty a pool only in favour of a server that this director can reach.
-    let minimum = usize::from(was_serving && quorum_loss.is_none());
-    pool::keep_floor(input, service, minimum, is_in_use, &mut decisions);
-    let in_kernel = |server: &RealServer| is_in_kernel(input, server, keys);
-    drain::update(input, service, before, in_kernel, &mut decisions);
-    for decision in decisions.iter_mut().filter(|decision| pool::is_inhibited(service, decision)) {
-        decision
-            .add_remark("kept in IPVS with weight 0 so that its connections survive (`inhibit`)");
-    }
-    for decision in decisions.iter_mut().filter(|of| input.state.evicted.contains(&of.target)) {
-        decision.add_remark("not in IPVS since a rollback returned it to weight 0");
+    let evidence = OwnEvidence { input, keys };
+    let mut judgement = judge(&evidence, service);
+    let decisions = &mut judgement.decisions;
+    let is_in_kernel = |server: &RealServer| evidence.weight_so_far(service, server).is_some();
+    drain::update(input, service, before, is_in_kernel, decisions);
+    for decision in decisions.iter_mut() {
+        if drain::is_inhibited(service, decision) {
+            decision.add_remark(
+                "kept in IPVS with weight 0 so that its connections survive (`inhibit`)",
+            );
+        }
+        if input.state.evicted.contains(&decision.target) {
+            decision.add_remark("not in IPVS since a rollback returned it to weight 0");
+        }
     }
     // Skip slow start while a down server is kept in: a recovered server should take all it can.
     if !decisions.iter().any(|decision| decision.presence.is_in_although_down()) {
-        let percents = slow_starts(input, service, keys, &decisions);
-        decisions
-            .iter_mut()
-            .zip(percents)
-            .for_each(|(decision, percent)| decision.slow_start = percent);
+        let percents = slow_starts(input, service, keys, decisions);
+        for (decision, percent) in decisions.iter_mut().zip(percents) {
+            decision.slow_start = percent;
+        }
     }
-    let sorry = pool::sorry_server(service, quorum_loss.is_some(), &mut decisions);
-    (decisions, sorry)
+    judgement
+}
+
+/// Marks all servers out, for a service that this director does not forward.
+fn not_holder(service: &Service) -> Judgement {
+    let reason = ArcStr::from(OutReason::NotHolder.to_string());
+    let decisions = service.servers.values().map(|server| Decision {
+        reason: reason.clone(),
+        ..Decision::new(service.target(server), Class::Unknown, Presence::Out(OutReason::NotHolder))
+    });
+    Judgement { decisions: decisions.collect(), sorry_for: Vec::new() }
 }
 
 /// The slow start percentage of each server. `None` means full weight.
@@ -97,161 +100,47 @@ fn slow_starts(
     decisions.iter().map(percent).collect()
 }
 
-fn is_in_kernel(input: &DesiredInput<'_>, server: &RealServer, keys: &[ServiceKey]) -> bool {
-    let has_it = |key: &ServiceKey| {
-        input
-            .in_kernel(key)
-            .is_some_and(|service| service.dests.contains_key(&dest_key(server, key)))
-    };
-    keys.iter().any(has_it)
+/// What a director knows about one service, including its own probes and its kernel.
+struct OwnEvidence<'a> {
+    input: &'a DesiredInput<'a>,
+    keys: &'a [ServiceKey],
 }
 
-fn takes_new_in_kernel(input: &DesiredInput<'_>, server: &RealServer, keys: &[ServiceKey]) -> bool {
-    let dest = |key: &ServiceKey| input.in_kernel(key)?.dests.get(&dest_key(server, key));
-    keys.iter().filter_map(dest).any(|dest| dest.weight > 0)
-}
-
-fn weight_in_kernel(
-    input: &DesiredInput<'_>,
-    service: &Service,
-    server: &RealServer,
-    keys: &[ServiceKey],
-) -> Option<Weight> {
-    if input.slow_start.is_ramping(&target(service, server)) {
-        return None; // the kernel has only part of the weight
+impl Evidence for OwnEvidence<'_> {
+    fn state(&self) -> &ClusterState {
+        &self.input.state
     }
-    let dest = |key: &ServiceKey| input.in_kernel(key)?.dests.get(&dest_key(server, key));
-    keys.iter().find_map(dest).map(|dest| weight_from_kernel(service, dest.weight))
-}
 
-/// Decides from the administrative state, the verdict and the server's VIP readiness.
-fn evaluate(
-    input: &DesiredInput<'_>,
-    service: &Service,
-    server: &RealServer,
-    keys: &[ServiceKey],
-) -> (Presence, String) {
-    let target = target(service, server);
-    let Some(share) = weight::share(&input.state, &target, server) else {
-        return (Presence::Out(OutReason::Disabled), String::new());
-    };
-    let has_dynamic_weight = service.checks_of(server).any(|check| check.kind.reports_weight());
-    let present =
-        if has_dynamic_weight { weight_in_kernel(input, service, server, keys) } else { None };
-    let share = weight::with_dynamic(
-        share,
-        input.weights.get(&target).copied().unwrap_or_default(),
-        present,
-    );
-    let (weight, weight_note) =
-        (share.weight, share.why.map(|why| format!("; {why}")).unwrap_or_default());
-    let keep = |out: OutReason| {
-        let reason = format!("{out}; previous state kept{weight_note}");
-        // A server that is in IPVS only for its connections stays at weight 0.
-        let keeps_failed = service.when_down.inhibit || service.when_down.drain_failed.is_some();
-        let had_failed = keeps_failed && !takes_new_in_kernel(input, server, keys);
-        let weight = if had_failed { Weight(0) } else { weight };
-        if is_in_kernel(input, server, keys) {
-            (Presence::Kept { weight }, reason)
-        } else {
-            (Presence::Out(out), String::new())
-        }
-    };
-    let local_verdict = input.local_verdicts.get(&target);
-    let health = match (
-        service.is_checked(server),
-        local_verdict.or_else(|| input.state.verdicts.get(&target)),
-    ) {
-        (false, _) => "no check",
-        (true, Some((Verdict::Up, _))) if local_verdict.is_some() => {
-            "up according to the reachable checkers (no leader)"
-        }
-        (true, Some((Verdict::Up, _))) => "up",
-        (true, Some((Verdict::Down, votes))) => {
-            return (Presence::Out(OutReason::Down(votes.text.clone())), String::new());
-        }
-        (true, None) => return keep(OutReason::NoVerdict),
-    };
-    let readiness = if server.agentless {
-        "agentless"
-    } else {
-        let Some(node) = input.state.node_of(server) else {
-            return (Presence::Out(OutReason::NoAgent), String::new());
-        };
-        match input.vips_ready.get(&node.name).and_then(|groups| groups.get(&service.vip)) {
-            Some(Ok(())) => "VIP ready",
-            Some(Err(why)) => {
-                return (Presence::Out(OutReason::VipNotReady(why.clone())), String::new());
-            }
-            None => return keep(OutReason::NoReport(node.name.clone())),
-        }
-    };
-    (Presence::In { weight }, format!("{health}, {readiness}{weight_note}"))
-}
+    fn vip_report(&self, node: &NodeName, service: &Service) -> Option<&Result<(), String>> {
+        self.input.vips_ready.get(node)?.get(&service.vip)
+    }
 
-/// Takes out servers that this director cannot reach, regardless of the verdict, once
-/// `path_fault_grace` has passed. Never empties the pool: if it reaches no server at all, the fault
-/// is probably its own. If only this director cannot reach most of a pool, it keeps all servers.
-fn exclude_path_faults(input: &DesiredInput<'_>, service: &Service, decisions: &mut [Decision]) {
-    let fault = |decision: &Decision| {
-        pool::own_result(input, service, decision, HealthState::Down)
-            .map(|own| own.reason.to_string())
-    };
-    let keeps_all = input.kept_whole.contains(&service.name);
-    let any_remain =
-        decisions.iter().any(|decision| decision.takes_new() && fault(decision).is_none())
-            || decisions.iter().any(|decision| pool::can_substitute(input, service, decision));
-    for decision in decisions.iter_mut().filter(|decision| decision.presence.weight().is_some()) {
-        let Some(reason) = fault(decision) else { continue };
-        if keeps_all {
-            decision.add_remark(format_args!(
-                "only this director cannot reach it ({reason}) or most of the pool: \
-                 keeping the server in and failing the VIP over"
-            ));
-        } else if input.in_grace.contains(&decision.target) {
-            let grace = DurationText(service.when_down.path_faults.grace);
-            decision.add_remark(format_args!(
-                "only this director cannot reach it ({reason}): it will be taken out after \
-                 {grace} (`path_fault_grace`)"
-            ));
-        } else if any_remain {
-            decision.take_out(OutReason::PathFault(reason));
+    fn reported_weight(&self, target: &Target) -> DynamicWeight {
+        self.input.weights.get(target).copied().unwrap_or_default()
+    }
+
+    fn local_verdicts(&self) -> &LocalVerdicts {
+        &self.input.local_verdicts
+    }
+
+    fn weight_so_far(&self, service: &Service, server: &RealServer) -> Option<Weight> {
+        let dest = |key: &ServiceKey| self.input.in_kernel(key)?.dests.get(&dest_key(server, key));
+        self.keys.iter().filter_map(dest).map(|dest| weight_from_kernel(service, dest.weight)).max()
+    }
+
+    fn is_ramping(&self, target: &Target) -> bool {
+        self.input.slow_start.is_ramping(target)
+    }
+
+    fn own_result(&self, target: &Target) -> Option<&Observation> {
+        self.input.own.get(target)
+    }
+
+    fn reprieve(&self, target: &Target) -> Option<Reprieve> {
+        if self.input.kept_whole.contains(&target.service) {
+            Some(Reprieve::Failover)
         } else {
-            decision.add_remark(format_args!(
-                "unreachable from this director ({reason}), but kept in because no other \
-                 server is reachable"
-            ));
+            self.input.in_grace.contains(target).then_some(Reprieve::Grace)
         }
     }
-}
-
-/// Builds a decision for each server. `evaluate` gives the reason for a server that is in, and
-/// `OutReason` for one that is out.
-fn decisions(
-    service: &Service,
-    evaluate: impl Fn(&RealServer) -> (Presence, String),
-) -> Vec<Decision> {
-    let mut reason = ArcStr::new();
-    let decide = |server: &RealServer| {
-        let (presence, why_in) = evaluate(server);
-        let why = match &presence {
-            Presence::Out(out) => out.to_string(),
-            Presence::In { .. }
-            | Presence::Kept { .. }
-            | Presence::Floor { .. }
-            | Presence::FailOpen { .. } => why_in,
-        };
-        if reason != why {
-            reason = why.into();
-        }
-        Decision {
-            target: target(service, server),
-            presence,
-            reason: reason.clone(),
-            remarks: ArcStr::new(),
-            slow_start: None,
-            drain: None,
-        }
-    };
-    service.servers.values().map(decide).collect()
 }

@@ -1,5 +1,5 @@
-//! Decides how long a server that has left the rotation keeps its connections (`drain_failed`). No
-//! I/O.
+//! Decides how long a server that has left the rotation keeps its connections (`drain_failed`,
+//! `inhibit`). No I/O.
 //!
 //! ```text
 //!               leaves rotation             its time is up
@@ -8,10 +8,13 @@
 //!       ▲────────────────────────── returns ─────────────────────┘
 //! ```
 
-use super::{DesiredInput, pool};
+use super::DesiredInput;
 use crate::{
     kernel::settings::EXPIRE_TEMPLATES,
-    reconcile::decision::{Decision, Drain, OutReason, Presence},
+    reconcile::{
+        decision::{Decision, Drain, OutReason, Presence},
+        pool::{Clients, Pool},
+    },
 };
 use lvs_model::{RealServer, Scheduler, Service, state::FailureKind};
 use std::time::Duration;
@@ -32,25 +35,38 @@ enum Prospect {
     Over,
 }
 
-/// The best server that a client would find if it connected again.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Alternative {
-    None,
-    /// One that may serve, although it is not known to pass its checks.
-    Doubtful,
-    Passing,
+/// What the clients of one address family would find if they connected again.
+struct Alternative {
+    clients: Clients,
+    /// A server that may serve would take them.
+    is_usable: bool,
+    /// A server is known to pass its checks, even if it is drained.
+    passes: bool,
 }
 
 impl Alternative {
-    const fn of(decision: &Decision) -> Self {
-        match decision.presence {
-            Presence::In { .. } => Self::Passing,
-            Presence::Kept { .. }
-            | Presence::FailOpen { .. }
-            | Presence::Out(OutReason::QuorumLost(_)) => Self::Doubtful,
-            Presence::Floor { .. } | Presence::Out(_) => Self::None,
+    fn of(pool: &Pool<'_>) -> Self {
+        let presences = || pool.decisions.iter().map(|decision| &decision.presence);
+        let is_below_quorum =
+            presences().any(|presence| matches!(presence, Presence::Out(OutReason::QuorumLost(_))));
+        Self {
+            clients: pool.clients,
+            is_usable: is_below_quorum || !pool.in_rotation().all(Decision::is_dead_in_rotation),
+            passes: presences().any(|presence| matches!(presence, Presence::In { .. })),
         }
     }
+}
+
+/// Returns true if a server that is out stays in IPVS with weight 0 (`inhibit`). A server that
+/// may have lost its role never does.
+pub(super) fn is_inhibited(service: &Service, decision: &Decision) -> bool {
+    let stays = matches!(
+        decision.presence,
+        Presence::Out(OutReason::Down(_) | OutReason::PathFault(_) | OutReason::QuorumLost(_))
+    );
+    service.when_down.inhibit
+        && stays
+        && !service.selects_role(&service.servers[&decision.target.server])
 }
 
 /// Starts, continues and ends the drains of a service. `before` has its previous decisions.
@@ -67,14 +83,16 @@ pub(super) fn update(
     {
         return;
     }
-    let alternative = decisions.iter().map(Alternative::of).fold(Alternative::None, Ord::max);
+    let alternatives: Vec<Alternative> =
+        Pool::split(&input.state, service, decisions).iter().map(Alternative::of).collect();
     for decision in decisions.iter_mut() {
         let server = &service.servers[&decision.target.server];
-        let Some(prospect) = prospect(input, service, decision, alternative) else { continue };
+        let Some(prospect) = prospect(input, service, decision, &alternatives) else { continue };
         let previous = before.binary_search_by(|of| of.target.cmp(&decision.target));
         let previous = previous.ok().map(|at| &before[at]);
         let running = previous.and_then(|previous| previous.drain.as_deref());
         let was_in_ipvs = || match previous.map(|previous| &previous.presence) {
+            Some(Presence::Out(OutReason::Reserve)) => true,
             // A director that takes the VIP may have copied connections to it.
             Some(Presence::Out(why)) => *why == OutReason::NotHolder,
             Some(_) => true,
@@ -98,30 +116,29 @@ pub(super) fn update(
     }
 }
 
-/// `None` if the server is in rotation, or must leave IPVS at once.
+/// `None` if the server is in rotation or in reserve, or must leave IPVS at once.
 fn prospect(
     input: &DesiredInput<'_>,
     service: &Service,
     decision: &Decision,
-    alternative: Alternative,
+    alternatives: &[Alternative],
 ) -> Option<Prospect> {
     let Presence::Out(why) = &decision.presence else { return None };
     let server = &service.servers[&decision.target.server];
     let is_withdrawn =
         input.state.node_of(server).is_some_and(|node| input.withdrawn.contains(&node.name));
+    let own = || alternatives.iter().filter(|alternative| alternative.clients.can_use(server));
+    let another_passes = own().any(|alternative| alternative.passes);
+    let another_is_usable = own().any(|alternative| alternative.is_usable);
     let prospect = match why {
         OutReason::Down(_) | OutReason::PathFault(_) => {
-            match pool::failure(input, service, decision).map(|failure| failure.kind) {
+            match decision.failure {
                 Some(FailureKind::Standby) => Prospect::Over,
                 // Another server has the role, whatever has become of this one.
-                _ if alternative == Alternative::Passing && service.selects_role(server) => {
-                    Prospect::Over
-                }
+                _ if another_passes && service.selects_role(server) => Prospect::Over,
                 // If the whole pool is gone, as while its switch restarts, a client that is reset
                 // has no better server to connect to.
-                Some(FailureKind::Silent) | None if alternative != Alternative::None => {
-                    Prospect::Silent
-                }
+                Some(FailureKind::Silent) | None if another_is_usable => Prospect::Silent,
                 Some(_) | None => Prospect::Alive,
             }
         }
@@ -132,6 +149,7 @@ fn prospect(
         | OutReason::NoReport(_)
         | OutReason::NoAgent
         | OutReason::NotHolder
+        | OutReason::Reserve
         | OutReason::Disabled => return None,
     };
     // A withdrawn node has given up the VIP and its return path.

@@ -38,7 +38,7 @@ fn kernel_with(servers: &[u8]) -> KernelState {
     let dests =
         servers.iter().map(|number| (dest(*number), Dest::plain(Weight(1), ForwardMethod::Dr)));
     let service = IpvsService {
-        options: ServiceOptions::plain(&lvs_model::Scheduler::Rr, Family::V4),
+        options: ServiceOptions::plain(&Scheduler::Rr, Family::V4),
         dests: dests.collect(),
     };
     KernelState { services: BTreeMap::from([(http(), service)]).into(), ..KernelState::default() }
@@ -88,7 +88,7 @@ fn server<'a>(state: &'a mut ClusterState, server: &str) -> &'a mut RealServer {
 fn forwards_to_servers_that_are_up_and_ready() {
     let wanted = decide(&director());
     let service = &wanted.services[&http()];
-    assert_eq!(service.options, ServiceOptions::plain(&lvs_model::Scheduler::Wlc, Family::V4));
+    assert_eq!(service.options, ServiceOptions::plain(&Scheduler::Wlc, Family::V4));
     let weights: Vec<u32> = service.dests.values().map(|dest| dest.weight).collect();
     assert_eq!((servers(&wanted), weights), (vec![21, 22, 23], vec![21, 22, 23]));
     assert_eq!(presence(&wanted, "r1"), Presence::In { weight: Weight(21) });

@@ -80,7 +80,7 @@ impl World {
             &self.state,
             &due,
             &self.damping,
-            all_vips_ready(),
+            &all_vips_ready(),
             &DynamicWeights::default(),
         );
         let (admitted, _) = self.damping.admit(due, &self.state.verdicts, &short, now);

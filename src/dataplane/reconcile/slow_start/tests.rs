@@ -1,6 +1,7 @@
 //! Tests of when slow start applies and how it progresses.
 
 use super::*;
+use crate::reconcile::Class;
 use crate::reconcile::fixture::{cluster, name, target};
 use proptest::prelude::*;
 
@@ -25,14 +26,7 @@ fn percents(duration: u64, decided: &[Presence]) -> Vec<u8> {
     let (service, mut slow_start) = (rules.services[&name("http")].clone(), SlowStart::default());
     let at = |second: usize| BootInstant::from_boot(Duration::from_secs(100 + second as u64));
     let percents = decided.iter().enumerate().map(|(second, presence)| {
-        let decision = Decision {
-            target: target("r1"),
-            presence: presence.clone(),
-            reason: "".into(),
-            remarks: "".into(),
-            slow_start: None,
-            drain: None,
-        };
+        let decision = Decision::new(target("r1"), Class::Healthy, presence.clone());
         let percent = slow_start.percent(&service, &decision, at(second));
         slow_start.record(&rules, &[decision].into_iter().collect(), at(second));
         assert!(!slow_start.is_due(at(second)));
@@ -99,14 +93,8 @@ fn restart_resumes_from_the_kernel_weight() {
         .map(|(weight, in_kernel)| percent_from_kernel(&service, Weight(weight), in_kernel));
     assert_eq!(percents, [Some(30), None, None, None, None]);
     let at = |second: u64| BootInstant::from_boot(Duration::from_secs(100 + second));
-    let decision = Decision {
-        target: target("r1"),
-        presence: IN,
-        reason: "".into(),
-        remarks: "".into(),
-        slow_start: Some(30),
-        drain: None,
-    };
+    let decision =
+        Decision { slow_start: Some(30), ..Decision::new(target("r1"), Class::Healthy, IN) };
     assert!(slow_start.is_new());
     slow_start.record(&rules, &[decision.clone()].into_iter().collect(), at(0));
     assert!(!slow_start.is_new());
@@ -123,16 +111,7 @@ fn fast_path_outage_triggers_slow_start() {
         .values_mut()
         .for_each(|service| service.when_down.slow_start = Some(Duration::from_secs(20)));
     let at = |second: u64| BootInstant::from_boot(Duration::from_secs(100 + second));
-    let decided = |presence| {
-        [Decision {
-            target: target("r1"),
-            presence,
-            reason: "".into(),
-            remarks: "".into(),
-            slow_start: None,
-            drain: None,
-        }]
-    };
+    let decided = |presence| [Decision::new(target("r1"), Class::Healthy, presence)];
     let mut slow_start = SlowStart::default();
     slow_start.record(&rules, &decided(IN).into_iter().collect(), at(0));
     slow_start.record_few(&rules, &decided(down()), at(1));

@@ -4,7 +4,10 @@ use super::*;
 use crate::vip_probe::fixture::healthy;
 use lvs_model::{
     Floor, Persistence, PortRange, Ports, Weight,
-    state::fixture::{self, check, host, http, name, script, server_of, service},
+    state::{
+        Verdict,
+        fixture::{self, check, host, http, name, script, server_of, service},
+    },
 };
 
 /// The probes of `http` after an edit: `PORT check|connect[ guess]` for each.

@@ -19,8 +19,8 @@ const DEPENDENT: [(&str, &[&str]); 10] = [
 ];
 
 /// The keys for which `false` is a value. A parent's value does not tell: 0 and 1 are numbers too.
-const SWITCHES: [&str; 6] =
-    ["agentless", "fail_open", "inhibit", "one_packet", "source_nat", "vip_probe"];
+const SWITCHES: [&str; 7] =
+    ["agentless", "backup", "fail_open", "inhibit", "one_packet", "source_nat", "vip_probe"];
 
 /// Makes `table` take the keys that it lacks from `parent`. With `KEY = false` it has neither its
 /// own value nor the parent's, unless the key is a switch.

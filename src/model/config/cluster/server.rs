@@ -34,6 +34,7 @@ pub(super) struct DraftServer {
     pub(super) weight: Weight,
     pub(super) thresholds: Thresholds,
     pub(super) agentless: bool,
+    pub(super) backup: bool,
     /// The server's own checks; `None` for an invalid one.
     pub(super) checks: Vec<Located<Option<Check>>>,
     /// With `Selected`, this is the template for a pool's members and has no name or address.
@@ -70,6 +71,7 @@ pub(super) fn read<'t>(
     let upper = table.with_default("upper_threshold", integer(THRESHOLDS), 0, problems);
     let lower = table.optional("lower_threshold", integer(THRESHOLDS), problems);
     let agentless = table.with_default("agentless", boolean, false, problems);
+    let backup = table.with_default("backup", boolean, false, problems);
     let title = if parent.is_pool { "[pool.server.check]" } else { "[service.server.check]" };
     let has_named_check = named_check::is_referenced(&table);
     let checks = named_check::tables(&mut table, title, parent.named, problems);
@@ -105,6 +107,7 @@ pub(super) fn read<'t>(
             lower: lower.map_or(0, |lower| lower.value),
         },
         agentless: agentless.unwrap_or(false),
+        backup: backup.unwrap_or(false),
         checks,
         origin: ServerOrigin::Listed,
         inherits_forward,
@@ -157,6 +160,7 @@ impl DraftServer {
             weight: server.weight,
             thresholds: server.thresholds,
             agentless: server.agentless,
+            backup: server.backup,
             checks: checks.collect(),
             origin: server.origin,
             is_current: true,
@@ -181,6 +185,7 @@ impl DraftServer {
             forward: self.forward?,
             thresholds: self.thresholds,
             agentless: self.agentless,
+            backup: self.backup,
             checks: checks?,
         })
     }
@@ -210,6 +215,9 @@ pub(super) fn write(
     }
     if server.thresholds.lower != 0 {
         writeln!(out, "  lower_threshold = {}", server.thresholds.lower)?;
+    }
+    if server.backup {
+        writeln!(out, "  backup = true")?;
     }
     if server.agentless {
         writeln!(out, "  agentless = true")?;

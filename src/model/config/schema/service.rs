@@ -115,15 +115,15 @@ fn rotation() -> Vec<Key> {
             .default(true)
             .if_absent("`false` if `floor` is written")
             .about(
-                "While [most servers fail \
-                 together](health-check-details.md#when-most-servers-fail), keep those that still \
-                 respond in rotation.",
+                "Keep servers that still respond [in \
+                 rotation](health-check-details.md#when-most-servers-fail) while most are slow, or \
+                 none passes.",
             ),
         Key::new("floor", any_of([integer(0..=65535), share()]))
             .if_absent("1, or 0 with a sorry server")
             .about(
-                "Minimum active servers, kept in rotation even if their checks fail: `2` or \
-                 `\"30%\"`.",
+                "Minimum active servers of each address family, kept in rotation even if their \
+                 checks fail: `2` or `\"30%\"`.",
             ),
         Key::new("slow_start", duration()).about(
             "[Ramp up](#slow-start) a returning server's weight over this time, `\"1s\"` to \
@@ -226,6 +226,10 @@ fn server_settings() -> Vec<Key> {
             .default(0)
             .if_absent("three quarters of the upper")
             .about("Resume new connections below this count."),
+        Key::new("backup", switch()).default(false).about(
+            "A [reserve](health-check-details.md#reserves): it gets new clients only while no \
+             other server is healthy.",
+        ),
         Key::new("agentless", switch()).default(false).about(
             "No agent runs there. Configure the VIP yourself, for example with `lvs-agent \
              realserver-script`. If checked, it must answer for the VIP.",

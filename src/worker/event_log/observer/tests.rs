@@ -1,7 +1,7 @@
 //! Tests of which observations become events.
 
 use super::*;
-use lvs_dataplane::reconcile::{Decision, OutReason, Presence};
+use lvs_dataplane::reconcile::{Class, Decision, OutReason, Presence};
 use lvs_model::{
     Holding, Weight,
     state::fixture::{name, target},
@@ -46,12 +46,8 @@ fn lasting_local_decisions_become_events() {
         ReconcileReport {
             own_decisions: own.map(|is_in| (target.clone(), is_in)).into_iter().collect(),
             decisions: [Decision {
-                target,
-                presence,
                 reason: reason.into(),
-                remarks: "".into(),
-                slow_start: None,
-                drain: None,
+                ..Decision::new(target, Class::Healthy, presence)
             }]
             .into_iter()
             .collect(),

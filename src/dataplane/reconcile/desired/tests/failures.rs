@@ -3,7 +3,7 @@
 use super::*;
 use crate::kernel::settings::expire_templates;
 use lvs_model::{
-    Persistence, Scheduler, SchedulerFlags,
+    Level, MaintenanceChange, Persistence, Scheduler, SchedulerFlags,
     state::{
         FailureKind::{self, Hung, Silent, Slow, Standby, Stopped, Unhealthy, Unready},
         VerdictReason,
@@ -41,6 +41,15 @@ impl Pool {
         let has_role = pool.state.rules.targets().any(|(_, of, server)| of.selects_role(server));
         assert_eq!(pool.weights(), FULL[..if has_role { 1 } else { 3 }]);
         pool
+    }
+
+    fn with_r3_on_ipv6(mut self, level: u16) -> Self {
+        self.state.level = Level(level);
+        let group = self.state.rules.vips.get_mut(&vip_name()).unwrap();
+        group.addresses.insert(name("2001:db8::100"));
+        server(&mut self.state, "r3").address = name("2001:db8::23");
+        server(&mut self.state, "r3").node = Some(name("r3"));
+        self
     }
 
     fn fail(&mut self, failures: &[(&str, FailureKind)]) -> &mut Self {
@@ -176,13 +185,89 @@ fn former_primary_loses_its_connections_and_no_standby_gets_any() {
 }
 
 #[test]
-fn load_stays_spread_when_most_servers_fail_alike() {
-    for kind in [Slow, Unhealthy] {
-        let mut pool = Pool::new(|_| ());
-        assert_eq!(pool.fail(&[("r1", kind)]).active(), [22, 23]);
-        assert_eq!(pool.after(1).fail(&[("r2", kind)]).weights(), FULL);
-        assert_eq!(pool.after(1).fail(&[("r3", kind)]).weights(), FULL);
+fn load_stays_spread_when_most_servers_are_slow() {
+    let mut pool = Pool::new(|_| ());
+    assert_eq!(pool.fail(&[("r1", Slow)]).active(), [22, 23]);
+    assert_eq!(pool.after(1).fail(&[("r2", Slow)]).weights(), FULL);
+    assert_eq!(pool.after(1).fail(&[("r3", Slow)]).weights(), FULL);
+}
+
+#[test]
+fn wrong_response_is_believed_while_any_server_passes() {
+    let mut pool = Pool::new(|_| ());
+    assert_eq!(pool.fail(&[("r1", Unhealthy), ("r2", Unhealthy)]).active(), [23]);
+    assert_eq!(pool.fail(&[("r3", Slow)]).active(), [23]);
+    assert_eq!(pool.fail(&[("r3", Unhealthy)]).weights(), FULL);
+}
+
+#[test]
+fn drained_server_is_no_alternative_to_a_silent_one() {
+    let mut pool = Pool::new(|_| ());
+    maintenance::set_maintenance(&mut pool.state, "r1", MaintenanceChange::Drain);
+    pool.fail(&[("r2", Silent), ("r3", Silent)]).after(60);
+    assert_eq!(pool.weights(), [(21, 0), (22, 22), (23, 0)]);
+}
+
+#[test]
+fn slow_servers_get_no_writers_beside_a_primary() {
+    assert_eq!(Pool::new(with_role).fail(&[("r2", Slow), ("r3", Slow)]).active(), [21]);
+}
+
+#[test]
+fn reserve_helps_slow_servers_and_replaces_failed_ones() {
+    let mut pool = Pool::new(|_| ());
+    server(&mut pool.state, "r3").backup = true;
+    assert_eq!(pool.fail(&[("r1", Slow)]).active(), [22]);
+    assert_eq!(pool.fail(&[("r2", Slow)]).weights(), FULL);
+    assert_eq!(pool.fail(&[("r1", Unhealthy), ("r2", Unhealthy)]).active(), [23]);
+    assert_eq!(pool.fail(&[("r3", Unhealthy)]).active(), [21, 22]);
+    assert_eq!(pool.pass("r1").pass("r3").after(3600).weights(), [(21, 21), (23, 0)]);
+}
+
+#[test]
+fn hashing_sends_no_client_to_a_waiting_reserve() {
+    for change in [MaintenanceChange::Enable, MaintenanceChange::Drain] {
+        for scheduler in [Scheduler::Sh, Scheduler::Mh, Scheduler::Dh] {
+            let mut pool = Pool::new(|service| service.scheduler = scheduler.clone());
+            let plain = pool.desired().services[&http()].options.clone();
+            server(&mut pool.state, "r3").backup = true;
+            maintenance::set_maintenance(&mut pool.state, "r3", change);
+            if scheduler == Scheduler::Dh {
+                assert_eq!(pool.weights(), FULL[..2]);
+            } else {
+                let with_fallback = plain.with_flags(SchedulerFlags::HASH_FALLBACK, false);
+                assert_eq!(pool.desired().services[&http()].options, with_fallback);
+            }
+        }
     }
+}
+
+#[test]
+fn each_family_has_its_own_rotation_from_level_6() {
+    for (level, kind, expected) in
+        [(5, Stopped, &[][..]), (6, Stopped, &[21]), (6, Slow, &[21, 22])]
+    {
+        let mut pool = Pool::new(|_| ()).with_r3_on_ipv6(level);
+        assert_eq!(pool.fail(&[("r1", kind), ("r2", kind)]).active(), expected, "{level}");
+    }
+}
+
+#[test]
+fn sorry_server_serves_only_its_own_family() {
+    let mut pool = Pool::new(with_sorry_server).with_r3_on_ipv6(6);
+    assert_eq!(pool.fail(&[("r1", Stopped), ("r2", Stopped)]).active(), [SORRY]);
+    assert_eq!(pool.pass("r1").fail(&[("r3", Stopped)]).active(), [21]);
+    assert_eq!(presence(&pool.desired(), "r3"), Presence::Floor { weight: Weight(23) });
+}
+
+#[test]
+fn tunnelled_reserve_serves_only_the_family_that_needs_it() {
+    let mut pool = Pool::new(|_| ()).with_r3_on_ipv6(6);
+    server(&mut pool.state, "r2").forward = ForwardMethod::Tun(lvs_model::Tunnel::Ipip);
+    server(&mut pool.state, "r2").backup = true;
+    let desired = pool.fail(&[("r3", Stopped)]).desired();
+    let by_family = desired.services.values().map(|service| service.dests[&dest(22)].weight);
+    assert_eq!(by_family.collect::<Vec<_>>(), [0, 22]);
 }
 
 #[test]
@@ -195,6 +280,7 @@ fn dead_unready_and_long_broken_servers_stay_out_beside_living_ones() {
     let mut pool = Pool::new(|_| ());
     pool.fail(&[("r1", Unhealthy)]).after(3600);
     assert_eq!(pool.fail(&[("r2", Unhealthy)]).active(), [23]);
+    assert_eq!(pool.fail(&[("r3", Unhealthy)]).active(), [22, 23]);
 }
 
 #[test]

@@ -31,6 +31,13 @@ fn row(line: &str) -> Row<'_> {
 fn cluster_with(keys: &str) -> ClusterState {
     let mut state = cluster();
     SERVERS.iter().for_each(|server_name| server(&mut state, server_name).weight = Weight(1));
+    let keys = match keys.strip_prefix("r3.backup = true") {
+        Some(others) => {
+            server(&mut state, "r3").backup = true;
+            others
+        }
+        None => keys,
+    };
     let text = to_toml(&state.rules).replace("[[service]]\n", &format!("[[service]]\n{keys}\n"));
     state.rules = parse("history", &text).unwrap().into();
     state
@@ -61,6 +68,7 @@ fn inputs_for(state: &mut ClusterState, letters: [char; 3]) -> ReconcileInputs {
         [(&d2, ObserverReport { live: true, observations: &others, up_bitmap: None })].into();
     let lost = unreachable_pools(&ReachInput {
         me: &d1,
+        weights: &Default::default(),
         state,
         vips_ready: &vips_ready,
         own: &mine,

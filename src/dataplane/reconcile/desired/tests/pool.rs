@@ -46,8 +46,11 @@ fn reference_model(known: &[ServerInputs], keys: &FailureSettings) -> BTreeMap<u
         .collect();
     let weight = |n: usize| weights[n].unwrap_or(0);
     let is_down = |n: usize| known[n].verdict == Some(Verdict::Down);
-    let is_unknown =
-        |n: usize| known[n].verdict.is_none() || (!is_down(n) && known[n].is_ready.is_none());
+    let has_lost_vip = |n: usize| known[n].is_in_kernel && known[n].is_ready == Some(false);
+    let is_unknown = |n: usize| {
+        (known[n].verdict.is_none() && !has_lost_vip(n))
+            || (!is_down(n) && known[n].is_ready.is_none())
+    };
 
     // A server that is up and ready is in. One with an unknown state stays as it is.
     let mut is_in = [0, 1, 2].map(|n| {

@@ -136,6 +136,7 @@ fn rules() -> impl Strategy<Value = RuleSet> {
                         agentless,
                         checks: if number == 2 { own_checks(&name) } else { Vec::new() },
                         origin: Default::default(),
+                        backup: number == 3,
                     };
                     (name, server)
                 },

@@ -129,7 +129,8 @@ fn quorum(service: &DraftService, problems: &mut ProblemCollector<'_>) {
         .as_ref()
         .filter(|when_down| when_down.uses_sorry_server_below_quorum(service.servers.len()));
     let Some(quorum) = when_down.and_then(|when_down| when_down.quorum) else { return };
-    let total_weight: u64 = service.servers.iter().map(|server| u64::from(server.weight.0)).sum();
+    let regular = service.servers.iter().filter(|server| !server.backup);
+    let total_weight: u64 = regular.map(|server| u64::from(server.weight.0)).sum();
     // A total weight of 0 is a deliberate switch to the sorry server.
     if (1..u64::from(quorum.weight)).contains(&total_weight) {
         let what = format!(

@@ -1,0 +1,106 @@
+//! What a node knows when it judges a pool.
+
+use crate::reconcile::VipsReady;
+use lvs_model::{
+    NodeName, RealServer, Service, Weight,
+    state::{ClusterState, Target, Verdict, VerdictReason},
+    verdict::{DynamicWeight, DynamicWeights, LocalVerdicts, Observation},
+};
+use std::collections::BTreeMap;
+
+static NO_VERDICTS: LocalVerdicts = LocalVerdicts::new();
+
+/// The inputs of a judgement. The defaults suit a node that does not forward, and so predicts what
+/// the directors do.
+pub trait Evidence {
+    fn state(&self) -> &ClusterState;
+
+    /// What the agent on `node` says about the VIP of `service`, if anything.
+    fn vip_report(&self, node: &NodeName, service: &Service) -> Option<&Result<(), String>>;
+
+    /// The weights from the server's checks and from its agent.
+    fn reported_weight(&self, target: &Target) -> DynamicWeight;
+
+    /// The verdicts that replace committed ones while there is no leader.
+    fn local_verdicts(&self) -> &LocalVerdicts {
+        &NO_VERDICTS
+    }
+
+    /// The verdict that counts.
+    fn verdict(&self, target: &Target) -> Option<(Verdict, &VerdictReason)> {
+        let local = self.local_verdicts().get(target);
+        let (verdict, why) = local.or_else(|| self.state().verdicts.get(target))?;
+        Some((*verdict, why))
+    }
+
+    /// The weight that the server has had so far, or `None` if it is not in IPVS. A server whose
+    /// state is unknown stays as it is.
+    fn weight_so_far(&self, _service: &Service, _server: &RealServer) -> Option<Weight> {
+        None
+    }
+
+    /// Returns true if [`Self::weight_so_far`] is only a part of the weight, because of slow start.
+    fn is_ramping(&self, _target: &Target) -> bool {
+        false
+    }
+
+    /// The result of this director's own probes.
+    fn own_result(&self, _target: &Target) -> Option<&Observation> {
+        None
+    }
+
+    fn reprieve(&self, _target: &Target) -> Option<Reprieve> {
+        None
+    }
+}
+
+/// The reason why a director keeps a server that only it cannot reach.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Reprieve {
+    /// `path_fault_grace` has not passed.
+    Grace,
+    /// It cannot reach most of the pool, and another director is to take the VIP.
+    Failover,
+}
+
+/// The evidence that all directors share.
+#[derive(Clone, Copy, Debug)]
+pub struct SharedEvidence<'a> {
+    state: &'a ClusterState,
+    vips_ready: &'a BTreeMap<NodeName, VipsReady>,
+    weights: &'a DynamicWeights,
+    local_verdicts: &'a LocalVerdicts,
+}
+
+impl<'a> SharedEvidence<'a> {
+    pub fn new(
+        state: &'a ClusterState,
+        vips_ready: &'a BTreeMap<NodeName, VipsReady>,
+        weights: &'a DynamicWeights,
+    ) -> Self {
+        Self { state, vips_ready, weights, local_verdicts: &NO_VERDICTS }
+    }
+
+    #[must_use]
+    pub const fn with_local_verdicts(self, local_verdicts: &'a LocalVerdicts) -> Self {
+        Self { local_verdicts, ..self }
+    }
+}
+
+impl Evidence for SharedEvidence<'_> {
+    fn state(&self) -> &ClusterState {
+        self.state
+    }
+
+    fn vip_report(&self, node: &NodeName, service: &Service) -> Option<&Result<(), String>> {
+        self.vips_ready.get(node)?.get(&service.vip)
+    }
+
+    fn reported_weight(&self, target: &Target) -> DynamicWeight {
+        self.weights.get(target).copied().unwrap_or_default()
+    }
+
+    fn local_verdicts(&self) -> &LocalVerdicts {
+        self.local_verdicts
+    }
+}
