@@ -25,6 +25,7 @@ for dead in d2 d1; do
   expect "$survivor sends to the healthy servers only" wait_until 15 only "$survivor"
   expect_le "decided_without_${dead}_ms" "$WAITED" 10000
   [ $dead = d1 ] || expect "the verdict is committed" has_verdict d1 r2 down
+  [ $dead = d2 ] || expect "d2 shows r2 as down without a leader" wait_until 5 has_verdict d2 r2 down
   expect "$survivor holds the VIP" wait_until 5 holds "$survivor"
   expect_eq "failed requests" "$(value failed "$(on c probe http "http://$VIP/" --every 50 --for 2)")" 0
   start-web r2
