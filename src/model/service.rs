@@ -11,7 +11,6 @@ use super::{
     scheduler::{Persistence, Scheduler, SchedulerFlags},
     server::RealServer,
     shared::Shared,
-    state::Target,
 };
 use serde::{Deserialize, Deserializer, Serialize};
 use std::{
@@ -85,10 +84,6 @@ impl Service {
             written: None,
             drain_removed: None,
         }
-    }
-
-    pub fn target(&self, server: &RealServer) -> Target {
-        Target { service: self.name.clone(), server: server.name.clone() }
     }
 
     /// The server's address for checks and display. The port is 0 if neither the server nor the

@@ -148,7 +148,7 @@ impl Evidence for Side<'_> {
     /// A server that the change adds, edits or takes out is presumed to work, since a new one
     /// cannot have a verdict yet. Any other needs one.
     fn weight_so_far(&self, service: &Service, server: &RealServer) -> Option<Weight> {
-        let target = service.target(server);
+        let target = Target::of(service, server);
         let is_untouched = self.other.rules.server(&target).is_some_and(|(other_service, same)| {
             same == server
                 && other_service.endpoint(same) == service.endpoint(server)

@@ -1,6 +1,6 @@
 //! A director's decision about a real server: in or out of rotation, and why.
 
-use super::pool::Clients;
+use super::clients::Clients;
 use arcstr::ArcStr;
 use lvs_base::clock::BootInstant;
 use lvs_model::{

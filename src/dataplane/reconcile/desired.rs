@@ -3,8 +3,9 @@
 use super::{
     ReconcileInputs,
     claims::Claims,
+    clients::Clients,
     decision::{Decision, Decisions},
-    pool::{Clients, Judgement},
+    pool::Judgement,
     slow_start::{SlowStart, weight_in_kernel},
 };
 use crate::kernel::{
@@ -43,10 +44,6 @@ mod source_nat;
 pub use cache::ServiceCache;
 pub use real_server::Requirements;
 pub(super) use source_nat::switched_dests;
-
-/// Whether each VIP group is ready on a real server: on `lo`, with ARP suppressed. `Err` gives the
-/// reason.
-pub type VipsReady = BTreeMap<VipName, Result<(), String>>;
 
 /// The inputs for computing the desired state.
 struct DesiredInput<'a> {

@@ -7,6 +7,7 @@
 //! - `io` records which VIPs the agent owns, and withdraws a node.
 
 mod claims;
+mod clients;
 mod connections;
 mod decision;
 mod desired;
@@ -33,12 +34,13 @@ mod task;
 mod unprogrammed;
 mod weight;
 
+pub use clients::Clients;
 pub use connections::{
     ServerConnections, clear_connections, connections, listed_dest, listed_services,
     open_connections,
 };
 pub use decision::{Class, Decision, Decisions, Drain, OutReason, Presence};
-pub use desired::{Desired, ServiceCache, VipsReady};
+pub use desired::{Desired, ServiceCache};
 pub use differences::differences;
 pub use director_link::DirectorLink;
 pub use full_table::full_table;
@@ -49,7 +51,7 @@ pub use io::{
 pub use local_clients::LocalClientsRefused;
 pub use own_decisions::OwnDecisions;
 pub use plan::{foreign_services, plan};
-pub use pool::{Clients, Evidence, Judgement, Pool, Reprieve, SharedEvidence, Supply, judge};
+pub use pool::{Evidence, Judgement, Pool, Reprieve, SharedEvidence, Supply, VipsReady, judge};
 pub use reachability::{
     ReachInput, UnreachablePool, path_graces, pools_found_down, unreachable_pools,
 };

@@ -1,7 +1,8 @@
 //! Determines whether this real server's VIPs are ready, and if not, why. No I/O.
 
 use super::{
-    desired::{Desired, Requirements, VipsReady},
+    desired::{Desired, Requirements},
+    pool::VipsReady,
     return_limit::ReturnLimit,
 };
 use crate::kernel::{

@@ -4,9 +4,10 @@
 //! It compares addresses and ports, not names: a rename ends no connection, and a new port ends all.
 
 use super::{
+    clients::Clients,
     connections::{combine, listed_dest, listed_service, open_connections},
     desired::{dest_key, service_keys},
-    pool::{Clients, Evidence, Pool, Supply, judge},
+    pool::{Evidence, Pool, Supply, judge},
 };
 use crate::kernel::{
     DestKey, Family, ServiceKey,

@@ -1121,7 +1121,7 @@ impl ClusterState {
         for server in service.servers.values() {
             let (active_weight, total_weight) =
                 if server.backup { &mut reserves } else { &mut regular };
-            let target = service.target(server);
+            let target = Target::of(service, server);
             let overrides = self.maintenance.get(&target).cloned().unwrap_or_default();
             let weight = u64::from(overrides.weight.map_or(server.weight, |weight| weight.value).0);
             let is_down = local_verdicts

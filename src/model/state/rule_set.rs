@@ -20,6 +20,12 @@ pub struct Target {
     pub server: ServerName,
 }
 
+impl Target {
+    pub fn of(service: &Service, server: &RealServer) -> Self {
+        Self { service: service.name.clone(), server: server.name.clone() }
+    }
+}
+
 impl fmt::Display for Target {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}/{}", self.service, self.server)

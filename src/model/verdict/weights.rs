@@ -39,7 +39,7 @@ pub fn dynamic_weights(
         service.checks_of(server).any(|check| check.kind.reports_weight())
     });
     let checked = weighted.filter_map(|(service, server)| {
-        let target = service.target(server);
+        let target = Target::of(service, server);
         let weight =
             median_weight(state, reports_by_node, observers.get(&target)?, &target, server)?;
         Some((target, weight))
@@ -93,7 +93,7 @@ pub fn weight_by_checks(
     service: &Service,
     server: &RealServer,
 ) -> Option<Weight> {
-    let target = service.target(server);
+    let target = Target::of(service, server);
     let criteria = ObserverCriteria::for_server(state, &state.rules, service, server);
     let mut live = BTreeSet::new();
     let mut unable = BTreeSet::new();

@@ -58,7 +58,11 @@ fn not_holder(service: &Service) -> Judgement {
     let reason = ArcStr::from(OutReason::NotHolder.to_string());
     let decisions = service.servers.values().map(|server| Decision {
         reason: reason.clone(),
-        ..Decision::new(service.target(server), Class::Unknown, Presence::Out(OutReason::NotHolder))
+        ..Decision::new(
+            Target::of(service, server),
+            Class::Unknown,
+            Presence::Out(OutReason::NotHolder),
+        )
     });
     Judgement { decisions: decisions.collect(), sorry_for: Vec::new() }
 }

@@ -12,8 +12,9 @@ use super::DesiredInput;
 use crate::{
     kernel::settings::EXPIRE_TEMPLATES,
     reconcile::{
+        clients::Clients,
         decision::{Decision, Drain, OutReason, Presence},
-        pool::{Clients, Pool},
+        pool::Pool,
     },
 };
 use lvs_model::{RealServer, Scheduler, Service, state::FailureKind};

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::reconcile::{
-    OutReason, Presence, ReconcileInputs,
+    OutReason, Presence, ReconcileInputs, VipsReady,
     fixture::{
         all_vips_ready, cluster, dest, director, down, host, http, name, own, roles, target, up,
         vip, vip_name,

@@ -1,12 +1,15 @@
 //! What a node knows when it judges a pool.
 
-use crate::reconcile::VipsReady;
 use lvs_model::{
-    NodeName, RealServer, Service, Weight,
+    NodeName, RealServer, Service, VipName, Weight,
     state::{ClusterState, Target, Verdict, VerdictReason},
     verdict::{DynamicWeight, DynamicWeights, LocalVerdicts, Observation},
 };
 use std::collections::BTreeMap;
+
+/// Whether each VIP group is ready on a real server: on `lo`, with ARP suppressed. `Err` gives the
+/// reason.
+pub type VipsReady = BTreeMap<VipName, Result<(), String>>;
 
 static NO_VERDICTS: LocalVerdicts = LocalVerdicts::new();
 

@@ -1,11 +1,10 @@
 //! Chooses the servers that get the new clients of one address family. No I/O.
 
 use super::{
-    Clients,
     candidate::{Candidate, Finding, is_in_use},
     evidence::Evidence,
 };
-use crate::reconcile::decision::Class;
+use crate::reconcile::{clients::Clients, decision::Class};
 use lvs_model::{Service, state::FailureKind};
 use std::time::Duration;
 
