@@ -38,8 +38,7 @@ for fault in 'pause 2.9' 'cut 1.5' 'flap 2.9' 'crash 2' 'cut 0.7'; do
   sleep 1 && connect old && sleep 0.5
   mark
   start fault absent d1 $fault
-  # Until a crashed agent is back, its IPVS table sends some new clients in a circle (docs/limits.md).
-  if [[ $fault = crash* ]]; then sleep 2.1; else sleep 0.55; fi
+  sleep 0.55
   connect new
   wait "${PIDS[fault]}"
   expect "$fault: d2 has taken over" has_group d2 100

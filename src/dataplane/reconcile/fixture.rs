@@ -163,6 +163,7 @@ pub fn director() -> ReconcileInputs {
         is_leaderless: false,
         ownership: [].into(),
         in_transit: [].into(),
+        former_holders: [].into(),
         kept_whole: [].into(),
         withdrawn: Default::default(),
         in_grace: [].into(),

@@ -108,6 +108,8 @@ pub struct ReconcileInputs {
     /// servers and may not hold the VIP: connections are being copied, and nftables keeps packets
     /// away from IPVS.
     pub in_transit: BTreeSet<VipName>,
+    /// The other directors that still report a group which this one holds, such as a crashed one.
+    pub former_holders: BTreeSet<(VipName, NodeName)>,
     /// Pools whose servers stay in despite local check failures, because only this director cannot
     /// reach most of them and another one is to take the VIP.
     pub kept_whole: BTreeSet<ServiceName>,
@@ -154,6 +156,7 @@ impl ReconcileInputs {
             is_leaderless: false,
             ownership: Ownership::new(),
             in_transit: BTreeSet::new(),
+            former_holders: BTreeSet::new(),
             kept_whole: BTreeSet::new(),
             in_grace: BTreeSet::new(),
             sync_interface: None,

@@ -241,11 +241,7 @@ fn admit(state: &ClusterState, service: &Service, mode: ProbeMode) -> Result<(),
         .values()
         .filter(|server| takes_new(state, &target(service, server), server))
         .count();
-    if mode == ProbeMode::OnDemand {
-        Ok(())
-    } else {
-        admit_repeated(service)
-    }
+    if mode == ProbeMode::OnDemand { Ok(()) } else { admit_repeated(service) }
 }
 
 /// Refuses a service in which IPVS would count past probes as present clients.

@@ -410,6 +410,10 @@ impl DirectorTask {
             self.cache.local_verdicts = Some(Arc::new(verdicts));
         }
         let roles = current.roles(config);
+        let mut former_holders = projections::held(&current.view);
+        former_holders.retain(|(group, node)| {
+            *node != config.node && current.ownership.get(group).is_some_and(Holding::is_held)
+        });
         ReconcileInputs {
             loaded: current.is_loaded,
             address: config.address.ip(),
@@ -422,6 +426,7 @@ impl DirectorTask {
             is_leaderless: decisions.use_local_verdicts,
             ownership: current.ownership.clone(),
             in_transit: BTreeSet::new(),
+            former_holders,
             kept_whole: decisions.kept_whole.clone(),
             in_grace: decisions.in_grace.clone(),
             sync_interface: lvs_director::sync_interface(state, config),

@@ -79,7 +79,7 @@ fn pool_states(
             let Some(is_up) = is_up(&cluster, decision).or(was_up) else { continue };
             now.servers.insert(decision.target.clone(), is_up);
             known += 1;
-            if is_up && !decision.is_in_reserve() {
+            if is_up && !(server.backup && decision.is_in_reserve()) {
                 weight += u64::from(decision.presence.weight().unwrap_or(server.weight).0);
             }
         }

@@ -123,6 +123,7 @@ impl Channels {
             is_leaderless: false,
             ownership: Ownership::new(),
             in_transit: BTreeSet::new(),
+            former_holders: BTreeSet::new(),
             kept_whole: BTreeSet::new(),
             in_grace: BTreeSet::new(),
             sync_interface: None,

@@ -168,6 +168,7 @@ impl CachedInputs {
             is_leaderless: _,
             ownership,
             in_transit,
+            former_holders,
             kept_whole,
             in_grace,
             withdrawn,
@@ -180,6 +181,7 @@ impl CachedInputs {
             == (&previous.roles, &previous.address, &previous.vips_ready, &previous.withdrawn)
             && (ownership, in_transit, kept_whole)
                 == (&previous.ownership, &previous.in_transit, &previous.kept_whole)
+            && *former_holders == previous.former_holders
             && (&state.nodes, &state.rules.vips)
                 == (&previous.state.nodes, &previous.state.rules.vips)
             && observed.networks == self.networks;

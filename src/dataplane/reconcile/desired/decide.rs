@@ -13,7 +13,7 @@ use crate::{
 };
 use arcstr::ArcStr;
 use lvs_model::{
-    NodeName, RealServer, Service, Weight,
+    NodeName, RealServer, Scheduler, Service, Weight,
     state::{ClusterState, Target},
     verdict::{DynamicWeight, LocalVerdicts, Observation},
 };
@@ -138,6 +138,17 @@ impl Evidence for OwnEvidence<'_> {
 
     fn own_result(&self, target: &Target) -> Option<&Observation> {
         self.input.own.get(target)
+    }
+
+    fn may_send_back(&self, service: &Service, server: &RealServer) -> bool {
+        let former_holders = &self.input.former_holders;
+        // With these, both tables choose the same server.
+        let hashes = matches!(service.scheduler, Scheduler::Sh | Scheduler::Mh | Scheduler::Dh);
+        if former_holders.is_empty() || hashes || !server.forward.needs_vip() {
+            return false;
+        }
+        let node = self.input.state.node_of(server);
+        node.is_some_and(|node| former_holders.contains(&(service.vip.clone(), node.name.clone())))
     }
 
     fn reprieve(&self, target: &Target) -> Option<Reprieve> {

@@ -295,6 +295,18 @@ fn path_faults_alone_never_empty_a_pool() {
 }
 
 #[test]
+fn former_holder_gets_clients_only_as_the_last_server() {
+    let former_holders = [(vip_name(), name("r1"))].into();
+    let inputs = ReconcileInputs { former_holders, ..director() };
+    assert_eq!(decide(&inputs).services[&http()].dests[&dest(21)].weight, 0);
+    let alone = with_state(inputs, |state| {
+        state.verdicts.insert(target("r2"), down());
+        state.verdicts.insert(target("r3"), down());
+    });
+    assert_eq!(presence(&decide(&alone), "r1"), Presence::In { weight: Weight(21) });
+}
+
+#[test]
 fn mostly_unreachable_pool_is_kept_whole() {
     let own: BTreeMap<_, _> = ["r1", "r2"].map(|server| own(server, HealthState::Down)).into();
     let faulty = ReconcileInputs { own: Arc::new(own), ..director() };

@@ -55,6 +55,12 @@ pub trait Evidence {
     fn reprieve(&self, _target: &Target) -> Option<Reprieve> {
         None
     }
+
+    /// Returns true if the server's machine held the VIP until now, so that its own IPVS table may
+    /// send a new client back.
+    fn may_send_back(&self, _service: &Service, _server: &RealServer) -> bool {
+        false
+    }
 }
 
 /// The reason why a director keeps a server that only it cannot reach.

@@ -35,7 +35,13 @@ pub(super) fn decisions(
             (.., Some(how)) if uses_sorry_server => Some(OutReason::QuorumLost(how.to_owned())),
             _ => Some(OutReason::Reserve),
         };
-        let reason = objection.as_ref().map_or_else(|| why_in(candidate), ToString::to_string);
+        let reason = match &objection {
+            Some(OutReason::Reserve) if !candidate.server.backup => {
+                "in reserve until its agent reports that it has released the VIP".to_owned()
+            }
+            Some(why) => why.to_string(),
+            None => why_in(candidate),
+        };
         if shared_reason != reason {
             shared_reason = reason.into();
         }

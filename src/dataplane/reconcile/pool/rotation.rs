@@ -45,7 +45,7 @@ impl Rotation {
         }
 
         // 1. Healthy servers. Reserves take part, here and below, only if no other is healthy.
-        choice.admit(&choice.of_class(Class::Healthy), Ground::Healthy);
+        choice.admit_healthy();
         if !choice.rotation.trusts_own_probes {
             choice.admit(&choice.of_class(Class::Unreachable), Ground::Healthy);
         }
@@ -117,6 +117,21 @@ impl<'a> Choice<'a> {
                 self.rotation.grounds[server.index] = Some(ground);
                 self.admitted += 1;
             }
+        }
+    }
+
+    /// A server that may send clients back waits as a reserve if there is another. It still counts
+    /// as admitted, so that no failed server takes its place.
+    fn admit_healthy(&mut self) {
+        let (looping, direct): (Vec<_>, Vec<_>) = self
+            .of_class(Class::Healthy)
+            .into_iter()
+            .partition(|member| self.evidence.may_send_back(self.service, member.server));
+        if direct.is_empty() {
+            self.admit(&looping, Ground::Healthy);
+        } else {
+            self.admit(&direct, Ground::Healthy);
+            self.admitted += looping.len();
         }
     }
 
