@@ -31,8 +31,10 @@ services:
       # SELinux would deny the host's directories.
       - label=disable
     volumes:
+      # agent.toml, with the cluster file and the secret or with a token file: see docs/enrolment.md.
       - /etc/lvs-agent:/etc/lvs-agent:ro
-      # The node's identity and keys, and the cluster's state.
+      # The node's identity and keys, and the cluster's state. A director returns without it, but
+      # if all have lost it, none serves until all are up.
       - /var/lib/lvs-agent:/var/lib/lvs-agent
       # Lets `plan` warn about a module that the host lacks.
       - /lib/modules:/lib/modules:ro

@@ -11,7 +11,7 @@ block() {
 as_lab() { sed 's/lb\([12]\)/d\1/g'; }
 ports_file() { block '# cluster.toml' '### Named ports' | as_lab; }
 # The floating address: its track, its cluster file, and that file with the page's fast option.
-guide_track() { block '# on lb1 and lb2, for a floating address' | sed -n '/^\[\[track/,/^END/p' | sed '$d'; }
+guide_track() { block '# agent.toml (excerpt)' '### Floating address'; }
 floating_file() { block '# cluster.toml' '### Floating address' | as_lab; }
 guide_file() { floating_file | sed 's/interval = .*/interval = "100ms"/'; }
 

@@ -20,8 +20,7 @@ use_pod() {
     capabilities: .securityContext.capabilities.add, read_only: .securityContext.readOnlyRootFilesystem, sysctls: false,
     binds: [.volumeMounts[] | .name as $name | {source: ($pod.volumes[] | select(.name == $name) | .hostPath.path),
       destination: .mountPath, mode: (if .readOnly then "ro" else "rw" end)}],
-    tmpfs: [], grace: $pod.terminationGracePeriodSeconds, check: .livenessProbe.exec.command,
-    post_start: .lifecycle.postStart.exec.command}')
+    tmpfs: [], grace: $pod.terminationGracePeriodSeconds, check: .livenessProbe.exec.command}')
 }
 
 runc_on() { on "$1" runc --root "/run/runc/$1" "${@:2}"; }

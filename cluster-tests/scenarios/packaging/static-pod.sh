@@ -4,6 +4,7 @@
 # lab: --cluster none --alone --real-servers 1 --images --packages runc:runc,openssl:openssl,/usr/lib/python3/dist-packages/yaml:python3-yaml -- runc starts for every command
 . "$(dirname "$0")/../lib.sh"
 . "$(dirname "$0")/../lib/runc.sh"
+. "$(dirname "$0")/../lib/enrol.sh"
 
 use_pod
 openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=apiserver -keyout "$SCRATCH/key" -out "$SCRATCH/certificate" 2>/dev/null
@@ -14,19 +15,19 @@ start_api() {
 }
 respond() { printf 'HTTP/1.0 %s\r\nContent-Length: 0\r\n\r\n' "$2" >"$SCRATCH/$1/readyz"; }
 api_is_ready() { on c curl -skf -m 1 "https://$VIP:6443/readyz"; }
-start_pod() { start_container "$1" "$LVS_LAB_BUNDLE" && show_output run_setting "$1" post_start; }
+start_pod() { start_container "$1" "$LVS_LAB_BUNDLE"; }
 configure() {
-  local file
-  for file in agent.toml apiserver.toml; do
-    sed "s/10.0.0.11/$(address "$1")/" "$EXAMPLES/kubernetes/$file" | on "$1" sh -c "cat >/etc/lvs-agent/$file"
-  done
+  sed "s/10.0.0.13/$(address r1)/" "$EXAMPLES/kubernetes/agent.toml" | put_file "$1" agent.toml
+  sed 's/cp1/d1/; s/cp2/d2/; s/cp3/r1/' "$EXAMPLES/kubernetes/cluster.toml" | put_file "$1" cluster.toml
+  sed "s/10.0.0.11/$(address "$1")/" "$EXAMPLES/kubernetes/apiserver.toml" | put_file "$1" apiserver.toml
+  put_file "$1" enrol.secret <<<"$SECRET"
 }
+has_joined() { [ "$(status_within "$1" .cluster.quorum)" = true ]; }
 
 echo "== the first node"
 configure d1
-sed 's/cp1/d1/; s/cp2/d2/; s/cp3/r1/' "$EXAMPLES/kubernetes/first-cluster.toml" | on d1 sh -c 'cat >/var/lib/lvs-agent/first-cluster.toml'
+on d1 sh -c "$(grep '^sed ' "$EXAMPLES/kubernetes/README.md")"
 expect "its pod starts" start_pod d1
-expect "the hook prints no token" not grep -q lvs1_ "$SCRATCH/last-output"
 expect "it has the VIP without an API server" wait_until 10 holds d1
 sleep 3
 expect "it keeps the VIP while its track fails" holds d1
@@ -37,12 +38,12 @@ POLL=1 wait_until 15 eval '[ "$(status_within d1 ".vips[0].less_fit | length")" 
 
 echo "== two more nodes"
 start watch watch-holders --every 20 --for 100
+configure d1
+expect "the first node loads the full list" show_output within d1 lvs-agent reload
 for host in d2 r1; do
   configure $host
   expect "the pod of $host starts" start_pod $host
-  wait_until 10 responds $host
-  expect_eq "its cluster before it joins" "$(status_within $host .cluster)" null
-  expect "it joins" join_within $host d1
+  POLL=1 expect "it joins" wait_until 15 has_joined $host
   start_api $host
 done
 expect_ok "health with three nodes" d1

@@ -91,17 +91,23 @@ follow d2 '# on lb2, the BACKUP' && take_token || give_up "the BACKUP is not tak
 follow d1 '# on lb1, the MASTER' || give_up "the MASTER is not taken over"
 test_failover "from keepalived" same
 
-# from_nothing PURPOSE HEADING: wipes both nodes, and follows step 1 for one of the setups.
+# from_nothing HEADING AGENT_FILE: wipes both nodes, and follows step 1 for one of the setups.
 from_nothing() {
   local host
   for host in d1 d2; do
     agent $host withdraw >/dev/null 2>&1
     inside $host sh -c 'systemctl stop lvs-agent && rm -rf /etc/lvs-agent/* /var/lib/lvs-agent/*' || give_up "$host is not reset"
   done
-  for host in d1 d2; do follow $host "# on lb1 and lb2, for $1" || give_up "$host is not configured"; done
-  follow d1 '# on lb1' && take_token && follow d2 '# on lb2' || give_up "the cluster does not form"
-  block '# cluster.toml' "### $2" | inside d2 sh -c 'cat >/tmp/cluster.toml'
-  follow d2 '# on either node' || give_up "the file is not applied"
+  follow d1 '# on lb1; copy the file to lb2, with its mode' || give_up "no secret"
+  on d1 tar -cC /etc/lvs-agent enrol.secret | on d2 tar -xC /etc/lvs-agent
+  for host in d1 d2; do
+    setting $host "$2"
+    block '# cluster.toml' "### $1" | on $host sh -c 'cat >/etc/lvs-agent/cluster.toml'
+    follow $host '# on lb1 and lb2' || give_up "$host does not start"
+  done
+  # keepalived needs one of each.
+  expect_eq "$1: commands after the installation" "$(block '# on lb1 and lb2' | grep -vc '^#')" 1
+  expect_eq "$1: files" "$(on d2 ls /etc/lvs-agent | wc -l)" 3
 }
 routine_work() { # NAME
   local host active
@@ -116,7 +122,7 @@ routine_work() { # NAME
 
 # Only this setup uses IPVS, so its output is kept apart.
 SAID=$SCRATCH/said-with-ports
-from_nothing 'named ports' 'Named ports'
+from_nothing 'Named ports' "$(block '# agent.toml')"
 POLL=1 expect "named ports: lb1 serves" wait_until 15 served_by d1
 POLL=1 expect "named ports: health is OK" wait_until 15 agent d1 health
 expect "named ports: the proxy is stopped" follow d1 '# on the active node'
@@ -127,7 +133,7 @@ POLL=1 expect "named ports: clients return to lb1" wait_until 5 served_by d1
 routine_work "named ports"
 
 SAID=$SCRATCH/said
-from_nothing 'a floating address' 'Floating address'
+from_nothing 'Floating address' "$(block '# agent.toml' | sed 's/, "real-server"//' && guide_track)"
 test_failover "floating address" other
 routine_work "floating address"
 

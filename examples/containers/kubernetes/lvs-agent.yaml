@@ -26,22 +26,6 @@ spec:
         capabilities:
           drop: [ALL]
           add: [NET_ADMIN, NET_RAW, IPC_LOCK, SYS_NICE]
-      lifecycle:
-        # Creates the cluster on the first node, where `kubeadm init` waits for the VIP. The file is
-        # deleted afterwards, so a node that loses its disk never starts a second cluster.
-        postStart:
-          exec:
-            command:
-              - sh
-              - -c
-              - |
-                file=/var/lib/lvs-agent/first-cluster.toml
-                [ -e $file ] || exit 0
-                for try in $(seq 20); do
-                  sleep 1
-                  lvs-agent init --if-needed >/dev/null && lvs-agent apply $file && exec rm $file
-                done
-                exit 1
       # Fails only if the agent does not respond. `lvs-agent health` rates the whole cluster, and
       # would have the kubelet restart the nodes that still work.
       livenessProbe:
