@@ -1,15 +1,19 @@
 //! Takes a node into its cluster without a command, by `[enrol]` or `token_file` in agent.toml.
 
 use super::member::Stage;
+use lvs_api::ClusterFiles;
 use lvs_base::{errors::with_sources, tasks::blocking};
 use lvs_cluster::members::{
     self, MemberStartError, NodeIdentity,
     enrol::{Entrance, REFUSED_PAUSE, find_entrance},
 };
-use lvs_model::config::AgentConfig;
+use lvs_model::config::{AgentConfig, cluster};
 use lvs_transport::{files, token::JoinToken};
-use std::{collections::BTreeSet, net::SocketAddr};
+use std::{collections::BTreeSet, net::SocketAddr, path::PathBuf};
 use tokio::{sync::watch, time::sleep};
+
+/// One answer shows that a cluster has outlived its directors, and all are called at once.
+const MAX_SERVERS_ASKED: usize = 64;
 
 /// The end of a node's wait.
 pub enum Enrolled {
@@ -63,9 +67,13 @@ impl<'a> Enrolment<'a> {
             let token = blocking(move || files::join_token(&path)).await;
             return self.join(&config.seeds, token.map_err(|error| with_sources(&error))?).await;
         };
-        let other_nodes = other_nodes(config);
+        let cluster_file = config.cluster_file.clone();
+        let port = config.address.port();
+        let servers = blocking(move || server_agents(cluster_file, port)).await;
+        let other_nodes = servers.iter().flatten().chain(&config.seeds).copied().collect();
         match find_entrance(config, enrol, &other_nodes, &|why| self.report(why)).await {
-            Ok(Entrance::Found) => Ok(Enrolled::Founder),
+            // A bad cluster file hides the servers, which may still be in a cluster.
+            Ok(Entrance::Found) => servers.map(|_| Enrolled::Founder),
             Ok(Entrance::Join { seeds, token }) => self.join(&seeds, token).await,
             Err(source) => {
                 Err(with_sources(&MemberStartError::Listen { addr: config.address, source }))
@@ -88,7 +96,17 @@ impl<'a> Enrolment<'a> {
     }
 }
 
-/// The nodes that may be members of a cluster that has outlived its directors.
-fn other_nodes(config: &AgentConfig) -> BTreeSet<SocketAddr> {
-    config.seeds.iter().copied().collect()
+/// The cluster addresses of some servers in the cluster file that should run an agent.
+fn server_agents(cluster_file: Option<PathBuf>, port: u16) -> Result<BTreeSet<SocketAddr>, String> {
+    let Some(path) = cluster_file else { return Ok(BTreeSet::new()) };
+    let files = ClusterFiles::read(&[path]).map_err(|error| error.to_string())?;
+    let rules = cluster::parse_files(&files.joined(), false)
+        .map_err(|problems| problems.lines().join("; "))?;
+    let mut agents = BTreeSet::new();
+    for (_, _, server) in rules.targets() {
+        if !server.agentless && agents.len() < MAX_SERVERS_ASKED {
+            agents.insert(SocketAddr::new(server.address, port));
+        }
+    }
+    Ok(agents)
 }
