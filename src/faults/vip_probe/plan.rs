@@ -4,7 +4,7 @@ use crate::Gossiped;
 use lvs_cluster::gossip::ClusterView;
 use lvs_dataplane::{
     kernel::Family,
-    reconcile::{Decision, Pool, judge, takes_new},
+    reconcile::{Decision, Pool, judge},
 };
 use lvs_model::{
     Check, CheckKind, Listener, Protocol, RealServer, ServerName, Service,
@@ -198,7 +198,9 @@ pub fn endpoints(
     if sound.is_empty() {
         return Err(if healthy.is_empty() { Unprobed::NoServer } else { Unprobed::Degraded });
     }
-    admit(state, service, mode)?;
+    if mode != ProbeMode::OnDemand {
+        admit_repeated(service)?;
+    }
     let names: Vec<&str> = healthy.iter().map(|server| server.name.as_str()).collect();
     let pool = stable_hash(names.join(" ").as_bytes());
     let mut all = Vec::new();
@@ -232,16 +234,6 @@ pub fn endpoints(
         all.retain(|endpoint| endpoint.check.is_some() || endpoint.allows_bare_connections());
     }
     if all.is_empty() { Err(Unprobed::HalfOpen) } else { Ok(all) }
-}
-
-/// Refuses a pool in which probes would be harmful.
-fn admit(state: &ClusterState, service: &Service, mode: ProbeMode) -> Result<(), Unprobed> {
-    let enabled = service
-        .servers
-        .values()
-        .filter(|server| takes_new(state, &target(service, server), server))
-        .count();
-    if mode == ProbeMode::OnDemand { Ok(()) } else { admit_repeated(service) }
 }
 
 /// Refuses a service in which IPVS would count past probes as present clients.
