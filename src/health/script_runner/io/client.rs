@@ -483,6 +483,7 @@ async fn read_reports(line: Arc<RunnerSocket>) {
 mod tests {
     use super::*;
     use lvs_base::io::{runner_channel, test_clock};
+    use lvs_model::{Environment, RunAs};
     use tokio::task::JoinHandle;
 
     fn runner() -> (ScriptRunner, PacketSocket) {
@@ -577,7 +578,7 @@ mod tests {
             user: RunAs::Root,
             environment: Environment::Agent,
         };
-        let checks = Arc::new([(name.clone(), command)].into());
+        let checks = watch::Sender::new([(name.clone(), command)].into());
         let scripts = ScriptRunner { checks, ..ScriptRunner::off() };
         let (ended, _) = scripts.run_check(subject(), &name, &["id".to_owned()], GRACE).await;
         assert_eq!(ended, ScriptEnd::Unable(COMMAND_WITH_ARGS.to_owned()));

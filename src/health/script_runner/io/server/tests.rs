@@ -348,7 +348,7 @@ async fn only_hooks_leave_daemons_and_commands_take_no_args() {
     let [daemon, leftover] = [&of_hook, &of_track].map(|line| line.strip_suffix(" 0").unwrap());
     wait_until("the track's process to end", || !is_alive(leftover)).await;
     assert!(is_alive(daemon));
-    let daemon = rustix::process::Pid::from_raw(daemon.parse().unwrap()).unwrap();
+    let daemon = Pid::from_raw(daemon.parse().unwrap()).unwrap();
     rustix::process::kill_process(daemon, rustix::process::Signal::KILL).unwrap();
     assert!(matches!(run(hook(), &["x"]).await.ended, ScriptEnd::Unable(_)));
 }
@@ -387,7 +387,7 @@ async fn daemon_outlives_a_timed_out_track_like_keepalived() {
     let [script, "nobody", "daemon"] = ids[..] else { panic!("{ids:?}") };
     wait_until("the script to end", || !is_alive(script)).await;
     assert!(is_alive(daemon));
-    let daemon = rustix::process::Pid::from_raw(daemon.parse().unwrap()).unwrap();
+    let daemon = Pid::from_raw(daemon.parse().unwrap()).unwrap();
     rustix::process::kill_process(daemon, rustix::process::Signal::KILL).unwrap();
 }
 
