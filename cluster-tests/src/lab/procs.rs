@@ -121,6 +121,8 @@ pub fn kill_namespace(inode: u64, limit: Duration) -> Result<()> {
     let left = wait_for_exit(BTreeSet::new(), limit, || {
         let mut found = in_namespace(inode);
         found.retain(|process| process.pid != own);
+        // As in a power loss, no process may see another one end.
+        found.iter().for_each(|process| signal(process.pid, Signal::STOP));
         found.iter().for_each(|process| signal(process.pid, Signal::KILL));
         found
     });
