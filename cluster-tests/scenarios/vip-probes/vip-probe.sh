@@ -21,6 +21,8 @@ repair() {
   no_firewall d1 d2
   on "$second" lvs-agent switchover web --to "$first" >/dev/null
   expect "$first is cleared" wait_until 10 cleared
+  # A broken director would lose it again within this time.
+  sleep 5
   expect "$first keeps the VIP" holds "$first"
   # After a switchover to a less fit director, the former holder leaves it the VIP for a minute. A
   # restart ends that.
