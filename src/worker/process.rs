@@ -313,7 +313,8 @@ impl Worker {
             let config = self.loaded.borrow_and_update().clone();
             let stop = self.stop.child_token();
             stage.send_replace(Stage::Outside);
-            let enrolment = if self.has_left { None } else { Enrolment::new(&config, stage) };
+            let show = |why: &str| stage.send_if_modified(|stage| stage.wait_for_cluster(why));
+            let enrolment = if self.has_left { None } else { Enrolment::new(&config, &show) };
             let serving = requests::serve_outside(&config, &mut self.requests, enrolment, &stop);
             tokio::pin!(serving);
             // It is awaited in either arm, since a join that has begun must finish.

@@ -1,6 +1,5 @@
 //! Takes a node into its cluster without a command, by `[enrol]` or `token_file` in agent.toml.
 
-use super::member::Stage;
 use lvs_api::ClusterFiles;
 use lvs_base::{errors::with_sources, tasks::blocking};
 use lvs_cluster::members::{
@@ -10,7 +9,7 @@ use lvs_cluster::members::{
 use lvs_model::config::{AgentConfig, cluster};
 use lvs_transport::{files, token::JoinToken};
 use std::{collections::BTreeSet, net::SocketAddr, path::PathBuf};
-use tokio::{sync::watch, time::sleep};
+use tokio::time::sleep;
 
 /// One answer shows that a cluster has outlived its directors, and all are called at once.
 const MAX_SERVERS_ASKED: usize = 64;
@@ -22,21 +21,24 @@ pub enum Enrolled {
     Joined(NodeIdentity),
 }
 
+/// Publishes what the node waits for, and returns true if that is new.
+type ShowWait<'a> = dyn Fn(&str) -> bool + Sync + 'a;
+
 pub struct Enrolment<'a> {
     config: &'a AgentConfig,
-    stage: &'a watch::Sender<Stage>,
+    show: &'a ShowWait<'a>,
     has_failed: bool,
 }
 
 impl<'a> Enrolment<'a> {
     /// Returns `None` if agent.toml leaves it to `init` and `join`.
-    pub fn new(config: &'a AgentConfig, stage: &'a watch::Sender<Stage>) -> Option<Self> {
+    pub fn new(config: &'a AgentConfig, show: &'a ShowWait<'a>) -> Option<Self> {
         let peers: Vec<String> = match (&config.enrol, &config.token_file) {
             (Some(enrol), _) => enrol.directors.iter().map(ToString::to_string).collect(),
             (None, Some(_)) => config.seeds.iter().map(ToString::to_string).collect(),
             (None, None) => return None,
         };
-        let enrolment = Self { config, stage, has_failed: false };
+        let enrolment = Self { config, show, has_failed: false };
         enrolment.report(format!("looking for one at {}", peers.join(", ")));
         Some(enrolment)
     }
@@ -89,9 +91,8 @@ impl<'a> Enrolment<'a> {
 
     /// Shows the reason for waiting in `status`, and logs it when it changes.
     fn report(&self, why: String) {
-        if !matches!(&*self.stage.borrow(), Stage::Enrolling(shown) if *shown == why) {
+        if (self.show)(&why) {
             tracing::info!(why, "not in a cluster yet");
-            self.stage.send_replace(Stage::Enrolling(why));
         }
     }
 }

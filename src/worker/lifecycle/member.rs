@@ -75,6 +75,13 @@ pub enum Stage {
 }
 
 impl Stage {
+    /// Enters [`Self::Enrolling`]. Returns true if the reason is new.
+    pub fn wait_for_cluster(&mut self, why: &str) -> bool {
+        let is_new = !matches!(self, Self::Enrolling(shown) if shown == why);
+        *self = Self::Enrolling(why.to_owned());
+        is_new
+    }
+
     /// Returns the running member, or the reason why there is none.
     pub fn member(&self) -> Result<Arc<Member>, AdminError> {
         match self {
