@@ -25,7 +25,7 @@ pub enum Decision {
     Apply,
     /// The cluster has this configuration.
     InForce,
-    /// The file's age is unknown, as after a wipe. Only its next edit is applied.
+    /// There is no record, and the file may be old. Only its next edit is applied.
     Remember,
     /// The cluster has changed since the record, and nobody has asked to load an edit.
     Leave,
@@ -49,7 +49,13 @@ pub fn decide(
     }
     match (record, occasion) {
         (Some(record), _) if record.digest == digest => Decision::Leave,
-        (None, Occasion::Start | Occasion::EarlyReload) => Decision::Remember,
+        (None, Occasion::Start | Occasion::EarlyReload) => {
+            if has_never_had(state, |rules| rules == wanted) {
+                Decision::Apply
+            } else {
+                Decision::Remember
+            }
+        }
         (Some(record), Occasion::Start) if record.revision == state.revision => Decision::Apply,
         (Some(_), Occasion::Start) => Decision::Leave,
         (_, Occasion::Reload | Occasion::EarlyReload) => {
@@ -66,7 +72,12 @@ pub fn decide(
 
 /// True if the cluster has never had a configuration. Labels make revisions too.
 pub fn is_blank(state: &ClusterState) -> bool {
-    state.oldest_revision() == 0 && state.rules_back().all(|(_, rules)| rules.vips.is_empty())
+    has_never_had(state, |rules| !rules.vips.is_empty())
+}
+
+/// True if the history is complete, and no configuration in it meets the condition.
+fn has_never_had(state: &ClusterState, condition: impl Fn(&RuleSet) -> bool) -> bool {
+    state.oldest_revision() == 0 && !state.rules_back().any(|(_, rules)| condition(&rules))
 }
 
 #[cfg(test)]
@@ -87,7 +98,11 @@ mod tests {
 
     /// Revisions 2 to 4 are the versions with those numbers.
     fn history() -> ClusterState {
-        let mut state = ClusterState { level: HISTORY_LEVEL, ..cluster() };
+        history_from(cluster())
+    }
+
+    fn history_from(first: ClusterState) -> ClusterState {
+        let mut state = ClusterState { level: HISTORY_LEVEL, ..first };
         for number in 2..=4 {
             let note = ChangeNote {
                 author: "ann".to_owned(),
@@ -113,7 +128,7 @@ mod tests {
             ("delivered late", 3, Some(2), Reload, Stale(3)),
             ("edited while stopped", 5, Some(4), Start, Apply),
             ("both changed while stopped", 5, Some(3), Start, Leave),
-            ("wiped", 5, None, Start, Remember),
+            ("wiped, with a cut history", 5, None, Start, Remember),
             ("wiped, and reloaded at once", 5, None, EarlyReload, Remember),
             ("new key", 5, None, Reload, Apply),
             ("new key with an old file", 2, None, Reload, Stale(2)),
@@ -127,6 +142,13 @@ mod tests {
                 decide(&state, &version(file), &file.to_string(), record.as_ref(), occasion);
             assert_eq!(decision, expected, "{case}");
         }
+    }
+
+    #[test]
+    fn wiped_director_applies_a_file_that_the_cluster_never_had() {
+        let state = history_from(ClusterState { revision: 0, ..cluster() });
+        assert_eq!(decide(&state, &version(5), "", None, Start), Apply);
+        assert_eq!(decide(&state, &version(3), "", None, Start), Remember);
     }
 
     #[test]

@@ -56,7 +56,7 @@ impl Problem for NotLoaded {
     fn fix(&self) -> String {
         match self.cause {
             Cause::Edited => "run `lvs-agent reload` there",
-            Cause::Superseded => "update it from `lvs-agent export`, or run `lvs-agent apply`",
+            Cause::Superseded => "run `lvs-agent apply` if the file is right, or else update it from `lvs-agent export`",
             Cause::Failed(_) => "`lvs-agent reload` there tries again, and shows the details",
         }
         .to_owned()

@@ -352,8 +352,8 @@ fn parse_input_to_apply(
 }
 
 const IS_EMPTY: &str = "the file has no [[vip]], so applying it would delete the whole cluster \
-     configuration: add one (`lvs-agent export` prints the current ones), or pass --prune to \
-     delete everything";
+     configuration: add one (`lvs-agent export` prints the current ones), or delete everything \
+     with `lvs-agent apply --prune`";
 
 #[cfg(test)]
 mod tests;
