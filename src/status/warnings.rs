@@ -428,8 +428,16 @@ impl<'a> WarningInput<'a> {
     /// while it is reachable.
     fn host(&self, group: &VipGroup, address: IpAddr) -> Option<Warning> {
         let registered = self.state.node_at(address).map(|node| &node.name);
+        let is_in_force = self
+            .state
+            .rules
+            .vips
+            .get(&group.name)
+            .is_some_and(|present| present.addresses.contains(&address));
         let has = |name: &&NodeName| {
+            // A holder has adopted the address, although its list may say otherwise for seconds.
             self.network(name).is_some_and(|network| network.addresses.contains(&address))
+                && !(is_in_force && self.view.holds(name, &group.name))
         };
         let node = registered.or_else(|| self.state.nodes.keys().find(has))?;
         Some(Warning::VipIsAHostsAddress { vip: group.name.clone(), address, node: node.clone() })

@@ -193,6 +193,16 @@ fn vip_equal_to_a_host_address_warns() {
 }
 
 #[test]
+fn adopted_vip_is_no_host_address() {
+    let (state, mut view) = healthy();
+    let group = &state.rules.vips[&name("front")];
+    network(&mut view, "d1").addresses.extend(&group.addresses);
+    assert_eq!(messages(&web(), &state, &view), [""; 0]);
+    network(&mut view, "d2").addresses.extend(&group.addresses);
+    assert_eq!(messages(&web(), &state, &view).len(), group.addresses.len());
+}
+
+#[test]
 fn long_lists_are_cut() {
     let mut state = ClusterState::default();
     let mut view = ClusterView::default();
