@@ -780,7 +780,7 @@ impl EventLoop {
 
     /// Only the latest switchover is timed.
     fn switch_over(&mut self, group: VipName, to: NodeId) {
-        tracing::info!(vip = %group, %to, "switchover started");
+        tracing::info!(vip = %group, "switchover started");
         let held = self
             .leases
             .as_ref()
