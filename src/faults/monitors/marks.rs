@@ -1,7 +1,6 @@
 //! Watches, on the active director, for services whose firewall mark no rule sets.
 //!
-//! Their packets never reach IPVS, so its counters stay silent, and such a service may have no port
-//! that could be probed.
+//! Their packets never reach IPVS, so its counters stay silent, and such a service is not probed.
 
 use super::monitor::{Fact, Facts, Monitor, Reading, Readings};
 use lvs_dataplane::kernel::{ListedService, ServiceKey};
@@ -37,7 +36,24 @@ impl Problem for MarkRuleMissing {
 }
 
 #[derive(Default)]
-pub(super) struct MarkRules;
+pub(super) struct MarkRules {
+    /// For each mark that has had a rule: its count of connections when the rule was first missed.
+    lost_at: BTreeMap<u32, Option<u64>>,
+}
+
+impl MarkRules {
+    /// A connection that arrives without a rule clears the mark, because tc or BPF can set it too.
+    fn is_missing(&mut self, mark: u32, has_rule: bool, connections: u64) -> bool {
+        if has_rule {
+            self.lost_at.insert(mark, None);
+            return false;
+        }
+        match self.lost_at.get_mut(&mark) {
+            Some(lost_at) => connections <= *lost_at.get_or_insert(connections),
+            None => connections == 0,
+        }
+    }
+}
 
 impl Monitor for MarkRules {
     type Problem = MarkRuleMissing;
@@ -48,35 +64,49 @@ impl Monitor for MarkRules {
         facts.active_services().any(|service| matches!(service.listener, Listener::Mark(_)))
     }
 
-    fn needs(&self, facts: &Facts, so_far: &Readings) -> Vec<Reading> {
-        let firewall =
-            (!never_hit(facts, &so_far.counters).is_empty()).then_some(Reading::Firewall);
-        [Reading::Counters].into_iter().chain(firewall).collect()
+    fn needs(&self, _facts: &Facts, _so_far: &Readings) -> Vec<Reading> {
+        // In this order, so that the counters include all that a deleted rule has marked.
+        vec![Reading::Firewall, Reading::Counters]
     }
 
     fn check(&mut self, facts: &Facts, readings: &Readings) -> Vec<MarkRuleMissing> {
-        let mut missing = never_hit(facts, &readings.counters);
-        missing.retain(|service| {
-            readings.firewall.as_ref().is_some_and(|it| it.cannot_set(service.mark))
-        });
+        let Some(firewall) = &readings.firewall else { return Vec::new() };
+        let counts = connections_by_mark(&readings.counters);
+        self.lost_at.retain(|mark, _| counts.contains_key(mark));
+        let mut missing = Vec::new();
+        for service in facts.active_services() {
+            if let Listener::Mark(mark) = service.listener
+                && let Some(&connections) = counts.get(&mark)
+                && self.is_missing(mark, !firewall.cannot_set(mark), connections)
+            {
+                missing.push(MarkRuleMissing { service: service.name.clone(), mark });
+            }
+        }
         missing
     }
 }
 
-/// The active fwmark services for which IPVS has never seen a packet. One packet clears a service,
-/// because tc or BPF can set marks too.
-fn never_hit(facts: &Facts, listed: &[ListedService]) -> Vec<MarkRuleMissing> {
-    let mut is_hit = BTreeMap::<u32, bool>::new();
+fn connections_by_mark(listed: &[ListedService]) -> BTreeMap<u32, u64> {
+    let mut counts = BTreeMap::new();
     for service in listed {
         if let ServiceKey::Mark { mark, .. } = service.key {
-            *is_hit.entry(mark).or_default() |= service.counters.in_packets > 0;
+            *counts.entry(mark).or_default() += service.counters.connections;
         }
     }
-    let missing = facts.active_services().filter_map(|service| match service.listener {
-        Listener::Mark(mark) if is_hit.get(&mark) == Some(&false) => {
-            Some(MarkRuleMissing { service: service.name.clone(), mark })
+    counts
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn deleted_rule_is_missed_until_a_connection_arrives() {
+        let mut rules = MarkRules::default();
+        for (has_rule, connections, is_missing) in
+            [(false, 0, true), (true, 5, false), (false, 7, true), (false, 8, false)]
+        {
+            assert_eq!(rules.is_missing(1, has_rule, connections), is_missing, "{connections}");
         }
-        Listener::Mark(_) | Listener::Ports(..) => None,
-    });
-    missing.collect()
+    }
 }
