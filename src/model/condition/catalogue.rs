@@ -239,7 +239,7 @@ catalogue! {
         causes: [],
         severity: "critical",
         explanation: "no firewall rule on the active director sets the service's `mark`, and IPVS \
-            has never seen a packet for it",
+            gets no new connections for it",
         lead: "service {} is down",
     }
     FtpHelperMissing = "ftp_helper_missing" {
