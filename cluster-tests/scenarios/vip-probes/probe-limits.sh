@@ -25,8 +25,9 @@ limit() {
   local type=ipv4_addr
   [ "$2" = ip ] || type=ipv6_addr
   on "$1" nft "add table inet fw; add set inet fw $2_sources { type $type; flags dynamic; }"
-  firewall "$1" input "$3 tcp flags == syn update @$2_sources { $2 saddr limit rate over 12/minute burst 4 packets } $4"
+  firewall "$1" input "$3 tcp flags == syn update @$2_sources { $2 saddr limit rate over 12/minute burst 4 packets } counter $4"
 }
+has_tripped() { on "$1" nft list chain inet fw input | grep -q 'counter packets [1-9]'; }
 connections() { on "$first" ipvsadm -Lnc | awk -v from="$(address "$second"):" 'index($4, from) && $5 ~ /:7$/' | wc -l; }
 slowed() { status r1 '[.conditions[] | select(.code == "vip_probe_slowed") | .subject] | join(" ")' | grep -qx "$1"; }
 
@@ -61,7 +62,8 @@ expect_le probes_at_an_interval_of_20_s "$(connections)" 2
 mark
 limit "$first" ip "ip daddr $VIP ip saddr != $(address c) tcp dport 80" drop
 limit "$first" ip6 "ip6 daddr $V6" "reject with tcp reset"
-expect "a limit is a warning" wait_until 15 has r1 "warning vip_probe_blocked $first"
+POLL=0.2 wait_until 20 has_tripped "$first" || give_up "the probes do not reach the limit"
+expect "a limit is a warning" wait_until 4 has r1 "warning vip_probe_blocked $first"
 POLL=1 expect "the probes slow down and pass" wait_until 30 slowed "http six"
 unharmed limit
 client && sleep 1
