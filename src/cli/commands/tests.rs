@@ -431,7 +431,7 @@ fn every_command(file: &str, output: &str) -> Vec<String> {
         1h --kind server --json;drain r1;drain r1 --wait --json;disable r1;enable r1 --json;weight \
         r1 5;switchover web;maintenance on;verify;verify --node d2 --json;ipvs list --all;ipvs \
         save --node d1;ipvs zero --all;version;version --json;top r1 --json;history;diff;rollback;\
-        confirm;server list;service list --json;pool list;vip list;events r1;enable r1 --wait";
+        confirm;server list;service list --json;pool list;vip list;events r1;enable r1 --wait;reload";
     lines.split(';').map(|line| line.replace("FILE", file).replace("OUTPUT", output)).collect()
 }
 
@@ -478,7 +478,7 @@ async fn commands_outside_a_cluster_fail_alike() {
     }
     // Skip the commands that work outside a cluster.
     for line in lines.iter().filter(|line| {
-        !["init", "join", "withdraw", "restart", "status", "version"]
+        !["init", "join", "withdraw", "restart", "reload", "status", "version"]
             .contains(&line.split(' ').next().unwrap())
     }) {
         let failed = failure(&dir, line).await;

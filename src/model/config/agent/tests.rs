@@ -149,7 +149,7 @@ colour = true
              info, debug, trace), or module=level, separated by commas",
             "agent.toml:9:1: agent.toml has no key `colour`: expected one of node, roles, \
              address, enrol, interface, seeds, token_file, \
-             data_dir, socket, socket_group, secret_dirs, timing, log, \
+             data_dir, cluster_file, socket, socket_group, secret_dirs, timing, log, \
              zone, bgp, tls, scripts, api, http, command, hook, resource, track, vrrp, notify, \
              interfaces",
         ]
