@@ -30,13 +30,15 @@ use std::{
 };
 use tokio::{
     sync::{oneshot, watch},
-    time::timeout,
+    time::{sleep, timeout},
 };
 use tokio_util::sync::CancellationToken;
 
 /// The runner kills a script at its timeout and reports at once. A report later than this means
 /// that the runner hangs.
 const GRACE: Duration = Duration::from_secs(5);
+/// A runner also ends with a killed guard. The worker then follows, and has nothing to report.
+const EXIT_NOTICE_DELAY: Duration = Duration::from_millis(250);
 
 #[derive(Debug, thiserror::Error)]
 pub enum RunnerChannelError {
@@ -454,29 +456,23 @@ impl Drop for AwaitedReport<'_> {
 }
 
 async fn read_reports(line: Arc<RunnerSocket>) {
-    loop {
+    let error = loop {
         match line.packets.receive::<ScriptReport>(MAX_REPORT_BYTES).await {
             Ok(Some(report)) => line.deliver(report),
             Err(error @ PacketError::Codec(_)) => {
                 tracing::warn!(%error, "invalid message from the script runner")
             }
-            Ok(None) => {
-                break tracing::error!(
-                    "script runner exited, script checks are unavailable on this node: restart \
-                     the agent"
-                );
-            }
-            Err(PacketError::Socket(error)) => {
-                break tracing::error!(
-                    %error,
-                    "cannot read from the script runner, script checks are unavailable on this \
-                     node: restart the agent"
-                );
-            }
+            Ok(None) => break None,
+            Err(PacketError::Socket(error)) => break Some(error),
         }
-    }
+    };
     // Dropping the senders wakes all waiting callers.
     *line.waiting.lock().expect("lock is not poisoned") = PendingReports::RunnerGone;
+    sleep(EXIT_NOTICE_DELAY).await;
+    tracing::error!(
+        error = error.map(tracing::field::display),
+        "script runner exited, script checks are unavailable on this node: restart the agent"
+    );
 }
 
 #[cfg(test)]
