@@ -32,6 +32,13 @@ prepare_for_keepalived() {
     ip rule add priority 10000 ipproto tcp sport $first-$((first + 99)) table 100"
 }
 
+# Linux 7 resizes the connection table as it fills. A connection that IPVS reschedules at that moment
+# has two entries, and can go on with the old one. The clients' fixed schedule can hit that every time.
+fix_table_sizes() {
+  local host
+  for host in d1 d2 keepalived; do ip netns exec $host sysctl -qew net.ipv4.vs.conn_lfactor=7 || return; done
+}
+
 prepare_hosts() {
   local server
   add_host keepalived $KEEPALIVED_HOST "${VIP_OF[keepalived-dr]}" "${VIP_OF[keepalived-nat]}" &&
@@ -39,6 +46,7 @@ prepare_hosts() {
     ip netns exec keepalived sysctl -qw net.ipv4.ip_forward=1 net.ipv4.conf.{all,eth0}.send_redirects=0 &&
     printf 'addr add %s/24 dev eth0\n' "${CLIENT_ADDRESSES[@]}" | ip -n c -batch - || return
   for server in r1 r2 r3; do prepare_for_keepalived $server || return; done
+  fix_table_sizes
 }
 
 # start_web SERVER…: with $CAPACITY, on the ports of the current event.
