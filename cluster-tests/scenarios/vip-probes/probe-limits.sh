@@ -63,7 +63,8 @@ mark
 limit "$first" ip "ip daddr $VIP ip saddr != $(address c) tcp dport 80" drop
 limit "$first" ip6 "ip6 daddr $V6" "reject with tcp reset"
 POLL=0.2 wait_until 20 has_tripped "$first" || give_up "the probes do not reach the limit"
-expect "a limit is a warning" wait_until 4 has r1 "warning vip_probe_blocked $first"
+# The warning needs three throttled diagnoses, and the limit admits one attempt in 5 s.
+expect "a limit is a warning" wait_until 15 has r1 "warning vip_probe_blocked $first"
 POLL=1 expect "the probes slow down and pass" wait_until 30 slowed "http six"
 unharmed limit
 client && sleep 1
