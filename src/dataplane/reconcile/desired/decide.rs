@@ -30,9 +30,9 @@ pub(super) fn decide(
     }
     let evidence = OwnEvidence { input, keys };
     let mut judgement = judge(&evidence, service);
-    let decisions = &mut judgement.decisions;
     let is_in_kernel = |server: &RealServer| evidence.weight_so_far(service, server).is_some();
-    drain::update(input, service, before, is_in_kernel, decisions);
+    drain::update(input, service, before, is_in_kernel, &mut judgement);
+    let decisions = &mut judgement.decisions;
     for decision in decisions.iter_mut() {
         if drain::is_inhibited(service, decision) {
             decision.add_remark(

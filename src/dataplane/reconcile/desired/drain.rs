@@ -14,7 +14,7 @@ use crate::{
     reconcile::{
         clients::Clients,
         decision::{Decision, Drain, OutReason, Presence},
-        pool::Pool,
+        pool::{Judgement, Pool},
     },
 };
 use lvs_model::{RealServer, Scheduler, Service, state::FailureKind};
@@ -39,21 +39,22 @@ enum Prospect {
 /// The state of one address family's pool, for clients that would have to reconnect.
 struct Alternative {
     clients: Clients,
-    /// A server that may serve would take them.
+    /// The sorry server, or a server that may serve, would take them.
     is_usable: bool,
     /// A server is known to pass its checks, even if it is drained.
     passes: bool,
 }
 
 impl Alternative {
-    fn of(pool: &Pool<'_>) -> Self {
-        let presences = || pool.decisions.iter().map(|decision| &decision.presence);
-        let is_below_quorum =
-            presences().any(|presence| matches!(presence, Presence::Out(OutReason::QuorumLost(_))));
+    fn of(service: &Service, pool: &Pool<'_>, sorry_for: &[Clients]) -> Self {
+        let clients = pool.clients;
+        let uses_sorry_server = clients.sorry_server(service).is_some()
+            && (sorry_for.contains(&clients) || sorry_for.contains(&Clients::All));
+        let passes = |decision: &&Decision| matches!(decision.presence, Presence::In { .. });
         Self {
-            clients: pool.clients,
-            is_usable: is_below_quorum || !pool.in_rotation().all(Decision::is_dead_in_rotation),
-            passes: presences().any(|presence| matches!(presence, Presence::In { .. })),
+            clients,
+            is_usable: uses_sorry_server || !pool.in_rotation().all(Decision::is_dead_in_rotation),
+            passes: pool.decisions.iter().any(passes),
         }
     }
 }
@@ -76,16 +77,19 @@ pub(super) fn update(
     service: &Service,
     before: &[Decision],
     is_in_kernel: impl Fn(&RealServer) -> bool,
-    decisions: &mut [Decision],
+    judgement: &mut Judgement,
 ) {
+    let Judgement { decisions, sorry_for } = judgement;
     let Some(limit) = service.when_down.drain_failed else { return };
     if decisions.iter().all(|decision| decision.presence.weight().is_some())
         || !can_exclude_by_weight(input, service)
     {
         return;
     }
-    let alternatives: Vec<Alternative> =
-        Pool::split(&input.state, service, decisions).iter().map(Alternative::of).collect();
+    let alternatives: Vec<Alternative> = Pool::split(&input.state, service, decisions)
+        .iter()
+        .map(|pool| Alternative::of(service, pool, sorry_for))
+        .collect();
     for decision in decisions.iter_mut() {
         let server = &service.servers[&decision.target.server];
         let Some(prospect) = prospect(input, service, decision, &alternatives) else { continue };

@@ -138,6 +138,14 @@ fn silent_pool_keeps_them_until_a_server_is_back() {
 }
 
 #[test]
+fn silent_pool_loses_them_to_the_sorry_server() {
+    let mut pool = Pool::new(with_sorry_server);
+    pool.fail(&[("r1", Stopped), ("r2", Silent), ("r3", Silent)]);
+    assert_eq!(servers(&pool.after(7).desired()), [21, 22, 23, SORRY]);
+    assert_eq!(servers(&pool.after(1).desired()), [21, SORRY]);
+}
+
+#[test]
 fn former_primary_that_restarts_as_one_gets_no_clients() {
     let mut pool = Pool::new(with_role);
     pool.fail(&[("r1", Stopped), ("r3", Standby)]).pass("r2").after(5);
