@@ -10,6 +10,7 @@
 
 use super::monitor::{Fact, Facts, Monitor, Reading, Readings};
 use crate::clients::{Members, Table};
+use lvs_base::clock::BootInstant;
 use lvs_cluster::gossip::ClusterView;
 use lvs_dataplane::kernel::{Counters, ServiceKey, Timeouts};
 use lvs_model::{
@@ -58,6 +59,13 @@ pub enum Stall {
     Servers { service: ServiceName, servers: Vec<ServerName> },
 }
 
+impl Stall {
+    fn service(&self) -> &ServiceName {
+        let (Self::Service(service) | Self::Servers { service, .. }) = self;
+        service
+    }
+}
+
 impl Problem for Stall {
     fn code(&self) -> Code {
         Code::ConnectionsStall
@@ -71,8 +79,7 @@ impl Problem for Stall {
     }
 
     fn subject(&self) -> Subject {
-        let (Self::Service(service) | Self::Servers { service, .. }) = self;
-        Subject::Service(service.clone())
+        Subject::Service(self.service().clone())
     }
 
     fn fix(&self) -> String {
@@ -98,6 +105,31 @@ pub(super) struct Stalls {
     needs_sample: bool,
     /// The checks since the last sample that saw new connections.
     unsampled: u32,
+    history: History,
+}
+
+/// The ends of recent stalls. Their handshakes can stay in the table for longer than the
+/// connections that showed the repair, and must not count again.
+#[derive(Default)]
+struct History {
+    stalled: BTreeSet<ServiceName>,
+    ended_at: BTreeMap<ServiceName, BootInstant>,
+}
+
+impl History {
+    fn record(&mut self, found: &[Stall], now: BootInstant) {
+        let stalled = found.iter().map(Stall::service).cloned().collect();
+        for service in self.stalled.difference(&stalled) {
+            self.ended_at.insert(service.clone(), now);
+        }
+        self.ended_at.retain(|_, end| (now - *end).as_secs() <= u64::from(WINDOW_S));
+        self.stalled = stalled;
+    }
+
+    /// Whether a handshake that has been idle for `idle_s` belongs to a stall that has ended.
+    fn is_past(&self, service: &ServiceName, idle_s: u32, now: BootInstant) -> bool {
+        self.ended_at.get(service).is_some_and(|end| u64::from(idle_s) >= (now - *end).as_secs())
+    }
 }
 
 impl Stalls {
@@ -131,8 +163,11 @@ impl Monitor for Stalls {
     fn check(&mut self, facts: &Facts, readings: &Readings) -> Vec<Stall> {
         let found = readings.connections.as_ref().map_or_else(Vec::new, |(sample, timeouts)| {
             let active = facts.active_services().map(|service| service.vip.clone()).collect();
-            stalls(&facts.state, &facts.view, &active, *timeouts, sample)
+            let is_past =
+                |service: &ServiceName, idle_s| self.history.is_past(service, idle_s, facts.now);
+            stalls(&facts.state, &facts.view, &active, *timeouts, sample, is_past)
         });
+        self.history.record(&found, facts.now);
         let is_used = self.any(readings, |before, now| now.connections > before.connections);
         self.unsampled =
             if readings.connections.is_some() { 0 } else { self.unsampled + u32::from(is_used) };
@@ -207,6 +242,7 @@ fn stalls(
     active: &BTreeSet<VipName>,
     timeouts: Timeouts,
     sample: &Table,
+    is_past: impl Fn(&ServiceName, u32) -> bool,
 ) -> Vec<Stall> {
     let services = ServicesByAddress::new(state, active);
     let (members, mut by_service) =
@@ -219,6 +255,9 @@ fn stalls(
         };
         // With BGP, other directors serve their own clients. Otherwise this one has taken them over.
         if entry.is_synced && state.rules.mode_of(&service.vip).uses_bgp() {
+            continue;
+        }
+        if entry.is_half_open() && is_past(&service.name, idle) {
             continue;
         }
         let times = by_service.entry(&service.name).or_default();
@@ -280,6 +319,28 @@ mod tests {
 
     const TIMEOUTS: Timeouts = Timeouts { tcp: 900, tcp_fin: 120, udp: 300 };
 
+    fn facts(state: ClusterState, view: ClusterView) -> Facts {
+        Facts {
+            now: START,
+            config: agent_config().into(),
+            state: state.into(),
+            view: view.into(),
+            host: Default::default(),
+            drift: Vec::new(),
+            tracks: Default::default(),
+        }
+    }
+
+    fn entry(state: &str, expires_s: u32) -> Connection {
+        Connection {
+            protocol: "TCP".to_owned(),
+            expires_s,
+            state: state.to_owned(),
+            ends: [(host(200), 4000).into(), (host(100), 80).into(), (host(21), 80).into()],
+            engine: None,
+        }
+    }
+
     /// The number of stalls with five handshakes stuck for `idle` seconds, and one other entry.
     fn found(idle: u32, other: Option<(bool, &str, u32)>) -> usize {
         let state = cluster();
@@ -308,7 +369,7 @@ mod tests {
         };
         let sample = [(false, "SYN_RECV", 59 - idle); STUCK].into_iter().chain(other).map(entry);
         let sample = Table::new(sample.map(|connection| (connection, false)));
-        stalls(&state, &view, &[service.vip.clone()].into(), TIMEOUTS, &sample).len()
+        stalls(&state, &view, &[service.vip.clone()].into(), TIMEOUTS, &sample, |_, _| false).len()
     }
 
     #[test]
@@ -326,6 +387,24 @@ mod tests {
     }
 
     #[test]
+    fn only_new_handshakes_bring_an_ended_stall_back() {
+        let (state, view) = healthy();
+        let mut facts = facts(state, view);
+        let mut monitor = Stalls::default();
+        let mut check = |idle: u32, other: Connection| {
+            facts.now = facts.now + Duration::from_secs(2);
+            let mut entries = vec![(entry("SYN_RECV", 59 - idle), false); STUCK];
+            entries.push((other, false));
+            let connections = Some((Table::new(entries), TIMEOUTS));
+            monitor.check(&facts, &Readings { connections, ..Readings::default() }).len()
+        };
+        assert_eq!(check(1, entry("SYN_RECV", 59)), 1);
+        assert_eq!(check(3, entry("ESTABLISHED", 899)), 0);
+        assert_eq!(check(5, entry("CLOSE", 8)), 0);
+        assert_eq!(check(1, entry("CLOSE", 6)), 1);
+    }
+
+    #[test]
     fn director_that_announces_a_group_watches_its_own_clients() {
         let (mut state, mut view) = healthy();
         state.rules.vips.get_mut(&name("front")).unwrap().mode = GroupMode::Anycast;
@@ -337,24 +416,9 @@ mod tests {
         };
         node(&mut view, "d1").holding.clear();
         node(&mut view, "d1").announcements.insert(name("front"), announcement);
-        let facts = Facts {
-            now: START,
-            config: agent_config().into(),
-            state: state.into(),
-            view: view.into(),
-            host: Default::default(),
-            drift: Vec::new(),
-            tracks: Default::default(),
-        };
+        let facts = facts(state, view);
         assert!(Stalls::applies(&facts));
         let stalls_beside = |is_synced| {
-            let entry = |state: &str, expires_s| Connection {
-                protocol: "TCP".to_owned(),
-                expires_s,
-                state: state.to_owned(),
-                ends: [(host(200), 4000).into(), (host(100), 80).into(), (host(21), 80).into()],
-                engine: None,
-            };
             let mut entries = vec![(entry("SYN_RECV", 56), false); STUCK];
             entries.push((entry("ESTABLISHED", 899), is_synced));
             let connections = Some((Table::new(entries), TIMEOUTS));
@@ -377,7 +441,7 @@ mod tests {
                 entries.extend((0..=seconds).map(|idle| entry(*server, "SYN_RECV", 58 - idle)));
             }
             let (view, active) = (ClusterView::default(), [name("front")].into());
-            stalls(&state, &view, &active, TIMEOUTS, &Table::new(entries))
+            stalls(&state, &view, &active, TIMEOUTS, &Table::new(entries), |_, _| false)
         };
         let stall = Stall::Servers { service: name("http"), servers: vec![name("r2")] };
         assert_eq!(found(&[22], SERVER_STALL_S), [stall]);
