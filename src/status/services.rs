@@ -16,7 +16,8 @@ use lvs_model::{
     check::describe_checks,
     state::{Target, Verdict, VerdictReason},
     verdict::{
-        self, Ballot, DynamicWeights, Observation, ObserverPool, ObserverReports, TargetObservers,
+        self, Ballot, DynamicWeights, LocalVerdicts, Observation, ObserverPool, ObserverReports,
+        TargetObservers,
     },
 };
 use std::{borrow::Cow, collections::BTreeSet, time::Duration};
@@ -52,8 +53,9 @@ pub(super) fn list(input: &StatusInput<'_>, max_servers: usize) -> Listed {
     let in_place =
         input.view.nodes.iter().map(|(name, node)| (name.clone(), node.in_place.clone()));
     let vips_ready = in_place.collect();
+    let local_verdicts = local_verdicts(input, &votes);
     let evidence = SharedEvidence::new(state, &vips_ready, &votes.weights)
-        .with_local_verdicts(&input.report.local_verdicts);
+        .with_local_verdicts(&local_verdicts);
     let ballots =
         |target: &Target| verdict::ballots(state, &votes.reports, &votes.observers, target);
     let servers = state.rules.services.values().map(|service| service.servers.len()).sum();
@@ -98,6 +100,16 @@ pub(super) fn list(input: &StatusInput<'_>, max_servers: usize) -> Listed {
         }
     }
     Listed { services, counts, pools }
+}
+
+/// The verdicts that replace the committed ones while there is no quorum. A director shows those
+/// that it acts on. Another node counts the votes in the same way, unless it is cut off itself.
+fn local_verdicts<'a>(input: &StatusInput<'a>, votes: &Votes<'_>) -> Cow<'a, LocalVerdicts> {
+    let is_cut_off = input.view.others(input.me).next().is_none();
+    if input.raft.quorum || input.state.is_director(input.me) || is_cut_off {
+        return Cow::Borrowed(&*input.report.local_verdicts);
+    }
+    Cow::Owned(verdict::local_verdicts(input.me, input.state, &votes.reports, &votes.observers))
 }
 
 /// The directors' decisions, without their own probe results and connections.

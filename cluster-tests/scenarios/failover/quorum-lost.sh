@@ -33,6 +33,8 @@ expect "it logs fallback mode" logged "holding the VIP in fallback mode" "$secon
 expect "status reports it" mode_is "$second" fallback
 expect "status calls it a problem" problem "$second" "VIP group web (is|has been) active on $second in fallback mode"
 expect "the dead servers are out of both pools, though there is no quorum" wait_until 10 both uses_only_r4
+shows_only_r4() { [ "$(status r4 '[.services[0].servers[] | select(.verdict == "up") | .name] | join(" ")')" = r4 ]; }
+expect "a real server shows them as down too" wait_until 5 shows_only_r4
 watching 3
 collect watch
 expect_eq "changes of holder without a majority" "$(value changes "$LINE")" 0

@@ -40,6 +40,24 @@ fn votes_show_each_observers_result_and_age() {
 }
 
 #[test]
+fn real_server_without_quorum_counts_the_votes() {
+    let mut world = World::healthy();
+    world.me = name("r2");
+    for node in ["d1", "r2"] {
+        world.reports(node, HealthState::Down, 7_500);
+    }
+    for node in ["d2", "r1"] {
+        world.node(node).live = false;
+    }
+    assert_eq!(world.server("r1").verdict, VerdictStatus::Up, "the leader decides");
+    world.raft.quorum = false;
+    let server = world.server("r1");
+    assert_eq!((server.verdict, server.state), (VerdictStatus::Down, Rotation::Out));
+    world.node("d1").live = false;
+    assert_eq!(world.server("r1").verdict, VerdictStatus::Up, "r2 is cut off");
+}
+
+#[test]
 fn unable_observer_is_replaced_but_late_one_is_not() {
     let mut world = World::healthy();
     world.reports("d1", HealthState::Up, 7_500);
