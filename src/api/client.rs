@@ -18,8 +18,8 @@ use crate::{
     SwitchoverResponse, TimingRequest, TimingStatus, TokenRequest, TokenStatus, TrafficEffect,
     TrafficGuard, UpgradeStatus, Version, WithdrawResponse, ZeroRequest,
     limits::{
-        CHANGE_DEADLINE, JOIN_DEADLINE, READ_DEADLINE, RELOAD_DEADLINE, switchover_deadline,
-        time_for_bytes,
+        CHANGE_DEADLINE, DEPARTURE_DEADLINE, JOIN_DEADLINE, READ_DEADLINE, RELOAD_DEADLINE,
+        switchover_deadline, time_for_bytes,
     },
     verification::Verification,
 };
@@ -262,12 +262,12 @@ impl Client {
     }
 
     pub async fn leave(&self, request: &LeaveRequest) -> Result<(), ClientError> {
-        self.send_unit(Method::POST, "/v1/leave", request, JOIN_DEADLINE).await
+        self.send_unit(Method::POST, "/v1/leave", request, DEPARTURE_DEADLINE).await
     }
 
     /// Takes the node out of service.
     pub async fn withdraw(&self) -> Result<WithdrawResponse, ClientError> {
-        self.send(Method::POST, "/v1/withdraw", &(), CHANGE_DEADLINE).await
+        self.send(Method::POST, "/v1/withdraw", &(), DEPARTURE_DEADLINE).await
     }
 
     /// Loads the agent's files.

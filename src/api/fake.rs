@@ -65,6 +65,8 @@ pub struct Fake {
     pub warnings: Mutex<Vec<Warning>>,
     /// `join` blocks until this is notified.
     pub gate: Notify,
+    /// `withdraw` waits here twice: as its units begin to stop, and until they have stopped.
+    pub slow_units: Option<tokio::sync::Barrier>,
     pub finished: AtomicUsize,
     /// `state` fails from this revision on.
     pub stops_at: Option<u64>,
@@ -92,6 +94,7 @@ impl Default for Fake {
             pending: Mutex::default(),
             warnings: Mutex::default(),
             gate: Notify::default(),
+            slow_units: None,
             finished: AtomicUsize::default(),
             stops_at: None,
             restart_error: None,
@@ -416,6 +419,10 @@ impl MembersAdmin for Fake {
 
     fn withdraw(&self, _: TrafficGuard) -> AdminFuture<'_, WithdrawResponse> {
         Box::pin(async move {
+            if let Some(units) = &self.slow_units {
+                units.wait().await;
+                units.wait().await;
+            }
             let node = if self.outside { "d9" } else { "d1" }.parse().unwrap();
             Ok(WithdrawResponse {
                 changed: true,

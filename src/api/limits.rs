@@ -25,6 +25,8 @@ const LONGEST_MOVE_S: u64 = 2;
 /// A join retries its seeds and may wait for a snapshot. An overloaded cluster of 80 nodes has taken
 /// more than a minute to admit one.
 pub const JOIN_DEADLINE: Duration = Duration::from_secs(360);
+/// `leave` and `withdraw` wait for the units of `[[resource]]` to stop, one after another.
+pub(crate) const DEPARTURE_DEADLINE: Duration = Duration::from_secs(360);
 /// The lifetime of a read-only client's connection, which bounds how long it pins a response.
 pub(crate) const READER_CONNECTION_DEADLINE: Duration = Duration::from_secs(180);
 

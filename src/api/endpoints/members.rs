@@ -12,7 +12,7 @@ use crate::{
     handler::{
         Api, EmptyResponse, JsonBody, PathName, UrlQuery, require_range, require_roles, slow_read,
     },
-    limits::{CHANGE_DEADLINE, JOIN_DEADLINE},
+    limits::{CHANGE_DEADLINE, DEPARTURE_DEADLINE, JOIN_DEADLINE},
     route::Route,
 };
 use axum::{
@@ -263,8 +263,11 @@ async fn leave(
     body: JsonBody<Option<LeaveRequest>>,
 ) -> EmptyResponse {
     let (request, guard) = (body?.0.unwrap_or_default(), guard?.0);
-    api.change_unit(JOIN_DEADLINE, move |admin| async move { admin.leave(request, guard).await })
-        .await
+    api.change_unit(
+        DEPARTURE_DEADLINE,
+        move |admin| async move { admin.leave(request, guard).await },
+    )
+    .await
 }
 
 async fn withdraw(
@@ -273,7 +276,7 @@ async fn withdraw(
 ) -> Result<Json<WithdrawResponse>, FailureResponse> {
     let guard = guard?.0;
     let admin = api.admin.clone();
-    api.change(CHANGE_DEADLINE, async move { admin.withdraw(guard).await }).await.map(Json)
+    api.change(DEPARTURE_DEADLINE, async move { admin.withdraw(guard).await }).await.map(Json)
 }
 
 async fn restart_worker(State(api): State<Api<dyn MembersAdmin>>) -> EmptyResponse {

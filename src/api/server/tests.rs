@@ -332,6 +332,23 @@ async fn change_outlives_its_client_and_blocks_others() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn withdraw_waits_for_slow_units() {
+    let dir = SocketDir::new("slow-units");
+    let fake = Arc::new(Fake { slow_units: Some(tokio::sync::Barrier::new(2)), ..Fake::default() });
+    let (client, shutdown, server) = start(&dir, &fake);
+    let withdrawal = tokio::spawn(async move { client.withdraw().await.is_ok() });
+    let units = fake.slow_units.as_ref().unwrap();
+    units.wait().await;
+    for _ in 0..90 {
+        tokio::time::advance(Duration::from_secs(1)).await;
+    }
+    units.wait().await;
+    assert!(withdrawal.await.unwrap());
+    shutdown.cancel();
+    server.await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
 async fn timed_out_change_releases_the_lock() {
     let api = Api::new(Arc::new(Fake::default()), &ChangeLock::default());
     let late = api.change::<()>(SOON, std::future::pending()).await.unwrap_err();

@@ -43,7 +43,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 pub const DRAIN_TIME: Duration = Duration::from_secs(1);
 
 /// The longest time for which `withdraw` waits for open connections. It is what Docker gives a
-/// container to stop, and leaves time for the rest within the API's deadline.
+/// container to stop, and leaves time for the rest within the 20 s that it gets at shutdown.
 const MAX_DRAIN_TIME: Duration = Duration::from_secs(10);
 
 /// The time that a node keeps serving after it has left or announced its withdrawal, so that the
