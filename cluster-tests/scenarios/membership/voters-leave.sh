@@ -19,7 +19,6 @@ figure founder_left_ms "$WAITED"
 expect "d2 accepts a configuration change" applies d2
 
 expect "d1 comes back" comes_back d1 d2
-expect "it is reachable from d2" wait_until 10 reachable_count_is d2 2
 expect_eq "the voters" "$(voters d1)" d2
 # The other node removes the sole voter while it runs.
 expect "d1 removes d2" on d1 lvs-agent node remove d2 --yes

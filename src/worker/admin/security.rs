@@ -2,7 +2,9 @@
 //! Raft proposal.
 
 use super::safety_task;
-use crate::lifecycle::{admin_errors::refusal_from, member::Member};
+use crate::lifecycle::{
+    admin_errors::refusal_from, gossip_wait_task::until_allowed, member::Member,
+};
 use lvs_api::{
     AdminError, CreatedIdentity, CreatedToken, IdentityRequest, IdentityStatus, TokenRequest,
     TokenStatus, TrafficGuard,
@@ -135,16 +137,32 @@ pub async fn remove_node(
             "{name} is this node: use `lvs-agent leave`, which also cleans up locally"
         )));
     }
-    let state = member.state();
-    if let Some(node) = state.nodes.get(&name) {
-        let (view, voters) = (member.view(), member.raft().view().borrow().voters.clone());
-        let check = RemovalCheck { state: &state, view: &view, voters: &voters };
-        check.check_directors_without(&name).map_err(AdminError::Refused)?;
-        check.check_quorum_without(node.id).map_err(AdminError::NoQuorum)?;
-    }
+    until_allowed(|| check_removal(member, &name)).await?;
     safety_task::commit(member, Command::NodeRemoved(name.clone()), (guard, None), |_| Ok(()))
         .await?;
     tracing::info!(node = %name, "administrator removed a node");
+    Ok(())
+}
+
+fn check_removal(member: &Member, name: &NodeName) -> Result<(), AdminError> {
+    let state = member.state();
+    let Some(node) = state.nodes.get(name) else { return Ok(()) };
+    let voters = member.raft().view().borrow().voters.clone();
+    let check = RemovalCheck { state: &state, view: &member.view(), voters: &voters };
+    check.check_directors_without(name).map_err(AdminError::Refused)?;
+    check.check_quorum_without(node.id).map_err(AdminError::NoQuorum)
+}
+
+/// A node that stops being a director deletes its copy of the CA key.
+fn check_demotion(member: &Member, name: &NodeName) -> Result<(), AdminError> {
+    let state = member.state();
+    let check = RemovalCheck { state: &state, view: &member.view(), voters: &BTreeSet::new() };
+    check.check_directors_without(name).map_err(AdminError::Refused)?;
+    if !state.directors().any(|node| node.name != *name) {
+        return Err(AdminError::Refused(format!(
+            "{name} is the only director: add another director first"
+        )));
+    }
     Ok(())
 }
 
@@ -154,17 +172,8 @@ pub async fn set_roles(
     roles: Roles,
     guard: TrafficGuard,
 ) -> Result<(), AdminError> {
-    let state = member.state();
     if !roles.has(Role::Director) {
-        // A node that stops being a director deletes its copy of the CA key.
-        let (view, voters) = (member.view(), BTreeSet::new());
-        let check = RemovalCheck { state: &state, view: &view, voters: &voters };
-        check.check_directors_without(&name).map_err(AdminError::Refused)?;
-        if !state.directors().any(|node| node.name != name) {
-            return Err(AdminError::Refused(format!(
-                "{name} is the only director: add another director first"
-            )));
-        }
+        until_allowed(|| check_demotion(member, &name)).await?;
     }
     let command = Command::NodeRoles { name: name.clone(), roles: roles.clone() };
     safety_task::commit(member, command, (guard, None), |_| Ok(())).await?;

@@ -8,6 +8,7 @@ pub mod boot_task;
 pub mod channels;
 mod drain_task;
 pub mod enrol_task;
+pub mod gossip_wait_task;
 pub mod member;
 pub mod member_error;
 pub mod recovery_task;

@@ -3,6 +3,7 @@
 use super::{
     admin_errors::{proposal_error, refusal_from},
     drain_task::connections_end,
+    gossip_wait_task::until_allowed,
     member_error::MemberError,
     recovery_task,
     requests::{self, MemberAction, PendingEntry, WorkerRequest},
@@ -370,8 +371,9 @@ impl Running {
         // A removed node has no cluster to notify; only the local cleanup remains.
         let removed = self.cluster.raft().view().borrow().refused.is_some();
         if !removed && !force {
-            self.check_may_leave(alone, confirmed)
-                .map_err(|error| NotLeft { error, has_released: false })?;
+            let check = || self.check_may_leave(alone, confirmed);
+            let allowed = if alone { check() } else { until_allowed(check).await };
+            allowed.map_err(|error| NotLeft { error, has_released: false })?;
         }
         self.drain_servers().await;
         let _units_stopped = self.resources.pause(None).await;
