@@ -747,6 +747,7 @@ impl LifecycleAdmin for Fake {
             Ok(TimingStatus {
                 timing,
                 running: timing,
+                nodes: Default::default(),
                 changed: timing != TimingProfile::default(),
             })
         })

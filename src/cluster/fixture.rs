@@ -31,6 +31,7 @@ impl Cluster {
                 withdrawn: false,
                 lacks_scripts: false,
                 unstarted_units: Default::default(),
+                timing: None,
                 build: Default::default(),
                 replica: Default::default(),
             };

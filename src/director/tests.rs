@@ -384,6 +384,7 @@ fn withdrawn_node_reports_all_vips_unavailable() {
         withdrawn: false,
         lacks_scripts: false,
         unstarted_units: Default::default(),
+        timing: None,
         build: Default::default(),
         replica: Default::default(),
     };
@@ -441,6 +442,7 @@ fn withdrawing_last_director_warns() {
             withdrawn,
             lacks_scripts: false,
             unstarted_units: Default::default(),
+            timing: None,
             build: Default::default(),
             replica: Default::default(),
         };

@@ -8,7 +8,7 @@ runs() { local host && for host in d1 d2 r1 r2 r3; do [ "$(on $host lvs-agent ti
 changes_to() {
   traffic 120
   expect "timing $1 succeeds" show_output on d2 lvs-agent timing "$1"
-  POLL=2 expect "every node runs $1" wait_until 40 runs "$1"
+  expect "every node runs $1" runs "$1"
   sleep 2
   undisturbed
 }

@@ -301,6 +301,7 @@ fn node_state_entries() -> Vec<u8> {
         withdrawn: true,
         lacks_scripts: true,
         unstarted_units: Default::default(),
+        timing: None,
         build: Default::default(),
         replica: Default::default(),
         key_inventory: KeyInventory {

@@ -193,12 +193,15 @@ pub struct TimingRequest {
 }
 
 /// The timing profile.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct TimingStatus {
     /// The cluster's profile.
     pub timing: TimingProfile,
     /// The profile of this node. It follows a change within half a minute.
     pub running: TimingProfile,
+    /// The profiles of the reachable nodes, except those of versions before 0.5.0.
+    #[serde(default)]
+    pub nodes: BTreeMap<NodeName, TimingProfile>,
     /// True if the request changed the cluster's profile.
     pub changed: bool,
 }

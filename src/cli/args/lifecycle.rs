@@ -118,7 +118,7 @@ pub struct TimingArgs {
     /// Change to this profile: fast, lan or wan.
     #[arg(value_name = "PROFILE")]
     pub profile: Option<lvs_model::TimingProfile>,
-    /// Print JSON: the profiles of the cluster and of this node.
+    /// Print JSON: the profiles of the cluster and of its nodes.
     #[arg(long)]
     pub json: bool,
 }

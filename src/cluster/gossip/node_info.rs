@@ -1,6 +1,6 @@
 //! A node's description of itself, gossiped as JSON. Every version ignores unknown fields.
 
-use lvs_model::{Fingerprint, KeyId, Level, Roles, VipName, is_default};
+use lvs_model::{Fingerprint, KeyId, Level, Roles, TimingProfile, VipName, is_default};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
 
@@ -27,6 +27,9 @@ pub struct NodeInfo {
     /// The VIP groups, as agent.toml names them, whose `[[resource]]` units do not all run here.
     #[serde(default, skip_serializing_if = "is_default")]
     pub unstarted_units: BTreeSet<VipName>,
+    /// The profile with which its worker started. Versions before 0.5.0 do not report it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub timing: Option<TimingProfile>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub build: BuildInfo,
     #[serde(default, skip_serializing_if = "is_default")]

@@ -302,6 +302,7 @@ mod tests {
             withdrawn: false,
             lacks_scripts: false,
             unstarted_units: Default::default(),
+            timing: None,
             build: Default::default(),
             replica: Default::default(),
         };

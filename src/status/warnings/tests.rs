@@ -315,6 +315,7 @@ fn observers_without_scripts_warn() {
             withdrawn: false,
             lacks_scripts: true,
             unstarted_units: Default::default(),
+            timing: None,
             build: Default::default(),
             replica: Default::default(),
         };

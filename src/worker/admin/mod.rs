@@ -21,6 +21,7 @@ mod safety_task;
 mod security;
 mod switchover;
 mod switchover_task;
+mod timing_task;
 mod traffic_effect;
 mod verify_task;
 mod vip_conflicts;
@@ -472,40 +473,11 @@ impl LifecycleAdmin for Agent {
     }
 
     fn timing(&self) -> AdminFuture<'_, TimingStatus> {
-        Box::pin(async move {
-            let member = self.member()?;
-            Ok(TimingStatus {
-                timing: member.state().timing,
-                running: member.timing(),
-                changed: false,
-            })
-        })
+        Box::pin(async move { Ok(timing_task::status(&*self.member()?)) })
     }
 
     fn set_timing(&self, timing: TimingProfile) -> AdminFuture<'_, TimingStatus> {
-        Box::pin(async move {
-            let member = self.director()?;
-            let (state, unreachable) = (member.state(), member.view().unreachable());
-            let changed = state.timing != timing;
-            if changed {
-                // One that learnt of it late could request leases that the others no longer grant.
-                let is_needed = |node: &&lvs_model::NodeRecord| {
-                    state.is_director(&node.name)
-                        || member.raft().view().borrow().voters.contains(&node.id)
-                };
-                let mut needed = state.nodes.values().filter(is_needed);
-                if let Some(node) = needed.find(|node| unreachable.contains(&node.name)) {
-                    return Err(AdminError::Refused(format!(
-                        "the timing profile was not changed, because {} is unreachable: bring it back, \
-                     or remove it from the cluster",
-                        node.name
-                    )));
-                }
-                member.change(Command::SetTiming(timing)).await?;
-                tracing::info!(%timing, "administrator changed the timing profile");
-            }
-            Ok(TimingStatus { timing, running: member.timing(), changed })
-        })
+        Box::pin(async move { timing_task::change(&*self.director()?, timing).await })
     }
 
     fn backup(&self) -> AdminFuture<'_, BackupResponse> {

@@ -480,6 +480,7 @@ impl Member {
             withdrawn: *withdrawn.borrow(),
             lacks_scripts: config.scripts.is_none() && config.commands.is_empty(),
             unstarted_units: Default::default(),
+            timing: Some(identity.timing),
             build,
             replica: Default::default(),
         };

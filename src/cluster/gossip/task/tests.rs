@@ -37,6 +37,7 @@ fn node_state(addr: SocketAddr, revision: u64) -> NodeState {
         withdrawn: false,
         lacks_scripts: false,
         unstarted_units: Default::default(),
+        timing: None,
         build: Default::default(),
         replica: Default::default(),
     };
