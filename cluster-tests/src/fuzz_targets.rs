@@ -3,6 +3,7 @@
 
 mod chains;
 mod datagram;
+mod frames;
 mod gossip;
 mod guard;
 mod health;
@@ -77,6 +78,7 @@ pub fn targets() -> Vec<Target> {
     [
         chains::targets(),
         datagram::targets(),
+        frames::targets(),
         gossip::targets(),
         guard::targets(),
         health::targets(),

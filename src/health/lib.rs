@@ -54,6 +54,7 @@ pub mod testing {
             lateness::Lateness,
             state_machine::{Observer, ObserverEffect, ObserverEvent},
         },
+        path_probe::packets::reply as path_reply,
         probes::{
             io::{dns, http::head::HeadParser, tls::verify_unsigned},
             protocols::{self, ProbeParams, conversation::Action},

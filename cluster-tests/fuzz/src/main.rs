@@ -17,10 +17,8 @@ use cluster_tests::{
     lab::report,
 };
 use libfuzzer_sys::fuzz_target;
-use rustix::{
-    process::{Signal, getpid, kill_process},
-    time::{ClockId, clock_gettime},
-};
+use lvs_base::clock::thread_cpu_us;
+use rustix::process::{Signal, getpid, kill_process};
 use std::{env, fs, path::PathBuf, process, time::Duration};
 
 // libFuzzer replaces `memcmp` and its relatives with versions that need the dynamic linker. Naming
@@ -78,14 +76,14 @@ impl Run {
 
     /// Panics if the parser needs too much memory or time for the length of the input.
     fn try_input(&self, input: &[u8]) {
-        let started = cpu_time();
+        let started = Duration::from_micros(thread_cpu_us());
         let (_, peak) = meter::peak_of(|| (self.target.parse)(input));
         let (per_byte, constant) = self.target.memory;
         let allowed = per_byte * input.len() + constant;
         assert!(peak <= allowed, "{peak} bytes of memory, but only {allowed} are allowed");
 
         let Some(duration) = self.duration else { return };
-        let now = cpu_time();
+        let now = Duration::from_micros(thread_cpu_us());
         let taken = now - started;
         let allowed = self.time_limit(input);
         assert!(taken <= allowed, "{taken:?} of CPU time, but only {allowed:?} are allowed");
@@ -99,9 +97,4 @@ impl Run {
         let kib = u32::try_from(input.len() >> 10).unwrap_or(u32::MAX);
         (TIME_PER_INPUT + TIME_PER_KIB * kib) * self.target.time_factor * INSTRUMENTATION_FACTOR
     }
-}
-
-/// The CPU time of this thread, which other load does not affect.
-fn cpu_time() -> Duration {
-    clock_gettime(ClockId::ThreadCPUTime).try_into().expect("CPU time is not negative")
 }

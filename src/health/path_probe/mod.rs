@@ -9,7 +9,7 @@ mod demand;
 mod destinations;
 mod io;
 mod pacing;
-mod packets;
+pub(crate) mod packets;
 mod task;
 
 pub use io::{

@@ -63,12 +63,14 @@ pub use self::{
 
 #[cfg(feature = "testing")]
 pub use self::{
+    arp::{announcements as arp_announcements, classify as classify_arp},
     arp_budget::{ArpBudget, Urgency},
     clock_rates::ClockStamp,
     effect::Effect,
     group_state::LINGER_TIME,
     groups::{Groups, LeaseEvent, Moment},
     kernel_queue::KernelQueue,
+    nd::{announcement as nd_announcement, classify as classify_nd, source as nd_source},
     placement::Placement,
     probe_pacer::{ProbeForm, ProbePacer},
 };
