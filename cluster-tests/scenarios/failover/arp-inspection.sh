@@ -4,6 +4,7 @@
 # hide a dead network. With `arp_limit`, many VIPs keep to the limit too.
 # lab: --cluster none --real-servers 1 --packages nft:nftables -- it plays a dozen faults in turn
 . "$(dirname "$0")/../lib.sh"
+. "$(dirname "$0")/../lib/arp.sh"
 
 SECOND=10.0.0.101
 group() { printf '[[vip]]\nname = "%s"\naddresses = ["%s"]\ninterface = "eth0"\n' "$1" "$2"; }
@@ -16,18 +17,6 @@ move_to() {
   local name
   for name in web second; do on "$1" lvs-agent switchover $name --to "$1" --wait; done
   expect "$1 has both VIPs" wait_until 5 has_vips "$1" 2
-}
-# within_limit NAME: judges the frames that have entered the nodes' switch ports since the last call.
-JUDGED=0
-within_limit() {
-  sleep 2.5
-  expect_le "$1_frames_per_s" "$(awk -v judged=$JUDGED '$2 ~ /^[dr][0-9]-0$/ && $3 != "Out" {
-      sent[$2, ++last[$2]] = $1
-      while ($1 - sent[$2, old[$2] + 1] >= 1) old[$2]++
-      if (NR > judged && last[$2] - old[$2] > most) most = last[$2] - old[$2]
-    } END { print most }' "$SCRATCH/frames")" 15
-  JUDGED=$(wc -l <"$SCRATCH/frames")
-  cp "$SCRATCH/frames" "$LVS_LAB_LOG/frames.log"
 }
 # fail_over NAME MILLISECONDS: d1 loses power, and returns after d2 has taken over.
 fail_over() {
@@ -45,7 +34,7 @@ isolate() {
     add rule ip cut out meta l4proto { tcp, udp } th dport 7400-7401 drop'
 }
 
-start frames sh -c 'exec tcpdump -i any -n -tt -l --immediate-mode -s 80 arp 2>/dev/null'
+capture_arp
 { group web "$VIP" && group second $SECOND; } >"$SCRATCH/cluster.toml"
 form-cluster --hosts d1,d2,r1 "$SCRATCH/cluster.toml" || give_up "no cluster"
 settle

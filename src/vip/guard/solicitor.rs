@@ -23,8 +23,6 @@ const MIN_INTERVAL: Duration = Duration::from_millis(15);
 const LONG_SILENCE: Duration = Duration::from_secs(1);
 /// Under an ARP limit: the requests of a silence that are sent in quick pairs.
 const BURST: usize = 7;
-/// Under an ARP limit: the unanswered requests after which a lone node needs the whole search.
-const LONE_AFTER: usize = 4;
 /// Under an ARP limit: the most requests at once after that burst.
 const MAX_CATCH_UP: u32 = 4;
 /// Under an ARP limit: one request in this many goes to the host that is likeliest to respond.
@@ -44,6 +42,8 @@ pub struct Solicitor {
     silence: Option<Silence>,
     /// The start of the last silence that has ended.
     answered_at: Option<BootInstant>,
+    /// Under an ARP limit: there is no gateway, and the only known host, if any, is silent.
+    is_lone: bool,
 }
 
 /// The solicitations since the last frame.
@@ -54,9 +54,6 @@ struct Silence {
     sent: usize,
     next: BootInstant,
     is_long: bool,
-    /// Under an ARP limit: there is no gateway, at most one host is known, and the nearest addresses
-    /// are silent. A paced search for another host could take over a minute.
-    is_lone: bool,
 }
 
 /// The frames to send now.
@@ -85,6 +82,7 @@ impl Solicitor {
             self.answered_at = Some(silence.since);
         }
         if let Some(sender) = sender {
+            self.is_lone = false;
             self.recent.retain(|host| *host != sender);
             self.recent.insert(0, sender);
             self.recent.truncate(RECENT_HOSTS);
@@ -125,19 +123,10 @@ impl Solicitor {
         Some(Solicitation { hosts, is_wide, reports_silence: is_long && !before.is_long })
     }
 
-    /// Returns true if [`Self::next_within`] applies. The default limit is only a guess, so it does
-    /// not hold up a lone node's search.
-    pub fn is_paced(&self, budget: &ArpBudget) -> bool {
-        budget.is_limited() && (budget.configured.is_some() || !self.is_lone())
-    }
-
-    /// Returns true if silence means nothing, because a configured limit holds up that search.
-    pub fn is_untestable(&self, budget: &ArpBudget) -> bool {
-        self.is_lone() && self.is_paced(budget)
-    }
-
-    fn is_lone(&self) -> bool {
-        self.silence.is_some_and(|silence| silence.is_lone)
+    /// Returns true if only a paced search can find a host that responds. That may take over a
+    /// minute.
+    pub const fn is_lone(&self) -> bool {
+        self.is_lone
     }
 
     /// Like [`Self::next`] under an ARP limit: the same hosts take turns. Returns `None` if a
@@ -174,10 +163,8 @@ impl Solicitor {
         let mut seen: BTreeSet<IpAddr> = own.into_iter().chain([vip]).map(IpAddr::V4).collect();
         hosts.retain(|host| seen.insert(*host));
         let knows_too_few = hosts.len() <= 1 && !hosts.iter().any(|host| gateways.contains(host));
-        if knows_too_few && before.sent >= LONE_AFTER && !before.is_lone {
-            let next = now + MIN_INTERVAL;
-            self.silence = Some(Silence { sent: SEARCH_AFTER, next, is_lone: true, ..before });
-            return Some(Requests::default());
+        if before.sent > 0 {
+            self.is_lone = knows_too_few;
         }
         let mut strangers = Vec::new();
         if hosts.len() <= 1 && before.sent + count > hosts.len() {
@@ -197,13 +184,7 @@ impl Solicitor {
     }
 
     fn silence(&self, now: BootInstant) -> Silence {
-        self.silence.unwrap_or(Silence {
-            since: now,
-            sent: 0,
-            next: now,
-            is_long: false,
-            is_lone: false,
-        })
+        self.silence.unwrap_or(Silence { since: now, sent: 0, next: now, is_long: false })
     }
 }
 
@@ -307,29 +288,25 @@ mod tests {
 
     #[test]
     fn limited_search_starts_beside_the_own_address() {
-        assert_eq!(limited_requests(&[11]).1[..4], [11, 13, 10, 11].map(host));
+        assert_eq!(limited_requests(&[11]).1, [11, 13, 10, 11, 14, 9, 11, 15, 8, 11, 16].map(host));
     }
 
     #[test]
-    fn lone_survivor_does_not_wait_for_a_paced_search() {
-        for (configured, gateway, is_paced, is_untestable) in [
-            (None, None, false, false),
-            (Some(15), None, true, true),
-            (None, Some(host(1)), true, false),
-        ] {
+    fn survivor_without_gateway_is_lone_until_a_host_is_named() {
+        for (gateway, is_lone) in [(None, true), (Some(host(1)), false)] {
             let mut budget = ArpBudget::default();
-            budget.configured = configured;
             let mut solicitor = Solicitor::default();
             let known = || (gateway.into_iter().collect(), vec![Ipv4Addr::new(192, 0, 2, 1)]);
-            for millis in [0, 25, 50] {
+            for millis in [0, 25] {
+                assert!(!solicitor.is_lone());
                 let now = BootInstant::from_boot(Duration::from_millis(millis));
                 let place = (1, Ipv4Addr::new(192, 0, 2, 100));
                 solicitor.next_within(&mut budget, place, None, known, now).unwrap();
             }
-            assert_eq!(solicitor.is_paced(&budget), is_paced);
-            assert_eq!(solicitor.is_untestable(&budget), is_untestable);
             solicitor.heard(None);
-            assert!(solicitor.is_paced(&budget) && !solicitor.is_untestable(&budget));
+            assert_eq!(solicitor.is_lone(), is_lone);
+            solicitor.heard(Some(host(7)));
+            assert!(!solicitor.is_lone());
         }
     }
 }

@@ -134,8 +134,10 @@ impl ArpWatch {
         let uses = |vips: &BTreeMap<IpAddr, VipName>, by: Resolution| {
             vips.keys().any(|vip| Resolution::of(vip) == by)
         };
+        let lone = self.open.iter().filter(|(_, listener)| listener.solicitor.is_lone());
+        let lone: Vec<String> = lone.map(|((interface, _), _)| interface.clone()).collect();
         self.open.retain(|(interface, by), _| {
-            interest.get(interface).is_some_and(|vips| uses(vips, *by))
+            interest.get(interface).is_some_and(|vips| uses(vips, *by) || lone.contains(interface))
         });
         for (interface, vips) in interest {
             for by in Resolution::ALL.into_iter().filter(|by| uses(vips, *by)) {
@@ -200,7 +202,11 @@ impl ArpWatch {
         let Some(own) = self.senders.get(interface).copied() else { return Sending::Failed };
         let mut outcome = Sending::Failed;
         for by in Resolution::ALL {
-            let Some(&vip) = vips.iter().find(|vip| Resolution::of(vip) == by) else { continue };
+            let mut vip = vips.iter().copied().find(|vip| Resolution::of(vip) == by);
+            if vip.is_none() && by == Resolution::NeighbourDiscovery {
+                vip = self.ipv6_address_if_lone(interface);
+            }
+            let Some(vip) = vip else { continue };
             let senders = match vip {
                 IpAddr::V4(vip) => Senders { own, vip: as_holder.then_some(vip) },
                 IpAddr::V6(_) => Senders { own: None, vip: None },
@@ -215,6 +221,13 @@ impl ArpWatch {
             }
         }
         outcome
+    }
+
+    /// An address to stand in for an IPv6 VIP. One IPv6 frame reaches all hosts, whereas a search
+    /// by ARP must keep to the limit.
+    fn ipv6_address_if_lone(&self, interface: &str) -> Option<IpAddr> {
+        let listener = self.open.get(&(interface.to_owned(), Resolution::Arp))?;
+        listener.known_hosts.last_own().filter(|_| listener.solicitor.is_lone()).map(IpAddr::V6)
     }
 
     /// Replies for a held VIP. Like the kernel's replies this never waits for the budget, since
@@ -273,6 +286,12 @@ impl ArpWatch {
                         break;
                     }
                 }
+            }
+        }
+        for ((interface, _), listener) in &mut self.open {
+            // An IPv6 frame ends the search too.
+            if listener.solicitor.is_lone() && taken.heard_on.contains(interface) {
+                listener.solicitor.heard(None);
             }
         }
         for (key, error) in broken {
@@ -368,7 +387,7 @@ impl Listener {
         };
         let now = BootClock.now();
         if let IpAddr::V4(address) = vip
-            && self.solicitor.is_paced(budget)
+            && budget.is_limited()
         {
             let place = (self.index, address);
             let Some(requests) = self.solicitor.next_within(budget, place, senders.own, known, now)
@@ -383,8 +402,7 @@ impl Listener {
                 let forms = senders.requests(self.mac, host, true);
                 self.send(&forms[unanswered % forms.len()])?;
             }
-            let is_untestable = self.solicitor.is_untestable(budget);
-            return Ok(if is_untestable { Sending::Failed } else { Sending::Sent });
+            return Ok(Sending::Sent);
         }
         let Some(Solicitation { hosts, is_wide, reports_silence }) =
             self.solicitor.next(vip, known, now)

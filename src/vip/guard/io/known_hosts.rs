@@ -29,7 +29,8 @@ impl KnownHosts {
         let mut known = Self { gateways: BTreeSet::from_iter(gateways), ..Self::default() };
         if vip.is_ipv4() {
             known.neighbours = arp_entries(interface).unwrap_or_default().entries;
-        } else {
+        }
+        if vip.is_ipv6() || known.gateways.is_empty() {
             // The link-local address sorts last.
             known.own = own_ipv6_addresses(interface).unwrap_or_default().pop_last();
         }
@@ -60,8 +61,12 @@ impl KnownHostsReader {
 
     /// The source for IPv6 solicitations, from the latest reading that has one.
     pub fn own(&mut self, interface: &str, vip: IpAddr) -> Option<Ipv6Addr> {
-        let known = self.last.as_ref().and_then(|last| last.own);
-        known.or_else(|| self.refresh(interface, vip).own)
+        self.last_own().or_else(|| self.refresh(interface, vip).own)
+    }
+
+    /// Like [`Self::own`], but starts no reading.
+    pub fn last_own(&self) -> Option<Ipv6Addr> {
+        self.last.as_ref()?.own
     }
 
     fn receive(&mut self, patience: Duration) {
