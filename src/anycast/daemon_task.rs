@@ -5,7 +5,7 @@ use super::{
         Access, Answer, ControlSocket, Obstacle, Report, bird_bfd_down, bird_exports,
         bird_sessions, frr_exports, frr_neighbors, frr_version, is_bird_reply, is_frr_reply,
     },
-    io::{read_listeners, read_unix_listeners},
+    io::{read_listeners, read_sockets_from_proc, read_unix_listeners},
 };
 use lvs_base::{
     budget::Budget,
@@ -55,7 +55,8 @@ pub async fn run(mut pace: watch::Receiver<Pace>, answers: watch::Sender<Option<
         let mut found = Vec::new();
         if !matches!(*answers.borrow(), Some(Answer::Report(_))) {
             // The socket must belong to a user who listens on the BGP port, which takes a privilege.
-            if let Ok(sockets) = blocking(read_listeners).await {
+            let read = || read_listeners().or_else(|_| read_sockets_from_proc());
+            if let Ok(sockets) = blocking(read).await {
                 owners = sockets.daemon_users();
             }
             let known = owners.clone();

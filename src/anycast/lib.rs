@@ -20,6 +20,7 @@ mod io;
 mod mandate;
 mod probe_task;
 mod problem;
+mod proc_sockets;
 mod sessions;
 mod sockets_task;
 mod task;

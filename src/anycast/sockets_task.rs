@@ -4,7 +4,7 @@
 //! connections are looked up one by one, and searches are rare while no session is missing.
 
 use super::{
-    io::read_listeners,
+    io::{read_listeners, read_sockets_from_proc},
     sessions::{BGP_PORT, Sockets},
 };
 use lvs_base::{
@@ -64,15 +64,14 @@ async fn poll_while_needed(search: &watch::Receiver<Search>, results: &watch::Se
         match result {
             Ok((sockets, connections)) => {
                 known = connections;
-                results.send_replace(Polled::Found(sockets));
+                publish(Ok(sockets), results);
             }
-            Err(error) => {
-                if results.send_replace(Polled::Unreadable) != Polled::Unreadable {
-                    tracing::warn!(%error, "cannot list BGP sockets; relying on the routing daemon");
-                }
+            Err(_) => {
+                let (result, proc_cost) = blocking(|| cpu_time_of(read_sockets_from_proc)).await;
+                publish(result, results);
                 // The known connections may not be all, so the next poll must search.
                 search_cost = Duration::ZERO;
-                sleep(INTERVAL.max(BUDGET.pause_after(cost))).await;
+                sleep(INTERVAL.max(BUDGET.pause_after(cost + proc_cost))).await;
                 continue;
             }
         }
@@ -81,6 +80,17 @@ async fn poll_while_needed(search: &watch::Receiver<Search>, results: &watch::Se
             search_cost = cost;
         }
         sleep(INTERVAL).await;
+    }
+}
+
+fn publish(result: io::Result<Sockets>, results: &watch::Sender<Polled>) {
+    match result {
+        Ok(sockets) => drop(results.send_replace(Polled::Found(sockets))),
+        Err(error) => {
+            if results.send_replace(Polled::Unreadable) != Polled::Unreadable {
+                tracing::warn!(%error, "cannot list BGP sockets; relying on the routing daemon");
+            }
+        }
     }
 }
 

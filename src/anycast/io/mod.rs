@@ -3,6 +3,7 @@
 use super::{
     daemon::LISTENING,
     datagram::{Datagram, expired},
+    proc_sockets,
     sessions::{BGP_PORT, Sockets},
 };
 use lvs_dataplane::kernel::io::{
@@ -34,6 +35,18 @@ const MAX_ICMP_MESSAGES: usize = 1024;
 pub fn read_listeners() -> io::Result<Sockets> {
     let listeners = tcp_sockets::listeners(BGP_PORT)?.iter().map(|socket| socket.uid).collect();
     Ok(Sockets { listeners, ..Sockets::default() })
+}
+
+/// All sockets on the BGP port, for a kernel without `tcp_diag`.
+pub fn read_sockets_from_proc() -> io::Result<Sockets> {
+    let port = format!(":{BGP_PORT:04X} ");
+    let mut table = read_proc_table("/proc/self/net/tcp", |line| line.contains(&port))?;
+    match read_proc_table("/proc/self/net/tcp6", |line| line.contains(&port)) {
+        // The kernel has no IPv6.
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+        lines => table.push_str(&lines?),
+    }
+    Ok(proc_sockets::parse(&table))
 }
 
 /// The lines of /proc/net/unix that may be listeners. Not every kernel has `unix_diag`.
