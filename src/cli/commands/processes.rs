@@ -1,5 +1,7 @@
 //! Lists and signals the processes of this network namespace.
 
+use crate::{CommandFailure, Exit};
+use lvs_dataplane::kernel::io::processes::process_ids;
 use rustix::process::{Pid, Signal, kill_process};
 use std::{
     fs, io,
@@ -65,10 +67,14 @@ impl Process {
 }
 
 /// All processes in this network namespace.
-pub(super) fn list() -> Vec<Process> {
-    let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
-    let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
-    pids.filter_map(Process::read).filter(|process| process.shares_namespace("net")).collect()
+pub(super) fn list() -> Result<Vec<Process>, CommandFailure> {
+    let failed = |error| CommandFailure::new(Exit::Failed, format!("cannot list /proc: {error}"));
+    let mut processes = Vec::new();
+    for pid in process_ids().map_err(failed)? {
+        let process = Process::read(pid.map_err(failed)?.unsigned_abs());
+        processes.extend(process.filter(|process| process.shares_namespace("net")));
+    }
+    Ok(processes)
 }
 
 /// Signals the processes in order, and waits until each has exited, or stopped after
@@ -113,6 +119,6 @@ mod tests {
         let expected = Process { pid: 7, parent: 3, name: "a) (b".to_owned(), is_stopped: true };
         assert_eq!(Process::parse(7, "7 (a) (b) T 3 7 7"), Some(expected));
         assert_eq!(Process::parse(7, "7 (keepalived) Z 3 7 7"), None);
-        assert!(list().iter().any(|process| process.pid == std::process::id()));
+        assert!(list().unwrap().iter().any(|process| process.pid == std::process::id()));
     }
 }

@@ -103,7 +103,7 @@ pub(super) async fn run(args: &Args, opts: &TakeoverArgs) -> Result<Exit, Comman
 fn repeated(files: &Files, opts: &TakeoverArgs) -> Result<Exit, CommandFailure> {
     let config = lvs_model::config::load_agent(&files.config).ok();
     let is_finished = config.is_some_and(|config| TakeoverStage::read(&config.data_dir).is_none());
-    if !is_finished || !keepalived::running().is_empty() {
+    if !is_finished || !keepalived::running()?.is_empty() {
         let line = "an earlier takeover did not finish, or keepalived was started after it: run \
             `lvs-agent takeover --undo` first";
         return Err(CommandFailure::new(Exit::Refused, line));

@@ -174,7 +174,7 @@ impl Facts {
         };
         let is_busy = |port: &Port| own.is_some_and(|own| port.is_busy((own, port.number).into()));
         let firewall = Firewall::read().and_then(|summary| Ok((summary, Ruleset::read()?)));
-        let mut processes = processes::list();
+        let mut processes = processes::list()?;
         processes.retain(|process| process.pid != std::process::id());
         let vrrp_pids = vrrp_pids(&processes);
         // Any user can name a process after another program, but a VRRP socket takes a privilege.

@@ -113,7 +113,7 @@ impl Agent {
     /// Ends the agent without its cleanup, so that its VIPs stay.
     pub(super) async fn kill(&self) -> Result<(), CommandFailure> {
         let Some(guard) = self.guard() else { return Ok(()) };
-        let mut family = processes::list();
+        let mut family = processes::list()?;
         family.retain(|process| process.pid == guard.pid || process.parent == guard.pid);
         family.sort_by_key(|process| process.pid != guard.pid);
         signal_and_wait(&family, Signal::KILL, STOP_LIMIT)
@@ -124,7 +124,7 @@ impl Agent {
     /// Ends only the worker. The guard keeps its VIPs and starts another.
     pub(super) async fn kill_worker(&self) -> Result<(), CommandFailure> {
         let Some(guard) = self.guard() else { return Ok(()) };
-        let mut workers = processes::list();
+        let mut workers = processes::list()?;
         workers.retain(|process| {
             process.parent == guard.pid
                 && process.strings("cmdline").get(1).is_some_and(|command| command == "worker")

@@ -94,7 +94,7 @@ impl fmt::Display for Route {
 /// Returns `None` if keepalived does not answer, is older than 2.0, or runs no VRRP. Removes the
 /// files that the question has created, since they hold passwords.
 pub(super) async fn ask(pid: u32) -> Option<Vec<Instance>> {
-    let mut children = Keepalived::children(pid);
+    let mut children = Keepalived::children(pid).ok()?;
     children.retain(|child| !child.is_stopped && survives_the_signal(child));
     let environment = children.first()?.strings("environ");
     let given = environment.iter().find_map(|entry| entry.strip_prefix("TMPDIR="));

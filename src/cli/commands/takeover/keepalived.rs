@@ -65,28 +65,28 @@ pub(super) struct Unit {
 }
 
 /// The parent process of each keepalived in this network namespace.
-pub(super) fn running() -> Vec<Process> {
-    let all = all_processes();
+pub(super) fn running() -> Result<Vec<Process>, CommandFailure> {
+    let all = all_processes()?;
     let is_child = |process: &Process| all.iter().any(|other| other.pid == process.parent);
-    all.iter().filter(|process| !is_child(process)).cloned().collect()
+    Ok(all.iter().filter(|process| !is_child(process)).cloned().collect())
 }
 
 /// Any user can give a process any name, and `process_names` in keepalived.conf changes it too. So
 /// only the program and the user count.
-fn all_processes() -> Vec<Process> {
+fn all_processes() -> Result<Vec<Process>, CommandFailure> {
     let is_keepalived = |process: &Process| {
         let program = program_of(process).unwrap_or_default();
         let name = program.file_name().unwrap_or_default().to_string_lossy();
         // A link may lead to a file such as keepalived-2.3.4.
         (name == NAME || name.starts_with(NAME) && process.name == NAME) && is_roots(process)
     };
-    processes::list().into_iter().filter(is_keepalived).collect()
+    Ok(processes::list()?.into_iter().filter(is_keepalived).collect())
 }
 
 /// Explains why a process named keepalived does not count.
 fn impostor() -> Option<String> {
     let is_impostor = |process: &Process| process.name == NAME && !is_roots(process);
-    let Process { pid, .. } = processes::list().into_iter().find(is_impostor)?;
+    let Process { pid, .. } = processes::list().ok()?.into_iter().find(is_impostor)?;
     Some(format!(" (process {pid} has that name, but does not run as this machine's root)"))
 }
 
@@ -98,11 +98,11 @@ fn config_of(argv: &[String]) -> PathBuf {
 }
 
 /// The keepalived processes of one parent. Children come first: they clean up when it dies.
-fn family(pid: u32) -> Vec<Process> {
-    let mut family = all_processes();
+fn family(pid: u32) -> Result<Vec<Process>, CommandFailure> {
+    let mut family = all_processes()?;
     family.retain(|process| process.pid == pid || process.parent == pid);
     family.sort_by_key(|process| process.pid == pid);
-    family
+    Ok(family)
 }
 
 /// The path of the program, even if a package upgrade has replaced the file.
@@ -118,7 +118,7 @@ pub(super) fn short_host_name() -> String {
 impl Keepalived {
     pub(super) async fn find(pid: Option<u32>) -> Result<Self, CommandFailure> {
         let refused = |line: String| Err(CommandFailure::new(Exit::Refused, line));
-        let mut found = running();
+        let mut found = running()?;
         found.retain(|process| pid.is_none_or(|pid| pid == process.pid));
         let process = match found.as_slice() {
             [process] if process.shares_namespace("pid") => process,
@@ -171,13 +171,13 @@ impl Keepalived {
     }
 
     /// The VRRP and checker processes of the parent `pid`.
-    pub(super) fn children(pid: u32) -> Vec<Process> {
-        family(pid).into_iter().filter(|process| process.pid != pid).collect()
+    pub(super) fn children(pid: u32) -> Result<Vec<Process>, CommandFailure> {
+        Ok(family(pid)?.into_iter().filter(|process| process.pid != pid).collect())
     }
 
     /// Stops all its processes where they are. [`Launch::resume`] reverts that.
     pub(super) async fn freeze(&self) -> Result<(), CommandFailure> {
-        let mut family = family(self.pid);
+        let mut family = family(self.pid)?;
         if family.is_empty() {
             return Err(failure("keepalived was stopped or restarted during the takeover"));
         }
@@ -191,7 +191,7 @@ impl Keepalived {
     /// Ends it without its cleanup.
     pub(super) async fn kill(&self) -> Result<(), CommandFailure> {
         let kill = async {
-            signal_and_wait(&family(self.pid), Signal::KILL, SIGNAL_LIMIT)
+            signal_and_wait(&family(self.pid)?, Signal::KILL, SIGNAL_LIMIT)
                 .await
                 .map_err(|error| failed("cannot kill keepalived", &error))
         };
@@ -261,16 +261,21 @@ impl Launch {
     }
 
     /// The keepalived that this would start, if it is running.
-    pub(super) fn process(&self) -> Option<Process> {
-        let found = running();
+    pub(super) fn process(&self) -> Result<Option<Process>, CommandFailure> {
+        let found = running()?;
         let same = found.iter().find(|process| process.strings("cmdline") == self.argv);
         // The arguments of a unit may have been edited since.
-        same.or(found.first().filter(|_| self.unit.is_some() && found.len() == 1)).cloned()
+        Ok(same.or(found.first().filter(|_| self.unit.is_some() && found.len() == 1)).cloned())
+    }
+
+    /// That keepalived and its children.
+    fn family(&self) -> Result<Vec<Process>, CommandFailure> {
+        self.process()?.map_or(Ok(Vec::new()), |parent| family(parent.pid))
     }
 
     /// Continues a frozen keepalived.
     pub(super) fn resume(&self) -> Result<(), CommandFailure> {
-        let family = self.process().map(|parent| family(parent.pid)).unwrap_or_default();
+        let family = self.family()?;
         let resumed = family.iter().try_for_each(|process| process.signal(Signal::CONT));
         resumed.map_err(|error| failed("cannot resume keepalived", &error))
     }
@@ -292,7 +297,7 @@ impl Launch {
             }
         };
         let deadline = Instant::now() + START_LIMIT;
-        while self.process().is_none_or(|parent| family(parent.pid).len() < 2) {
+        while self.family()?.len() < 2 {
             if Instant::now() >= deadline {
                 return Err(failure("keepalived does not start: see its log, or `keepalived -t`"));
             }

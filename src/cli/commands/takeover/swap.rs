@@ -157,7 +157,7 @@ async fn remove_leftovers(
         Err(error) => vec![format!("keepalived's routes remain: {}", with_sources(&error))],
     };
     // Another keepalived may use the same tables. Without nftables there are none.
-    if keepalived::running().is_empty() {
+    if keepalived::running().is_ok_and(|others| others.is_empty()) {
         leftovers::remove_keepalived_tables().ok();
     }
     warnings

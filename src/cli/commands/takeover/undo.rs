@@ -62,7 +62,7 @@ pub(super) async fn run(files: &Files, opts: &TakeoverArgs) -> Result<Exit, Comm
         leased.push("put [vip.vrrp] back first, or pass --force".to_owned());
         return Err(refusal("keepalived would become a second holder:", leased));
     }
-    if record.keepalived.process().is_none() {
+    if record.keepalived.process()?.is_none() {
         record.keepalived.check()?;
     }
     if opts.dry_run {
@@ -124,7 +124,7 @@ pub(super) async fn restore(
     if TakeoverStage::read(&agent.config.data_dir) != Some(TakeoverStage::Wait) {
         warnings.extend(return_kernel(record, agent, frozen).await?);
     }
-    match record.keepalived.process() {
+    match record.keepalived.process()? {
         Some(_) => record.keepalived.resume()?,
         None => record.keepalived.start().await?,
     }
@@ -158,7 +158,7 @@ async fn return_kernel(
         let names = master_of(&imported, &netlink.list().await?);
         Ok(names.iter().filter_map(|name| imported.vips.get(name)).cloned().collect())
     };
-    let is_running = record.keepalived.process().is_some();
+    let is_running = record.keepalived.process()?.is_some();
     let frozen = frozen.filter(|_| is_running);
     let routes = Routes::read().map_err(netlink_error)?;
     let mut forms: BTreeMap<IpAddr, AddressForm> =
@@ -201,7 +201,7 @@ async fn return_kernel(
             return Err(failure);
         }
         sleep(groups.iter().map(master_down).max().unwrap_or_default()).await;
-        if let Some(parent) = record.keepalived.process() {
+        if let Some(parent) = record.keepalived.process()? {
             let instances = dump::ask(parent.pid).await.unwrap_or_default();
             forms.extend(instances.into_iter().flat_map(|instance| instance.addresses));
         }

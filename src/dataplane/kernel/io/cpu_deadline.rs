@@ -3,6 +3,9 @@
 use lvs_base::clock::thread_cpu_us;
 use std::{io, time::Duration};
 
+/// The usual limit of one reading.
+pub const TIME_LIMIT: Duration = Duration::from_secs(10);
+
 /// Counts the calling thread's CPU time, so that a paused machine or a held lock fails no read.
 #[derive(Clone, Copy, Debug)]
 pub struct CpuDeadline(Duration);

@@ -1,13 +1,10 @@
 //! Reads a table of /proc that has no netlink equivalent on every kernel.
 
-use super::cpu_deadline::CpuDeadline;
+use super::cpu_deadline::{CpuDeadline, TIME_LIMIT};
 use std::{
     fs::File,
     io::{self, BufRead, BufReader},
-    time::Duration,
 };
-
-const TIME_LIMIT: Duration = Duration::from_secs(10);
 
 /// Returns all lines that `is_kept` accepts, or fails. Blocking.
 pub fn read_proc_table(path: &str, is_kept: impl Fn(&str) -> bool) -> io::Result<String> {

@@ -1,17 +1,22 @@
-//! Finds processes by name in /proc.
+//! Lists the processes in /proc.
 
-use super::cpu_deadline::CpuDeadline;
-use std::{fs, io, time::Duration};
+use super::cpu_deadline::{CpuDeadline, TIME_LIMIT};
+use std::{fs, io};
 
-const TIME_LIMIT: Duration = Duration::from_secs(10);
+/// The PID of every visible process. The time limit includes the caller's work for each. Blocking.
+pub fn process_ids() -> io::Result<impl Iterator<Item = io::Result<i32>>> {
+    let deadline = CpuDeadline::after(TIME_LIMIT);
+    Ok(fs::read_dir("/proc")?.filter_map(move |entry| match deadline.check().and(entry) {
+        Ok(entry) => entry.file_name().to_str()?.parse().ok().map(Ok),
+        Err(error) => Some(Err(error)),
+    }))
+}
 
 /// The PID and name of every visible process. Blocking.
 pub fn process_names() -> io::Result<Vec<(i32, String)>> {
-    let deadline = CpuDeadline::after(TIME_LIMIT);
     let mut names = Vec::new();
-    for entry in fs::read_dir("/proc")? {
-        deadline.check()?;
-        let Ok(pid) = entry?.file_name().to_string_lossy().parse() else { continue };
+    for pid in process_ids()? {
+        let pid = pid?;
         match process_name(pid) {
             Ok(name) => names.push((pid, name)),
             Err(error) if matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE)) => {

@@ -4,13 +4,12 @@
 use super::exchange::{Exchange, is_end};
 use crate::kernel::{
     Completeness, Sample,
-    io::cpu_deadline::{CpuDeadline, too_large},
+    io::cpu_deadline::{CpuDeadline, TIME_LIMIT, too_large},
     netlink::frame::{Frame, frames},
 };
 use netlink_packet_core::{NLM_F_DUMP, NLM_F_DUMP_INTR};
 use std::{collections::BTreeSet, io, ops::ControlFlow, time::Duration};
 
-const TIME_LIMIT: Duration = Duration::from_secs(10);
 /// Passes over a table that keeps changing.
 const MAX_PASSES: usize = 5;
 

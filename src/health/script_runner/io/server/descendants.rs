@@ -3,8 +3,9 @@
 //!
 //! A script is a subreaper (prctl(2)), so while it lives, even daemons are its descendants.
 
+use lvs_dataplane::kernel::io::processes::process_ids;
 use rustix::process::{Pid, Signal, kill_process};
-use std::{cell::RefCell, collections::HashSet, fs};
+use std::{cell::RefCell, collections::HashSet, fs, io};
 
 /// Maximum passes over the process table. Each stops the processes forked during the previous one.
 const MAX_PASSES: usize = 32;
@@ -38,9 +39,17 @@ fn kill_trees(scripts: &[Pid]) {
     // All are stopped first: a stopped process cannot fork, and keeps its children.
     let mut stopped: HashSet<Pid> = scripts.iter().copied().collect();
     scripts.iter().for_each(|script| signal(*script, Signal::STOP));
+    // If the table cannot be read in time, those found so far must still end.
+    let _ = stop_descendants(&mut stopped);
+    stopped.into_iter().for_each(|process| signal(process, Signal::KILL));
+}
+
+/// Reads the whole process table, since not all kernels have `/proc/PID/task/*/children`.
+fn stop_descendants(stopped: &mut HashSet<Pid>) -> io::Result<()> {
     for _ in 0..MAX_PASSES {
         let before = stopped.len();
-        for (process, parent) in processes() {
+        for pid in process_ids()? {
+            let Some((process, parent)) = with_parent(pid?) else { continue };
             if stopped.contains(&parent) && stopped.insert(process) {
                 signal(process, Signal::STOP);
             }
@@ -49,7 +58,7 @@ fn kill_trees(scripts: &[Pid]) {
             break;
         }
     }
-    stopped.into_iter().for_each(|process| signal(process, Signal::KILL));
+    Ok(())
 }
 
 /// Ignores errors: the process may have exited meanwhile.
@@ -57,14 +66,10 @@ fn signal(process: Pid, signal: Signal) {
     let _ = kill_process(process, signal);
 }
 
-/// Lists every process with its parent. Not all kernels have `/proc/PID/task/*/children`.
-fn processes() -> impl Iterator<Item = (Pid, Pid)> {
-    let pid = |number: &str| Pid::from_raw(number.parse().ok()?);
-    fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(move |entry| {
-        let process = pid(entry.file_name().to_str()?)?;
-        let stat = fs::read(entry.path().join("stat")).ok()?;
-        // The state and the parent follow the name, which may contain anything (proc_pid_stat(5)).
-        let fields = std::str::from_utf8(stat.rsplit(|byte| *byte == b')').next()?).ok()?;
-        Some((process, pid(fields.split_whitespace().nth(1)?)?))
-    })
+fn with_parent(pid: i32) -> Option<(Pid, Pid)> {
+    let stat = fs::read(format!("/proc/{pid}/stat")).ok()?;
+    // The state and the parent follow the name, which may contain anything (proc_pid_stat(5)).
+    let fields = std::str::from_utf8(stat.rsplit(|byte| *byte == b')').next()?).ok()?;
+    let parent = fields.split_whitespace().nth(1)?.parse().ok()?;
+    Pid::from_raw(pid).zip(Pid::from_raw(parent))
 }
