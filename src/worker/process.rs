@@ -29,6 +29,7 @@ use crate::{
 use lvs_base::{
     build_info,
     errors::with_sources,
+    io::memory,
     io::{follow::restart_on_change, task_thread::TaskThread},
     tasks::{TaskFault, Tasks},
 };
@@ -41,7 +42,7 @@ use lvs_dataplane::kernel::io::address::is_local_address;
 use lvs_health::{RunnerChannelError, ScriptRunner};
 use lvs_model::{Level, config::AgentConfig};
 use lvs_vip::guard::{ChannelError, GuardChannel, OtherBuild, guard_version, is_withdrawn};
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 use tokio::{
     signal::unix::{SignalKind, signal},
     sync::{Notify, mpsc, watch},
@@ -49,7 +50,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 /// The longest time that admin requests wait for the first start of the member.
-const FIRST_START_WAIT: std::time::Duration = std::time::Duration::from_secs(2);
+const FIRST_START_WAIT: Duration = Duration::from_secs(2);
 /// Capacity of the API request queue. The API runs one change at a time, besides `recover`.
 const REQUEST_QUEUE: usize = 1;
 /// Each `status` makes a request to the reloader too.
@@ -112,6 +113,7 @@ pub async fn run(config: AgentConfig, file: AgentFile) -> Result<(), AgentError>
     let (mut guard, scripts) = connect(&config, &tasks, &threads)?;
     let stop = guard.stop.clone();
     stop_on_signals(&tasks, stop.clone())?;
+    release_memory_periodically(&tasks, stop.clone());
     // Signals go to the reloader, which then wakes the tasks that wait on `guard.reload`.
     let signalled = std::mem::take(&mut guard.reload);
     reload_on_signals(&tasks, signalled.clone(), stop.clone())?;
@@ -396,6 +398,16 @@ fn stop_on_signals(tasks: &Tasks, stop: CancellationToken) -> Result<(), AgentEr
         stop.cancel();
     });
     Ok(())
+}
+
+/// Reading a large kernel table leaves megabytes of free memory between lasting allocations.
+fn release_memory_periodically(tasks: &Tasks, stop: CancellationToken) {
+    const INTERVAL: Duration = Duration::from_secs(10);
+    tasks.spawn("free memory", &stop.clone(), async move {
+        while stop.run_until_cancelled(tokio::time::sleep(INTERVAL)).await.is_some() {
+            memory::release_free_pages();
+        }
+    });
 }
 
 /// Handles a SIGHUP sent directly to the worker like one that the guard forwards.

@@ -55,6 +55,15 @@ pub fn configure_allocator() {
     }
 }
 
+/// Returns the free pages inside the heap to the kernel. By itself glibc only shrinks the heap's end.
+pub fn release_free_pages() {
+    #[cfg(target_env = "gnu")]
+    // SAFETY: takes the allocator's lock, and touches only free memory.
+    unsafe {
+        libc::malloc_trim(0);
+    }
+}
+
 /// Locks current and future pages as they are touched, and pre-faults spare heap and stack.
 ///
 /// # Errors
