@@ -38,9 +38,6 @@ form-cluster --hosts d1,d2 "$SCRATCH/cluster.toml" || give_up "no cluster"
 cut r1
 on c ip -4 address flush dev eth0
 on c ip address add 10.0.0.250/24 dev eth0
-# The switch would answer IPv6 pings itself.
-sysctl -qw net.ipv6.conf.{all,default}.disable_ipv6=1
-for host in c d2; do enable_v6 $host; done
 fail_over lone_vrrp 1000
 settle
 

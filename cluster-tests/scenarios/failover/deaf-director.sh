@@ -9,8 +9,6 @@ deafen() { local host && for host in c d1 d2 r1; do [ $host = "$1" ] || cut --on
 client_sends_to() { on c ip neigh show "$VIP" | grep -q "$(on "$1" cat /sys/class/net/eth0/address)"; }
 has_v6() { on "$1" ip -o -6 address | grep -q " $V6/"; }
 
-# The switch would answer IPv6 pings itself, which no cut prevents.
-sysctl -qw net.ipv6.conf.{all,default}.disable_ipv6=1
 for host in r2 r3; do power-off $host; done
 for host in c d1 d2; do add_v6_address $host; done
 {

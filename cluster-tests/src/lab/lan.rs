@@ -22,6 +22,8 @@ pub fn create_switch() -> Result<()> {
                 "link add {BRIDGE} address 06:00:0a:00:00:01 type bridge stp_state 0 \
                  forward_delay 0 mcast_snooping 0"
             ),
+            // With an IPv6 address the switch would answer pings itself, which no cut prevents.
+            format!("link set {BRIDGE} addrgenmode none"),
             format!("link set {BRIDGE} up"),
         ],
     )
