@@ -48,8 +48,8 @@ POLL=1 expect "the cluster is healthy" wait_until 30 eval 'on d1 lvs-agent healt
 expect_eq "VRRP masters" "$(holder 10.0.0.101 | wc -l)" 1
 expect "real servers have no table" not exempts r1
 
-# The client's connections that the active director takes for open.
-established() { on "$(holder)" grep -cE '^TCP +(0A00000A|2001:0db8:[0:]*0010) .* ESTABLISHED' /proc/net/ip_vs_conn; }
+# established [DIRECTOR]: the client's connections that it takes for open; by default the active one.
+established() { on "${1:-$(holder)}" grep -cE '^TCP +(0A00000A|2001:0db8:[0:]*0010) .* ESTABLISHED' /proc/net/ip_vs_conn; }
 finishes() { # WHEN
   local place
   for place in "$VIP:80" "$VIP:7" "[$V6]:80" "[$V6]:7"; do
@@ -89,6 +89,9 @@ on d1 firewall-cmd -q --add-port=7/tcp
 expect "nft loads the table's listing" on d1 sh -c '{ nft list table ip lvs-agent-one-way; nft list table ip6 lvs-agent-one-way; } | tee /dev/stderr | unshare -n nft -f -'
 
 echo "== ufw, and a failover from it"
+# The kernel holds sync messages back for up to 3 s, so d2 may not know yet that earlier requests ended.
+is_synced() { [ "$(established d2)" = 0 ]; }
+expect "sync closes the standby's entries" wait_until 4 is_synced
 POLL=1 wait_until 20 settled && move d2 && finishes "through ufw"
 start open on c probe tcp "$VIP:80" --connections 10 --every 100 --for 20
 sleep 3
