@@ -94,13 +94,14 @@ fn gateways_of(family: Family, interface: u32) -> io::Result<Sample<IpAddr>> {
 /// daemons are left out.
 pub(crate) fn ipv6_networks() -> io::Result<Vec<(u32, IpPrefix)>> {
     let all = RouteQuery::all(Family::V6);
-    let mut found = all.first(SAMPLED_ROUTES, on_link)?;
-    if !found.completeness.is_complete() {
+    let sample = all.first(SAMPLED_ROUTES, on_link)?;
+    let mut networks: Vec<_> = sample.entries.into_iter().flatten().collect();
+    if !sample.completeness.is_complete() {
         for protocol in HOST_PROTOCOLS {
-            found.entries.extend(all.by(protocol.into()).direct()?.iter().map(on_link));
+            networks.extend(all.by(protocol.into()).direct(on_link)?);
         }
     }
-    Ok(found.entries.into_iter().flatten().collect())
+    Ok(networks)
 }
 
 /// The link-local and multicast routes, which every interface has, do not count.

@@ -65,12 +65,14 @@ impl RouteQuery {
         self.list_where(|entry| entry.get(PREFIX_LENGTH_AT) == Some(&0))
     }
 
-    /// The routes to an interface that have no gateway.
-    pub fn direct(self) -> io::Result<Vec<RouteMessage>> {
-        self.list_where(|entry| {
-            attribute(entry, libc::RTA_GATEWAY).is_none()
-                && attribute(entry, libc::RTA_OIF).is_some()
-        })
+    /// Converts the routes to an interface that have no gateway. Every link has some, and a decoded
+    /// route takes kilobytes.
+    pub fn direct<T>(self, convert: impl Fn(&RouteMessage) -> Option<T>) -> io::Result<Vec<T>> {
+        empty_if_absent(self.dump().collect(|frame| {
+            let is_direct = attribute(frame.payload, libc::RTA_GATEWAY).is_none()
+                && attribute(frame.payload, libc::RTA_OIF).is_some();
+            if is_direct { convert(&self.decode(frame.payload)?) } else { None }
+        }))
     }
 
     /// Converts the first routes. Default routes are first for IPv4, and last for IPv6.
