@@ -22,7 +22,7 @@ pub fn create_switch() -> Result<()> {
                 "link add {BRIDGE} address 06:00:0a:00:00:01 type bridge stp_state 0 \
                  forward_delay 0 mcast_snooping 0"
             ),
-            // With an IPv6 address the switch would answer pings itself, which no cut prevents.
+            // The switch and its ports get no IPv6 address, since no cut stops their own frames.
             format!("link set {BRIDGE} addrgenmode none"),
             format!("link set {BRIDGE} up"),
         ],
@@ -42,6 +42,7 @@ pub fn plug(hosts: &[Host]) -> Result<()> {
             host.index() % 256,
             mac_text(host.mac()),
         ));
+        links.push(format!("link set {port} addrgenmode none"));
         links.push(format!("link set {port} master {BRIDGE} up"));
         hooks.push(format!("qdisc add dev {port} clsact"));
     }
