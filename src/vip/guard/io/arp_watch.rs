@@ -409,10 +409,11 @@ impl Listener {
         else {
             return Ok(Sending::Sent);
         };
-        if reports_silence {
+        let own = if vip.is_ipv6() { self.known_hosts.own(interface, vip) } else { None };
+        let is_stand_in = own.map(IpAddr::V6) == Some(vip);
+        if reports_silence && !is_stand_in {
             log_silence(interface, vip);
         }
-        let own = if vip.is_ipv6() { self.known_hosts.own(interface, vip) } else { None };
         for host in hosts {
             match (host, own) {
                 (IpAddr::V4(host), _) => {
