@@ -9,7 +9,7 @@ use super::{
 use lvs_dataplane::kernel::io::{
     PacketSocket,
     address::{InstalledAddress, interface_index},
-    is_own, link_address, read_proc_table, tcp_sockets,
+    is_own, link_address, read_proc_table, read_tcp_tables, tcp_sockets,
 };
 use lvs_diagnostics::HostFacts;
 use lvs_model::{
@@ -22,6 +22,7 @@ use std::{
     fs,
     io::{self, Read},
     net::SocketAddr,
+    path::Path,
     time::Duration,
 };
 
@@ -40,12 +41,7 @@ pub fn read_listeners() -> io::Result<Sockets> {
 /// All sockets on the BGP port, for a kernel without `tcp_diag`.
 pub fn read_sockets_from_proc() -> io::Result<Sockets> {
     let port = format!(":{BGP_PORT:04X} ");
-    let mut table = read_proc_table("/proc/self/net/tcp", |line| line.contains(&port))?;
-    match read_proc_table("/proc/self/net/tcp6", |line| line.contains(&port)) {
-        // The kernel has no IPv6.
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-        lines => table.push_str(&lines?),
-    }
+    let table = read_tcp_tables(Path::new("/proc/self"), |line| line.contains(&port))?;
     Ok(proc_sockets::parse(&table))
 }
 

@@ -6,6 +6,7 @@ use lvs_api::Status;
 use lvs_base::errors::with_sources;
 use lvs_cluster::members::{NodeIdentity, renewal_task};
 use lvs_dataplane::kernel::io::address::is_local_address;
+use lvs_dataplane::kernel::io::read_tcp_tables;
 use lvs_health::script_runner::check_commands;
 use lvs_model::{
     config::{AgentConfig, LoadError, load_agent},
@@ -104,7 +105,6 @@ fn listens_on(process: &Process, port: u16) -> Option<bool> {
     let dir = PathBuf::from(format!("/proc/{}", process.pid));
     let descriptors = fs::read_dir(dir.join("fd")).ok()?.flatten();
     let open: Vec<PathBuf> = descriptors.filter_map(|fd| fs::read_link(fd.path()).ok()).collect();
-    let tables = ["net/tcp", "net/tcp6"].map(|name| fs::read_to_string(dir.join(name)));
     let suffix = format!(":{port:04X}");
     let is_own = |line: &str| match line.split_whitespace().collect::<Vec<_>>()[..] {
         [_, local, _, LISTEN, _, _, _, _, _, inode, ..] if local.ends_with(&suffix) => {
@@ -112,7 +112,8 @@ fn listens_on(process: &Process, port: u16) -> Option<bool> {
         }
         _ => false,
     };
-    (!open.is_empty()).then(|| tables.iter().flatten().flat_map(|table| table.lines()).any(is_own))
+    let own = read_tcp_tables(&dir, is_own).ok()?;
+    (!open.is_empty()).then_some(!own.is_empty())
 }
 
 #[cfg(test)]

@@ -70,5 +70,5 @@ pub use super::takeover;
 pub use super::{ipvs::wire, netlink::frame};
 pub use linux::{Linux, capabilities};
 pub use modules::Modules;
-pub use proc_table::read_proc_table;
+pub use proc_table::{read_proc_table, read_tcp_tables};
 pub use restrictions::{Restricted, Restriction};
