@@ -2,7 +2,7 @@
 # A pair's survivor takes over at once and within the ARP limit, although it knows no living host.
 # A router with proxy ARP is not taken for a holder. `plan` reports the VIPs that the limit keeps it
 # from probing.
-# lab: --cluster none --real-servers 1 -- it waits for four failovers
+# lab: --cluster none --real-servers 1 -- it waits for five failovers
 . "$(dirname "$0")/../lib.sh"
 . "$(dirname "$0")/../lib/arp.sh"
 
@@ -39,6 +39,9 @@ cut r1
 on c ip -4 address flush dev eth0
 on c ip address add 10.0.0.250/24 dev eth0
 fail_over lone_vrrp 1000
+on d2 sysctl -qw net.ipv6.conf.eth0.disable_ipv6=1
+fail_over lone_without_ipv6 1000
+enable_v6 d2
 settle
 
 proxy_arp 1

@@ -137,7 +137,8 @@ impl ArpWatch {
         let lone = self.open.iter().filter(|(_, listener)| listener.solicitor.is_lone());
         let lone: Vec<String> = lone.map(|((interface, _), _)| interface.clone()).collect();
         self.open.retain(|(interface, by), _| {
-            interest.get(interface).is_some_and(|vips| uses(vips, *by) || lone.contains(interface))
+            let Some(vips) = interest.get(interface) else { return false };
+            uses(vips, *by) || (*by == Resolution::NeighbourDiscovery && lone.contains(interface))
         });
         for (interface, vips) in interest {
             for by in Resolution::ALL.into_iter().filter(|by| uses(vips, *by)) {
@@ -402,7 +403,8 @@ impl Listener {
                 let forms = senders.requests(self.mac, host, true);
                 self.send(&forms[unanswered % forms.len()])?;
             }
-            return Ok(Sending::Sent);
+            let is_untestable = self.solicitor.is_lone() && self.known_hosts.lacks_ipv6();
+            return Ok(if is_untestable { Sending::Failed } else { Sending::Sent });
         }
         let Some(Solicitation { hosts, is_wide, reports_silence }) =
             self.solicitor.next(vip, known, now)

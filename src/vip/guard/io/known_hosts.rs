@@ -69,6 +69,11 @@ impl KnownHostsReader {
         self.last.as_ref()?.own
     }
 
+    /// Returns true if a reading has finished without such a source.
+    pub fn lacks_ipv6(&self) -> bool {
+        self.last.as_ref().is_some_and(|last| last.own.is_none())
+    }
+
     fn receive(&mut self, patience: Duration) {
         let Some(reading) = self.reading.take() else { return };
         match reading.recv_timeout(patience) {
