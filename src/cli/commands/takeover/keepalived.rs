@@ -297,7 +297,7 @@ impl Launch {
             }
         };
         let deadline = Instant::now() + START_LIMIT;
-        while self.family()?.len() < 2 {
+        while !self.family().is_ok_and(|family| family.len() >= 2) {
             if Instant::now() >= deadline {
                 return Err(failure("keepalived does not start: see its log, or `keepalived -t`"));
             }

@@ -201,7 +201,7 @@ async fn return_kernel(
             return Err(failure);
         }
         sleep(groups.iter().map(master_down).max().unwrap_or_default()).await;
-        if let Some(parent) = record.keepalived.process()? {
+        if let Ok(Some(parent)) = record.keepalived.process() {
             let instances = dump::ask(parent.pid).await.unwrap_or_default();
             forms.extend(instances.into_iter().flat_map(|instance| instance.addresses));
         }
