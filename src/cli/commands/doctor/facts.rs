@@ -16,6 +16,7 @@ use lvs_dataplane::kernel::{
         Firewall, Ipvs, Modules, Ruleset,
         address::{Addresses, InstalledAddress},
         changes::{self, Change, LinkState},
+        cpu_deadline::{CpuDeadline, TIME_LIMIT},
         host_network, read_proc_table, table_size,
     },
     own_address::{ChosenAddress, WantedAddress, choose},
@@ -257,9 +258,11 @@ fn vrrp_pids(processes: &[Process]) -> BTreeSet<u32> {
     let tables = ["/proc/net/raw", "/proc/net/raw6"].map(|path| read_proc_table(path, |_| true));
     let sockets: BTreeSet<PathBuf> =
         tables.iter().flatten().flat_map(|table| vrrp_sockets(table)).collect();
+    let deadline = CpuDeadline::after(TIME_LIMIT);
     let has_one = |process: &&Process| {
         let files = fs::read_dir(format!("/proc/{}/fd", process.pid)).into_iter().flatten();
-        files.flatten().flat_map(|file| fs::read_link(file.path())).any(|to| sockets.contains(&to))
+        let files = files.flatten().take_while(|_| !deadline.has_passed());
+        files.flat_map(|file| fs::read_link(file.path())).any(|to| sockets.contains(&to))
     };
     processes
         .iter()

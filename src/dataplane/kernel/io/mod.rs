@@ -7,7 +7,7 @@
 
 #[cfg(test)]
 pub(crate) mod contract;
-pub(crate) mod cpu_deadline;
+pub mod cpu_deadline;
 mod linux;
 mod modules;
 pub(crate) mod proc_table;

@@ -5,7 +5,10 @@ mod legacy;
 use crate::kernel::{
     DataPlaneError, Family, OUTDATED, STOPPED, SyncDaemon,
     addresses::io::address::Addresses,
-    io::records::Records,
+    io::{
+        cpu_deadline::{CpuDeadline, TIME_LIMIT},
+        records::Records,
+    },
     ipvs::io::{Ipvs, TIMEOUT_ATTRIBUTES, sync_binding::SyncBindings},
     links::io::{
         tunnels::{gue_ports, link_state, set_gue_port, set_link, set_own_tunnel},
@@ -538,11 +541,12 @@ impl Settings {
     fn per_interface(&self, directory: &str, sysctl: &str) -> Result<Values, DataPlaneError> {
         let path = self.directory.join(directory);
         let mut values = Values::new();
-        for entry in fs::read_dir(&path)
-            .map_err(failed("list", &path))?
-            .flatten()
-            .filter(|entry| entry.file_name() != "all")
-        {
+        let deadline = CpuDeadline::after(TIME_LIMIT);
+        for entry in fs::read_dir(&path).map_err(failed("list", &path))? {
+            let entry = deadline.check().and(entry).map_err(failed("list", &path))?;
+            if entry.file_name() == "all" {
+                continue;
+            }
             let name = format!("{directory}/{}/{sysctl}", entry.file_name().to_string_lossy());
             values.extend(self.sysctl(&name)?.map(|value| (name, value)));
         }
