@@ -10,7 +10,7 @@ WATCHED=(d1 d2 r1)
 MEASURES=(guard_kb worker_kb descriptors threads data_kb files kernel_objects)
 # The allocator and the database reuse free space imperfectly, and a sample may catch a health check's
 # socket or a pooled thread. A leak of one descriptor or thread per round is far above this.
-declare -A NOISE=([guard_kb]=128 [worker_kb]=1024 [descriptors]=4 [threads]=2 [data_kb]=256 [files]=0 [kernel_objects]=0)
+declare -A NOISE=([guard_kb]=128 [worker_kb]=256 [descriptors]=4 [threads]=2 [data_kb]=256 [files]=0 [kernel_objects]=0)
 declare -A PEAK=()
 EVENTS=0 FAILED_REQUESTS=0 REQUESTS=0
 
@@ -76,10 +76,11 @@ play_failure() {
   event start-web $server && await both sends_to $server
 }
 
+# With these edits, the Raft log is compacted at least once in each third.
 play_edits() {
   local server weight
   for server in r1 r2; do event agent drain $server && event agent enable $server; done
-  for weight in 2 3 4 1; do event agent server set --pool web/r3 weight=$weight; done
+  for weight in {2..14} 1; do event agent server set --pool web/r3 weight=$weight; done
 }
 
 # An autoscaled server has a new name each time.
@@ -108,12 +109,14 @@ play_queries() {
   event agent events
 }
 
-# The event log takes some 150 rounds to reach its bound, so it starts nearly full, as on an old node.
+# The event log would take some 150 rounds to reach its bound. It starts as on an old node instead, and
+# reaches it late in the first third, when the Raft log and the history are full too.
 fill_event_log() {
   stop-agent "$1"
   on "$1" bash -ec 'cd /var/lib/lvs-agent && log=$(<events.jsonl)
-    for file in events.old.jsonl events.jsonl; do
-      jq -sc --arg file $file ".[0], (.[1] | .id = \$file + (range(9999) | tostring))" <<<"$log" | head -c 500K | sed "\$d" >$file
+    for part in events.old.jsonl:510K events.jsonl:400K; do
+      file=${part%:*}
+      jq -sc --arg file $file ".[0], (.[1] | .id = \$file + (range(9999) | tostring))" <<<"$log" | head -c ${part#*:} | sed "\$d" >$file
     done'
   start-agent "$1" && wait_until 30 answers "$1" && wait_until 30 serves
 }
