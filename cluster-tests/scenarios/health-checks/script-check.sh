@@ -125,8 +125,8 @@ expect "all servers are in rotation without weights of the check" wait_until 10 
 # A script that hangs.
 echo hang >$BOARD/r2
 expect "r2 is isolated when its script hangs" is_out r2
-sleep 1
-expect "the reason has the timeout and the script's output" votes r2 d1 '^down timeout after 500 ms: waits for an answer$'
+# The others can decide without d1, whose probes may be a whole interval behind theirs.
+expect "the reason has the timeout and the script's output" wait_until 2 votes r2 d1 '^down timeout after 500 ms: waits for an answer$'
 rm $BOARD/r2
 expect "r2 is back when it passes" is_in r2
 # The last checker may still be waiting for a run that hangs.
