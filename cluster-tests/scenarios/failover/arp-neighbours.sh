@@ -2,7 +2,7 @@
 # A pair's survivor takes over at once and within the ARP limit, although it knows no living host.
 # A router with proxy ARP is not taken for a holder. `plan` reports the VIPs that the limit keeps it
 # from probing.
-# lab: --cluster none --real-servers 1 -- it waits for five failovers
+# lab: --cluster none --real-servers 1 -- it waits for seven failovers
 . "$(dirname "$0")/../lib.sh"
 . "$(dirname "$0")/../lib/arp.sh"
 
@@ -19,7 +19,8 @@ fail_over() {
   power-off d1
   expect "$1: d2 takes over" wait_until 4 holds d2
   expect_le "$1_ms" "$WAITED" "$2"
-  mark && within_limit "$1"
+  mark
+  if [[ $1 == searching_* ]]; then sleep 2; else within_limit "$1"; fi
   expect "$1: it keeps the VIP" not logged "VIP released" d2
   power-on d1
 }
@@ -57,7 +58,12 @@ take_turns
 fail_over lone_fallback 1500
 end frames
 
+# Only a search finds the other host, and the default limit gives way to it.
+on c sysctl -qw net.ipv6.conf.eth0.disable_ipv6=1
+take_turns
+fail_over searching_fallback 2000
 POLL=0.5 wait_until 30 on d2 lvs-agent apply "$SCRATCH/cluster.toml" || give_up "no VRRP"
+fail_over searching_vrrp 1000
 settle
 expect "plan probes many new VIPs by default" plan_says 10.0.0.231-10.0.0.250 "10.0.0.250 is in use"
 for host in d1 d2; do

@@ -52,6 +52,8 @@ struct Silence {
     since: BootInstant,
     /// Under an ARP limit this counts single requests.
     sent: usize,
+    /// Under an ARP limit: the parts of the /24 that were searched regardless of it.
+    searched: usize,
     next: BootInstant,
     is_long: bool,
 }
@@ -115,18 +117,27 @@ impl Solicitor {
         hosts.remove(&vip);
         let part = before.sent.checked_sub(SEARCH_AFTER).filter(|_| hosts.len() <= 1);
         if let (IpAddr::V4(vip), Some(part)) = (vip, part) {
-            let is_in_part = |host: &Ipv4Addr| {
-                usize::from(host.octets()[3]) * SEARCH_PARTS / 256 == part && *host != vip
-            };
-            hosts.extend(network_of(vip).filter(is_in_part).map(IpAddr::V4));
+            hosts.extend(part_of_network(vip, part).map(IpAddr::V4));
         }
         Some(Solicitation { hosts, is_wide, reports_silence: is_long && !before.is_long })
     }
 
-    /// Returns true if only a paced search can find a host that responds. That may take over a
-    /// minute.
+    /// Returns true if only a search can find a host that responds. Within an ARP limit that may
+    /// take over a minute.
     pub const fn is_lone(&self) -> bool {
         self.is_lone
+    }
+
+    /// The next part of a search at full speed, once a lone node's quick pairs of requests have
+    /// gone unanswered.
+    pub fn next_beyond_limit(&mut self, vip: Ipv4Addr) -> Vec<Ipv4Addr> {
+        match &mut self.silence {
+            Some(silence) if self.is_lone && silence.sent >= BURST - 1 => {
+                silence.searched += 1;
+                part_of_network(vip, silence.searched - 1).collect()
+            }
+            _ => Vec::new(),
+        }
     }
 
     /// Like [`Self::next`] under an ARP limit: the same hosts take turns. Returns `None` if a
@@ -184,7 +195,13 @@ impl Solicitor {
     }
 
     fn silence(&self, now: BootInstant) -> Silence {
-        self.silence.unwrap_or(Silence { since: now, sent: 0, next: now, is_long: false })
+        self.silence.unwrap_or(Silence {
+            since: now,
+            sent: 0,
+            searched: 0,
+            next: now,
+            is_long: false,
+        })
     }
 }
 
@@ -192,6 +209,13 @@ impl Solicitor {
 fn network_of(vip: Ipv4Addr) -> impl Iterator<Item = Ipv4Addr> {
     let [a, b, c, _] = vip.octets();
     (1..u8::MAX).map(move |d| Ipv4Addr::new(a, b, c, d))
+}
+
+/// The other hosts in one of the [`SEARCH_PARTS`]. Later parts are empty.
+fn part_of_network(vip: Ipv4Addr, part: usize) -> impl Iterator<Item = Ipv4Addr> {
+    network_of(vip).filter(move |host| {
+        usize::from(host.octets()[3]) * SEARCH_PARTS / 256 == part && *host != vip
+    })
 }
 
 /// The host for the `nth` request of a silence, and how often it has been asked. `known` starts

@@ -382,6 +382,15 @@ impl Listener {
         senders: Senders,
         budget: &mut ArpBudget,
     ) -> io::Result<Sending> {
+        // The default limit is a guess, which must not keep a VIP down for a minute.
+        if let IpAddr::V4(address) = vip
+            && budget.configured.is_none()
+            && senders.vip.is_none()
+        {
+            for host in self.solicitor.next_beyond_limit(address) {
+                self.send(&senders.requests(self.mac, host, false)[0])?;
+            }
+        }
         let known = || {
             let known = self.known_hosts.refresh(interface, vip);
             (known.gateways, known.neighbours)
