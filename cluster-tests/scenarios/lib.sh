@@ -225,6 +225,17 @@ token() { on "$1" lvs-agent token create --json "${@:2}" | jq -r .token; }
 setting() { local host=$1 && shift && printf '%s\n' "$@" | on "$host" sh -c 'cat >>/etc/lvs-agent/agent.toml'; }
 renamed() { on "$1" sed -i "s/^node = .*/node = \"$2\"/" /etc/lvs-agent/agent.toml; }
 set_roles() { on "$1" sed -i "s/^roles = .*/roles = [\"$2\"]/" /etc/lvs-agent/agent.toml; }
+# forget_all: stops all agents and deletes their cluster state.
+forget_all() {
+  local host
+  for host in d1 d2 r1 r2 r3; do
+    if agent-pids $host >/dev/null 2>&1; then
+      on $host lvs-agent leave --force >"$SCRATCH/left" 2>&1 || { cat "$SCRATCH/left" && give_up "$host does not leave"; }
+      stop-agent $host
+    fi
+    on $host sh -c 'rm -rf /var/lib/lvs-agent/*'
+  done
+}
 # True once the host's agent responds.
 answers() { on "$1" lvs-agent status >/dev/null 2>&1; }
 

@@ -6,4 +6,7 @@
 : "${EVENTS:=graceful pause peak}" "${SCHEDULERS:=rr}"
 . "$(dirname "$0")/../lib/ordinary-day/day.sh"
 
-play_day
+prepare_day
+play_day agents usual
+print_tables
+expect_no_worse agent keepalived

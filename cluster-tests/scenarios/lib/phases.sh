@@ -87,17 +87,6 @@ restart() {
 # The lease renewal interval of each timing profile.
 renewal_ms() { case $1 in fast) echo 25 ;; lan) echo 75 ;; wan) echo 500 ;; esac; }
 
-# forget_all: stops all agents and deletes their cluster state.
-forget_all() {
-  local host
-  for host in d1 d2 r1 r2 r3; do
-    if agent-pids $host >/dev/null 2>&1; then
-      on $host lvs-agent leave --force >"$SCRATCH/left" 2>&1 || { cat "$SCRATCH/left" && give_up "$host does not leave"; }
-      stop-agent $host
-    fi
-    on $host sh -c 'rm -rf /var/lib/lvs-agent/*'
-  done
-}
 # form_with PROFILE: replaces the cluster by a new one with this timing profile. Needs --cluster
 # none.
 form_with() {

@@ -23,7 +23,7 @@ play_crash() { signal_web KILL r2 && sleep 5 && start_web r2; }
 
 event power "server loses power" --seconds 26 --killed r2
 play_power() { power-off r2; }
-repair_power() { power-on r2 && prepare_for_keepalived r2; }
+repair_power() { power-on r2 && prepare_server r2; }
 
 event graceful "graceful stop and restart" --seconds 8 --stopped r2
 play_graceful() { restart_gracefully r2 0; }

@@ -6,12 +6,13 @@ PYTHON=(/usr/bin/python3 -I -S)
 CLIENT_ADDRESSES=(10.0.0.{200..249})
 # The agent's NAT services need a VIP that the servers do not have on lo.
 declare -A VIP_OF=([agent-dr]=$VIP [agent-nat]=10.0.0.101 [keepalived-dr]=10.0.0.102
-  [keepalived-nat]=10.0.0.103 [haproxy-proxy]=10.0.0.104)
+  [keepalived-nat]=10.0.0.103 [haproxy-proxy]=10.0.0.104 [agent_agentless-dr]=10.0.0.105
+  [agent_agentless-nat]=10.0.0.106)
 KEEPALIVED_HOST=10.0.0.13 HAPROXY_HOST=10.0.0.14
 # Each tool and method has a range of ports, with two for each event.
 declare -A FIRST_PORT=([agent-dr]=8100 [agent-nat]=8200 [keepalived-dr]=8300 [keepalived-nat]=8400
-  [haproxy-proxy]=8500)
-ALL_PORTS=8100-8599
+  [haproxy-proxy]=8500 [agent_agentless-dr]=8600 [agent_agentless-nat]=8700)
+ALL_PORTS=8100-8799
 
 # add_host NAME ADDRESS…: a network namespace on the lab's switch.
 add_host() {
@@ -21,15 +22,17 @@ add_host() {
   for address in "${@:2}"; do ip -n "$1" addr add "$address/24" dev eth0 || return; done
 }
 
-# prepare_for_keepalived SERVER: what its guides ask of a real server. NAT responses return through
-# the director.
-prepare_for_keepalived() {
-  local first=${FIRST_PORT[keepalived-nat]}
-  on "$1" sh -ec "
-    sysctl -qw net.ipv4.conf.all.arp_ignore=1 net.ipv4.conf.all.arp_announce=2
-    ip addr add ${VIP_OF[keepalived-dr]}/32 dev lo
-    ip route add default via $KEEPALIVED_HOST table 100
-    ip rule add priority 10000 ipproto tcp sport $first-$((first + 99)) table 100"
+# prepare_by_hand SERVER TOOL GATEWAY: what the guides ask of a real server without an agent. NAT
+# responses return through the director.
+prepare_by_hand() {
+  local first=${FIRST_PORT[$2-nat]}
+  direct_routing "${VIP_OF[$2-dr]}" "$1" &&
+    on "$1" ip route add default via "$3" table "$first" &&
+    on "$1" ip rule add priority 10000 ipproto tcp sport "$first-$((first + 99))" table "$first"
+}
+prepare_server() {
+  prepare_by_hand "$1" keepalived $KEEPALIVED_HOST &&
+    prepare_by_hand "$1" agent_agentless "${VIP_OF[agent_agentless-nat]}"
 }
 
 # Linux 7 resizes the connection table as it fills. A connection that IPVS reschedules at that moment
@@ -45,7 +48,7 @@ prepare_hosts() {
     add_host haproxy $HAPROXY_HOST "${VIP_OF[haproxy-proxy]}" &&
     ip netns exec keepalived sysctl -qw net.ipv4.ip_forward=1 net.ipv4.conf.{all,eth0}.send_redirects=0 &&
     printf 'addr add %s/24 dev eth0\n' "${CLIENT_ADDRESSES[@]}" | ip -n c -batch - || return
-  for server in r1 r2 r3; do prepare_for_keepalived $server || return; done
+  for server in r1 r2 r3; do prepare_server $server || return; done
   fix_table_sizes
 }
 

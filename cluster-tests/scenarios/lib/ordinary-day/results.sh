@@ -27,17 +27,19 @@ cell() {
 
 print_table() { # SCHEDULER
   local event lane lanes
-  mapfile -t lanes < <(printf '%s\n' "${LANES[@]}" | grep -- "-$1$")
+  mapfile -t lanes < <(printf '%s\n' "${ALL_LANES[@]}" | grep -- "-$1$" | LC_ALL=C sort)
   printf '\n| %-40s |' "$1: failed / broken / hanging"
-  printf ' %-14s |' "${lanes[@]%-*}"
-  for event in "${PLAYED[@]}"; do
+  printf ' %-20s |' "${lanes[@]%-*}"
+  for event in $EVENTS; do
     printf '\n| %-40s |' "${TITLE[$event]}"
-    for lane in "${lanes[@]}"; do printf ' %-14s |' "$(cell "$lane" "$event")"; done
+    for lane in "${lanes[@]}"; do printf ' %-20s |' "$(cell "$lane" "$event")"; done
   done
   printf '\n| %-40s |' total
-  for lane in "${lanes[@]}"; do printf ' %-14s |' "$(cell "$lane" "${PLAYED[@]}")"; done
+  # shellcheck disable=SC2086
+  for lane in "${lanes[@]}"; do printf ' %-20s |' "$(cell "$lane" $EVENTS)"; done
   echo
 }
+print_tables() { local scheduler && for scheduler in $SCHEDULERS; do print_table "$scheduler"; done; }
 
 # excess EVENT LANE OTHER: prints each count in which LANE is worse than the other lane.
 excess() {
@@ -57,14 +59,16 @@ check_validity() {
   done
 }
 
-compare() { # EVENT
-  local lane worse='' behind=''
-  for lane in $(lanes_of agent); do
-    worse+=$(excess "$1" "$lane" "keepalived-${lane#*-}")
-    behind+=$(excess "$1" "$lane" "haproxy-proxy-${lane##*-}")
+# expect_no_worse TOOL PEER: in each event, with the same method and scheduler.
+expect_no_worse() {
+  local event scheduler method worse
+  for event in $EVENTS; do
+    worse=''
+    for scheduler in $SCHEDULERS; do for method in $METHODS; do
+      worse+=$(excess "$event" "$1-$method-$scheduler" "$2-$method-$scheduler")
+    done; done
+    expect "$event: no count of $1 is worse than that of $2$worse" test -z "$worse"
   done
-  expect "$1: no count is worse than keepalived's$worse" test -z "$worse"
-  [ -z "$behind" ] || echo "note $1: worse than HAProxy$behind"
 }
 
 # check_isolation EVENT REPORT: REPORT is the output of wait-pool. The scenario `isolation` has the
