@@ -48,6 +48,7 @@ settle
 proxy_arp 1
 expect "the router answers for absent hosts" on d1 arping -q -c 1 -w 1 -I eth0 10.0.0.77
 expect "plan does not take it for an owner" not plan_says 10.0.0.101 "is in use\|not probed"
+expect "it advises the pair against a lease" plan_says 10.0.0.101 "vip more: with two nodes"
 fail_over proxied_vrrp 500
 settle
 group web "$VIP" | on d1 lvs-agent apply - || give_up "no lease"

@@ -8,6 +8,7 @@ mod conntrack_limit;
 mod departure_task;
 mod edit_task;
 mod effect_task;
+mod leased_pair;
 mod live_tables;
 mod maintenance;
 mod members_task;
@@ -228,6 +229,11 @@ impl RulesAdmin for Agent {
             notes.extend(renamed.iter().map(ToString::to_string));
             let is_director = config.roles.has(Role::Director);
             notes.extend(conntrack_limit::note(&state.rules, rules, is_director));
+            if state.nodes.len() == 2
+                && state.nodes.values().all(|node| node.roles.has(Role::Director))
+            {
+                notes.extend(leased_pair::note(&state.rules, rules));
+            }
             notes
         })
     }
