@@ -59,10 +59,11 @@ take_turns
 fail_over lone_fallback 1500
 end frames
 
-# Only a search finds the other host, and the default limit gives way to it.
+# Only a search finds the other host, and the default limit gives way to it. It reaches the end of
+# the network in the eleventh round of requests.
 on c sysctl -qw net.ipv6.conf.eth0.disable_ipv6=1
 take_turns
-fail_over searching_fallback 2000
+fail_over searching_fallback $((1500 + 11 * 75))
 POLL=0.5 wait_until 30 on d2 lvs-agent apply "$SCRATCH/cluster.toml" || give_up "no VRRP"
 fail_over searching_vrrp 1000
 settle
