@@ -3,7 +3,7 @@
 
 use super::{DesiredInput, dest_key, drain};
 use crate::{
-    kernel::ServiceKey,
+    kernel::{Dest, ServiceKey},
     reconcile::{
         decision::{Class, Decision, OutReason, Presence},
         pool::{Evidence, Judgement, Reprieve, judge},
@@ -17,6 +17,7 @@ use lvs_model::{
     state::{ClusterState, Target},
     verdict::{DynamicWeight, LocalVerdicts, Observation},
 };
+use std::cell::OnceCell;
 
 /// `keys` are the IPVS services that belong here, and `before` has the previous decisions, if any.
 pub(super) fn decide(
@@ -28,7 +29,7 @@ pub(super) fn decide(
     if keys.is_empty() {
         return not_holder(service);
     }
-    let evidence = OwnEvidence { input, keys };
+    let evidence = OwnEvidence { input, keys, is_replaced: OnceCell::new() };
     let mut judgement = judge(&evidence, service);
     let is_in_kernel = |server: &RealServer| evidence.weight_so_far(service, server).is_some();
     drain::update(input, service, before, is_in_kernel, &mut judgement);
@@ -108,6 +109,21 @@ fn slow_starts(
 struct OwnEvidence<'a> {
     input: &'a DesiredInput<'a>,
     keys: &'a [ServiceKey],
+    is_replaced: OnceCell<bool>,
+}
+
+impl OwnEvidence<'_> {
+    /// Returns true if IPVS sends all new clients to servers that the service no longer has.
+    fn is_pool_replaced(&self, service: &Service) -> bool {
+        let is_replaced_at = |key: &ServiceKey| {
+            let Some(present) = self.input.in_kernel(key) else { return false };
+            let is_used = |dest: &Dest| dest.weight > 0;
+            let servers = service.servers.values().chain(&service.when_down.sorry_server);
+            let mut kept = servers.filter_map(|server| present.dests.get(&dest_key(server, key)));
+            present.dests.values().any(is_used) && !kept.any(is_used)
+        };
+        *self.is_replaced.get_or_init(|| self.keys.iter().any(is_replaced_at))
+    }
 }
 
 impl Evidence for OwnEvidence<'_> {
@@ -129,7 +145,14 @@ impl Evidence for OwnEvidence<'_> {
 
     fn weight_so_far(&self, service: &Service, server: &RealServer) -> Option<Weight> {
         let dest = |key: &ServiceKey| self.input.in_kernel(key)?.dests.get(&dest_key(server, key));
-        self.keys.iter().filter_map(dest).map(|dest| weight_from_kernel(service, dest.weight)).max()
+        let dests = self.keys.iter().filter_map(dest);
+        let weight = dests.map(|dest| weight_from_kernel(service, dest.weight)).max();
+        // Waiting for the first checks of a whole new pool would refuse every client.
+        let is_successor = weight <= Some(Weight(0))
+            && self.verdict(&Target::of(service, server)).is_none()
+            && !service.selects_role(server)
+            && self.is_pool_replaced(service);
+        if is_successor { Some(server.weight) } else { weight }
     }
 
     fn is_ramping(&self, target: &Target) -> bool {
