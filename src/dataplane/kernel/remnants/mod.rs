@@ -18,7 +18,7 @@ use prompt::Ends;
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,
-    net::IpAddr,
+    net::{IpAddr, SocketAddr},
     time::Duration,
 };
 
@@ -142,6 +142,19 @@ impl Remnants {
     }
 }
 
+/// Aborts the connections that end on this machine at one of these services.
+pub(crate) async fn abort_sockets_at(services: BTreeSet<SocketAddr>) {
+    let abort = move || {
+        let addresses: Vec<IpAddr> = services.iter().map(SocketAddr::ip).collect();
+        let sockets =
+            tcp_sockets::connections_on(&addresses, MAX_REMNANTS, LISTING_TIME, |ends| {
+                services.contains(&ends.local)
+            })?;
+        tcp_sockets::abort(&sockets.entries)
+    };
+    attempt("abort sockets", abort).await;
+}
+
 /// The entries of a VIP with services are left to IPVS.
 async fn list_flows(vips: &MovedVips) -> Sample<TrackedFlow> {
     let floating = vips.iter().filter(|(_, vip)| vip.usage == VipUse::Floating);
@@ -155,7 +168,7 @@ async fn attempt<T: Default + Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> T {
     blocking(work).await.unwrap_or_else(|error| {
-        tracing::info!(step, %error, "connections of a VIP that has moved may stay until they time out");
+        tracing::info!(step, %error, "a VIP's old connections may stay until they time out");
         T::default()
     })
 }
