@@ -9,8 +9,8 @@ use crate::{
     lifecycle::member::Member,
 };
 use lvs_api::{
-    AdminError, Change, ClusterFileOutcome, ClusterFiles, InputError, ReloadResponse, RemovalKind,
-    RulesAdmin, TrafficGuard, describe,
+    AdminError, Change, ClusterFileOutcome, ClusterFiles, InputError, ReloadResponse, Removal,
+    RemovalKind, RulesAdmin, TrafficGuard, describe,
 };
 use lvs_base::{errors::with_sources, io::write_behind, tasks::blocking};
 use lvs_model::{
@@ -186,8 +186,7 @@ impl ClusterFile {
     ) -> Result<Vec<String>, AdminError> {
         let (mut warnings, traffic) =
             tokio::try_join!(agent.warnings(wanted), agent.traffic_effect(wanted.clone(), None))?;
-        if let Some(stopped) = traffic.removed.iter().find(|part| part.kind != RemovalKind::Server)
-        {
+        if let Some(stopped) = traffic.removed.iter().find(|part| needs_apply(part, wanted)) {
             return Err(self.refusal(&describe::removal(stopped)));
         }
         if let Some(warning) = warnings.iter().find(|warning| takes_vip_down(warning, state)) {
@@ -228,6 +227,16 @@ async fn read_record(member: &Member) -> Option<Record> {
     let json = blocking(move || write_behind::read(&path, MAX_RECORD_BYTES)).await.ok()??;
     let record: Record = serde_json::from_slice(&json).ok()?;
     (record.cluster_id == member.raft().cluster_id()).then_some(record)
+}
+
+/// Returns true if a service that may have clients stops, or the file looks truncated.
+fn needs_apply(removal: &Removal, wanted: &RuleSet) -> bool {
+    match removal.kind {
+        // Its services are listed too. Nobody knows the clients of a floating address.
+        RemovalKind::Vip => false,
+        RemovalKind::Service if wanted.services.is_empty() => true,
+        RemovalKind::Service | RemovalKind::AllServers | RemovalKind::Server => removal.is_outage(),
+    }
 }
 
 fn takes_vip_down(warning: &Warning, state: &ClusterState) -> bool {

@@ -1,0 +1,59 @@
+#!/bin/bash
+# A reload replaces a whole pool without refusing a client, and removes a floating address and an idle
+# service, but not one in use. Clients leave a sorry server on the director when the pool recovers.
+# lab: --cluster none --real-servers 2
+. "$(dirname "$0")/../lib.sh"
+
+FILE=/etc/lvs-agent/cluster.toml
+service() { # PORT SERVER
+  cat <<TOML
+[[service]]
+name = "port-$1"
+vip = "web"
+port = $1
+drain_removed = "1m"
+check = { type = "http", port = 80, path = "/" }
+server = [{ name = "$2", address = "$(address "$2")", agentless = true }]
+sorry_server = { address = "127.0.0.1" }
+TOML
+}
+group() { printf '[[vip]]\nname = "%s"\ninterface = "eth0"\naddresses = ["%s"]\n' "$1" "$2"; }
+load() { { group web "$VIP" && cat; } | on d1 tee $FILE >/dev/null && show_output on d1 lvs-agent reload; }
+has_floating() { on d1 ip -o addr show dev eth0 | grep -qF 10.0.0.101/; }
+served_by() { on c curl -s -m 1 "http://$VIP/" | grep -q "$1"; }
+is_connected() { on c ss -Htn state established dst "$VIP:80" | grep -q .; }
+connect() { start waiting on c bash -c "exec 3<>/dev/tcp/$VIP/80; exec sleep 60" && wait_until 1 is_connected; }
+
+direct_routing "$VIP" "r1 r2"
+start sorry on d1 web sorry 80
+group web "$VIP" >"$SCRATCH/cluster.toml"
+form-cluster --hosts d1 "$SCRATCH/cluster.toml" || give_up "no cluster"
+on d1 sed -i "1i cluster_file = '$FILE'" /etc/lvs-agent/agent.toml
+load < <(group floating 10.0.0.101 && service 80 r1 && service 7 r1) || give_up "the file is refused"
+wait_until 5 served_by r1 && wait_until 5 has_floating || give_up "nothing is served"
+
+echo "== Removals"
+refused "the removal of a service in use" 'port-80 stops answering' load < <(group floating 10.0.0.101 && service 7 r1)
+expect "an idle service and a floating address are removed" load < <(service 80 r1)
+expect "the address is gone" wait_until 2 not has_floating
+
+echo "== A new pool, whose first check takes a while"
+on d1 lvs-agent apply --yes --prune $FILE >/dev/null
+delay r1 50 && delay r2 50
+traffic 30
+for server in r2 r1; do
+  expect "the pool becomes $server" load < <(service 80 $server)
+  sleep 2
+  expect "$server serves" served_by $server
+done
+undisturbed
+heal
+
+echo "== The sorry server"
+connect && on c ss -K dst "$VIP:80" >/dev/null 2>&1
+if is_connected; then echo "this kernel cannot abort sockets" && exit; fi
+crash-web r1
+wait_until 5 served_by sorry && connect || give_up "the sorry server has no client"
+start-web r1
+expect "the pool recovers" wait_until 10 sends_to d1 r1
+expect "the sorry server's client is disconnected" wait_until 1 not is_connected
