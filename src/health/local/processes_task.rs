@@ -3,7 +3,7 @@
 use super::{
     io::{
         process_exit::WatchedProcess,
-        process_table::{Process, find},
+        process_table::{Process, find, is_superseded},
     },
     processes::{ProcessState, RequiredProcesses, required_processes, self_reports},
     self_reports::{ConfigCache, SelfReports},
@@ -86,7 +86,7 @@ struct Processes {
     /// A process without an entry is searched for immediately.
     states: BTreeMap<ProcessCheck, ProcessState>,
     running: BTreeMap<ProcessCheck, WatchedProcess>,
-    /// Time of the next search for missing processes.
+    /// Time of the next search for missing and superseded processes.
     next_search: Option<BootInstant>,
 }
 
@@ -99,6 +99,9 @@ impl Processes {
         self.running.retain(|process, _| needed.contains(process));
         let start = clock.now();
         let is_due = self.next_search.is_some_and(|due| due <= start);
+        if is_due {
+            self.forget_superseded().await;
+        }
         let is_wanted = |process: &&ProcessCheck| match self.states.get(*process) {
             None => true,
             Some(state) => is_due && !matches!(state, ProcessState::Running(_)),
@@ -110,11 +113,10 @@ impl Processes {
                 self.record(process, found);
             }
         }
-        let missing = services
-            .values()
-            .flat_map(|own| &own.needed)
-            .filter(|(process, _)| !self.running.contains_key(process));
-        let interval = missing.map(|(_, interval)| *interval).min();
+        let polled = services.values().flat_map(|own| &own.needed).filter(|(process, _)| {
+            matches!(process, ProcessCheck::Pidfile(_)) || !self.running.contains_key(process)
+        });
+        let interval = polled.map(|(_, interval)| *interval).min();
         let took = clock.now().saturating_since(start);
         let next =
             interval.map(|interval| start + interval.max(Budget::BACKGROUND.pause_after(took)));
@@ -122,6 +124,19 @@ impl Processes {
         self.next_search = next.map(|next| {
             self.next_search.filter(|due| *due > start).map_or(next, |due| due.min(next))
         });
+    }
+
+    async fn forget_superseded(&mut self) {
+        let mut states = self.states.clone();
+        let superseded = move || {
+            states.retain(|process, state| {
+                matches!(state, ProcessState::Running(pid) if is_superseded(process, *pid))
+            });
+            states
+        };
+        for process in blocking(superseded).await.keys() {
+            self.forget(process);
+        }
     }
 
     fn record(&mut self, process: ProcessCheck, found: Result<Process, ProcessState>) {

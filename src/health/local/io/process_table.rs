@@ -98,6 +98,13 @@ pub fn find(
     found.collect()
 }
 
+/// Returns true if a pidfile now names another process than `pid`, which may live on for its old
+/// connections after a reload. A file that is being rewritten names none. This may block.
+pub fn is_superseded(process: &ProcessCheck, pid: i32) -> bool {
+    let ProcessCheck::Pidfile(path) = process else { return false };
+    matches!(read_pidfile(path), Ok((Some(number), _)) if number != pid)
+}
+
 /// Returns the reason if the process seems to run, but does not count.
 pub fn ignored_process(process: &ProcessCheck) -> Option<IgnoredProcess> {
     match find([process.clone()].into()).remove(process)? {

@@ -6,7 +6,7 @@ use crate::{
             number_file::number,
             planted,
             process_exit::WatchedProcess,
-            process_table::{Process, find},
+            process_table::{Process, find, is_superseded},
         },
         processes::ProcessState,
     },
@@ -51,8 +51,8 @@ pub struct TrackPoller {
     pending_read: Option<JoinHandle<TrackResult>>,
     /// A pending process search, kept for the same reason.
     search: Option<JoinHandle<Option<Result<Process, ProcessState>>>>,
-    /// The last process found. No search runs while it is alive.
-    running: Option<WatchedProcess>,
+    /// The last process found, with its PID. It counts until it exits or is superseded.
+    running: Option<(i32, WatchedProcess)>,
     vip_due: Instant,
 }
 
@@ -136,23 +136,26 @@ impl TrackPoller {
     }
 
     async fn process(&mut self, process: &ProcessCheck, limit: Duration) -> TrackResult {
-        let runs = |running: &WatchedProcess| running.exited().now_or_never().is_none();
-        if self.running.as_ref().is_some_and(runs) {
+        self.running.take_if(|(_, running)| running.exited().now_or_never().is_some());
+        let known = self.running.as_ref().map(|(pid, _)| *pid);
+        if known.is_some() && !matches!(process, ProcessCheck::Pidfile(_)) {
             return TrackResult::Passed;
         }
-        self.running = None;
         let process = process.clone();
-        let begin =
-            || tokio::task::spawn_blocking(move || find([process].into()).into_values().next());
-        let mut search = self.search.take().unwrap_or_else(begin);
+        let look_up = move || match known {
+            Some(pid) if !is_superseded(&process, pid) => Some(Err(ProcessState::Running(pid))),
+            Some(_) | None => find([process].into()).into_values().next(),
+        };
+        let mut search = self.search.take().unwrap_or_else(|| tokio::task::spawn_blocking(look_up));
         match timeout(limit, &mut search).await {
             // A process that cannot be watched is searched for again next time.
             Ok(Ok(Some(Ok(found)))) => {
-                self.running = found.watch().ok();
+                self.running = Some(found.pid).zip(found.watch().ok());
                 TrackResult::Passed
             }
             Ok(Ok(Some(Err(ProcessState::Running(_))))) => TrackResult::Passed,
             Ok(Ok(Some(Err(ProcessState::Missing(why) | ProcessState::Hidden(why))))) => {
+                self.running = None;
                 TrackResult::Failed(why)
             }
             Ok(Ok(Some(Err(ProcessState::Ignored(why))))) => TrackResult::Failed(why.to_string()),
@@ -321,6 +324,20 @@ mod tests {
             TrackResult::Failed(format!("cannot read {}: not a regular file", dir.display()))
         );
         std::fs::remove_dir_all(&dir).unwrap();
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn pidfile_track_follows_a_reload() {
+        let scratch = lvs_base::io::scratch::Scratch::new();
+        let path = scratch.path().join("pid");
+        let track = track(TrackKind::Process(ProcessCheck::Pidfile(path.display().to_string())));
+        let mut poller = TrackPoller::new(ScriptRunner::off());
+        let own = std::process::id().to_string();
+        for (text, passes) in [(&own[..], true), ("", true), ("2147483647", false), ("", false)] {
+            std::fs::write(&path, text).unwrap();
+            let result = poller.poll(&track, Vec::new).await;
+            assert_eq!(result == TrackResult::Passed, passes, "{text:?}");
+        }
     }
 
     #[tokio::test(start_paused = true)]
