@@ -39,21 +39,29 @@ enum Prospect {
 /// The state of one address family's pool, for clients that would have to reconnect.
 struct Alternative {
     clients: Clients,
-    /// The sorry server, or a server that may serve, would take them.
+    /// A server that may serve would take them, or the sorry server after the last one has died.
     is_usable: bool,
     /// A server is known to pass its checks, even if it is drained.
     passes: bool,
 }
 
 impl Alternative {
-    fn of(service: &Service, pool: &Pool<'_>, sorry_for: &[Clients]) -> Self {
+    fn of(service: &Service, pool: &Pool<'_>, sorry_for: &[Clients], before: &[Decision]) -> Self {
         let clients = pool.clients;
         let uses_sorry_server = clients.sorry_server(service).is_some()
             && (sorry_for.contains(&clients) || sorry_for.contains(&Clients::All));
+        let has_connections =
+            |decision: &Decision| decision.drain.is_some() || decision.presence.weight().is_some();
+        // Servers that fall silent together have probably lost their network, and will return.
+        let silent = pool.decisions.iter().filter(|decision| {
+            decision.failure == Some(FailureKind::Silent)
+                && previous(before, decision).is_none_or(has_connections)
+        });
+        let last_has_died = uses_sorry_server && silent.count() <= 1;
         let passes = |decision: &&Decision| matches!(decision.presence, Presence::In { .. });
         Self {
             clients,
-            is_usable: uses_sorry_server || !pool.in_rotation().all(Decision::is_dead_in_rotation),
+            is_usable: last_has_died || !pool.in_rotation().all(Decision::is_dead_in_rotation),
             passes: pool.decisions.iter().any(passes),
         }
     }
@@ -88,13 +96,12 @@ pub(super) fn update(
     }
     let alternatives: Vec<Alternative> = Pool::split(&input.state, service, decisions)
         .iter()
-        .map(|pool| Alternative::of(service, pool, sorry_for))
+        .map(|pool| Alternative::of(service, pool, sorry_for, before))
         .collect();
     for decision in decisions.iter_mut() {
         let server = &service.servers[&decision.target.server];
         let Some(prospect) = prospect(input, service, decision, &alternatives) else { continue };
-        let previous = before.binary_search_by(|of| of.target.cmp(&decision.target));
-        let previous = previous.ok().map(|at| &before[at]);
+        let previous = previous(before, decision);
         let running = previous.and_then(|previous| previous.drain.as_deref());
         let was_in_ipvs = || match previous.map(|previous| &previous.presence) {
             Some(Presence::Out(OutReason::Reserve)) => true,
@@ -119,6 +126,11 @@ pub(super) fn update(
             decision.add_remark("its open connections continue (`drain_failed`)");
         }
     }
+}
+
+fn previous<'a>(before: &'a [Decision], decision: &Decision) -> Option<&'a Decision> {
+    let index = before.binary_search_by(|other| other.target.cmp(&decision.target)).ok()?;
+    Some(&before[index])
 }
 
 /// `None` if the server is in rotation or in reserve, or must leave IPVS at once.

@@ -138,11 +138,18 @@ fn silent_pool_keeps_them_until_a_server_is_back() {
 }
 
 #[test]
-fn silent_pool_loses_them_to_the_sorry_server() {
+fn dead_last_server_loses_them_to_the_sorry_server() {
+    let mut pool = Pool::new(with_sorry_server);
+    pool.fail(&[("r1", Stopped), ("r2", Silent)]).after(9).after(1).fail(&[("r3", Silent)]);
+    assert_eq!(servers(&pool.after(7).desired()), [21, 23, SORRY]);
+    assert_eq!(servers(&pool.after(1).desired()), [21, SORRY]);
+}
+
+#[test]
+fn pool_that_falls_silent_together_keeps_them_beside_the_sorry_server() {
     let mut pool = Pool::new(with_sorry_server);
     pool.fail(&[("r1", Stopped), ("r2", Silent), ("r3", Silent)]);
-    assert_eq!(servers(&pool.after(7).desired()), [21, 22, 23, SORRY]);
-    assert_eq!(servers(&pool.after(1).desired()), [21, SORRY]);
+    assert_eq!(servers(&pool.after(60).desired()), [21, 22, 23, SORRY]);
 }
 
 #[test]
