@@ -38,7 +38,6 @@ expect "an idle service and a floating address are removed" load < <(service 80 
 expect "the address is gone" wait_until 2 not has_floating
 
 echo "== A new pool, whose first check takes a while"
-on d1 lvs-agent apply --yes --prune $FILE >/dev/null
 delay r1 50 && delay r2 50
 traffic 30
 for server in r2 r1; do
