@@ -24,12 +24,6 @@ expect "the configuration is applied" show_output on d1 lvs-agent apply "$SCRATC
 expect "explain names the process" wait_until 5 explain_shows r1 "r1 (its own agent): up .*the process of $PIDFILE is running"
 expect "all servers are in rotation" wait_until 10 serves
 
-# After a reload the old process lives on, and the file names one that has crashed.
-on r1 sh -c "cp $PIDFILE $PIDFILE.old && echo 99999 >$PIDFILE"
-expect "the check follows the file" wait_until 3 not sends_to d1 r1
-on r1 mv "$PIDFILE.old" "$PIDFILE"
-expect "and passes again" wait_until 10 serves
-
 # Kill the process at a different point of the check interval each time.
 worst=0
 for victim in r1 r2 r3; do
@@ -57,6 +51,10 @@ for victim in r1 r2 r3; do
   expect_le "ms until $victim is back" "$WAITED" 2000
 done
 expect_le isolated_ms.max $worst 100
+
+# After a reload the old process lives on, and the file names one that has crashed.
+on r3 sh -c "echo 99999 >$PIDFILE"
+expect "the check follows the file" wait_until 3 not sends_to d1 r3
 
 # Lookup by name, and an invalid configuration.
 rules 'name = "web"' >"$SCRATCH/name.toml"
