@@ -1,6 +1,7 @@
 #!/bin/bash
 # A reload replaces a whole pool without refusing a client, and removes a floating address and an idle
-# service, but not one in use. Clients leave a sorry server on the director when the pool recovers.
+# service, but not one in use. Clients leave a sorry server on the director when the pool recovers,
+# unless the director is in that pool.
 # lab: --cluster none --real-servers 2
 . "$(dirname "$0")/../lib.sh"
 
@@ -56,3 +57,12 @@ wait_until 5 served_by sorry && connect || give_up "the sorry server has no clie
 start-web r1
 expect "the pool recovers" wait_until 10 sends_to d1 r1
 expect "the sorry server's client is disconnected" wait_until 1 not is_connected
+
+echo "== A director that is its own server and sorry server"
+start readiness on d1 web d1 8080
+load < <(service 80 d1 | sed 's/port = 80, path/port = 8080, path/') || give_up "the file is refused"
+has_sorry_server() { on d1 ipvsadm -Ln | grep -qF 127.0.0.1:80; }
+wait_until 10 sends_to d1 d1 && end readiness && wait_until 5 has_sorry_server && connect || give_up "the sorry server has no client"
+start readiness on d1 web d1 8080
+expect "the pool recovers" wait_until 10 not has_sorry_server
+expect "the client stays connected" not wait_until 2 not is_connected

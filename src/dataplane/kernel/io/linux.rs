@@ -13,8 +13,8 @@ use crate::kernel::{
     ipvs::{
         hash_order::HashedServices,
         io::{
-            HashTables, Ipvs, MIN_SLICE, MethodChanges, Orphans, Slices, Summary, quick_look, size,
-            table_size::PROC_FILE,
+            HashTables, Ipvs, MIN_SLICE, MethodChanges, Orphans, Slices, Summary,
+            end_local_sorry_connections, quick_look, size, table_size::PROC_FILE,
         },
     },
     nftables::{
@@ -464,6 +464,7 @@ impl DataPlane for Linux {
                     self.cached =
                         self.cached.take().and_then(|cached| changed(cached, &run, &failed));
                     if let Some(cached) = &self.cached {
+                        end_local_sorry_connections(&run, cached).await;
                         self.summary
                             .update(cached, run.iter().map(|step| *step.service()).collect())
                             .await;

@@ -18,7 +18,7 @@ use prompt::Ends;
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,
-    net::{IpAddr, SocketAddr},
+    net::IpAddr,
     time::Duration,
 };
 
@@ -142,14 +142,32 @@ impl Remnants {
     }
 }
 
-/// Aborts the connections that end on this machine at one of these services.
-pub(crate) async fn abort_sockets_at(services: BTreeSet<SocketAddr>) {
+/// A TCP service whose connections may end on this machine.
+pub(crate) struct Listener {
+    pub address: IpAddr,
+    /// Port 0 stands for all.
+    pub port: u16,
+    /// The servers that IPVS has for it.
+    pub servers: Vec<IpAddr>,
+}
+
+/// Aborts the connections that end on this machine at these services, unless it is one of their
+/// servers.
+pub(crate) async fn abort_unserved_sockets(mut listeners: Vec<Listener>) {
+    let Ok(paths) = Paths::read().await else { return };
+    listeners.retain(|listener| !listener.servers.iter().any(|server| paths.is_local(*server)));
+    if listeners.is_empty() {
+        return;
+    }
     let abort = move || {
-        let addresses: Vec<IpAddr> = services.iter().map(SocketAddr::ip).collect();
+        let addresses: Vec<IpAddr> = listeners.iter().map(|listener| listener.address).collect();
+        let is_unserved = |Ends { local, .. }: &Ends| {
+            listeners.iter().any(|listener| {
+                listener.address == local.ip() && [0, local.port()].contains(&listener.port)
+            })
+        };
         let sockets =
-            tcp_sockets::connections_on(&addresses, MAX_REMNANTS, LISTING_TIME, |ends| {
-                services.contains(&ends.local)
-            })?;
+            tcp_sockets::connections_on(&addresses, MAX_REMNANTS, LISTING_TIME, is_unserved)?;
         tcp_sockets::abort(&sockets.entries)
     };
     attempt("abort sockets", abort).await;

@@ -2,17 +2,11 @@
 //!
 //! IPVS only forgets such a connection. The director resets a client that sends something, but one
 //! that waits for a response would wait for ever. So the director prompts it to send.
-//!
-//! A sorry server on the director itself needs no IPVS entry to get its packets. Its sockets are
-//! aborted, or keep-alive clients would stay on its page.
 
 use super::connections::quick_look;
 use crate::kernel::{
     Connection, IpvsStep, ServiceKey,
-    remnants::{
-        abort_sockets_at,
-        prompt::{Ends, prompt},
-    },
+    remnants::prompt::{Ends, prompt},
 };
 use lvs_base::tasks::blocking;
 use lvs_model::Protocol;
@@ -28,11 +22,7 @@ use tokio::time::sleep;
 const SWEEP: Duration = Duration::from_millis(20);
 
 /// Established TCP connections that are about to lose their destination.
-pub struct Orphans {
-    forwarded: Vec<Connection>,
-    /// The services that lose a destination on a loopback address.
-    local: BTreeSet<SocketAddr>,
-}
+pub struct Orphans(Vec<Connection>);
 
 impl Orphans {
     /// Finds those that `steps` will end. Only destinations of weight 0 count: one that still gets
@@ -52,39 +42,27 @@ impl Orphans {
         // The VIP and port are unknown for a mark, and for a service on all ports.
         let removed: BTreeSet<(Option<SocketAddr>, IpAddr)> =
             steps.iter().filter_map(removed).collect();
-        let local = steps.iter().filter_map(|step| loses_loopback_server(step)).collect();
         if removed.is_empty() {
-            return Self { forwarded: Vec::new(), local };
+            return Self(Vec::new());
         }
         let is_orphan = move |connection: &Connection| {
             let [_, vip, server] = connection.ends;
             (connection.protocol.as_str(), connection.state.as_str()) == ("TCP", "ESTABLISHED")
                 && [Some(vip), None].iter().any(|vip| removed.contains(&(*vip, server.ip())))
         };
-        Self { forwarded: quick_look(is_orphan).await.entries, local }
+        Self(quick_look(is_orphan).await.entries)
     }
 
     /// Call this after the steps. A client that it misses is reset when it next sends something.
     pub async fn reset(self) {
-        if !self.local.is_empty() {
-            abort_sockets_at(self.local).await;
-        }
-        if self.forwarded.is_empty() {
+        if self.0.is_empty() {
             return;
         }
         sleep(SWEEP).await;
         let ends = |Connection { ends: [client, vip, _], .. }| Ends { local: vip, peer: client };
-        let connections: Vec<Ends> = self.forwarded.into_iter().map(ends).collect();
+        let connections: Vec<Ends> = self.0.into_iter().map(ends).collect();
         if let Err(error) = blocking(move || prompt(&connections)).await {
             tracing::debug!(%error, "cannot reset the clients of a removed server");
         }
     }
-}
-
-fn loses_loopback_server(step: &IpvsStep) -> Option<SocketAddr> {
-    let IpvsStep::RemoveDest(service, dest, _) = step else { return None };
-    let ServiceKey::Address { protocol: Protocol::Tcp, address, port } = *service else {
-        return None;
-    };
-    dest.address.is_loopback().then_some(SocketAddr::new(address, port))
 }
