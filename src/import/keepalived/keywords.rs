@@ -277,7 +277,7 @@ const INSTANCE: &[Keywords] = &[
 
 const TIMING: Keywords = settings("retry delay_before_retry delay_loop");
 const STARTUP: Keywords = settings("alpha warmup")
-    .dropped("dropped: a new server always waits for its first check, which starts at once");
+    .dropped("dropped: a server that joins a pool waits for its first check, which starts at once");
 
 const VIRTUAL_SERVER: &[Keywords] = &[
     settings(
