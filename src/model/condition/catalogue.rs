@@ -356,7 +356,7 @@ catalogue! {
         effect: VipDown,
         causes: [REJECTED, NO_DIRECTORS, &[(NoQuorum, ClusterIfReleased)]],
         severity: "critical after 3 s",
-        explanation: "the group has no active director; a new BGP group gets 20 s to start",
+        explanation: "the group has no active director; a new BGP or VRRP group gets 20 s to start",
     }
     VipSeveralHolders = "vip_several_holders" {
         topic: Groups,

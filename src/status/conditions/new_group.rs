@@ -1,8 +1,9 @@
-//! Recognises a new BGP group whose directors are still preparing its first route.
+//! Recognises a new group whose directors are still preparing its first route, or electing its
+//! first MASTER.
 
 use crate::StatusInput;
 use lvs_cluster::directors::Unable;
-use lvs_model::{NodeName, VipName};
+use lvs_model::{Holding, NodeName, VipName};
 use std::{cell::OnceCell, collections::BTreeSet, net::IpAddr, time::Duration};
 
 /// Directors wait up to 15 s for the first health checks, and then for the routing daemon.
@@ -24,8 +25,11 @@ impl NewGroups {
             let peer = view.nodes.get(director).filter(|peer| peer.live);
             let peer = peer.filter(|peer| !peer.info.as_ref().is_some_and(|info| info.withdrawn));
             let own = peer.and_then(|peer| peer.announcements.get(name));
-            own.is_some_and(|own| own.has_session && !own.evidence.is_adverse())
-                && Unable::by_state(state, director, group).is_none()
+            let will_announce =
+                own.is_some_and(|own| own.has_session && !own.evidence.is_adverse());
+            let holding = peer.and_then(|peer| peer.holding.get(name));
+            let is_electing = matches!(holding, Some(Holding::Backup { master: None, .. }));
+            (will_announce || is_electing) && Unable::by_state(state, director, group).is_none()
         };
         let former = || self.former_addresses.get_or_init(|| former_addresses(input)).as_ref();
         state.directors().any(|director| prepares(&director.name))

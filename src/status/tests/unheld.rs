@@ -1,7 +1,7 @@
 //! Tests of VIPs that are unheld, held in fallback mode, or that some director could not take over.
 
 use super::*;
-use lvs_model::NodeNetwork;
+use lvs_model::{Level, NodeNetwork, VrrpInstance, state::RuleSet};
 
 #[test]
 fn unheld_vip_lists_each_directors_blocker() {
@@ -115,4 +115,27 @@ fn fallback_is_a_problem_and_a_lease_outranks_it() {
         (world.status().vips[0].mode, world.status().vips[0].holder.clone()),
         (VipMode::Lease, Some(name("d1")))
     );
+}
+
+#[test]
+fn only_a_new_vrrp_group_gets_time_for_its_election() {
+    let is_critical = |is_new: bool, holding: Holding| {
+        let mut world = World::healthy();
+        for group in world.state.rules.vips.values_mut() {
+            group.vrrp = Some(VrrpInstance::new(51));
+        }
+        let previous = if is_new { RuleSet::default() } else { RuleSet::clone(&world.state.rules) };
+        world.state.level = Level::MAX;
+        world.state.revisions = Default::default();
+        world.state.record_restore(&previous, &name("d1"), NOW_MS / 1000);
+        for node in ["d1", "d2"] {
+            world.node(node).holding.insert(name("front"), holding);
+        }
+        world.lasts(4_000);
+        world.alarms().contains(&"critical vip_unheld front".to_owned())
+    };
+    let electing = Holding::Backup { priority: 100, master: None };
+    assert!(!is_critical(true, electing));
+    assert!(is_critical(false, electing), "its addresses had clients");
+    assert!(is_critical(true, Holding::NotHeld), "no election is under way");
 }
