@@ -16,9 +16,10 @@ use std::time::Duration;
 const MAX_RETRY_DELAY: Duration = Duration::from_millis(100);
 /// Maximum probes per interval from all observers of a healthy target together.
 const PROBES_PER_INTERVAL: u32 = 5;
-/// Start times per second, or per interval if that is shorter. Batching lets an observer of
-/// hundreds of servers wake up less often. 15 is divisible by both three and five observers.
+/// Start times per [`SLOTS_SPAN_S`], or per interval if that is shorter. Batching lets an observer
+/// of hundreds of servers wake up less often. 15 is divisible by both three and five observers.
 const SLOTS: u128 = 15;
+const SLOTS_SPAN_S: u64 = 5;
 
 /// The default time from the start of a failed probe, or of the last probe before an alarm, to the
 /// next start. If the probe took longer, the next follows immediately.
@@ -45,7 +46,7 @@ pub fn phase(
     position: usize,
     observer_count: usize,
 ) -> Duration {
-    let slots = SLOTS * u128::from(period.as_secs().max(1));
+    let slots = SLOTS * u128::from((period.as_secs() / SLOTS_SPAN_S).max(1));
     let slot = u128::from(stable_hash(&fingerprint.to_be_bytes())) % slots;
     let period = nanos(period);
     let offset = period * position as u128 / observer_count.max(1) as u128;
