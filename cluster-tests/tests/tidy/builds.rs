@@ -26,6 +26,15 @@ fn tests_reuse_the_build_of_the_lab() {
 }
 
 #[test]
+fn simulations_reuse_the_optimised_build_of_the_lab() {
+    let programs = "-p cluster-tests -p lvs-agent -p lvs-fuzz -p lvs-robustness";
+    let lab = packages(&format!("{programs} --edges no-dev --features testing"));
+    let simulations = packages("-p cluster-tests");
+    let rebuilt: Vec<&String> = simulations.difference(&lab).collect();
+    assert!(rebuilt.is_empty(), "the lab has these with other features: {rebuilt:#?}");
+}
+
+#[test]
 fn plain_cargo_test_covers_every_crate() {
     // The fuzzer has no tests, and would need a C++ compiler.
     assert_eq!(packages("--depth 0"), packages("--depth 0 --workspace --exclude lvs-fuzz"));
