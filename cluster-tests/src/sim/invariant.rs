@@ -57,11 +57,14 @@ pub(super) fn overdue_address(node: &Node, at: Nanos) -> Option<IpAddr> {
         (SHORTEST_RESERVE, RETRY_DELAY)
     };
     let was_hindered = |until: BootInstant| guard.steady_since > until.saturating_sub(reserve);
-    // An address may already belong to its next group when the previous one last refreshes it.
+    // An address that moves between two groups of this node needs only one of their leases. The
+    // next group has its lease before the kernel has confirmed its installation.
     let has_another = |address: &IpAddr, group: &VipName| {
-        let held = guard.leases.claims().held;
-        held.iter()
-            .any(|(name, places)| name != group && places.iter().any(|(_, held)| held == address))
+        let mut others = guard.leases.states().filter(|(name, _)| *name != group);
+        others.any(|(name, _)| {
+            let until = guard.leases.lease_on(name, &placement(*address));
+            until.is_some_and(|until| now < until || was_hindered(until))
+        })
     };
     let is_late = |entry: &InstalledAddress| match entry.closed_at {
         // The guard counts from when it learns that the fence is closed.
