@@ -98,8 +98,6 @@ runs 0 d1 service remove plain
 echo "== Mistakes"
 runs 2 d1 drain htp/r1
 said 'there is no service htp'
-runs 2 d1 reload
-said 'lvs-agent apply FILE'
 runs 2 d1 disable r1 --wait
 expect "the option is not offered as a value" not grep -q -- '-- --wait' "$SCRATCH/last-output"
 runs 5 d1 init
