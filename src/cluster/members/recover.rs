@@ -90,11 +90,13 @@ pub struct Recovery {
 }
 
 impl Recovery {
-    /// Validates a recovery. `raft` is this node's, if its member is running.
+    /// Validates a recovery. `raft` is this node's, if its member is running. `returning` are the
+    /// directors that have lost their data, and wait to be admitted again.
     pub async fn prepare(
         config: &AgentConfig,
         raft: Option<&RaftNode>,
         mut backup: Option<Backup>,
+        returning: Vec<NodeName>,
     ) -> Result<Self, RecoverError> {
         let dir = &config.data_dir;
         let identity = NodeIdentity::load(dir)?;
@@ -123,7 +125,7 @@ impl Recovery {
                 .as_ref()
                 .map(|identity| (identity.cluster_id.as_str(), identity.node_id)),
             replica: replica.map(|replica| (&*replica.state, LogPosition::from_applied(replica))),
-            live_directors: directors.map(|answer| answer.node.clone()).collect(),
+            live_directors: directors.map(|answer| answer.node.clone()).chain(returning).collect(),
         };
         let mut plan = plan(node, backup.as_ref(), BootClock.unix_now())?;
         let credentials = credentials(config, &plan.state)?;

@@ -11,7 +11,7 @@ use lvs_cluster::{
     members::{Backup, NodeIdentity, RecoverError, Recovery, RecoveryReport},
     raft::RaftNode,
 };
-use lvs_model::config::AgentConfig;
+use lvs_model::{NodeName, config::AgentConfig};
 use lvs_transport::files;
 use std::sync::Arc;
 use tokio::task::spawn_blocking;
@@ -47,9 +47,11 @@ pub async fn prepare_inside(
     raft: &RaftNode,
     view: &ClusterView,
     backup: Option<Backup>,
+    returning: Vec<NodeName>,
 ) -> Result<Recovery, AdminError> {
     refuse_with_quorum(raft)?;
-    let recovery = Recovery::prepare(config, Some(raft), backup).await.map_err(recover_error)?;
+    let recovery =
+        Recovery::prepare(config, Some(raft), backup, returning).await.map_err(recover_error)?;
     // Asking the members has taken a while.
     refuse_with_quorum(raft)?;
     // Gossip may reach a director that TCP does not.
@@ -86,8 +88,8 @@ pub async fn dry_run(
     backup: Option<Backup>,
 ) -> Result<RecoverResponse, AdminError> {
     let recovery = match running {
-        Some((raft, view)) => prepare_inside(config, raft, &view, backup).await?,
-        None => Recovery::prepare(config, None, backup).await.map_err(recover_error)?,
+        Some((raft, view)) => prepare_inside(config, raft, &view, backup, Vec::new()).await?,
+        None => Recovery::prepare(config, None, backup, Vec::new()).await.map_err(recover_error)?,
     };
     Ok(response(&recovery, config))
 }
@@ -97,7 +99,10 @@ pub async fn recover_outside(
     config: &AgentConfig,
     backup: Option<Backup>,
 ) -> Result<(NodeIdentity, RecoverResponse), AdminError> {
-    write(&Recovery::prepare(config, None, backup).await.map_err(recover_error)?, config)
+    write(
+        &Recovery::prepare(config, None, backup, Vec::new()).await.map_err(recover_error)?,
+        config,
+    )
 }
 
 /// Writes a checked recovery to disk.

@@ -178,6 +178,7 @@ impl Running {
                         self.cluster.raft(),
                         &view,
                         backup,
+                        Vec::new(),
                     )
                     .await
                     {
@@ -238,7 +239,11 @@ impl Running {
         }
         tracing::warn!("the other directors have lost their data: recovering the cluster");
         let view = self.view.borrow().clone();
-        match recovery_task::prepare_inside(&self.config, self.cluster.raft(), &view, None).await {
+        let raft = self.cluster.raft();
+        let state = raft.applied().borrow().state.clone();
+        let directors = state.directors().map(|director| director.name.clone());
+        let returning = directors.filter(|name| *name != self.config.node).collect();
+        match recovery_task::prepare_inside(&self.config, raft, &view, None, returning).await {
             Ok(recovery) => {
                 self.stop_tasks().await;
                 if let Err(error) = recovery_task::write(&recovery, &self.config) {
