@@ -18,7 +18,7 @@ use prompt::Ends;
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,
-    net::IpAddr,
+    net::{IpAddr, SocketAddr},
     time::Duration,
 };
 
@@ -142,30 +142,17 @@ impl Remnants {
     }
 }
 
-/// A TCP service whose connections may end on this machine.
-pub(crate) struct Listener {
-    pub address: IpAddr,
-    /// Port 0 stands for all.
-    pub port: u16,
-    /// The servers that IPVS has for it.
-    pub servers: Vec<IpAddr>,
-}
-
-/// Aborts the connections that end on this machine at these services, unless it is one of their
-/// servers.
-pub(crate) async fn abort_unserved_sockets(mut listeners: Vec<Listener>) {
+/// Aborts the connections that end on this machine at these TCP services, unless it is one of the
+/// servers that are given with the service.
+pub(crate) async fn abort_unserved_sockets(mut services: BTreeMap<SocketAddr, Vec<IpAddr>>) {
     let Ok(paths) = Paths::read().await else { return };
-    listeners.retain(|listener| !listener.servers.iter().any(|server| paths.is_local(*server)));
-    if listeners.is_empty() {
+    services.retain(|_, servers| !servers.iter().any(|server| paths.is_local(*server)));
+    if services.is_empty() {
         return;
     }
     let abort = move || {
-        let addresses: Vec<IpAddr> = listeners.iter().map(|listener| listener.address).collect();
-        let is_unserved = |Ends { local, .. }: &Ends| {
-            listeners.iter().any(|listener| {
-                listener.address == local.ip() && [0, local.port()].contains(&listener.port)
-            })
-        };
+        let addresses: Vec<IpAddr> = services.keys().map(SocketAddr::ip).collect();
+        let is_unserved = |ends: &Ends| services.contains_key(&ends.local);
         let sockets =
             tcp_sockets::connections_on(&addresses, MAX_REMNANTS, LISTING_TIME, is_unserved)?;
         tcp_sockets::abort(&sockets.entries)

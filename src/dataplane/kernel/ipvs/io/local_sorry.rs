@@ -2,19 +2,16 @@
 //!
 //! Its sockets need no IPVS entry to get their packets, so keep-alive clients would stay on its page.
 
-use crate::kernel::{
-    IpvsService, IpvsStep, ServiceKey,
-    remnants::{Listener, abort_unserved_sockets},
-};
+use crate::kernel::{IpvsService, IpvsStep, ServiceKey, remnants::abort_unserved_sockets};
 use lvs_model::Protocol;
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, net::SocketAddr};
 
 /// Call this after `steps`, with the tables that they have left.
 pub async fn end_local_sorry_connections(
     steps: &[&IpvsStep],
     tables: &BTreeMap<ServiceKey, IpvsService>,
 ) {
-    let mut listeners = Vec::new();
+    let mut services = BTreeMap::new();
     for step in steps {
         if let IpvsStep::RemoveDest(key, dest, _) = step
             && dest.address.is_loopback()
@@ -23,10 +20,10 @@ pub async fn end_local_sorry_connections(
         {
             let same_port = service.dests.keys().filter(|other| other.port == dest.port);
             let servers = same_port.map(|other| other.address).collect();
-            listeners.push(Listener { address, port, servers });
+            services.insert(SocketAddr::new(address, port), servers);
         }
     }
-    if !listeners.is_empty() {
-        abort_unserved_sockets(listeners).await;
+    if !services.is_empty() {
+        abort_unserved_sockets(services).await;
     }
 }
