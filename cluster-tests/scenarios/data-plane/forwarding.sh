@@ -44,7 +44,7 @@ forwarded() {
   serves_by() { all_in && for _ in 1 2 3 4 5 6; do on c curl -sf -m 0.3 -o /dev/null "$URL" || return; done; }
   expect "$1: all servers are in, and answer" wait_until 15 serves_by
   expect "$1: a file comes back as it was sent" echoed "$port"
-  start probe on c probe http "$URL" --every 10 --for 2
+  probe_shares probe "$URL" --every 10 --for 2
   collect probe
   expect_eq "$1: failed requests" "$(value failed "$LINE")" 0
   for n in 1 2 3; do expect_ge "$1: requests of r$n" "$(requests r$n "$LINE")" 50; done

@@ -34,7 +34,7 @@ expect "r1 is back" wait_until 10 sends_to d1 r1
 is_ready() { [ "$(status "$1" "(.nodes[] | select(.name == \"$1\") | .revision) == .cluster.revision")" = true ]; }
 now_ms BEGUN
 start risen risen
-start probe on c probe http "http://$VIP/" --every 10 --for 4
+probe_shares probe "http://$VIP/" --every 10 --for 4
 expect_eq "its weight on d2 at first" "$(weight d2 r1)" 1
 show_output on d1 lvs-agent explain r1
 expect "explain reports it" grep -qE 'weight +1, slow start: currently 10% of its weight' "$SCRATCH/last-output"

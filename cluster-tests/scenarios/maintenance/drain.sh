@@ -76,7 +76,7 @@ show_output on d1 lvs-agent weight r1 7
 expect "a weight manually is in IPVS" wait_until 2 both weighs r1 7
 show_output on d1 lvs-agent weight r1 --reset
 expect "--reset restores the configured weight" wait_until 2 both weighs r1 1
-start probe on c probe http "http://$VIP/" --every 20 --for 2
+probe_shares probe "http://$VIP/" --every 20 --for 2
 collect probe
 expect_eq "failed requests at last" "$(value failed "$LINE")" 0
 expect_ge "requests to r1 at last" "$(requests r1 "$LINE")" 20

@@ -10,7 +10,7 @@ on_eth0() { on "$1" ip -o addr show dev eth0 | grep -q " $VIP/"; }
 # Expects that the holder's MAC answers and every server gets requests.
 right_mac() {
   on c ip neigh flush dev eth0
-  start probe on c probe http "http://$VIP/" --every 20 --for 1
+  probe_shares probe "http://$VIP/" --every 20 --for 1
   collect probe
   expect_eq "$1: failed requests" "$(value failed "$LINE")" 0
   for server in r1 r2 r3; do expect_ge "$1_requests_$server" "$(requests $server "$LINE")" 5; done
