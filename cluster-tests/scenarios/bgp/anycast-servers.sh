@@ -18,6 +18,8 @@ expect_routes "all announce" 20 "$DIRECTORS"
 all_fit
 
 echo "== A director alone cannot reach the servers"
+# The second probe of a new server moves into its slot, up to 1.5 intervals after the first.
+sleep 1.5
 blind d2 r1 r2 r3
 POLL=0.02 expect_routes "the blind director gets no traffic" 5 "d1 r4 r5"
 expect_le blind_ms "$WAITED" 2000
