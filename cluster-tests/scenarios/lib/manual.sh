@@ -13,5 +13,14 @@ example() {
 apply_services() { { vips_alone && cat; } | show_output on d1 lvs-agent apply --wait - || give_up "the example is not applied"; }
 # gives TEXT CMD…: true if these are the distinct lines of CMD's output.
 gives() { [ "$("${@:2}" 2>/dev/null | sort -u | xargs)" = "$1" ]; }
-# fetch [ADDRESS [OPTION…]]: prints the responses to eight requests of the client.
-fetch() { on c curl -s -m 1 "${@:2}" "http://${1:-$VIP}/?[1-8]"; }
+# fetch [ADDRESS [OPTION…]]: prints the responses to eight requests of the client. Their ports are
+# new, as for probe_shares. A file counts them, because callers run in subshells.
+fetch() {
+  local first port requests=()
+  first=$(cat "$SCRATCH/fetch-port" 2>/dev/null || echo 10000)
+  echo $((first + 8)) >"$SCRATCH/fetch-port"
+  for ((port = first; port < first + 8; port++)); do
+    requests+=(--next -s -m 1 --local-port "$port" "${@:2}" "http://${1:-$VIP}/")
+  done
+  on c curl "${requests[@]:1}"
+}
