@@ -18,8 +18,8 @@ picture() {
     ls -d /run/lvs* 2>/dev/null; true'
 }
 
-# The configuration's servers do not exist, so the agent is right to report the service.
-unexpected() { grep -vE 'code="service_(starting|down)"'; }
+# The configuration's servers do not exist, so the agent is right to report them and the service.
+unexpected() { grep -vE 'code="service_(starting|down)"|(a server fails its health check|marking a server down) .*in connect"'; }
 
 lan d1
 disk d1
