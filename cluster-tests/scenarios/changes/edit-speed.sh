@@ -42,7 +42,7 @@ measure() {
 for table in 1000x10 10x1000; do
   file "${table%x*}" "${table#*x}" >"$SCRATCH/table.toml"
   on d1 lvs-agent apply "$SCRATCH/table.toml" >/dev/null 2>&1 || give_up "$table is not applied"
-  POLL=2 wait_until 120 both is_full || give_up "$table is not in both kernels"
+  POLL=2 expect "$table is in both kernels" wait_until 120 both is_full
   sleep 3
   for ((n = 1; n <= TIMES; n++)); do
     measure "$table.set" server set s5/m1 "weight=$((n + 1))"
