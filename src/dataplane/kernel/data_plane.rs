@@ -12,7 +12,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     future::Future,
     io,
-    net::IpAddr,
+    net::{IpAddr, SocketAddr},
     path::PathBuf,
     time::Duration,
 };
@@ -171,6 +171,14 @@ pub enum DriftCheck {
     Unknown,
 }
 
+/// A sorry server that has left a TCP service.
+pub struct FormerSorry {
+    pub service: SocketAddr,
+    pub address: IpAddr,
+    /// The service's servers on the same port.
+    pub pool: Vec<IpAddr>,
+}
+
 /// Read and write access to a kernel's LVS state.
 pub trait DataPlane: Send + 'static {
     /// Reads the full state. Cancel-safe.
@@ -231,6 +239,15 @@ pub trait DataPlane: Send + 'static {
         _dests: &[(ServiceKey, DestKey)],
     ) -> impl Future<Output = Vec<StepFailure>> + Send {
         async { Vec::new() }
+    }
+
+    /// Ends the connections of those sorry servers that are this machine. If it is in the pool too,
+    /// the same program serves both, and keeps its clients.
+    fn end_sorry_connections(
+        &mut self,
+        _former: Vec<FormerSorry>,
+    ) -> impl Future<Output = ()> + Send {
+        async {}
     }
 
     /// Describes harm to clients that executed steps have left behind, and that

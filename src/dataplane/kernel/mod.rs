@@ -34,7 +34,9 @@ pub mod takeover;
 
 pub use addresses::{foreign_vip::ForeignVip, own_address};
 pub use completeness::Completeness;
-pub use data_plane::{DataPlane, DataPlaneError, DriftCheck, IpvsUse, StepError, StepFailure};
+pub use data_plane::{
+    DataPlane, DataPlaneError, DriftCheck, FormerSorry, IpvsUse, StepError, StepFailure,
+};
 #[cfg(any(test, feature = "testing"))]
 pub use fake::FakeDataPlane;
 pub use family::Family;

@@ -3,6 +3,7 @@
 //! It runs on every input change and every 500 ms, since IPVS sends no change notifications. For
 //! large tables a cheap drift check replaces the full read.
 
+mod former_sorry;
 mod harmful_drains;
 mod input_source;
 
@@ -23,6 +24,7 @@ use super::{
 use crate::kernel::{
     DataPlane, DataPlaneError, DriftCheck, KernelState, ServiceKey, Step, StepError, StepFailure,
 };
+use former_sorry::former_sorry_servers;
 use harmful_drains::HarmfulDrains;
 use lvs_base::{
     budget::Budget,
@@ -325,15 +327,20 @@ impl<P: DataPlane> Reconciler<P> {
             return;
         }
         self.handled = None;
-        let failures = self.execute(&steps).await;
+        let failures = self.execute(&inputs.state, &steps).await;
         info!(steps = steps.len(), failures = failures.len(), "applied a small change to IPVS");
         if !failures.is_empty() {
             self.settled = None;
         }
     }
 
-    async fn execute(&mut self, steps: &[Step]) -> Vec<StepFailure> {
+    async fn execute(&mut self, state: &ClusterState, steps: &[Step]) -> Vec<StepFailure> {
         let failures = self.plane.execute(steps).await;
+        let before = self.programmed.as_deref().unwrap_or(state);
+        let former = former_sorry_servers((before, state), steps, &failures);
+        if !former.is_empty() {
+            self.plane.end_sorry_connections(former).await;
+        }
         if !steps.is_empty() {
             debug!(
                 steps = steps.len(),
@@ -389,7 +396,7 @@ impl<P: DataPlane> Reconciler<P> {
         // Drop our reference to the cached tables first, so that executing steps does not copy
         // them.
         let unchanged = steps.is_empty().then_some(observed);
-        let mut failed = self.execute(&steps).await;
+        let mut failed = self.execute(&inputs.state, &steps).await;
         failed.extend(self.end_switched_connections(&inputs.state).await);
         let has_failed = !failed.is_empty();
         failures.extend(failed);

@@ -2,9 +2,9 @@
 //! namespace.
 
 use crate::kernel::{
-    AddressStep, Connection, DataPlane, DataPlaneError, Dest, DestKey, DriftCheck, IpvsService,
-    IpvsStep, IpvsUse, KernelState, ReplyRoute, ReturnPathState, RouteStep, ServiceKey,
-    SettingStep, Step, StepError, StepFailure, TableStep,
+    AddressStep, Connection, DataPlane, DataPlaneError, Dest, DestKey, DriftCheck, FormerSorry,
+    IpvsService, IpvsStep, IpvsUse, KernelState, ReplyRoute, ReturnPathState, RouteStep,
+    ServiceKey, SettingStep, Step, StepError, StepFailure, TableStep,
     addresses::{
         io::address::{AddressError, Addresses, InstalledAddress, LOOPBACK, MARK},
         own_address::is_link_local,
@@ -13,8 +13,8 @@ use crate::kernel::{
     ipvs::{
         hash_order::HashedServices,
         io::{
-            HashTables, Ipvs, MIN_SLICE, MethodChanges, Orphans, Slices, Summary,
-            end_local_sorry_connections, quick_look, size, table_size::PROC_FILE,
+            HashTables, Ipvs, MIN_SLICE, MethodChanges, Orphans, Slices, Summary, quick_look, size,
+            table_size::PROC_FILE,
         },
     },
     nftables::{
@@ -22,6 +22,7 @@ use crate::kernel::{
         state::{ConntrackUse, NftState, Purpose},
         tables::source_nat::EXEMPT_IN,
     },
+    remnants::abort_sorry_sockets,
     routes::io::reply_routes::{ReplyFilters, add_reply_route, remove_reply_route, reply_routes},
     sysctls::{io::settings::Settings, settings::Setting},
 };
@@ -430,6 +431,10 @@ impl DataPlane for Linux {
         self.execute(&resume).await
     }
 
+    async fn end_sorry_connections(&mut self, former: Vec<FormerSorry>) {
+        abort_sorry_sockets(former).await;
+    }
+
     fn hidden_fault(&self) -> Option<String> {
         self.method_changes.fault()
     }
@@ -464,7 +469,6 @@ impl DataPlane for Linux {
                     self.cached =
                         self.cached.take().and_then(|cached| changed(cached, &run, &failed));
                     if let Some(cached) = &self.cached {
-                        end_local_sorry_connections(&run, cached).await;
                         self.summary
                             .update(cached, run.iter().map(|step| *step.service()).collect())
                             .await;

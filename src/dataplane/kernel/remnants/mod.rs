@@ -8,7 +8,7 @@ mod paths;
 pub(crate) mod prompt;
 
 use crate::kernel::{
-    Sample,
+    FormerSorry, Sample,
     io::tcp_sockets::{self, TcpSocket},
 };
 use flows::TrackedFlow;
@@ -142,17 +142,21 @@ impl Remnants {
     }
 }
 
-/// Aborts the connections that end on this machine at these TCP services, unless it is one of the
-/// servers that are given with the service.
-pub(crate) async fn abort_unserved_sockets(mut services: BTreeMap<SocketAddr, Vec<IpAddr>>) {
+/// Implements [`DataPlane::end_sorry_connections`](crate::kernel::DataPlane::end_sorry_connections).
+pub(crate) async fn abort_sorry_sockets(former: Vec<FormerSorry>) {
     let Ok(paths) = Paths::read().await else { return };
-    services.retain(|_, servers| !servers.iter().any(|server| paths.is_local(*server)));
+    let is_here = |address: &IpAddr| address.is_loopback() || paths.is_local(*address);
+    let services: BTreeSet<SocketAddr> = former
+        .iter()
+        .filter(|sorry| is_here(&sorry.address) && !sorry.pool.iter().any(is_here))
+        .map(|sorry| sorry.service)
+        .collect();
     if services.is_empty() {
         return;
     }
     let abort = move || {
-        let addresses: Vec<IpAddr> = services.keys().map(SocketAddr::ip).collect();
-        let is_unserved = |ends: &Ends| services.contains_key(&ends.local);
+        let addresses: Vec<IpAddr> = services.iter().map(SocketAddr::ip).collect();
+        let is_unserved = |ends: &Ends| services.contains(&ends.local);
         let sockets =
             tcp_sockets::connections_on(&addresses, MAX_REMNANTS, LISTING_TIME, is_unserved)?;
         tcp_sockets::abort(&sockets.entries)
