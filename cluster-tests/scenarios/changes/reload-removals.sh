@@ -15,7 +15,7 @@ port = $1
 drain_removed = "1m"
 check = { type = "http", port = 80, path = "/" }
 server = [{ name = "$2", address = "$(address "$2")", agentless = true }]
-sorry_server = { address = "127.0.0.1" }
+sorry_server = { address = "127.0.0.1", forward = "dr" }
 TOML
 }
 group() { printf '[[vip]]\nname = "%s"\ninterface = "eth0"\naddresses = ["%s"]\n' "$1" "$2"; }
@@ -23,7 +23,7 @@ load() { { group web "$VIP" && cat; } | on d1 tee $FILE >/dev/null && show_outpu
 has_floating() { on d1 ip -o addr show dev eth0 | grep -qF 10.0.0.101/; }
 served_by() { on c curl -s -m 1 "http://$VIP/" | grep -q "$1"; }
 is_connected() { on c ss -Htn state established dst "$VIP:80" | grep -q .; }
-connect() { start waiting on c bash -c "exec 3<>/dev/tcp/$VIP/80; exec sleep 120" && wait_until 1 is_connected; }
+connect() { start waiting on c bash -c "exec 3<>/dev/tcp/$VIP/80; exec sleep 60" && wait_until 1 is_connected; }
 
 direct_routing "$VIP" "r1 r2"
 start sorry on d1 web sorry 80
@@ -57,7 +57,7 @@ for sorry in 127.0.0.1 "$(address d1)"; do
   crash-web r1
   wait_until 5 served_by sorry && connect || give_up "the sorry server has no client"
   start-web r1
-  expect "the pool recovers" wait_until 30 sends_to d1 r1
+  expect "the pool recovers" wait_until 10 sends_to d1 r1
   expect "the client of $sorry is disconnected" wait_until 1 not is_connected
   end waiting
 done
@@ -72,12 +72,12 @@ expect "the pool recovers" wait_until 10 not has_sorry_server
 expect "the client stays connected" not wait_until 2 not is_connected
 
 echo "== Another server recovers before that director's own"
-with_r2() { sed "s/agentless = true }/&, { name = 'r2', address = '$(address r2)', agentless = true }/"; }
+with_r2() { sed -e '/^drain_removed/a drain_failed = "2s"' -e "s/agentless = true }/&, { name = 'r2', address = '$(address r2)', agentless = true }/"; }
 load < <(service 80 d1 | sed 's/port = 80, path/port = 8080, path/' | with_r2) || give_up "the file is refused"
 end readiness && end waiting
 wait_until 5 has_sorry_server && connect || give_up "the sorry server has no client"
 has_own_server() { on d1 ipvsadm -Ln | grep -qF "> $(address d1):80"; }
-wait_until 90 not has_own_server || give_up "the failed server stays in IPVS"
+wait_until 10 not has_own_server || give_up "the failed server stays in IPVS"
 start readiness on r2 web r2 8080
 expect "the pool recovers" wait_until 10 not has_sorry_server
 expect "the client stays connected" not wait_until 2 not is_connected
