@@ -15,7 +15,7 @@ port = $1
 drain_removed = "1m"
 check = { type = "http", port = 80, path = "/" }
 server = [{ name = "$2", address = "$(address "$2")", agentless = true }]
-sorry_server = { address = "127.0.0.1", forward = "dr" }
+sorry_server = { address = "127.0.0.1" }
 TOML
 }
 group() { printf '[[vip]]\nname = "%s"\ninterface = "eth0"\naddresses = ["%s"]\n' "$1" "$2"; }
@@ -52,8 +52,8 @@ heal
 echo "== The sorry server"
 connect && on c ss -K dst "$VIP:80" >/dev/null 2>&1
 if is_connected; then echo "this kernel cannot abort sockets" && exit; fi
-for sorry in 127.0.0.1 "$(address d1)"; do
-  load < <(service 80 r1 | sed "s/127.0.0.1/$sorry/") || give_up "the file is refused"
+for sorry in "'127.0.0.1'" "'127.0.0.1', forward = 'dr'" "'$(address d1)', forward = 'dr'"; do
+  load < <(service 80 r1 | sed "s/\"127.0.0.1\"/$sorry/") || give_up "the file is refused"
   crash-web r1
   wait_until 5 served_by sorry && connect || give_up "the sorry server has no client"
   start-web r1
