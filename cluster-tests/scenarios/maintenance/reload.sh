@@ -106,7 +106,6 @@ reload d2 && cluster_file d2 5 && restart d2
 expect "it applies an edit of the current revision" wait_until 5 have_revision 6 d1 d2
 
 echo "== No quorum"
-cluster_file d1 5 && reload d1
 stop-agent r1 && stop-agent d2 && wait_until 20 not has_quorum d1 || give_up "the quorum stays"
 edit d1 's/"new"/"alone"/'
 expect "agent.toml is loaded" reload d1
@@ -115,5 +114,11 @@ cluster_file d1 6
 refused "a new cluster file" 'no quorum' on d1 lvs-agent reload
 start-agent r1
 expect "it is applied when the quorum returns" wait_until 20 have_revision 7 d1
+stop-agent r1 && wait_until 20 not has_quorum d1 || give_up "the quorum stays"
+cluster_file d1 7
+refused "another one" 'no quorum' on d1 lvs-agent reload
+cluster_file d1 8 && start-agent r1 && wait_until 20 has_quorum d1 && sleep 3
+expect "a later edit waits for its own reload" have_revision 7 d1
+expect "and health says so" problem d1 'cluster.toml'
 survived reloads 300
 undisturbed

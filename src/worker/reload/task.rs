@@ -17,7 +17,7 @@ use lvs_base::{
     budget::CpuBudget,
     tasks::{blocking, sleep_until_some},
 };
-use lvs_model::{Level, Role, Severity, state::RuleSet};
+use lvs_model::{Level, Role, Severity, shared::Shared, state::RuleSet};
 use std::{path::Path, sync::Arc, time::Duration};
 use tokio::{
     sync::{Notify, mpsc, watch},
@@ -37,6 +37,15 @@ const SIGNAL: &str = "SIGHUP";
 /// The inputs of a comparison: the file's digest, and the version and level of the configuration.
 type ComparisonKey = (String, Option<u64>, Level);
 
+/// A reload that found no quorum. A handler that runs only when a file changes does not repeat it.
+struct UnfinishedReload {
+    author: String,
+    /// Of the cluster file, if there is one.
+    digest: Option<String>,
+    /// The cluster's configuration at that time.
+    rules: Shared<RuleSet>,
+}
+
 pub struct Reloader {
     settings: LoadedSettings,
     agent: Arc<Agent>,
@@ -45,6 +54,7 @@ pub struct Reloader {
     reread: Arc<Notify>,
     /// The next attempt to load the cluster file, after a start or a reload without a quorum.
     start_at: Option<Instant>,
+    unfinished: Option<UnfinishedReload>,
     /// The error of the last attempt, while a file differs.
     failure: Option<AdminError>,
     /// Spares the parsing of an unchanged cluster file.
@@ -68,6 +78,7 @@ impl Reloader {
             stage,
             reread,
             start_at: None,
+            unfinished: None,
             failure: None,
             last_comparison: None,
             seen_revision: None,
@@ -163,6 +174,7 @@ impl Reloader {
     fn schedule_start(&mut self) {
         let is_director = self.settings.current().roles.has(Role::Director);
         self.start_at = (is_director && self.agent.member().is_ok()).then(Instant::now);
+        self.unfinished.take_if(|_| self.start_at.is_none());
     }
 
     async fn start(&mut self) {
@@ -171,12 +183,7 @@ impl Reloader {
             self.start_at = Some(Instant::now() + POLL);
             return;
         };
-        let applying = async {
-            let config = self.settings.current();
-            let file = parse_cluster_file(config.cluster_file.as_deref(), Some(&member)).await?;
-            self.change_cluster(&member, file, Occasion::Start, AGENT).await
-        };
-        let failure = applying.await.err();
+        let failure = self.apply_unattended(&member).await.err();
         if let Some(error) = &failure {
             if self.failure != failure {
                 tracing::warn!(error = details(error), "cannot load the cluster file");
@@ -187,7 +194,22 @@ impl Reloader {
                 self.start_at = Some(Instant::now() + START_RETRY);
             }
         }
+        self.unfinished.take_if(|_| self.start_at.is_none());
         self.finish(failure).await;
+    }
+
+    /// Finishes a reload if nothing has changed since. Otherwise does what a start does.
+    async fn apply_unattended(&self, member: &Member) -> Result<(), AdminError> {
+        let config = self.settings.current();
+        let file = parse_cluster_file(config.cluster_file.as_deref(), Some(member)).await?;
+        let state = member.state();
+        let (occasion, author) = match self.unfinished.as_ref().filter(|_| !is_blank(&state)) {
+            // Nobody has asked for this edit, which may be incomplete.
+            Some(reload) if reload.digest != digest_of(file.as_ref()) => return Ok(()),
+            Some(reload) if reload.rules == state.rules => (Occasion::Reload, &*reload.author),
+            Some(_) | None => (Occasion::Start, AGENT),
+        };
+        self.change_cluster(member, file, occasion, author).await.map(drop)
     }
 
     async fn reload(&mut self, author: &str) -> Result<ReloadResponse, AdminError> {
@@ -197,10 +219,6 @@ impl Reloader {
                 tracing::info!(changed = response.agent_file_changed, "reloaded agent.toml");
             }
             Err(error) => tracing::error!(error = details(error), "reload failed"),
-        }
-        // A handler that runs only when a file changes does not repeat its reload.
-        if matches!(result, Err(AdminError::NoQuorum(_))) {
-            self.schedule_start();
         }
         self.finish(result.as_ref().err().cloned()).await;
         // Also after a failure: a renewed certificate must not wait for a correct agent.toml.
@@ -219,7 +237,15 @@ impl Reloader {
         let agent_file_changed = self.settings.load(&edited, &stage).await?;
         let mut response = ReloadResponse::default();
         if let Some(member) = member {
-            response = self.change_cluster(&member, file, Occasion::Reload, author).await?;
+            let digest = digest_of(file.as_ref());
+            let rules = member.state().rules.clone();
+            let result = self.change_cluster(&member, file, Occasion::Reload, author).await;
+            if matches!(result, Err(AdminError::NoQuorum(_))) {
+                self.unfinished =
+                    Some(UnfinishedReload { author: author.to_owned(), digest, rules });
+                self.schedule_start();
+            }
+            response = result?;
         } else {
             self.schedule_start();
             response.cluster_file = file.map(|_| ClusterFileOutcome::Waiting);
@@ -329,6 +355,10 @@ async fn parse_cluster_file(
     let Some(path) = path else { return Ok(None) };
     let file = ClusterFile::read(path).await?;
     Ok(Some((file.parse(level_of(member)).await?, file)))
+}
+
+fn digest_of(file: Option<&(RuleSet, ClusterFile)>) -> Option<String> {
+    file.map(|(_, file)| file.digest.clone())
 }
 
 /// Waits for another revision than `seen`; forever outside a cluster.
