@@ -194,13 +194,19 @@ impl<'a> Directors<'a> {
         self.reachable_members().filter(has_role).map(|(name, _)| name)
     }
 
+    /// Returns true if `node` holds a group to which its track applies.
+    pub fn holds_tracked_group(self, node: &NodeName, track: &Track) -> bool {
+        let mut groups = self.state.rules.vips.keys();
+        groups.any(|group| track.applies_to(group) && self.view.holds(node, group))
+    }
+
     /// Returns true if the track of that name fails on every other director that could hold its
     /// groups, so that a move would help no client. For a holder, an unsteady track is enough. For a
     /// role, only the holder qualifies.
     pub fn all_share_fault(self, me: &NodeName, track: &Track) -> bool {
         let groups =
             || self.state.rules.vips.values().filter(|group| track.applies_to(&group.name));
-        let is_holder = groups().any(|group| self.view.holds(me, &group.name));
+        let is_holder = self.holds_tracked_group(me, track);
         if track.selects_role {
             // A director that cannot be heard may have been promoted.
             let has_only_standbys = |group: &VipGroup| {

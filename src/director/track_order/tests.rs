@@ -86,7 +86,9 @@ impl Pair {
         let round = Directors::new(state, view).latest_round(me, track);
         let is_extra = self.now_ms < director.due_ms;
         if let Some(result) = result.filter(|_| !is_extra || round > director.rounds.round()) {
-            let poll = TrackPoll { result: result.clone(), during: now..now, round, is_extra };
+            let is_holder = Directors::new(state, view).holds_tracked_group(me, track);
+            let result = result.clone();
+            let poll = TrackPoll { result, during: now..now, round, is_extra, is_holder };
             let is_shared = Directors::new(state, view).all_share_fault(me, track);
             if director.rounds.step(poll, is_shared) || !is_extra {
                 director.due_ms = self.now_ms + INTERVAL_MS;

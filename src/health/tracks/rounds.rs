@@ -17,6 +17,8 @@ pub struct TrackPoll {
     pub round: u64,
     /// It ran for that round, and not because the interval was over.
     pub is_extra: bool,
+    /// This director held one of the track's groups when it ended.
+    pub is_holder: bool,
 }
 
 /// A [`Tracker`] that takes part in rounds.
@@ -64,7 +66,7 @@ impl TrackRounds {
         self.may_start_round |= !poll.is_extra;
         let mut tracker = self.tracker.clone();
         tracker.step(poll.result, poll.during.clone());
-        tracker.note_sharing(is_shared, poll.during.end);
+        tracker.note_cluster(poll.is_holder, is_shared, poll.during.end);
         let is_new = tracker.last_rank(is_shared) != self.tracker.last_rank(is_shared);
         if is_new || !poll.is_extra {
             self.tracker = tracker;

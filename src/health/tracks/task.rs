@@ -23,6 +23,9 @@ pub trait TrackContext: Sync {
     /// True if the track fails on all other directors too.
     fn is_shared(&self, track: &Track) -> bool;
 
+    /// True if this director holds one of the track's groups.
+    fn is_holder(&self, track: &Track) -> bool;
+
     /// The highest round of the track on the other directors.
     fn latest_round(&self, track: &Track) -> u64;
 
@@ -74,7 +77,8 @@ async fn follow(
         let start = BootClock.now();
         let result = poller.poll(track, || context.own_vips(track)).await;
         let end = BootClock.now();
-        let poll = TrackPoll { result, during: start..end, round, is_extra };
+        let is_holder = context.is_holder(track);
+        let poll = TrackPoll { result, during: start..end, round, is_extra, is_holder };
         if rounds.step(poll, context.is_shared(track)) {
             due.reset_after(track.interval.saturating_sub(end.saturating_since(start)));
         }
@@ -124,6 +128,10 @@ mod tests {
 
     impl TrackContext for Alone {
         fn is_shared(&self, _: &Track) -> bool {
+            false
+        }
+
+        fn is_holder(&self, _: &Track) -> bool {
             false
         }
 

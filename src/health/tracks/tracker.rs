@@ -37,9 +37,10 @@ const MAX_PRIORITY_LOSS: i64 = 253;
 const EVIDENCE_WAIT: Duration = Duration::from_secs(3);
 /// A track is unsteady for this long after a bad response, which covers that skew in a recovery.
 const UNSTEADY_FOR: Duration = Duration::from_secs(5);
-/// The same after bad responses have failed it on this director alone. A proxy that was overloaded
-/// recovers as soon as it loses the VIP, and would fail again with it.
-const UNSTEADY_AFTER_FAILURE: Duration = Duration::from_secs(60);
+/// Bad responses that begin this soon after a takeover, and on this director alone, suggest an
+/// overload that follows the VIP. The track is then unsteady for as long: its proxy recovers once
+/// it loses the VIP, and would fail again with it.
+const OVERLOAD_WINDOW: Duration = Duration::from_secs(60);
 
 /// The state of a track.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -109,6 +110,8 @@ pub struct Tracker {
     bad_since: Option<BootInstant>,
     /// Set while it is unsteady.
     unsteady_until: Option<BootInstant>,
+    /// Set while this director holds one of the track's groups.
+    held_since: Option<BootInstant>,
     /// True if the last failing poll had a bad response.
     may_be_shared: bool,
     /// True if the last poll that ran has passed.
@@ -126,6 +129,7 @@ impl Tracker {
             failed,
             bad_since: None,
             unsteady_until: None,
+            held_since: None,
             may_be_shared: false,
             has_passed: false,
             lapses: Lapses::default(),
@@ -216,11 +220,16 @@ impl Tracker {
         }
     }
 
-    /// Records whether the other directors share the result of the last poll.
-    pub fn note_sharing(&mut self, is_shared: bool, now: BootInstant) {
-        if self.bad_since.is_some() && matches!(self.hysteresis, Hysteresis::Down(_)) {
-            let time = if is_shared { UNSTEADY_FOR } else { UNSTEADY_AFTER_FAILURE };
-            self.unsteady_until = Some(now + time);
+    /// Records whether this director held one of the track's groups at the last poll, and whether
+    /// the other directors share that poll's result.
+    pub fn note_cluster(&mut self, is_holder: bool, is_shared: bool, now: BootInstant) {
+        self.held_since = is_holder.then(|| self.held_since.unwrap_or(now));
+        let follows_vip = self
+            .held_since
+            .zip(self.bad_since)
+            .is_some_and(|(held_since, bad_since)| bad_since < held_since + OVERLOAD_WINDOW);
+        if follows_vip && !is_shared && matches!(self.hysteresis, Hysteresis::Down(_)) {
+            self.unsteady_until = Some(now + OVERLOAD_WINDOW);
         }
     }
 
@@ -406,21 +415,27 @@ mod tests {
     }
 
     #[test]
-    fn track_that_failed_alone_stays_unsteady_for_a_minute() {
+    fn only_a_failure_after_a_takeover_leaves_a_track_unsteady_for_a_minute() {
         let is_unsteady = |tracker: &Tracker| {
             matches!(tracker.state(|| false), Some(TrackState::Passes { is_unsteady: true, .. }))
         };
-        let mut tracker = Tracker::new(track("a", Some(-50), &[]));
-        polls(&mut tracker, &TrackResult::Passed, 0..1000);
-        polls(&mut tracker, &TrackResult::BadResponse("503".to_owned()), 1000..5000);
-        tracker.note_sharing(false, ms(5000));
-        let mut shared = tracker.clone();
-        shared.note_sharing(true, ms(5000));
-        polls(&mut shared, &TrackResult::Passed, 5000..10_250);
-        assert!(!is_unsteady(&shared));
-        polls(&mut tracker, &TrackResult::Passed, 5000..65_000);
+        // It fails at 100 s, and has passed again for 6 s.
+        let recovered = |held_since: Option<u64>, is_shared| {
+            let mut tracker = Tracker::new(track("a", Some(-50), &[]));
+            tracker.note_cluster(held_since.is_some(), false, ms(held_since.unwrap_or(0)));
+            polls(&mut tracker, &TrackResult::Passed, 95_000..96_000);
+            polls(&mut tracker, &TrackResult::BadResponse("503".to_owned()), 96_000..100_000);
+            tracker.note_cluster(held_since.is_some(), is_shared, ms(100_000));
+            polls(&mut tracker, &TrackResult::Passed, 100_000..106_000);
+            tracker
+        };
+        assert!(!is_unsteady(&recovered(None, false)));
+        assert!(!is_unsteady(&recovered(Some(30_000), false)));
+        assert!(!is_unsteady(&recovered(Some(90_000), true)));
+        let mut tracker = recovered(Some(90_000), false);
+        polls(&mut tracker, &TrackResult::Passed, 106_000..160_000);
         assert!(is_unsteady(&tracker));
-        polls(&mut tracker, &TrackResult::Passed, 65_000..65_250);
+        polls(&mut tracker, &TrackResult::Passed, 160_000..160_250);
         assert!(!is_unsteady(&tracker));
     }
 

@@ -19,6 +19,12 @@ impl TrackContext for ClusterContext {
         Directors::new(&state, &view).all_share_fault(&self.me, track)
     }
 
+    fn is_holder(&self, track: &Track) -> bool {
+        let state = self.state.borrow().clone();
+        let view = self.view.borrow().clone();
+        Directors::new(&state, &view).holds_tracked_group(&self.me, track)
+    }
+
     fn latest_round(&self, track: &Track) -> u64 {
         let state = self.state.borrow().clone();
         let view = self.view.borrow().clone();
