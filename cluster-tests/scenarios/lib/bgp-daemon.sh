@@ -6,15 +6,20 @@ DIRECTORS="d1 d2" DAEMON_HOST=d2
 # expect_both TEXT SECONDS DIRECTORS: the next hops in both families.
 expect_both() { expect_routes "$1 (IPv4)" "$2" "$3" && expect_routes "$1 (IPv6)" "$2" "$3" "$V6"; }
 updates() { birdc -s "$SCRATCH/gw.ctl" show protocols all '"d2*"' | grep -E 'Import (updates|withdraws)'; }
+# first_change TEXT: the time in ms at which a change of d2's links or addresses first had that text.
+first_change() { date +%s%3N -d "$(grep -m 1 -F "$1" "$SCRATCH/changes" | tr '[]' '  ' | awk '{ print $1 }')"; }
 
 bgp_network ipv6
 bgp_cluster d1 d2
+start changes ip -n d2 -oneline -tshort monitor link address
 apply < <(
   bgp_group anycast "$VIP" "$V6"
   bgp_service v4 "addresses = [\"$VIP\"]" 'port = 80'
   PREFIX=2001:db8::2 bgp_service v6 "addresses = [\"$V6\"]" 'port = 80'
 )
 expect_both "both announce" 30 "d1 d2"
+end changes
+expect_ge new_link_pause_ms $(($(first_change "inet $VIP") - $(first_change lvs-primary))) 50
 expect "both receive packets" wait_until 5 evidence_is "received received"
 expect "the new group raised no alarm" not grep -q 'critical condition.*vip_unheld' "$LVS_LAB_LOG"/*.log
 # A user's socket with the daemon's name, in a directory that the agent cannot enter.

@@ -35,6 +35,10 @@ use std::{
 const STACK: [(&str, u32); 3] =
     [(SERVING_INTERFACE, 3), (BACKUP_INTERFACE, 2), (PRIMARY_INTERFACE, 1)];
 
+/// FRR reads links and addresses in different threads, and forgets an address whose link it does
+/// not know yet. This pause after the links' creation lets it catch up.
+const NEW_LINK_PAUSE: Duration = Duration::from_millis(100);
+
 /// No link-local addresses, and no router solicitations.
 const IPV6_SYSCTLS: [(&str, &str); 3] =
     [("addr_gen_mode", "1"), ("accept_ra", "0"), ("disable_ipv6", "0")];
@@ -151,10 +155,12 @@ pub async fn delete_bgp_links(netlink: &Addresses) -> Result<(), AddressError> {
 }
 
 async fn create_links(netlink: &Addresses) -> Result<(), AddressError> {
+    let mut has_new_link = false;
     for name in [SERVING_INTERFACE, PROBE_INTERFACE, BACKUP_INTERFACE, PRIMARY_INTERFACE] {
         if link_state(name) == "up" {
             continue;
         }
+        has_new_link = true;
         let refused = |source| AddressError::Link { interface: name.to_owned(), source };
         if interface_index(name).is_err() {
             add_link(netlink, name, link_info(name)).await?;
@@ -165,6 +171,9 @@ async fn create_links(netlink: &Addresses) -> Result<(), AddressError> {
         message.header.flags = LinkFlags::Up | LinkFlags::Noarp;
         message.header.change_mask = message.header.flags;
         netlink.request(RouteNetlinkMessage::SetLink(message), 0).await.map_err(refused)?;
+    }
+    if has_new_link {
+        tokio::time::sleep(NEW_LINK_PAUSE).await;
     }
     Ok(())
 }
