@@ -119,6 +119,6 @@ cluster_file d1 7
 refused "another one" 'no quorum' on d1 lvs-agent reload
 cluster_file d1 8 && start-agent r1 && wait_until 20 has_quorum d1 && sleep 3
 expect "a later edit waits for its own reload" have_revision 7 d1
-expect "and health says so" problem d1 'cluster.toml'
+expect "and health says so" problem d1 'edited again'
 survived reloads 300
 undisturbed

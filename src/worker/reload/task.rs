@@ -205,7 +205,10 @@ impl Reloader {
         let state = member.state();
         let (occasion, author) = match self.unfinished.as_ref().filter(|_| !is_blank(&state)) {
             // Nobody has asked for this edit, which may be incomplete.
-            Some(reload) if reload.digest != digest_of(file.as_ref()) => return Ok(()),
+            Some(reload) if reload.digest != digest_of(file.as_ref()) => {
+                let why = "it was edited again after a reload that found no quorum";
+                return Err(AdminError::Refused(why.to_owned()));
+            }
             Some(reload) if reload.rules == state.rules => (Occasion::Reload, &*reload.author),
             Some(_) | None => (Occasion::Start, AGENT),
         };
