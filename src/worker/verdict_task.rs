@@ -98,6 +98,10 @@ async fn commit(
     due: &[VerdictChange],
     counted: &ClusterState,
 ) -> Result<(), ProposeError> {
+    // The other changes only renew a verdict's reason.
+    let flips = |change: &VerdictChange| {
+        counted.verdicts.get(&change.target).is_none_or(|(verdict, _)| *verdict != change.to)
+    };
     for change in due.iter().take(MAX_LOGGED) {
         let Target { service, server } = &change.target;
         let why = &change.why.text;
@@ -105,6 +109,9 @@ async fn commit(
             Verdict::Up => tracing::info!(%service, %server, why, "marking a server up"),
             Verdict::Down if change.why.is_standby() => {
                 tracing::info!(%service, %server, why, "marking a server as a standby");
+            }
+            Verdict::Down if !flips(change) => {
+                tracing::info!(%service, %server, why, "a server stays down");
             }
             Verdict::Down => tracing::warn!(%service, %server, why, "marking a server down"),
         }
@@ -122,7 +129,10 @@ async fn commit(
             continue;
         }
         raft.propose(Command::Verdicts(batch.clone()), PROPOSAL_TIMEOUT).await?;
-        tracing::info!(servers = batch.len(), "health state changes committed");
+        let servers = batch.iter().filter(|change| flips(change)).count();
+        if servers > 0 {
+            tracing::info!(servers, "health state changes committed");
+        }
         // Wait until the commit is applied, or it would be proposed again.
         let is_applied = |state: &ClusterState, change: &VerdictChange| {
             state
