@@ -44,7 +44,7 @@ kind https 443 "type = \"http\"\npath = \"/up\"\n$TLS" '^TLS: received corrupt m
 kind https2 443 "type = \"http\"\nversion = \"2\"\npath = \"/up\"\n$TLS" '^status 503' 443 "type = \"http\"\nversion = \"2\"\n$TLS"
 kind https-client 444 "type = \"http\"\n$TLS\n$CLIENT" '^status 400' 444 "type = \"http\"\n$TLS"
 kind dns 53 'type = "dns"\nname = "www.example.org"\nanswer = "10.0.0.80"' '^unexpected response: 10\.0\.0\.80$' 53 'type = "dns"\nname = "www.example.org"\nanswer = "10.0.0.81"'
-kind dns-tcp 53 'type = "dns"\nname = "www.example.org"\ntransport = "tcp"' '^unexpected response: NXDOMAIN$' 53 'type = "dns"\nname = "ftp.example.org"\ntransport = "tcp"'
+kind dns-tcp 53 'type = "dns"\nname = "www.example.org"\ntransport = "tcp"' '^response code NXDOMAIN$' 53 'type = "dns"\nname = "ftp.example.org"\ntransport = "tcp"'
 kind smtp 25 'type = "smtp"' '"530 ' 21 'type = "smtp"'
 kind smtps 465 "type = \"smtp\"\n$TLS" 'not valid for name' 465 "type = \"smtp\"\ntls = true\n$NOT_ITS_NAME"
 kind smtp-starttls 25 "type = \"smtp\"\n$STARTTLS" 'not valid for name' 25 "type = \"smtp\"\nstarttls = true\n$NOT_ITS_NAME"
