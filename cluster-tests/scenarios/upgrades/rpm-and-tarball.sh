@@ -41,8 +41,8 @@ for host in d1 d2 r1; do
   [ $host != d1 ] || expect "the RPM creates the user for check scripts" inside d1 grep -q ^lvs-check: /etc/passwd
   configure_node "$host"
 done
-inside d1 install /dev/stdin /tmp/install <"$project/scripts/install"
-refused "the installer beside the RPM" "use dnf" debian d1 /tmp/install --remove
+inside d1 install /dev/stdin /tmp/install <"$project/scripts/packaging/install"
+refused "the installer beside the RPM" "use dnf" debian d1 sh /tmp/install --remove
 form_packaged_cluster
 
 switch_to() { # PACKAGE HOST…
