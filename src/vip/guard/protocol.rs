@@ -184,6 +184,8 @@ pub enum ToWorker {
     ArpGranted(ArpGrant),
 }
 
+/// The name of the worker's thread that sends the heartbeats.
+pub const HEARTBEAT_THREAD: &str = "decisions";
 pub const HEARTBEAT_INTERVAL: std::time::Duration = std::time::Duration::from_secs(1);
 /// A worker that is silent for this long is considered hung.
 pub const HEARTBEAT_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(8);

@@ -1,6 +1,7 @@
 //! The worker's threads. docs/internals/worker.md shows which task runs where.
 
 use lvs_base::io::task_thread::TaskThread;
+use lvs_vip::guard::protocol::HEARTBEAT_THREAD;
 use std::io;
 
 /// Scrapes and the web page yield to everything else.
@@ -22,7 +23,7 @@ pub struct Threads {
 impl Threads {
     pub fn start() -> io::Result<Self> {
         Ok(Self {
-            decisions: TaskThread::start("decisions", 0)?,
+            decisions: TaskThread::start(HEARTBEAT_THREAD, 0)?,
             kernel: TaskThread::start("kernel", 0)?,
             files: TaskThread::start("files", 0)?,
         })

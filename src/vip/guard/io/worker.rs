@@ -1,7 +1,7 @@
 //! The guard's handle to the worker process and its socket pair.
 
 use crate::guard::{
-    io::{channel::GUARD_FD, child, environment, main_thread::MainThread},
+    io::{channel::GUARD_FD, child, environment, heartbeat_thread::HeartbeatThread},
     protocol::{MAX_FRAME_BYTES, ToGuard, ToWorker},
 };
 use lvs_base::io::runner_channel::{ROOT_RUNNER_FD, RUNNER_FD};
@@ -68,7 +68,7 @@ pub struct WorkerProcess {
     frames: mpsc::Receiver<Result<ToGuard, FrameError>>,
     replies: mpsc::Sender<ToWorker>,
     /// Its state at the last heartbeat timeout, unless it has sent a message since.
-    at_timeout: Option<MainThread>,
+    at_timeout: Option<HeartbeatThread>,
 }
 
 impl WorkerProcess {
@@ -110,7 +110,7 @@ impl WorkerProcess {
     /// Returns true if a shortage of CPU time or memory explains a heartbeat timeout. Call it once
     /// for each timeout.
     pub fn is_kept_waiting(&mut self) -> bool {
-        let now = self.pid().and_then(MainThread::read);
+        let now = self.pid().and_then(HeartbeatThread::read);
         let before = std::mem::replace(&mut self.at_timeout, now);
         now.is_some_and(|thread| thread.is_kept_waiting(before))
     }

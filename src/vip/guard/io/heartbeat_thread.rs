@@ -1,5 +1,6 @@
 //! Tells a worker that waits for CPU time or memory from one that hangs.
 
+use crate::guard::protocol::HEARTBEAT_THREAD;
 use std::{fs, time::Duration};
 
 /// The unit of CPU times in /proc (USER_HZ).
@@ -7,18 +8,24 @@ const TICK: Duration = Duration::from_millis(10);
 /// A thread that gets this much CPU time within a heartbeat timeout is not short of it.
 const AMPLE: Duration = Duration::from_secs(2);
 
-/// The state of a process's first thread, which sends the worker's heartbeats.
+/// The state of the thread that sends the worker's heartbeats.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct MainThread {
+pub struct HeartbeatThread {
     /// It is ready to run, or waits for the disk, as in a page fault.
     has_work: bool,
     cpu_time: Duration,
 }
 
-impl MainThread {
+impl HeartbeatThread {
+    /// Reads the first thread if the worker has not started that one yet.
     pub fn read(pid: u32) -> Option<Self> {
-        let stat = fs::read(format!("/proc/{pid}/task/{pid}/stat")).ok()?;
-        Self::parse(&String::from_utf8_lossy(&stat))
+        let name = format!(" ({HEARTBEAT_THREAD}) ");
+        let stats: Vec<String> = fs::read_dir(format!("/proc/{pid}/task"))
+            .ok()?
+            .filter_map(|thread| fs::read(thread.ok()?.path().join("stat")).ok())
+            .map(|stat| String::from_utf8_lossy(&stat).into_owned())
+            .collect();
+        Self::parse(stats.iter().find(|stat| stat.contains(&name)).or(stats.first())?)
     }
 
     /// The fields of proc_pid_stat(5) follow the name, which may contain anything.
@@ -43,8 +50,8 @@ impl MainThread {
 mod tests {
     use super::*;
 
-    fn thread(state: char, ticks: u32) -> MainThread {
-        MainThread::parse(&format!("7 (a) b) {state} 1 7 7 0 -1 64 9 0 0 0 {ticks} 50 0 0"))
+    fn thread(state: char, ticks: u32) -> HeartbeatThread {
+        HeartbeatThread::parse(&format!("7 (a) b) {state} 1 7 7 0 -1 64 9 0 0 0 {ticks} 50 0 0"))
             .unwrap()
     }
 
@@ -58,6 +65,13 @@ mod tests {
         assert!(!thread('D', 100).is_kept_waiting(before), "a dead disk");
         assert!(!thread('S', 100).is_kept_waiting(None), "a deadlock");
         assert!(!thread('T', 100).is_kept_waiting(None), "a stopped process");
-        assert!(MainThread::read(std::process::id()).is_some());
+    }
+
+    #[test]
+    fn thread_is_found_by_its_name() {
+        let has_work = || HeartbeatThread::read(std::process::id()).unwrap().has_work;
+        let builder = std::thread::Builder::new().name(HEARTBEAT_THREAD.to_owned());
+        // A thread that reads its own state is running, while the first one waits for the tests.
+        assert!(builder.spawn(has_work).unwrap().join().unwrap());
     }
 }
