@@ -41,7 +41,7 @@ for host in d1 d2 r1; do
   [ $host != d1 ] || expect "the RPM creates the user for check scripts" inside d1 grep -q ^lvs-check: /etc/passwd
   configure_node "$host"
 done
-inside d1 install /dev/stdin /tmp/install <"$project/scripts/packaging/install"
+tar -cC "$project/scripts/packaging" install lifecycle.sh | inside d1 tar -xC /tmp
 refused "the installer beside the RPM" "use dnf" debian d1 sh /tmp/install --remove
 form_packaged_cluster
 
