@@ -11,30 +11,35 @@ const AMPLE: Duration = Duration::from_secs(2);
 /// The state of the thread that sends the worker's heartbeats.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct HeartbeatThread {
-    /// It is ready to run, or waits for the disk, as in a page fault.
+    /// It is ready to run, or waits for the disk, as in a page fault. Or it sleeps while another
+    /// thread does so, which may hold the allocator's lock.
     has_work: bool,
     cpu_time: Duration,
 }
 
 impl HeartbeatThread {
-    /// Reads the first thread if the worker has not started that one yet.
     pub fn read(pid: u32) -> Option<Self> {
-        let name = format!(" ({HEARTBEAT_THREAD}) ");
         let stats: Vec<String> = fs::read_dir(format!("/proc/{pid}/task"))
             .ok()?
             .filter_map(|thread| fs::read(thread.ok()?.path().join("stat")).ok())
             .map(|stat| String::from_utf8_lossy(&stat).into_owned())
             .collect();
-        Self::parse(stats.iter().find(|stat| stat.contains(&name)).or(stats.first())?)
+        Self::parse(&stats)
     }
 
-    /// The fields of proc_pid_stat(5) follow the name, which may contain anything.
-    fn parse(stat: &str) -> Option<Self> {
-        let fields: Vec<&str> = stat.rsplit_once(") ")?.1.split(' ').collect();
-        let user_ticks: u32 = fields.get(11)?.parse().ok()?;
-        let system_ticks: u32 = fields.get(12)?.parse().ok()?;
+    /// Takes the proc_pid_stat(5) of each thread. The first stands in for one that has not started.
+    fn parse(stats: &[String]) -> Option<Self> {
+        // The fields follow the name, which may contain anything.
+        let fields = |stat| Some(str::rsplit_once(stat, ") ")?.1.split(' '));
+        let is_busy = |state| matches!(state, "R" | "D");
+        let is_any_busy = stats.iter().filter_map(|stat| fields(stat)?.next()).any(is_busy);
+        let name = format!(" ({HEARTBEAT_THREAD}) ");
+        let stat = stats.iter().find(|stat| stat.contains(&name)).or(stats.first())?;
+        let own: Vec<&str> = fields(stat)?.collect();
+        let user_ticks: u32 = own.get(11)?.parse().ok()?;
+        let system_ticks: u32 = own.get(12)?.parse().ok()?;
         Some(Self {
-            has_work: matches!(fields[0], "R" | "D"),
+            has_work: is_busy(own[0]) || own[0] == "S" && is_any_busy,
             cpu_time: TICK * user_ticks + TICK * system_ticks,
         })
     }
@@ -50,9 +55,12 @@ impl HeartbeatThread {
 mod tests {
     use super::*;
 
+    fn stat(name: &str, state: char, ticks: u32) -> String {
+        format!("7 ({name}) {state} 1 7 7 0 -1 64 9 0 0 0 {ticks} 50 0 0")
+    }
+
     fn thread(state: char, ticks: u32) -> HeartbeatThread {
-        HeartbeatThread::parse(&format!("7 (a) b) {state} 1 7 7 0 -1 64 9 0 0 0 {ticks} 50 0 0"))
-            .unwrap()
+        HeartbeatThread::parse(&[stat("a) b", state, ticks)]).unwrap()
     }
 
     #[test]
@@ -68,10 +76,16 @@ mod tests {
     }
 
     #[test]
-    fn thread_is_found_by_its_name() {
-        let has_work = || HeartbeatThread::read(std::process::id()).unwrap().has_work;
-        let builder = std::thread::Builder::new().name(HEARTBEAT_THREAD.to_owned());
-        // A thread that reads its own state is running, while the first one waits for the tests.
-        assert!(builder.spawn(has_work).unwrap().join().unwrap());
+    fn another_busy_thread_excuses_only_a_thread_that_makes_progress() {
+        let beside_busy = |state, ticks| {
+            let stats = [stat("lvs-agent", 'R', 9000), stat(HEARTBEAT_THREAD, state, ticks)];
+            HeartbeatThread::parse(&stats).unwrap()
+        };
+        let before = Some(beside_busy('S', 100));
+        assert!(beside_busy('R', 103).is_kept_waiting(before));
+        assert!(beside_busy('S', 103).is_kept_waiting(before));
+        assert!(!beside_busy('S', 100).is_kept_waiting(before), "a deadlock");
+        assert!(!beside_busy('t', 100).is_kept_waiting(None), "a stopped thread");
+        assert!(HeartbeatThread::read(std::process::id()).is_some());
     }
 }
