@@ -4,7 +4,7 @@
 use super::{Class, Decision, SharedEvidence, VipsReady, judge};
 use lvs_model::{
     ForwardMethod, GroupMode, NodeName, RealServer, Service, ServiceName, VipName,
-    state::{ClusterState, FailureKind, RuleSet, Target, Verdict},
+    state::{ClusterState, FailureKind, Target, Verdict},
     verdict::{
         DynamicWeights, HealthState, Observation, ObserverReports, others_find_up, second_opinion,
         server_fingerprint,
@@ -54,7 +54,7 @@ pub fn unreachable_pools(input: &ReachInput<'_>) -> BTreeMap<ServiceName, Unreac
     let failing = input.own.iter().filter(|(_, own)| FAILING.contains(&own.state));
     // Almost always empty, which makes this cheap.
     let suspects: BTreeSet<&ServiceName> = failing.map(|(target, _)| &target.service).collect();
-    let stateless = LazyCell::new(|| stateless_groups(rules));
+    let stateless = LazyCell::new(|| stateless_groups(input.state));
     let lost = |name: &ServiceName| {
         let service = rules.services.get(name)?;
         // The first failed probe counts where leaving by mistake breaks no connection.
@@ -65,12 +65,21 @@ pub fn unreachable_pools(input: &ReachInput<'_>) -> BTreeMap<ServiceName, Unreac
 }
 
 /// The anycast groups whose connections any director can continue. Source NAT ties them to one.
-fn stateless_groups(rules: &RuleSet) -> BTreeSet<&VipName> {
+/// Only their own director may know the server of sticky clients, and of a drain's connections.
+fn stateless_groups(state: &ClusterState) -> BTreeSet<&VipName> {
+    let rules = &state.rules;
+    let in_maintenance: BTreeSet<&ServiceName> =
+        state.maintenance.keys().map(|target| &target.service).collect();
+    let is_stateful = |service: &Service| {
+        service.persistence.is_some()
+            || in_maintenance.contains(&service.name)
+            || state.draining.in_service(service).next().is_some()
+            || service.servers.values().any(|server| server.forward == ForwardMethod::SourceNat)
+    };
     let mut groups: BTreeSet<&VipName> =
         rules.vips.keys().filter(|vip| rules.mode_of(vip) == GroupMode::Anycast).collect();
     for service in rules.services.values() {
-        let mut methods = service.servers.values().map(|server| server.forward);
-        if groups.contains(&service.vip) && methods.any(|of| of == ForwardMethod::SourceNat) {
+        if groups.contains(&service.vip) && is_stateful(service) {
             groups.remove(&service.vip);
         }
     }
@@ -177,7 +186,7 @@ fn is_path_fault(
 mod tests {
     use super::*;
     use crate::reconcile::fixture::{all_vips_ready, cluster, down, name, own, target, vip_name};
-    use lvs_model::{PathFaults, Weight, verdict::ObserverReport};
+    use lvs_model::{Maintenance, PathFaults, Persistence, Weight, verdict::ObserverReport};
 
     /// Parses a checker's results for r1, r2 and r3: `+` up, `?` suspect, `-` down, `x` unable, `.`
     /// none.
@@ -261,6 +270,21 @@ mod tests {
         state.rules.services.insert(name("other"), other);
         let lost = |own| lost_in(&state, &all_vips_ready(), [own, "+++", "+++"]);
         assert_eq!([lost("??+"), lost("--+")], [None, Some((1, 3))]);
+    }
+
+    #[test]
+    fn sticky_clients_and_drains_wait_for_fall() {
+        let mut sticky = cluster();
+        sticky.rules.vips.get_mut(&vip_name()).unwrap().mode = GroupMode::Anycast;
+        let mut drained = sticky.clone();
+        drained.maintenance.insert(target("r3"), Maintenance::default());
+        let timeout = Duration::from_secs(60);
+        sticky.rules.services.get_mut(&name::<ServiceName>("http")).unwrap().persistence =
+            Some(Persistence { timeout, ipv4_prefix: 32, ipv6_prefix: 128, engine: None });
+        for state in [sticky, drained] {
+            let lost = |own| lost_in(&state, &all_vips_ready(), [own, "+++", "+++"]);
+            assert_eq!([lost("??+"), lost("--+")], [None, Some((1, 3))]);
+        }
     }
 
     #[test]
