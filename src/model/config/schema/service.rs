@@ -99,7 +99,7 @@ fn rotation() -> Vec<Key> {
         ),
         Key::new("drain_failed", duration())
             .default("5m")
-            .if_absent("`\"0s\"` for UDP, or if `inhibit` is written")
+            .if_absent("`\"0s\"` if `inhibit` is written")
             .about(
                 "How long a failed server [keeps its \
                  connections](health-check-details.md#open-connections) while its machine \
