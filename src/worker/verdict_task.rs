@@ -159,6 +159,10 @@ async fn due_changes(
 ) -> Vec<VerdictChange> {
     let reports = view.observer_reports();
     let observers = observers.get(state, &ObserverPool::from_reports(state, &reports)).await;
+    // The count would still visit every server, and there may be very many without a check.
+    if observers.is_empty() {
+        return Vec::new();
+    }
     if observers.len() < MANY_SERVERS {
         return verdict::verdict_changes(state, &reports, &observers, lost);
     }

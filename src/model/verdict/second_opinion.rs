@@ -3,7 +3,7 @@
 //!
 //! The result counts only in the server's favour, since a check may not work from its own machine.
 
-use super::{Ballot, HealthState, Observation};
+use super::{Ballot, HealthState, Observation, TargetObservers};
 use crate::{
     NodeName, RealServer, Service, VipName,
     state::{ClusterState, Target, Verdict},
@@ -27,19 +27,19 @@ pub fn giver<'a>(
 /// The targets on which `me` gives a second opinion.
 pub fn targets(
     state: &ClusterState,
+    observers: &TargetObservers,
     me: &NodeName,
     holds: impl Fn(&VipName) -> bool,
 ) -> BTreeSet<Target> {
-    let mut targets = BTreeSet::new();
     if state.partner_of(me).is_none() {
-        return targets;
+        return BTreeSet::new();
     }
-    for (target, service, server) in state.rules.checked_targets() {
-        if giver(state, service, server) == Some(me) && holds(&service.vip) {
-            targets.insert(target);
-        }
-    }
-    targets
+    let is_mine = |target: &&Target| {
+        state.rules.server(target).is_some_and(|(service, server)| {
+            giver(state, service, server) == Some(me) && holds(&service.vip)
+        })
+    };
+    observers.keys().filter(is_mine).cloned().collect()
 }
 
 /// The part of a result that is reported. A weight would pass for the server's own override.
@@ -110,8 +110,12 @@ mod tests {
 
     #[test]
     fn only_the_holder_checks_its_own_server() {
-        assert_eq!(targets(&pair(), &name("d1"), |_| true), [target("http", "r1")].into());
-        assert_eq!(targets(&pair(), &name("d1"), |_| false), [].into());
-        assert_eq!(targets(&cluster(), &name("r1"), |_| true), [].into());
+        let of = |state: ClusterState, me: &str, holds: bool| {
+            let observers = observers_of_targets(&state, &ObserverPool::default());
+            targets(&state, &observers, &name(me), |_| holds)
+        };
+        assert_eq!(of(pair(), "d1", true), [target("http", "r1")].into());
+        assert_eq!(of(pair(), "d1", false), [].into());
+        assert_eq!(of(cluster(), "r1", true), [].into());
     }
 }

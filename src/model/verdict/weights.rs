@@ -34,17 +34,11 @@ pub fn dynamic_weights(
     reports_by_node: &ObserverReports<'_>,
     observers: &TargetObservers,
 ) -> DynamicWeights {
-    let services = state.rules.services.values();
-    let servers =
-        services.flat_map(|service| service.checked_servers().map(move |server| (service, server)));
-    let weighted = servers.filter(|(service, server)| {
-        service.checks_of(server).any(|check| check.kind.reports_weight())
-    });
-    let checked = weighted.filter_map(|(service, server)| {
-        let target = Target::for_server(service, server);
-        let weight =
-            median_weight(state, reports_by_node, observers.get(&target)?, &target, server)?;
-        Some((target, weight))
+    let checked = observers.iter().filter_map(|(target, chosen)| {
+        let (_, server) = state.rules.server(target).filter(|(service, server)| {
+            service.checks_of(server).any(|check| check.kind.reports_weight())
+        })?;
+        Some((target.clone(), median_weight(state, reports_by_node, chosen, target, server)?))
     });
     let mut result: DynamicWeights = checked
         .map(|(target, weight)| {

@@ -154,7 +154,7 @@ impl ChecksTask {
         let pool = ObserverPool::from_reports(state, reports);
         let observers = self.observers.get(state, &pool).await;
         let second_opinions =
-            second_opinion::targets(state, &self.me, |vip| view.holds(&self.me, vip));
+            second_opinion::targets(state, &observers, &self.me, |vip| view.holds(&self.me, vip));
         let assignments =
             self.assignments.update(&self.me, state, &pool, &observers, &second_opinions).clone();
         let inputs = HealthInputs {

@@ -16,7 +16,11 @@ const OFFLOAD_THRESHOLD: usize = 50_000;
 
 /// A cache of the observers of all targets. Clones share it.
 #[derive(Clone, Default)]
-pub struct SharedObservers(Arc<Mutex<ObserverCache>>);
+pub struct SharedObservers {
+    known: Arc<Mutex<ObserverCache>>,
+    /// A configuration's version, and whether any of its checks reports a weight.
+    weighted: Arc<Mutex<Option<(u64, bool)>>>,
+}
 
 impl SharedObservers {
     /// Returns the result of [`observers_of_targets`], as the same `Arc` while nothing changes.
@@ -26,7 +30,7 @@ impl SharedObservers {
         state: &Arc<ClusterState>,
         pool: &ObserverPool,
     ) -> Arc<TargetObservers> {
-        let mut known = self.0.lock().await;
+        let mut known = self.known.lock().await;
         if let Some(observers) = known.get(state, pool) {
             return observers;
         }
@@ -49,13 +53,24 @@ impl SharedObservers {
         state: &Arc<ClusterState>,
         reports: &ObserverReports<'_>,
     ) -> Arc<DynamicWeights> {
-        let mut checks = state.rules.services.values().flat_map(|service| service.all_checks());
-        let observers = if checks.any(|check| check.kind.reports_weight()) {
+        let observers = if self.has_weight_check(state).await {
             self.get(state, &ObserverPool::from_reports(state, reports)).await
         } else {
             Arc::default()
         };
         Arc::new(dynamic_weights(state, reports, &observers))
+    }
+
+    /// Cached, because every change in gossip asks, and the search visits every server.
+    async fn has_weight_check(&self, state: &ClusterState) -> bool {
+        let version = state.rules_version();
+        let mut weighted = self.weighted.lock().await;
+        weighted.take_if(|(known, _)| *known != version);
+        let (_, found) = weighted.get_or_insert_with(|| {
+            let mut checks = state.rules.services.values().flat_map(|service| service.all_checks());
+            (version, checks.any(|check| check.kind.reports_weight()))
+        });
+        *found
     }
 }
 
@@ -63,7 +78,7 @@ impl SharedObservers {
 mod tests {
     use super::*;
     use lvs_model::{
-        RealServer,
+        CheckKind, RealServer,
         state::fixture::{cluster, name, server, service},
     };
 
@@ -83,5 +98,17 @@ mod tests {
             assert!(Arc::ptr_eq(&one, &other));
             assert_eq!(*one, observers_of_targets(&state, &pool));
         }
+    }
+
+    #[tokio::test]
+    async fn weight_checks_are_searched_once_for_each_configuration() {
+        let shared = SharedObservers::default();
+        let mut state = cluster();
+        assert!(!shared.has_weight_check(&state).await);
+        let file = CheckKind::File { path: "/run/weight".to_owned() };
+        service(&mut state.rules).check.as_mut().unwrap().kind = file;
+        assert!(!shared.has_weight_check(&state).await, "the version is the same");
+        state.revision += 1;
+        assert!(shared.has_weight_check(&state).await);
     }
 }
