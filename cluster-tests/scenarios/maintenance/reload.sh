@@ -120,5 +120,15 @@ refused "another one" 'no quorum' on d1 lvs-agent reload
 cluster_file d1 8 && start-agent r1 && wait_until 20 has_quorum d1 && sleep 3
 expect "a later edit waits for its own reload" have_revision 7 d1
 expect "and health says so" problem d1 'edited again'
+stop-agent r1 && wait_until 20 not has_quorum d1 || give_up "the quorum stays"
+refused "its reload says how to cancel it" 'unless you undo the edit' on d1 lvs-agent reload
+errors() { grep -c 'cannot load the cluster file' "$LVS_LAB_LOG/d1.agent.log"; }
+logged=$(errors)
+cluster_file d1 6
+expect "the former file is reloaded without a quorum" reload d1
+start-agent r1 && wait_until 20 has_quorum d1 && sleep 3
+expect "the cancelled edit is not applied" have_revision 7 d1
+expect "it leaves no condition" is_loaded d1
+expect_eq "errors in the log" "$(errors)" "$logged"
 survived reloads 300
 undisturbed

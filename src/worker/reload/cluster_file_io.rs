@@ -246,9 +246,9 @@ pub async fn await_quorum(member: &Member, edit: &str) -> Result<(), AdminError>
         let limit = if member.has_quorum() { PARTNER_WAIT } else { QUORUM_WAIT };
         if started.elapsed() >= limit || member.raft().stopped().now_or_never().is_some() {
             return Err(AdminError::NoQuorum(format!(
-                "agent.toml is loaded, but {edit} was not applied; the agent tries again when the \
-                 quorum returns: bring back the voters that `lvs-agent status` names, or run \
-                 `lvs-agent recover`"
+                "agent.toml is loaded, but {edit} was not applied; the agent applies it when the \
+                 quorum returns, unless you undo the edit here and reload: bring back the voters \
+                 that `lvs-agent status` names, or run `lvs-agent recover`"
             )));
         }
         sleep(POLL).await;

@@ -249,6 +249,9 @@ impl Reloader {
                 self.schedule_start();
             }
             response = result?;
+            if self.unfinished.take().is_some() {
+                self.start_at = None;
+            }
         } else {
             self.schedule_start();
             response.cluster_file = file.map(|_| ClusterFileOutcome::Waiting);
