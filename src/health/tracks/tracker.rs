@@ -224,11 +224,12 @@ impl Tracker {
     /// the other directors share that poll's result.
     pub fn note_cluster(&mut self, is_holder: bool, is_shared: bool, now: BootInstant) {
         self.held_since = is_holder.then(|| self.held_since.unwrap_or(now));
-        let follows_vip = self
-            .held_since
-            .zip(self.bad_since)
-            .is_some_and(|(held_since, bad_since)| bad_since < held_since + OVERLOAD_WINDOW);
-        if follows_vip && !is_shared && matches!(self.hysteresis, Hysteresis::Down(_)) {
+        let (Hysteresis::Down(_), Some(bad_since)) = (self.hysteresis, self.bad_since) else {
+            return;
+        };
+        if is_shared {
+            self.unsteady_until = Some(now + UNSTEADY_FOR);
+        } else if self.held_since.is_some_and(|since| bad_since < since + OVERLOAD_WINDOW) {
             self.unsteady_until = Some(now + OVERLOAD_WINDOW);
         }
     }
@@ -425,6 +426,7 @@ mod tests {
             tracker.note_cluster(held_since.is_some(), false, ms(held_since.unwrap_or(0)));
             polls(&mut tracker, &TrackResult::Passed, 95_000..96_000);
             polls(&mut tracker, &TrackResult::BadResponse("503".to_owned()), 96_000..100_000);
+            tracker.note_cluster(held_since.is_some(), false, ms(99_900));
             tracker.note_cluster(held_since.is_some(), is_shared, ms(100_000));
             polls(&mut tracker, &TrackResult::Passed, 100_000..106_000);
             tracker
