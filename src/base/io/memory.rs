@@ -24,8 +24,8 @@ const MMAP_THRESHOLD_BYTES: libc::c_int = 32 << 20;
 /// raising it dynamically (mallopt(3)).
 #[cfg(target_env = "gnu")]
 const TRIM_THRESHOLD_BYTES: libc::c_int = 128 << 10;
-/// Releasing free pages takes a system call for each gap, while no thread can allocate. In a larger
-/// heap that can take seconds.
+/// Releasing free pages takes a system call for each gap, while no thread can allocate. With more
+/// memory in use, that can take seconds.
 #[cfg(target_env = "gnu")]
 const MAX_RELEASED_HEAP_BYTES: usize = 128 << 20;
 /// With larger pages `madvise` rejects the unaligned ranges, and the kernel's defaults apply.
@@ -59,13 +59,13 @@ pub fn configure_allocator() {
     }
 }
 
-/// Returns the free pages inside the heap to the kernel, unless the heap is very large. By itself
-/// glibc only shrinks the heap's end.
+/// Returns the free pages inside the heap to the kernel, unless very much of it is in use. By
+/// itself glibc only shrinks the heap's end.
 pub fn release_free_pages() {
     #[cfg(target_env = "gnu")]
     // SAFETY: both calls take the allocator's lock, and touch only free memory.
     unsafe {
-        if libc::mallinfo2().arena <= MAX_RELEASED_HEAP_BYTES {
+        if libc::mallinfo2().uordblks <= MAX_RELEASED_HEAP_BYTES {
             libc::malloc_trim(0);
         }
     }
