@@ -44,7 +44,7 @@ expect_weight "it is no edit" 9
 
 echo "== A reinstallation with another file"
 wipe d2 && set_roles d2 director && version d2 4 && start-agent d2
-POLL=1 expect "d2 warns" wait_until 40 problem d2 'a start does not apply it'
+POLL=1 expect "d2 warns" wait_until 40 problem d2 'waits for a reload'
 expect_weight "the command stays in force" 9
 expect "so does the role" has_roles d2 director,real-server
 set_roles d2 'director", "real-server' && version d2 3

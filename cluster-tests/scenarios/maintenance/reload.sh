@@ -101,7 +101,7 @@ expect_eq "calls of the hook" "$(cat "$SCRATCH/calls")" master
 echo "== Files that change while the agent is stopped"
 cluster_file d2 4 && restart d2 && sleep 1
 expect "a start undoes no later change" have_revision 4 d2
-expect "it warns" wait_until 5 problem d2 'a start does not apply it'
+expect "it warns" wait_until 5 problem d2 'waits for a reload'
 reload d2 && cluster_file d2 5 && restart d2
 expect "it applies an edit of the current revision" wait_until 5 have_revision 6 d1 d2
 
@@ -132,3 +132,13 @@ expect "it leaves no condition" is_loaded d1
 expect_eq "errors in the log" "$(errors)" "$logged"
 survived reloads 300
 undisturbed
+
+echo "== A rollback while the reload waits"
+start-agent d2 && wait_until 20 have_revision 7 d2 || give_up "d2 does not return"
+cut d1 && wait_until 20 not has_quorum d1 && wait_until 20 has_quorum d2 || give_up "d1 is not alone"
+cluster_file d1 9 && on d1 cat $FILE >"$SCRATCH/trial.toml"
+refused "the edit" 'no quorum' on d1 lvs-agent reload
+on d2 lvs-agent apply "$SCRATCH/trial.toml" >/dev/null && on d2 lvs-agent rollback >/dev/null || give_up "no trial"
+heal
+expect "health warns of the edit" wait_until 30 problem d1 'waits for a reload'
+expect "the rollback stands" have_revision 9 d1 d2

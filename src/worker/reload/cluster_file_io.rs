@@ -41,6 +41,15 @@ pub const POLL: Duration = Duration::from_millis(200);
 pub enum Occasion {
     Start,
     Reload,
+    /// The retry of a reload that found no quorum at this revision.
+    Retry(u64),
+}
+
+impl Occasion {
+    /// True if the file may undo changes up to this revision.
+    fn may_undo(self, revision: u64) -> bool {
+        self == Self::Reload || self == Self::Retry(revision)
+    }
 }
 
 /// A file beside one state of the cluster.
@@ -114,9 +123,9 @@ impl ClusterFile {
                 FileState::InForce => break ClusterFileOutcome::InForce,
                 FileState::Unedited => break ClusterFileOutcome::Superseded,
                 FileState::Outdated(revision) => return Err(self.outdated(revision)),
-                FileState::Diverged if occasion == Occasion::Start => {
+                FileState::Diverged if !occasion.may_undo(compared.state.revision) => {
                     return Err(AdminError::Refused(format!(
-                        "a start does not apply it, because that may undo other changes: see \
+                        "it may undo other changes, so it waits for a reload: see \
                          `lvs-agent plan {}`",
                         self.path.display()
                     )));

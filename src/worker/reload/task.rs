@@ -17,7 +17,7 @@ use lvs_base::{
     budget::CpuBudget,
     tasks::{blocking, sleep_until_some},
 };
-use lvs_model::{Level, Role, Severity, shared::Shared, state::RuleSet};
+use lvs_model::{Level, Role, Severity, state::RuleSet};
 use std::{path::Path, sync::Arc, time::Duration};
 use tokio::{
     sync::{Notify, mpsc, watch},
@@ -42,8 +42,8 @@ struct UnfinishedReload {
     author: String,
     /// Of the cluster file, if there is one.
     digest: Option<String>,
-    /// The cluster's configuration at that time.
-    rules: Shared<RuleSet>,
+    /// The cluster's revision at that time.
+    revision: u64,
 }
 
 pub struct Reloader {
@@ -198,7 +198,7 @@ impl Reloader {
         self.finish(failure).await;
     }
 
-    /// Finishes a reload if nothing has changed since. Otherwise does what a start does.
+    /// Finishes a reload that found no quorum, or else does what a start does.
     async fn apply_unattended(&self, member: &Member) -> Result<(), AdminError> {
         let config = self.settings.current();
         let file = parse_cluster_file(config.cluster_file.as_deref(), Some(member)).await?;
@@ -209,8 +209,8 @@ impl Reloader {
                 let why = "it was edited again after a reload that found no quorum";
                 return Err(AdminError::Refused(why.to_owned()));
             }
-            Some(reload) if reload.rules == state.rules => (Occasion::Reload, &*reload.author),
-            Some(_) | None => (Occasion::Start, AGENT),
+            Some(reload) => (Occasion::Retry(reload.revision), &*reload.author),
+            None => (Occasion::Start, AGENT),
         };
         self.change_cluster(member, file, occasion, author).await.map(drop)
     }
@@ -241,11 +241,11 @@ impl Reloader {
         let mut response = ReloadResponse::default();
         if let Some(member) = member {
             let digest = digest_of(file.as_ref());
-            let rules = member.state().rules.clone();
+            let revision = member.state().revision;
             let result = self.change_cluster(&member, file, Occasion::Reload, author).await;
             if matches!(result, Err(AdminError::NoQuorum(_))) {
                 self.unfinished =
-                    Some(UnfinishedReload { author: author.to_owned(), digest, rules });
+                    Some(UnfinishedReload { author: author.to_owned(), digest, revision });
                 self.schedule_start();
             }
             response = result?;
