@@ -87,7 +87,13 @@ both_proxies_restart() { both signal_proxy KILL && sleep 2.5 && both start_proxy
 reboot() { shut_down "$1" && signal_proxy "$1" TERM && power-off "$1" && sleep 7 && boot "$1" && sleep 6; }
 upgrade() { restart "$1" && sleep 6; }
 pause() { pause_machines 1.5 "$1" && sleep 6; }
-packet_loss() { loss "$1" 20 && sleep 30 && heal && sleep 4; }
+# For two minutes IPVS sends a reused client port to its former server, which earlier events have
+# made the standby. So the client takes ports below its usual range.
+packet_loss() {
+  local usual && usual=$(on c sysctl -n net.ipv4.ip_local_port_range)
+  client_ports '10000 32000' && loss "$1" 20 && sleep 30 && heal && sleep 4 && client_ports "$usual"
+}
+client_ports() { on c sysctl -qw net.ipv4.ip_local_port_range="$1"; }
 cut_between() { cut d1 d2 && sleep 8 && heal && sleep 6; }
 
 # Keeps ten connections that only wait, until SIGTERM. One that has got no error by then hangs,
