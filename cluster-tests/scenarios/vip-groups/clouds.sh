@@ -33,13 +33,13 @@ form-cluster "$SCRATCH/cluster.toml" || give_up "no cluster"
 
 POLL=0.5
 active() { status r1 ".vips[] | select(.name == \"$1\") | .holder"; }
-move() { [ "$(active "$1")" = "$2" ] || on "$2" lvs-agent switchover "$1" --to "$2" >/dev/null || give_up "$1 does not move to $2"; }
+move() { on "$2" lvs-agent switchover "$1" --to "$2" >/dev/null || give_up "$1 does not move to $2"; }
 owner_is() { [ "$(cat "$CLOUD/$1" 2>/dev/null)" = "$2" ]; }
 all_at() { owner_is floating "${1#d}" && owner_is eipalloc-1 "eni-$1 primary" && owner_is private "eni-$1" && owner_is eipalloc-2 "eni-$1 10.0.0.100"; }
 reports() { status "$1" '.problems[]' | grep -E -- "$2"; }
 is_quiet() { [ -z "$(problems "$1")" ]; }
 
-for group in floating elastic private; do move $group d1; done
+for group in floating elastic private; do [ "$(active $group)" = d1 ] || move $group d1; done
 expect "d1 claims all addresses" wait_until 20 all_at d1
 expect "status has no problem" wait_until 10 is_quiet d1
 
