@@ -22,9 +22,10 @@ expect "both directors serve" wait_until 15 gives "d1 d2" fetch
 echo "== A sorry server"
 apply_services < <(example server-failures 'A sorry' toml)
 crash-web r1 && crash-web r2
-expect "the active director serves" wait_until 15 gives "$(holder)" fetch
+# No request before that: `wlc` counts a half-open connection against its server for a minute.
 is_critical() { [ "$(status d1 .health)" = critical ]; }
 expect "health is critical" wait_until 10 is_critical
+expect "the active director serves" wait_until 15 gives "$(holder)" fetch
 apply_services < <(example server-failures 'A sorry' toml | sed '/^sorry_server/d' && grep -o 'sorry_server = {[^}]*source_nat[^}]*}' "$MANUAL/server-failures.md")
 expect "another machine serves" wait_until 15 gives r3 fetch
 start-web r1 && start-web r2
