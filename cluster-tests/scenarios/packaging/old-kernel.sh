@@ -21,8 +21,8 @@ groups() {
   group ipip "$(pair 102)"
   group gre "$(pair 103)"
   group gue "$(pair 104)"
-  group vrrp '"10.0.0.105"' '[vip.vrrp]\nvrid = 51\npriorities = { d1 = 200 }'
-  group vrrp6 '"2001:db8::105"' '[vip.vrrp]\nvrid = 52\nlink_local = "fe80::52"\npriorities = { d1 = 200 }'
+  group vrrp '"10.0.0.105"' '[vip.vrrp]\nvrid = 51\npriorities = { d1 = 200, d2 = 100 }'
+  group vrrp6 '"2001:db8::105"' '[vip.vrrp]\nvrid = 52\nlink_local = "fe80::52"\npriorities = { d1 = 200, d2 = 100 }'
 }
 urls() { local n && for n in "$@"; do printf 'http://%s/\n' "10.0.0.$n" "[2001:db8::$n]"; done; }
 all_serve() { [ "$(on c curl -sg -m 0.5 "${URLS[@]}" | grep -c r1)" = ${#URLS[@]} ]; }
