@@ -203,9 +203,11 @@ impl Liveness {
     pub fn step(&mut self, now: BootInstant) -> LivenessStep {
         self.contacts.update(self.timing, now);
         let mut has_changed = false;
-        for agent in self.agents.values_mut() {
+        for ((node, _), agent) in &mut self.agents {
             agent.beats_until.take_if(|until| *until <= now);
-            let has_evidence = self.contacts.reaches(agent.tag) || agent.beats_until.is_some();
+            let is_reached =
+                self.contacts.reaches(agent.tag) && !self.contacts.is_deaf(*node, self.timing);
+            let has_evidence = is_reached || agent.beats_until.is_some();
             let mut grace = self.timing.grace();
             if self.runs_late || agent.counters.runs_late {
                 grace += LATE_GRACE;

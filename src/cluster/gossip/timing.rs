@@ -58,6 +58,11 @@ impl Timing {
         self.stretched * 3
     }
 
+    /// A node that pings for this long without hearing anyone cannot receive.
+    pub fn deaf_after(self) -> Duration {
+        self.ping_lifetime() * 5
+    }
+
     /// A rise of chitchat's heartbeat is evidence for this long. Heartbeats spread irregularly in a
     /// large cluster: at 150 members they were up to 12 rounds late (`cluster-size`).
     pub fn heartbeat_lifetime(self) -> Duration {

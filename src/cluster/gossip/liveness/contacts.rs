@@ -70,6 +70,8 @@ struct HeardPing {
     at: BootInstant,
     tag: AgentTag,
     hears: BTreeSet<AgentTag>,
+    /// The first of an unbroken series of pings in which it hears no one.
+    alone_since: Option<BootInstant>,
 }
 
 impl Contacts {
@@ -116,7 +118,9 @@ impl Contacts {
         }
         let before = link.heard.take().filter(|heard| heard.tag == tag);
         self.is_stale |= before.as_ref().is_none_or(|heard| heard.hears != ping.hears);
-        link.heard = Some(HeardPing { at: now, tag, hears: ping.hears });
+        let earlier = before.as_ref().and_then(|heard| heard.alone_since);
+        let alone_since = ping.hears.is_empty().then(|| earlier.unwrap_or(now));
+        link.heard = Some(HeardPing { at: now, tag, hears: ping.hears, alone_since });
         before.is_none().then_some(*addr)
     }
 
@@ -147,6 +151,15 @@ impl Contacts {
     /// True if this node hears the agent, or hears a member that does.
     pub fn reaches(&self, tag: AgentTag) -> bool {
         self.hears.contains(&tag) || self.vouched.contains_key(&tag)
+    }
+
+    /// True if `node` keeps pinging, but hears no one. Its state cannot be fetched, and may still
+    /// claim a VIP that it has released.
+    pub fn is_deaf(&self, node: NodeId, timing: Timing) -> bool {
+        let heard = self.peers.get(&node).and_then(|contact| contact.link.heard.as_ref());
+        heard.is_some_and(|heard| {
+            heard.alone_since.is_some_and(|since| since + timing.deaf_after() <= heard.at)
+        })
     }
 
     /// True if this node hears `node`, and that hears the agent `tag`.

@@ -158,6 +158,18 @@ fn directors_cut_one_way_are_live_but_not_direct() {
 }
 
 #[test]
+fn director_that_only_sends_is_unreachable_until_it_receives_again() {
+    for size in [2, 6] {
+        let mut cluster = Cluster::settled(size);
+        let deaths = cluster.run(3000, |_, to| to != 0).deaths;
+        assert!((1..size).all(|by| deaths.contains_key(&(by, 0))), "{deaths:?}");
+        assert!(cluster.run(5000, |_, to| to != 0).deaths.is_empty());
+        cluster.run(1000, |_, _| true);
+        assert!(cluster.nodes.iter().all(|node| node.live.len() == size - 1));
+    }
+}
+
+#[test]
 fn restart_does_not_revive_the_old_state() {
     let mut node = start(0, &members(2, 5));
     let ping = Ping { wants_reply: false, versions: 0, hears: BTreeSet::new() };
