@@ -50,8 +50,9 @@ impl FitnessEvidence<'_> {
 /// group:  full ── penalty ──▶ degraded ── better ──▶ rising ── 5 s ──▶ worst value in that time
 /// ```
 ///
-/// Only a settled pool is a penalty. A suspect pool that is reached again is forgotten at once, and
-/// a rising group that gets as bad again is degraded anew. A held group skips `rising`.
+/// Only a settled pool is a penalty. A suspect pool does not settle while its probes pass, and is
+/// forgotten as soon as it is reached. A rising group that gets as bad again is degraded anew. A
+/// held group skips `rising`.
 #[derive(Clone, Debug)]
 pub struct FitnessTracker {
     settle: Duration,
@@ -161,7 +162,7 @@ impl FitnessTracker {
     pub fn deadline(&self) -> Option<BootInstant> {
         let pools = self.pools.values().filter_map(|loss| match loss.ended {
             Some(ended) => Some(ended + RISE_DELAY),
-            None if loss.is_settled => None,
+            None if loss.is_settled || loss.pool.is_recovering => None,
             None => Some(loss.since + self.settle + self.debounce + loss.lag),
         });
         let groups = self
@@ -217,7 +218,8 @@ impl FitnessTracker {
                     has_relapsed: false,
                 }
             });
-            loss.is_settled |= now >= loss.since + self.settle + self.debounce + loss.lag;
+            let is_due = now >= loss.since + self.settle + self.debounce + loss.lag;
+            loss.is_settled |= is_due && !pool.is_recovering;
             loss.has_relapsed |= loss.ended.is_some();
             loss.pool = *pool;
             loss.ended = None;
@@ -239,7 +241,7 @@ impl FitnessTracker {
             .lost
             .iter()
             .filter(|(service, _)| self.pools.get(service).is_some_and(|loss| loss.is_settled));
-        let of_pools = settled.filter_map(|(name, &UnreachablePool { reached, servers })| {
+        let of_pools = settled.filter_map(|(name, &UnreachablePool { reached, servers, .. })| {
             let vip = evidence.state.rules.services.get(name)?.vip.clone();
             Some((vip, Penalty::Unreachable { service: name.clone(), reached, servers }))
         });

@@ -88,6 +88,20 @@ for server in r1 r2; do on d1 lvs-agent enable http/$server; done
 show_output on d1 lvs-agent apply "$SCRATCH/at-once.toml" || give_up "fall stays at 1"
 for director in d1 d2; do expect "$director has all servers back" wait_until 20 sends_to_all $director; done
 
+# All other machines pause, so only the holder finds the servers down and has to wait for `rise`.
+sed 's/rise = 2/rise = 5/' "$LVS_LAB_CLUSTER" >"$SCRATCH/slow-rise.toml"
+grep -q 'rise = 5' "$SCRATCH/slow-rise.toml" && show_output on d1 lvs-agent apply "$SCRATCH/slow-rise.toml" || give_up "rise stays"
+sleep 2
+first=$(holder)
+mark
+pause_machines 0.7 "$(other "$first")" r1 r2 r3
+expect "$first finds the servers down" logged "a server fails its health check" "$first"
+# Clients that are served would excuse the servers.
+sleep 2.5
+expect_eq "failed requests while it waits for rise" "$(value failed "$(on c probe http "http://$VIP/" --every 30 --for 6)")" 0
+expect "waiting for rise degrades no director" not logged "degraded for a VIP group" d1 d2
+expect "the VIP stays on $first" holds "$first"
+
 # When all servers really fail, no director is degraded and the VIP does not move.
 first=$(holder)
 mark

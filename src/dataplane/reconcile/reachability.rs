@@ -26,6 +26,8 @@ pub struct UnreachablePool {
     pub reached: usize,
     /// All active servers.
     pub servers: usize,
+    /// The pool is unreachable only because servers that pass again await `rise`.
+    pub is_recovering: bool,
 }
 
 /// The inputs for reachability decisions.
@@ -138,10 +140,19 @@ fn unreachable_pool(
         .filter(|(server, decision)| is_active(service, server, decision))
         .map(|(server, _)| server)
         .collect();
-    let missing =
-        servers.iter().filter(|server| is_path_fault(input, service, server, failed)).count();
-    let is_lost = service.when_down.path_faults.is_director_fault(missing, servers.len());
-    is_lost.then(|| UnreachablePool { reached: servers.len() - missing, servers: servers.len() })
+    let mut missing = 0;
+    let mut still_failing = 0;
+    for server in servers.iter().filter(|server| is_path_fault(input, service, server, failed)) {
+        let own = input.own.get(&Target::for_server(service, server));
+        missing += 1;
+        still_failing += usize::from(own.is_some_and(|own| !own.reason.has_passed()));
+    }
+    let is_lost = |count| service.when_down.path_faults.is_director_fault(count, servers.len());
+    is_lost(missing).then(|| UnreachablePool {
+        reached: servers.len() - missing,
+        servers: servers.len(),
+        is_recovering: !is_lost(still_failing),
+    })
 }
 
 /// Each server with the decision of a director that has no fault of its own.
@@ -186,7 +197,10 @@ fn is_path_fault(
 mod tests {
     use super::*;
     use crate::reconcile::fixture::{all_vips_ready, cluster, down, name, own, target, vip_name};
-    use lvs_model::{Maintenance, PathFaults, Persistence, Weight, verdict::ObserverReport};
+    use lvs_model::{
+        Maintenance, PathFaults, Persistence, Weight,
+        verdict::{Cause, ObserverReport, Reason},
+    };
 
     /// Parses a checker's results for r1, r2 and r3: `+` up, `?` suspect, `-` down, `x` unable, `.`
     /// none.
@@ -239,6 +253,35 @@ mod tests {
         assert_eq!(lost(["--+", "+++", "+++"]), Some((1, 3)));
         assert_eq!(lost(["-++", "+++", "+++"]), None);
         assert_eq!(lost(["+++", "---", "+++"]), None);
+    }
+
+    #[test]
+    fn pool_recovers_once_enough_probes_pass() {
+        let is_recovering = |passing: &[&str]| {
+            let mut d1 = results("---");
+            for server in passing {
+                let passed = Reason::from(Cause::PassedIn("200".into(), 1));
+                d1.get_mut(&target(server)).unwrap().reason = passed.classified(FailureKind::Slow);
+            }
+            let d2 = results("+++");
+            let names = ["d1", "d2"].map(name::<NodeName>);
+            let reports = [&d1, &d2].map(|observations| ObserverReport {
+                live: true,
+                observations,
+                up_bitmap: None,
+            });
+            let lost = unreachable_pools(&ReachInput {
+                me: &names[0],
+                weights: &DynamicWeights::new(),
+                state: &cluster(),
+                vips_ready: &all_vips_ready(),
+                own: &d1,
+                checker_reports: &names.iter().zip(reports).collect(),
+            });
+            lost[&name::<ServiceName>("http")].is_recovering
+        };
+        assert!(!is_recovering(&["r1"]));
+        assert!(is_recovering(&["r1", "r2"]));
     }
 
     #[test]

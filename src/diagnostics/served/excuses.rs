@@ -35,8 +35,8 @@ pub fn refutable<'a>(
     if !matches!(found.state, HealthState::Suspect | HealthState::Down) {
         return None;
     }
-    let is_rising = || found.reason.causes().iter().all(|cause| matches!(cause, Cause::Passed(_)));
-    let blocked = found.reason.unconnected().or_else(|| is_rising().then(Vec::new))?;
+    let blocked =
+        found.reason.unconnected().or_else(|| found.reason.has_passed().then(Vec::new))?;
     let service = state.rules.services.get(&target.service)?;
     let server = service.servers.get(&target.server)?;
     let Listener::Ports(Protocol::Tcp, ports) = &service.listener else { return None };

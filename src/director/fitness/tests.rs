@@ -48,7 +48,7 @@ impl Fixture {
     /// Sets how many of the three servers of `http` are reachable.
     fn reaches(&mut self, reached: usize) {
         self.lost = if reached < 2 {
-            [(name("http"), UnreachablePool { reached, servers: 3 })].into()
+            [(name("http"), UnreachablePool { reached, servers: 3, is_recovering: false })].into()
         } else {
             BTreeMap::new()
         };
@@ -156,6 +156,26 @@ fn noticing_a_recovery_last_is_not_a_path_fault() {
         degraded(1, "reaches 0 of 3 servers of http"),
         "one check interval later it should have noticed too"
     );
+}
+
+#[test]
+fn waiting_for_rise_is_not_a_path_fault() {
+    let set_recovering = |fixture: &mut Fixture, is_recovering| {
+        fixture.lost.values_mut().for_each(|pool| pool.is_recovering = is_recovering);
+    };
+    let mut fixture = Fixture::holder();
+    fixture.reaches(0);
+    fixture.reported(6000);
+    set_recovering(&mut fixture, true);
+    assert_eq!(
+        (fixture.reported(9000), fixture.kept_pools(), fixture.deadline_ms()),
+        (None, 1, None)
+    );
+    let lost = degraded(1, "reaches 0 of 3 servers of http");
+    set_recovering(&mut fixture, false);
+    assert_eq!(fixture.reported(9001), lost, "a probe fails again");
+    set_recovering(&mut fixture, true);
+    assert_eq!(fixture.reported(20_000), lost, "a confirmed fault ends only with `rise`");
 }
 
 #[test]

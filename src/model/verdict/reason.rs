@@ -158,6 +158,18 @@ impl Reason {
         }
     }
 
+    /// Whether the last probe of each check passed. The server may still await `rise`.
+    pub fn has_passed(&self) -> bool {
+        match self.cause() {
+            Cause::PassedIn(..) => true,
+            Cause::Labelled(_, inner) | Cause::Busy(inner) | Cause::Classified(_, inner) => {
+                inner.has_passed()
+            }
+            Cause::All(reasons) => reasons.iter().all(Self::has_passed),
+            _ => false,
+        }
+    }
+
     /// The addresses that accepted no connection. `None` if anything else has failed.
     pub fn unconnected(&self) -> Option<Vec<SocketAddr>> {
         match self.cause() {
