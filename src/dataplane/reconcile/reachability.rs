@@ -26,7 +26,7 @@ pub struct UnreachablePool {
     pub reached: usize,
     /// All active servers.
     pub servers: usize,
-    /// The pool is unreachable only because servers that pass again await `rise`.
+    /// All unreachable servers pass again, and only await `rise`.
     pub is_recovering: bool,
 }
 
@@ -140,18 +140,17 @@ fn unreachable_pool(
         .filter(|(server, decision)| is_active(service, server, decision))
         .map(|(server, _)| server)
         .collect();
-    let mut missing = 0;
-    let mut still_failing = 0;
-    for server in servers.iter().filter(|server| is_path_fault(input, service, server, failed)) {
-        let own = input.own.get(&Target::for_server(service, server));
-        missing += 1;
-        still_failing += usize::from(own.is_some_and(|own| !own.reason.has_passed()));
-    }
-    let is_lost = |count| service.when_down.path_faults.is_director_fault(count, servers.len());
-    is_lost(missing).then(|| UnreachablePool {
-        reached: servers.len() - missing,
+    let missing: Vec<Target> = servers
+        .iter()
+        .filter(|server| is_path_fault(input, service, server, failed))
+        .map(|server| Target::for_server(service, server))
+        .collect();
+    let has_passed = |target| input.own.get(target).is_some_and(|own| own.reason.has_passed());
+    let is_lost = service.when_down.path_faults.is_director_fault(missing.len(), servers.len());
+    is_lost.then(|| UnreachablePool {
+        reached: servers.len() - missing.len(),
         servers: servers.len(),
-        is_recovering: !is_lost(still_failing),
+        is_recovering: missing.iter().all(has_passed),
     })
 }
 
@@ -256,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn pool_recovers_once_enough_probes_pass() {
+    fn pool_recovers_once_all_probes_pass() {
         let is_recovering = |passing: &[&str]| {
             let mut d1 = results("---");
             for server in passing {
@@ -280,8 +279,8 @@ mod tests {
             });
             lost[&name::<ServiceName>("http")].is_recovering
         };
-        assert!(!is_recovering(&["r1"]));
-        assert!(is_recovering(&["r1", "r2"]));
+        assert!(!is_recovering(&["r1", "r2"]));
+        assert!(is_recovering(&["r1", "r2", "r3"]));
     }
 
     #[test]
