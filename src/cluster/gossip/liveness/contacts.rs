@@ -54,6 +54,7 @@ struct Contact {
 struct ContactLink {
     /// Its last ping, until that expires.
     heard: Option<HeardPing>,
+    lone_pings: Option<LonePings>,
     /// When this node last asked it for a reply.
     asked_at: Option<BootInstant>,
     /// It counts as pinging this node until then.
@@ -70,8 +71,14 @@ struct HeardPing {
     at: BootInstant,
     tag: AgentTag,
     hears: BTreeSet<AgentTag>,
-    /// The first of an unbroken series of pings in which it hears no one.
-    alone_since: Option<BootInstant>,
+}
+
+/// A series of pings in which an agent hears no one. It outlasts a few lost pings.
+#[derive(Clone, Copy, Debug)]
+struct LonePings {
+    tag: AgentTag,
+    first: BootInstant,
+    last: BootInstant,
 }
 
 impl Contacts {
@@ -118,9 +125,9 @@ impl Contacts {
         }
         let before = link.heard.take().filter(|heard| heard.tag == tag);
         self.is_stale |= before.as_ref().is_none_or(|heard| heard.hears != ping.hears);
-        let earlier = before.as_ref().and_then(|heard| heard.alone_since);
-        let alone_since = ping.hears.is_empty().then(|| earlier.unwrap_or(now));
-        link.heard = Some(HeardPing { at: now, tag, hears: ping.hears, alone_since });
+        let first = link.lone_pings.filter(|lone| lone.tag == tag).map_or(now, |lone| lone.first);
+        link.lone_pings = ping.hears.is_empty().then_some(LonePings { tag, first, last: now });
+        link.heard = Some(HeardPing { at: now, tag, hears: ping.hears });
         before.is_none().then_some(*addr)
     }
 
@@ -129,6 +136,7 @@ impl Contacts {
         for Contact { link, .. } in self.peers.values_mut() {
             let expired = link.heard.take_if(|heard| heard.at + timing.ping_lifetime() <= now);
             self.is_stale |= expired.is_some();
+            link.lone_pings.take_if(|lone| lone.last + timing.deaf_after() <= now);
         }
         if !take(&mut self.is_stale) {
             return;
@@ -156,10 +164,8 @@ impl Contacts {
     /// True if `node` keeps pinging, but hears no one. Its state cannot be fetched, and may still
     /// claim a VIP that it has released.
     pub fn is_deaf(&self, node: NodeId, timing: Timing) -> bool {
-        let heard = self.peers.get(&node).and_then(|contact| contact.link.heard.as_ref());
-        heard.is_some_and(|heard| {
-            heard.alone_since.is_some_and(|since| since + timing.deaf_after() <= heard.at)
-        })
+        let lone = self.peers.get(&node).and_then(|contact| contact.link.lone_pings);
+        lone.is_some_and(|lone| lone.first + timing.deaf_after() <= lone.last)
     }
 
     /// True if this node hears `node`, and that hears the agent `tag`.

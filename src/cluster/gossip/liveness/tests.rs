@@ -164,6 +164,9 @@ fn director_that_only_sends_is_unreachable_until_it_receives_again() {
         let deaths = cluster.run(3000, |_, to| to != 0).deaths;
         assert!((1..size).all(|by| deaths.contains_key(&(by, 0))), "{deaths:?}");
         assert!(cluster.run(5000, |_, to| to != 0).deaths.is_empty());
+        cluster.run(500, |from, to| from != 0 && to != 0);
+        let revived = cluster.run(3000, |_, to| to != 0).deaths;
+        assert!(revived.is_empty(), "lost pings start no new count: {revived:?}");
         cluster.run(1000, |_, _| true);
         assert!(cluster.nodes.iter().all(|node| node.live.len() == size - 1));
     }
