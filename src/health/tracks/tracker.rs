@@ -227,7 +227,8 @@ impl Tracker {
         let (Hysteresis::Down(_), Some(bad_since)) = (self.hysteresis, self.bad_since) else {
             return;
         };
-        if is_shared {
+        // A former holder's proxy may still work off the load that now overwhelms the next one.
+        if is_shared && is_holder {
             self.unsteady_until = Some(now + UNSTEADY_FOR);
         } else if self.held_since.is_some_and(|since| bad_since < since + OVERLOAD_WINDOW) {
             self.unsteady_until = Some(now + OVERLOAD_WINDOW);
@@ -439,6 +440,19 @@ mod tests {
         assert!(is_unsteady(&tracker));
         polls(&mut tracker, &TrackResult::Passed, 160_000..160_250);
         assert!(!is_unsteady(&tracker));
+    }
+
+    #[test]
+    fn former_holder_stays_unsteady_when_the_next_one_fails_too() {
+        let mut tracker = Tracker::new(track("a", Some(-50), &[]));
+        tracker.note_cluster(true, false, ms(0));
+        polls(&mut tracker, &TrackResult::Passed, 0..1000);
+        polls(&mut tracker, &TrackResult::BadResponse("503".to_owned()), 1000..5000);
+        tracker.note_cluster(true, false, ms(4900));
+        tracker.note_cluster(false, true, ms(5000));
+        polls(&mut tracker, &TrackResult::Passed, 5000..30_000);
+        let state = tracker.state(|| false);
+        assert!(matches!(state, Some(TrackState::Passes { is_unsteady: true, .. })), "{state:?}");
     }
 
     #[test]
