@@ -238,6 +238,25 @@ mod tests {
     }
 
     #[test]
+    #[cfg(target_env = "gnu")]
+    fn large_heap_is_released_once_mostly_free() {
+        run_alone(|| {
+            let resident_pages = || -> usize {
+                let statm = std::fs::read_to_string("/proc/self/statm").unwrap();
+                statm.split(' ').nth(1).unwrap().parse().unwrap()
+            };
+            let count = 2 * MAX_RELEASED_HEAP_BYTES / CHUNK_BYTES;
+            let chunks: Vec<Vec<u8>> = (0..count).map(|_| vec![1; CHUNK_BYTES]).collect();
+            let full = resident_pages();
+            // The chunks that stay keep glibc from shrinking the heap.
+            let kept: Vec<Vec<u8>> = chunks.into_iter().rev().step_by(100).collect();
+            release_free_pages();
+            assert!(resident_pages() < full / 2);
+            black_box(kept);
+        });
+    }
+
+    #[test]
     fn page_faults_are_counted() {
         // Above malloc's largest mmap threshold (32 MiB), so these are fresh, untouched pages.
         let mut memory = vec![0_u8; 64 << 20];
