@@ -143,8 +143,9 @@ fn kill(run: &mut Run, host: Host, process: Process, for_good: bool) -> bool {
         return false;
     }
     let machine = &mut run.world[host];
-    machine.killed = pids(host, process);
-    machine.killed.iter().for_each(|&pid| system::signal(pid, Signal::KILL));
+    // A worker dies with its guard.
+    machine.killed = pids(host, if process == Process::Worker { process } else { Process::Both });
+    pids(host, process).into_iter().for_each(|pid| system::signal(pid, Signal::KILL));
     machine.causes.extend((process != Process::Worker).then_some(Cause::KilledGuard));
     machine.guard = machine.guard.filter(|_| !for_good);
     true
