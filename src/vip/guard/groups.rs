@@ -1351,7 +1351,7 @@ impl Groups {
         holder.leased().contains(&place.1).then_some(until)
     }
 
-    #[cfg(feature = "testing")]
+    #[cfg(any(test, feature = "testing"))]
     pub fn states(&self) -> impl Iterator<Item = (&VipName, &GroupState)> {
         self.groups.iter()
     }
