@@ -31,6 +31,15 @@ expect_le deaf_master_outage_ms "$(value outage_ms "$LINE")" 3500
 expect "the deaf MASTER has given the VIP up" holds d2
 heal && pair_is_whole
 
+# The switch forwards nothing for a moment, so both directors are deaf.
+for seconds in 1.5 2; do
+  mark && standby=$(other "$(holder)")
+  cut d1 && cut d2 && sleep $seconds && heal && sleep 6.3
+  expect "a pause of the switch for $seconds s moves no VIP" not logged 'VIP acquired' "$standby"
+  expect "the MASTER serves again" serves_client
+done
+pair_is_whole
+
 # The port has a carrier, but forwards nothing for 20 s.
 power-off d1 && sleep 1
 traffic 60

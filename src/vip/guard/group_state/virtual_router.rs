@@ -139,7 +139,7 @@ pub struct VirtualRouter {
     priority: u8,
     /// Skip the Backup state, because this machine has the addresses already.
     pub starts_as_master: bool,
-    /// The end of a hold that a fault of the interface cut short.
+    /// The end of a hold that a fault of the interface or its network cut short.
     pub interrupted_hold: Option<BootInstant>,
     /// As Backup: the current Master.
     master: Option<IpAddr>,

@@ -9,6 +9,7 @@ use crate::{
     guard::{
         effect::{GroupEffect, GuardEffect, HeldBy},
         protocol::GroupSpec,
+        reception::Hearing,
     },
     lease::{AdvertState, HolderEvent, LeaseMessage},
     vrrp::{RouterEffect, RouterState},
@@ -142,7 +143,11 @@ impl VrrpElection {
         let lingers_until =
             self.until.filter(|until| now < *until && !has_fault && participation.may_linger);
         let was_restrained = !self.router.may_announce();
+        let is_cut_off = installer.blocker.is_some() || participation.hearing == Hearing::Deaf;
         for effect in self.router.step(event, participation, spec, now, unix) {
+            if matches!(effect, RouterEffect::Remove { .. }) {
+                self.router.interrupted_hold = self.until.filter(|_| is_cut_off);
+            }
             let effect = self.apply(effect, lingers_until, installer, spec, unix);
             actions.extend(effect.map(GroupEffect::Effect));
         }
@@ -193,8 +198,7 @@ impl VrrpElection {
             RouterEffect::Announce => (installer.is_settled() && self.router.may_announce())
                 .then(|| AllowedAddresses::whole(spec).announcement()),
             RouterEffect::Remove { why } => {
-                let until = self.until.take();
-                self.router.interrupted_hold = until.filter(|_| installer.blocker.is_some());
+                self.until = None;
                 installer.release(why, lingers_until, spec)
             }
             RouterEffect::Discard { .. } => None,

@@ -59,6 +59,24 @@ fn former_master_returns_after_a_fault_of_the_whole_network() {
 }
 
 #[test]
+fn master_outlasts_a_short_pause_of_the_switch() {
+    // A longer pause can outlast three intervals, depending on the last advertisement.
+    for offset_ms in (0..1000).step_by(50) {
+        let mut world = with_master();
+        world.event(D1, GroupEvent::Groups(vec![by_vrrp(100)]));
+        run(&mut world, offset_ms);
+        for (is_paused, millis) in [(true, 2000), (false, 5000)] {
+            for node in [D1, D2] {
+                world.node(node).is_deaf = is_paused;
+                world.node(node).cut = is_paused;
+            }
+            run(&mut world, millis);
+        }
+        assert_eq!((world.holders(), world.node(D2).announced), (vec![D1], 0), "{offset_ms}");
+    }
+}
+
+#[test]
 fn router_alone_on_a_silent_network_serves_in_the_end() {
     let mut world = world();
     world.event(D1, GroupEvent::RetireAll);
