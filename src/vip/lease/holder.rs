@@ -99,6 +99,8 @@ pub struct Holder {
     new_since: Option<BootInstant>,
     /// See [`Holder::listen`].
     listens_until: Option<BootInstant>,
+    /// Its lease has expired, and no majority has responded since.
+    has_lost_lease: bool,
     retiring: bool,
     /// See [`HolderEvent::Deleted`].
     is_deleted: bool,
@@ -199,6 +201,7 @@ impl Holder {
             rival_adverts: None,
             new_since: None,
             listens_until: None,
+            has_lost_lease: false,
             retiring: false,
             is_deleted: false,
             rounds: Rounds::new(first_round),
@@ -270,6 +273,7 @@ impl Holder {
                 if now >= until.saturating_sub(self.timing.removal) =>
             {
                 self.silent_since = Some(self.rounds.sent_at());
+                self.has_lost_lease = true;
                 self.end_hold(HolderEffect::Expire { until }, Successor::Nobody, effects);
             }
             HolderPhase::Holding { .. }
@@ -1215,8 +1219,24 @@ impl Holder {
     fn record_timely_vote(&mut self, by: NodeId, round: Round, vote: LeaseVote, now: BootInstant) {
         let is_late =
             round != self.rounds.last() || now > self.rounds.sent_at() + self.timing.renewal;
-        if !is_late && let Some(membership) = self.membership.at(now) {
-            self.quorum.on_vote(by, vote, membership, now);
+        let Some(membership) = self.membership.at(now).filter(|_| !is_late) else { return };
+        let unanswered_since = self.quorum.unanswered_since();
+        self.quorum.on_vote(by, vote, membership, now);
+        if let Some(since) = unanswered_since
+            && self.quorum.unanswered_since().is_none()
+        {
+            self.on_majority_returned(now - since, now);
+        }
+    }
+
+    /// A silence of the network has cut off the holder too. It goes first, since some connections
+    /// survive only there.
+    fn on_majority_returned(&mut self, silence: Duration, now: BootInstant) {
+        let was_holder = std::mem::take(&mut self.has_lost_lease);
+        if silence > self.timing.ttl / 2 && !was_holder {
+            // After a long silence, the holder needs a ttl to leave the fallback election.
+            let wait = silence.min(self.timing.ttl * 3 / 2);
+            self.listens_until = self.listens_until.max(Some(now + wait));
         }
     }
 

@@ -36,6 +36,31 @@ fn vip_keeps_a_holder_when_no_director_reaches_anybody() {
 }
 
 #[test]
+fn holder_returns_after_a_pause_of_the_switch() {
+    for pause_ms in (500..6000).step_by(170) {
+        // The holder is not the first in rank.
+        let mut world = World::new(&[D1, D2, WITNESS]);
+        let mut group = spec(&["192.0.2.10"]);
+        group.group.on_quorum_loss = OnQuorumLoss::Fallback;
+        world.event(D1, GroupEvent::Ready(false));
+        for node in [D1, D2] {
+            world.event(node, GroupEvent::Groups(vec![group.clone()]));
+        }
+        world.run_ms(3000);
+        world.event(D1, GroupEvent::Ready(true));
+        world.run_ms(2000);
+        for (is_paused, millis) in [(true, pause_ms), (false, 3000)] {
+            for node in [D1, D2, WITNESS] {
+                world.node(node).is_deaf = is_paused;
+                world.node(node).cut = is_paused;
+            }
+            world.run_ms(millis);
+        }
+        assert_eq!((world.holders(), world.node(D1).announced), (vec![D2], 0), "{pause_ms}");
+    }
+}
+
+#[test]
 fn busy_interface_solicits_nothing() {
     let mut world = held_by_d1();
     world.event(D1, GroupEvent::Heard(["eth0".to_owned()].into()));
