@@ -33,6 +33,8 @@ const SILENCE: Duration = Duration::from_secs(8);
 const PAUSE: Duration = Duration::from_millis(3250);
 /// By this time, a server that has only paused is back in rotation.
 const RETURN_FROM_PAUSE: Duration = Duration::from_secs(7);
+/// How long a server that passes again keeps its UDP flows while it awaits `rise`.
+const RISE: Duration = Duration::from_secs(60);
 
 /// What can become of the connections of a server that is out.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -103,11 +105,13 @@ pub(super) fn update(
     judgement: &mut Judgement,
 ) {
     let Judgement { decisions, sorry_for } = judgement;
-    // Flows have no end to wait for, so they sit out only a pause of their server's program.
+    // Flows have no end to wait for, so they sit out only a pause of their server.
     let has_flows = matches!(service.listener, Listener::Ports(Protocol::Udp, _))
         && !service.one_packet
         && !service.when_down.inhibit;
-    let Some(limit) = service.when_down.drain_failed.or(has_flows.then_some(PAUSE)) else { return };
+    if service.when_down.drain_failed.is_none() && !has_flows {
+        return;
+    }
     // `dh` has no fallback, so a weight of 0 would reject its clients.
     if decisions.iter().all(|decision| decision.presence.weight().is_some())
         || service.scheduler == Scheduler::Dh
@@ -119,9 +123,9 @@ pub(super) fn update(
         .map(|pool| Alternative::find(service, pool, sorry_for, before))
         .collect();
     for decision in decisions.iter_mut() {
-        if has_flows && decision.failure != Some(FailureKind::Slow) {
-            continue;
-        }
+        let limit =
+            if has_flows { flow_limit(input, decision) } else { service.when_down.drain_failed };
+        let Some(limit) = limit else { continue };
         let server = &service.servers[&decision.target.server];
         let Some(prospect) = prospect(input, service, decision, &alternatives) else { continue };
         let previous = previous(before, decision);
@@ -166,6 +170,13 @@ pub(super) fn update(
         decision.add_remark("its open connections continue");
     }
     keep_sticky_clients(input, decisions);
+}
+
+/// How long a failed server keeps its UDP flows. `None` unless it may only have paused.
+fn flow_limit(input: &DesiredInput<'_>, decision: &Decision) -> Option<Duration> {
+    let passes = input.own.get(&decision.target).is_some_and(|own| own.reason.has_passed());
+    let may_pause = matches!(decision.failure, Some(FailureKind::Slow | FailureKind::Silent));
+    may_pause.then_some(if passes { RISE } else { PAUSE })
 }
 
 /// True if a working server of this or another persistent service is drained.

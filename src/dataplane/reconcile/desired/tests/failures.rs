@@ -6,11 +6,11 @@ use lvs_model::{
     Level, MaintenanceChange, Persistence, Ports, Protocol, Scheduler, SchedulerFlags,
     state::{
         FailureKind::{self, Hung, Silent, Slow, Standby, Stopped, Unhealthy, Unready},
-        VerdictReason,
+        Target, VerdictReason,
     },
-    verdict::DynamicWeights,
+    verdict::{Cause, DynamicWeights, Observation},
 };
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 const SORRY: u8 = 99;
 /// The destinations and weights while all servers are up.
@@ -20,6 +20,7 @@ const FULL: [(u8, u32); 3] = [(21, 21), (22, 22), (23, 23)];
 struct Pool {
     state: ClusterState,
     reported: DynamicWeights,
+    own: BTreeMap<Target, Observation>,
     cache: ServiceCache,
     second: u64,
 }
@@ -35,6 +36,7 @@ impl Pool {
         let mut pool = Self {
             state,
             reported: DynamicWeights::new(),
+            own: BTreeMap::new(),
             cache: ServiceCache::default(),
             second: 1000,
         };
@@ -78,7 +80,8 @@ impl Pool {
     fn desired(&mut self) -> Desired {
         let state = Arc::new(self.state.clone());
         let weights = Arc::new(self.reported.clone());
-        let inputs = ReconcileInputs { state, weights, ..director() };
+        let own = Arc::new(self.own.clone());
+        let inputs = ReconcileInputs { state, weights, own, ..director() };
         let now = BootInstant::from_boot(Duration::from_secs(self.second));
         self.cache.desired(&inputs, &KernelState::default(), &SlowStart::default(), now)
     }
@@ -416,21 +419,32 @@ fn service_of_an_earlier_release_removes_failed_servers() {
 
 #[test]
 fn udp_flows_sit_out_only_a_pause() {
-    let weights_after = |kind: FailureKind, seconds: u64| -> Vec<u32> {
+    let failed = |kind: FailureKind| {
         let mut pool = Pool::new(|_| {});
         let service = lvs_model::state::fixture::service(&mut pool.state.rules);
         service.listener = Listener::Ports(Protocol::Udp, Ports::one(80));
         service.when_down.drain_failed = None;
         pool.desired();
-        let desired = pool.fail(&[("r1", kind)]).after(seconds).desired();
-        desired
-            .services
-            .values()
-            .flat_map(|udp| udp.dests.values())
-            .map(|dest| dest.weight)
-            .collect()
+        pool.fail(&[("r1", kind)]);
+        pool
     };
-    assert_eq!(weights_after(Slow, 3), [0, 22, 23]);
-    assert_eq!(weights_after(Slow, 4), [22, 23]);
-    assert_eq!(weights_after(Stopped, 0), [22, 23]);
+    let weights = |pool: &mut Pool| -> Vec<u32> {
+        let desired = pool.desired();
+        let dests = desired.services.values().flat_map(|udp| udp.dests.values());
+        dests.map(|dest| dest.weight).collect()
+    };
+    for kind in [Slow, Silent] {
+        assert_eq!(weights(failed(kind).after(3)), [0, 22, 23]);
+        assert_eq!(weights(failed(kind).after(4)), [22, 23]);
+    }
+    assert_eq!(weights(&mut failed(Stopped)), [22, 23]);
+
+    let mut pool = failed(Silent);
+    pool.after(2).fail(&[("r1", Slow)]);
+    let (target, mut rising) = own("r1", HealthState::Down);
+    rising.reason = Cause::PassedIn("200".into(), 1).into();
+    pool.own.insert(target, rising);
+    assert_eq!(weights(pool.after(30)), [0, 22, 23], "it passes, and awaits `rise`");
+    pool.own.clear();
+    assert_eq!(weights(&mut pool), [22, 23]);
 }
