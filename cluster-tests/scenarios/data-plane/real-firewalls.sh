@@ -111,6 +111,10 @@ finishes "with conntrack"
 on d1 nft 'table ip containers { chain forward { type filter hook forward priority 0; policy drop; }; }'
 obey d1 "containers forward ip saddr 10.0.0.11/24 tcp sport 80 accept"
 expect "NAT serves past a forward chain that drops" wait_until 10 on c curl -sf -m 1 -o /dev/null "http://$VIP:8080/"
+on d1 nft flush chain ip containers forward
+{ rules && service nat 'port = 8080' 'forward = "nat"' 'source_nat = true' "addresses = [\"$VIP\"]" && server r3 'port = 80'; } | on d1 lvs-agent apply - >/dev/null
+obey d1 "containers forward ip saddr 10.0.0.11/24 tcp sport 80 accept"
+expect "so does source NAT" wait_until 10 on c curl -sf -m 1 -o /dev/null "http://$VIP:8080/"
 
 echo "== The package is removed while a zone names its service"
 SCRIPTS=$(readlink -f "$(dirname "$0")/../../../scripts") SERVICES=/usr/lib/firewalld/services

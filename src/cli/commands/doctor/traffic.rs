@@ -197,8 +197,8 @@ impl ExaminedNode<'_> {
                     all.push(traffic);
                 }
             }
-            let translated = servers()
-                .filter(|server| server.forward == ForwardMethod::Nat && server.can_serve(&vip));
+            let translated =
+                servers().filter(|server| server.forward.is_nat() && server.can_serve(&vip));
             // One server stands for the others in its network.
             let by_network: BTreeMap<_, _> = translated
                 .map(|server| ((network_of(self.facts, server.address), server.port), server))
