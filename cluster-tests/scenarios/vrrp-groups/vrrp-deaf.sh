@@ -32,6 +32,7 @@ expect "the deaf MASTER has given the VIP up" holds d2
 heal && pair_is_whole
 
 # The switch forwards nothing for a moment, so both directors are deaf.
+sleep 4
 for seconds in 1.5 2; do
   mark && standby=$(other "$(holder)")
   cut d1 && cut d2 && sleep $seconds && heal && sleep 6.3
