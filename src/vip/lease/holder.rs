@@ -99,8 +99,8 @@ pub struct Holder {
     new_since: Option<BootInstant>,
     /// See [`Holder::listen`].
     listens_until: Option<BootInstant>,
-    /// Its lease has expired, and no majority has responded since.
-    has_lost_lease: bool,
+    /// A majority has named another holder, which goes first after the next silence.
+    follows_holder: bool,
     retiring: bool,
     /// See [`HolderEvent::Deleted`].
     is_deleted: bool,
@@ -201,7 +201,7 @@ impl Holder {
             rival_adverts: None,
             new_since: None,
             listens_until: None,
-            has_lost_lease: false,
+            follows_holder: false,
             retiring: false,
             is_deleted: false,
             rounds: Rounds::new(first_round),
@@ -273,7 +273,6 @@ impl Holder {
                 if now >= until.saturating_sub(self.timing.removal) =>
             {
                 self.silent_since = Some(self.rounds.sent_at());
-                self.has_lost_lease = true;
                 self.end_hold(HolderEffect::Expire { until }, Successor::Nobody, effects);
             }
             HolderPhase::Holding { .. }
@@ -727,6 +726,7 @@ impl Holder {
             HolderPhase::Requesting | HolderPhase::Waiting { .. } => {
                 self.epoch = self.epoch.saturating_add(1);
                 self.epoch_unknown_until = Some(self.rounds.last());
+                self.stop_following();
                 self.addresses.lease(addresses);
                 self.phase = HolderPhase::Holding { until, epoch: self.epoch };
                 effects.push(HolderEffect::Install { until, fresh: true, epoch: self.epoch });
@@ -843,6 +843,7 @@ impl Holder {
         self.silent_since = self.rounds.newest().map(|tally| tally.t0);
         self.held_elsewhere =
             self.rounds.newest().is_some_and(|tally| tally.is_promised_to_another(self.rank.me()));
+        self.follows_holder |= self.held_elsewhere;
         if let Some(last) = self.rounds.newest().and_then(|tally| tally.hints.plausible_round()) {
             self.rounds.catch_up(last);
         }
@@ -1198,6 +1199,11 @@ impl Holder {
         self.listens_until = Some(until);
     }
 
+    /// This node has the VIP, by lease or in fallback mode, so it waits for no other holder.
+    pub fn stop_following(&mut self) {
+        self.follows_holder = false;
+    }
+
     /// Fallback mode has taken over the addresses after [`HolderEffect::Expire`].
     pub fn on_continued(&mut self, now: BootInstant) {
         self.rounds.close_all();
@@ -1230,10 +1236,9 @@ impl Holder {
     }
 
     /// A silence of the network has cut off the holder too. It goes first, since some connections
-    /// survive only there.
+    /// survive only there. This node waits only once, or packet loss could keep it from taking over.
     fn on_majority_returned(&mut self, silence: Duration, now: BootInstant) {
-        let was_holder = std::mem::take(&mut self.has_lost_lease);
-        if silence > self.timing.ttl / 2 && !was_holder {
+        if silence > self.timing.ttl / 2 && std::mem::take(&mut self.follows_holder) {
             // After a long silence, the holder needs a ttl to leave the fallback election.
             let wait = silence.min(self.timing.ttl * 3 / 2);
             self.listens_until = self.listens_until.max(Some(now + wait));

@@ -109,6 +109,9 @@ impl LeaseElection {
         let context = self.fallback_context(spec, now);
         let effects = self.fallback.step(event, context, now);
         self.holder.set_pre_vote_until(self.fallback.pre_vote_until());
+        if self.fallback.until().is_some() {
+            self.holder.stop_following();
+        }
         let fitness = context.eligible.unwrap_or(Fitness::NONE);
         effects
             .into_iter()

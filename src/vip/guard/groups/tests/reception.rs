@@ -61,6 +61,39 @@ fn holder_returns_after_a_pause_of_the_switch() {
 }
 
 #[test]
+fn standby_waits_only_once_for_a_dead_holder() {
+    let mut world = held_by_d1();
+    world.node(D1).cut = true;
+    for _ in 0..2 {
+        assert_ne!(world.holders(), [D2]);
+        world.node(WITNESS).cut = true;
+        world.run_ms(1000);
+        world.node(WITNESS).cut = false;
+        world.run_ms(160);
+    }
+    assert_eq!(world.holders(), [D2]);
+}
+
+#[test]
+fn elected_fallback_holder_takes_the_lease_at_once() {
+    let mut world = World::new(&[D1, D2, WITNESS]);
+    let mut group = spec(&["192.0.2.10"]);
+    group.group.on_quorum_loss = OnQuorumLoss::Fallback;
+    for node in [D1, D2] {
+        world.event(node, GroupEvent::Groups(vec![group.clone()]));
+    }
+    world.run_ms(5000);
+    world.node(D1).cut = true;
+    world.node(WITNESS).cut = true;
+    world.event(D1, GroupEvent::RetireAll);
+    world.run_ms(3000);
+    assert!(matches!(world.node(D2).leases.ownership()[&web()], Holding::Fallback { .. }));
+    world.node(WITNESS).cut = false;
+    world.run_ms(160);
+    assert!(matches!(world.node(D2).leases.ownership()[&web()], Holding::Held { .. }));
+}
+
+#[test]
 fn busy_interface_solicits_nothing() {
     let mut world = held_by_d1();
     world.event(D1, GroupEvent::Heard(["eth0".to_owned()].into()));
