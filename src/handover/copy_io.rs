@@ -533,10 +533,10 @@ impl Handovers {
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
             let result = self.raft.peers().call(Some(id), addr, request, left).await;
-            let may_retry = left > RETRY_DELAY && is_live(&self.view.borrow(), node);
             match result {
-                // Attempts from the time of its absence still fill the pool.
-                Err(CallError::Connecting { .. }) if may_retry => sleep(RETRY_DELAY).await,
+                // Attempts from the time of its absence still fill the pool. Gossip may not have
+                // heard it yet.
+                Err(CallError::Connecting { .. }) if left > RETRY_DELAY => sleep(RETRY_DELAY).await,
                 result => return Ok(result),
             }
         }

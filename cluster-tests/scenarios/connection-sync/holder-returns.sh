@@ -1,7 +1,7 @@
 #!/bin/bash
 # Without sync, a holder that is back within 3 s loses no connection of a service: with a lease and
 # with VRRP preemption, for IPv4 and IPv6, and also if the directors are the servers.
-# lab: --cluster none --real-servers 1 --both-kernels --packages nft:nftables -- five faults, each with TCP's retransmissions
+# lab: --cluster none --real-servers 1 --both-kernels --packages nft:nftables -- six faults, each with TCP's retransmissions
 . "$(dirname "$0")/../lib.sh"
 . "$(dirname "$0")/../lib/absence.sh"
 . "$(dirname "$0")/../lib/pair.sh"
@@ -32,7 +32,7 @@ kept() { # NAME AGE
   done
   expect_eq "$1: services that lost $2 connections" "$lost" ''
 }
-for fault in 'pause 2.9' 'cut 1.5' 'flap 2.9' 'crash 2' 'cut 0.7'; do
+for fault in 'pause 2.9' 'cut 1.5' 'flap 2.9' 'crash 2' 'cut 0.7' 'cut-gossip-longer 0.7'; do
   POLL=1 wait_until 60 is_ready || give_up "d1 is not ready: $(problems d1)"
   bring d1 web 100 && bring d1 own 101
   sleep 1 && connect old && sleep 0.5

@@ -1,12 +1,18 @@
 # Sourced after lib.sh by scenarios in which a machine is away for a moment.
 # shellcheck shell=bash
 
-# absent HOST pause|cut|flap|crash SECONDS: a paused machine neither runs nor responds. One that is cut off
-# runs and keeps its carrier, and in a flap its link goes down. A crash ends only the agent.
+# absent HOST pause|cut|cut-gossip-longer|flap|crash SECONDS: a paused machine neither runs nor
+# responds. One that is cut off runs and keeps its carrier, and in a flap its link goes down. A crash
+# ends only the agent.
 absent() {
   case $2 in
   pause) pause_machines "$3" "$1" ;;
   cut) cut "$1" && sleep "$3" && heal ;;
+  cut-gossip-longer)
+    on "$1" nft 'table inet gossip { chain out { type filter hook output priority 0; udp dport 7400 drop; }; }'
+    absent "$1" cut "$3" && sleep 0.5
+    on "$1" nft delete table inet gossip
+    ;;
   crash)
     agent-pids "$1" | awk '{ print $2 }' | xargs kill -KILL
     stop-agent "$1" >/dev/null 2>&1
