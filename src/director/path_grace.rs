@@ -1,7 +1,7 @@
 //! Keeps a server in rotation for `path_fault_grace` when only this director cannot reach it.
 
 use lvs_base::clock::BootInstant;
-use lvs_model::state::Target;
+use lvs_model::{state::Target, verdict::Observation};
 use std::{
     collections::{BTreeMap, BTreeSet},
     mem::take,
@@ -18,25 +18,36 @@ struct GracePeriod {
     since: BootInstant,
     /// The end of the grace period; `None` once it is over.
     until: Option<BootInstant>,
+    /// The server stays in: until that end, and afterwards while it passes and awaits `rise`.
+    keeps_server: bool,
 }
 
 impl PathGrace {
     /// Updates the servers found down, each with its grace period, counted from the start of its
-    /// fault.
-    pub fn step(&mut self, graces: BTreeMap<Target, Duration>, now: BootInstant) {
+    /// fault. `own` has this director's results.
+    pub fn step(
+        &mut self,
+        graces: BTreeMap<Target, Duration>,
+        own: &BTreeMap<Target, Observation>,
+        now: BootInstant,
+    ) {
         let former = take(&mut self.0);
-        let fault = |(target, grace): (Target, Duration)| {
-            let since = former.get(&target).map_or(now, |fault| fault.since);
-            (target, GracePeriod { since, until: Some(since + grace).filter(|until| now < *until) })
-        };
-        self.0 = graces.into_iter().map(fault).collect();
+        for (target, grace) in graces {
+            let before = former.get(&target);
+            let since = before.map_or(now, |fault| fault.since);
+            let until = Some(since + grace).filter(|until| now < *until);
+            let was_kept = before.is_some_and(|fault| fault.keeps_server);
+            let passes = own.get(&target).is_some_and(|result| result.reason.has_passed());
+            let keeps_server = until.is_some() || (was_kept && passes && !grace.is_zero());
+            self.0.insert(target, GracePeriod { since, until, keeps_server });
+        }
     }
 
     /// The servers that are within their grace period.
     pub fn servers(&self) -> BTreeSet<Target> {
         self.0
             .iter()
-            .filter(|(_, fault)| fault.until.is_some())
+            .filter(|(_, fault)| fault.keeps_server)
             .map(|(target, _)| target.clone())
             .collect()
     }
@@ -50,7 +61,10 @@ impl PathGrace {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use lvs_model::state::fixture::target;
+    use lvs_model::{
+        state::fixture::target,
+        verdict::{Cause, HealthState},
+    };
 
     fn at(second: u64) -> BootInstant {
         BootInstant::from_boot(Duration::from_secs(100 + second))
@@ -63,7 +77,7 @@ mod tests {
             let graces = graces
                 .iter()
                 .map(|(server, grace)| (target("http", server), Duration::from_secs(*grace)));
-            path_grace.step(graces.collect(), at(second));
+            path_grace.step(graces.collect(), &BTreeMap::new(), at(second));
             let servers: Vec<String> =
                 path_grace.servers().iter().map(|target| target.server.to_string()).collect();
             (servers.join(" "), path_grace.deadline())
@@ -89,5 +103,29 @@ mod tests {
             sent_to("r1", Some(15)),
             "a new fault gets a new grace period"
         );
+    }
+
+    #[test]
+    fn grace_lasts_while_the_server_awaits_rise() {
+        let mut path_grace = PathGrace::default();
+        let mut is_kept = |passes: bool, second| {
+            let reason =
+                if passes { Cause::PassedIn("200".into(), 1).into() } else { "refused".into() };
+            let result = Observation {
+                state: HealthState::Down,
+                reason,
+                weight: None,
+                since_unix_ms: 0,
+                fingerprint: 0,
+            };
+            let graces = [(target("http", "r1"), Duration::from_secs(3))].into();
+            path_grace.step(graces, &[(target("http", "r1"), result)].into(), at(second));
+            (!path_grace.servers().is_empty(), path_grace.deadline())
+        };
+        assert_eq!(is_kept(false, 0), (true, Some(at(3))));
+        assert_eq!(is_kept(true, 2), (true, Some(at(3))));
+        assert_eq!(is_kept(true, 3), (true, None));
+        assert_eq!(is_kept(false, 4), (false, None), "a failed probe ends it");
+        assert_eq!(is_kept(true, 5), (false, None), "then only `rise` brings it back");
     }
 }

@@ -196,7 +196,7 @@ impl Policy {
             let evidence =
                 FitnessEvidence { state, lost, down, penalties: &[], has_peers, ownership };
             self.fitness.step(&evidence, now);
-            self.path_grace.step(BTreeMap::new(), now);
+            self.path_grace.step(BTreeMap::new(), &BTreeMap::new(), now);
             return Default::default();
         }
         let reach = ReachInput {
@@ -207,7 +207,7 @@ impl Policy {
             own: observations,
             checker_reports,
         };
-        self.path_grace.step(path_graces(&reach), now);
+        self.path_grace.step(path_graces(&reach), observations, now);
         let evidence = FitnessEvidence {
             state,
             lost: &unreachable_pools(&reach),
