@@ -172,11 +172,15 @@ pub(super) fn update(
     keep_sticky_clients(input, decisions);
 }
 
-/// How long a failed server keeps its UDP flows. `None` unless it may only have paused.
+/// How long a failed server keeps its UDP flows. `None` unless it may only have paused, or has
+/// restarted and passes again.
 fn flow_limit(input: &DesiredInput<'_>, decision: &Decision) -> Option<Duration> {
     let passes = input.own.get(&decision.target).is_some_and(|own| own.reason.has_passed());
-    let may_pause = matches!(decision.failure, Some(FailureKind::Slow | FailureKind::Silent));
-    may_pause.then_some(if passes { RISE } else { PAUSE })
+    match decision.failure? {
+        FailureKind::Slow | FailureKind::Silent | FailureKind::Unhealthy if passes => Some(RISE),
+        FailureKind::Slow | FailureKind::Silent => Some(PAUSE),
+        _ => None,
+    }
 }
 
 /// True if a working server of this or another persistent service is drained.

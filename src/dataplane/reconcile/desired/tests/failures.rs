@@ -438,13 +438,17 @@ fn udp_flows_sit_out_only_a_pause() {
         assert_eq!(weights(failed(kind).after(4)), [22, 23]);
     }
     assert_eq!(weights(&mut failed(Stopped)), [22, 23]);
+    assert_eq!(weights(&mut failed(Unhealthy)), [22, 23]);
 
-    let mut pool = failed(Silent);
-    pool.after(2).fail(&[("r1", Slow)]);
-    let (target, mut rising) = own("r1", HealthState::Down);
-    rising.reason = Cause::PassedIn("200".into(), 1).into();
-    pool.own.insert(target, rising);
-    assert_eq!(weights(pool.after(30)), [0, 22, 23], "it passes, and awaits `rise`");
-    pool.own.clear();
-    assert_eq!(weights(&mut pool), [22, 23]);
+    // After a shared restart, a server carries flows before it is up, and another may rise first.
+    let mut paused = failed(Silent);
+    paused.after(2).fail(&[("r1", Silent.recovering())]);
+    for mut pool in [paused, failed(Stopped.recovering())] {
+        let (target, mut rising) = own("r1", HealthState::Down);
+        rising.reason = Cause::PassedIn("200".into(), 1).into();
+        pool.own.insert(target, rising);
+        assert_eq!(weights(pool.after(30)), [0, 22, 23], "it passes, and awaits `rise`");
+        pool.own.clear();
+        assert_eq!(weights(&mut pool), [22, 23]);
+    }
 }
