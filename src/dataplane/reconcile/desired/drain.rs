@@ -150,7 +150,12 @@ pub(super) fn update(
         };
         if running.is_none() || input.now < until {
             let mut drain = Drain { since, silent_since, until, sticky: None };
-            let clients = sticky(decision, &drain, !sorry_for.is_empty(), input.now);
+            let clients = if has_flows && input.now < until {
+                // A client's new flows must reach the server of its open ones.
+                StickyClients::Stay(until)
+            } else {
+                sticky(decision, &drain, !sorry_for.is_empty(), input.now)
+            };
             if service.persistence.is_some() {
                 drain.sticky = Some(clients);
             } else if hashes_client_address(service) {

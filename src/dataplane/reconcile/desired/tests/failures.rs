@@ -420,7 +420,7 @@ fn service_of_an_earlier_release_removes_failed_servers() {
 #[test]
 fn udp_flows_sit_out_only_a_pause() {
     let failed = |kind: FailureKind| {
-        let mut pool = Pool::new(|_| {});
+        let mut pool = Pool::new(with_persistence);
         let service = lvs_model::state::fixture::service(&mut pool.state.rules);
         service.listener = Listener::Ports(Protocol::Udp, Ports::one(80));
         service.when_down.drain_failed = None;
@@ -448,6 +448,7 @@ fn udp_flows_sit_out_only_a_pause() {
         rising.reason = Cause::PassedIn("200".into(), 1).into();
         pool.own.insert(target, rising);
         assert_eq!(weights(pool.after(30)), [0, 22, 23], "it passes, and awaits `rise`");
+        assert!(!pool.moves_sticky_clients(), "a client's new flows join its open ones");
         pool.own.clear();
         assert_eq!(weights(&mut pool), [22, 23]);
     }
