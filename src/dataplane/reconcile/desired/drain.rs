@@ -150,12 +150,7 @@ pub(super) fn update(
         };
         if running.is_none() || input.now < until {
             let mut drain = Drain { since, silent_since, until, sticky: None };
-            let clients = if has_flows && input.now < until {
-                // A client's new flows must reach the server of its open ones.
-                StickyClients::Stay(until)
-            } else {
-                sticky(decision, &drain, !sorry_for.is_empty(), input.now)
-            };
+            let clients = sticky(decision, &drain, has_flows, !sorry_for.is_empty(), input.now);
             if service.persistence.is_some() {
                 drain.sticky = Some(clients);
             } else if hashes_client_address(service) {
@@ -177,8 +172,8 @@ pub(super) fn update(
     keep_sticky_clients(input, decisions);
 }
 
-/// How long a failed server keeps its UDP flows. `None` unless it may only have paused, or has
-/// restarted and passes again.
+/// How long a failed server keeps its UDP flows. `None` unless it may only have paused, or is
+/// unhealthy but passes this director's probe, as after a restart.
 fn flow_limit(input: &DesiredInput<'_>, decision: &Decision) -> Option<Duration> {
     let passes = input.own.get(&decision.target).is_some_and(|own| own.reason.has_passed());
     match decision.failure? {
@@ -216,10 +211,13 @@ fn has_drained_sticky_clients(
 fn sticky(
     decision: &Decision,
     drain: &Drain,
+    has_flows: bool,
     uses_sorry_server: bool,
     now: BootInstant,
 ) -> StickyClients {
     let until = match (decision.failure, &decision.presence) {
+        // A client's new flows must reach the server of its open ones.
+        _ if has_flows => drain.until,
         (Some(FailureKind::Slow), _) => drain.until,
         (Some(FailureKind::Silent), _) => match drain.silent_since {
             Some(since) => since + PAUSE,

@@ -419,8 +419,13 @@ fn service_of_an_earlier_release_removes_failed_servers() {
 
 #[test]
 fn udp_flows_sit_out_only_a_pause() {
+    assert_udp_flows_sit_out_only_a_pause(|_| {});
+    assert_udp_flows_sit_out_only_a_pause(with_persistence);
+}
+
+fn assert_udp_flows_sit_out_only_a_pause(change: fn(&mut Service)) {
     let failed = |kind: FailureKind| {
-        let mut pool = Pool::new(with_persistence);
+        let mut pool = Pool::new(change);
         let service = lvs_model::state::fixture::service(&mut pool.state.rules);
         service.listener = Listener::Ports(Protocol::Udp, Ports::one(80));
         service.when_down.drain_failed = None;
