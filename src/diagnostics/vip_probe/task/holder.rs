@@ -33,8 +33,15 @@ struct VipTraffic {
 impl VipTraffic {
     fn watch(&mut self, vips: BTreeSet<IpAddr>) {
         if vips != self.vips {
-            let open = || Arrivals::watch(vips.iter().copied()).ok();
-            self.socket = if vips.is_empty() { None } else { open() };
+            self.socket = None;
+            if !vips.is_empty() {
+                match Arrivals::watch(vips.iter().copied()) {
+                    Ok(socket) => self.socket = Some(socket),
+                    Err(error) => {
+                        tracing::warn!(%error, "cannot watch VIPs, so failing probes decide alone");
+                    }
+                }
+            }
             self.vips = vips;
         }
     }
