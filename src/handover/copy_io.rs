@@ -53,6 +53,8 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 const FORWARDING_TAIL: Duration = Duration::from_millis(120);
 /// The former holder of a routed group forwards until the routers have the new route.
 const ROUTING_TAIL: Duration = Duration::from_millis(800);
+/// A copy that is later than this after a takeover replaces no entry.
+const MAX_COPY_LAG: Duration = Duration::from_secs(1);
 /// A director that is a real server too adds or removes its services within this time.
 const SERVICES_TIMEOUT: Duration = Duration::from_millis(500);
 /// A stopping worker waits this long for its successors. The guard kills it after 3 s.
@@ -310,6 +312,7 @@ impl Handovers {
         from: &NodeName,
         groups: &GroupNames,
     ) -> Result<(ImportResult, Completeness), String> {
+        let taken_at = BootClock.now();
         let state = self.state();
         let copies: &[(Extent, Duration)] =
             if groups.iter().any(|group| state.rules.mode_of(group).uses_bgp()) {
@@ -343,7 +346,8 @@ impl Handovers {
                 self.import(groups, closed, ImportMode::Closed, deadline).await?;
             }
             let completeness = list.completeness;
-            let imported = self.import(groups, list, ImportMode::AfterMove, deadline).await?;
+            let mode = ImportMode::AfterMove { replaces_until: taken_at + delay + MAX_COPY_LAG };
+            let imported = self.import(groups, list, mode, deadline).await?;
             filled = (imported, completeness);
         }
         Ok(filled)

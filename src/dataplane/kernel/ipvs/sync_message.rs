@@ -6,6 +6,7 @@ use crate::kernel::{
     family::Family,
     state::{DestKey, Forward, IpvsService, ServiceKey},
 };
+use lvs_base::clock::BootInstant;
 use lvs_model::Protocol;
 use serde::{Deserialize, Serialize};
 use std::{
@@ -83,7 +84,11 @@ pub enum ImportMode {
     BeforeMove(BTreeSet<IpAddr>),
     /// This director already forwards, so its entries stay unless they are
     /// [superseded](SyncedConnection::supersedes). Also starts the private daemon.
-    AfterMove,
+    AfterMove {
+        /// Later, the entry here may be the newer one: its client has had time to reuse the port
+        /// and to close its own half.
+        replaces_until: BootInstant,
+    },
     /// The connections have ended, so they replace the entries here. Also starts the private daemon.
     Closed,
 }

@@ -34,6 +34,10 @@ async fn import(
     import_connections(&mut Ipvs::default(), list, mode, BootClock.now() + within).await.unwrap()
 }
 
+fn after_move(replaces_for: Duration) -> ImportMode {
+    ImportMode::AfterMove { replaces_until: BootClock.now() + replaces_for }
+}
+
 fn established() -> usize {
     run("ipvsadm -Lnc").matches("ESTABLISHED").count()
 }
@@ -62,7 +66,9 @@ async fn in_lab_port_reused_during_a_move_reaches_its_new_server() {
         entries(4..=4, 21, "ESTABLISHED"),
         entries(5..=5, 22, "ESTABLISHED"),
     ];
-    import(after.concat(), ImportMode::AfterMove, AMPLE).await;
+    import(after.concat(), after_move(AMPLE), AMPLE).await;
+    // A late copy may be older than the half-closed connection here.
+    import(entries(3..=3, 22, "ESTABLISHED"), after_move(Duration::ZERO), AMPLE).await;
     // The replaced entries expire with the next timer tick.
     tokio::time::sleep(Duration::from_millis(100)).await;
 
@@ -84,7 +90,7 @@ async fn in_lab_partial_lists_close_no_connection() {
     lab("partial-lists");
     add_service();
     let open = entries(1..=OPEN, 21, "ESTABLISHED");
-    assert_eq!(import(open.clone(), ImportMode::AfterMove, AMPLE).await.known, OPEN);
+    assert_eq!(import(open.clone(), after_move(AMPLE), AMPLE).await.known, OPEN);
     let whole = connections_to(vips(), OPEN, AMPLE).await.unwrap();
     assert_eq!((whole.entries.len(), whole.completeness), (OPEN, Completeness::Complete));
 
@@ -97,7 +103,7 @@ async fn in_lab_partial_lists_close_no_connection() {
     }
 
     // A stale template is replaced, and the connections that the holder did not list stay.
-    import(entries(0..=0, 21, "ASSURED"), ImportMode::AfterMove, AMPLE).await;
+    import(entries(0..=0, 21, "ASSURED"), after_move(AMPLE), AMPLE).await;
     import(entries(0..=0, 22, "ASSURED"), ImportMode::BeforeMove(vips()), AMPLE).await;
     assert_eq!(established(), OPEN);
     assert!(run("ipvsadm -Lnc").contains("192.0.2.22"));
@@ -105,14 +111,14 @@ async fn in_lab_partial_lists_close_no_connection() {
     // The successor's own listing is late. Without sync it adds open connections only.
     let mut copy = entries(1..=OPEN, 21, "FIN_WAIT");
     copy.extend(entries(1000..=1000, 21, "ESTABLISHED"));
-    let result = import(copy, ImportMode::AfterMove, Duration::ZERO).await;
+    let result = import(copy, after_move(AMPLE), Duration::ZERO).await;
     assert!(result.known < OPEN && result.missing == 0, "{result:?}");
     assert_eq!(established(), OPEN + 1);
 
     // With sync it replaces nothing.
     run("ipvsadm --stop-daemon backup");
     run("ipvsadm --start-daemon backup --mcast-interface one");
-    for mode in [ImportMode::BeforeMove(vips()), ImportMode::AfterMove, ImportMode::Resync] {
+    for mode in [ImportMode::BeforeMove(vips()), after_move(AMPLE), ImportMode::Resync] {
         import(entries(1..=OPEN, 22, "ESTABLISHED"), mode, Duration::ZERO).await;
         assert_eq!(run("ipvsadm -Lnc").matches("192.0.2.21").count(), OPEN + 1);
     }

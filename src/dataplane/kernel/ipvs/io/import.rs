@@ -18,7 +18,7 @@ use crate::kernel::{
 use lvs_base::clock::{BootClock, BootInstant, Clock};
 use socket2::{Domain, Protocol, SockAddr, Socket, Type};
 use std::{
-    collections::{BTreeMap, BTreeSet, HashMap, HashSet},
+    collections::{BTreeMap, BTreeSet, HashMap},
     fs, io, mem,
     net::{IpAddr, Ipv4Addr, SocketAddr},
     ops::ControlFlow,
@@ -102,7 +102,8 @@ async fn add_missing(
     let mut unseen = connections;
     let (mut search, misdirected) = remove_listed(&mut unseen, deadline).await?;
     if !misdirected.is_empty()
-        && *mode == ImportMode::AfterMove
+        && let ImportMode::AfterMove { replaces_until } = *mode
+        && BootClock.now() < replaces_until
         && let Some(daemon) = backup_daemon(ipvs, mode).await?
     {
         inject(&daemon, &misdirected.iter().flat_map(replacement).collect::<Vec<_>>()).await?;
@@ -110,7 +111,7 @@ async fn add_missing(
     }
     // Without sync, nothing else brings these connections here.
     if !search.is_complete()
-        && *mode == ImportMode::AfterMove
+        && matches!(mode, ImportMode::AfterMove { .. })
         && let Some(daemon) = backup_daemon(ipvs, mode).await?.filter(SyncDaemon::is_private)
     {
         let open: Vec<_> = unseen.iter().filter(|(entry, _)| entry.is_open()).cloned().collect();
@@ -270,16 +271,16 @@ async fn remove_listed(
     let search = move |cancelled: &CancellationToken| {
         // Index the candidates, since the table may be far larger.
         let mut unseen: HashMap<_, _> =
-            entries.iter().map(|routed| (routed.0.key(), routed)).collect();
+            entries.iter().enumerate().map(|(index, (entry, _))| (entry.key(), index)).collect();
         let mut misdirected = Vec::new();
         let mut previous_count = None;
         let completeness = loop {
             let pass = visit_connections(deadline, cancelled, |connection| {
                 if let Some(key) = SyncedConnection::key_of_listed(&connection)
-                    && let Some(routed) = unseen.remove(&key)
-                    && routed.0.supersedes(&connection)
+                    && let Some(index) = unseen.remove(&key)
+                    && entries[index].0.supersedes(&connection)
                 {
-                    misdirected.push(routed.clone());
+                    misdirected.push(entries[index].clone());
                 }
                 if unseen.is_empty() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
             })?;
@@ -291,8 +292,7 @@ async fn remove_listed(
             }
             previous_count = Some(unseen.len());
         };
-        let unseen: HashSet<_> = unseen.into_keys().collect();
-        entries.retain(|(entry, _)| unseen.contains(&entry.key()));
+        entries.retain(|(entry, _)| unseen.contains_key(&entry.key()));
         Ok::<_, DataPlaneError>((ConnectionList { entries, completeness }, misdirected))
     };
     let (unseen, misdirected) = run_cancellable(search).await?;
