@@ -15,9 +15,9 @@ standby=$(other "$(holder)") master=$(holder 10.0.0.101)
 
 # wall HOST HOOK RULES: a chain that drops by default.
 wall() { on "$1" nft "table inet wall { chain $2 { type filter hook $2 priority 0; policy drop; $3; }; }"; }
-# warns HOST WORDS: expects this warning until the firewall is removed.
+# warns HOST WORDS [SECONDS]: expects this warning until the firewall is removed.
 warns() {
-  POLL=1 expect "a warning says '$2'" wait_until 16 problem r1 "$2"
+  POLL=1 expect "a warning says '$2'" wait_until "${3:-12}" problem r1 "$2"
   expect "health is not OK" not is_ok
   on "$1" nft delete table inet wall
   POLL=1 expect "it ends with the firewall" wait_until 8 is_ok
@@ -48,7 +48,8 @@ expect "a single attempt fails" not serves_client
 sleep 13
 expect "and may be a scanner's" is_ok
 start tries on c probe http "http://$VIP/" --every 200 --timeout 500 --for 2
-warns "$active" "$SHUT_OUT"
+# One check more, which collects the attempts.
+warns "$active" "$SHUT_OUT" 16
 expect "it is served after the repair" serves_client
 wall "$active" input "$NODES_ONLY"
 warns "$active" "$SHUT_OUT"

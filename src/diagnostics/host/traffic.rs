@@ -137,17 +137,16 @@ impl ExaminedNode<'_> {
 
     /// The traffic of a service on a director.
     pub fn forwarded(&self, rules: &RuleSet, service: &Service) -> Vec<RequiredTraffic> {
-        let is_tracked = service.servers.values().all(|server| self.tracks(server));
-        let flow = if is_tracked { TrafficKind::Ordinary } else { TrafficKind::OneWay };
+        let flow =
+            if self.tracks_all(service) { TrafficKind::Ordinary } else { TrafficKind::OneWay };
         let mut all = Vec::new();
         for vip in rules.addresses_of(service) {
+            let link = rules.vips.get(&service.vip).and_then(|group| self.virtual_link(group, vip));
             for opening in openings(service, vip, None) {
                 // Nodes probe the VIP, and a firewall may have other rules for their addresses.
                 for sent in [self.sent_by_clients(opening, vip), self.sent_by_nodes(opening, vip)] {
                     let traffic = RequiredTraffic { flow, ..sent };
-                    all.extend(
-                        self.virtual_link(rules, service, vip).map(|link| traffic.clone().by(link)),
-                    );
+                    all.extend(link.clone().map(|link| traffic.clone().by(link)));
                     all.push(traffic);
                 }
             }
@@ -164,13 +163,10 @@ impl ExaminedNode<'_> {
         service: &Service,
         vip: IpAddr,
     ) -> Vec<RequiredTraffic> {
+        let Some(group) = rules.vips.get(&service.vip) else { return Vec::new() };
         let mut all = Vec::new();
         for opening in openings(service, vip, None) {
-            let traffic = self.sent_by_clients(opening, vip);
-            all.push(match self.virtual_link(rules, service, vip) {
-                Some(link) => traffic.by(link),
-                None => traffic,
-            });
+            all.push(self.requests(group, opening, vip));
         }
         let is_on_link = |traffic: &RequiredTraffic| {
             traffic.packet.source.is_some_and(|server| self.network(server).is_some())
@@ -180,6 +176,25 @@ impl ExaminedNode<'_> {
             matches!(traffic.opening, FirewallOpening::Ports(_, ports) if ports.count() == 1)
         });
         all
+    }
+
+    /// Clients' requests, as they reach the group's holder.
+    pub fn requests(
+        &self,
+        group: &VipGroup,
+        opening: FirewallOpening,
+        vip: IpAddr,
+    ) -> RequiredTraffic {
+        let traffic = self.sent_by_clients(opening, vip);
+        match self.virtual_link(group, vip) {
+            Some(link) => traffic.by(link),
+            None => traffic,
+        }
+    }
+
+    /// Whether conntrack on a director sees both directions of the service's connections.
+    pub fn tracks_all(&self, service: &Service) -> bool {
+        service.servers.values().all(|server| self.tracks(server))
     }
 
     /// Whether conntrack on a director sees both directions of the server's connections.
@@ -267,8 +282,7 @@ impl ExaminedNode<'_> {
     }
 
     /// The link that has the VIP while this director is its VRRP master.
-    fn virtual_link(&self, rules: &RuleSet, service: &Service, vip: IpAddr) -> Option<Device> {
-        let group = rules.vips.get(&service.vip)?;
+    fn virtual_link(&self, group: &VipGroup, vip: IpAddr) -> Option<Device> {
         let mac = group.virtual_mac()?;
         let instance = group.vrrp.as_ref()?;
         let name = virtual_link_name(mac, self.device_to(vip).index);

@@ -6,16 +6,18 @@ mod recent_clients;
 use self::recent_clients::{RecentClients, VipPort};
 use super::monitor::{Fact, Facts, FirewallVersion, Monitor, Reading, Readings, Senders};
 use crate::{
-    clients::Members,
+    clients::{Attempt, Members},
     host::{
         HostFacts, local_names,
-        traffic::{ExaminedNode, FirewallOpening, RequiredTraffic, TrafficKind},
+        traffic::{ExaminedNode, FirewallOpening, RequiredTraffic, TrafficKind, one_port},
     },
 };
 use lvs_cluster::directors::Unable;
 use lvs_dataplane::kernel::io::{Block, ConntrackState};
-use lvs_health::path_probe::Opening;
-use lvs_model::{Code, Fault, GroupMode, Protocol, ServiceName, Subject, VipGroup, VipName};
+use lvs_model::{
+    Code, Fault, GroupMode, Listener, PortRange, Protocol, Service, ServiceName, Subject, VipGroup,
+    VipName,
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     mem,
@@ -27,10 +29,12 @@ use std::{
 /// Traffic that a group needs.
 struct Need<'a> {
     group: &'a VipName,
-    /// `None` for advertisements.
+    /// `None` for advertisements, and for a port that only its clients have revealed.
     service: Option<&'a ServiceName>,
     traffic: RequiredTraffic,
     senders: Senders,
+    /// A block is no fault yet, and only starts the search for clients that it shuts out.
+    awaits_attempts: bool,
 }
 
 impl Need<'_> {
@@ -39,27 +43,30 @@ impl Need<'_> {
         let group = self.group;
         let subject = Subject::Vip(group.clone());
         let fix = format!("run `lvs-agent doctor` on {me} for the rules that its firewall lacks");
-        let Some(service) = self.service else {
+        if let FirewallOpening::Protocol { .. } = self.traffic.opening {
             let message = format!(
                 "VIP {group} would be active on two directors after a failover: chain `{chain}` \
                  on {me} drops VRRP"
             );
             return Fault::warning(Code::VrrpMismatch, subject, message, fix);
-        };
+        }
         let dropped = match self.traffic.flow {
             TrafficKind::Responses => "the responses of its NAT servers".to_owned(),
             TrafficKind::Ordinary | TrafficKind::OneWay => self.traffic.opening.to_string(),
         };
+        let what = match self.service {
+            Some(service) => format!("service {service}"),
+            None => format!("VIP {group}"),
+        };
         if facts.view.holds(me, group) {
             let message = format!(
-                "service {service} fails for its recent clients: chain `{chain}` on {me} drops {dropped}"
+                "{what} fails for its recent clients: chain `{chain}` on {me} drops {dropped}"
             );
-            let subject = Subject::Service(service.clone());
+            let subject = self.service.cloned().map_or(subject, Subject::Service);
             return Fault::warning(Code::ConnectionsStall, subject, message, fix);
         }
         let message = format!(
-            "clients of service {service} would fail after a failover to {me}: chain `{chain}` \
-             drops {dropped}"
+            "clients of {what} would fail after a failover to {me}: chain `{chain}` drops {dropped}"
         );
         Fault::warning(Code::StandbyUnable, subject, message, fix)
     }
@@ -100,6 +107,7 @@ fn needs<'a>(facts: &'a Facts, basis: &Basis, recent: &RecentClients) -> Vec<Nee
                 service: None,
                 traffic,
                 senders: Senders::Anybody,
+                awaits_attempts: false,
             });
         }
     }
@@ -109,23 +117,67 @@ fn needs<'a>(facts: &'a Facts, basis: &Basis, recent: &RecentClients) -> Vec<Nee
         let vips = rules.addresses_of(service).into_iter();
         for vip in vips.filter(|vip| is_placed(group.interface_of(*vip), *vip)) {
             for traffic in node.of_clients(rules, service, vip) {
-                let senders = match destination(&traffic).map(|to| recent.of(to)) {
-                    Some(Some(clients)) => Senders::Clients(clients.clone()),
-                    // A block then starts the search for clients.
-                    Some(None) if holds => Senders::Clients(BTreeSet::new()),
+                let (senders, awaits_attempts) = match destination(&traffic).map(|to| recent.of(to))
+                {
+                    Some(Some(clients)) => (Senders::Clients(clients.clone()), false),
+                    Some(None) if holds => (Senders::Clients(BTreeSet::new()), true),
                     None if holds => continue,
-                    Some(None) | None => Senders::Anybody,
+                    Some(None) | None => (Senders::Anybody, false),
                 };
                 needs.push(Need {
                     group: &group.name,
                     service: Some(&service.name),
                     traffic,
                     senders,
+                    awaits_attempts,
+                });
+            }
+        }
+    }
+    // Clients show which ports of a range or a mark matter.
+    let mut traced: BTreeSet<_> =
+        needs.iter().filter_map(|need| destination(&need.traffic)).collect();
+    for service in rules.services.values().filter(|service| basis.holds.contains_key(&service.vip))
+    {
+        let Some(group) = rules.vips.get(&service.vip) else { continue };
+        // A conntrack helper may admit a port that no rule opens, as for passive FTP.
+        let may_have_helper = node.tracks_all(service);
+        let vips = rules.addresses_of(service).into_iter();
+        let vips = vips.filter(|vip| is_placed(group.interface_of(*vip), *vip));
+        for port @ (protocol, to) in vips.flat_map(|vip| recent.ports_of(vip)) {
+            if may_serve(service, port)
+                && let Some(clients) = recent.of(port)
+                && traced.insert(port)
+            {
+                needs.push(Need {
+                    group: &group.name,
+                    service: None,
+                    traffic: node.requests(group, one_port(protocol, to.port()), to.ip()),
+                    senders: Senders::Clients(clients.clone()),
+                    awaits_attempts: may_have_helper && !recent.loses_attempts(port),
                 });
             }
         }
     }
     needs
+}
+
+fn may_serve(service: &Service, (protocol, to): VipPort) -> bool {
+    let has_port = |range: &PortRange| (range.first..=range.last).contains(&to.port());
+    match &service.listener {
+        Listener::Ports(own, ports) => {
+            *own == protocol && (ports.is_all() || ports.ranges().iter().any(has_port))
+        }
+        Listener::Mark(_) => true,
+    }
+}
+
+/// The attempts that clients have made to the watched ports since the last check.
+fn clients_attempts(facts: &Facts, readings: &Readings) -> Vec<Attempt> {
+    let Some(sample) = &readings.attempts else { return Vec::new() };
+    let members = Members::collect(&facts.state, &facts.view);
+    let attempts = sample.attempts.iter().copied();
+    attempts.filter(|attempt| members.is_client(attempt.opening.client)).collect()
 }
 
 /// The VIP and port of clients' requests. `None` for other traffic.
@@ -171,20 +223,21 @@ pub(super) struct FirewallMonitor {
 impl FirewallMonitor {
     /// `None` if no trace is due. A fault is traced again and again, since other clients may pass.
     fn due_basis(&self, facts: &Facts, readings: &Readings) -> Option<Basis> {
-        let members = Members::collect(&facts.state, &facts.view);
-        let has_news = !self.blocked.is_empty()
-            || readings.attempts.iter().any(|attempt| members.is_client(attempt.opening.client));
+        let has_news = !self.blocked.is_empty() || !clients_attempts(facts, readings).is_empty();
         Basis::new(facts, readings).filter(|basis| has_news || self.traced.as_ref() != Some(basis))
     }
 
     fn recent_clients(&self, facts: &Facts, readings: &Readings) -> RecentClients {
         let members = Members::collect(&facts.state, &facts.view);
-        let is_client = |opening: &Opening| members.is_client(opening.client);
-        let tried = readings.attempts.iter().map(|attempt| attempt.opening);
-        let entries = readings.connections.iter().flat_map(|(sample, _)| &sample.entries);
-        let served = entries.filter(|entry| entry.is_completed()).map(|entry| entry.opening);
+        let table = match &readings.attempts {
+            Some(sample) => Some(&sample.table),
+            None => readings.connections.as_ref().map(|(table, _)| table),
+        };
+        let entries = table.into_iter().flat_map(|table| &table.entries);
+        let completed = entries.filter(|entry| entry.is_completed()).map(|entry| entry.opening);
+        let served = completed.filter(|opening| members.is_client(opening.client));
         let mut recent = self.clients.clone();
-        recent.record(tried.filter(is_client), served.filter(is_client), facts.now);
+        recent.record(clients_attempts(facts, readings).into_iter(), served, facts.now);
         recent
     }
 }
@@ -200,8 +253,8 @@ impl Monitor for FirewallMonitor {
     fn needs(&self, facts: &Facts, so_far: &Readings) -> Vec<Reading> {
         let mut readings = vec![Reading::Attempts(self.watched.clone()), Reading::FirewallVersion];
         if let Some(basis) = self.due_basis(facts, so_far) {
-            let has_services = !facts.state.rules.services.is_empty();
-            readings.extend(has_services.then_some(Reading::Connections));
+            let lacks_table = !facts.state.rules.services.is_empty() && so_far.attempts.is_none();
+            readings.extend(lacks_table.then_some(Reading::Connections));
             let needs = needs(facts, &basis, &self.recent_clients(facts, so_far));
             let first_packet =
                 |need: Need<'_>| Some((need.traffic.packets().next()?, need.senders));
@@ -219,12 +272,10 @@ impl Monitor for FirewallMonitor {
         let mut faults = Vec::new();
         for (need, block) in needs(facts, &basis, &self.clients).iter().zip(&readings.blocks) {
             let Some(block) = block else { continue };
-            if let Senders::Clients(clients) = &need.senders {
-                let port = destination(&need.traffic).filter(|_| basis.holds[need.group]);
-                self.watched.extend(port.map(|(protocol, to)| (protocol, to.port())));
-                if clients.is_empty() {
-                    continue;
-                }
+            let port = destination(&need.traffic).filter(|_| basis.holds[need.group]);
+            self.watched.extend(port.map(|(protocol, to)| (protocol, to.port())));
+            if need.awaits_attempts {
+                continue;
             }
             // A new fault waits for the next check, since a firewall may drop everything while it loads.
             if self.blocked.insert(need.group.clone()) && before.contains(need.group) {
@@ -239,12 +290,15 @@ impl Monitor for FirewallMonitor {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::vip_probe::fixture::{agent_config, healthy};
+    use crate::{
+        clients::{AttemptSample, Fate},
+        vip_probe::fixture::{agent_config, healthy},
+    };
     use lvs_base::clock::BootInstant;
     use lvs_dataplane::kernel::io::{BlockReason, address::InstalledAddress};
+    use lvs_health::path_probe::Opening;
     use lvs_model::{
-        ForwardMethod, Listener, Ports, Service, VrrpInstance, config::AgentConfig,
-        state::fixture::name,
+        ForwardMethod, Ports, VrrpInstance, config::AgentConfig, state::fixture::name,
     };
 
     /// The cluster uses VRRP, and d1 is MASTER.
@@ -275,8 +329,17 @@ mod tests {
 
     /// One check. An odd generation drops everything. Also returns whether the rules were read.
     fn check(monitor: &mut FirewallMonitor, facts: &Facts, generation: u32) -> (Vec<Code>, bool) {
-        let firewall_version = Some(FirewallVersion { generation, ipvs_uses_conntrack: false });
-        let mut readings = Readings { firewall_version, ..Readings::default() };
+        check_with(monitor, facts, generation, Readings::default())
+    }
+
+    fn check_with(
+        monitor: &mut FirewallMonitor,
+        facts: &Facts,
+        generation: u32,
+        mut readings: Readings,
+    ) -> (Vec<Code>, bool) {
+        readings.firewall_version =
+            Some(FirewallVersion { generation, ipvs_uses_conntrack: false });
         if let Some(Reading::Blocks(packets)) = monitor.needs(facts, &readings).pop() {
             let chain = "ip filter INPUT".to_owned();
             let block = Block { chain, reason: BlockReason::Default, path: Vec::new() };
@@ -308,6 +371,46 @@ mod tests {
         assert_eq!(traced(|all| all.listener = Listener::Ports(Protocol::Tcp, Ports::all())), 0);
         assert_eq!(traced(|on_link| with_nat(on_link, [10, 0, 0, 21])), 2);
         assert_eq!(traced(|routed| with_nat(routed, [172, 16, 0, 21])), 1);
+    }
+
+    /// The faults of each check, while the firewall drops a port of a service on all ports.
+    fn faults_in_range(me: &str, forward: ForwardMethod, fates: &[Fate]) -> Vec<Vec<Code>> {
+        let mut facts = facts(me);
+        let rules = &mut Arc::make_mut(&mut facts.state).rules;
+        rules.vips.values_mut().for_each(|group| group.vrrp = None);
+        for service in rules.services.values_mut() {
+            service.listener = Listener::Ports(Protocol::Tcp, Ports::all());
+            service.servers.values_mut().for_each(|server| server.forward = forward);
+        }
+        let vip = *rules.vips.values().next().unwrap().addresses.first().unwrap();
+        let client = "198.51.100.7:4000".parse().unwrap();
+        let opening = Opening { client, service: (vip, 8005).into(), protocol: Protocol::Tcp };
+        let mut monitor = FirewallMonitor::default();
+        let check = |&fate| {
+            let attempts = vec![Attempt { opening, after: facts.now, fate }; 5];
+            let attempts = Some(AttemptSample { attempts, ..AttemptSample::default() });
+            check_with(&mut monitor, &facts, 1, Readings { attempts, ..Readings::default() }).0
+        };
+        fates.iter().map(check).collect()
+    }
+
+    #[test]
+    fn used_port_of_a_range_is_reported() {
+        for (me, code) in [("d1", Code::ConnectionsStall), ("d2", Code::StandbyUnable)] {
+            let faults = faults_in_range(me, ForwardMethod::Dr, &[Fate::Unseen; 2]);
+            assert_eq!(faults, [vec![], vec![code]]);
+        }
+    }
+
+    #[test]
+    fn port_that_a_helper_may_admit_needs_lost_attempts() {
+        let passed = Fate::Completed("10.0.0.21:80".parse().unwrap());
+        let lost = Fate::Unanswered(None);
+        let fates = [passed, Fate::Unseen, Fate::Unseen, lost, lost, passed];
+        assert_eq!(
+            faults_in_range("d1", ForwardMethod::SourceNat, &fates),
+            [vec![], vec![], vec![], vec![], vec![Code::ConnectionsStall], vec![]]
+        );
     }
 
     #[test]

@@ -69,8 +69,7 @@ impl KernelReader {
             }
             Reading::Attempts(ports) if ports.is_empty() => self.sampler.lock().await.pause(),
             Reading::Attempts(ports) => {
-                let sample = self.sampler.lock().await.sample(ports.clone(), false).await;
-                into.attempts = sample.map(|sample| sample.attempts).unwrap_or_default();
+                into.attempts = self.sampler.lock().await.sample(ports.clone(), false).await;
             }
             &Reading::TcpConnections(port) => {
                 let sample = slow(&mut cost, move || tcp_sockets::connections_to(port)).await;

@@ -1,7 +1,7 @@
 //! What a monitor is, and what it can look at.
 
 use crate::{
-    clients::{Attempt, ConnectionSample},
+    clients::{AttemptSample, ConnectionSample},
     host::{HostFacts, ReversePath},
 };
 use lvs_base::clock::BootInstant;
@@ -132,7 +132,7 @@ pub struct Readings {
     pub servers: Option<Listing>,
     /// A sample of IPVS's connection table, and the timeouts of its entries.
     pub connections: Option<(ConnectionSample, Timeouts)>,
-    pub attempts: Vec<Attempt>,
+    pub attempts: Option<AttemptSample>,
     /// The local ends of some of this machine's own connections.
     pub tcp_ends: BTreeSet<SocketAddr>,
     pub firewall: Option<Firewall>,

@@ -1,5 +1,6 @@
 //! Remembers who has lately used each VIP and port, or tried to. Pure.
 
+use crate::clients::{Attempt, Fate};
 use lvs_base::clock::BootInstant;
 use lvs_health::path_probe::Opening;
 use lvs_model::Protocol;
@@ -11,6 +12,8 @@ use std::{
 
 /// The addresses that are kept for each port.
 const MAX_CLIENTS: usize = 16;
+/// Bounds the traces for a service on all ports.
+const MAX_PORTS: usize = 32;
 /// Fewer attempts may be a scanner's.
 const MIN_ATTEMPTS: usize = 5;
 /// A port's clients are forgotten when none has been seen for this long.
@@ -22,6 +25,8 @@ pub(super) type VipPort = (Protocol, SocketAddr);
 struct PortClients {
     addresses: BTreeSet<IpAddr>,
     attempts: usize,
+    /// The attempts that IPVS never saw, since the last one that it did.
+    lost: usize,
     seen_at: BootInstant,
 }
 
@@ -40,24 +45,45 @@ impl RecentClients {
     /// Adds the clients that have `tried`. Those that are `served` replace all others of their port.
     pub fn record(
         &mut self,
-        tried: impl Iterator<Item = Opening>,
+        tried: impl Iterator<Item = Attempt>,
         served: impl Iterator<Item = Opening>,
         now: BootInstant,
     ) {
         self.0.retain(|_, clients| now < clients.seen_at + FORGOTTEN_AFTER);
-        for Opening { client, service, protocol } in tried {
-            self.0.entry((protocol, service)).or_default().add(client.ip(), 1, now);
+        for Attempt { opening, fate, .. } in tried {
+            let clients = self.0.entry((opening.protocol, opening.service)).or_default();
+            clients.add(opening.client.ip(), 1, now);
+            match fate {
+                Fate::Unanswered(None) => clients.lost += 1,
+                Fate::Unanswered(Some(_)) | Fate::Completed(_) => clients.lost = 0,
+                Fate::Unseen => {}
+            }
         }
         let mut in_table = BTreeMap::<VipPort, PortClients>::new();
         for Opening { client, service, protocol } in served {
             in_table.entry((protocol, service)).or_default().add(client.ip(), MIN_ATTEMPTS, now);
         }
-        self.0.extend(in_table);
+        for (port, clients) in in_table {
+            let known = self.0.entry(port).or_default();
+            *known = PortClients { lost: known.lost, ..clients };
+        }
     }
 
     pub fn of(&self, port: VipPort) -> Option<&BTreeSet<IpAddr>> {
         let clients = self.0.get(&port).filter(|clients| clients.attempts >= MIN_ATTEMPTS)?;
         Some(&clients.addresses)
+    }
+
+    pub fn loses_attempts(&self, port: VipPort) -> bool {
+        self.0.get(&port).is_some_and(|clients| clients.lost >= MIN_ATTEMPTS)
+    }
+
+    /// The lowest ports of `vip` for each protocol.
+    pub fn ports_of(&self, vip: IpAddr) -> impl Iterator<Item = VipPort> {
+        [Protocol::Tcp, Protocol::Udp, Protocol::Sctp].into_iter().flat_map(move |protocol| {
+            let all = (protocol, (vip, 0).into())..=(protocol, (vip, u16::MAX).into());
+            self.0.range(all).map(|(port, _)| *port).take(MAX_PORTS)
+        })
     }
 }
 
@@ -74,7 +100,9 @@ mod tests {
         let mut recent = RecentClients::default();
         let mut at = |second, tried: &[u8], served: &[u8]| {
             let now = BootInstant::from_boot(Duration::from_secs(second));
-            recent.record(tried.iter().copied().map(from), served.iter().copied().map(from), now);
+            let attempt = |opening| Attempt { opening, after: now, fate: Fate::Unanswered(None) };
+            let tried = tried.iter().copied().map(from).map(attempt);
+            recent.record(tried, served.iter().copied().map(from), now);
             recent.of((Protocol::Tcp, service)).cloned()
         };
         assert_eq!(at(0, &[66; 4], &[]), None);
