@@ -137,8 +137,8 @@ impl ExaminedNode<'_> {
 
     /// The traffic of a service on a director.
     pub fn forwarded(&self, rules: &RuleSet, service: &Service) -> Vec<RequiredTraffic> {
-        let flow =
-            if self.tracks_all(service) { TrafficKind::Ordinary } else { TrafficKind::OneWay };
+        let is_tracked = service.servers.values().all(|server| self.tracks(server));
+        let flow = if is_tracked { TrafficKind::Ordinary } else { TrafficKind::OneWay };
         let mut all = Vec::new();
         for vip in rules.addresses_of(service) {
             let link = rules.vips.get(&service.vip).and_then(|group| self.virtual_link(group, vip));
@@ -190,11 +190,6 @@ impl ExaminedNode<'_> {
             Some(link) => traffic.by(link),
             None => traffic,
         }
-    }
-
-    /// Whether conntrack on a director sees both directions of the service's connections.
-    pub fn tracks_all(&self, service: &Service) -> bool {
-        service.servers.values().all(|server| self.tracks(server))
     }
 
     /// Whether conntrack on a director sees both directions of the server's connections.

@@ -140,11 +140,11 @@ fn needs<'a>(facts: &'a Facts, basis: &Basis, recent: &RecentClients) -> Vec<Nee
     for service in rules.services.values().filter(|service| basis.holds.contains_key(&service.vip))
     {
         let Some(group) = rules.vips.get(&service.vip) else { continue };
-        // A conntrack helper may admit a port that no rule opens, as for passive FTP.
-        let may_have_helper = node.tracks_all(service);
+        // A helper that sees the responses may admit a port that no rule opens, as for passive FTP.
+        let may_have_helper = service.servers.values().any(|server| server.forward.is_nat());
         let vips = rules.addresses_of(service).into_iter();
         let vips = vips.filter(|vip| is_placed(group.interface_of(*vip), *vip));
-        for port @ (protocol, to) in vips.flat_map(|vip| recent.ports_of(vip)) {
+        for port @ (protocol, to) in vips.flat_map(|vip| recent.served_ports(vip)) {
             if may_serve(service, port)
                 && let Some(clients) = recent.of(port)
                 && traced.insert(port)
@@ -373,6 +373,10 @@ mod tests {
         assert_eq!(traced(|routed| with_nat(routed, [172, 16, 0, 21])), 1);
     }
 
+    fn passed() -> Fate {
+        Fate::Completed("10.0.0.21:80".parse().unwrap())
+    }
+
     /// The faults of each check, while the firewall drops a port of a service on all ports.
     fn faults_in_range(me: &str, forward: ForwardMethod, fates: &[Fate]) -> Vec<Vec<Code>> {
         let mut facts = facts(me);
@@ -397,18 +401,18 @@ mod tests {
     #[test]
     fn used_port_of_a_range_is_reported() {
         for (me, code) in [("d1", Code::ConnectionsStall), ("d2", Code::StandbyUnable)] {
-            let faults = faults_in_range(me, ForwardMethod::Dr, &[Fate::Unseen; 2]);
-            assert_eq!(faults, [vec![], vec![code]]);
+            let fates = [Fate::Unseen, Fate::Unseen, passed(), Fate::Unseen];
+            let faults = faults_in_range(me, ForwardMethod::Dr, &fates);
+            assert_eq!(faults, [vec![], vec![], vec![], vec![code]]);
         }
     }
 
     #[test]
     fn port_that_a_helper_may_admit_needs_lost_attempts() {
-        let passed = Fate::Completed("10.0.0.21:80".parse().unwrap());
         let lost = Fate::Unanswered(None);
-        let fates = [passed, Fate::Unseen, Fate::Unseen, lost, lost, passed];
+        let fates = [passed(), Fate::Unseen, Fate::Unseen, lost, lost, passed()];
         assert_eq!(
-            faults_in_range("d1", ForwardMethod::SourceNat, &fates),
+            faults_in_range("d1", ForwardMethod::Nat, &fates),
             [vec![], vec![], vec![], vec![], vec![Code::ConnectionsStall], vec![]]
         );
     }

@@ -27,6 +27,7 @@ struct PortClients {
     attempts: usize,
     /// The attempts that IPVS never saw, since the last one that it did.
     lost: usize,
+    was_served: bool,
     seen_at: BootInstant,
 }
 
@@ -53,6 +54,7 @@ impl RecentClients {
         for Attempt { opening, fate, .. } in tried {
             let clients = self.0.entry((opening.protocol, opening.service)).or_default();
             clients.add(opening.client.ip(), 1, now);
+            clients.was_served |= matches!(fate, Fate::Completed(_));
             match fate {
                 Fate::Unanswered(None) => clients.lost += 1,
                 Fate::Unanswered(Some(_)) | Fate::Completed(_) => clients.lost = 0,
@@ -65,7 +67,7 @@ impl RecentClients {
         }
         for (port, clients) in in_table {
             let known = self.0.entry(port).or_default();
-            *known = PortClients { lost: known.lost, ..clients };
+            *known = PortClients { lost: known.lost, was_served: true, ..clients };
         }
     }
 
@@ -78,11 +80,12 @@ impl RecentClients {
         self.0.get(&port).is_some_and(|clients| clients.lost >= MIN_ATTEMPTS)
     }
 
-    /// The lowest ports of `vip` for each protocol.
-    pub fn ports_of(&self, vip: IpAddr) -> impl Iterator<Item = VipPort> {
+    /// For each protocol, the lowest ports of `vip` that have served a client.
+    pub fn served_ports(&self, vip: IpAddr) -> impl Iterator<Item = VipPort> {
         [Protocol::Tcp, Protocol::Udp, Protocol::Sctp].into_iter().flat_map(move |protocol| {
             let all = (protocol, (vip, 0).into())..=(protocol, (vip, u16::MAX).into());
-            self.0.range(all).map(|(port, _)| *port).take(MAX_PORTS)
+            let served = self.0.range(all).filter(|(_, clients)| clients.was_served);
+            served.map(|(port, _)| *port).take(MAX_PORTS)
         })
     }
 }
