@@ -79,9 +79,16 @@ pub fn judge_calm(run: &mut Run) -> Result<()> {
     Ok(())
 }
 
+/// A pair's voter keeps its quorum when it is cut off, but cannot know whether its partner serves.
+/// It must stay critical, since the partner may be dead.
+fn is_isolated(run: &Run, node: Host) -> bool {
+    let mut hosts = run.topology.nodes().into_iter().chain([Host::C]);
+    !hosts.any(|other| other != node && run.world.connects(node, other))
+}
+
 fn needless_page(run: &Run) -> Option<String> {
     for node in run.topology.nodes() {
-        if !run.is_running(node) || run.world[node].is_old {
+        if !run.is_running(node) || run.world[node].is_old || is_isolated(run, node) {
             continue;
         }
         let status = http::api(node, "status");
