@@ -109,6 +109,11 @@ impl Ports {
         self.0.iter().flat_map(|range| range.first..=range.last)
     }
 
+    /// Whether a range has this port. The wildcard names none.
+    pub fn contains(&self, port: u16) -> bool {
+        self.0.iter().any(|range| (range.first..=range.last).contains(&port))
+    }
+
     /// The number of IPVS services per address.
     pub fn count(&self) -> usize {
         self.0.iter().map(|range| range.count()).sum()

@@ -15,8 +15,7 @@ use crate::{
 use lvs_cluster::directors::Unable;
 use lvs_dataplane::kernel::io::{Block, ConntrackState};
 use lvs_model::{
-    Code, Fault, GroupMode, Listener, PortRange, Protocol, Service, ServiceName, Subject, VipGroup,
-    VipName,
+    Code, Fault, GroupMode, Listener, Protocol, Service, ServiceName, Subject, VipGroup, VipName,
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -111,40 +110,39 @@ fn needs<'a>(facts: &'a Facts, basis: &Basis, recent: &RecentClients) -> Vec<Nee
             });
         }
     }
-    for service in rules.services.values() {
-        let Some(&holds) = basis.holds.get(&service.vip) else { continue };
+    let mut endpoints = Vec::new();
+    for service in rules.services.values().filter(|service| basis.holds.contains_key(&service.vip))
+    {
         let Some(group) = rules.vips.get(&service.vip) else { continue };
         let vips = rules.addresses_of(service).into_iter();
-        for vip in vips.filter(|vip| is_placed(group.interface_of(*vip), *vip)) {
-            for traffic in node.of_clients(rules, service, vip) {
-                let (senders, awaits_attempts) = match destination(&traffic).map(|to| recent.of(to))
-                {
-                    Some(Some(clients)) => (Senders::Clients(clients.clone()), false),
-                    Some(None) if holds => (Senders::Clients(BTreeSet::new()), true),
-                    None if holds => continue,
-                    Some(None) | None => (Senders::Anybody, false),
-                };
-                needs.push(Need {
-                    group: &group.name,
-                    service: Some(&service.name),
-                    traffic,
-                    senders,
-                    awaits_attempts,
-                });
-            }
+        let placed = vips.filter(|vip| is_placed(group.interface_of(*vip), *vip));
+        endpoints.extend(placed.map(|vip| (group, service, vip)));
+    }
+    for &(group, service, vip) in &endpoints {
+        let holds = basis.holds[&group.name];
+        for traffic in node.of_clients(rules, service, vip) {
+            let (senders, awaits_attempts) = match destination(&traffic).map(|to| recent.of(to)) {
+                Some(Some(clients)) => (Senders::Clients(clients.clone()), false),
+                Some(None) if holds => (Senders::Clients(BTreeSet::new()), true),
+                None if holds => continue,
+                Some(None) | None => (Senders::Anybody, false),
+            };
+            needs.push(Need {
+                group: &group.name,
+                service: Some(&service.name),
+                traffic,
+                senders,
+                awaits_attempts,
+            });
         }
     }
     // Clients show which ports of a range or a mark matter.
     let mut traced: BTreeSet<_> =
         needs.iter().filter_map(|need| destination(&need.traffic)).collect();
-    for service in rules.services.values().filter(|service| basis.holds.contains_key(&service.vip))
-    {
-        let Some(group) = rules.vips.get(&service.vip) else { continue };
+    for (group, service, vip) in endpoints {
         // A helper that sees the responses may admit a port that no rule opens, as for passive FTP.
         let may_have_helper = service.servers.values().any(|server| server.forward.is_nat());
-        let vips = rules.addresses_of(service).into_iter();
-        let vips = vips.filter(|vip| is_placed(group.interface_of(*vip), *vip));
-        for port @ (protocol, to) in vips.flat_map(|vip| recent.served_ports(vip)) {
+        for port @ (protocol, to) in recent.served_ports(vip) {
             if may_serve(service, port)
                 && let Some(clients) = recent.of(port)
                 && traced.insert(port)
@@ -163,10 +161,9 @@ fn needs<'a>(facts: &'a Facts, basis: &Basis, recent: &RecentClients) -> Vec<Nee
 }
 
 fn may_serve(service: &Service, (protocol, to): VipPort) -> bool {
-    let has_port = |range: &PortRange| (range.first..=range.last).contains(&to.port());
     match &service.listener {
         Listener::Ports(own, ports) => {
-            *own == protocol && (ports.is_all() || ports.ranges().iter().any(has_port))
+            *own == protocol && (ports.is_all() || ports.contains(to.port()))
         }
         Listener::Mark(_) => true,
     }

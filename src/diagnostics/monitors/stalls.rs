@@ -280,7 +280,7 @@ impl<'a> ServicesByAddress<'a> {
         let services = self.0.get(&vip.ip())?;
         let on_port = |port: u16| {
             let listens = |service: &&Service| match &service.listener {
-                Listener::Ports(Protocol::Tcp, ports) => ports.iter().any(|own| own == port),
+                Listener::Ports(Protocol::Tcp, ports) => ports.contains(port),
                 _ => false,
             };
             services.iter().copied().find(listens)

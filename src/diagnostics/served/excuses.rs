@@ -40,10 +40,7 @@ pub fn refutable<'a>(
     let service = state.rules.services.get(&target.service)?;
     let server = service.servers.get(&target.server)?;
     let Listener::Ports(Protocol::Tcp, ports) = &service.listener else { return None };
-    let is_forwarded = |port: &u16| {
-        ports.is_all()
-            || ports.ranges().iter().any(|range| (range.first..=range.last).contains(port))
-    };
+    let is_forwarded = |port: &u16| ports.is_all() || ports.contains(*port);
     let addresses = state.rules.addresses_of(service);
     let mut vips = BTreeSet::new();
     for to in &blocked {

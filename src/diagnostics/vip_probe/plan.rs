@@ -276,10 +276,7 @@ fn ports(
     match &service.listener {
         Listener::Ports(protocol, listed) if !listed.is_all() => {
             ports.extend(first.map(|port| (*protocol, port)));
-            let is_listed = |port: u16| {
-                listed.ranges().iter().any(|range| (range.first..=range.last).contains(&port))
-            };
-            ports.extend(checked.filter(|(by, port)| by == protocol && is_listed(*port)));
+            ports.extend(checked.filter(|(by, port)| by == protocol && listed.contains(*port)));
             // Ranges are mostly for ports that open on demand, as in passive FTP.
             ports.extend(
                 listed
@@ -336,8 +333,7 @@ fn ports(
 fn is_taken(state: &ClusterState, service: &Service, protocol: Protocol, port: u16) -> bool {
     state.rules.services.values().filter(|other| other.vip == service.vip).any(|other| {
         let Listener::Ports(by, ports) = &other.listener else { return false };
-        let has_port = *by == protocol
-            && ports.ranges().iter().any(|range| (range.first..=range.last).contains(&port));
+        let has_port = *by == protocol && ports.contains(port);
         has_port && !state.rules.addresses_of(other).is_disjoint(&state.rules.addresses_of(service))
     })
 }
