@@ -32,6 +32,8 @@ pub struct Forwarded {
     pub served: GroupNames,
     /// The addresses and ports of services with `source_nat`, by group. Port 0 stands for all.
     masqueraded: BTreeMap<VipName, BTreeSet<SocketAddr>>,
+    /// The servers that those services reach with `source_nat`.
+    masqueraded_servers: BTreeMap<VipName, BTreeSet<SocketAddr>>,
 }
 
 impl Forwarded {
@@ -47,13 +49,17 @@ impl Forwarded {
             node.roles.has(Role::RealServer) && state.destinations(service).any(is_here)
         });
         let mut masqueraded = BTreeMap::<_, BTreeSet<_>>::new();
+        let mut masqueraded_servers = masqueraded.clone();
         for service in services() {
             if state.destinations(service).any(|to| to.forward == ForwardMethod::SourceNat) {
                 masqueraded.entry(service.vip.clone()).or_default().extend(ends(state, service));
+                let servers = reached_by(state, service, ForwardMethod::SourceNat);
+                masqueraded_servers.entry(service.vip.clone()).or_default().extend(servers);
             }
         }
         Self {
             masqueraded,
+            masqueraded_servers,
             all: services().map(|service| service.vip.clone()).collect(),
             served: served.map(|service| service.vip.clone()).collect(),
         }
@@ -62,6 +68,21 @@ impl Forwarded {
     /// The addresses and ports of these groups' services with `source_nat`.
     pub fn masqueraded(&self, groups: &GroupNames) -> BTreeSet<SocketAddr> {
         groups.iter().filter_map(|group| self.masqueraded.get(group)).flatten().copied().collect()
+    }
+
+    /// The servers for [`HandoverRules::strays`]. A standby has the rule in advance, because clients
+    /// arrive sooner after a failover than it could be added. It spares a held group's servers.
+    pub fn strays(
+        &self,
+        standby: &GroupNames,
+        held: &GroupNames,
+        recent: &GroupNames,
+    ) -> BTreeSet<SocketAddr> {
+        let servers = |groups: &GroupNames| -> BTreeSet<SocketAddr> {
+            let by_group = groups.iter().filter_map(|group| self.masqueraded_servers.get(group));
+            by_group.flatten().copied().collect()
+        };
+        &(&servers(standby) - &servers(held)) | &servers(recent)
     }
 
     /// The addresses that these groups have on a LAN, with this director's use of them.
@@ -123,6 +144,7 @@ impl Forwarded {
         HandoverRules {
             unrouted: self.masqueraded(active),
             relayed: self.masqueraded(standby),
+            strays: BTreeSet::new(),
             paused: unhashed(state, paused),
             quiet: vips(state, quiet.iter()),
             patient: vips(state, patient.iter()),
@@ -216,6 +238,21 @@ mod tests {
         assert_eq!(sizes(&state, &none, &web()), [1, 1, 0]);
         assert_eq!(sizes(&state, &none, &none), [0, 0, 0]);
         assert_eq!(Forwarded::new(&state, &name("r1")), Forwarded::default());
+    }
+
+    #[test]
+    fn strays_are_masqueraded_only_around_a_takeover() {
+        let mut state = cluster();
+        server_of(&mut state.rules, "r2").forward = ForwardMethod::SourceNat;
+        let mut forwarded = Forwarded::new(&state, &name("d1"));
+        let servers = forwarded.masqueraded_servers[&name("front")].clone();
+        forwarded.masqueraded_servers.insert(name("twin"), servers);
+        let none = GroupNames::new();
+        let twin = [name("twin")].into();
+        assert_eq!(forwarded.strays(&web(), &none, &none).len(), 1);
+        assert_eq!(forwarded.strays(&none, &web(), &web()).len(), 1);
+        assert_eq!(forwarded.strays(&none, &web(), &none).len(), 0);
+        assert_eq!(forwarded.strays(&twin, &web(), &none).len(), 0, "they share the server");
     }
 
     #[test]

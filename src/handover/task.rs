@@ -116,6 +116,7 @@ pub async fn run(
         let mut rules = forwarded.rules(&state, &standby, &arriving, &active, &paused, macs);
         let lent = stranded.places.borrow().lent();
         rules.patient.extend(vips(&state, lent.difference(&forwarded.all)));
+        rules.strays = forwarded.strays(&standby, now.held(), &now.recent());
         if !filter.set(rules, has_moves).await {
             in_transit.clear();
         }

@@ -18,6 +18,8 @@ const PAUSED_FOR: Duration = Duration::from_millis(500);
 /// A former holder keeps its entries for its successor for at most this long, and the successor
 /// waits no longer. After an absence of 3 s, ARP and TCP may each need a second to retry.
 pub const LEAVING_FOR: Duration = Duration::from_secs(6);
+/// IPVS and conntrack keep a closed connection for this long.
+const RECENT_FOR: Duration = Duration::from_secs(120);
 
 pub type GroupNames = BTreeSet<VipName>;
 
@@ -38,6 +40,8 @@ pub struct Transits {
     /// The arriving groups whose move was announced.
     paused: BTreeMap<VipName, BootInstant>,
     leaving: BTreeMap<VipName, BootInstant>,
+    /// The held groups that have lately come from another director.
+    recent: BTreeMap<VipName, BootInstant>,
     /// The contested groups about which the other directors have yet to be asked.
     contested: GroupNames,
 }
@@ -73,6 +77,7 @@ impl Transits {
             self.arriving.insert(group.clone(), now + ARRIVING_FOR);
             if let Some(former) = self.holders.remove(group) {
                 taken.entry(former).or_default().insert(group.clone());
+                self.recent.insert(group.clone(), now + RECENT_FOR);
             } else {
                 self.contested.insert(group.clone());
             }
@@ -90,6 +95,7 @@ impl Transits {
         self.arriving.retain(|_, until| now < *until);
         self.paused.retain(|group, until| now < *until && self.arriving.contains_key(group));
         self.leaving.retain(|_, until| now < *until);
+        self.recent.retain(|group, until| now < *until && self.held.contains(group));
         taken
     }
 
@@ -131,6 +137,11 @@ impl Transits {
         self.arriving.keys().cloned().collect()
     }
 
+    /// The groups whose clients may meet entries from this director's previous period as holder.
+    pub fn recent(&self) -> GroupNames {
+        self.recent.keys().chain(self.arriving.keys()).cloned().collect()
+    }
+
     /// The groups whose connections may wait for the copy. After a failover none may come.
     pub fn paused(&self) -> GroupNames {
         self.paused.keys().cloned().collect()
@@ -147,7 +158,7 @@ impl Transits {
     }
 
     pub fn deadline(&self) -> Option<BootInstant> {
-        [&self.arriving, &self.paused, &self.leaving]
+        [&self.arriving, &self.paused, &self.leaving, &self.recent]
             .into_iter()
             .flat_map(BTreeMap::values)
             .min()
@@ -188,7 +199,18 @@ mod tests {
         assert_eq!(step(&mut transits, Some("me"), 2), [(name("d3"), web())].into());
         assert_eq!((step(&mut transits, Some("me"), 3), transits.arriving()), ([].into(), web()));
         transits.arrived(&web());
-        assert_eq!((transits.arriving(), transits.deadline()), (GroupNames::new(), None));
+        assert_eq!((transits.arriving(), transits.recent()), (GroupNames::new(), web()));
+        assert_eq!(transits.deadline(), Some(at(2) + RECENT_FOR));
+        step(&mut transits, Some("me"), 122);
+        assert_eq!((transits.recent(), transits.deadline()), (GroupNames::new(), None));
+    }
+
+    #[test]
+    fn restart_of_the_holder_is_not_a_recent_move() {
+        let mut transits = Transits::default();
+        step(&mut transits, Some("me"), 1);
+        transits.arrived(&web());
+        assert_eq!(transits.recent(), GroupNames::new());
     }
 
     #[test]

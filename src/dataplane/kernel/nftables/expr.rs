@@ -12,6 +12,8 @@ pub const ICMP: u8 = libc::IPPROTO_ICMP as u8;
 pub const ICMPV6: u8 = libc::IPPROTO_ICMPV6 as u8;
 /// The index of `lo`, the same in every network namespace.
 pub const LOOPBACK_INDEX: u32 = 1;
+/// A value of [`Field::SaddrType`].
+pub const LOCAL: u32 = libc::RTN_LOCAL as u32;
 /// A value of [`Field::LinkType`].
 pub const ETHERNET: [u8; 2] = libc::ARPHRD_ETHER.to_ne_bytes();
 

@@ -19,6 +19,11 @@
 //!         ip daddr . th dport @relayed-ports fib daddr . iif oif != 0 notrack
 //!         ip daddr @relayed-vips fib daddr . iif oif != 0 notrack
 //!     }
+//!     chain stray-out { hook output priority 0;
+//!         ct original ip daddr . ct original proto-dst @masqueraded tcp flags ! syn
+//!             fib saddr type != local update @strays { FLOW }
+//!     }
+//!     chain stray-nat { type nat hook postrouting priority srcnat; FLOW @strays masquerade }
 //!     chain hide-in { hook input priority 97;
 //!         ip daddr @local  FLIP
 //!         ip daddr @crossing meta iiftype != ether  FLIP
@@ -38,7 +43,7 @@
 //! The table belongs to its socket (Linux 5.12): `nft flush ruleset` spares it, and the kernel
 //! removes it when the worker ends in any way.
 
-use super::source_nat::endpoint;
+use super::source_nat::{SOURCE_NAT, endpoint};
 use crate::kernel::{
     Family,
     nftables::{
@@ -46,12 +51,12 @@ use crate::kernel::{
         encode::Encoder,
         expr::{
             ACK, ETHERNET,
-            Expr::{Drop, NoTrack, Update},
+            Expr::{Drop, Masquerade, NoTrack, Update},
             Field::{
-                self, Daddr, Dport, EtherSaddr, L4Proto, LinkType, Mark, RouteBack, Saddr, Sport,
-                TcpFlags,
+                self, CtDaddr, CtDport, Daddr, Dport, EtherSaddr, L4Proto, LinkType, Mark,
+                RouteBack, Saddr, SaddrType, Sport, TcpFlags,
             },
-            ICMP, ICMPV6, RST, Rule, SYN, SetKey, Value, is_in,
+            ICMP, ICMPV6, LOCAL, RST, Rule, SYN, SetKey, Value, is_in,
         },
         table::{ChainHook, Dialect, Dynamic, Element, Table, addresses, element_bytes, protocol},
     },
@@ -99,6 +104,10 @@ pub struct HandoverRules {
     /// Packets for these services bypass conntrack, for the same reason, if they are routed back
     /// out of the interface that they came from. Their sender still takes this for the holder.
     pub relayed: BTreeSet<SocketAddr>,
+    /// Segments that IPVS sends to these `source_nat` servers are masqueraded even if they do not fit
+    /// their conntrack entry. That entry may date from an earlier period as active director, and the
+    /// server's reset would otherwise bypass this one.
+    pub strays: BTreeSet<SocketAddr>,
     /// Only packets that open a connection reach these services. With `sloppy_tcp`, IPVS would give
     /// any server a connection that is not copied yet.
     pub paused: BTreeSet<SocketAddr>,
@@ -123,10 +132,11 @@ impl HandoverTable {
         let used = |family: &Family| {
             let vips =
                 [&rules.quiet, &rules.patient, &rules.serving, &rules.local, &rules.crossing];
+            let endpoints = [&rules.unrouted, &rules.relayed, &rules.strays];
             vips.into_iter()
                 .flatten()
                 .copied()
-                .chain(rules.unrouted.iter().chain(&rules.relayed).map(SocketAddr::ip))
+                .chain(endpoints.into_iter().flatten().map(SocketAddr::ip))
                 .any(|vip| Family::from_address(&vip) == *family)
         };
         let families: Vec<Family> = [Family::V4, Family::V6].into_iter().filter(used).collect();
@@ -188,6 +198,7 @@ pub(super) fn table(family: Family, rules: &HandoverRules) -> Table {
     let if_sent_back = [vec![RouteBack.is_not(0_u32), NoTrack]];
     let before_conntrack = ChainHook::filter(NF_INET_PRE_ROUTING, libc::NF_IP_PRI_RAW);
     builder.for_services("relayed", before_conntrack, &rules.relayed, &if_sent_back);
+    builder.masquerade_strays();
     builder.hide();
     builder.table.pruned()
 }
@@ -237,11 +248,38 @@ impl Builder<'_> {
 
     /// IPVS translates responses at priority 100.
     fn drop_untranslated(&mut self) {
-        let servers = self.rules.nat_servers.iter();
-        let servers = servers.filter(|server| Family::from_address(&server.ip()) == self.family);
-        self.set("servers", &[Saddr, Sport], servers.map(endpoint).collect());
+        self.set("servers", &[Saddr, Sport], self.endpoints(&self.rules.nat_servers));
         let drop = vec![is_in(&[Saddr, Sport], "servers"), Drop];
         self.table.chain("untranslated", ChainHook::filter(NF_INET_FORWARD, 110), vec![drop]);
+    }
+
+    /// Conntrack sees an invalid segment again after IPVS, and takes it for a flow to the server
+    /// itself. Only the output hook can tell it from a routed flow, and only its source from a health check.
+    fn masquerade_strays(&mut self) {
+        const FLOW: SetKey = &[Saddr, Sport, Daddr, Dport];
+        let servers = self.endpoints(&self.rules.strays);
+        if servers.is_empty() {
+            return;
+        }
+        self.table.dynamic_set("strays", FLOW, Dynamic::default());
+        self.set("masqueraded", &[Daddr, Dport], servers);
+        let note = vec![
+            L4Proto.is(Tcp),
+            // nft can load its listing of the original port only after a match on a port.
+            Dport.is_not(0_u16),
+            is_in(&[CtDaddr, CtDport], "masqueraded"),
+            TcpFlags.masked_is_not(SYN, SYN),
+            SaddrType.is_not(LOCAL),
+            Update("strays".into(), FLOW, Some(Duration::from_secs(1))),
+        ];
+        self.table.chain("stray-out", ChainHook::filter(NF_INET_LOCAL_OUT, 0), vec![note]);
+        let translate = vec![L4Proto.is(Tcp), is_in(FLOW, "strays"), Masquerade];
+        self.table.chain("stray-nat", SOURCE_NAT, vec![translate]);
+    }
+
+    fn endpoints(&self, all: &BTreeSet<SocketAddr>) -> Vec<Element> {
+        let own = all.iter().filter(|address| Family::from_address(&address.ip()) == self.family);
+        own.map(endpoint).collect()
     }
 
     /// Adds a chain that applies `actions` to the packets for these services.

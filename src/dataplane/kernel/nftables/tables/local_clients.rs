@@ -48,7 +48,7 @@ use crate::kernel::{
             ACK,
             Expr::{self, Accept, AssignFrom, Delete, Update},
             Field::{Daddr, Dport, L4Proto, Oif, Saddr, SaddrType, Sport, TcpFlags},
-            LOOPBACK_INDEX, Rule, SYN, SetKey, is_in, is_later_fragment, is_not_in,
+            LOCAL, LOOPBACK_INDEX, Rule, SYN, SetKey, is_in, is_later_fragment, is_not_in,
         },
         state::{TableId, TablePurpose},
         table::{ChainHook, Dialect, Dynamic, Element, MAX_FLOWS, Table},
@@ -76,8 +76,6 @@ const RELAYED: SetKey = &[Daddr, L4Proto, Sport, Dport];
 const DETOURED: SetKey = &[Saddr, L4Proto, Dport, Sport];
 /// A flow is forgotten after this time without a request, as in IPVS by default.
 const IDLE_TIMEOUT: Duration = Duration::from_mins(15);
-/// The type of an address that this machine has now.
-const LOCAL: u32 = libc::RTN_LOCAL as u32;
 
 /// These four precede conntrack and IPVS.
 const REROUTING: ChainHook = ChainHook::route(-312);

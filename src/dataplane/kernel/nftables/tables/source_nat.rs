@@ -51,7 +51,7 @@ const SETS: [(&str, SetKey); 10] = [
     ("tracked-ports", &[Daddr, L4Proto, Dport]),
     ("tracked-vips", &[Daddr, L4Proto]),
 ];
-const SOURCE_NAT: ChainHook = ChainHook {
+pub(super) const SOURCE_NAT: ChainHook = ChainHook {
     kind: "nat",
     number: libc::NF_INET_POST_ROUTING,
     priority: libc::NF_IP_PRI_NAT_SRC,

@@ -144,6 +144,7 @@ impl Variant {
             nat_servers: self.with(6, [self.endpoint(21, 80)].into()),
             unrouted: self.with(6, services(&[80, 443])),
             relayed: self.with(7, services(&[0])),
+            strays: self.with(7, [self.endpoint(22, 80)].into()),
             paused: self.with(7, services(&[0, 80])),
         }
     }
@@ -262,7 +263,7 @@ const DIGESTS: [(&str, u32, u64); 9] = [
     ("nat", 7, 0xe552_b5a9_d028_2dcf),
     ("local", 2, 0x5b08_c536_c227_b284),
     ("reply", 6, 0x4f83_a952_62dc_1219),
-    ("handover", 8, 0xb896_ac6e_02cc_f677),
+    ("handover", 8, 0xb34e_a389_d40c_005a),
     ("fence", 6, 0x7921_7b0a_da26_d1ac),
 ];
 
