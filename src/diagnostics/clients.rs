@@ -8,7 +8,7 @@
 //! | `served` | does a server serve clients, although its checks cannot connect? |
 //! | `vip_probe` | does a service serve clients, although its probe fails? |
 //! | anycast's `forwarding` | the same, for a director's probes of itself |
-//! | `monitors::stalls` | do clients' handshakes get stuck? |
+//! | `monitors::stalls` | do clients' handshakes get stuck, or never reach IPVS? |
 //! | `monitors::firewall` | does the firewall shut out the clients, but not the nodes? |
 
 mod attempts;

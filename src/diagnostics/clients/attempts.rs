@@ -43,6 +43,8 @@ pub struct AttemptSample {
     pub at: BootInstant,
     pub table: ConnectionSample,
     pub attempts: Vec<Attempt>,
+    /// The CPU time that reading the table took.
+    pub cost: Duration,
 }
 
 #[derive(Clone, Copy, Debug)]

@@ -15,7 +15,7 @@ use crate::{
 use lvs_cluster::directors::Unable;
 use lvs_dataplane::kernel::io::{Block, ConntrackState};
 use lvs_model::{
-    Code, Fault, GroupMode, Listener, Protocol, Service, ServiceName, Subject, VipGroup, VipName,
+    Code, Fault, GroupMode, Listener, Service, ServiceName, Subject, VipGroup, VipName,
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -170,11 +170,8 @@ fn may_serve(service: &Service, (protocol, to): VipPort) -> bool {
 }
 
 /// The attempts that clients have made to the watched ports since the last check.
-fn clients_attempts(facts: &Facts, readings: &Readings) -> Vec<Attempt> {
-    let Some(sample) = &readings.attempts else { return Vec::new() };
-    let members = Members::collect(&facts.state, &facts.view);
-    let attempts = sample.attempts.iter().copied();
-    attempts.filter(|attempt| members.is_client(attempt.opening.client)).collect()
+fn attempts(readings: &Readings) -> &[Attempt] {
+    readings.attempts.as_ref().map_or(&[], |sample| &sample.attempts)
 }
 
 /// The VIP and port of clients' requests. `None` for other traffic.
@@ -214,27 +211,23 @@ pub(super) struct FirewallMonitor {
     blocked: BTreeSet<VipName>,
     clients: RecentClients,
     /// The holder's ports that no known client may use. Attempts to connect are their only evidence.
-    watched: BTreeSet<(Protocol, u16)>,
+    watched: BTreeSet<VipPort>,
 }
 
 impl FirewallMonitor {
     /// `None` if no trace is due. A fault is traced again and again, since other clients may pass.
     fn due_basis(&self, facts: &Facts, readings: &Readings) -> Option<Basis> {
-        let has_news = !self.blocked.is_empty() || !clients_attempts(facts, readings).is_empty();
+        let has_news = !self.blocked.is_empty() || !attempts(readings).is_empty();
         Basis::new(facts, readings).filter(|basis| has_news || self.traced.as_ref() != Some(basis))
     }
 
     fn recent_clients(&self, facts: &Facts, readings: &Readings) -> RecentClients {
         let members = Members::collect(&facts.state, &facts.view);
-        let table = match &readings.attempts {
-            Some(sample) => Some(&sample.table),
-            None => readings.connections.as_ref().map(|(table, _)| table),
-        };
-        let entries = table.into_iter().flat_map(|table| &table.entries);
+        let entries = readings.table().into_iter().flat_map(|table| &table.entries);
         let completed = entries.filter(|entry| entry.is_completed()).map(|entry| entry.opening);
         let served = completed.filter(|opening| members.is_client(opening.client));
         let mut recent = self.clients.clone();
-        recent.record(clients_attempts(facts, readings).into_iter(), served, facts.now);
+        recent.record(attempts(readings).iter().copied(), served, facts.now);
         recent
     }
 }
@@ -270,7 +263,7 @@ impl Monitor for FirewallMonitor {
         for (need, block) in needs(facts, &basis, &self.clients).iter().zip(&readings.blocks) {
             let Some(block) = block else { continue };
             let port = destination(&need.traffic).filter(|_| basis.holds[need.group]);
-            self.watched.extend(port.map(|(protocol, to)| (protocol, to.port())));
+            self.watched.extend(port);
             if need.awaits_attempts {
                 continue;
             }
@@ -295,7 +288,7 @@ mod tests {
     use lvs_dataplane::kernel::io::{BlockReason, address::InstalledAddress};
     use lvs_health::path_probe::Opening;
     use lvs_model::{
-        ForwardMethod, Ports, VrrpInstance, config::AgentConfig, state::fixture::name,
+        ForwardMethod, Ports, Protocol, VrrpInstance, config::AgentConfig, state::fixture::name,
     };
 
     /// The cluster uses VRRP, and d1 is MASTER.

@@ -3,7 +3,7 @@
 
 use super::monitor::{Facts, FirewallVersion, IpvsLoad, Reading, Readings, Senders};
 use crate::{
-    clients::{ClientTap, Sampler, read_table},
+    clients::{Members, Sampler, read_table},
     host::{filter_drops, filtered_interfaces},
 };
 use lvs_base::{
@@ -38,24 +38,22 @@ const SHARED_FOR: Duration = Duration::from_millis(500);
 
 type SharedCounters = Arc<OnceCell<Arc<Vec<ListedService>>>>;
 
+#[derive(Default)]
 pub(super) struct KernelReader {
-    sampler: tokio::sync::Mutex<Sampler>,
     counters: Mutex<Option<(Instant, SharedCounters)>>,
     /// Each further request would search for a module.
     lacks_nftables: AtomicBool,
 }
 
 impl KernelReader {
-    pub fn new(tap: &ClientTap) -> Self {
-        Self {
-            sampler: tap.sampler().into(),
-            counters: Mutex::default(),
-            lacks_nftables: AtomicBool::new(false),
-        }
-    }
-
     /// Adds one reading. Returns the CPU time that it took on another thread.
-    pub async fn read(&self, reading: &Reading, facts: &Facts, into: &mut Readings) -> Duration {
+    pub async fn read(
+        &self,
+        reading: &Reading,
+        facts: &Facts,
+        sampler: &mut Sampler,
+        into: &mut Readings,
+    ) -> Duration {
         let mut cost = Duration::ZERO;
         match reading {
             Reading::Counters => into.counters = self.counters().await,
@@ -65,11 +63,17 @@ impl KernelReader {
             }
             Reading::Connections => {
                 let timeouts = Ipvs::default().timeouts().await.ok().flatten();
-                into.connections = Some(slow(&mut cost, read_table).await).zip(timeouts);
+                let table = match &into.attempts {
+                    Some(sample) => sample.table.clone(),
+                    None => slow(&mut cost, read_table).await,
+                };
+                into.connections = Some(table).zip(timeouts);
             }
-            Reading::Attempts(ports) if ports.is_empty() => self.sampler.lock().await.pause(),
+            Reading::Attempts(ports) if ports.is_empty() => sampler.pause(),
             Reading::Attempts(ports) => {
-                into.attempts = self.sampler.lock().await.sample(ports.clone(), false).await;
+                let members = Members::collect(&facts.state, &facts.view);
+                into.attempts = sampler.sample_clients(ports, &members).await;
+                cost += into.attempts.as_ref().map_or(Duration::ZERO, |sample| sample.cost);
             }
             &Reading::TcpConnections(port) => {
                 let sample = slow(&mut cost, move || tcp_sockets::connections_to(port)).await;

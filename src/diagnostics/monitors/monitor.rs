@@ -94,8 +94,8 @@ pub enum Reading {
     /// Of these services.
     Servers(BTreeSet<ServiceKey>),
     Connections,
-    /// To these ports. They are watched until the next such reading.
-    Attempts(BTreeSet<(Protocol, u16)>),
+    /// Of clients, to these addresses and ports. They are watched until the next such reading.
+    Attempts(BTreeSet<(Protocol, SocketAddr)>),
     /// Of this local port.
     TcpConnections(u16),
     Firewall,
@@ -151,6 +151,14 @@ pub struct Readings {
     pub has_identity_file: Option<bool>,
     /// Of a recent write to the data directory.
     pub write_error: Option<String>,
+}
+
+impl Readings {
+    /// The sample of IPVS's connection table, from either reading that has one.
+    pub fn table(&self) -> Option<&ConnectionSample> {
+        let sampled = self.attempts.as_ref().map(|sample| &sample.table);
+        sampled.or(self.connections.as_ref().map(|(table, _)| table))
+    }
 }
 
 /// The size and use of IPVS's connection table.

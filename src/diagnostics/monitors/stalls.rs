@@ -7,7 +7,13 @@
 //!
 //! A single server can also pass its checks and yet not reach the clients, as with a wrong route.
 //! The counters hide that, so a service in use is sampled at longer intervals too.
+//!
+//! Packets that never reach IPVS leave no entry. `lost_clients` finds them by the same samples.
 
+mod lost_clients;
+mod used_ports;
+
+use self::lost_clients::LostClients;
 use super::monitor::{Fact, Facts, Monitor, Reading, Readings};
 use crate::clients::{ConnectionSample, Members};
 use lvs_base::clock::BootInstant;
@@ -95,6 +101,7 @@ pub(super) struct Stalls {
     /// The checks since the last sample that saw new connections.
     unsampled: u32,
     history: StallHistory,
+    lost: LostClients,
 }
 
 /// The ends of recent stalls. Their handshakes can stay in the table for longer than the
@@ -132,6 +139,15 @@ impl Stalls {
             self.counters.get(&now.key).is_some_and(|before| test(before, &now.counters))
         })
     }
+
+    fn new_connections(&self, readings: &Readings) -> u64 {
+        let mut count = 0;
+        for now in readings.counters.iter() {
+            let before = self.counters.get(&now.key).map_or(0, |before| before.connections);
+            count += now.counters.connections.saturating_sub(before);
+        }
+        count
+    }
 }
 
 impl Monitor for Stalls {
@@ -142,10 +158,13 @@ impl Monitor for Stalls {
         facts.active_services().next().is_some()
     }
 
-    fn needs(&self, _: &Facts, so_far: &Readings) -> Vec<Reading> {
-        let sample =
-            (self.needs_sample || self.any(so_far, may_stall)).then_some(Reading::Connections);
-        [Reading::Counters].into_iter().chain(sample).collect()
+    fn needs(&self, facts: &Facts, so_far: &Readings) -> Vec<Reading> {
+        let mut readings = vec![Reading::Counters];
+        readings.extend(self.lost.needs(facts, so_far));
+        if self.needs_sample || self.any(so_far, may_stall) {
+            readings.push(Reading::Connections);
+        }
+        readings
     }
 
     fn check(&mut self, facts: &Facts, readings: &Readings) -> Vec<Fault> {
@@ -162,8 +181,9 @@ impl Monitor for Stalls {
         self.needs_sample = self.any(readings, may_stall)
             || !found.is_empty()
             || self.unsampled >= CHECKS_PER_SAMPLE;
+        let lost = self.lost.check(facts, readings, self.new_connections(readings));
         self.counters = readings.counters.iter().map(|it| (it.key, it.counters)).collect();
-        found.into_iter().map(Fault::from).collect()
+        found.into_iter().map(Fault::from).chain(lost).collect()
     }
 }
 
@@ -198,12 +218,15 @@ impl IdleTimes {
 #[derive(Default)]
 struct ServiceTimes {
     all: IdleTimes,
+    /// Without the handshakes of addresses that have closed no connection, as in a SYN flood.
+    known: IdleTimes,
     by_server: BTreeMap<IpAddr, IdleTimes>,
 }
 
 impl ServiceTimes {
     fn stall(&self, state: &ClusterState, service: &Service) -> Option<Stall> {
-        if self.all.stall_s().is_some() {
+        let witnesses = if self.all.completed.is_empty() { &self.all } else { &self.known };
+        if witnesses.stall_s().is_some() {
             return Some(Stall::Service(service.name.clone()));
         }
         // A SYN flood leaves stuck handshakes on all servers alike.
@@ -235,6 +258,9 @@ fn stalls(
 ) -> Vec<Stall> {
     let services = ServicesByAddress::new(state, active);
     let members = Members::collect(state, view);
+    // With NAT, a server's reply to a repeated SYN can make an entry look established.
+    let closed = sample.entries.iter().filter(|entry| entry.is_closing());
+    let served: BTreeSet<IpAddr> = closed.map(|entry| entry.opening.client.ip()).collect();
     let mut by_service = BTreeMap::<&ServiceName, ServiceTimes>::new();
     for entry in sample.entries.iter().filter(|entry| members.is_client(entry.opening.client)) {
         let (Some(service), Some(idle)) =
@@ -251,6 +277,9 @@ fn stalls(
         }
         let times = by_service.entry(&service.name).or_default();
         times.all.add(entry.is_completed(), idle);
+        if served.contains(&entry.opening.client.ip()) {
+            times.known.add(entry.is_completed(), idle);
+        }
         times.by_server.entry(entry.server.ip()).or_default().add(entry.is_completed(), idle);
     }
     by_service
@@ -373,6 +402,20 @@ mod tests {
         assert_eq!(found(3, Some((false, "FIN_WAIT", 110))), 1, "it is older");
         assert_eq!(found(3, Some((true, "FIN_WAIT", 119))), 1, "it is a probe");
         assert_eq!(found(3, Some((false, "NONE", 300))), 1, "it is a template");
+    }
+
+    #[test]
+    fn strangers_stall_only_a_service_without_recent_clients() {
+        for (idle, expected) in [(5, 0), (WINDOW_S + 1, 1)] {
+            let (state, view) = healthy();
+            let mut served = entry("FIN_WAIT", 119 - idle);
+            served.ends[0].set_ip(host(201));
+            let mut entries = vec![(entry("SYN_RECV", 58), false); STUCK];
+            entries.extend([(served, false), (entry("ESTABLISHED", 800), false)]);
+            let connections = Some((ConnectionSample::new(entries), TIMEOUTS));
+            let readings = Readings { connections, ..Readings::default() };
+            assert_eq!(Stalls::default().check(&facts(state, view), &readings).len(), expected);
+        }
     }
 
     #[test]

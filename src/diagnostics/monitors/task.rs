@@ -20,7 +20,11 @@ use super::{
     thresholds::ThresholdMonitor,
     tracks::Tracks,
 };
-use crate::{board::ConditionBoard, clients::ClientTap, host::HostFacts};
+use crate::{
+    board::ConditionBoard,
+    clients::{ClientTap, Sampler},
+    host::HostFacts,
+};
 use futures_util::{FutureExt, future::join_all};
 use lvs_base::{
     budget::CpuBudget,
@@ -94,12 +98,11 @@ impl MonitorInputs {
 /// Posts all monitors' faults on `board` and their penalties on `out`, until `shutdown`.
 pub async fn run(
     inputs: MonitorInputs,
-    tap: ClientTap,
     board: ConditionBoard,
     out: watch::Sender<Penalties>,
     shutdown: CancellationToken,
 ) {
-    let reader = KernelReader::new(&tap);
+    let reader = KernelReader::default();
     let penalties = Mutex::default();
     let runner = MonitorRunner { inputs, board, out, reader, penalties, started: Instant::now() };
     let monitors = [
@@ -138,9 +141,11 @@ struct MonitorRunner {
 impl MonitorRunner {
     async fn run<M: Monitor>(&self) {
         let mut monitor = M::default();
+        // In a shared tap, a long watch of a busy port would crowd out the samples of others.
+        let mut sampler = ClientTap::default().sampler();
         let mut inputs = self.inputs.clone();
         loop {
-            let checking = self.check(&mut monitor, inputs.facts());
+            let checking = self.check(&mut monitor, &mut sampler, inputs.facts());
             let ((applies, cost_elsewhere), cost) = with_cpu_time(checking).await;
             let pause = CpuBudget::BACKGROUND.pause_after(cost + cost_elsewhere);
             let rested_at = Instant::now() + pause.max(DEBOUNCE);
@@ -155,9 +160,15 @@ impl MonitorRunner {
     }
 
     /// Returns whether the monitor applies, and the CPU time of its readings on other threads.
-    async fn check<M: Monitor>(&self, monitor: &mut M, facts: Facts) -> (bool, Duration) {
+    async fn check<M: Monitor>(
+        &self,
+        monitor: &mut M,
+        sampler: &mut Sampler,
+        facts: Facts,
+    ) -> (bool, Duration) {
         if !M::applies(&facts) {
             *monitor = M::default();
+            sampler.pause();
             self.post::<M>(Vec::new(), Vec::new());
             return (false, Duration::ZERO);
         }
@@ -167,7 +178,7 @@ impl MonitorRunner {
         while let Some(next) =
             monitor.needs(&facts, &readings).into_iter().find(|reading| !made.contains(reading))
         {
-            cost += self.reader.read(&next, &facts, &mut readings).await;
+            cost += self.reader.read(&next, &facts, sampler, &mut readings).await;
             made.push(next);
         }
         let faults = monitor.check(&facts, &readings);

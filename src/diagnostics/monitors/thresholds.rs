@@ -86,7 +86,7 @@ impl Full {
 }
 
 /// Follows `ip_vs_bind_dest` and `ip_vs_unbind_dest` in `net/netfilter/ipvs/ip_vs_conn.c`.
-fn is_full(listed: &ListedDest, was_full: bool) -> bool {
+pub(super) fn is_full(listed: &ListedDest, was_full: bool) -> bool {
     let connections = u64::from(listed.active) + u64::from(listed.inactive);
     let upper = u64::from(listed.dest.upper_threshold);
     let resumes = match listed.dest.lower_threshold {

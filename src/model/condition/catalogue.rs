@@ -244,7 +244,7 @@ catalogue! {
         effect: SomeFail,
         causes: [FAILS_PROBES, &[(VipProbeFailed, Service)]],
         severities: [Critical, Warning],
-        rating: "critical; warning for single servers or a firewall",
+        rating: "critical; warning for single servers, a firewall or a mark",
         explanation: "clients start connections that never complete: see [stalled \
             connections](#stalled-connections)",
     }

@@ -471,8 +471,7 @@ impl MemberParts {
         };
         let board = channels.conditions.clone();
         let penalties = channels.host_penalties.0.clone();
-        let tap = channels.client_tap.clone();
-        self.run("monitors", |stop| run_monitors(inputs, tap, board, penalties, stop));
+        self.run("monitors", |stop| run_monitors(inputs, board, penalties, stop));
     }
 
     fn start_vip_probes(&self, channels: &Channels) {

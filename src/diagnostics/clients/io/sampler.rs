@@ -5,17 +5,18 @@
 
 use crate::clients::{
     attempts::{AttemptSample, Attempts},
-    table::{ConnectionSample, SAMPLE},
+    table::{ConnectionSample, Members, SAMPLE},
 };
 use lvs_base::{
     clock::{BootClock, Clock},
-    tasks::blocking,
+    tasks::{blocking, cpu_time_of},
 };
 use lvs_dataplane::kernel::io::sample_connections;
 use lvs_health::path_probe::{Opening, OpeningTap};
 use lvs_model::Protocol;
 use std::{
     collections::{BTreeMap, BTreeSet},
+    net::SocketAddr,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
@@ -33,7 +34,7 @@ pub fn read_table() -> ConnectionSample {
     }
 }
 
-/// A handle to this director's tap.
+/// A handle to a tap.
 #[derive(Clone, Debug, Default)]
 pub struct ClientTap(Arc<Mutex<SharedTap>>);
 
@@ -101,14 +102,38 @@ impl Sampler {
     /// Returns `None`, and spares the table, if nobody tries these ports and `is_forced` is false.
     pub async fn sample(&mut self, ports: SampledPorts, is_forced: bool) -> Option<AttemptSample> {
         let openings = self.tap.lock().take(self.id);
+        self.resolve(ports, openings, is_forced).await
+    }
+
+    /// Like `sample`, but only for the attempts of clients, and to these addresses.
+    pub async fn sample_clients(
+        &mut self,
+        services: &BTreeSet<(Protocol, SocketAddr)>,
+        members: &Members,
+    ) -> Option<AttemptSample> {
+        let mut openings = self.tap.lock().take(self.id);
+        openings.retain(|opening| {
+            services.contains(&(opening.protocol, opening.service))
+                && members.is_client(opening.client)
+        });
+        let ports = services.iter().map(|(protocol, address)| (*protocol, address.port()));
+        self.resolve(ports.collect(), openings, false).await
+    }
+
+    async fn resolve(
+        &mut self,
+        ports: SampledPorts,
+        openings: Vec<Opening>,
+        is_forced: bool,
+    ) -> Option<AttemptSample> {
         let now = BootClock.now();
         let is_new = self.set_ports(ports);
         self.attempts.add(openings.into_iter(), now);
         if !is_forced && !is_new && self.attempts.is_idle() {
             return None;
         }
-        let table = blocking(read_table).await;
-        Some(AttemptSample { attempts: self.attempts.resolve(&table, now), table, at: now })
+        let (table, cost) = blocking(|| cpu_time_of(read_table)).await;
+        Some(AttemptSample { attempts: self.attempts.resolve(&table, now), table, at: now, cost })
     }
 
     /// Watches no port until the next sample, and forgets the attempts.

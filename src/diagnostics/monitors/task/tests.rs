@@ -40,7 +40,7 @@ async fn monitor_runs_only_while_it_applies_and_then_starts_afresh() {
         tracks: watch::channel(Arc::default()).1,
     };
     let (out, penalties) = Default::default();
-    let reader = KernelReader::new(&ClientTap::default());
+    let reader = KernelReader::default();
     let runner = MonitorRunner { inputs, board, out, reader, penalties, started: Instant::now() };
     let after = async |seconds| {
         sleep(Duration::from_secs(seconds)).await;
