@@ -30,13 +30,17 @@ show_output on d1 lvs-agent enable r1 && wait-pool r1 d1 d2 >/dev/null
 expect "r1 is back in its place" wait_until 3 both ordered
 survived reordering 250
 expect_eq expire_nodest_conn "$(on d1 sysctl -n net.ipv4.vs.expire_nodest_conn)" 1
-printf -- '-d -t %s:80 -r 10.0.0.21:80\n-a -t %s:80 -r 10.0.0.21:80 -g -w 1\n' "$VIP" "$VIP" | on d1 ipvsadm -R
+disorder() { printf -- '-d -t %s:80 -r 10.0.0.21:80\n-a -t %s:80 -r 10.0.0.21:80 -g -w 1\n' "$VIP" "$VIP" | on "$1" ipvsadm -R; }
+disorder d1
 expect "a hand edit of the order is restored" wait_until 3 ordered d1
 
 # mh remembers the former weight of a drained server, which a rebooted director never saw.
 schedule mh 'scheduler_flags = ["mh-fallback"]'
 show_output on d1 lvs-agent drain r2 && sleep 1
 first=$(mapping "http://$VIP/")
+disorder "$(holder)"
+expect "the drained server is inserted again" wait_until 3 both ordered
+expect_eq "mh with a drained server: clients after that" "$(mapping "http://$VIP/")" "$first"
 standby=$(other "$(holder)")
 power-off "$standby" && wait_until 5 not could_take "$standby" && power-on "$standby"
 wait_until 30 could_take "$standby" && show_output on "$standby" lvs-agent switchover web --wait

@@ -63,13 +63,18 @@ impl HashTables {
     ) -> Result<Vec<StepFailure>, DataPlaneError> {
         self.suspect.append(&mut ipvs.unordered);
         self.suspect.retain(|key| hashed.contains_key(key));
+        // The order comes first, because an insertion makes `mh` forget the last weight.
+        let mut failures = self.restore_order(ipvs).await?;
         let resets = self.weight_resets(hashed, tables);
-        let mut failures = if resets.is_empty() {
-            Vec::new()
-        } else {
-            ipvs.change(&resets.iter().collect::<Vec<_>>()).await
-        };
+        if !resets.is_empty() {
+            failures.extend(ipvs.change(&resets.iter().collect::<Vec<_>>()).await);
+        }
         self.record_failures(&failures);
+        Ok(failures)
+    }
+
+    async fn restore_order(&mut self, ipvs: &mut Ipvs) -> Result<Vec<StepFailure>, DataPlaneError> {
+        let mut failures = Vec::new();
         if self.last_removal.is_some_and(|at| at.elapsed() < SWEEP) {
             return Ok(failures);
         }
@@ -80,6 +85,7 @@ impl HashTables {
             let properties: BTreeMap<DestKey, Dest> = listed.into_iter().collect();
             for dest in to_reinsert(&order) {
                 let current = properties[&dest];
+                self.remembered.remove(&(*key, dest));
                 steps.extend([
                     IpvsStep::RemoveDest(*key, dest, current),
                     IpvsStep::AddDest(*key, dest, current),
