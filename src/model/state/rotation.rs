@@ -4,7 +4,8 @@
 //! Only reachable members are waited for. Others catch up on their return: they can fetch the log
 //! and a new certificate without a current gossip key or a valid certificate. One that misses a new
 //! CA needs a join token, so the rotation that follows a director's departure waits for everyone,
-//! unless no reachable director can sign with the old CA.
+//! unless no reachable director can sign with the old CA. Every new CA waits for a majority of the
+//! voters, without which no join token could be created.
 
 use super::security::{Authorities, KeyRing, MAX_AUTHORITIES, MAX_KEYS, Security};
 use crate::{Fingerprint, KeyId, NodeName};
@@ -102,6 +103,9 @@ pub struct RotationInput<'a> {
     pub departed_nodes_detached: bool,
     /// Every member is reachable, and no departed node still votes.
     pub all_present: bool,
+    /// A majority of the voters is in `live`. Raft can have a quorum without that: a voter that is
+    /// leaving still votes, but neither gossips nor takes up a new CA.
+    pub majority_present: bool,
 }
 
 /// The next rotation step. Steps are idempotent.
@@ -176,6 +180,7 @@ fn authority(input: &RotationInput, authorities: &Authorities) -> Option<Rotatio
     // A joining member is absent until it has a certificate, so the wait would never end.
     let lacks_signer = !input.live.values().any(|inventory| inventory.signs.contains(&issuing));
     if let Some(upcoming) = distributed_authority(authorities, input.live)
+        && input.majority_present
         && (input.all_present || !is_exposed || lacks_signer)
     {
         return Some(RotationStep::PromoteAuthority(upcoming));

@@ -11,7 +11,7 @@ use lvs_base::{
     clock::{BootClock, Clock},
     errors::with_sources,
 };
-use lvs_cluster::members::{RemovalCheck, key_inventory, rotation_task};
+use lvs_cluster::members::{RemovalCheck, has_majority, key_inventory, rotation_task};
 use lvs_model::{
     Fingerprint, IdentityName, NodeName, Role, Roles, TokenId,
     config::AgentConfig,
@@ -217,7 +217,9 @@ async fn finish_replacement(member: &Member) -> Result<(), AdminError> {
         if !authorities.is_issuer_exposed() {
             return Ok(());
         }
-        if let Some(new) = distributed_authority(authorities, &live) {
+        if let Some(new) = distributed_authority(authorities, &live)
+            && has_majority(&state, &member.raft().view().borrow(), &live)
+        {
             return change(member, SecurityChange::AuthorityPromoted(new)).await;
         }
         sleep(REPLACEMENT_POLL).await;

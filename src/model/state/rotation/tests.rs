@@ -60,6 +60,7 @@ fn next_step(
         authority_age: age,
         departed_nodes_detached: leavers_are_out,
         all_present: leavers_are_out,
+        majority_present: true,
     })
 }
 
@@ -239,8 +240,10 @@ fn exposed_ca_whose_key_is_lost_is_replaced_without_waiting() {
         authority_age: Duration::ZERO,
         departed_nodes_detached: true,
         all_present: false,
+        majority_present: true,
     };
     assert_eq!(next(&input), Some(RotationStep::PromoteAuthority(NEW)));
+    assert_eq!(next(&RotationInput { majority_present: false, ..input }), None);
 }
 
 #[test]
@@ -257,6 +260,7 @@ fn ca_without_live_signer_is_not_promoted() {
             authority_age: age,
             departed_nodes_detached: true,
             all_present: true,
+            majority_present: true,
         })
     };
     live.get_mut(&name("a")).unwrap().signs = [OLD].into();
@@ -440,6 +444,7 @@ impl Cluster {
             authority_age: Duration::from_secs(self.now - self.authority_since),
             departed_nodes_detached: !self.leaver_follows,
             all_present: false,
+            majority_present: true,
         })?;
         assert!(!(wanted == RotationStep::AddKey && self.leaver_follows));
         let byte = u8::try_from(self.history.len() % 256).unwrap();
