@@ -64,12 +64,15 @@ impl HashTables {
         self.suspect.append(&mut ipvs.unordered);
         self.suspect.retain(|key| hashed.contains_key(key));
         // The order comes first, because an insertion makes `mh` forget the last weight.
-        let mut failures = self.restore_order(ipvs).await?;
+        let reordered = self.restore_order(ipvs).await;
         let resets = self.weight_resets(hashed, tables);
-        if !resets.is_empty() {
-            failures.extend(ipvs.change(&resets.iter().collect::<Vec<_>>()).await);
-        }
+        let mut failures = if resets.is_empty() {
+            Vec::new()
+        } else {
+            ipvs.change(&resets.iter().collect::<Vec<_>>()).await
+        };
         self.record_failures(&failures);
+        failures.extend(reordered?);
         Ok(failures)
     }
 
