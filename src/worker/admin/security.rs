@@ -225,7 +225,9 @@ async fn finish_replacement(member: &Member) -> Result<(), AdminError> {
         sleep(REPLACEMENT_POLL).await;
     }
     Err(AdminError::NoQuorum(
-        "the new CA has not reached every reachable node: `lvs-agent status` names them".to_owned(),
+        "the new CA has not reached every reachable node, or no majority of the voters: \
+         `lvs-agent status` names the nodes that lack it or are unreachable"
+            .to_owned(),
     ))
 }
 
