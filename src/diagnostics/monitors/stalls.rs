@@ -11,21 +11,22 @@
 //! Packets that never reach IPVS leave no entry. `lost_clients` finds them by the same samples.
 
 mod lost_clients;
+mod services;
 mod used_ports;
 
-use self::lost_clients::LostClients;
+use self::{lost_clients::LostClients, services::ServicesByAddress};
 use super::monitor::{Fact, Facts, Monitor, Reading, Readings};
 use crate::clients::{ConnectionSample, Members};
 use lvs_base::clock::BootInstant;
 use lvs_cluster::gossip::ClusterView;
 use lvs_dataplane::kernel::{Counters, ServiceKey, Timeouts};
 use lvs_model::{
-    Code, Fault, Listener, Protocol, ServerName, Service, ServiceName, Subject, VipName,
+    Code, Fault, Protocol, ServerName, Service, ServiceName, Subject, VipName,
     state::{ClusterState, Target, Verdict, join_abbreviated},
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
-    net::{IpAddr, SocketAddr},
+    net::IpAddr,
     time::Duration,
 };
 
@@ -288,41 +289,6 @@ fn stalls(
         .collect()
 }
 
-/// Finds the service of a connection. An entry shows the address and port, but no firewall mark.
-struct ServicesByAddress<'a>(BTreeMap<IpAddr, Vec<&'a Service>>);
-
-impl<'a> ServicesByAddress<'a> {
-    fn new(state: &'a ClusterState, active: &BTreeSet<VipName>) -> Self {
-        let mut services = BTreeMap::<IpAddr, Vec<&Service>>::new();
-        for service in state.rules.services.values().filter(|service| active.contains(&service.vip))
-        {
-            state
-                .rules
-                .addresses_of(service)
-                .into_iter()
-                .for_each(|address| services.entry(address).or_default().push(service));
-        }
-        Self(services)
-    }
-
-    fn at(&self, vip: SocketAddr) -> Option<&'a Service> {
-        let services = self.0.get(&vip.ip())?;
-        let on_port = |port: u16| {
-            let listens = |service: &&Service| match &service.listener {
-                Listener::Ports(Protocol::Tcp, ports) => ports.contains(port),
-                _ => false,
-            };
-            services.iter().copied().find(listens)
-        };
-        // Scanners leave stuck handshakes on the closed ports of a service that takes all ports,
-        // but its clients' completed connections count against them.
-        let by_mark = || {
-            services.iter().copied().find(|service| matches!(service.listener, Listener::Mark(_)))
-        };
-        on_port(vip.port()).or_else(by_mark).or_else(|| on_port(0))
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -334,6 +300,7 @@ mod tests {
         bgp::{Announcement, Evidence, Route},
         state::fixture::{cluster, host, name},
     };
+    use std::net::SocketAddr;
 
     const TIMEOUTS: Timeouts = Timeouts { tcp: 900, tcp_fin: 120, udp: 300 };
 

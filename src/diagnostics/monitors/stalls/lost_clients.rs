@@ -1,6 +1,6 @@
 //! Feeds [`UsedPorts`] with the readings of a check, and reports the ports that it finds failing.
 
-use super::{ServicesByAddress, used_ports::UsedPorts};
+use super::{services::ServicesByAddress, used_ports::UsedPorts};
 use crate::{
     clients::Members,
     monitors::{
