@@ -40,6 +40,8 @@ echo "== The last server"
 does d1 server set http/r1 weight=0
 does d1 server set http/r1 weight=1
 all_see r1 weight 1
+# r2 judges the command by its own copy of the state.
+wait_until 20 server_is r2 r1 weight 1 || give_up "r2 does not see the weight"
 does r2 withdraw --strict
 all_see r2 state out && all_see r2 maintenance null
 for command in 'd1 drain r1' 'd1 disable r1' 'd1 weight r1 0' 'r1 maintenance on' 'r1 withdraw' 'r1 leave' \
