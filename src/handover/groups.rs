@@ -23,6 +23,12 @@ use std::{
 
 const FTP_PORT: u16 = 21;
 
+type EndpointsByGroup = BTreeMap<VipName, BTreeSet<SocketAddr>>;
+
+fn endpoints_of(endpoints: &EndpointsByGroup, groups: &GroupNames) -> BTreeSet<SocketAddr> {
+    groups.iter().filter_map(|group| endpoints.get(group)).flatten().copied().collect()
+}
+
 /// The groups that matter to one director.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Forwarded {
@@ -31,9 +37,9 @@ pub struct Forwarded {
     /// Those whose VIPs it also has on `lo`, as one of their real servers.
     pub served: GroupNames,
     /// The addresses and ports of services with `source_nat`, by group. Port 0 stands for all.
-    masqueraded: BTreeMap<VipName, BTreeSet<SocketAddr>>,
+    masqueraded: EndpointsByGroup,
     /// The servers that those services reach with `source_nat`.
-    masqueraded_servers: BTreeMap<VipName, BTreeSet<SocketAddr>>,
+    masqueraded_servers: EndpointsByGroup,
 }
 
 impl Forwarded {
@@ -48,8 +54,8 @@ impl Forwarded {
         let served = services().filter(|service| {
             node.roles.has(Role::RealServer) && state.destinations(service).any(is_here)
         });
-        let mut masqueraded = BTreeMap::<_, BTreeSet<_>>::new();
-        let mut masqueraded_servers = masqueraded.clone();
+        let mut masqueraded = EndpointsByGroup::new();
+        let mut masqueraded_servers = EndpointsByGroup::new();
         for service in services() {
             if state.destinations(service).any(|to| to.forward == ForwardMethod::SourceNat) {
                 masqueraded.entry(service.vip.clone()).or_default().extend(ends(state, service));
@@ -67,7 +73,7 @@ impl Forwarded {
 
     /// The addresses and ports of these groups' services with `source_nat`.
     pub fn masqueraded(&self, groups: &GroupNames) -> BTreeSet<SocketAddr> {
-        groups.iter().filter_map(|group| self.masqueraded.get(group)).flatten().copied().collect()
+        endpoints_of(&self.masqueraded, groups)
     }
 
     /// The servers for [`HandoverRules::strays`]. A standby has the rule in advance, because clients
@@ -78,10 +84,7 @@ impl Forwarded {
         held: &GroupNames,
         recent: &GroupNames,
     ) -> BTreeSet<SocketAddr> {
-        let servers = |groups: &GroupNames| -> BTreeSet<SocketAddr> {
-            let by_group = groups.iter().filter_map(|group| self.masqueraded_servers.get(group));
-            by_group.flatten().copied().collect()
-        };
+        let servers = |groups| endpoints_of(&self.masqueraded_servers, groups);
         &(&servers(standby) - &servers(held)) | &servers(recent)
     }
 

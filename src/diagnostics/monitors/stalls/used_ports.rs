@@ -33,7 +33,7 @@ const MAX_CLIENTS: usize = 1024;
 const MAX_PORTS: usize = 256;
 const MAX_WATCHED: usize = 32;
 
-/// What has happened since a port's last connection.
+/// The evidence of lost attempts. It is reset whenever a client of the port reaches IPVS.
 #[derive(Default)]
 struct Silence {
     /// The known clients that have tried.
@@ -259,12 +259,11 @@ mod tests {
 
     impl Site {
         fn new() -> Self {
-            let (used, now) = Default::default();
             let mut site = Self {
-                used,
+                used: UsedPorts::default(),
                 service: name("web"),
                 has_server: true,
-                now,
+                now: BootInstant::default(),
                 next_port: 1,
                 client: REGULAR,
             };
@@ -299,7 +298,8 @@ mod tests {
         fn attempts(&mut self, client: u8, fate: Fate, count: u16) {
             let mut attempts = Vec::new();
             for source in self.ports(count) {
-                let (client, service) = ((host(client), source).into(), (host(100), 443).into());
+                let client = (host(client), source).into();
+                let service = (host(100), 443).into();
                 let opening = Opening { client, service, protocol: Protocol::Tcp };
                 attempts.push(Attempt { opening, after: self.now, fate });
             }
