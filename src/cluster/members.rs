@@ -53,7 +53,7 @@ pub use io::identity::{IdentityError, NodeIdentity};
 pub use io::past::Past;
 pub use join::{JoinError, JoinSettings, UNREACHABLE_HINT, join, join_with_retries};
 pub use join_settings::{external_credentials, gossip_seeds, join_settings};
-pub use key_inventory::{has_majority, key_inventory};
+pub use key_inventory::key_inventory;
 pub use locate::listed_members;
 pub use member::{ClusterMember, MemberSettings, MemberStartError};
 pub use path_check_io::{PathFault, check_paths};

@@ -17,7 +17,10 @@ fn rotating(input: &StatusInput<'_>) -> Option<String> {
     let live = key_inventory(input.state, input.view);
     let awaited: Vec<&NodeName> = stage.pending_members(&live).collect();
     let shown: Vec<String> = awaited.iter().take(AWAITED_SHOWN).map(ToString::to_string).collect();
+    let lacks_majority = matches!(stage, RotationStage::Authority(_))
+        && !input.raft.has_live_majority(input.state, input.view);
     Some(match awaited.len() - shown.len() {
+        _ if lacks_majority => format!("{stage}, waiting for a majority of the voters"),
         _ if awaited.is_empty() => stage.to_string(),
         0 => format!("{stage}, waiting for {}", shown.join(", ")),
         more => format!("{stage}, waiting for {} and {more} more", shown.join(", ")),

@@ -386,6 +386,19 @@ fn rotation_names_the_nodes_it_waits_for() {
 }
 
 #[test]
+fn ca_rotation_names_a_missing_majority() {
+    let mut world = World::healthy();
+    world.state.security.authorities.upcoming = world.state.security.authorities.issuing;
+    let voters = world.raft.voters.clone();
+    for id in voters.iter().skip(1) {
+        let voter = world.state.node_by_id(*id).unwrap().name.to_string();
+        world.node(&voter).live = false;
+    }
+    let rotating = world.status().cluster.unwrap().security.rotating.unwrap();
+    assert!(rotating.ends_with("waiting for a majority of the voters"), "{rotating}");
+}
+
+#[test]
 fn renewal_errors_and_lost_ca_keys_are_problems() {
     let mut world = World::healthy();
     world.posted = vec![Condition::local(

@@ -1,9 +1,6 @@
 //! Collects the key inventories of reachable members.
 
-use crate::{
-    gossip::{self, ClusterView},
-    raft::RaftView,
-};
+use crate::gossip::{self, ClusterView};
 use lvs_model::{
     NodeName,
     state::{ClusterState, rotation::KeyInventory},
@@ -24,14 +21,4 @@ pub fn key_inventory(state: &ClusterState, view: &ClusterView) -> BTreeMap<NodeN
         (name.clone(), KeyInventory { keys, authorities, issuer, signs })
     })
     .collect()
-}
-
-/// Whether a majority of the voters is among these members.
-pub fn has_majority(
-    state: &ClusterState,
-    raft: &RaftView,
-    live: &BTreeMap<NodeName, KeyInventory>,
-) -> bool {
-    let voters = raft.voters.iter().filter_map(|id| state.node_by_id(*id));
-    voters.filter(|voter| live.contains_key(&voter.name)).count() > raft.voters.len() / 2
 }

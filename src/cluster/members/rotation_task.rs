@@ -1,7 +1,7 @@
 //! On the leader, proposes the next step of a key or CA rotation, and starts one after a node that
 //! knows the gossip key or a CA's key has left.
 
-use super::key_inventory::{has_majority, key_inventory};
+use super::key_inventory::key_inventory;
 use crate::{
     gossip::ClusterView,
     io::BootClock,
@@ -143,7 +143,7 @@ fn next_step(
         key_age: age(ages.key.as_ref(), now),
         authority_age: age(ages.authority.as_ref(), now),
         departed_nodes_detached: followers().all(|id| state.node_by_id(*id).is_some()),
-        majority_present: has_majority(state, raft_view, &live),
+        majority_present: raft_view.has_live_majority(state, view),
         all_present: live.len() == state.nodes.len()
             && raft_view.voters.iter().all(|id| state.node_by_id(*id).is_some()),
     })

@@ -1,6 +1,7 @@
 //! This node's view of Raft, as published to the rest of the worker.
 
-use lvs_model::NodeId;
+use crate::gossip::ClusterView;
+use lvs_model::{NodeId, state::ClusterState};
 use std::collections::BTreeSet;
 
 /// This node's view of Raft: leader, voters and quorum.
@@ -25,4 +26,13 @@ pub struct RaftView {
     pub refused: Option<String>,
     /// Set while certificates keep this node out of its cluster, with one of the TLS errors.
     pub untrusted: Option<String>,
+}
+
+impl RaftView {
+    /// Whether gossip shows a majority of the voters as reachable.
+    pub fn has_live_majority(&self, state: &ClusterState, view: &ClusterView) -> bool {
+        let voters = self.voters.iter().filter_map(|id| state.node_by_id(*id));
+        let live = voters.filter(|voter| view.nodes.get(&voter.name).is_some_and(|seen| seen.live));
+        live.count() > self.voters.len() / 2
+    }
 }

@@ -167,8 +167,7 @@ pub(super) fn released_groups(input: &StatusInput<'_>, vips: &[VipStatus]) -> Ve
 }
 
 fn has_majority(input: &StatusInput<'_>) -> bool {
-    let voters = input.raft.voters.iter().filter_map(|id| input.state.node_by_id(*id));
-    voters.filter(|node| is_live(input, node)).count() * 2 > input.raft.voters.len()
+    input.raft.has_live_majority(input.state, input.view)
 }
 
 fn is_live(input: &StatusInput<'_>, node: &NodeRecord) -> bool {

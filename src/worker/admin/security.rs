@@ -11,7 +11,7 @@ use lvs_base::{
     clock::{BootClock, Clock},
     errors::with_sources,
 };
-use lvs_cluster::members::{RemovalCheck, has_majority, key_inventory, rotation_task};
+use lvs_cluster::members::{RemovalCheck, key_inventory, rotation_task};
 use lvs_model::{
     Fingerprint, IdentityName, NodeName, Role, Roles, TokenId,
     config::AgentConfig,
@@ -213,12 +213,13 @@ async fn finish_replacement(member: &Member) -> Result<(), AdminError> {
     while Instant::now() < until {
         let state = member.state();
         let authorities = &state.security.authorities;
-        let live = key_inventory(&state, &member.view());
+        let view = member.view();
+        let live = key_inventory(&state, &view);
         if !authorities.is_issuer_exposed() {
             return Ok(());
         }
         if let Some(new) = distributed_authority(authorities, &live)
-            && has_majority(&state, &member.raft().view().borrow(), &live)
+            && member.raft().view().borrow().has_live_majority(&state, &view)
         {
             return change(member, SecurityChange::AuthorityPromoted(new)).await;
         }

@@ -254,7 +254,8 @@ impl Builder<'_> {
     }
 
     /// Conntrack sees an invalid segment again after IPVS, and takes it for a flow to the server
-    /// itself. Only the output hook can tell it from a routed flow, and only its source from a health check.
+    /// itself. Only the output hook can tell it from a routed flow, and only its source from a
+    /// health check.
     fn masquerade_strays(&mut self) {
         const FLOW: SetKey = &[Saddr, Sport, Daddr, Dport];
         let servers = self.endpoints(&self.rules.strays);
