@@ -6,8 +6,8 @@ use crate::{
     state::{FailureKind, Verdict},
 };
 
-/// The mildest kind that more than half of the down votes give or undercut. The server's own agent
-/// can only make it worse. `None` if no vote has a kind.
+/// The median kind of the down votes. The server's own agent can only make it worse. `None` if no
+/// vote has a kind.
 pub(super) fn failure_kind(
     service: &Service,
     server: &RealServer,
@@ -19,7 +19,7 @@ pub(super) fn failure_kind(
     let mut kinds: Vec<FailureKind> =
         observations.filter_map(|observed| observed.reason.notes().failure).collect();
     kinds.sort_unstable();
-    let by_checkers = kinds.get(kinds.len() / 2).copied();
+    let by_checkers = median(&kinds);
     if own.is_empty() {
         return by_checkers;
     }
@@ -39,6 +39,14 @@ pub(super) fn failure_kind(
     } else {
         by_checkers.max(Some(FailureKind::Stopped))
     }
+}
+
+/// The worse kind wins a tie, except that `Slow` wins against `Unhealthy`: a full queue can turn one
+/// checker away by chance, but a server that refuses on purpose refuses all.
+fn median(sorted: &[FailureKind]) -> Option<FailureKind> {
+    let upper = *sorted.get(sorted.len() / 2)?;
+    let lower = sorted[(sorted.len() - 1) / 2];
+    Some(if upper == FailureKind::Unhealthy { lower } else { upper })
 }
 
 #[cfg(test)]
@@ -78,6 +86,13 @@ mod tests {
         assert_eq!(kind(&[Silent, Slow, Silent], None, false), Some(Silent));
         assert_eq!(kind(&[Slow, Hung], None, false), Some(Hung));
         assert_eq!(kind(&[], None, false), None);
+    }
+
+    #[test]
+    fn full_queue_wins_a_tie_against_a_wrong_response() {
+        assert_eq!(kind(&[Unhealthy, Slow], None, false), Some(Slow));
+        assert_eq!(kind(&[Unhealthy, Slow, Unhealthy], None, false), Some(Unhealthy));
+        assert_eq!(kind(&[Unready, Slow], None, false), Some(Unready));
     }
 
     #[test]
