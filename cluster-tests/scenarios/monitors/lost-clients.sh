@@ -1,7 +1,7 @@
 #!/bin/bash
 # The clients of a port no longer reach IPVS, for a reason that neither probes nor the agent's
 # reading of nftables can find. `health` warns, also if the connection table is too large to read.
-# lab: --packages nft:nftables,iptables-legacy:iptables
+# lab: --packages nft:nftables,iptables-legacy:iptables -- a busy VIP has to fill the connection table
 . "$(dirname "$0")/../lib.sh"
 . "$(dirname "$0")/../lib/services.sh"
 
@@ -59,3 +59,16 @@ expect "the table was larger than a sample" is_large
 legacy -D 10.0.0.10
 POLL=1 expect "it ends with the repair" wait_until 12 is_ok
 end clients
+
+echo "== A quiet VIP is shut out, beside a busy one on the same port"
+BUSY=10.0.0.101
+applied two < <(group "$VIP" $BUSY && service shop 'port = 80' && server r1 && server r2 &&
+  service busy 'port = 80' "addresses = [\"$BUSY\"]" && server r1 && server r2)
+start clients on c probe http "http://$VIP/" --every 100 --timeout 500 --for 200
+start busy on c probe http "http://$BUSY/" --every 4 --for 200
+sleep 30
+expect "health is OK while both are served" is_ok
+on "$active" iptables-legacy -A INPUT -s 10.0.0.10 -d "$VIP" -j DROP
+POLL=1 expect "a warning names the port" wait_until 35 is_warned
+expect "the table was larger than a sample" is_large
+end clients busy

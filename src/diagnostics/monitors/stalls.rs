@@ -141,13 +141,16 @@ impl Stalls {
         })
     }
 
-    fn new_connections(&self, readings: &Readings) -> u64 {
-        let mut count = 0;
+    /// Of the services that have any.
+    fn new_connections(&self, readings: &Readings) -> BTreeMap<ServiceKey, u64> {
+        let mut counts = BTreeMap::new();
         for now in readings.counters.iter() {
             let before = self.counters.get(&now.key).map_or(0, |before| before.connections);
-            count += now.counters.connections.saturating_sub(before);
+            if now.counters.connections > before {
+                counts.insert(now.key, now.counters.connections - before);
+            }
         }
-        count
+        counts
     }
 }
 
@@ -182,7 +185,7 @@ impl Monitor for Stalls {
         self.needs_sample = self.any(readings, may_stall)
             || !found.is_empty()
             || self.unsampled >= CHECKS_PER_SAMPLE;
-        let lost = self.lost.check(facts, readings, self.new_connections(readings));
+        let lost = self.lost.check(facts, readings, &self.new_connections(readings));
         self.counters = readings.counters.iter().map(|it| (it.key, it.counters)).collect();
         found.into_iter().map(Fault::from).chain(lost).collect()
     }

@@ -12,7 +12,7 @@ use lvs_base::{
     tasks::{blocking, cpu_time_of},
 };
 use lvs_dataplane::kernel::io::sample_connections;
-use lvs_health::path_probe::{Opening, OpeningTap};
+use lvs_health::path_probe::{Opening, OpeningTap, TappedPort};
 use lvs_model::Protocol;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -23,7 +23,7 @@ use std::{
 /// Openings that are kept for one sampler. Under load they are the earliest since its last sample.
 const MAX_QUEUED: usize = 1024;
 
-type SampledPorts = BTreeSet<(Protocol, u16)>;
+type SampledPorts = BTreeSet<TappedPort>;
 
 /// Reads the start of the table. Call this on the blocking pool.
 pub fn read_table() -> ConnectionSample {
@@ -65,8 +65,8 @@ impl SharedTap {
     fn take(&mut self, id: u64) -> Vec<Opening> {
         for opening in self.socket.iter().flat_map(OpeningTap::take) {
             for (ports, queue) in self.queues.values_mut() {
-                let is_wanted = ports.contains(&(opening.protocol, opening.service.port()));
-                queue.extend((is_wanted && queue.len() < MAX_QUEUED).then_some(opening));
+                queue
+                    .extend((opening.is_for(ports) && queue.len() < MAX_QUEUED).then_some(opening));
             }
         }
         self.queues.get_mut(&id).map(|(_, queue)| std::mem::take(queue)).unwrap_or_default()
@@ -100,9 +100,14 @@ pub struct Sampler {
 
 impl Sampler {
     /// Returns `None`, and spares the table, if nobody tries these ports and `is_forced` is false.
-    pub async fn sample(&mut self, ports: SampledPorts, is_forced: bool) -> Option<AttemptSample> {
+    pub async fn sample(
+        &mut self,
+        ports: BTreeSet<(Protocol, u16)>,
+        is_forced: bool,
+    ) -> Option<AttemptSample> {
         let openings = self.tap.lock().take(self.id);
-        self.resolve(ports, openings, is_forced).await
+        let tapped = |(protocol, port)| TappedPort { protocol, port, address: None };
+        self.resolve(ports.into_iter().map(tapped).collect(), openings, is_forced).await
     }
 
     /// Like `sample`, but only for the attempts of clients, and to these addresses.
@@ -111,13 +116,17 @@ impl Sampler {
         services: &BTreeSet<(Protocol, SocketAddr)>,
         members: &Members,
     ) -> Option<AttemptSample> {
+        let mut ports = SampledPorts::new();
+        for &(protocol, service) in services {
+            ports.insert(TappedPort {
+                protocol,
+                port: service.port(),
+                address: Some(service.ip()),
+            });
+        }
         let mut openings = self.tap.lock().take(self.id);
-        openings.retain(|opening| {
-            services.contains(&(opening.protocol, opening.service))
-                && members.is_client(opening.client)
-        });
-        let ports = services.iter().map(|(protocol, address)| (*protocol, address.port()));
-        self.resolve(ports.collect(), openings, false).await
+        openings.retain(|opening| opening.is_for(&ports) && members.is_client(opening.client));
+        self.resolve(ports, openings, false).await
     }
 
     async fn resolve(

@@ -9,11 +9,14 @@ use crate::{
     },
 };
 use lvs_dataplane::{
-    kernel::{Family, ListedDest, Listing},
+    kernel::{Family, ListedDest, Listing, ServiceKey},
     reconcile::{listed_services, service_keys},
 };
 use lvs_model::{Code, Fault, Protocol, Service, ServiceName, Subject, state::ClusterState};
-use std::{collections::BTreeSet, net::SocketAddr};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::SocketAddr,
+};
 
 fn clients_lost(facts: &Facts, service: &ServiceName, address: SocketAddr) -> Fault {
     let me = &facts.config.node;
@@ -48,7 +51,12 @@ impl LostClients {
     }
 
     /// IPVS has counted `connections` since the previous check.
-    pub fn check(&mut self, facts: &Facts, readings: &Readings, connections: u64) -> Vec<Fault> {
+    pub fn check(
+        &mut self,
+        facts: &Facts,
+        readings: &Readings,
+        connections: &BTreeMap<ServiceKey, u64>,
+    ) -> Vec<Fault> {
         self.0.count(connections, facts.now);
         if let Some((sample, listing)) = readings.attempts.as_ref().zip(readings.servers.as_ref()) {
             let mut refusing = BTreeSet::new();

@@ -5,6 +5,7 @@
 
 use crate::clients::{Attempt, ConnectionEntry, ConnectionSample, Fate};
 use lvs_base::clock::BootInstant;
+use lvs_dataplane::kernel::{Family, ServiceKey};
 use lvs_health::path_probe::Opening;
 use lvs_model::{Protocol, ServiceName};
 use std::{
@@ -45,6 +46,8 @@ struct Silence {
     /// The new connections of all services, and those of them that the samples had.
     counted: u64,
     sampled: u64,
+    /// The new connections of the services that may take the port's clients, since it fell silent.
+    own_counted: u64,
     /// The verdict follows the attempts by one check, because IPVS's counters lag.
     is_proven: bool,
 }
@@ -52,7 +55,7 @@ struct Silence {
 impl Silence {
     fn shows_loss(&self) -> bool {
         let unseen = self.unseen.len() as u64;
-        let exceeds_counters = unseen > 2 * self.counted;
+        let exceeds_counters = unseen > 2 * self.own_counted;
         let is_missed_by_samples = unseen * self.sampled >= MIN_EXPECTED * self.counted;
         // The counters stand still while `run_estimation` is off.
         let is_comparable = self.unseen.len() >= MIN_ATTEMPTS && self.counted > 0;
@@ -79,6 +82,10 @@ impl UsedPort {
             silence: Silence::default(),
         }
     }
+
+    fn is_silent(&self, now: BootInstant) -> bool {
+        now >= self.connected_at + SILENT_AFTER
+    }
 }
 
 #[derive(Default)]
@@ -89,11 +96,15 @@ pub(super) struct UsedPorts {
 }
 
 impl UsedPorts {
-    /// Begins a check. IPVS has counted this many connections since the previous one.
-    pub fn count(&mut self, connections: u64, now: BootInstant) {
+    /// Begins a check, with the connections that each IPVS service has counted since the previous one.
+    pub fn count(&mut self, connections: &BTreeMap<ServiceKey, u64>, now: BootInstant) {
         self.ports.retain(|_, port| now < port.tried_at + FORGOTTEN_AFTER);
-        for port in self.ports.values_mut() {
-            port.silence.counted += connections;
+        let total: u64 = connections.values().sum();
+        for (address, port) in &mut self.ports {
+            port.silence.counted += total;
+            if port.is_silent(now) {
+                port.silence.own_counted += counted_for(*address, connections);
+            }
             let enough = port.clients.len().div_ceil(2).min(MANY_CLIENTS);
             port.silence.is_proven |=
                 port.silence.clients.len() >= enough && port.silence.shows_loss();
@@ -197,7 +208,7 @@ impl UsedPorts {
     /// The ports whose attempts to connect are needed.
     pub fn watched(&self, now: BootInstant) -> impl Iterator<Item = (SocketAddr, &ServiceName)> {
         let mut silent: Vec<_> = self.ports.iter().collect();
-        silent.retain(|(_, port)| now >= port.connected_at + SILENT_AFTER);
+        silent.retain(|(_, port)| port.is_silent(now));
         // Ports that open on demand, as in passive FTP, have high numbers.
         silent.sort_by_key(|(address, _)| address.port());
         silent.into_iter().take(MAX_WATCHED).map(|(address, port)| (*address, &port.service))
@@ -213,6 +224,17 @@ impl UsedPorts {
         }
         failing
     }
+}
+
+/// The connections of the IPVS services that may take the clients of `address`.
+fn counted_for(address: SocketAddr, connections: &BTreeMap<ServiceKey, u64>) -> u64 {
+    let may_take = |key: &ServiceKey| match *key {
+        ServiceKey::Address { protocol, address: vip, port } => {
+            protocol == Protocol::Tcp && vip == address.ip() && [0, address.port()].contains(&port)
+        }
+        ServiceKey::Mark { family, .. } => family == Family::from_address(&address.ip()),
+    };
+    connections.iter().filter(|(key, _)| may_take(key)).map(|(_, count)| count).sum()
 }
 
 fn is_closed(entry: &ConnectionEntry) -> bool {
@@ -308,8 +330,16 @@ mod tests {
         }
 
         fn fails_after(&mut self, seconds: u64, connections: u64) -> bool {
+            self.fails_beside(
+                ServiceKey::Mark { mark: 1, family: Family::V4 },
+                seconds,
+                connections,
+            )
+        }
+
+        fn fails_beside(&mut self, busy: ServiceKey, seconds: u64, connections: u64) -> bool {
             self.now = self.now + Duration::from_secs(seconds);
-            self.used.count(connections, self.now);
+            self.used.count(&[(busy, connections)].into(), self.now);
             !self.used.failing(self.now).is_empty()
         }
     }
@@ -380,6 +410,18 @@ mod tests {
             site.attempts(REGULAR, Fate::Unseen, unseen);
             assert_eq!(site.fails_after(2, counted), fails, "{unseen} {counted} {sampled}");
             assert_eq!(site.fails_after(2, 9999), fails, "the verdict stays");
+        }
+    }
+
+    #[test]
+    fn busy_neighbour_does_not_hide_a_quiet_port() {
+        for (vip, port, fails) in
+            [(100, 80, true), (101, 443, true), (100, 443, false), (100, 0, false)]
+        {
+            let mut site = Site::new();
+            site.attempts(REGULAR, Fate::Unseen, 5);
+            let busy = ServiceKey::Address { protocol: Protocol::Tcp, address: host(vip), port };
+            assert_eq!(site.fails_beside(busy, 2, 1000), fails, "{busy}");
         }
     }
 

@@ -25,6 +25,10 @@ const LOAD_HALF: u16 = 0x28;
 const LOAD_BYTE: u16 = 0x30;
 const LOAD_HALF_AFTER_X: u16 = 0x48;
 const LOAD_BYTE_AFTER_X: u16 = 0x50;
+const LOAD_STORED: u16 = 0x60;
+const STORE: u16 = 0x02;
+const COPY_TO_X: u16 = 0x07;
+const COPY_FROM_X: u16 = 0x87;
 const SET_X: u16 = 0x01;
 const SET_X_TO_IPV4_LENGTH: u16 = 0xb1;
 const AND: u16 = 0x54;
@@ -46,6 +50,22 @@ pub struct Opening {
     pub protocol: Protocol,
 }
 
+/// A port of one address, or of all addresses.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct TappedPort {
+    pub protocol: Protocol,
+    pub port: u16,
+    pub address: Option<IpAddr>,
+}
+
+impl Opening {
+    pub fn is_for(&self, ports: &BTreeSet<TappedPort>) -> bool {
+        let tapped =
+            |address| TappedPort { protocol: self.protocol, port: self.service.port(), address };
+        ports.contains(&tapped(None)) || ports.contains(&tapped(Some(self.service.ip())))
+    }
+}
+
 /// Receives the SYNs and datagrams for some ports, on all Ethernet interfaces.
 #[derive(Debug)]
 pub struct OpeningTap(PacketSocket);
@@ -53,7 +73,7 @@ pub struct OpeningTap(PacketSocket);
 impl OpeningTap {
     /// # Errors
     /// Any socket error. This needs `CAP_NET_RAW`.
-    pub fn open(ports: &BTreeSet<(Protocol, u16)>) -> io::Result<Self> {
+    pub fn open(ports: &BTreeSet<TappedPort>) -> io::Result<Self> {
         let tap = Self(PacketSocket::open()?);
         tap.set_ports(ports)?;
         // Old kernels lack the option.
@@ -64,7 +84,7 @@ impl OpeningTap {
 
     /// # Errors
     /// The kernel refuses the filter.
-    pub fn set_ports(&self, ports: &BTreeSet<(Protocol, u16)>) -> io::Result<()> {
+    pub fn set_ports(&self, ports: &BTreeSet<TappedPort>) -> io::Result<()> {
         self.0.attach_filter(&filter(ports))
     }
 
@@ -95,7 +115,17 @@ fn opening(frame: &[u8]) -> Option<Opening> {
     Some(Opening { client: (from, source).into(), service: (to, destination).into(), protocol })
 }
 
-fn filter(ports: &BTreeSet<(Protocol, u16)>) -> Vec<SockFilter> {
+fn last_word(address: IpAddr) -> u32 {
+    match address {
+        IpAddr::V4(address) => address.to_bits(),
+        IpAddr::V6(address) => {
+            let [.., a, b, c, d] = address.octets();
+            u32::from_be_bytes([a, b, c, d])
+        }
+    }
+}
+
+fn filter(ports: &BTreeSet<TappedPort>) -> Vec<SockFilter> {
     let step = SockFilter::new;
     let pass = || step(RETURN, 0, 0, HEAD_BYTES.into());
     let mut program = vec![
@@ -128,9 +158,30 @@ fn filter(ports: &BTreeSet<(Protocol, u16)>) -> Vec<SockFilter> {
         program.push(pass());
         return program;
     }
-    for (protocol, port) in ports {
+    // Keep the port in X, and store the last word of the destination address.
+    program.extend([
+        step(COPY_TO_X, 0, 0, 0),
+        step(LOAD_HALF, 0, 0, 12),
+        step(JUMP_IF_EQUAL, 0, 2, 0x0800),
+        step(LOAD_WORD, 0, 0, 30),
+        step(JUMP, 0, 0, 1),
+        step(LOAD_WORD, 0, 0, 50),
+        step(STORE, 0, 0, 0),
+        step(COPY_FROM_X, 0, 0, 0),
+    ]);
+    for TappedPort { protocol, port, address } in ports {
         let bit = if *protocol == Protocol::Udp { UDP_BIT } else { 0 };
-        program.extend([step(JUMP_IF_EQUAL, 0, 1, bit | u32::from(*port)), pass()]);
+        let port = bit | u32::from(*port);
+        match address {
+            None => program.extend([step(JUMP_IF_EQUAL, 0, 1, port), pass()]),
+            Some(address) => program.extend([
+                step(JUMP_IF_EQUAL, 0, 4, port),
+                step(LOAD_STORED, 0, 0, 0),
+                step(JUMP_IF_EQUAL, 0, 1, last_word(*address)),
+                pass(),
+                step(COPY_FROM_X, 0, 0, 0),
+            ]),
+        }
     }
     program.push(step(RETURN, 0, 0, 0));
     program
@@ -148,8 +199,15 @@ mod tests {
     #[test]
     fn only_syns_and_datagrams_for_the_ports_are_seen() {
         let (sender, receiver) = Socket::pair(Domain::UNIX, Type::DGRAM, None).unwrap();
-        let ports = [(Protocol::Tcp, 80), (Protocol::Udp, 53)].into();
-        receiver.attach_filter(&filter(&ports)).unwrap();
+        let ports = [
+            (Protocol::Tcp, 25, Some(IpAddr::from([192, 0, 2, 101]))),
+            (Protocol::Tcp, 80, None),
+            (Protocol::Udp, 53, Some(IpAddr::from([192, 0, 2, 99]))),
+            (Protocol::Udp, 53, Some(IpAddr::from([192, 0, 2, 100]))),
+            (Protocol::Udp, 53, Some(IpAddr::from([2; 16]))),
+        ];
+        let ports = ports.map(|(protocol, port, address)| TappedPort { protocol, port, address });
+        receiver.attach_filter(&filter(&ports.into())).unwrap();
         receiver.set_nonblocking(true).unwrap();
         let seen = |packet: &[u8]| {
             sender.send(&frame(Mac([1; 6]), Mac([2; 6]), packet)).unwrap();
@@ -160,7 +218,7 @@ mod tests {
         let v4 = || PacketBuilder::ipv4([192, 0, 2, 10], [192, 0, 2, 100], 64);
         let v6 = || PacketBuilder::ipv6([1; 16], [2; 16], 64);
         let both: [fn() -> PacketBuilderStep<IpHeaders>; 2] = [v4, v6];
-        for (ip, port) in both.into_iter().flat_map(|ip| [(ip, 80), (ip, 53)]) {
+        for (ip, port) in both.into_iter().flat_map(|ip| [(ip, 25), (ip, 80), (ip, 53)]) {
             let [mut syn, mut reply, mut datagram] = [const { Vec::new() }; 3];
             ip().tcp(7, port, 5, 100).syn().write(&mut syn, &[]).unwrap();
             ip().tcp(7, port, 5, 100).syn().ack(1).write(&mut reply, &[]).unwrap();
