@@ -3,6 +3,7 @@
 mod facts;
 mod interface_problem;
 mod io;
+mod local_clients;
 mod peer_interface;
 mod task;
 pub mod traffic;

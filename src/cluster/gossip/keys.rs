@@ -16,6 +16,7 @@
 //! | `track/NAME` | JSON of the `TrackReport` |
 //! | `net` | JSON of [`NodeNetwork`] |
 //! | `vs` | `NAME…`: the IPVS sysctls that exist on a director |
+//! | `used/VIP:PORT` | `ADDRESS…` of a few recent clients of a program on the director |
 //! | `lan/INTERFACE` | `MAC NETWORK…` |
 //! | `arp/ADDRESS` | `MAC…` that answer for another node's VIP, unless only the holder does |
 //! | `stale/ADDRESS` | `GATEWAY` that has a stale neighbour entry for this node's VIP |
@@ -117,6 +118,10 @@ pub fn entries(node_state: &NodeState) -> (BTreeMap<String, String>, Vec<String>
     all.extend(sysctls.map(|names| {
         ("vs".to_owned(), names.iter().map(String::as_str).collect::<Vec<_>>().join(" "))
     }));
+    for (port, clients) in node_state.network.iter().flat_map(|network| &network.local_clients) {
+        let clients: Vec<String> = clients.iter().map(ToString::to_string).collect();
+        all.insert(format!("used/{port}"), clients.join(" "));
+    }
     let announcements = node_state.announcements.iter();
     all.extend(announcements.map(|(vip, own)| (format!("bgp/{vip}"), announcement_text(own))));
     all.extend(node_state.tracks.iter().map(|(name, track)| {
@@ -218,7 +223,11 @@ fn read_entry(view: &mut NodeView, key: &str, value: &str) -> Option<()> {
                     .filter(NodeNetwork::is_valid_gossip)?,
             );
         }
-        // Sorts after `net`, so the network is already set.
+        // These sort after `net`, so the network is already set.
+        ["used", port] => {
+            let clients = value.split(' ').map(str::parse).collect::<Result<_, _>>().ok()?;
+            view.network.as_mut()?.local_clients.insert(port.parse().ok()?, clients);
+        }
         ["vs"] => view.network.as_mut()?.ipvs_sysctls = value.split(' ').map(one_line).collect(),
         [kind @ ("lan" | "arp" | "stale"), of] => {
             neighbours::read_entry(&mut view.neighbours, kind, of, value)?

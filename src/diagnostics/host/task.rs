@@ -4,6 +4,7 @@
 use super::{
     facts::HostFacts,
     io::settings::{obstacles, relevant_lans},
+    local_clients::LocalClients,
 };
 use lvs_base::{
     budget::CpuBudget,
@@ -20,7 +21,13 @@ use lvs_dataplane::kernel::io::{
     has_ipv4_default_route, ipvs_sysctls, node_network, tcp_sockets,
 };
 use lvs_model::{NodeNetwork, Role, config::AgentConfig, state::ClusterState};
-use std::{future::pending, net::SocketAddr, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeSet,
+    future::pending,
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+    time::Duration,
+};
 use tokio::{
     sync::watch,
     time::{Instant, sleep, sleep_until},
@@ -53,6 +60,8 @@ pub struct HostWatch {
     /// The time of the next reading; `None` means now.
     links_due: Option<Instant>,
     listeners_due: Option<Instant>,
+    clients_due: Option<Instant>,
+    clients: LocalClients,
     /// The CPU time of the last reading of the LANs, which runs on another thread.
     lans_cost: Duration,
     failing: LogThrottles<()>,
@@ -73,6 +82,8 @@ impl HostWatch {
             modules: Modules::default(),
             links_due: None,
             listeners_due: None,
+            clients_due: None,
+            clients: LocalClients::default(),
             lans_cost: Duration::ZERO,
             failing: LogThrottles::default(),
         };
@@ -131,7 +142,12 @@ impl HostWatch {
             self.listeners_due = Some(now + MAX_AGE);
             read_listeners(&mut facts, &state, &config);
         }
+        if self.clients_due <= Some(now) {
+            let cost = self.read_clients(&facts, &state).await;
+            self.clients_due = Some(now + MAX_AGE.max(REREAD_BUDGET.pause_after(cost)));
+        }
         if let Some(network) = &mut facts.network {
+            network.local_clients = self.clients.by_port();
             network.missing_modules.clone_from(self.modules.missing());
             if config.roles.has(Role::Director) {
                 network.ipvs_sysctls = ipvs_sysctls();
@@ -142,6 +158,26 @@ impl HostWatch {
         let forwards = is_director && !state.rules.services.is_empty();
         facts.has_default_route = forwards.then(has_ipv4_default_route).and_then(Result::ok);
         send_if_changed(&self.out, Arc::new(facts));
+    }
+
+    /// Samples the connections on the VIPs of groups without services. Returns the CPU time taken.
+    async fn read_clients(&mut self, facts: &HostFacts, state: &ClusterState) -> Duration {
+        let own: BTreeSet<IpAddr> = facts.addresses.iter().map(|own| own.address).collect();
+        let vips = state.rules.groups_without_services().flat_map(|group| &group.addresses);
+        let held: Vec<IpAddr> = vips.filter(|vip| own.contains(vip)).copied().collect();
+        let mut sockets = Vec::new();
+        let mut cost = Duration::ZERO;
+        if !held.is_empty() && !facts.listeners.is_empty() {
+            let read = move || tcp_sockets::recent_connections_on(&held);
+            let (sample, took) = blocking(move || cpu_time_of(read)).await;
+            sockets = sample.unwrap_or_default().entries;
+            cost = took;
+        }
+        let members: BTreeSet<IpAddr> = state.nodes.values().map(|node| node.addr.ip()).collect();
+        let ends = sockets.iter().map(|socket| (socket.ends.local, socket.ends.peer.ip()));
+        let of_clients = ends.filter(|(_, peer)| !own.contains(peer) && !members.contains(peer));
+        self.clients.record(of_clients, &facts.listeners, BootClock.now());
+        cost
     }
 
     fn max_age_of_links(&self, facts: &HostFacts) -> Duration {

@@ -14,8 +14,9 @@ use crate::{
 };
 use lvs_cluster::directors::Unable;
 use lvs_dataplane::kernel::io::{Block, ConntrackState};
+use lvs_health::path_probe::Opening;
 use lvs_model::{
-    Code, Fault, GroupMode, Listener, Service, ServiceName, Subject, VipGroup, VipName,
+    Code, Fault, GroupMode, Listener, Protocol, Service, ServiceName, Subject, VipGroup, VipName,
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -53,9 +54,10 @@ impl Need<'_> {
             TrafficKind::Responses => "the responses of its NAT servers".to_owned(),
             TrafficKind::Ordinary | TrafficKind::OneWay => self.traffic.opening.to_string(),
         };
-        let what = match self.service {
-            Some(service) => format!("service {service}"),
-            None => format!("VIP {group}"),
+        // `doctor` knows only the ports that the cluster file names.
+        let (what, fix) = match self.service {
+            Some(service) => (format!("service {service}"), fix),
+            None => (format!("VIP {group}"), format!("allow {dropped} in the firewall of {me}")),
         };
         if facts.view.holds(me, group) {
             let message = format!(
@@ -157,7 +159,40 @@ fn needs<'a>(facts: &'a Facts, basis: &Basis, recent: &RecentClients) -> Vec<Nee
             }
         }
     }
+    // They also show which ports the programs behind a group without services use.
+    for group in rules.groups_without_services() {
+        if !basis.holds.contains_key(&group.name) {
+            continue;
+        }
+        let vips = group.addresses.iter().filter(|vip| is_placed(group.interface_of(**vip), **vip));
+        for port @ (protocol, to) in vips.flat_map(|vip| recent.served_ports(*vip)) {
+            let Some(clients) = recent.of(port) else { continue };
+            let mut traffic = node.requests(group, one_port(protocol, to.port()), to.ip());
+            traffic.packet.may_be_redirected = true;
+            needs.push(Need {
+                group: &group.name,
+                service: None,
+                traffic,
+                senders: Senders::Clients(clients.clone()),
+                awaits_attempts: false,
+            });
+        }
+    }
     needs
+}
+
+/// The clients that programs on the reachable directors have lately served on a VIP.
+fn local_clients(facts: &Facts) -> BTreeSet<Opening> {
+    let mut openings = BTreeSet::new();
+    let live = facts.view.nodes.values().filter(|node| node.live);
+    for (service, clients) in live.flat_map(|node| &node.network).flat_map(|net| &net.local_clients)
+    {
+        for client in clients {
+            let client = SocketAddr::new(*client, 0);
+            openings.insert(Opening { client, service: *service, protocol: Protocol::Tcp });
+        }
+    }
+    openings
 }
 
 fn may_serve(service: &Service, (protocol, to): VipPort) -> bool {
@@ -189,6 +224,7 @@ struct Basis {
     holds: BTreeMap<VipName, bool>,
     has_other_directors: bool,
     host: Arc<HostFacts>,
+    local_clients: BTreeSet<Opening>,
 }
 
 impl Basis {
@@ -200,6 +236,7 @@ impl Basis {
             holds: own_groups(facts).map(|group| (group.name.clone(), holds(group))).collect(),
             has_other_directors: facts.state.directors().nth(1).is_some(),
             host: facts.host.clone(),
+            local_clients: local_clients(facts),
         })
     }
 }
@@ -225,7 +262,8 @@ impl FirewallMonitor {
         let members = Members::collect(&facts.state, &facts.view);
         let entries = readings.table().into_iter().flat_map(|table| &table.entries);
         let completed = entries.filter(|entry| entry.is_completed()).map(|entry| entry.opening);
-        let served = completed.filter(|opening| members.is_client(opening.client));
+        let all = completed.chain(local_clients(facts));
+        let served = all.filter(|opening| members.is_client(opening.client));
         let mut recent = self.clients.clone();
         recent.record(attempts(readings).iter().copied(), served, facts.now);
         recent

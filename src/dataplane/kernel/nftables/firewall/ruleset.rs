@@ -126,6 +126,12 @@ impl FirewallTable<'_> {
             "target" if ["NFQUEUE", "SYNPROXY"].contains(&extension().as_str()) => {
                 decided_elsewhere()
             }
+            // `NFTA_NAT_TYPE` is 1 for `dnat`.
+            "nat" if number(data, &[1]) == Some(1) => vec![Expression::Redirect],
+            "redir" => vec![Expression::Redirect],
+            "target" if ["DNAT", "REDIRECT"].contains(&extension().as_str()) => {
+                vec![Expression::Redirect]
+            }
             "counter" | "log" | "notrack" | "target" => Vec::new(),
             name => vec![self.native(name, data).unwrap_or(Expression::Unknown)],
         }

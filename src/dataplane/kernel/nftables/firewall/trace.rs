@@ -47,6 +47,8 @@ pub struct Packet {
     pub output: Option<Device>,
     /// False if the route back to the source leaves by another interface.
     pub has_reverse_path: bool,
+    /// The port is that of a socket. If any rule redirects, the client may have named another.
+    pub may_be_redirected: bool,
 }
 
 /// The place where a packet is dropped or rejected.
@@ -112,7 +114,14 @@ impl Ruleset {
         matches!(trace.run(base, Match::ALWAYS, 0), Some(TraceEnd::Accepted { is_certain: false }))
     }
 
+    fn redirects(&self) -> bool {
+        let mut rules = self.chains.values().flat_map(|chain| &chain.rules);
+        rules.any(|rule| rule.contains(&Expression::Redirect))
+    }
+
     fn block(&self, base: &str, packet: &Packet, doubt: Doubt) -> Option<Block> {
+        let may_be_redirected = packet.may_be_redirected && self.redirects();
+        let packet = &Packet { may_be_redirected, ..packet.clone() };
         let mut trace = Trace { ruleset: self, packet, doubt, path: Vec::new() };
         let (chain, reason) = match trace.run(base, Match::ALWAYS, 0) {
             Some(TraceEnd::Dropped(chain, reason)) => (chain, reason),
@@ -234,7 +243,7 @@ impl Packet {
                     }
                 }
                 Expression::Verdict(verdict) => return Some((verdict, found)),
-                Expression::Unknown => {
+                Expression::Redirect | Expression::Unknown => {
                     registers.clear();
                     found.is_certain = false;
                 }
@@ -286,9 +295,8 @@ impl Packet {
             (FirewallField::OutputName, _) => name(&self.output.as_ref()?.name),
             (FirewallField::State, _) => word(self.state as u32),
             // An established connection may have been translated.
-            (FirewallField::Status, _) => {
-                word(0).filter(|_| self.state != ConntrackState::Established)
-            }
+            (FirewallField::Status, _) => word(0)
+                .filter(|_| self.state != ConntrackState::Established && !self.may_be_redirected),
             (FirewallField::ReversePath, _) => Some(vec![self.has_reverse_path.into(), 0, 0, 0]),
             (
                 FirewallField::Network(_) | FirewallField::Transport(_) | FirewallField::Unknown,
@@ -374,6 +382,7 @@ mod tests {
             input: Device { name: "eth0".to_owned(), index: 2 },
             output: None,
             has_reverse_path: true,
+            may_be_redirected: false,
         }
     }
 
