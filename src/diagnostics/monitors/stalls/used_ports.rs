@@ -190,7 +190,8 @@ impl UsedPorts {
     ) {
         for Attempt { opening, fate, .. } in attempts {
             let Some(port) = self.ports.get_mut(&opening.service) else { continue };
-            if !port.clients.contains_key(&opening.client.ip()) {
+            // An attempt can outlast the silence in which it began, and is then not counted.
+            if !port.is_silent(now) || !port.clients.contains_key(&opening.client.ip()) {
                 continue;
             }
             port.tried_at = now;
@@ -365,6 +366,7 @@ mod tests {
                 site.client = client;
                 site.sample(443, "FIN_WAIT", 1);
             }
+            site.now = site.now + SILENT_AFTER;
             for client in 0..shut_out {
                 site.attempts(client, LOST, 5);
             }
@@ -423,6 +425,14 @@ mod tests {
             let busy = ServiceKey::Address { protocol: Protocol::Tcp, address: host(vip), port };
             assert_eq!(site.fails_beside(busy, 2, 1000), fails, "{busy}");
         }
+    }
+
+    #[test]
+    fn rest_of_a_served_burst_is_no_loss() {
+        let mut site = Site::new();
+        site.sample(443, "FIN_WAIT", 1);
+        site.attempts(REGULAR, Fate::Unseen, 9);
+        assert!(!site.fails_after(2, 1000));
     }
 
     #[test]
