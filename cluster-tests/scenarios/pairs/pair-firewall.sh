@@ -25,6 +25,16 @@ both wall
 clients 80
 expect "health is OK" stays_ok
 
+echo "== A client uses that port through another interface, which the holder trusts"
+on "$active" sh -c "ip link add vpn type gre local 10.0.0.1${active#d} remote 10.0.0.21; ip address add 10.9.0.1/24 dev vpn; ip link set vpn up"
+on r1 sh -c "ip link add vpn type gre local 10.0.0.21 remote 10.0.0.1${active#d}; ip address add 10.9.0.2/24 dev vpn; ip link set vpn up"
+on r1 ip route add "$VIP" dev vpn
+wall "$active" 'iifname vpn accept;'
+start tunnelled on r1 probe tcp "$VIP:80" --every 500 --for 25
+expect "health is OK" stays_ok
+collect tunnelled
+expect_eq "its connection" "$(value end "$LINE")" alive
+
 echo "== The port is opened on the holder alone"
 wall "$active" 'tcp dport 80 accept;'
 expect "a warning names the standby's firewall" wait_until 20 is_foreseen

@@ -2,5 +2,6 @@
 
 mod reverse_path;
 pub(super) mod settings;
+pub(super) mod vip_clients;
 
 pub use reverse_path::{ReversePath, filter_drops, filtered_interfaces};

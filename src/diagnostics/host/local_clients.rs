@@ -23,7 +23,7 @@ impl LocalClients {
     /// Takes the local end and the peer of each connection. A port without a listener is forgotten.
     pub fn record(
         &mut self,
-        connections: impl Iterator<Item = (SocketAddr, IpAddr)>,
+        connections: Vec<(SocketAddr, IpAddr)>,
         listeners: &BTreeSet<SocketAddr>,
         now: BootInstant,
     ) {
@@ -32,7 +32,7 @@ impl LocalClients {
             clients.retain(|_, seen_at| now < *seen_at + FORGOTTEN_AFTER);
             !clients.is_empty() && listening.contains(&local.port())
         });
-        for (local, peer) in connections.filter(|(local, _)| listening.contains(&local.port())) {
+        for (local, peer) in connections {
             if self.0.len() < MAX_PORTS || self.0.contains_key(&local) {
                 let clients = self.0.entry(local).or_default();
                 if clients.len() < MAX_CLIENTS || clients.contains_key(&peer) {
@@ -52,9 +52,9 @@ mod tests {
     use super::*;
     use lvs_model::state::fixture::host;
 
-    /// The clients of port 443 after these have connected to `port`.
-    fn after(clients: &mut LocalClients, second: u64, port: u16, peers: &[u8]) -> Vec<IpAddr> {
-        let connections = peers.iter().map(|peer| ((host(100), port).into(), host(*peer)));
+    /// The clients of port 443 after these have connected.
+    fn after(clients: &mut LocalClients, second: u64, peers: &[u8]) -> Vec<IpAddr> {
+        let connections = peers.iter().map(|peer| ((host(100), 443).into(), host(*peer))).collect();
         let listeners = [([0, 0, 0, 0], 443).into()].into();
         clients.record(
             connections,
@@ -67,18 +67,17 @@ mod tests {
     #[test]
     fn known_clients_stay_until_they_are_gone() {
         let mut clients = LocalClients::default();
-        assert_eq!(after(&mut clients, 0, 443, &[5, 6, 7, 8, 9]), [5, 6, 7, 8].map(host));
-        assert_eq!(after(&mut clients, 60, 443, &[1, 5]), [5, 6, 7, 8].map(host));
-        assert_eq!(after(&mut clients, 120, 443, &[1]), [1, 5].map(host));
-        assert_eq!(after(&mut clients, 240, 443, &[]), Vec::<IpAddr>::new());
+        assert_eq!(after(&mut clients, 0, &[5, 6, 7, 8, 9]), [5, 6, 7, 8].map(host));
+        assert_eq!(after(&mut clients, 60, &[1, 5]), [5, 6, 7, 8].map(host));
+        assert_eq!(after(&mut clients, 120, &[1]), [1, 5].map(host));
+        assert_eq!(after(&mut clients, 240, &[]), Vec::<IpAddr>::new());
     }
 
     #[test]
-    fn only_listening_ports_count() {
+    fn port_without_listener_is_forgotten() {
         let mut clients = LocalClients::default();
-        assert_eq!(after(&mut clients, 0, 40_000, &[5]), Vec::<IpAddr>::new());
-        assert_eq!(after(&mut clients, 0, 443, &[5]), [host(5)]);
-        clients.record([].into_iter(), &BTreeSet::new(), BootInstant::default());
+        assert_eq!(after(&mut clients, 0, &[5]), [host(5)]);
+        clients.record(Vec::new(), &BTreeSet::new(), BootInstant::default());
         assert!(clients.by_port().is_empty());
     }
 }

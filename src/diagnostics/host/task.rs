@@ -3,7 +3,10 @@
 
 use super::{
     facts::HostFacts,
-    io::settings::{obstacles, relevant_lans},
+    io::{
+        settings::{obstacles, relevant_lans},
+        vip_clients::{floating_addresses, sample_clients},
+    },
     local_clients::LocalClients,
 };
 use lvs_base::{
@@ -21,13 +24,7 @@ use lvs_dataplane::kernel::io::{
     has_ipv4_default_route, ipvs_sysctls, node_network, tcp_sockets,
 };
 use lvs_model::{NodeNetwork, Role, config::AgentConfig, state::ClusterState};
-use std::{
-    collections::BTreeSet,
-    future::pending,
-    net::{IpAddr, SocketAddr},
-    sync::Arc,
-    time::Duration,
-};
+use std::{future::pending, net::SocketAddr, sync::Arc, time::Duration};
 use tokio::{
     sync::watch,
     time::{Instant, sleep, sleep_until},
@@ -143,7 +140,7 @@ impl HostWatch {
             read_listeners(&mut facts, &state, &config);
         }
         if self.clients_due <= Some(now) {
-            let cost = self.read_clients(&facts, &state).await;
+            let cost = self.read_clients(&facts).await;
             self.clients_due = Some(now + MAX_AGE.max(REREAD_BUDGET.pause_after(cost)));
         }
         if let Some(network) = &mut facts.network {
@@ -160,23 +157,18 @@ impl HostWatch {
         send_if_changed(&self.out, Arc::new(facts));
     }
 
-    /// Samples the connections on the VIPs of groups without services. Returns the CPU time taken.
-    async fn read_clients(&mut self, facts: &HostFacts, state: &ClusterState) -> Duration {
-        let own: BTreeSet<IpAddr> = facts.addresses.iter().map(|own| own.address).collect();
-        let vips = state.rules.groups_without_services().flat_map(|group| &group.addresses);
-        let held: Vec<IpAddr> = vips.filter(|vip| own.contains(vip)).copied().collect();
-        let mut sockets = Vec::new();
-        let mut cost = Duration::ZERO;
-        if !held.is_empty() && !facts.listeners.is_empty() {
-            let read = move || tcp_sockets::recent_connections_on(&held);
-            let (sample, took) = blocking(move || cpu_time_of(read)).await;
-            sockets = sample.unwrap_or_default().entries;
-            cost = took;
-        }
-        let members: BTreeSet<IpAddr> = state.nodes.values().map(|node| node.addr.ip()).collect();
-        let ends = sockets.iter().map(|socket| (socket.ends.local, socket.ends.peer.ip()));
-        let of_clients = ends.filter(|(_, peer)| !own.contains(peer) && !members.contains(peer));
-        self.clients.record(of_clients, &facts.listeners, BootClock.now());
+    /// Returns the CPU time that the reading took.
+    async fn read_clients(&mut self, facts: &HostFacts) -> Duration {
+        let state = self.state.borrow().clone();
+        let vips = floating_addresses(facts, &state);
+        let (clients, cost) = if vips.is_empty() {
+            Default::default()
+        } else {
+            let facts = facts.clone();
+            let own = self.config.address.ip();
+            blocking(move || cpu_time_of(|| sample_clients(&vips, &facts, &state, own))).await
+        };
+        self.clients.record(clients, &facts.listeners, BootClock.now());
         cost
     }
 

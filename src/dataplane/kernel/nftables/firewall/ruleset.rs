@@ -23,6 +23,8 @@ use std::{collections::BTreeMap, sync::Arc};
 pub struct Ruleset {
     /// By name, as `nft list chain` takes it.
     pub(super) chains: BTreeMap<String, FirewallChain>,
+    /// Some rule changes the destination of connections.
+    pub(super) redirects: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -82,7 +84,9 @@ impl Ruleset {
                 Ok(())
             })?;
         }
-        Ok(Self { chains })
+        let mut rules = chains.values().flat_map(|chain| &chain.rules);
+        let redirects = rules.any(|rule| rule.contains(&Expression::Redirect));
+        Ok(Self { chains, redirects })
     }
 }
 

@@ -114,13 +114,8 @@ impl Ruleset {
         matches!(trace.run(base, Match::ALWAYS, 0), Some(TraceEnd::Accepted { is_certain: false }))
     }
 
-    fn redirects(&self) -> bool {
-        let mut rules = self.chains.values().flat_map(|chain| &chain.rules);
-        rules.any(|rule| rule.contains(&Expression::Redirect))
-    }
-
     fn block(&self, base: &str, packet: &Packet, doubt: Doubt) -> Option<Block> {
-        let may_be_redirected = packet.may_be_redirected && self.redirects();
+        let may_be_redirected = packet.may_be_redirected && self.redirects;
         let packet = &Packet { may_be_redirected, ..packet.clone() };
         let mut trace = Trace { ruleset: self, packet, doubt, path: Vec::new() };
         let (chain, reason) = match trace.run(base, Match::ALWAYS, 0) {
@@ -366,7 +361,8 @@ mod tests {
         let base =
             FirewallChain { hook: Some(HOOK_INPUT), drops_by_default: true, rules: input.to_vec() };
         let other = FirewallChain { rules: other.to_vec(), ..FirewallChain::default() };
-        Ruleset { chains: [(INPUT_CHAIN.to_owned(), base), ("other".to_owned(), other)].into() }
+        let chains = [(INPUT_CHAIN.to_owned(), base), ("other".to_owned(), other)].into();
+        Ruleset { chains, redirects: false }
     }
 
     fn syn(port: u16) -> Packet {
