@@ -133,9 +133,12 @@ impl UsedPorts {
         for port in self.ports.values_mut() {
             port.silence.sampled += sampled;
         }
-        // A new connection from a reused port only prolongs the old entry.
+        // A new connection from a reused port only prolongs the old entry. One that is due stays at
+        // 0 s until the kernel's coarse timer removes it.
         let is_reused = |entry: &&ConnectionEntry| match known.get(&entry.opening) {
-            Some(Some(before)) => expiry(entry, now) > *before + EXPIRY_JITTER,
+            Some(Some(before)) => {
+                entry.expires_s > 0 && expiry(entry, now) > *before + EXPIRY_JITTER
+            }
             Some(None) | None => false,
         };
         for entry in new.into_iter().chain(table.entries.iter().filter(is_reused)) {
@@ -278,6 +281,7 @@ mod tests {
         next_port: u16,
         /// The source of the next sample's connections.
         client: u8,
+        expires_s: u32,
     }
 
     impl Site {
@@ -289,6 +293,7 @@ mod tests {
                 now: BootInstant::default(),
                 next_port: 1,
                 client: REGULAR,
+                expires_s: 60,
             };
             site.sample(443, "FIN_WAIT", 1);
             site.now = site.now + SILENT_AFTER;
@@ -305,7 +310,7 @@ mod tests {
             let sources = self.ports(count);
             let entry = |source| Connection {
                 protocol: "TCP".to_owned(),
-                expires_s: 60,
+                expires_s: self.expires_s,
                 state: state.to_owned(),
                 ends: [
                     (host(self.client), source).into(),
@@ -437,8 +442,10 @@ mod tests {
 
     #[test]
     fn reused_port_is_a_new_connection() {
-        for (state, is_watched) in [("FIN_WAIT", false), ("ESTABLISHED", true)] {
-            let mut site = Site::new();
+        for (state, expires_s, is_watched) in
+            [("FIN_WAIT", 60, false), ("FIN_WAIT", 0, true), ("ESTABLISHED", 60, true)]
+        {
+            let mut site = Site { expires_s, ..Site::new() };
             site.sample(443, state, 1);
             site.fails_after(12, 0);
             site.next_port -= 1;
