@@ -141,14 +141,17 @@ use_callers_rust() {
   if "${caller[@]}" sh -c 'cargo --version && mkdir -p "$1" && test -w "$1"' - "$target" >/dev/null 2>&1; then BUILDER=("${caller[@]}"); fi
 }
 
+required_rust() { sed -n 's/^rust-version = "\(.*\)"/\1/p' "$ROOT/Cargo.toml"; }
+is_required_rust() { printf '%s\n' "$(required_rust)" "$1" | sort -CV; } # VERSION
+
 need_cargo() {
   local wanted found
-  wanted=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' "$ROOT/Cargo.toml")
+  wanted=$(required_rust)
   if [ "$(id -u)" = 0 ] && [ "${SUDO_USER:-root}" != root ]; then use_callers_rust; fi
   if ! type -P cargo >/dev/null && [ -x "$HOME/.cargo/bin/cargo" ]; then PATH=$HOME/.cargo/bin:$PATH; fi
   type -P cargo >/dev/null || die 98 "cargo is missing: install Rust $wanted or later from https://rustup.rs"
   read -r _ found _ < <(cargo --version 2>/dev/null) || die 98 "cargo finds no Rust toolchain: run \`rustup default stable\`"
-  [ "$(printf '%s\n' "$wanted" "$found" | sort -V | head -n 1)" = "$wanted" ] ||
+  is_required_rust "$found" ||
     die 98 "cargo is $found, but Rust $wanted or later is needed: run \`rustup update\`, or install it from https://rustup.rs"
 }
 
@@ -236,9 +239,13 @@ fast_tests() { static_cargo lab test -q -p cluster-tests --test '*_sim*' --test 
 # description FILE: prints a script's opening comment as one line, up to its "# lab:" line.
 description() { awk 'NR == 1 { next } !/^# / || /^# lab:/ { exit } { printf "%s%s", (NR > 2 ? " " : ""), substr($0, 3) }' "$1"; }
 
+# Debian's Node.js is too old for the web page's tools.
+has_node() { command -v npm >/dev/null && [ "$(node -p 'parseInt(process.versions.node)')" -ge 26 ]; }
+
 # web_tools: installs the npm packages that check and test the web page. The agent needs none.
 web_tools() {
   local folder=$ROOT/cluster-tests/web
+  has_node || die 98 "Node.js 26 or later is needed, with npm: install it from https://nodejs.org"
   [ "$folder/node_modules/.package-lock.json" -nt "$folder/package-lock.json" ] ||
     quietly "installing the web page's test tools" npm --prefix "$folder" ci --ignore-scripts --no-audit --no-fund
 }

@@ -21,7 +21,7 @@ jobs:
           - { arch: amd64, target: x86_64-unknown-linux-gnu }
           - { arch: arm64, target: aarch64-unknown-linux-gnu }
     # The script installs Debian packages, and links Debian 12's C library into the program.
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     steps:
       - uses: actions/checkout@v4
         with:

@@ -24,7 +24,7 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
-      - run: rustup default 1.95
+      - run: rustup default 1.100
       - run: cargo test --locked
 
   test:
@@ -38,7 +38,7 @@ jobs:
     container:
       # The scripts install Debian packages. The lab needs namespaces and ptrace, and its guests
       # keep their memory in /dev/shm.
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init --tmpfs /dev/shm:rw,exec,size=8g
     steps:
       - uses: actions/checkout@v4
@@ -48,7 +48,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v4
         with:
-          node-version: 22
+          node-version: 26
       - uses: actions/cache@v4
         with:
           path: |

@@ -3,6 +3,10 @@
 
 #![cfg(feature = "testing")]
 
+// It is a dependency only for its features.
+#[cfg(feature = "shared-build")]
+use lvs_status as _;
+
 pub mod fuzz_targets;
 pub mod lab;
 pub mod sim;

@@ -50,8 +50,10 @@ build_on() {
     mkdir -p "$CACHE"
     export -f unpack_debian_rust host_arch
     quietly "fetching Debian's Rust for $1" bash -c 'unpack_debian_rust "$@"' - "$1" "$rust" ||
-      die 98 "there is no Rust for $1: run \`rustup target add $TRIPLE\`, or build on Debian 12"
+      die 98 "there is no Rust for $1: run \`rustup target add $TRIPLE\`"
   fi
+  is_required_rust "$("$rust/rustc" --version | cut -d ' ' -f 2)" ||
+    die 98 "Debian's Rust in $rust is older than $(required_rust): run \`rustup target add $TRIPLE\`"
   export RUSTC=$rust/rustc
 }
 

@@ -70,16 +70,22 @@ macro_rules! hex_bytes {
 
 hex_bytes!(
     /// An Ed25519 public key (RFC 8032) of a node or join token. Displays its first 8 bytes.
-    PublicKey, 32, 8
+    PublicKey,
+    32,
+    8
 );
 hex_bytes!(
     /// SHA-256 of a certificate's DER. Displays its first 8 bytes.
-    Fingerprint, 32, 8
+    Fingerprint,
+    32,
+    8
 );
 hex_bytes!(
     /// Identifies a join token without revealing it: the first 8 bytes of the SHA-256 of its public
     /// key.
-    TokenId, 8, 8
+    TokenId,
+    8,
+    8
 );
 
 /// Identifies a gossip key in the header of every datagram encrypted with it. Never 0.

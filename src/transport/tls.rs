@@ -152,7 +152,7 @@ impl fmt::Debug for Credentials {
 
 impl Material {
     fn new(presented: Option<TlsIdentity>, trust: Trust) -> Result<Self, TlsError> {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(ring_provider());
         let identity = FixedCertificate(
             presented.map(|own| certified_key(&own.chain, &own.key)).transpose()?.map(Arc::new),
         );
@@ -249,7 +249,7 @@ pub fn valid_until(chain: &[Vec<u8>], authorities: &[Vec<u8>]) -> Option<u64> {
 /// # Errors
 /// The reason, worded to follow the name of the chain.
 pub fn verify(chain: &[Vec<u8>], authorities: &[Vec<u8>], unix_s: u64) -> Result<(), TlsError> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(ring_provider());
     let algorithms = provider.signature_verification_algorithms;
     let anchors = Anchors::roots(roots(authorities)?, &provider)?;
     check_count(chain)?;
@@ -285,4 +285,10 @@ fn check_count(certificates: &[Vec<u8>]) -> Result<(), TlsError> {
             Err(TlsError(format!("{count} certificates exceed the limit of {MAX_CERTIFICATES}")))
         }
     }
+}
+
+/// rustls deprecates ring, which has no post-quantum key exchange. `.deny.toml` says why it stays.
+#[expect(deprecated)]
+pub fn ring_provider() -> CryptoProvider {
+    rustls::crypto::ring::default_provider()
 }

@@ -361,7 +361,7 @@ impl MembersAdmin for Agent {
 
     fn leave(&self, how: LeaveRequest, guard: TrafficGuard) -> AdminFuture<'_, ()> {
         Box::pin(async move {
-            let member = Some(self.member()?).filter(|_| guard.is_on());
+            let member = guard.is_on().then_some(self.member()?);
             let work = self.send_request(|reply| WorkerRequest::Leave { how, reply });
             let Some(member) = member else { return work.await };
             departure::guarded(&member, Departure::Leave, guard, work).await.map(drop)

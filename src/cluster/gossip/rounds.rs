@@ -5,7 +5,7 @@
 
 use super::timing::Timing;
 use lvs_base::clock::BootInstant;
-use rand::{Rng, seq::IndexedRandom};
+use rand::{Rng, RngExt, seq::IndexedRandom};
 use std::net::SocketAddr;
 
 #[derive(Debug, Default)]
@@ -45,8 +45,8 @@ pub(super) fn partners(
     } else {
         usize::from(random.random_range(0..=live.len()) < unreachable.len())
     };
-    let chosen = live.choose_multiple(random, count);
-    chosen.chain(unreachable.choose_multiple(random, attempts)).copied().collect()
+    let chosen = live.sample(random, count);
+    chosen.chain(unreachable.sample(random, attempts)).copied().collect()
 }
 
 #[cfg(test)]

@@ -329,7 +329,7 @@ mod tests {
         Check, Listener, Ports,
         state::fixture::{check, http},
     };
-    use rand::{Rng, SeedableRng, rngs::StdRng};
+    use rand::{RngExt, SeedableRng, rngs::StdRng};
 
     /// Runs a diagnosis whose attempts end at once. Returns its end and the number of ticks.
     fn run(

@@ -69,7 +69,7 @@ fn is_listed(url: &WebhookUrl, no_proxy: &str) -> bool {
     });
     let entries: Vec<&str> = entries.collect();
     // It answers only whether a URL would use some proxy.
-    let matcher = Matcher::builder().all("proxy.invalid").no(entries.join(",")).build();
+    let matcher = Matcher::builder().all("proxy.invalid").no(entries.join(",")).build_lossy();
     entries.contains(&"*")
         || url.origin().parse().is_ok_and(|uri| matcher.intercept(&uri).is_none())
 }

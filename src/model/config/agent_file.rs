@@ -50,7 +50,7 @@ impl AgentFile {
         let roles: Vec<String> = self.roles.iter().map(|role| quoted(&role.to_string())).collect();
         let seeds: Vec<String> =
             self.seeds.iter().map(|seed| quoted(&short_address(*seed))).collect();
-        let seeds = Some(format!("[{}]", seeds.join(", "))).filter(|_| !self.seeds.is_empty());
+        let seeds = (!seeds.is_empty()).then(|| format!("[{}]", seeds.join(", ")));
         let node = self.node.as_ref().map(|node| quoted(node.as_str()));
         let zone = self.zone.as_ref().map(|zone| quoted(zone.as_str()));
         let timing = self.timing.map(|timing| quoted(&timing.to_string()));

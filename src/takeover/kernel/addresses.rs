@@ -29,18 +29,18 @@ impl AddressForm {
         let prefix = prefix.unwrap_or(host_prefix(&address));
         let is_deprecated = has("deprecated") || (prefix == 128 && !has("preferred_lft"));
         let flags = [
-            (AddressFlags::Nodad, !has("-nodad")),
+            (AddressFlags::NoDad, !has("-nodad")),
             (AddressFlags::Deprecated, is_deprecated),
-            (AddressFlags::Noprefixroute, has("noprefixroute")),
-            (AddressFlags::Homeaddress, has("home")),
-            (AddressFlags::Managetempaddr, has("mngtmpaddr")),
+            (AddressFlags::NoPrefixRoute, has("noprefixroute")),
+            (AddressFlags::HomeAddress, has("home")),
+            (AddressFlags::ManageTempAddr, has("mngtmpaddr")),
         ];
         let flags = flags.into_iter().filter_map(|(flag, is_set)| is_set.then_some(flag));
         Self { prefix, flags: flags.collect() }
     }
 
     pub fn has_prefix_route(self) -> bool {
-        !self.flags.contains(AddressFlags::Noprefixroute)
+        !self.flags.contains(AddressFlags::NoPrefixRoute)
     }
 
     /// The kernel changes the flags only of an IPv6 address. It then adds the route to the
@@ -94,15 +94,15 @@ pub async fn make_permanent(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use rtnetlink::packet_route::address::CacheInfo;
+    use rtnetlink::packet_route::address::AddressCacheInfo;
 
     #[test]
     fn agents_ipv6_flags_give_way_to_keepaliveds() {
         let restored = |prefix, options: &[&str]| {
             let mut message = AddressMessage::default();
             message.attributes = vec![
-                AddressAttribute::Flags(AddressFlags::Nodad | AddressFlags::Noprefixroute),
-                AddressAttribute::CacheInfo(CacheInfo::default()),
+                AddressAttribute::Flags(AddressFlags::NoDad | AddressFlags::NoPrefixRoute),
+                AddressAttribute::CacheInfo(AddressCacheInfo::default()),
             ];
             let form = AddressForm::new("2001:db8::1".parse().unwrap(), prefix, options);
             form.apply(&mut message, true);
@@ -113,14 +113,14 @@ mod tests {
             };
             (flags - AddressFlags::Deprecated, cache.ifa_preferred, cache.ifa_valid)
         };
-        let nodad = AddressFlags::Nodad;
+        let nodad = AddressFlags::NoDad;
         let forever = u32::MAX;
         assert_eq!(restored(Some(64), &[]), (nodad, forever, forever));
         assert_eq!(restored(None, &[]), (nodad, 0, forever));
         assert_eq!(restored(None, &["preferred_lft", "forever"]), (nodad, forever, forever));
         assert_eq!(
             restored(Some(64), &["-nodad", "noprefixroute", "deprecated"]),
-            (AddressFlags::Noprefixroute, 0, forever)
+            (AddressFlags::NoPrefixRoute, 0, forever)
         );
     }
 }

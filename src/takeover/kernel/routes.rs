@@ -124,7 +124,7 @@ impl Routes {
             let to = destination(route)?;
             let mut route = route.clone();
             // The other flags and attributes describe the state of the old route.
-            route.header.flags &= RouteFlags::Onlink;
+            route.header.flags &= RouteFlags::OnLink;
             route.attributes.retain(|attribute| {
                 !matches!(attribute, RouteAttribute::CacheInfo(_) | RouteAttribute::Expires(_))
             });

@@ -335,7 +335,7 @@ impl Executor {
                         self.fence.forget(vip);
                     }
                 }
-                Ok(Some(event).filter(|_| number > self.stale_up_to))
+                Ok((number > self.stale_up_to).then_some(event))
             }
             Completion::UnexpectedRemoved(..) => {
                 self.pending -= 1;

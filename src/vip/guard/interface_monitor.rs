@@ -427,7 +427,7 @@ impl InterfaceMonitor {
     pub fn problems(&self) -> Vec<GuardProblem> {
         let blocked = self.blocked.iter().filter_map(|(group, (interface, why))| {
             // The worker reports missing interfaces.
-            let state = Some(describe(*why)).filter(|_| *why != Unusable::Absent)?.to_owned();
+            let state = (*why != Unusable::Absent).then(|| describe(*why).to_owned())?;
             Some(GuardProblem::InterfaceDown {
                 group: group.clone(),
                 interface: interface.clone(),

@@ -55,7 +55,7 @@ pub struct AnonymousClient(Arc<ClientConfig>);
 
 impl AnonymousClient {
     pub fn new() -> Result<Self> {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(lvs_transport::tls::ring_provider());
         let config = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&rustls::version::TLS13])
             .context("configure TLS 1.3")?

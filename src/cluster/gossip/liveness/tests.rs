@@ -5,7 +5,7 @@ use lvs_base::test_effort::usual_or_full;
 use lvs_model::{Level, NodeName};
 use lvs_transport::node_key::NodeKey;
 use proptest::prelude::*;
-use rand::{Rng as _, SeedableRng, rngs::StdRng};
+use rand::{SeedableRng, rngs::StdRng};
 use std::time::Duration;
 
 pub const INTERVAL: Duration = Duration::from_millis(100);

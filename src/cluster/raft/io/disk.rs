@@ -409,7 +409,7 @@ fn entry_key(index: u64) -> String {
 }
 
 fn log_file(file: fs::File) -> Result<LogFile, redb::Error> {
-    Ok(LogFile::new(FileBackend::new(file.try_clone()?)?, file))
+    Ok(LogFile::new(FileBackend::new(file.try_clone()?), file))
 }
 
 fn read_only_log_file(path: &Path) -> Result<LogFile, redb::Error> {

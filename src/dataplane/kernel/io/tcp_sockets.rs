@@ -10,8 +10,8 @@ use crate::kernel::{
     nftables::expr::{address, octets},
     remnants::prompt::Ends,
 };
+use libc::NETLINK_SOCK_DIAG;
 use lvs_base::clock::{BootClock, BootInstant, Clock};
-use netlink_sys::protocols::NETLINK_SOCK_DIAG;
 use std::{
     io,
     net::{IpAddr, SocketAddr},

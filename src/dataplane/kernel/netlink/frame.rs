@@ -3,9 +3,11 @@
 use crate::kernel::DataPlaneError;
 use netlink_packet_core::{
     NLA_F_NESTED, NLA_HEADER_SIZE, NLA_TYPE_MASK, NLM_F_ACK, NLM_F_ACK_TLVS, NLM_F_CAPPED,
-    NLM_F_REQUEST, NLMSG_ERROR,
+    NLM_F_REQUEST,
 };
 
+pub const NLMSG_ERROR: u16 = 2;
+pub const NLMSG_DONE: u16 = 3;
 /// Size of `struct nlmsghdr`.
 pub const HEADER_BYTES: usize = 16;
 /// Size of `struct genlmsghdr`.

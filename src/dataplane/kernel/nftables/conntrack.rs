@@ -14,8 +14,8 @@ use crate::kernel::{
     netlink::frame::Attributes,
     netlink::io::{dump::Dump, exchange::Exchange},
 };
+use libc::NETLINK_NETFILTER;
 use netlink_packet_core::NLA_F_NESTED;
-use netlink_sys::protocols::NETLINK_NETFILTER;
 use std::{collections::BTreeSet, io, net::SocketAddr, ops::ControlFlow};
 
 pub const GET: u16 = 1 << 8 | 1; // IPCTNL_MSG_CT_*

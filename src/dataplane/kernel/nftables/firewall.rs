@@ -21,7 +21,7 @@ use crate::kernel::{
     netlink::frame::{attributes_of, text_of, u16_at, u32_at},
     netlink::io::dump::Dump,
 };
-use netlink_sys::protocols::NETLINK_NETFILTER;
+use libc::NETLINK_NETFILTER;
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs, io,

@@ -9,7 +9,7 @@ use crate::kernel::{
         table::protocol,
     },
 };
-use netlink_sys::protocols::NETLINK_NETFILTER;
+use libc::NETLINK_NETFILTER;
 use std::{collections::BTreeSet, fs, io, net::IpAddr, path::Path, time::Duration};
 
 const ENTRY_COUNT: &str = "/proc/sys/net/netfilter/nf_conntrack_count";

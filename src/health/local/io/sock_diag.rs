@@ -1,5 +1,6 @@
 //! Checks whether a local process listens on a TCP or UDP address, with one sock_diag(7) lookup.
 
+use libc::NETLINK_SOCK_DIAG;
 use lvs_base::io::local_users::is_system_account;
 use lvs_model::check::steps::Transport;
 use netlink_packet_core::{NLM_F_REQUEST, NetlinkHeader, NetlinkMessage, NetlinkPayload};
@@ -8,7 +9,7 @@ use netlink_packet_sock_diag::{
     constants::{AF_INET, AF_INET6, IPPROTO_TCP, IPPROTO_UDP},
     inet::{ExtensionFlags, InetRequest, SocketId, StateFlags},
 };
-use netlink_sys::{Socket, SocketAddr as NetlinkAddr, protocols::NETLINK_SOCK_DIAG};
+use netlink_sys::{Socket, SocketAddr as NetlinkAddr};
 use std::{io, net::SocketAddr};
 
 /// A response with the default attributes is a few hundred bytes.
@@ -44,11 +45,10 @@ impl SockDiag {
     ) -> io::Result<Option<bool>> {
         self.sequence = self.sequence.wrapping_add(1);
         self.socket.send(&request(transport, local, self.sequence), 0)?;
-        let mut response = Vec::with_capacity(RESPONSE_BYTES);
+        let mut response = [0; RESPONSE_BYTES];
         loop {
-            response.clear();
-            self.socket.recv(&mut response, 0)?;
-            let message = NetlinkMessage::<SockDiagMessage>::deserialize(&response)
+            let length = self.socket.recv(&mut response, 0)?;
+            let message = NetlinkMessage::<SockDiagMessage>::deserialize(&response[..length])
                 .map_err(io::Error::other)?;
             // A leftover response to an earlier request.
             if message.header.sequence_number != self.sequence {
@@ -70,11 +70,11 @@ impl SockDiag {
 }
 
 fn connect() -> io::Result<Socket> {
-    let mut socket = Socket::new(NETLINK_SOCK_DIAG)?;
+    let socket = Socket::new(NETLINK_SOCK_DIAG)?;
     socket.bind_auto()?;
     socket.connect(&NetlinkAddr::new(0, 0))?;
     // The kernel responds during the `send` call.
-    socket.set_non_blocking(true)?;
+    socket.set_nonblocking(true)?;
     Ok(socket)
 }
 

@@ -4,7 +4,10 @@ mod certificate;
 mod chain;
 mod ecdsa;
 mod names;
+mod provider;
 mod verify;
+
+pub(super) use provider::ring_provider;
 
 #[cfg(feature = "testing")]
 pub use verify::verify_unsigned;
@@ -124,7 +127,7 @@ fn config(
     client: Arc<ObserverCertificate>,
     protocol: Option<&str>,
 ) -> ClientConfig {
-    let mut provider = ring::default_provider();
+    let mut provider = ring_provider();
     provider.kx_groups.push(&P521Group);
     let builder = ClientConfig::builder_with_provider(Arc::new(provider));
     let builder =

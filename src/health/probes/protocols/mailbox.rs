@@ -132,7 +132,7 @@ fn imap_login(words: [&[u8]; 2]) -> VecDeque<Vec<u8>> {
             let escaped = word.iter().flat_map(|byte| {
                 matches!(byte, b'"' | b'\\').then_some(b'\\').into_iter().chain([*byte])
             });
-            line.extend(b" \"".iter().copied().chain(escaped).chain([b'"']));
+            line.extend(b" \"".iter().copied().chain(escaped).chain(*b"\""));
         } else {
             line.extend(format!(" {{{}}}", word.len()).bytes());
             lines.push_back(std::mem::replace(&mut line, word.to_vec()));

@@ -34,7 +34,7 @@ pub(super) fn read<'t>(
         // Reports unknown keys, and faults in keys that every service overrides.
         let alone = service::read(table.clone().partial(), &[], &context, parser, problems);
         definitions.defaults = alone.written.keys;
-        context.defaults = Some(table).filter(|_| !definitions.defaults.is_empty());
+        context.defaults = (!definitions.defaults.is_empty()).then_some(table);
     }
     (context, definitions)
 }

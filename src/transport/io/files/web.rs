@@ -47,7 +47,7 @@ impl WebCertificate {
         let not_after_unix_s = u64::try_from(x509.validity().not_after.timestamp()).unwrap_or(0);
         let key_der = PrivateKeyDer::try_from(private_key(key)?.to_vec())
             .map_err(|why| unusable(why.to_owned()))?;
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(crate::tls::ring_provider());
         let config = ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .expect("ring supports the default versions")

@@ -205,7 +205,7 @@ async fn trusted_certificate_without_subject_is_rejected() {
     let key = PrivateKeyDer::from_pem_slice(include_bytes!("../../testdata/ed25519.key")).unwrap();
     let mut roots = rustls::RootCertStore::empty();
     roots.add(root.clone()).unwrap();
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(crate::tls::ring_provider());
     let nameless = rustls::ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])
         .unwrap();

@@ -765,7 +765,7 @@ impl VirtualRouter {
         if discarded.is_none()
             && problem.is_none_or(|problem| problem == SignatureProblem::Tolerated)
         {
-            self.master = Some(source).filter(|_| advertisement.priority != RESIGN_PRIORITY);
+            self.master = (advertisement.priority != RESIGN_PRIORITY).then_some(source);
             self.has_followed = self.master.is_some();
             self.master_addresses.clone_from(&advertisement.addresses);
             self.check = Some(TakeoverCheck::after_advertisement(advertisement.interval, now));

@@ -44,5 +44,5 @@ fn sum_of_address(address: IpAddr) -> u32 {
 
 /// VRRP messages have an even length and aligned fields. 4 KiB cannot overflow the sum.
 fn sum_of(bytes: &[u8]) -> u32 {
-    bytes.chunks_exact(2).map(|pair| u32::from(pair[0]) << 8 | u32::from(pair[1])).sum()
+    bytes.as_chunks::<2>().0.iter().map(|pair| u32::from(pair[0]) << 8 | u32::from(pair[1])).sum()
 }

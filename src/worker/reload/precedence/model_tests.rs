@@ -5,7 +5,7 @@ use super::{
     tests::{blank, commit, version},
     *,
 };
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 #[derive(Clone, Default)]
 struct Disk {

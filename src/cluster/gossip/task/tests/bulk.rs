@@ -34,7 +34,7 @@ pub fn bulk_queues(
 #[tokio::test(start_paused = true)]
 async fn large_state_arrives_atomically() {
     let _time = simulate_time();
-    use rand::{Rng, SeedableRng, rngs::StdRng};
+    use rand::{RngExt, SeedableRng, rngs::StdRng};
     const TARGETS: usize = 1000;
     let addrs = [free_addr(), free_addr()];
     let members = [("a", addrs[0]), ("b", addrs[1])];

@@ -65,7 +65,7 @@ impl LogFile {
                 // A failed sync is final: the kernel may have dropped the pages.
                 FileOperation::Sync => Ok(backend.sync_data()?),
             };
-            match result {
+            match result.map_err(io::Error::from) {
                 Err(error) if refuses_writes(&error) => return Ok(Some(error)),
                 result => result?,
             }
@@ -74,9 +74,10 @@ impl LogFile {
         Ok(None)
     }
 
-    fn perform(&self, operation: FileOperation) -> io::Result<()> {
+    fn perform(&self, operation: FileOperation) -> Result<(), BackendError> {
         self.waiting().push_back(operation);
-        self.flush().map(drop)
+        self.flush()?;
+        Ok(())
     }
 
     fn waiting(&self) -> MutexGuard<'_, VecDeque<FileOperation>> {
@@ -85,7 +86,7 @@ impl LogFile {
 }
 
 impl StorageBackend for LogFile {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         let stored = self.0.backend.len()?;
         Ok(self.waiting().iter().fold(stored, |length, operation| match operation {
             FileOperation::Write(offset, data) => length.max(offset + data.len() as u64),
@@ -94,13 +95,13 @@ impl StorageBackend for LogFile {
         }))
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         if self.waiting().is_empty() {
             return self.0.backend.read(offset, out);
         }
         let end = offset + out.len() as u64;
         if end > self.len()? {
-            return Err(io::ErrorKind::UnexpectedEof.into());
+            return Err(BackendError::Io(io::ErrorKind::UnexpectedEof.into()));
         }
         let index = |position: u64| (position.clamp(offset, end) - offset) as usize;
         let (stored, beyond) = out.split_at_mut(index(self.0.backend.len()?));
@@ -120,19 +121,19 @@ impl StorageBackend for LogFile {
         Ok(())
     }
 
-    fn set_len(&self, length: u64) -> io::Result<()> {
+    fn set_len(&self, length: u64) -> Result<(), BackendError> {
         self.perform(FileOperation::SetLength(length))
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         self.perform(FileOperation::Sync)
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         self.perform(FileOperation::Write(offset, data.to_vec()))
     }
 
-    fn close(&self) -> io::Result<()> {
+    fn close(&self) -> Result<(), BackendError> {
         self.0.backend.close()
     }
 

@@ -11,6 +11,7 @@ use openraft::{
     EntryPayload,
     testing::{blank_ent, log_id},
 };
+use redb::BackendError;
 use std::{
     io::{Read, Seek, SeekFrom, Write},
     sync::{
@@ -224,34 +225,36 @@ impl FullDisk {
 }
 
 impl redb::StorageBackend for FullDisk {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         self.file.len()
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         self.file.read(offset, out)
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
-        self.check_space().and_then(|()| self.file.set_len(len))
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
+        self.check_space()?;
+        self.file.set_len(len)
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         self.file.sync_data()
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.check_space().and_then(|()| self.file.write(offset, data))
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
+        self.check_space()?;
+        self.file.write(offset, data)
     }
 
-    fn close(&self) -> io::Result<()> {
+    fn close(&self) -> Result<(), BackendError> {
         self.file.close()
     }
 }
 
 fn open_on(full: &Arc<AtomicBool>, path: &Path) -> LogDatabase {
     let file = fs::OpenOptions::new().read(true).write(true).open(path).unwrap();
-    let backend = FileBackend::new(file.try_clone().unwrap()).unwrap();
+    let backend = FileBackend::new(file.try_clone().unwrap());
     let file = LogFile::new(FullDisk { file: backend, full: full.clone() }, file);
     LogDatabase::with_file(file, path, &stamp()).unwrap()
 }
@@ -290,7 +293,7 @@ fn reads_see_the_writes_that_wait() {
     let path = scratch.path().join("file");
     fs::write(&path, b"abcdef").unwrap();
     let open = || fs::File::open(&path).unwrap();
-    let full = FullDisk { file: FileBackend::new(open()).unwrap(), full: Arc::new(true.into()) };
+    let full = FullDisk { file: FileBackend::new(open()), full: Arc::new(true.into()) };
     let file = LogFile::new(full, open());
     file.write(0, b"AB").unwrap();
     file.set_len(4).unwrap();

@@ -18,7 +18,9 @@ use rtnetlink::{
     },
     packet_route::{
         AddressFamily, RouteNetlinkMessage,
-        address::{AddressAttribute, AddressFlags, AddressMessage, AddressProtocol, CacheInfo},
+        address::{
+            AddressAttribute, AddressCacheInfo, AddressFlags, AddressMessage, AddressProtocol,
+        },
         neighbour::{NeighbourAddress, NeighbourAttribute, NeighbourFlags, NeighbourMessage},
     },
 };
@@ -26,6 +28,7 @@ use std::{
     collections::BTreeMap,
     io,
     net::{IpAddr, UdpSocket},
+    pin::pin,
     sync::{Arc, Mutex},
     time::Duration,
 };
@@ -439,7 +442,7 @@ impl Addresses {
 /// Opens a netlink socket. Its task ends when the last handle is dropped.
 fn connect() -> io::Result<Handle> {
     let (mut connection, handle, _) = rtnetlink::new_connection()?;
-    // Without these, a completed request would look like a broken connection.
+    // A request is then complete only once the kernel has acknowledged it.
     connection.set_forward_ack(true);
     connection.set_forward_done(true);
     tokio::spawn(connection);
@@ -458,7 +461,7 @@ fn response_timeout(until: Option<BootInstant>) -> io::Result<Duration> {
 }
 
 async fn exchange(
-    mut handle: Handle,
+    handle: Handle,
     request: RouteNetlinkMessage,
     flags: u16,
     limit: Duration,
@@ -467,11 +470,13 @@ async fn exchange(
     message.header.flags = NLM_F_REQUEST | NLM_F_ACK | flags;
     // Fails only if the socket's task has ended.
     let responses = handle.request(message).map_err(|_| io::ErrorKind::ConnectionAborted)?;
-    read_response(responses, limit).await
+    read_response(pin!(responses), limit).await
 }
 
+type Response = Result<NetlinkMessage<RouteNetlinkMessage>, rtnetlink::Error>;
+
 async fn read_response(
-    mut responses: impl Stream<Item = NetlinkMessage<RouteNetlinkMessage>> + Unpin,
+    mut responses: impl Stream<Item = Response> + Unpin,
     limit: Duration,
 ) -> io::Result<Vec<RouteNetlinkMessage>> {
     let mut found = Vec::new();
@@ -482,14 +487,14 @@ async fn read_response(
                 .map_err(|_| io::ErrorKind::TimedOut)?,
             Ok(response) => response,
         };
-        let response = response.ok_or(io::ErrorKind::ConnectionAborted)?;
+        // The acknowledgement ends the stream. A socket that breaks yields an error first.
+        let Some(response) = response else { return Ok(found) };
+        let response =
+            response.map_err(|error| io::Error::new(io::ErrorKind::ConnectionAborted, error))?;
         match response.payload {
-            NetlinkPayload::Error(ErrorMessage { code: Some(code), .. }) => {
-                return Err(io::Error::from_raw_os_error(-code.get()));
+            NetlinkPayload::Error(ErrorMessage { code, .. }) => {
+                return Err(io::Error::from_raw_os_error(-code));
             }
-            // An acknowledgement is an error without a code.
-            NetlinkPayload::Error(_) | NetlinkPayload::Done(_) => return Ok(found),
-            NetlinkPayload::Overrun(_) => return Err(io::ErrorKind::ConnectionAborted.into()),
             NetlinkPayload::InnerMessage(message) => found.push(message),
             _ => (),
         }
@@ -509,7 +514,7 @@ fn new_address(
     message.attributes.extend(label.clone().map(AddressAttribute::Label));
     message.attributes.extend(broadcast.map(AddressAttribute::Broadcast));
     let lifetime = valid_lft.map_or(FOREVER, whole_seconds);
-    let mut cache = CacheInfo::default();
+    let mut cache = AddressCacheInfo::default();
     cache.ifa_valid = lifetime;
     // The VIP must not be chosen as a source address, because the real servers have it too.
     // IPv4 uses the first address. IPv6 uses the best match unless it is deprecated (RFC 6724
@@ -520,10 +525,10 @@ fn new_address(
     message.attributes.push(AddressAttribute::Protocol(AddressProtocol::Other(MARK)));
     if address.is_ipv6() {
         // The lease rules out duplicates, and duplicate address detection takes a second.
-        let mut flags = AddressFlags::Nodad;
+        let mut flags = AddressFlags::NoDad;
         // A refresh would put the VIP's lifetime on the host's own route to that network
         // (`modify_prefix_route` in net/ipv6/addrconf.c). The guard adds a separate route.
-        flags.set(AddressFlags::Noprefixroute, prefix.is_some() && valid_lft.is_some());
+        flags.set(AddressFlags::NoPrefixRoute, prefix.is_some() && valid_lft.is_some());
         message.attributes.push(AddressAttribute::Flags(flags));
     }
     message

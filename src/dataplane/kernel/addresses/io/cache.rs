@@ -6,8 +6,8 @@ use crate::kernel::{
     links::io::changes::GROUPS,
     netlink::{frame::frames, io::exchange::Exchange},
 };
+use libc::NETLINK_ROUTE;
 use netlink_packet_core::Parseable;
-use netlink_sys::protocols::NETLINK_ROUTE;
 use rtnetlink::packet_route::address::AddressMessage;
 use std::io;
 

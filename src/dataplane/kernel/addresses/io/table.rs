@@ -8,8 +8,8 @@ use crate::kernel::{
         io::{dump::Dump, exchange::is_gone},
     },
 };
+use libc::NETLINK_ROUTE;
 use netlink_packet_core::Parseable;
-use netlink_sys::protocols::NETLINK_ROUTE;
 use rtnetlink::packet_route::address::{AddressAttribute, AddressHeaderFlags, AddressMessage};
 use std::{
     collections::BTreeSet,
@@ -94,7 +94,7 @@ pub fn own_ipv6_addresses(interface: &str) -> io::Result<BTreeSet<Ipv6Addr>> {
 
 /// Returns false while duplicate address detection is pending, or if it has failed.
 pub(super) fn has_passed_dad(message: &AddressMessage) -> bool {
-    !message.header.flags.intersects(AddressHeaderFlags::Tentative | AddressHeaderFlags::Dadfailed)
+    !message.header.flags.intersects(AddressHeaderFlags::Tentative | AddressHeaderFlags::DadFailed)
 }
 
 pub fn address_dump(family: Option<Family>, index: u32) -> Dump {

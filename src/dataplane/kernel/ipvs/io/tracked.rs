@@ -85,8 +85,9 @@ pub(super) fn read_flags(service: &ServiceKey, dests: &mut [(DestKey, Dest)]) {
         return;
     }
     let Ok(entries) = list(service, dests.len()) else { return };
+    let (entries, _) = entries[HEADER_BYTES..].as_chunks::<ENTRY_BYTES>();
     let tracked: BTreeSet<DestKey> =
-        entries[HEADER_BYTES..].chunks_exact(ENTRY_BYTES).filter_map(tracked_key).collect();
+        entries.iter().filter_map(|entry| tracked_key(entry)).collect();
     for (key, dest) in dests {
         dest.conntrack = tracked.contains(key);
     }

@@ -16,7 +16,8 @@ use crate::kernel::{
         },
     },
 };
-use netlink_sys::{Socket, protocols::NETLINK_ROUTE};
+use libc::NETLINK_ROUTE;
+use netlink_sys::Socket;
 use std::{collections::BTreeSet, io, net::IpAddr};
 use tokio::io::{Interest, unix::AsyncFd};
 
@@ -89,7 +90,7 @@ pub struct LinkEvents {
 impl LinkEvents {
     /// Subscribes in the calling thread's network namespace, on the current runtime.
     pub fn open() -> io::Result<Self> {
-        let mut socket = Socket::new(NETLINK_ROUTE)?;
+        let socket = Socket::new(NETLINK_ROUTE)?;
         socket.bind_auto()?;
         for group in GROUPS {
             socket.add_membership(group)?;

@@ -8,7 +8,7 @@ use crate::kernel::{
         io::dump::Dump,
     },
 };
-use netlink_sys::protocols::NETLINK_ROUTE;
+use libc::NETLINK_ROUTE;
 use std::{io, net::Ipv4Addr};
 
 /// Size of `struct ndmsg`, and the offset of its state.

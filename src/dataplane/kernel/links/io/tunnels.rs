@@ -16,7 +16,7 @@ use rtnetlink::{
     packet_route::{
         IpProtocol, RouteNetlinkMessage,
         link::{
-            GreIOFlags, InfoData, InfoGre, InfoGre6, InfoIpTunnel, InfoKind, LinkAttribute,
+            GreIoFlags, InfoData, InfoGre, InfoGre6, InfoIpTunnel, InfoKind, LinkAttribute,
             LinkFlags, LinkInfo, LinkMessage,
         },
     },
@@ -45,7 +45,7 @@ pub fn link_state(name: &str) -> &'static str {
 
 /// Returns true for interfaces without neighbour resolution, such as dummies and tunnels.
 pub fn is_without_arp(name: &str) -> bool {
-    flags(name).is_some_and(|flags| flags.contains(LinkFlags::Noarp))
+    flags(name).is_some_and(|flags| flags.contains(LinkFlags::NoArp))
 }
 
 fn flags(name: &str) -> Option<LinkFlags> {
@@ -143,17 +143,20 @@ fn own_device_info(tunnel: OwnTunnel, at: IpAddr) -> Vec<LinkInfo> {
         (OwnTunnel::InIpv6, _) => (
             InfoKind::Ip6Tnl,
             InfoData::IpTunnel(vec![
-                InfoIpTunnel::Local(at),
+                match at {
+                    IpAddr::V4(at) => InfoIpTunnel::Local(at),
+                    IpAddr::V6(at) => InfoIpTunnel::Local6(at),
+                },
                 InfoIpTunnel::Protocol(IpProtocol::from(0_u8)),
             ]),
         ),
         (OwnTunnel::ChecksummedGre, IpAddr::V4(at)) => (
             InfoKind::GreTun,
-            InfoData::GreTun(vec![InfoGre::IFlags(GreIOFlags::Checksum), InfoGre::Local(at)]),
+            InfoData::GreTun(vec![InfoGre::IFlags(GreIoFlags::Checksum), InfoGre::Local(at)]),
         ),
         (OwnTunnel::ChecksummedGre, IpAddr::V6(at)) => (
             InfoKind::GreTun6,
-            InfoData::GreTun6(vec![InfoGre6::IFlags(GreIOFlags::Checksum), InfoGre6::Local(at)]),
+            InfoData::GreTun6(vec![InfoGre6::IFlags(GreIoFlags::Checksum), InfoGre6::Local(at)]),
         ),
     };
     vec![LinkInfo::Kind(kind), LinkInfo::Data(data)]

@@ -149,8 +149,8 @@ fn rules(family: Family, networks: &BTreeSet<VrfNetwork>) -> Vec<RuleMessage> {
         rule.attributes.extend_from_slice(attributes);
         rule
     };
-    let local = || RuleAttribute::Iifname(LOOPBACK.to_owned());
-    let ports = RuleAttribute::DestinationPortRange(RulePortRange { start: 1, end: u16::MAX - 1 });
+    let local = || RuleAttribute::IifName(LOOPBACK.to_owned());
+    let ports = RuleAttribute::DestinationPortRange(RulePortRange::new(1, u16::MAX - 1));
     let around = [
         rule(END, RuleAction::Nop, 0, &[]),
         rule(SKIP, RuleAction::Goto, 0, &[local(), ports, RuleAttribute::Goto(END)]),

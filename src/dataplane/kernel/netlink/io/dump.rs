@@ -18,7 +18,7 @@ pub type EntryIdentity = fn(&[u8]) -> Option<&[u8]>;
 
 /// A request for a table. Reading it blocks the thread.
 pub struct Dump {
-    protocol: isize,
+    protocol: i32,
     kind: u16,
     request: Vec<u8>,
     time_limit: Duration,
@@ -34,7 +34,7 @@ enum Pass {
 }
 
 impl Dump {
-    pub fn new(protocol: isize, kind: u16, request: Vec<u8>) -> Self {
+    pub fn new(protocol: i32, kind: u16, request: Vec<u8>) -> Self {
         Self { protocol, kind, request, time_limit: TIME_LIMIT, identity: |entry| Some(entry) }
     }
 
@@ -143,8 +143,8 @@ fn merge_passes<T>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use netlink_packet_core::NLMSG_DONE;
-    use netlink_sys::protocols::NETLINK_ROUTE;
+    use crate::kernel::netlink::frame::NLMSG_DONE;
+    use libc::NETLINK_ROUTE;
 
     #[test]
     fn limit_or_deadline_is_never_silent() {

@@ -1,8 +1,12 @@
 //! A netlink socket that never waits for a response: the kernel produces it within each call.
 
-use crate::kernel::netlink::frame::{Frame, HEADER_BYTES, frames, u32_at};
-use netlink_packet_core::{NLM_F_ACK, NLM_F_REQUEST, NLMSG_DONE, NLMSG_ERROR};
+use crate::kernel::netlink::frame::{Frame, HEADER_BYTES, NLMSG_DONE, NLMSG_ERROR, frames, u32_at};
+use netlink_packet_core::{NLM_F_ACK, NLM_F_REQUEST};
 use netlink_sys::{Socket, SocketAddr};
+use rustix::{
+    buffer::spare_capacity,
+    net::{RecvFlags, recv},
+};
 use std::io;
 
 /// The kernel sends up to 32 KiB at once, unless one entry is larger.
@@ -13,12 +17,12 @@ pub struct Exchange(Socket);
 
 impl Exchange {
     /// Opens a socket in the calling thread's network namespace.
-    pub fn open(protocol: isize) -> io::Result<Self> {
-        let mut socket = Socket::new(protocol)?;
+    pub fn open(protocol: i32) -> io::Result<Self> {
+        let socket = Socket::new(protocol)?;
         socket.bind_auto()?;
         socket.connect(&SocketAddr::new(0, 0))?;
         // Without this, rtnetlink ignores the filters of a dump. It needs Linux 4.20.
-        socket.set_netlink_get_strict_chk(true).ok();
+        socket.set_netlink_strict_chk(true).ok();
         Ok(Self(socket))
     }
 
@@ -62,8 +66,16 @@ impl Exchange {
 /// Returns the next datagram, or fails with `WouldBlock`.
 pub fn receive(socket: &Socket) -> io::Result<Vec<u8>> {
     let mut datagram = Vec::with_capacity(DATAGRAM_BYTES);
-    let length = socket.recv(&mut datagram, libc::MSG_DONTWAIT | libc::MSG_TRUNC)?;
-    if length > datagram.len() { Err(io::ErrorKind::FileTooLarge.into()) } else { Ok(datagram) }
+    receive_into(socket, &mut datagram)?;
+    Ok(datagram)
+}
+
+/// Like [`receive`], into the capacity of `datagram`, which need not be initialised first.
+pub fn receive_into(socket: &Socket, datagram: &mut Vec<u8>) -> io::Result<()> {
+    datagram.clear();
+    let flags = RecvFlags::DONTWAIT | RecvFlags::TRUNC;
+    let (_, length) = recv(socket, spare_capacity(datagram), flags)?;
+    if length > datagram.len() { Err(io::ErrorKind::FileTooLarge.into()) } else { Ok(()) }
 }
 
 /// Returns true for the last frame of a response. A dump that fails halfway has its error there.

@@ -2,13 +2,12 @@
 
 use crate::kernel::{
     DataPlaneError,
-    netlink::frame::{Frame, KernelRefusal, Request, frames},
+    netlink::frame::{Frame, KernelRefusal, NLMSG_DONE, Request, frames},
 };
+use libc::NETLINK_GENERIC;
 use lvs_base::errors::with_sources;
-use netlink_packet_core::{NLM_F_DUMP_INTR, NLMSG_DONE};
-use netlink_sys::{
-    AsyncSocket, AsyncSocketExt, SocketAddr, TokioSocket, protocols::NETLINK_GENERIC,
-};
+use netlink_packet_core::NLM_F_DUMP_INTR;
+use netlink_sys::{AsyncSocket, AsyncSocketExt, SocketAddr, TokioSocket};
 use std::{collections::BTreeMap, io, time::Duration};
 use tokio::time::timeout;
 
@@ -56,17 +55,16 @@ fn failed(action: &'static str) -> impl FnOnce(io::Error) -> DataPlaneError {
 impl Socket {
     /// Opens a socket in the network namespace of the calling thread.
     pub fn open() -> Result<Self, DataPlaneError> {
-        let mut inner = TokioSocket::new(NETLINK_GENERIC).map_err(failed("open a socket"))?;
-        let socket = inner.socket_mut();
+        let inner = TokioSocket::new(NETLINK_GENERIC).map_err(failed("open a socket"))?;
+        let socket = inner.socket_ref();
         socket.bind_auto().map_err(failed("bind a socket"))?;
         socket.connect(&SocketAddr::new(0, 0)).map_err(failed("connect to the kernel"))?;
         socket.set_cap_ack(true).map_err(failed("enable capped acknowledgements"))?;
         socket.set_ext_ack(true).map_err(failed("enable extended acknowledgements"))?;
         // Exceeding rmem_max needs CAP_NET_ADMIN. Without it the batch size keeps us within the
         // default.
-        rustix::net::sockopt::set_socket_recv_buffer_size_force(&*socket, RECEIVE_BUFFER_BYTES)
-            .ok();
-        Ok(Self { inner, sequence: 0, buffer: Vec::with_capacity(DATAGRAM_BYTES) })
+        rustix::net::sockopt::set_socket_recv_buffer_size_force(socket, RECEIVE_BUFFER_BYTES).ok();
+        Ok(Self { inner, sequence: 0, buffer: vec![0; DATAGRAM_BYTES] })
     }
 
     /// Sends the requests in batches and returns their results in order. The kernel processes every
@@ -231,12 +229,10 @@ impl Socket {
         wait: Duration,
         action: &'static str,
     ) -> Result<&[u8], DataPlaneError> {
-        self.buffer.clear();
         match timeout(wait, self.inner.recv(&mut self.buffer)).await {
-            Ok(received) => received.map_err(failed(action))?,
-            Err(_) => return Err(DataPlaneError::Timeout(wait, action)),
+            Ok(received) => Ok(&self.buffer[..received.map_err(failed(action))?]),
+            Err(_) => Err(DataPlaneError::Timeout(wait, action)),
         }
-        Ok(&self.buffer)
     }
 }
 

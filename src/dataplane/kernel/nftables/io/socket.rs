@@ -2,11 +2,15 @@
 
 use crate::kernel::{
     DataPlaneError,
-    netlink::frame::{Attributes, KernelRefusal, frames},
+    netlink::{
+        frame::{Attributes, KernelRefusal, NLMSG_DONE, frames},
+        io::exchange::receive_into,
+    },
     nftables::batch::{Batch, write_message},
 };
+use libc::NETLINK_NETFILTER;
 use netlink_packet_core::{NLM_F_DUMP, NLM_F_DUMP_INTR, NLM_F_REQUEST};
-use netlink_sys::{Socket as Netlink, SocketAddr, protocols::NETLINK_NETFILTER};
+use netlink_sys::{Socket as Netlink, SocketAddr};
 use std::io;
 
 /// A batch takes under 30 bytes per element. This fits four elements for each address of 1024 VIP
@@ -18,7 +22,6 @@ const RECEIVE_BUFFER_BYTES: usize = 1 << 20;
 const ACK_BYTES: usize = 8 * 1024;
 /// The largest datagram of a dump.
 const DUMP_BYTES: usize = 32 * 1024;
-const NLMSG_DONE: u16 = 3;
 /// The limit on datagrams read per batch or dump, stale ones included.
 const MAX_RESPONSES: usize = 4096;
 /// If the ruleset changes during this many dumps in a row, the last one is used.
@@ -65,10 +68,10 @@ impl NftSocket {
     /// Opens a socket in the network namespace of the calling thread.
     pub fn open() -> Result<Self, NftError> {
         let failed = |source| NftError::Socket("open a socket", source);
-        let mut inner = Netlink::new(NETLINK_NETFILTER).map_err(failed)?;
+        let inner = Netlink::new(NETLINK_NETFILTER).map_err(failed)?;
         inner.bind_auto().map_err(failed)?;
         inner.connect(&SocketAddr::new(0, 0)).map_err(failed)?;
-        inner.set_non_blocking(true).map_err(failed)?;
+        inner.set_nonblocking(true).map_err(failed)?;
         inner.set_cap_ack(true).map_err(failed)?;
         inner.set_ext_ack(true).map_err(failed)?;
         // Forcing needs CAP_NET_ADMIN, as does nftables itself. The defaults suffice for hundreds
@@ -149,8 +152,7 @@ impl NftSocket {
         let mut dump = ListResponse::default();
         for _ in 0..self.max_list_parts {
             let mut part = Vec::with_capacity(DUMP_BYTES);
-            self.inner
-                .recv(&mut part, 0)
+            receive_into(&self.inner, &mut part)
                 .map_err(|source| NftError::Socket("read a list", source))?;
             if dump.add(&part, sequence)? {
                 return Ok(dump);
@@ -172,9 +174,7 @@ impl NftSocket {
         let sequence = self.sequence;
         self.sequence = sequence.wrapping_add(1);
         self.inner.send(&request, 0).map_err(|source| NftError::Socket("send a query", source))?;
-        self.buffer.clear();
-        self.inner
-            .recv(&mut self.buffer, 0)
+        receive_into(&self.inner, &mut self.buffer)
             .map_err(|source| NftError::Socket("read a response", source))?;
         let malformed = |error| NftError::NoResponse(Some(error));
         let frame = frames(&self.buffer).next().transpose().map_err(malformed)?;
@@ -196,9 +196,8 @@ impl NftSocket {
         let mut refusal = None;
         let mut is_done = false;
         for _ in 0..MAX_RESPONSES {
-            self.buffer.clear();
-            match self.inner.recv(&mut self.buffer, 0) {
-                Ok(_) => (),
+            match receive_into(&self.inner, &mut self.buffer) {
+                Ok(()) => (),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
                 Err(source) => return Err(NftError::Socket("receive an acknowledgement", source)),

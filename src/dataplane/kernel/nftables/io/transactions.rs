@@ -3,7 +3,8 @@
 //! A subscriber makes the kernel describe every change, which slows down the loading of large sets.
 //! So only a host whose clients depend on the agent's tables subscribes.
 
-use netlink_sys::{Socket, protocols::NETLINK_NETFILTER};
+use libc::NETLINK_NETFILTER;
+use netlink_sys::Socket;
 use std::io;
 use tokio::io::{Interest, unix::AsyncFd};
 
@@ -19,10 +20,10 @@ pub struct Transactions(AsyncFd<Socket>);
 impl Transactions {
     /// Subscribes in the calling thread's network namespace, on the current runtime.
     pub fn open() -> io::Result<Self> {
-        let mut socket = Socket::new(NETLINK_NETFILTER)?;
+        let socket = Socket::new(NETLINK_NETFILTER)?;
         socket.bind_auto()?;
         socket.add_membership(GROUP)?;
-        socket.set_non_blocking(true)?;
+        socket.set_nonblocking(true)?;
         // SAFETY: a `Socket` keeps its descriptor open, and the same, for as long as it lives.
         Ok(Self(unsafe { AsyncFd::register_with_interest(socket, Interest::READABLE) }?))
     }
@@ -32,7 +33,7 @@ impl Transactions {
         self.0.readable().await?.clear_ready();
         // The contents do not matter, and neither does an overflow.
         for _ in 0..MAX_DATAGRAMS {
-            let received = self.0.get_ref().recv(&mut [0; 1].as_mut_slice(), 0);
+            let received = self.0.get_ref().recv(&mut [0], 0);
             if received.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock) {
                 break;
             }

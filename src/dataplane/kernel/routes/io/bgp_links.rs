@@ -168,7 +168,7 @@ async fn create_links(netlink: &Addresses) -> Result<(), AddressError> {
         set_sysctls(name).map_err(refused)?;
         let mut message = LinkMessage::default();
         message.header.index = interface_index(name)?;
-        message.header.flags = LinkFlags::Up | LinkFlags::Noarp;
+        message.header.flags = LinkFlags::Up | LinkFlags::NoArp;
         message.header.change_mask = message.header.flags;
         netlink.request(RouteNetlinkMessage::SetLink(message), 0).await.map_err(refused)?;
     }
@@ -184,7 +184,7 @@ fn link_info(name: &str) -> Vec<LinkInfo> {
     }
     let mut peer = LinkMessage::default();
     peer.attributes.push(LinkAttribute::IfName(PROBE_INTERFACE.to_owned()));
-    vec![LinkInfo::Kind(InfoKind::Veth), LinkInfo::Data(InfoData::Veth(InfoVeth::Peer(peer)))]
+    vec![LinkInfo::Kind(InfoKind::Veth), LinkInfo::Data(InfoData::Veth(vec![InfoVeth::Peer(peer)]))]
 }
 
 fn set_sysctls(name: &str) -> io::Result<()> {

@@ -181,7 +181,7 @@ fn by_port(protocol: Protocol, ports: PortRange) -> impl Iterator<Item = RuleAtt
         Protocol::Udp => IpProtocol::Udp,
         Protocol::Sctp => IpProtocol::Sctp,
     };
-    let ports = RulePortRange { start: ports.first, end: ports.last };
+    let ports = RulePortRange::new(ports.first, ports.last);
     [RuleAttribute::IpProtocol(protocol), RuleAttribute::SourcePortRange(ports)].into_iter()
 }
 

@@ -142,7 +142,7 @@ fn route(interface: Option<u32>, spec: &VipRoute, expires_in: Option<Duration>) 
     message.attributes.extend(via.map(address).map(RouteAttribute::Gateway));
     if via.is_some() && interface.is_some() {
         // A VIP is a host address, so there may be no subnet that contains the next hop.
-        message.header.flags = RouteFlags::Onlink;
+        message.header.flags = RouteFlags::OnLink;
     }
     let first = to.address.is_ipv6().then_some(VipRoute::DEFAULT_IPV6_METRIC);
     message.attributes.extend(metric.or(first).map(RouteAttribute::Priority));

@@ -12,13 +12,14 @@ use crate::kernel::{
     },
     nftables::expr::octets,
 };
+use libc::NETLINK_ROUTE;
 use lvs_model::{IpPrefix, host_prefix};
 use netlink_packet_core::Parseable;
-use netlink_sys::protocols::NETLINK_ROUTE;
 use rtnetlink::packet_route::{
     AddressFamily,
     route::{
-        RouteAddress, RouteAttribute, RouteFlags, RouteHeader, RouteMessage, RouteNextHopFlags,
+        RouteAddress, RouteAttribute, RouteFlags, RouteHeader, RouteMessage, RouteNextHopAttribute,
+        RouteNextHopFlags,
     },
     rule::RuleMessage,
 };
@@ -181,7 +182,7 @@ pub fn next_hops(route: &RouteMessage) -> Vec<(u32, Option<IpAddr>)> {
             }
             RouteAttribute::MultiPath(list) => {
                 let alive = list.iter().filter(|hop| !hop.flags.contains(RouteNextHopFlags::Dead));
-                hops.extend(alive.map(|hop| (hop.interface_index, gateway(&hop.attributes))));
+                hops.extend(alive.map(|hop| (hop.interface_index, hop_gateway(&hop.attributes))));
             }
             _ => {}
         }
@@ -192,6 +193,13 @@ pub fn next_hops(route: &RouteMessage) -> Vec<(u32, Option<IpAddr>)> {
 pub fn gateway(attributes: &[RouteAttribute]) -> Option<IpAddr> {
     attributes.iter().find_map(|attribute| match attribute {
         RouteAttribute::Gateway(address) => ip(address),
+        _ => None,
+    })
+}
+
+fn hop_gateway(attributes: &[RouteNextHopAttribute]) -> Option<IpAddr> {
+    attributes.iter().find_map(|attribute| match attribute {
+        RouteNextHopAttribute::Gateway(address) => ip(address),
         _ => None,
     })
 }

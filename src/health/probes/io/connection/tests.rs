@@ -335,7 +335,7 @@ impl Certificate {
         std::fs::write(&file, cert.pem()).unwrap();
         let key = rustls::pki_types::PrivatePkcs8KeyDer::from(signing_key.serialize_der());
         let config = rustls::ServerConfig::builder_with_provider(Arc::new(
-            rustls::crypto::ring::default_provider(),
+            crate::probes::io::tls::ring_provider(),
         ))
         .with_safe_default_protocol_versions()
         .unwrap()

@@ -1,5 +1,6 @@
 //! End-to-end HTTPS probes against servers with a private CA.
 
+use super::ring_provider;
 use crate::{
     probes::io::probe::tests::{probe_slow_server, run_probe},
     result::ProbeOutcome::{self, Failed, Passed, Unable},
@@ -14,8 +15,7 @@ use lvs_model::{
 };
 use rcgen::{BasicConstraints, Certificate, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use rustls::{
-    RootCertStore, ServerConfig, crypto::ring, pki_types::PrivatePkcs8KeyDer,
-    server::WebPkiClientVerifier,
+    RootCertStore, ServerConfig, pki_types::PrivatePkcs8KeyDer, server::WebPkiClientVerifier,
 };
 use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 use time::OffsetDateTime;
@@ -79,7 +79,7 @@ impl Pki {
     /// Serves one request with a certificate that expires in `hours`, optionally requiring a client
     /// certificate from this CA.
     async fn serve(&self, hours: i64, wants_certificates: bool) -> SocketAddr {
-        let provider = Arc::new(ring::default_provider());
+        let provider = Arc::new(ring_provider());
         let builder = ServerConfig::builder_with_provider(Arc::clone(&provider))
             .with_safe_default_protocol_versions()
             .unwrap();

@@ -4,7 +4,7 @@ use super::{certificate, chain, ecdsa, names};
 use rustls::{
     CertificateError, DigitallySignedStruct, Error, SignatureScheme,
     client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
-    crypto::{WebPkiSupportedAlgorithms, ring, verify_tls13_signature_with_raw_key},
+    crypto::{WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key},
     pki_types::{
         CertificateDer, ServerName, SignatureVerificationAlgorithm, SubjectPublicKeyInfoDer,
         UnixTime,
@@ -17,7 +17,7 @@ type Algorithm = &'static dyn SignatureVerificationAlgorithm;
 
 /// Those of ring, then those of [`ecdsa`].
 static ALGORITHMS: LazyLock<WebPkiSupportedAlgorithms> = LazyLock::new(|| {
-    let ring = ring::default_provider().signature_verification_algorithms;
+    let ring = super::provider::ring_provider().signature_verification_algorithms;
     let added =
         || ecdsa::ALGORITHMS.iter().map(|(scheme, algorithm)| (*scheme, algorithm as Algorithm));
     let all: Vec<Algorithm> =

@@ -2,7 +2,7 @@
 
 use crate::config::cluster::parse;
 use lvs_base::test_effort::usual_or_full;
-use rand::{Rng, SeedableRng, rngs::SmallRng, seq::IndexedRandom};
+use rand::{RngExt, SeedableRng, rngs::SmallRng, seq::IndexedRandom};
 
 const FILES: [(&str, &str); 4] = [
     ("cluster-small-web.toml", include_str!("../../../../../examples/cluster-small-web.toml")),
