@@ -49,11 +49,7 @@ impl AgentEndpoint {
         path: &str,
         body: Bytes,
     ) -> Result<Bytes, ClientError> {
-        let mut request = Request::builder();
-        if let Some(user) = local_user().filter(|_| matches!(self, Self::Socket(_))) {
-            request = request.header(USER_HEADER, user);
-        }
-        let request = request
+        let request = request_by(local_user().filter(|_| matches!(self, Self::Socket(_))))
             .method(method)
             .uri(path)
             .header(hyper::header::HOST, "lvs-agent")
@@ -98,6 +94,14 @@ async fn connect_local(socket: &Path) -> io::Result<UnixStream> {
 fn local_user() -> Option<String> {
     let mut names = ["SUDO_USER", "USER", "LOGNAME"].into_iter().flat_map(std::env::var);
     names.find(|name| is_user_name(name))
+}
+
+/// A header accepts a name that is not ASCII only as bytes.
+fn request_by(user: Option<String>) -> hyper::http::request::Builder {
+    match user {
+        Some(user) => Request::builder().header(USER_HEADER, user.into_bytes()),
+        None => Request::builder(),
+    }
 }
 
 impl RemoteAgent {
@@ -202,5 +206,16 @@ fn parse_error(code: StatusCode, bytes: &[u8]) -> ClientError {
     match serde_json::from_slice(bytes) {
         Ok(body) => ClientError::Refused { code: code.as_u16(), body },
         Err(_) => ClientError::Protocol(format!("HTTP status {code} without an error message")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn user_name_need_not_be_ascii() {
+        let request = request_by(Some("josé".to_owned())).body(()).unwrap();
+        assert_eq!(request.headers()[USER_HEADER].as_bytes(), "josé".as_bytes());
     }
 }

@@ -128,3 +128,13 @@ fn user(text: &str) -> Decoded<String> {
     }
     Ok(text.to_owned())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn host_name_with_underscore_is_a_mail_domain() {
+        assert!(mailbox("keepalived@lvs_01").is_ok());
+    }
+}
