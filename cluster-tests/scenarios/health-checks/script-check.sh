@@ -65,7 +65,9 @@ expect_eq "its environment" "$(grep -vE '^(PWD|OLDPWD|SHLVL|_)=' $BOARD/d1.r1.en
 vote() { status d1 ".services[0].servers[] | select(.name == \"$1\") | .votes[] | select(.observer == \"$2\") | .state + \" \" + .reason"; }
 votes() { vote "$@" | grep -qE -- "$3"; }
 is_out() { wait-pool "$1" d1 d2 --out --within 10; }
-is_in() { wait-pool "$1" d1 d2 --within 40; }
+is_up() { [ "$(status d1 ".services[0].servers[] | select(.name == \"$1\") | .verdict == \"up\" and all(.votes[]; .state != \"down\")")" = true ]; }
+# A pool that fails open takes a recovering server early, and drops it again when another returns.
+is_in() { wait_until 40 is_up "$1" && wait-pool "$1" d1 d2 --within 40; }
 
 # The script fails although the server keeps serving.
 echo fail >$BOARD/r1
