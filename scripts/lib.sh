@@ -165,7 +165,12 @@ UNOPTIMISED_FLAGS='-C target-feature=+crt-static -C relocation-model=static'
 static_cargo() {
   local triple profile=() flags=$UNOPTIMISED_FLAGS
   triple=${TRIPLE:-$(host_triple)}
-  [ "$1" = dev ] || profile=(--profile "$1") flags='-C target-feature=+crt-static'
+  if [ "$1" != dev ]; then
+    profile=(--profile "$1") flags='-C target-feature=+crt-static'
+  elif [ "${CARGO_PROFILE_DEV_DEBUG:-0}" = 0 ]; then
+    # Symbols are half of an unoptimised agent, and a guest keeps several copies in its memory.
+    profile=(--config profile.dev.package.lvs-agent.strip=true)
+  fi
   # Static arm64 programs are never position-independent, and code compiled to be so overflows the
   # 32 KB of global offset table that glibc can address.
   [[ $triple != aarch64-* ]] || flags+=' -C relocation-model=static'
