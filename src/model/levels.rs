@@ -22,7 +22,7 @@ mod write;
 pub use layout::{layout_seen, level_of};
 
 use crate::{Level, name::WITH_CAPITALS};
-use std::cell::Cell;
+use std::{array, cell::Cell, sync::LazyLock};
 
 pub(super) use read::Reader;
 pub(super) use write::Writer;
@@ -120,6 +120,33 @@ const fn added(
     Addition { level: Level(level), types, name, key }
 }
 
+/// Additions in small groups of similar names. Every field of every value is looked up, and a search
+/// of the whole list would take most of the time that encoding needs.
+struct AdditionIndex([Vec<Addition>; Self::GROUPS]);
+
+static INDEX: LazyLock<AdditionIndex> = LazyLock::new(|| AdditionIndex::new(ADDITIONS));
+
+impl AdditionIndex {
+    const GROUPS: usize = 256;
+
+    fn new(additions: &[Addition]) -> Self {
+        let mut groups: [Vec<Addition>; Self::GROUPS] = array::from_fn(|_| Vec::new());
+        additions.iter().for_each(|added| groups[Self::group_of(added.name)].push(*added));
+        Self(groups)
+    }
+
+    fn group_of(name: &str) -> usize {
+        (name.len() * 31 + name.bytes().next().map_or(0, usize::from)) % Self::GROUPS
+    }
+
+    fn find(&self, container: Container, name: &str) -> Option<Addition> {
+        let is_wanted = |added: &&Addition| {
+            added.name == name && added.types.iter().any(|text| container.matches(text))
+        };
+        self.0[Self::group_of(name)].iter().find(is_wanted).copied()
+    }
+}
+
 /// A struct, an enum, or a struct variant of an enum.
 #[derive(Clone, Copy, Debug)]
 struct Container {
@@ -143,7 +170,7 @@ impl Container {
 /// The state of one encoding or decoding.
 pub(super) struct Schema {
     pub(super) level: Level,
-    additions: &'static [Addition],
+    additions: &'static AdditionIndex,
     allows_capitals: bool,
     /// Set when a value is refused, since serde's errors carry only text.
     refused: Cell<Option<Addition>>,
@@ -153,7 +180,7 @@ impl Schema {
     pub(super) fn at(level: Level) -> Self {
         Self {
             level,
-            additions: ADDITIONS,
+            additions: &INDEX,
             allows_capitals: level >= CAPITALS.level,
             refused: Cell::new(None),
         }
@@ -172,12 +199,7 @@ impl Schema {
     }
 
     fn find(&self, container: Container, name: &str) -> Option<Addition> {
-        self.additions
-            .iter()
-            .find(|added| {
-                added.name == name && added.types.iter().any(|text| container.matches(text))
-            })
-            .copied()
+        self.additions.find(container, name)
     }
 
     /// Checks that a field or variant may be used at this level. Returns true if it is an addition.

@@ -53,7 +53,8 @@ const ADDED: &[Addition] = &[
 ];
 
 fn schema(level: u16) -> Schema {
-    Schema { additions: ADDED, ..Schema::at(Level(level)) }
+    static INDEX: LazyLock<AdditionIndex> = LazyLock::new(|| AdditionIndex::new(ADDED));
+    Schema { additions: &INDEX, ..Schema::at(Level(level)) }
 }
 
 fn encode(pool: &Pool, level: u16) -> Result<Vec<u8>, &'static str> {
