@@ -83,8 +83,10 @@ async fn scrape(member: Arc<Member>, me: &NodeName, totals: Arc<Mutex<TrafficTot
     let state = member.state();
     let directors = state.is_director(me).then(|| me.clone()).into_iter().collect();
     let builder = member.clone();
-    let (mut status, mut tables) =
-        tokio::join!(blocking(move || builder.complete_status()), member.tables(&directors));
+    let (mut status, mut tables) = tokio::join!(
+        blocking(move || builder.complete_status()),
+        member.tables(&directors, BootClock.now())
+    );
     let table = tables.remove(me).and_then(TableResult::ok).map(|sample| sample.table);
     blocking(move || {
         if let Some(table) = &table {

@@ -10,14 +10,14 @@ use super::{
     remote_task::{self, RemoteApi},
     running::Running,
     start::MemberParts,
-    table_cache::TableCache,
+    table_cache::{TableCache, table_wait},
     threads::Threads,
 };
 use crate::event_log::history_io::history;
 use lvs_api::{AdminError, CHANGE_DEADLINE, Status};
 use lvs_base::{
     build_info,
-    clock::{BootClock, Clock, unix_ms},
+    clock::{BootClock, BootInstant, Clock, unix_ms},
     tasks::Tasks,
 };
 use lvs_cluster::{
@@ -49,7 +49,6 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     net::UdpSocket,
     sync::{Arc, atomic::Ordering},
-    time::Duration,
 };
 use tokio::{
     sync::{Mutex, watch},
@@ -57,11 +56,6 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 use zeroize::Zeroizing;
-
-/// How long a status waits for a director's IPVS table, besides the time per server.
-const TABLE_WAIT: Duration = Duration::from_millis(250);
-const TABLE_WAIT_PER_SERVER: Duration = Duration::from_micros(50);
-const MAX_TABLE_WAIT: Duration = Duration::from_secs(2);
 
 /// The lifecycle stage of this node's member.
 #[derive(Clone)]
@@ -309,10 +303,11 @@ impl Member {
         build: impl FnOnce(&Self) -> Status + Send + 'static,
     ) -> Result<Status, JoinError> {
         // With 250,000 servers these steps take long enough to stall other tasks.
+        let begun = BootClock.now();
         let member = self.clone();
         let mut status = spawn_blocking(move || build(&member)).await?;
         let state = self.state();
-        let tables = self.tables(&lvs_status::active_directors(&status, &state)).await;
+        let tables = self.tables(&lvs_status::active_directors(&status, &state), begun).await;
         spawn_blocking(move || {
             lvs_status::add_active(&mut status, &state, &tables, BootClock.now());
             status
@@ -320,11 +315,15 @@ impl Member {
         .await
     }
 
-    /// The recent IPVS tables of these members.
-    pub async fn tables(&self, nodes: &BTreeSet<NodeName>) -> BTreeMap<NodeName, TableResult> {
+    /// The recent IPVS tables of these members, for a request that arrived at `begun`.
+    pub async fn tables(
+        &self,
+        nodes: &BTreeSet<NodeName>,
+        begun: BootInstant,
+    ) -> BTreeMap<NodeName, TableResult> {
         let servers =
             self.state().rules.services.values().map(|of| of.servers.len()).sum::<usize>();
-        let wait = TABLE_WAIT + TABLE_WAIT_PER_SERVER * u32::try_from(servers).unwrap_or(u32::MAX);
+        let wait = table_wait(servers, BootClock.now().saturating_since(begun));
         let read = |node: &NodeName| {
             let machine = self.machine.clone();
             let raft = self.raft().clone();
@@ -335,7 +334,7 @@ impl Member {
                 answer.and_then(MachineResponse::ipvs).map(Option::unwrap_or_default)
             }
         };
-        self.tables.get(nodes, wait.min(MAX_TABLE_WAIT), read).await
+        self.tables.get(nodes, wait, read).await
     }
 
     /// The conditions of [`Self::status`], at a fraction of its cost.

@@ -22,6 +22,17 @@ const MIN_INTERVAL: Duration = Duration::from_secs(1);
 const PAUSE_FACTOR: u32 = 10;
 /// How long a table is kept once it is due, to stand in while the next read is slow.
 const RETENTION: Duration = Duration::from_secs(5);
+/// How long a status waits for a director's table, besides the time per server.
+const MIN_WAIT: Duration = Duration::from_millis(250);
+const WAIT_PER_SERVER: Duration = Duration::from_micros(50);
+const MAX_WAIT: Duration = Duration::from_secs(2);
+
+/// How long a request that has already taken `elapsed` waits for a table with this many servers.
+/// That time counts, so that optional counters do not make a slow status miss its deadline.
+pub fn table_wait(servers: usize, elapsed: Duration) -> Duration {
+    let wanted = MIN_WAIT + WAIT_PER_SERVER * u32::try_from(servers).unwrap_or(u32::MAX);
+    wanted.min(MAX_WAIT.saturating_sub(elapsed)).max(MIN_WAIT)
+}
 
 /// The latest table of each director that was asked for.
 #[derive(Default)]
@@ -117,6 +128,13 @@ mod tests {
     };
 
     const WAIT: Duration = Duration::from_millis(250);
+
+    #[test]
+    fn slow_status_waits_less_for_a_table() {
+        let wait_ms = |servers, ms| table_wait(servers, Duration::from_millis(ms)).as_millis();
+        assert_eq!([wait_ms(0, 0), wait_ms(5000, 100), wait_ms(250_000, 0)], [250, 500, 2000]);
+        assert_eq!([wait_ms(250_000, 800), wait_ms(250_000, 4000)], [1200, 250]);
+    }
 
     #[tokio::test(start_paused = true)]
     async fn concurrent_callers_share_one_read() {

@@ -23,8 +23,9 @@ const MODPROBE_FOLDERS: [&str; 5] = [
 ];
 const COMMAND_LINE: &str = "/proc/cmdline";
 const MODULE: &str = "/sys/module/ip_vs";
-/// Lines read before yielding to other tasks.
-const LINES_PER_YIELD: usize = 1000;
+/// Lines read before yielding to other tasks: about a page. For each page the kernel walks all the
+/// services before it, which takes milliseconds in a large table.
+const LINES_PER_YIELD: usize = 100;
 
 /// The value of `conn_tab_bits` for this machine's memory.
 pub fn machine_bits() -> u32 {
