@@ -4,6 +4,9 @@
 # lab: --both-kernels --packages nft:nftables -- each fault must last until it is reported
 . "$(dirname "$0")/../lib.sh"
 
+# sync0 gets IPv6, but no address. Writing a sysctl later, while a sync daemon starts, can stop the
+# clock of a guest that lacks the patch in cluster-tests/kernel/build.
+for host in d1 d2; do on $host sysctl -qw net.ipv6.conf.default.{addr_gen_mode=1,disable_ipv6=0}; done
 link() { on "$1" ip link add sync0 link eth0 type vlan id 9 && on "$1" ip addr add "10.9.0.${1#d}/24" dev sync0 && on "$1" ip link set sync0 up; }
 link d1 && link d2
 applied() { { cat "$LVS_LAB_CLUSTER" && printf '[ipvs.sync]\ninterface = "sync0"\n%b\n' "${1:-}"; } | show_output on d1 lvs-agent apply -; }
@@ -42,7 +45,7 @@ second_port() { on "$1" grep -q ':2291 ' /proc/net/udp; }
 expect "sync_ports takes effect" wait_until 5 both second_port
 applied 'group = "ff02::81"'
 # The master cannot start before its interface has an address.
-for host in d1 d2; do on $host sysctl -qw net.ipv6.conf.sync0.disable_ipv6=0 && on $host ip addr add "fe80::${host#d}/64" dev sync0 nodad; done
+for host in d1 d2; do on $host ip addr add "fe80::${host#d}/64" dev sync0 nodad; done
 sleep 5
 flows "a group of IPv6" 20006
 POLL=1 expect "which raises no condition" not wait_until 12 not conditions_are ""
