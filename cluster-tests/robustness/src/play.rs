@@ -172,15 +172,15 @@ impl Player {
             Step::Finish => run.finish_jobs()?,
             Step::Planned => {
                 run.is_planned = true;
-                self.period = Some(Period::begin(run));
+                self.period = Some(Period::begin(run)?);
             }
             Step::Calm => {
                 if let Some(period) = self.period.take() {
                     period.judge(run)?;
-                    self.period = Some(Period::begin(run));
+                    self.period = Some(Period::begin(run)?);
                 }
             }
-            Step::Connect => self.connections = Some(Connections::open(run)),
+            Step::Connect => self.connections = Some(Connections::open(run)?),
             Step::Reuse => {
                 if let Some(connections) = self.connections.take() {
                     survival::judge(run, &connections)?;

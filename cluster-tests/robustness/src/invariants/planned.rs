@@ -33,9 +33,9 @@ pub struct Period {
 }
 
 impl Period {
-    pub fn begin(run: &mut Run) -> Self {
+    pub fn begin(run: &mut Run) -> Result<Self> {
         run.ends_connections = false;
-        Self { start: now(), connections: Connections::open(run) }
+        Ok(Self { start: now(), connections: Connections::open(run)? })
     }
 
     /// Judges the period, and waits until the cluster is ready for the next operation.

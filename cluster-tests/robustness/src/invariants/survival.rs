@@ -24,12 +24,21 @@ use std::{
 pub const CONNECTIONS: usize = 4;
 /// A verdict that was on its way when the fault ended has taken effect by then.
 const AFTERMATH: Duration = Duration::from_secs(2);
+/// The old director releases the VIP within this time after the new one has taken it.
+const SWITCHOVER: Duration = Duration::from_secs(1);
 
 /// Idle connections to the echo service of each group.
 pub struct Connections(BTreeMap<Group, Vec<TcpStream>>);
 
 impl Connections {
-    pub fn open(run: &Run) -> Self {
+    pub fn open(run: &mut Run) -> Result<Self> {
+        let groups: Vec<Group> = Group::ALL
+            .into_iter()
+            .filter(|&group| run.ledger.certainly_has(group) && !awaits_resetting_move(run, group))
+            .collect();
+        run.wait(SWITCHOVER, Duration::from_millis(20), |run| {
+            Ok(!groups.iter().any(|&group| is_in_resetting_move(run, group)))
+        })?;
         let connect = |group| {
             let endpoint = run.site.config.endpoint(group);
             let socket = system::within(Host::C, || client::socket_for(endpoint)).ok()?;
@@ -37,11 +46,8 @@ impl Connections {
             socket.set_read_timeout(Some(Duration::from_secs(4))).ok()?;
             Some(TcpStream::from(socket)).filter(echoes)
         };
-        let groups = Group::ALL
-            .into_iter()
-            .filter(|&group| run.ledger.certainly_has(group) && !awaits_resetting_move(run, group));
         let open = |group| (group, (0..CONNECTIONS).filter_map(|_| connect(group)).collect());
-        Self(groups.map(open).collect())
+        Ok(Self(groups.into_iter().map(open).collect()))
     }
 
     /// Counts those that did not open, or no longer echo.
@@ -60,6 +66,18 @@ fn awaits_resetting_move(run: &Run, group: Group) -> bool {
         config.group(group).forward == Forward::Snat
             && holder.is_some_and(|holder| run.may_be_preempted(config, group, holder))
     })
+}
+
+/// True while two directors have the address of a group with source NAT. The status already names
+/// the new one, but a client may still connect through the old one.
+fn is_in_resetting_move(run: &Run, group: Group) -> bool {
+    if !run.ledger.possible.iter().any(|config| config.group(group).forward == Forward::Snat) {
+        return false;
+    }
+    let vip = run.site.config.endpoint(group).ip();
+    let script = format!("ip -o address show to {vip} | grep -v ': lo '");
+    let has_vip = |director: &Host| system::shell(*director, &script).is_ok();
+    run.topology.directors().into_iter().filter(has_vip).count() > 1
 }
 
 fn echoes(mut stream: &TcpStream) -> bool {
