@@ -71,7 +71,7 @@ fn awaits_resetting_move(run: &Run, group: Group) -> bool {
 /// True while two directors have the address of a group with source NAT. The status already names
 /// the new one, but a client may still connect through the old one.
 fn is_in_resetting_move(run: &Run, group: Group) -> bool {
-    if !run.ledger.possible.iter().any(|config| config.group(group).forward == Forward::Snat) {
+    if !run.ledger.may(group, |config| config.forward == Forward::Snat) {
         return false;
     }
     let vip = run.site.config.endpoint(group).ip();
