@@ -14,7 +14,10 @@ mod task;
 
 pub use io::{
     ingress::IngressProber,
-    openings::{Opening, OpeningTap, TappedPort},
+    openings::{
+        Opening, OpeningTap, TappedPort,
+        handshakes::{HandshakeTap, Handshakes},
+    },
     reply_socket::ReplySocket,
     route::{LocalLinks, ProbeRoute, RouteError, address_towards, source},
     stand_in::{is_stand_in, send_as_stand_in, stand_in_address},

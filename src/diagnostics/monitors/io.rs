@@ -75,6 +75,7 @@ impl KernelReader {
                 into.attempts = sampler.sample_clients(ports, &members).await;
                 cost += into.attempts.as_ref().map_or(Duration::ZERO, |sample| sample.cost);
             }
+            Reading::Handshakes(services) => into.handshakes = sampler.sample_local(services),
             &Reading::TcpConnections(port) => {
                 let sample = slow(&mut cost, move || tcp_sockets::connections_to(port)).await;
                 let sockets = sample.unwrap_or_default().entries;

@@ -14,7 +14,7 @@ use lvs_dataplane::{
     },
     reconcile::Drift,
 };
-use lvs_health::TrackStates;
+use lvs_health::{TrackStates, path_probe::Handshakes};
 use lvs_model::{
     Fault, NodeName, Penalties, Protocol, Service, config::AgentConfig, state::ClusterState,
 };
@@ -96,6 +96,8 @@ pub enum Reading {
     Connections,
     /// Of clients, to these addresses and ports. They are watched until the next such reading.
     Attempts(BTreeSet<(Protocol, SocketAddr)>),
+    /// With local programs, at these addresses and ports. They are watched in the same way.
+    Handshakes(BTreeSet<SocketAddr>),
     /// Of this local port.
     TcpConnections(u16),
     Firewall,
@@ -133,6 +135,7 @@ pub struct Readings {
     /// A sample of IPVS's connection table, and the timeouts of its entries.
     pub connections: Option<(ConnectionSample, Timeouts)>,
     pub attempts: Option<AttemptSample>,
+    pub handshakes: Handshakes,
     /// The local ends of some of this machine's own connections.
     pub tcp_ends: BTreeSet<SocketAddr>,
     pub firewall: Option<Firewall>,

@@ -12,7 +12,6 @@
 
 mod lost_clients;
 mod services;
-mod used_ports;
 
 use self::{lost_clients::LostClients, services::ServicesByAddress};
 use super::monitor::{Fact, Facts, Monitor, Reading, Readings};

@@ -12,7 +12,7 @@ use lvs_base::{
     tasks::{blocking, cpu_time_of},
 };
 use lvs_dataplane::kernel::io::sample_connections;
-use lvs_health::path_probe::{Opening, OpeningTap, TappedPort};
+use lvs_health::path_probe::{HandshakeTap, Handshakes, Opening, OpeningTap, TappedPort};
 use lvs_model::Protocol;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -52,7 +52,7 @@ impl ClientTap {
         let mut shared = self.lock();
         shared.next_id += 1;
         let (ports, attempts) = Default::default();
-        Sampler { tap: self.clone(), id: shared.next_id, ports, attempts }
+        Sampler { tap: self.clone(), id: shared.next_id, ports, attempts, local: None }
     }
 
     fn lock(&self) -> MutexGuard<'_, SharedTap> {
@@ -96,6 +96,8 @@ pub struct Sampler {
     id: u64,
     ports: SampledPorts,
     attempts: Attempts,
+    /// The watched ports of local programs. Their tap is missing if it could not be opened.
+    local: Option<(BTreeSet<SocketAddr>, Option<HandshakeTap>)>,
 }
 
 impl Sampler {
@@ -129,6 +131,19 @@ impl Sampler {
         self.resolve(ports, openings, false).await
     }
 
+    /// The handshakes with programs on this machine since the last call, at these addresses.
+    pub fn sample_local(&mut self, services: &BTreeSet<SocketAddr>) -> Handshakes {
+        let tap = self.local.as_ref().and_then(|(_, tap)| tap.as_ref());
+        let seen = tap.map(HandshakeTap::take).unwrap_or_default();
+        if self.local.as_ref().is_none_or(|(watched, _)| watched != services) {
+            let tap = HandshakeTap::open(services).inspect_err(|error| {
+                tracing::warn!(%error, "cannot watch the clients of floating addresses");
+            });
+            self.local = Some((services.clone(), tap.ok()));
+        }
+        seen
+    }
+
     async fn resolve(
         &mut self,
         ports: SampledPorts,
@@ -149,6 +164,7 @@ impl Sampler {
     pub fn pause(&mut self) {
         self.set_ports(SampledPorts::new());
         self.attempts = Attempts::default();
+        self.local = None;
     }
 
     /// Returns whether they have changed.

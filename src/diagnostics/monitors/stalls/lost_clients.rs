@@ -1,11 +1,12 @@
 //! Feeds [`UsedPorts`] with the readings of a check, and reports the ports that it finds failing.
 
-use super::{services::ServicesByAddress, used_ports::UsedPorts};
+use super::services::ServicesByAddress;
 use crate::{
     clients::Members,
     monitors::{
         monitor::{Facts, Reading, Readings},
         thresholds::is_full,
+        used_ports::UsedPorts,
     },
 };
 use lvs_dataplane::{
@@ -36,7 +37,7 @@ fn clients_lost(facts: &Facts, service: &ServiceName, address: SocketAddr) -> Fa
 }
 
 #[derive(Default)]
-pub(super) struct LostClients(UsedPorts);
+pub(super) struct LostClients(UsedPorts<ServiceName>);
 
 impl LostClients {
     pub fn needs(&self, facts: &Facts, so_far: &Readings) -> Vec<Reading> {

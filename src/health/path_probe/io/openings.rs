@@ -1,10 +1,12 @@
 //! A packet socket that sees clients try to connect, before any firewall does.
 
+pub(in crate::path_probe) mod handshakes;
+
 use super::reply_socket::ignore_outgoing;
 use etherparse::{LaxNetSlice, LaxSlicedPacket, TransportSlice};
 use lvs_dataplane::kernel::io::{PacketSocket, link_address};
 use lvs_model::Protocol;
-use socket2::SockFilter;
+use socket2::{SockFilter, Socket};
 use std::{
     collections::BTreeSet,
     io::{self, Read},
@@ -90,10 +92,14 @@ impl OpeningTap {
 
     /// What has arrived since the last call. Under load it is the earliest part of that.
     pub fn take(&self) -> Vec<Opening> {
-        let mut head = [0; HEAD_BYTES as usize];
-        let read = |_| (&*self.0).read(&mut head).ok().map(|read| opening(&head[..read]));
-        (0..MAX_READS).map_while(read).flatten().collect()
+        read_queued(&self.0)
     }
+}
+
+fn read_queued(mut socket: &Socket) -> Vec<Opening> {
+    let mut head = [0; HEAD_BYTES as usize];
+    let read = |_| socket.read(&mut head).ok().map(|read| opening(&head[..read]));
+    (0..MAX_READS).map_while(read).flatten().collect()
 }
 
 fn opening(frame: &[u8]) -> Option<Opening> {
@@ -193,7 +199,7 @@ mod tests {
     use crate::path_probe::packets::frame;
     use etherparse::{IpHeaders, PacketBuilder, PacketBuilderStep};
     use lvs_model::Mac;
-    use socket2::{Domain, Socket, Type};
+    use socket2::{Domain, Type};
 
     /// A filter sees a datagram on a Unix socket just as it sees a frame.
     #[test]

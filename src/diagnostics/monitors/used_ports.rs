@@ -1,4 +1,5 @@
-//! Finds the TCP ports whose clients still reach this director, but no longer IPVS. Pure.
+//! Finds the TCP ports whose clients still reach this director, but no longer IPVS or the program
+//! behind a floating address. Pure.
 //!
 //! This needs no knowledge of the cause, which may be any firewall or a missing mark. Only addresses
 //! that the port has served count, since others may be strangers whom a firewall rightly refuses.
@@ -7,7 +8,7 @@ use crate::clients::{Attempt, ConnectionEntry, ConnectionSample, Fate};
 use lvs_base::clock::BootInstant;
 use lvs_dataplane::kernel::{Family, ServiceKey};
 use lvs_health::path_probe::Opening;
-use lvs_model::{Protocol, ServiceName};
+use lvs_model::Protocol;
 use std::{
     cmp::Reverse,
     collections::{BTreeMap, BTreeSet},
@@ -34,7 +35,7 @@ const MAX_CLIENTS: usize = 1024;
 const MAX_PORTS: usize = 256;
 const MAX_WATCHED: usize = 32;
 
-/// The evidence of lost attempts. It is reset whenever a client of the port reaches IPVS.
+/// The evidence of lost attempts. It is reset whenever a client of the port gets through.
 #[derive(Default)]
 struct Silence {
     /// The known clients that have tried.
@@ -63,8 +64,8 @@ impl Silence {
     }
 }
 
-struct UsedPort {
-    service: ServiceName,
+struct UsedPort<Owner> {
+    owner: Owner,
     /// The addresses that it has served, with the time at which they last had a connection.
     clients: BTreeMap<IpAddr, BootInstant>,
     connected_at: BootInstant,
@@ -72,10 +73,10 @@ struct UsedPort {
     silence: Silence,
 }
 
-impl UsedPort {
-    fn new(service: &ServiceName, now: BootInstant) -> Self {
+impl<Owner> UsedPort<Owner> {
+    fn new(owner: Owner, now: BootInstant) -> Self {
         Self {
-            service: service.clone(),
+            owner,
             clients: BTreeMap::new(),
             connected_at: now,
             tried_at: now,
@@ -88,14 +89,20 @@ impl UsedPort {
     }
 }
 
-#[derive(Default)]
-pub(super) struct UsedPorts {
-    ports: BTreeMap<SocketAddr, UsedPort>,
+/// A port's `Owner` is its service, or its VIP group if that has none.
+pub(super) struct UsedPorts<Owner> {
+    ports: BTreeMap<SocketAddr, UsedPort<Owner>>,
     /// The connections in the previous sample, with the expiry of those that were closed.
     known: BTreeMap<Opening, Option<BootInstant>>,
 }
 
-impl UsedPorts {
+impl<Owner> Default for UsedPorts<Owner> {
+    fn default() -> Self {
+        Self { ports: BTreeMap::new(), known: BTreeMap::new() }
+    }
+}
+
+impl<Owner: Clone + Ord> UsedPorts<Owner> {
     /// Begins a check, with the connections that each IPVS service has counted since the previous one.
     pub fn count(&mut self, connections: &BTreeMap<ServiceKey, u64>, now: BootInstant) {
         self.ports.retain(|_, port| now < port.tried_at + FORGOTTEN_AFTER);
@@ -116,10 +123,12 @@ impl UsedPorts {
         &mut self,
         table: &ConnectionSample,
         is_client: impl Fn(SocketAddr) -> bool,
-        service_at: impl Fn(SocketAddr) -> Option<&'a ServiceName>,
+        service_at: impl Fn(SocketAddr) -> Option<&'a Owner>,
         now: BootInstant,
-    ) {
-        self.ports.retain(|address, port| service_at(*address) == Some(&port.service));
+    ) where
+        Owner: 'a,
+    {
+        self.keep_owned(&service_at);
         let openings = table
             .entries
             .iter()
@@ -150,12 +159,12 @@ impl UsedPorts {
                 self.add_connection(entry, service, now);
             }
         }
-        keep_newest(&mut self.ports, MAX_PORTS, |port| port.tried_at);
-        self.forget_old_clients(table, now);
+        self.keep_connected_clients(table, now);
+        self.forget_old();
     }
 
     /// A client with an open connection is not old.
-    fn forget_old_clients(&mut self, table: &ConnectionSample, now: BootInstant) {
+    fn keep_connected_clients(&mut self, table: &ConnectionSample, now: BootInstant) {
         for entry in table.entries.iter().filter(|entry| !is_closed(entry)) {
             let port = self.ports.get_mut(&entry.opening.service);
             if let Some(served_at) =
@@ -164,20 +173,51 @@ impl UsedPorts {
                 *served_at = now;
             }
         }
+    }
+
+    /// Forgets the ports whose owner has changed.
+    pub fn keep_owned<'a>(&mut self, owner_at: impl Fn(SocketAddr) -> Option<&'a Owner>)
+    where
+        Owner: 'a,
+    {
+        self.ports.retain(|address, port| owner_at(*address) == Some(&port.owner));
+    }
+
+    /// Forgets old clients, and the ports and clients beyond the limits.
+    pub fn forget_old(&mut self) {
+        keep_newest(&mut self.ports, MAX_PORTS, |port| port.tried_at);
         for port in self.ports.values_mut() {
             port.clients.retain(|_, served_at| port.connected_at < *served_at + FORGOTTEN_AFTER);
             keep_newest(&mut port.clients, MAX_CLIENTS, |served_at| *served_at);
         }
     }
 
-    fn add_connection(&mut self, entry: &ConnectionEntry, service: &ServiceName, now: BootInstant) {
+    fn add_connection(&mut self, entry: &ConnectionEntry, service: &Owner, now: BootInstant) {
         let Opening { client, service: address, .. } = entry.opening;
         if entry.is_completed() {
-            let port = self.ports.entry(address).or_insert_with(|| UsedPort::new(service, now));
-            port.clients.insert(client.ip(), now);
+            self.add_client(address, client.ip(), service, now);
         }
         // An entry in any state shows that packets reach IPVS, unless another director made it.
-        if let Some(port) = self.ports.get_mut(&address).filter(|_| !entry.is_synced) {
+        if !entry.is_synced {
+            self.end_silence(address, now);
+        }
+    }
+
+    /// Some director has served `client` at `address`.
+    pub fn add_client(
+        &mut self,
+        address: SocketAddr,
+        client: IpAddr,
+        owner: &Owner,
+        now: BootInstant,
+    ) {
+        let port = self.ports.entry(address).or_insert_with(|| UsedPort::new(owner.clone(), now));
+        port.clients.insert(client, now);
+    }
+
+    /// A client has got through to `address` on this director.
+    pub fn end_silence(&mut self, address: SocketAddr, now: BootInstant) {
+        if let Some(port) = self.ports.get_mut(&address) {
             port.connected_at = now;
             port.tried_at = now;
             port.silence = Silence::default();
@@ -210,20 +250,20 @@ impl UsedPorts {
     }
 
     /// The ports whose attempts to connect are needed.
-    pub fn watched(&self, now: BootInstant) -> impl Iterator<Item = (SocketAddr, &ServiceName)> {
+    pub fn watched(&self, now: BootInstant) -> impl Iterator<Item = (SocketAddr, &Owner)> {
         let mut silent: Vec<_> = self.ports.iter().collect();
         silent.retain(|(_, port)| port.is_silent(now));
         // Ports that open on demand, as in passive FTP, have high numbers.
         silent.sort_by_key(|(address, _)| address.port());
-        silent.into_iter().take(MAX_WATCHED).map(|(address, port)| (*address, &port.service))
+        silent.into_iter().take(MAX_WATCHED).map(|(address, port)| (*address, &port.owner))
     }
 
-    /// One port of each service whose clients are lost.
-    pub fn failing(&self, now: BootInstant) -> BTreeMap<&ServiceName, SocketAddr> {
+    /// One port of each owner whose clients are lost.
+    pub fn failing(&self, now: BootInstant) -> BTreeMap<&Owner, SocketAddr> {
         let mut failing = BTreeMap::new();
         for (address, port) in &self.ports {
             if port.silence.is_proven && now <= port.tried_at + REPORTED_FOR {
-                failing.entry(&port.service).or_insert(*address);
+                failing.entry(&port.owner).or_insert(*address);
             }
         }
         failing
@@ -265,7 +305,10 @@ fn keep_newest<K: Ord, V>(
 mod tests {
     use super::*;
     use lvs_dataplane::kernel::Connection;
-    use lvs_model::state::fixture::{host, name};
+    use lvs_model::{
+        ServiceName,
+        state::fixture::{host, name},
+    };
     use std::ops::Range;
 
     const REGULAR: u8 = 200;
@@ -274,7 +317,7 @@ mod tests {
 
     /// A director whose port 443 has served one client.
     struct Site {
-        used: UsedPorts,
+        used: UsedPorts<ServiceName>,
         service: ServiceName,
         has_server: bool,
         now: BootInstant,
