@@ -8,6 +8,7 @@ use super::{
     used_ports::UsedPorts,
 };
 use crate::clients::{Attempt, Fate, Members};
+use lvs_base::clock::BootInstant;
 use lvs_model::{Code, Fault, Subject, VipName};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -17,6 +18,9 @@ use std::{
 
 /// Most of its clients on a public address are intruders, whom tools like fail2ban soon ban.
 const SSH_PORT: u16 = 22;
+/// A port is not watched for this long after it has accepted a client. Its handshakes would
+/// otherwise crowd out those of quiet ports.
+const REST: Duration = Duration::from_secs(6);
 
 /// The ports on the groups that this director holds. Closing a port on purpose ends its listener.
 /// Docker has one for each published port, although DNAT bypasses it.
@@ -26,7 +30,9 @@ fn listening_ports(facts: &Facts) -> BTreeMap<SocketAddr, &VipName> {
     for group in groups.filter(|group| facts.view.holds(&facts.config.node, &group.name)) {
         for vip in &group.addresses {
             for listener in facts.host.listeners.iter().filter(|at| at.port() != SSH_PORT) {
-                if listener.ip().is_unspecified() || listener.ip() == *vip {
+                // A socket on `::` may take IPv4 too.
+                let takes_family = listener.is_ipv6() || vip.is_ipv4();
+                if (listener.ip().is_unspecified() && takes_family) || listener.ip() == *vip {
                     ports.insert(SocketAddr::new(*vip, listener.port()), &group.name);
                 }
             }
@@ -53,7 +59,34 @@ fn clients_lost(facts: &Facts, group: &VipName, address: SocketAddr) -> Fault {
 }
 
 #[derive(Default)]
-pub(super) struct FloatingPorts(UsedPorts<VipName>);
+pub(super) struct FloatingPorts {
+    used: UsedPorts<VipName>,
+    /// The last SYN-ACK of each port that has sent a client one.
+    accepted_at: BTreeMap<SocketAddr, BootInstant>,
+}
+
+impl FloatingPorts {
+    /// Until a port has accepted a client here, it expects those of the previous holder.
+    fn inherit_clients(&mut self, facts: &Facts, ports: &BTreeMap<SocketAddr, &VipName>) {
+        let own = facts.host.network.as_ref().map(|network| &network.local_clients);
+        let networks = facts.view.nodes.values().flat_map(|node| &node.network);
+        for (address, clients) in networks.flat_map(|network| &network.local_clients) {
+            if let Some(group) = ports.get(address)
+                && !self.accepted_at.contains_key(address)
+            {
+                for client in clients {
+                    self.used.add_client(*address, *client, group, facts.now);
+                }
+            }
+        }
+        // IPsec hides the SYN-ACKs, but not the SYNs. Only its sockets then show that a port works.
+        for address in own.into_iter().flat_map(BTreeMap::keys) {
+            if !self.accepted_at.contains_key(address) {
+                self.used.end_silence(*address, facts.now);
+            }
+        }
+    }
+}
 
 impl Monitor for FloatingPorts {
     const PERIOD: Option<Duration> = Some(Duration::from_secs(2));
@@ -64,36 +97,132 @@ impl Monitor for FloatingPorts {
     }
 
     fn needs(&self, facts: &Facts, _: &Readings) -> Vec<Reading> {
-        vec![Reading::Handshakes(listening_ports(facts).into_keys().collect())]
+        let mut watched: BTreeSet<SocketAddr> = listening_ports(facts).into_keys().collect();
+        watched.retain(|address| {
+            self.accepted_at.get(address).is_none_or(|at| facts.now >= *at + REST)
+        });
+        vec![Reading::Handshakes(watched)]
     }
 
     fn check(&mut self, facts: &Facts, readings: &Readings) -> Vec<Fault> {
         let now = facts.now;
         let ports = listening_ports(facts);
         let members = Members::collect(&facts.state, &facts.view);
-        self.0.keep_owned(|address| ports.get(&address).copied());
-        // A new holder knows its clients from the previous one, which may be dead.
-        let networks = facts.view.nodes.values().flat_map(|node| &node.network);
-        for (address, clients) in networks.flat_map(|network| &network.local_clients) {
-            let Some(group) = ports.get(address) else { continue };
-            for client in clients.iter().filter(|ip| members.is_client(SocketAddr::new(**ip, 0))) {
-                self.0.add_client(*address, *client, group, now);
-            }
-        }
+        self.used.keep_owned(|address| ports.get(&address).copied());
+        self.accepted_at.retain(|address, _| ports.contains_key(address));
+        self.inherit_clients(facts, &ports);
         for opening in &readings.handshakes.accepted {
             if let Some(group) = ports.get(&opening.service)
                 && members.is_client(opening.client)
             {
-                self.0.add_client(opening.service, opening.client.ip(), group, now);
-                self.0.end_silence(opening.service, now);
+                self.used.add_client(opening.service, opening.client.ip(), group, now);
+                self.used.end_silence(opening.service, now);
+                self.accepted_at.insert(opening.service, now);
             }
         }
-        self.0.forget_old();
-        self.0.count(&BTreeMap::new(), now);
+        self.used.forget_old();
+        self.used.count(&BTreeMap::new(), now);
+        let failed = readings.handshakes.failed.iter().filter(|it| members.is_client(it.client));
         let lost = |&opening| Attempt { opening, after: now, fate: Fate::Unanswered(None) };
-        let attempts: Vec<Attempt> = readings.handshakes.failed.iter().map(lost).collect();
-        self.0.add_attempts(&attempts, &BTreeSet::new(), now);
-        let failing = self.0.failing(now).into_iter();
+        let attempts: Vec<Attempt> = failed.map(lost).collect();
+        self.used.add_attempts(&attempts, &BTreeSet::new(), now);
+        let failing = self.used.failing(now).into_iter();
         failing.map(|(group, address)| clients_lost(facts, group, address)).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        host::HostFacts,
+        vip_probe::fixture::{START, agent_config, healthy, node},
+    };
+    use lvs_health::path_probe::Opening;
+    use lvs_model::{NodeNetwork, Protocol, state::fixture::host};
+    use std::sync::Arc;
+
+    const CLIENT: u8 = 200;
+
+    fn web() -> SocketAddr {
+        (host(100), 80).into()
+    }
+
+    fn serving(clients: &[u8]) -> Option<NodeNetwork> {
+        let local_clients = [(web(), clients.iter().copied().map(host).collect())].into();
+        Some(NodeNetwork { local_clients, ..NodeNetwork::default() })
+    }
+
+    /// d1 holds a group without services, and listens on port 80.
+    struct Holder {
+        facts: Facts,
+        monitor: FloatingPorts,
+    }
+
+    impl Holder {
+        fn after(previous_holder: Option<NodeNetwork>) -> Self {
+            let (mut state, mut view) = healthy();
+            state.rules.services.clear();
+            node(&mut view, "d2").network = previous_holder;
+            let listeners = [([0, 0, 0, 0], 80).into()].into();
+            let facts = Facts {
+                now: START,
+                config: agent_config().into(),
+                state: state.into(),
+                view: view.into(),
+                host: HostFacts { listeners, ..HostFacts::default() }.into(),
+                drift: Vec::new(),
+                tracks: Arc::default(),
+            };
+            Self { facts, monitor: FloatingPorts::default() }
+        }
+
+        /// Whether it warns after the client has tried for that long.
+        fn warns_after(&mut self, seconds: u64, is_accepted: bool) -> bool {
+            let client = (host(CLIENT), 4000).into();
+            let opening = Opening { client, service: web(), protocol: Protocol::Tcp };
+            let mut readings = Readings::default();
+            let seen = &mut readings.handshakes;
+            if is_accepted { &mut seen.accepted } else { &mut seen.failed }.insert(opening);
+            let mut faults = Vec::new();
+            for _ in 0..seconds / 2 {
+                self.facts.now = self.facts.now + Duration::from_secs(2);
+                faults = self.monitor.check(&self.facts, &readings);
+            }
+            !faults.is_empty()
+        }
+    }
+
+    #[test]
+    fn new_holder_misses_only_clients_of_the_previous_one() {
+        assert!(Holder::after(serving(&[CLIENT])).warns_after(30, false));
+        assert!(!Holder::after(None).warns_after(30, false));
+    }
+
+    #[test]
+    fn sockets_excuse_a_port_whose_responses_are_hidden() {
+        let mut holder = Holder::after(serving(&[CLIENT]));
+        Arc::make_mut(&mut holder.facts.host).network = serving(&[CLIENT]);
+        assert!(!holder.warns_after(30, false));
+        holder.warns_after(2, true);
+        assert!(holder.warns_after(30, false), "its responses were not hidden");
+    }
+
+    #[test]
+    fn clients_of_a_dead_holder_expire() {
+        let mut holder = Holder::after(serving(&[201, 202, 203, 204]));
+        assert!(!holder.warns_after(620, true));
+        assert!(holder.warns_after(30, false));
+    }
+
+    #[test]
+    fn port_rests_after_it_has_accepted_a_client() {
+        let mut holder = Holder::after(None);
+        holder.warns_after(2, true);
+        for watched in [BTreeSet::new(), [web()].into()] {
+            let needs = holder.monitor.needs(&holder.facts, &Readings::default());
+            assert_eq!(needs, [Reading::Handshakes(watched)]);
+            holder.facts.now = holder.facts.now + REST;
+        }
     }
 }

@@ -51,8 +51,15 @@ impl ClientTap {
     pub fn sampler(&self) -> Sampler {
         let mut shared = self.lock();
         shared.next_id += 1;
-        let (ports, attempts) = Default::default();
-        Sampler { tap: self.clone(), id: shared.next_id, ports, attempts, local: None }
+        let (ports, attempts, local_services) = Default::default();
+        Sampler {
+            tap: self.clone(),
+            id: shared.next_id,
+            ports,
+            attempts,
+            local_services,
+            local_tap: None,
+        }
     }
 
     fn lock(&self) -> MutexGuard<'_, SharedTap> {
@@ -96,8 +103,9 @@ pub struct Sampler {
     id: u64,
     ports: SampledPorts,
     attempts: Attempts,
-    /// The watched ports of local programs. Their tap is missing if it could not be opened.
-    local: Option<(BTreeSet<SocketAddr>, Option<HandshakeTap>)>,
+    /// The watched addresses of local programs, and their tap.
+    local_services: BTreeSet<SocketAddr>,
+    local_tap: Option<HandshakeTap>,
 }
 
 impl Sampler {
@@ -133,13 +141,18 @@ impl Sampler {
 
     /// The handshakes with programs on this machine since the last call, at these addresses.
     pub fn sample_local(&mut self, services: &BTreeSet<SocketAddr>) -> Handshakes {
-        let tap = self.local.as_ref().and_then(|(_, tap)| tap.as_ref());
-        let seen = tap.map(HandshakeTap::take).unwrap_or_default();
-        if self.local.as_ref().is_none_or(|(watched, _)| watched != services) {
-            let tap = HandshakeTap::open(services).inspect_err(|error| {
+        let seen = self.local_tap.as_ref().map(HandshakeTap::take).unwrap_or_default();
+        if *services != self.local_services {
+            self.local_services.clone_from(services);
+            self.local_tap.take_if(|_| services.is_empty());
+            let set = match &mut self.local_tap {
+                Some(tap) => tap.set_services(services),
+                None if services.is_empty() => Ok(()),
+                None => HandshakeTap::open(services).map(|tap| self.local_tap = Some(tap)),
+            };
+            if let Err(error) = set {
                 tracing::warn!(%error, "cannot watch the clients of floating addresses");
-            });
-            self.local = Some((services.clone(), tap.ok()));
+            }
         }
         seen
     }
@@ -164,7 +177,8 @@ impl Sampler {
     pub fn pause(&mut self) {
         self.set_ports(SampledPorts::new());
         self.attempts = Attempts::default();
-        self.local = None;
+        self.local_services.clear();
+        self.local_tap = None;
     }
 
     /// Returns whether they have changed.

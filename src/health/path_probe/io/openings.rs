@@ -133,7 +133,6 @@ fn last_word(address: IpAddr) -> u32 {
 
 fn filter(ports: &BTreeSet<TappedPort>) -> Vec<SockFilter> {
     let step = SockFilter::new;
-    let pass = || step(RETURN, 0, 0, HEAD_BYTES.into());
     let mut program = vec![
         step(LOAD_WORD, 0, 0, PACKET_TYPE),
         step(JUMP_IF_EQUAL, 0, 18, PACKET_HOST),
@@ -160,10 +159,6 @@ fn filter(ports: &BTreeSet<TappedPort>) -> Vec<SockFilter> {
         step(JUMP, 0, 0, 1),
         step(RETURN, 0, 0, 0),
     ];
-    if ports.len() > MAX_PORTS {
-        program.push(pass());
-        return program;
-    }
     // Keep the port in X, and store the last word of the destination address.
     program.extend([
         step(COPY_TO_X, 0, 0, 0),
@@ -173,8 +168,19 @@ fn filter(ports: &BTreeSet<TappedPort>) -> Vec<SockFilter> {
         step(JUMP, 0, 0, 1),
         step(LOAD_WORD, 0, 0, 50),
         step(STORE, 0, 0, 0),
-        step(COPY_FROM_X, 0, 0, 0),
     ]);
+    program.extend(pass_ports(ports));
+    program
+}
+
+/// The end of a filter, which has the port in X and has stored the last word of the address.
+fn pass_ports(ports: &BTreeSet<TappedPort>) -> Vec<SockFilter> {
+    let step = SockFilter::new;
+    let pass = || step(RETURN, 0, 0, HEAD_BYTES.into());
+    if ports.len() > MAX_PORTS {
+        return vec![pass()];
+    }
+    let mut program = vec![step(COPY_FROM_X, 0, 0, 0)];
     for TappedPort { protocol, port, address } in ports {
         let bit = if *protocol == Protocol::Udp { UDP_BIT } else { 0 };
         let port = bit | u32::from(*port);

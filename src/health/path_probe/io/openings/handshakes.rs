@@ -1,15 +1,14 @@
 //! A packet socket that sees clients' SYNs and this machine's responses, outside any firewall or NAT.
 
 use super::{
-    AND, ETH_P_ALL, HEAD_BYTES, JUMP, JUMP_IF_EQUAL, LOAD_BYTE, LOAD_BYTE_AFTER_X, LOAD_HALF,
-    LOAD_HALF_AFTER_X, LOAD_WORD, MAX_PORTS, Opening, PACKET_TYPE, RETURN, SET_X,
-    SET_X_TO_IPV4_LENGTH, read_queued,
+    AND, COPY_TO_X, ETH_P_ALL, JUMP, JUMP_IF_EQUAL, LOAD_BYTE, LOAD_BYTE_AFTER_X, LOAD_HALF,
+    LOAD_HALF_AFTER_X, LOAD_STORED, LOAD_WORD, Opening, PACKET_TYPE, RETURN, SET_X,
+    SET_X_TO_IPV4_LENGTH, STORE, TappedPort, pass_ports, read_queued,
 };
 use lvs_dataplane::kernel::io::{PacketSocket, link_address};
+use lvs_model::Protocol;
 use socket2::SockFilter;
 use std::{collections::BTreeSet, io, net::SocketAddr};
-
-const PACKET_OTHERHOST: u32 = 3;
 
 /// The connections that clients have tried to open. Under load they are the earliest ones.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -51,10 +50,18 @@ impl HandshakeTap {
     /// # Errors
     /// Any socket error. This needs `CAP_NET_RAW`.
     pub fn open(services: &BTreeSet<SocketAddr>) -> io::Result<Self> {
-        let socket = PacketSocket::open()?;
-        socket.attach_filter(&filter(&services.iter().map(SocketAddr::port).collect()))?;
-        socket.bind(&link_address(0, ETH_P_ALL)?)?;
-        Ok(Self { socket, services: services.clone() })
+        let mut tap = Self { socket: PacketSocket::open()?, services: BTreeSet::new() };
+        tap.set_services(services)?;
+        tap.socket.bind(&link_address(0, ETH_P_ALL)?)?;
+        Ok(tap)
+    }
+
+    /// # Errors
+    /// The kernel refuses the filter.
+    pub fn set_services(&mut self, services: &BTreeSet<SocketAddr>) -> io::Result<()> {
+        self.socket.attach_filter(&filter(services))?;
+        self.services.clone_from(services);
+        Ok(())
     }
 
     /// What it has seen since the last call.
@@ -63,42 +70,53 @@ impl HandshakeTap {
     }
 }
 
-fn filter(ports: &BTreeSet<u16>) -> Vec<SockFilter> {
+fn filter(services: &BTreeSet<SocketAddr>) -> Vec<SockFilter> {
     let step = SockFilter::new;
-    let pass = || step(RETURN, 0, 0, HEAD_BYTES.into());
     let mut program = vec![
+        // The kernel requires a store on every path, even on those that return early.
+        step(STORE, 0, 0, 0),
         step(LOAD_WORD, 0, 0, PACKET_TYPE),
-        step(JUMP_IF_EQUAL, 17, 0, PACKET_OTHERHOST),
+        step(JUMP_IF_EQUAL, 27, 0, libc::PACKET_OTHERHOST.into()),
         step(LOAD_HALF, 0, 0, 12),
-        // Load the protocol, and the length of the IP header into X.
-        step(JUMP_IF_EQUAL, 0, 3, 0x0800),
+        // Store the last words of both addresses. Load the protocol, and the header's length into X.
+        step(JUMP_IF_EQUAL, 0, 7, 0x0800),
+        step(LOAD_WORD, 0, 0, 26),
+        step(STORE, 0, 0, 1),
+        step(LOAD_WORD, 0, 0, 30),
+        step(STORE, 0, 0, 0),
         step(SET_X_TO_IPV4_LENGTH, 0, 0, 14),
         step(LOAD_BYTE, 0, 0, 23),
-        step(JUMP, 0, 0, 3),
-        step(JUMP_IF_EQUAL, 0, 11, 0x86dd),
+        step(JUMP, 0, 0, 7),
+        step(JUMP_IF_EQUAL, 0, 17, 0x86dd),
+        step(LOAD_WORD, 0, 0, 34),
+        step(STORE, 0, 0, 1),
+        step(LOAD_WORD, 0, 0, 50),
+        step(STORE, 0, 0, 0),
         step(SET_X, 0, 0, 40),
         step(LOAD_BYTE, 0, 0, 20),
-        step(JUMP_IF_EQUAL, 0, 8, 6),
+        // TCP: load SYN and ACK.
+        step(JUMP_IF_EQUAL, 0, 10, 6),
         step(LOAD_BYTE_AFTER_X, 0, 0, 27),
         step(AND, 0, 0, 0x12),
-        // SYN: load the destination port.
+        // A SYN is matched by its destination.
         step(JUMP_IF_EQUAL, 0, 2, 0x02),
         step(LOAD_HALF_AFTER_X, 0, 0, 16),
-        step(JUMP, 0, 0, 4),
-        // SYN-ACK: load the source port.
-        step(JUMP_IF_EQUAL, 0, 2, 0x12),
+        step(JUMP, 0, 0, 6),
+        // A SYN-ACK is matched by its source.
+        step(JUMP_IF_EQUAL, 0, 4, 0x12),
+        step(LOAD_STORED, 0, 0, 1),
+        step(STORE, 0, 0, 0),
         step(LOAD_HALF_AFTER_X, 0, 0, 14),
         step(JUMP, 0, 0, 1),
         step(RETURN, 0, 0, 0),
+        step(COPY_TO_X, 0, 0, 0),
     ];
-    if ports.len() > MAX_PORTS {
-        program.push(pass());
-        return program;
-    }
-    for port in ports {
-        program.extend([step(JUMP_IF_EQUAL, 0, 1, (*port).into()), pass()]);
-    }
-    program.push(step(RETURN, 0, 0, 0));
+    let tapped = |service: &SocketAddr| TappedPort {
+        protocol: Protocol::Tcp,
+        port: service.port(),
+        address: Some(service.ip()),
+    };
+    program.extend(pass_ports(&services.iter().map(tapped).collect()));
     program
 }
 
@@ -129,7 +147,7 @@ mod tests {
             let vip = |port| SocketAddr::new(vip.parse().unwrap(), port);
             let peer = |port| SocketAddr::new(peer.parse().unwrap(), port);
             let (sender, receiver) = Socket::pair(Domain::UNIX, Type::DGRAM, None).unwrap();
-            receiver.attach_filter(&filter(&[80].into())).unwrap();
+            receiver.attach_filter(&filter(&[vip(80)].into())).unwrap();
             receiver.set_nonblocking(true).unwrap();
             for builder in [
                 segment(peer(1), vip(80)).syn(),
@@ -147,7 +165,9 @@ mod tests {
                 builder.write(&mut packet, &[]).unwrap();
                 sender.send(&frame(Mac([1; 6]), Mac([2; 6]), &packet)).unwrap();
             }
-            let seen = Handshakes::new(read_queued(&receiver), &[vip(80)].into());
+            let segments = read_queued(&receiver);
+            assert_eq!(segments.len(), 4);
+            let seen = Handshakes::new(segments, &[vip(80)].into());
             let sources = |openings: BTreeSet<Opening>| {
                 Vec::from_iter(openings.iter().map(|opening| opening.client))
             };
