@@ -20,13 +20,15 @@ legacy "$active" -A 10.0.0.10 80
 clients 80
 expect "health is OK" stays_ok
 
-echo "== iptables-legacy shuts out the port's client"
+echo "== iptables-legacy shuts out the port's client, but not a check on the holder"
+start local on "$active" probe http "http://$VIP/" --every 2000 --for 60
 legacy "$active" -D 10.0.0.10 80
 sleep 8
 legacy "$active" -A 10.0.0.10 80
 expect "a warning names the port" wait_until 25 is_warned "$active" 80
 legacy "$active" -D 10.0.0.10 80
 expect "it ends with the repair" wait_until 6 both is_ok
+end local
 
 echo "== It does so on the standby, which then takes over"
 legacy "$standby" -A 10.0.0.10 80

@@ -9,6 +9,7 @@ use super::{
 };
 use crate::clients::{Attempt, Fate, Members};
 use lvs_base::clock::BootInstant;
+use lvs_health::path_probe::Opening;
 use lvs_model::{Code, Fault, Subject, VipName};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -108,21 +109,24 @@ impl Monitor for FloatingPorts {
         let now = facts.now;
         let ports = listening_ports(facts);
         let members = Members::collect(&facts.state, &facts.view);
+        // A check on this machine comes from the VIP itself, and bypasses most firewalls.
+        let is_client = |opening: &&Opening| {
+            members.is_client(opening.client) && opening.client.ip() != opening.service.ip()
+        };
         self.used.keep_owned(|address| ports.get(&address).copied());
         self.accepted_at.retain(|address, _| ports.contains_key(address));
         self.inherit_clients(facts, &ports);
-        for opening in &readings.handshakes.accepted {
-            if let Some(group) = ports.get(&opening.service)
-                && members.is_client(opening.client)
-            {
+        for opening in readings.handshakes.accepted.iter().filter(is_client) {
+            if let Some(group) = ports.get(&opening.service) {
                 self.used.add_client(opening.service, opening.client.ip(), group, now);
                 self.used.end_silence(opening.service, now);
                 self.accepted_at.insert(opening.service, now);
             }
         }
         self.used.forget_old();
-        self.used.count(&BTreeMap::new(), now);
-        let failed = readings.handshakes.failed.iter().filter(|it| members.is_client(it.client));
+        // A SYN-ACK also goes to intruders, so a tie is more likely a ban than an outage.
+        self.used.judge(|clients| clients / 2 + 1, now);
+        let failed = readings.handshakes.failed.iter().filter(is_client);
         let lost = |&opening| Attempt { opening, after: now, fate: Fate::Unanswered(None) };
         let attempts: Vec<Attempt> = failed.map(lost).collect();
         self.used.add_attempts(&attempts, &BTreeSet::new(), now);
@@ -138,7 +142,6 @@ mod tests {
         host::HostFacts,
         vip_probe::fixture::{START, agent_config, healthy, node},
     };
-    use lvs_health::path_probe::Opening;
     use lvs_model::{NodeNetwork, Protocol, state::fixture::host};
     use std::sync::Arc;
 
@@ -197,6 +200,11 @@ mod tests {
     fn new_holder_misses_only_clients_of_the_previous_one() {
         assert!(Holder::after(serving(&[CLIENT])).warns_after(30, false));
         assert!(!Holder::after(None).warns_after(30, false));
+    }
+
+    #[test]
+    fn ban_of_half_the_clients_is_no_fault() {
+        assert!(!Holder::after(serving(&[CLIENT, 201])).warns_after(30, false));
     }
 
     #[test]

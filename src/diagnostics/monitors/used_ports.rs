@@ -29,7 +29,7 @@ const MIN_ATTEMPTS: usize = 5;
 const MIN_EXPECTED: u64 = 20;
 /// An entry's expiry seems to move by this much, since it is rounded and a listing takes time.
 const EXPIRY_JITTER: Duration = Duration::from_secs(2);
-/// Half of a port's clients must have tried, or this many. Fewer may have been banned.
+/// This many clients that have tried are enough on any port. Fewer may have been banned.
 const MANY_CLIENTS: usize = 8;
 const MAX_CLIENTS: usize = 1024;
 const MAX_PORTS: usize = 256;
@@ -105,14 +105,21 @@ impl<Owner> Default for UsedPorts<Owner> {
 impl<Owner: Clone + Ord> UsedPorts<Owner> {
     /// Begins a check, with the connections that each IPVS service has counted since the previous one.
     pub fn count(&mut self, connections: &BTreeMap<ServiceKey, u64>, now: BootInstant) {
-        self.ports.retain(|_, port| now < port.tried_at + FORGOTTEN_AFTER);
         let total: u64 = connections.values().sum();
         for (address, port) in &mut self.ports {
             port.silence.counted += total;
             if port.is_silent(now) {
                 port.silence.own_counted += counted_for(*address, connections);
             }
-            let enough = port.clients.len().div_ceil(2).min(MANY_CLIENTS);
+        }
+        self.judge(|clients| clients.div_ceil(2), now);
+    }
+
+    /// Decides on the attempts so far. `share` says how many of a port's clients must have tried.
+    pub fn judge(&mut self, share: fn(usize) -> usize, now: BootInstant) {
+        self.ports.retain(|_, port| now < port.tried_at + FORGOTTEN_AFTER);
+        for port in self.ports.values_mut() {
+            let enough = share(port.clients.len()).min(MANY_CLIENTS);
             port.silence.is_proven |=
                 port.silence.clients.len() >= enough && port.silence.shows_loss();
         }
