@@ -32,6 +32,8 @@ const OPTIONS_WITH_VALUE: &str = "fipscrbuSAL";
 const SIGNAL_LIMIT: Duration = Duration::from_secs(5);
 const SYSTEMCTL_LIMIT: Duration = Duration::from_secs(60);
 const START_LIMIT: Duration = Duration::from_secs(10);
+/// keepalived first looks up its host name, which takes 10 s for each unreachable name server.
+const LOOKUP_LIMIT: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(20);
 /// Keeps systemd from restarting the killed keepalived, from cleaning up after it, and from killing
 /// daemons that its notify scripts have started.
@@ -296,14 +298,18 @@ impl KeepalivedLaunch {
                 Some(child.map_err(|error| failed("cannot start keepalived", &error))?)
             }
         };
-        let deadline = Instant::now() + START_LIMIT;
-        while !self.family().is_ok_and(|family| family.len() >= 2) {
-            if Instant::now() >= deadline {
+        let started = Instant::now();
+        loop {
+            let limit = match self.family().unwrap_or_default().len() {
+                0 => START_LIMIT,
+                1 => LOOKUP_LIMIT,
+                _ => return Ok(()),
+            };
+            if started.elapsed() >= limit {
                 return Err(failure("keepalived does not start: see its log, or `keepalived -t`"));
             }
             sleep(POLL).await;
         }
-        Ok(())
     }
 
     pub(super) async fn enable_at_boot(&self) -> Result<(), CommandFailure> {

@@ -72,7 +72,10 @@ expect "a restarted keepalived is reported, on its node only" wait_until 25 is_c
 kill "$(keepalived_pid d2)"
 expect "the report ends with it" wait_until 25 is_contested ""
 
-expect "the takeover of d1 is undone" show_output on d1 lvs-agent takeover --undo
+# The default route leads to the client, which drops the queries. keepalived then needs 16 s to start.
+printf '%s\n' 'nameserver 192.0.2.53' 'options timeout:8' >"$SCRATCH/resolv.conf"
+expect "the takeover of d1 is undone, although DNS is down" show_output on d1 unshare -m sh -c \
+  "mount --bind $SCRATCH/resolv.conf /etc/resolv.conf && exec lvs-agent takeover --undo"
 expect_eq "d1's copies after the undo" "$(copies d1)" "${COPIES[d1]}"
 expect_eq "keepalived's routes and rules after the undo" "$(of_keepalived d1)" 6
 # A package's removal runs this. Before Linux 6.4, keepalived's VIP may still have the agent's mark.
