@@ -13,7 +13,7 @@ use lvs_health::path_probe::Opening;
 use lvs_model::{Code, Fault, Subject, VipName};
 use std::{
     collections::{BTreeMap, BTreeSet},
-    net::SocketAddr,
+    net::{IpAddr, SocketAddr},
     time::Duration,
 };
 
@@ -68,21 +68,27 @@ pub(super) struct FloatingPorts {
 
 impl FloatingPorts {
     /// Until a port has accepted a client here, it expects those of the previous holder.
-    fn inherit_clients(&mut self, facts: &Facts, ports: &BTreeMap<SocketAddr, &VipName>) {
+    fn inherit_clients(
+        &mut self,
+        facts: &Facts,
+        ports: &BTreeMap<SocketAddr, &VipName>,
+        members: &Members,
+    ) {
+        let is_client = |address: &IpAddr| members.is_client(SocketAddr::new(*address, 0));
         let own = facts.host.network.as_ref().map(|network| &network.local_clients);
         let networks = facts.view.nodes.values().flat_map(|node| &node.network);
         for (address, clients) in networks.flat_map(|network| &network.local_clients) {
             if let Some(group) = ports.get(address)
                 && !self.accepted_at.contains_key(address)
             {
-                for client in clients {
+                for client in clients.iter().filter(|client| is_client(client)) {
                     self.used.add_client(*address, *client, group, facts.now);
                 }
             }
         }
         // IPsec hides the SYN-ACKs, but not the SYNs. Only its sockets then show that a port works.
-        for address in own.into_iter().flat_map(BTreeMap::keys) {
-            if !self.accepted_at.contains_key(address) {
+        for (address, clients) in own.into_iter().flatten() {
+            if !self.accepted_at.contains_key(address) && clients.iter().any(is_client) {
                 self.used.end_silence(*address, facts.now);
             }
         }
@@ -115,7 +121,7 @@ impl Monitor for FloatingPorts {
         };
         self.used.keep_owned(|address| ports.get(&address).copied());
         self.accepted_at.retain(|address, _| ports.contains_key(address));
-        self.inherit_clients(facts, &ports);
+        self.inherit_clients(facts, &ports, &members);
         for opening in readings.handshakes.accepted.iter().filter(is_client) {
             if let Some(group) = ports.get(&opening.service) {
                 self.used.add_client(opening.service, opening.client.ip(), group, now);
@@ -205,6 +211,15 @@ mod tests {
     #[test]
     fn ban_of_half_the_clients_is_no_fault() {
         assert!(!Holder::after(serving(&[CLIENT, 201])).warns_after(30, false));
+    }
+
+    #[test]
+    fn connections_of_members_hide_no_outage() {
+        let mut previous = serving(&[CLIENT, 201]);
+        previous.as_mut().unwrap().addresses.insert(host(201));
+        let mut holder = Holder::after(previous);
+        Arc::make_mut(&mut holder.facts.host).network = serving(&[201]);
+        assert!(holder.warns_after(30, false));
     }
 
     #[test]
