@@ -39,6 +39,16 @@ legacy "$active" -D 10.0.0.10 80
 expect "it ends with the repair" wait_until 6 both is_ok
 end clients
 
+echo "== The worker restarts during such a block, while an older connection stays open"
+start old on c probe tcp "$VIP:7" --every 1000 --for 90
+sleep 6
+on "$active" iptables-legacy -A INPUT -p tcp --dport 7 --syn -j REJECT
+kill -9 "$(agent-pids "$active" | sed -n 's/^worker //p')" || give_up "no worker"
+clients 7
+expect "a warning names the port" wait_until 30 is_warned "$active" 7
+end old clients
+expect "it ends when the clients give up" wait_until 20 both is_ok
+
 echo "== A reload of the firewall wipes the DNAT of a container's port"
 # As with Docker, a program on the host reserves the published port.
 start reserved on "$active" web reserved 8088

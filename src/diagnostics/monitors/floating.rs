@@ -74,25 +74,35 @@ impl FloatingPorts {
         ports: &BTreeMap<SocketAddr, &VipName>,
         members: &Members,
     ) {
-        let is_client = |address: &IpAddr| members.is_client(SocketAddr::new(*address, 0));
-        let own = facts.host.network.as_ref().map(|network| &network.local_clients);
         let networks = facts.view.nodes.values().flat_map(|node| &node.network);
         for (address, clients) in networks.flat_map(|network| &network.local_clients) {
             if let Some(group) = ports.get(address)
                 && !self.accepted_at.contains_key(address)
             {
-                for client in clients.iter().filter(|client| is_client(client)) {
+                for client in clients.iter().filter(|client| is_outside(members, **client)) {
                     self.used.add_client(*address, *client, group, facts.now);
                 }
             }
         }
-        // IPsec hides the SYN-ACKs, but not the SYNs. Only its sockets then show that a port works.
-        for (address, clients) in own.into_iter().flatten() {
-            if !self.accepted_at.contains_key(address) && clients.iter().any(is_client) {
-                self.used.end_silence(*address, facts.now);
+    }
+
+    /// The ports that have sockets of clients, but no visible SYN-ACK. Either the sockets are older
+    /// than this monitor, or IPsec hides the responses while it shows the SYNs.
+    fn unconfirmed_ports(&self, facts: &Facts, members: &Members) -> Vec<SocketAddr> {
+        let mut ports = Vec::new();
+        for (address, clients) in facts.host.network.iter().flat_map(|own| &own.local_clients) {
+            if !self.accepted_at.contains_key(address)
+                && clients.iter().any(|client| is_outside(members, *client))
+            {
+                ports.push(*address);
             }
         }
+        ports
     }
+}
+
+fn is_outside(members: &Members, address: IpAddr) -> bool {
+    members.is_client(SocketAddr::new(address, 0))
 }
 
 impl Monitor for FloatingPorts {
@@ -103,12 +113,18 @@ impl Monitor for FloatingPorts {
         !listening_ports(facts).is_empty()
     }
 
-    fn needs(&self, facts: &Facts, _: &Readings) -> Vec<Reading> {
+    fn needs(&self, facts: &Facts, so_far: &Readings) -> Vec<Reading> {
         let mut watched: BTreeSet<SocketAddr> = listening_ports(facts).into_keys().collect();
         watched.retain(|address| {
             self.accepted_at.get(address).is_none_or(|at| facts.now >= *at + REST)
         });
-        vec![Reading::Handshakes(watched)]
+        let mut readings = vec![Reading::Handshakes(watched)];
+        if !so_far.handshakes.failed.is_empty() {
+            let members = Members::collect(&facts.state, &facts.view);
+            let is_in_doubt = !self.unconfirmed_ports(facts, &members).is_empty();
+            readings.extend(is_in_doubt.then_some(Reading::Ipsec));
+        }
+        readings
     }
 
     fn check(&mut self, facts: &Facts, readings: &Readings) -> Vec<Fault> {
@@ -122,6 +138,11 @@ impl Monitor for FloatingPorts {
         self.used.keep_owned(|address| ports.get(&address).copied());
         self.accepted_at.retain(|address, _| ports.contains_key(address));
         self.inherit_clients(facts, &ports, &members);
+        if readings.uses_ipsec {
+            for address in self.unconfirmed_ports(facts, &members) {
+                self.used.end_silence(address, now);
+            }
+        }
         for opening in readings.handshakes.accepted.iter().filter(is_client) {
             if let Some(group) = ports.get(&opening.service) {
                 self.used.add_client(opening.service, opening.client.ip(), group, now);
@@ -166,6 +187,7 @@ mod tests {
     struct Holder {
         facts: Facts,
         monitor: FloatingPorts,
+        uses_ipsec: bool,
     }
 
     impl Holder {
@@ -183,14 +205,14 @@ mod tests {
                 drift: Vec::new(),
                 tracks: Arc::default(),
             };
-            Self { facts, monitor: FloatingPorts::default() }
+            Self { facts, monitor: FloatingPorts::default(), uses_ipsec: true }
         }
 
         /// Whether it warns after the client has tried for that long.
         fn warns_after(&mut self, seconds: u64, is_accepted: bool) -> bool {
             let client = (host(CLIENT), 4000).into();
             let opening = Opening { client, service: web(), protocol: Protocol::Tcp };
-            let mut readings = Readings::default();
+            let mut readings = Readings { uses_ipsec: self.uses_ipsec, ..Readings::default() };
             let seen = &mut readings.handshakes;
             if is_accepted { &mut seen.accepted } else { &mut seen.failed }.insert(opening);
             let mut faults = Vec::new();
@@ -229,6 +251,13 @@ mod tests {
         assert!(!holder.warns_after(30, false));
         holder.warns_after(2, true);
         assert!(holder.warns_after(30, false), "its responses were not hidden");
+    }
+
+    #[test]
+    fn old_sockets_excuse_nothing_without_ipsec() {
+        let mut holder = Holder { uses_ipsec: false, ..Holder::after(serving(&[CLIENT])) };
+        Arc::make_mut(&mut holder.facts.host).network = serving(&[CLIENT]);
+        assert!(holder.warns_after(30, false));
     }
 
     #[test]

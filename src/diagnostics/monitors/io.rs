@@ -15,7 +15,7 @@ use lvs_dataplane::kernel::{
     io::{
         Block, Firewall, Ipvs, NftError, Packet, Ruleset,
         cpu_deadline::{CpuDeadline, TIME_LIMIT},
-        ipvs_uses_conntrack, replaced_keepalived, table_size, tcp_sockets,
+        ipsec, ipvs_uses_conntrack, replaced_keepalived, table_size, tcp_sockets,
     },
 };
 use lvs_model::config::default_node_name;
@@ -95,6 +95,10 @@ impl KernelReader {
             Reading::FtpHelper => {
                 into.has_ftp_helper =
                     fs::read_to_string(HELPERS).ok().map(|all| all.contains("ftp"));
+            }
+            Reading::Ipsec => {
+                into.uses_ipsec =
+                    slow(&mut cost, ipsec::has_outgoing_policy).await.unwrap_or(false);
             }
             Reading::IpvsLoad => into.ipvs_load = ipvs_load().await,
             Reading::ConntrackLoad => into.conntrack_load = table_size::conntrack(),

@@ -107,6 +107,7 @@ pub enum Reading {
     /// Of the routed interfaces, and of these.
     Filters(BTreeSet<String>),
     FtpHelper,
+    Ipsec,
     IpvsLoad,
     ConntrackLoad,
     Keepalived,
@@ -146,6 +147,8 @@ pub struct Readings {
     pub filter_drops: Option<u64>,
     pub filters: BTreeMap<String, ReversePath>,
     pub has_ftp_helper: Option<bool>,
+    /// A policy may encrypt outgoing packets.
+    pub uses_ipsec: bool,
     pub ipvs_load: Option<IpvsLoad>,
     /// The entries of conntrack, and their limit.
     pub conntrack_load: Option<(u64, u64)>,
