@@ -143,8 +143,13 @@ for host in d1 d2; do
     printf '%s\n' '[http]' 'listen = "127.0.0.1:7480"' 'certificate = "/etc/lvs-agent/http.crt"' 'key = "/etc/lvs-agent/http.key"'
   fi >settings
   if [ -e agent-45-bgp.toml ]; then sed -n '/^\[bgp\]/,${/^router_id/!p}' agent-45-bgp.toml >>settings; fi
+  printf '%s\n' '[[notify]]' 'url = "http://10.0.0.10:9093/hook"' \
+    '[[notify]]' 'url = "http://10.0.0.10:9093"' 'format = "alertmanager"' >>settings
   on $host sh -c 'cat >>/etc/lvs-agent/agent.toml' <settings
 done
+# A receiver that accepts everything, so that the directors keep their files about notifications.
+printf 'HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: 0\r\n\r\n' >accepted
+on c socat TCP-LISTEN:9093,fork,reuseaddr SYSTEM:"cat $scratch/accepted; cat >/dev/null" 2>/dev/null &
 start-agent d1 d2 r1 r2 r3
 for host in d1 d2 r1 r2 r3; do await cli $host version && await on $host test -S $socket; done
 scrape
@@ -173,6 +178,7 @@ EXIT=2 record d1 apply agent-10-basic.toml --json
 EXIT=5 record d1 node allow r3 --json
 exercise record first
 
+on d1 curl -sf --unix-socket $socket http://agent/v1/openapi.json >"$out/openapi.json"
 record d1 version --json
 record d1 status --json
 record r1 status --json
@@ -276,4 +282,39 @@ describe snapshot d1 && describe snapshot r1
 stop-agent r1 && copy snapshot r1
 stop-agent d1 && copy snapshot d1
 
-if has withdraw; then record r2 withdraw --json; fi
+# keep HOST FILE…: saves files that only rare events leave in a data directory.
+keep() {
+  local file
+  mkdir -p "$out/rare-files"
+  for file in "${@:2}"; do
+    await on "$1" cp "/var/lib/lvs-agent/$file" "$out/rare-files/" 2>/dev/null || echo "recorder: warning: $1 has no $file" >&2
+  done
+}
+
+# d2 ends its maintenance without a quorum.
+start-agent d1 r1 && settled
+cli d1 maintenance on d2 --force
+await status d2 '.nodes[] | select(.name == "d2") | .maintenance_since_unix_s'
+stop-agent d1 && stop-agent r1 && await status d2 '.cluster.quorum == false'
+cli d2 maintenance off
+keep d2 maintenance-ended.json
+
+# d1 and r1 make a change that d2 misses, and that its recovery discards.
+stop-agent d2 && start-agent d1 r1
+await status d1 .cluster.quorum
+cli d1 confirm
+cli d1 server set http/r2 weight=6
+stop-agent d1 && stop-agent r1 && start-agent d2
+await status d2 .cluster.id
+cli d2 recover --yes
+start-agent d1 r1
+keep d1 discarded.state discarded.toml
+settled
+# Only a node that would join again by itself records that it has left.
+token real-server | on r3 sh -c 'umask 077 && cat >/etc/lvs-agent/join.token'
+on r3 sed -i -e '/^seeds/d' -e '1i token_file = "/etc/lvs-agent/join.token"\nseeds = ["10.0.0.11"]' /etc/lvs-agent/agent.toml
+stop-agent r3 && start-agent r3 && await status r3 .cluster.quorum
+cli r3 leave
+keep r3 left
+
+record r2 withdraw --json
