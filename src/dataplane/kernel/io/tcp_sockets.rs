@@ -1,5 +1,6 @@
 //! Lists, looks up and aborts TCP sockets (`include/uapi/linux/inet_diag.h`). The kernel applies
-//! all filters, but a listing of connections still walks its whole table.
+//! all filters, but a listing of connections still walks its whole table. [`ListenerLookup`] also
+//! finds UDP sockets.
 
 use crate::kernel::{
     Sample,
@@ -12,6 +13,7 @@ use crate::kernel::{
 };
 use libc::NETLINK_SOCK_DIAG;
 use lvs_base::clock::{BootClock, BootInstant, Clock};
+use lvs_model::check::steps::Transport;
 use std::{
     io,
     net::{IpAddr, SocketAddr},
@@ -26,6 +28,7 @@ const HAS_SOURCE: u8 = 7;
 const IPV4: u8 = 2; // AF_*
 const IPV6: u8 = 10;
 const TCP: u8 = 6;
+const UDP: u8 = 17;
 const ESTABLISHED: u32 = 1 << 1;
 const TIME_WAIT: u32 = 1 << 6;
 const LISTEN: u32 = 1 << 10;
@@ -33,6 +36,8 @@ const LISTEN: u32 = 1 << 10;
 const OPEN: u32 = 1 << 1 | 1 << 2 | 1 << 4 | 1 << 5 | 1 << 8 | 1 << 9 | 1 << 11;
 /// Size of `struct inet_diag_sockid`.
 const ID_BYTES: usize = 48;
+/// The offset of its cookie.
+const COOKIE_AT: usize = 40;
 /// The offset of `idiag_uid` in `struct inet_diag_msg`.
 const UID_AT: usize = 64;
 /// The size of that structure, which attributes follow.
@@ -79,6 +84,35 @@ impl TcpSocket {
     pub(crate) fn rejects_since(&self, before: &Self) -> bool {
         let Some((now, before)) = self.reception.zip(before.reception) else { return false };
         now.segments != before.segments && now.silence > now.read_at - before.read_at + TICKS
+    }
+}
+
+/// Finds the socket that receives new clients on an address, without walking a table.
+#[derive(Debug)]
+pub struct ListenerLookup(Exchange);
+
+impl ListenerLookup {
+    /// Opens a socket in the network namespace of the calling thread.
+    pub fn open() -> io::Result<Self> {
+        Exchange::open(NETLINK_SOCK_DIAG).map(Self)
+    }
+
+    /// The user whose socket listens on `local` or on the wildcard address, if there is one.
+    pub fn owner(&self, transport: Transport, local: SocketAddr) -> io::Result<Option<u32>> {
+        let (protocol, mut id, address_at) = match transport {
+            Transport::Tcp => (TCP, with_ports(local.port(), 0), 4),
+            // For UDP the local address goes in the destination fields (`udp_dump_one` in
+            // net/ipv4/udp_diag.c). The empty source excludes connected sockets.
+            Transport::Udp => (UDP, with_ports(0, local.port()), 20),
+        };
+        let address = octets(local.ip());
+        id[address_at..][..address.len()].copy_from_slice(&address);
+        id[COOKIE_AT..].fill(0xff); // INET_DIAG_NOCOOKIE
+        // A lookup ignores the states.
+        let mut query = request(if local.is_ipv4() { IPV4 } else { IPV6 }, LISTEN, &id);
+        query[1] = protocol; // sdiag_protocol
+        let Some(found) = self.0.request(LIST, &query)? else { return Ok(None) };
+        u32_at(&found, UID_AT).map(Some).ok_or(io::ErrorKind::InvalidData.into())
     }
 }
 
