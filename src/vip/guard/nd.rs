@@ -1,6 +1,7 @@
 //! Builds and parses IPv6 neighbour advertisements and solicitations (RFC 4861 §4.3, §4.4).
 
 use crate::lease::ArpKind;
+use etherparse::checksum::Sum16BitWords;
 use lvs_model::Mac;
 use std::net::Ipv6Addr;
 
@@ -115,31 +116,18 @@ fn frame(
     let blank = message([0, 0]);
     let length = u16::try_from(blank.len()).expect("the message is a few dozen bytes");
     // The checksum includes the pseudo header (RFC 8200 §8.1).
-    let pseudo = [
-        &from.octets()[..],
-        &to.octets(),
-        &u32::from(length).to_be_bytes(),
-        &[0, 0, 0, ICMP6],
-        &blank,
-    ]
-    .concat();
+    let sum = Sum16BitWords::new()
+        .add_16bytes(from.octets())
+        .add_16bytes(to.octets())
+        .add_2bytes(length.to_be_bytes())
+        .add_2bytes([0, ICMP6])
+        .add_slice(&blank);
     let [high, low] = length.to_be_bytes();
     // Version 6, no traffic class or flow label. Receivers require hop limit 255.
     let head = [0x60, 0, 0, 0, high, low, ICMP6, 255];
-    let message = message(checksum(&pseudo).to_be_bytes());
+    // The sum is already in network byte order.
+    let message = message(sum.ones_complement().to_ne_bytes());
     [&to_mac[..], &mac.0, &[0x86, 0xdd], &head, &from.octets(), &to.octets(), &message].concat()
-}
-
-/// The RFC 1071 checksum of an even number of bytes.
-fn checksum(bytes: &[u8]) -> u16 {
-    let sum: u32 = bytes
-        .as_chunks::<2>()
-        .0
-        .iter()
-        .map(|pair| u32::from(u16::from_be_bytes([pair[0], pair[1]])))
-        .sum();
-    let folded = (sum & 0xffff) + (sum >> 16);
-    !u16::try_from((folded & 0xffff) + (folded >> 16)).unwrap_or(u16::MAX)
 }
 
 #[cfg(test)]
@@ -170,7 +158,7 @@ mod tests {
         assert_eq!(hex[116..], "20000000".to_owned() + address + "0201" + "020000000001");
         // A message with a correct checksum sums to zero.
         let pseudo = [&frame[22..54], &[0, 0, 0, 32, 0, 0, 0, ICMP6], &frame[54..]].concat();
-        assert_eq!(checksum(&pseudo), 0);
+        assert_eq!(Sum16BitWords::new().add_slice(&pseudo).ones_complement(), 0);
     }
 
     #[test]

@@ -4,6 +4,7 @@ use super::{
     context::ProbeContext,
     deadline::{ProbeDeadline, ProbeError},
 };
+use etherparse::checksum::Sum16BitWords;
 use lvs_model::ProbeSource;
 use socket2::{Protocol, Socket, Type};
 use std::{io::Read, net::IpAddr, time::Duration};
@@ -62,12 +63,9 @@ pub fn request(to: IpAddr, random: [u8; ECHO_BYTES - 4]) -> [u8; ECHO_BYTES] {
     request[0] = if to.is_ipv4() { 8 } else { 128 };
     request[4..].copy_from_slice(&random);
     if to.is_ipv4() {
-        let sum: u32 =
-            request.chunks(2).map(|pair| u32::from(u16::from_be_bytes([pair[0], pair[1]]))).sum();
-        let folded = (sum & 0xffff) + (sum >> 16);
-        let folded = (folded & 0xffff) + (folded >> 16);
-        let checksum = !u16::try_from(folded).expect("the sum fits 16 bits after two folds");
-        request[2..4].copy_from_slice(&checksum.to_be_bytes());
+        // The sum is already in network byte order.
+        let checksum = Sum16BitWords::new().add_slice(&request).ones_complement();
+        request[2..4].copy_from_slice(&checksum.to_ne_bytes());
     }
     request
 }

@@ -1,5 +1,6 @@
 //! The VRRP checksum, with or without the IP pseudo header.
 
+use etherparse::checksum::Sum16BitWords;
 use std::net::IpAddr;
 
 /// VRRP's IP protocol number (RFC 9568 §5.1.1.4).
@@ -22,27 +23,18 @@ pub(super) fn checksum(
     source: IpAddr,
     destination: IpAddr,
 ) -> u16 {
-    let mut sum = sum_of(message);
+    let mut sum = Sum16BitWords::new().add_slice(message);
     if form == ChecksumForm::PseudoHeader {
         let length = u32::try_from(message.len()).expect("a message has at most 255 addresses");
         // The IPv4 and IPv6 pseudo headers differ only in order and zeros, which do not affect the
         // sum.
-        sum += sum_of_address(source) + sum_of_address(destination) + length + u32::from(PROTOCOL);
+        sum = sum.add_4bytes(length.to_be_bytes()).add_2bytes([0, PROTOCOL]);
+        for address in [source, destination] {
+            sum = match address {
+                IpAddr::V4(address) => sum.add_4bytes(address.octets()),
+                IpAddr::V6(address) => sum.add_16bytes(address.octets()),
+            };
+        }
     }
-    while let carry @ 1.. = sum >> 16 {
-        sum = (sum & 0xffff) + carry;
-    }
-    !u16::try_from(sum).expect("no carry is left")
-}
-
-fn sum_of_address(address: IpAddr) -> u32 {
-    match address {
-        IpAddr::V4(address) => sum_of(&address.octets()),
-        IpAddr::V6(address) => sum_of(&address.octets()),
-    }
-}
-
-/// VRRP messages have an even length and aligned fields. 4 KiB cannot overflow the sum.
-fn sum_of(bytes: &[u8]) -> u32 {
-    bytes.as_chunks::<2>().0.iter().map(|pair| u32::from(pair[0]) << 8 | u32::from(pair[1])).sum()
+    u16::from_be(sum.ones_complement())
 }
