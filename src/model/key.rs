@@ -1,25 +1,14 @@
 //! Keys, fingerprints and their IDs as plain values, without any cryptography.
 
+use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::{fmt, str::FromStr};
 use subtle::ConstantTimeEq;
 use zeroize::Zeroize;
 
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
 fn unhex<const N: usize>(text: &str) -> Option<[u8; N]> {
-    let mut bytes = [0; N];
-    let digits = text.as_bytes();
-    if digits.len() != 2 * N {
-        return None;
-    }
-    for (byte, pair) in bytes.iter_mut().zip(digits.chunks(2)) {
-        *byte = u8::from_str_radix(std::str::from_utf8(pair).ok()?, 16).ok()?;
-    }
-    Some(bytes)
+    HEXLOWER_PERMISSIVE.decode(text.as_bytes()).ok()?.try_into().ok()
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -36,7 +25,7 @@ macro_rules! hex_bytes {
 
         impl fmt::Display for $type {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.pad(&hex(&self.0[..$shown]))
+                f.pad(&HEXLOWER.encode(&self.0[..$shown]))
             }
         }
 
@@ -62,7 +51,7 @@ macro_rules! hex_bytes {
 
         impl From<$type> for String {
             fn from(bytes: $type) -> String {
-                hex(&bytes.0)
+                HEXLOWER.encode(&bytes.0)
             }
         }
     };
