@@ -9,6 +9,7 @@ use std::{
     net::IpAddr,
     time::Duration,
 };
+use toml_writer::{ToTomlValue, TomlKeyBuilder, TomlStringBuilder};
 
 /// Keys whose table would mean something else without them.
 const ESSENTIAL_KEYS: [&str; 14] = [
@@ -82,18 +83,17 @@ impl fmt::Display for OutputValue {
     }
 }
 
+/// Quotes on one line. TOML would allow bidirectional overrides and C1 controls as they are.
 fn quoted(text: &str) -> String {
-    if text.contains(['"', '\\']) && !text.contains('\'') && !text.contains(is_unsafe) {
-        return format!("'{text}'");
-    }
-    let escaped = text.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
-    format!("\"{}\"", escape(&escaped, is_unsafe))
+    let forms = TomlStringBuilder::new(text);
+    let prefers_literal = text.contains(['"', '\\']) && !text.contains(is_unsafe);
+    let form = forms.as_literal().filter(|_| prefers_literal).unwrap_or_else(|| forms.as_basic());
+    escape(&form.to_toml_value(), is_unsafe).into_owned()
 }
 
 /// Quotes a key only if TOML requires it.
 pub(crate) fn bare(name: &str) -> String {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_');
-    if !name.is_empty() && name.chars().all(is_plain) { name.to_owned() } else { quoted(name) }
+    if TomlKeyBuilder::new(name).as_unquoted().is_some() { name.to_owned() } else { quoted(name) }
 }
 
 #[derive(Clone, Debug)]

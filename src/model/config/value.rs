@@ -14,6 +14,7 @@ use std::{
     str::FromStr,
     time::Duration,
 };
+use toml_writer::ToTomlValue;
 
 /// The default gossip and Raft port. The guard listens on the next one.
 pub const DEFAULT_PORT: u16 = 7400;
@@ -257,9 +258,5 @@ pub(super) fn duration(range: RangeInclusive<Duration>) -> impl Fn(&str) -> Deco
 
 /// Quotes `text` as a TOML string.
 pub(super) fn quoted(text: &str) -> String {
-    // Fast path for large exports.
-    if text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.:".contains(&byte)) {
-        return ["\"", text, "\""].concat();
-    }
-    toml::Value::String(text.to_owned()).to_string()
+    text.to_toml_value()
 }
