@@ -1,6 +1,7 @@
 //! Formats ages and dates.
 
-use time::OffsetDateTime;
+use std::time::Duration;
+use time::{OffsetDateTime, format_description::BorrowedFormatItem, macros::format_description};
 
 /// Formats a duration with its two largest units.
 pub fn age(ms: u64) -> String {
@@ -21,35 +22,29 @@ pub fn for_duration(ms: Option<u64>) -> String {
 
 /// Formats Unix seconds as a UTC time, to the minute.
 pub fn date(unix_s: u64) -> String {
-    match utc(unix_s) {
-        Some(at) => format!("{} {:02}:{:02} UTC", day(unix_s), at.hour(), at.minute()),
-        None => day(unix_s),
-    }
+    utc(
+        Duration::from_secs(unix_s),
+        format_description!("[year]-[month]-[day] [hour]:[minute] UTC"),
+    )
 }
 
 /// Formats Unix seconds as a UTC date.
 pub fn day(unix_s: u64) -> String {
-    match utc(unix_s) {
-        Some(at) => format!("{:04}-{:02}-{:02}", at.year(), u8::from(at.month()), at.day()),
-        None => "never".to_owned(),
-    }
+    utc(Duration::from_secs(unix_s), format_description!("[year]-[month]-[day]"))
 }
 
 /// Formats Unix milliseconds as an RFC 3339 UTC timestamp.
 pub fn timestamp(unix_ms: u64) -> String {
-    match utc(unix_ms / 1000) {
-        Some(at) => {
-            let day = day(unix_ms / 1000);
-            let ms = unix_ms % 1000;
-            format!("{day}T{:02}:{:02}:{:02}.{ms:03}Z", at.hour(), at.minute(), at.second())
-        }
-        None => day(unix_ms / 1000),
-    }
+    let format =
+        format_description!("[year]-[month]-[day]T[hour]:[minute]:[second].[subsecond digits:3]Z");
+    utc(Duration::from_millis(unix_ms), format)
 }
 
-/// `None` after the year 9999.
-fn utc(unix_s: u64) -> Option<OffsetDateTime> {
-    OffsetDateTime::from_unix_timestamp(i64::try_from(unix_s).ok()?).ok()
+/// Any time after the year 9999 is "never".
+fn utc(since_1970: Duration, format: &[BorrowedFormatItem<'_>]) -> String {
+    let at =
+        since_1970.try_into().ok().and_then(|span| OffsetDateTime::UNIX_EPOCH.checked_add(span));
+    at.and_then(|at| at.format(format).ok()).unwrap_or_else(|| "never".to_owned())
 }
 
 #[cfg(test)]
@@ -67,5 +62,11 @@ mod tests {
     fn dates_are_in_utc_to_the_minute() {
         assert_eq!(date(1_795_000_000), "2026-11-18 11:06 UTC");
         assert_eq!((date(0).as_str(), date(u64::MAX).as_str()), ("1970-01-01 00:00 UTC", "never"));
+    }
+
+    #[test]
+    fn timestamps_have_three_decimals() {
+        assert_eq!(timestamp(1_795_000_000_050), "2026-11-18T11:06:40.050Z");
+        assert_eq!(timestamp(u64::MAX), "never");
     }
 }

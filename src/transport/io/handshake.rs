@@ -6,7 +6,7 @@ use crate::{
 };
 use rustls::{AlertDescription, CertificateError, Error, pki_types::ServerName};
 use std::{io, sync::Arc};
-use time::OffsetDateTime;
+use time::{OffsetDateTime, macros::format_description};
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
@@ -181,21 +181,11 @@ fn describe_alert(alert: AlertDescription) -> String {
 
 /// Formats Unix time to the minute.
 fn format_time(unix_s: u64) -> String {
-    match i64::try_from(unix_s)
+    let format = format_description!("[year]-[month]-[day] [hour]:[minute] UTC");
+    let text = i64::try_from(unix_s)
         .ok()
-        .and_then(|seconds| OffsetDateTime::from_unix_timestamp(seconds).ok())
-    {
-        Some(at) => {
-            let (year, month, day) = at.to_calendar_date();
-            format!(
-                "{year:04}-{:02}-{day:02} {:02}:{:02} UTC",
-                u8::from(month),
-                at.hour(),
-                at.minute()
-            )
-        }
-        None => format!("{unix_s} s after 1970"),
-    }
+        .and_then(|seconds| OffsetDateTime::from_unix_timestamp(seconds).ok()?.format(format).ok());
+    text.unwrap_or_else(|| format!("{unix_s} s after 1970"))
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use std::{
     os::unix::fs::PermissionsExt,
     path::{Path, PathBuf},
 };
-use time::OffsetDateTime;
+use time::{OffsetDateTime, macros::format_description};
 
 /// The agent.toml found on disk.
 pub(super) struct ExistingFile {
@@ -139,14 +139,9 @@ fn hand_edited_error(path: &Path, wanted: &AgentFile) -> CommandFailure {
 
 /// Returns an unused backup path: the UTC time, plus a counter if needed.
 fn backup_path(path: &Path) -> PathBuf {
-    let now = OffsetDateTime::now_utc();
-    let (year, month, day) = now.to_calendar_date();
-    let (hour, minute, second) = now.to_hms();
+    let suffix = format_description!(".bak-[year][month][day]-[hour][minute][second]");
     let mut name = path.as_os_str().to_owned();
-    name.push(format!(
-        ".bak-{year:04}{:02}{day:02}-{hour:02}{minute:02}{second:02}",
-        u8::from(month)
-    ));
+    name.push(OffsetDateTime::now_utc().format(suffix).expect("a time has all of these parts"));
     let numbered = |number: u32| {
         let mut name = name.clone();
         if number > 0 {
