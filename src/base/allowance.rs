@@ -21,7 +21,17 @@ impl Allowance {
 
     /// Returns true if [`Self::spend`] would succeed.
     pub fn has_credit(self, burst: Duration, now: BootInstant) -> bool {
-        self.repaid_at - now < burst
+        self.debt(now) < burst
+    }
+
+    /// Like [`Self::spend`], but the debt never exceeds `burst`.
+    pub fn spend_within(&mut self, cost: Duration, burst: Duration, now: BootInstant) -> bool {
+        self.debt(now) + cost <= burst && self.spend(cost, burst, now)
+    }
+
+    /// The time until all work is repaid.
+    pub fn debt(self, now: BootInstant) -> Duration {
+        self.repaid_at.saturating_since(now)
     }
 }
 

@@ -1,6 +1,6 @@
 //! Rate limits failed attempts per source address, in bounded memory.
 
-use crate::clock::BootInstant;
+use crate::{allowance::Allowance, clock::BootInstant};
 use std::{collections::BTreeMap, net::IpAddr, time::Duration};
 
 /// Failures allowed in a burst, enough for a typo or a retrying script.
@@ -10,55 +10,40 @@ const LEAK_INTERVAL: Duration = Duration::from_secs(3);
 /// Maximum number of tracked sources. Those with the fewest failures are evicted first.
 const MAX_SOURCES: usize = 1024;
 
-/// A leaky bucket that gains one per failure and loses one every [`LEAK_INTERVAL`]. The time at
-/// which it will be empty is its whole state.
-#[derive(Clone, Copy, Debug)]
-struct Bucket {
-    empty_at: BootInstant,
-}
-
-impl Bucket {
-    fn retry_after(self, now: BootInstant) -> Option<Duration> {
-        let capacity = LEAK_INTERVAL * (BURST - 1);
-        let full_until = self.empty_at.saturating_since(now).saturating_sub(capacity);
-        (!full_until.is_zero()).then_some(full_until)
-    }
-}
-
 /// Failure counts, keyed by host address (see `host`).
 #[derive(Debug, Default)]
 pub struct RateLimit {
-    sources: BTreeMap<IpAddr, Bucket>,
+    sources: BTreeMap<IpAddr, Allowance>,
 }
 
 impl RateLimit {
     /// The time for which this source is blocked, if it is.
     pub fn retry_after(&self, source: IpAddr, now: BootInstant) -> Option<Duration> {
-        self.sources.get(&source).and_then(|bucket| bucket.retry_after(now))
+        let debt = self.sources.get(&source)?.debt(now);
+        debt.checked_sub(LEAK_INTERVAL * (BURST - 1)).filter(|wait| !wait.is_zero())
     }
 
     /// Records a failure. Returns false if the source was already blocked, in which case the
     /// failure should not be logged.
     pub fn record_failure(&mut self, source: IpAddr, now: BootInstant) -> bool {
         self.evict(now);
-        let bucket = self.sources.entry(source).or_insert(Bucket { empty_at: now });
-        let allowed = bucket.retry_after(now).is_none();
-        if allowed {
-            bucket.empty_at = bucket.empty_at.max(now) + LEAK_INTERVAL;
-        }
-        allowed
+        self.sources.entry(source).or_default().spend_within(
+            LEAK_INTERVAL,
+            LEAK_INTERVAL * BURST,
+            now,
+        )
     }
 
     fn evict(&mut self, now: BootInstant) {
         if self.sources.len() < MAX_SOURCES {
             return;
         }
-        self.sources.retain(|_, bucket| bucket.empty_at > now);
+        self.sources.retain(|_, allowance| !allowance.debt(now).is_zero());
         while self.sources.len() >= MAX_SOURCES {
             let least = self
                 .sources
                 .iter()
-                .min_by_key(|(_, bucket)| bucket.empty_at)
+                .min_by_key(|(_, allowance)| allowance.debt(now))
                 .map(|(source, _)| *source);
             least.and_then(|least| self.sources.remove(&least));
         }

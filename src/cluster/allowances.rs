@@ -34,7 +34,7 @@ impl<K: Ord> Allowances<K> {
     pub fn spend_at(&self, peer: K, cost: Duration, now: BootInstant) -> bool {
         let mut by_peer = self.by_peer.lock().expect("the lock is not poisoned");
         if by_peer.len() > PRUNE_ABOVE {
-            by_peer.retain(|_, allowance| !allowance.has_credit(Duration::from_nanos(1), now));
+            by_peer.retain(|_, allowance| !allowance.debt(now).is_zero());
         }
         by_peer.entry(peer).or_default().spend(cost, self.burst, now)
     }

@@ -36,7 +36,7 @@ pub(super) struct Peer {
     /// The latest authenticated session. Session numbers only increase.
     pub session: Option<Session>,
     last_sent: Option<SentMessage>,
-    notices: TokenBucket,
+    notices: Allowance,
     /// Limits the signatures that are verified.
     pub signatures: Allowance,
 }
@@ -108,7 +108,7 @@ impl Peer {
             key,
             session: None,
             last_sent: None,
-            notices: TokenBucket::default(),
+            notices: Allowance::default(),
             signatures: Allowance::default(),
         }
     }
@@ -191,36 +191,7 @@ impl Peer {
 
     /// Takes one notice from the rate limit.
     pub fn may_notify(&mut self, now: BootInstant) -> bool {
-        self.notices.take(now)
-    }
-}
-
-/// A token bucket.
-#[derive(Clone, Copy)]
-struct TokenBucket {
-    left: u32,
-    since: BootInstant,
-}
-
-impl Default for TokenBucket {
-    fn default() -> Self {
-        Self { left: NOTICE_BURST, since: BootInstant::default() }
-    }
-}
-
-impl TokenBucket {
-    fn take(&mut self, now: BootInstant) -> bool {
-        if self.left == NOTICE_BURST {
-            self.since = now;
-        }
-        let gained = (now - self.since).as_millis() / NOTICE_INTERVAL.as_millis();
-        let gained = u32::try_from(gained).unwrap_or(NOTICE_BURST).min(NOTICE_BURST - self.left);
-        self.left += gained;
-        self.since =
-            if self.left == NOTICE_BURST { now } else { self.since + NOTICE_INTERVAL * gained };
-        let allowed = self.left > 0;
-        self.left = self.left.saturating_sub(1);
-        allowed
+        self.notices.spend_within(NOTICE_INTERVAL, NOTICE_INTERVAL * NOTICE_BURST, now)
     }
 }
 
@@ -231,13 +202,14 @@ mod tests {
     #[test]
     fn notices_allow_burst_of_ten_then_ten_per_second() {
         let at = |millis| BootInstant::from_boot(Duration::from_millis(millis));
-        let mut budget = TokenBucket::default();
-        let count = |budget: &mut TokenBucket, now| (0..100).filter(|_| budget.take(now)).count();
-        assert_eq!(count(&mut budget, at(5000)), 10);
-        assert_eq!(count(&mut budget, at(5099)), 0);
-        assert_eq!(count(&mut budget, at(5100)), 1);
-        assert_eq!((5101..=6100).filter(|now| budget.take(at(*now))).count(), 10);
-        assert_eq!(count(&mut budget, at(60_000)), 10);
+        let mut peer =
+            Peer::new(SocketAddr::from(([192, 0, 2, 1], 7400)).into(), PublicKey([1; 32]));
+        let count = |peer: &mut Peer, now| (0..100).filter(|_| peer.may_notify(now)).count();
+        assert_eq!(count(&mut peer, at(5000)), 10);
+        assert_eq!(count(&mut peer, at(5099)), 0);
+        assert_eq!(count(&mut peer, at(5100)), 1);
+        assert_eq!((5101..=6100).filter(|now| peer.may_notify(at(*now))).count(), 10);
+        assert_eq!(count(&mut peer, at(60_000)), 10);
     }
 
     #[test]
