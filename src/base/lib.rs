@@ -5,9 +5,11 @@
 //! - Limits per peer: [`allowance`], [`host`], [`per_source`] and [`rate_limit`].
 //! - Messages: [`errors`] formats error chains. [`repeats`] and [`log_filter`] limit the log.
 //! - Input: [`text`] decodes files and detects pasting mistakes. [`shell`] reads shell code.
-//! - The operating system: [`io`] has durable files, privileges and memory locking.
+//! - The operating system: [`io`] has durable files, privileges and memory locking. [`accounts`]
+//!   parses the lists of users and groups.
 //! - [`build_info`] has the version and commit.
 
+pub mod accounts;
 pub mod allowance;
 pub mod budget;
 pub mod build_info;

@@ -3,10 +3,10 @@
 //! The agent cannot change a file's group: it lacks `CAP_CHOWN`, and its unit forbids chown(2). The
 //! owner of a file can always set its access control list, so the group gets an entry there.
 
+use lvs_base::accounts;
 use rustix::fs::{XattrFlags, lsetxattr};
 use std::{io, path::Path};
 
-/// Parsed directly, as the script runner does with /etc/passwd, so that no NSS module is loaded.
 const GROUPS: &str = "/etc/group";
 
 /// A group cannot be given access to the socket.
@@ -25,24 +25,16 @@ pub enum GroupError {
 
 /// Lets the group with this name or ID connect to `socket`.
 pub(super) fn admit(socket: &Path, group: &str) -> Result<(), GroupError> {
-    let id = match group.parse() {
-        Ok(id) => id,
-        Err(_) => {
+    let id = match accounts::parse_id(group) {
+        Some(id) => id,
+        None => {
             let groups = std::fs::read(GROUPS).map_err(GroupError::Read)?;
-            find(&String::from_utf8_lossy(&groups), group)
+            accounts::group_id(&String::from_utf8_lossy(&groups), group)
                 .ok_or_else(|| GroupError::Unknown(group.to_owned()))?
         }
     };
     lsetxattr(socket, "system.posix_acl_access", &acl(id), XattrFlags::empty())
         .map_err(|errno| GroupError::Acl(errno.into()))
-}
-
-/// Finds a group's ID in the text of group(5).
-fn find(groups: &str, name: &str) -> Option<u32> {
-    groups.lines().find_map(|line| {
-        let mut fields = line.split(':');
-        (fields.next()? == name).then(|| fields.nth(1)?.parse().ok())?
-    })
 }
 
 /// Encodes `user::rw-,group::---,group:ID:rw-,mask::rw-,other::---` as
@@ -69,18 +61,4 @@ fn acl(group: u32) -> Vec<u8> {
         bytes.extend(id.to_le_bytes());
     }
     bytes
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn group_is_found_by_its_whole_name() {
-        let groups = "root:x:0:\nnagios-old:x:7:nagios\nbroken\nnagios:x:112:ann,bob\n";
-        assert_eq!(
-            ["nagios", "root", "ann", "broken"].map(|name| find(groups, name)),
-            [Some(112), Some(0), None, None]
-        );
-    }
 }

@@ -4,6 +4,7 @@
 //! process keeps uid 0: file ownership alone gives it access to root's files, the network sysctls
 //! and the worker process.
 
+use crate::accounts::group_id;
 use caps::{CapSet, Capability, CapsHashSet, errors::CapsError};
 use rustix::{
     process::{
@@ -96,11 +97,8 @@ pub fn open_file_limit() -> usize {
 pub fn join_groups(names: &[&str]) -> io::Result<()> {
     let table = std::fs::read("/etc/group")?;
     let mut groups = getgroups()?;
-    groups.extend(String::from_utf8_lossy(&table).lines().filter_map(|line| {
-        let mut fields = line.split(':');
-        fields.next().filter(|name| names.contains(name))?;
-        fields.nth(1)?.parse().ok().filter(|id| *id != u32::MAX).map(Gid::from_raw)
-    }));
+    let table = String::from_utf8_lossy(&table);
+    groups.extend(names.iter().filter_map(|name| group_id(&table, name)).map(Gid::from_raw));
     Ok(set_thread_groups(&groups)?)
 }
 

@@ -10,6 +10,7 @@ mod programs;
 #[cfg(test)]
 mod tests;
 
+use crate::accounts::{entries, parse_id};
 use glob::Pattern;
 use std::{
     fs::{self, Metadata},
@@ -247,17 +248,13 @@ fn is_missing(error: &io::Error) -> bool {
 /// Returns true if `gid` is the group `name` and has no other member than root, according to the
 /// texts of group(5) and passwd(5).
 fn has_only_root(name: &str, gid: u32, groups: &str, users: &str) -> bool {
-    let gid = gid.to_string();
-    let groups = groups.lines().map(|line| line.split(':').collect::<Vec<_>>());
-    let own: Vec<_> = groups.filter(|fields| fields.get(2) == Some(&gid.as_str())).collect();
-    let mut members = own.iter().filter_map(|fields| fields.get(3)).flat_map(|all| all.split(','));
-    let is_member = |line: &str| match line.split(':').collect::<Vec<_>>()[..] {
-        [_, _, uid, primary, ..] if primary == gid => {
-            !uid.parse().is_ok_and(|uid: u32| uid < FIRST_ALLOCATED_UID)
-        }
-        _ => false,
+    let own: Vec<_> = entries(groups).filter(|[_, _, id, _]| parse_id(id) == Some(gid)).collect();
+    let mut members = own.iter().flat_map(|[.., members]| members.split(','));
+    // A line without a valid UID counts too: it may stand for users from NIS.
+    let is_member = |[_, _, uid, primary]: [&str; 4]| {
+        parse_id(primary) == Some(gid) && parse_id(uid).is_none_or(|uid| uid >= FIRST_ALLOCATED_UID)
     };
-    own.iter().any(|fields| fields[0] == name)
+    own.iter().any(|[listed, ..]| *listed == name)
         && members.all(|member| ["", "root"].contains(&member))
-        && !users.lines().any(is_member)
+        && !entries(users).any(is_member)
 }

@@ -39,8 +39,8 @@ impl FileAccess for Director {
 fn on_director(conf: &str, script: &str) -> Import {
     let files = MemoryFiles::default()
         .with(MAIN, conf)
-        .with("/etc/passwd", "root:x:0:0::/:\nweb:x:990:990::/:\n")
-        .with("/etc/group", "root:x:0:\nadm:x:4:\n")
+        .with("/etc/passwd", "root:x:0:0::/:\nweb:x:990:990::/:\nminus:x:4294967295:9::/:\n")
+        .with("/etc/group", "root:x:0:\nadm:x:4:\nminus:x:4294967295:\n")
         .with("/usr/bin/killall", "\0")
         .with("/bin/bash", "\0")
         .with("/opt/lib.sh", "give_up() {\n  service keepalived stop\n}\n")
@@ -187,6 +187,8 @@ fn scripts_that_keepalived_disables_are_refused_on_the_director() {
         ("script /opt/lib.sh", "not executable"),
         ("script /opt/check\nuser gone", "gone is not in /etc/passwd"),
         ("script /opt/check\nuser web gone", "gone is not in /etc/group"),
+        ("script /opt/check\nuser minus", "minus is not in /etc/passwd"),
+        ("script /opt/check\nuser web minus", "minus is not in /etc/group"),
         ("script /opt/check\nuser web root", "root's group"),
     ] {
         assert_outcome(&on_director(&tracking(lines), ""), "script", Unsupported, note);

@@ -123,6 +123,8 @@ fn group_with_a_member_is_not_trusted() {
     assert!(has_only_root("staff", 50, "staff:x:50:\n", users));
     assert!(!has_only_root("staff", 50, "staff:x:50:root,ann\n", users));
     assert!(!has_only_root("staff", 50, "staff:x:50:\n", "bob:x:1001:50::/:\n"));
+    assert!(!has_only_root("staff", 50, "staff:x:50:\n", "+bob:::50:::\n"));
+    assert!(!has_only_root("staff", u32::MAX, "staff:x:4294967295:\n", users));
     assert!(!has_only_root("staff", 51, "staff:x:50:\nother:x:51:\n", users));
 }
 

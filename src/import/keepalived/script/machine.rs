@@ -5,7 +5,10 @@ use super::{
     is_system_tool,
 };
 use crate::{FileAccess, Options, ledger::Ledger};
-use lvs_base::io::root_only::{Exposure, SEARCH_PATH, Writers};
+use lvs_base::{
+    accounts,
+    io::root_only::{Exposure, SEARCH_PATH, Writers},
+};
 use std::{
     collections::BTreeSet,
     path::{Path, PathBuf},
@@ -32,22 +35,17 @@ impl<'a> ScriptHost<'a> {
 
     /// Returns a user's ID and primary group.
     pub fn user(self, name: &str) -> Option<(u32, u32)> {
-        match self.numbers("/etc/passwd", name)?[..] {
-            [uid, gid, ..] => Some((uid, gid)),
-            _ => None,
-        }
+        let passwd = self.text("/etc/passwd")?;
+        let user = accounts::users(&passwd).find(|user| user.name == name)?;
+        Some((user.uid, user.gid))
     }
 
     pub fn group(self, name: &str) -> Option<u32> {
-        self.numbers("/etc/group", name)?.first().copied()
+        accounts::group_id(&self.text("/etc/group")?, name)
     }
 
-    /// Returns the numbers in a line of the form `name:password:number:…`.
-    fn numbers(self, file: &str, name: &str) -> Option<Vec<u32>> {
-        let bytes = self.files.read(&self.local(Path::new(file))).ok()?;
-        let text = String::from_utf8_lossy(&bytes);
-        let line = text.lines().find(|line| line.split(':').next() == Some(name))?;
-        Some(line.split(':').skip(2).map_while(|field| field.parse().ok()).collect())
+    fn text(self, file: &str) -> Option<String> {
+        self.files.read(&self.local(Path::new(file))).ok().map(String::from_utf8_lossy_owned)
     }
 
     /// Finds a way for another user to change the programs of a line.

@@ -1,8 +1,6 @@
 //! Looks up the user that scripts run as, and the group of a command.
-//!
-//! `/etc/passwd` is parsed directly. libc would load NSS modules (nsswitch.conf(5)) into a process
-//! that can become any user, would block on them at boot, and crashes on them in a static binary.
 
+use lvs_base::accounts::{User, group_id, users};
 use lvs_model::{ScriptUser, config::read_text};
 use rustix::process::{Gid, Uid};
 use std::{fs::File, io, path::Path};
@@ -67,14 +65,8 @@ impl Account {
         self.find_group(&text.map_err(AccountError::GroupLookUp)?, group)
     }
 
-    /// Searches lines of the form `name:password:gid:…`.
     fn find_group(self, groups: &str, group: &str) -> Result<Self, AccountError> {
-        let gid = groups.lines().find_map(|line| {
-            let mut fields = line.split(':');
-            fields.next().filter(|name| *name == group)?;
-            fields.nth(1)?.parse::<u32>().ok().filter(|gid| *gid != u32::MAX)
-        });
-        match gid.ok_or_else(|| AccountError::UnknownGroup(group.to_owned()))? {
+        match group_id(groups, group).ok_or_else(|| AccountError::UnknownGroup(group.to_owned()))? {
             0 if !self.uid.is_root() => Err(AccountError::RootGroup(group.to_owned())),
             gid => Ok(Self { gid: Gid::from_raw(gid), ..self }),
         }
@@ -82,14 +74,13 @@ impl Account {
 
     /// Returns the first matching entry, as libc does. Malformed lines are skipped.
     fn find(passwd: &str, user: &ScriptUser) -> Result<Self, AccountError> {
-        let fits = |name: &str, uid: u32| match user {
-            ScriptUser::Name(wanted) => wanted == name,
-            ScriptUser::Id(wanted) => *wanted == uid,
-        };
-        let found = passwd.lines().filter_map(entry).find(|(name, uid, _)| fits(name, *uid));
+        let found = users(passwd).find(|listed| match user {
+            ScriptUser::Name(name) => listed.name == name,
+            ScriptUser::Id(uid) => listed.uid == *uid,
+        });
         match found.ok_or_else(|| AccountError::Unknown(user.to_string()))? {
-            (_, 0, _) | (_, _, 0) => Err(AccountError::Root(user.to_string())),
-            (name, uid, gid) => {
+            User { uid: 0, .. } | User { gid: 0, .. } => Err(AccountError::Root(user.to_string())),
+            User { name, uid, gid } => {
                 Ok(Self { name: name.to_owned(), uid: Uid::from_raw(uid), gid: Gid::from_raw(gid) })
             }
         }
@@ -99,21 +90,12 @@ impl Account {
 /// The name of a local user, or else its UID.
 pub fn user_name(uid: u32) -> String {
     let passwd = read_passwd().unwrap_or_default();
-    let found = passwd.lines().filter_map(entry).find(|(_, listed, _)| *listed == uid);
-    found.map_or_else(|| uid.to_string(), |(name, ..)| name.to_owned())
+    let found = users(&passwd).find(|user| user.uid == uid);
+    found.map_or_else(|| uid.to_string(), |user| user.name.to_owned())
 }
 
 fn read_passwd() -> io::Result<String> {
     read_text(File::open(PASSWD)?, MAX_PASSWD_BYTES)
-}
-
-/// Parses `name:password:uid:gid:…`. -1 is not a valid ID (setresuid(2)).
-fn entry(line: &str) -> Option<(&str, u32, u32)> {
-    let mut fields = line.split(':');
-    let name = fields.next().filter(|name| !name.is_empty())?;
-    let mut number =
-        |skip| fields.nth(skip)?.parse::<u32>().ok().filter(|number| *number != u32::MAX);
-    Some((name, number(1)?, number(0)?))
 }
 
 #[cfg(test)]
