@@ -1,6 +1,6 @@
 //! Small utilities shared by all other crates. Nothing here knows about clusters or IPVS.
 //!
-//! - Time: [`clock`], [`debounce`] and [`budget`].
+//! - Time: [`clock`], [`debounce`], [`backoff`] and [`budget`].
 //! - Tasks: [`tasks`] supervises them.
 //! - Limits per peer: [`allowance`], [`host`], [`per_source`] and [`rate_limit`].
 //! - Messages: [`errors`] formats error chains. [`repeats`] and [`log_filter`] limit the log.
@@ -11,6 +11,7 @@
 
 pub mod accounts;
 pub mod allowance;
+pub mod backoff;
 pub mod budget;
 pub mod build_info;
 pub mod clock;

@@ -8,6 +8,7 @@ use super::{
     pools::PoolStates,
 };
 use lvs_base::{
+    backoff::Backoff,
     clock::{BootClock, Clock, unix_ms},
     errors::with_sources,
     io::{durable, follow::for_each_item},
@@ -34,8 +35,8 @@ use tokio_util::sync::CancellationToken;
 /// Poll interval for a FIFO without a reader.
 const FIFO_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Initial delay before rerunning a failed script. It doubles after each failure.
-const FIRST_BACKOFF: Duration = Duration::from_secs(1);
-const MAX_BACKOFF: Duration = Duration::from_secs(60);
+const BACKOFF: Backoff =
+    Backoff { first: Duration::from_secs(1), longest: Duration::from_secs(60) };
 /// A script that still fails after this time is not retried.
 const GIVE_UP: Duration = Duration::from_secs(600);
 /// Time allowed for final notifications when the agent stops, as in keepalived.
@@ -227,8 +228,7 @@ struct FailedChange {
     since: Instant,
     /// Time of the next attempt.
     next: Instant,
-    /// The current backoff.
-    backoff: Duration,
+    failures: u32,
 }
 
 /// A script's failed changes, per group. Each has its own backoff, so that none delays another.
@@ -244,13 +244,13 @@ impl Retries {
     /// Records the result of running the script for `change`.
     fn record(&mut self, change: &GroupMove, succeeded: bool, now: Instant) {
         let before = self.0.remove(&change.subject).filter(|failed| failed.change == *change);
-        let (since, backoff) = before.map_or((now, FIRST_BACKOFF), |failed| {
-            (failed.since, (failed.backoff * 2).min(MAX_BACKOFF))
-        });
+        let (since, failures) =
+            before.map_or((now, 1), |failed| (failed.since, failed.failures + 1));
+        let next = now + BACKOFF.after(failures);
         if !succeeded && now - since < GIVE_UP {
             self.0.insert(
                 change.subject.clone(),
-                FailedChange { change: change.clone(), since, next: now + backoff, backoff },
+                FailedChange { change: change.clone(), since, next, failures },
             );
         }
     }
@@ -489,12 +489,12 @@ mod tests {
         failed.record(&change_for("b"), false, started + Duration::from_millis(1));
         let mut turns = Vec::new();
         for _ in 0..5 {
-            let Some(FailedChange { change, next, backoff, .. }) = failed.first() else {
+            let Some(FailedChange { change, next, failures, .. }) = failed.first() else {
                 panic!("no retry is pending")
             };
             let change = change.clone();
             let next = *next;
-            turns.push((change.args()[1].clone(), backoff.as_secs()));
+            turns.push((change.args()[1].clone(), BACKOFF.after(*failures).as_secs()));
             failed.record(&change, false, next);
         }
         assert_eq!(

@@ -6,7 +6,7 @@ use lvs_model::{
     state::{ClusterState, security::Authorities},
 };
 use lvs_transport::certificate::{Certificate, CertificateSubject, compare_creation};
-use std::{cmp::Ordering, collections::BTreeSet, time::Duration};
+use std::{cmp::Ordering, collections::BTreeSet};
 
 /// This node's current certificate.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -156,28 +156,6 @@ pub fn inputs_changed(before: &ClusterState, after: &ClusterState) -> bool {
     before.security.authorities != after.security.authorities
         || before.nodes != after.nodes
         || keys(before) != keys(after)
-}
-
-/// Exponential backoff.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Backoff(Duration);
-
-impl Backoff {
-    const FIRST: Duration = Duration::from_secs(2);
-    const LONGEST: Duration = Duration::from_secs(60);
-
-    /// Returns the next delay.
-    pub fn next_delay(&mut self) -> Duration {
-        let now = self.0;
-        self.0 = (now * 2).min(Self::LONGEST);
-        now
-    }
-}
-
-impl Default for Backoff {
-    fn default() -> Self {
-        Self(Self::FIRST)
-    }
 }
 
 /// The CA keys that this node needs: on a director the issuing and the upcoming one, otherwise
@@ -368,13 +346,6 @@ mod tests {
         assert!(before != after && !inputs_changed(&before, &after));
         after.apply(&Command::NodeLeft(fixture::name("r2"))).unwrap();
         assert!(inputs_changed(&before, &after));
-    }
-
-    #[test]
-    fn backoff_doubles_up_to_a_minute() {
-        let mut pause = Backoff::default();
-        let seconds: Vec<u64> = (0..7).map(|_| pause.next_delay().as_secs()).collect();
-        assert_eq!(seconds, [2, 4, 8, 16, 32, 60, 60]);
     }
 
     #[test]

@@ -10,10 +10,13 @@
 use super::{
     io::identity::NodeIdentity,
     member::ClusterMember,
-    renewal::{self, Backoff, OwnCertificate},
+    renewal::{self, OwnCertificate},
 };
 use crate::{gossip::KeyInventory, io::BootClock};
-use lvs_base::{clock::Clock, errors::with_sources, repeats::LogThrottles, tasks::send_if_changed};
+use lvs_base::{
+    backoff::Backoff, clock::Clock, errors::with_sources, repeats::LogThrottles,
+    tasks::send_if_changed,
+};
 use lvs_model::{
     Fingerprint, NodeRecord, Roles,
     config::{AgentConfig, agent::TlsConfig},
@@ -35,6 +38,8 @@ use zeroize::Zeroizing;
 
 /// Interval for checking validity and rereading the files of an external CA.
 const POLL_INTERVAL: Duration = Duration::from_secs(60);
+const BACKOFF: Backoff =
+    Backoff { first: Duration::from_secs(2), longest: Duration::from_secs(60) };
 /// Interval for checking whether a lagging state has caught up.
 const CATCH_UP_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -121,7 +126,7 @@ impl Renewal {
 
     async fn renew_loop(&mut self) {
         let mut state = self.member.raft().state();
-        let mut pause = Backoff::default();
+        let mut failures = 0_u32;
         let mut before = Vec::new();
         let mut failing = LogThrottles::default();
         loop {
@@ -135,18 +140,23 @@ impl Renewal {
             let lasting: Vec<String> =
                 errors.iter().filter(|why| before.contains(*why)).cloned().collect();
             send_if_changed(&self.renewal_errors, lasting);
-            let delay = if errors.is_empty() { POLL_INTERVAL } else { pause.next_delay() };
+            let delay = if errors.is_empty() {
+                POLL_INTERVAL
+            } else {
+                failures = failures.saturating_add(1);
+                BACKOFF.after(failures)
+            };
             before = errors;
             // All arms are cancel-safe.
             tokio::select! {
-                () = sleep(delay) => if before.is_empty() { pause = Backoff::default() },
-                () = self.poll_now.notified() => pause = Backoff::default(),
+                () = sleep(delay) => if before.is_empty() { failures = 0 },
+                () = self.poll_now.notified() => failures = 0,
                 () = self.caught_up(), if !is_current => {}
                 changed = state.wait_for(|now| renewal::inputs_changed(&known, now)) => {
                     if changed.is_err() {
                         return;
                     }
-                    pause = Backoff::default();
+                    failures = 0;
                 }
             }
         }

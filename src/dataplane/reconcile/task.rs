@@ -28,6 +28,7 @@ use crate::kernel::{
 use former_sorry::former_sorry_servers;
 use harmful_drains::HarmfulDrains;
 use lvs_base::{
+    backoff::Backoff,
     budget::CpuBudget,
     clock::{BootInstant, Clock, process_cpu_us},
     errors::with_sources,
@@ -525,7 +526,7 @@ impl<P: DataPlane> Reconciler<P> {
     /// postpone a scheduled retry.
     fn back_off(&mut self, limit: Duration, now: BootInstant) -> Duration {
         self.failed_passes = self.failed_passes.saturating_add(1);
-        let wait = limit.min(RETRY * 2_u32.pow((self.failed_passes - 1).min(10)));
+        let wait = Backoff { first: RETRY, longest: limit }.after(self.failed_passes);
         let wait = self.retry.map_or(wait, |at| wait.min(at - now));
         self.retry = Some(now + wait);
         wait

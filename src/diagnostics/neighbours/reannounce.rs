@@ -1,6 +1,6 @@
 //! Schedules the re-announcement of VIPs that neighbours resolve to another machine.
 
-use super::schedule::backoff;
+use super::schedule::BACKOFF;
 use lvs_base::clock::BootInstant;
 use lvs_model::VipName;
 use std::{
@@ -48,7 +48,7 @@ impl Reannouncer {
             announced.last_disputed = now;
             announced.is_ongoing = true;
             if announced.times < MAX_ANNOUNCEMENTS && announced.next <= now {
-                announced.next = now + backoff(announced.times);
+                announced.next = now + BACKOFF.after(announced.times + 1);
                 announced.times += 1;
                 due.insert(group.clone());
             }

@@ -1,11 +1,10 @@
 //! Schedules a recurring check: with back-off while it fails, and rarely while it passes.
 
-use lvs_base::clock::BootInstant;
+use lvs_base::{backoff::Backoff, clock::BootInstant};
 use std::time::Duration;
 
-/// The delay after the first failure. It doubles with each further one.
-const FIRST_PAUSE: Duration = Duration::from_millis(500);
-const LONGEST_PAUSE: Duration = Duration::from_secs(4);
+pub const BACKOFF: Backoff =
+    Backoff { first: Duration::from_millis(500), longest: Duration::from_secs(4) };
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Schedule {
@@ -31,19 +30,14 @@ impl Schedule {
 
     /// Records a failure.
     pub fn failed(&mut self, now: BootInstant) {
-        self.next = now + backoff(self.failed);
         self.failed = self.failed.saturating_add(1);
+        self.next = now + BACKOFF.after(self.failed);
     }
 
     /// The number of consecutive failures.
     pub fn failures(&self) -> u32 {
         self.failed
     }
-}
-
-/// The delay after `before` earlier failures.
-pub fn backoff(before: u32) -> Duration {
-    FIRST_PAUSE.saturating_mul(1 << before.min(8)).min(LONGEST_PAUSE)
 }
 
 #[cfg(test)]

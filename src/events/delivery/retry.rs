@@ -3,10 +3,11 @@
 //! Times are durations since the start of the receiver's task.
 
 use super::error::SendError;
+use lvs_base::backoff::Backoff;
 use std::time::Duration;
 
-const FIRST_BACKOFF: Duration = Duration::from_secs(1);
-const MAX_BACKOFF: Duration = Duration::from_secs(60);
+const BACKOFF: Backoff =
+    Backoff { first: Duration::from_secs(1), longest: Duration::from_secs(60) };
 /// A longer `Retry-After` is capped at this.
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(600);
 
@@ -74,17 +75,20 @@ impl Pacer {
     pub(super) fn failed(&mut self, retry: Retry, error: &SendError, now: Duration) -> Retry {
         let postponed = |at_least: Duration| {
             let failures = retry.failures.saturating_add(1);
-            Retry { due: now + backoff(failures).max(at_least.min(MAX_RETRY_AFTER)), failures }
+            Retry {
+                due: now + BACKOFF.after(failures).max(at_least.min(MAX_RETRY_AFTER)),
+                failures,
+            }
         };
         self.is_unreachable = matches!(error, SendError::Unreachable(_));
         let (pause, retry) = match error {
             SendError::Unreachable(_) => {
                 self.outages = self.outages.saturating_add(1);
-                (backoff(self.outages), retry)
+                (BACKOFF.after(self.outages), retry)
             }
             SendError::Temporary(_, wait) if !retry.has_failed() => {
                 self.failed_messages = self.failed_messages.saturating_add(1);
-                (backoff(self.failed_messages - 1), postponed(*wait))
+                (BACKOFF.after(self.failed_messages - 1), postponed(*wait))
             }
             SendError::Temporary(_, wait) => (Duration::ZERO, postponed(*wait)),
             SendError::Refused(_) => (Duration::ZERO, postponed(Duration::ZERO)),
@@ -92,10 +96,4 @@ impl Pacer {
         self.not_before = now + pause.max(self.gap);
         retry
     }
-}
-
-fn backoff(failures: u32) -> Duration {
-    failures.checked_sub(1).map_or(Duration::ZERO, |doublings| {
-        (FIRST_BACKOFF * 2_u32.saturating_pow(doublings)).min(MAX_BACKOFF)
-    })
 }

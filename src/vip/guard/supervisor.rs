@@ -2,12 +2,12 @@
 //! shutdown.
 
 use super::protocol::{HEARTBEAT_TIMEOUT, WORKER_GRACE, WORKER_STOP_TIMEOUT};
-use lvs_base::clock::BootInstant;
+use lvs_base::{backoff::Backoff, clock::BootInstant};
 use std::time::Duration;
 
-/// First restart delay, which then doubles.
-const MIN_BACKOFF: Duration = Duration::from_millis(100);
-const MAX_BACKOFF: Duration = Duration::from_secs(5);
+/// The delay before a restart.
+const BACKOFF: Backoff =
+    Backoff { first: Duration::from_millis(100), longest: Duration::from_secs(5) };
 /// A worker that ran for this long resets the restart delay.
 const HEALTHY_AFTER: Duration = Duration::from_secs(30);
 
@@ -106,7 +106,8 @@ enum Outage {
 #[derive(Clone, Debug)]
 pub struct Supervisor {
     phase: Phase,
-    backoff: Duration,
+    /// Exits and failed starts since a worker last ran for [`HEALTHY_AFTER`].
+    failures: u32,
     /// The current heartbeat timeout.
     heartbeat_timeout: Duration,
     /// Time for a worker to exit.
@@ -124,7 +125,7 @@ impl Supervisor {
     pub fn new(now: BootInstant) -> Self {
         Self {
             phase: Phase::Backoff { until: now },
-            backoff: MIN_BACKOFF,
+            failures: 0,
             heartbeat_timeout: HEARTBEAT_TIMEOUT,
             stop_timeout: WORKER_STOP_TIMEOUT,
             outage: Outage::Since(now),
@@ -258,10 +259,10 @@ impl Supervisor {
     /// Schedules a restart. `since` is the last worker's start time, if it ran.
     fn schedule_restart(&mut self, now: BootInstant, since: Option<BootInstant>) {
         if since.is_some_and(|since| now - since >= HEALTHY_AFTER) {
-            self.backoff = MIN_BACKOFF;
+            self.failures = 0;
         }
-        self.phase = Phase::Backoff { until: now + self.backoff };
-        self.backoff = (self.backoff * 2).min(MAX_BACKOFF);
+        self.failures = self.failures.saturating_add(1);
+        self.phase = Phase::Backoff { until: now + BACKOFF.after(self.failures) };
         if self.outage == Outage::None {
             self.outage = Outage::Since(now);
         }

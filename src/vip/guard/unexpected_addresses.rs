@@ -2,15 +2,14 @@
 //! a program that keeps re-adding a VIP is not fought at full speed.
 
 use super::problem::GuardProblem;
-use lvs_base::clock::BootInstant;
+use lvs_base::{backoff::Backoff, clock::BootInstant};
 use lvs_model::VipName;
 use std::{collections::BTreeMap, net::IpAddr, time::Duration};
 
 /// Removals without delay.
 const IMMEDIATE_REMOVALS: u32 = 5;
-/// First backoff, which then doubles.
-const MIN_BACKOFF: Duration = Duration::from_secs(1);
-const MAX_BACKOFF: Duration = Duration::from_secs(60);
+const BACKOFF: Backoff =
+    Backoff { first: Duration::from_secs(1), longest: Duration::from_secs(60) };
 /// An address that stays away for this long is forgotten.
 const REPORT_FOR: Duration = Duration::from_secs(60);
 /// Removals per loop turn, to protect deadlines.
@@ -92,14 +91,10 @@ impl UnexpectedAddresses {
     ) -> u32 {
         let Some(history) = self.0.get_mut(entry) else { return 1 };
         history.attempts = history.attempts.saturating_add(1);
-        let doublings = history.attempts.saturating_sub(IMMEDIATE_REMOVALS);
-        let pause = match doublings {
-            0 => Duration::ZERO,
-            more => MIN_BACKOFF.saturating_mul(1 << (more - 1).min(16)).min(MAX_BACKOFF),
-        };
+        let pause = BACKOFF.after(history.attempts.saturating_sub(IMMEDIATE_REMOVALS));
         history.error = result.err();
         history.present = history.error.is_some();
-        history.next = now + if history.present { pause.max(MIN_BACKOFF) } else { pause };
+        history.next = now + if history.present { pause.max(BACKOFF.first) } else { pause };
         history.attempts
     }
 

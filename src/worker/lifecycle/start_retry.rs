@@ -7,7 +7,7 @@ use super::{
     requests::{self, WaitingAction, WorkerRequest},
     withdraw,
 };
-use lvs_base::errors::with_sources;
+use lvs_base::{backoff::Backoff, errors::with_sources};
 use lvs_cluster::{
     members::{IdentityError, MemberStartError},
     raft::{RaftStartError, StoreError},
@@ -21,10 +21,9 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-/// The first retry delay. It doubles with each attempt.
-const FIRST_PAUSE: Duration = Duration::from_millis(500);
-/// The longest retry delay, the same as the guard's for a worker that keeps crashing.
-const LONGEST_PAUSE: Duration = Duration::from_secs(5);
+/// The longest retry delay is the same as the guard's for a worker that keeps crashing.
+const BACKOFF: Backoff =
+    Backoff { first: Duration::from_millis(500), longest: Duration::from_secs(5) };
 
 /// A reason why the member cannot start, which an operator or the network setup must fix.
 #[derive(Debug, thiserror::Error)]
@@ -88,7 +87,8 @@ pub struct StartRetry<'a> {
     /// The stage that the API reads.
     pub stage: &'a watch::Sender<Stage>,
     pub stop: &'a CancellationToken,
-    pause: Duration,
+    /// Counts only those that make the delay grow.
+    failures: u32,
     last_reason: Option<String>,
 }
 
@@ -99,7 +99,7 @@ impl<'a> StartRetry<'a> {
         stage: &'a watch::Sender<Stage>,
         stop: &'a CancellationToken,
     ) -> Self {
-        Self { config, reread, stage, stop, pause: FIRST_PAUSE, last_reason: None }
+        Self { config, reread, stage, stop, failures: 0, last_reason: None }
     }
 
     /// Records that the member has started.
@@ -108,7 +108,7 @@ impl<'a> StartRetry<'a> {
             tracing::info!(node = %self.config.node, "node started: the problem is resolved");
             guard.handle.not_started(None)?;
         }
-        self.pause = FIRST_PAUSE;
+        self.failures = 0;
         self.stage.send_replace(Stage::Running(member));
         Ok(())
     }
@@ -127,9 +127,9 @@ impl<'a> StartRetry<'a> {
         }
         let text = with_sources(&why);
         self.report(&text, guard)?;
-        let due = Instant::now() + self.pause;
+        let due = Instant::now() + BACKOFF.after(self.failures + 1);
         if why.backs_off() {
-            self.pause = (self.pause * 2).min(LONGEST_PAUSE);
+            self.failures += 1;
         }
         loop {
             // All arms are cancel-safe: an untaken request stays queued.

@@ -39,7 +39,7 @@ fn backoff_doubles_and_resets_after_healthy_run() {
     assert_eq!(pauses, [100, 200, 400, 800, 1600, 3200, 5000, 5000]);
     now = now + HEALTHY_AFTER;
     worker.step(WorkerEvent::Exited, now);
-    assert_eq!(worker.deadline(), Some(now + MIN_BACKOFF));
+    assert_eq!(worker.deadline(), Some(now + BACKOFF.first));
 }
 
 /// Times at which the node becomes the last resort, if the worker exits at 1 s and every restart

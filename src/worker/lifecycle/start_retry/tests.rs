@@ -228,7 +228,7 @@ async fn withdraw_while_waiting() {
             .unwrap();
         let answer = answer.await.unwrap().unwrap();
         assert!(answer.withdrawn && answer.changes == 0, "{answer:?}");
-        tokio::time::advance(LONGEST_PAUSE).await;
+        tokio::time::advance(BACKOFF.longest).await;
     };
     let (next, ()) = tokio::join!(waiting.wait(renamed(), guard, requests_rx, &withdrawn), talk);
     assert_eq!(next.unwrap(), Next::Retry);
