@@ -1,5 +1,6 @@
 //! The arguments of an import, and the errors that end one.
 
+use lvs_base::text::characters::Unreadable;
 use lvs_model::{NodeName, config::Problems};
 use std::{io, net::IpAddr, path::PathBuf};
 
@@ -47,6 +48,8 @@ pub enum ImportError {
         #[source]
         source: io::Error,
     },
+    #[error("{file}:{line}: this line contains {cause}")]
+    Unreadable { file: String, line: usize, cause: Unreadable },
     #[error("{file}: found no {tool} configuration: {hint}")]
     Unrecognised { file: String, tool: &'static str, hint: String },
     #[error("{place}: {limit}")]

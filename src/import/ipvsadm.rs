@@ -14,7 +14,7 @@ mod variables;
 use blocks::Branch;
 use line::{AddedRule, ParsedCommand};
 pub use line::{Resolver, named_service};
-use lvs_base::text::{Format, characters::visible};
+use lvs_base::text::{Format, characters::Unreadable, characters::visible};
 use lvs_dataplane::kernel::{Family, ServiceKey};
 use lvs_model::{
     IpvsSettings,
@@ -74,6 +74,9 @@ const CONFLICTING_SYNC: &str = "all directors of a cluster share one sync config
 /// # Errors
 /// Every invalid rule with its position, or that the file has no rules.
 pub fn read(file: &str, text: &str, names: &Resolver<'_>) -> Result<Imported, Vec<String>> {
+    if let Some((line, cause)) = Unreadable::find_line(text) {
+        return Err(vec![format!("{file}:{line}: this line contains {cause}")]);
+    }
     let transcript = Transcript::parse(text)
         .map_err(|(line, reason)| vec![format!("{file}:{line}: {reason}")])?;
     let mut reader = RuleReader { file, ..RuleReader::default() };

@@ -4,7 +4,11 @@ use crate::{
     FileAccess, ImportError, ImportFinding, Line, Options, Report, Suggestion, Summary, Treatment,
     files::MAX_FILES,
 };
-use lvs_base::text::{Format, characters::visible, decode};
+use lvs_base::text::{
+    Format,
+    characters::{Unreadable, visible},
+    decode,
+};
 use std::{
     cell::{Cell, Ref, RefCell},
     collections::BTreeMap,
@@ -143,7 +147,10 @@ impl Ledger {
         }
         let bytes =
             files.read(path).map_err(|source| ImportError::Read { file: name.clone(), source })?;
-        let text: Rc<str> = decode(bytes).content.into();
+        let text: Rc<str> = decode(&bytes).content.into();
+        if let Some((line, cause)) = Unreadable::find_line(&text) {
+            return Err(ImportError::Unreadable { file: name, line, cause });
+        }
         let lines = vec![LineState::Blank; text.lines().count()];
         let bytes = size_of_val(lines.as_slice());
         self.numbers.borrow_mut().insert(name.clone(), number);

@@ -98,7 +98,7 @@ impl Survey {
             is_server,
         );
         let existing_agent_file = existing.map(|_| read_agent(&files.config)).transpose()?;
-        let existing_agent_file = existing_agent_file.map(|bytes| decode(bytes).content);
+        let existing_agent_file = existing_agent_file.map(|bytes| decode(&bytes).content);
         files.check()?;
         let agent_file =
             agent_file::build(existing_agent_file.as_deref(), &imported_agent_file, &names);

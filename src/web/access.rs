@@ -1,7 +1,7 @@
 //! Decides whether a request names this listener and carries its password.
 
 use data_encoding::BASE64;
-use lvs_base::text::decode;
+use lvs_base::text::{characters::Unreadable, decode};
 use std::net::{Ipv4Addr, Ipv6Addr};
 use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
@@ -37,7 +37,10 @@ impl Login {
     /// # Errors
     /// The requirement that the file fails. It never quotes the content.
     pub fn new(user: &str, file: Vec<u8>) -> Result<Self, String> {
-        let text = Zeroizing::new(decode(file).content);
+        let text = Zeroizing::new(decode(&Zeroizing::new(file)).content);
+        if let Some((_, cause)) = Unreadable::find(text.trim_end()) {
+            return Err(format!("it has {cause}"));
+        }
         let password = text.lines().next().unwrap_or_default().trim();
         let is_illegal = |c: char| c.is_control() || c == char::REPLACEMENT_CHARACTER;
         if !(1..=MAX_PASSWORD_BYTES).contains(&password.len()) || password.contains(is_illegal) {
@@ -111,6 +114,18 @@ mod tests {
         }
         for file in [&b""[..], b" \nsecret", b"caf\xe9"] {
             assert!(Login::new("ops", file.to_vec()).is_err());
+        }
+    }
+
+    #[test]
+    fn unreadable_password_file_names_the_cause() {
+        for (file, cause) in
+            [("s\0e\0c\0\n\0", "a NUL byte"), ("secret\rnote", "a carriage return")]
+        {
+            assert!(
+                Login::new("ops", file.into()).is_err_and(|why| why.contains(cause)),
+                "{file:?}"
+            );
         }
     }
 }

@@ -100,6 +100,35 @@ impl fmt::Display for Suspect {
     }
 }
 
+/// A character that shows that the whole file was saved in a form that no reader understands.
+/// Unlike a [`Suspect`], it counts in a comment too, which might otherwise swallow the next lines.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum Unreadable {
+    #[error(
+        "a NUL byte, as in UTF-32 or in UTF-16 without a byte order mark: save the file as UTF-8"
+    )]
+    Nul,
+    #[error("a carriage return (CR) without a line feed: save the file with LF or CRLF line ends")]
+    LoneCr,
+}
+
+impl Unreadable {
+    /// Finds one, with its byte offset. A NUL comes first, because it also splits CRLF in UTF-16.
+    pub fn find(text: &str) -> Option<(usize, Self)> {
+        if let Some(at) = text.find('\0') {
+            return Some((at, Self::Nul));
+        }
+        let (at, _) = text.match_indices('\r').find(|(at, _)| !text[*at..].starts_with("\r\n"))?;
+        Some((at, Self::LoneCr))
+    }
+
+    /// Like [`Self::find`], with the number of the line.
+    pub fn find_line(text: &str) -> Option<(usize, Self)> {
+        let (at, found) = Self::find(text)?;
+        Some((text[..at].matches('\n').count() + 1, found))
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -122,5 +151,17 @@ mod tests {
             visible("“正常”\u{a0}\x1b\u{9b}\u{202e}\n"),
             r"“正常”\u00A0\u001B\u009B\u202E\u000A"
         );
+    }
+
+    #[test]
+    fn nul_and_lone_cr_are_unreadable() {
+        for (text, found) in [
+            ("a\r\nb\n", None),
+            ("a\r\n# b\rc\n", Some((2, Unreadable::LoneCr))),
+            ("a\r\r\n", Some((1, Unreadable::LoneCr))),
+            ("\r\0\n\0", Some((1, Unreadable::Nul))),
+        ] {
+            assert_eq!(Unreadable::find_line(text), found, "{text:?}");
+        }
     }
 }

@@ -314,7 +314,7 @@ pub(super) fn restore(opts: &IpvsRestoreArgs) -> Result<Exit, CommandFailure> {
         cache.borrow_mut().entry(name.to_owned()).or_insert_with(|| resolve(name)).clone()
     };
     let names = Resolver { ports: &PortNames::load(), host: &host };
-    let read = ipvsadm::read(&file, &decode(bytes).content, &names).map_err(invalid)?;
+    let read = ipvsadm::read(&file, &decode(&bytes).content, &names).map_err(invalid)?;
     let vips =
         if opts.vip.is_empty() { read.marked.clone() } else { opts.vip.iter().copied().collect() };
     let origin =
@@ -331,7 +331,7 @@ pub(super) fn restore(opts: &IpvsRestoreArgs) -> Result<Exit, CommandFailure> {
     let text = format!("{HEADER}\n{}", cluster::to_toml_at(&rules, lvs_model::Level::FIRST));
     let warnings: String =
         read.warnings.iter().map(|warning| format!("warning: {warning}\n")).collect();
-    drop((read, rules));
+    drop((bytes, read, rules));
     // Report rules that IPVS allows but a cluster file does not, rather than leave that to `apply`.
     cluster::parse("the cluster file", &text)?;
     terminal::warn(&warnings);

@@ -36,7 +36,7 @@ pub(super) fn run(args: &Args, opts: &ValidateArgs) -> Result<Exit, CommandFailu
         }
     };
     let (name, bytes) = input_file(path)?;
-    let format = detect_format(&name, &decode(bytes.clone()).content);
+    let format = detect_format(&name, &decode(&bytes).content);
     let text = decode_file(&name, bytes, format)?;
     match format {
         Format::AgentFile => {

@@ -146,7 +146,7 @@ fn comment_in_another_encoding_is_reported() {
 }
 
 fn any_comment() -> impl Strategy<Value = String> {
-    let toml = ["[[service]]", "\"\"\"", "'''", "]", "port = 1", ":schema x", "\u{0}\u{7f}\u{1b}"];
+    let toml = ["[[service]]", "\"\"\"", "'''", "]", "port = 1", ":schema x", "\u{1}\u{7f}\u{1b}"];
     let text = prop_oneof![select(toml.to_vec()).prop_map(str::to_owned), "[^\r\n\u{0}]{0,12}"];
     text.prop_map(|text| text.replace('\\', "/"))
 }

@@ -116,6 +116,36 @@ fn every_keyword_is_accounted_for() {
     }
 }
 
+#[test]
+fn lone_cr_or_nul_stops_every_import() {
+    let options = Options::default();
+    let saved_with_cr = |text: &str| format!("# saved\n{text}").replace('\n', "\r");
+    let saved_as_utf16 = |text: &str| text.replace("", "\0");
+    for (save, cause) in [
+        (saved_with_cr as fn(&str) -> String, ":1: this line contains a carriage return"),
+        (saved_as_utf16, ":1: this line contains a NUL byte"),
+    ] {
+        let including = MemoryFiles::default()
+            .with(MAIN, format!("{MASTER}\ninclude /more.conf\n"))
+            .with("/more.conf", save(MASTER));
+        let referring = MemoryFiles::default()
+            .with("ha.d/ha.cf", HA_CF)
+            .with("ha.d/haresources", HARESOURCES)
+            .with("ha.d/conf/ldirectord.cf", save(LDIRECTORD));
+        for (file, result) in [
+            (MAIN, try_keepalived(save(MASTER), &options)),
+            ("more.conf", crate::keepalived(&[Source::new(MAIN)], &options, &including)),
+            ("ldirectord.cf", try_ldirectord(save(LDIRECTORD), &options)),
+            ("ha.cf", try_heartbeat(&save(HA_CF), HARESOURCES)),
+            ("haresources", try_heartbeat(HA_CF, &save(HARESOURCES))),
+            ("ldirectord.cf", crate::heartbeat("ha.d".as_ref(), &[], &options, &referring)),
+        ] {
+            let error = result.err().map(|error| error.to_string()).unwrap_or_default();
+            assert!(error.contains(&format!("{file}{cause}")), "{file}: {error}");
+        }
+    }
+}
+
 proptest! {
     #![proptest_config(few_cases())]
 
@@ -166,7 +196,7 @@ proptest! {
         let bytes: Vec<u8> = match encoding {
             0 => text.into_bytes(),
             1 => format!("\u{feff}{text}").into_bytes(),
-            2 => text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+            2 => format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect(),
             _ => text.chars().map(|c| u8::try_from(c).unwrap()).collect(),
         };
         let import = try_keepalived(bytes, &Options::default()).unwrap();

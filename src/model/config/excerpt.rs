@@ -32,7 +32,8 @@ impl<'t> Excerpts<'t> {
         let text = self.text;
         let at = self.text.floor_char_boundary(at);
         let Range { start, end } = line_around(text, at);
-        let end = text[at..end].find('\r').map_or(end, |end| at + end);
+        // No credential would be recognised between the NUL bytes of UTF-16.
+        let end = text[at..end].find(['\r', '\0']).map_or(end, |end| at + end);
         if text[start..end].trim_ascii().is_empty() {
             return String::new();
         }

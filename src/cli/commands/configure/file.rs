@@ -36,7 +36,7 @@ impl ExistingFile {
         match read_agent(path) {
             Ok(bytes) => Ok(Self {
                 config: load_agent(path).ok(),
-                text: Some(decode(bytes.clone()).content),
+                text: Some(decode(&bytes).content),
                 bytes,
             }),
             Err(LoadError::Missing { .. }) => {

@@ -27,7 +27,6 @@ fn every_form_gives_the_same_table() {
     let texts = [
         format!("\u{feff}{rules}"),
         rules.replace('\n', "\r\n"),
-        format!("# saved\n{rules}").replace('\n', "\r"),
         rules.replace("wrr", "WRR"),
         rules.replace(' ', "\u{a0}"),
         rules.replace("-a -t ", "-at").replace("-w ", "--weight="),
@@ -74,7 +73,7 @@ fn every_form_gives_the_same_table() {
         format!("\u{feff}{rules}").encode_utf16().flat_map(u16::to_le_bytes).collect(),
     ];
     for text in
-        texts.map(String::into_bytes).into_iter().chain(encoded).map(|bytes| decode(bytes).content)
+        texts.map(String::into_bytes).into_iter().chain(encoded).map(|bytes| decode(&bytes).content)
     {
         assert_eq!(parse("t", &text).map(|read| read.table), Ok(table(&rules)), "{text}");
     }
@@ -85,6 +84,8 @@ fn lost_rule_is_one_error() {
     let after = |line: &str| format!("{SERVICE}\n{FIRST}\n{line}\n");
     for (text, cause) in [
         (String::new(), "t: no rules found"),
+        (after(&format!("# saved\r{SECOND}")), "t:3: this line contains a carriage return"),
+        (after(&SECOND.replace("", "\0")), "t:3: this line contains a NUL byte"),
         ("ipvsadm --set 1 2 3\nipvsadm -Ln\n".to_owned(), "t: no rules found"),
         (LISTING.lines().take(3).collect::<Vec<_>>().join("\n"), "t: no rules found"),
         (prefixed_rules("# ipvsadm "), "t:1: no rules found: if the `#` here is root's prompt"),

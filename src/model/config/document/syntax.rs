@@ -10,7 +10,11 @@ use crate::{
     },
     state::join_abbreviated,
 };
-use lvs_base::text::{Format, Text, characters::Suspect, decode, prompt};
+use lvs_base::text::{
+    Format, Text,
+    characters::{Suspect, Unreadable},
+    decode, prompt,
+};
 use std::{collections::BTreeMap, ops::Range, path::Path};
 use toml::de::DeValue;
 use toml_parser::{Source, lexer::TokenKind};
@@ -100,12 +104,16 @@ impl<'s> SyntaxErrors<'s> {
     }
 }
 
-/// Detects that an unparsable text is in another format, and returns the position and a message.
+/// Detects that an unparsable text is in another format or encoding, and returns the position and a
+/// message.
 pub(in crate::config) fn other_format(
     file: &str,
     text: &str,
     wanted: Format,
 ) -> Option<(usize, String)> {
+    if let Some((at, unreadable)) = Unreadable::find(text) {
+        return Some((at, format!("this line has {unreadable}")));
+    }
     let by_name = || Some((0, Format::of_name(Path::new(file))?));
     let (at, found) = Format::guess(text).or_else(by_name)?;
     let remedy = match found {
@@ -205,11 +213,12 @@ fn typing_fault(line: &str) -> Option<String> {
 /// Decodes the bytes of a TOML file. `file` names it in messages.
 ///
 /// # Errors
-/// Bytes in a legacy encoding appear outside a comment. Guessing the encoding could silently change
-/// the text that a check expects.
+/// The text is [`Unreadable`], or bytes in a legacy encoding appear outside a comment. Guessing the
+/// encoding could silently change the text that a check expects.
 pub fn decode_file(file: &str, bytes: Vec<u8>, wanted: Format) -> Result<String, Problems> {
-    let Text { content, is_lossy } = decode(bytes);
-    let Some(at) = is_lossy.then(|| first_undecoded(&content)).flatten() else {
+    let Text { content, is_lossy } = decode(&bytes);
+    let undecoded = is_lossy.then(|| first_undecoded(&content)).flatten();
+    let Some(at) = Unreadable::find(&content).map(|(at, _)| at).or(undecoded) else {
         return Ok(content);
     };
     let own = (

@@ -262,7 +262,7 @@ fn examples_survive_encodings_and_line_ends() {
     for (kind, path) in examples() {
         let text = fs::read_to_string(&path).unwrap();
         let meaning = load(kind, text.as_str());
-        for end in ["\n", "\r\n", "\r"] {
+        for end in ["\n", "\r\n"] {
             let text = text.replace('\n', end);
             let marked = format!("\u{feff}{text}");
             let commented = |comment: &[u8]| {
@@ -270,10 +270,9 @@ fn examples_survive_encodings_and_line_ends() {
                     .flat_map(|line| [line.as_bytes(), comment, end.as_bytes()].concat())
                     .collect()
             };
-            let saved: [Vec<u8>; 6] = [
+            let saved: [Vec<u8>; 5] = [
                 marked.encode_utf16().flat_map(u16::to_le_bytes).collect(),
                 marked.encode_utf16().flat_map(u16::to_be_bytes).collect(),
-                text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
                 marked.into_bytes(),
                 // GBK with a second byte that is a backslash in ASCII, and Latin-1.
                 commented(b" # \xb8\xba\xd4\xd8\xd5\x5c"),
@@ -287,6 +286,35 @@ fn examples_survive_encodings_and_line_ends() {
                     path.display()
                 );
             }
+        }
+    }
+}
+
+#[test]
+fn other_encodings_and_line_ends_get_one_message() {
+    const NUL: &str = "save the file as UTF-8";
+    const CR: &str = "save the file with LF or CRLF line ends";
+    let utf16 = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>();
+    for (kind, text) in [(Kind::Cluster, CLUSTER), (Kind::Agent, AGENT)] {
+        let code_points = || "\u{feff}".chars().chain(text.chars()).map(u32::from);
+        for (bytes, cause) in [
+            (utf16(text), NUL),
+            (text.encode_utf16().flat_map(u16::to_be_bytes).collect(), NUL),
+            (code_points().flat_map(u32::to_le_bytes).collect(), NUL),
+            (code_points().flat_map(u32::to_be_bytes).collect(), NUL),
+            ([text.as_bytes(), &utf16("auth_pass = \"ZZZ\"\r\n")].concat(), NUL),
+            (format!("{text}# cut\0\0\0").into_bytes(), NUL),
+            (format!("# saved\n{text}").replace('\n', "\r").into_bytes(), CR),
+            (format!("{text}# saved\r[[track]]\n").into_bytes(), CR),
+            (text.replace('\n', "\r\r\n").into_bytes(), CR),
+        ] {
+            // The API passes its text to the parser without decoding it.
+            if let (Kind::Cluster, Ok(text)) = (kind, str::from_utf8(&bytes)) {
+                let lines = cluster::parse("f", text).unwrap_err().lines();
+                assert!(matches!(&lines[..], [line] if line.contains(cause)), "{lines:?}");
+            }
+            let problem = only_problem(kind, bytes);
+            assert!(problem.contains(cause) && !problem.contains('Z'), "{problem}");
         }
     }
 }
