@@ -7,6 +7,7 @@
 
 use super::node_key::{Signature, SignaturePurpose, public_of, sign_with};
 use data_encoding::BASE32_NOPAD;
+use lvs_base::text::{characters::Unreadable, decode};
 use lvs_model::{Fingerprint, PublicKey, TokenId};
 use ring::{
     digest::{SHA256, digest},
@@ -46,9 +47,23 @@ pub enum BadToken {
     /// The length or checksum is wrong.
     #[error("the join token is damaged: copy the whole token again")]
     Damaged,
+    #[error("the token's file has {0}")]
+    Unreadable(Unreadable),
 }
 
 impl JoinToken {
+    /// Reads the content of a file that holds nothing else.
+    ///
+    /// # Errors
+    /// The content is not a whole token.
+    pub fn from_file(content: &[u8]) -> Result<Self, BadToken> {
+        let text = Zeroizing::new(decode(content).content);
+        match Unreadable::find(text.trim()) {
+            Some((_, cause)) => Err(BadToken::Unreadable(cause)),
+            None => text.parse(),
+        }
+    }
+
     /// Generates a token for the cluster whose CA has this fingerprint.
     pub fn generate(authority: Fingerprint) -> Self {
         let mut seed = Zeroizing::new([0; SEED_BYTES]);
@@ -204,5 +219,17 @@ mod tests {
             let _ = format!("{PREFIX}{text}").parse::<JoinToken>();
             let _ = format!("{PREFIX}{letters}").parse::<JoinToken>();
         }
+    }
+
+    #[test]
+    fn file_from_windows_is_read_or_explained() {
+        let token = JoinToken::generate(Fingerprint([7; 32])).text();
+        let utf16 = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>();
+        let marked = format!("\u{feff}{}\r\n", *token);
+        for file in [utf16(&marked), marked.into_bytes()] {
+            assert_eq!(JoinToken::from_file(&file).unwrap().text(), token);
+        }
+        let error = JoinToken::from_file(&utf16(&token)).unwrap_err();
+        assert_eq!(error, BadToken::Unreadable(Unreadable::Nul));
     }
 }

@@ -9,8 +9,8 @@ use crate::{
     progress, terminal,
 };
 use lvs_api::{Client, ClientError, JoinClusterRequest, JoinClusterResponse, Status};
-use lvs_model::config::read_text;
-use lvs_transport::token::{BadToken, JoinToken};
+use lvs_model::config::read_bytes;
+use lvs_transport::token::JoinToken;
 use std::{fs::File, io::stdin, net::SocketAddr, path::Path, time::Duration};
 use tokio::time::{Instant, sleep};
 use zeroize::Zeroizing;
@@ -86,23 +86,22 @@ pub(super) fn read_token(
     given: Option<&TokenText>,
 ) -> Result<Option<Zeroizing<String>>, CommandFailure> {
     let invalid = |line: String| CommandFailure::new(Exit::Invalid, line);
-    let text = match (file, given) {
+    let token = match (file, given) {
         (None, None) => return Ok(None),
-        (None, Some(token)) => Zeroizing::new(token.0.clone()),
+        (None, Some(token)) => token.0.parse(),
         (Some(path), _) => {
             let read = if path == Path::new("-") {
-                read_text(stdin().lock(), MAX_TOKEN_FILE_BYTES)
+                read_bytes(stdin().lock(), MAX_TOKEN_FILE_BYTES)
             } else {
-                File::open(path).and_then(|file| read_text(file, MAX_TOKEN_FILE_BYTES))
+                File::open(path).and_then(|file| read_bytes(file, MAX_TOKEN_FILE_BYTES))
             };
-            Zeroizing::new(read.map_err(|error| {
+            let content = Zeroizing::new(read.map_err(|error| {
                 invalid(format!("cannot read the token from {}: {error}", path.display()))
-            })?)
+            })?);
+            JoinToken::from_file(&content)
         }
     };
-    let token: JoinToken =
-        text.trim().parse().map_err(|error: BadToken| invalid(error.to_string()))?;
-    Ok(Some(token.text()))
+    Ok(Some(token.map_err(|error| invalid(error.to_string()))?.text()))
 }
 
 /// Sends the join request. If the worker restarts meanwhile, as on an overloaded machine, finds out

@@ -6,6 +6,7 @@ use hyper::{
     HeaderMap,
     header::{CONNECTION, CONTENT_LENGTH, HeaderName, HeaderValue, TRANSFER_ENCODING},
 };
+use lvs_base::text::characters::Unreadable;
 
 const MAX_HEADERS: usize = 64;
 
@@ -47,7 +48,11 @@ pub(super) fn secret<'a>(path: &str, bytes: &'a [u8]) -> Result<&'a str, String>
 fn text<'a>(path: &str, bytes: &'a [u8]) -> Result<&'a str, String> {
     let text =
         std::str::from_utf8(bytes).map_err(|_| format!("{path} is not text: save it as UTF-8"))?;
-    Ok(text.trim_start_matches('\u{feff}'))
+    let text = text.trim_start_matches('\u{feff}').trim_end_matches('\r');
+    match Unreadable::find_line(text) {
+        Some((line, cause)) => Err(format!("{path}:{line}: this line has {cause}")),
+        None => Ok(text),
+    }
 }
 
 #[cfg(test)]
@@ -69,11 +74,22 @@ mod tests {
     fn errors_name_the_line_but_not_its_content() {
         let error = |text: &str| headers("/h", text.as_bytes()).unwrap_err();
         assert_eq!(error("A: b\nBearer TOKEN"), "/h:2: write a header as `Name: value`");
-        assert_eq!(error("A: TOKEN\rB: c"), "/h:1: write a header as `Name: value`");
+        assert_eq!(error("A: TOKEN\x01"), "/h:1: write a header as `Name: value`");
         assert!(
             error("Content-Length: 1").contains("sets itself")
                 && error("\n").contains("has no header")
         );
         assert!(secret("/s", b"\nTOKEN").unwrap_err().contains("is empty"));
+    }
+
+    #[test]
+    fn utf16_and_lone_cr_are_refused() {
+        for (file, cause) in [
+            ("A\0:\0b\0\n\0", "/f:1: this line has a NUL byte"),
+            ("A: b\n# note\rC: d\n", "/f:2: this line has a carriage return"),
+        ] {
+            assert!(secret("/f", file.as_bytes()).unwrap_err().starts_with(cause));
+            assert!(headers("/f", file.as_bytes()).unwrap_err().starts_with(cause));
+        }
     }
 }

@@ -1,5 +1,6 @@
 //! Turns the content of secret files into values, and masks secrets that a server echoes. Pure.
 
+use lvs_base::text::characters::Unreadable;
 use lvs_model::check::{MAX_ARG_BYTES, is_script_arg, secret::REDACTED};
 
 const BOM: &[u8] = b"\xef\xbb\xbf";
@@ -21,8 +22,11 @@ pub fn has_private_key(file: &[u8]) -> bool {
     file.windows(MARK.len()).any(|window| window == MARK)
 }
 
-/// The first line.
+/// The first line. Its bytes are kept, since a server may expect them in a legacy encoding.
 pub fn password(file: &[u8]) -> FileValue<Vec<u8>> {
+    if file.contains(&0) {
+        return Err(format!("text, but has {}", Unreadable::Nul));
+    }
     let line =
         without_bom(file).split(|byte| matches!(byte, b'\r' | b'\n')).next().unwrap_or_default();
     if line.is_empty() || line.len() > MAX_PASSWORD_BYTES {
@@ -137,6 +141,14 @@ mod tests {
         assert_eq!(body(b"{}\n{}\n").unwrap(), "{}\n{}\n");
         assert_eq!(payload("\u{feff}AUTH a\r\n".as_bytes()).unwrap(), b"AUTH a\r\n");
         assert_eq!(payload(b"\xef\xbb\xbf\xff\n").unwrap(), b"\xef\xbb\xbf\xff\n");
+    }
+
+    #[test]
+    fn password_in_utf16_is_refused() {
+        for text in ["s3cret\r\n", "\u{feff}s3cret\r\n"] {
+            let file: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+            assert!(password(&file).unwrap_err().ends_with("save the file as UTF-8"));
+        }
     }
 
     #[test]

@@ -19,8 +19,7 @@ pub fn enrol_secret(path: &Path) -> Result<EnrolSecret, FileError> {
 /// # Errors
 /// The file is unreadable or not private, or holds no token.
 pub fn join_token(path: &Path) -> Result<JoinToken, FileError> {
-    let content = read_private(path)?;
-    let token = str::from_utf8(trimmed(&content)).unwrap_or_default().parse::<JoinToken>();
+    let token = JoinToken::from_file(&read_private(path)?);
     token.map_err(|error| invalid(path, &error, "the file must contain nothing else"))
 }
 
