@@ -4,13 +4,14 @@
 //!
 //! - `ipvs`, `addresses`, `links`, `routes`, `sysctls` and `nftables` are the parts of the kernel
 //!   that the agent manages. Each keeps the code that waits in its own `io` module.
-//! - `netlink` has the framing that they share.
+//! - `netlink` has the framing that they share, and [`bpf`] the instructions of socket filters.
 //! - [`fence`] blocks a VIP's traffic when its lease ends.
 //! - `remnants` removes what a VIP leaves on its former holder.
 //!
 //! Other crates import plain data from this module, and kernel access from [`io`].
 
 pub(crate) mod addresses;
+pub mod bpf;
 mod completeness;
 mod data_plane;
 #[cfg(any(test, feature = "testing"))]

@@ -1,6 +1,12 @@
 //! Observes VRRP advertisements on the wire, whichever program sends or receives them.
 
-use lvs_dataplane::kernel::io::{address::interface_index, link_address};
+use lvs_dataplane::kernel::{
+    bpf::{
+        HAS_VLAN_TAG, JUMP_IF_ABOVE, JUMP_IF_EQUAL, LOAD_BYTE, LOAD_HALF, PACKET_TYPE, PROTOCOL,
+        RETURN,
+    },
+    io::{address::interface_index, link_address},
+};
 use socket2::{Domain, SockFilter, Socket, Type};
 use std::{
     io::{self, Read},
@@ -64,19 +70,17 @@ impl VrrpTap {
 /// Passes VRRP and AH in one direction. Tagged frames belong to a VLAN interface, where the same
 /// VRID is another virtual router.
 fn filter(is_sent: bool) -> [SockFilter; 14] {
-    // `SKF_AD_OFF` plus `SKF_AD_PROTOCOL`, `SKF_AD_PKTTYPE` and `SKF_AD_VLAN_TAG_PRESENT`.
-    let [ether_type, packet_type, is_tagged] = [0, 4, 48].map(|field| 0xffff_f000 + field);
-    let load_byte = |at| SockFilter::new(0x30, 0, 0, at);
-    let if_equal = |value, then, otherwise| SockFilter::new(0x15, then, otherwise, value);
-    let if_above = |value, then, otherwise| SockFilter::new(0x25, then, otherwise, value);
-    let keep = |bytes| SockFilter::new(0x06, 0, 0, bytes);
+    let load_byte = |at| SockFilter::new(LOAD_BYTE, 0, 0, at);
+    let if_equal = |value, then, otherwise| SockFilter::new(JUMP_IF_EQUAL, then, otherwise, value);
+    let if_above = |value, then, otherwise| SockFilter::new(JUMP_IF_ABOVE, then, otherwise, value);
+    let keep = |bytes| SockFilter::new(RETURN, 0, 0, bytes);
     [
-        load_byte(packet_type),
+        load_byte(PACKET_TYPE),
         // `PACKET_OUTGOING`, or at most `PACKET_MULTICAST`.
         if is_sent { if_equal(4, 0, 11) } else { if_above(2, 11, 0) },
-        load_byte(is_tagged),
+        load_byte(HAS_VLAN_TAG),
         if_equal(0, 0, 9),
-        SockFilter::new(0x28, 0, 0, ether_type),
+        SockFilter::new(LOAD_HALF, 0, 0, PROTOCOL),
         if_equal(0x86dd, 0, 2),
         load_byte(6),
         if_equal(VRRP.into(), 4, 5),

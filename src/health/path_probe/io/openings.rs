@@ -4,7 +4,14 @@ pub(in crate::path_probe) mod handshakes;
 
 use super::reply_socket::ignore_outgoing;
 use etherparse::{LaxNetSlice, LaxSlicedPacket, TransportSlice};
-use lvs_dataplane::kernel::io::{PacketSocket, link_address};
+use lvs_dataplane::kernel::{
+    bpf::{
+        AND, COPY_FROM_X, COPY_TO_X, JUMP, JUMP_IF_EQUAL, LOAD_BYTE, LOAD_BYTE_AFTER_X, LOAD_HALF,
+        LOAD_HALF_AFTER_X, LOAD_STORED, LOAD_WORD, OR, PACKET_TYPE, RETURN, SET_X,
+        SET_X_TO_IPV4_LENGTH, STORE,
+    },
+    io::{PacketSocket, link_address},
+};
 use lvs_model::Protocol;
 use socket2::{SockFilter, Socket};
 use std::{
@@ -21,25 +28,6 @@ const MAX_READS: usize = 1024;
 /// With more ports than this, the filter passes all.
 const MAX_PORTS: usize = 64;
 
-// See Linux's networking/filter.rst.
-const LOAD_WORD: u16 = 0x20;
-const LOAD_HALF: u16 = 0x28;
-const LOAD_BYTE: u16 = 0x30;
-const LOAD_HALF_AFTER_X: u16 = 0x48;
-const LOAD_BYTE_AFTER_X: u16 = 0x50;
-const LOAD_STORED: u16 = 0x60;
-const STORE: u16 = 0x02;
-const COPY_TO_X: u16 = 0x07;
-const COPY_FROM_X: u16 = 0x87;
-const SET_X: u16 = 0x01;
-const SET_X_TO_IPV4_LENGTH: u16 = 0xb1;
-const AND: u16 = 0x54;
-const OR: u16 = 0x44;
-const JUMP: u16 = 0x05;
-const JUMP_IF_EQUAL: u16 = 0x15;
-const RETURN: u16 = 0x06;
-/// `SKF_AD_OFF` plus `SKF_AD_PKTTYPE`.
-const PACKET_TYPE: u32 = 0xffff_f004;
 const PACKET_HOST: u32 = 0;
 /// Sets UDP ports apart from TCP ports in the filter.
 const UDP_BIT: u32 = 1 << 16;

@@ -1,7 +1,13 @@
 //! A packet socket that receives the replies to path probes on all interfaces.
 
 use crate::path_probe::packets::{SOURCE_PORT, ServerReply, reply};
-use lvs_dataplane::kernel::io::{PacketSocket, link_address};
+use lvs_dataplane::kernel::{
+    bpf::{
+        JUMP_IF_EQUAL, LOAD_BYTE, LOAD_BYTE_AFTER_X, LOAD_HALF, LOAD_HALF_AFTER_X, RETURN,
+        SET_X_TO_IPV4_LENGTH,
+    },
+    io::{PacketSocket, link_address},
+};
 use socket2::{SockFilter, Socket};
 use std::{
     io::{self, Read},
@@ -95,37 +101,35 @@ impl ReplySocket {
 
 /// The BPF program that passes only replies.
 fn reply_filter(port: u16) -> [SockFilter; 24] {
-    let step = |code, jt, jf, k| SockFilter::new(code, jt, jf, k);
+    let step = SockFilter::new;
     let port = u32::from(port);
-    // See Linux's networking/filter.rst. Uses BPF_LD (half word or byte), BPF_LDX (IPv4 header
-    // length), BPF_JEQ and BPF_RET.
     [
-        step(0x28, 0, 0, 12),
-        step(0x15, 11, 0, 0x86dd),
-        step(0x15, 0, 19, 0x0800),
+        step(LOAD_HALF, 0, 0, 12),
+        step(JUMP_IF_EQUAL, 11, 0, 0x86dd),
+        step(JUMP_IF_EQUAL, 0, 19, 0x0800),
         // IPv4: the ICMP type and identifier, or the TCP port.
-        step(0xb1, 0, 0, 14),
-        step(0x30, 0, 0, 23),
-        step(0x15, 5, 0, 6),
-        step(0x15, 0, 15, 1),
-        step(0x50, 0, 0, 14),
-        step(0x15, 0, 13, 0),
-        step(0x48, 0, 0, 18),
-        step(0x15, 12, 11, port),
-        step(0x48, 0, 0, 16),
-        step(0x15, 10, 9, port),
+        step(SET_X_TO_IPV4_LENGTH, 0, 0, 14),
+        step(LOAD_BYTE, 0, 0, 23),
+        step(JUMP_IF_EQUAL, 5, 0, 6),
+        step(JUMP_IF_EQUAL, 0, 15, 1),
+        step(LOAD_BYTE_AFTER_X, 0, 0, 14),
+        step(JUMP_IF_EQUAL, 0, 13, 0),
+        step(LOAD_HALF_AFTER_X, 0, 0, 18),
+        step(JUMP_IF_EQUAL, 12, 11, port),
+        step(LOAD_HALF_AFTER_X, 0, 0, 16),
+        step(JUMP_IF_EQUAL, 10, 9, port),
         // IPv6: the same.
-        step(0x30, 0, 0, 20),
-        step(0x15, 5, 0, 6),
-        step(0x15, 0, 6, 58),
-        step(0x30, 0, 0, 54),
-        step(0x15, 0, 4, 129),
-        step(0x28, 0, 0, 58),
-        step(0x15, 3, 2, port),
-        step(0x28, 0, 0, 56),
-        step(0x15, 1, 0, port),
-        step(0x06, 0, 0, 0),
-        step(0x06, 0, 0, u32::MAX),
+        step(LOAD_BYTE, 0, 0, 20),
+        step(JUMP_IF_EQUAL, 5, 0, 6),
+        step(JUMP_IF_EQUAL, 0, 6, 58),
+        step(LOAD_BYTE, 0, 0, 54),
+        step(JUMP_IF_EQUAL, 0, 4, 129),
+        step(LOAD_HALF, 0, 0, 58),
+        step(JUMP_IF_EQUAL, 3, 2, port),
+        step(LOAD_HALF, 0, 0, 56),
+        step(JUMP_IF_EQUAL, 1, 0, port),
+        step(RETURN, 0, 0, 0),
+        step(RETURN, 0, 0, u32::MAX),
     ]
 }
 

@@ -3,7 +3,10 @@
 
 use super::reply_socket::ReplySocket;
 use crate::path_probe::packets::{Segment, encapsulated, frame};
-use lvs_dataplane::kernel::io::{address::InstalledAddress, link_address};
+use lvs_dataplane::kernel::{
+    bpf::RETURN,
+    io::{address::InstalledAddress, link_address},
+};
 use lvs_model::{ForwardMethod, Mac, Tunnel, TunnelChecksum};
 use socket2::{Domain, Protocol, SockFilter, Socket, Type};
 use std::{
@@ -256,6 +259,6 @@ fn send_by_tunnel(server: IpAddr, tunnel: Tunnel, packet: &[u8]) -> io::Result<(
         Some(Protocol::from(protocol)),
     )?;
     // BPF_RET 0: receive nothing.
-    socket.attach_filter(&[SockFilter::new(0x06, 0, 0, 0)])?;
+    socket.attach_filter(&[SockFilter::new(RETURN, 0, 0, 0)])?;
     socket.send_to(&encapsulated(tunnel, packet), &to.into()).map(drop)
 }

@@ -4,7 +4,10 @@
 //! A beacon is a version 1 message with no connections, so every sync daemon ignores it. It has the
 //! full length of a sync message, to meet the same MTU limits.
 
-use crate::kernel::SyncDaemon;
+use crate::kernel::{
+    SyncDaemon,
+    bpf::{JUMP_IF_EQUAL, LOAD_BYTE, RETURN},
+};
 use lvs_model::NodeId;
 use socket2::{Domain, InterfaceIndexOrAddress, Protocol, SockFilter, Socket, Type};
 use std::{io, net::SocketAddr};
@@ -58,10 +61,10 @@ impl BeaconSocket {
         socket.set_reuse_address(true)?;
         socket.bind_device(Some(daemon.interface.as_bytes()))?;
         // Real sync messages never wake the worker: only those with a count of 0 pass.
-        let count = SockFilter::new(0x30, 0, 0, UDP_HEADER_BYTES + 4);
-        let is_zero = SockFilter::new(0x15, 0, 1, 0);
-        let accept = SockFilter::new(6, 0, 0, 64);
-        let reject = SockFilter::new(6, 0, 0, 0);
+        let count = SockFilter::new(LOAD_BYTE, 0, 0, UDP_HEADER_BYTES + 4);
+        let is_zero = SockFilter::new(JUMP_IF_EQUAL, 0, 1, 0);
+        let accept = SockFilter::new(RETURN, 0, 0, 64);
+        let reject = SockFilter::new(RETURN, 0, 0, 0);
         socket.attach_filter(&[count, is_zero, accept, reject])?;
         socket.bind(&daemon.group.into())?;
         match daemon.group {

@@ -2,7 +2,10 @@
 //! stop with `run_estimation = 0`.
 
 use super::packet::{PacketSocket, link_address};
-use crate::kernel::addresses::io::address::interface_index;
+use crate::kernel::{
+    addresses::io::address::interface_index,
+    bpf::{INTERFACE_INDEX, JUMP_IF_EQUAL, LOAD_WORD, PACKET_TYPE, PROTOCOL, RETURN},
+};
 use lvs_model::bgp::SERVING_INTERFACE;
 use socket2::SockFilter;
 use std::{
@@ -15,14 +18,6 @@ const ETH_P_ALL: u16 = 3;
 const HEAD_BYTES: u32 = 64;
 const LOOPBACK_INDEX: u32 = 1;
 
-// See Linux's networking/filter.rst.
-const LOAD_WORD: u16 = 0x20;
-const JUMP_IF_EQUAL: u16 = 0x15;
-const RETURN: u16 = 0x06;
-/// `SKF_AD_OFF` plus `SKF_AD_PROTOCOL`, `SKF_AD_PKTTYPE` and `SKF_AD_IFINDEX`.
-const PROTOCOL: u32 = 0xffff_f000;
-const PACKET_TYPE: u32 = PROTOCOL + 4;
-const INTERFACE: u32 = PROTOCOL + 8;
 /// `SKF_NET_OFF`
 const NETWORK_HEADER: u32 = 0xfff0_0000;
 const PACKET_HOST: u32 = 0;
@@ -78,7 +73,7 @@ fn filter(addresses: impl Iterator<Item = IpAddr>, ignored_interface: u32) -> Ve
     let mut program = vec![
         step(LOAD_WORD, 0, 0, PACKET_TYPE),
         step(JUMP_IF_EQUAL, 0, 3, PACKET_HOST),
-        step(LOAD_WORD, 0, 0, INTERFACE),
+        step(LOAD_WORD, 0, 0, INTERFACE_INDEX),
         step(JUMP_IF_EQUAL, 1, 0, LOOPBACK_INDEX),
         step(JUMP_IF_EQUAL, 0, 1, ignored_interface),
         step(RETURN, 0, 0, 0),

@@ -1,6 +1,9 @@
 //! Packet sockets for ARP and neighbour discovery (packet(7)).
 
-use crate::kernel::addresses::io::address::interface_index;
+use crate::kernel::{
+    addresses::io::address::interface_index,
+    bpf::{INTERFACE_INDEX, JUMP_IF_EQUAL, LOAD_BYTE, LOAD_WORD, PACKET_TYPE, RETURN},
+};
 use lvs_model::Mac;
 use socket2::{Domain, SockAddr, SockFilter, Socket, Type};
 use std::{
@@ -14,19 +17,6 @@ use std::{
 pub const ETH_P_ARP: u16 = 0x0806;
 /// The EtherType of IPv6.
 pub const ETH_P_IPV6: u16 = 0x86dd;
-
-/// `BPF_LD | BPF_W | BPF_ABS`
-const LOAD_WORD: u16 = 0x20;
-/// `BPF_LD | BPF_B | BPF_ABS`
-const LOAD_BYTE: u16 = 0x30;
-/// `BPF_JMP | BPF_JEQ`
-const IF_EQUAL: u16 = 0x15;
-/// `BPF_RET`
-const RETURN: u16 = 0x06;
-/// `SKF_AD_OFF + SKF_AD_PKTTYPE`
-const PACKET_TYPE: u32 = 0xffff_f004;
-/// `SKF_AD_OFF + SKF_AD_IFINDEX`
-const INTERFACE_INDEX: u32 = 0xffff_f008;
 
 /// Stack size of the thread that closes a socket.
 const STACK_BYTES: usize = 64 << 10;
@@ -101,11 +91,11 @@ pub fn neighbour_socket(interface: &str) -> io::Result<(PacketSocket, SockAddr, 
     let socket = PacketSocket::open()?;
     let discovery = [
         SockFilter::new(LOAD_BYTE, 0, 0, 20),
-        SockFilter::new(IF_EQUAL, 0, 4, 58),
+        SockFilter::new(JUMP_IF_EQUAL, 0, 4, 58),
         SockFilter::new(LOAD_BYTE, 0, 0, 21),
-        SockFilter::new(IF_EQUAL, 3, 0, 255),
+        SockFilter::new(JUMP_IF_EQUAL, 3, 0, 255),
         SockFilter::new(LOAD_BYTE, 0, 0, 54),
-        SockFilter::new(IF_EQUAL, 1, 0, 129),
+        SockFilter::new(JUMP_IF_EQUAL, 1, 0, 129),
         SockFilter::new(RETURN, 0, 0, 0),
         SockFilter::new(RETURN, 0, 0, u32::MAX),
     ];
@@ -126,9 +116,9 @@ fn filter_own_network(
 ) -> io::Result<()> {
     let mut program = vec![
         SockFilter::new(LOAD_WORD, 0, 0, INTERFACE_INDEX),
-        SockFilter::new(IF_EQUAL, 0, 2, index),
+        SockFilter::new(JUMP_IF_EQUAL, 0, 2, index),
         SockFilter::new(LOAD_WORD, 0, 0, PACKET_TYPE),
-        SockFilter::new(IF_EQUAL, 0, 1, libc::PACKET_OTHERHOST.into()),
+        SockFilter::new(JUMP_IF_EQUAL, 0, 1, libc::PACKET_OTHERHOST.into()),
         SockFilter::new(RETURN, 0, 0, 0),
     ];
     program.extend(filter);

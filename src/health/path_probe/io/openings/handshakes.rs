@@ -1,11 +1,14 @@
 //! A packet socket that sees clients' SYNs and this machine's responses, outside any firewall or NAT.
 
-use super::{
-    AND, COPY_TO_X, ETH_P_ALL, JUMP, JUMP_IF_EQUAL, LOAD_BYTE, LOAD_BYTE_AFTER_X, LOAD_HALF,
-    LOAD_HALF_AFTER_X, LOAD_STORED, LOAD_WORD, Opening, PACKET_TYPE, RETURN, SET_X,
-    SET_X_TO_IPV4_LENGTH, STORE, TappedPort, pass_ports, read_queued,
+use super::{ETH_P_ALL, Opening, TappedPort, pass_ports, read_queued};
+use lvs_dataplane::kernel::{
+    bpf::{
+        AND, COPY_TO_X, JUMP, JUMP_IF_EQUAL, LOAD_BYTE, LOAD_BYTE_AFTER_X, LOAD_HALF,
+        LOAD_HALF_AFTER_X, LOAD_STORED, LOAD_WORD, PACKET_TYPE, RETURN, SET_X,
+        SET_X_TO_IPV4_LENGTH, STORE,
+    },
+    io::{PacketSocket, link_address},
 };
-use lvs_dataplane::kernel::io::{PacketSocket, link_address};
 use lvs_model::Protocol;
 use socket2::SockFilter;
 use std::{collections::BTreeSet, io, net::SocketAddr};

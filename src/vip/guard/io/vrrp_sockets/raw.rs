@@ -2,7 +2,7 @@
 
 use crate::vrrp::{MULTICAST_V4, MULTICAST_V6, PROTOCOL};
 use lvs_base::clock::{BootClock, BootInstant, Clock};
-use lvs_dataplane::kernel::io::address::interface_index;
+use lvs_dataplane::kernel::{bpf::RETURN, io::address::interface_index};
 use socket2::{Domain, InterfaceIndexOrAddress, Protocol, SockAddr, SockFilter, Socket, Type};
 use std::{
     io::{self, Read},
@@ -155,7 +155,7 @@ impl RawSender {
         let scope = interface_index(interface).map_err(io::Error::other)?;
         let socket = raw_socket(interface, source.is_ipv4())?;
         // Drop all incoming packets: BPF_RET with length 0.
-        socket.attach_filter(&[SockFilter::new(0x06, 0, 0, 0)])?;
+        socket.attach_filter(&[SockFilter::new(RETURN, 0, 0, 0)])?;
         match source {
             IpAddr::V4(_) => {
                 socket.set_ttl_v4(HOP_LIMIT)?;
