@@ -46,7 +46,7 @@ use crate::kernel::{
             Field::{EtherType, IcmpType, Iif, L4Proto, Mark},
             ICMPV6, LOOPBACK_INDEX, SetKey, goto, is_in, is_not_in,
         },
-        table::{self, Chain, ChainHook, Dialect, Dynamic},
+        table::{self, Chain, ChainHook, Dynamic},
     },
 };
 use libc::{NF_ARP_IN, NF_ARP_OUT, NF_INET_LOCAL_IN, NF_INET_LOCAL_OUT};
@@ -70,7 +70,7 @@ const ADVERTISEMENT: u8 = 136;
 
 /// The table with its empty sets. Elements and chains change separately.
 pub fn sets(table: FenceTable) -> table::Table {
-    let mut value = table::Table::new(table.family(), table.name, Dialect::Fence);
+    let mut value = table::Table::new(table.family(), table.name);
     value.set(GUARDED, table.vip, Vec::new());
     value.set(CLOSED, table.vip, Vec::new());
     let (ticket, ..) = table.renewal_fields();

@@ -81,7 +81,6 @@ fn instruction(expression: &[u8]) -> Instruction {
     for (kind, value) in children(expression, nfta::EXPR_DATA) {
         let value = match (name.as_str(), kind) {
             _ if value.iter().all(|byte| *byte == 0) => continue,
-            ("lookup", nfta::LOOKUP_SET_ID) | ("dynset", nfta::DYNSET_SET_ID) => continue,
             // The kernel does not flag a verdict as nested.
             ("immediate", nfta::IMMEDIATE_DATA) => {
                 find(value, &[nfta::DATA_VERDICT]).unwrap_or(value).to_vec()

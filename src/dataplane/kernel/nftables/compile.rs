@@ -2,7 +2,7 @@
 
 use super::{
     expr::{Expr, Field, SetKey, Value},
-    table::{Dialect, Table},
+    table::Table,
     uapi::{self, nfta},
 };
 use crate::kernel::netlink::frame::Attributes;
@@ -21,13 +21,11 @@ const TYPE_BITS: u32 = 6;
 const IPV4_CHECKSUM_OFFSET: i32 = 10;
 const TCP_OPTION_MSS: u8 = 2;
 const ORIGINAL_DIRECTION: u8 = 0;
+/// Holds a value, or the start of a key.
+const REGISTER: i32 = libc::NFT_REG32_00;
 
 pub fn compile(table: &Table, rule: &[Expr]) -> Vec<Attributes> {
-    let register = match table.dialect {
-        Dialect::Simple | Dialect::Fence => libc::NFT_REG_1,
-        Dialect::Common | Dialect::Handover | Dialect::Reply => libc::NFT_REG32_00,
-    };
-    let mut compiler = Compiler { table, register, output: Vec::new() };
+    let mut compiler = Compiler { table, output: Vec::new() };
     for expr in rule {
         compiler.expr(expr);
     }
@@ -78,8 +76,6 @@ enum Checksums {
 
 struct Compiler<'a> {
     table: &'a Table,
-    /// Holds a value, or the start of a key.
-    register: i32,
     output: Vec<Attributes>,
 }
 
@@ -87,14 +83,14 @@ impl Compiler<'_> {
     fn expr(&mut self, expr: &Expr) {
         match expr {
             Expr::Match { field, mask, is_equal, value } => {
-                self.load(*field, self.register);
+                self.load(*field, REGISTER);
                 if let Some(mask) = mask.as_ref().map(Value::bytes) {
                     self.bitwise(&mask, &vec![0; mask.len()]);
                 }
                 self.compare(if *is_equal { libc::NFT_CMP_EQ } else { libc::NFT_CMP_NEQ }, value);
             }
             Expr::Within(field, ports) => {
-                self.load(*field, self.register);
+                self.load(*field, REGISTER);
                 self.compare(libc::NFT_CMP_GTE, &ports.first.into());
                 self.compare(libc::NFT_CMP_LTE, &ports.last.into());
             }
@@ -108,11 +104,11 @@ impl Compiler<'_> {
             Expr::SaveMark(map, key, time) => {
                 self.load_key(key);
                 self.load(Field::Mark, libc::NFT_REG_2);
-                let change = self.dynset(NFT_DYNSET_OP_ADD, map, Some(*time));
+                let change = Self::dynset(NFT_DYNSET_OP_ADD, map, Some(*time));
                 self.emit("dynset", change.put_be32(nfta::DYNSET_SREG_DATA, libc::NFT_REG_2));
             }
             Expr::RestoreMark(map, key) => {
-                self.lookup(key, map, Some((nfta::LOOKUP_DREG, self.register)));
+                self.lookup(key, map, Some((nfta::LOOKUP_DREG, REGISTER)));
                 self.store(Field::Mark, Checksums::None);
             }
             Expr::Assign(field, value) => {
@@ -124,11 +120,11 @@ impl Compiler<'_> {
                 self.store(*field, Checksums::Ip);
             }
             Expr::AssignFrom(field, source) => {
-                self.load(*source, self.register);
+                self.load(*source, REGISTER);
                 self.store(*field, Checksums::IpAndTransport);
             }
             Expr::Alter { field, mask, xor } => {
-                self.load(*field, self.register);
+                self.load(*field, REGISTER);
                 self.bitwise(&mask.bytes(), &xor.bytes());
                 self.store(*field, Checksums::None);
             }
@@ -137,7 +133,7 @@ impl Compiler<'_> {
                 let option = Attributes::default().put(nfta::EXTHDR_TYPE, &[TCP_OPTION_MSS]);
                 let size =
                     second_short(option).put_be32(nfta::EXTHDR_OP, uapi::NFT_EXTHDR_OP_TCPOPT);
-                self.emit("exthdr", size.put_be32(nfta::EXTHDR_SREG, self.register));
+                self.emit("exthdr", size.put_be32(nfta::EXTHDR_SREG, REGISTER));
             }
             Expr::Masquerade => self.emit("masq", Attributes::default()),
             Expr::NoTrack => self.emit("notrack", Attributes::default()),
@@ -214,7 +210,7 @@ impl Compiler<'_> {
     }
 
     fn load_key(&mut self, key: SetKey) {
-        let mut register = self.register;
+        let mut register = REGISTER;
         for field in key {
             self.load(*field, register);
             let (_, length) = key_layout(self.table, &[*field]);
@@ -226,9 +222,9 @@ impl Compiler<'_> {
     fn store(&mut self, field: Field, checksums: Checksums) {
         if field == Field::Mark {
             let mark = with(nfta::META_KEY, libc::NFT_META_MARK);
-            return self.emit("meta", mark.put_be32(nfta::META_SREG, self.register));
+            return self.emit("meta", mark.put_be32(nfta::META_SREG, REGISTER));
         }
-        let (name, mut write) = self.locate(field, with(nfta::PAYLOAD_SREG, self.register));
+        let (name, mut write) = self.locate(field, with(nfta::PAYLOAD_SREG, REGISTER));
         if checksums != Checksums::None {
             let (kind, offset) = if self.table.is_ipv6() {
                 (libc::NFT_PAYLOAD_CSUM_NONE, 0)
@@ -246,18 +242,18 @@ impl Compiler<'_> {
     }
 
     fn immediate(&mut self, value: &Value) {
-        let register = with(nfta::DREG, self.register);
+        let register = with(nfta::DREG, REGISTER);
         self.emit("immediate", register.nest(nfta::IMMEDIATE_DATA, &data(&value.bytes())));
     }
 
     fn compare(&mut self, operator: i32, value: &Value) {
-        let test = with(nfta::CMP_SREG, self.register).put_be32(nfta::CMP_OP, operator);
+        let test = with(nfta::CMP_SREG, REGISTER).put_be32(nfta::CMP_OP, operator);
         self.emit("cmp", test.nest(nfta::CMP_DATA, &data(&value.bytes())));
     }
 
     fn bitwise(&mut self, mask: &[u8], xor: &[u8]) {
-        let operation = with(nfta::BITWISE_SREG, self.register)
-            .put_be32(nfta::BITWISE_DREG, self.register)
+        let operation = with(nfta::BITWISE_SREG, REGISTER)
+            .put_be32(nfta::BITWISE_DREG, REGISTER)
             .put_be32(nfta::BITWISE_LEN, mask.len() as u32)
             .nest(nfta::BITWISE_MASK, &data(mask))
             .nest(nfta::BITWISE_XOR, &data(xor));
@@ -267,30 +263,21 @@ impl Compiler<'_> {
     /// `option` is one more attribute.
     fn lookup(&mut self, key: SetKey, set: &str, option: Option<(u16, i32)>) {
         self.load_key(key);
-        let register = with(nfta::LOOKUP_SREG, self.register);
+        let register = with(nfta::LOOKUP_SREG, REGISTER);
         let name = Attributes::default().put_text(nfta::LOOKUP_SET, set);
         let option = option.map(|(kind, value)| with(kind, value)).unwrap_or_default();
-        let parts = match self.table.dialect {
-            Dialect::Reply => vec![register, option, name],
-            _ => vec![register, name, with(nfta::LOOKUP_SET_ID, self.id_of(set)), option],
-        };
-        self.emit("lookup", Attributes::concat(&parts));
+        self.emit("lookup", Attributes::concat(&[register, option, name]));
     }
 
     fn change(&mut self, operation: i32, set: &str, key: SetKey, timeout: Option<Duration>) {
         self.load_key(key);
-        self.emit("dynset", self.dynset(operation, set, timeout));
+        self.emit("dynset", Self::dynset(operation, set, timeout));
     }
 
-    fn dynset(&self, operation: i32, set: &str, timeout: Option<Duration>) -> Attributes {
-        let name = Attributes::default().put_text(nfta::DYNSET_SET_NAME, set);
-        let action =
-            with(nfta::DYNSET_OP, operation).put_be32(nfta::DYNSET_SREG_KEY, self.register);
-        let change = Attributes::concat(&match self.table.dialect {
-            Dialect::Common => [name.put_be32(nfta::DYNSET_SET_ID, self.id_of(set)), action],
-            Dialect::Simple | Dialect::Fence => [name, action],
-            Dialect::Handover | Dialect::Reply => [action, name],
-        });
+    fn dynset(operation: i32, set: &str, timeout: Option<Duration>) -> Attributes {
+        let change = with(nfta::DYNSET_OP, operation)
+            .put_be32(nfta::DYNSET_SREG_KEY, REGISTER)
+            .put_text(nfta::DYNSET_SET_NAME, set);
         match timeout {
             Some(timeout) => change.put(nfta::DYNSET_TIMEOUT, &millis(timeout)),
             None => change,
@@ -305,10 +292,6 @@ impl Compiler<'_> {
         let value = Attributes::default().nest(nfta::DATA_VERDICT, &verdict);
         let register = with(nfta::DREG, libc::NFT_REG_VERDICT);
         self.emit("immediate", register.nest(nfta::IMMEDIATE_DATA, &value));
-    }
-
-    fn id_of(&self, set: &str) -> u32 {
-        self.table.set_named(set).map_or(0, |set| set.id)
     }
 
     fn emit(&mut self, name: &str, attributes: Attributes) {

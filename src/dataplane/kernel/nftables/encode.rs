@@ -4,11 +4,10 @@ use super::{
     batch::{Batch, in_table},
     compile::{TYPE_MARK, compile, data, key_layout, millis, with},
     expr::{Expr, Field},
-    table::{Chain, Dialect, Element, Set, Table, element_bytes},
+    table::{Chain, Element, Set, Table, element_bytes},
     uapi::{self, nfta},
 };
 use crate::kernel::netlink::frame::Attributes;
-use lvs_model::verdict::stable_hash;
 use netlink_packet_core::{NLM_F_APPEND, NLM_F_CREATE, NLM_F_REQUEST};
 
 /// This many fit a 64 KiB attribute.
@@ -16,11 +15,9 @@ const ELEMENTS_PER_MESSAGE: usize = 1000;
 /// The flags of a set that rules fill.
 pub const DYNAMIC: i32 = libc::NFT_SET_TIMEOUT | libc::NFT_SET_EVAL;
 /// Types and values in nft's user data. It prints marks byte-swapped unless told their order.
-const COMMENT: u8 = 0;
 const KEY_BYTE_ORDER: u8 = 0;
 const DATA_BYTE_ORDER: u8 = 1;
 const HOST_ORDER: [u8; 4] = 1_u32.to_ne_bytes();
-const NETWORK_ORDER: [u8; 4] = 2_u32.to_ne_bytes();
 
 /// The names of the chains and sets that a table has in the kernel.
 #[derive(Default)]
@@ -67,8 +64,8 @@ impl Encoder<'_> {
             if !existing.sets.contains(&set.name) {
                 self.declare_set(set);
             }
-            // In a reply table, other elements come with another name.
-            if set.dynamic.is_none() && table.dialect != Dialect::Reply {
+            // With changing names, other elements come with another name.
+            if set.dynamic.is_none() && !table.has_changing_names {
                 self.flush_set(&set.name);
             }
             self.elements(uapi::NEW_ELEMENTS, &set.name, &set.elements);
@@ -78,58 +75,21 @@ impl Encoder<'_> {
 
     /// Adds the sets and chains to an empty table.
     fn fill(&mut self) {
-        let Table { sets, chains, dialect, .. } = self.table;
-        match (dialect, &sets[..], &chains[..]) {
-            (Dialect::Simple, [set], [chain]) => {
-                self.declare_chain(chain);
-                self.declare_set(set);
-                self.rules(chain);
-                self.elements(uapi::NEW_ELEMENTS, &set.name, &set.elements);
-            }
-            // Each chain follows the last set that it needs.
-            (Dialect::Handover, mut pending, _) => {
-                for chain in chains {
-                    if let Some(last) = pending.iter().rposition(|set| looks_up(chain, set)) {
-                        self.sets(&pending[..=last]);
-                        pending = &pending[last + 1..];
-                    }
-                    self.declare_chain(chain);
-                    self.rules(chain);
-                }
-            }
-            _ => {
-                self.sets(sets);
-                self.chains(&Existing::default());
-            }
-        }
-    }
-
-    fn sets(&mut self, sets: &[Set]) {
-        for set in sets {
+        for set in &self.table.sets {
             self.declare_set(set);
             self.elements(uapi::NEW_ELEMENTS, &set.name, &set.elements);
         }
+        self.chains(&Existing::default());
     }
 
+    /// The rules come last, because they may jump to later chains.
     fn chains(&mut self, existing: &Existing) {
-        let table = self.table;
-        // Only a reply table jumps to later chains, which must exist by then.
-        let defers_rules = table.dialect == Dialect::Reply;
-        for chain in &table.chains {
-            if !existing.chains.contains(&chain.name) {
-                self.declare_chain(chain);
-            }
-            if !defers_rules {
-                self.rules(chain);
-            }
+        let chains = &self.table.chains;
+        for chain in chains.iter().filter(|chain| !existing.chains.contains(&chain.name)) {
+            self.declare_chain(chain);
         }
-        if defers_rules {
-            let mut comment = Some(digest(table));
-            for chain in &table.chains {
-                for rule in &chain.rules {
-                    self.rule(&chain.name, rule, comment.take());
-                }
-            }
+        for chain in chains {
+            self.rules(chain);
         }
     }
 
@@ -147,22 +107,15 @@ impl Encoder<'_> {
 
     pub fn rules(&mut self, chain: &Chain) {
         for rule in &chain.rules {
-            self.rule(&chain.name, rule, None);
+            self.send(uapi::NEW_RULE, &rule_attributes(self.table, &chain.name, rule));
         }
-    }
-
-    fn rule(&mut self, chain: &str, rule: &[Expr], comment: Option<String>) {
-        let mut message = rule_attributes(self.table, chain, rule);
-        if let Some(text) = comment {
-            message = message.put(nfta::RULE_USERDATA, &user_data(COMMENT, text.as_bytes()));
-        }
-        self.send(uapi::NEW_RULE, &message);
     }
 
     pub fn declare_set(&mut self, set: &Set) {
         let (kind, length) = key_layout(self.table, set.key);
         let key = with(nfta::SET_KEY_TYPE, kind).put_be32(nfta::SET_KEY_LEN, length);
-        let key = key.put_be32(nfta::SET_ID, set.id);
+        // The kernel demands an ID, but rules and elements refer to the set by its name.
+        let key = key.put_be32(nfta::SET_ID, 0);
         let dynamic = set.dynamic.unwrap_or_default();
         let mut flags = if set.dynamic.is_some() { DYNAMIC } else { 0 };
         let mut options = Attributes::default();
@@ -185,15 +138,7 @@ impl Encoder<'_> {
         }
         let name = in_set(&self.table.name, &set.name);
         let flags = with(nfta::SET_FLAGS, flags);
-        let parts: &[Attributes] = match self.table.dialect {
-            Dialect::Common if set.dynamic.is_none() => &[name, key, byte_order],
-            Dialect::Common | Dialect::Reply => &[name, key, flags, options, byte_order],
-            Dialect::Simple | Dialect::Handover => &[name, flags, key, options, byte_order],
-            Dialect::Fence => {
-                &[name, flags, key, set_note(KEY_BYTE_ORDER, &NETWORK_ORDER), options]
-            }
-        };
-        self.send(uapi::NEW_SET, &Attributes::concat(parts));
+        self.send(uapi::NEW_SET, &Attributes::concat(&[name, key, flags, options, byte_order]));
     }
 
     pub fn flush_set(&mut self, name: &str) {
@@ -252,21 +197,6 @@ fn list(items: impl IntoIterator<Item = Attributes>) -> Attributes {
     items.into_iter().fold(Attributes::default(), |list, item| list.nest(nfta::LIST_ELEM, &item))
 }
 
-fn looks_up(chain: &Chain, set: &Set) -> bool {
-    chain.rules.iter().flatten().any(|expr| matches!(expr, Expr::In(_, name) if *name == set.name))
-}
-
-/// Releases up to 0.4.0 recognise their reply table by this comment on its first rule.
-fn digest(table: &Table) -> String {
-    let rules = table.chains.iter().flat_map(|chain| &chain.rules);
-    let expressions: Vec<Attributes> = rules.flat_map(|rule| compile(table, rule)).collect();
-    format!("{:016x}\0", stable_hash(Attributes::concat(&expressions).bytes()))
-}
-
 fn set_note(kind: u8, value: &[u8]) -> Attributes {
-    Attributes::default().put(nfta::SET_USERDATA, &user_data(kind, value))
-}
-
-fn user_data(kind: u8, value: &[u8]) -> Vec<u8> {
-    [&[kind, value.len() as u8], value].concat()
+    Attributes::default().put(nfta::SET_USERDATA, &[&[kind, value.len() as u8], value].concat())
 }

@@ -1,6 +1,6 @@
 //! The tables in the reconciler's desired and observed state.
 
-use super::table::{Dialect, Table, protocol};
+use super::table::{Table, protocol};
 use crate::kernel::Family;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -60,8 +60,8 @@ impl TableId {
         others.into_iter().map(|purpose| Self(purpose, family)).find(|id| id.name() == name)
     }
 
-    pub fn empty_table(&self, dialect: Dialect) -> Table {
-        Table::new(protocol(self.1), &self.name(), dialect)
+    pub fn empty_table(&self) -> Table {
+        Table::new(protocol(self.1), &self.name())
     }
 }
 

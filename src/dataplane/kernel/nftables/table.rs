@@ -15,27 +15,13 @@ pub struct Table {
     pub name: String,
     pub sets: Vec<Set>,
     pub chains: Vec<Chain>,
-    pub dialect: Dialect,
-}
-
-/// Chooses among equivalent encodings: the register, and the order of messages and attributes. Each
-/// table keeps the bytes that released versions have sent to their users' kernels.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Dialect {
-    /// The choice for a new table.
-    Common,
-    /// For keys of one field only.
-    Simple,
-    Handover,
-    Reply,
-    Fence,
+    /// The names of its chains and sets follow their content, so an update deletes the former ones.
+    pub has_changing_names: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Set {
     pub name: String,
-    /// Identifies the set within a batch.
-    pub id: u32,
     pub key: SetKey,
     pub elements: Vec<Element>,
     /// Present if rules fill the set.
@@ -83,8 +69,14 @@ impl ChainHook {
 }
 
 impl Table {
-    pub fn new(family: u8, name: &str, dialect: Dialect) -> Self {
-        Self { family, name: name.to_owned(), sets: Vec::new(), chains: Vec::new(), dialect }
+    pub fn new(family: u8, name: &str) -> Self {
+        Self {
+            family,
+            name: name.to_owned(),
+            sets: Vec::new(),
+            chains: Vec::new(),
+            has_changing_names: false,
+        }
     }
 
     pub fn is_ipv6(&self) -> bool {
@@ -93,19 +85,18 @@ impl Table {
 
     /// Adds a set, unless there is one of that name.
     pub fn set(&mut self, name: &str, key: SetKey, elements: Vec<Element>) {
-        self.add_set(Set { name: name.to_owned(), id: 0, key, elements, dynamic: None });
+        self.add_set(Set { name: name.to_owned(), key, elements, dynamic: None });
     }
 
     /// Like [`Self::set`], for a set that rules fill.
     pub fn dynamic_set(&mut self, name: &str, key: SetKey, options: Dynamic) {
         let dynamic = Some(options);
-        self.add_set(Set { name: name.to_owned(), id: 0, key, elements: Vec::new(), dynamic });
+        self.add_set(Set { name: name.to_owned(), key, elements: Vec::new(), dynamic });
     }
 
     fn add_set(&mut self, set: Set) {
         if self.set_named(&set.name).is_none() {
-            let id = if self.dialect == Dialect::Fence { 0 } else { self.sets.len() as u32 + 1 };
-            self.sets.push(Set { id, ..set });
+            self.sets.push(set);
         }
     }
 
@@ -143,13 +134,12 @@ impl Table {
         self
     }
 
-    /// The elements for logs, as in `masqueraded=10.0.0.21,80`. A simple table's set is not named.
+    /// The elements for logs, as in `masqueraded=10.0.0.21,80`.
     pub fn summary(&self) -> String {
         let mut items = Vec::new();
         for set in &self.sets {
             for text in set.elements.iter().map(|element| element_text(element)) {
-                let is_simple = self.dialect == Dialect::Simple;
-                items.push(if is_simple { text } else { format!("{}={text}", set.name) });
+                items.push(format!("{}={text}", set.name));
             }
         }
         items.sort();

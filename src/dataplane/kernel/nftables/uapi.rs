@@ -48,7 +48,6 @@ pub mod nfta {
     pub const HOOK_PRIORITY: u16 = 2;
     pub const RULE_CHAIN: u16 = 2;
     pub const RULE_EXPRESSIONS: u16 = 4;
-    pub const RULE_USERDATA: u16 = 7;
     pub const SET_NAME: u16 = 2;
     pub const SET_FLAGS: u16 = 3;
     pub const SET_KEY_TYPE: u16 = 4;
@@ -86,10 +85,8 @@ pub mod nfta {
     pub const LOOKUP_SET: u16 = 1;
     pub const LOOKUP_SREG: u16 = 2;
     pub const LOOKUP_DREG: u16 = 3;
-    pub const LOOKUP_SET_ID: u16 = 4;
     pub const LOOKUP_FLAGS: u16 = 5;
     pub const DYNSET_SET_NAME: u16 = 1;
-    pub const DYNSET_SET_ID: u16 = 2;
     pub const DYNSET_OP: u16 = 3;
     pub const DYNSET_SREG_KEY: u16 = 4;
     pub const DYNSET_SREG_DATA: u16 = 5;

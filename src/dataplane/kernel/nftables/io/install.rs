@@ -7,7 +7,7 @@ use crate::kernel::{
         batch::{in_table, number, text},
         encode::{DYNAMIC, Encoder, Existing, in_set},
         state::{Installed, TableContent},
-        table::{Dialect, Table},
+        table::Table,
         uapi::{self, nfta},
     },
 };
@@ -81,9 +81,9 @@ fn commit(
     Ok(Installed { content, ..known })
 }
 
-/// Only a reply table has chains and sets whose names change, and which would pile up.
+/// Chains and sets whose names change would pile up.
 fn existing(socket: &mut NftSocket, table: &Table) -> Result<Existing, NftError> {
-    if table.dialect != Dialect::Reply {
+    if !table.has_changing_names {
         return Ok(Existing::default());
     }
     let mut names = |request, attribute| -> Result<Vec<String>, NftError> {

@@ -23,7 +23,7 @@ use crate::kernel::{
             ICMP, ICMPV6, is_in,
         },
         state::{TableId, TablePurpose},
-        table::{ChainHook, Dialect, Table, addresses},
+        table::{ChainHook, Table, addresses},
     },
 };
 use std::{collections::BTreeSet, net::IpAddr};
@@ -36,7 +36,7 @@ const NEIGHBOUR_DISCOVERY: [u8; 2] = [135, 136];
 
 pub fn table(family: Family, vips: &BTreeSet<IpAddr>) -> (TableId, Table) {
     let id = TableId(TablePurpose::Accept, family);
-    let mut table = id.empty_table(Dialect::Simple);
+    let mut table = id.empty_table();
     table.set("vips", &[Daddr], addresses(family, vips));
     let accept = |protocol: u8, kind: u8| vec![L4Proto.is(protocol), IcmpType.is(kind), Accept];
     let mut rules = match family {

@@ -58,7 +58,7 @@ use crate::kernel::{
             },
             ICMP, ICMPV6, LOCAL, RST, Rule, SYN, SetKey, Value, is_in,
         },
-        table::{ChainHook, Dialect, Dynamic, Element, Table, addresses, element_bytes, protocol},
+        table::{ChainHook, Dynamic, Element, Table, addresses, element_bytes, protocol},
     },
 };
 use libc::{NF_INET_FORWARD, NF_INET_LOCAL_IN, NF_INET_LOCAL_OUT, NF_INET_PRE_ROUTING};
@@ -174,7 +174,7 @@ impl HandoverTable {
 }
 
 pub(super) fn table(family: Family, rules: &HandoverRules) -> Table {
-    let table = Table::new(protocol(family), TABLE, Dialect::Handover);
+    let table = Table::new(protocol(family), TABLE);
     let mut builder = Builder { family, rules, table };
     builder.withhold_resets();
     builder.drop_untranslated();

@@ -51,7 +51,7 @@ use crate::kernel::{
             LOCAL, LOOPBACK_INDEX, Rule, SYN, SetKey, is_in, is_later_fragment, is_not_in,
         },
         state::{TableId, TablePurpose},
-        table::{ChainHook, Dialect, Dynamic, Element, MAX_FLOWS, Table},
+        table::{ChainHook, Dynamic, Element, MAX_FLOWS, Table},
     },
 };
 use lvs_model::Protocol::{self, Tcp};
@@ -101,7 +101,7 @@ impl LocalClients {
     /// each chain.
     pub fn table(&self, own: IpAddr) -> (TableId, Table) {
         let id = TableId(TablePurpose::LocalClients(own), Family::from_address(&own));
-        let mut table = id.empty_table(Dialect::Common);
+        let mut table = id.empty_table();
         table.fill_sets(&SETS, &self.elements());
         let flows =
             Dynamic { size: Some(MAX_FLOWS), timeout: Some(IDLE_TIMEOUT), ..Dynamic::default() };

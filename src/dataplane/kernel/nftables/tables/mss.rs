@@ -23,7 +23,7 @@ use crate::kernel::{
             SYN, is_in,
         },
         state::{TableId, TablePurpose},
-        table::{ChainHook, Dialect, Table, addresses},
+        table::{ChainHook, Table, addresses},
     },
 };
 use std::{collections::BTreeSet, net::IpAddr};
@@ -41,7 +41,7 @@ const MIN_MSS: u32 = 536;
 /// The table for the VIPs whose packets arrive through a tunnel on this interface.
 pub fn table(family: Family, link: &str, mtu: u32, vips: &BTreeSet<IpAddr>) -> (TableId, Table) {
     let id = TableId(TablePurpose::Mss(link.to_owned()), family);
-    let mut table = id.empty_table(Dialect::Simple);
+    let mut table = id.empty_table();
     let size = mss_for(family, mtu);
     let set = format!("mss-{size}");
     table.set(&set, &[Saddr], addresses(family, vips));

@@ -27,7 +27,7 @@ use crate::kernel::{
             ICMP, ICMPV6, RST, SYN, SetKey, is_in,
         },
         state::{TableId, TablePurpose},
-        table::{ChainHook, Dialect, Table, addresses},
+        table::{ChainHook, Table, addresses},
     },
 };
 use lvs_model::Protocol::Tcp;
@@ -55,7 +55,7 @@ pub fn table(
     vips: &BTreeSet<IpAddr>,
 ) -> (TableId, Table) {
     let id = TableId(TablePurpose::OneWay, family);
-    let mut table = id.empty_table(Dialect::Common);
+    let mut table = id.empty_table();
     let mut elements =
         Vec::from_iter(keys.iter().filter(|key| key.family() == family).map(service));
     elements.extend(addresses(family, vips).into_iter().map(|vip| ("addresses", vip)));

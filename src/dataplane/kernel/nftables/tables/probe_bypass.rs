@@ -20,7 +20,7 @@ use crate::kernel::{
         expr::Field::{Daddr, Mark},
         io::install,
         state::Installed,
-        table::{ChainHook, Dialect, Table, protocol},
+        table::{ChainHook, Table, protocol},
     },
 };
 use std::{
@@ -50,7 +50,7 @@ pub fn set(family: Family, is_wanted: bool) -> Result<(), NftError> {
 
 /// Checksums are left alone: the second inversion makes them right again.
 pub(super) fn table(family: Family) -> Table {
-    let mut table = Table::new(protocol(family), "lvs-agent-probe", Dialect::Simple);
+    let mut table = Table::new(protocol(family), "lvs-agent-probe");
     let ones = vec![u8::MAX; if family == Family::V4 { 4 } else { 16 }];
     let invert = vec![Mark.is(PROBE_MARK), Daddr.alter(ones.clone(), ones)];
     table.chain("hide", ChainHook::filter(libc::NF_INET_LOCAL_OUT, -99), vec![invert.clone()]);

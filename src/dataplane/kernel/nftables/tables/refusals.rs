@@ -39,7 +39,7 @@ use crate::kernel::{
             Field::{self, Daddr, Dport, EtherType, L4Proto, NextHop, Oif, Saddr, Sport, TcpFlags},
             LOOPBACK_INDEX, RST, Rule, SYN, SetKey, goto, is_in,
         },
-        table::{ChainHook, Dialect, Dynamic, Element, Table, addresses, protocol},
+        table::{ChainHook, Dynamic, Element, Table, addresses, protocol},
     },
 };
 use lvs_model::Protocol::{Tcp, Udp};
@@ -89,7 +89,7 @@ pub struct Refusals {
 }
 
 pub fn table(family: Family, refusals: &Refusals) -> Table {
-    let mut table = Table::new(protocol(family), TABLE, Dialect::Common);
+    let mut table = Table::new(protocol(family), TABLE);
     let all_ports = refusals.ports.iter().filter(|vip| vip.port() == 0).map(SocketAddr::ip);
     table.set("addresses", &[Saddr], addresses(family, &refusals.addresses));
     table.set("cluster", &[Daddr], addresses(family, &refusals.cluster));

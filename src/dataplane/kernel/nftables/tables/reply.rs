@@ -34,7 +34,7 @@ use crate::kernel::{
             is_not_in, octets,
         },
         state::{TableId, TablePurpose},
-        table::{ChainHook, Dialect, Dynamic, Element, MAX_FLOWS, Table, element_bytes},
+        table::{ChainHook, Dynamic, Element, MAX_FLOWS, Table, element_bytes},
     },
 };
 use lvs_model::{
@@ -108,8 +108,8 @@ const INPUT: ChainHook = ChainHook::filter(libc::NF_INET_LOCAL_IN, -90);
 const POSTROUTING: ChainHook = ChainHook::filter(libc::NF_INET_POST_ROUTING, 300);
 
 pub fn table(family: Family, filter: &ReplyFilter) -> Table {
-    let table = TableId(TablePurpose::Reply, family).empty_table(Dialect::Reply);
-    let mut builder = Builder { filter, table };
+    let table = TableId(TablePurpose::Reply, family).empty_table();
+    let mut builder = Builder { filter, table: Table { has_changing_names: true, ..table } };
     builder.requests();
     builder.responses();
     builder.unmarking();
@@ -117,9 +117,6 @@ pub fn table(family: Family, filter: &ReplyFilter) -> Table {
     builder.postrouting();
     let mut table = builder.table;
     table.sets.sort();
-    for (id, set) in (1..).zip(&mut table.sets) {
-        set.id = id;
-    }
     table
 }
 

@@ -32,7 +32,7 @@ use crate::kernel::{
             ICMP, ICMPV6, Rule, SetKey, is_in,
         },
         state::{TableId, TablePurpose},
-        table::{ChainHook, Dialect, Element, Table},
+        table::{ChainHook, Element, Table},
     },
 };
 use lvs_model::Protocol;
@@ -101,7 +101,7 @@ impl SourceNatEntry {
 
 pub fn table(family: Family, entries: &[SourceNatEntry]) -> (TableId, Table) {
     let id = TableId(TablePurpose::SourceNat, family);
-    let mut table = id.empty_table(Dialect::Common);
+    let mut table = id.empty_table();
     table.fill_sets(
         &SETS,
         &Vec::from_iter(entries.iter().filter_map(|entry| entry.element(family))),

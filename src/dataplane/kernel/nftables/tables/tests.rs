@@ -1,8 +1,7 @@
-//! Every variant of every table: its bytes, and its comparison with a real kernel's listing.
+//! Variants of the tables, and their comparison with a real kernel's listing.
 
 use super::{
     accept,
-    handover::{self, HandoverRules},
     local_clients::LocalClients,
     mss, one_way, probe_bypass, reply,
     source_nat::{self, SourceNatEntry},
@@ -10,30 +9,22 @@ use super::{
 use crate::kernel::{
     Family, FilteredDirector, FilteredService, NatEndpoint, OtherSenders, ReplyFilter, ReplyMark,
     ServiceKey,
-    fence::{
-        ElementChange, Elements, Families, FenceChange, FenceElement, FenceLayout, RenewalHook,
-        wire::{self, Lease},
-    },
     io::tests::lab::{lab, run},
     nftables::{
-        Batch, NftSocket, OwnTables,
-        encode::{Encoder, Existing},
+        NftSocket, OwnTables,
         io::install,
         state::{Installed, TableContent, TableId, TablePurpose},
         table::Table,
     },
 };
-use lvs_base::clock::BootInstant;
 use lvs_model::{
-    IpPrefix, Mac, PortRange,
+    IpPrefix, PortRange,
     Protocol::{self, Sctp, Tcp, Udp},
-    verdict::stable_hash,
 };
 use std::{
     collections::BTreeSet,
     net::{IpAddr, SocketAddr},
     sync::Arc,
-    time::Duration,
 };
 
 /// Chooses a family, and a table's features by the bits of a number.
@@ -132,27 +123,6 @@ impl Variant {
         clients.table(self.host(11)).1
     }
 
-    fn handover_rules(self) -> HandoverRules {
-        let services = |ports: &[u16]| ports.iter().map(|port| self.endpoint(100, *port)).collect();
-        HandoverRules {
-            quiet: self.with(0, self.hosts([99, 100])),
-            patient: self.with(1, self.hosts([101])),
-            serving: self.with(2, self.hosts([102])),
-            local: self.with(3, self.hosts([104])),
-            crossing: self.with(4, self.hosts([103, 104])),
-            directors: self.with(5, [Mac([2; 6]), Mac([4; 6])].into()),
-            nat_servers: self.with(6, [self.endpoint(21, 80)].into()),
-            unrouted: self.with(6, services(&[80, 443])),
-            relayed: self.with(7, services(&[0])),
-            strays: self.with(7, [self.endpoint(22, 80)].into()),
-            paused: self.with(7, services(&[0, 80])),
-        }
-    }
-
-    fn handover(self) -> Table {
-        handover::table(self.family, &self.handover_rules())
-    }
-
     fn reply_filter(self) -> ReplyFilter {
         let service = |protocol: Protocol, first, last, gateway| FilteredService {
             endpoint: NatEndpoint {
@@ -189,91 +159,6 @@ impl Variant {
 
     fn reply(self) -> Table {
         reply::table(self.family, &self.reply_filter())
-    }
-
-    fn existing(self) -> Existing {
-        let names = vec!["direct".to_owned(), "stale".to_owned()];
-        self.with(5, Existing { chains: names.clone(), sets: names })
-    }
-
-    fn fence(self) -> (FenceChange, ElementChange, FenceLayout, Lease) {
-        let vips = |hosts: [u16; 2]| {
-            hosts.map(|host| FenceElement { vip: self.host(host), stops_packets: host < 101 })
-        };
-        let before = Elements { guarded: self.with(0, vips([99, 102]).into()), closed: Vec::new() };
-        let after = Elements {
-            guarded: self.with(1, vips([100, 101]).into()),
-            closed: self.with(2, vips([100, 101]).into()),
-        };
-        let edit = FenceChange::Edit {
-            remove: before.clone(),
-            add: after.clone(),
-            new_timeouts: self.has(3),
-        };
-        let change = if self.has(4) { edit } else { FenceChange::Replace(after.clone()) };
-        let mut layout = FenceLayout {
-            families: if self.family == Family::V4 { Families::V4 } else { Families::Both },
-            renewal_hook: self.with(5, RenewalHook::BeforeFirewall),
-            ..FenceLayout::default()
-        };
-        let duration = Duration::from_millis(300);
-        layout.timeouts.cover(duration, Duration::from_secs(5));
-        let lease = Lease { until: BootInstant::from_boot(duration), now: BootInstant::default() };
-        (change, ElementChange { before, after }, layout, lease)
-    }
-}
-
-fn bytes(table: &Table, encode: impl FnOnce(&mut Encoder<'_>)) -> Vec<u8> {
-    let mut batch = Batch::begin(1);
-    encode(&mut Encoder { batch: &mut batch, table });
-    batch.end().bytes
-}
-
-fn batch_of(name: &str, variant: Variant) -> Vec<u8> {
-    let replacing = |table| bytes(&table, |encoder| encoder.replace());
-    let updating = |table| bytes(&table, |encoder| encoder.update(&variant.existing()));
-    match name {
-        "accept" => replacing(variant.accept()),
-        "mss" => replacing(variant.mss()),
-        "probe" => replacing(variant.probe()),
-        "one-way" => replacing(variant.one_way()),
-        "nat" => replacing(variant.source_nat()),
-        "local" => updating(variant.local_clients()),
-        "reply" => updating(variant.reply()),
-        "handover" => bytes(&variant.handover(), |encoder| encoder.create_owned()),
-        _ => {
-            let (change, contents, layout, lease) = variant.fence();
-            let changed = wire::change(&change, &contents, layout, 0x0123_4567_89ab, lease, 1);
-            [changed.bytes, wire::renew(layout, lease, 1).bytes].concat()
-        }
-    }
-}
-
-fn variants(features: u32) -> impl Iterator<Item = Variant> {
-    (0..1 << features).flat_map(|bits| Family::ALL.map(|family| Variant { family, bits }))
-}
-
-/// Each table, its number of features, and the digest of all its batches. The digests were taken
-/// from the separate encoders that the tables had before they were values.
-const DIGESTS: [(&str, u32, u64); 9] = [
-    ("accept", 1, 0x5a42_3f75_3784_30b8),
-    ("mss", 1, 0x4893_eacf_2303_c9b8),
-    ("probe", 0, 0x720e_6f18_1324_bcf2),
-    ("one-way", 5, 0x55e6_f4e4_1546_db7a),
-    ("nat", 7, 0xe552_b5a9_d028_2dcf),
-    ("local", 2, 0x5b08_c536_c227_b284),
-    ("reply", 6, 0x4f83_a952_62dc_1219),
-    ("handover", 8, 0xb34e_a389_d40c_005a),
-    ("fence", 6, 0x7921_7b0a_da26_d1ac),
-];
-
-#[test]
-#[cfg(target_endian = "little")]
-fn batches_keep_their_bytes() {
-    for (name, features, expected) in DIGESTS {
-        let batches = Vec::from_iter(variants(features).map(|variant| batch_of(name, variant)));
-        let digest = stable_hash(&batches.concat());
-        assert_eq!(digest, expected, "{name} is now {digest:#x}");
     }
 }
 

@@ -13,7 +13,7 @@ use crate::kernel::{
         batch::in_table,
         expr::Expr,
         io::install,
-        table::{ChainHook, Dialect, Table},
+        table::{ChainHook, Table},
         uapi::GET_CHAIN,
     },
 };
@@ -285,7 +285,7 @@ fn in_lab_only_needed_rules_are_hooked() {
 #[ignore = "needs the lab"]
 fn in_lab_renews_on_output_if_loopback_drops_ip() {
     let mut fence = fence_with_lease("fence-output");
-    let mut firewall = Table::new(2, "firewall", Dialect::Common);
+    let mut firewall = Table::new(2, "firewall");
     firewall.chain("input", ChainHook::filter(libc::NF_INET_LOCAL_IN, 0), vec![vec![Expr::Drop]]);
     install::write(&firewall.into()).unwrap();
     sleep_until(after(100));
