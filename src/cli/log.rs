@@ -1,6 +1,5 @@
 //! Sets up logging for the guard and the worker: one line per event, on stderr.
 
-mod moved;
 mod writer;
 
 use super::{
@@ -18,13 +17,11 @@ const QUIET: &str = "openraft=off,chitchat=warn,chitchat::state=error,netlink_pr
 
 /// Filters may name a component as `lvs_agent::COMPONENT`, whichever crate it lives in. Released
 /// configuration files use these names, so they must not change. One may have several modules.
-const COMPONENTS: [(&str, &str); 34] = [
+const COMPONENTS: [(&str, &str); 33] = [
     ("agent", "lvs_anycast"),
     ("agent", "lvs_director"),
     ("agent", "lvs_diagnostics"),
     ("agent", "lvs_handover"),
-    // A former crate, for filters such as `lvs_agent::agent::handover`.
-    ("agent", "lvs_machine"),
     ("agent", "lvs_queries"),
     ("agent", "lvs_status"),
     ("agent", "lvs_worker"),
@@ -83,13 +80,9 @@ fn parse(filter: &str) -> EnvFilter {
         .unwrap_or_else(|_| EnvFilter::new(lvs_model::config::agent::DEFAULT_LOG))
 }
 
-fn resolve(filter: &str) -> String {
-    moved::add_present_paths(&resolve_components(filter))
-}
-
 /// Replaces each `lvs_agent::COMPONENT` in `filter` with its module, and a bare `lvs_agent` with
 /// the prefix that all crates share.
-fn resolve_components(filter: &str) -> String {
+fn resolve(filter: &str) -> String {
     let resolve = |directive: &str| {
         let rest = directive.trim_start().strip_prefix("lvs_agent")?;
         let Some(path) = rest.strip_prefix("::") else { return Some(format!("lvs_{rest}")) };
@@ -140,28 +133,6 @@ mod tests {
         assert!(!logs_errors("info") && logs_errors("info,openraft=info"));
     }
 
-    #[test]
-    fn former_paths_select_the_same_code() {
-        let ipvs = "lvs_dataplane::kernel::ipvs::io::client";
-        for (filter, target, is_selected) in [
-            ("lvs_monitor=debug", "lvs_web::io::listener", true),
-            ("lvs_faults::verify=debug", "lvs_diagnostics::verify::node_io", true),
-            ("lvs_faults::verify=debug", "lvs_diagnostics::monitors", false),
-            ("lvs_machine", "lvs_queries::counters_io", true),
-            ("lvs_machine::handover=debug", "lvs_handover::copy_io", true),
-            ("lvs_handover::copy_task=debug", "lvs_handover::copy_io", true),
-            ("lvs_machine::handover=debug", "lvs_handover::relocation_task", false),
-            ("lvs_agent::agent::handover=debug", "lvs_handover::task", true),
-            ("lvs_agent::kernel::io=debug", ipvs, true),
-            ("lvs_agent::kernel::io=debug", "lvs_dataplane::kernel::io::records", true),
-            ("debug,lvs_dataplane::kernel::io::ipvs::client=off", ipvs, false),
-            ("lvs_machine::handover=warn,lvs_machine=debug", "lvs_handover::task", false),
-            ("lvs_agent=debug,lvs_handover=warn", "lvs_handover::task", false),
-        ] {
-            assert_eq!(logs_debug(filter, target), is_selected, "{filter} {target}");
-        }
-    }
-
     fn exists(module: &str) -> bool {
         let sources = lvs_base::io::scratch::repository_root().join("src");
         let path = sources.join(module.trim_start_matches("lvs_").replace("::", "/"));
@@ -169,19 +140,9 @@ mod tests {
     }
 
     #[test]
-    fn every_component_names_an_existing_or_moved_module() {
+    fn every_component_names_an_existing_module() {
         for (component, module) in COMPONENTS {
-            assert!(
-                exists(module) || !moved::present_paths(module).is_empty(),
-                "{component}: {module}"
-            );
-        }
-    }
-
-    #[test]
-    fn moved_modules_exist_only_at_their_present_path() {
-        for (former, present) in moved::MOVED {
-            assert!(!exists(former) && exists(present), "{former}: {present}");
+            assert!(exists(module), "{component}: {module}");
         }
     }
 }
