@@ -4,8 +4,7 @@ use super::{
     ended::ActiveBefore,
     groups::{Forwarded, retain_movable, services_of, table_address, table_addresses},
     listing_rules::{
-        FULL_LISTING_TIMEOUT, QUICK_LISTING_TIMEOUT, for_older_director, receiver_timeout,
-        sender_timeout,
+        FULL_LISTING_TIMEOUT, QUICK_LISTING_TIMEOUT, receiver_timeout, sender_timeout,
     },
     message::{Extent, Handover, HandoverAnswer},
     transits::{GroupNames, LEAVING_FOR, Transits},
@@ -25,7 +24,6 @@ use lvs_cluster::{
 use lvs_dataplane::{
     kernel::{
         Completeness, ConnectionList, ImportMode, MAX_COPIED_CONNECTIONS, SyncedConnection,
-        WantedConnections,
         io::{
             Ends, ImportResult, Ipvs, MAX_REMNANTS, Remnants, connections_to, import_connections,
         },
@@ -33,7 +31,7 @@ use lvs_dataplane::{
     reconcile::{Decision, OutReason, Presence, ReconcileReport},
 };
 use lvs_model::{NodeName, state::ClusterState};
-use lvs_queries::{MachineQuery, PackedConnections};
+use lvs_queries::PackedConnections;
 use std::{mem::take, sync::Arc, time::Duration};
 use tokio::{
     sync::{Mutex, watch},
@@ -231,15 +229,7 @@ impl Handovers {
                     released: transits.leaving(),
                 })
             }
-            Handover::Table { groups, extent } => {
-                let list = self.own_table(&groups, extent).await?;
-                let answer = match for_older_director(list, extent, self.has_sync()) {
-                    Some(entries) => pack(entries).await.map(HandoverAnswer::Table),
-                    None => Err("the table is too large or too busy to list in full".to_owned()),
-                };
-                self.note_listed(&groups, extent);
-                answer
-            }
+            Handover::Unused => Err("unknown request".to_owned()),
             Handover::List { groups, extent } => {
                 let list = self.own_table(&groups, extent).await?;
                 let packed = pack(list.entries).await;
@@ -280,11 +270,8 @@ impl Handovers {
         let addresses = table_addresses(&self.state(), groups);
         let has_sync = self.has_sync();
         let fetch = async {
-            if self.ping(from).await?.is_some() {
-                return self.table(from, groups, Extent::Quick).await;
-            }
-            let response = self.call(from, &MachineQuery::Connections, PREPARE_TIMEOUT).await?;
-            unpack(response.connections()?).await.map(ConnectionList::partial)
+            self.ping(from).await?;
+            self.table(from, groups, Extent::Quick).await
         };
         // Sync closes the entries here. They may also include idle connections that `from` has not
         // learnt since its boot.
@@ -325,17 +312,13 @@ impl Handovers {
                 &[(Extent::Quick, Duration::ZERO), (Extent::Final, FORWARDING_TAIL)]
             };
         let mut before = self.active_before.lock().await.take(&table_addresses(&state, groups));
-        let is_current = self.await_return(from).await?.is_some();
+        self.await_return(from).await?;
         // A director that was away may only now learn of the move.
         let answered_at = Instant::now();
         let mut filled = (ImportResult::default(), Completeness::Partial);
         for &(extent, delay) in copies {
             sleep_until(answered_at + delay).await;
-            let list = if is_current {
-                self.table(from, groups, extent).await?
-            } else {
-                self.legacy_table(from).await?
-            };
+            let list = self.table(from, groups, extent).await?;
             let may_end = if extent == Extent::Final { take(&mut before) } else { Vec::new() };
             let (closed, list) = blocking(move || (list.ended(may_end), list)).await;
             self.wait_for_services(groups).await;
@@ -376,7 +359,7 @@ impl Handovers {
     }
 
     /// Pings a director until it answers or counts as dead. Its clients wait meanwhile.
-    async fn await_return(&self, node: &NodeName) -> Result<Option<HandoverAnswer>, String> {
+    async fn await_return(&self, node: &NodeName) -> Result<(), String> {
         let answered = async {
             let mut view = self.view.clone();
             loop {
@@ -388,7 +371,7 @@ impl Handovers {
                 // Both arms are cancel-safe.
                 tokio::select! {
                     answer = self.ping(node) => match answer {
-                        Ok(answer) => return answer,
+                        Ok(_) => return,
                         Err(_) => sleep(RETRY_DELAY).await,
                     },
                     true = has_returned => {}
@@ -401,7 +384,7 @@ impl Handovers {
         };
         // Both arms are cancel-safe.
         tokio::select! {
-            answer = answered => Ok(answer),
+            () = answered => Ok(()),
             _ = timeout(LEAVING_FOR, is_dead) => Err("unreachable".to_owned()),
         }
     }
@@ -416,18 +399,13 @@ impl Handovers {
         self.import_for_resync(self.movable(&groups, list).await).await
     }
 
-    /// Returns `None` for an older agent, and an error if the director does not respond at all.
-    async fn ping(&self, node: &NodeName) -> Result<Option<HandoverAnswer>, String> {
-        match self.try_call(node, &Handover::Ping, PING_TIMEOUT).await? {
-            Ok(answer) => answer.map(Some),
-            Err(CallError::Closed { .. } | CallError::Broken { .. }) => Ok(None),
-            Err(error) => Err(error.to_string()),
-        }
+    async fn ping(&self, node: &NodeName) -> Result<HandoverAnswer, String> {
+        self.call(node, &Handover::Ping, PING_TIMEOUT).await
     }
 
-    /// Whether a director sends beacons; `None` if it does not answer. Older agents send none.
+    /// Whether a director sends beacons; `None` if it does not answer.
     pub async fn expects_beacons_from(&self, node: &NodeName) -> Option<bool> {
-        Some(self.ping(node).await.ok()? == Some(HandoverAnswer::Running { sends_beacons: true }))
+        Some(self.ping(node).await.ok()? == HandoverAnswer::Running { sends_beacons: true })
     }
 
     async fn table(
@@ -438,32 +416,11 @@ impl Handovers {
     ) -> Result<ConnectionList, String> {
         let time_limit = FULL_LISTING_TIMEOUT + PREPARE_TIMEOUT;
         let request = Handover::List { groups: groups.clone(), extent };
-        let answer = match self.try_call(from, &request, time_limit).await? {
-            Err(CallError::Failed { .. }) => {
-                let request = Handover::Table { groups: groups.clone(), extent };
-                self.call(from, &request, time_limit).await?
-            }
-            answer => answer.map_err(|error| error.to_string())??,
-        };
-        let (packed, completeness) = match answer {
-            HandoverAnswer::List(packed, completeness) => (packed, completeness),
-            HandoverAnswer::Table(packed) => (packed, Completeness::Partial),
-            HandoverAnswer::Running { .. }
-            | HandoverAnswer::Prepared
-            | HandoverAnswer::Tenures { .. } => return Err("unexpected response".to_owned()),
+        let answer = self.call(from, &request, time_limit).await?;
+        let HandoverAnswer::List(packed, completeness) = answer else {
+            return Err("unexpected response".to_owned());
         };
         Ok(ConnectionList { entries: unpack(packed).await?, completeness })
-    }
-
-    /// An older agent lists groups that it no longer holds only for `ipvs list`, up to 20,000
-    /// lines.
-    async fn legacy_table(&self, from: &NodeName) -> Result<ConnectionList, String> {
-        let listed = self
-            .call(from, &MachineQuery::IpvsState(WantedConnections::All), FULL_LISTING_TIMEOUT)
-            .await?
-            .ipvs_state()?;
-        let entries = listed.connections.iter().filter_map(SyncedConnection::from_listed);
-        Ok(ConnectionList::partial(entries.collect()))
     }
 
     /// Keeps the connections of these groups that can survive a move.
@@ -521,15 +478,6 @@ impl Handovers {
         request: &Q,
         time_limit: Duration,
     ) -> Result<T, String> {
-        self.try_call(node, request, time_limit).await?.map_err(|error| error.to_string())?
-    }
-
-    async fn try_call<Q: Rpc>(
-        &self,
-        node: &NodeName,
-        request: &Q,
-        time_limit: Duration,
-    ) -> Result<Result<Q::Response, CallError>, String> {
         let id =
             self.state().nodes.get(node).map(|record| record.id).ok_or("not a cluster member")?;
         let addr = self.raft.directory().address_of(id).ok_or("address unknown")?;
@@ -541,7 +489,7 @@ impl Handovers {
                 // Attempts from the time of its absence still fill the pool. Gossip may not have
                 // heard it yet.
                 Err(CallError::Connecting { .. }) if left > RETRY_DELAY => sleep(RETRY_DELAY).await,
-                result => return Ok(result),
+                result => return result.map_err(|error| error.to_string())?,
             }
         }
     }

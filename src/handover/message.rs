@@ -7,18 +7,15 @@ use lvs_queries::PackedConnections;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// Agents below level 3 close the connection on this method. Callers then fall back to the older
-/// machine queries or do without, so it works before an upgrade is finished.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Handover {
     /// Answered at once, with [`HandoverAnswer::Running`].
     Ping,
     /// These groups are about to move to the receiver: copy their connections.
     Prepare { from: NodeName, groups: BTreeSet<VipName> },
-    /// The form of [`Self::List`] up to version 0.4.0, whose callers take any answer as complete.
-    Table { groups: BTreeSet<VipName>, extent: Extent },
-    /// Asks which groups the receiver holds or has just released. Version 0.4.0 answers this and
-    /// later requests with an error.
+    /// Keeps the numbers of the later variants.
+    Unused,
+    /// Asks which groups the receiver holds or has just released.
     Tenures,
     /// These connections ended on the sender. Whoever holds their VIP should prompt the peers.
     Stranded(Vec<Ends>),
@@ -39,10 +36,16 @@ pub enum Extent {
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum HandoverAnswer {
-    Running { sends_beacons: bool },
+    Running {
+        sends_beacons: bool,
+    },
     Prepared,
-    Table(PackedConnections),
-    Tenures { held: BTreeSet<VipName>, released: BTreeSet<VipName> },
+    /// Keeps the numbers of the later variants.
+    Unused,
+    Tenures {
+        held: BTreeSet<VipName>,
+        released: BTreeSet<VipName>,
+    },
     List(PackedConnections, Completeness),
 }
 

@@ -75,7 +75,7 @@ impl Stranded {
                 return;
             }
             tokio::join!(self.handovers.report_stranded(remnants.connections()), sleep(GRACE));
-            // The holder may be keepalived or an older agent, which prompts nobody.
+            // The holder may be keepalived, which prompts nobody.
             prompt_paced(&still_away(remnants.sockets()), PromptKind::Ack).await;
             sleep(GRACE).await;
             // An entry with NAT would change the port of its prompt, which then leaves a new entry.
