@@ -3,7 +3,7 @@
 
 ROOT=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 # Clusters of this commit must upgrade node by node. The robustness test mixes it with the new build.
-LAST_RELEASE=613b6ae4
+LAST_RELEASE=d68edf08
 CACHE=${XDG_CACHE_HOME:-$HOME/.cache}/lvs-agent
 
 die() { # STATUS TEXT…
@@ -220,14 +220,15 @@ unit_test_programs() {
 }
 
 # fill_in FILE JSON VERSION: prints a package's script with packaging/lifecycle.sh in the place of
-# #LIFECYCLE#, and with what the program reports in `version --json`.
+# #LIFECYCLE#, and with the versions that the program can replace.
 fill_in() {
-  local formats max_level
-  formats=$(sed -n 's/.*[{,]"formats":{\([^}]*\)}.*/\1/p' <<<"$2" | sed 's/,*"guard_channel":[0-9]*//')
-  [ -n "$formats" ] || die 1 "\`lvs-agent version --json\` does not name its formats"
+  local max_level previous
   max_level=$(sed -n 's/.*[{,]"max_level":\([0-9]*\).*/\1/p' <<<"$2")
+  [ -n "$max_level" ] || die 1 "\`lvs-agent version --json\` does not name its level"
+  previous=$(sed -n 's/^pub const PREVIOUS_RELEASE: &str = "\(.*\)";/\1/p' "$ROOT/src/model/level.rs")
+  # Every release raises the level by one.
   sed -e "/^#LIFECYCLE#$/{r $ROOT/scripts/packaging/lifecycle.sh" -e 'd}' "$1" |
-    sed -e "s|@FORMATS@|$formats|" -e "s|@MAX_LEVEL@|${max_level:-1}|" -e "s|@VERSION@|$3|"
+    sed -e "s|@MIN_LEVEL@|$((max_level - 1))|; s|@MAX_LEVEL@|$max_level|; s|@PREVIOUS_RELEASE@|$previous|; s|@VERSION@|$3|"
 }
 
 write_maintainer_scripts() { # FROM PROGRAM VERSION TO [JSON]

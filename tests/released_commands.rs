@@ -1,4 +1,4 @@
-//! Replays the recorded commands of every release against a mock agent. Each must exit with the
+//! Replays the recorded commands of the previous release against a mock agent. Each must exit with the
 //! same code and print at least the same JSON.
 
 #[path = "../cluster-tests/tests/releases/fixtures.rs"]
@@ -6,9 +6,10 @@
 mod fixtures;
 
 use fixtures::{
-    Exchange, Recording, assert_none, content_length, losses, recordings, releases, text, unpack,
+    Exchange, Recording, assert_none, content_length, losses, previous_release, recordings, text,
+    unpack,
 };
-use serde_json::{Value, json};
+use serde_json::Value;
 use std::{
     fs,
     io::{self, BufRead, BufReader, Read, Write},
@@ -103,38 +104,6 @@ fn is_same_type(recorded: &Value, current: &Value) -> bool {
     recorded.is_null() || current.is_null() || discriminant(recorded) == discriminant(current)
 }
 
-/// Corrects what 0.2.0 got wrong: `explain` rated these objects `ok`, or left out their problems,
-/// although the recorded cluster has warnings that bear on them.
-fn correct(args: &[&str], recorded: &mut Value) {
-    let explanation = |name: &str| args == ["explain", name, "--json"];
-    let is_rated = explanation("d2") || explanation("web");
-    let is_listed = explanation("http") || explanation("web");
-    let Some(found) = recorded.pointer_mut("/0/0/explanation") else { return };
-    if is_rated && found["health"] == "ok" {
-        found["health"] = "warning".into();
-    }
-    let lacks_problems =
-        |entries: &&mut Vec<Value>| entries.iter().all(|of| of["label"] != "problems");
-    if let Some(entries) =
-        found["entries"].as_array_mut().filter(|_| is_listed).filter(lacks_problems)
-    {
-        entries.push(json!({ "label": "problems" }));
-    }
-}
-
-/// Removes the kinds of warning that 0.4.0 added, for settings that the recorded files have,
-/// unless the release printed them too.
-fn remove_later_warnings(current: &mut Value, recorded: &Value) {
-    let later = ["threshold-counts-closed", "slow-start-floods"];
-    let is_later = |found: &Value| later.iter().any(|kind| found["warning"] == *kind);
-    if recorded[0]["warnings"].as_array().is_some_and(|warnings| warnings.iter().any(is_later)) {
-        return;
-    }
-    if let Some(warnings) = current.pointer_mut("/0/warnings").and_then(Value::as_array_mut) {
-        warnings.retain(|found| !is_later(found));
-    }
-}
-
 fn problems(dir: &Path, recording: &Recording, others: &[Recording]) -> Vec<String> {
     let Some(args) = recording.command["args"].as_array() else { return Vec::new() };
     let args: Vec<&str> = args.iter().filter_map(Value::as_str).collect();
@@ -164,10 +133,8 @@ fn problems(dir: &Path, recording: &Recording, others: &[Recording]) -> Vec<Stri
             .map_while(Result::ok)
             .collect()
     };
-    let mut recorded = documents(recording.command["stdout"].as_str().expect("a text").as_bytes());
-    correct(&args, &mut recorded);
-    let mut current = documents(&output.stdout);
-    remove_later_warnings(&mut current, &recorded);
+    let recorded = documents(recording.command["stdout"].as_str().expect("a text").as_bytes());
+    let current = documents(&output.stdout);
     losses(
         &format!("{line}: "),
         &recorded,
@@ -187,14 +154,13 @@ fn lift_check_timeout(file: &Path) {
 
 #[test]
 fn commands_keep_their_exit_codes_and_json() {
-    for release in releases() {
-        let dir = std::env::temp_dir().join(format!("lvs-agent-replay-{}", std::process::id()));
-        fs::create_dir(&dir).unwrap();
-        unpack(&release.join("config"), &dir);
-        lift_check_timeout(&dir.join("check.toml"));
-        let all = recordings(&release);
-        let found = all.iter().flat_map(|recording| problems(&dir, recording, &all)).collect();
-        fs::remove_dir_all(&dir).unwrap();
-        assert_none(&release, found);
-    }
+    let release = previous_release();
+    let dir = std::env::temp_dir().join(format!("lvs-agent-replay-{}", std::process::id()));
+    fs::create_dir(&dir).unwrap();
+    unpack(&release.join("config"), &dir);
+    lift_check_timeout(&dir.join("check.toml"));
+    let all = recordings(&release);
+    let found = all.iter().flat_map(|recording| problems(&dir, recording, &all)).collect();
+    fs::remove_dir_all(&dir).unwrap();
+    assert_none(&release, found);
 }

@@ -17,7 +17,6 @@ mod tls;
 mod vrrp;
 
 use lvs_model::codec;
-pub use sample::parse_at;
 use serde::{Serialize, de::DeserializeOwned};
 
 /// A parser's result. A violated invariant panics instead.

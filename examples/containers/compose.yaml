@@ -2,7 +2,7 @@
 # docs/containers.md.
 services:
   lvs-agent:
-    image: localhost/lvs-agent:0.6.0
+    image: localhost/lvs-agent:0.7.0
     pull_policy: never
     container_name: lvs-agent
     restart: unless-stopped

@@ -26,7 +26,7 @@ receivers:
         max_alerts: 4
 
 # The alert rules already leave out the conditions that the agent marks as covered. These rules cover
-# what only Prometheus sees, and agents before version 0.3.0.
+# what only Prometheus sees.
 inhibit_rules:
   - source_matchers: [alertname="LvsAllDirectorsDown"]
     target_matchers: [alertname=~"Lvs.+", alertname!="LvsAllDirectorsDown"]

@@ -3,8 +3,7 @@
 # It must have no percent sign, which rpmbuild would expand.
 # shellcheck shell=sh
 
-max_level='@MAX_LEVEL@'
-level_1_formats='@FORMATS@'
+min_level='@MIN_LEVEL@' max_level='@MAX_LEVEL@' previous_release='@PREVIOUS_RELEASE@'
 manual='See docs/upgrade.md, installed as /usr/share/doc/lvs-agent/upgrade.md.'
 
 # Fails if this version cannot replace the running agent. Call it before anything is unpacked, also
@@ -13,9 +12,12 @@ check_compatible() {
   [ -z "${LVS_AGENT_ALLOW_INCOMPATIBLE:-}" ] || return 0
   running=$(running_agent) || return 0
 
+  # Only the members of a cluster have this field. Any other agent can simply be replaced.
+  status=$(lvs-agent status --json 2>/dev/null | grep '"voter_why"') || status=
   level=$(echo "$running" | sed -n 's/.*"agent_level":\([0-9][0-9]*\).*/\1/p')
-  if [ -n "$level" ]; then
-    [ "$level" -gt "$max_level" ] || return 0
+  [ -n "$level$status" ] || return 0
+
+  if [ "${level:=1}" -gt "$max_level" ]; then
     cat >&2 <<TEXT
 lvs-agent @VERSION@ cannot work together with this node's cluster, so nothing was changed.
 The cluster is at level $level, and this version supports levels up to $max_level. A finished upgrade cannot be undone:
@@ -25,15 +27,18 @@ TEXT
     return 1
   fi
 
-  # Agents of 0.1.0 report no level. The guard channel is local to a node, so it may differ.
-  formats=$(echo "$running" | sed -n 's/.*"agent_formats":{\([^}]*\)}.*/\1/p' | sed 's/,*"guard_channel":[0-9]*//')
-  [ "$formats" != "$level_1_formats" ] || return 0
-  members=$(lvs-agent status --json 2>/dev/null | grep -o '"voter_why"' | wc -l)
-  [ "$members" -gt 1 ] || return 0
+  oldest=$(echo "$running $status ,\"version\":\"$previous_release" | grep -oE '[{,]"(agent|version)":"[0-9.]+' | sed 's/.*"//' | sort -V | sed -n 1p)
+  if [ "$oldest" != "$previous_release" ]; then
+    obstacle="a member runs $oldest"
+  elif [ "$level" -lt "$min_level" ]; then
+    obstacle="the cluster is still at level $level"
+  else
+    return 0
+  fi
   cat >&2 <<TEXT
-lvs-agent @VERSION@ cannot work together with the running agents of this cluster, so nothing was changed.
-Stop all agents first (\`systemctl stop lvs-agent\` on every node), install this version on every node, then start them.
-Each converts its state when it starts. The cluster serves nothing in between.
+lvs-agent @VERSION@ upgrades a running cluster only from $previous_release, but $obstacle, so nothing was changed.
+To keep serving, install $previous_release on every node and run \`lvs-agent upgrade finish\` first.
+Or stop all agents (\`systemctl stop lvs-agent\` on every node), install this version everywhere and start them again.
 $manual
 TEXT
   return 1

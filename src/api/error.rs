@@ -3,9 +3,8 @@
 use futures_util::future::BoxFuture;
 use lvs_base::errors::with_sources;
 use lvs_model::{
-    Level,
     config::{Problems, cluster::EditError},
-    state::{CommandRefusal, HISTORY_LEVEL, RevisionError, StandingRefusal},
+    state::{CommandRefusal, RevisionError, StandingRefusal},
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -119,15 +118,5 @@ impl From<RevisionError> for AdminError {
             | RevisionError::Skipped(_) => Self::Invalid(error.to_string()),
             RevisionError::Unreadable(..) => Self::Internal(with_sources(&error)),
         }
-    }
-}
-
-impl AdminError {
-    /// The refusal of a `feature` that needs the revision history, in a cluster of `level`.
-    pub fn needs_history(feature: &str, level: Level) -> Self {
-        Self::Refused(format!(
-            "{feature} needs cluster level {HISTORY_LEVEL}, and the cluster is at level {level}: \
-             upgrade every node, then run `lvs-agent upgrade finish`"
-        ))
     }
 }

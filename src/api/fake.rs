@@ -231,7 +231,7 @@ impl RulesAdmin for Fake {
     ) -> AdminFuture<'_, ApplyResponse> {
         Box::pin(async move {
             let (_, before) = self.rules().await?;
-            let after = edit.apply(&before, Level::MAX)?;
+            let after = edit.apply(&before)?;
             let ApplyOutcome { revision, changed, confirm_within_s } =
                 self.revise(&after, base, change)?;
             Ok(ApplyResponse {
@@ -485,7 +485,7 @@ impl MembersAdmin for Fake {
         Box::pin(async move {
             self.require_cluster()?;
             let mut response =
-                LabelResponse { changed: false, labels: Default::default(), revision: None };
+                LabelResponse { changed: false, labels: Default::default(), revision: 1 };
             for name in request.nodes {
                 let at = self.member(&name)?;
                 let mut status = self.status.lock().unwrap();

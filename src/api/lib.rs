@@ -20,7 +20,6 @@ mod access;
 mod change;
 mod client;
 mod connection_limit;
-mod defaults;
 pub mod describe;
 mod endpoints;
 mod error;

@@ -39,7 +39,7 @@ pub(super) use matrix::matrix;
 pub(super) use notify::{ReceiverTest, receiver_tests};
 pub(super) use plan::{applied, deadline, notes, plan, warnings};
 pub(super) use security::{
-    barred, cluster_created, director_gone, identities, identity, nodes, replaces_ca, token, tokens,
+    barred, cluster_created, director_gone, has_ca_key, identities, identity, nodes, token, tokens,
 };
 pub(super) use status::{StatusView, status};
 pub(super) use switchover::moves;

@@ -37,12 +37,12 @@ mod timing;
 pub(crate) mod types;
 mod view;
 mod view_task;
-mod voter_lookup_task;
 mod voters;
 mod wire;
 
 pub use dispute::Ruling;
 pub use fault::{RaftFault, RaftStartError};
+pub use io::disk::migration::BACKUP_BEFORE_FINISH;
 pub use io::{
     discarded::Discarded,
     disk::format_at as log_format_at,

@@ -26,7 +26,7 @@ const HANDOVER: Duration = Duration::from_secs(4);
 /// A standby remembers for this long a message that no ledger has confirmed.
 const STANDBY_MEMORY: Duration = Duration::from_secs(3600);
 
-/// The alarm state that a polled node sends with its events. Earlier releases send none.
+/// The alarm state that a polled node sends with its events.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct AlarmReport {
     pub seen: SeenAlarms,

@@ -4,12 +4,9 @@
 //! it is reachable, and the others track its progress. If it fails, the first of them by name
 //! resumes from there. A receiver with `every_node` has a different key on each node.
 //! Directors never learn of other members' progress, so those members yield to them.
-//!
-//! Earlier releases identify a webhook by its URL and do not recognise the digest that later ones
-//! send instead. Such a node always sends, so upgraded nodes leave the sending to it.
 
 use super::{merge::MERGE_WINDOW_MS, seen::SeenEvents};
-use lvs_model::{Event, NodeName, public_key};
+use lvs_model::{Event, NodeName};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -43,8 +40,6 @@ pub struct Notifier {
 enum PeerRole {
     Standby,
     Sender,
-    /// It runs an earlier release, and sends regardless of this node.
-    Unaware,
 }
 
 impl Notifier {
@@ -88,17 +83,11 @@ impl Notifier {
         let was_sending = self.is_sending;
         let mut furthest = 0;
         for (node, progress_by_receiver) in reported.iter().filter(|(node, _)| **node != self.me) {
-            match progress_by_receiver
-                .iter()
-                .find(|(key, _)| public_key((*key).clone()) == self.key)
-            {
-                Some((key, Progress { done_unix_ms, tells })) => {
+            match progress_by_receiver.get(&self.key) {
+                Some(Progress { done_unix_ms, tells }) => {
                     furthest = furthest.max(*done_unix_ms);
-                    let aware = if *tells { PeerRole::Sender } else { PeerRole::Standby };
-                    self.others.insert(
-                        node.clone(),
-                        if *key == self.key { aware } else { PeerRole::Unaware },
-                    );
+                    let role = if *tells { PeerRole::Sender } else { PeerRole::Standby };
+                    self.others.insert(node.clone(), role);
                 }
                 None => drop(self.others.remove(node)),
             }
@@ -106,7 +95,6 @@ impl Notifier {
         // A reachable node that did not respond this time keeps its role.
         let mut rivals = self.others.iter().filter(|(node, _)| live.contains(*node));
         self.is_sending = !rivals.any(|(node, peer)| match peer {
-            PeerRole::Unaware => true,
             // After a partition, both nodes may be senders. A director wins, then the first name.
             PeerRole::Sender => {
                 !was_sending || (!is_director(node), node) < (!is_director(&self.me), &self.me)
@@ -213,17 +201,6 @@ mod tests {
             d2.due(&[event(12)], &reported(&[("d1", Some((11, true)))]), &both, |_| true),
             []
         );
-    }
-
-    #[test]
-    fn upgraded_node_yields_to_an_old_one_and_continues_after_it() {
-        let url = "url true h 443 /TOKEN".to_owned();
-        let mut d1 = Notifier::new(name("d1"), public_key(url.clone()), 10);
-        let old =
-            [(name("d2"), [(url, Progress { done_unix_ms: 11, tells: false })].into())].into();
-        let events = [event(11), event(12)];
-        assert_eq!(d1.due(&events, &old, &live(&["d1", "d2"]), |_| true), []);
-        assert_eq!(d1.due(&events, &reported(&[]), &live(&["d1"]), |_| true), [event(12)]);
     }
 
     #[test]

@@ -6,8 +6,8 @@
 use crate::{AlarmReport, EventHistory, ProgressByReceiver, notifier::Progress};
 use lvs_base::{allowance::Allowance, clock::BootInstant, text::characters::is_unsafe};
 use lvs_model::{
-    Event, EventKind, NodeName, NotifyTarget, public_key, short_digest,
-    state::{ClusterState, TRUST_LEVEL, Target},
+    Event, EventKind, NodeName, NotifyTarget, short_digest,
+    state::{ClusterState, Target},
 };
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -78,9 +78,6 @@ impl Poller<'_> {
         event.node == *node
             && match event.kind {
                 EventKind::DriftPutBack => event.subject == node.as_str(),
-                EventKind::LeaderElected => {
-                    self.state.level < TRUST_LEVEL && event.subject == node.as_str()
-                }
                 EventKind::ServerMaintained => {
                     is_override(event) && self.runs(node, &event.subject) == Some(true)
                 }
@@ -139,11 +136,9 @@ impl Poller<'_> {
     pub fn check_senders(&self, poll: &mut Poll, target: &NotifyTarget) {
         let key = target.key(self.me);
         for (node, progress) in poll.progress.iter_mut().filter(|(node, _)| *node != self.me) {
-            let has_receiver = self.trusts(node)
-                || self.state.level < TRUST_LEVEL
-                || progress.contains_key(&proof(target, node).0);
+            let has_receiver = self.trusts(node) || progress.contains_key(&proof(target, node).0);
             if target.every_node || !has_receiver {
-                progress.retain(|claimed, _| public_key(claimed.clone()) != key);
+                progress.remove(&key);
                 poll.alarms.entry(node.clone()).or_default().ledgers.remove(&key);
             }
         }

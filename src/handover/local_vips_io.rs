@@ -29,7 +29,6 @@ pub struct MoveVip {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct VipMoved {
     /// The time during which no director had the VIP, if it was measured.
-    #[serde(rename = "nobody_had_it")]
     pub gap: Option<Duration>,
 }
 

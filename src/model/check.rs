@@ -272,8 +272,7 @@ pub struct Check {
     /// Minimum number of non-director members that observe each server.
     #[serde(default)]
     pub witnesses: u8,
-    /// `timeout` or `retry` exceeds `interval`. It is stored so that such a check needs level 3:
-    /// earlier releases would refuse their own export of it.
+    /// `timeout` or `retry` exceeds `interval`. It is part of the stored format.
     #[serde(default, skip_serializing_if = "is_default")]
     pub outlasts_interval: bool,
     /// The check tells which server has a role, such as a database's primary. A server that fails it

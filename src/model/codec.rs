@@ -34,9 +34,9 @@ pub enum CodecError {
     TrailingBytes(usize),
 }
 
-/// Encodes `value` at level 1, which every build can read, in at most `limit` bytes.
+/// Encodes a message in at most `limit` bytes. Messages keep the layout of level 1.
 pub fn encode<T: Serialize>(value: &T, limit: usize) -> Result<Vec<u8>, CodecError> {
-    encode_with_schema(value, &Schema::for_messages(), limit)
+    encode_at(value, Level::FIRST, limit)
 }
 
 /// Encodes `value` for builds of `level`, in at most `limit` bytes.
@@ -45,16 +45,8 @@ pub fn encode_at<T: Serialize>(
     level: Level,
     limit: usize,
 ) -> Result<Vec<u8>, CodecError> {
-    encode_with_schema(value, &Schema::at(level), limit)
-}
-
-fn encode_with_schema<T: Serialize>(
-    value: &T,
-    schema: &Schema,
-    limit: usize,
-) -> Result<Vec<u8>, CodecError> {
     let mut bytes = Vec::new();
-    write_with_schema(value, schema, &mut bytes)?;
+    write_at(value, level, &mut bytes)?;
     if bytes.len() > limit {
         return Err(CodecError::TooLong { bytes: bytes.len(), limit });
     }
@@ -65,16 +57,9 @@ fn encode_with_schema<T: Serialize>(
 pub fn write_at<T: Serialize>(
     value: &T,
     level: Level,
-    out: &mut dyn io::Write,
-) -> Result<(), CodecError> {
-    write_with_schema(value, &Schema::at(level), out)
-}
-
-fn write_with_schema<T: Serialize>(
-    value: &T,
-    schema: &Schema,
     mut out: &mut dyn io::Write,
 ) -> Result<(), CodecError> {
+    let schema = &Schema::at(level);
     let written = bincode::serde::encode_into_std_write(
         Writer(value, schema),
         &mut out,

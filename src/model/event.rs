@@ -108,12 +108,6 @@ impl EventKind {
         matches!(self, Self::WarningRaised | Self::WarningCleared)
     }
 
-    /// True if every release knows this kind. Later kinds are sent to other nodes only by name, in
-    /// JSON.
-    pub fn is_in_first_level(self) -> bool {
-        self <= Self::LeaderElected
-    }
-
     pub fn is_server_event(self) -> bool {
         self.family() == "server"
     }

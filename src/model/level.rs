@@ -4,21 +4,28 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
+/// The only older release that can share a cluster with this one.
+pub const PREVIOUS_RELEASE: &str = "0.6.0";
+
 /// Selects the formats and features that a cluster uses.
 ///
-/// A build supports every level up to [`Level::MAX`] and writes only what the cluster's level
-/// allows, so builds can be mixed. `lvs-agent upgrade finish` raises the level; nothing lowers it.
+/// Every release raises the level. A build runs clusters from [`Level::MIN`] to [`Level::MAX`], and
+/// writes only what the cluster's level allows, so it can be mixed with the previous release. It
+/// reads stored data of every level. `lvs-agent upgrade finish` raises the level; nothing lowers it.
 #[derive(
     Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize, JsonSchema,
 )]
 pub struct Level(pub u16);
 
 impl Level {
-    /// The formats of version 0.1.0 (commit 0badd444), byte for byte.
+    /// The level at which every log begins. Messages between nodes keep its layout.
     pub const FIRST: Level = Level(1);
-    /// The highest level that this build supports.
-    pub const MAX: Level = Level(6);
+    /// The level of [`PREVIOUS_RELEASE`]. A leader raises an older state to it before any change.
+    pub const MIN: Level = Level(Self::MAX.0 - 1);
+    /// The level of this release.
+    pub const MAX: Level = Level(7);
 
+    /// True if this build can read data of this level.
     pub fn is_supported(self) -> bool {
         (Self::FIRST..=Self::MAX).contains(&self)
     }

@@ -21,7 +21,7 @@ mod write;
 #[cfg(feature = "testing")]
 pub use layout::{layout_seen, level_of};
 
-use crate::{Level, name::WITH_CAPITALS};
+use crate::Level;
 use std::{array, cell::Cell, sync::LazyLock};
 
 pub(super) use read::Reader;
@@ -94,9 +94,6 @@ const ADDITIONS: &[Addition] = &[
     added(6, &["ProcessCheck"], "NameWithUser", "[service.check] user of a process"),
     added(6, &["RealServer"], "backup", "[[service.server]] backup"),
 ];
-
-/// Older builds cannot decode a name with capital letters, wherever it occurs.
-const CAPITALS: Addition = added(3, &[], WITH_CAPITALS, "a name with capital letters");
 
 /// A field or variant that older builds do not know.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -171,26 +168,13 @@ impl Container {
 pub(super) struct Schema {
     pub(super) level: Level,
     additions: &'static AdditionIndex,
-    allows_capitals: bool,
     /// Set when a value is refused, since serde's errors carry only text.
     refused: Cell<Option<Addition>>,
 }
 
 impl Schema {
     pub(super) fn at(level: Level) -> Self {
-        Self {
-            level,
-            additions: &INDEX,
-            allows_capitals: level >= CAPITALS.level,
-            refused: Cell::new(None),
-        }
-    }
-
-    /// The schema for messages, which use the layout of level 1. Capitals are allowed because names
-    /// come from the replicated state, which contains capitals only once every node can decode
-    /// them.
-    pub(super) fn for_messages() -> Self {
-        Self { allows_capitals: true, ..Self::at(Level::FIRST) }
+        Self { level, additions: &INDEX, refused: Cell::new(None) }
     }
 
     /// The addition for which a value was refused, if that was the reason.
@@ -207,15 +191,6 @@ impl Schema {
         match self.find(container, name) {
             Some(added) if added.level > self.level => Err(self.refuse(added)),
             added => Ok(added.is_some()),
-        }
-    }
-
-    /// Checks that a newtype struct with this serde name may be written.
-    fn allow_newtype(&self, name: &str) -> Result<(), String> {
-        if self.allows_capitals || name != CAPITALS.name {
-            Ok(())
-        } else {
-            Err(self.refuse(CAPITALS))
         }
     }
 

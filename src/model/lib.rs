@@ -81,7 +81,7 @@ pub use ipvs::{ConnectionSync, IpvsSettings, IpvsValues};
 pub use key::{Access, Fingerprint, KeyId, PublicKey, Secret, TokenId};
 pub use labels::{Labels, MAX_LABELS, describe_labels};
 pub use lease_membership::{LeaseMembership, MembershipId};
-pub use level::{Level, is_default};
+pub use level::{Level, PREVIOUS_RELEASE, is_default};
 pub use listener::{Listener, PortRange, Ports, Protocol};
 pub use mac::Mac;
 pub use maintenance::{Claim, Halt, Maintenance, MaintenanceChange, ServerSelector, Since};

@@ -1,7 +1,7 @@
 //! Administrative overrides of real servers: drained, disabled or reweighted.
 
 use super::{
-    name::{self, BadName, NodeName, ServerName, ServiceName},
+    name::{BadName, NodeName, ServerName, ServiceName},
     server::Weight,
 };
 use crate::level::is_default;
@@ -148,7 +148,6 @@ fn set_if_changed<T: PartialEq>(current: &mut Option<Since<T>>, value: T, unix_s
 
 /// Selects real servers: `web1`, `10.0.0.21` or `10.0.0.21:80` in every service, `http/web1` in
 /// one.
-// Earlier releases cannot decode one with a port, so those must stay out of the Raft log.
 #[derive(Clone, PartialEq, Eq, Debug, Deserialize, JsonSchema)]
 #[serde(try_from = "String")]
 #[schemars(into = "String")]
@@ -250,15 +249,7 @@ impl TryFrom<String> for ServerSelector {
 
 impl Serialize for ServerSelector {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let names = [
-            self.service.as_ref().map(ServiceName::as_str),
-            self.server.name.as_ref().map(ServerName::as_str),
-        ];
-        name::serialize(
-            &self.to_string(),
-            names.into_iter().flatten().any(name::has_capitals),
-            serializer,
-        )
+        serializer.collect_str(self)
     }
 }
 
@@ -311,7 +302,6 @@ mod tests {
             let selector: ServerSelector = text.parse().unwrap();
             assert_eq!(selector.matches_at(&http, &r1, at.parse().unwrap()), expected, "{text}");
         }
-        // Earlier releases read only this form.
         assert_eq!("[fd00::21]".parse::<ServerSelector>().unwrap().to_string(), "fd00::21");
         for invalid in ["10.0.0.21:", "10.0.0.21:65536", "r1:80", "[r1]", "[10.0.0.21]"] {
             assert!(invalid.parse::<ServerSelector>().is_err(), "{invalid}");

@@ -24,24 +24,7 @@ impl BadName {
     }
 }
 
-/// The serde name under which a name with capitals is serialised. It adds no bytes, and lets the
-/// codec refuse such a name for nodes that cannot decode it.
-pub const WITH_CAPITALS: &str = "NameWithCapitals";
-
-/// Serialises a string that contains names.
-pub(super) fn serialize<S: Serializer>(
-    text: &str,
-    has_capitals: bool,
-    serializer: S,
-) -> Result<S::Ok, S::Error> {
-    if has_capitals {
-        serializer.serialize_newtype_struct(WITH_CAPITALS, text)
-    } else {
-        serializer.serialize_str(text)
-    }
-}
-
-pub(super) fn has_capitals(text: &str) -> bool {
+fn has_capitals(text: &str) -> bool {
     text.bytes().any(|byte| byte.is_ascii_uppercase())
 }
 
@@ -117,7 +100,7 @@ macro_rules! name {
 
         impl Serialize for $type {
             fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-                serialize(&self.0, has_capitals(&self.0), serializer)
+                serializer.serialize_str(&self.0)
             }
         }
 

@@ -39,7 +39,7 @@ impl NotifyTarget {
     }
 }
 
-/// Replaces a key that spells out a URL by its digest. Earlier releases store and send such keys.
+/// Replaces a key that spells out a URL by its digest. Old files have such keys.
 pub fn public_key(key: String) -> String {
     if key.starts_with("url ") { format!("webhook {}", short_digest(&key)) } else { key }
 }

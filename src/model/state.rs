@@ -31,12 +31,12 @@ mod warning;
 
 pub use changed_keys::KeyChange;
 pub use cluster_state::{ClusterState, MAX_MEMBERS, NodeMaintenance, RemovedServer};
-pub use command::{Command, CommandRefusal, Guarded, Joining, SAFETY_LEVEL, VerdictChange};
+pub use command::{Command, CommandRefusal, Guarded, Joining, VerdictChange};
 pub use diff::{Difference, diff};
 pub use draining::{Draining, DrainingServer, MAX_DRAIN};
 pub use edit::RulesEdit;
 pub use history::{EventBaseline, Origin};
-pub use label_changes::{LABEL_HISTORY_LEVEL, LabelChanges};
+pub use label_changes::LabelChanges;
 pub use removals::removals;
 pub use revisions::{
     ChangeNote, ChangeSource, HISTORY_LEVEL, MAX_REVISIONS, Revise, Revision, RevisionError,
@@ -45,7 +45,7 @@ pub use revisions::{
 pub use rule_set::{RuleSet, Target};
 pub use security::{Barred, MAX_BARRED, Security, SecurityChange, SecurityRefusal};
 pub use standing::{RevisionStanding, StandingRefusal};
-pub use trust::{ENROL_LEVEL, TRUST_LEVEL};
+pub use trust::TRUST_LEVEL;
 pub use undone_edits::undone_edits;
-pub use verdicts::{FAILURE_KIND_LEVEL, FailureKind, Verdict, VerdictReason, Verdicts};
+pub use verdicts::{FailureKind, Verdict, VerdictReason, Verdicts};
 pub use warning::{MAX_EXAMINED, MissingInterface, Warning, join_abbreviated};

@@ -107,7 +107,7 @@ pub struct TrackReport {
     /// It is passing, but got a wrong or late response in the last few seconds.
     #[serde(default, skip_serializing_if = "is_default")]
     pub unsteady: bool,
-    /// Absent without a result, for a role, and from releases up to 0.4.0.
+    /// Absent without a result, and for a role.
     #[serde(default, skip_serializing_if = "is_default")]
     pub last_test: Option<TrackTest>,
 }

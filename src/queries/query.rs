@@ -17,7 +17,7 @@ pub enum MachineQuery {
     Verify,
     /// Lists the IPVS services and servers.
     Ipvs,
-    /// Lists the recorded events.
+    /// The previous release sends this as a ping. The response has no events.
     Events(EventQuery),
     /// Lists the IPVS connections to the VIPs that it holds.
     Connections,
@@ -25,15 +25,15 @@ pub enum MachineQuery {
     OpenConnections,
     /// Lists the IPVS state other than services.
     IpvsState(WantedConnections),
-    /// The same as `Events`, including the kinds that level 1 lacks. Needs level 3.
+    /// Lists the recorded events.
     EventsAsJson(EventQuery),
-    /// Lists its settings that could make a service fail. Older releases do not understand it.
+    /// Lists its settings that could make a service fail.
     Causes,
-    /// Probes its services through their VIPs. Older releases do not understand it.
+    /// Probes its services through their VIPs.
     Probes,
-    /// Tests the ports that clients reach on each server. Older releases do not understand it.
+    /// Tests the ports that clients reach on each server.
     ServerProbes,
-    /// Asks whether `lvs-agent restart` runs on it. Older releases do not understand it.
+    /// Asks whether `lvs-agent restart` runs on it.
     Restarting,
 }
 
@@ -62,14 +62,14 @@ pub enum MachineResponse {
     Examined(Examined),
     /// `None` if IPVS is not loaded.
     Ipvs(Option<Listing>),
-    /// The events in time order, and the node's notification progress.
     Events(Vec<Event>, ProgressByReceiver),
     /// The long-lived connections.
     Connections(PackedConnections),
     /// Counts with samples.
     OpenConnections(BTreeMap<VipName, OpenConnections>),
     IpvsState(IpvsState),
-    /// The same as `Events`, with each event as JSON, followed by the node's alarm report.
+    /// The events as JSON, in time order and followed by the node's alarm report; and the node's
+    /// notification progress.
     EventsAsJson(Vec<String>, ProgressByReceiver),
     Causes(Causes),
     /// For each service that it could probe: passed, or the failure.
@@ -103,7 +103,6 @@ impl MachineResponse {
 
     pub fn events(self) -> Result<(Vec<Event>, ProgressByReceiver), String> {
         match self {
-            Self::Events(events, handed_over) => Ok((events, handed_over)),
             // Skips the kinds of later releases.
             Self::EventsAsJson(events, handed_over) => Ok((
                 events.iter().filter_map(|json| serde_json::from_str(json).ok()).collect(),

@@ -94,21 +94,13 @@ impl Machine {
                 examined.findings.extend(tables);
                 Ok(MachineResponse::Examined(examined))
             }
-            MachineQuery::Events(call) => {
-                let known = self
-                    .events
-                    .since(call)
-                    .into_iter()
-                    .filter(|event| event.kind.is_in_first_level());
-                Ok(MachineResponse::Events(known.collect(), self.handed_over.borrow().clone()))
-            }
+            MachineQuery::Events(_) => Ok(MachineResponse::Events(Vec::new(), Default::default())),
             MachineQuery::EventsAsJson(call) => {
                 let json = self
                     .events
                     .since(call)
                     .into_iter()
                     .filter_map(|event| serde_json::to_string(&event).ok())
-                    // Earlier releases skip this last entry, as they do an unknown kind.
                     .chain(serde_json::to_string(&self.events.alarm_report()).ok());
                 Ok(MachineResponse::EventsAsJson(json.collect(), self.handed_over.borrow().clone()))
             }

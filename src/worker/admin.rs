@@ -249,7 +249,7 @@ impl RulesAdmin for Agent {
     ) -> AdminFuture<'_, ApplyOutcome> {
         Box::pin(async move {
             revise::revise(&*self.director()?, &change, base, |state| {
-                Ok(state.complete(rules.clone()))
+                Ok(state.with_members(rules.clone()))
             })
             .await
         })
@@ -456,6 +456,7 @@ impl LifecycleAdmin for Agent {
                 )));
             }
             if changed {
+                backup::keep_before_finish(&member).await?;
                 member.change(Command::RaiseLevel(level)).await?;
                 tracing::info!(%level, "administrator finished the upgrade");
             }

@@ -411,10 +411,10 @@ impl Worker {
 }
 
 /// A guard of another version does not report its supported levels, so it pins the node to the
-/// first.
+/// level of the previous release.
 fn build_info(guard_version: &str) -> BuildInfo {
     let old_guard = (guard_version != build_info::version()).then(|| guard_version.to_owned());
-    let max_level = if old_guard.is_some() { Level::FIRST } else { Level::MAX };
+    let max_level = if old_guard.is_some() { Level::MIN } else { Level::MAX };
     BuildInfo {
         commit: build_info::commit().map(str::to_owned),
         max_level,

@@ -10,8 +10,8 @@ use lvs_cluster::{
     raft::{
         AppliedEntry, Proposed, RaftMember,
         testing::{
-            AppendResponse, GetVoters, MAX_ENTRY_BYTES, MAX_SNAPSHOT_BYTES, PackedCommand, Propose,
-            RaftLogEntry, RaftRequest, RaftResponse, TypeConfig, Vote, Voters, Wire, Wired, record,
+            AppendResponse, MAX_ENTRY_BYTES, MAX_SNAPSHOT_BYTES, PackedCommand, Propose,
+            RaftLogEntry, RaftRequest, RaftResponse, TypeConfig, Vote, Wire, Wired, record,
             state_machine,
         },
     },
@@ -206,7 +206,6 @@ fn request_frames(entries: &[RaftLogEntry]) -> Vec<Vec<u8>> {
     request_frames.push(request_frame(&join()));
     request_frames.push(request_frame(&CertifyRequest { csr: vec![0x30, 3, 2, 1, 0] }));
     request_frames.push(request_frame(&FetchAuthorityKey(Fingerprint([1; 32]))));
-    request_frames.push(request_frame(&GetVoters));
     request_frames.push(request_frame(&BulkRequest { session: 7, body: vec![0x53, 0xb0, 0, 3] }));
     request_frames
 }
@@ -301,12 +300,7 @@ fn joined() -> Vec<Vec<u8>> {
 }
 
 fn replies() -> Vec<Vec<u8>> {
-    let voters = Voters {
-        voters: [NodeId(1), NodeId(2)].into(),
-        directors: [(NodeId(1), sample::addr(11))].into(),
-    };
     let replies = [
-        RpcResponse::encode::<GetVoters>(&voters),
         RpcResponse::encode::<BulkRequest>(&()),
         RpcResponse::Refused(HelloRefusal::WrongNode { theirs: NodeId(9) }),
         RpcResponse::Failed("it went wrong".to_owned()),

@@ -1,10 +1,11 @@
 //! Sample values with every field populated, used as fuzzing seeds.
 
+use lvs_model::state::fixture::without_failure_policies;
 use lvs_model::{
-    Access, Fingerprint, IdentityName, KeyId, LeaseMembership, Level, MaintenanceChange,
-    MembershipId, NodeId, NodeRecord, PublicKey, Role, Roles, Secret, ServerSelector,
-    TimingProfile, TokenId, Weight,
-    config::{Budget, Files, Problems, cluster},
+    Access, Fingerprint, IdentityName, KeyId, LeaseMembership, MaintenanceChange, MembershipId,
+    NodeId, NodeRecord, PublicKey, Role, Roles, Secret, ServerSelector, TimingProfile, TokenId,
+    Weight,
+    config::cluster,
     state::{
         ClusterState, Command, Joining, RuleSet, SecurityChange, Target, Verdict, VerdictChange,
         security::{Founding, KeyRing, RemoteIdentity, Token, TokenUse},
@@ -82,17 +83,8 @@ pub fn roles() -> Roles {
     Roles::new([Role::Director, Role::RealServer]).expect("two roles")
 }
 
-/// A file as a cluster at `level` reads it. Some defaults depend on that.
-///
-/// # Errors
-/// If the file is invalid.
-pub fn parse_at(level: Level, text: &str) -> Result<RuleSet, Problems> {
-    let files = Files::new(("cluster.toml".to_owned(), text.to_owned()), []);
-    cluster::parse_files_within(&files, true, Budget { level, ..Budget::FULL })
-}
-
 pub fn rules() -> RuleSet {
-    parse_at(Level::FIRST, CLUSTER_FILE).expect("the sample is valid")
+    without_failure_policies(cluster::parse("sample", CLUSTER_FILE).expect("the sample is valid"))
 }
 
 pub fn target() -> Target {

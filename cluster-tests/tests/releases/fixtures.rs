@@ -13,6 +13,14 @@ pub fn releases() -> Vec<PathBuf> {
     releases
 }
 
+/// The only release that runs beside this build, and so the only one with a recorded interface.
+pub fn previous_release() -> PathBuf {
+    let mut found = releases();
+    found.retain(|release| release.join("interface.tsv").exists());
+    let [release] = &found[..] else { panic!("one release must have an interface: {found:?}") };
+    release.clone()
+}
+
 /// The entries of a folder, sorted.
 pub fn list(folder: &Path) -> Vec<PathBuf> {
     let entries =
@@ -67,9 +75,8 @@ pub struct Exchange {
 
 /// The recorded commands of a release.
 pub fn recordings(release: &Path) -> Vec<Recording> {
-    let updated = if release.ends_with("2ff94a5c") { with_known_changes } else { str::to_owned };
     let recording = |line: &str| {
-        let mut command: Value = serde_json::from_str(line).expect("a line of JSON");
+        let command: Value = serde_json::from_str(line).expect("a line of JSON");
         let [requests, responses] = ["requests", "responses"]
             .map(|key| http_messages(command[key].as_str().expect("a string")));
         assert_eq!(requests.len(), responses.len());
@@ -83,13 +90,10 @@ pub fn recordings(release: &Path) -> Vec<Recording> {
                         .nth(1)
                         .and_then(|code| code.parse().ok())
                         .expect("a status line"),
-                    response_body: updated(&body),
+                    response_body: body,
                 }
             });
         let exchanges = exchanges.collect();
-        if let Some(stdout) = command["stdout"].as_str() {
-            command["stdout"] = updated(stdout).into();
-        }
         Recording { command, exchanges }
     };
     text(&release.join("commands.jsonl.zst")).lines().map(recording).collect()
@@ -109,18 +113,6 @@ fn http_messages(mut stream: &str) -> Vec<(String, String)> {
 /// The length of the body that follows an HTTP head.
 pub fn content_length(head: &str) -> usize {
     head.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok()).unwrap_or(0)
-}
-
-/// Applies the one incompatible change of JSON between releases. In the status of 2ff94a5 a
-/// service's `forward` was a string; it is a list now, next to the required field `listens`.
-fn with_known_changes(text: &str) -> String {
-    let Ok(mut json) = serde_json::from_str::<Value>(text) else { return text.to_owned() };
-    let services = json.get_mut("services").and_then(Value::as_array_mut).into_iter().flatten();
-    for service in services.filter(|service| service["forward"].is_string()) {
-        service["forward"] = vec![service["forward"].take()].into();
-        service["listens"] = "".into();
-    }
-    json.to_string()
 }
 
 /// Lists where `current` lacks something that `recorded` has. Extra fields are allowed. `is_same`

@@ -13,7 +13,7 @@ use lvs_cluster::{
         CertifyRequest, CheckPath, FetchAuthorityKey, JoinRequest, Locate, SignedJoin,
         enrol::{EnrolRequest, EnrolResponse, Sealed},
     },
-    raft::testing::{FetchState, GetVoters, Propose},
+    raft::testing::{FetchState, Propose},
     rpc::{Accepted, BulkRequest, Hello, Rpc, RpcRequest, RpcResponse},
 };
 use lvs_dataplane::kernel::SyncedConnection;
@@ -68,7 +68,6 @@ fn kinds() -> Vec<Kind> {
     ];
     kinds.extend((2..=Level::MAX.0).map(Level).map(commands_at));
     kinds.extend(topic::<Propose>("propose"));
-    kinds.extend(topic::<GetVoters>("voters"));
     kinds.extend(topic::<SignedJoin>("join"));
     kinds.extend(topic::<CertifyRequest>("certify"));
     kinds.extend(topic::<FetchAuthorityKey>("authority-key"));

@@ -4,10 +4,11 @@ mod backups;
 mod interface;
 mod layout;
 mod migration;
+mod package;
 mod state;
 
 use super::{
-    fixtures::{assert_none, losses, releases, text},
+    fixtures::{assert_none, losses, previous_release, releases, text},
     messages::{self, KINDS, Sample},
 };
 use data_encoding::HEXLOWER;
@@ -27,11 +28,40 @@ fn message_problems(recorded: &str) -> Vec<String> {
     recorded.lines().flat_map(problems).collect()
 }
 
+/// Messages that the previous release knows, but does not send in a cluster at its own level.
+const RETIRED: [&str; 2] = [r#""kind":"voters-"#, r#"{"Table":"#];
+
+/// Names are not sent, so a field or variant of a message may be renamed.
+fn is_rename(problem: &str, current: &str) -> bool {
+    let former_value =
+        problem.split_once(" was ").and_then(|(_, rest)| rest.split_once(" and is "));
+    match former_value {
+        Some((value, _)) => value.starts_with('"') && !current.contains(value),
+        None => problem.contains('.') && problem.ends_with(" is gone"),
+    }
+}
+
 #[test]
-fn recorded_messages_keep_their_bytes_and_content() {
-    // 2ff94a5 never shares a cluster with a later build.
+fn messages_of_the_previous_release_keep_their_bytes_and_content() {
+    let release = previous_release();
+    let recorded = text(&release.join("messages.jsonl.zst"));
+    let is_sent = |line: &&str| !RETIRED.iter().any(|retired| line.contains(retired));
+    let sent: Vec<&str> = recorded.lines().filter(is_sent).collect();
+    let current = messages::record();
+    let mut problems = message_problems(&sent.join("\n"));
+    problems.retain(|problem| !is_rename(problem, &current));
+    assert_none(&release, problems);
+}
+
+#[test]
+fn stored_commands_of_every_release_keep_their_bytes_and_content() {
+    // The log of 2ff94a5 is converted instead.
     for release in releases().into_iter().filter(|release| !release.ends_with("2ff94a5c")) {
-        assert_none(&release, message_problems(&text(&release.join("messages.jsonl.zst"))));
+        let recorded = text(&release.join("messages.jsonl.zst"));
+        let is_command = |line: &&str| line.starts_with(r#"{"kind":"command"#);
+        let commands: Vec<&str> = recorded.lines().filter(is_command).collect();
+        assert!(commands.len() > 50, "{}", release.display());
+        assert_none(&release, message_problems(&commands.join("\n")));
     }
 }
 

@@ -14,7 +14,7 @@ spec:
   terminationGracePeriodSeconds: 15
   containers:
     - name: lvs-agent
-      image: localhost/lvs-agent:0.6.0
+      image: localhost/lvs-agent:0.7.0
       imagePullPolicy: Never
       resources:
         # A CPU limit would delay the VRRP advertisements.

@@ -29,8 +29,7 @@ use lvs_model::{
     is_default,
     shared::Shared,
     state::{
-        ChangeSource, ClusterState, Difference, HISTORY_LEVEL, RuleSet, Warning, diff, removals,
-        undone_edits,
+        ChangeSource, ClusterState, Difference, RuleSet, Warning, diff, removals, undone_edits,
     },
 };
 use schemars::JsonSchema;
@@ -285,16 +284,13 @@ async fn export_rules(
     let is_current = revision == state.revision;
     let discarded =
         if state.has_revision(revision) { None } else { api.admin.discarded(revision).await };
-    if !is_current && discarded.is_none() && state.level < HISTORY_LEVEL {
-        return Err(AdminError::needs_history("the revision history", state.level).into());
-    }
     let state = discarded.unwrap_or(state);
     let written = move || {
         let mut rules = state.rules_at(revision)?;
         if !requester.may_see_secrets() {
             rules.hide_secrets();
         }
-        Ok::<_, AdminError>((cluster::to_toml_at(&rules, state.level), rules.vips.is_empty()))
+        Ok::<_, AdminError>((cluster::to_toml(&rules), rules.vips.is_empty()))
     };
     let (text, is_empty) = run_blocking(written).await??;
     let empty_hint = if is_empty {
@@ -365,10 +361,7 @@ pub(super) async fn commit(
     change: Change,
 ) -> Result<ApplyResponse, FailureResponse> {
     let admin = api.admin.clone();
-    let mut file_notes = config_notes(api, &wanted).await;
-    if change.message.is_some() && read(admin.state()).await?.level < HISTORY_LEVEL {
-        file_notes.push(format!("the message is not recorded below cluster level {HISTORY_LEVEL}"));
-    }
+    let file_notes = config_notes(api, &wanted).await;
     let has_changes = !changes.is_empty();
     // Hold the change lock across both, so that this node changes nothing in between.
     let work = async move {
@@ -429,14 +422,10 @@ async fn parse(
     is_read_only: bool,
 ) -> Result<Compared, FailureResponse> {
     let compared = move || {
-        let wanted = state.complete(if is_read_only {
+        let wanted = state.with_members(if is_read_only {
             parse_for_reader(&files, prune, &state)?
         } else {
-            cluster::parse_files_within(
-                &files,
-                prune,
-                Budget { level: state.level, ..Budget::FULL },
-            )?
+            cluster::parse_files_within(&files, prune, Budget::FULL)?
         });
         let changes = diff(&state.rules, &wanted);
         let mut pitfalls = if prune { Vec::new() } else { removals(&state.rules, &wanted) };
@@ -456,6 +445,6 @@ fn parse_for_reader(files: &Files, prune: bool, state: &ClusterState) -> Result<
         state.labels.values().filter(has_all).count()
     };
     let is_late = || Instant::now() >= deadline;
-    let budget = Budget { share, is_late: &is_late, selected: &selected, level: state.level };
+    let budget = Budget { share, is_late: &is_late, selected: &selected };
     cluster::parse_files_within(files, prune, budget)
 }

@@ -177,7 +177,6 @@ pub struct OtherRestarts {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct WithdrawResponse {
     /// False if the node was already withdrawn, or there was nothing to revert.
-    #[serde(default = "crate::defaults::assume_changed")]
     pub changed: bool,
     pub node: NodeName,
     /// True if the node is out of service until its agent restarts. False if it is in no cluster.
@@ -214,9 +213,8 @@ pub struct LabelResponse {
     pub changed: bool,
     /// All labels of each named node.
     pub labels: BTreeMap<NodeName, Labels>,
-    /// The revision after the request. Null below cluster level 4, whose history has no labels.
-    #[serde(default)]
-    pub revision: Option<u64>,
+    /// The revision after the request.
+    pub revision: u64,
 }
 
 /// A change of members whose effect on clients is wanted. Parts that would be refused have none.
@@ -241,7 +239,7 @@ async fn init(
     body: JsonBody<InitRequest>,
 ) -> Result<Json<InitResponse>, FailureResponse> {
     let level = body?.level.unwrap_or(Level::MAX);
-    require_range("level", level, &(Level::FIRST..=Level::MAX))?;
+    require_range("level", level, &(Level::MIN..=Level::MAX))?;
     let admin = api.admin.clone();
     api.change(CHANGE_DEADLINE, async move { admin.init(level).await }).await.map(Json)
 }

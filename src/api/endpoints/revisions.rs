@@ -21,13 +21,13 @@ use lvs_base::clock::{BootClock, Clock};
 use lvs_model::{
     NodeName, ServerName, ServiceName, is_default,
     state::{
-        ChangeNote, ChangeSource, ClusterState, CommandRefusal, Difference, HISTORY_LEVEL,
-        Revision, RevisionStanding, diff,
+        ChangeNote, ChangeSource, ClusterState, CommandRefusal, Difference, Revision,
+        RevisionStanding, diff,
     },
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use std::{net::IpAddr, sync::Arc};
+use std::net::IpAddr;
 
 /// Maximum changes listed for each revision of the history.
 const MAX_CHANGES: usize = 1000;
@@ -172,7 +172,7 @@ async fn history(
     query: UrlQuery<HistoryQuery>,
 ) -> Result<LargeJson<History>, FailureResponse> {
     let Query(query) = query?;
-    let state = state_with_history(&api).await?;
+    let state = read(api.admin.state()).await?;
     json_response(run_blocking(move || list(&state, query)).await??).await
 }
 
@@ -251,7 +251,7 @@ async fn compare(
     query: UrlQuery<DiffQuery>,
 ) -> Result<LargeJson<DiffResponse>, FailureResponse> {
     let Query(DiffQuery { from, to }) = query?;
-    let state = state_with_history(&api).await?;
+    let state = read(api.admin.state()).await?;
     let to = to.unwrap_or(state.revision);
     let from = from.unwrap_or(to.saturating_sub(1));
     let compared = move || {
@@ -269,7 +269,7 @@ async fn rollback(
     body: JsonBody<RollbackRequest>,
 ) -> Result<LargeJson<ApplyResponse>, FailureResponse> {
     let Json(request) = body?;
-    let state = state_with_history(&api).await?;
+    let state = read(api.admin.state()).await?;
     // "Previous" must not come to mean another revision before the change is committed.
     let current = state.revision;
     if let Some(base) = request.base_revision.filter(|base| *base != current) {
@@ -303,7 +303,7 @@ async fn confirm(
     body: JsonBody<ConfirmRequest>,
 ) -> Result<Json<ConfirmResponse>, FailureResponse> {
     let Json(request) = body?;
-    state_with_history(&api).await?;
+    read(api.admin.state()).await?;
     let admin = api.admin.clone();
     let work = async move { admin.confirm(request.revision, &caller).await };
     let ApplyOutcome { revision, changed, .. } = api.change(CHANGE_DEADLINE, work).await?;
@@ -334,14 +334,4 @@ async fn probes(
     State(api): State<Api<dyn RulesAdmin>>,
 ) -> Result<LargeJson<ServiceProbes>, FailureResponse> {
     json_response(slow_read(api.admin.probe_services()).await?).await
-}
-
-async fn state_with_history(
-    api: &Api<dyn RulesAdmin>,
-) -> Result<Arc<ClusterState>, FailureResponse> {
-    let state = read(api.admin.state()).await?;
-    if state.level < HISTORY_LEVEL {
-        return Err(AdminError::needs_history("the revision history", state.level).into());
-    }
-    Ok(state)
 }

@@ -79,7 +79,6 @@ impl MaintenanceRequest {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct MaintenanceResponse {
     /// False if all the servers were already in this state.
-    #[serde(default = "crate::defaults::assume_changed")]
     pub changed: bool,
     /// The affected servers.
     pub servers: Vec<ServerOfService>,

@@ -146,7 +146,6 @@ pub struct NodeMaintenanceRequest {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct NodeMaintenanceResponse {
     /// False if the node was already in this state.
-    #[serde(default = "crate::defaults::assume_changed")]
     pub changed: bool,
     pub node: NodeName,
     pub on: bool,

@@ -40,8 +40,8 @@ Examples:
   lvs-agent upgrade status --json | jq -r '.nodes[].blocks // empty'";
 
 const FINISH_HELP: &str = "\
-Raises the cluster to this version's highest compatibility level. This cannot be undone: older \
-versions can no longer start or join. Run it on a director. It is refused while any member is \
+Raises the cluster to this version's highest compatibility level. The previous release can then \
+no longer start or join, so this first saves before-upgrade.backup in the data directory. Run it on a director. It is refused while any member is \
 unreachable or runs an older version.
 
 Example:

@@ -13,11 +13,11 @@ pub struct InitArgs {
     /// Succeed without changes if this node is already in a cluster.
     #[arg(long)]
     pub if_needed: bool,
-    /// Start at this compatibility level, so that older versions can join [default: the highest].
+    /// Start at this compatibility level, so that the previous release can join [default: the highest].
     #[arg(
         long,
         value_name = "N",
-        value_parser = clap::value_parser!(u16).range(1..=i64::from(Level::MAX.0))
+        value_parser = clap::value_parser!(u16).range(i64::from(Level::MIN.0)..=i64::from(Level::MAX.0))
     )]
     pub level: Option<u16>,
 }

@@ -81,7 +81,6 @@ impl ServersArgs {
             None => Ok(server.clone()),
         };
         let mut servers = self.servers.iter().map(in_service);
-        // Older agents know only `server`.
         Ok(MaintenanceRequest {
             server: servers.next().transpose()?,
             servers: servers.collect::<Result<_, _>>()?,

@@ -319,7 +319,7 @@ pub(super) fn restore(opts: &IpvsRestoreArgs) -> Result<Exit, CommandFailure> {
         if opts.vip.is_empty() { read.marked.clone() } else { opts.vip.iter().copied().collect() };
     let origin =
         ImportOptions { interface: opts.interface.clone(), vips, group_size: MAX_ADDRESSES };
-    let rules = ipvsadm::rules(&read, &origin).map_err(invalid)?;
+    let mut rules = ipvsadm::rules(&read, &origin).map_err(invalid)?;
     for line in &read.skipped {
         terminal::warn(&format!("skipped {line}\n"));
     }
@@ -327,8 +327,9 @@ pub(super) fn restore(opts: &IpvsRestoreArgs) -> Result<Exit, CommandFailure> {
         terminal::warn(&format!("unsupported {line}\n"));
     }
     let exit = if read.unsupported.is_empty() { Exit::Ok } else { Exit::Unsupported };
-    // The table says nothing about failed servers, so the keys of later levels are left out.
-    let text = format!("{HEADER}\n{}", cluster::to_toml_at(&rules, lvs_model::Level::FIRST));
+    // The table says nothing about failed servers.
+    cluster::use_default_failure_policies(&mut rules);
+    let text = format!("{HEADER}\n{}", cluster::to_toml(&rules));
     let warnings: String =
         read.warnings.iter().map(|warning| format!("warning: {warning}\n")).collect();
     drop((bytes, read, rules));

@@ -6,7 +6,7 @@ use lvs_api::{Client, ClientError, LeaveRequest, MemberPlanRequest, UNCONFIRMED}
 
 pub(super) async fn run(client: &Client, args: &LeaveArgs) -> Result<Exit, CommandFailure> {
     let LeaveArgs { force, yes, strict, json } = *args;
-    let client = &traffic_guard::strict_client(client, strict).await?;
+    let client = &traffic_guard::strict_client(client, strict);
     let before = member_status(client).await?;
     let node = &before.this;
     let id = before.cluster.as_ref().map(|cluster| cluster.id.clone());

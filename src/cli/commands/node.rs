@@ -7,7 +7,7 @@ use crate::{
     render, terminal,
 };
 use lvs_api::{Client, LabelRequest, MemberPlanRequest, RemovalKind};
-use lvs_model::{NodeName, Role, config::cluster, describe_labels, state::LABEL_HISTORY_LEVEL};
+use lvs_model::{NodeName, Role, config::cluster, describe_labels};
 
 pub(super) async fn run(client: &Client, command: &NodeCommand) -> Result<Exit, CommandFailure> {
     match command {
@@ -42,7 +42,7 @@ pub(super) async fn run(client: &Client, command: &NodeCommand) -> Result<Exit, 
 }
 
 async fn set_roles(client: &Client, args: &NodeRolesArgs) -> Result<(), CommandFailure> {
-    let client = &traffic_guard::strict_client(client, args.strict).await?;
+    let client = &traffic_guard::strict_client(client, args.strict);
     let name = &args.name;
     let roles = &args.roles;
     let before = member_status(client).await?;
@@ -70,7 +70,7 @@ async fn set_roles(client: &Client, args: &NodeRolesArgs) -> Result<(), CommandF
 }
 
 async fn label(client: &Client, args: &NodeLabelArgs) -> Result<(), CommandFailure> {
-    let client = &traffic_guard::strict_client(client, args.strict).await?;
+    let client = &traffic_guard::strict_client(client, args.strict);
     let (nodes, set) =
         args.nodes_and_labels().map_err(|reason| CommandFailure::new(Exit::Invalid, reason))?;
     let remove = args.remove.iter().cloned().collect();
@@ -94,19 +94,14 @@ async fn label(client: &Client, args: &NodeLabelArgs) -> Result<(), CommandFailu
     });
     terminal::print(&lines.collect::<String>())?;
     traffic_guard::warn(traffic.as_ref());
-    match response.revision {
-        _ if !response.changed => {}
-        Some(revision) => terminal::print(&format!("the cluster is now at revision {revision}\n"))?,
-        None => terminal::warn(&format!(
-            "note: `rollback` does not undo this, because the history has no labels below cluster \
-             level {LABEL_HISTORY_LEVEL}\n"
-        )),
+    if response.changed {
+        terminal::print(&format!("the cluster is now at revision {}\n", response.revision))?;
     }
     Ok(())
 }
 
 async fn remove(client: &Client, args: &NodeRemoveArgs) -> Result<(), CommandFailure> {
-    let client = &traffic_guard::strict_client(client, args.strict).await?;
+    let client = &traffic_guard::strict_client(client, args.strict);
     let status = member_status(client).await?;
     let security = status.cluster.clone().map(|cluster| cluster.security).unwrap_or_default();
     let external_ca = security.authority.is_none();
@@ -128,7 +123,7 @@ async fn remove(client: &Client, args: &NodeRemoveArgs) -> Result<(), CommandFai
         return Err(CommandFailure::new(Exit::Invalid, line));
     }
     // A director's removal revokes the identity that a remote command runs with.
-    let revokes = |name: &&NodeName| client.is_remote() && render::replaces_ca(&status, name);
+    let revokes = |name: &&NodeName| client.is_remote() && render::has_ca_key(&status, name);
     names.sort_by_key(revokes);
     let revoking = names.iter().copied().filter(revokes).count();
     if revoking > 1 {

@@ -2,7 +2,7 @@
 
 use super::{print_change, upgrade::too_old};
 use crate::{CommandFailure, Exit, args::RecoverArgs, progress, render, terminal};
-use lvs_api::{Client, ClientError, RecoverRequest, RecoverResponse, Status};
+use lvs_api::{Client, RecoverRequest, RecoverResponse, Status};
 use lvs_cluster::members::{Backup, MAX_BACKUP_BYTES};
 use lvs_model::NodeName;
 use serde::Serialize;
@@ -30,10 +30,7 @@ pub(super) async fn run(client: &Client, args: &RecoverArgs) -> Result<Exit, Com
     };
     let file = file.as_ref().map(|file| file.as_slice());
     if args.dry_run {
-        let planned = dry_run(client, file).await?.ok_or_else(|| {
-            let line = "the running agent is too old for --dry-run: run `lvs-agent restart` here";
-            CommandFailure::new(Exit::Refused, line)
-        })?;
+        let planned = dry_run(client, file).await?;
         if args.json {
             let silent = planned.members.iter().filter(|(_, revision)| revision.is_none());
             print_json(&planned, &silent.map(|(node, _)| node.clone()).collect::<Vec<_>>(), false)?;
@@ -60,17 +57,8 @@ pub(super) async fn run(client: &Client, args: &RecoverArgs) -> Result<Exit, Com
     Ok(Exit::Ok)
 }
 
-/// Returns `None` if the agent is too old to know `dry_run`.
-async fn dry_run(
-    client: &Client,
-    file: Option<&[u8]>,
-) -> Result<Option<RecoverResponse>, CommandFailure> {
-    match client.recover(&RecoverRequest::dry_run(file)).await {
-        Err(error @ ClientError::Refused { .. }) if error.to_string().contains("dry_run") => {
-            Ok(None)
-        }
-        result => result.map(Some).map_err(too_old),
-    }
+async fn dry_run(client: &Client, file: Option<&[u8]>) -> Result<RecoverResponse, CommandFailure> {
+    client.recover(&RecoverRequest::dry_run(file)).await.map_err(too_old)
 }
 
 /// Shows the effects and asks the operator. Returns the text that was shown.
@@ -79,7 +67,7 @@ async fn confirm(
     file: Option<&[u8]>,
     source: &str,
 ) -> Result<String, CommandFailure> {
-    let planned = if terminal::can_prompt() { dry_run(client, file).await? } else { None };
+    let planned = if terminal::can_prompt() { Some(dry_run(client, file).await?) } else { None };
     let effects = planned.as_ref().map(render::recovery_effects).unwrap_or_default();
     terminal::warn(&effects);
     let question = format!("Recover the cluster from {source}? The lost voters must be shut down.");

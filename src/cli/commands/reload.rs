@@ -2,7 +2,8 @@
 
 use super::{
     local_client, print_change,
-    restart::{INTERNAL_ERROR, NOT_FOUND, wait_for_worker},
+    restart::{INTERNAL_ERROR, wait_for_worker},
+    upgrade::too_old,
 };
 use crate::{Args, CommandFailure, Exit, args::ReloadArgs, terminal};
 use clap::Parser;
@@ -10,7 +11,6 @@ use lvs_api::{Client, ClientError, ClusterFileOutcome, ReloadResponse};
 use lvs_dataplane::kernel::io::process_control::ListedProcess;
 use lvs_model::config::{agent::DEFAULT_DATA_DIR, load_agent};
 use lvs_vip::guard;
-use rustix::process::Signal;
 
 pub(super) async fn run(global: &Args, args: &ReloadArgs) -> Result<Exit, CommandFailure> {
     let agent = args.pid.and_then(ListedProcess::read);
@@ -25,10 +25,7 @@ pub(super) async fn run(global: &Args, args: &ReloadArgs) -> Result<Exit, Comman
             await_agent(&client, global).await?;
             client.reload().await?
         }
-        Err(ClientError::Refused { code: NOT_FOUND, .. }) => {
-            return reload_old_agent(agent.as_ref());
-        }
-        response => response?,
+        response => response.map_err(too_old)?,
     };
     if args.json {
         print_change(&response, response.agent_file_changed || response.revision.is_some())?;
@@ -44,18 +41,6 @@ pub(super) async fn run(global: &Args, args: &ReloadArgs) -> Result<Exit, Comman
 /// The options with which the agent was started.
 fn args_of(agent: &ListedProcess) -> Option<Args> {
     Args::try_parse_from(agent.strings("cmdline")).ok()
-}
-
-/// Sends SIGHUP to an agent that awaits its restart after an upgrade, as its own unit did.
-fn reload_old_agent(agent: Option<&ListedProcess>) -> Result<Exit, CommandFailure> {
-    let line = "the running agent is too old to reload its files: run `lvs-agent restart`";
-    match agent.map(|agent| agent.signal(Signal::HUP)) {
-        Some(Ok(())) => {
-            terminal::warn(&format!("warning: only certificates are reloaded, because {line}\n"));
-            Ok(Exit::Ok)
-        }
-        Some(Err(_)) | None => Err(CommandFailure::new(Exit::Refused, line)),
-    }
 }
 
 /// Waits for an agent that is between two workers.

@@ -1,6 +1,7 @@
 //! `lvs-agent restart`: waits until it is safe, then restarts the worker, which moves no VIPs, and
 //! then the guard, which hands its VIPs over first.
 
+mod compatibility;
 mod decide;
 mod preflight;
 mod refusals;
@@ -9,13 +10,8 @@ mod turn;
 
 use super::{print_change, traffic_guard};
 use crate::{Args, CommandFailure, Exit, args::RestartArgs, progress, terminal};
-use decide::{
-    RestartSafety, check_compatible, check_guard_channel, not_ready, restart_safety,
-    rollback_advice,
-};
-use lvs_api::{
-    Client, ClientError, MemberPlanRequest, Status, SwitchoverRequest, TrafficEffect, Version,
-};
+use decide::{RestartSafety, check_guard_channel, not_ready, restart_safety, rollback_advice};
+use lvs_api::{Client, ClientError, MemberPlanRequest, Status, TrafficEffect, Version};
 use lvs_cluster::members::NodeIdentity;
 use lvs_vip::guard;
 use std::{path::Path, time::Duration};
@@ -23,10 +19,6 @@ use tokio::time::{Instant, sleep};
 use turn::RestartTurn;
 
 const POLL: Duration = Duration::from_millis(250);
-/// Time for the new director to copy the connections, unless there are very many.
-const CONNECTION_COPY_TIME: Duration = Duration::from_secs(1);
-/// HTTP status from an agent too old to have the route.
-pub(super) const NOT_FOUND: u16 = 404;
 /// HTTP status of any internal fault, and also from a worker that is already stopping.
 pub(super) const INTERNAL_ERROR: u16 = 500;
 /// The time in which a stopping worker is gone, or killed by its guard.
@@ -41,8 +33,11 @@ pub(super) async fn run(
     args: &RestartArgs,
 ) -> Result<Exit, CommandFailure> {
     let (agent, before) = wait_for_worker(client, data_dir).await?;
-    refusals::require_none(client, global, &agent, &before).await?;
     let this = Version::current();
+    // Both apply with `--force` too, which clusters with one director need for every restart.
+    compatibility::check(&agent, &before)
+        .map_err(|reason| CommandFailure::new(Exit::Refused, reason))?;
+    refusals::require_none(client, global, &agent, &before).await?;
     let mut restart = Restart {
         client,
         global,
@@ -58,10 +53,6 @@ pub(super) async fn run(
     let by_systemd = service::manages_guard(data_dir).await;
     let spares_guard = restart.can_spare_guard(&this).await;
     if restart.before.cluster.is_some() {
-        if !args.force {
-            check_compatible(&this, &restart.agent, &restart.before)
-                .map_err(|reason| CommandFailure::new(Exit::Refused, reason))?;
-        }
         if spares_guard {
             // The guard keeps its VIPs and its vote on leases, so no successor is needed.
             restart.turn.announce();
@@ -82,8 +73,6 @@ pub(super) async fn run(
             restart.warn_of_outage().await;
             if restart.replaced {
                 restart.wait_until_safe().await?;
-            } else {
-                restart.move_vips().await;
             }
             restart.restart_guard().await?;
         }
@@ -182,11 +171,7 @@ impl Restart<'_> {
         if !self.turn.announce() {
             return wait_for("another `lvs-agent restart` on this node");
         }
-        let others = match self.client.other_restarts().await {
-            // In an upgrade, the new worker is asked before the guard restarts.
-            Err(ClientError::Refused { code: NOT_FOUND, .. }) => return Ok(safety),
-            others => others?,
-        };
+        let others = self.client.other_restarts().await?;
         // A silent node may have stopped since the first status.
         let status = self.client.status().await?;
         match restart_safety(&status, watched) {
@@ -285,10 +270,6 @@ impl Restart<'_> {
                     return Err(CommandFailure::new(Exit::Failed, line));
                 }
             }
-            Err(ClientError::Refused { code: NOT_FOUND, .. }) => {
-                progress::step("the agent is too old to restart its worker separately");
-                return Ok(());
-            }
             Err(error) => return Err(error.into()),
         }
         self.replaced = true;
@@ -322,28 +303,6 @@ impl Restart<'_> {
             }
         }
         false
-    }
-
-    /// Moves the VIPs first, because an older agent exits before the new director can copy its
-    /// connections. If the move fails, the guard still releases the VIPs when it stops.
-    async fn move_vips(&mut self) {
-        let Ok(status) = self.client.status().await else { return };
-        let held =
-            status.vips.iter().filter(|vip| vip.holder.as_ref() == Some(&status.this)).count();
-        if held == 0 || status.services.is_empty() {
-            return;
-        }
-        progress::step("moving the VIPs to other directors");
-        match self
-            .client
-            .switch_over(&SwitchoverRequest { group: None, to: None, force: false }, held)
-            .await
-        {
-            Ok(_) => sleep(CONNECTION_COPY_TIME).await,
-            Err(error) => {
-                progress::step(&format!("the VIPs will move when the agent stops: {error}"))
-            }
-        }
     }
 
     async fn restart_guard(&mut self) -> Result<(), CommandFailure> {
@@ -386,9 +345,7 @@ impl Restart<'_> {
 
     async fn check_ready(&self, waited: Duration) -> Result<Option<String>, ClientError> {
         let responding = self.client.version().await?;
-        // An old agent reports no PID. systemd has restarted it and waited for it, so assume it is
-        // new.
-        if responding.pid.is_some() && responding.pid == self.agent.pid {
+        if responding.pid == self.agent.pid {
             return Ok(Some("the old worker is still responding".to_owned()));
         }
         Ok(not_ready(&self.before, &self.client.status().await?, waited))

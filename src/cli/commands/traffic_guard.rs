@@ -8,7 +8,6 @@ use lvs_api::{
     Client, ClientError, MemberPlanRequest, RemovalKind, TrafficEffect, TrafficGuard, UNCONFIRMED,
     describe,
 };
-use lvs_model::state::SAFETY_LEVEL;
 use std::io::{IsTerminal, stderr};
 
 /// True if a person can answer, and has not passed `--yes`.
@@ -36,15 +35,8 @@ pub(super) fn confirm(question: &str) -> Result<(), CommandFailure> {
 }
 
 /// A client whose changes the agent refuses, if `strict`, where they would stop a service.
-///
-/// # Errors
-/// The agent cannot be reached, or would ignore `strict`.
-pub(super) async fn strict_client(client: &Client, strict: bool) -> Result<Client, CommandFailure> {
-    if strict && client.version().await?.max_level < SAFETY_LEVEL {
-        let line = "nothing was changed: the running agent is too old for --strict";
-        return Err(CommandFailure::new(Exit::Refused, line));
-    }
-    Ok(client.with_guard(TrafficGuard { strict, ask: false }))
+pub(super) fn strict_client(client: &Client, strict: bool) -> Client {
+    client.with_guard(TrafficGuard { strict, ask: false })
 }
 
 /// Makes a change that the agent judges first, and returns the agent's response.
@@ -65,7 +57,7 @@ pub(super) async fn send<T, F: Future<Output = Result<T, ClientError>>>(
             result => return Ok(result),
         }
     }
-    Ok(change(strict_client(client, strict).await?).await)
+    Ok(change(strict_client(client, strict)).await)
 }
 
 /// The effect of a change of members. `None` if the agent cannot tell: an older one lacks the

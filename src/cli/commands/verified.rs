@@ -124,7 +124,6 @@ pub(super) async fn verify(
         revision: None,
         base_revision: Some(revision),
         prune: true,
-        // Older agents drain by default.
         options: ChangeOptions { message: Some(message), confirm_within_s: None, drain_s: Some(0) },
     };
     let undone = client.rollback(&request).await.map_err(|error| undecided(error.into()))?;

@@ -2,7 +2,7 @@
 
 use super::print_json;
 use crate::{CommandFailure, Exit, args::VersionArgs, terminal};
-use lvs_api::{Client, Formats, Version};
+use lvs_api::{Client, Version};
 
 /// Succeeds even without an agent, since this binary's version is always known.
 pub(super) async fn run(
@@ -29,12 +29,7 @@ pub(super) async fn run(
         }))?;
     } else {
         let running = match agent {
-            Ok(agent) => format!(
-                "{} is running{}{}",
-                agent.version,
-                commit(&agent),
-                format_differences(agent.formats.as_ref())
-            ),
+            Ok(agent) => format!("{} is running{}", agent.version, commit(&agent)),
             Err(error_text) => error_text,
         };
         terminal::print(&format!(
@@ -48,33 +43,4 @@ pub(super) async fn run(
 
 fn commit(version: &Version) -> String {
     version.commit.as_ref().map(|commit| format!(" (commit {commit})")).unwrap_or_default()
-}
-
-/// Describes how the agent's formats differ from this binary's.
-fn format_differences(agent: Option<&Formats>) -> String {
-    match agent.map(Formats::unsupported) {
-        Some(format_differences) if !format_differences.is_empty() => {
-            format!(", which differs in {}", format_differences.join(", "))
-        }
-        Some(_) | None => String::new(),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn format_differences_are_listed() {
-        let older: Version = serde_json::from_str("{\"version\":\"0.0.9\"}").unwrap();
-        assert_eq!((older.version.as_str(), older.formats), ("0.0.9", None));
-        assert_eq!(format_differences(None), "");
-        assert_eq!(format_differences(Some(&Formats::current())), "");
-        let other = Formats { snapshot: 0, ..Formats::current() };
-        assert!(
-            format_differences(Some(&other)).starts_with(", which differs in snapshots ("),
-            "{}",
-            format_differences(Some(&other))
-        );
-    }
 }

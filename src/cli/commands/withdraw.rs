@@ -14,9 +14,6 @@ use tokio::time::{Instant, sleep};
 const WORKER_TIMEOUT: Duration = Duration::from_secs(15);
 const POLL: Duration = Duration::from_millis(250);
 
-/// HTTP status from an agent too old to have the route.
-const NOT_FOUND: u16 = 404;
-
 pub(super) async fn run(
     client: &Client,
     data_dir: &Path,
@@ -29,7 +26,6 @@ pub(super) async fn run(
         match traffic_guard::send(client, args.guard, change).await? {
             Ok(response) => break (Some(response.clone()), response.changes),
             Err(ClientError::NotReachable { .. }) => {}
-            Err(ClientError::Refused { code: NOT_FOUND, .. }) => return Err(too_old_error()),
             Err(error) => return Err(error.into()),
         }
         match clean_up_locally(data_dir).await? {
@@ -115,13 +111,6 @@ fn no_worker(guard: &LockError) -> CommandFailure {
          stop lvs-agent`, then `lvs-agent withdraw` again ({guard})"
     );
     CommandFailure::new(Exit::NotReachable, line)
-}
-
-fn too_old_error() -> CommandFailure {
-    let line = "the running agent is too old to withdraw: run `systemctl stop lvs-agent`, then \
-         `lvs-agent \
-         withdraw` again";
-    CommandFailure::new(Exit::Failed, line)
 }
 
 #[cfg(test)]

@@ -62,13 +62,9 @@ pub(crate) fn backup_summary(backup: &Backup) -> String {
     )
 }
 
-/// Renders the members' answers, and what a recovery discards and restores. Empty if the agent is
-/// too old to tell.
+/// Renders the members' answers, and what a recovery discards and restores.
 pub(crate) fn recovery_effects(response: &RecoverResponse) -> String {
     let RecoverResponse { members, discards, restores, warnings, .. } = response;
-    if restores.is_empty() {
-        return String::new();
-    }
     let mut by_revision = BTreeMap::<Option<u64>, Vec<&str>>::new();
     for (node, revision) in members {
         by_revision.entry(*revision).or_default().push(node.as_str());

@@ -11,7 +11,6 @@ use lvs_api::{
 };
 use lvs_model::{
     Access, Labels, NodeName, Role, Roles, config::value::DEFAULT_PORT, describe_labels,
-    state::TRUST_LEVEL,
 };
 use std::net::SocketAddr;
 
@@ -41,24 +40,17 @@ pub(crate) fn cluster_created(created: &InitResponse) -> String {
 }
 
 /// True if `name` is a director, and so has the key of the cluster's own CA.
-fn has_ca_key(status: &Status, name: &NodeName) -> bool {
+pub(crate) fn has_ca_key(status: &Status, name: &NodeName) -> bool {
     status.cluster.as_ref().is_some_and(|cluster| cluster.security.authority.is_some())
         && status.nodes.iter().any(|node| node.name == *name && node.roles.has(Role::Director))
 }
 
-/// True if removing `name` makes the cluster revoke credentials and replace its CA.
-pub(crate) fn replaces_ca(status: &Status, name: &NodeName) -> bool {
-    has_ca_key(status, name)
-        && status.cluster.as_ref().is_some_and(|cluster| cluster.level >= TRUST_LEVEL)
-}
-
 /// Says what follows if `name`, a director in `before`, has stopped being one.
 pub(crate) fn director_gone(before: &Status, name: &NodeName) -> String {
-    let step = match (has_ca_key(before, name), replaces_ca(before, name)) {
-        (false, _) => return String::new(),
-        (true, true) => "the CA is being replaced (see `lvs-agent status`)",
-        (true, false) => "run `lvs-agent ca rotate` on a director",
-    };
+    if !has_ca_key(before, name) {
+        return String::new();
+    }
+    let step = "the CA is being replaced (see `lvs-agent status`)";
     format!(
         "{name} had the CA key: {step}\nafterwards, create a new backup, and replace join tokens \
          and remote identities\nif it had the secret of [enrol], replace that on the other directors\n"

@@ -41,7 +41,7 @@ mod vip_probes;
 use super::view::{NodeInfo, NodeState, NodeView};
 use lvs_base::text::characters::is_unsafe;
 use lvs_model::{
-    Degraded, Fitness, Holding, Level, NodeNetwork, VipName, Weight,
+    Degraded, Fitness, Holding, NodeNetwork, VipName, Weight,
     bgp::Announcement,
     config::cluster::MAX_CHECKED,
     state::Target,
@@ -55,9 +55,6 @@ pub const MAX_VALUE_BYTES: usize = 2048;
 pub const KEYS_PER_SERVER: usize = 2;
 /// Limit on keys read per node.
 pub const MAX_KEYS: usize = KEYS_PER_SERVER * MAX_CHECKED + 4096;
-/// Releases below level 5 ignore a state of more than 20,000 keys. This leaves room for the keys
-/// that are added later, such as the signature.
-const MAX_KEYS_BELOW_LEVEL_5: usize = 19_990;
 /// Limit on the length of a reason, in characters.
 pub const MAX_REASON_CHARS: usize = 160;
 
@@ -134,17 +131,6 @@ pub fn entries(node_state: &NodeState) -> (BTreeMap<String, String>, Vec<String>
         all.iter().filter(|(_, v)| v.len() > MAX_VALUE_BYTES).map(|(key, _)| key.clone()).collect();
     all.retain(|_, value| value.len() <= MAX_VALUE_BYTES);
     (all, too_long)
-}
-
-/// Leaves out the notes that would make an older member ignore the whole state.
-pub fn fit_to_level(entries: &mut BTreeMap<String, String>, level: Level) {
-    if level < Level(5) {
-        let excess = entries.len().saturating_sub(MAX_KEYS_BELOW_LEVEL_5);
-        let notes = entries.keys().filter(|key| key.starts_with("why/"));
-        for key in notes.take(excess).cloned().collect::<Vec<_>>() {
-            entries.remove(&key);
-        }
-    }
 }
 
 /// A node's parsed entries.

@@ -1,8 +1,7 @@
 //! Decides which agents are live. Pure.
 //!
-//! The evidence is a ping from the agent, or from a member that hears it. While the cluster may have
-//! members that know no pings, a rising heartbeat in chitchat's digests counts too. chitchat's own
-//! failure detector needs a digest in every interval, so it only decides when a state is forgotten.
+//! The evidence is a ping from the agent, or from a member that hears it. chitchat's own failure
+//! detector needs a digest in every interval, so it only decides when a state is forgotten.
 
 mod contacts;
 #[cfg(test)]
@@ -24,8 +23,6 @@ use std::{
     time::Duration,
 };
 
-/// One rise of a heartbeat after this many of its lifetimes may be old news from beyond a partition.
-const MAX_HEARTBEAT_GAP: u32 = 12;
 /// The additional grace period while either agent runs late. No failover waits for gossip.
 const LATE_GRACE: Duration = Duration::from_secs(3);
 
@@ -35,7 +32,6 @@ pub(super) type AgentId = (NodeId, u64);
 /// chitchat's counters of an agent.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct GossipCounters {
-    pub heartbeat: u64,
     pub version: u64,
     /// It says that it is short of CPU time or memory.
     pub runs_late: bool,
@@ -66,9 +62,6 @@ struct AgentLiveness {
     tag: AgentTag,
     state: LivenessState,
     counters: GossipCounters,
-    heartbeat_rose_at: BootInstant,
-    /// Its heartbeat is evidence until then.
-    beats_until: Option<BootInstant>,
 }
 
 /// ```text
@@ -167,25 +160,12 @@ impl Liveness {
         &mut self,
         own_version: u64,
         others: impl Iterator<Item = (AgentId, GossipCounters)>,
-        now: BootInstant,
     ) {
-        let mut before = take(&mut self.agents);
-        let lifetime = self.timing.heartbeat_lifetime();
+        let before = take(&mut self.agents);
         for (id, counters) in others {
-            let mut agent = before.remove(&id).unwrap_or_else(|| AgentLiveness {
-                tag: AgentTag::new(id.0, id.1),
-                state: LivenessState::Dead,
-                counters,
-                heartbeat_rose_at: now,
-                beats_until: None,
-            });
-            if replace(&mut agent.counters, counters).heartbeat < counters.heartbeat {
-                let gap = now - replace(&mut agent.heartbeat_rose_at, now);
-                if !self.timing.uses_pings && gap <= lifetime * MAX_HEARTBEAT_GAP {
-                    agent.beats_until = Some(now + lifetime);
-                }
-            }
-            self.agents.insert(id, agent);
+            let state = before.get(&id).map_or(LivenessState::Dead, |agent| agent.state);
+            let tag = AgentTag::new(id.0, id.1);
+            self.agents.insert(id, AgentLiveness { tag, state, counters });
         }
         self.own_version = own_version;
         self.sum_up();
@@ -204,10 +184,8 @@ impl Liveness {
         self.contacts.update(self.timing, now);
         let mut has_changed = false;
         for ((node, _), agent) in &mut self.agents {
-            agent.beats_until.take_if(|until| *until <= now);
-            let is_reached =
+            let has_evidence =
                 self.contacts.reaches(agent.tag) && !self.contacts.is_deaf(*node, self.timing);
-            let has_evidence = is_reached || agent.beats_until.is_some();
             let mut grace = self.timing.grace();
             if self.runs_late || agent.counters.runs_late {
                 grace += LATE_GRACE;
@@ -222,8 +200,8 @@ impl Liveness {
         let direct = self.directors.iter().filter(|id| self.contacts.is_heard_by(**id, self.me));
         has_changed |= replace(&mut self.direct, direct.copied().collect()) != self.direct;
         let pings = self.contacts.take_due(&self.live, self.versions, self.timing, now);
-        let own = self.agents.values().flat_map(|of| [of.state.deadline(), of.beats_until]);
-        let deadline = own.flatten().chain(self.contacts.deadline(&self.live, self.timing, now));
+        let own = self.agents.values().filter_map(|agent| agent.state.deadline());
+        let deadline = own.chain(self.contacts.deadline(&self.live, self.timing, now));
         LivenessStep {
             pings,
             has_changed,

@@ -14,7 +14,7 @@ pub struct NodeInfo {
     pub version: String,
     /// The kernel's LVS capabilities, for example `ip_vs 1.2.1`.
     pub kernel: Vec<String>,
-    /// Lets a rotation see when all nodes have followed. Empty from agents that do not report it.
+    /// Lets a rotation see when all nodes have followed.
     #[serde(default)]
     #[serde(rename = "holds")]
     pub key_inventory: KeyInventory,
@@ -27,7 +27,7 @@ pub struct NodeInfo {
     /// The VIP groups, as agent.toml names them, whose `[[resource]]` units do not all run here.
     #[serde(default, skip_serializing_if = "is_default")]
     pub unstarted_units: BTreeSet<VipName>,
-    /// The profile with which its worker started. Versions before 0.5.0 do not report it.
+    /// The profile with which its worker started.
     #[serde(default, skip_serializing_if = "is_default")]
     pub timing: Option<TimingProfile>,
     #[serde(default, skip_serializing_if = "is_default")]
@@ -36,7 +36,7 @@ pub struct NodeInfo {
     pub replica: ReplicaInfo,
 }
 
-/// A node's build. The defaults describe version 0.1.0, which reports none of this.
+/// A node's build.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct BuildInfo {
@@ -47,7 +47,7 @@ pub struct BuildInfo {
     /// The guard's version, if it differs from the worker's.
     #[serde(skip_serializing_if = "is_default")]
     pub old_guard: Option<String>,
-    /// It can be asked whether `lvs-agent restart` runs on it.
+    /// Always true. The previous release asks only such nodes whether `lvs-agent restart` runs.
     #[serde(skip_serializing_if = "is_default")]
     pub reports_restarts: bool,
 }
@@ -92,7 +92,7 @@ pub struct KeyInventory {
     /// The CA that signed its certificate; `None` with an external CA.
     pub issuer: Option<Fingerprint>,
     pub certificate_expires_unix_s: Option<u64>,
-    /// CAs whose private keys it has. Empty from agents that do not report it.
+    /// CAs whose private keys it has.
     #[serde(default)]
     pub signs: BTreeSet<Fingerprint>,
 }

@@ -21,13 +21,13 @@ impl GossipRounds {
         self.rest_at = now + timing.spreading();
     }
 
-    pub fn deadline(&self, timing: Timing) -> Option<BootInstant> {
-        (!timing.uses_pings || self.next < self.rest_at).then_some(self.next)
+    pub fn deadline(&self) -> Option<BootInstant> {
+        (self.next < self.rest_at).then_some(self.next)
     }
 
     /// Starts a round if one is due, and returns its number of exchanges.
     pub fn take_due(&mut self, timing: Timing, now: BootInstant) -> Option<usize> {
-        self.deadline(timing).filter(|due| *due <= now)?;
+        self.deadline().filter(|due| *due <= now)?;
         let (gap, exchanges) = timing.round();
         self.next = now + gap;
         Some(exchanges)
@@ -55,22 +55,16 @@ mod tests {
     use crate::gossip::liveness::tests::{INTERVAL, address, at, members};
 
     /// The exchanges of ten seconds, with news at the start.
-    fn exchanges(size: usize, level: u16) -> usize {
+    fn exchanges(size: usize) -> usize {
         let mut rounds = GossipRounds::default();
-        let timing = Timing::new(INTERVAL, &members(size, level));
+        let timing = Timing::new(INTERVAL, &members(size));
         rounds.on_news(timing, at(0));
         (0..10_000).filter_map(|ms| rounds.take_due(timing, at(ms))).sum()
     }
 
     #[test]
     fn rounds_rest_once_news_has_spread() {
-        assert_eq!([5, 48, 240].map(|size| exchanges(size, 5)), [9; 3]);
-    }
-
-    #[test]
-    fn older_members_get_the_rate_that_they_expect() {
-        assert_eq!([5, 48, 240].map(|size| exchanges(size, 4)), [300, 100, 20]);
-        assert_eq!(exchanges(240, 2), 300);
+        assert_eq!([5, 48, 240].map(exchanges), [9; 3]);
     }
 
     #[test]

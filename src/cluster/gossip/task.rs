@@ -289,7 +289,7 @@ impl Gossip {
         let timing = self.timing();
         if self.housekeeping_at <= BootClock.now() {
             self.housekeeping().await;
-        } else if self.rounds.deadline(timing).is_some() {
+        } else if self.rounds.deadline().is_some() {
             // Neither a heartbeat nor a new incarnation raises an event.
             self.read_counters(&*self.handle.chitchat().lock().await);
         }
@@ -312,16 +312,13 @@ impl Gossip {
         if let Some(exchanges) = self.rounds.take_due(timing, now) {
             self.round(exchanges).await;
         }
-        let deadlines = step.deadline.into_iter().chain(self.rounds.deadline(timing));
+        let deadlines = step.deadline.into_iter().chain(self.rounds.deadline());
         deadlines.fold(self.housekeeping_at + HOUSEKEEPING_SLACK, Ord::min)
     }
 
     async fn housekeeping(&mut self) {
         self.housekeeping_at = BootClock.now() + HOUSEKEEPING;
         self.sync_counters().await;
-        if !self.timing().uses_pings {
-            self.contact_seed();
-        }
         self.last_view_inputs.take_if(|_| self.trust.is_withholding());
         self.refresh().await;
         self.repair_states().await;
@@ -363,12 +360,11 @@ impl Gossip {
     fn read_counters(&mut self, chitchat: &Chitchat) {
         let others = chitchat.node_states().iter().filter_map(|(id, state)| {
             let agent = agent(id, &self.peer_keys).filter(|(node, _)| *node != self.settings.id)?;
-            let heartbeat = state.heartbeat().into();
             let version = state.max_version();
             let runs_late = state.get(keys::LATE).is_some();
-            Some((agent, GossipCounters { heartbeat, version, runs_late }))
+            Some((agent, GossipCounters { version, runs_late }))
         });
-        self.liveness.set_counters(self.local.version(), others, BootClock.now());
+        self.liveness.set_counters(self.local.version(), others);
     }
 
     /// Applies a new member list and key ring, and drops the state of nodes that are gone.
@@ -396,7 +392,6 @@ impl Gossip {
     async fn publish(&mut self, node_state: &NodeState) {
         let (mut entries, too_long) = keys::entries(node_state);
         entries.extend(self.lateness.runs_late().then(|| (keys::LATE.to_owned(), String::new())));
-        keys::fit_to_level(&mut entries, self.peer_keys.level);
         for key in too_long {
             tracing::warn!(
                 key,

@@ -1,33 +1,25 @@
 //! Gossip's intervals. They stretch as the cluster grows, which keeps each node's traffic constant.
 
 use super::trust::GossipPeers;
-use lvs_model::Level;
 use std::time::Duration;
 
 /// Clusters up to this size gossip at the full rate.
 const FULL_RATE_MEMBERS: u32 = 16;
 /// The exchanges that a node starts in each interval, at the full rate.
 const EXCHANGES: u32 = 3;
-/// Older builds would mistake the slower heartbeats of a large cluster for failures.
-const STRETCH_LEVEL: Level = Level(3);
-/// Older builds know no pings, and take a node for dead unless exchanges run all the time.
-const PING_LEVEL: Level = Level(5);
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Timing {
     /// The interval of the timing profile: 100 ms with `lan`.
     pub interval: Duration,
     stretched: Duration,
-    /// Pings show who is live, so exchanges may rest.
-    pub uses_pings: bool,
 }
 
 impl Timing {
     pub fn new(interval: Duration, peers: &GossipPeers) -> Self {
-        let members = if peers.level >= STRETCH_LEVEL { peers.keys.members.len() } else { 0 };
-        let members = u32::try_from(members).unwrap_or(0).max(FULL_RATE_MEMBERS);
+        let members = u32::try_from(peers.keys.members.len()).unwrap_or(0).max(FULL_RATE_MEMBERS);
         let stretched = interval * members / FULL_RATE_MEMBERS;
-        Self { interval, stretched, uses_pings: peers.level >= PING_LEVEL }
+        Self { interval, stretched }
     }
 
     /// The time between two rounds, and the exchanges of each.
@@ -61,15 +53,6 @@ impl Timing {
     /// A node that pings for this long without hearing anyone cannot receive.
     pub fn deaf_after(self) -> Duration {
         self.ping_lifetime() * 5
-    }
-
-    /// A rise of chitchat's heartbeat is evidence for this long. Heartbeats spread irregularly in a
-    /// large cluster: at 150 members they were up to 12 rounds late (`cluster-size`).
-    pub fn heartbeat_lifetime(self) -> Duration {
-        match self.round() {
-            (gap, 1) => self.interval * 4 + gap * 10,
-            _ => self.interval * 3 / 2,
-        }
     }
 
     /// A node stays live for this long without evidence, while every node tries to reach it.

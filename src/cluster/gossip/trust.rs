@@ -5,7 +5,7 @@
 use super::view::{ClusterView, NodeView};
 use lvs_base::{allowance::Allowance, clock::BootInstant};
 use lvs_model::{
-    Code, Condition, Level, Mac, NodeName, Scope, ServiceName, Severity, VipName,
+    Code, Condition, Mac, NodeName, Scope, ServiceName, Severity, VipName,
     state::security::PeerKeys,
 };
 use std::{
@@ -32,7 +32,6 @@ pub struct GossipPeers {
     pub directors: BTreeSet<NodeName>,
     /// The number of gossip keys that are read from each other member.
     pub max_keys: usize,
-    pub level: Level,
 }
 
 /// A statement that can raise an alarm, and so causes log lines, disk writes and notifications.

@@ -81,7 +81,7 @@ impl MemberHandler {
             }
             Method::Raft
             | Method::Propose
-            | Method::Voters
+            | Method::Unused
             | Method::AuthorityKey
             | Method::BulkMessage
             | Method::Machine
@@ -152,7 +152,8 @@ impl MemberHandler {
             Method::ZeroCounters => {
                 Err(RpcResponse::Failed("only directors may reset IPVS counters".to_owned()))
             }
-            Method::Raft | Method::Propose | Method::Voters | Method::State => {
+            Method::Unused => Err(RpcResponse::Failed("unknown request".to_owned())),
+            Method::Raft | Method::Propose | Method::State => {
                 Err(RpcResponse::Failed("this node's raft does not handle this request".to_owned()))
             }
         }

@@ -237,11 +237,10 @@ fn first_entries(
             at_unix_s,
         })
     };
-    let level = (settings.level > Level::FIRST).then_some(Command::RaiseLevel(settings.level));
     [init, Command::NodeJoined(joining)]
         .into_iter()
         .chain(tokens.iter().flatten().map(made))
-        .chain(level)
+        .chain([Command::RaiseLevel(settings.level)])
         .collect()
 }
 

@@ -67,7 +67,7 @@ pub(super) async fn report(
 }
 
 /// Waits until the leader hears this node, and this node hears as many members as the leader. Also
-/// succeeds if there is no evidence of a fault, as with a leader of an older release.
+/// succeeds if there is no evidence of a fault.
 ///
 /// # Errors
 /// The path that is blocked.

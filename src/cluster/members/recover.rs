@@ -351,8 +351,7 @@ mod tests {
     fn checked(state: ClusterState, answers: &[ReplicaAnswer]) -> Result<(), RecoverError> {
         let own = cluster();
         let me = name("d1");
-        let plan =
-            RecoveryPlan { me: own.nodes[&me].id, state, position: HERE, has_new_numbers: true };
+        let plan = RecoveryPlan { me: own.nodes[&me].id, state, position: HERE };
         check(&plan, Some(&own), &me, answers)
     }
 

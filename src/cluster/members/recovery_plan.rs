@@ -6,7 +6,7 @@
 use super::backup::Backup;
 use crate::raft::{LogPosition, after_recovery};
 use lvs_model::{
-    NodeId, NodeName, NodeRecord, Role,
+    Level, NodeId, NodeName, NodeRecord, Role,
     state::{ClusterState, Command, CommandRefusal, Joining},
 };
 use std::time::Duration;
@@ -69,8 +69,6 @@ pub struct RecoveryPlan {
     pub me: NodeId,
     /// The furthest known position of the old log.
     pub position: LogPosition,
-    /// False at a level that cannot skip the revision numbers of the lost voters.
-    pub has_new_numbers: bool,
 }
 
 /// Combines the local replica and a backup, and makes the node a director in service.
@@ -103,7 +101,7 @@ pub fn plan(
     if !joining.roles.has(Role::Director) {
         return Err(RecoveryRefusal::NoDirector(joining.name));
     }
-    let recovered = state.revision;
+    state.level = state.level.max(Level::MIN);
     // This machine replaces any other member at its address.
     state.nodes.retain(|name, record| *name == joining.name || record.addr != joining.addr);
     let Joining { name, roles, addr, zone, key, .. } = joining.clone();
@@ -128,7 +126,6 @@ pub fn plan(
     let seconds = unix_now.as_secs().saturating_sub(REVISION_EPOCH_UNIX_S);
     let number = after_recovery(state.next_revision(), seconds, id, REVISION_SPACING);
     state.record_recovery(&director, number, position.index, unix_now.as_secs());
-    let has_new_numbers = state.revisions.has_skipped(recovered + 1);
     if let Some(older) = backup.filter(|backup| replica.is_some_and(|own| own.1 >= backup.position))
     {
         restore_rules(&mut state, &older.state, &director, unix_now);
@@ -152,7 +149,7 @@ pub fn plan(
             at_unix_s,
         })?;
     }
-    Ok(RecoveryPlan { state, me, position, has_new_numbers })
+    Ok(RecoveryPlan { state, me, position })
 }
 
 /// Takes the configuration, drains and overrides from an older backup. Members and credentials

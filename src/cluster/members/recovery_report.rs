@@ -146,13 +146,6 @@ impl RecoverySources<'_> {
                 ));
             }
         }
-        if !plan.has_new_numbers {
-            lines.push(format!(
-                "the numbers of discarded revisions will be used again, because the cluster is at \
-                 compatibility level {}",
-                new.level
-            ));
-        }
         lines
     }
 }
@@ -217,7 +210,6 @@ mod tests {
             state: own.clone(),
             me: own.nodes[&me].id,
             position: LogPosition { term: 2, index: 20 },
-            has_new_numbers: true,
         };
         RecoverySources { me: &me, own: Some(own), backup: None, answers, plan: &plan }
             .report(unix_s)

@@ -2,10 +2,7 @@
 //! directors and CA keys.
 
 use crate::gossip::ClusterView;
-use lvs_model::{
-    Fingerprint, NodeId, NodeName, NodeRecord,
-    state::{ClusterState, TRUST_LEVEL},
-};
+use lvs_model::{Fingerprint, NodeId, NodeName, NodeRecord, state::ClusterState};
 use std::collections::BTreeSet;
 
 #[derive(Clone, Copy)]
@@ -87,7 +84,7 @@ impl RemovalCheck<'_> {
             ));
         }
         let is_present = |node: &NodeRecord| node.name != *gone && self.is_reachable(node.id);
-        if self.state.level >= TRUST_LEVEL && !self.state.directors().any(is_present) {
+        if !self.state.directors().any(is_present) {
             return Err(format!(
                 "{gone} is the last reachable director, and the others could not be elected \
                  without it: bring one back or add one first"
@@ -271,8 +268,7 @@ mod tests {
             Ok(()),
             "no director has the key, so nothing is lost"
         );
-        let upgraded = ClusterState { level: TRUST_LEVEL, ..state.clone() };
-        let refusal = check(&upgraded, &["d1", "r1", "r2"], &[], "d1").unwrap_err();
+        let refusal = check(&state, &["d1", "r1", "r2"], &[], "d1").unwrap_err();
         assert!(refusal.starts_with("d1 is the last reachable director"), "{refusal}");
         state.apply(&Command::NodeLeft(name("d2"))).unwrap();
         assert!(

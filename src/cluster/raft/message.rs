@@ -12,11 +12,7 @@ use openraft::raft::{
     VoteRequest, VoteResponse,
 };
 use serde::{Deserialize, Serialize};
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    fmt,
-    net::SocketAddr,
-};
+use std::fmt;
 
 /// Size limit of a log entry, including its log ID.
 pub const MAX_ENTRY_BYTES: usize = MAX_CHANGE_BYTES + (64 << 10);
@@ -35,7 +31,6 @@ pub enum RaftRequest {
         #[serde(with = "wire")]
         request: AppendEntriesRequest<TypeConfig>,
         /// The leader has a quorum.
-        #[serde(rename = "is_backed")]
         leader_has_quorum: bool,
     },
     Vote(#[serde(with = "wire")] VoteRequest<TypeConfig>),
@@ -45,7 +40,6 @@ pub enum RaftRequest {
         #[serde(with = "wire")]
         vote: Vote,
         /// The leader has a quorum.
-        #[serde(rename = "is_backed")]
         leader_has_quorum: bool,
         #[serde(with = "wire")]
         meta: SnapshotMeta,
@@ -92,24 +86,6 @@ pub struct Propose(pub PackedCommand);
 impl Rpc for Propose {
     const METHOD: Method = Method::Propose;
     type Response = Proposed;
-}
-
-/// Asks a member for the voters, when no leader is reachable.
-#[derive(Serialize, Deserialize)]
-pub struct GetVoters;
-
-impl Rpc for GetVoters {
-    const METHOD: Method = Method::Voters;
-    type Response = Voters;
-}
-
-/// The voters as known to one node.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Voters {
-    /// The voters of the newest membership in its log that may lead.
-    pub voters: BTreeSet<NodeId>,
-    /// Directors that can also be asked.
-    pub directors: BTreeMap<NodeId, SocketAddr>,
 }
 
 /// The result of a proposal at one node.

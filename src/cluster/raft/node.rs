@@ -21,7 +21,6 @@ use super::{
     quorum_flag::QuorumFlag,
     recipients::Recipients,
     replacement::{RECOVERY_TERMS, Replacement},
-    sender_trust::ReportedVoters,
     timing::RaftTiming,
     types::{LogId, Vote},
     view::RaftView,
@@ -46,12 +45,12 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     net::SocketAddr,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, MutexGuard},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 use tokio::{
     net::TcpListener,
-    sync::{Notify, broadcast, watch},
+    sync::{broadcast, watch},
     time::{Instant, sleep, timeout, timeout_at},
 };
 use tokio_util::sync::CancellationToken;
@@ -140,8 +139,6 @@ struct Inner {
     log: LogStore,
     peers: Peers,
     leader_contact: LeaderContact,
-    reported_voters: Mutex<ReportedVoters>,
-    unknown_sender: Notify,
     live: watch::Receiver<BTreeSet<NodeName>>,
     published: watch::Receiver<PublishedState>,
     /// Taken once, by the task that records events.
@@ -184,7 +181,8 @@ impl RaftNode {
         let applied = machine.positioned_state();
         let own_maintenance = OwnMaintenance::load(&data_dir, machine.acting_state()).await;
         let priority_state = own_maintenance.acting.subscribe();
-        let directory = Directory::new(me, &cluster_id, published.clone(), &bootstrap_peers);
+        let directory = Directory::new(me, &cluster_id, published.clone(), &bootstrap_peers)
+            .with_log_at(log.level());
         let peers = Peers::for_member(me, directory.clone(), credentials);
         let term = log.vote().map_or(0, |vote| vote.leader_id.term);
         let path = data_dir.clone();
@@ -233,8 +231,6 @@ impl RaftNode {
                 log,
                 peers,
                 leader_contact: Default::default(),
-                reported_voters: Default::default(),
-                unknown_sender: Notify::new(),
                 live,
                 published,
                 events: Mutex::new(Some(events)),
@@ -402,28 +398,12 @@ impl RaftNode {
         self.raft()
     }
 
-    /// True if `id` was recently reported to be a voter.
-    #[cfg(test)]
-    pub(crate) fn is_reported_voter(&self, id: NodeId) -> bool {
-        self.reported_voters().contains(id, BootClock.now())
-    }
-
     pub(super) fn log(&self) -> &LogStore {
         &self.inner.log
     }
 
     pub fn peers(&self) -> &Peers {
         &self.inner.peers
-    }
-
-    /// Nodes that were recently reported to be voters.
-    pub(super) fn reported_voters(&self) -> MutexGuard<'_, ReportedVoters> {
-        self.inner.reported_voters.lock().expect("the lock is not poisoned")
-    }
-
-    /// Notified when a message is rejected whose sender may be a voter unknown to this node.
-    pub(super) fn unknown_sender(&self) -> &Notify {
-        &self.inner.unknown_sender
     }
 
     pub(super) fn leader_contact(&self) -> &LeaderContact {
@@ -540,7 +520,7 @@ impl RaftNode {
     /// Queries the replica at `addr`. Returns `None` if it is not a director.
     ///
     /// # Errors
-    /// The call failed. Version 0.1.0 closes the connection.
+    /// The call failed.
     pub async fn replica_at(
         &self,
         id: Option<NodeId>,

@@ -26,7 +26,7 @@ async fn try_commit(node: &RaftNode) {
     let Some(end) = own.acting.sources().borrow().end.clone() else { return };
     let Some(state) = node.current_state() else { return };
     if end.applies_to(&state) {
-        let command = end.command().guarded(state.level, Some(state.basis()), None);
+        let command = end.command().guarded(Some(state.basis()), None);
         if let Err(error) = node.propose_and_apply(command, COMMIT_TIMEOUT).await {
             return tracing::debug!(%error, "the end of maintenance is not committed yet");
         }

@@ -16,7 +16,7 @@ use crate::rpc::{CallError, Directory, Peers, transfer_time};
 use crate::{allowances::Allowances, io::BootClock};
 use lvs_base::clock::Clock;
 use lvs_model::{
-    NodeId, NodeName,
+    Level, NodeId, NodeName,
     codec::CodecError,
     state::{
         ClusterState, Command, CommandRefusal, Origin, SecurityChange, SecurityRefusal,
@@ -417,6 +417,10 @@ impl Proposer {
             });
         }
         let state = self.directory.state();
+        if state.level < Level::MIN && !matches!(change, Command::RaiseLevel(_)) {
+            // The leader task is about to raise it, and the proposer retries.
+            return Some(Proposed::NotLeader { leader: None });
+        }
         if ends_leadership(&state, self.me, change) {
             let live = self.live.borrow();
             if !state.directors().any(|node| node.id != self.me && live.contains(&node.name)) {

@@ -196,7 +196,7 @@ mod tests {
         assert_eq!(snapshot.meta.last_membership.voter_ids().collect::<Vec<_>>(), [me.0]);
         assert!(
             contents.level == Level::MAX && format_at(contents.level) > 15,
-            "version 0.1.0 must refuse the file"
+            "the previous release must refuse the file"
         );
         assert!(
             LogDatabase::open(&dir.path().join(files::REPLACED_RAFT_LOG), &owner)

@@ -5,7 +5,7 @@ use super::{
     heartbeat_task,
     membership_observer::MembershipObserver,
     node::{RaftNode, RaftSettings, TaskOutputs},
-    own_maintenance_task, view_task, voter_lookup_task,
+    own_maintenance_task, view_task,
     voters::leader_task,
 };
 use lvs_model::NodeName;
@@ -37,8 +37,6 @@ pub(crate) async fn start(
     tasks.spawn("raft fault watch", shutdown, faults);
     let leader = leader_task::run(node.clone(), liveness, shutdown.clone());
     tasks.spawn("raft leader", shutdown, leader);
-    let lookup = voter_lookup_task::run(node.clone(), shutdown.clone());
-    tasks.spawn("raft voter lookup", shutdown, lookup);
     let maintenance = own_maintenance_task::run(node.clone(), shutdown.clone());
     tasks.spawn("own maintenance", shutdown, maintenance);
     tokio::spawn(node.clone().stop_on_shutdown());

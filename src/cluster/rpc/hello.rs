@@ -1,6 +1,6 @@
 //! The hello exchange that starts every connection between nodes.
 
-use lvs_model::{Level, NodeId, NodeName};
+use lvs_model::{Level, NodeId, NodeName, PREVIOUS_RELEASE};
 use serde::{Deserialize, Serialize};
 
 /// The RPC protocol version at level 1. It rises with the cluster's level, so a build that is too
@@ -25,22 +25,24 @@ pub struct Hello {
 /// The response to [`Hello`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Accepted {
-    #[serde(rename = "Welcome")]
     Accepted,
-    #[serde(rename = "No")]
     Refused(HelloRefusal),
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, thiserror::Error)]
 pub enum HelloRefusal {
-    #[error("it uses protocol version {theirs}, but this node supports {} to {}: upgrade \
-             lvs-agent on the older node", PROTOCOL_VERSION, Level::MAX.format(PROTOCOL_VERSION))]
+    #[error(
+        "it uses protocol version {theirs}, but this node supports {} to {}: upgrade lvs-agent on \
+         the older node. A cluster from before {PREVIOUS_RELEASE} must be upgraded through that \
+         version, or with all agents stopped",
+        Level::MIN.format(PROTOCOL_VERSION),
+        Level::MAX.format(PROTOCOL_VERSION)
+    )]
     WrongVersion { theirs: u16 },
     #[error("it belongs to another cluster, {theirs}")]
     WrongCluster { theirs: String },
     /// The address belongs to another node.
     #[error("that address belongs to another node")]
-    #[serde(rename = "SomebodyElse")]
     WrongNode { theirs: NodeId },
     /// The sender is a former member.
     #[error("{}", removal_message("this node", barred.as_ref()))]
@@ -51,7 +53,6 @@ pub enum HelloRefusal {
     },
     /// The claimed node ID does not match the certificate.
     #[error("it claims to be {says}, but its certificate is {certificate}")]
-    #[serde(rename = "NotYou")]
     IdentityMismatch {
         says: NodeId,
         /// Describes the certificate.

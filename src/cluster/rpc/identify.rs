@@ -1,10 +1,7 @@
 //! Classifies a peer by its certificate: a member, a bootstrap peer, or a node that joined later.
 
 use super::hello::HelloRefusal;
-use lvs_model::{
-    NodeId, NodeName, NodeRecord, Role,
-    state::{ClusterState, TRUST_LEVEL},
-};
+use lvs_model::{NodeId, NodeName, NodeRecord, Role, state::ClusterState};
 use lvs_transport::certificate::{Certificate, CertificateSubject};
 use serde::{Deserialize, Serialize};
 use std::net::{IpAddr, SocketAddr};
@@ -118,7 +115,7 @@ impl KnownMembers<'_> {
         let authorities = &self.state.security.authorities;
         // A state from before this node's admission says nothing about today's CAs.
         let is_replaying = self.state.next_node < self.me.0;
-        if self.state.level < TRUST_LEVEL || authorities.issuing.is_none() || is_replaying {
+        if authorities.issuing.is_none() || is_replaying {
             return true;
         }
         authorities.unexposed().chain(self.newer_authorities).any(|ca| certificate.is_signed_by(ca))

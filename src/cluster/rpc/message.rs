@@ -37,8 +37,8 @@ pub enum Method {
     Raft,
     /// Asks the leader to commit a change.
     Propose,
-    /// Asks any member for the voters, when no leader is reachable.
-    Voters,
+    /// Keeps the numbers of the later methods.
+    Unused,
     /// A join request to any member, which forwards it unchanged to the leader.
     Join,
     /// Asks a director to sign a certificate request.
@@ -46,7 +46,6 @@ pub enum Method {
     /// Fetches a CA's private key, between directors.
     AuthorityKey,
     /// Gossip that is too long for datagrams.
-    #[serde(rename = "Parcel")]
     BulkMessage,
     /// Fetches a member's machine state, for `verify` and IPVS listings.
     Machine,
@@ -54,8 +53,7 @@ pub enum Method {
     SwitchOver,
     /// Asks a member to reset its IPVS counters.
     ZeroCounters,
-    /// Fetches the position or content of a member's replica. Version 0.1.0 closes the connection
-    /// on this and the following methods.
+    /// Fetches the position or content of a member's replica.
     State,
     /// Exchanges the current addresses of the sender and the voters, when there is no leader.
     Locate,
@@ -81,7 +79,7 @@ impl Method {
             Method::Machine | Method::CheckPath => 100,
             Method::Raft
             | Method::Propose
-            | Method::Voters
+            | Method::Unused
             | Method::AuthorityKey
             | Method::BulkMessage
             | Method::SwitchOver
@@ -114,7 +112,7 @@ impl Method {
             Method::State => MAX_REQUEST_BYTES,
             Method::Raft
             | Method::Propose
-            | Method::Voters
+            | Method::Unused
             | Method::Certify
             | Method::AuthorityKey
             | Method::BulkMessage
@@ -137,7 +135,6 @@ pub trait Rpc: Serialize + DeserializeOwned + Sync {
 /// A request frame.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct RpcRequest {
-    #[serde(rename = "topic")]
     pub method: Method,
     /// The encoded request.
     #[serde(with = "serde_bytes")]
@@ -165,7 +162,6 @@ impl RpcRequest {
 #[derive(Serialize, Deserialize)]
 pub enum RpcResponse {
     /// The encoded response, which may contain a private key.
-    #[serde(rename = "Answer")]
     Success(Zeroizing<Vec<u8>>),
     /// The client is rejected and the connection closes.
     Refused(HelloRefusal),
@@ -196,7 +192,7 @@ mod tests {
     struct Double(u32);
 
     impl Rpc for Double {
-        const METHOD: Method = Method::Voters;
+        const METHOD: Method = Method::Unused;
         type Response = Vec<u8>;
     }
 
@@ -204,7 +200,7 @@ mod tests {
     fn request_round_trips_and_junk_gets_an_error() {
         let request = RpcRequest::encode(&Double(7)).unwrap();
         assert_eq!(request.decode::<Double>().ok(), Some(Double(7)));
-        let junk = RpcRequest { method: Method::Voters, body: vec![255; 9] };
+        let junk = RpcRequest { method: Method::Unused, body: vec![255; 9] };
         assert!(
             matches!(junk.decode::<Double>(), Err(RpcResponse::Failed(why)) if why.starts_with("invalid request"))
         );

@@ -20,14 +20,10 @@ use super::{
     decision::{Class, Decision, Presence},
 };
 use lvs_model::{
-    Level, Service,
+    Service,
     state::{ClusterState, FailureKind},
 };
 use rotation::FamilyRotation;
-
-/// From this level on, each address family has its own rotation. Directors must agree on weights,
-/// and older ones choose among the servers of both families together.
-const ROTATION_PER_FAMILY_LEVEL: Level = Level(6);
 
 /// The destinations for the new clients of a service.
 #[derive(Debug)]
@@ -42,13 +38,8 @@ pub fn judge(evidence: &dyn PoolEvidence, service: &Service) -> Judgement {
     let state = evidence.state();
     let candidates = candidate::classify_all(evidence, service);
     let quorum_loss = state.sorry_server_reason(service, evidence.local_verdicts());
-    let groups = if state.level >= ROTATION_PER_FAMILY_LEVEL {
-        ClientGroup::for_service(state, service)
-    } else {
-        &[ClientGroup::All]
-    };
     let mut rotations = Vec::new();
-    for &clients in groups {
+    for &clients in ClientGroup::for_service(state, service) {
         let below_quorum = quorum_loss.is_some();
         rotations.push(FamilyRotation::choose(
             evidence,

@@ -3,7 +3,7 @@
 use super::{
     belief::{Belief, Doubt, FailureFacts},
     plan::{self, ProbeMode, Unprobed},
-    probers::{Candidates, PROBING_LEVEL, can_probe, may_probe},
+    probers::{Candidates, can_probe, may_probe},
     roster::{Bits, Rosters},
 };
 use lvs_cluster::{
@@ -261,8 +261,8 @@ impl<'a> Outcomes<'a> {
         }
     }
 
-    /// Whether a holder without evidence receives nothing: its version would give some, and it does
-    /// not answer ARP for the VIP either. One real server's word on that is not enough, unless it is
+    /// Whether a holder without evidence receives nothing: it does not answer ARP for the VIP
+    /// either. One real server's word on that is not enough, unless it is
     /// the `prober`. A director's cannot be required, since few members probe by ARP.
     fn is_deaf(&self, holder: &NodeName, prober: &NodeName, failure: &ProbeFailure) -> bool {
         let info = self.view.nodes.get(holder).and_then(|holder| holder.info.as_ref());
@@ -271,7 +271,7 @@ impl<'a> Outcomes<'a> {
             node.live && node.neighbours.answers.get(&vip).is_some_and(BTreeSet::is_empty)
         });
         let is_trusted = |name: &NodeName| name == prober || self.state.is_director(name);
-        info.is_some_and(|info| info.build.max_level >= PROBING_LEVEL)
+        info.is_some()
             && (witnesses.clone().count() > 1
                 || witnesses.clone().any(|(name, _)| is_trusted(name)))
     }

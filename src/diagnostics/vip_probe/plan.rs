@@ -53,7 +53,7 @@ pub enum Unprobed {
     NoHolder,
     /// Its VIP group is announced by BGP.
     ByDirectors,
-    /// Every other member is one of its servers, or too old.
+    /// Every other member is one of its servers.
     NoProber,
     /// No healthy server takes new connections.
     NoServer,

@@ -4,15 +4,11 @@ use lvs_cluster::{
     directors::Directors,
     gossip::{ClusterView, NodeView},
 };
-use lvs_model::{
-    ForwardMethod, Level, NodeName, NodeRecord, Role, Service, VipName, state::ClusterState,
-};
+use lvs_model::{ForwardMethod, NodeName, NodeRecord, Role, Service, VipName, state::ClusterState};
 use std::collections::BTreeMap;
 
 /// More than one, since one pass vetoes a failure that is a prober's own fault.
 const PROBERS: usize = 3;
-/// Builds that support this level run probes, whatever the cluster's level is.
-pub(super) const PROBING_LEVEL: Level = Level(3);
 
 /// A VIP group that this node probes.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -57,15 +53,13 @@ impl<'a> Candidates<'a> {
 /// Whether a node is in a state to run probes.
 pub fn can_probe(peer: &NodeView) -> bool {
     let facts = peer.info.as_ref().filter(|_| peer.live);
-    facts.is_some_and(|facts| {
-        facts.build.max_level >= PROBING_LEVEL && !facts.withdrawn && !facts.replica.behind
-    })
+    facts.is_some_and(|facts| !facts.withdrawn && !facts.replica.behind)
 }
 
 /// Whether a node would run probes, were it not unreachable, withdrawn or out of date.
 pub fn is_absent_prober(node: &NodeRecord, view: &ClusterView) -> bool {
-    match view.nodes.get(&node.name).and_then(|peer| Some((peer, peer.info.as_ref()?))) {
-        Some((peer, facts)) => !can_probe(peer) && facts.build.max_level >= PROBING_LEVEL,
+    match view.nodes.get(&node.name).filter(|peer| peer.info.is_some()) {
+        Some(peer) => !can_probe(peer),
         // Another member that was never seen may not have started yet.
         None => node.roles.has(Role::Director),
     }
@@ -118,9 +112,9 @@ mod tests {
     }
 
     #[test]
-    fn servers_replace_an_old_standby_only_with_source_nat() {
+    fn servers_replace_a_withdrawn_standby_only_with_source_nat() {
         let (state, mut view) = healthy();
-        node(&mut view, "d2").info.as_mut().unwrap().build.max_level = Level(2);
+        node(&mut view, "d2").info.as_mut().unwrap().withdrawn = true;
         assert_eq!(probers(&state, &view), ["r1", "r2"]);
         let mut service = Service::clone(&state.rules.services[&name("http")]);
         assert!(!may_probe(&state, &state.nodes[&name("r1")], &service));

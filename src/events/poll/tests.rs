@@ -11,13 +11,9 @@ use lvs_model::{
 const NOW_MS: u64 = 1_000_000;
 const START: BootInstant = BootInstant::from_boot(Duration::from_secs(100));
 
-fn state() -> ClusterState {
-    ClusterState { level: TRUST_LEVEL, ..cluster() }
-}
-
 fn poll(me: &str, responses: Vec<(&str, PollResponse)>) -> Poll {
     let me = name(me);
-    let state = state();
+    let state = cluster();
     let poller = Poller { me: &me, state: &state, unix_ms: NOW_MS };
     let restricted = responses
         .into_iter()
@@ -49,7 +45,7 @@ fn sender(key: String, proof: Option<(String, Progress)>) -> PollResponse {
 fn sends(me: &str, target: &NotifyTarget, of_r1: PollResponse, live: &[&str]) -> bool {
     let mut poll = poll(me, vec![("r1", of_r1)]);
     let me = name(me);
-    let state = state();
+    let state = cluster();
     Poller { me: &me, state: &state, unix_ms: NOW_MS }.check_senders(&mut poll, target);
     let new = Event { unix_ms: NOW_MS + 1, ..event("log/1", "d1", EventKind::ServerDown, "x") };
     let live = live.iter().map(|node| name(node)).collect();
@@ -139,7 +135,7 @@ fn real_server_cannot_crowd_out_notifications() {
         let real = events([event("log/7", "r1", EventKind::NodeJoined, "r1")]);
         let mut poll = poll("d1", vec![("r1", events(flood)), ("d2", real)]);
         assert_eq!(poll.history.events.len(), MAX_EVENTS + 1);
-        quota.apply(&mut poll, &state(), now);
+        quota.apply(&mut poll, &cluster(), now);
         assert_eq!(poll.history.events[0].id, "log/7");
         poll.history.events.len() - 1
     };
@@ -161,7 +157,7 @@ fn announced(me: &str, reports: &[(&str, AlarmReport)]) -> (Vec<String>, crate::
         |alarms: &AlarmReport| PollResponse { alarms: alarms.clone(), ..PollResponse::default() };
     let poll = poll(me, reports.iter().map(|(node, alarms)| (*node, response(alarms))).collect());
     let kinds = EventKind::ALL.iter().copied().collect();
-    let members = state().nodes.keys().cloned().collect();
+    let members = cluster().nodes.keys().cloned().collect();
     let mut announcer =
         Announcer::new((name(me), "hook".to_owned()), kinds, Default::default(), &[], NOW_MS);
     let mut subjects = Vec::new();

@@ -50,7 +50,9 @@ fn saved_table_round_trips() {
     let rules = rules(&read, &origin).unwrap();
     let text = lvs_model::config::cluster::to_toml(&rules);
     assert_eq!(lvs_model::config::cluster::parse("made", &text).as_ref(), Ok(&rules), "{text}");
-    let text = lvs_model::config::cluster::to_toml_at(&rules, lvs_model::Level::FIRST);
+    let mut rules = rules;
+    lvs_model::config::cluster::use_default_failure_policies(&mut rules);
+    let text = lvs_model::config::cluster::to_toml(&rules);
     insta::assert_snapshot!(text);
 }
 

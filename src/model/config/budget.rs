@@ -1,6 +1,6 @@
 //! The work that parsing a cluster file may cause.
 
-use crate::{Labels, Level, state::RuleSet};
+use crate::{Labels, state::RuleSet};
 
 /// The size limits are granted in this many steps.
 const STEPS: usize = 16;
@@ -52,12 +52,9 @@ pub struct Budget<'b> {
     pub is_late: &'b dyn Fn() -> bool,
     /// The number of members that a pool's `select` will add, each a copy of its template.
     pub selected: &'b dyn Fn(&Labels) -> usize,
-    /// The cluster's level. A default that it cannot store does not apply.
-    pub level: Level,
 }
 
 impl Budget<'_> {
     /// The budget of administrators and of local commands.
-    pub const FULL: Self =
-        Self { share: Share::FULL, is_late: &|| false, selected: &|_| 0, level: Level::MAX };
+    pub const FULL: Self = Self { share: Share::FULL, is_late: &|| false, selected: &|_| 0 };
 }

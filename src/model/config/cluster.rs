@@ -40,10 +40,10 @@ use super::{
     problem::{ProblemCollector, Problems},
 };
 use crate::{
-    Definitions, GroupMode, IpvsSettings, Level, Rebalance, Service, VipGroup, VipName,
-    state::RuleSet,
+    Definitions, GroupMode, IpvsSettings, Rebalance, Service, VipGroup, VipName, state::RuleSet,
 };
 pub use edit::{EditAction, EditError, Item, ItemKind, SingleEdit};
+pub use failure_policy::use_default_failure_policies;
 use hints::MISPLACED_TABLE_HINTS;
 pub use limits::{
     MAX_CHECKED, MAX_DESTINATIONS, MAX_FILE_BYTES, MAX_IPVS_SERVICES, MAX_SERVERS, MAX_SERVICES,
@@ -243,12 +243,7 @@ fn refuse_repeated_tables(roots: &[TableReader<'_>], problems: &mut ProblemColle
 /// Renders a cluster file that parses back to the same rule set. Groups and services are sorted by
 /// name, and rarely changed defaults are omitted.
 pub fn to_toml(rules: &RuleSet) -> String {
-    to_toml_at(rules, Level::MAX)
-}
-
-/// Like [`to_toml`], for a cluster at `level`, whose defaults may be older.
-pub fn to_toml_at(rules: &RuleSet, level: Level) -> String {
-    let defaults = failure_policy::Defaults { level, shared: &rules.definitions.defaults };
+    let defaults = &rules.definitions.defaults;
     let part = |write: &dyn Fn(&mut String) -> fmt::Result| {
         let mut text = String::new();
         write(&mut text).expect("writing to a string cannot fail");
@@ -274,19 +269,11 @@ pub fn to_toml_at(rules: &RuleSet, level: Level) -> String {
 /// # Errors
 /// All problems, in file order.
 pub fn parse(file: &str, text: &str) -> Result<RuleSet, Problems> {
-    parse_with(Input::one(file, text), Level::MAX, |_| ())
+    parse_with(Input::one(file, text), Budget::FULL, |_| ())
 }
 
 /// `extend` may add to what was read, before all of it is validated.
 fn parse_with(
-    input: Input<'_>,
-    level: Level,
-    extend: impl FnOnce(&mut Draft),
-) -> Result<RuleSet, Problems> {
-    parse_budgeted(input, Budget { level, ..Budget::FULL }, extend)
-}
-
-fn parse_budgeted(
     input: Input<'_>,
     budget: Budget<'_>,
     extend: impl FnOnce(&mut Draft),
@@ -348,7 +335,7 @@ fn parse_input_to_apply(
     prune: bool,
     budget: Budget<'_>,
 ) -> Result<RuleSet, Problems> {
-    let rules = parse_budgeted(input, budget, |_| ())?;
+    let rules = parse_with(input, budget, |_| ())?;
     if prune || !rules.vips.is_empty() {
         return Ok(rules);
     }

@@ -2,7 +2,6 @@
 
 use super::*;
 use crate::{
-    ServerSelector, VipName,
     codec::{self, CodecError},
     config::cluster,
     level::is_default,
@@ -104,23 +103,6 @@ fn a_newer_variant_is_refused_both_ways() {
     let mut bytes = encode(&pool(0, Mode::Direct), 1).unwrap();
     *bytes.last_mut().unwrap() = 2;
     assert_eq!(decode(&bytes, 1), None);
-}
-
-#[test]
-fn capitals_in_names_need_level_3() {
-    let name: VipName = "VI_1".parse().unwrap();
-    let refused = codec::encode_at(&name, Level(2), 100).unwrap_err().to_string();
-    assert_eq!(
-        refused,
-        "`a name with capital letters` needs cluster level 3, and the cluster is at level 2"
-    );
-    let plain = codec::encode(&"VI_1", 100).unwrap();
-    assert_eq!(codec::encode_at(&name, Level(3), 100).unwrap(), plain);
-    assert_eq!(codec::encode(&name, 100).unwrap(), plain, "leases name their group");
-    let passes = |text: &str| {
-        codec::encode_at(&text.parse::<ServerSelector>().unwrap(), Level(2), 100).is_ok()
-    };
-    assert_eq!(["http/r1", "2001:DB8::1", "HTTP/r1", "R1"].map(passes), [true, true, false, false]);
 }
 
 #[test]

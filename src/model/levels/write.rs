@@ -72,7 +72,6 @@ impl<'a, S: Serializer> Serializer for Writer<'a, S> {
         name: &'static str,
         value: &T,
     ) -> Result<S::Ok, S::Error> {
-        self.1.allow_newtype(name).map_err(S::Error::custom)?;
         self.0.serialize_newtype_struct(name, &Writer(value, self.1))
     }
 

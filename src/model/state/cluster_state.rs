@@ -35,8 +35,6 @@ pub const MAX_MEMBERS: usize = 280;
 
 /// From this level on, overrides follow their servers and `enable` respects node maintenance.
 const FOLLOWS_FROM: Level = Level(3);
-/// From this level on, services can keep their written form.
-const WRITTEN_FROM: Level = Level(3);
 /// From this level on, a rollback to an identical configuration still evicts rejected servers.
 const IDLE_ROLLBACK_FROM: Level = Level(5);
 /// A server that returns within this many seconds gets its overrides back. Later it is more likely
@@ -124,16 +122,6 @@ impl ClusterState {
     /// Rises with every change of `rules`, so it identifies them in caches.
     pub fn rules_version(&self) -> u64 {
         self.revision + self.reselections
-    }
-
-    /// Turns a parsed cluster file into the configuration that this cluster would have with it.
-    pub fn complete(&self, mut rules: RuleSet) -> RuleSet {
-        if self.level < WRITTEN_FROM && rules.definitions.is_empty() {
-            // Such a file was valid before there was a written form, so it must not need one.
-            let services = rules.services.values_mut().filter(|service| service.written.is_some());
-            services.for_each(|service| service.written = None);
-        }
-        self.with_members(rules)
     }
 
     /// Fills the pools of `rules` with the members that they select.
@@ -628,7 +616,7 @@ impl ClusterState {
         for later in self.revisions.iter().rev().take_while(|later| later.number > wanted) {
             later.undo(&mut rules).map_err(|error| RevisionError::Unreadable(wanted, error))?;
         }
-        Ok(self.select_at(wanted, self.complete(rules)))
+        Ok(self.select_at(wanted, self.with_members(rules)))
     }
 
     /// Every configuration in the history with its revision, from the current one backwards.
@@ -638,7 +626,7 @@ impl ClusterState {
             let revision = undone.next()?;
             let mut rules = later.1.clone();
             revision.undo(&mut rules).ok()?;
-            Some((revision.previous(), self.complete(rules)))
+            Some((revision.previous(), self.with_members(rules)))
         })
     }
 

@@ -128,9 +128,6 @@ pub enum Command {
     Guarded(Box<Guarded>),
 }
 
-/// The first level with guarded commands.
-pub const SAFETY_LEVEL: Level = Level(5);
-
 /// The content of [`Command::Guarded`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Guarded {
@@ -169,10 +166,10 @@ impl Guarded {
 }
 
 impl Command {
-    /// Adds a basis and a claim, if `level` and the kind of command allow that.
+    /// Adds a basis and a claim, if the kind of command allows that.
     #[must_use]
-    pub fn guarded(self, level: Level, basis: Option<u64>, claim: Option<Claim>) -> Self {
-        if level < SAFETY_LEVEL || (basis.is_none() && claim.is_none()) {
+    pub fn guarded(self, basis: Option<u64>, claim: Option<Claim>) -> Self {
+        if basis.is_none() && claim.is_none() {
             return self;
         }
         let change = match self {

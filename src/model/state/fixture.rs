@@ -134,3 +134,12 @@ pub fn external_ca_cluster() -> ClusterState {
     state.security.authorities = Authorities::default();
     state
 }
+
+/// The rules as a release below level 5 stored them.
+pub fn without_failure_policies(mut rules: RuleSet) -> RuleSet {
+    for service in rules.services.values_mut() {
+        service.when_down.drain_failed = None;
+        service.when_down.fail_open = false;
+    }
+    rules
+}

@@ -79,7 +79,7 @@ mod tests {
     use super::*;
     use crate::Level;
     use crate::state::{
-        Command, Origin, SAFETY_LEVEL,
+        Command, Origin,
         fixture::{cluster, name, target},
     };
 
@@ -89,10 +89,10 @@ mod tests {
 
     #[test]
     fn second_command_on_one_basis_is_overtaken() {
-        let mut state = ClusterState { level: SAFETY_LEVEL, ..cluster() };
+        let mut state = ClusterState { level: Level::MAX, ..cluster() };
         let [first, second] =
             [change("r1", MaintenanceChange::Drain), Command::NodeRemoved(name("r2"))]
-                .map(|command| command.guarded(state.level, Some(state.basis()), None));
+                .map(|command| command.guarded(Some(state.basis()), None));
         state.apply(&first).unwrap();
         let before = state.clone();
         assert_eq!(state.apply(&second), Err(CommandRefusal::Overtaken));
@@ -101,13 +101,12 @@ mod tests {
 
     #[test]
     fn claims_add_up_until_the_server_is_enabled() {
-        let mut state = ClusterState { level: SAFETY_LEVEL, ..cluster() };
+        let mut state = ClusterState { level: Level::MAX, ..cluster() };
         for reason in ["disk", "deploy", "disk"] {
             let claim =
                 Claim { author: "root".into(), node: name("d1"), reason: Some(reason.into()) };
             let drain = change("r1", MaintenanceChange::Drain);
-            assert_eq!(drain.clone().guarded(Level(4), Some(1), Some(claim.clone())), drain);
-            state.apply(&drain.guarded(SAFETY_LEVEL, None, Some(claim))).unwrap();
+            state.apply(&drain.guarded(None, Some(claim))).unwrap();
         }
         let shown = |state: &ClusterState| Claim::suffix(state.claims_on(&target("http", "r1")));
         assert_eq!(shown(&state), " by root on d1 (disk) and by root on d1 (deploy)");
@@ -117,9 +116,8 @@ mod tests {
 
     #[test]
     fn guarding_gives_a_real_server_no_rights() {
-        let mut state = ClusterState { level: SAFETY_LEVEL, ..cluster() };
-        let drain =
-            change("r2", MaintenanceChange::Drain).guarded(SAFETY_LEVEL, Some(state.basis()), None);
+        let mut state = ClusterState { level: Level::MAX, ..cluster() };
+        let drain = change("r2", MaintenanceChange::Drain).guarded(Some(state.basis()), None);
         let refusal = state.apply_from(&Origin { node: name("r1"), unix_ms: 0 }, &drain);
         assert_eq!(refusal, Err(CommandRefusal::NotPermitted(name("r1"))));
     }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The first level whose history has the changes of labels.
-pub const LABEL_HISTORY_LEVEL: Level = Level(4);
+pub(super) const LABEL_HISTORY_LEVEL: Level = Level(4);
 
 /// The changed labels of each node.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]

@@ -8,10 +8,11 @@ use std::{borrow::Cow, collections::BTreeMap, net::IpAddr};
 /// director's departure replaces the CA.
 pub const TRUST_LEVEL: Level = Level(4);
 /// From this level on, former directors are recorded, so that others may enrol by a shared secret.
-pub const ENROL_LEVEL: Level = Level(6);
+const ENROL_LEVEL: Level = Level(6);
 
 impl ClusterState {
-    /// True if this node may be the Raft leader.
+    /// True if this node may be the Raft leader. In data from below [`TRUST_LEVEL`], a real server
+    /// may have the newest log. It is then elected, only to pass that log on to a director.
     pub fn may_lead(&self, id: NodeId) -> bool {
         self.level < TRUST_LEVEL || self.directors().any(|node| node.id == id)
     }

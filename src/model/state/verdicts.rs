@@ -1,7 +1,7 @@
 //! Committed health verdicts.
 
 use super::rule_set::Target;
-use crate::{Level, is_default, shared::Shared};
+use crate::{is_default, shared::Shared};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, fmt, time::Duration};
@@ -15,9 +15,6 @@ pub enum Verdict {
     /// A majority of the observers found it down.
     Down,
 }
-
-/// From this level on, verdicts have a [`FailureKind`], and services can act on it.
-pub const FAILURE_KIND_LEVEL: Level = Level(5);
 
 /// What a failing server can still do for clients. Of two kinds, the greater is the worse.
 #[derive(

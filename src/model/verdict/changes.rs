@@ -9,9 +9,7 @@ use super::{
 };
 use crate::{
     NodeName, RealServer, Service,
-    state::{
-        ClusterState, FAILURE_KIND_LEVEL, Target, Verdict, VerdictChange, VerdictReason, Verdicts,
-    },
+    state::{ClusterState, Target, Verdict, VerdictChange, VerdictReason, Verdicts},
 };
 use lvs_base::clock::unix_ms;
 use std::{
@@ -130,7 +128,7 @@ fn changes(
                     return None;
                 }
             }
-            let has_kind = to == Verdict::Down && state.level >= FAILURE_KIND_LEVEL;
+            let has_kind = to == Verdict::Down;
             let failure = has_kind.then(|| failure_kind(service, server, &ballots)).flatten();
             // A damped server gets a fresh reason when damping ends, even if it is down by then.
             let current = state.verdicts.get(&target).is_some_and(|(known, why)| {

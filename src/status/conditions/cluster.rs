@@ -6,8 +6,7 @@ use lvs_api::status::VipStatus;
 use lvs_cluster::{gossip::NodeView, members::RemovalCheck};
 use lvs_model::{
     Code, Fault, Fingerprint, GroupMode, NodeName, NodeRecord, OnQuorumLoss, Severity, Subject,
-    VipGroup, VipName,
-    state::{TRUST_LEVEL, join_abbreviated},
+    VipGroup, VipName, state::join_abbreviated,
 };
 
 fn are_down(vips: &[VipName]) -> String {
@@ -183,7 +182,7 @@ struct Unelectable {
 /// Explains the lack of a leader, if a majority of the voters is reachable.
 fn unelectable(input: &StatusInput<'_>) -> Option<Unelectable> {
     let StatusInput { state, view, .. } = input;
-    if state.level < TRUST_LEVEL || !has_majority(input) {
+    if !has_majority(input) {
         return None;
     }
     let (live, unreachable): (Vec<_>, Vec<_>) =

@@ -159,19 +159,16 @@ pub enum ToWorker {
     /// The voter has the membership with this id.
     MembershipKnown(lvs_model::MembershipId),
     /// The guard's current problems. Sent on every change and after `Hello`.
-    #[serde(rename = "Remarks")]
     Problems(Vec<GuardProblem>),
     /// The held groups, the blockers of others, and the fence error if any. Sent on every change
     /// and after `Hello`.
     Ownership(Ownership, HoldBlockers, Option<String>),
     /// The guard reverted an address change. Sent once, and only after `Hello`.
-    #[serde(rename = "PutBack")]
     Drift(AddressDrift),
     /// Another machine announced a group that was being switched over.
     SwitchedOver {
         group: VipName,
         /// The ARP gap: time since this guard stopped answering for the group.
-        #[serde(rename = "nobody_had_it")]
         gap: std::time::Duration,
     },
     /// Response to [`ToGuard::Leave`] and [`ToGuard::Withdraw`].

@@ -37,11 +37,9 @@ pub enum RefusalReason {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum LeaseMessage {
     /// Requests the lease of `group` for `ttl`.
-    #[serde(rename = "Ask")]
     Request {
         group: VipName,
         round: Round,
-        #[serde(rename = "life")]
         incarnation: HolderIncarnation,
         /// The membership with which the sender counts its majority.
         membership: MembershipId,
@@ -50,7 +48,6 @@ pub enum LeaseMessage {
         #[serde(with = "address_set")]
         addresses: Arc<BTreeSet<IpAddr>>,
         /// The voter responds as usual but promises nothing.
-        #[serde(rename = "dry")]
         pre_vote: bool,
         /// Number of ownership changes known to the sender. Informational only.
         epoch: u64,
@@ -59,7 +56,6 @@ pub enum LeaseMessage {
     Grant {
         group: VipName,
         round: Round,
-        #[serde(rename = "life")]
         incarnation: HolderIncarnation,
         /// Addresses not granted because they are promised to another node for another group.
         #[serde(with = "address_set")]
@@ -76,7 +72,6 @@ pub enum LeaseMessage {
         membership: MembershipId,
         ttl: Duration,
         /// Hash of the sender's leases.
-        #[serde(rename = "bundle")]
         batch: BatchId,
     },
     /// The batch is renewed, counted from now.
@@ -88,19 +83,13 @@ pub enum LeaseMessage {
     Refuse {
         group: VipName,
         round: Round,
-        #[serde(rename = "life")]
         incarnation: HolderIncarnation,
         why: RefusalReason,
         /// The highest epoch that the voter has seen for the group.
         epoch: u64,
     },
     /// The sender no longer answers for the VIP. Voids the promises of this and all earlier rounds.
-    Release {
-        group: VipName,
-        round: Round,
-        #[serde(rename = "life")]
-        incarnation: HolderIncarnation,
-    },
+    Release { group: VipName, round: Round, incarnation: HolderIncarnation },
     /// Tells the other candidates that the holder has released the group.
     HandOver {
         group: VipName,
@@ -114,12 +103,7 @@ pub enum LeaseMessage {
     Offer { group: VipName, fitness: Fitness },
     /// Tells the other candidates the sender's state, for the fallback election. In a VRRP group, a
     /// BACKUP asks with `Probing`, and the MASTER responds with `Leased` and its priority as `fitness`.
-    Advert {
-        group: VipName,
-        #[serde(rename = "standing")]
-        state: AdvertState,
-        fitness: Fitness,
-    },
+    Advert { group: VipName, state: AdvertState, fitness: Fitness },
 }
 
 /// The sender's state in a [`LeaseMessage::Advert`].
@@ -127,16 +111,12 @@ pub enum LeaseMessage {
 pub enum AdvertState {
     /// Holds the lease, so any fallback holder must release. Broadcast when the lease is won, and
     /// sent in response to `Fallback` and `Probing`.
-    #[serde(rename = "Leases")]
     Leased,
     /// Holds the group in fallback mode. Sent every ttl/4.
-    #[serde(rename = "FallsBack")]
     Fallback,
     /// Probing before it claims the group in fallback mode.
-    #[serde(rename = "Looks")]
     Probing,
     /// Released its fallback hold (priority 0 in RFC 9568 §5.2.4).
-    #[serde(rename = "LetsGo")]
     Released,
 }
 

@@ -2,6 +2,8 @@
 
 use crate::lifecycle::{member::Member, recovery};
 use lvs_api::{AdminError, BackupResponse};
+use lvs_base::{errors::with_sources, io::durable, tasks::blocking};
+use lvs_cluster::raft::BACKUP_BEFORE_FINISH;
 use lvs_model::state::ClusterState;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -33,6 +35,18 @@ pub(super) async fn backup(member: &Member) -> Result<BackupResponse, AdminError
         }
         sleep(POLL).await;
     }
+}
+
+/// Saves a backup that the previous release can still read, since a raised level is never lowered.
+pub(super) async fn keep_before_finish(member: &Member) -> Result<(), AdminError> {
+    let bytes = backup(member).await?.file().expect("the response has just been encoded");
+    let path = member.config().data_dir.join(BACKUP_BEFORE_FINISH);
+    blocking(move || durable::write(&path, &bytes)).await.map_err(|error| {
+        AdminError::Refused(format!(
+            "nothing was changed, because the backup before the upgrade failed: {}",
+            with_sources(&error)
+        ))
+    })
 }
 
 /// Returns warnings if a backup of `state` is outdated, or soon will be. `newest` is the other

@@ -2,7 +2,7 @@
 
 use lvs_model::{
     Claim, MaintenanceChange, NodeName, ServerSelector,
-    state::{ClusterState, SAFETY_LEVEL, Target},
+    state::{ClusterState, Target},
 };
 
 /// Maximum servers named.
@@ -26,7 +26,7 @@ pub(super) fn on_servers(
         if ends && state.drained_by_node(&target).is_some() {
             return None;
         }
-        let by = others(state, state.claims_on(&target), own, ends)?;
+        let by = others(state.claims_on(&target), own)?;
         Some(format!("{target} was {}{halt}{by}", if ends { "" } else { "already " }))
     };
     selectors.iter().flat_map(|of| state.rules.select(of)).filter_map(line).take(NAMED).collect()
@@ -34,25 +34,17 @@ pub(super) fn on_servers(
 
 /// One line if someone else has put the node into maintenance.
 pub(super) fn on_node(state: &ClusterState, node: &NodeName, on: bool, own: &Claim) -> Vec<String> {
-    let by =
-        state.nodes_in_maintenance.get(node).and_then(|of| others(state, &of.claims, own, !on));
+    let by = state.nodes_in_maintenance.get(node).and_then(|of| others(&of.claims, own));
     let already = if on { "already " } else { "" };
     Vec::from_iter(by.map(|by| format!("{node} was {already}put into maintenance{by}")))
 }
 
-/// A warning if the cluster cannot store the reason.
-pub(super) fn unrecorded(state: &ClusterState, own: &Claim) -> Option<String> {
-    (own.reason.is_some() && state.level < SAFETY_LEVEL)
-        .then(|| format!("the reason is not recorded below cluster level {SAFETY_LEVEL}"))
-}
-
 /// Names the others, or returns `None` if only `own` has a claim. An override without claims is
-/// someone else's, but a cluster that records none must still let its author end it.
-fn others(state: &ClusterState, claims: &[Claim], own: &Claim, ends: bool) -> Option<String> {
+/// someone else's.
+fn others(claims: &[Claim], own: &Claim) -> Option<String> {
     let others: Vec<Claim> =
         claims.iter().filter(|claim| !claim.is_same_work(own)).cloned().collect();
-    let is_unknown = claims.is_empty() && !(ends && state.level < SAFETY_LEVEL);
-    (is_unknown || !others.is_empty()).then(|| Claim::suffix(&others))
+    (claims.is_empty() || !others.is_empty()).then(|| Claim::suffix(&others))
 }
 
 #[cfg(test)]
@@ -74,15 +66,14 @@ mod tests {
     #[test]
     fn reason_or_node_tells_two_roots_apart() {
         let deploy = Some("deploy");
-        for (level, first, second, expected) in [
-            (5, root("d1", deploy), root("d2", deploy), [0, 0]),
-            (5, root("d1", None), root("d1", deploy), [1, 1]),
-            (5, root("d1", None), root("d2", None), [1, 1]),
-            (4, root("d1", deploy), root("d1", deploy), [1, 0]),
+        for (first, second, expected) in [
+            (root("d1", deploy), root("d2", deploy), [0, 0]),
+            (root("d1", None), root("d1", deploy), [1, 1]),
+            (root("d1", None), root("d2", None), [1, 1]),
         ] {
-            let mut state = ClusterState { level: Level(level), ..cluster() };
+            let mut state = ClusterState { level: Level::MAX, ..cluster() };
             let drain = Command::Maintenance { of: name("r1"), change: Drain, at_unix_s: 1 };
-            state.apply(&drain.guarded(state.level, None, Some(first))).unwrap();
+            state.apply(&drain.guarded(None, Some(first))).unwrap();
             let found = [Drain, Enable]
                 .map(|change| on_servers(&state, &[name("r1")], change, &second).len());
             assert_eq!(found, expected, "{second:?}");

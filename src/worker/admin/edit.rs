@@ -28,7 +28,7 @@ struct EditAttempt {
 
 impl EditAttempt {
     fn new(edit: &SingleEdit, state: &ClusterState) -> Self {
-        let after = edit.apply(&state.rules, state.level).map(|rules| state.with_members(rules));
+        let after = edit.apply(&state.rules).map(|rules| state.with_members(rules));
         Self { before: state.rules.clone(), after: after.map_err(AdminError::from) }
     }
 }

@@ -9,15 +9,12 @@ use lvs_api::{
 use lvs_base::clock::{BootClock, Clock};
 use lvs_dataplane::reconcile::connections;
 use lvs_model::{
-    Claim, Level, MaintenanceChange, NodeName, ServerSelector, ServiceName,
+    Claim, MaintenanceChange, NodeName, ServerSelector, ServiceName,
     state::{ClusterState, Command, CommandRefusal, Target, join_abbreviated},
 };
 use lvs_queries::{MachineQuery, MachineResponse};
 use lvs_status::{consequences, unsafe_rollback};
 use std::collections::BTreeSet;
-
-/// From this level on, one log entry can change the servers of several selectors.
-const SEVERAL_FROM: Level = Level(3);
 
 /// Fails unless this node is a director. A real server is told how to drain itself instead.
 pub fn require_director(
@@ -50,25 +47,14 @@ pub async fn change(
     let at_unix_s = BootClock.unix_now().as_secs();
     let before = member.state();
     let selectors = selectors(&before, &request)?;
-    let commands = if selectors.len() > 1 && before.level >= SEVERAL_FROM {
-        vec![Command::MaintenanceOfSeveral { of: selectors.clone(), change, at_unix_s }]
-    } else {
-        let one = |of: &ServerSelector| Command::Maintenance { of: of.clone(), change, at_unix_s };
-        selectors.iter().map(one).collect()
+    let command = match &selectors[..] {
+        [of] => Command::Maintenance { of: of.clone(), change, at_unix_s },
+        _ => Command::MaintenanceOfSeveral { of: selectors.clone(), change, at_unix_s },
     };
     let claim = Claim { author, node: member.raft().name().clone(), reason: request.reason };
     let foreign = |state: &ClusterState| claims::on_servers(state, &selectors, change, &claim);
-    let is_single = commands.len() == 1;
-    if !is_single {
-        safety::refuse_if_strict(guard, &foreign(&before))?;
-        safety::judge(member, &before, &commands, guard).await?;
-    }
-    let guard = if is_single { guard } else { TrafficGuard::default() };
     let is_free = |state: &ClusterState| safety::refuse_if_strict(guard, &foreign(state));
-    let mut log_index = 0;
-    for command in commands {
-        log_index = safety::commit(member, command, (guard, Some(&claim)), is_free).await?.index;
-    }
+    let log_index = safety::commit(member, command, (guard, Some(&claim)), is_free).await?.index;
     let real_server = join_abbreviated(&selectors);
     tracing::info!(%real_server, %change, "administrator changed server maintenance");
     // The change is applied on this node by now.
@@ -77,7 +63,7 @@ pub async fn change(
         selectors.iter().flat_map(|of| state.rules.select(of)).collect();
     let servers: Vec<Target> = servers.into_iter().collect();
     let mut warnings = consequences(&state, &member.view(), &servers);
-    warnings.extend(foreign(&before).into_iter().chain(claims::unrecorded(&before, &claim)));
+    warnings.extend(foreign(&before));
     warnings.extend(unsafe_rollback(&state, &member.view()).map(|fault| fault.to_string()));
     let drained_by_node = servers
         .iter()
@@ -111,19 +97,15 @@ fn selectors(
     let is_alone = request.selectors().count() + request.nodes.len() == 1;
     let mut all = Vec::new();
     for of in request.selectors() {
-        let mut selected = state.rules.select(of).peekable();
+        let is_selected = state.rules.select(of).next().is_some();
         let node = state.nodes.values().find(|node| {
             node.name.as_str().eq_ignore_ascii_case(of.server()) || of.is_at(node.addr)
         });
         match node {
-            // Earlier releases cannot decode a selector with a port.
-            _ if selected.peek().is_some() && of.port().is_some() => {
-                all.extend(selected.map(|target| selector(&target)))
-            }
-            _ if selected.peek().is_some() => all.push(of.clone()),
+            _ if is_selected => all.push(of.clone()),
             Some(node) => all.extend(servers_of_node(state, &node.name, of.service.as_ref())?),
             // The leader decides, since it may know of a server that this node does not yet.
-            None if is_alone && of.port().is_none() => all.push(of.clone()),
+            None if is_alone => all.push(of.clone()),
             None => return Err(CommandRefusal::NoSuchServer(of.clone()).into()),
         }
     }

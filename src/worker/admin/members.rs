@@ -8,7 +8,7 @@ use lvs_api::{
 use lvs_base::tasks::blocking;
 use lvs_model::{
     NodeName,
-    state::{ClusterState, Command, LABEL_HISTORY_LEVEL, RuleSet, join_abbreviated},
+    state::{ClusterState, Command, RuleSet, join_abbreviated},
 };
 use lvs_status::Impact;
 use std::{collections::BTreeMap, sync::Arc};
@@ -19,23 +19,16 @@ pub(super) async fn label(
     request: LabelRequest,
     change: Change,
 ) -> Result<LabelResponse, AdminError> {
-    let nodes = request.nodes.clone();
+    let nodes = request.nodes;
     let labels_in = |state: &ClusterState| -> BTreeMap<_, _> {
         let of =
             |name: &NodeName| (name.clone(), state.labels.get(name).cloned().unwrap_or_default());
         nodes.iter().map(of).collect()
     };
-    let before = member.state();
-    let (changed, revision) = if before.level >= LABEL_HISTORY_LEVEL {
-        let outcome =
-            revise(member, &change, None, |state| Ok(RuleSet::clone(&state.rules))).await?;
-        (outcome.changed, Some(outcome.revision))
-    } else {
-        safety::commit(member, label_command(request), (change.guard, None), |_| Ok(())).await?;
-        (labels_in(&member.state()) != labels_in(&before), None)
-    };
+    let outcome = revise(member, &change, None, |state| Ok(RuleSet::clone(&state.rules))).await?;
     tracing::info!(nodes = join_abbreviated(&Vec::from_iter(&nodes)), "node labels changed");
-    Ok(LabelResponse { changed, labels: labels_in(&member.state()), revision })
+    let labels = labels_in(&member.state());
+    Ok(LabelResponse { changed: outcome.changed, labels, revision: outcome.revision })
 }
 
 fn label_command(LabelRequest { nodes, set, remove }: LabelRequest) -> Command {

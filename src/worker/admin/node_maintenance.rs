@@ -109,7 +109,7 @@ pub async fn change(
         !moves.is_empty() || before.is_in_maintenance(&node) != state.is_in_maintenance(&node);
     let mut warnings = consequences(&state, &member.view(), &servers);
     warnings.extend(outcome.warning);
-    warnings.extend(foreign(&before).into_iter().chain(claims::unrecorded(&before, &claim)));
+    warnings.extend(foreign(&before));
     if on {
         warnings.extend(still_holding(member, &node).await);
         let (untaken, still_voting) =

@@ -35,10 +35,7 @@ pub(super) async fn others(member: &Member) -> OtherRestarts {
 /// Returns `None` if the node does not respond.
 async fn is_restarting(member: &Member, node: &NodeName) -> Option<bool> {
     let view = member.view();
-    let info = view.nodes.get(node).filter(|peer| peer.live)?.info.as_ref()?;
-    if !info.build.reports_restarts {
-        return Some(false);
-    }
+    view.nodes.get(node).filter(|peer| peer.live)?;
     let responses = member.query_machines(Some(node.clone()), MachineQuery::Restarting).await;
     let (_, response) = responses.ok()?.pop()?;
     response.ok()?.restarting().ok()

@@ -13,10 +13,7 @@ use lvs_base::{
 use lvs_cluster::raft::ProposeError;
 use lvs_model::{
     NodeName,
-    state::{
-        ChangeNote, ClusterState, Command, CommandRefusal, HISTORY_LEVEL, Revise, RevisionStanding,
-        RuleSet, RulesEdit,
-    },
+    state::{ChangeNote, ClusterState, Command, CommandRefusal, Revise, RevisionStanding, RuleSet},
 };
 use lvs_status::removed;
 use std::{sync::Arc, time::Duration};
@@ -40,7 +37,7 @@ pub async fn revise(
         let command = command(&state, &make(&state)?, change, member.raft().name())?;
         let basis =
             safety::judge(member, &state, std::slice::from_ref(&command), change.guard).await?;
-        let command = command.guarded(state.level, basis, None);
+        let command = command.guarded(basis, None);
         let within = until.saturating_duration_since(Instant::now());
         match member.raft().propose_and_apply(command, within).await {
             Err(ProposeError::Refused(CommandRefusal::Stale { current, .. })) if base.is_none() => {
@@ -133,16 +130,6 @@ fn command(
     me: &NodeName,
 ) -> Result<Command, AdminError> {
     let Change { author, source, message, confirm_within, drain, guard: _ } = change.clone();
-    if state.level < HISTORY_LEVEL {
-        return match (confirm_within, drain.filter(|time| !time.is_zero())) {
-            (Some(_), _) => Err(AdminError::needs_history("--confirm-within", state.level)),
-            (_, Some(_)) => Err(AdminError::needs_history("--drain", state.level)),
-            (None, None) => {
-                let edit = RulesEdit::between(&state.rules, rules);
-                Ok(Command::Edit { base_revision: state.revision, edit })
-            }
-        };
-    }
     let note = ChangeNote { author, node: me.clone(), message, source };
     let mut revise = Revise::new(state.revision, (&state.rules, rules), note, state.level)
         .map_err(|error| proposal_error(error.into()))?;
@@ -217,18 +204,8 @@ mod tests {
     }
 
     #[test]
-    fn older_level_gets_a_plain_edit_and_no_timer() {
-        let state = ClusterState { level: Level(2), ..cluster() };
-        let with = |within| {
-            command(&state, &RuleSet::default(), &change(ChangeSource::File, within), &name("d1"))
-        };
-        assert!(matches!(with(None), Ok(Command::Edit { base_revision: 1, .. })));
-        assert!(with(MINUTE).unwrap_err().to_string().contains("upgrade finish"));
-    }
-
-    #[test]
     fn change_undone_before_its_result_is_reported() {
-        let mut state = ClusterState { level: HISTORY_LEVEL, ..cluster() };
+        let mut state = ClusterState { level: Level::MAX, ..cluster() };
         let d1 = name("d1");
         let first = command(&state, &RuleSet::default(), &change(ChangeSource::File, MINUTE), &d1);
         state.apply(&first.unwrap()).unwrap();
@@ -240,7 +217,7 @@ mod tests {
 
     #[test]
     fn only_a_rollback_may_follow_an_unconfirmed_change() {
-        let mut state = ClusterState { level: HISTORY_LEVEL, ..cluster() };
+        let mut state = ClusterState { level: Level::MAX, ..cluster() };
         let d1 = name("d1");
         let first = command(&state, &RuleSet::default(), &change(ChangeSource::File, MINUTE), &d1);
         state.apply(&first.unwrap()).unwrap();

@@ -32,7 +32,7 @@ pub(super) async fn commit(
         let state = member.state();
         precondition(&state)?;
         let basis = judge(member, &state, std::slice::from_ref(&command), guard).await?;
-        let guarded = command.clone().guarded(state.level, basis, claim.cloned());
+        let guarded = command.clone().guarded(basis, claim.cloned());
         let within = until.saturating_duration_since(Instant::now());
         match member.raft().propose_and_apply(guarded, within).await {
             Err(ProposeError::Refused(CommandRefusal::Overtaken)) => {
@@ -78,9 +78,7 @@ pub(super) async fn judge(
     .await;
     let mut effect = TrafficEffect { emptied_by_rollback, ..outages(member, impact).await };
     // A file may move a service to another port, and has its own warnings for removing one.
-    if matches!(commands, [Command::Revise(revise)] if revise.note.source == ChangeSource::File)
-        || matches!(commands, [Command::Edit { .. }])
-    {
+    if matches!(commands, [Command::Revise(revise)] if revise.note.source == ChangeSource::File) {
         effect.removed.retain(|removal| removal.kind == RemovalKind::AllServers);
     }
     enforce(guard, &effect).map(|()| Some(state.basis()))

@@ -267,9 +267,10 @@ async fn wait_for_units(
     stopped.map_err(|_| "its units are still stopping, and it moves once they have".to_owned())
 }
 
-/// Sends a query that every release answers at once.
+/// Sends a query that is answered at once.
 async fn ping(member: &Member, node: &NodeName) -> Result<(), String> {
-    let nothing = MachineQuery::Events(EventQuery { since_unix_ms: u64::MAX, ..EventQuery::ALL });
+    let nothing =
+        MachineQuery::EventsAsJson(EventQuery { since_unix_ms: u64::MAX, ..EventQuery::ALL });
     let answers = member.query_machines(Some(node.clone()), nothing).await;
     answers.map_err(|error| error.to_string())?.into_iter().try_for_each(|(_, of)| of.map(drop))
 }

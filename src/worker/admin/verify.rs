@@ -10,16 +10,10 @@ use lvs_api::{
 use lvs_base::tasks::blocking;
 use lvs_cluster::directors::Directors;
 use lvs_diagnostics::{Candidates, active_directors, add_causes, service_states, with_services};
-use lvs_model::{
-    Code, Condition, Level, NodeName, Scope, ServiceName, Severity,
-    state::{HISTORY_LEVEL, Warning},
-};
+use lvs_model::{Code, Condition, NodeName, Scope, ServiceName, Severity, state::Warning};
 use lvs_queries::{MachineQuery, MachineResponse};
 use lvs_status::warnings;
 use std::{collections::BTreeSet, sync::Arc};
-
-/// From this level on, every director can test servers.
-const SERVER_PROBES_LEVEL: Level = Level(4);
 
 /// Verifies the whole cluster, or only from the node `only`. `me` is this node.
 pub async fn verify(
@@ -57,7 +51,7 @@ pub async fn verify(
         let Condition { subject, message, fix, .. } = condition.clone();
         verification.problems.push(seen_here(subject, message, fix));
     }
-    // An unresponsive node is already reported, and older releases do not support this query.
+    // An unresponsive node is already reported.
     let mut found = Vec::new();
     for (node, answer) in causes? {
         found.extend(answer.and_then(MachineResponse::causes).map(|causes| (node, causes)));
@@ -119,9 +113,6 @@ fn affects_forwarding(condition: &Condition) -> bool {
 pub(super) async fn probe_services(member: &Member) -> Result<ServiceProbes, AdminError> {
     let state = member.state();
     let view = member.view();
-    if state.level < HISTORY_LEVEL {
-        return Err(AdminError::needs_history("--verify", state.level));
-    }
     let probers: BTreeSet<NodeName> = {
         let candidates = Candidates::collect(&state, &view);
         let held = Directors::new(&state, &view).sole_holders();
@@ -134,11 +125,10 @@ pub(super) async fn probe_services(member: &Member) -> Result<ServiceProbes, Adm
         let me = Some(member.raft().name()).filter(|me| state.is_director(me));
         active.chain(me).cloned().collect()
     };
-    let (results, mut tests) = tokio::join!(
+    let (results, tests) = tokio::join!(
         ask(member, probers, MachineQuery::Probes, MachineResponse::probes),
         ask(member, directors, MachineQuery::ServerProbes, MachineResponse::server_probes)
     );
-    tests.retain(|response| response.is_some() || state.level >= SERVER_PROBES_LEVEL);
     let results: Vec<_> = results.into_iter().flatten().collect();
     // The view from before the probes shows which nodes had the revision when they ran.
     Ok(blocking(move || service_states(&state, &view, &results, &tests)).await)

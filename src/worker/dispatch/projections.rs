@@ -26,7 +26,6 @@ pub fn peer_keys(state: &ClusterState) -> GossipPeers {
         directors: state.directors().map(|node| node.name.clone()).collect(),
         // A VIP group has `place` and `probe/group`.
         max_keys: FIXED_KEYS + KEYS_PER_SERVER * servers + 2 * state.rules.vips.len(),
-        level: state.level,
     }
 }
 

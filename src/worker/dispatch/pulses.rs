@@ -32,7 +32,7 @@ impl Pulses {
     }
 
     fn beats(&mut self, node: NodeId, pulse: Option<u64>, now: BootInstant) -> bool {
-        // Direct contact needs none, and version 0.3.0 has none.
+        // Direct contact needs none.
         let Some(pulse) = pulse else {
             self.0.remove(&node);
             return true;

@@ -4,7 +4,7 @@ use futures_util::StreamExt;
 use lvs_base::clock::{BootClock, Clock, unix_ms};
 use lvs_cluster::raft::RaftNode;
 use lvs_events::{AlarmReport, EventQuery, Poll, PollResponse, Poller};
-use lvs_model::{Level, NodeName};
+use lvs_model::NodeName;
 use lvs_queries::{Machine, MachineQuery, MachineResponse};
 use std::collections::BTreeMap;
 
@@ -12,8 +12,6 @@ use std::collections::BTreeMap;
 const MAX_EVENTS: u32 = 50_000;
 /// Minimum number of events requested from each member.
 const MIN_EVENTS_PER_NODE: u32 = 500;
-/// Nodes that support this level understand [`MachineQuery::EventsAsJson`].
-const EVENTS_AS_JSON: Level = Level(3);
 
 /// Asks the reachable members for the events that they recorded since `since_unix_ms`.
 pub async fn history(machine: &Machine, raft: &RaftNode, since_unix_ms: u64) -> Poll {
@@ -27,25 +25,16 @@ pub async fn history(machine: &Machine, raft: &RaftNode, since_unix_ms: u64) -> 
     let limit = (MAX_EVENTS / u32::try_from(reachable.len()).unwrap_or(u32::MAX).max(1))
         .max(MIN_EVENTS_PER_NODE);
     let query = EventQuery { since_unix_ms, most: limit };
-    let max_level = |name: &NodeName| Some(view.nodes.get(name)?.info.as_ref()?.build.max_level);
-    let (newer, older) = reachable
-        .into_iter()
-        .partition(|(name, _)| *name == machine.me || max_level(name) >= Some(EVENTS_AS_JSON));
     let poller =
         || Poller { me: &machine.me, state: &state, unix_ms: unix_ms(BootClock.unix_now()) };
-    let ask = |nodes, query| {
-        let responses = machine.responses(raft, nodes, query).map(|(node, answer)| {
-            let response = answer.and_then(read).map(|response| poller().restrict(&node, response));
-            (node, response)
-        });
-        responses.collect::<Vec<_>>()
-    };
-    let (newer, older) = tokio::join!(
-        ask(newer, MachineQuery::EventsAsJson(query)),
-        ask(older, MachineQuery::Events(query))
-    );
+    let responses = machine.responses(raft, reachable, MachineQuery::EventsAsJson(query));
+    let responses = responses.map(|(node, answer)| {
+        let response = answer.and_then(read).map(|response| poller().restrict(&node, response));
+        (node, response)
+    });
+    let responses: Vec<_> = responses.collect().await;
     let unreachable = unreachable.into_keys().map(|node| (node, Err("unreachable".to_owned())));
-    poller().merge(newer.into_iter().chain(older).chain(unreachable), limit)
+    poller().merge(responses.into_iter().chain(unreachable), limit)
 }
 
 fn read(response: MachineResponse) -> Result<PollResponse, String> {
@@ -53,7 +42,6 @@ fn read(response: MachineResponse) -> Result<PollResponse, String> {
     response.events().map(|(events, progress)| PollResponse { events, progress, alarms })
 }
 
-/// The report is empty if the node runs an earlier release.
 fn alarm_report(response: &MachineResponse) -> AlarmReport {
     let MachineResponse::EventsAsJson(entries, _) = response else { return AlarmReport::default() };
     entries.last().and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default()

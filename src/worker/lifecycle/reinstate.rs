@@ -30,7 +30,7 @@ fn commands(lost: &Discarded, now: &ClusterState, me: &NodeName) -> Vec<Command>
     let old = &lost.state;
     let is_only_behind = old.cluster_id == now.cluster_id
         && !now.has_commands_lacking_in(old)
-        && old.rules_back().any(|(_, rules)| now.complete(rules) == *now.rules)
+        && old.rules_back().any(|(_, rules)| now.with_members(rules) == *now.rules)
         && now.maintenance.iter().all(|(target, set)| old.maintenance.get(target) == Some(set));
     let mut commands = Vec::new();
     if !is_only_behind || !now.is_director(me) || old.revisions.unconfirmed.is_some() {
@@ -39,7 +39,7 @@ fn commands(lost: &Discarded, now: &ClusterState, me: &NodeName) -> Vec<Command>
     if !lost.revisions.is_empty() {
         let message = Some(format!("revision {}, from a returning volume", old.revision));
         let note = ChangeNote { message, ..ChangeNote::automatic(me, ChangeSource::File) };
-        let rules = now.complete((*old.rules).clone());
+        let rules = now.with_members((*old.rules).clone());
         let revise = Revise::new(now.revision, (&now.rules, &rules), note, now.level);
         commands.extend(revise.map(|revise| Command::Revise(revise.into())));
     }

@@ -16,7 +16,6 @@ use lvs_api::{
 };
 use lvs_base::tasks::blocking;
 use lvs_model::{
-    Level,
     config::{Budget, Files, cluster},
     short_digest,
     state::{ChangeSource, ClusterState, CommandRefusal, RuleSet, diff, undone_edits},
@@ -85,10 +84,9 @@ impl ClusterFile {
         .await
     }
 
-    pub async fn parse(&self, level: Level) -> Result<RuleSet, AdminError> {
+    pub async fn parse(&self) -> Result<RuleSet, AdminError> {
         let files = self.files.clone();
-        let parse =
-            move || cluster::parse_files_within(&files, false, Budget { level, ..Budget::FULL });
+        let parse = move || cluster::parse_files_within(&files, false, Budget::FULL);
         blocking(parse).await.map_err(AdminError::InvalidFile)
     }
 
@@ -175,7 +173,7 @@ impl ClusterFile {
                     CommandRefusal::Stale { base: state.revision, current: now.revision }.into()
                 );
             }
-            Ok(now.complete(file.rules.clone()))
+            Ok(now.with_members(file.rules.clone()))
         };
         let applied = revise(&member, &change, None, unless_overtaken).await?;
         compared.remember(&member, applied.revision).await;
@@ -263,9 +261,4 @@ pub async fn await_quorum(member: &Member, edit: &str) -> Result<(), AdminError>
         sleep(POLL).await;
     }
     Ok(())
-}
-
-/// The level at which a file must be valid.
-pub fn level_of(member: Option<&Member>) -> Level {
-    member.map_or(Level::MAX, |member| member.state().level)
 }

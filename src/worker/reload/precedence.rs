@@ -16,7 +16,7 @@ pub const LOADED: &str = "loaded from `cluster_file`";
 /// This director's file when it was last seen in force, whoever put it there.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct FileRecord {
-    /// The digest of its text, whose meaning may change with the cluster's level.
+    /// The digest of its text, whose meaning may change with a release.
     digest: String,
     /// The revision at which it was first seen in force, or at which a director loaded it again.
     revision: u64,
@@ -51,7 +51,7 @@ pub enum FileState {
 
 impl CandidateFile {
     pub fn new(state: &ClusterState, parsed: RuleSet, digest: String) -> Self {
-        let rules = state.complete(parsed);
+        let rules = state.with_members(parsed);
         Self { configuration: digest_of(&rules), rules, digest }
     }
 

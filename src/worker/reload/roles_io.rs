@@ -55,3 +55,17 @@ pub async fn adopt(member: &Member, roles: Roles) -> Result<(), AdminError> {
     }
     set_roles(member, name, roles, TrafficGuard::default()).await
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn released_record_still_opens() {
+        let data = "cluster-tests/releases/d68edf08/states/log-d1/data";
+        let file = lvs_base::io::scratch::repository_root().join(data).join(RECORD_FILE);
+        let stored: records::StoredRecord<RolesRecord> =
+            serde_json::from_slice(&std::fs::read(file).unwrap()).unwrap();
+        assert!(!stored.record.is_real_server);
+    }
+}

@@ -2,7 +2,7 @@
 //! in force.
 
 use super::{
-    cluster_file_io::{ClusterFile, Occasion, POLL, QUORUM_WAIT, level_of},
+    cluster_file_io::{ClusterFile, Occasion, POLL, QUORUM_WAIT},
     precedence::{FileState, is_blank, was_loaded},
     problem::{FileProblemCause, not_loaded},
     roles_io,
@@ -17,7 +17,7 @@ use lvs_base::{
     budget::CpuBudget,
     tasks::{blocking, sleep_until_some},
 };
-use lvs_model::{Level, Role, Severity, state::RuleSet};
+use lvs_model::{Role, Severity, state::RuleSet};
 use std::{path::Path, sync::Arc, time::Duration};
 use tokio::{
     sync::{Notify, mpsc, watch},
@@ -34,8 +34,8 @@ const AGENT: &str = "lvs-agent";
 /// The author of a reload by signal, which counts as a command when two states compete.
 const SIGNAL: &str = "SIGHUP";
 
-/// The inputs of a comparison: the file's digest, and the version and level of the configuration.
-type ComparisonKey = (String, Option<u64>, Level);
+/// The inputs of a comparison: the file's digest, and the version of the configuration.
+type ComparisonKey = (String, Option<u64>);
 
 /// A reload that found no quorum. A handler that runs only when a file changes does not repeat it.
 struct UnfinishedReload {
@@ -201,7 +201,7 @@ impl Reloader {
     /// Finishes a reload that found no quorum, or else does what a start does.
     async fn apply_unattended(&self, member: &Member) -> Result<(), AdminError> {
         let config = self.settings.current();
-        let file = parse_cluster_file(config.cluster_file.as_deref(), Some(member)).await?;
+        let file = parse_cluster_file(config.cluster_file.as_deref()).await?;
         let state = member.state();
         let (occasion, author) = match self.unfinished.as_ref().filter(|_| !is_blank(&state)) {
             // Nobody has asked for this edit, which may be incomplete.
@@ -234,8 +234,7 @@ impl Reloader {
         let member = self.await_informed_member().await;
         let stage = self.stage.borrow().clone();
         let edited = self.settings.read().await?;
-        let file =
-            parse_cluster_file(edited.config.cluster_file.as_deref(), member.as_deref()).await?;
+        let file = parse_cluster_file(edited.config.cluster_file.as_deref()).await?;
         self.record_roles().await;
         let agent_file_changed = self.settings.load(&edited, &stage).await?;
         let mut response = ReloadResponse::default();
@@ -333,13 +332,13 @@ impl Reloader {
         };
         let member = self.informed_member();
         let version = member.as_ref().map(|member| member.state().rules_version());
-        let inputs = (file.digest.clone(), version, level_of(member.as_deref()));
+        let inputs = (file.digest.clone(), version);
         if let Some((compared, cause)) = &self.last_comparison
             && *compared == inputs
         {
             return cause.clone();
         }
-        let cause = match (file.parse(level_of(member.as_deref())).await, member) {
+        let cause = match (file.parse().await, member) {
             (Err(error), _) => Some(FileProblemCause::Failed(error)),
             (Ok(_), None) => return None,
             (Ok(rules), Some(member)) => match file.compare(&member, rules).await.result {
@@ -356,11 +355,10 @@ impl Reloader {
 
 async fn parse_cluster_file(
     path: Option<&Path>,
-    member: Option<&Member>,
 ) -> Result<Option<(RuleSet, ClusterFile)>, AdminError> {
     let Some(path) = path else { return Ok(None) };
     let file = ClusterFile::read(path).await?;
-    Ok(Some((file.parse(level_of(member)).await?, file)))
+    Ok(Some((file.parse().await?, file)))
 }
 
 fn digest_of(file: Option<&(RuleSet, ClusterFile)>) -> Option<String> {

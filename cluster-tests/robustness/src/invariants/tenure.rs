@@ -186,7 +186,7 @@ impl Reach {
 fn reach(run: &mut Run, step: &Step) -> Reach {
     match step {
         Step::Fault(fault) => reach_of_fault(run, fault),
-        Step::Absent { nodes, .. } => reach_of_absence(run, nodes),
+        Step::Absent { nodes, .. } => Reach::DependentOn(absence::absentees(run, nodes)),
         // A director that stops being a server starts to sync, and is degraded meanwhile.
         Step::Change(_) | Step::File(_) => Reach::HeldBy(run.topology.servers()),
         Step::Operation(operation) => match *operation {
@@ -230,16 +230,6 @@ fn reach_of_fault(run: &mut Run, fault: &Fault) -> Reach {
             Reach::Everything
         }
     }
-}
-
-/// A holder of 0.5.0 gives way if returning servers await `rise` in its own checks alone.
-fn reach_of_absence(run: &Run, listed: &[Host]) -> Reach {
-    let mut hosts = absence::absentees(run, listed);
-    if run.topology.servers().iter().any(|server| hosts.contains(server)) {
-        let directors = run.topology.directors().into_iter();
-        hosts.extend(directors.filter(|&director| run.world[director].is_old));
-    }
-    Reach::DependentOn(hosts)
 }
 
 /// A director that runs while it is cut off may return as a rival.

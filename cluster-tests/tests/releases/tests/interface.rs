@@ -1,8 +1,10 @@
-//! Every command, flag, route, JSON field, event kind, condition code and configuration key of a
-//! release still exists. A separate test replays the commands to check their output and exit codes,
+//! Every command, flag, route, JSON field, event kind, condition code and configuration key of the
+//! previous release still exists. A separate test replays the commands to check their output and exit codes,
 //! and the metrics are tested with `lvs-web`.
 
-use crate::fixtures::{Exchange, assert_none, list, losses, recordings, releases, text};
+use crate::fixtures::{
+    Exchange, assert_none, list, losses, previous_release, recordings, releases, text,
+};
 use clap::CommandFactory;
 use lvs_api::{
     AdminListener,
@@ -20,7 +22,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
 use std::{
     collections::BTreeSet,
-    path::{Path, PathBuf},
+    path::Path,
     sync::{Arc, LazyLock},
 };
 use tokio::{
@@ -29,13 +31,9 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-/// Each release with its recorded traffic, which takes seconds to read.
-static EXCHANGES: LazyLock<Vec<(PathBuf, Vec<Exchange>)>> = LazyLock::new(|| {
-    let with_exchanges = |release: PathBuf| {
-        let exchanges = recordings(&release).into_iter().flat_map(|recording| recording.exchanges);
-        (release, exchanges.collect())
-    };
-    releases().into_iter().map(with_exchanges).collect()
+/// The recorded traffic, which takes seconds to read.
+static EXCHANGES: LazyLock<Vec<Exchange>> = LazyLock::new(|| {
+    recordings(&previous_release()).into_iter().flat_map(|recording| recording.exchanges).collect()
 });
 
 /// The lines of `interface.tsv`: the command, the kind of item, and the item.
@@ -83,31 +81,27 @@ fn has_item(command: &clap::Command, kind: &str, item: &str) -> bool {
 fn the_command_line_loses_nothing() {
     let mut root = Args::command();
     root.build();
-    for release in releases() {
-        let lost = items(&release).into_iter().filter(|[path, kind, item]| {
-            let command = path
-                .split_whitespace()
-                .try_fold(&root, |command, name| command.find_subcommand(name));
-            let is_tested_elsewhere =
-                matches!(kind.as_str(), "route" | "condition") || kind.starts_with("metric");
-            !is_tested_elsewhere && !command.is_some_and(|command| has_item(command, kind, item))
-        });
-        assert_none(
-            &release,
-            lost.map(|[path, kind, item]| format!("lvs-agent {path}: {kind} {item} is gone"))
-                .collect(),
-        );
-    }
+    let release = previous_release();
+    let lost = items(&release).into_iter().filter(|[path, kind, item]| {
+        let command =
+            path.split_whitespace().try_fold(&root, |command, name| command.find_subcommand(name));
+        let is_tested_elsewhere =
+            matches!(kind.as_str(), "route" | "condition") || kind.starts_with("metric");
+        !is_tested_elsewhere && !command.is_some_and(|command| has_item(command, kind, item))
+    });
+    assert_none(
+        &release,
+        lost.map(|[path, kind, item]| format!("lvs-agent {path}: {kind} {item} is gone")).collect(),
+    );
 }
 
 #[test]
 fn condition_codes_are_still_defined() {
-    for release in releases() {
-        let lost = items(&release).into_iter().filter(|[_, kind, code]| {
-            kind == "condition" && lvs_model::Code::from_name(code).is_none()
-        });
-        assert_none(&release, lost.map(|[.., code]| format!("condition {code} is gone")).collect());
-    }
+    let release = previous_release();
+    let lost = items(&release).into_iter().filter(|[_, kind, code]| {
+        kind == "condition" && lvs_model::Code::from_name(code).is_none()
+    });
+    assert_none(&release, lost.map(|[.., code]| format!("condition {code} is gone")).collect());
 }
 
 #[test]
@@ -163,32 +157,26 @@ async fn status_of(request: &str, body: &str) -> u16 {
 #[tokio::test(start_paused = true)]
 async fn routes_exist_and_accept_recorded_requests() {
     let _clock = test_clock::stop();
-    // Most requests recur, within a release and in later ones.
-    let mut sent_routes = BTreeSet::new();
+    // Most requests recur.
     let mut sent_requests = BTreeSet::new();
-    for (release, exchanges) in &*EXCHANGES {
-        let mut problems = Vec::new();
-        for [_, _, route] in items(release).iter().filter(|[_, kind, _]| kind == "route") {
-            if sent_routes.insert(route.clone())
-                && matches!(status_of(&route.replace(['{', '}'], ""), "").await, 404 | 405)
-            {
-                problems.push(format!("{route} is gone"));
-            }
+    let release = &previous_release();
+    let mut problems = Vec::new();
+    for [_, _, route] in items(release).iter().filter(|[_, kind, _]| kind == "route") {
+        if matches!(status_of(&route.replace(['{', '}'], ""), "").await, 404 | 405) {
+            problems.push(format!("{route} is gone"));
         }
-        for exchange in exchanges {
-            if !sent_requests.insert((&exchange.request, &exchange.request_body)) {
-                continue;
-            }
-            let status = status_of(&exchange.request, &exchange.request_body).await;
-            if matches!(status, 400 | 404 | 405) {
-                problems.push(format!(
-                    "{} {:.200} gets {status}",
-                    exchange.request, exchange.request_body
-                ));
-            }
-        }
-        assert_none(release, problems);
     }
+    for exchange in &*EXCHANGES {
+        if !sent_requests.insert((&exchange.request, &exchange.request_body)) {
+            continue;
+        }
+        let status = status_of(&exchange.request, &exchange.request_body).await;
+        if matches!(status, 400 | 404 | 405) {
+            problems
+                .push(format!("{} {:.200} gets {status}", exchange.request, exchange.request_body));
+        }
+    }
+    assert_none(release, problems);
 }
 
 /// Round-trips a response through the current type, which drops any field that the type has lost.
@@ -232,7 +220,5 @@ fn response_losses(exchange: &Exchange) -> Vec<String> {
 
 #[test]
 fn responses_keep_their_fields() {
-    for (release, exchanges) in &*EXCHANGES {
-        assert_none(release, exchanges.iter().flat_map(response_losses).collect());
-    }
+    assert_none(&previous_release(), EXCHANGES.iter().flat_map(response_losses).collect());
 }

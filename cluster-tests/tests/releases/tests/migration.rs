@@ -1,15 +1,17 @@
-//! Conversion of a 2ff94a5 log: what it preserves, and how it survives crashes and bad input.
+//! Logs of old releases: the copy that is kept, and the conversion of 2ff94a5's, with crashes and
+//! bad input.
 
 use super::state::{data_dir, open};
 use crate::fixtures::{list, releases};
 use lvs_base::io::scratch::Scratch;
 use lvs_cluster::{members::NodeIdentity, raft::StoreError};
-use lvs_model::NodeId;
+use lvs_model::{Level, NodeId};
 use redb::{ReadableDatabase, ReadableTable, TableDefinition};
 use std::{collections::BTreeMap, fs, os::unix::fs::PermissionsExt, path::Path};
 
 const LOG: &str = "raft.redb";
 const KEPT: &str = "raft.redb.format-3";
+const COPY: &str = "raft.redb.before-upgrade";
 const ENTRIES: TableDefinition<u64, &[u8]> = TableDefinition::new("log");
 
 fn old_data_dir(state: &str) -> Scratch {
@@ -173,4 +175,31 @@ async fn leaving_removes_the_kept_log() {
     open(dir.path()).await.unwrap();
     NodeIdentity::remove_all(dir.path()).unwrap();
     assert_eq!(log_files(dir.path()), Vec::<String>::new());
+}
+
+#[tokio::test]
+async fn log_whose_level_will_be_raised_is_copied_first() {
+    for release in releases().into_iter().filter(|release| !release.ends_with("2ff94a5c")) {
+        let dir = data_dir(&release.join("states/snapshot-r1"));
+        let old = records(&dir.path().join(LOG));
+        if open(dir.path()).await.unwrap().state.level >= Level::MIN {
+            assert_eq!(log_files(dir.path()), [LOG]);
+            continue;
+        }
+        let copy = dir.path().join(COPY);
+        assert!(records(&copy) == old, "{}", release.display());
+        assert_eq!(fs::metadata(&copy).unwrap().permissions().mode() & 0o777, 0o600);
+        NodeIdentity::remove_all(dir.path()).unwrap();
+        assert!(!copy.exists());
+    }
+}
+
+#[tokio::test]
+async fn old_log_is_not_opened_without_its_copy() {
+    let release = releases().into_iter().find(|release| release.ends_with("939d5086")).unwrap();
+    let dir = data_dir(&release.join("states/log-d1"));
+    let old = records(&dir.path().join(LOG));
+    fs::create_dir(dir.path().join(COPY)).unwrap();
+    assert!(matches!(open(dir.path()).await, Err(StoreError::Io { doing: "copy", .. })));
+    assert!(records(&dir.path().join(LOG)) == old);
 }

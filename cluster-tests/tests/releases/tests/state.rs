@@ -1,29 +1,29 @@
 //! The data directories of every release open, with the content that the release reported.
 
 use crate::fixtures::{assert_none, list, losses, releases, text, unpack};
-use cluster_tests::fuzz_targets::parse_at;
 use lvs_base::io::scratch::Scratch;
 use lvs_cluster::{
-    members::NodeIdentity,
+    members::{NodeIdentity, Past},
     raft::{
-        MembershipObserver, MembershipObserverError, StoreError,
+        Discarded, MembershipObserver, MembershipObserverError, StoreError,
         testing::{LogOwner, LogStore, StateMachine, StoredMembership, Vote},
     },
 };
 use lvs_dataplane::reconcile::Owned;
-use lvs_events::{EventLog, EventQuery};
+use lvs_events::{AlarmLedger, EventLog, EventQuery, ProgressByReceiver, delivery::Alert};
 use lvs_model::{
-    LeaseMembership,
+    LeaseMembership, Level,
     config::cluster,
-    state::{ClusterState, Target},
+    state::{ClusterState, Target, fixture::without_failure_policies},
 };
 use lvs_transport::files;
 use openraft::{
     RaftLogReader,
     storage::{RaftLogStorage, RaftStateMachine},
 };
+use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
-use std::{fs, os::unix::fs::PermissionsExt, path::Path, sync::Arc};
+use std::{collections::BTreeMap, fs, os::unix::fs::PermissionsExt, path::Path, sync::Arc};
 
 struct NoGuard;
 
@@ -137,7 +137,10 @@ fn check_log(release: &Path, fixture: &Path, opened: &Opened) {
     let state = &opened.state;
     for file in [release.join("config/cluster.toml"), fixture.join("export.toml")] {
         for state in opened.snapshot.iter().chain([state]) {
-            let rules = parse_at(state.level, &text(&file)).unwrap();
+            let mut rules = cluster::parse("recorded", &text(&file)).unwrap();
+            if state.level < Level(5) {
+                rules = without_failure_policies(rules);
+            }
             let exported = cluster::to_toml(&state.rules);
             // No file lists the servers that a pool selects. The recorded status has them.
             let is_same = match state.reselections {
@@ -197,6 +200,9 @@ fn check_files(dir: &Path, state: &ClusterState) {
         "the session counter starts again"
     );
     assert!(Owned::open(dir).unwrap().claims().vips.contains(&[10, 0, 0, 100].into()));
+    check_json::<ProgressByReceiver>(&dir.join("notified.json"));
+    check_json::<BTreeMap<String, Vec<Alert>>>(&dir.join("alerts.json"));
+    check_json::<BTreeMap<String, AlarmLedger>>(&dir.join("announced.json"));
     if dir.join("events.jsonl").exists() {
         let recorded = text(&dir.join("events.jsonl"));
         let events = EventLog::open(dir, &state.cluster_id)
@@ -207,6 +213,29 @@ fn check_files(dir: &Path, state: &ClusterState) {
             let current = events.iter().find(|event| recorded["id"] == event.id);
             assert_none(dir, losses("event", &recorded, &json!(current), Value::eq));
         }
+    }
+}
+
+/// If the release has left this file, the type that reads it loses nothing.
+fn check_json<T: Serialize + DeserializeOwned>(file: &Path) {
+    if file.exists() {
+        let recorded = json_file(file);
+        let current = json!(T::deserialize(&recorded).unwrap());
+        assert_none(file, losses("", &recorded, &current, Value::eq));
+    }
+}
+
+#[test]
+fn files_of_rare_events_open() {
+    let mut folders: Vec<_> = releases().iter().map(|release| release.join("rare-files")).collect();
+    folders.retain(|folder| folder.exists());
+    assert!(!folders.is_empty(), "the fixtures are missing");
+    for folder in folders {
+        let discarded = Discarded::load(&folder).unwrap();
+        assert_eq!(discarded.revisions.last(), Some(&discarded.state.revision));
+        let rules = cluster::parse("discarded", &text(&Discarded::config_file(&folder))).unwrap();
+        assert!(discarded.state.with_members(rules) == *discarded.state.rules);
+        assert!(matches!(Past::read(&folder), Some(Past::Left(_))));
     }
 }
 

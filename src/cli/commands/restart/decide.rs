@@ -78,13 +78,7 @@ pub(super) fn restart_safety(status: &Status, watched: Duration) -> RestartSafet
 
 /// If no other director can take over `vip`, describes what is missing.
 fn missing_successor(vip: &VipStatus, me: &NodeName, others: &[&NodeStatus]) -> Option<String> {
-    let found = match &vip.could_hold {
-        Some(directors) => directors.iter().any(|director| director != me),
-        // Older agents do not report candidates, so fall back to reachability.
-        None => others
-            .iter()
-            .any(|node| node.roles.has(Role::Director) && node.reachable && !node.withdrawn),
-    };
+    let found = vip.could_hold.iter().flatten().any(|director| director != me);
     let directors = others.iter().filter(|node| node.roles.has(Role::Director));
     let describe = |node: &&NodeStatus| match (node.reachable, node.withdrawn) {
         (false, _) => format!("{} is unreachable", node.name),
@@ -140,56 +134,16 @@ fn restarting_nodes(
     nodes.chain(unready).collect()
 }
 
-/// Checks that this build and the running agent's can share a cluster.
-///
-/// # Errors
-/// The incompatibility and the next step.
-pub(super) fn check_compatible(
-    this: &Version,
-    agent: &Version,
-    status: &Status,
-) -> Result<(), String> {
-    let ours = &this.version;
-    let theirs = &agent.version;
-    if let Some(level) = agent.level.filter(|level| *level > this.max_level) {
-        return Err(format!(
-            "the cluster is at compatibility level {level}, but this binary (lvs-agent {ours}) \
-             supports only levels up to {}: the upgrade was finished, so reinstall {theirs} or \
-             later",
-            this.max_level
-        ));
-    }
-    if status.nodes.iter().all(|node| node.name == status.this) {
-        return Ok(());
-    }
-    let reason = match &agent.formats {
-        Some(formats) => match formats.unsupported() {
-            same if same.is_empty() => return Ok(()),
-            differences => format!("they differ in {}", differences.join(", ")),
-        },
-        None => "the running agent does not report its protocol versions".to_owned(),
-    };
-    Err(format!(
-        "lvs-agent {ours} (this binary) and {theirs} (the running agent) cannot share a cluster: \
-         {reason}. Stop the agents on all nodes, install {ours} everywhere and start them again \
-         (see docs/upgrade.md), or use --force to restart only this node"
-    ))
-}
-
 /// Checks that the running guard can supervise a worker of this build.
 ///
 /// # Errors
 /// The reason why it cannot.
 pub(super) fn check_guard_channel(this: &Version, agent: &Version) -> Result<(), String> {
-    match (&this.formats, &agent.formats) {
-        (Some(this), Some(agent)) if this.guard_channel == agent.guard_channel => Ok(()),
-        (Some(_), Some(_)) => {
-            Err("the running guard uses a different guard channel version".to_owned())
-        }
-        (_, None) | (None, _) => {
-            Err("the running agent does not report its guard channel version".to_owned())
-        }
+    let channel = |version: &Version| version.formats.as_ref().map(|formats| formats.guard_channel);
+    if channel(this) == channel(agent) {
+        return Ok(());
     }
+    Err("the running guard uses a different guard channel version".to_owned())
 }
 
 /// Returns what the node still lacks compared with before the restart, or `None` once it is ready.

@@ -45,7 +45,7 @@ pub(super) fn narrow(status: &Status, name: &ServerSelector) -> Result<Status, S
     narrowed
         .traffic
         .retain(|director| narrowed.vips.iter().any(|vip| vip.holders.contains(&director.node)));
-    // An older agent reports only lines, which cannot be attributed.
+    // A node without a running member reports only lines, which cannot be attributed.
     if status.health != Health::Unknown {
         keep_own_conditions(&mut narrowed, &found, &Ratings::new(status));
     }

@@ -90,13 +90,9 @@ fn state_is_read_whole_when_all_checked_servers_fail() {
     let target =
         |n| Target { service: "http".parse().unwrap(), server: format!("r{n}").parse().unwrap() };
     state.observations = (0..MAX_CHECKED).map(|n| (target(n), failed.clone())).collect();
-    let (mut entries, _) = entries(&state);
-    fit_to_level(&mut entries, Level(5));
+    let (entries, _) = entries(&state);
     let view = read_all(&entries).view;
     assert_eq!(view.observations.iter().filter(|(_, seen)| **seen == failed).count(), MAX_CHECKED);
-    fit_to_level(&mut entries, Level(4));
-    assert!(entries.len() < 20_000, "the limit of 0.3.0");
-    assert_eq!(read_all(&entries).view.observations.len(), MAX_CHECKED);
 }
 
 proptest! {

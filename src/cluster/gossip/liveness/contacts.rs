@@ -186,7 +186,7 @@ impl Contacts {
             return Vec::new();
         }
         let is_due = |at: Option<BootInstant>| at.is_some_and(|at| at <= now);
-        let sought = self.next_sought(live, timing).filter(|_| self.search_at <= now);
+        let sought = self.next_sought(live).filter(|_| self.search_at <= now);
         if sought.is_some() {
             self.search_at = self.next_period(now, timing);
         }
@@ -229,7 +229,7 @@ impl Contacts {
             let expiry = contact.link.heard.as_ref().map(|heard| heard.at + timing.ping_lifetime());
             [ask_at, tell_at, expiry]
         });
-        let search = self.next_sought(live, timing).map(|_| self.search_at);
+        let search = self.next_sought(live).map(|_| self.search_at);
         Some(times.flatten().chain(search).min()?.max(self.paused_until))
     }
 
@@ -243,8 +243,7 @@ impl Contacts {
     ) -> [Option<BootInstant>; 2] {
         let lacks_voucher =
             |tag| self.vouched.get(tag).is_none_or(|voucher| *voucher > self.rank.min(*rank));
-        let is_needed =
-            timing.uses_pings && (contact.is_permanent || live.is_some_and(lacks_voucher));
+        let is_needed = contact.is_permanent || live.is_some_and(lacks_voucher);
         // Telling everyone that is heard would keep contacts alive that neither side needs.
         let is_listening = link.heard.is_some() && (is_needed || now < link.asks_until);
         let tell_at = (is_listening && !link.is_told).then_some(link.tell_at);
@@ -270,10 +269,11 @@ impl Contacts {
         regular.min(late_since + timing.ping_retry())
     }
 
-    fn next_sought(&self, live: &BTreeMap<NodeId, AgentTag>, timing: Timing) -> Option<NodeId> {
-        let missing = self.peers.iter().filter(|(id, contact)| {
-            timing.uses_pings && !contact.is_permanent && !live.contains_key(id)
-        });
+    fn next_sought(&self, live: &BTreeMap<NodeId, AgentTag>) -> Option<NodeId> {
+        let missing = self
+            .peers
+            .iter()
+            .filter(|(id, contact)| !contact.is_permanent && !live.contains_key(id));
         missing.min_by_key(|(_, contact)| (contact.link.asked_at, contact.rank)).map(|(id, _)| *id)
     }
 

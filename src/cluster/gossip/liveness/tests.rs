@@ -2,14 +2,14 @@
 
 use super::*;
 use lvs_base::test_effort::usual_or_full;
-use lvs_model::{Level, NodeName};
+use lvs_model::NodeName;
 use lvs_transport::node_key::NodeKey;
 use proptest::prelude::*;
 use rand::{SeedableRng, rngs::StdRng};
 use std::time::Duration;
 
 pub const INTERVAL: Duration = Duration::from_millis(100);
-const COUNTERS: GossipCounters = GossipCounters { heartbeat: 1, version: 1, runs_late: false };
+const COUNTERS: GossipCounters = GossipCounters { version: 1, runs_late: false };
 
 pub fn at(ms: u64) -> BootInstant {
     BootInstant::from_boot(Duration::from_millis(ms))
@@ -23,8 +23,8 @@ fn agent(node: usize) -> AgentId {
     (NodeId(node as u64), 1)
 }
 
-pub fn members(size: usize, level: u16) -> GossipPeers {
-    let mut peers = GossipPeers { level: Level(level), ..GossipPeers::default() };
+pub fn members(size: usize) -> GossipPeers {
+    let mut peers = GossipPeers::default();
     let key = NodeKey::generate().public();
     for node in 0..size {
         let name: NodeName = format!("n{node}").parse().unwrap();
@@ -39,7 +39,7 @@ fn start(node: usize, peers: &GossipPeers) -> Liveness {
     let now = at(node as u64 * 73 % 200);
     let mut liveness = Liveness::new(agent(node), peers, Timing::new(INTERVAL, peers), now);
     let others = (0..peers.keys.members.len()).filter(|other| *other != node);
-    liveness.set_counters(1, others.map(|other| (agent(other), COUNTERS)), now);
+    liveness.set_counters(1, others.map(|other| (agent(other), COUNTERS)));
     liveness
 }
 
@@ -61,7 +61,7 @@ struct Record {
 
 impl Cluster {
     fn settled(size: usize) -> Self {
-        let peers = members(size, 5);
+        let peers = members(size);
         let nodes = (0..size).map(|node| start(node, &peers)).collect();
         let mut cluster = Self { nodes, due: vec![Some(at(0)); size], in_flight: vec![], ms: 200 };
         cluster.run(5000, |_, _| true);
@@ -174,7 +174,7 @@ fn director_that_only_sends_is_unreachable_until_it_receives_again() {
 
 #[test]
 fn restart_does_not_revive_the_old_state() {
-    let mut node = start(0, &members(2, 5));
+    let mut node = start(0, &members(2));
     let ping = Ping { wants_reply: false, versions: 0, hears: BTreeSet::new() };
     let from = GossipSender { node: agent(1).0, session: 2, now: at(0) };
     assert_eq!(node.on_ping(from, ping), Some(address(1)));
@@ -184,25 +184,9 @@ fn restart_does_not_revive_the_old_state() {
 #[test]
 fn missed_change_is_news_until_it_is_fetched() {
     let mut cluster = Cluster::settled(3);
-    cluster.nodes[2].set_counters(2, [0, 1].map(|of| (agent(of), COUNTERS)).into_iter(), at(0));
+    cluster.nodes[2].set_counters(2, [0, 1].map(|of| (agent(of), COUNTERS)).into_iter());
     cluster.run(2000, |_, _| true);
     assert!(cluster.run(200, |_, _| true).has_news);
-}
-
-#[test]
-fn heartbeats_count_only_below_level_5() {
-    for (level, expected) in [(4, "..+++++....."), (5, "............")] {
-        let mut node = start(0, &members(2, level));
-        let times = [0, 100, 200, 300, 400, 450, 649, 650, 700, 9000, 9100, 9200];
-        let seen = times.into_iter().zip([1, 2, 3, 4, 4, 4, 4, 4, 4, 5, 5, 5]);
-        let live = seen.map(|(ms, heartbeat)| {
-            let counters = GossipCounters { heartbeat, ..COUNTERS };
-            node.set_counters(1, [(agent(1), counters)].into_iter(), at(ms));
-            assert!(node.step(at(ms)).pings.is_empty() || level == 5);
-            if node.is_live(agent(1)) { '+' } else { '.' }
-        });
-        assert_eq!(live.collect::<String>(), expected);
-    }
 }
 
 proptest! {

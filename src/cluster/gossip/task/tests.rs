@@ -10,7 +10,7 @@ use super::*;
 use crate::{gossip::NodeInfo, io::simulate_time};
 use lvs_base::io::test_address::free_addr;
 use lvs_model::{
-    KeyId, Level, Role, Roles, Secret,
+    KeyId, Role, Roles, Secret,
     state::{
         Target,
         security::{KeyRing, PeerKeys},
@@ -109,12 +109,7 @@ fn peer_keys(nodes: &[(&str, SocketAddr)]) -> PeerKeys {
 /// All members are directors, except those whose names start with `r`.
 fn with_roles(keys: PeerKeys) -> Arc<GossipPeers> {
     let directors = keys.names.keys().filter(|name| !name.as_str().starts_with('r'));
-    Arc::new(GossipPeers {
-        directors: directors.cloned().collect(),
-        keys,
-        max_keys: 100,
-        level: Level::MAX,
-    })
+    Arc::new(GossipPeers { directors: directors.cloned().collect(), keys, max_keys: 100 })
 }
 
 fn settings(

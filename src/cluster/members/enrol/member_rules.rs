@@ -1,10 +1,7 @@
 //! Decides whom a member admits by the secret, and what it does if the other directors were wiped.
 
 use super::message::{Answer, AnswerRound, EnrolRefusal};
-use lvs_model::{
-    NodeId, NodeName,
-    state::{ClusterState, ENROL_LEVEL},
-};
+use lvs_model::{NodeId, NodeName, state::ClusterState};
 use std::{collections::BTreeSet, net::SocketAddr};
 
 /// Checks that a node with the secret may become a director under this name and address.
@@ -14,9 +11,6 @@ pub fn check_applicant(
     name: &NodeName,
     addr: SocketAddr,
 ) -> Result<(), EnrolRefusal> {
-    if state.level < ENROL_LEVEL {
-        return Err(EnrolRefusal::Level(state.level));
-    }
     if let Some(former) = state.security.former_directors.get(&addr.ip()) {
         return Err(EnrolRefusal::Removed(former.clone()));
     }

@@ -2,7 +2,7 @@
 
 use super::standing::Standing;
 use crate::rpc::{Method, Rpc, message::MAX_NON_MEMBER_REQUEST_BYTES};
-use lvs_model::{Level, NodeName, codec, state::ENROL_LEVEL};
+use lvs_model::{Level, NodeName, codec};
 use lvs_transport::enrol_secret::{Binding, EnrolSecret, Tag};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::{collections::BTreeSet, net::SocketAddr};
@@ -65,7 +65,7 @@ pub enum Question {
         name: NodeName,
         addr: SocketAddr,
     },
-    /// Answered only if the member would admit this node. Version 0.5.0 cannot read it.
+    /// Answered only if the member would admit this node.
     Standing {
         name: NodeName,
         addr: SocketAddr,
@@ -97,10 +97,8 @@ pub enum Answer {
 pub enum EnrolRefusal {
     #[error("it is not a director of a cluster now")]
     NoDirector,
-    #[error(
-        "its cluster is at level {0}, and [enrol] needs {ENROL_LEVEL}: use `lvs-agent join` with a \
-         token, and then `lvs-agent upgrade finish`"
-    )]
+    /// Not sent any more. It keeps the numbers of the later variants.
+    #[error("its cluster is at level {0}")]
     Level(Level),
     #[error("its `directors` lacks this node: add the address there, and reload")]
     NotListed,

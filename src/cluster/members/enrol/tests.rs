@@ -11,7 +11,7 @@ use lvs_model::{
     Fingerprint, Level, NodeName, NodeRecord, Role, Roles,
     config::{AgentConfig, EnrolConfig},
     state::{
-        ClusterState, Command, ENROL_LEVEL, Origin, SecurityChange,
+        ClusterState, Command, Origin, SecurityChange,
         fixture::{cluster, host, name},
     },
 };
@@ -108,7 +108,7 @@ fn recovery_needs_proof_that_no_leader_is_possible() {
 
 #[test]
 fn applicant_must_be_listed_and_take_only_its_own_place() {
-    let state = ClusterState { level: ENROL_LEVEL, ..cluster() };
+    let state = ClusterState { level: Level::MAX, ..cluster() };
     let check = |node, number| check_applicant(&state, &listed(), &name(node), addr(number));
     assert_eq!([check("d2", 12), check("d3", 13), check("d3", 12)], [Ok(()), Ok(()), Ok(())]);
     assert_eq!(check("d4", 14), Err(EnrolRefusal::NotListed));
@@ -124,7 +124,7 @@ fn former_director_is_refused_until_allowed() {
     let demotion =
         Command::NodeRoles { name: name("d2"), roles: Roles::new([Role::Witness]).unwrap() };
     for departure in [Command::NodeRemoved(name("d2")), Command::NodeLeft(name("d2")), demotion] {
-        let mut state = ClusterState { level: ENROL_LEVEL, ..cluster() };
+        let mut state = ClusterState { level: Level::MAX, ..cluster() };
         state.apply_from(&origin, &departure).unwrap();
         assert_eq!(check(&state), Err(EnrolRefusal::Removed(name("d2"))));
         state.apply(&Command::Security(SecurityChange::NodeAllowed(name("d2")))).unwrap();
@@ -133,7 +133,6 @@ fn former_director_is_refused_until_allowed() {
         let mut older = ClusterState { level: Level(5), ..cluster() };
         older.apply_from(&origin, &departure).unwrap();
         assert!(older.security.former_directors.is_empty());
-        assert_eq!(check(&older), Err(EnrolRefusal::Level(Level(5))));
     }
 }
 

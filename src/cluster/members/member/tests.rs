@@ -199,15 +199,14 @@ struct Cluster {
     live: watch::Sender<BTreeSet<NodeName>>,
 }
 
-impl Cluster {
-    /// A founder named `n1` and `count - 1` joined nodes.
-    async fn with_nodes(count: usize) -> Self {
-        Self::at_level(Level::MAX, count).await
-    }
+/// A request that any member may make.
+const EMPTY_PARCEL: crate::rpc::BulkRequest =
+    crate::rpc::BulkRequest { session: 0, body: Vec::new() };
 
+impl Cluster {
     /// Directors `n1` and up, and then real servers, of which those that can vote do.
-    async fn with_servers(level: Level, directors: usize, servers: usize) -> Self {
-        let mut cluster = Self::at_level(level, directors).await;
+    async fn with_servers(directors: usize, servers: usize) -> Self {
+        let mut cluster = Self::with_nodes(directors).await;
         for n in directors + 1..=directors + servers {
             let server = cluster.real_server(&format!("r{n}")).await;
             cluster.members.push(server);
@@ -227,11 +226,11 @@ impl Cluster {
         server
     }
 
-    async fn at_level(level: Level, count: usize) -> Self {
+    /// A founder named `n1` and `count - 1` joined nodes.
+    async fn with_nodes(count: usize) -> Self {
         let mut founder = Member::new("n1");
         let live = watch::channel(BTreeSet::new()).0;
-        let (token, _) =
-            init(InitSettings { level, ..founder.init_settings() }).await.unwrap().token.unwrap();
+        let (token, _) = init(founder.init_settings()).await.unwrap().token.unwrap();
         founder.try_start(&live).await.unwrap();
         let mut cluster = Self { members: vec![founder], token, live };
         for n in 2..=count {

@@ -103,6 +103,14 @@ mod tests {
     }
 
     #[test]
+    fn released_file_still_opens() {
+        let file = "cluster-tests/releases/d68edf08/rare-files/maintenance-ended.json";
+        let json = std::fs::read(lvs_base::io::scratch::repository_root().join(file)).unwrap();
+        let end: MaintenanceEnd = serde_json::from_slice(&json).unwrap();
+        assert_eq!((end.node, end.claims.len()), (name("d2"), 1));
+    }
+
+    #[test]
     fn end_lifts_its_maintenance_and_drains_but_no_later_one() {
         let acting = ActingState::default();
         let state = acting.subscribe();

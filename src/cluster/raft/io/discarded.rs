@@ -129,7 +129,7 @@ impl Discarded {
         let old = &self.state;
         let has_labels = |node| old.labels.get(node) == state.labels.get(node);
         let has_revisions = || {
-            state.complete((*old.rules).clone()) == *state.rules
+            state.with_members((*old.rules).clone()) == *state.rules
                 && old.nodes.keys().filter(|node| state.nodes.contains_key(*node)).all(has_labels)
         };
         old != state
@@ -168,9 +168,10 @@ fn lost_revisions(old: &ClusterState, new: &ClusterState) -> Vec<u64> {
     if lacking.is_empty() || old.has_commands_lacking_in(new) {
         return lacking;
     }
-    let loaded = new.complete((*old.rules).clone());
+    let loaded = new.with_members((*old.rules).clone());
     let mut since = new.revisions.iter().filter(|revision| revision.number >= lacking[0]);
-    let is_loaded = |number| new.rules_at(number).is_ok_and(|rules| new.complete(rules) == loaded);
+    let is_loaded =
+        |number| new.rules_at(number).is_ok_and(|rules| new.with_members(rules) == loaded);
     if since.any(|revision| is_loaded(revision.number)) { Vec::new() } else { lacking }
 }
 

@@ -57,9 +57,9 @@ pub struct LogOwner {
 }
 
 impl LogOwner {
-    /// The stamp for a log at level 1.
+    /// The stamp for a new log. Only older releases have written logs below this level.
     pub fn new(cluster_id: &str, node_id: u64) -> Self {
-        Self { format: FORMAT, cluster_id: cluster_id.to_owned(), node_id }
+        Self { format: format_at(Level::MIN), cluster_id: cluster_id.to_owned(), node_id }
     }
 
     fn level(&self) -> Option<Level> {

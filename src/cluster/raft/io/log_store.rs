@@ -155,6 +155,11 @@ impl LogStore {
         *self.lacks_space.borrow()
     }
 
+    /// The level in the log's stamp. No record has a higher one.
+    pub fn level(&self) -> Level {
+        self.memory().level
+    }
+
     /// The last vote that was saved.
     pub fn vote(&self) -> Option<Vote> {
         self.memory().vote

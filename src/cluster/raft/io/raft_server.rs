@@ -4,11 +4,9 @@
 use super::state_machine::is_readable;
 use crate::{
     allowances::LogAllowances,
-    io::BootClock,
     raft::{
         message::{
-            FetchState, GetVoters, Propose, Proposed, RaftRequest, RaftResponse, StateResponse,
-            StoredSnapshot, Voters,
+            FetchState, Propose, Proposed, RaftRequest, RaftResponse, StateResponse, StoredSnapshot,
         },
         node::RaftNode,
         packed_command::PackedCommand,
@@ -19,7 +17,6 @@ use crate::{
     },
     rpc::{HelloRefusal, Method, PeerStatus, RpcRequest, RpcResponse},
 };
-use lvs_base::clock::Clock;
 use lvs_model::{NodeId, NodeRecord};
 use lvs_transport::certificate::Certificate;
 use openraft::{
@@ -28,9 +25,6 @@ use openraft::{
     storage::Snapshot,
 };
 use tokio::task::spawn_blocking;
-
-/// Maximum number of directors listed in a response about the voters.
-const MAX_DIRECTORS_LISTED: usize = 64;
 
 /// The server side of Raft's RPCs.
 pub(crate) struct RaftServer {
@@ -54,11 +48,12 @@ impl RaftServer {
     ) -> Option<RpcResponse> {
         let result = match frame.method {
             Method::Raft => self.handle_raft_request((id, certificate), status, frame).await,
-            Method::Propose | Method::Voters | Method::State => match status {
+            Method::Propose | Method::State => match status {
                 Ok(status) => self.handle_member_request(status, frame).await,
                 Err(refusal) => Err(self.refusal_response(id, refusal.clone())),
             },
-            Method::Join
+            Method::Unused
+            | Method::Join
             | Method::Certify
             | Method::Enrol
             | Method::AuthorityKey
@@ -78,10 +73,6 @@ impl RaftServer {
         status: &PeerStatus,
         frame: &RpcRequest,
     ) -> Result<RpcResponse, RpcResponse> {
-        if frame.method == Method::Voters {
-            let GetVoters = frame.decode()?;
-            return Ok(RpcResponse::encode::<GetVoters>(&voters(&self.node)));
-        }
         if frame.method == Method::State {
             return Ok(RpcResponse::from_result::<FetchState>(
                 self.handle_fetch_state(frame.decode()?).await,
@@ -166,37 +157,24 @@ impl RaftServer {
                 "{id} sent a message in the name of {claimed}"
             )));
         }
-        let only_directors_lead = node.directory().only_directors_lead();
-        match status {
-            Ok(_) => {}
-            Err(HelloRefusal::Removed { .. })
-                if !only_directors_lead
-                    && still_votes(node, id)
-                    && is_current_leader(node, id, request) =>
-            {
-                return None;
-            }
-            Err(refusal) => return Some(self.refusal_response(id, refusal.clone())),
+        if let Err(refusal) = status {
+            return Some(self.refusal_response(id, refusal.clone()));
         }
+        let directory = node.directory();
         let sender = RaftSender {
             votes: node.votes(id, certificate),
             is_current_leader: is_current_leader(node, id, request),
-            is_director: node.directory().is_director(certificate, id),
-            is_reported_voter: node.reported_voters().contains(id, BootClock.now()),
+            may_lead: directory.is_director(certificate, id) || !directory.only_directors_lead(),
             has_recovered: leader_vote(request).is_some_and(|theirs| {
                 let own = node.log().vote().map_or(0, |vote| vote.leader_id.term);
                 theirs.leader_id.term >= own.saturating_add(RECOVERY_TERMS)
             }),
         };
         let leaderless = node.is_leaderless();
-        if sender.is_accepted(leaderless, only_directors_lead) {
+        if sender.is_accepted(leaderless) {
             return None;
         }
         tracing::debug!(from = %id, leaderless, "rejected a raft message: its sender may not lead");
-        if leaderless && !only_directors_lead {
-            // Other members may know a newer membership. The sender retries while they are asked.
-            node.unknown_sender().notify_one();
-        }
         Some(RpcResponse::Failed(format!("{id} may not lead, as far as {} knows", node.id())))
     }
 
@@ -324,7 +302,7 @@ fn still_votes(node: &RaftNode, id: NodeId) -> bool {
 }
 
 /// True if the sender is the current leader, in its own term. A leader that loses its vote keeps
-/// leading until that is committed. At levels where any voter may lead, so does one that has left.
+/// leading until that is committed.
 fn is_current_leader(node: &RaftNode, id: NodeId, request: &RaftRequest) -> bool {
     let Some(vote) = leader_vote(request) else { return false };
     let metrics = node.raft().metrics();
@@ -339,26 +317,6 @@ fn leader_vote(request: &RaftRequest) -> Option<Vote> {
         RaftRequest::Snapshot { vote, .. } => Some(*vote),
         RaftRequest::Vote(_) | RaftRequest::PreVote(_) | RaftRequest::Transfer(_) => None,
     }
-}
-
-/// The known voters that may lead, and directors that can also be asked.
-fn voters(node: &RaftNode) -> Voters {
-    let state = node.published().borrow().state.clone();
-    let directors = state
-        .directors()
-        .take(MAX_DIRECTORS_LISTED)
-        .map(|record| (record.id, record.addr))
-        .collect();
-    let metrics = node.raft().metrics();
-    let voters = metrics
-        .borrow_watched()
-        .membership_config
-        .membership()
-        .voter_ids()
-        .map(NodeId)
-        .filter(|id| state.may_lead(*id))
-        .collect();
-    Voters { voters, directors }
 }
 
 fn forbidden(node: &RaftNode, peer: &NodeRecord) -> String {

@@ -12,12 +12,13 @@ use super::{
 use crate::{
     io::BootClock,
     raft::{
+        message::Proposed,
         node::RaftNode,
         types::{LogId, RaftMember, TypeConfig},
     },
 };
 use lvs_base::clock::{BootInstant, Clock};
-use lvs_model::{NodeId, NodeName, NodeRecord};
+use lvs_model::{Level, NodeId, NodeName, NodeRecord, state::Command};
 use openraft::{
     ChangeMembers, Precondition, RaftMetrics, ServerState, async_runtime::WatchReceiver,
 };
@@ -162,6 +163,9 @@ async fn lead(
         // An earlier leader wrote this node's removal or demotion.
         return node.step_down().await;
     }
+    if stability.leads.is_some() && state.level < Level::MIN && own_term_committed(&metrics) {
+        raise_old_data(node).await;
+    }
     let Some(quiet_for) = stability.quiet_for(now) else { return };
     let current_liveness = liveness.borrow().clone();
     let input = MembershipInput {
@@ -188,6 +192,15 @@ async fn lead(
         // Transferring leadership first avoids an election timeout.
         Some(MembershipChange::Demote(id)) if id == node.id() => node.hand_over().await,
         Some(change) => apply_change(node, &metrics, change).await,
+    }
+}
+
+/// Brings the data of an older release to the lowest level that this one runs. If this node is no
+/// director, the proposal asks for a successor instead. The next poll repeats a failed attempt.
+async fn raise_old_data(node: &RaftNode) {
+    let raise = Command::RaiseLevel(Level::MIN);
+    if let Proposed::Done(_) = node.proposer().propose_here(raise, node.name()).await {
+        tracing::info!(level = %Level::MIN, "raised the level of an older release's data");
     }
 }
 

@@ -220,7 +220,7 @@ fn exposed_ca_proves_nothing_beyond_the_state() {
     let now = Duration::from_secs(1_000_000_000);
     let [old, new, dropped] = [(); 3].map(|()| Authority::generate("test", now));
     let key = NodeKey::generate();
-    let mut state = ClusterState { level: TRUST_LEVEL, ..cluster() };
+    let mut state = cluster();
     for node in ["d2", "r1"] {
         state.nodes.get_mut(&name::<NodeName>(node)).unwrap().key = key.public();
     }

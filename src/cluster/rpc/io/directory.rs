@@ -40,16 +40,10 @@ pub struct Directory {
     published: watch::Receiver<PublishedState>,
     bootstrap_peers: Arc<[BootstrapPeer]>,
     address_hints: Arc<Mutex<AddressHints>>,
-    ahead: watch::Sender<Ahead>,
-}
-
-/// Facts that this node may learn before its state has them.
-#[derive(Clone, Debug, Default)]
-struct Ahead {
-    /// The highest level at which a director has called.
-    level: Level,
-    /// CAs (DER) from a join token, or from before a crash.
-    authorities: Arc<[Vec<u8>]>,
+    /// CAs (DER) that the state may lack: from a join token, or from before a crash.
+    newer_authorities: watch::Sender<Arc<[Vec<u8>]>>,
+    /// The level of this node's log when it was opened.
+    log_level: Level,
 }
 
 impl Directory {
@@ -61,12 +55,17 @@ impl Directory {
     ) -> Self {
         Self {
             me,
-            ahead: watch::Sender::default(),
+            newer_authorities: watch::Sender::default(),
+            log_level: Level::MIN,
             cluster_id: cluster_id.into(),
             published,
             bootstrap_peers: bootstrap_peers.into(),
             address_hints: Arc::default(),
         }
+    }
+
+    pub(crate) fn with_log_at(self, log_level: Level) -> Self {
+        Self { log_level, ..self }
     }
 
     pub fn cluster_id(&self) -> &str {
@@ -77,24 +76,20 @@ impl Directory {
         self.published.borrow().state.clone()
     }
 
-    /// The cluster's level, as applied on this node.
+    /// The level at which this node speaks: the cluster's, but none that is older than the previous
+    /// release. A new node replays the log from level 1.
     pub fn level(&self) -> Level {
-        self.published.borrow().state.level
+        self.published.borrow().state.level.max(Level::MIN)
     }
 
-    /// True if the cluster is at a level at which only directors lead. A new node replays the log
-    /// from level 1, so it takes a director's word for that.
+    /// False only until data from before [`TRUST_LEVEL`] has been raised. See [`ClusterState::may_lead`].
     pub fn only_directors_lead(&self) -> bool {
-        self.level().max(self.ahead.borrow().level) >= TRUST_LEVEL
-    }
-
-    pub(super) fn note_directors_level(&self, level: Level) {
-        self.ahead.send_modify(|ahead| ahead.level = ahead.level.max(level));
+        self.published.borrow().state.level.max(self.log_level) >= TRUST_LEVEL
     }
 
     /// Sets the trusted CAs (DER) that a lagging state lacks.
     pub(crate) fn set_newer_authorities(&self, authorities: Vec<Vec<u8>>) {
-        self.ahead.send_modify(|ahead| ahead.authorities = authorities.into());
+        self.newer_authorities.send_replace(authorities.into());
     }
 
     /// True if the peer with this certificate and claimed ID is a director.
@@ -201,7 +196,7 @@ impl Directory {
 
     fn with_members<T>(&self, f: impl FnOnce(&KnownMembers<'_>) -> T) -> T {
         let state = self.published.borrow().state.clone();
-        let newer_authorities = self.ahead.borrow().authorities.clone();
+        let newer_authorities = self.newer_authorities.borrow().clone();
         f(&KnownMembers {
             me: self.me,
             newer_authorities: &newer_authorities,

@@ -136,7 +136,7 @@ impl Peers {
     }
 
     fn new(local: LocalSide, credentials: Option<Credentials>) -> Self {
-        let (idle, connecting, refusals, removal_reports, required_level) = Default::default();
+        let (idle, connecting, refusals, removal_reports) = Default::default();
         let removed = watch::channel(None).0;
         let untrusted = watch::channel(None).0;
         let inner = Inner {
@@ -151,7 +151,7 @@ impl Peers {
             removal_reports,
             leaving: AtomicBool::new(false),
             untrusted,
-            required_level,
+            required_level: Mutex::new(Level::MIN),
         };
         Self { inner: Arc::new(inner) }
     }

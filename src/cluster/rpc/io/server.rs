@@ -330,12 +330,6 @@ async fn accept_hello(
         CertificateSubject::Identity { .. } => None,
     });
     let accepted = refusal.map_or_else(|| identify_client(&hello, certificate, server), Err);
-    if let Ok(ClientIdentity::Member { id, certificate }) = &accepted
-        && server.directory.is_director(certificate, *id)
-        && let Some(level) = Level::from_format(hello.version, PROTOCOL_VERSION)
-    {
-        server.directory.note_directors_level(level);
-    }
     let response = accepted
         .as_ref()
         .map_or_else(|refusal| Accepted::Refused(refusal.clone()), |_| Accepted::Accepted);
@@ -345,7 +339,7 @@ async fn accept_hello(
         Err(HelloRefusal::WrongNode { .. }) => Err(HelloError::Harmless),
         // A node that does not know the cluster's level yet retries at once.
         Err(HelloRefusal::WrongVersion { .. })
-            if Level::from_format(hello.version, PROTOCOL_VERSION).is_some() =>
+            if wrong_version(hello.version, Level::MIN).is_none() =>
         {
             Err(HelloError::Harmless)
         }

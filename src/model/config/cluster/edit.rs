@@ -9,7 +9,7 @@ mod references;
 mod revision;
 mod settings;
 
-use crate::{Level, config::Problems, state::RuleSet};
+use crate::{config::Problems, state::RuleSet};
 pub use error::EditError;
 pub use item::{Item, ItemKind};
 use revision::EditedConfig;
@@ -49,13 +49,13 @@ pub struct SingleEdit {
 }
 
 impl SingleEdit {
-    /// The configuration of a cluster at `level` after the edit. Like a parsed file, it may lack the
+    /// The configuration after the edit. Like a parsed file, it may lack the
     /// members that pools select.
     ///
     /// # Errors
     /// The item does not allow the action, or the result would be invalid.
-    pub fn apply(&self, rules: &RuleSet, level: Level) -> Result<RuleSet, EditError> {
-        self.apply_with(rules, level, |revision| {
+    pub fn apply(&self, rules: &RuleSet) -> Result<RuleSet, EditError> {
+        self.apply_with(rules, |revision| {
             let quick = (!self.set.contains_key("name")).then(|| revision.parse_affected());
             quick.flatten().map_or_else(|| revision.parse_all(), Ok)
         })
@@ -69,12 +69,11 @@ impl SingleEdit {
     fn apply_with(
         &self,
         rules: &RuleSet,
-        level: Level,
         parse: impl FnOnce(&EditedConfig<'_>) -> Result<RuleSet, Problems>,
     ) -> Result<RuleSet, EditError> {
         self.check_keys()?;
         let (item, near) = self.item.resolve(rules)?;
-        let current = item.text(rules, level);
+        let current = item.text(rules);
         let table = match (self.action, &current) {
             (EditAction::Add, _) => {
                 Some(Table::from_iter([("name".to_owned(), item.name().to_owned().into())]))
@@ -99,12 +98,11 @@ impl SingleEdit {
         let renamed = text.as_ref().and_then(|text| references::renamed(rules, &item, text));
         let parsed = parse(&EditedConfig {
             rules: renamed.as_ref().unwrap_or(rules),
-            level,
             item: &item,
             text: text.as_deref(),
         });
         if self.action == EditAction::Add && current.is_some() {
-            let is_same = parsed.is_ok_and(|parsed| item.text(&parsed, level) == current);
+            let is_same = parsed.is_ok_and(|parsed| item.text(&parsed) == current);
             return if is_same {
                 Ok(rules.clone())
             } else {

@@ -1,16 +1,16 @@
-//! Parses and writes `drain_failed` and `fail_open`, whose defaults depend on the cluster's level.
+//! Parses and writes `drain_failed` and `fail_open`.
 //!
-//! Both are off in a service that was stored below [`FAILURE_KIND_LEVEL`]. From that level on,
-//! `export` writes this out, so that neither an exported file nor a single edit turns them on.
+//! Both are off in a service that was stored below level 5. `export` writes this out, so that neither
+//! an exported file nor a single edit turns them on.
 
 use crate::{
-    DEFAULT_DRAIN_FAILED, DurationText, Keys, Level, Listener, Protocol, Service, WhenDown,
+    DEFAULT_DRAIN_FAILED, DurationText, Keys, Listener, Protocol, Service, WhenDown,
     config::{
         document::{TableReader, boolean, text},
         problem::ProblemCollector,
         value::{self, quoted},
     },
-    state::{FAILURE_KIND_LEVEL, MAX_DRAIN},
+    state::{MAX_DRAIN, RuleSet},
 };
 use std::{
     fmt::{self, Write},
@@ -19,14 +19,6 @@ use std::{
 
 const NO_DRAIN: &str = "drain_failed = \"0s\"";
 const FAIL_CLOSED: &str = "fail_open = false";
-
-/// What `export` must know to leave out the keys that have their default.
-#[derive(Clone, Copy)]
-pub(super) struct Defaults<'a> {
-    pub(super) level: Level,
-    /// The file's `[defaults]`.
-    pub(super) shared: &'a Keys,
-}
 
 /// UDP has no connections to keep, and a flow would stay on the failed server.
 fn has_connections(listener: &Listener) -> bool {
@@ -40,7 +32,6 @@ pub(super) fn read(
     when_down: &mut WhenDown,
     problems: &mut ProblemCollector<'_>,
 ) {
-    let has_defaults = problems.budget.level >= FAILURE_KIND_LEVEL;
     let is_own = table.has_own("drain_failed");
     let times = text(value::duration(Duration::ZERO..=MAX_DRAIN));
     let written = table.optional("drain_failed", times, problems);
@@ -57,32 +48,42 @@ pub(super) fn read(
     {
         problems.add(time.at, format!("`drain_failed`: {why}"));
     }
-    let default = (has_defaults && !table.has("inhibit")).then_some(DEFAULT_DRAIN_FAILED);
+    let default = (!table.has("inhibit")).then_some(DEFAULT_DRAIN_FAILED);
     when_down.drain_failed = written
         .map(|time| time.value)
         .or(default)
         .filter(|time| !time.is_zero() && obstacle.is_none());
     let written = table.optional("fail_open", boolean, problems).map(|on| on.value);
-    when_down.fail_open = written.unwrap_or(has_defaults && when_down.floor.is_none());
+    when_down.fail_open = written.unwrap_or(when_down.floor.is_none());
+}
+
+/// Gives every service the default policies, for rules from a source that has none.
+pub fn use_default_failure_policies(rules: &mut RuleSet) {
+    for service in rules.services.values_mut() {
+        service.when_down.drain_failed = default_drain(service);
+        service.when_down.fail_open = service.when_down.floor.is_none();
+    }
+}
+
+fn default_drain(service: &Service) -> Option<Duration> {
+    let drains = !service.when_down.inhibit && has_connections(&service.listener);
+    drains.then_some(DEFAULT_DRAIN_FAILED)
 }
 
 /// The lines that differ from the defaults, for a service that is written from its resolved form.
-fn lines(service: &Service, level: Level) -> [Option<String>; 2] {
-    let WhenDown { drain_failed, fail_open, inhibit, floor, .. } = &service.when_down;
-    let has_defaults = level >= FAILURE_KIND_LEVEL;
-    let drains = has_defaults && !inhibit && has_connections(&service.listener);
+fn lines(service: &Service) -> [Option<String>; 2] {
+    let WhenDown { drain_failed, fail_open, floor, .. } = &service.when_down;
     [
-        (*drain_failed != drains.then_some(DEFAULT_DRAIN_FAILED)).then(|| {
+        (*drain_failed != default_drain(service)).then(|| {
             let time = drain_failed.map(|time| quoted(&DurationText(time).to_string()));
             time.map_or(NO_DRAIN.to_owned(), |time| format!("drain_failed = {time}"))
         }),
-        (*fail_open != (has_defaults && floor.is_none()))
-            .then(|| format!("fail_open = {fail_open}")),
+        (*fail_open != floor.is_none()).then(|| format!("fail_open = {fail_open}")),
     ]
 }
 
-pub(super) fn write(out: &mut String, service: &Service, level: Level) -> fmt::Result {
-    lines(service, level).iter().flatten().try_for_each(|line| writeln!(out, "{line}"))
+pub(super) fn write(out: &mut String, service: &Service) -> fmt::Result {
+    lines(service).iter().flatten().try_for_each(|line| writeln!(out, "{line}"))
 }
 
 /// Removes the lines that turn a policy off from a service's written form. A service then equals
@@ -103,10 +104,10 @@ pub(super) fn write_missing(
     out: &mut String,
     service: &Service,
     own: &Keys,
-    Defaults { level, shared }: Defaults<'_>,
+    shared: &Keys,
 ) -> fmt::Result {
     let is_named = |key| names(own, key) || names(shared, key);
-    let [drain, fail_open] = lines(service, level);
+    let [drain, fail_open] = lines(service);
     let drain = drain.filter(|_| !is_named("drain_failed") && !is_named("inhibit"));
     let fail_open = fail_open.filter(|_| !is_named("fail_open"));
     drain.iter().chain(&fail_open).try_for_each(|line| writeln!(out, "{line}"))

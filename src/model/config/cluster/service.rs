@@ -2,8 +2,7 @@
 
 use super::{
     check::{self, CheckScope},
-    failure_policy::{self, Defaults},
-    forward,
+    failure_policy, forward,
     hints::MISPLACED_TABLE_HINTS,
     inherit::inherit,
     listener,
@@ -332,7 +331,7 @@ impl DraftService {
     }
 }
 
-pub(super) fn write(out: &mut String, service: &Service, defaults: Defaults<'_>) -> fmt::Result {
+pub(super) fn write(out: &mut String, service: &Service, defaults: &Keys) -> fmt::Result {
     let inherited = inherited_method(service);
     write_own(out, service, inherited, defaults)?;
     listed_servers(service).try_for_each(|server| write_server(out, service, server, inherited))
@@ -360,7 +359,7 @@ pub(super) fn write_own(
     out: &mut String,
     service: &Service,
     common: ForwardMethod,
-    defaults: Defaults<'_>,
+    defaults: &Keys,
 ) -> fmt::Result {
     if let Some(as_written) = &service.written {
         written::write(out, "[[service]]", &as_written.keys)?;
@@ -398,7 +397,7 @@ pub(super) fn write_own(
         forward::write(out, "", common)?;
     }
     pool::write_keys(out, &service.when_down)?;
-    failure_policy::write(out, service, defaults.level)?;
+    failure_policy::write(out, service)?;
     if let Some(persistence) = &service.persistence {
         persistence::write(out, persistence)?;
     }

@@ -97,7 +97,7 @@ mod tests {
     }
 
     fn roll_back(state: &mut ClusterState, to: u64) {
-        let rules = state.complete(state.rules_at(to).unwrap());
+        let rules = state.with_members(state.rules_at(to).unwrap());
         state.apply(&command(state, ChangeSource::Rollback { to }, &rules)).unwrap();
     }
 
@@ -108,7 +108,7 @@ mod tests {
             service = [{ name = 'http', vip = 'front', port = 80, pool = 'web' }]";
         let mut state = ClusterState { level: Level::MAX, ..cluster() };
         state.apply(&label(&state, &["r1", "r2"], "web")).unwrap();
-        let rules = state.complete(parse("c.toml", text).unwrap());
+        let rules = state.with_members(parse("c.toml", text).unwrap());
         state.apply(&command(&state, ChangeSource::File, &rules)).unwrap();
         state
     }

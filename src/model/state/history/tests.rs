@@ -104,7 +104,7 @@ fn events_show_the_reason() {
     let server = |change| Command::Maintenance { of: "r1".parse().unwrap(), change, at_unix_s: 1 };
     let node = Command::NodeMaintenance { name: name("d2"), on: true, force: false, at_unix_s: 1 };
     for command in [server(MaintenanceChange::Drain), server(MaintenanceChange::Enable), node] {
-        let command = command.guarded(state.level, None, Some(claim.clone()));
+        let command = command.guarded(None, Some(claim.clone()));
         let (_, _, text) = events_of(&mut state, &command).remove(0);
         assert!(text.ends_with("; \"new disk\""), "{text}");
     }

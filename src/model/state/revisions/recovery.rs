@@ -12,10 +12,7 @@
 //! number before it.
 
 use super::{ChangeNote, ChangeSource, MAX_REVISIONS, RecoveryMark, Revise, Revision, Revisions};
-use crate::{Level, NodeName, state::cluster_state::ClusterState};
-
-/// The first level at which a recovery reserves a number.
-const RESERVES_FROM: Level = Level(4);
+use crate::{NodeName, state::cluster_state::ClusterState};
 
 impl Revision {
     /// The number of the revision before this one.
@@ -52,11 +49,11 @@ impl Revisions {
 
 impl ClusterState {
     /// Records that `node` has recovered the cluster from log entry `index`, and makes the next
-    /// change follow `number`. Does nothing at a level that cannot store this.
+    /// change follow `number`.
     pub fn record_recovery(&mut self, node: &NodeName, number: u64, index: u64, unix_s: u64) {
         let note = ChangeNote::automatic(node, ChangeSource::Recovery { from: self.revision });
         let unchanged = Revise::new(number - 1, (&self.rules, &self.rules), note, self.level);
-        if let Some(revise) = unchanged.ok().filter(|_| self.level >= RESERVES_FROM) {
+        if let Ok(revise) = unchanged {
             let mut history = Revisions::default();
             history.record(&revise, unix_s);
             self.revisions.recovery = history.kept.pop_back().map(|entry| RecoveryMark {
@@ -138,7 +135,7 @@ impl ClusterState {
 mod tests {
     use super::*;
     use crate::{
-        Weight, packed,
+        Level, Weight, packed,
         state::{
             Command, RevisionError, RuleSet,
             fixture::{cluster, name, revise, server_of, web},
@@ -184,12 +181,6 @@ mod tests {
         assert!(state.has_revision(2) && !state.has_revision(3));
         let bytes = packed::pack_at(&state, state.level, usize::MAX).unwrap();
         assert_eq!(packed::unpack::<ClusterState>(&bytes, usize::MAX).unwrap(), state);
-    }
-
-    #[test]
-    fn lower_level_keeps_its_format() {
-        let state = ClusterState { level: Level(3), ..shared() };
-        assert_eq!(recovered(state.clone(), 500), state);
     }
 
     #[test]

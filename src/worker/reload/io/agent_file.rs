@@ -8,7 +8,7 @@ use lvs_model::config::{AgentConfig, LoadError, decode_file, parse_agent, read_a
 use rustix::fs::{MemfdFlags, memfd_create};
 use std::{fs::File, io, os::fd::OwnedFd, os::unix::fs::FileExt, path::PathBuf, sync::Arc};
 
-/// Names the descriptor of the copy. A guard of 0.5.0 has none.
+/// Names the descriptor of the copy.
 const COPY_FD: &str = "LVS_AGENT_SETTINGS_FD";
 /// Ends the text, so that one write replaces it. TOML cannot contain it.
 const END: char = '\0';

@@ -86,13 +86,17 @@ fn unedited_file_outlasts_the_history() {
 
 #[test]
 fn released_record_still_names_its_file() {
-    let release = concat!(env!("CARGO_MANIFEST_DIR"), "/../../cluster-tests/releases/613b6ae4");
-    let read = |file| std::fs::read_to_string(format!("{release}/{file}")).unwrap();
-    let json = read("states/log-d1/data/cluster-file.json");
-    let record = serde_json::from_str::<StoredRecord<FileRecord>>(&json).unwrap().record;
-    let text = read("config/cluster.toml");
-    let state = fixture::cluster();
-    let file = CandidateFile::new(&state, cluster::parse("a", &text).unwrap(), short_digest(&text));
-    assert_eq!(file.compare(&state, Some(&record)), Unedited);
-    assert_eq!(file.record(&state, Some(&record), 999).revision, record.revision);
+    let releases = concat!(env!("CARGO_MANIFEST_DIR"), "/../../cluster-tests/releases");
+    for commit in ["613b6ae4", "d68edf08"] {
+        let release = format!("{releases}/{commit}");
+        let read = |file| std::fs::read_to_string(format!("{release}/{file}")).unwrap();
+        let json = read("states/log-d1/data/cluster-file.json");
+        let record = serde_json::from_str::<StoredRecord<FileRecord>>(&json).unwrap().record;
+        let text = read("config/cluster.toml");
+        let state = fixture::cluster();
+        let file =
+            CandidateFile::new(&state, cluster::parse("a", &text).unwrap(), short_digest(&text));
+        assert_eq!(file.compare(&state, Some(&record)), Unedited);
+        assert_eq!(file.record(&state, Some(&record), 999).revision, record.revision);
+    }
 }

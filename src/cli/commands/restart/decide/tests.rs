@@ -1,10 +1,7 @@
-//! Tests of restart safety, version compatibility and readiness.
+//! Tests of restart safety and readiness.
 
 use super::*;
-use lvs_api::{
-    Formats,
-    status::{MissingVip, sample},
-};
+use lvs_api::status::{MissingVip, sample};
 
 /// A healthy cluster as seen by d1, which holds the VIP. d2 could take over.
 fn healthy() -> Status {
@@ -146,55 +143,12 @@ fn wait_for_other_restarts_is_bounded() {
 }
 
 #[test]
-fn incompatible_versions_are_refused() {
+fn worker_is_replaced_only_under_a_guard_with_the_same_channel() {
     let this = Version::current();
-    let status = healthy();
-    assert_eq!(check_compatible(&this, &this, &status), Ok(()));
-    let formats = Formats::current();
-    let other = |formats| Version {
-        version: "0.0.9".to_owned(),
-        formats,
-        pid: Some(7),
-        ..Version::current()
-    };
-    let incompatible = other(Some(Formats { peers: formats.peers + 1, ..formats.clone() }));
-    let reason = check_compatible(&this, &incompatible, &status).unwrap_err();
-    for phrase in [
-        build_info::version(),
-        "0.0.9",
-        "connections between nodes",
-        "Stop the agents on all nodes",
-        "--force",
-    ] {
-        assert!(reason.contains(phrase), "{phrase} is not in {reason}");
-    }
-    assert!(
-        check_compatible(&this, &other(None), &status)
-            .unwrap_err()
-            .contains("does not report its protocol versions")
-    );
-    let mut alone = healthy();
-    alone.nodes.truncate(1);
-    assert_eq!(
-        check_compatible(&this, &incompatible, &alone),
-        Ok(()),
-        "a single node has no peers"
-    );
-    let at = |level| Version::running_at(Some(lvs_model::Level(level)));
-    assert_eq!(check_compatible(&this, &at(this.max_level.0), &status), Ok(()));
-    assert!(
-        check_compatible(&this, &at(this.max_level.0 + 1), &alone)
-            .unwrap_err()
-            .contains("the upgrade was finished")
-    );
-    // The guard channel is local to one node.
-    let channel = other(Some(Formats { guard_channel: formats.guard_channel + 1, ..formats }));
-    assert_eq!(check_compatible(&this, &channel, &status), Ok(()));
-    assert!(
-        check_guard_channel(&this, &channel).is_err()
-            && check_guard_channel(&this, &other(None)).is_err()
-    );
     assert_eq!(check_guard_channel(&this, &this), Ok(()));
+    let mut other = this.clone();
+    other.formats.as_mut().unwrap().guard_channel += 1;
+    assert!(check_guard_channel(&this, &other).is_err());
 }
 
 #[test]

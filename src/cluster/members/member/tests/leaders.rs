@@ -14,7 +14,7 @@ fn term(of: &Member) -> u64 {
 #[tokio::test(start_paused = true)]
 async fn majority_of_real_servers_elects_none_of_them() {
     let _time = simulate_time();
-    let mut cluster = Cluster::with_servers(Level::MAX, 1, 2).await;
+    let mut cluster = Cluster::with_servers(1, 2).await;
     cluster.members[0].crash().await;
     let before = term(&cluster.members[1]);
     sleep(4 * cluster.members[1].node().timing().election_max).await;
@@ -28,7 +28,7 @@ async fn majority_of_real_servers_elects_none_of_them() {
 #[tokio::test(start_paused = true)]
 async fn director_that_missed_a_change_waits_for_the_other() {
     let _time = simulate_time();
-    let mut cluster = Cluster::with_servers(Level::MAX, 2, 1).await;
+    let mut cluster = Cluster::with_servers(2, 1).await;
     let leader = cluster.leader().await;
     let behind = 1 - leader;
     cluster.members[behind].stop().await;
@@ -89,7 +89,7 @@ async fn leader_steps_down_when_its_demotion_was_already_written() {
 #[tokio::test(start_paused = true)]
 async fn failed_handover_ends_in_a_new_election() {
     let _time = simulate_time();
-    let mut cluster = Cluster::with_servers(Level::MAX, 2, 1).await;
+    let mut cluster = Cluster::with_servers(2, 1).await;
     let leader = cluster.leader().await;
     cluster.members[1 - leader].crash().await;
     let node = cluster.members[leader].node();

@@ -5,7 +5,7 @@ use crate::{
     members::{JoinAccepted, SignedJoin},
     raft::{
         Proposed,
-        message::{GetVoters, Propose, RaftRequest, RaftResponse},
+        message::{Propose, RaftRequest, RaftResponse},
         types::{AppendResponse, LogId, Vote},
     },
     rpc::{BulkRequest, CallError, GreetingPurpose, HelloRefusal, Method},
@@ -20,7 +20,7 @@ use std::sync::atomic::AtomicUsize;
 const LIAR: u64 = 3;
 
 async fn cluster() -> Cluster {
-    Cluster::with_servers(Level::MAX, 2, 1).await
+    Cluster::with_servers(2, 1).await
 }
 
 impl Cluster {
@@ -148,7 +148,7 @@ async fn endless_conflicts_do_not_stop_the_leader() {
 #[tokio::test(start_paused = true)]
 async fn reports_of_a_removal_are_not_believed() {
     let _time = simulate_time();
-    let mut cluster = Cluster::with_servers(Level::MAX, 1, 2).await;
+    let mut cluster = Cluster::with_servers(1, 2).await;
     let lie = |_| RpcResponse::Refused(HelloRefusal::Removed { id: NodeId(1), barred: None });
     for server in [1, 2] {
         cluster.compromise(server, lie).await;
@@ -156,7 +156,7 @@ async fn reports_of_a_removal_are_not_believed() {
     let director = cluster.members[0].node();
     for server in &cluster.members[1..] {
         let called =
-            director.peers().call_at(Some(server.id()), server.addr, &GetVoters, TIMEOUT).await;
+            director.peers().call_at(Some(server.id()), server.addr, &EMPTY_PARCEL, TIMEOUT).await;
         assert!(matches!(called, Err(CallError::Refused { .. })));
     }
     assert_eq!(*director.peers().removed().borrow(), None);
@@ -182,7 +182,7 @@ async fn connections_and_request_sizes_are_bounded() {
     let clients = [(); 40].map(|()| server.peers_as(server.id()));
     let mut served = 0;
     for peers in &clients {
-        served += usize::from(call(peers, addr, &GetVoters).await.is_ok());
+        served += usize::from(call(peers, addr, &EMPTY_PARCEL).await.is_ok());
     }
     assert!((1..=16).contains(&served), "{served}");
     let director = cluster.members[0].peers_as(NodeId(1));

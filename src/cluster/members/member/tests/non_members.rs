@@ -5,7 +5,7 @@ use crate::{
     members::{CertifyRequest, FetchAuthorityKey, SignedJoin, request::CertifyRefusal},
     raft::{
         Proposed,
-        message::{GetVoters, Propose, RaftRequest},
+        message::{Propose, RaftRequest},
     },
     rpc::{BootstrapPeer, CallError, Directory, GreetingPurpose, HelloRefusal, Rpc},
 };
@@ -77,7 +77,7 @@ async fn anonymous_client_may_only_join_and_certify() {
         hello_refusal(call(&peers, addr, &Propose(packed(&apply(0, 1)))).await),
         HelloRefusal::NoCertificate
     );
-    assert_eq!(hello_refusal(call(&peers, addr, &GetVoters).await), HelloRefusal::NoCertificate);
+    assert_eq!(hello_refusal(call(&peers, addr, &EMPTY_PARCEL).await), HelloRefusal::NoCertificate);
     assert_eq!(hello_refusal(call(&peers, addr, &key).await), HelloRefusal::NoCertificate);
     let nonsense = SignedJoin {
         request: vec![1, 2, 3],
@@ -141,7 +141,7 @@ async fn real_server_cannot_impersonate_or_change_cluster() {
         matches!(call(&peers, addr, &vote_for(id.0)).await, Err(CallError::Failed { .. })),
         "it does not vote"
     );
-    assert!(call(&peers, addr, &GetVoters).await.is_ok(), "any member may ask for the voters");
+    assert!(call(&peers, addr, &EMPTY_PARCEL).await.is_ok(), "any member may send gossip");
 
     let verdicts = Command::Verdicts(Vec::<VerdictChange>::new());
     for change in [apply(0, 1), verdicts, Command::NodeLeft("n1".parse().unwrap())] {
@@ -182,7 +182,7 @@ async fn removed_node_is_rejected_at_its_next_request() {
     let addr = cluster.members[0].addr;
     let id = server.id();
     let peers = server.peers_as(id);
-    assert!(call(&peers, addr, &GetVoters).await.is_ok());
+    assert!(call(&peers, addr, &EMPTY_PARCEL).await.is_ok());
     let running = server.member().clone();
     cluster.members[0]
         .node()

@@ -80,8 +80,7 @@ async fn non_voter_cannot_take_over_raft() {
     }
     cluster.members[0].node().propose(apply(0, 1), TIMEOUT).await.unwrap();
 
-    // The survivor has no leader and asks for the voters. It must not trust the attacker's
-    // response.
+    // Nor does a survivor without a leader accept it.
     let leader = cluster.leader().await;
     let left = (leader + 1) % 3;
     for gone in (0..3).filter(|n| *n != left) {
@@ -126,25 +125,5 @@ async fn restarted_sole_voter_distrusts_its_only_peer() {
     .unwrap();
     assert!(founder.node().openraft().metrics().borrow_watched().current_term < HIGH_TERM);
     server.stop().await;
-    cluster.stop().await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn real_server_leads_only_until_the_upgrade_is_finished() {
-    let _time = simulate_time();
-    let mut cluster = Cluster::with_servers(Level(3), 1, 2).await;
-    cluster.transfer_leadership(NodeId(2)).await;
-    let newcomer = cluster.real_server("r4").await;
-    let mut state = newcomer.node().state();
-    let seen = timeout(TIMEOUT, state.wait_for(|state| state.nodes.len() == 4)).await;
-    seen.expect("the newcomer has the state").unwrap();
-    let is_reported = newcomer.node().is_reported_voter(NodeId(2));
-    assert!(is_reported, "it accepted a leader that it could not verify");
-    cluster.members.push(newcomer);
-
-    cluster.members[0].node().propose(Command::RaiseLevel(Level::MAX), TIMEOUT).await.unwrap();
-    cluster.wait_for_state(|state| state.level == Level::MAX).await;
-    assert_eq!(cluster.leader().await, 0);
-    assert_rejected(&cluster.members[2], &cluster.members[1]).await;
     cluster.stop().await;
 }

@@ -153,7 +153,7 @@ async fn member_that_missed_ca_rotation_rejoins_by_token() {
 #[tokio::test(start_paused = true)]
 async fn promoted_node_is_a_director_on_its_open_connections() {
     let _time = simulate_time();
-    let cluster = Cluster::with_servers(Level::MAX, 1, 2).await;
+    let cluster = Cluster::with_servers(1, 2).await;
     let server = &cluster.members[1];
     let director = cluster.members[0].node();
     let issuing = director.state().borrow().security.authorities.issuing.unwrap();
@@ -249,7 +249,7 @@ async fn joining_node_rejects_forged_ca_from_member() {
 #[tokio::test(start_paused = true)]
 async fn director_returns_with_its_key_files() {
     let _time = simulate_time();
-    let mut cluster = Cluster::with_servers(Level::MAX, 2, 1).await;
+    let mut cluster = Cluster::with_servers(2, 1).await;
     // The survivor must not lack an entry that the real server has.
     cluster.members[0].node().propose(apply(0, 1), TIMEOUT).await.unwrap();
     cluster.wait_for_revision(1).await;

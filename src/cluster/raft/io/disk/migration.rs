@@ -1,8 +1,11 @@
-//! Converts a log of format 3 (commit 2ff94a5) entry by entry, keeping log IDs and the vote.
+//! Opens the logs of older releases, and keeps a copy of each before anything changes it for good.
 //!
-//! The old log is only read. The new one is written under another name, read back, and renamed over
-//! the old one, which is kept under a second name. A crash at any point leaves a complete log in
-//! one of the two formats, so the next start either converts again or finds the work done.
+//! A log below [`Level::MIN`] needs no conversion: its leader raises the level. A log of format 3
+//! (commit 2ff94a5) is converted entry by entry, keeping log IDs and the vote.
+//!
+//! In a conversion, the old log is only read. The new one is written under another name, read back,
+//! and renamed over the old one, which is kept under a second name. A crash at any point leaves a
+//! complete log in one of the two formats, so the next start converts again or finds the work done.
 
 use super::{
     DiskChange, LOG, LogContents, LogDatabase, LogOwner, MAX_SMALL_BYTES, SMALL, StoredSnapshot,
@@ -17,8 +20,9 @@ use crate::raft::{
     types::RaftLogEntry,
     wire::{Wire, WireLogId, WireMembership, WirePayload},
 };
-use lvs_base::io::durable::{ignore_not_found, sync_parent};
+use lvs_base::io::durable::{self, ignore_not_found, sync_parent};
 use lvs_model::{
+    Level,
     codec::{self, CodecError},
     packed,
     state::{ClusterState, Command, CommandRefusal},
@@ -26,7 +30,7 @@ use lvs_model::{
 use redb::{ReadableDatabase, ReadableTable};
 use serde::Deserialize;
 use std::{
-    fs,
+    fs, io,
     panic::{AssertUnwindSafe, catch_unwind},
     path::Path,
 };
@@ -35,8 +39,12 @@ use std::{
 const KEPT: &str = "raft.redb.format-3";
 /// The new log, until it is complete.
 const UNFINISHED: &str = "raft.converting";
-/// Files that a conversion may leave in the data directory. They contain keys.
-pub const MIGRATION_FILES: [&str; 2] = [KEPT, UNFINISHED];
+/// The log as it was at the last start before its level was raised to [`Level::MIN`].
+const BEFORE_RAISE: &str = "raft.redb.before-upgrade";
+/// The backup that `upgrade finish` makes first.
+pub const BACKUP_BEFORE_FINISH: &str = "before-upgrade.backup";
+/// Files that an upgrade may leave in the data directory. They contain keys.
+pub const MIGRATION_FILES: [&str; 4] = [KEPT, UNFINISHED, BEFORE_RAISE, BACKUP_BEFORE_FINISH];
 /// The snapshot version that goes with log format 15. Later builds keep reading it.
 const SNAPSHOT_VERSION: u16 = 14;
 
@@ -47,17 +55,31 @@ enum OldPayload {
     Membership(WireMembership),
 }
 
-/// Opens the log at `path`, after converting it if it has format 3.
+/// Opens the log at `path`, of any release.
 ///
 /// # Errors
 /// The log is damaged, belongs to another node or cannot be converted, or the disk fails.
 pub fn open(path: &Path, owner: &LogOwner) -> Result<(LogDatabase, LogContents), StoreError> {
     match LogDatabase::open(path, owner) {
         Err(StoreError::Format { found: format3::FORMAT, .. }) => {
-            migrate(path, owner).and_then(|()| LogDatabase::open(path, owner))
+            migrate(path, &owner.at(Level::FIRST))?;
         }
-        opened => opened,
+        Ok((disk, contents)) if contents.level < Level::MIN => {
+            drop(disk);
+            keep_copy(path)?;
+        }
+        opened => return opened,
     }
+    LogDatabase::open(path, owner)
+}
+
+fn keep_copy(path: &Path) -> Result<(), StoreError> {
+    let copy = path.with_file_name(BEFORE_RAISE);
+    let failed = |source| StoreError::Io { path: path.to_owned(), doing: "copy", source };
+    let bytes = fs::read(path).map_err(failed)?;
+    durable::write(&copy, &bytes).map_err(|error| failed(io::Error::other(error)))?;
+    tracing::info!(copy = %copy.display(), "kept a copy of an older release's raft log");
+    Ok(())
 }
 
 fn migrate(path: &Path, owner: &LogOwner) -> Result<(), StoreError> {
@@ -68,7 +90,7 @@ fn migrate(path: &Path, owner: &LogOwner) -> Result<(), StoreError> {
         changes.unwrap_or_else(|_| Err(damaged(path, "redb panicked while reading it")))?;
 
     let io = |source| StoreError::Io { path: path.to_owned(), doing: "convert", source };
-    let [kept, unfinished] = MIGRATION_FILES.map(|name| path.with_file_name(name));
+    let [kept, unfinished] = [KEPT, UNFINISHED].map(|name| path.with_file_name(name));
     ignore_not_found(fs::remove_file(&unfinished)).map_err(io)?;
     LogDatabase::create(&unfinished, owner)?;
     LogDatabase::open(&unfinished, owner)?.0.write(&changes)?;

@@ -1,11 +1,11 @@
 //! The items that a single edit can add, change or remove, and their text in the cluster file.
 
 use super::{
-    super::{failure_policy::Defaults, named_pool, service, vip, written},
+    super::{named_pool, service, vip, written},
     error::EditError,
 };
 use crate::{
-    BadName, Level, PoolName, ServerName, ServerOrigin, ServiceName, VipName, config::closest,
+    BadName, PoolName, ServerName, ServerOrigin, ServiceName, VipName, config::closest,
     state::RuleSet,
 };
 use schemars::JsonSchema;
@@ -134,7 +134,7 @@ impl Item {
     }
 
     /// Its table in the export, without servers; `None` if it has none.
-    pub(super) fn text(&self, rules: &RuleSet, level: Level) -> Option<String> {
+    pub(super) fn text(&self, rules: &RuleSet) -> Option<String> {
         let mut text = String::new();
         let pools = &rules.definitions.pools;
         let out = &mut text;
@@ -147,7 +147,7 @@ impl Item {
             }
             Item::Service(name) => {
                 let of = rules.services.get(name)?;
-                let defaults = Defaults { level, shared: &rules.definitions.defaults };
+                let defaults = &rules.definitions.defaults;
                 service::write_own(out, of, service::inherited_method(of), defaults)
             }
             Item::Server(service, name) => {

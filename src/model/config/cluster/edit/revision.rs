@@ -14,8 +14,8 @@ use super::{
     item::Item,
 };
 use crate::{
-    Definitions, Level, RealServer, ServerOrigin, Service, ServiceName,
-    config::{Problems, files::Input},
+    Definitions, RealServer, ServerOrigin, Service, ServiceName,
+    config::{Budget, Problems, files::Input},
     state::RuleSet,
 };
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,7 +23,6 @@ use std::collections::{BTreeMap, BTreeSet};
 /// A configuration with one item replaced, added or removed.
 pub(super) struct EditedConfig<'a> {
     pub(super) rules: &'a RuleSet,
-    pub(super) level: Level,
     pub(super) item: &'a Item,
     /// The item's new table; `None` removes it.
     pub(super) text: Option<&'a str>,
@@ -41,7 +40,7 @@ impl EditedConfig<'_> {
     /// Parses the whole configuration.
     pub(super) fn parse_all(&self) -> Result<RuleSet, Problems> {
         let document = self.write(EditScope::Everything);
-        parse_with(document.input(), self.level, |_| ())
+        parse_with(document.input(), Budget::FULL, |_| ())
     }
 
     /// Like [`EditedConfig::parse_all`] unless the item is renamed; `None` if that has to decide.
@@ -50,7 +49,7 @@ impl EditedConfig<'_> {
         let affected = self.affected_services();
         let describe_rest =
             |draft: &mut Draft| self.describe_rest(draft, &affected, document.text.len());
-        let mut parsed = parse_with(document.input(), self.level, describe_rest).ok()?;
+        let mut parsed = parse_with(document.input(), Budget::FULL, describe_rest).ok()?;
         for (name, before) in &self.rules.services {
             if !affected.contains(name) {
                 parsed.services.insert(name.clone(), before.clone());
@@ -210,11 +209,7 @@ impl EditedConfig<'_> {
     }
 
     fn text_of(&self, item: &Item) -> Option<String> {
-        if item == self.item {
-            self.text.map(str::to_owned)
-        } else {
-            item.text(self.rules, self.level)
-        }
+        if item == self.item { self.text.map(str::to_owned) } else { item.text(self.rules) }
     }
 }
 

@@ -48,7 +48,7 @@ fn rules(text: &str) -> RuleSet {
 }
 
 fn refusal(text: &str, edit: &SingleEdit) -> String {
-    match edit.apply(&rules(text), Level::MAX).unwrap_err() {
+    match edit.apply(&rules(text)).unwrap_err() {
         EditError::Invalid { problems } => problems.join("\n"),
         other => other.to_string(),
     }
@@ -81,11 +81,7 @@ fn edit_equals_the_change_to_the_file() {
         ),
     ] {
         assert!(text.contains(from));
-        assert_eq!(
-            edit.apply(&rules(text), Level::MAX),
-            Ok(rules(&text.replace(from, to))),
-            "{edit:?}"
-        );
+        assert_eq!(edit.apply(&rules(text)), Ok(rules(&text.replace(from, to))), "{edit:?}");
     }
 }
 
@@ -106,23 +102,18 @@ fn rename_changes_the_references() {
         let expected = places.iter().fold(text.to_owned(), |text, place| {
             text.replace(place, &place.to_lowercase().replace("web", "www"))
         });
-        assert_eq!(
-            edit(Set, kind, "web", "name=www").apply(&rules(text), Level::MAX),
-            Ok(rules(&expected))
-        );
+        assert_eq!(edit(Set, kind, "web", "name=www").apply(&rules(text)), Ok(rules(&expected)));
     }
-    let two = edit(Add, Vip, "www", "addresses=10.0.0.101 interface=eth0")
-        .apply(&rules(PLAIN), Level::MAX);
-    let merge = edit(Set, Vip, "web", "name=www").apply(&two.unwrap(), Level::MAX);
+    let two = edit(Add, Vip, "www", "addresses=10.0.0.101 interface=eth0").apply(&rules(PLAIN));
+    let merge = edit(Set, Vip, "web", "name=www").apply(&two.unwrap());
     assert!(matches!(merge, Err(EditError::Invalid { .. })), "{merge:?}");
 }
 
 #[test]
 fn service_without_servers_remembers_its_method() {
-    let emptied = edit(Remove, Server, "mail/r1", "").apply(&rules(PLAIN), Level::MAX).unwrap();
+    let emptied = edit(Remove, Server, "mail/r1", "").apply(&rules(PLAIN)).unwrap();
     let exported = rules(&to_toml(&emptied));
-    let refilled =
-        edit(Add, Server, "mail/r5", "address=10.0.1.25").apply(&exported, Level::MAX).unwrap();
+    let refilled = edit(Add, Server, "mail/r5", "address=10.0.1.25").apply(&exported).unwrap();
     let server = &refilled.services[&name("mail")].servers[&name("r5")];
     assert_eq!((server.forward, server.weight), (ForwardMethod::Nat, Weight(1)));
 }
@@ -132,7 +123,7 @@ fn repeated_add_and_optional_remove_change_nothing() {
     let add = edit(Add, Server, "http/r2", "address=10.0.0.22 weight=2");
     let remove = SingleEdit { if_exists: true, ..edit(Remove, Service, "ftp", "") };
     for edit in [add, remove] {
-        assert_eq!(edit.apply(&rules(PLAIN), Level::MAX), Ok(rules(PLAIN)));
+        assert_eq!(edit.apply(&rules(PLAIN)), Ok(rules(PLAIN)));
     }
 }
 
@@ -176,7 +167,7 @@ fn value_cannot_add_tables() {
     let mut edit = edit(Set, Service, "http", "");
     let text = "x\"\n[[service]]\nname = 'evil'";
     edit.set.insert("check.body".to_owned(), text.to_owned());
-    assert_eq!(edit.apply(&rules(PLAIN), Level::MAX).unwrap().services.len(), 2);
+    assert_eq!(edit.apply(&rules(PLAIN)).unwrap().services.len(), 2);
     edit.set.insert(text.to_owned(), "1".to_owned());
     assert!(refusal(PLAIN, &edit).contains("has no key"));
 }
@@ -226,8 +217,8 @@ proptest! {
     ) {
         let mut current = rules(text);
         for edit in edits {
-            let result = edit.apply(&current, Level::MAX);
-            prop_assert_eq!(&result, &edit.apply_with(&current, Level::MAX, |revision| revision.parse_all()));
+            let result = edit.apply(&current);
+            prop_assert_eq!(&result, &edit.apply_with(&current, |revision| revision.parse_all()));
             let Ok(next) = result else { continue };
             prop_assert_eq!(&rules(&to_toml(&next)), &next, "after {:?}", edit);
             RulesEdit::between(&current, &next).apply_to(&mut current);

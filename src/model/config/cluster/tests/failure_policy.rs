@@ -1,13 +1,12 @@
-//! Tests of `drain_failed` and `fail_open`, and of their defaults at each level.
+//! Tests of `drain_failed` and `fail_open`, and of their defaults.
 
 use super::*;
 use crate::{
-    DEFAULT_DRAIN_FAILED, Level,
+    DEFAULT_DRAIN_FAILED,
     config::cluster::{EditAction, Item, ItemKind},
-    state::FAILURE_KIND_LEVEL,
+    state::fixture::without_failure_policies,
 };
 
-const BEFORE: Level = Level(FAILURE_KIND_LEVEL.0 - 1);
 const OFF: (Option<Duration>, bool) = (None, false);
 const ON: (Option<Duration>, bool) = (Some(DEFAULT_DRAIN_FAILED), true);
 
@@ -22,9 +21,8 @@ fn file(keys: &str, is_shared: bool) -> String {
     )
 }
 
-fn parse_at(level: Level, text: &str) -> RuleSet {
-    let files = Files::new(("c.toml".to_owned(), text.to_owned()), []);
-    parse_files_within(&files, false, Budget { level, ..Budget::FULL }).unwrap()
+fn rules_of(text: &str) -> RuleSet {
+    parse("c.toml", text).unwrap()
 }
 
 fn policy(rules: &RuleSet) -> (Option<Duration>, bool) {
@@ -46,9 +44,9 @@ fn written_keys_keep_their_meaning_and_survive_export() {
         ("protocol = 'udp'", (None, true)),
     ] {
         for is_shared in [false, true] {
-            let rules = parse_at(Level::MAX, &file(keys, is_shared));
+            let rules = rules_of(&file(keys, is_shared));
             assert_eq!(policy(&rules), expected, "{keys}");
-            assert_eq!(parse_at(Level::MAX, &to_toml(&rules)), rules, "{keys}");
+            assert_eq!(rules_of(&to_toml(&rules)), rules, "{keys}");
         }
     }
 }
@@ -56,9 +54,8 @@ fn written_keys_keep_their_meaning_and_survive_export() {
 #[test]
 fn stored_service_keeps_its_behaviour_through_export_and_edits() {
     for (keys, is_shared) in [("", false), ("scheduler = 'rr'", true), ("floor = 2", true)] {
-        let stored = parse_at(BEFORE, &file(keys, is_shared));
+        let stored = without_failure_policies(rules_of(&file(keys, is_shared)));
         assert_eq!(policy(&stored), OFF);
-        assert!(!to_toml_at(&stored, BEFORE).contains("drain_failed"));
         let edit = SingleEdit {
             action: EditAction::Set,
             item: Item::parse(ItemKind::Server, "http/r1").unwrap(),
@@ -66,10 +63,8 @@ fn stored_service_keeps_its_behaviour_through_export_and_edits() {
             unset: Vec::new(),
             if_exists: false,
         };
-        for level in [BEFORE, Level::MAX] {
-            assert_eq!(parse_at(level, &to_toml_at(&stored, level)), stored, "{keys}");
-            assert_eq!(policy(&edit.apply(&stored, level).unwrap()), OFF, "{keys}");
-        }
+        assert_eq!(rules_of(&to_toml(&stored)), stored, "{keys}");
+        assert_eq!(policy(&edit.apply(&stored).unwrap()), OFF, "{keys}");
     }
 }
 
