@@ -10,7 +10,6 @@ out=$1 scratch=$(mktemp -d)
 socket=/run/lvs-agent/agent.sock
 cp "$out"/config/* "$scratch" && cd "$scratch"
 
-has() { lvs-agent "$1" --help >/dev/null 2>&1; }
 cli() { on "$1" lvs-agent "${@:2}" >/dev/null; }
 status() { on "$1" lvs-agent status --json 2>/dev/null | jq -e "$2" >/dev/null; }
 await() {
@@ -43,10 +42,9 @@ get() {
   jq -nc --rawfile requests requests --rawfile responses responses '{$requests, $responses}' >>"$out/commands.jsonl"
 }
 
-# scrape: appends the metrics of both directors to metrics.txt, if the release has any.
+# scrape: appends the metrics of both directors to metrics.txt.
 scrape() {
   local host
-  [ -e agent-35-http.toml ] || return 0
   for host in d1 d2; do await on $host curl -sfk https://127.0.0.1:7480/metrics >>"$out/metrics.txt"; done
 }
 
@@ -75,39 +73,32 @@ exercise() {
   cli d1 identity create "revoked-$name"
   $run d1 identity revoke "revoked-$name" --json
 
-  if has server; then
-    $run d1 server add http/extra 10.0.0.29 agentless=true --json
-    $run d1 server set http/extra weight=2 --json
-    $run d1 server remove http/extra --json
-    $run d1 node label r1 role=web --json
-    $run d1 node label r1 --remove role --json
-    $run d1 enable r1 --node r2 --json
-    # These stay in the state: a selected server, a token's label and a server that drains.
-    cli d1 node label r2 tier=app
-    $run d1 token create --json --ttl 30d --label tier=app
-    cli d1 server add unchecked/old 10.0.0.28 agentless=true
-    $run d1 server remove unchecked/old --drain 1h --message "retire $name" --json
-  fi
-  if has drain; then
-    $run d1 weight r1 --reset --json
-    $run d1 enable 10.0.0.21 --json
-    $run d1 maintenance off r2 --json
-    $run d1 drain echo/r1 --json
-    $run d1 disable spare --service http --json
-    $run d1 weight http/r1 7 --json
-    $run d1 maintenance on r2 --json
-  fi
-  if has timing; then
-    $run d1 drain echo/r1 --reason "deploy $name" --json
-    $run d1 maintenance on r2 --reason "repair $name" --json
-  fi
+  $run d1 server add http/extra 10.0.0.29 agentless=true --json
+  $run d1 server set http/extra weight=2 --json
+  $run d1 server remove http/extra --json
+  $run d1 node label r1 role=web --json
+  $run d1 node label r1 --remove role --json
+  $run d1 enable r1 --node r2 --json
+  # These stay in the state: a selected server, a token's label and a server that drains.
+  cli d1 node label r2 tier=app
+  $run d1 token create --json --ttl 30d --label tier=app
+  cli d1 server add unchecked/old 10.0.0.28 agentless=true
+  $run d1 server remove unchecked/old --drain 1h --message "retire $name" --json
+  $run d1 weight r1 --reset --json
+  $run d1 enable 10.0.0.21 --json
+  $run d1 maintenance off r2 --json
+  $run d1 drain echo/r1 --json
+  $run d1 disable spare --service http --json
+  $run d1 weight http/r1 7 --json
+  $run d1 maintenance on r2 --json
+  $run d1 drain echo/r1 --reason "deploy $name" --json
+  $run d1 maintenance on r2 --reason "repair $name" --json
   # Lets verdicts settle.
   sleep 10
 }
 
 # leave_unconfirmed RUN: returns to cluster.toml by a change that waits for `confirm`.
 leave_unconfirmed() {
-  has confirm || return 0
   cli d1 server set http/r2 weight=5
   $1 d1 apply cluster.toml --confirm-within 1h --message pending --json
 }
@@ -122,7 +113,7 @@ describe() {
   on d1 lvs-agent export >"$folder/export.toml"
   on d1 lvs-agent token list --json | jq . >"$folder/tokens.json"
   on d1 lvs-agent identity list --json | jq . >"$folder/identities.json"
-  if has history; then on d1 lvs-agent history --json | jq . >"$folder/history.json"; fi
+  on d1 lvs-agent history --json | jq . >"$folder/history.json"
 }
 
 # copy STATE HOST: keeps the data directory, and the original values of the sysctls that differ now.
@@ -137,12 +128,10 @@ on r1 sysctl -qw net.ipv4.conf.lo.arp_announce=1
 sysctls d1 >sysctls-d1 && sysctls r1 >sysctls-r1
 on d2 sed -i '1i zone = "rack-2"' /etc/lvs-agent/agent.toml
 for host in d1 d2; do
-  if [ -e agent-35-http.toml ]; then
-    on $host openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=$host \
-      -addext subjectAltName=IP:127.0.0.1 -keyout /etc/lvs-agent/http.key -out /etc/lvs-agent/http.crt 2>/dev/null
-    printf '%s\n' '[http]' 'listen = "127.0.0.1:7480"' 'certificate = "/etc/lvs-agent/http.crt"' 'key = "/etc/lvs-agent/http.key"'
-  fi >settings
-  if [ -e agent-45-bgp.toml ]; then sed -n '/^\[bgp\]/,${/^router_id/!p}' agent-45-bgp.toml >>settings; fi
+  on $host openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=$host \
+    -addext subjectAltName=IP:127.0.0.1 -keyout /etc/lvs-agent/http.key -out /etc/lvs-agent/http.crt 2>/dev/null
+  printf '%s\n' '[http]' 'listen = "127.0.0.1:7480"' 'certificate = "/etc/lvs-agent/http.crt"' 'key = "/etc/lvs-agent/http.key"' >settings
+  sed -n '/^\[bgp\]/,${/^router_id/!p}' agent-45-bgp.toml >>settings
   printf '%s\n' '[[notify]]' 'url = "http://10.0.0.10:9093/hook"' \
     '[[notify]]' 'url = "http://10.0.0.10:9093"' 'format = "alertmanager"' >>settings
   on $host sh -c 'cat >>/etc/lvs-agent/agent.toml' <settings
@@ -163,12 +152,10 @@ join r2 real-server && join r3 real-server && settled
 # Each takes a minute, which costs less before there are health checks.
 record d1 keys rotate --json && settled
 record d1 ca rotate --json && settled
-if has timing; then
-  record d1 timing wan --json && sleep 10 && settled
-  record d1 timing lan --json && sleep 10 && settled
-  record d1 timing --json
-  record d1 explain --code service_down --json
-fi
+record d1 timing wan --json && sleep 10 && settled
+record d1 timing lan --json && sleep 10 && settled
+record d1 timing --json
+record d1 explain --code service_down --json
 record d1 plan --offline cluster.toml
 EXIT=10 record d1 plan cluster.toml --exit-code --json
 record d1 apply cluster.toml --if-revision 0 --json
@@ -183,99 +170,85 @@ record d1 version --json
 record d1 status --json
 record r1 status --json
 record d1 export
-if has history; then
-  record d1 history --diff --json
-  record d1 diff --json
-  EXIT=2 record d1 rollback 999 --json
-fi
+record d1 history --diff --json
+record d1 diff --json
+EXIT=2 record d1 rollback 999 --json
 record d1 node list --json
 record d1 token list --json
 record d1 identity list --json
-if has switchover; then
-  record d1 status --service nat --json
-  record d1 events --since 1h --json
-  record d1 explain http/r1 --json
-  record d1 explain web --json
-  EXIT=1 record d1 verify --json
-  record d1 switchover web --json
-  record d1 ipvs list --all --stats
-  record d1 ipvs list --conn --all
-  record d1 ipvs zero --all
-  record d1 check check.toml --json
-  record d1 --config new.toml configure --roles director --address 192.0.2.11 --node d1 --dry-run --no-service --json
-  get '/v1/next-holder?group=web'
-  get /v1/maintenance
-  on c probe tcp "$VIP:80" --every 100 --for 5 >/dev/null &
-  sleep 1
-  EXIT=11 record d1 drain http/r1 --wait --timeout 1s --json
-  wait $! || true
-  cli d1 enable http/r1
-fi
+record d1 status --service nat --json
+record d1 events --since 1h --json
+record d1 explain http/r1 --json
+record d1 explain web --json
+EXIT=1 record d1 verify --json
+record d1 switchover web --json
+record d1 ipvs list --all --stats
+record d1 ipvs list --conn --all
+record d1 ipvs zero --all
+record d1 check check.toml --json
+record d1 --config new.toml configure --roles director --address 192.0.2.11 --node d1 --dry-run --no-service --json
+get '/v1/next-holder?group=web'
+get /v1/maintenance
+on c probe tcp "$VIP:80" --every 100 --for 5 >/dev/null &
+sleep 1
+EXIT=11 record d1 drain http/r1 --wait --timeout 1s --json
+wait $! || true
+cli d1 enable http/r1
 
-if has top; then
-  record d1 init --if-needed --json
-  record r1 join 10.0.0.11 --if-needed --json
-  record d1 status r1 --json
-  record d1 explain http --json
-  record d1 explain d2 --json
-  record d1 stats --json
-  record d1 ipvs list --conn --all --json
-  record d1 export --json
-  record d1 plan --offline cluster.toml --json
-  EXIT=2 record d1 explain nothing --json
-fi
+record d1 init --if-needed --json
+record r1 join 10.0.0.11 --if-needed --json
+record d1 status r1 --json
+record d1 explain http --json
+record d1 explain d2 --json
+record d1 stats --json
+record d1 ipvs list --conn --all --json
+record d1 export --json
+record d1 plan --offline cluster.toml --json
+EXIT=2 record d1 explain nothing --json
 
-if has import; then
-  record d1 import keepalived keepalived.conf --node d1=10.0.0.11 --modernize --json
-  record d1 ipvs save --from cluster.toml
-fi
+record d1 import keepalived keepalived.conf --node d1=10.0.0.11 --modernize --json
+record d1 ipvs save --from cluster.toml
 
-if has pool; then
-  record d1 vip add mail addresses=10.0.0.130 interface=eth0 --json
-  record d1 pool add mail select.tier=mail --json
-  record d1 service add smtp vip=mail port=25 pool=mail forward=dr --json
-  record d1 service set smtp scheduler=rr --json
-  record d1 rollback --json
-  EXIT=5 record d1 plan cluster.toml --strict --json
-  record d1 service remove smtp --json
-  record d1 pool remove mail --json
-  record d1 vip remove mail --json
-  record d1 export --revision 1 --json
-  record d1 validate cluster.toml --json
-fi
+record d1 vip add mail addresses=10.0.0.130 interface=eth0 --json
+record d1 pool add mail select.tier=mail --json
+record d1 service add smtp vip=mail port=25 pool=mail forward=dr --json
+record d1 service set smtp scheduler=rr --json
+record d1 rollback --json
+EXIT=5 record d1 plan cluster.toml --strict --json
+record d1 service remove smtp --json
+record d1 pool remove mail --json
+record d1 vip remove mail --json
+record d1 export --revision 1 --json
+record d1 validate cluster.toml --json
 
-if has reload; then
-  on d1 sed -i '1i cluster_file = "/etc/lvs-agent/cluster.toml"' /etc/lvs-agent/agent.toml
-  on d1 cp agent-10-basic.toml /etc/lvs-agent/cluster.toml
-  EXIT=2 record d1 reload --json
-  # The last one leaves d1's record of its cluster file in the data directory.
-  for file in cluster.toml edited.toml cluster.toml; do
-    on d1 cp $file /etc/lvs-agent/cluster.toml
-    record d1 reload --json
-  done
-  get /v1/reload
-  get /v1/restarts
-fi
+on d1 sed -i '1i cluster_file = "/etc/lvs-agent/cluster.toml"' /etc/lvs-agent/agent.toml
+on d1 cp agent-10-basic.toml /etc/lvs-agent/cluster.toml
+EXIT=2 record d1 reload --json
+# The last one leaves d1's record of its cluster file in the data directory.
+for file in cluster.toml edited.toml cluster.toml; do
+  on d1 cp $file /etc/lvs-agent/cluster.toml
+  record d1 reload --json
+done
+get /v1/reload
+get /v1/restarts
 
-if has upgrade; then
-  record d1 upgrade status --json
-  record d1 upgrade finish --json
-  record d1 backup recorded.backup --json
-fi
-if has health; then EXIT=2 record d1 health --json; fi
+record d1 upgrade status --json
+record d1 upgrade finish --json
+record d1 backup recorded.backup --json
+EXIT=2 record d1 health --json
 leave_unconfirmed record
 
 # A log from its first entry, copied while the agent runs: what a power cut leaves behind.
 sleep 5
 scrape
 describe log d1
-if has backup; then cli d1 backup "$scratch/backup" && cp backup "$out/states/log-d1/"; fi
+cli d1 backup "$scratch/backup" && cp backup "$out/states/log-d1/"
 copy log d1
 
 # A snapshot is made every 500 entries. Revoking an unknown token makes an entry too.
 for ((n = 0; n < 520; n++)); do echo 'url = http://agent/v1/tokens/0123456789abcdef'; done |
   on d1 curl -s --unix-socket $socket -X DELETE -K - >/dev/null
-if has confirm; then record d1 confirm --json; fi
+record d1 confirm --json
 exercise cli second
 leave_unconfirmed cli && sleep 1
 describe snapshot d1 && describe snapshot r1

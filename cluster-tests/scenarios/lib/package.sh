@@ -8,20 +8,12 @@ project=$(readlink -f "$(dirname "${BASH_SOURCE[0]}")/../../..")
 build_package() (
   set -e
   local tree=$2 root=$SCRATCH/$1.root version from to
-  . "$project/scripts/lib.sh"
-  version=$(ROOT=$tree declared_version)
+  . "$tree/scripts/lib.sh"
+  version=$(declared_version)
   mkdir -p "$root/DEBIAN" "$root/usr/sbin"
   strip -o "$root/usr/sbin/lvs-agent" "$3"
-  if [ -e "$tree/scripts/debian/files" ]; then
-    while read -r from to; do install -D -m 644 "$tree/scripts/debian/$from" "$root/$to"; done <"$tree/scripts/debian/files"
-    cp "$tree/scripts/debian/conffiles" "$root/DEBIAN/"
-  else
-    # Version 0.1.0 lists its files in Cargo.toml.
-    sed -n 's|^ *\["\(scripts/debian/[^"]*\)", "\([^"]*\)".*|\1 \2|p' "$tree/Cargo.toml" | while read -r from to; do
-      install -D -m 644 "$tree/$from" "$root/$to"
-    done
-    sed -n 's/^conf-files = //p' "$tree/Cargo.toml" | jq -r '.[]' >"$root/DEBIAN/conffiles"
-  fi
+  while read -r from to; do install -D -m 644 "$tree/scripts/debian/$from" "$root/$to"; done <"$tree/scripts/debian/files"
+  cp "$tree/scripts/debian/conffiles" "$root/DEBIAN/"
   printf '%s\n' 'Package: lvs-agent' "Version: $version" 'Architecture: all' 'Maintainer: lab <lab@example.org>' 'Description: lab build' >"$root/DEBIAN/control"
   write_maintainer_scripts "$tree/scripts/debian" "$root/usr/sbin/lvs-agent" "$version" "$root/DEBIAN"
   dpkg-deb -Znone --build "$root" "$SCRATCH/$1.deb" >/dev/null

@@ -113,9 +113,7 @@ upgrade_for_good() {
   echo "== Second upgrade"
   active=$(nat_holder)
   switch new r3 r2 r1 "$(other "$active")"
-  if [ "$(max_level old)" != "$(max_level new)" ]; then
-    refused "finishing beside an old node" "$active" on "$(other "$active")" lvs-agent upgrade finish
-  fi
+  refused "finishing beside an old node" "$active" on "$(other "$active")" lvs-agent upgrade finish
   switch new "$active"
 }
 

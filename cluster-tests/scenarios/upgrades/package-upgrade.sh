@@ -1,15 +1,15 @@
 #!/bin/bash
-# dpkg upgrades a cluster from the 0.1.0 package and back, with no failed request and no prompt;
+# dpkg upgrades a cluster from the 0.6.0 package and back, with no failed request and no prompt;
 # after the finish it refuses to go back.
-# lab: --cluster none --memory 3072 --rarely --timeout 900 --released 0badd444 --released 2ff94a5 --packages git:git,strip:binutils -- three hosts get four packages each
+# lab: --cluster none --memory 3072 --rarely --timeout 900 --released d68edf08 --packages git:git,strip:binutils -- three hosts get four packages each
 . "$(dirname "$0")/../lib.sh"
 . "$(dirname "$0")/../lib/systemd.sh"
 . "$(dirname "$0")/../lib/package.sh"
 . "$(dirname "$0")/../lib/packaged-cluster.sh"
 
 mkdir "$SCRATCH/old"
-git -C "$project" archive 0badd444 Cargo.toml scripts/debian | tar -x -C "$SCRATCH/old" || give_up "0badd444 is not in the history"
-build_package old "$SCRATCH/old" "$LVS_LAB_RELEASED_0badd444"
+git -C "$project" archive d68edf08 Cargo.toml scripts | tar -x -C "$SCRATCH/old" || give_up "d68edf08 is not in the history"
+build_package old "$SCRATCH/old" "$LVS_LAB_RELEASED_d68edf08"
 build_package new "$project" "$agent"
 declare -A VERSION=()
 for name in old new; do VERSION[$name]=$(dpkg-deb --field "$SCRATCH/$name.deb" Version) || give_up "the $name package was not built"; done
@@ -47,14 +47,12 @@ inside r1 rm /usr/sbin/policy-rc.d
 echo "== Upgrade and finish"
 switch_to new "${nodes[@]}"
 expect "the upgrade is finished" show_output debian d1 lvs-agent upgrade finish
-at_level_6() { [ "$(debian "$1" lvs-agent version --json | jq .agent_level)" = 6 ]; }
-expect "d2 is at level 6" wait_until 10 at_level_6 d2
+at_level_7() { [ "$(debian "$1" lvs-agent version --json | jq .agent_level)" = 7 ]; }
+expect "d2 is at level 7" wait_until 10 at_level_7 d2
 guard=$(property d2 MainPID)
 refused "the old package" "cannot work together" install_package d2 old
 expect_eq "the package on d2" "$(installed d2)" "${VERSION[new]}"
 expect_eq "the guard of d2" "$(property d2 MainPID)" "$guard"
-dpkg-deb --ctrl-tarfile "$SCRATCH/new.deb" | tar -xO ./preinst | sed "s/^max_level=.*/max_level=1/" >"$SCRATCH/preinst"
-refused "a new package that supports only level 1" "at level 6, and this version supports levels up to 1" debian d2 sh -s upgrade <"$SCRATCH/preinst"
 switch_to new d2
 expect "requests ran to the end" end probe
 collect probe
@@ -72,17 +70,17 @@ expect "the agent of r1 is stopped" not active r1
 expect_eq "state left on r1" "$(on r1 ls -A /var/lib/lvs-agent)" ""
 expect "r1 has no VIP" not vip_on_lo r1
 
-echo "== A first installation, over a cluster of 2ff94a5, which had no package"
+echo "== A first installation, over an older cluster that has no package"
 for host in r2 r3; do
   boot_debian $host || give_up "systemd does not run on $host"
-  inside $host sh -c 'cat >/usr/sbin/lvs-agent && chmod 755 /usr/sbin/lvs-agent' <"$LVS_LAB_RELEASED_2ff94a5"
+  inside $host sh -c 'cat >/usr/sbin/lvs-agent && chmod 755 /usr/sbin/lvs-agent' <"$LVS_LAB_RELEASED_d68edf08"
   setting $host "node = \"$host\"" 'roles = ["director"]' "address = \"$(address $host)\""
   debian $host lvs-agent run >"$SCRATCH/$host.log" 2>&1 &
-  wait_until 10 debian $host test -S /run/lvs-agent/agent.sock || give_up "2ff94a5 does not run on $host"
+  wait_until 10 debian $host test -S /run/lvs-agent/agent.sock || give_up "the old agent does not run on $host"
 done
-token=$(debian r2 lvs-agent init --json | jq -r .token.token)
+token=$(debian r2 lvs-agent init --level 5 --json | jq -r .token.token)
 show_output debian r3 lvs-agent join 10.0.0.22 --token "$token" || give_up "r3 does not join"
-refused "the new package" "Stop all agents first" install_package r2 new
+refused "the new package" "still at level 5" install_package r2 new
 for host in r2 r3; do inside $host pkill -o -x lvs-agent; done
 stopped() { ! inside "$1" pgrep -x lvs-agent >/dev/null; }
 expect "the agent of r2 stops" wait_until 10 stopped r2

@@ -1,14 +1,14 @@
 #!/bin/bash
-# rpm, dnf and the tarball's installer upgrade a cluster from 0.2.0 with no failed request, refuse to
+# rpm, dnf and the tarball's installer upgrade a cluster from 0.6.0 with no failed request, refuse to
 # go back after the finish, and remove the agent.
-# lab: --cluster none --memory 3072 --rarely --timeout 900 --released 939d5086 --packages rpmbuild:rpm,dnf:dnf,strip:binutils -- three hosts get four packages each
+# lab: --cluster none --memory 3072 --rarely --timeout 900 --released d68edf08 --packages rpmbuild:rpm,dnf:dnf,strip:binutils -- three hosts get four packages each
 . "$(dirname "$0")/../lib.sh"
 . "$(dirname "$0")/../lib/systemd.sh"
 . "$(dirname "$0")/../lib/package.sh"
 . "$(dirname "$0")/../lib/packaged-cluster.sh"
 
-pack old "$LVS_LAB_RELEASED_939d5086" rpm,tar && pack new "$agent" rpm,tar || give_up "the packages were not built"
-declare -A VERSION=([old]=0.2.0 [new]=$("$agent" version --json | jq -r .version))
+pack old "$LVS_LAB_RELEASED_d68edf08" rpm,tar && pack new "$agent" rpm,tar || give_up "the packages were not built"
+declare -A VERSION=([old]=0.6.0 [new]=$("$agent" version --json | jq -r .version))
 expect_eq "verified checksums" "$(cd "$SCRATCH/new" && sha256sum --check SHA256SUMS | grep -c ': OK$')" 2
 expect_eq "the RPM's file digests, where 8 is SHA-256" "$(rpm --dbpath "$SCRATCH/rpmdb" -qp --qf '%{FILEDIGESTALGO}' "$SCRATCH"/new/*.rpm)" 8
 
@@ -64,11 +64,11 @@ switch_to new d2
 
 echo "== The finish"
 expect "the upgrade is finished" show_output debian d1 lvs-agent upgrade finish
-at_level_6() { [ "$(debian "$1" lvs-agent version --json | jq .agent_level)" = 6 ]; }
+at_level_7() { [ "$(debian "$1" lvs-agent version --json | jq .agent_level)" = 7 ]; }
 for host in "${nodes[@]}"; do
-  expect "$host is at level 6" wait_until 10 at_level_6 "$host"
+  expect "$host is at level 7" wait_until 10 at_level_7 "$host"
   guard=$(property "$host" MainPID)
-  refused "the old package on $host" "at level 6, and this version supports levels up to 3" take "$host" old
+  refused "the old package on $host" "at level 7, and this version supports levels up to 6" take "$host" old
   expect_eq "the program and the guard of $host" "$(installed "$host") $(property "$host" MainPID)" "${VERSION[new]} $guard"
 done
 for host in d1 d2; do

@@ -1,11 +1,11 @@
 #!/bin/bash
-# A pair that the real 613b6ae4 binary formed from files is upgraded under traffic, and goes back. Its
+# A pair that the real d68edf08 binary formed from files is upgraded under traffic, and goes back. Its
 # unedited files undo no command, and edits and reverts work beside either build. No request fails.
-# lab: --cluster none --real-servers 1 --alone --released 613b6ae4 -- two builds in memory
+# lab: --cluster none --real-servers 1 --alone --released d68edf08 -- two builds in memory
 . "$(dirname "$0")/../lib.sh"
 . "$(dirname "$0")/../lib/enrol.sh"
 . "$(dirname "$0")/../lib/pair.sh"
-OLD_PROGRAM=$LVS_LAB_RELEASED_613b6ae4
+OLD_PROGRAM=$LVS_LAB_RELEASED_d68edf08
 . "$(dirname "$0")/../lib/two-builds.sh"
 
 switch() { install_on "$1" "$2" && stop-agent "$1" && start-agent "$1" && pair_is_whole; }
