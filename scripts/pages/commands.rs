@@ -62,7 +62,7 @@ fn overview(root: &Command, stamp: &Stamp) -> Result<String> {
     describe(&mut page, &help)?;
     page.section("COMMANDS");
     for command in visible(root) {
-        let about = command.get_about().map(ToString::to_string).unwrap_or_default();
+        let about = command.get_about().map_or_default(ToString::to_string);
         let mut text = prose(&format!("{about}. See "));
         text.extend(reference(&format!("lvs-agent-{}", command.get_name()), 8));
         text.push(roman("."));
@@ -107,7 +107,7 @@ fn command_page(command: &Command, title: &str, stamp: &Stamp, names: &[String])
     if help.description.is_empty() {
         page.paragraph(prose(&format!(
             "{}.",
-            command.get_about().map(ToString::to_string).unwrap_or_default()
+            command.get_about().map_or_default(ToString::to_string)
         )));
     }
     let mut texts = vec![text_of(command)];

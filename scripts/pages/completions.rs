@@ -27,7 +27,7 @@ pub fn files(root: &Command) -> Result<Vec<(String, String)>> {
 
 /// Copies the command line without hidden commands, which clap_complete would offer.
 fn shown(root: &Command) -> Command {
-    let about = root.get_about().map(ToString::to_string).unwrap_or_default();
+    let about = root.get_about().map_or_default(ToString::to_string);
     // Setting a version adds --version. All workspace packages share one.
     let shown = Command::new("lvs-agent")
         .version(env!("CARGO_PKG_VERSION"))

@@ -108,7 +108,7 @@ fn date(epoch: Option<&str>, changelog: &str, version: &str) -> Result<String> {
     }
     let heading = |line: &str| {
         let rest = line.strip_prefix("## ")?.trim_start_matches('[').strip_prefix(version)?;
-        rest.strip_prefix(']').unwrap_or(rest).strip_prefix(" - ").map(|day| day.trim().to_owned())
+        rest.trim_prefix(']').strip_prefix(" - ").map(|day| day.trim().to_owned())
     };
     Ok(changelog.lines().find_map(heading).unwrap_or_default())
 }

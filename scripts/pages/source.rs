@@ -11,7 +11,7 @@ const PREAMBLE: &str = ".ie \\n(.g .ds Aq \\(aq\n.el .ds Aq '\n";
 
 /// Strips the roff crate's preamble.
 pub fn without_preamble(roff: &str) -> &str {
-    roff.strip_prefix(PREAMBLE).unwrap_or(roff)
+    roff.trim_prefix(PREAMBLE)
 }
 
 /// Normalises roff source: makes code in backticks bold, starts each sentence on a new line, and

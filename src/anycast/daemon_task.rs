@@ -213,5 +213,5 @@ async fn exchange(
             return Err(ErrorKind::UnexpectedEof.into());
         }
     }
-    Ok(String::from_utf8_lossy(&reply).into_owned())
+    Ok(String::from_utf8_lossy_owned(reply))
 }

@@ -20,7 +20,7 @@ const DISTRUST: (Duration, u32) = (Duration::from_secs(10), 6);
 const WHILE_CLIENTS_WAIT: Duration = Duration::from_secs(1);
 /// Without its route a director has no clients, and its probe may be blocked for good. So clients
 /// test the route again after this time.
-const RETRY_WITH_CLIENTS: Duration = Duration::from_secs(600);
+const RETRY_WITH_CLIENTS: Duration = Duration::from_mins(10);
 
 /// The result of one probe.
 #[derive(Clone, Debug)]
@@ -197,7 +197,7 @@ impl Forwarding {
         results: &[ForwardingResult],
         round: &ProbeRound<'_>,
     ) {
-        let mut before = self.0.remove(service).map(|probed| probed.histories).unwrap_or_default();
+        let mut before = self.0.remove(service).map_or_default(|probed| probed.histories);
         let next = |result: &ForwardingResult| {
             let key = (result.protocol, result.address);
             let mut history = before.remove(&key).unwrap_or_default();

@@ -435,7 +435,7 @@ impl Task {
         announcements: &mut BTreeMap<VipName, Announcement>,
     ) {
         let now = Instant::now();
-        let watched = self.drain.as_ref().map(|drain| drain.groups.clone()).unwrap_or_default();
+        let watched = self.drain.as_ref().map_or_default(|drain| drain.groups.clone());
         let draining = announcements.iter().filter(|(name, own)| {
             own.is_draining || own.route == Route::Withdrawn && watched.contains(*name)
         });

@@ -97,7 +97,7 @@ impl Client {
         node: Option<NodeName>,
         wanted: WantedConnections,
     ) -> Result<Vec<NodeIpvs>, ClientError> {
-        let node = node.map(|node| format!("&node={node}")).unwrap_or_default();
+        let node = node.map_or_default(|node| format!("&node={node}"));
         let connections = match wanted {
             WantedConnections::None => "false".to_owned(),
             WantedConnections::All => "true".to_owned(),

@@ -24,11 +24,11 @@ const SWITCHOVER_DEADLINE: Duration = Duration::from_secs(60);
 const LONGEST_MOVE_S: u64 = 2;
 /// A join retries its seeds and may wait for a snapshot. An overloaded cluster of 80 nodes has taken
 /// more than a minute to admit one.
-pub const JOIN_DEADLINE: Duration = Duration::from_secs(360);
+pub const JOIN_DEADLINE: Duration = Duration::from_mins(6);
 /// `leave` and `withdraw` wait for the units of `[[resource]]` to stop, one after another.
-pub(crate) const DEPARTURE_DEADLINE: Duration = Duration::from_secs(360);
+pub(crate) const DEPARTURE_DEADLINE: Duration = Duration::from_mins(6);
 /// The lifetime of a read-only client's connection, which bounds how long it pins a response.
-pub(crate) const READER_CONNECTION_DEADLINE: Duration = Duration::from_secs(180);
+pub(crate) const READER_CONNECTION_DEADLINE: Duration = Duration::from_mins(3);
 
 /// The time for a read-only client to send a file, and again for the agent to parse it.
 pub(crate) fn reader_time(share: Share) -> Duration {

@@ -309,8 +309,7 @@ fn target(service: &ServiceStatus, server: &ServerStatus) -> ServerOfService {
 
 fn propose_drain(_: &Status, row: TopRow<'_>) -> Proposal {
     let TopRow::Server(service, server) = row else { return Err("select a server to drain") };
-    let open =
-        server.traffic.map(|traffic| format!(" ({})", count(traffic.open))).unwrap_or_default();
+    let open = server.traffic.map_or_default(|traffic| format!(" ({})", count(traffic.open)));
     let takes_clients =
         |one: &ServerStatus| one.state == Rotation::In && lvs_api::describe::weight(one) > 0;
     let is_last = takes_clients(server)

@@ -46,7 +46,7 @@ pub(crate) struct LogAllowances<K>(Allowances<K>);
 
 impl<K: Ord> Default for LogAllowances<K> {
     fn default() -> Self {
-        Self(Allowances::new(Duration::from_secs(5 * 60)))
+        Self(Allowances::new(Duration::from_mins(5)))
     }
 }
 

@@ -14,7 +14,7 @@ use lvs_model::{
 use std::{collections::BTreeMap, time::Duration};
 
 /// Losses count for this long.
-const WINDOW: Duration = Duration::from_secs(600);
+const WINDOW: Duration = Duration::from_mins(10);
 /// The group came back between two losses, so they are at least three moves.
 const REPEATED: usize = 2;
 /// A loss is judged once gossip has had this long to show the successor.

@@ -24,7 +24,7 @@ const MAX_QUEUED: usize = 64;
 /// A former sender corrects its own message if the sender has not done so within this time.
 const HANDOVER: Duration = Duration::from_secs(4);
 /// A standby remembers for this long a message that no ledger has confirmed.
-const STANDBY_MEMORY: Duration = Duration::from_secs(3600);
+const STANDBY_MEMORY: Duration = Duration::from_hours(1);
 
 /// The alarm state that a polled node sends with its events.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]

@@ -22,7 +22,7 @@ const GOSSIP_DELAY: Duration = Duration::from_secs(1);
 /// A new holder finds these faults within this time. The slowest is a missing return path.
 const REDETECTION: Duration = Duration::from_secs(15);
 /// A probe with a long interval gets this long for its first result.
-const FIRST_PROBE: Duration = Duration::from_secs(300);
+const FIRST_PROBE: Duration = Duration::from_mins(5);
 /// A probe that has failed for less may only have seen the death of the former holder.
 const LASTING: Duration = Duration::from_secs(10);
 

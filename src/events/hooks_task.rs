@@ -30,7 +30,7 @@ const DOWN: &[u8] = b"down";
 /// The longest wait for a concurrent command. It makes commands start in the order of the changes.
 const HEAD_START: Duration = Duration::from_millis(100);
 /// A command that runs longer is a daemon, and claims nothing when `on_backup` ends it.
-const LONGEST_CLAIM: Duration = Duration::from_secs(120);
+const LONGEST_CLAIM: Duration = Duration::from_mins(2);
 
 /// The result of each command that has run for a change.
 type Results = Vec<(Trigger, Result<(), String>)>;

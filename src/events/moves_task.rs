@@ -38,7 +38,7 @@ const FIFO_POLL_INTERVAL: Duration = Duration::from_secs(1);
 const BACKOFF: Backoff =
     Backoff { first: Duration::from_secs(1), longest: Duration::from_secs(60) };
 /// A script that still fails after this time is not retried.
-const GIVE_UP: Duration = Duration::from_secs(600);
+const GIVE_UP: Duration = Duration::from_mins(10);
 /// Time allowed for final notifications when the agent stops, as in keepalived.
 const SHUTDOWN_GRACE: Duration = Duration::from_millis(900);
 /// Larger than the saved state of the maximum number of groups.

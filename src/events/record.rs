@@ -94,6 +94,7 @@ fn line(event: &Event) -> String {
 mod tests {
     use super::*;
     use lvs_model::EventKind;
+    use std::assert_matches;
 
     fn event(n: u64) -> Event {
         let node = "d1".parse().unwrap();
@@ -107,7 +108,7 @@ mod tests {
         let mut record = Record::default();
         for n in [3, 1, 2] {
             let write = record.add(event(n));
-            assert!(matches!(write, Some(RecordWrite::Append(line)) if line.ends_with("}\n")));
+            assert_matches!(write, Some(RecordWrite::Append(line)) if line.ends_with("}\n"));
         }
         assert_eq!(record.add(event(1)), None);
         assert_eq!(record.since(ALL), [event(1), event(2), event(3)]);

@@ -27,7 +27,7 @@ const PROGRESS_TIMEOUT: Duration = Duration::from_secs(15);
 /// The longest that a resync keeps this director degraded, even if it is making progress. Kernels
 /// before Linux 6.13 take half a minute to list 100,000 connections, and a resync lists each
 /// director's table twice.
-const RESYNC_TIMEOUT: Duration = Duration::from_secs(120);
+const RESYNC_TIMEOUT: Duration = Duration::from_mins(2);
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 /// Time to wait for the health of all servers, which arrives within a few gossip rounds.
 const SERVERS_TIMEOUT: Duration = Duration::from_secs(5);

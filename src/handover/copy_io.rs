@@ -280,7 +280,7 @@ impl Handovers {
         };
         let (list, stale) = tokio::join!(fetch, stale);
         let list = list?;
-        let mut may_end = stale.map(|own| own.entries).unwrap_or_default();
+        let mut may_end = stale.map_or_default(|own| own.entries);
         if has_sync && !list.completeness.is_complete() {
             // This import overwrites nothing, and adds too little to be worth a long wait.
             deadline = deadline.min(BootClock.now() + QUICK_LISTING_TIMEOUT);

@@ -19,7 +19,7 @@ const PAUSED_FOR: Duration = Duration::from_millis(500);
 /// waits no longer. After an absence of 3 s, ARP and TCP may each need a second to retry.
 pub const LEAVING_FOR: Duration = Duration::from_secs(6);
 /// IPVS and conntrack keep a closed connection for this long.
-const RECENT_FOR: Duration = Duration::from_secs(120);
+const RECENT_FOR: Duration = Duration::from_mins(2);
 
 pub type GroupNames = BTreeSet<VipName>;
 

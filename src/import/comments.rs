@@ -262,7 +262,7 @@ impl Margin {
                 let lines = comments.get(&number).into_iter().flatten();
                 lines.flat_map(|it| [if it.is_empty() { "" } else { indent }, it, "\n"]).collect()
             };
-            let behind = self.behind.get(&number).map(|it| format!("  {it}")).unwrap_or_default();
+            let behind = self.behind.get(&number).map_or_default(|it| format!("  {it}"));
             filled += &format!("{}{line}{behind}\n{}", own(&self.above), own(&self.below));
         }
         filled

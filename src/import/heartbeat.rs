@@ -55,7 +55,7 @@ pub fn import(
     let Translator { mut plan, mut shared, .. } = translator;
     shared.keys.set("timing", "wan");
     for (index, name) in cluster.nodes.iter().enumerate().take(MAX_DIRECTORS + 1) {
-        let given = nodes.get(index).map(Host::from_source).unwrap_or_default();
+        let given = nodes.get(index).map_or_default(Host::from_source);
         let name = given.name.or(Some(name.clone()));
         let is_named_by_user = given.is_named_by_user;
         let address = given.address;

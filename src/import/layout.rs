@@ -279,7 +279,7 @@ fn name_services(services: &mut [Service]) {
         service.servers.iter().for_each(|server| *uses.entry(server.address).or_default() += 1);
         for server in &mut service.servers {
             let port = server.port.filter(|_| uses[&server.address] > 1);
-            let port = port.map(|port| format!("-{port}")).unwrap_or_default();
+            let port = port.map_or_default(|port| format!("-{port}"));
             let fallback = format!("{}{port}", names::of_address(server.address));
             server.name = server_names.claim(&server.name, &fallback);
         }

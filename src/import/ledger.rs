@@ -325,7 +325,7 @@ impl Ledger {
 impl InputFile {
     fn entry(&self, texts: &[&str], at: At, outcome: Treatment, note: String) -> ImportFinding {
         let text = at.line.checked_sub(1).and_then(|index| texts.get(index));
-        let text = text.map(|text| excerpt(text)).unwrap_or_default();
+        let text = text.map_or_default(|text| excerpt(text));
         let line = at.line;
         let last_line = at.last_line;
         ImportFinding { file: self.name.clone(), line, last_line, text, outcome, note }

@@ -179,7 +179,7 @@ pub fn decode_at<T: DeserializeOwned>(
 mod tests {
     use super::*;
     use proptest::prelude::*;
-    use std::collections::BTreeMap;
+    use std::{assert_matches, collections::BTreeMap};
 
     type Sample = BTreeMap<String, Vec<u64>>;
 
@@ -223,10 +223,10 @@ mod tests {
     fn oversized_value_is_rejected_and_others_remain() {
         let mut lists = ListBatcher::new(20);
         lists.push(&"one".to_owned()).unwrap();
-        assert!(matches!(
+        assert_matches!(
             lists.push(&"x".repeat(17)),
             Err(CodecError::TooLong { bytes: 21, limit: 20 })
-        ));
+        );
         lists.push(&"two".to_owned()).unwrap();
         let mut found: Vec<Vec<String>> = Vec::new();
         lists.drain(|list| found.push(decode(list, 20).unwrap()));
@@ -236,19 +236,19 @@ mod tests {
     #[test]
     fn size_limit_applies_in_both_directions() {
         let text = "x".repeat(100);
-        assert!(matches!(encode(&text, 100), Err(CodecError::TooLong { bytes: 101, limit: 100 })));
+        assert_matches!(encode(&text, 100), Err(CodecError::TooLong { bytes: 101, limit: 100 }));
         let bytes = encode(&text, 101).unwrap();
-        assert!(matches!(
+        assert_matches!(
             decode::<String>(&bytes, 100),
             Err(CodecError::TooLong { bytes: 101, limit: 100 })
-        ));
+        );
     }
 
     #[test]
     fn trailing_bytes_are_rejected() {
         let mut bytes = encode(&7_u32, 10).unwrap();
         bytes.push(0);
-        assert!(matches!(decode::<u32>(&bytes, 10), Err(CodecError::TrailingBytes(1))));
+        assert_matches!(decode::<u32>(&bytes, 10), Err(CodecError::TrailingBytes(1)));
     }
 
     #[test]
@@ -256,12 +256,12 @@ mod tests {
         // A length prefix of 2^60.
         let mut bytes = vec![253];
         bytes.extend_from_slice(&(1_u64 << 60).to_le_bytes());
-        assert!(matches!(decode::<String>(&bytes, 100), Err(CodecError::Decode(_))));
-        assert!(matches!(decode::<serde_bytes::ByteBuf>(&bytes, 100), Err(CodecError::Decode(_))));
-        assert!(matches!(decode::<Vec<u64>>(&bytes, 100), Err(CodecError::Decode(_))));
+        assert_matches!(decode::<String>(&bytes, 100), Err(CodecError::Decode(_)));
+        assert_matches!(decode::<serde_bytes::ByteBuf>(&bytes, 100), Err(CodecError::Decode(_)));
+        assert_matches!(decode::<Vec<u64>>(&bytes, 100), Err(CodecError::Decode(_)));
         bytes.insert(0, 1);
-        assert!(matches!(decode::<Sample>(&bytes, 100), Err(CodecError::Decode(_))));
-        assert!(matches!(decode::<Option<String>>(&bytes, 100), Err(CodecError::Decode(_))));
-        assert!(matches!(decode::<Result<(), String>>(&bytes, 100), Err(CodecError::Decode(_))));
+        assert_matches!(decode::<Sample>(&bytes, 100), Err(CodecError::Decode(_)));
+        assert_matches!(decode::<Option<String>>(&bytes, 100), Err(CodecError::Decode(_)));
+        assert_matches!(decode::<Result<(), String>>(&bytes, 100), Err(CodecError::Decode(_)));
     }
 }

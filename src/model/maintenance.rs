@@ -225,7 +225,7 @@ impl FromStr for ServerSelector {
             }
             None => (None, text),
         };
-        let unbracketed = server.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
+        let unbracketed = server.strip_circumfix('[', ']');
         let server =
             unbracketed.filter(|inner| inner.parse::<Ipv6Addr>().is_ok()).unwrap_or(server);
         let name = server.parse::<ServerName>();

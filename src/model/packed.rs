@@ -98,6 +98,7 @@ fn inflate(frame: &[u8]) -> Result<Vec<u8>, CodecError> {
 mod tests {
     use super::*;
     use proptest::prelude::*;
+    use std::assert_matches;
 
     proptest! {
         #![proptest_config(crate::test_effort::cases(32))]
@@ -121,20 +122,18 @@ mod tests {
         );
         assert_eq!(level_of(&pack(&"text", 100).unwrap()), Level::FIRST);
         let newer = pack_at(&"text", Level(Level::MAX.0 + 1), 100).unwrap();
-        assert!(matches!(unpack::<String>(&newer, 100), Err(CodecError::UnsupportedLevel(_))));
+        assert_matches!(unpack::<String>(&newer, 100), Err(CodecError::UnsupportedLevel(_)));
     }
 
     #[test]
     fn limit_applies_to_compressed_size() {
         let long = "x".repeat(1 << 20);
         let packed = pack(&long, 1 << 10).unwrap();
-        assert!(matches!(
+        assert_matches!(
             unpack::<String>(&packed, packed.len() - 1),
             Err(CodecError::TooLong { .. })
-        ));
-        assert!(
-            matches!(pack(&long, packed.len() - 1), Err(CodecError::TooLong { bytes, .. }) if bytes == packed.len())
         );
+        assert_matches!(pack(&long, packed.len() - 1), Err(CodecError::TooLong { bytes, .. }) if bytes == packed.len());
     }
 
     #[test]
@@ -142,6 +141,6 @@ mod tests {
         let bomb = zstd::bulk::compress(&vec![0; MAX_PLAIN_BYTES + 10], ZSTD_LEVEL).unwrap();
         assert!(bomb.len() < 64 << 10);
         let packed = [&[COMPRESSED], &bomb[..]].concat();
-        assert!(matches!(unpack::<String>(&packed, 1 << 20), Err(CodecError::TooLong { .. })));
+        assert_matches!(unpack::<String>(&packed, 1 << 20), Err(CodecError::TooLong { .. }));
     }
 }

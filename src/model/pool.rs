@@ -35,7 +35,7 @@ pub struct WhenDown {
 
 /// The default of `drain_failed`: long enough for most downloads and graceful stops, and the delay
 /// that cloud load balancers give a departing server.
-pub const DEFAULT_DRAIN_FAILED: Duration = Duration::from_secs(300);
+pub const DEFAULT_DRAIN_FAILED: Duration = Duration::from_mins(5);
 
 /// Policy for servers that one director cannot reach while other nodes can.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]

@@ -151,7 +151,7 @@ impl fmt::Display for VipGroup {
         } = self;
         let describe = |address: &IpAddr| {
             let options = address_options.get(address).cloned().unwrap_or_default();
-            let on = elsewhere.get(address).map(|on| format!(" on {on}")).unwrap_or_default();
+            let on = elsewhere.get(address).map_or_default(|on| format!(" on {on}"));
             format!("{address}{options}{on}")
         };
         let addresses: Vec<String> = addresses.iter().map(describe).collect();

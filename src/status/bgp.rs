@@ -57,7 +57,7 @@ fn director(input: &StatusInput<'_>, group: &VipGroup, node: &NodeName) -> BgpDi
     };
     BgpDirector {
         node: node.clone(),
-        route: peer.map(|_| own.map(|own| own.route).unwrap_or_default()),
+        route: peer.map(|_| own.map_or_default(|own| own.route)),
         session_up: own.is_some_and(|own| own.has_session),
         evidence: own.map_or(Evidence::Pending, |own| own.evidence),
         draining: own.is_some_and(|own| own.is_draining),

@@ -183,7 +183,7 @@ fn node_status(input: &StatusInput<'_>, name: &NodeName, id: NodeId) -> NodeStat
         labels: input.state.labels.get(name).cloned().unwrap_or_default(),
         certificate_expires_unix_s: info
             .and_then(|info| info.key_inventory.certificate_expires_unix_s),
-        kernel: info.map(|info| info.kernel.clone()).unwrap_or_default(),
+        kernel: info.map_or_default(|info| info.kernel.clone()),
         revision: peer.map_or(0, |node| node.revision),
         withdrawn: info.is_some_and(|info| info.withdrawn),
         maintenance_since_unix_s: input
@@ -195,12 +195,11 @@ fn node_status(input: &StatusInput<'_>, name: &NodeName, id: NodeId) -> NodeStat
             .state
             .nodes_in_maintenance
             .get(name)
-            .map(|of| of.claims.clone())
-            .unwrap_or_default(),
+            .map_or_default(|of| of.claims.clone()),
         unstarted_units: info.iter().flat_map(|info| &info.unstarted_units).cloned().collect(),
         applied_index: replica.map(|replica| replica.applied),
         state_hash: replica.and_then(|replica| replica.hash).map(|hash| format!("{hash:016x}")),
-        tracks: peer.filter(|node| node.live).map(|node| node.tracks.clone()).unwrap_or_default(),
+        tracks: peer.filter(|node| node.live).map_or_default(|node| node.tracks.clone()),
     }
 }
 

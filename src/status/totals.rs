@@ -15,7 +15,7 @@ use lvs_model::{ServerName, ServiceName, state::ClusterState};
 use std::{array, collections::BTreeMap, time::Duration};
 
 /// A destination stays in the trash for as long as it has connections.
-const ABSENT_MEMORY: Duration = Duration::from_secs(24 * 3600);
+const ABSENT_MEMORY: Duration = Duration::from_hours(24);
 
 /// Connections, packets in and out, and bytes in and out.
 type Counts = [u64; 5];

@@ -188,7 +188,7 @@ fn read(path: &Path) -> Option<String> {
     file.metadata().ok().filter(is_roots_file)?;
     let mut bytes = Vec::new();
     file.take(MAX_DUMP_BYTES).read_to_end(&mut bytes).ok()?;
-    Some(String::from_utf8_lossy(&bytes).into_owned())
+    Some(String::from_utf8_lossy_owned(bytes))
 }
 
 /// Returns `None` unless every instance has the lines that keepalived 2 writes.

@@ -131,7 +131,7 @@ impl Keepalived {
                 ));
             }
             [] => {
-                let which = pid.map(|pid| format!(" as parent process {pid}")).unwrap_or_default();
+                let which = pid.map_or_default(|pid| format!(" as parent process {pid}"));
                 let impostor = impostor().unwrap_or_default();
                 return refused(format!(
                     "keepalived is not running{which} in this network namespace{impostor}: start \

@@ -267,7 +267,7 @@ impl ExpectedRouter {
         let is_syncing = syncs_connections
             && self.state == InstanceState::Backup
             && degraded.is_some_and(|(fitness, _)| fitness > Fitness::LAST_RESORT);
-        let cause = degraded.map(|(_, why)| format!(" while {why}")).unwrap_or_default();
+        let cause = degraded.map_or_default(|(_, why)| format!(" while {why}"));
         Some(ProofGap {
             why: format!("its priority for {} is {own} instead of {former}{cause}", group.name),
             limit: if is_syncing { Duration::ZERO } else { ADOPT_LIMIT },

@@ -107,7 +107,7 @@ pub async fn take_over(
             summary.saved_cluster_file = Some(files.directory.join(CLUSTER_FILE));
         }
         let cluster = agent.status(ADOPT_LIMIT).await.and_then(|status| status.cluster);
-        let voters = cluster.map(|cluster| cluster.voters).unwrap_or_default();
+        let voters = cluster.map_or_default(|cluster| cluster.voters);
         summary.only_voter = voters.first().filter(|_| voters.len() == 1).cloned();
         replaced_keepalived::record(&agent.config.data_dir)
             .map_err(|error| failed("cannot record the takeover", &error))?;

@@ -66,7 +66,7 @@ pub async fn undo(
     let agent = LocalAgent::find(&files.config, load_agent(&files.config)?).await;
     let imported = cluster::parse("the record of the takeover", &record.imported)?;
     let status = agent.client.status().await.ok();
-    let mut leased = status.map(|status| leased_groups(&status, &imported)).unwrap_or_default();
+    let mut leased = status.map_or_default(|status| leased_groups(&status, &imported));
     if !leased.is_empty() && !force {
         leased.push("put [vip.vrrp] back first, or pass --force".to_owned());
         return Err(refusal("keepalived would become a second holder:", leased));

@@ -30,11 +30,11 @@ use x509_parser::{
 use zeroize::Zeroizing;
 
 /// Lifetime of a node certificate. It is renewed after two thirds of this.
-pub const NODE_LIFETIME: Duration = Duration::from_secs(30 * 86_400);
+pub const NODE_LIFETIME: Duration = Duration::from_hours(30 * 24);
 /// Lifetime of a CA. Rotation is left to the operator.
 pub const AUTHORITY_LIFETIME: Duration = Duration::from_secs(10 * 365 * 86_400);
 /// Certificates are backdated by this much to tolerate slow clocks.
-pub const BACKDATED: Duration = Duration::from_secs(86_400);
+pub const BACKDATED: Duration = Duration::from_hours(24);
 /// Size limit of a certificate request. The agent's own are about 200 bytes.
 pub const MAX_REQUEST_BYTES: usize = 4 << 10;
 

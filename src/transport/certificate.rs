@@ -184,8 +184,7 @@ impl MarkerSans {
         let names = x509.subject_alternative_name().map_err(|_| {
             BadCertificate::Unreadable("malformed subject alternative names".to_owned())
         })?;
-        let names =
-            names.map(|extension| extension.value.general_names.as_slice()).unwrap_or_default();
+        let names = names.map_or_default(|extension| extension.value.general_names.as_slice());
         let has = |wanted: &str| {
             names.iter().any(|name| matches!(name, GeneralName::DNSName(dns) if *dns == wanted))
         };

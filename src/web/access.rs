@@ -17,10 +17,10 @@ pub fn is_known_host(header: &str, is_own: impl Fn(&str) -> bool) -> bool {
         Some((host, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => host,
         _ => header,
     };
-    if let Some(address) = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
+    if let Some(address) = host.strip_circumfix('[', ']') {
         return address.parse::<Ipv6Addr>().is_ok();
     }
-    let name = host.strip_suffix('.').unwrap_or(host).to_ascii_lowercase();
+    let name = host.trim_suffix('.').to_ascii_lowercase();
     name.parse::<Ipv4Addr>().is_ok() || name == "localhost" || is_own(&name)
 }
 

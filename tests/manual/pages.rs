@@ -44,7 +44,7 @@ pub fn blocks_of(page: &str) -> Vec<Block> {
         if let Some(language) = line.trim_start().strip_prefix("```") {
             let indent = &line[..line.len() - line.trim_start().len()];
             let content = lines.by_ref().take_while(|(line, _)| line.trim() != "```");
-            let content = content.map(|(line, _)| line.strip_prefix(indent).unwrap_or(line));
+            let content = content.map(|(line, _)| line.trim_prefix(indent));
             blocks.push(Block {
                 position: format!("{page}:{number}"),
                 language: language.to_owned(),

@@ -138,8 +138,7 @@ impl Node {
             spawn_chitchat(config(index), Vec::new(), &FakeTransport(Mutex::new(Some(socket))))
                 .await
                 .expect("the fake transport opens");
-        let mut validation =
-            Validator::new(id(index), CLUSTER.to_owned(), Duration::from_secs(300));
+        let mut validation = Validator::new(id(index), CLUSTER.to_owned(), Duration::from_mins(5));
         let mut peer_keys = PeerKeys::default();
         for (index, name) in NAMES.iter().enumerate() {
             peer_keys
@@ -254,7 +253,7 @@ fn config(index: usize) -> ChitchatConfig {
         chitchat_id: id(index),
         cluster_id: CLUSTER.to_owned(),
         // Rounds are triggered manually.
-        gossip_interval: Duration::from_secs(3600),
+        gossip_interval: Duration::from_hours(1),
         listen_addr: id(index).gossip_advertise_addr,
         seed_nodes: Vec::new(),
         failure_detector_config: FailureDetectorConfig::default(),

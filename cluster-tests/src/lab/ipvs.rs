@@ -24,7 +24,7 @@ pub fn table(host: Host) -> Result<Vec<Service>> {
         read_whole("/proc/thread-self/net/ip_vs")
             .context("read /proc/net/ip_vs (does this kernel have ip_vs?)")
     })?;
-    Ok(text.map(|text| parse(&text)).unwrap_or_default())
+    Ok(text.map_or_default(|text| parse(&text)))
 }
 
 /// Reads in a few large chunks. The kernel rescans its hash table for each read, so small reads may

@@ -322,8 +322,7 @@ impl World {
         if !self.nodes[node].is_idle() {
             return self.after(TTL / 30, Event::Stop(node, incarnation));
         }
-        let left =
-            self.nodes[node].guard.as_ref().map(|guard| guard.leases.places()).unwrap_or_default();
+        let left = self.nodes[node].guard.as_ref().map_or_default(|guard| guard.leases.places());
         self.remove_addresses(node, &left);
         self.crash(node, false);
     }

@@ -89,7 +89,7 @@ fn argument(argument: &Arg) -> [String; 2] {
     spellings.extend(aliases.iter().map(|alias| format!("--{alias}")));
 
     let help = argument.get_long_help().or(argument.get_help());
-    let help = help.map(|help| escaped(&help.to_string())).unwrap_or_default();
+    let help = help.map_or_default(|help| escaped(&help.to_string()));
     let mut text = format!("{}.", help.trim_end_matches('.'));
     let values = argument.get_possible_values();
     let values = values.iter().filter(|value| !value.is_hide_set()).map(|value| {

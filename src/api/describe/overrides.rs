@@ -11,8 +11,7 @@ use lvs_model::{Claim, Halt};
 /// service.
 pub fn halted(maintenance: &MaintenanceStatus) -> Option<String> {
     let state = maintenance.state?;
-    let since =
-        maintenance.since_unix_s.map(|since| format!(" since {}", date(since))).unwrap_or_default();
+    let since = maintenance.since_unix_s.map_or_default(|since| format!(" since {}", date(since)));
     let connections = match (state, maintenance.connections) {
         (Halt::Disabled, _) => String::new(),
         (Halt::Drained, Some(1)) => ", 1 connection".to_owned(),
@@ -30,8 +29,7 @@ pub fn weight_override(server: &ServerStatus) -> Option<String> {
     let manual = server.maintenance.as_ref().and_then(|maintenance| {
         let since = maintenance
             .weight_since_unix_s
-            .map(|since| format!(" since {}", date(since)))
-            .unwrap_or_default();
+            .map_or_default(|since| format!(" since {}", date(since)));
         maintenance.weight.map(|weight| format!("{weight} set manually{since}"))
     });
     let own = server

@@ -17,7 +17,7 @@ pub fn age(ms: u64) -> String {
 
 /// Formats ` for 2m 13s`, or nothing if the duration is unknown.
 pub fn for_duration(ms: Option<u64>) -> String {
-    ms.map(|ms| format!(" for {}", age(ms))).unwrap_or_default()
+    ms.map_or_default(|ms| format!(" for {}", age(ms)))
 }
 
 /// Formats Unix seconds as a UTC time, to the minute.

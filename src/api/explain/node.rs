@@ -11,7 +11,7 @@ pub fn node(status: &Status, node: &NodeStatus) -> Explanation {
     let subject = format!("node {} at {}", node.name, node.address);
     let (rating, _) = Ratings::new(status).of_node(node);
     let mut out = Explanation::new(subject, rating, state(status, node));
-    let zone = node.zone.as_ref().map(|zone| format!(", in zone {zone}")).unwrap_or_default();
+    let zone = node.zone.as_ref().map_or_default(|zone| format!(", in zone {zone}"));
     out.add("roles", [format!("{}{zone}", node.roles)]);
     out.add("Raft", [raft(status, node)]);
     let latest = status.cluster.as_ref().map_or(node.revision, |cluster| cluster.revision);
@@ -71,7 +71,7 @@ fn raft(status: &Status, node: &NodeStatus) -> String {
 fn part(vip: &VipStatus, node: &NodeStatus) -> Option<String> {
     let name = &node.name;
     let degraded = vip.less_fit.iter().find(|degraded| degraded.node == *name);
-    let degraded = degraded.map(|one| format!(", but degraded: {}", one.why)).unwrap_or_default();
+    let degraded = degraded.map_or_default(|one| format!(", but degraded: {}", one.why));
     if vip.holders.contains(name) {
         Some(format!("active{degraded}"))
     } else if vip.could_hold.iter().flatten().any(|standby| standby == name) {

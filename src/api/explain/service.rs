@@ -64,6 +64,6 @@ fn probe(VipProbeStatus { state, probers, reason }: &VipProbeStatus) -> String {
     };
     let from =
         if probers.is_empty() { String::new() } else { format!(" (from {})", joined(probers)) };
-    let reason = reason.as_ref().map(|reason| format!(": {reason}")).unwrap_or_default();
+    let reason = reason.as_ref().map_or_default(|reason| format!(": {reason}"));
     format!("{state}{from}{reason}")
 }

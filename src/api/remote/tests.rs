@@ -11,6 +11,7 @@ use lvs_base::{
 };
 use lvs_model::{Access, Role, Roles};
 use lvs_transport::tls::{TlsIdentity, Trust};
+use std::assert_matches;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 const WEB: &str = "[[vip]]\nname = \"web\"\naddresses = [\"10.0.0.100\"]\ninterface = \"eth0\"\n";
@@ -275,17 +276,17 @@ async fn connection_failures_are_not_trust_errors() {
     let unlistened = tokio::net::TcpSocket::new_v4().unwrap();
     unlistened.bind("127.0.0.1:0".parse().unwrap()).unwrap();
     let address = unlistened.local_addr().unwrap();
-    assert!(matches!(
+    assert_matches!(
         client(address, None, &fake).status().await,
         Err(ClientError::ServerNotReachable { .. })
-    ));
+    );
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = silent.local_addr().unwrap();
     tokio::spawn(async move { while silent.accept().await.is_ok() {} });
-    assert!(matches!(
+    assert_matches!(
         client(address, None, &fake).status().await,
         Err(ClientError::ServerNotReachable { .. })
-    ));
+    );
 }
 
 #[tokio::test(start_paused = true)]

@@ -15,7 +15,7 @@ use lvs_model::{
     Access, IdentityName, Role, Roles,
     state::{RuleSet, Warning},
 };
-use std::{os::unix::fs::PermissionsExt, path::Path, sync::atomic::Ordering};
+use std::{assert_matches, os::unix::fs::PermissionsExt, path::Path, sync::atomic::Ordering};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 const WEB: &str = "[[vip]]\nname = \"web\"\naddresses = [\"10.0.0.100\"]\ninterface = \"eth0\"\n";
@@ -373,22 +373,22 @@ async fn only_a_stale_socket_is_replaced() {
     let dir = SocketDir::new("stale");
     let fake = Arc::new(Fake::default());
     let (_client, shutdown, server) = start(&dir, &fake);
-    assert!(matches!(AdminListener::bind(&dir.socket()), Err(BindError::InUse(_))));
+    assert_matches!(AdminListener::bind(&dir.socket()), Err(BindError::InUse(_)));
     shutdown.cancel();
     server.await.unwrap();
     assert!(!dir.socket().exists(), "the socket is removed at shutdown");
     let _clock = test_clock::stop();
     // A dead agent leaves its socket behind.
     drop(std::os::unix::net::UnixListener::bind(dir.socket()).unwrap());
-    assert!(matches!(
+    assert_matches!(
         Client::new(dir.socket()).status().await,
         Err(ClientError::NotReachable { .. })
-    ));
+    );
     let listener = AdminListener::bind(&dir.socket()).unwrap();
     assert_eq!(std::fs::metadata(dir.socket()).unwrap().permissions().mode() & 0o777, 0o600);
     drop(listener);
     std::fs::write(dir.socket(), "precious").unwrap();
-    assert!(matches!(AdminListener::bind(&dir.socket()), Err(BindError::NotASocket(_))));
+    assert_matches!(AdminListener::bind(&dir.socket()), Err(BindError::NotASocket(_)));
     assert_eq!(std::fs::read_to_string(dir.socket()).unwrap(), "precious");
 }
 

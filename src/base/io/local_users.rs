@@ -42,7 +42,7 @@ impl ProcessOwner {
     pub fn read(pid: u32) -> Option<Self> {
         let [status, groups, login] = ["status", "cgroup", "loginuid"].map(|name| {
             let bytes = fs::read(format!("/proc/{pid}/{name}")).unwrap_or_default();
-            String::from_utf8_lossy(&bytes).into_owned()
+            String::from_utf8_lossy_owned(bytes)
         });
         Self::parse(&status, &groups, &login)
     }

@@ -25,7 +25,7 @@ pub fn has_systemd() -> bool {
 pub async fn run_checked(argv: &[&str], limit: Duration) -> Result<String, String> {
     let output = run(argv, limit).await?;
     if output.status.success() {
-        return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
+        return Ok(String::from_utf8_lossy_owned(output.stdout));
     }
     let stderr = String::from_utf8_lossy(&output.stderr);
     let stderr =

@@ -11,7 +11,7 @@ use tokio::{
 };
 
 /// After this much real time a stopped clock runs again, so that a hung test fails.
-const HUNG: Duration = Duration::from_secs(300);
+const HUNG: Duration = Duration::from_mins(5);
 
 /// Stops the runtime's clock until it is dropped. No timeout expires meanwhile, however long
 /// another thread or process takes, unless the test calls `tokio::time::advance`.

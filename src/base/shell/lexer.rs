@@ -267,7 +267,7 @@ impl<'a> Lexer<'a> {
                 return self.substitution(')');
             }
             let inner = &self.take_enclosed(closing(self.rest, Some("("), ')'))[1..];
-            return ShellToken::Variable(inner.strip_suffix(')').unwrap_or(inner));
+            return ShellToken::Variable(inner.trim_suffix(')'));
         }
         if self.rest.starts_with(|c: char| c.is_ascii_digit() || "@*#?$!-".contains(c)) {
             return ShellToken::Variable(self.take(1));

@@ -121,7 +121,7 @@ pub(super) fn overview_template() -> StyledStr {
 /// details stay below the options, and the one-line summary appears only in the parent's list.
 pub(super) fn lead_with_examples(command: Command) -> Command {
     let command = command.mut_subcommands(lead_with_examples);
-    let text = command.get_after_help().map(ToString::to_string).unwrap_or_default();
+    let text = command.get_after_help().map_or_default(ToString::to_string);
     let Some((description, rest)) = text.split_once("\n\nExample") else { return command };
     let (examples, details) = rest.split_once("\n\n").unwrap_or((rest, ""));
     let command = command

@@ -9,7 +9,7 @@ use lvs_model::{
 };
 use std::{collections::BTreeSet, ops::RangeInclusive, path::PathBuf, time::Duration};
 
-const DAY: Duration = Duration::from_secs(86_400);
+const DAY: Duration = Duration::from_hours(24);
 
 /// Subcommands of `node`.
 #[derive(Clone, PartialEq, Eq, Debug, Subcommand)]

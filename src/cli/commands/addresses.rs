@@ -84,6 +84,7 @@ mod tests {
     use super::*;
     use clap::Parser;
     use lvs_api::status::sample;
+    use std::assert_matches;
 
     fn words(line: &str) -> Vec<OsString> {
         format!("lvs-agent {line}").split(' ').map(OsString::from).collect()
@@ -138,7 +139,7 @@ mod tests {
     fn only_an_address_needs_the_agent() {
         let parse = |line: &str| parse(&words(&format!("{line} --socket /nonexistent")));
         assert!(parse("verify --node d1").is_ok());
-        assert!(matches!(parse("verify --node 10.0.0.11"), Err(ParseError::Agent(_))));
-        assert!(matches!(parse("health --service 10.0.0.100:80"), Err(ParseError::Usage(_))));
+        assert_matches!(parse("verify --node 10.0.0.11"), Err(ParseError::Agent(_)));
+        assert_matches!(parse("health --service 10.0.0.100:80"), Err(ParseError::Usage(_)));
     }
 }

@@ -16,7 +16,7 @@ use std::{
 use tokio::time::{Instant, sleep};
 
 /// Default timeout for `--wait`.
-const TIMEOUT: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_mins(2);
 /// Minimum pause between polls.
 const POLL: Duration = Duration::from_millis(250);
 /// Time for a checker's result to reach the responding node.
@@ -216,6 +216,7 @@ fn sends_to(
 mod tests {
     use super::*;
     use lvs_api::{MaintenanceStatus, status::sample};
+    use std::assert_matches;
 
     /// The obstacle of r1, which one of three checkers sees down, after `change`.
     fn obstacle(change: impl Fn(&mut ServerStatus)) -> Option<ReturnObstacle> {
@@ -236,7 +237,7 @@ mod tests {
             |server| server.state = Rotation::Out,
         ];
         for change in changes {
-            assert!(matches!(obstacle(change), Some(ReturnObstacle::Passing(_))));
+            assert_matches!(obstacle(change), Some(ReturnObstacle::Passing(_)));
         }
     }
 
@@ -248,9 +249,9 @@ mod tests {
             obstacle(|server| server.weight = 0),
             obstacle(|server| server.maintenance = Some(by_node.clone())),
         ];
-        assert!(matches!(
+        assert_matches!(
             found,
             [Some(ReturnObstacle::Lasting(_)), Some(ReturnObstacle::Lasting(_))]
-        ));
+        );
     }
 }

@@ -342,10 +342,7 @@ pub(super) fn restore(opts: &IpvsRestoreArgs) -> Result<Exit, CommandFailure> {
 
 /// Resolves a host name. Returns no addresses on failure.
 fn resolve(host: &str) -> Vec<IpAddr> {
-    (host, 0)
-        .to_socket_addrs()
-        .map(|found| found.map(|address| address.ip()).collect())
-        .unwrap_or_default()
+    (host, 0).to_socket_addrs().map_or_default(|found| found.map(|address| address.ip()).collect())
 }
 
 const HEADER: &str = "\

@@ -103,7 +103,7 @@ async fn label(client: &Client, args: &NodeLabelArgs) -> Result<(), CommandFailu
 async fn remove(client: &Client, args: &NodeRemoveArgs) -> Result<(), CommandFailure> {
     let client = &traffic_guard::strict_client(client, args.strict);
     let status = member_status(client).await?;
-    let security = status.cluster.clone().map(|cluster| cluster.security).unwrap_or_default();
+    let security = status.cluster.clone().map_or_default(|cluster| cluster.security);
     let external_ca = security.authority.is_none();
     let member = |name: &NodeName| status.nodes.iter().find(|node| node.name == *name);
     let mut names: Vec<&NodeName> = args.names.iter().collect();

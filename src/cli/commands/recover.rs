@@ -68,7 +68,7 @@ async fn confirm(
     source: &str,
 ) -> Result<String, CommandFailure> {
     let planned = if terminal::can_prompt() { Some(dry_run(client, file).await?) } else { None };
-    let effects = planned.as_ref().map(render::recovery_effects).unwrap_or_default();
+    let effects = planned.as_ref().map_or_default(render::recovery_effects);
     terminal::warn(&effects);
     let question = format!("Recover the cluster from {source}? The lost voters must be shut down.");
     let hint = "see the effects with --dry-run, and pass --yes if the lost voters are shut down";

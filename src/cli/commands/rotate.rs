@@ -115,7 +115,7 @@ async fn watch(
     loop {
         let last = match client.status().await {
             Ok(status) => {
-                let now = status.cluster.map(|cluster| cluster.security).unwrap_or_default();
+                let now = status.cluster.map_or_default(|cluster| cluster.security);
                 match subject.stage(before, &now) {
                     None => return Ok(now),
                     Some(stage) => stage,

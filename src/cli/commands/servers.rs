@@ -16,7 +16,7 @@ const POLL: Duration = Duration::from_millis(500);
 /// Large tables are slow to read, so pause for this multiple of the last poll's duration.
 const BACKOFF_FACTOR: u32 = 4;
 /// Default timeout for `--wait`. Longer than the five minutes for which IPVS keeps a UDP flow.
-pub(super) const TIMEOUT: Duration = Duration::from_secs(600);
+pub(super) const TIMEOUT: Duration = Duration::from_mins(10);
 
 pub(super) async fn drain(client: &Client, args: &DrainArgs) -> Result<Exit, CommandFailure> {
     let response = change(client, &args.of, MaintenanceChange::Drain, args.reason.clone()).await?;

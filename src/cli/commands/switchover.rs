@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep};
 /// Default timeout for `--wait`.
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// Default wait for units to start. Longer than the default `timeout` of one unit.
-const UNITS_TIMEOUT: Duration = Duration::from_secs(120);
+const UNITS_TIMEOUT: Duration = Duration::from_mins(2);
 /// Retry interval for `--wait`.
 const POLL: Duration = Duration::from_millis(500);
 /// Interval between progress updates.

@@ -36,7 +36,7 @@ use tokio::{
 };
 
 /// The age of the oldest events shown at the start.
-const HISTORY: Duration = Duration::from_secs(86_400);
+const HISTORY: Duration = Duration::from_hours(24);
 /// The minimum time between requests for events, which reach every member.
 const EVENTS_INTERVAL: Duration = Duration::from_secs(2);
 /// A large status is costly for the agent, so pause for at least this multiple of its duration.

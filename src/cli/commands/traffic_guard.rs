@@ -100,5 +100,5 @@ pub(super) fn refuse(
 
 /// Warns of what a change of members has taken from clients.
 pub(super) fn warn(effect: Option<&TrafficEffect>) {
-    terminal::warn(&effect.map(render::member_warnings).unwrap_or_default());
+    terminal::warn(&effect.map_or_default(render::member_warnings));
 }

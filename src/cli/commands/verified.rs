@@ -17,7 +17,7 @@ use std::{collections::BTreeMap, time::Duration};
 use tokio::time::{Instant, sleep};
 
 /// Longer than any verification.
-pub(super) const CONFIRM_WITHIN: Duration = Duration::from_secs(120);
+pub(super) const CONFIRM_WITHIN: Duration = Duration::from_mins(2);
 const ROUND_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The result of a verification.

@@ -42,5 +42,5 @@ pub(super) async fn run(
 }
 
 fn commit(version: &Version) -> String {
-    version.commit.as_ref().map(|commit| format!(" (commit {commit})")).unwrap_or_default()
+    version.commit.as_ref().map_or_default(|commit| format!(" (commit {commit})"))
 }

@@ -42,7 +42,7 @@ pub(super) async fn run(
     if args.json {
         let node = agent.as_ref().map(|agent| &agent.node);
         let withdrawn = agent.as_ref().is_some_and(|agent| agent.withdrawn);
-        let warnings = agent.as_ref().map(|agent| &agent.warnings[..]).unwrap_or_default();
+        let warnings = agent.as_ref().map_or_default(|agent| &agent.warnings[..]);
         let running = agent.is_some();
         print_json(&serde_json::json!({
             "changed": agent.as_ref().map_or(changes > 0, |agent| agent.changed),

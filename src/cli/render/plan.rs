@@ -59,8 +59,7 @@ pub(crate) fn warnings(warnings: &[Warning], files: impl FnOnce() -> Files) -> S
     let line = |warning: &Warning| {
         let position = positions
             .position_of(warning)
-            .map(|position| format!("{}: ", clean(position)))
-            .unwrap_or_default();
+            .map_or_default(|position| format!("{}: ", clean(position)));
         format!("{position}warning: {}\n", clean(&warning.to_string()))
     };
     warnings.iter().map(line).collect()

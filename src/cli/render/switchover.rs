@@ -29,7 +29,7 @@ fn moved(
     let connection_summary = connections
         .zip(to.as_ref())
         .and_then(|(connections, to)| connection_summary(connections, to));
-    let connection_summary = connection_summary.map(|text| text + "; ").unwrap_or_default();
+    let connection_summary = connection_summary.map_or_default(|text| text + "; ");
     let to = match (to, router) {
         (Some(to), _) => to.to_string(),
         (None, Some(router)) => format!("{router} (not a cluster member)"),

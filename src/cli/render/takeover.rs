@@ -69,7 +69,7 @@ pub(crate) fn takeover_result(takeover: &TakeoverReport, changed: bool) -> Strin
     if let Some(NextJoin { seed, token, role_tracks }) = &takeover.next_join {
         let roles: String =
             role_tracks.iter().map(|name| format!(" --role-track {name}")).collect();
-        let token = token.as_ref().map(|token| format!(" --token {token}")).unwrap_or_default();
+        let token = token.as_ref().map_or_default(|token| format!(" --token {token}"));
         out += &format!(
             "\nNext, within an hour, on each other director:\n  lvs-agent takeover --join {}{token}{roles}\n",
             short_address(*seed)

@@ -258,7 +258,7 @@ impl Screen<'_, '_> {
 
     fn events(&mut self, area: Rect) {
         let top = self.top;
-        let caveat = top.events_caveat.as_ref().map(|text| format!("; {text}")).unwrap_or_default();
+        let caveat = top.events_caveat.as_ref().map_or_default(|text| format!("; {text}"));
         let inner = self.pane(area, &format!("Events, newest first (UTC){caveat}"));
         let line = |one @ Event { unix_ms, kind, .. }: &Event| {
             // MM-DD hh:mm:ss

@@ -37,7 +37,7 @@ pub(crate) fn member_warnings(effect: &TrafficEffect) -> String {
 
 fn at_rollback(effect: &TrafficEffect) -> String {
     let line = describe::at_rollback(&effect.emptied_by_rollback);
-    line.map(|line| format!("warning: {line}\n")).unwrap_or_default()
+    line.map_or_default(|line| format!("warning: {line}\n"))
 }
 
 fn hurts(removal: &Removal) -> bool {

@@ -251,7 +251,7 @@ fn observation_text(observation: &Observation) -> String {
         HealthState::Unable => "unable",
         HealthState::Late => "late",
     };
-    let weight = weight.map(|weight| format!(":{}", weight.0)).unwrap_or_default();
+    let weight = weight.map_or_default(|weight| format!(":{}", weight.0));
     format!("{seen}{weight} {fingerprint:08x} {since_unix_ms} {}", one_line(&reason.to_string()))
 }
 

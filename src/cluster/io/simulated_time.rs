@@ -22,7 +22,7 @@ use tokio::{
 const STEP: Duration = Duration::from_millis(5);
 
 /// Earlier than the clock of every runtime.
-static BOOT: LazyLock<Instant> = LazyLock::new(|| Instant::now() - Duration::from_secs(86_400));
+static BOOT: LazyLock<Instant> = LazyLock::new(|| Instant::now() - Duration::from_hours(24));
 
 thread_local! {
     static IS_SIMULATED: Cell<bool> = const { Cell::new(false) };

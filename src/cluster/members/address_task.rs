@@ -29,7 +29,7 @@ const LOCATE_INTERVAL: Duration = Duration::from_secs(1);
 /// Time for which a moved node watches its old IP. An original that was down while its clone
 /// started regains its place within this time. After it, the machine at the old address is the
 /// stale one.
-const OLD_ADDRESS_WATCH: Duration = Duration::from_secs(3600);
+const OLD_ADDRESS_WATCH: Duration = Duration::from_hours(1);
 
 /// Runs until `shutdown`.
 ///

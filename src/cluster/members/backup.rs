@@ -121,7 +121,7 @@ impl Backup {
 mod tests {
     use super::*;
     use lvs_model::state::fixture::{cluster, name};
-    use std::{sync::Arc, time::Duration};
+    use std::{assert_matches, sync::Arc, time::Duration};
 
     fn backup() -> (ClusterState, Vec<u8>) {
         let mut state = cluster();
@@ -157,8 +157,8 @@ mod tests {
                 "byte {at}"
             );
         }
-        assert!(matches!(Backup::decode(b"[[vip]]\n"), Err(BackupError::NotABackup)));
-        assert!(matches!(Backup::decode(&bytes[..bytes.len() - 1]), Err(BackupError::Checksum)));
-        assert!(matches!(Backup::decode(b"lvs-agent backup 2\n"), Err(BackupError::Newer(_))));
+        assert_matches!(Backup::decode(b"[[vip]]\n"), Err(BackupError::NotABackup));
+        assert_matches!(Backup::decode(&bytes[..bytes.len() - 1]), Err(BackupError::Checksum));
+        assert_matches!(Backup::decode(b"lvs-agent backup 2\n"), Err(BackupError::Newer(_)));
     }
 }

@@ -146,6 +146,7 @@ impl ConfirmTimer {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
 
     fn pending(revision: u64) -> Option<Unconfirmed> {
         Some(Unconfirmed { revision, within: Duration::from_secs(60), until_unix_s: 1060 })
@@ -170,7 +171,7 @@ mod tests {
             );
         }
         let too_long = lvs_model::codec::CodecError::TooLong { bytes: 3, limit: 2 };
-        assert!(matches!(RollbackFailure::classify(&too_long.into()), RollbackFailure::Lasting(_)));
+        assert_matches!(RollbackFailure::classify(&too_long.into()), RollbackFailure::Lasting(_));
     }
 
     #[test]

@@ -36,7 +36,7 @@ use zeroize::Zeroize;
 /// The founder's node ID.
 const FOUNDER_ID: NodeId = NodeId(1);
 /// The first tokens are for the initial setup: each lasts an hour and admits up to 16 nodes.
-const TOKEN_LIFETIME: Duration = Duration::from_secs(3600);
+const TOKEN_LIFETIME: Duration = Duration::from_hours(1);
 const TOKEN_USES: u32 = 16;
 
 /// Settings of a cluster's first node.

@@ -13,8 +13,7 @@ pub fn key_inventory(state: &ClusterState, view: &ClusterView) -> BTreeMap<NodeN
     let live =
         view.nodes.iter().filter(|(name, node)| node.live && state.nodes.contains_key(*name));
     live.map(|(name, node)| {
-        let reported =
-            node.info.as_ref().map(|info| info.key_inventory.clone()).unwrap_or_default();
+        let reported = node.info.as_ref().map_or_default(|info| info.key_inventory.clone());
         let gossip::KeyInventory { keys, authorities, issuer, signs, .. } = reported;
         // A CA is promoted once someone can sign with it, which only a director can.
         let signs = if state.is_director(name) { signs } else { BTreeSet::new() };

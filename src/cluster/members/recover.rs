@@ -136,10 +136,8 @@ impl Recovery {
         }
         let own = replica.map(|replica| &*replica.state);
         check(&plan, own, &config.node, &answers)?;
-        let mut authorities = backup
-            .as_mut()
-            .map(|backup| std::mem::take(&mut backup.authorities))
-            .unwrap_or_default();
+        let mut authorities =
+            backup.as_mut().map_or_default(|backup| std::mem::take(&mut backup.authorities));
         for certificate in plan.state.security.authorities.trusted.values() {
             authorities.extend(files::authority(dir, certificate)?);
         }
@@ -345,6 +343,7 @@ async fn refuse_if_alive(
 mod tests {
     use super::*;
     use lvs_model::state::fixture::{cluster, name};
+    use std::assert_matches;
 
     const HERE: LogPosition = LogPosition { term: 2, index: 20 };
 
@@ -373,8 +372,8 @@ mod tests {
         assert!(
             with(answer(false, u64::MAX, true)).is_ok() && with(answer(true, 20, false)).is_ok()
         );
-        assert!(matches!(with(answer(true, 21, false)), Err(RecoverError::DirectorAhead { .. })));
-        assert!(matches!(with(answer(true, 20, true)), Err(RecoverError::QuorumElsewhere(_))));
+        assert_matches!(with(answer(true, 21, false)), Err(RecoverError::DirectorAhead { .. }));
+        assert_matches!(with(answer(true, 20, true)), Err(RecoverError::QuorumElsewhere(_)));
     }
 
     #[test]
@@ -385,7 +384,7 @@ mod tests {
             .vips
             .values_mut()
             .for_each(|group| group.preference.only = [name("n")].into());
-        assert!(matches!(checked(restored.clone(), &[]), Err(RecoverError::NoHolder(_))));
+        assert_matches!(checked(restored.clone(), &[]), Err(RecoverError::NoHolder(_)));
         assert!(checked(restored, &answer(true, 20, false)).is_ok());
     }
 }

@@ -176,6 +176,7 @@ mod tests {
             fixture::{cluster, joining, name, revise},
         },
     };
+    use std::assert_matches;
 
     const NOW: Duration = Duration::from_secs(1_800_000_000);
 
@@ -300,16 +301,13 @@ mod tests {
     #[test]
     fn wrong_node_or_backup_is_refused() {
         let state = cluster();
-        assert!(matches!(
-            plan(member(&state, "r1"), None, NOW),
-            Err(RecoveryRefusal::NoDirector(_))
-        ));
+        assert_matches!(plan(member(&state, "r1"), None, NOW), Err(RecoveryRefusal::NoDirector(_)));
         let other = backup(&ClusterState { cluster_id: "other".to_owned(), ..cluster() });
-        assert!(matches!(
+        assert_matches!(
             plan(member(&state, "d1"), Some(&other), NOW),
             Err(RecoveryRefusal::OtherCluster { .. })
-        ));
+        );
         let damaged = Recoverer { replica: None, ..member(&state, "d1") };
-        assert!(matches!(plan(damaged, None, NOW), Err(RecoveryRefusal::NoState)));
+        assert_matches!(plan(damaged, None, NOW), Err(RecoveryRefusal::NoState));
     }
 }

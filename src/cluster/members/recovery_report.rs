@@ -67,7 +67,7 @@ impl RecoverySources<'_> {
 
     fn discards(&self) -> Vec<String> {
         let new = &self.plan.state;
-        let own = self.own.map(|own| losses(own, new)).unwrap_or_default();
+        let own = self.own.map_or_default(|own| losses(own, new));
         let mut lines = own.clone();
         for answer in self.newer() {
             let theirs = answer.state.iter().flat_map(|theirs| losses(theirs, new));
@@ -85,7 +85,7 @@ impl RecoverySources<'_> {
             new.rules.vips.len(),
             new.rules.services.len()
         )];
-        let changes = self.own.map(|own| diff(&own.rules, &new.rules)).unwrap_or_default();
+        let changes = self.own.map_or_default(|own| diff(&own.rules, &new.rules));
         lines.extend(limited(changes.iter().map(ToString::to_string)));
         lines.extend(limited(overrides(new)));
         lines.extend(limited(removed_servers(new)));

@@ -7,7 +7,7 @@ use lvs_model::NodeId;
 use std::time::Duration;
 
 /// Minimum interval between accepted responses while this node leads with a quorum.
-const MIN_INTERVAL: Duration = Duration::from_secs(600);
+const MIN_INTERVAL: Duration = Duration::from_mins(10);
 /// Without a quorum the interval is this many election timeouts, which leaves room for elections.
 const ELECTIONS_BETWEEN: u32 = 8;
 /// Maximum accepted jump. It keeps terms far below those of a recovery.

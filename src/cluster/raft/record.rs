@@ -54,6 +54,7 @@ fn checksum(key: &str, content: &[u8]) -> [u8; CHECKSUM_BYTES] {
 mod tests {
     use super::*;
     use proptest::prelude::*;
+    use std::assert_matches;
 
     const LIMIT: usize = 1 << 16;
 
@@ -71,7 +72,7 @@ mod tests {
     #[test]
     fn moved_or_truncated_record_is_rejected() {
         let record = seal("entry 7", &7_u64, LIMIT).unwrap();
-        assert!(matches!(open::<u64>("entry 8", &record, LIMIT), Err(BadRecord::Checksum { .. })));
+        assert_matches!(open::<u64>("entry 8", &record, LIMIT), Err(BadRecord::Checksum { .. }));
         for length in 0..record.len() {
             assert!(
                 open::<u64>("entry 7", &record[..length], LIMIT).is_err(),
@@ -83,6 +84,6 @@ mod tests {
     #[test]
     fn wrong_type_is_a_content_error() {
         let record = seal("entry 7", &"text", LIMIT).unwrap();
-        assert!(matches!(open::<u64>("entry 7", &record, LIMIT), Err(BadRecord::Content { .. })));
+        assert_matches!(open::<u64>("entry 7", &record, LIMIT), Err(BadRecord::Content { .. }));
     }
 }

@@ -100,7 +100,7 @@ pub fn lease_membership(stored: &StoredMembership) -> LeaseMembership {
         })
         .collect();
     LeaseMembership {
-        id: stored.log_id().as_ref().map(membership_id).unwrap_or_default(),
+        id: stored.log_id().as_ref().map_or_default(membership_id),
         voters,
         addresses,
     }

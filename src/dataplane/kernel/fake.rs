@@ -321,5 +321,5 @@ fn validate_scheduler(name: &str) -> Result<(), i32> {
 
 fn validate_dest(dest: &Dest) -> Result<(), i32> {
     let legal = dest.lower_threshold <= dest.upper_threshold && i32::try_from(dest.weight).is_ok();
-    legal.then_some(()).ok_or(libc::ERANGE)
+    legal.ok_or(libc::ERANGE)
 }

@@ -235,7 +235,7 @@ impl FenceState {
 
     /// The elements around the next [`FenceState::change`].
     pub fn contents(&self) -> ElementChange {
-        let before = self.editable().map(FenceTables::elements).unwrap_or_default();
+        let before = self.editable().map_or_default(FenceTables::elements);
         ElementChange { before, after: self.wanted.elements() }
     }
 

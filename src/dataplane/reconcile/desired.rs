@@ -243,7 +243,7 @@ fn sync_settings(input: &DesiredInput<'_>) -> Vec<Setting> {
     let Some(sync) = &input.state.rules.ipvs.sync else { return Vec::new() };
     let interface =
         input.sync_interface.as_deref().or_else(|| input.observed.interface_with(input.address));
-    interface.map(|interface| connection_sync(sync, interface)).unwrap_or_default()
+    interface.map_or_default(|interface| connection_sync(sync, interface))
 }
 
 fn configured_settings(input: &DesiredInput<'_>) -> Vec<Setting> {

@@ -245,7 +245,7 @@ mod tests {
         ForwardMethod, Listener, Ports, Protocol, Scheduler, Weight,
         state::{RuleSet, fixture::service},
     };
-    use std::time::Duration;
+    use std::{assert_matches, time::Duration};
 
     /// r1 has 3 open connections, r2 has 50, and each has 100 closed ones.
     fn removed_by(edit: impl FnOnce(&mut RuleSet)) -> Vec<(RemovedPart, u64)> {
@@ -308,7 +308,7 @@ mod tests {
     #[test]
     fn removed_group_is_listed_with_its_services() {
         let found = removed_by(|rules| *rules = RuleSet::default());
-        assert!(matches!(found[..], [(RemovedPart::Vip(_), 53), (RemovedPart::Service(_), 53)]));
+        assert_matches!(found[..], [(RemovedPart::Vip(_), 53), (RemovedPart::Service(_), 53)]);
     }
 
     #[test]
@@ -329,7 +329,7 @@ mod tests {
             service(rules).servers.remove(&name("r1"));
             service(rules).servers.values_mut().for_each(|server| server.weight = Weight(0));
         });
-        assert!(matches!(found[..], [(RemovedPart::Pool(_), _), (RemovedPart::Server { .. }, 3)]));
+        assert_matches!(found[..], [(RemovedPart::Pool(_), _), (RemovedPart::Server { .. }, 3)]);
     }
 
     #[test]

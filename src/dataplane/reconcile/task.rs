@@ -359,7 +359,7 @@ impl<P: DataPlane> Reconciler<P> {
     async fn end_switched_connections(&mut self, state: &Arc<ClusterState>) -> Vec<StepFailure> {
         let before = self.programmed.replace(state.clone());
         let before = before.filter(|before| before.revision != state.revision);
-        let mut dests = before.map(|before| switched_dests(&before, state)).unwrap_or_default();
+        let mut dests = before.map_or_default(|before| switched_dests(&before, state));
         dests.retain(|(service, _)| self.owned.claims().contains(service));
         if dests.is_empty() { Vec::new() } else { self.plane.end_connections(&dests).await }
     }

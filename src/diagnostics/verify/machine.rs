@@ -14,7 +14,7 @@ use lvs_model::{NodeName, Severity, Topic, VipGroup, host_prefix, state::Cluster
 use std::{collections::BTreeMap, net::IpAddr, time::Duration};
 
 /// Drift is reported for this long after it was last seen.
-const RECENT: Duration = Duration::from_secs(600);
+const RECENT: Duration = Duration::from_mins(10);
 
 /// The state of this node.
 #[derive(Clone, Copy, Debug)]

@@ -104,7 +104,7 @@ fn tests_of(
         }
         ForwardMethod::Nat | ForwardMethod::SourceNat => {
             let check = service.checks_of(server).find(|check| check.kind.uses_network());
-            let source = check.map(|check| check.source.clone()).unwrap_or_default();
+            let source = check.map_or_default(|check| check.source.clone());
             let direct = |address| ServerTest::Direct {
                 address,
                 protocol: *protocol,

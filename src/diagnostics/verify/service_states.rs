@@ -124,7 +124,7 @@ mod tests {
 
     fn result(state: &ClusterState, view: &ClusterView, passed: &[bool]) -> ProbeResult {
         let of = |passed: &bool| {
-            ServiceResults::from([(name("http"), passed.then_some(()).ok_or("refused".to_owned()))])
+            ServiceResults::from([(name("http"), passed.ok_or("refused".to_owned()))])
         };
         let results: Vec<_> = passed.iter().map(of).collect();
         service_states(state, view, &results, &[]).services[&name::<ServiceName>("http")].result

@@ -78,7 +78,7 @@ async fn read(
         let table = runtime
             .block_on(async { Ipvs::default().list().await })
             .map_err(|error| with_sources(&error))?;
-        Ok(table.map(|table| differences(&state, &report.decisions, &table)).unwrap_or_default())
+        Ok(table.map_or_default(|table| differences(&state, &report.decisions, &table)))
     };
     blocking(compare).await
 }

@@ -439,7 +439,7 @@ mod tests {
         let mut tokens = 1;
         let (end, _) = run(checked(), Duration::ZERO, |_, control| {
             let is_admitted = control.is_some() || std::mem::take(&mut tokens) > 0;
-            is_admitted.then_some(()).ok_or(Symptom::Refused)
+            is_admitted.ok_or(Symptom::Refused)
         });
         assert_eq!(end, DiagnosisEnd::Throttled { has_passed: false });
     }

@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, time::Duration};
 /// Time between the probes of a limited endpoint: half of what `ufw limit` allows.
 pub const SLOW_INTERVAL: Duration = Duration::from_secs(10);
 /// The full pace is tried again after this time.
-const MEMORY: Duration = Duration::from_secs(3600);
+const MEMORY: Duration = Duration::from_hours(1);
 /// A failure that outlasts this at the slow pace was no rate limit, so a pass means a repair.
 const LONGEST_PENALTY: Duration = Duration::from_secs(90);
 /// Throttled probes that show a limit. Fewer may be failovers.

@@ -9,9 +9,9 @@ use lvs_model::{NodeName, ServiceName, Suspicion, VipName, WorkingShare, state::
 use std::{collections::BTreeMap, time::Duration};
 
 /// The initial back-off while the service also fails through the current holder.
-const BACK_OFF_IN_OUTAGE: Duration = Duration::from_secs(600);
+const BACK_OFF_IN_OUTAGE: Duration = Duration::from_mins(10);
 /// The initial back-off while the service works through the current holder.
-const BACK_OFF: Duration = Duration::from_secs(3600);
+const BACK_OFF: Duration = Duration::from_hours(1);
 /// The maximum number of times that further failures double the back-off.
 const MAX_DOUBLINGS: u32 = 5;
 

@@ -6,11 +6,11 @@ use std::time::Duration;
 /// Pause before starting the units again after a failure, if no other director took the group.
 const RETRY: Duration = Duration::from_secs(10);
 /// A director that failed to start a unit and lost the group stays a last resort for this long.
-const PENALTY: Duration = Duration::from_secs(300);
+const PENALTY: Duration = Duration::from_mins(5);
 /// If no fitter director takes the group within this time, the units are started again.
 const YIELD_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time from one such attempt to the next.
-const YIELD_BACKOFF: Duration = Duration::from_secs(300);
+const YIELD_BACKOFF: Duration = Duration::from_mins(5);
 
 /// The situation of the resource's VIP group on this director.
 #[derive(Clone, Copy, Debug)]

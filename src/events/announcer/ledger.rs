@@ -162,7 +162,7 @@ impl AlarmLedger {
     ) -> AlarmEntry {
         let version = self.next_version(key, me, unix_ms);
         let (used, mut versions) =
-            self.told.remove(key).map(|old| (old.used_unix_ms, old.versions)).unwrap_or_default();
+            self.told.remove(key).map_or_default(|old| (old.used_unix_ms, old.versions));
         versions.insert(me.clone(), version);
         let used_unix_ms = used.max(event.unix_ms);
         let entry = AlarmEntry { event, status, by: me.clone(), used_unix_ms, versions };

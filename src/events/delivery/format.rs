@@ -104,7 +104,7 @@ pub(super) fn alerts(
             updates.iter().map(|update| alertmanager(update, clocks_unix_ms)).collect()
         }
         AlertFormat::PagerDuty => {
-            updates.first().map(|update| pagerduty(update, routing_key)).unwrap_or_default()
+            updates.first().map_or_default(|update| pagerduty(update, routing_key))
         }
     };
     Payload { body, query: None }

@@ -15,7 +15,7 @@ use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
 /// which resolves its alerts by its own view.
 const RESEND: Duration = Duration::from_secs(60);
 /// PagerDuty takes one alert per request and limits their rate, so only critical ones repeat often.
-const RESEND_MINOR: Duration = Duration::from_secs(600);
+const RESEND_MINOR: Duration = Duration::from_mins(10);
 /// Alertmanager ignores an end that is still in its future, and its clock is not always known. So
 /// the sender repeats a resolution, with the same end, this many seconds after that end.
 const RESOLVE_AGAIN_S: [u64; 4] = [3, 10, 30, 90];
@@ -23,9 +23,9 @@ const ALERTMANAGER_BATCH: usize = 64;
 /// After a restart, conditions need this long to be detected again and pass their grace periods.
 const SETTLE: Duration = Duration::from_secs(15);
 /// A standby remembers an ended alert for this long, in case the sender dies before resolving it.
-const STANDBY_MEMORY: Duration = Duration::from_secs(3600);
+const STANDBY_MEMORY: Duration = Duration::from_hours(1);
 /// A node tries for this long to resolve an alert that it has fired.
-const GIVE_UP: Duration = Duration::from_secs(24 * 3600);
+const GIVE_UP: Duration = Duration::from_hours(24);
 /// Beyond this many entries, the ended ones that matter least are forgotten.
 const MAX_ENTRIES: usize = 2000;
 
@@ -319,7 +319,7 @@ mod tests {
                         }
                         let timeout = SendError::Temporary(String::new(), Duration::ZERO);
                         if !batch.is_empty() {
-                            ledger.record(&batch, &is_answered.then_some(()).ok_or(timeout), now);
+                            ledger.record(&batch, &is_answered.ok_or(timeout), now);
                         }
                     }
                 }

@@ -19,7 +19,7 @@ pub const CAPACITY: usize = 256;
 /// In a longer queue, new alarms go first. A chat bot takes a minute for this many messages.
 const BACKLOG: usize = 20;
 /// An event that still fails this long after its first attempt is dropped.
-const GIVE_UP: Duration = Duration::from_secs(600);
+const GIVE_UP: Duration = Duration::from_mins(10);
 
 #[derive(Debug)]
 struct QueuedEvent {

@@ -9,7 +9,7 @@ use std::time::Duration;
 const BACKOFF: Backoff =
     Backoff { first: Duration::from_secs(1), longest: Duration::from_secs(60) };
 /// A longer `Retry-After` is capped at this.
-const MAX_RETRY_AFTER: Duration = Duration::from_secs(600);
+const MAX_RETRY_AFTER: Duration = Duration::from_mins(10);
 
 /// The schedule of one message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -206,7 +206,7 @@ impl EventLog {
 fn read(path: &Path, header: &str) -> Vec<Event> {
     let text = match durable::read(path, MAX_BYTES) {
         Ok(None) => return Vec::new(),
-        Ok(Some(bytes)) => String::from_utf8_lossy(&bytes).into_owned(),
+        Ok(Some(bytes)) => String::from_utf8_lossy_owned(bytes),
         Err(error) => {
             tracing::warn!(
                 error = %with_sources(&error),

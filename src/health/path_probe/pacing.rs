@@ -15,7 +15,7 @@ const OUTAGE: u32 = 2;
 /// An outage this soon after the end of another is taken for a limit.
 const RELAPSE: Duration = Duration::from_secs(60);
 /// Time for which a limited destination is probed slowly.
-const MEMORY: Duration = Duration::from_secs(3600);
+const MEMORY: Duration = Duration::from_hours(1);
 
 /// The outcome of a path probe.
 #[derive(Clone, PartialEq, Eq, Debug)]

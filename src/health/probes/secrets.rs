@@ -83,7 +83,7 @@ fn text(bytes: &[u8]) -> Option<String> {
 }
 
 fn without_bom(file: &[u8]) -> &[u8] {
-    file.strip_prefix(BOM).unwrap_or(file)
+    file.trim_prefix(BOM)
 }
 
 fn without_line_ends(mut bytes: &[u8]) -> &[u8] {

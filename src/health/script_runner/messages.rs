@@ -14,7 +14,7 @@ use std::{net::SocketAddr, time::Duration};
 /// Maximum size of a request: the arguments or an event, plus under 512 bytes.
 pub const MAX_RUN_BYTES: usize = 16 << 10;
 /// The longest timeout that a cluster file allows.
-pub const MAX_TIMEOUT: Duration = Duration::from_secs(3600);
+pub const MAX_TIMEOUT: Duration = Duration::from_hours(1);
 /// Maximum characters kept of a script's first line.
 pub const MAX_LINE_CHARS: usize = 120;
 

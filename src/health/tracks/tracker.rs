@@ -338,6 +338,7 @@ pub fn priority_delta_of<'a>(tracks: impl Iterator<Item = &'a Track>, states: &T
 mod tests {
     use super::*;
     use lvs_model::{FileExpectation, TrackKind, VrrpInstance, state::fixture::vip};
+    use std::assert_matches;
 
     fn ms(millis: u64) -> BootInstant {
         BootInstant::from_boot(Duration::from_millis(millis))
@@ -493,10 +494,7 @@ mod tests {
             polls(&mut tracker, &TrackResult::Passed, at + 250..at + 1000);
         }
         let state = tracker.state(|| false).unwrap();
-        assert!(matches!(
-            state,
-            TrackState::Passes { caveat: Some(TrackCaveat::Intermittent), .. }
-        ));
+        assert_matches!(state, TrackState::Passes { caveat: Some(TrackCaveat::Intermittent), .. });
         polls(&mut tracker, &TrackResult::Passed, 6000..60_000);
         assert_eq!(tracker.state(|| false), passes(0));
     }

@@ -54,7 +54,7 @@ impl<'a> Globals<'a> {
             is_strict: defs.has("vrrp_strict"),
             has_v2_checksum: defs.switch("v3_checksum_as_v2").unwrap_or(false),
             default_interface: defs.word("default_interface").map(|name| name.value),
-            tls: root.value("SSL", |block| Some(tls(block))).map(|it| it.value).unwrap_or_default(),
+            tls: root.value("SSL", |block| Some(tls(block))).map_or_default(|it| it.value),
             vrrp_alerts: defs.switch("smtp_alert_vrrp").or(alerts),
             checker_alerts: defs.switch("smtp_alert_checker").or(alerts),
             alerts: RefCell::default(),

@@ -59,7 +59,7 @@ impl Includes<'_> {
         }
         // The input may be a copy of /etc/keepalived.
         let beside = pattern.strip_prefix(DEFAULT_DIRECTORY);
-        let copies = beside.map(|rest| self.glob(self.main, rest)).unwrap_or_default();
+        let copies = beside.map_or_default(|rest| self.glob(self.main, rest));
         let is_empty_directory = |base: &Path, pattern: &str| {
             pattern.contains(['*', '?', '['])
                 && base.join(pattern).parent().is_some_and(|parent| {

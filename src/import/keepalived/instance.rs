@@ -320,7 +320,7 @@ impl<'a, 'g> Instance<'a, 'g> {
             }
             counts && is_valid
         });
-        preempt.then(|| delay.map(|delay| delay.value).unwrap_or_default())
+        preempt.then(|| delay.map_or_default(|delay| delay.value))
     }
 
     fn peers(&self) -> BTreeSet<IpAddr> {

@@ -104,7 +104,7 @@ impl Preprocessor<'_> {
 
     fn continue_definition(&mut self, at: At, line: &str) {
         let Some(unfinished) = &mut self.unfinished else { return };
-        let text = trim(line.strip_suffix('\\').unwrap_or(line));
+        let text = trim(line.trim_suffix('\\'));
         if !text.is_empty() {
             self.ledger.skip(at, UNUSED);
             unfinished.lines.push((at, text.to_owned()));
@@ -166,7 +166,7 @@ impl Preprocessor<'_> {
     /// Evaluates `@host` or `@^host`, and returns the rest of the line if it holds.
     fn condition(&mut self, at: At, line: &str) -> Option<String> {
         let (condition, rest) = line[1..].split_once([' ', '\t']).unwrap_or((&line[1..], ""));
-        let host = condition.strip_prefix('^').unwrap_or(condition);
+        let host = condition.trim_prefix('^');
         if !rest.is_empty() && self.hosts.last().is_none_or(|last| last != host) {
             self.hosts.push(host.to_owned());
         }

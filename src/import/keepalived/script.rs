@@ -255,7 +255,7 @@ fn command(
     if !advice::report(node, purpose, &scripts.machine.inspect(&line, node.ledger)) {
         return None;
     }
-    let line = scripts.umask.map(|mask| format!("umask {mask:03o}; ")).unwrap_or_default() + &line;
+    let line = scripts.umask.map_or_default(|mask| format!("umask {mask:03o}; ")) + &line;
     let user = account.user.to_owned();
     let group = account.group.map(str::to_owned);
     Some(ImportedCommand { line, user, group, is_like_keepalived: true })

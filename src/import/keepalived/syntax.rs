@@ -218,7 +218,7 @@ impl StatementParser<'_> {
                 TokenOutcome::Unknown(expected) => {
                     let word = words(text).into_iter().next().unwrap_or_default();
                     let hint = hints.next().and_then(|_| hint(&word, expected));
-                    let hint = hint.map(|hint| format!(": {hint}")).unwrap_or_default();
+                    let hint = hint.map_or_default(|hint| format!(": {hint}"));
                     let has_block = self.tokens.get(index + 1).is_some_and(|next| next.text == "{");
                     let block = if has_block { ". Its `}` closes any block around it" } else { "" };
                     self.ledger.ignore(*at, format!("unknown keyword{hint}{block}"));

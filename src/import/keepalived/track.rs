@@ -367,7 +367,7 @@ fn process_track(block: Node<'_>) -> Option<OutputTable> {
         _ => "$",
     };
     let pattern = command::quote(&format!("^{literal}{end}"));
-    let upper = most.map(|most| format!(" && [ $n -le {most} ]")).unwrap_or_default();
+    let upper = most.map_or_default(|most| format!(" && [ $n -le {most} ]"));
     let flags = if is_full { "-cf" } else { "-c" };
     block.change("pgrep counts these processes once a second");
     keys.set("type", "command");

@@ -310,8 +310,7 @@ impl<'a> VirtualServerBlock<'a, '_> {
                 Server::new(block.at(), address, port, own.map_or(forward, |it| it.value));
             let weight = block.number("weight", 0..=MAX_WEIGHT).map_or(weight, |own| own.value);
             limits(block, weight, &mut server.keys);
-            server.name =
-                block.word("snmp_name").map(|name| name.value.to_owned()).unwrap_or_default();
+            server.name = block.word("snmp_name").map_or_default(|name| name.value.to_owned());
             let globals = self.globals;
             let definitions = self.definitions;
             let inherited = of_service.in_server(block);

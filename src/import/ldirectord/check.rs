@@ -175,7 +175,7 @@ impl<'a> Checker<'a> {
         if has_tls {
             keys.set("tls", true);
         }
-        let request = request.map(|it| it.map(|text| text.strip_prefix('/').unwrap_or(text)));
+        let request = request.map(|it| it.map(|text| text.trim_prefix('/')));
         match (name, kind) {
             (_, "http") => self.http(keys, request, receive),
             (_, "dns") => self.dns(keys, request, receive),

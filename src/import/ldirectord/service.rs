@@ -44,8 +44,7 @@ impl Translator<'_> {
         let Some(listener) = self.listener(header, section) else { return Ok(None) };
         ledger.spend(header.at, SERVICE_BYTES)?;
         let mut service = Service::new(header.at, listener.clone());
-        service.name =
-            section.text("servicename").map(|it| it.value.to_owned()).unwrap_or_default();
+        service.name = section.text("servicename").map_or_default(|it| it.value.to_owned());
         scheduling(section, &mut service);
         let quiescent = section.switch("quiescent").or(self.globals.switch("quiescent"));
         service.inhibit = quiescent.filter(|quiescent| quiescent.value).map(|it| it.at);

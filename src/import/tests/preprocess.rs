@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::Treatment::{Changed, Ignored, Unsupported};
+use std::assert_matches;
 
 const SERVER: &str = "virtual_server 10.0.0.100 80 {\nreal_server 10.0.0.21 80 {\n}\n}\n";
 
@@ -113,5 +114,5 @@ fn endless_input_hits_a_limit() {
     }
     let options = Options { max_expanded_bytes: Some(1 << 20), ..Options::default() };
     let nested = "~SEQ(A, 100) ~SEQ(B, 100) ~SEQ(C, 100) x";
-    assert!(matches!(try_keepalived(nested, &options), Err(ImportError::Limit { .. })));
+    assert_matches!(try_keepalived(nested, &options), Err(ImportError::Limit { .. }));
 }

@@ -140,7 +140,7 @@ fn lone_cr_or_nul_stops_every_import() {
             ("haresources", try_heartbeat(HA_CF, &save(HARESOURCES))),
             ("ldirectord.cf", crate::heartbeat("ha.d".as_ref(), &[], &options, &referring)),
         ] {
-            let error = result.err().map(|error| error.to_string()).unwrap_or_default();
+            let error = result.err().map_or_default(|error| error.to_string());
             assert!(error.contains(&format!("{file}{cause}")), "{file}: {error}");
         }
     }

@@ -462,9 +462,7 @@ fn interfaces(
     problems: &mut ProblemCollector<'_>,
 ) -> BTreeMap<String, String> {
     let table = table.table("interfaces", "[interfaces]", problems);
-    table
-        .map(|table| table.each(value::interface, text(value::interface), problems))
-        .unwrap_or_default()
+    table.map_or_default(|table| table.each(value::interface, text(value::interface), problems))
 }
 
 fn absolute_path(text: &str) -> Result<PathBuf, String> {

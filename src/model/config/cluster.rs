@@ -156,11 +156,10 @@ impl Draft {
     fn read_settings(&mut self, root: &mut TableReader<'_>, problems: &mut ProblemCollector<'_>) {
         self.ipvs = root
             .table("ipvs", "[ipvs]", problems)
-            .map(|table| ipvs::read(table, problems))
-            .unwrap_or_default();
+            .map_or_default(|table| ipvs::read(table, problems));
         let placement = root.table("placement", "[placement]", problems);
         self.rebalance =
-            placement.map(|table| preference::read_rebalance(table, problems)).unwrap_or_default();
+            placement.map_or_default(|table| preference::read_rebalance(table, problems));
         self.remove_servers_after =
             root.table("nodes", "[nodes]", problems).and_then(|table| nodes::read(table, problems));
     }

@@ -30,7 +30,7 @@ pub fn node_address(text: &str) -> Result<SocketAddr, String> {
     {
         return Err(link_local_error(&clip(text)));
     }
-    let in_brackets = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
+    let in_brackets = text.strip_circumfix('[', ']');
     let address = match text.parse::<SocketAddr>() {
         Ok(address) => address,
         Err(_) => {
@@ -147,7 +147,7 @@ pub fn role(text: &str) -> Result<Role, String> {
 pub fn ip_address(text: &str) -> Result<IpAddr, String> {
     let (address, length) =
         text.split_once('/').map_or((text, None), |(address, length)| (address, Some(length)));
-    let bare = address.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(address);
+    let bare = address.strip_circumfix('[', ']').unwrap_or(address);
     match bare.parse::<IpAddr>() {
         Ok(ip) if length.is_none_or(|length| length.parse() == Ok(host_prefix(&ip))) => Ok(ip),
         Ok(_) => Err(format!(

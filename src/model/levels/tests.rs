@@ -8,7 +8,7 @@ use crate::{
 };
 use proptest::prelude::*;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::{assert_matches, collections::BTreeMap};
 
 mod old {
     use super::*;
@@ -107,7 +107,7 @@ fn a_newer_variant_is_refused_both_ways() {
 
 #[test]
 fn an_optional_field_without_a_level_is_an_error() {
-    assert!(matches!(codec::encode(&pool(0, Mode::Direct), 100), Err(CodecError::Encode(_))));
+    assert_matches!(codec::encode(&pool(0, Mode::Direct), 100), Err(CodecError::Encode(_)));
 }
 
 #[test]

@@ -807,8 +807,7 @@ impl ClusterState {
             .get(name)
             .map(|node| node.id)
             .ok_or_else(|| CommandRefusal::NoSuchNode(name.clone()))?;
-        let drained =
-            self.nodes_in_maintenance.remove(name).map(|of| of.drained).unwrap_or_default();
+        let drained = self.nodes_in_maintenance.remove(name).map_or_default(|of| of.drained);
         self.undrain(drained, unix_s);
         Ok(id)
     }

@@ -9,7 +9,7 @@ use std::{
 };
 
 /// The longest time for which a removed server may drain.
-pub const MAX_DRAIN: Duration = Duration::from_secs(7 * 86_400);
+pub const MAX_DRAIN: Duration = Duration::from_hours(7 * 24);
 
 /// The default for a member that leaves its pool, which no administrator has drained first.
 const SELECTED_DRAIN: Duration = Duration::from_secs(10);

@@ -75,7 +75,7 @@ impl RuleSet {
 
     /// The mode of a VIP group; the default if there is no such group.
     pub fn mode_of(&self, vip: &VipName) -> GroupMode {
-        self.vips.get(vip).map(|group| group.mode).unwrap_or_default()
+        self.vips.get(vip).map_or_default(|group| group.mode)
     }
 
     /// The groups whose clients use programs on the director itself.

@@ -506,7 +506,7 @@ impl Warning {
 }
 
 fn suggestion(near: Option<&str>) -> String {
-    near.map(|near| format!(" (did you mean `{near}`?)")).unwrap_or_default()
+    near.map_or_default(|near| format!(" (did you mean `{near}`?)"))
 }
 
 fn describe_missing(directors: &[MissingInterface]) -> String {

@@ -3,6 +3,7 @@
 use super::*;
 use lvs_api::status::{Rating, Ratings};
 use lvs_model::{Fault, OnQuorumLoss, Scope, Subject};
+use std::assert_matches;
 
 impl World {
     /// The messages of the conditions that page, after checking what `covered_by` promises.
@@ -115,7 +116,7 @@ fn dead_pool_covers_its_symptoms_until_the_vip_is_down() {
     world.node("d1").holding.clear();
     assert_eq!(world.pages(), pages, "a failover covers nothing");
     world.lasts(3_000);
-    assert!(matches!(&world.pages()[..], [one] if one.starts_with("VIP front is down")));
+    assert_matches!(&world.pages()[..], [one] if one.starts_with("VIP front is down"));
 }
 
 #[test]

@@ -4,6 +4,7 @@ use super::*;
 use crate::certificate::CertificateSubject;
 use lvs_model::Role;
 use proptest::prelude::*;
+use std::assert_matches;
 use x509_parser::certificate::X509Certificate;
 
 const NOW: Duration = Duration::from_secs(1_800_000_000);
@@ -91,10 +92,10 @@ fn remote_identity_is_client_only() {
 fn extreme_clock_does_not_panic() {
     for now in [Duration::ZERO, Duration::from_secs(LAST_UNIX_S), Duration::MAX] {
         let ca = Authority::generate("c1", now);
-        assert!(matches!(
+        assert_matches!(
             sign(&ca, &NodeKey::generate(), now).subject,
             CertificateSubject::Node { .. }
-        ));
+        );
     }
 }
 

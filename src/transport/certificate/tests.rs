@@ -7,7 +7,7 @@ use crate::{
 };
 use proptest::prelude::*;
 use rustls::pki_types::pem::PemObject;
-use std::time::Duration;
+use std::{assert_matches, time::Duration};
 
 const NOW: Duration = Duration::from_secs(1_800_000_000);
 
@@ -106,17 +106,17 @@ fn bad_subject_is_rejected_with_reason() {
 
 #[test]
 fn ca_certificate_has_no_subject() {
-    assert!(matches!(
+    assert_matches!(
         Certificate::parse(Authority::generate("c1", NOW).certificate()),
         Err(BadCertificate::Subject(_))
-    ));
+    );
 }
 
 #[test]
 fn oversized_or_trailing_data_is_rejected() {
     let mut der = built_in_certificate(&Roles::new([Role::Witness]).unwrap()).der;
     der.push(0);
-    assert!(matches!(Certificate::parse(&der), Err(BadCertificate::Unreadable(_))));
+    assert_matches!(Certificate::parse(&der), Err(BadCertificate::Unreadable(_)));
     der.resize(MAX_CERTIFICATE_BYTES + 1, 0);
     assert!(
         Certificate::parse(&der)

@@ -89,6 +89,7 @@ fn ended_inside_a_frame() -> FrameError {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
 
     async fn written(text: &str) -> Vec<u8> {
         let mut bytes = Vec::new();
@@ -121,19 +122,19 @@ mod tests {
     async fn oversized_length_is_rejected_unread() {
         let bytes = 1001_u32.to_be_bytes();
         let mut reader = &bytes[..];
-        assert!(matches!(
+        assert_matches!(
             read_frame::<String>(&mut reader, 1000).await,
             Err(FrameError::TooLong { bytes: 1001, limit: 1000 })
-        ));
+        );
     }
 
     #[tokio::test]
     async fn oversized_value_is_not_written() {
         let mut bytes = Vec::new();
-        assert!(matches!(
+        assert_matches!(
             write_frame(&mut bytes, &"hello", 3).await,
             Err(FrameError::Codec(CodecError::TooLong { .. }))
-        ));
+        );
         assert!(bytes.is_empty());
     }
 }

@@ -94,11 +94,8 @@ impl PeerLeaf {
             Some(Err(error)) => error.to_string(),
             Some(Ok(shown)) => {
                 let owner = &shown.subject;
-                let cluster = shown
-                    .cluster_id
-                    .as_ref()
-                    .map(|id| format!(" of cluster {id}"))
-                    .unwrap_or_default();
+                let cluster =
+                    shown.cluster_id.as_ref().map_or_default(|id| format!(" of cluster {id}"));
                 format!("it claims to be {owner}{cluster}, fingerprint {}", shown.fingerprint)
             }
         }

@@ -375,7 +375,7 @@ impl EventLoop {
 
     /// Removes all remaining addresses, however the loop ended.
     async fn clean_up(&mut self) {
-        let remaining = self.groups.take().map(|groups| groups.places()).unwrap_or_default();
+        let remaining = self.groups.take().map_or_default(|groups| groups.places());
         self.executor.remove_remaining(&remaining).await;
         if let Some(worker) = self.workers.running() {
             worker.kill();
@@ -624,7 +624,7 @@ impl EventLoop {
             return;
         }
         // The node or cluster changed, so earlier leases and promises do not apply.
-        let remaining = self.groups.take().map(|groups| groups.places()).unwrap_or_default();
+        let remaining = self.groups.take().map_or_default(|groups| groups.places());
         self.executor.remove_remaining(&remaining).await;
         // A previous guard's promises predate this guard's start. This guard's own may be as recent
         // as now.
@@ -766,7 +766,7 @@ impl EventLoop {
 
     /// Sent on every change and after `Hello`.
     fn send_problems(&mut self) {
-        let clocks = self.clocks.as_ref().map(ClockMonitor::problems).unwrap_or_default();
+        let clocks = self.clocks.as_ref().map_or_default(ClockMonitor::problems);
         let routers = self
             .groups
             .iter()
@@ -822,7 +822,7 @@ impl EventLoop {
 
     /// Logs groups that enter or leave fallback mode. The address thread logs the address changes.
     fn log_fallbacks(&mut self) {
-        let now = self.groups.as_ref().map(Groups::fallbacks).unwrap_or_default();
+        let now = self.groups.as_ref().map_or_default(Groups::fallbacks);
         let before = std::mem::take(&mut self.fallbacks);
         for (group, role) in now.iter().filter(|(group, _)| !before.contains_key(*group)) {
             match role {
@@ -948,11 +948,8 @@ impl EventLoop {
     fn publish_state(&mut self) {
         self.record_placements();
         self.log_fallbacks();
-        let (ownership, obstacles) = self
-            .groups
-            .as_ref()
-            .map(|groups| (groups.ownership(), groups.blockers()))
-            .unwrap_or_default();
+        let (ownership, obstacles) =
+            self.groups.as_ref().map_or_default(|groups| (groups.ownership(), groups.blockers()));
         let state = (ownership, obstacles, self.executor.fence_error());
         self.notify_manager(&state.0);
         self.send_ownership(state);
@@ -1002,7 +999,7 @@ impl EventLoop {
 
     /// Queues another announcement of these groups, if held, for the loop's next turn.
     fn announce_again(&mut self, wanted: &BTreeSet<VipName>) {
-        let held = self.groups.as_ref().map(|groups| groups.claims().held).unwrap_or_default();
+        let held = self.groups.as_ref().map_or_default(|groups| groups.claims().held);
         let places =
             held.iter().filter(|(group, _)| wanted.contains(*group)).flat_map(|(_, places)| places);
         self.executor.announcer.queue.push(places);
@@ -1011,7 +1008,7 @@ impl EventLoop {
     fn record_placements(&mut self) {
         // Until the startup sweep, the file must keep listing the previous run's addresses.
         if self.executor.waits_for().is_none() {
-            let places = self.groups.as_ref().map(Groups::places).unwrap_or_default();
+            let places = self.groups.as_ref().map_or_default(Groups::places);
             self.vip_file.set(&places);
         }
     }

@@ -15,7 +15,7 @@ const HEALTHY_AFTER: Duration = Duration::from_secs(30);
 /// a million servers may really need the time.
 const MAX_HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(128);
 /// A worker that ran for this long resets the heartbeat timeout.
-const RESET_TIMEOUT_AFTER: Duration = Duration::from_secs(600);
+const RESET_TIMEOUT_AFTER: Duration = Duration::from_mins(10);
 
 /// An input of the supervisor.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -88,7 +88,7 @@ impl BatchRounds {
         }
         let oldest =
             if self.open.len() >= MAX_OPEN_REQUESTS { self.open.pop_front() } else { None };
-        let mut renewed = oldest.map(|request| request.renewed).unwrap_or_default();
+        let mut renewed = oldest.map_or_default(|request| request.renewed);
         renewed.clear();
         self.open.push_back(BatchRound {
             round,

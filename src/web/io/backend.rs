@@ -29,7 +29,7 @@ const STATUS_REUSE: Duration = Duration::from_millis(500);
 /// Every member is asked for its events.
 const EVENTS_REUSE: Duration = Duration::from_secs(2);
 /// The span of the timeline, which is also the default of `lvs-agent events`.
-const EVENTS_WINDOW: Duration = Duration::from_secs(24 * 3600);
+const EVENTS_WINDOW: Duration = Duration::from_hours(24);
 /// Older events are fetched only this often. It also allows for differences between clocks.
 const OLD_EVENTS_REUSE: Duration = Duration::from_secs(60);
 /// The interval of samples for the charts while no page is open.

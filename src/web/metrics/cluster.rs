@@ -34,7 +34,7 @@ pub fn conditions(out: &mut MetricWriter<'_>, status: &Status) -> fmt::Result {
     // Conditions can differ in their message alone, and a repeated series is an error.
     let mut distinct: BTreeMap<[String; 6], u64> = BTreeMap::new();
     for of in &status.conditions {
-        let node = of.node.as_ref().map(ToString::to_string).unwrap_or_default();
+        let node = of.node.as_ref().map_or_default(ToString::to_string);
         let labels = [
             of.code.clone(),
             of.severity.to_string(),

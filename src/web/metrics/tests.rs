@@ -121,7 +121,7 @@ fn read(path: &str) -> String {
 fn metric_names(text: &str) -> BTreeSet<&str> {
     let words = text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
     let names = words.filter(|word| word.starts_with("lvs_") && *word != "lvs_");
-    names.map(|name| name.strip_suffix("_bucket").unwrap_or(name)).collect()
+    names.map(|name| name.trim_suffix("_bucket")).collect()
 }
 
 #[test]

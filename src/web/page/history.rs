@@ -10,7 +10,7 @@ use std::{
 };
 
 /// The span of a chart.
-const WINDOW: Duration = Duration::from_secs(300);
+const WINDOW: Duration = Duration::from_mins(5);
 /// The least time between two samples. The kernel averages its rates over about 8 s.
 const SPACING: Duration = Duration::from_secs(4);
 /// A chart marks only the latest failovers.
@@ -86,7 +86,7 @@ impl TrafficHistory {
         self.total.add(total.filter(|_| !status.traffic.is_empty()), now);
         let mut before = std::mem::take(&mut self.services);
         for service in &status.services {
-            let mut samples = before.remove(&service.name).map(|of| of.1).unwrap_or_default();
+            let mut samples = before.remove(&service.name).map_or_default(|of| of.1);
             samples.add(service.traffic, now);
             self.services.insert(service.name.clone(), (service.vip.clone(), samples));
         }

@@ -139,7 +139,7 @@ fn servers_of_node(
         .map(|target| selector(&target))
         .collect();
     if selectors.is_empty() {
-        let scope = service.map(|service| format!(" of service {service}")).unwrap_or_default();
+        let scope = service.map_or_default(|service| format!(" of service {service}"));
         let advice = if state.is_director(node) {
             "for a director's VIPs, see `lvs-agent maintenance --help`"
         } else {

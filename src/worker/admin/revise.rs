@@ -189,6 +189,7 @@ mod tests {
             fixture::{cluster, name, web},
         },
     };
+    use std::assert_matches;
 
     const MINUTE: Option<Duration> = Some(Duration::from_secs(60));
 
@@ -212,7 +213,7 @@ mod tests {
         assert_eq!(check_in_force(&state, 2), Ok(()));
         let undo = command(&state, &web(), &change(ChangeSource::Rollback { to: 1 }, None), &d1);
         state.apply(&undo.unwrap()).unwrap();
-        assert!(matches!(check_in_force(&state, 2), Err(AdminError::RolledBack(_))));
+        assert_matches!(check_in_force(&state, 2), Err(AdminError::RolledBack(_)));
     }
 
     #[test]

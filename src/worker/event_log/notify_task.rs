@@ -45,9 +45,9 @@ const ALERTS_FILE: &str = "alerts.json";
 const LEDGERS_FILE: &str = "announced.json";
 const MAX_FILE_BYTES: u64 = 32 << 20;
 /// Older events are not sent after a restart.
-const MAX_EVENT_AGE: Duration = Duration::from_secs(3600);
+const MAX_EVENT_AGE: Duration = Duration::from_hours(1);
 /// An event may arrive this late if its node was unreachable or its clock is behind.
-const MAX_EVENT_DELAY: Duration = Duration::from_secs(600);
+const MAX_EVENT_DELAY: Duration = Duration::from_mins(10);
 /// After a start, wait this long for the other members: one of them may be the sender.
 const PEER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The other members are polled this often, and whenever something happens here.

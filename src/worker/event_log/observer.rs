@@ -74,7 +74,7 @@ impl EventDetector {
                 Some(_) => view.nodes.get(&self.me).and_then(|me| not_holding_reason(me, vip)),
                 None => Some("removed from the configuration".to_owned()),
             };
-            let why = why.map(|why| format!(" ({why})")).unwrap_or_default();
+            let why = why.map_or_default(|why| format!(" ({why})"));
             let text = format!("{} released it{why}", self.me);
             let released = self.event(unix_ms, EventKind::VipReleased, vip.as_str(), &text);
             events.push(Event { epoch: previous.epoch(), ..released });
@@ -151,8 +151,7 @@ impl EventDetector {
         let more = changed.split_off(changed.len().min(MAX_SERVER_EVENTS));
         let mut events = Vec::new();
         for (target, is_in) in changed {
-            let why =
-                report.decisions.find(target).map(|decision| decision.why()).unwrap_or_default();
+            let why = report.decisions.find(target).map_or_default(|decision| decision.why());
             let text = format!("{} {}: {why}", self.me, done(is_in, "it"));
             events.push(self.event(unix_ms, kind(is_in), &target.to_string(), &text));
         }

@@ -44,7 +44,7 @@ impl Takeover {
     /// The event has the time of the takeover, and the same ID after a worker restart.
     pub fn event(&self, me: &NodeName) -> Option<Event> {
         let (term, since_unix_ms) = term(self.holding)?;
-        let from = self.from.as_ref().map(|from| format!(" from {from}")).unwrap_or_default();
+        let from = self.from.as_ref().map_or_default(|from| format!(" from {from}"));
         let how = match self.holding {
             Holding::Fallback { .. } => " in fallback mode (no quorum)".to_owned(),
             Holding::Master { priority, .. } => format!(" as VRRP MASTER with priority {priority}"),

@@ -7,7 +7,7 @@ use lvs_base::io::scratch::Scratch;
 use lvs_cluster::{members::NodeIdentity, raft::StoreError};
 use lvs_model::{Level, NodeId};
 use redb::{ReadableDatabase, ReadableTable, TableDefinition};
-use std::{collections::BTreeMap, fs, os::unix::fs::PermissionsExt, path::Path};
+use std::{assert_matches, collections::BTreeMap, fs, os::unix::fs::PermissionsExt, path::Path};
 
 const LOG: &str = "raft.redb";
 const KEPT: &str = "raft.redb.format-3";
@@ -165,7 +165,7 @@ async fn the_log_of_another_node_is_not_converted() {
     let dir = old_data_dir("log-d1");
     let identity = NodeIdentity::load(dir.path()).unwrap().unwrap();
     NodeIdentity { node_id: NodeId(99), ..identity }.save(dir.path()).unwrap();
-    assert!(matches!(open(dir.path()).await, Err(StoreError::Foreign { .. })));
+    assert_matches!(open(dir.path()).await, Err(StoreError::Foreign { .. }));
     assert_eq!(log_files(dir.path()), [LOG]);
 }
 
@@ -200,6 +200,6 @@ async fn old_log_is_not_opened_without_its_copy() {
     let dir = data_dir(&release.join("states/log-d1"));
     let old = records(&dir.path().join(LOG));
     fs::create_dir(dir.path().join(COPY)).unwrap();
-    assert!(matches!(open(dir.path()).await, Err(StoreError::Io { doing: "copy", .. })));
+    assert_matches!(open(dir.path()).await, Err(StoreError::Io { doing: "copy", .. }));
     assert!(records(&dir.path().join(LOG)) == old);
 }

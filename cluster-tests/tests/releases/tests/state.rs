@@ -23,7 +23,9 @@ use openraft::{
 };
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
-use std::{collections::BTreeMap, fs, os::unix::fs::PermissionsExt, path::Path, sync::Arc};
+use std::{
+    assert_matches, collections::BTreeMap, fs, os::unix::fs::PermissionsExt, path::Path, sync::Arc,
+};
 
 struct NoGuard;
 
@@ -235,7 +237,7 @@ fn files_of_rare_events_open() {
         assert_eq!(discarded.revisions.last(), Some(&discarded.state.revision));
         let rules = cluster::parse("discarded", &text(&Discarded::config_file(&folder))).unwrap();
         assert!(discarded.state.with_members(rules) == *discarded.state.rules);
-        assert!(matches!(Past::read(&folder), Some(Past::Left(_))));
+        assert_matches!(Past::read(&folder), Some(Past::Left(_)));
     }
 }
 

@@ -105,7 +105,7 @@ impl Shell<'_> {
         UnquotedCommand { words, input }: &UnquotedCommand,
     ) -> Result<(), Exposure> {
         let words: Vec<String> = words.iter().flat_map(|word| self.expand(word)).collect();
-        let input = input.as_ref().map(|word| self.expand(word)).unwrap_or_default();
+        let input = input.as_ref().map_or_default(|word| self.expand(word));
         self.piped.extend(input.iter().cloned());
         self.command(&words)?;
         self.piped.clear();
@@ -139,7 +139,7 @@ impl Shell<'_> {
 
     fn command(&mut self, words: &[String]) -> Result<(), Exposure> {
         if self.depth == MAX_DEPTH {
-            let path = words.first().map(PathBuf::from).unwrap_or_default();
+            let path = words.first().map_or_default(PathBuf::from);
             return Err(Exposure::Unknown { path, reason: "commands nest too deeply".to_owned() });
         }
         let is_prefix = |word: &&String| is_in(KEYWORDS, word) || assignment(word).is_some();
@@ -197,8 +197,9 @@ impl Shell<'_> {
     fn tool_arguments(&mut self, name: &str, args: &[String]) -> Result<(), Exposure> {
         match name {
             _ if is_in(FILTERS, name) => {
-                let mut files = args.windows(2).filter(|pair| is_in("-f --file -jar", &pair[0]));
-                files.try_for_each(|pair| self.file(&pair[1]))
+                let mut files =
+                    args.array_windows().filter(|[flag, _]| is_in("-f --file -jar", flag));
+                files.try_for_each(|[_, file]| self.file(file))
             }
             "run-parts" => {
                 let mut operands = args.iter().filter(|word| !word.starts_with('-'));

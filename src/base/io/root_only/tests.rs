@@ -3,7 +3,10 @@
 use super::*;
 use crate::io::scratch::Scratch;
 use rustix::fs::{XattrFlags, setxattr};
-use std::os::unix::fs::{PermissionsExt, chown, lchown, symlink};
+use std::{
+    assert_matches,
+    os::unix::fs::{PermissionsExt, chown, lchown, symlink},
+};
 
 const OTHER: u32 = 54_321;
 
@@ -76,7 +79,7 @@ fn every_directory_and_link_on_the_way_counts() {
     for name in ["user/tool", "user/missing", "via", "user/../ok", "user/*.conf", "u*/tool"] {
         assert_eq!(tree.check(name), tree.owned("user"), "{name}");
     }
-    assert!(matches!(tree.check("loop"), Err(Exposure::Unknown { .. })));
+    assert_matches!(tree.check("loop"), Err(Exposure::Unknown { .. }));
     tree.mode("bin", 0o757);
     assert_eq!(tree.check("bin/tool"), Err(Exposure::Writable(tree.path("bin"))));
 }

@@ -104,7 +104,7 @@ impl Contacts {
         for (rank, (_, id)) in ranked.into_iter().enumerate().filter(|(at, _)| *at != self.rank) {
             let Some(&(addr, _)) = keys.members.get(&id) else { continue };
             let is_permanent = rank.min(self.rank) < HUBS || rank.max(self.rank) < directors.len();
-            let link = before.remove(&id).map(|contact| contact.link).unwrap_or_default();
+            let link = before.remove(&id).map_or_default(|contact| contact.link);
             self.peers.insert(id, Contact { addr, rank, is_permanent, link });
         }
         self.is_stale = true;

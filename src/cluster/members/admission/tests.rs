@@ -14,6 +14,7 @@ use lvs_transport::{
     node_key::{NodeKey, Signature},
     token::JoinToken,
 };
+use std::assert_matches;
 
 const NOW: u64 = 1_800_000_000;
 /// The fixture's CA.
@@ -167,7 +168,7 @@ fn request_for_another_cluster_is_rejected() {
         assert_eq!(case.decide(&request), Err(JoinRefusal::OtherAuthority));
     }
     let request = JoinRequest { known: Some(("other".to_owned(), NodeId(1))), ..case.request() };
-    assert!(matches!(case.decide(&request), Err(JoinRefusal::OtherCluster { .. })));
+    assert_matches!(case.decide(&request), Err(JoinRefusal::OtherCluster { .. }));
 }
 
 #[test]
@@ -274,10 +275,10 @@ fn real_server_token_cannot_replace_director() {
 fn members_address_is_rejected_on_any_port() {
     let case = Case::new();
     let request = JoinRequest { addr: "192.0.2.21:9".parse().unwrap(), ..case.request() };
-    assert!(matches!(
+    assert_matches!(
         case.decide(&request),
         Err(JoinRefusal::Refused(CommandRefusal::AddressTaken { .. }))
-    ));
+    );
 }
 
 #[test]
@@ -289,7 +290,7 @@ fn copied_key_is_rejected_under_another_name() {
         addr: "192.0.2.98:7420".parse().unwrap(),
         ..case.request()
     };
-    assert!(matches!(case.decide(&copy), Err(JoinRefusal::KeyTaken { .. })));
+    assert_matches!(case.decide(&copy), Err(JoinRefusal::KeyTaken { .. }));
 }
 
 #[test]
@@ -305,7 +306,7 @@ fn bad_address_or_timing_is_rejected() {
         );
     }
     let request = JoinRequest { timing: Some(TimingProfile::Wan), ..case.request() };
-    assert!(matches!(case.decide(&request), Err(JoinRefusal::Timing { .. })));
+    assert_matches!(case.decide(&request), Err(JoinRefusal::Timing { .. }));
 }
 
 #[test]
@@ -329,10 +330,10 @@ fn external_ca_admits_by_certificate_only() {
     };
     let signed = case.signed(&request);
     for wrong in [certificate("r8", &[Role::RealServer]), certificate("r9", &[Role::Witness])] {
-        assert!(matches!(
+        assert_matches!(
             case.decide_as(&signed, Some(&wrong)),
             Err(JoinRefusal::Certificate { .. })
-        ));
+        );
     }
     let right = certificate("r9", &Role::ALL);
     let joined = joining(case.decide_as(&signed, Some(&right)));
@@ -366,7 +367,7 @@ fn unseen_member_may_correct_its_address() {
     let id = case.commit(&case.request());
     case.awaited.push(name("r9"));
     let copy = JoinRequest { addr: "192.0.2.98:7420".parse().unwrap(), ..case.request() };
-    assert!(matches!(case.decide(&copy), Err(JoinRefusal::NameTaken { .. })));
+    assert_matches!(case.decide(&copy), Err(JoinRefusal::NameTaken { .. }));
     let corrected = JoinRequest { known: Some(("test".to_owned(), id)), ..copy };
     assert!(joining(case.decide(&corrected)).keeps_id);
 }

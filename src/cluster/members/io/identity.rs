@@ -111,7 +111,7 @@ impl NodeIdentity {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::fs;
+    use std::{assert_matches, fs};
 
     #[test]
     fn identity_round_trips_and_damage_is_reported() {
@@ -140,7 +140,7 @@ mod tests {
         assert_eq!(NodeIdentity::load(dir.path()).unwrap(), Some(identity), "a large cluster fits");
         fs::write(dir.path().join(FILE), b"{\"cluster_id\": \"01").unwrap();
         let error = NodeIdentity::load(dir.path()).unwrap_err();
-        assert!(matches!(error, IdentityError::Damaged { .. }));
+        assert_matches!(error, IdentityError::Damaged { .. });
         assert!(error.to_string().contains("identity.json is damaged"), "{error}");
     }
 }

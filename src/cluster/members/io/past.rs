@@ -57,7 +57,7 @@ impl Past {
             return Ok(());
         }
         let token = config.token_file.as_ref().and_then(|path| files::join_token(path).ok());
-        let id = token.map(|token| token.id().to_string()).unwrap_or_default();
+        let id = token.map_or_default(|token| token.id().to_string());
         durable::write(&config.data_dir.join(LEFT_FILE), id.as_bytes())
     }
 

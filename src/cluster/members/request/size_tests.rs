@@ -12,6 +12,7 @@ use lvs_model::{
 };
 use lvs_transport::node_key::{NodeKey, Signature};
 use proptest::prelude::*;
+use std::assert_matches;
 
 fn signed() -> SignedJoin {
     let key = NodeKey::generate();
@@ -73,7 +74,7 @@ fn largest_request_and_response_fit() {
 #[test]
 fn oversized_request_is_rejected() {
     let long = SignedJoin { request: vec![0; 3 << 10], ..signed() };
-    assert!(matches!(long.clone().verify(), Err(JoinRefusal::Unreadable(_))));
+    assert_matches!(long.clone().verify(), Err(JoinRefusal::Unreadable(_)));
 }
 
 proptest! {

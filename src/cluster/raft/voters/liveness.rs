@@ -15,7 +15,7 @@ const PROBATION: Duration = DEAD_AFTER;
 /// Caps the probation at about half an hour.
 const MAX_DOUBLINGS: u32 = 5;
 /// Earlier failures are forgotten after this much uptime.
-const RESET_AFTER: Duration = Duration::from_secs(3 * 3600);
+const RESET_AFTER: Duration = Duration::from_hours(3);
 
 /// The members' liveness, as observed by this node.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

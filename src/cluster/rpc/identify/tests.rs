@@ -12,7 +12,7 @@ use lvs_transport::{
     authority::{Authority, NodeSubject, request},
     node_key::NodeKey,
 };
-use std::time::Duration;
+use std::{assert_matches, time::Duration};
 
 fn roles(roles: &[Role]) -> Roles {
     Roles::new(roles.iter().copied()).unwrap()
@@ -63,18 +63,18 @@ fn status(
 fn member_needs_matching_name_id_and_key() {
     let state = cluster();
     let d1 = certificate("d1", 1, &[Role::Director]);
-    assert!(matches!(status(&state, &d1, 1), Ok(PeerStatus::Member { director: true, .. })));
-    assert!(matches!(status(&state, &d1, 2), Err(HelloRefusal::IdentityMismatch { .. })));
+    assert_matches!(status(&state, &d1, 1), Ok(PeerStatus::Member { director: true, .. }));
+    assert_matches!(status(&state, &d1, 2), Err(HelloRefusal::IdentityMismatch { .. }));
     let stolen_name = Certificate { key: Some(PublicKey([9; 32])), ..d1.clone() };
-    assert!(matches!(status(&state, &stolen_name, 1), Err(HelloRefusal::IdentityMismatch { .. })));
+    assert_matches!(status(&state, &stolen_name, 1), Err(HelloRefusal::IdentityMismatch { .. }));
     let other = Certificate { cluster_id: Some("other".to_owned()), ..d1.clone() };
-    assert!(matches!(status(&state, &other, 1), Err(HelloRefusal::WrongCluster { .. })));
+    assert_matches!(status(&state, &other, 1), Err(HelloRefusal::WrongCluster { .. }));
     let person =
         CertificateSubject::Identity { name: name("d1"), access: lvs_model::Access::Admin };
-    assert!(matches!(
+    assert_matches!(
         status(&state, &Certificate { subject: person, ..d1.clone() }, 1),
         Err(HelloRefusal::IdentityMismatch { .. })
-    ));
+    );
     let numberless =
         CertificateSubject::Node { name: name("d1"), roles: roles(&[Role::Director]), id: None };
     assert!(
@@ -87,16 +87,16 @@ fn member_needs_matching_name_id_and_key() {
 fn director_needs_role_in_certificate_and_record() {
     let mut state = cluster();
     let as_real_server = certificate("d1", 1, &[Role::RealServer]);
-    assert!(matches!(
+    assert_matches!(
         status(&state, &as_real_server, 1),
         Ok(PeerStatus::Member { director: false, .. })
-    ));
+    );
     state.nodes.get_mut(&name::<NodeName>("d1")).unwrap().roles = roles(&[Role::RealServer]);
     let as_director = certificate("d1", 1, &[Role::Director]);
-    assert!(matches!(
+    assert_matches!(
         status(&state, &as_director, 1),
         Ok(PeerStatus::Member { director: false, .. })
-    ));
+    );
 }
 
 #[test]
@@ -156,10 +156,10 @@ fn external(node: &str) -> Certificate {
 #[test]
 fn external_certificate_needs_a_members_name() {
     let state = external_ca_cluster();
-    assert!(matches!(
+    assert_matches!(
         status(&state, &external("d1"), 1),
         Ok(PeerStatus::Member { director: true, .. })
-    ));
+    );
     assert_eq!(
         status(&state, &external("d1"), 1_000_000_000),
         Ok(PeerStatus::Later),
@@ -212,7 +212,7 @@ fn issued_certificate_identifies_its_member() {
         roles: &roles(&[Role::Director]),
     };
     let made = ca.sign_node(&request(&key), &subject, Duration::from_secs(1_000_000_000)).unwrap();
-    assert!(matches!(status(&state, &made, 2), Ok(PeerStatus::Member { director: true, .. })));
+    assert_matches!(status(&state, &made, 2), Ok(PeerStatus::Member { director: true, .. }));
 }
 
 #[test]

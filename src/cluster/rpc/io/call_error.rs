@@ -158,7 +158,7 @@ impl fmt::Display for CallError {
 impl Error for CallError {}
 
 fn source_suffix(error: &FrameError) -> String {
-    error.source().map(|source| format!(": {source}")).unwrap_or_default()
+    error.source().map_or_default(|source| format!(": {source}"))
 }
 
 #[cfg(test)]

@@ -46,7 +46,7 @@ const PER_PEER: usize = 4;
 /// shorter than a handshake between busy machines, so no connection would complete otherwise.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Older connections are replaced, so that the peer's renewals and CA removals take effect.
-const MAX_CONNECTION_AGE: Duration = Duration::from_secs(10 * 60);
+const MAX_CONNECTION_AGE: Duration = Duration::from_mins(10);
 
 /// Addresses whose last refusal is remembered. Members choose their addresses.
 const MAX_REFUSALS: usize = 1024;

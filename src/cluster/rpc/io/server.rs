@@ -48,7 +48,7 @@ const MEMBER_IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Older connections are closed, so that a certificate check does not hold forever. Clients
 /// reconnect earlier.
-const MAX_CONNECTION_AGE: Duration = Duration::from_secs(15 * 60);
+const MAX_CONNECTION_AGE: Duration = Duration::from_mins(15);
 /// The sustained interval between TLS handshakes from one address.
 const HANDSHAKE_COST: Duration = Duration::from_millis(10);
 /// Pause after a failed accept, for example when out of file descriptors.

@@ -27,9 +27,8 @@ impl Modules {
             self.modified = modified;
             let loadable = fs::read_to_string(list);
             let builtin = fs::read_to_string(folder.join("modules.builtin"));
-            self.missing = loadable
-                .map(|loadable| absent(&loadable, &builtin.unwrap_or_default()))
-                .unwrap_or_default();
+            self.missing =
+                loadable.map_or_default(|loadable| absent(&loadable, &builtin.unwrap_or_default()));
         }
         &self.missing
     }

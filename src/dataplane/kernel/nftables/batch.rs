@@ -95,7 +95,7 @@ pub fn number(bytes: &[u8], path: &[u16]) -> Option<u32> {
 
 /// Empty if the attribute is missing.
 pub fn text(bytes: &[u8], kind: u16) -> String {
-    find(bytes, &[kind]).map(text_of).unwrap_or_default()
+    find(bytes, &[kind]).map_or_default(text_of)
 }
 
 /// Appends a message with its `NFT_MSG_*` type, `NLM_F_*` flags, sequence number and `struct

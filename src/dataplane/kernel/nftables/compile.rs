@@ -265,7 +265,7 @@ impl Compiler<'_> {
         self.load_key(key);
         let register = with(nfta::LOOKUP_SREG, REGISTER);
         let name = Attributes::default().put_text(nfta::LOOKUP_SET, set);
-        let option = option.map(|(kind, value)| with(kind, value)).unwrap_or_default();
+        let option = option.map_or_default(|(kind, value)| with(kind, value));
         self.emit("lookup", Attributes::concat(&[register, option, name]));
     }
 

@@ -141,14 +141,10 @@ impl Firewall {
             let (_, expression) = expression?;
             self.uses_conntrack |= may_use_conntrack(expression);
             let data = find(expression, &[2]).unwrap_or_default();
-            let extension = || {
-                (
-                    find(data, &[1]).map(text_of).unwrap_or_default(),
-                    find(data, &[3]).unwrap_or_default(),
-                )
-            };
+            let extension =
+                || (find(data, &[1]).map_or_default(text_of), find(data, &[3]).unwrap_or_default());
             let mut loaded = Loaded::Other;
-            match (find(expression, &[1]).map(text_of).unwrap_or_default().as_str(), previous) {
+            match (find(expression, &[1]).map_or_default(text_of).as_str(), previous) {
                 ("ct", _) if number(data, &[2]) == Some(0) => loaded = Loaded::State,
                 ("bitwise", Loaded::State) => {
                     matches_invalid |= native(data, &[4, 1]).is_some_and(|mask| mask & INVALID != 0)

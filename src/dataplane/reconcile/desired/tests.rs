@@ -13,7 +13,7 @@ use lvs_model::{
     state::Verdict,
     verdict::{DynamicWeight, HealthState},
 };
-use std::sync::Arc;
+use std::{assert_matches, sync::Arc};
 
 mod connection_sync;
 mod director;
@@ -440,7 +440,7 @@ fn inhibit_keeps_failed_servers_at_weight_zero() {
     };
     let wanted = decide(&inhibits(|state| drop(state.verdicts.insert(target("r2"), down()))));
     assert_eq!(weights(&wanted), [21, 0, 23]);
-    assert!(matches!(presence(&wanted, "r2"), Presence::Out(OutReason::Down(_))));
+    assert_matches!(presence(&wanted, "r2"), Presence::Out(OutReason::Down(_)));
     assert!(
         reason(&wanted, "r2").starts_with("2 of 3 say down; kept in IPVS with weight 0"),
         "{}",

@@ -76,7 +76,7 @@ impl SharedTap {
                     .extend((opening.is_for(ports) && queue.len() < MAX_QUEUED).then_some(opening));
             }
         }
-        self.queues.get_mut(&id).map(|(_, queue)| std::mem::take(queue)).unwrap_or_default()
+        self.queues.get_mut(&id).map_or_default(|(_, queue)| std::mem::take(queue))
     }
 
     fn set_ports(&mut self, id: u64, ports: SampledPorts) {
@@ -141,7 +141,7 @@ impl Sampler {
 
     /// The handshakes with programs on this machine since the last call, at these addresses.
     pub fn sample_local(&mut self, services: &BTreeSet<SocketAddr>) -> Handshakes {
-        let seen = self.local_tap.as_ref().map(HandshakeTap::take).unwrap_or_default();
+        let seen = self.local_tap.as_ref().map_or_default(HandshakeTap::take);
         if *services != self.local_services {
             self.local_services.clone_from(services);
             self.local_tap.take_if(|_| services.is_empty());

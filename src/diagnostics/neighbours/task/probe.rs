@@ -19,7 +19,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 /// Enough for a full batch under the lowest ARP limit.
-const ARP_PATIENCE: Duration = Duration::from_secs(240);
+const ARP_PATIENCE: Duration = Duration::from_mins(4);
 
 /// Runs until `shutdown`.
 pub async fn run(

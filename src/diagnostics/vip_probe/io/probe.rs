@@ -228,7 +228,7 @@ impl<'a> Probe<'a> {
                     server.address,
                     server.port.unwrap_or(self.endpoint.address.port()),
                 );
-                let source = own.map(|check| check.source.clone()).unwrap_or_default();
+                let source = own.map_or_default(|check| check.source.clone());
                 connect(address, self.endpoint.protocol, &source, self.endpoint.is_handshake_only())
                     .await
             }

@@ -61,7 +61,7 @@ impl Mailer {
             .iter()
             .position(|(id, _)| *id == event.id)
             .and_then(|at| self.partly_sent.remove(at));
-        let mut served = earlier.map(|(_, served)| served).unwrap_or_default();
+        let mut served = earlier.map_or_default(|(_, served)| served);
         let result =
             timeout_at(deadline.until, session.transfer(&mut connection, &mail, &mut served)).await;
         let result = result.unwrap_or_else(|_| {
@@ -170,7 +170,7 @@ impl SmtpSession<'_> {
     fn reason(&self, step: &str, error: &Error) -> String {
         let cause =
             std::error::Error::source(error).map_or_else(|| error.to_string(), ToString::to_string);
-        let code = error.status().map(|code| format!("{code} ")).unwrap_or_default();
+        let code = error.status().map_or_default(|code| format!("{code} "));
         format!("{step}: {code}{}", self.secrets.quote(&cause))
     }
 }

@@ -7,7 +7,7 @@ use lvs_base::{
 use std::{path::Path, process::Command, thread, time::Duration};
 
 /// The real time after which a test counts as hung.
-pub const HUNG: Duration = Duration::from_secs(300);
+pub const HUNG: Duration = Duration::from_mins(5);
 
 /// Polls in real time, so it also works while the runtime's clock is stopped.
 pub async fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {

@@ -231,8 +231,7 @@ impl<'a> ProbeConnection<'a> {
 
     /// Reads more data. `wanted` is the current step's pattern, for error messages.
     async fn receive(&mut self, wanted: Option<&str>) -> Result<(), ProbeError> {
-        let wanted =
-            wanted.map(|wanted| format!(" while waiting for {wanted:?}")).unwrap_or_default();
+        let wanted = wanted.map_or_default(|wanted| format!(" while waiting for {wanted:?}"));
         if self.received.len() >= MAX_RESPONSE_BYTES {
             return Err(ProbeError::failed(format!(
                 "response exceeds {MAX_RESPONSE_BYTES} bytes{wanted}"

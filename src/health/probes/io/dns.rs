@@ -151,7 +151,7 @@ fn records(
 fn normalize(record: &str) -> String {
     record
         .split_whitespace()
-        .map(|word| word.strip_suffix('.').unwrap_or(word).to_ascii_lowercase())
+        .map(|word| word.trim_suffix('.').to_ascii_lowercase())
         .collect::<Vec<_>>()
         .join(" ")
 }

@@ -89,7 +89,7 @@ impl<'a> Postgresql<'a> {
                 ))
             }
             (10, Some(_)) if data.split(|byte| *byte == 0).any(|offered| offered == SCRAM) => {
-                let first = self.scram.as_ref().map(Scram::first).unwrap_or_default();
+                let first = self.scram.as_ref().map_or_default(Scram::first);
                 Action::Send(framed(
                     PASSWORD,
                     &[SCRAM, &[0], &length(first.len()), first.as_bytes()],
@@ -210,6 +210,7 @@ mod tests {
     use super::*;
     use crate::probes::protocols::tests::params;
     use lvs_model::check::protocol::AppProtocol;
+    use std::assert_matches;
 
     #[test]
     fn without_login_it_matches_pg_isready() {
@@ -263,9 +264,7 @@ mod tests {
                 Action::Send(first)
             );
             let challenge = auth_request(11, format!("r={nonce}x,s=W22Z,i=1").as_bytes());
-            assert!(
-                matches!(postgresql.on_message(&challenge), Action::Send(proof) if proof.starts_with(b"p\0\0\0"))
-            );
+            assert_matches!(postgresql.on_message(&challenge), Action::Send(proof) if proof.starts_with(b"p\0\0\0"));
             assert_eq!(
                 postgresql.on_message(&challenge),
                 Action::Unable(INVALID_CHALLENGE),

@@ -134,7 +134,7 @@ impl ScriptRunner {
         };
         Ok(Self {
             unprivileged: connect(unprivileged)?,
-            root: Arc::new(connect(root)?.map(OnceLock::from).unwrap_or_default()),
+            root: Arc::new(connect(root)?.map_or_default(OnceLock::from)),
             spare_root,
             checks: watch::Sender::new(checks.clone()),
         })
@@ -489,6 +489,7 @@ mod tests {
     use super::*;
     use lvs_base::io::{runner_channel, test_clock};
     use lvs_model::{Environment, RunAs};
+    use std::assert_matches;
     use tokio::task::JoinHandle;
 
     fn runner() -> (ScriptRunner, SeqpacketSocket) {
@@ -571,9 +572,7 @@ mod tests {
             unable("the script runner is not responding: restart the agent")
         );
         let Some(line) = &scripts.unprivileged else { panic!("the client is connected") };
-        assert!(
-            matches!(&*line.waiting.lock().unwrap(), PendingReports::For { reports, .. } if reports.is_empty())
-        );
+        assert_matches!(&*line.waiting.lock().unwrap(), PendingReports::For { reports, .. } if reports.is_empty());
     }
 
     #[tokio::test]

@@ -79,6 +79,7 @@ impl SeqpacketSocket {
 mod tests {
     use super::*;
     use lvs_base::io::runner_channel::{is_packet_socket, pair};
+    use std::assert_matches;
 
     #[tokio::test]
     async fn values_arrive_whole_and_close_is_detected() {
@@ -90,13 +91,13 @@ mod tests {
         one.send(&"b".repeat(300), 400).await.unwrap();
         one.send(&"c".to_owned(), 100).await.unwrap();
         assert_eq!(other.receive::<String>(100).await.unwrap().as_deref(), Some("a"));
-        assert!(matches!(other.receive::<String>(100).await, Err(PacketError::Codec(_))));
+        assert_matches!(other.receive::<String>(100).await, Err(PacketError::Codec(_)));
         assert_eq!(other.receive::<String>(100).await.unwrap().as_deref(), Some("c"));
-        assert!(matches!(one.send(&"d".repeat(300), 100).await, Err(PacketError::Codec(_))));
+        assert_matches!(one.send(&"d".repeat(300), 100).await, Err(PacketError::Codec(_)));
         other.send(&7_u32, 100).await.unwrap();
         drop(other);
         assert_eq!(one.receive::<u32>(100).await.unwrap(), Some(7));
         assert_eq!(one.receive::<u32>(100).await.unwrap(), None);
-        assert!(matches!(one.send(&7_u32, 100).await, Err(PacketError::Socket(_))));
+        assert_matches!(one.send(&7_u32, 100).await, Err(PacketError::Socket(_)));
     }
 }

@@ -261,6 +261,7 @@ mod tests {
     use super::*;
     use crate::script_runner::messages::SCRIPTS_DISABLED;
     use lvs_base::io::{test_address::free_addr, test_clock};
+    use std::assert_matches;
 
     fn track(kind: TrackKind) -> Track {
         let second = Duration::from_secs(1);
@@ -382,7 +383,7 @@ mod tests {
         assert_eq!(poll(kind.clone()).await, TrackResult::Passed);
         // A child of another test may inherit the socket for a moment, so closing is not enough.
         rustix::net::shutdown(&listener, rustix::net::Shutdown::Both).unwrap();
-        assert!(matches!(poll(kind).await, TrackResult::Failed(why) if why.contains("refused")));
+        assert_matches!(poll(kind).await, TrackResult::Failed(why) if why.contains("refused"));
     }
 
     #[tokio::test(start_paused = true)]
@@ -399,8 +400,8 @@ mod tests {
         let unweighted = track(TrackKind::Interface("eth0".to_owned()));
         let weighted = Track { weight: Some(-50), ..unweighted.clone() };
         let not_found = || (ScriptEnd::Exited(127), String::new());
-        assert!(matches!(evaluate(not_found(), &unweighted), TrackResult::CannotRun(_)));
-        assert!(matches!(evaluate(not_found(), &weighted), TrackResult::Failed(_)));
+        assert_matches!(evaluate(not_found(), &unweighted), TrackResult::CannotRun(_));
+        assert_matches!(evaluate(not_found(), &weighted), TrackResult::Failed(_));
     }
 
     #[test]

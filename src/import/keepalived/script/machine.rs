@@ -74,7 +74,7 @@ impl<'a> ScriptHost<'a> {
     }
 
     fn local(self, path: &Path) -> PathBuf {
-        self.copy.unwrap_or(Path::new("/")).join(path.strip_prefix("/").unwrap_or(path))
+        self.copy.unwrap_or(Path::new("/")).join(path.trim_prefix("/"))
     }
 }
 

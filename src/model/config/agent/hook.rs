@@ -12,9 +12,9 @@ use crate::{
 };
 use std::{ops::RangeInclusive, time::Duration};
 
-const TIMEOUTS: RangeInclusive<Duration> = Duration::from_millis(100)..=Duration::from_secs(3600);
+const TIMEOUTS: RangeInclusive<Duration> = Duration::from_millis(100)..=Duration::from_hours(1);
 /// keepalived has no limit. This one only keeps a hung command from blocking later ones forever.
-const HOOK_TIMEOUT: Duration = Duration::from_secs(300);
+const HOOK_TIMEOUT: Duration = Duration::from_mins(5);
 /// systemd's `DefaultTimeoutStartSec`.
 const UNIT_TIMEOUT: Duration = Duration::from_secs(90);
 const MAX_RESOURCES: usize = 64;
@@ -153,6 +153,7 @@ mod tests {
     use crate::{
         HookSubject, RunAs, SHARED_DISK, ScriptUser, TrackKind, Trigger, config::AgentConfig,
     };
+    use std::assert_matches;
 
     fn read(lines: &str) -> Result<AgentConfig, Vec<String>> {
         let text = format!("roles = [\"director\"]\naddress = \"10.0.0.11\"\n{lines}");
@@ -197,7 +198,7 @@ mod tests {
             config.hooks[0].commands[&Trigger::Master].user,
             RunAs::User(ScriptUser::Id(997))
         );
-        assert!(matches!(config.hooks[1].subject, HookSubject::Server(..)));
+        assert_matches!(config.hooks[1].subject, HookSubject::Server(..));
     }
 
     #[test]

@@ -113,7 +113,7 @@ fn user_name(text: &str) -> Decoded<String> {
 }
 
 fn host_name(text: &str) -> Decoded<String> {
-    let name = text.strip_suffix('.').unwrap_or(text);
+    let name = text.trim_suffix('.');
     let is_label = |label: &str| {
         !label.is_empty() && label.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c))
     };

@@ -129,7 +129,7 @@ fn moves(mut table: TableReader<'_>, problems: &mut ProblemCollector<'_>) -> Opt
     };
     let vips = table.list("vips", parsed::<VipName>, problems);
     table.finish(problems);
-    let vips = vips.map(|vips| vips.items.into_iter().map(inner).collect()).unwrap_or_default();
+    let vips = vips.map_or_default(|vips| vips.items.into_iter().map(inner).collect());
     Some(MoveTarget { receiver: receiver?, vips })
 }
 
@@ -169,7 +169,7 @@ fn events(
         table.with_default("timeout", text(value::duration(TIMEOUTS)), default_timeout, problems);
     let every_node = table.with_default("every_node", boolean, false, problems);
     table.finish(problems);
-    let kinds = kinds.map(|kinds| kinds.items.into_iter().map(inner).collect()).unwrap_or_default();
+    let kinds = kinds.map_or_default(|kinds| kinds.items.into_iter().map(inner).collect());
     Some(NotifyTarget {
         number,
         receiver: receiver?,

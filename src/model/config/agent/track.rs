@@ -21,8 +21,8 @@ use std::{collections::BTreeSet, net::IpAddr, ops::RangeInclusive, path::PathBuf
 
 /// Maximum tracks per node. Each may occupy a script process or a thread.
 const MAX_TRACKS: usize = 32;
-const INTERVALS: RangeInclusive<Duration> = Duration::from_millis(100)..=Duration::from_secs(3600);
-const TIMEOUTS: RangeInclusive<Duration> = Duration::from_millis(10)..=Duration::from_secs(3600);
+const INTERVALS: RangeInclusive<Duration> = Duration::from_millis(100)..=Duration::from_hours(1);
+const TIMEOUTS: RangeInclusive<Duration> = Duration::from_millis(10)..=Duration::from_hours(1);
 const COUNTS: RangeInclusive<i64> = 1..=255;
 const MAX_PING_ADDRESSES: usize = 16;
 const WEIGHTS: RangeInclusive<i64> = -999..=999;
@@ -147,7 +147,7 @@ fn one(
         weight,
         reverse: reverse?,
         selects_role: selects_role?,
-        vips: vips.map(|vips| vips.items.into_iter().map(inner).collect()).unwrap_or_default(),
+        vips: vips.map_or_default(|vips| vips.items.into_iter().map(inner).collect()),
     })
 }
 
@@ -207,7 +207,7 @@ impl KindKeys {
         let has_user = !is_process && (table.has("command") || table.has("user"));
         Self {
             script: table.optional("script", parsed::<ScriptName>, problems),
-            args: args.map(|args| args.items.into_iter().map(inner).collect()).unwrap_or_default(),
+            args: args.map_or_default(|args| args.items.into_iter().map(inner).collect()),
             path: table.optional("path", text(absolute_path), problems),
             expects: table.optional("expects", text(expectation), problems),
             interface: table.optional("interface", text(value::interface), problems),

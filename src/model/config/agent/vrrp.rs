@@ -8,7 +8,7 @@ use crate::config::{
 use lvs_base::clock::BootInstant;
 use std::{ops::RangeInclusive, time::Duration};
 
-const DELAYS: RangeInclusive<Duration> = Duration::ZERO..=Duration::from_secs(3600);
+const DELAYS: RangeInclusive<Duration> = Duration::ZERO..=Duration::from_hours(1);
 
 /// keepalived's `vrrp_startup_delay` and `vrrp_delay_after_boot`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -30,7 +30,7 @@ pub(super) fn read(table: &mut TableReader<'_>, problems: &mut ProblemCollector<
     };
     let [after_start, after_boot] = ["startup_delay", "delay_after_boot"].map(|key| {
         let delay = table.optional(key, text(value::duration(DELAYS)), problems);
-        delay.map(|delay| delay.value).unwrap_or_default()
+        delay.map_or_default(|delay| delay.value)
     });
     table.finish(problems);
     VrrpDelays { after_start, after_boot }

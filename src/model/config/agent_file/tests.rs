@@ -6,7 +6,7 @@ use crate::{
     Role,
     config::{LoadError, agent, io::parse_agent},
 };
-use std::path::Path;
+use std::{assert_matches, path::Path};
 
 fn file() -> AgentFile {
     AgentFile {
@@ -94,7 +94,7 @@ fn uncommented() -> String {
 fn unedited_template_is_rejected_with_a_hint() {
     assert_eq!(FileOrigin::detect(TEMPLATE), FileOrigin::SetsNothing);
     let refused = parse_agent(Path::new(agent::DEFAULT_FILE), TEMPLATE).unwrap_err();
-    assert!(matches!(refused, LoadError::Unconfigured { .. }));
+    assert_matches!(refused, LoadError::Unconfigured { .. });
     assert_eq!(
         refused.to_string(),
         "/etc/lvs-agent/agent.toml is not configured yet: run `lvs-agent configure --roles \

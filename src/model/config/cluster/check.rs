@@ -34,8 +34,8 @@ const DEFAULT_INTERVAL: Duration = Duration::from_secs(1);
 /// Default `fall` and `rise`.
 const DEFAULT_COUNT: u8 = 2;
 
-const INTERVALS: RangeInclusive<Duration> = Duration::from_millis(100)..=Duration::from_secs(3600);
-const TIMEOUTS: RangeInclusive<Duration> = Duration::from_millis(10)..=Duration::from_secs(3600);
+const INTERVALS: RangeInclusive<Duration> = Duration::from_millis(100)..=Duration::from_hours(1);
+const TIMEOUTS: RangeInclusive<Duration> = Duration::from_millis(10)..=Duration::from_hours(1);
 const COUNTS: RangeInclusive<i64> = 1..=255;
 /// Each observer probes less often as their number grows.
 const WITNESSES: RangeInclusive<i64> = 0..=20;

@@ -19,8 +19,7 @@ use std::{
 use toml::de::DeValue;
 
 /// The range in ipvsadm(8).
-const SECONDS: RangeInclusive<Duration> =
-    Duration::from_secs(1)..=Duration::from_secs(31 * 24 * 3600);
+const SECONDS: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_hours(31 * 24);
 const MAX_VALUE_BYTES: usize = 256;
 
 pub(super) fn read(
@@ -34,8 +33,7 @@ pub(super) fn read(
         .map(|table| connection_sync::read(table, problems));
     table.finish_with_hints(&MISPLACED_TABLE_HINTS, problems);
     let nodes = nodes
-        .map(|table| table.each_table(value::node_name, "[ipvs.node.NAME]", problems))
-        .unwrap_or_default();
+        .map_or_default(|table| table.each_table(value::node_name, "[ipvs.node.NAME]", problems));
     let of_node = |(name, mut table): (NodeName, TableReader<'_>)| {
         let values = values(&mut table, "[ipvs.node.NAME.sysctl]", problems);
         table.finish(problems);

@@ -15,7 +15,7 @@ use std::{
 };
 
 /// The minimum leaves time for a reboot.
-const RANGE: RangeInclusive<Duration> = Duration::from_secs(60)..=Duration::from_secs(30 * 86_400);
+const RANGE: RangeInclusive<Duration> = Duration::from_secs(60)..=Duration::from_hours(30 * 24);
 
 pub(super) fn read(
     mut table: TableReader<'_>,

@@ -50,7 +50,7 @@ impl Outline {
         let mut outlines: Vec<Self> = Vec::new();
         let mut tallies = ItemCounter::all(problems);
         for (_, range) in documents {
-            let rest = outlines.last().map(|last| Part::beside(&last.rest)).unwrap_or_default();
+            let rest = outlines.last().map_or_default(|last| Part::beside(&last.rest));
             let mut outline = Self { rest, ..Self::default() };
             let start = range.start;
             for section in sections(&text[range]).map(|section| section.shifted(start)) {

@@ -16,10 +16,9 @@ use std::{
 };
 
 /// The default in ipvsadm(8).
-const DEFAULT_TIMEOUT: Duration = Duration::from_secs(300);
+const DEFAULT_TIMEOUT: Duration = Duration::from_mins(5);
 /// The range in ipvsadm(8).
-const TIMEOUTS: RangeInclusive<Duration> =
-    Duration::from_secs(1)..=Duration::from_secs(31 * 24 * 3600);
+const TIMEOUTS: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_hours(31 * 24);
 
 pub(super) fn read(
     mut table: TableReader<'_>,

@@ -18,8 +18,8 @@ use std::{
 };
 use toml::de::DeValue;
 
-const SLOW_STARTS: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(3600);
-const GRACES: RangeInclusive<Duration> = Duration::ZERO..=Duration::from_secs(3600);
+const SLOW_STARTS: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_hours(1);
+const GRACES: RangeInclusive<Duration> = Duration::ZERO..=Duration::from_hours(1);
 
 /// Returns `None` if any key is invalid. `is_checked` is true if any server of the service has a
 /// check.

@@ -19,7 +19,7 @@ use std::{
 const DEFAULT_PREEMPT_DELAY: Duration = Duration::from_secs(60);
 /// A director needs 5 s after starting to establish its fitness.
 const MIN_DELAY: Duration = Duration::from_secs(5);
-const MAX_DELAY: Duration = Duration::from_secs(86_400);
+const MAX_DELAY: Duration = Duration::from_hours(24);
 /// Keys that `[vip.vrrp]` has its own equivalents for.
 const LEASE_ONLY_KEYS: [&str; 3] = ["prefer", "preempt", "preempt_delay"];
 

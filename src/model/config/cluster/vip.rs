@@ -69,7 +69,7 @@ pub(super) fn read(mut table: TableReader<'_>, problems: &mut ProblemCollector<'
     }
     let preference = preference::read(&mut table, vrrp.is_some(), problems);
     let GroupAddressList { all, mut elsewhere, address_options } =
-        expand(addresses.map(|list| list.items).unwrap_or_default(), problems);
+        expand(addresses.map_or_default(|list| list.items), problems);
     for address in all.iter().filter(|address| vrrp.is_none() && is_link_scoped(&address.value)) {
         let message = "is link-local, which needs [vip.vrrp]: add it, or use a routable address";
         problems.add(address.at, format!("{} {message}", address.value));
@@ -143,7 +143,7 @@ fn announced(
     if let Some(empty) = list.as_ref().filter(|list| list.is_empty) {
         problems.add(empty.at, format!("`addresses`: mode = \"{mode}\" needs at least one"));
     }
-    let ranges = list.map(|list| list.items).unwrap_or_default();
+    let ranges = list.map_or_default(|list| list.items);
     ranges.iter().for_each(|range| value::spend_range(range.at, &range.value, problems));
     // Ignored, so that changing a group's mode is a change of one line.
     table.optional("interface", text(value::interface), problems);
@@ -163,7 +163,7 @@ fn announced(
         address_options: BTreeMap::new(),
         elsewhere: BTreeMap::new(),
         interface: Some(String::new()),
-        on_quorum_loss: on_quorum_loss.map(|policy| policy.value).unwrap_or_default(),
+        on_quorum_loss: on_quorum_loss.map_or_default(|policy| policy.value),
         preference,
         vrrp: None,
         routing: DraftRouting::default(),
@@ -186,7 +186,7 @@ fn external(
     }
     let list = table.required_list("addresses", text(value::host_addresses), problems);
     let is_addressless = list.as_ref().is_some_and(|list| list.is_empty);
-    let ranges = list.map(|list| list.items).unwrap_or_default();
+    let ranges = list.map_or_default(|list| list.items);
     ranges.iter().for_each(|range| value::spend_range(range.at, &range.value, problems));
     // Ignored, as for a BGP group.
     table.optional("interface", text(value::interface), problems);
@@ -305,7 +305,7 @@ fn on_quorum_loss(text: &str) -> Decoded<OnQuorumLoss> {
 pub(super) fn write(out: &mut String, vip: &VipGroup) -> fmt::Result {
     let place = |address: &IpAddr| {
         let options = vip.address_options.get(address).cloned().unwrap_or_default();
-        let on = vip.elsewhere.get(address).map(|on| format!(" dev {on}")).unwrap_or_default();
+        let on = vip.elsewhere.get(address).map_or_default(|on| format!(" dev {on}"));
         quoted(&format!("{address}{options}{on}"))
     };
     let addresses: Vec<String> = vip.addresses.iter().map(place).collect();

@@ -36,9 +36,8 @@ pub(super) fn read(mut table: TableReader<'_>, problems: &mut ProblemCollector<'
     let parse_interval = |text: &str| interval(text, protocol.as_ref());
     let interval = table.with_default("interval", text(parse_interval), DEFAULT_INTERVAL, problems);
     let priorities = table.table("priorities", "[vip.vrrp.priorities]", problems);
-    let priorities = priorities
-        .map(|table| table.each(value::node_name, integer(1..=255), problems))
-        .unwrap_or_default();
+    let priorities =
+        priorities.map_or_default(|table| table.each(value::node_name, integer(1..=255), problems));
     let (preempt, preempts) = by_director(&mut table, "preempt", boolean, true, problems);
     let (preempt_delay, mut preempt_delays) =
         by_director(&mut table, "preempt_delay", text(preempt_delay), Duration::ZERO, problems);
@@ -135,9 +134,9 @@ fn protocol(
             );
             None
         }
-        (_, None, checksum) => Some(VrrpProtocol::V3 {
-            checksum: checksum.map(|checksum| checksum.value).unwrap_or_default(),
-        }),
+        (_, None, checksum) => {
+            Some(VrrpProtocol::V3 { checksum: checksum.map_or_default(|checksum| checksum.value) })
+        }
     }
 }
 

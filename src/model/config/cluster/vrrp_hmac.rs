@@ -29,7 +29,7 @@ pub(super) fn read(
     let at = table.at;
     let before = problems.count();
     let keys = table.table("keys", "[vip.vrrp.auth_hmac.keys]", problems);
-    let keys = keys.map(|table| table.each(id, text(key), problems)).unwrap_or_default();
+    let keys = keys.map_or_default(|table| table.each(id, text(key), problems));
     if keys.is_empty() && problems.count() == before {
         problems.add(
             at,

@@ -56,7 +56,7 @@ fn property(meanings: &[&Key]) -> Value {
 
 /// Includes the default, because editors show only the description.
 fn description(key: &Key) -> String {
-    let group = key.group.map(|group| format!("{group}: ")).unwrap_or_default();
+    let group = key.group.map_or_default(|group| format!("{group}: "));
     let default = key.default_text().map(|text| match text.strip_prefix("required") {
         Some(when) => format!(" Required{when}."),
         None => format!(" Default: {text}."),

@@ -97,7 +97,7 @@ fn agent_openings() -> Openings {
 /// The parser's messages about `line`, when it follows `opening`.
 fn messages(parse: Parse, opening: &str, line: &str) -> Vec<String> {
     let text = format!("{opening}\n{line}");
-    let problems = parse(&text).err().map(|problems| problems.list).unwrap_or_default();
+    let problems = parse(&text).err().map_or_default(|problems| problems.list);
     let is_last = |problem: &FileProblem| problem.line == text.lines().count();
     problems.into_iter().filter(is_last).map(|problem| problem.message).collect()
 }

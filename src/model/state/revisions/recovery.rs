@@ -141,7 +141,7 @@ mod tests {
             fixture::{cluster, name, revise, server_of, web},
         },
     };
-    use std::time::Duration;
+    use std::{assert_matches, time::Duration};
 
     fn weighing(weight: u16) -> RuleSet {
         let mut rules = web();
@@ -177,7 +177,7 @@ mod tests {
         let numbers: Vec<u64> = state.rules_back().map(|(number, _)| number).collect();
         assert_eq!((numbers, state.next_revision()), (vec![501, 500, 2, 1], 502));
         assert_eq!(state.rules_at(500).unwrap(), state.rules_at(2).unwrap());
-        assert!(matches!(state.rules_at(3), Err(RevisionError::Skipped(3))));
+        assert_matches!(state.rules_at(3), Err(RevisionError::Skipped(3)));
         assert!(state.has_revision(2) && !state.has_revision(3));
         let bytes = packed::pack_at(&state, state.level, usize::MAX).unwrap();
         assert_eq!(packed::unpack::<ClusterState>(&bytes, usize::MAX).unwrap(), state);

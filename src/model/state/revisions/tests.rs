@@ -10,7 +10,7 @@ use crate::{
     },
 };
 use proptest::prelude::*;
-use std::net::Ipv4Addr;
+use std::{assert_matches, net::Ipv4Addr};
 
 fn state() -> ClusterState {
     ClusterState { level: HISTORY_LEVEL, ..cluster() }
@@ -69,8 +69,8 @@ fn oldest_revisions_are_dropped() {
     (2..=120).for_each(|weight| change(&mut state, &weighted(weight)));
     assert_eq!(state.revisions.iter().count(), MAX_REVISIONS);
     assert_eq!(state.rules_at(20).unwrap(), weighted(20));
-    assert!(matches!(state.rules_at(19), Err(RevisionError::Forgotten { oldest: 20, .. })));
-    assert!(matches!(state.rules_at(121), Err(RevisionError::Future { newest: 120, .. })));
+    assert_matches!(state.rules_at(19), Err(RevisionError::Forgotten { oldest: 20, .. }));
+    assert_matches!(state.rules_at(121), Err(RevisionError::Future { newest: 120, .. }));
 }
 
 #[test]

@@ -8,6 +8,7 @@ use crate::{
         fixture::{cluster, founding, joining, name},
     },
 };
+use std::assert_matches;
 
 const OLD: Fingerprint = Fingerprint([1; 32]);
 const NEW: Fingerprint = Fingerprint([2; 32]);
@@ -76,10 +77,10 @@ fn expired_or_wrong_role_token_is_refused_unused() {
 fn refused_join_does_not_use_the_token() {
     let mut state = cluster();
     state.apply(&Command::Security(token_created(1, token(1, 100)))).unwrap();
-    assert!(matches!(
+    assert_matches!(
         state.apply(&with_token(joining("x", 21, Role::RealServer), 99)),
         Err(CommandRefusal::AddressTaken { .. })
-    ));
+    );
     assert_eq!(state.security.tokens[&TokenId([1; 8])].uses_left, 1);
 }
 

@@ -8,7 +8,7 @@ use crate::{
         fixture::{cluster, name, server_of, web},
     },
 };
-use std::time::Duration;
+use std::{assert_matches, time::Duration};
 
 /// Splits `ann@d2`. The default director is d1.
 fn caller(text: &str) -> (&str, NodeName) {
@@ -138,7 +138,7 @@ fn each_state_allows_its_requests() {
 fn revision_that_a_recovery_discarded_is_undone() {
     let state = history("ann apply, recover, bob apply");
     assert_eq!(state.standing(2), RevisionStanding::Settled);
-    assert!(matches!(state.standing(3), RevisionStanding::Undone { by } if by.number == 500));
+    assert_matches!(state.standing(3), RevisionStanding::Undone { by } if by.number == 500);
 }
 
 #[test]

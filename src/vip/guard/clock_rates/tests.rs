@@ -1,6 +1,7 @@
 //! Seeded simulation of clocks with different rates on a network with jitter.
 
 use super::*;
+use std::assert_matches;
 
 const ME: NodeId = NodeId(1);
 /// Renewal interval of the `lan` profile.
@@ -213,7 +214,7 @@ fn clock_jump_is_not_a_rate_error() {
 fn rebooted_peer_is_compared_afresh() {
     let mut world = World::new(7, 1_000_000, &[1_000_000, 1_030_000]);
     world.run(15);
-    assert!(matches!(world.rate(1), Rate::Fast { .. }));
+    assert_matches!(world.rate(1), Rate::Fast { .. });
     let now = world.now;
     world.others[1] = Other {
         clock: Clock { real: now, local: SECOND, rate: 1_000_000 },
@@ -231,7 +232,7 @@ fn rebooted_peer_is_compared_afresh() {
 fn silent_peer_expires_and_is_compared_afresh() {
     let mut world = World::new(8, 1_000_000, &[1_050_000, 1_050_000, 1_050_000]);
     world.run(15);
-    assert!(matches!(world.rates.own(), OwnClock::Slow { .. }));
+    assert_matches!(world.rates.own(), OwnClock::Slow { .. });
     world.others[1].silent = true;
     world.others[2].silent = true;
     world.run(18);

@@ -203,7 +203,7 @@ fn run(
             fence.remove();
             let _ = end.send(());
         }
-        let handed_over = ops.map(|ops| ops.apply(&mut fence)).unwrap_or_default();
+        let handed_over = ops.map_or_default(|ops| ops.apply(&mut fence));
         if fence.failure() != last_error.as_deref() {
             last_error = fence.failure().map(str::to_owned);
             completions.send(Completion::Fence(last_error.clone()));

@@ -22,7 +22,7 @@ impl HeartbeatThread {
         let stats: Vec<String> = fs::read_dir(format!("/proc/{pid}/task"))
             .ok()?
             .filter_map(|thread| fs::read(thread.ok()?.path().join("stat")).ok())
-            .map(|stat| String::from_utf8_lossy(&stat).into_owned())
+            .map(String::from_utf8_lossy_owned)
             .collect();
         Self::parse(&stats)
     }

@@ -97,11 +97,12 @@ pub fn spawn(name: &'static str, run: impl FnOnce() + Send + 'static) -> io::Res
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
 
     #[tokio::test]
     async fn thread_panic_is_reported() {
         let (completions, mut done) = Completions::channel();
         start("test", completions, |_| panic!("on purpose")).unwrap();
-        assert!(matches!(done.recv().await, Some(Completion::Died("test"))));
+        assert_matches!(done.recv().await, Some(Completion::Died("test")));
     }
 }

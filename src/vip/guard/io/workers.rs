@@ -108,6 +108,7 @@ fn start_all(command: &WorkerCommand, runtime: &Handle, receiver: &Receiver<Spaw
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
 
     async fn spawn_first(program: &str) -> (Workers, WorkerActivity) {
         let command = WorkerCommand {
@@ -126,24 +127,22 @@ mod tests {
     #[tokio::test]
     async fn new_worker_can_start_after_exit() {
         let (mut workers, activity) = spawn_first("/bin/true").await;
-        assert!(matches!(activity, WorkerActivity::Spawned(Ok(Some(_)))));
+        assert_matches!(activity, WorkerActivity::Spawned(Ok(Some(_))));
         assert!(workers.running().is_some());
-        assert!(
-            matches!(workers.next().await, WorkerActivity::Exited(Ok(status)) if status.success())
-        );
+        assert_matches!(workers.next().await, WorkerActivity::Exited(Ok(status)) if status.success());
         assert!(workers.running().is_none());
         workers.start(false);
-        assert!(matches!(workers.next().await, WorkerActivity::Spawned(Ok(_))));
+        assert_matches!(workers.next().await, WorkerActivity::Spawned(Ok(_)));
     }
 
     #[tokio::test]
     async fn spawn_failure_is_reported() {
         let (mut workers, activity) = spawn_first("/no/such/program").await;
-        assert!(matches!(
+        assert_matches!(
             activity,
             WorkerActivity::Spawned(Err(error))
                 if error.kind() == io::ErrorKind::NotFound
-        ));
+        );
         assert!(workers.running().is_none());
     }
 }

@@ -1,7 +1,7 @@
 //! Fallback tests with a single director. The fallback simulation runs several together.
 
 use super::*;
-use std::time::Duration;
+use std::{assert_matches, time::Duration};
 
 const ME: NodeId = NodeId(2);
 const BETTER: NodeId = NodeId(1);
@@ -176,9 +176,7 @@ fn deaf_holder_releases_and_stays_out() {
     director.run(5899);
     assert!(director.fallback.until().is_some());
     let why = "nothing is received on the VIP's network";
-    assert!(
-        matches!(director.run(5975)[..], [(_, last)] if last == FallbackEffect::Remove { why })
-    );
+    assert_matches!(director.run(5975)[..], [(_, last)] if last == FallbackEffect::Remove { why });
     assert_eq!(director.step(FallbackEvent::Removed, 5976), to_both(AdvertState::Released));
     assert!(director.run(9000).iter().all(|(_, effect)| *effect == FallbackEffect::Solicit));
 }

@@ -306,7 +306,7 @@ impl Promises {
                 .filter(|address| !promise.addresses.contains_key(address))
                 .collect()
         };
-        let gone = record.promise.as_ref().map(gone).unwrap_or_default();
+        let gone = record.promise.as_ref().map_or_default(gone);
         record.promise = Some(promise);
         for address in gone {
             self.forget_address(address, group);

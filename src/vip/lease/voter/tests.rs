@@ -3,6 +3,7 @@
 use super::*;
 use crate::lease::message::{HolderIncarnation, Round};
 use lvs_model::MembershipId;
+use std::assert_matches;
 
 mod addresses;
 
@@ -356,10 +357,10 @@ fn pre_vote_is_answered_without_promise() {
     assert_eq!(voter.promise(&web()), None);
     assert_eq!(respond(&mut voter, 3, request_message(10, 5, TTL), 401), Ok(10));
     let promise = voter.promise(&web());
-    assert!(matches!(
+    assert_matches!(
         respond(&mut voter, 2, pre_vote_message(11), 402),
         Err(RefusalReason::Held { by: NodeId(3), .. })
-    ));
+    );
     assert_eq!(respond(&mut voter, 3, pre_vote_message(11), 403), Ok(11));
     assert_eq!(voter.promise(&web()), promise, "a pre-vote does not renew either");
 }

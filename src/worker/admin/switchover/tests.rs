@@ -7,6 +7,7 @@ use lvs_model::{
     state::fixture::{self, joined, name},
 };
 use lvs_status::world::World;
+use std::assert_matches;
 
 /// Plans a switchover, and returns each group with its new holder.
 fn planned(
@@ -96,7 +97,7 @@ fn unavailable_or_degraded_target_is_refused() {
     );
     assert_eq!(next(&world), None);
     world.node("d1").holding.insert(name("front"), Holding::Fallback { since_unix_ms: 1 });
-    assert!(matches!(planned(&world, Some("front"), None), Err(AdminError::NoQuorum(_))));
+    assert_matches!(planned(&world, Some("front"), None), Err(AdminError::NoQuorum(_)));
 }
 
 #[test]
@@ -108,9 +109,7 @@ fn vrrp_successor_has_the_highest_priority() {
         .holding
         .insert(name("front"), Holding::Master { since_unix_ms: 1, priority: 150, rivals: 0 });
     set_free(&mut world, "d2", "front");
-    assert!(
-        matches!(planned(&world, Some("front"), None), Err(AdminError::Refused(why)) if why.contains("no other director"))
-    );
+    assert_matches!(planned(&world, Some("front"), None), Err(AdminError::Refused(why)) if why.contains("no other director"));
     world.state.apply(&joined("d3", 13, Role::Director)).unwrap();
     let like = world.view.nodes[&name("d2")].clone();
     world.view.nodes.insert(name("d3"), like);
@@ -154,7 +153,7 @@ fn force_yields_to_a_non_member_vrrp_router() {
         "{why}"
     );
     let evacuated = |force| world.with_input(|input| moves_off(input, &name("d1"), force));
-    assert!(matches!(evacuated(false), Err(AdminError::Refused(_))));
+    assert_matches!(evacuated(false), Err(AdminError::Refused(_)));
     assert_eq!(evacuated(true), Ok(to_non_members));
 }
 

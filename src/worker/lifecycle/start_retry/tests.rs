@@ -5,7 +5,7 @@ use lvs_api::{AdminError, LeaveRequest};
 use lvs_base::{io::test_clock, tasks::Tasks};
 use lvs_transport::frame;
 use lvs_vip::guard::protocol::ToGuard;
-use std::{env, os::unix::net::UnixStream as StdUnixStream, process::Command};
+use std::{assert_matches, env, os::unix::net::UnixStream as StdUnixStream, process::Command};
 use tokio::{net::UnixStream, sync::oneshot};
 
 fn config(node: &str, address: &str) -> AgentConfig {
@@ -220,7 +220,7 @@ async fn withdraw_while_waiting() {
     requests_tx.send(WorkerRequest::Withdraw { reply }).await.unwrap();
     let mut waiting = StartRetry::new(config, reread, stage, stop);
     let talk = async {
-        assert!(matches!(next_message(guard_end).await, ToGuard::NotStarted(Some(_))));
+        assert_matches!(next_message(guard_end).await, ToGuard::NotStarted(Some(_)));
         assert_eq!(next_message(guard_end).await, ToGuard::Withdraw);
         let limit = lvs_vip::guard::protocol::MAX_FRAME_BYTES;
         frame::write_frame(guard_end, &lvs_vip::guard::protocol::ToWorker::Released, limit)

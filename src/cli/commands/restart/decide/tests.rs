@@ -2,6 +2,7 @@
 
 use super::*;
 use lvs_api::status::{MissingVip, sample};
+use std::assert_matches;
 
 /// A healthy cluster as seen by d1, which holds the VIP. d2 could take over.
 fn healthy() -> Status {
@@ -69,13 +70,13 @@ fn only_voter_may_restart_when_alone_or_in_a_pair() {
     status.nodes.truncate(2);
     assert_eq!(restart_safety(&status, SETTLE_TIME), RestartSafety::Safe);
     status.nodes[1].reachable = false;
-    assert!(matches!(restart_safety(&status, SETTLE_TIME), RestartSafety::NotYet(_)));
+    assert_matches!(restart_safety(&status, SETTLE_TIME), RestartSafety::NotYet(_));
     status.vips.clear();
     status.nodes[1].roles = lvs_model::Roles::new([Role::RealServer]).unwrap();
-    assert!(matches!(
+    assert_matches!(
         restart_safety(&status, SETTLE_TIME),
         RestartSafety::Never(reason) if reason.contains("only voter")
-    ));
+    );
     status.nodes.truncate(1);
     assert_eq!(restart_safety(&status, Duration::ZERO), RestartSafety::Safe);
 }
@@ -103,10 +104,10 @@ fn active_director_needs_a_successor() {
     alone.nodes.retain(|node| node.name.as_str() != "d2");
     let voters = ["d1", "r1", "r2"].map(|name| name.parse().unwrap());
     alone.cluster.as_mut().unwrap().voters = voters.to_vec();
-    assert!(matches!(
+    assert_matches!(
         restart_safety(&alone, SETTLE_TIME),
         RestartSafety::Never(reason) if reason.contains("no other director")
-    ));
+    );
 }
 
 #[test]

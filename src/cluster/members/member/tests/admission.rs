@@ -7,6 +7,7 @@ use lvs_model::{
     NodeRecord, PublicKey, TokenId,
     state::{SecurityChange, SecurityRefusal, security::Token},
 };
+use std::assert_matches;
 
 fn refusal(error: JoinError) -> JoinRefusal {
     match error {
@@ -184,7 +185,7 @@ async fn failed_join_reports_the_reason() {
     let unused_addr = address();
     let error = join(&[unused_addr], newcomer.settings(token)).await.unwrap_err();
     assert!(error.to_string().contains(&format!("{unused_addr}: cannot connect")), "{error}");
-    assert!(matches!(join(&[], newcomer.settings(token)).await, Err(JoinError::NoSeed)));
+    assert_matches!(join(&[], newcomer.settings(token)).await, Err(JoinError::NoSeed));
 
     let seeds = [cluster.members[1].addr];
     let wan = JoinSettings { timing: Some(TimingProfile::Wan), ..newcomer.settings(token) };

@@ -15,7 +15,7 @@ use openraft::{
     async_runtime::WatchReceiver,
     raft::{SnapshotResponse, VoteResponse},
 };
-use std::sync::atomic::AtomicUsize;
+use std::{assert_matches, sync::atomic::AtomicUsize};
 
 const LIAR: u64 = 3;
 
@@ -157,7 +157,7 @@ async fn reports_of_a_removal_are_not_believed() {
     for server in &cluster.members[1..] {
         let called =
             director.peers().call_at(Some(server.id()), server.addr, &EMPTY_PARCEL, TIMEOUT).await;
-        assert!(matches!(called, Err(CallError::Refused { .. })));
+        assert_matches!(called, Err(CallError::Refused { .. }));
     }
     assert_eq!(*director.peers().removed().borrow(), None);
     cluster.stop().await;
@@ -172,7 +172,7 @@ async fn connections_and_request_sizes_are_bounded() {
     let server = &cluster.members[2];
     let large = BulkRequest { session: 1, body: vec![0; 1 << 20] };
     let response = call(&server.peers_as(server.id()), addr, &large).await;
-    assert!(matches!(response, Err(CallError::Broken { .. } | CallError::Closed { .. })));
+    assert_matches!(response, Err(CallError::Broken { .. } | CallError::Closed { .. }));
 
     // Unpacking this would fail with another error.
     let bomb: PackedCommand = lvs_model::codec::decode(&[2, 1, 0, 0], 4).unwrap();
@@ -207,7 +207,7 @@ async fn huge_response_is_not_read() {
     };
     cluster.compromise(2, lie).await;
     let called = call(cluster.members[0].node().peers(), cluster.members[2].addr, &Query).await;
-    assert!(matches!(called, Err(CallError::Broken { .. })));
+    assert_matches!(called, Err(CallError::Broken { .. }));
     cluster.stop().await;
 }
 

@@ -12,6 +12,7 @@ use crate::{
 use lvs_model::state::VerdictChange;
 use lvs_transport::{authority, certificate::Certificate, node_key::NodeKey};
 use openraft::raft::VoteRequest;
+use std::assert_matches;
 
 impl Member {
     /// A client that claims to be `id`, with this member's certificate.
@@ -85,7 +86,7 @@ async fn anonymous_client_may_only_join_and_certify() {
         by_token: None,
     };
     let response = call(&peers, addr, &nonsense).await.unwrap();
-    assert!(matches!(response, Err(JoinRefusal::Unreadable(_))));
+    assert_matches!(response, Err(JoinRefusal::Unreadable(_)));
     let csr = authority::request(&NodeKey::generate());
     let response = call(&peers, addr, &CertifyRequest { csr }).await.unwrap();
     assert!(matches!(response, Err(CertifyRefusal::NoMember)), "a non-member gets no certificate");
@@ -110,7 +111,7 @@ async fn repeated_refusals_are_rate_limited_and_a_join_waits_that_out() {
             _ => break,
         }
     }
-    assert!(matches!(responses[0], JoinRefusal::Unreadable(_)));
+    assert_matches!(responses[0], JoinRefusal::Unreadable(_));
     assert!(
         matches!(responses.last(), Some(JoinRefusal::TooOften { wait_s: 1..=3 })),
         "{responses:?}"
@@ -146,13 +147,13 @@ async fn real_server_cannot_impersonate_or_change_cluster() {
     let verdicts = Command::Verdicts(Vec::<VerdictChange>::new());
     for change in [apply(0, 1), verdicts, Command::NodeLeft("n1".parse().unwrap())] {
         let response = call(&peers, addr, &Propose(packed(&change))).await;
-        assert!(matches!(response, Ok(Proposed::Forbidden(_))));
+        assert_matches!(response, Ok(Proposed::Forbidden(_)));
     }
     let issuing = cluster.members[0].node().state().borrow().security.authorities.issuing.unwrap();
-    assert!(matches!(
+    assert_matches!(
         call(&peers, addr, &FetchAuthorityKey(issuing)).await,
         Err(CallError::Failed { .. })
-    ));
+    );
 
     let error = server.node().propose(apply(0, 1), TIMEOUT).await.unwrap_err();
     assert!(error.to_string().contains("run this on a director (n1)"), "{error}");

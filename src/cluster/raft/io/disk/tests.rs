@@ -13,6 +13,7 @@ use openraft::{
 };
 use redb::BackendError;
 use std::{
+    assert_matches,
     io::{Read, Seek, SeekFrom, Write},
     sync::{
         Arc,
@@ -87,7 +88,7 @@ fn missing_foreign_or_locked_log_is_reported() {
     let scratch = Scratch::new();
     let path = scratch.path().join("raft.redb");
     let error = LogDatabase::open(&path, &stamp()).unwrap_err();
-    assert!(matches!(error, StoreError::Missing { .. }));
+    assert_matches!(error, StoreError::Missing { .. });
     let text = error.to_string();
     assert!(
         text.contains("raft.redb is missing") && text.contains("lvs-agent join SEED"),
@@ -95,11 +96,11 @@ fn missing_foreign_or_locked_log_is_reported() {
     );
 
     LogDatabase::create(&path, &stamp()).unwrap();
-    assert!(matches!(LogDatabase::create(&path, &stamp()), Err(StoreError::Exists { .. })));
+    assert_matches!(LogDatabase::create(&path, &stamp()), Err(StoreError::Exists { .. }));
     let foreign = LogDatabase::open(&path, &LogOwner::new("0123456789abcdef", 2)).unwrap_err();
     assert!(foreign.to_string().contains("belongs to node n1 of cluster"), "{foreign}");
     let (_open, _) = LogDatabase::open(&path, &stamp()).unwrap();
-    assert!(matches!(LogDatabase::open(&path, &stamp()), Err(StoreError::InUse { .. })));
+    assert_matches!(LogDatabase::open(&path, &stamp()), Err(StoreError::InUse { .. }));
 }
 
 #[test]
@@ -114,7 +115,7 @@ fn truncated_file_is_rejected() {
         assert!(error.to_string().contains("move"), "{error}");
     }
     fs::write(&path, vec![0; whole.len()]).unwrap();
-    assert!(matches!(LogDatabase::open(&path, &stamp()), Err(StoreError::Damaged { .. })));
+    assert_matches!(LogDatabase::open(&path, &stamp()), Err(StoreError::Damaged { .. }));
 }
 
 #[test]
@@ -184,7 +185,7 @@ fn corrupt_last_commit_is_not_rolled_back() {
     file.seek(SeekFrom::Start(at as u64 + 20)).unwrap();
     file.write_all(&[crashed[at + 20] ^ 1]).unwrap();
     drop(file);
-    assert!(matches!(LogDatabase::open(&path, &stamp()), Err(StoreError::Damaged { .. })));
+    assert_matches!(LogDatabase::open(&path, &stamp()), Err(StoreError::Damaged { .. }));
 }
 
 #[test]
@@ -271,13 +272,13 @@ fn log_opens_on_a_full_disk_and_acknowledges_only_what_is_stored() {
     let disk = open_on(&full, &path);
     disk.write(&[append(entry(40))]).unwrap();
     full.store(true, Ordering::Relaxed);
-    assert!(matches!(disk.write(&many), Err(StoreError::Full { .. })));
+    assert_matches!(disk.write(&many), Err(StoreError::Full { .. }));
     drop(disk);
 
     let disk = open_on(&full, &path);
     assert_eq!(last(&disk), 40);
-    assert!(matches!(disk.write(&many), Err(StoreError::Full { .. })));
-    assert!(matches!(disk.resume(), Err(StoreError::Full { .. })));
+    assert_matches!(disk.write(&many), Err(StoreError::Full { .. }));
+    assert_matches!(disk.resume(), Err(StoreError::Full { .. }));
     full.store(false, Ordering::Relaxed);
     disk.resume().unwrap();
     // As in a crash, nothing more reaches the file.

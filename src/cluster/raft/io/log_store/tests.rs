@@ -21,7 +21,7 @@ use openraft::{
     },
     type_config::TypeConfigExt,
 };
-use std::{collections::BTreeSet, time::Duration};
+use std::{assert_matches, collections::BTreeSet, time::Duration};
 
 fn stamp() -> LogOwner {
     LogOwner::new("0123456789abcdef", 1)
@@ -170,7 +170,7 @@ async fn guard_failure_stops_storage() {
         append(&mut log, [blank_ent::<TypeConfig>(1, 1, 2)]).await.is_err(),
         "later writes fail too"
     );
-    assert!(matches!(log.failure().borrow().as_deref(), Some(StoreError::GuardUnavailable { .. })));
+    assert_matches!(log.failure().borrow().as_deref(), Some(StoreError::GuardUnavailable { .. }));
     let _ = log.close().await;
     let (mut log, _) = open(&scratch, guard).await;
     assert_eq!(log.get_log_state().await.unwrap().last_log_id, Some(id(0)));

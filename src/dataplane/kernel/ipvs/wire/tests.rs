@@ -12,7 +12,7 @@ use crate::kernel::{
 };
 use lvs_model::{ForwardMethod, Protocol, Scheduler, Weight};
 use proptest::prelude::*;
-use std::{collections::BTreeMap, net::IpAddr};
+use std::{assert_matches, collections::BTreeMap, net::IpAddr};
 
 mod kinds;
 
@@ -317,10 +317,7 @@ fn parsing_stops_at_the_first_broken_frame() {
     let seen: Vec<bool> = frames(&two).map(|frame| frame.is_ok()).collect();
     assert_eq!(seen, [true, false]);
     let shorter_than_a_header = [&[8, 0, 0, 0][..], &good[4..]].concat();
-    assert!(matches!(
-        frames(&shorter_than_a_header).next(),
-        Some(Err(DataPlaneError::Malformed(_)))
-    ));
+    assert_matches!(frames(&shorter_than_a_header).next(), Some(Err(DataPlaneError::Malformed(_))));
 }
 
 proptest! {

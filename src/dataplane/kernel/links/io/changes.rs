@@ -200,7 +200,7 @@ fn read(datagram: &[u8], into: &mut Vec<NetworkChange>) -> Result<(), DataPlaneE
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::net::Ipv4Addr;
+    use std::{assert_matches, net::Ipv4Addr};
 
     #[tokio::test]
     async fn lists_loopback_before_its_address() {
@@ -220,13 +220,13 @@ mod tests {
     #[tokio::test]
     async fn readable_waits_for_an_event() {
         let mut changes = LinkEvents::open().unwrap();
-        assert!(matches!(changes.take(), DrainedChanges::All(_)));
+        assert_matches!(changes.take(), DrainedChanges::All(_));
         // Another process may be changing an interface right now.
         while tokio::time::timeout(std::time::Duration::from_millis(20), changes.readable())
             .await
             .is_ok()
         {
-            assert!(matches!(changes.take(), DrainedChanges::All(_) | DrainedChanges::Partial(_)));
+            assert_matches!(changes.take(), DrainedChanges::All(_) | DrainedChanges::Partial(_));
         }
     }
 }

@@ -240,6 +240,7 @@ mod tests {
     use super::*;
     use lvs_base::errors::with_sources;
     use lvs_model::Tunnel;
+    use std::assert_matches;
 
     #[test]
     fn missing_module_error_names_the_package() {
@@ -257,6 +258,6 @@ mod tests {
             DEVICES.iter().all(|(.., module)| Tunnel::MODULES.contains(module)),
             "`plan` must be able to warn about each module"
         );
-        assert!(matches!(refused("tunl0", None, source()), AddressError::Link { .. }));
+        assert_matches!(refused("tunl0", None, source()), AddressError::Link { .. });
     }
 }

@@ -75,7 +75,7 @@ impl Ruleset {
             socket.list(GET_RULE, family, &all, |message| {
                 let name = chain_name(family_name, message, 2);
                 if let Some(chain) = name.and_then(|name| chains.get_mut(&name)) {
-                    let name = find(message, &[1]).map(text_of).unwrap_or_default();
+                    let name = find(message, &[1]).map_or_default(text_of);
                     let mut table =
                         FirewallTable { family, family_name, name, sets: &mut sets, set_bytes };
                     let list = attributes_of(find(message, &[4]).unwrap_or_default()).flatten();
@@ -122,8 +122,8 @@ struct FirewallTable<'a> {
 impl FirewallTable<'_> {
     fn expressions(&mut self, message: &[u8]) -> Vec<Expression> {
         let data = find(message, &[2]).unwrap_or_default();
-        let extension = || find(data, &[1]).map(text_of).unwrap_or_default();
-        match find(message, &[1]).map(text_of).unwrap_or_default().as_str() {
+        let extension = || find(data, &[1]).map_or_default(text_of);
+        match find(message, &[1]).map_or_default(text_of).as_str() {
             "match" => extensions::expressions(&extension(), find(data, &[3]).unwrap_or_default()),
             "target" if extension() == "REJECT" => vec![Expression::Verdict(RuleVerdict::Drop)],
             "queue" | "synproxy" => decided_elsewhere(),

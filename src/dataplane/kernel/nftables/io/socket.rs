@@ -41,7 +41,7 @@ pub enum NftError {
 }
 
 fn kernel_text(refusal: &KernelRefusal) -> String {
-    refusal.text.as_ref().map(|text| format!(" ({text})")).unwrap_or_default()
+    refusal.text.as_ref().map_or_default(|text| format!(" ({text})"))
 }
 
 impl NftError {

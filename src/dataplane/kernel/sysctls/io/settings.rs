@@ -210,7 +210,7 @@ impl Settings {
     /// The original values of the settings that the agent has changed.
     pub fn original_values(&self) -> Result<BTreeMap<String, String>, DataPlaneError> {
         self.records.retry();
-        let values = self.record()?.map(|record| record.values).unwrap_or_default();
+        let values = self.record()?.map_or_default(|record| record.values);
         Ok(values.into_iter().map(|(name, (original, _))| (name, original)).collect())
     }
 

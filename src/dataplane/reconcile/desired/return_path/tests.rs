@@ -12,6 +12,7 @@ use crate::{
 };
 use lvs_base::clock::BootInstant;
 use lvs_model::{ForwardMethod, Lan, Listener, Mac, Ports, ServiceName, VipGroup};
+use std::assert_matches;
 
 fn tcp(port: u16) -> Listener {
     Listener::Ports(Protocol::Tcp, Ports::one(port))
@@ -193,7 +194,7 @@ fn upgrade_removes_port_rules_last() {
     let [.., KernelStep::Route(RouteStep::Add(_)), set, first, second] = &steps[..] else {
         panic!("{steps:?}")
     };
-    assert!(matches!(set, KernelStep::Route(RouteStep::SetFilter(..))));
+    assert_matches!(set, KernelStep::Route(RouteStep::SetFilter(..)));
     assert!(first.depends_on(set) && second.depends_on(set), "{steps:?}");
 }
 

@@ -58,7 +58,7 @@ fn ip_address(bytes: &[u8]) -> Option<IpAddr> {
 
 /// A wildcard stands for the whole first label, and needs two more.
 fn covers(pattern: &str, host: &str) -> bool {
-    let [pattern, host] = [pattern, host].map(|name| name.strip_suffix('.').unwrap_or(name));
+    let [pattern, host] = [pattern, host].map(|name| name.trim_suffix('.'));
     match (pattern.strip_prefix("*."), host.split_once('.')) {
         (Some(domain), Some((_, parent))) => {
             domain.contains('.') && domain.eq_ignore_ascii_case(parent)
@@ -156,7 +156,7 @@ fn is_within(name: &GeneralName<'_>, base: &GeneralName<'_>) -> Option<bool> {
     };
     Some(match (name, base) {
         (GeneralName::DNSName(host), GeneralName::DNSName(base)) => {
-            let host = host.strip_suffix('.').unwrap_or(host);
+            let host = host.trim_suffix('.');
             base.is_empty() || is_host(host, base) || is_below(host, &format!(".{base}"))
         }
         (GeneralName::IPAddress(address), GeneralName::IPAddress(base)) => {

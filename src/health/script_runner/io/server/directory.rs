@@ -31,7 +31,7 @@ pub struct ScriptDirectory {
 impl ScriptDirectory {
     /// Takes an absolute path. Every component must belong to root.
     pub fn new(directory: &Path) -> Self {
-        let relative = directory.strip_prefix("/").unwrap_or(directory).to_owned();
+        let relative = directory.trim_prefix("/").to_owned();
         Self { root: "/".into(), relative, owner: Uid::ROOT }
     }
 

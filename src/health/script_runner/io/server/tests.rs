@@ -15,7 +15,7 @@ use lvs_base::io::{
     test_clock::{self, StoppedClock},
 };
 use lvs_model::{Environment, GroupMove, MoveState, MoveSubject, RunAs, ScriptUser, ShellCommand};
-use std::{collections::BTreeMap, fs, path::Path};
+use std::{assert_matches, collections::BTreeMap, fs, path::Path};
 use tokio::task::JoinHandle;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -354,7 +354,7 @@ async fn only_hooks_leave_daemons_and_commands_take_no_args() {
     assert!(is_alive(daemon));
     let daemon = Pid::from_raw(daemon.parse().unwrap()).unwrap();
     rustix::process::kill_process(daemon, rustix::process::Signal::KILL).unwrap();
-    assert!(matches!(run(hook(), &["x"]).await.ended, ScriptEnd::Unable(_)));
+    assert_matches!(run(hook(), &["x"]).await.ended, ScriptEnd::Unable(_));
 }
 
 /// Starts a daemon, and then outlasts any timeout.

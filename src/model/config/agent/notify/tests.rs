@@ -6,6 +6,7 @@ use crate::{
     config::AgentConfig,
     notify::{SmtpTls, public_key},
 };
+use std::assert_matches;
 
 const MAIL: &str = "from = \"lvs@example.org\"\nto = [\"Ops <ops@example.org>\"]";
 
@@ -67,9 +68,7 @@ fn routing_keys_tell_pagerduty_receivers_apart() {
     };
     let targets = read(&(table("/a") + &table("/b"))).unwrap();
     assert_ne!(key(&targets[0], "d1"), key(&targets[1], "d1"));
-    assert!(
-        matches!(&targets[1].receiver, EventReceiver::Webhook(hook) if hook.url.path == "/v2/enqueue")
-    );
+    assert_matches!(&targets[1].receiver, EventReceiver::Webhook(hook) if hook.url.path == "/v2/enqueue");
     assert_eq!(targets[1].number, 2);
     assert!(read(&table("/a").repeat(2)).unwrap_err()[0].contains("appears twice"));
 }

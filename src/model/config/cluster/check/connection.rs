@@ -75,9 +75,8 @@ fn connect_addresses(
 ) -> BTreeMap<ServerName, IpAddr> {
     let connect = table.table("connect_address", "[service.check.connect_address]", problems);
     let name = |text: &str| text.parse::<ServerName>().map_err(|error| error.to_string());
-    let mut connect = connect
-        .map(|connect| connect.each(name, text(value::host_address), problems))
-        .unwrap_or_default();
+    let mut connect =
+        connect.map_or_default(|connect| connect.each(name, text(value::host_address), problems));
     if let CheckScope::One(server) = scope {
         connect.retain(|name, _| Some(name) == server);
     }

@@ -41,7 +41,7 @@ pub(super) fn read(
 
 /// RFC 1035 §2.3.4: 63 bytes per label, and 255 in total including length bytes and the root.
 fn name(text: &str) -> Decoded<String> {
-    let bare = text.strip_suffix('.').unwrap_or(text);
+    let bare = text.trim_suffix('.');
     let label = |label: &str| {
         (1..=63).contains(&label.len())
             && label.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_'))

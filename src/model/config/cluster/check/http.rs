@@ -119,9 +119,9 @@ fn headers(
 ) -> (BTreeMap<String, String>, BTreeMap<String, SecretFile>) {
     let headers = table.table("headers", "[service.check.headers]", problems);
     let at = headers.as_ref().map_or(table.at, |headers| headers.at);
-    let headers = headers
-        .map(|headers| headers.each(header_name, inline_or_file(header_value), problems))
-        .unwrap_or_default();
+    let headers = headers.map_or_default(|headers| {
+        headers.each(header_name, inline_or_file(header_value), problems)
+    });
     if headers.len() > MAX_HEADERS {
         problems.add(at, format!("`headers`: at most {MAX_HEADERS}"));
     }

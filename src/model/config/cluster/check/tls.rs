@@ -11,8 +11,7 @@ use crate::{
 };
 use std::{ops::RangeInclusive, time::Duration};
 
-const EXPIRY: RangeInclusive<Duration> =
-    Duration::from_secs(3600)..=Duration::from_secs(3600 * 24 * 366);
+const EXPIRY: RangeInclusive<Duration> = Duration::from_hours(1)..=Duration::from_hours(366 * 24);
 
 /// Parses `tls` and related keys. `upgrades` means that STARTTLS is used, so `tls = true` is not
 /// needed.

@@ -100,7 +100,7 @@ fn parse_value(text: &str) -> Value {
     {
         return value;
     }
-    match text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
+    match text.strip_circumfix('[', ']') {
         Some(items) if !items.contains(['[', '{']) => {
             Value::Array(items.split(',').map(|item| parse_value(item.trim())).collect())
         }

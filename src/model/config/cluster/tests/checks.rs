@@ -248,8 +248,7 @@ fn file(lines: &str) -> String {
 
 /// The problems of a `[service.check]` with these lines, without positions.
 fn messages(lines: &str) -> Vec<String> {
-    let lines =
-        parse("c.toml", &file(lines)).err().map(|problems| problems.lines()).unwrap_or_default();
+    let lines = parse("c.toml", &file(lines)).err().map_or_default(|problems| problems.lines());
     lines
         .into_iter()
         .map(|line| line.splitn(4, ':').last().unwrap_or_default().trim().to_owned())

@@ -5,6 +5,7 @@ use crate::{
     guard::{effect::HeldBy, group_state::FallbackRole},
     lease::ArpKind,
 };
+use std::assert_matches;
 
 /// D1 is cut off from the other two, D2 is not ready, and fallback is enabled.
 fn alone() -> World {
@@ -38,7 +39,7 @@ fn holding(world: &mut World) -> Holding {
 fn unanswered_lease_continues_in_fallback_mode() {
     let mut world = alone();
     world.run_ms(400);
-    assert!(matches!(holding(&mut world), Holding::Fallback { .. }));
+    assert_matches!(holding(&mut world), Holding::Fallback { .. });
     world.run_ms(5000);
     assert!(!world.node(D1).log.iter().any(|effect| matches!(effect, GuardEffect::Remove { .. })));
 }
@@ -132,7 +133,7 @@ fn ipv6_only_group_is_probed() {
     world.run_ms(3000);
     let vips = BTreeMap::from([("2001:db8::10".parse().unwrap(), web())]);
     assert_eq!(world.node(D1).leases.arp_interest(), [("eth0".to_owned(), vips)].into());
-    assert!(matches!(holding(&mut world), Holding::Fallback { .. }));
+    assert_matches!(holding(&mut world), Holding::Fallback { .. });
     world.event(D1, GroupEvent::Arp(web(), ArpKind::Claim));
     assert_eq!((world.holders(), holding(&mut world)), (vec![], Holding::NotHeld));
 }
@@ -149,7 +150,7 @@ fn retire_waits_for_fallback_removal() {
     assert_eq!((world.holders(), world.node(D1).leases.all_retired()), (vec![], true));
     world.event(D1, GroupEvent::Resume);
     world.run_ms(4000);
-    assert!(matches!(holding(&mut world), Holding::Fallback { .. }));
+    assert_matches!(holding(&mut world), Holding::Fallback { .. });
 }
 
 #[test]

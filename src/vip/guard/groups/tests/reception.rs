@@ -1,6 +1,7 @@
 //! Tests of leased groups on directors whose VIP interface reaches nobody.
 
 use super::*;
+use std::assert_matches;
 
 fn held_by_d1() -> World {
     let mut world = World::new(&[D1, D2, WITNESS]);
@@ -87,10 +88,10 @@ fn elected_fallback_holder_takes_the_lease_at_once() {
     world.node(WITNESS).cut = true;
     world.event(D1, GroupEvent::RetireAll);
     world.run_ms(3000);
-    assert!(matches!(world.node(D2).leases.ownership()[&web()], Holding::Fallback { .. }));
+    assert_matches!(world.node(D2).leases.ownership()[&web()], Holding::Fallback { .. });
     world.node(WITNESS).cut = false;
     world.run_ms(160);
-    assert!(matches!(world.node(D2).leases.ownership()[&web()], Holding::Held { .. }));
+    assert_matches!(world.node(D2).leases.ownership()[&web()], Holding::Held { .. });
 }
 
 #[test]

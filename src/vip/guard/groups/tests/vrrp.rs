@@ -9,7 +9,7 @@ use lvs_model::{
     Fault, VrrpHmac, VrrpHmacMode, VrrpInstance, VrrpKey,
     vrrp_router::{Authentication, RESIGN_PRIORITY, VrrpVersion},
 };
-use std::net::IpAddr;
+use std::{assert_matches, net::IpAddr};
 
 mod deaf;
 mod pauses;
@@ -406,7 +406,7 @@ fn persistent_lower_master_is_reported() {
 fn group_switches_between_lease_and_vrrp() {
     let mut world = World::new(&[D1, D2, WITNESS]);
     world.run_ms(1000);
-    assert!(matches!(holding(&mut world, D1), Holding::Held { .. }));
+    assert_matches!(holding(&mut world, D1), Holding::Held { .. });
     world.event(D1, GroupEvent::VrrpSources([(web(), source(D1))].into()));
     world.event(D1, listeners());
     world.event(D1, GroupEvent::Groups(vec![by_vrrp(200)]));

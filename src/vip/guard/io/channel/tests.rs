@@ -3,6 +3,7 @@
 use super::*;
 use lvs_base::io::test_clock;
 use lvs_model::{Holding, KeyId, Secret};
+use std::assert_matches;
 
 fn pair() -> (GuardChannel, UnixStream) {
     let (worker, guard) = StdUnixStream::pair().unwrap();
@@ -103,7 +104,7 @@ async fn requests_arrive_in_order_with_key_redacted() {
     channel.handle.peer_keys(keyring.clone(), members.clone()).unwrap();
     let hello = receive(&mut guard).await;
     assert!(!format!("{hello:?}").contains("77"), "{hello:?}");
-    assert!(matches!(hello, ToGuard::Hello { node_key, .. } if node_key.0 == key));
+    assert_matches!(hello, ToGuard::Hello { node_key, .. } if node_key.0 == key);
     assert_eq!(receive(&mut guard).await, ToGuard::PeerKeys { keyring, members });
 }
 

@@ -2,6 +2,7 @@
 
 use super::*;
 use lvs_base::io::test_clock::{self, StoppedClock};
+use std::assert_matches;
 
 const IGNORE: &str = "net/ipv4/conf/all/arp_ignore";
 const ANNOUNCE: &str = "net/ipv4/conf/all/arp_announce";
@@ -143,10 +144,10 @@ async fn original_is_kept_in_memory_until_it_can_be_saved() {
 #[tokio::test(start_paused = true)]
 async fn all_ipvs_sysctls_are_read_and_missing_ones_fail() {
     let machine = Machine::new("ipvs");
-    assert!(matches!(
+    assert_matches!(
         machine.settings.set("net/ipv4/vs/conntrack", "1").await,
         Err(DataPlaneError::File { action: "find", .. })
-    ));
+    );
     fs::create_dir_all(machine.settings.directory.join(IPVS_SYSCTLS)).unwrap();
     machine.write("net/ipv4/vs/of_a_newer_kernel", 7);
     fs::write(machine.settings.directory.join(IPVS_SYSCTLS).join("sync_threshold"), "3\t50\n")

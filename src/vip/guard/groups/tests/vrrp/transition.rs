@@ -1,6 +1,7 @@
 //! Tests of adoption from keepalived, and of the move from VRRP to a lease.
 
 use super::*;
+use std::assert_matches;
 
 fn removals(world: &mut World, node: NodeId) -> usize {
     world
@@ -85,7 +86,7 @@ fn reverted_move_stays_with_vrrp() {
     run(&mut world, 500);
     world.event(D2, GroupEvent::Groups(vec![by_vrrp(200)]));
     run(&mut world, 5000);
-    assert!(matches!(holding(&mut world, D2), Holding::Master { .. }));
+    assert_matches!(holding(&mut world, D2), Holding::Master { .. });
     assert_eq!(removals(&mut world, D2), 0);
 }
 
@@ -122,7 +123,7 @@ fn adopted_sync_group_is_master_at_once_without_a_removal() {
     world.event(D1, listeners());
     world.event(D1, GroupEvent::Ready(true));
     world.run_ms(15_000);
-    assert!(matches!(holding(&mut world, D1), Holding::Master { .. }));
+    assert_matches!(holding(&mut world, D1), Holding::Master { .. });
     assert_eq!(removals(&mut world, D1), 0);
 }
 
