@@ -216,21 +216,21 @@ fn only_the_groups_agents_need_the_vip() {
 fn quorum_loss_is_a_problem() {
     let mut world = World::healthy();
     world.raft.quorum = false;
+    ["d2", "r1"].into_iter().for_each(|voter| world.node(voter).live = false);
     let status = world.status();
     let cluster = status.cluster.unwrap();
     assert_eq!((cluster.quorum, cluster.leader), (false, None));
-    assert_eq!(
-        status.problems,
-        ["no quorum: VIPs stay active, but the configuration cannot be changed: \
-            restore a majority of the voters, or run `lvs-agent recover` on a director if they \
-            are permanently lost"]
+    let problem = status.problems.iter().find(|line| line.starts_with("no quorum")).unwrap();
+    assert!(
+        problem.contains("VIPs stay active, but the configuration cannot be changed"),
+        "{problem}"
     );
+    assert!(problem.contains("run `lvs-agent recover` on a director"), "{problem}");
 }
 
 #[test]
 fn missing_leader_is_explained_when_a_majority_is_reachable() {
     let mut world = World::healthy();
-    world.state.level = lvs_model::state::TRUST_LEVEL;
     world.raft.quorum = false;
     world.node("d2").live = false;
     let problem = |world: &World| world.problems().into_iter().find(|line| line.starts_with("no "));

@@ -284,6 +284,7 @@ async fn restart_stops_at_an_internal_error_or_a_broken_file() {
     let fake = Fake { restart_error, ..Fake::default() };
     // Otherwise the address would be a new one, whose ports are tried.
     fake.status.lock().unwrap().nodes.clear();
+    fake.status.lock().unwrap().cluster.as_mut().unwrap().level = lvs_model::Level::MAX;
     serve(&dir, &Arc::new(fake));
     let socket = dir.socket();
     let config = dir.socket().with_file_name("agent.toml");

@@ -210,7 +210,10 @@ mod tests {
         let state = cluster();
         let plan = plan(member(&state, "d1"), None, NOW).unwrap();
         assert_eq!((plan.me, plan.position), (state.nodes[&name("d1")].id, at(20)));
-        assert_eq!(plan.state, ClusterState { next_node: state.next_node + SKIPPED_IDS, ..state });
+        let next_node = state.next_node + SKIPPED_IDS;
+        let revisions = plan.state.revisions.clone();
+        assert!(revisions.has_skipped(state.revision + 1));
+        assert_eq!(plan.state, ClusterState { next_node, revisions, level: Level::MIN, ..state });
     }
 
     #[test]
@@ -253,9 +256,8 @@ mod tests {
         let mut now = then.clone();
         now.apply(&Command::Revise(revise(&then, &RuleSet::default()).into())).unwrap();
         let state = plan(member(&now, "d1"), Some(&backup(&then)), NOW).unwrap().state;
-        let services: Vec<_> =
-            state.rules_back().map(|(number, rules)| (number, rules.services.len())).collect();
-        assert_eq!(services, [(3, 1), (2, 0), (1, 1)]);
+        let services: Vec<_> = state.rules_back().map(|(_, rules)| rules.services.len()).collect();
+        assert_eq!(services, [1, 0, 0, 1], "the restore, the recovery, and the two before");
     }
 
     fn with_d9() -> ClusterState {

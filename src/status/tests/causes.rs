@@ -131,7 +131,8 @@ fn independent_faults_page_in_the_order_of_their_effect() {
         [
             "service http is down: on d1: mark_rule_missing",
             "VIP front may fail for some clients: on d2: stray_vip",
-            "no quorum: VIPs stay active, but the configuration cannot be changed"
+            "no leader: the configuration is frozen, because only a director can lead and d2 lacks the \
+             latest changes or cannot connect to the voters"
         ]
     );
 }

@@ -105,7 +105,7 @@ fn selectors(
             _ if is_selected => all.push(of.clone()),
             Some(node) => all.extend(servers_of_node(state, &node.name, of.service.as_ref())?),
             // The leader decides, since it may know of a server that this node does not yet.
-            None if is_alone => all.push(of.clone()),
+            None if is_alone && of.port().is_none() => all.push(of.clone()),
             None => return Err(CommandRefusal::NoSuchServer(of.clone()).into()),
         }
     }
@@ -226,7 +226,7 @@ mod tests {
         assert_eq!(resolve(&["192.0.2.22"], &["r1"]).unwrap(), "192.0.2.22, http/r1");
         assert_eq!(
             resolve(&["192.0.2.22:80", "192.0.2.21:7420"], &[]).unwrap(),
-            "http/www, http/r1"
+            "192.0.2.22:80, http/r1"
         );
         assert!(resolve(&["192.0.2.22:81"], &[]).is_err());
         assert!(resolve(&["r1", "r9"], &[]).is_err() && resolve(&[], &["d1"]).is_err());

@@ -11,11 +11,9 @@ use lvs_model::{Level, PREVIOUS_RELEASE};
 /// # Errors
 /// The incompatibility and the next step.
 pub(super) fn check(agent: &Version, status: &Status) -> Result<(), String> {
-    if status.cluster.is_none() {
-        return Ok(());
-    }
+    let Some(cluster) = &status.cluster else { return Ok(()) };
     let ours = build_info::version();
-    let level = agent.level.unwrap_or(Level::FIRST);
+    let level = cluster.level;
     if level > Level::MAX {
         return Err(format!(
             "nothing was restarted: the cluster is at compatibility level {level}, but this binary \
@@ -56,27 +54,28 @@ mod tests {
     use super::*;
     use lvs_api::status::sample;
 
-    fn check_with(agent: &str, member: &str, level: Option<u16>) -> Result<(), String> {
+    fn check_with(agent: &str, member: &str, level: u16) -> Result<(), String> {
         let mut status = sample::status();
         status.nodes.iter_mut().for_each(|node| node.version = Some(agent.to_owned()));
         status.nodes[1].version = Some(member.to_owned());
-        let agent = Version { version: agent.to_owned(), ..Version::running_at(level.map(Level)) };
+        let agent = Version { version: agent.to_owned(), ..Version::current() };
+        status.cluster.as_mut().unwrap().level = Level(level);
         check(&agent, &status)
     }
 
     #[test]
     fn previous_and_later_releases_are_replaced() {
-        assert_eq!(check_with(PREVIOUS_RELEASE, PREVIOUS_RELEASE, Some(Level::MIN.0)), Ok(()));
-        assert_eq!(check_with("0.10.0", "1.0.0-rc1", Some(Level::MAX.0)), Ok(()));
+        assert_eq!(check_with(PREVIOUS_RELEASE, PREVIOUS_RELEASE, Level::MIN.0), Ok(()));
+        assert_eq!(check_with("0.10.0", "1.0.0-rc1", Level::MAX.0), Ok(()));
     }
 
     #[test]
     fn older_cluster_is_refused_with_both_ways() {
         for (agent, member, level, cause) in [
-            ("0.1.0", "0.1.0", None, "d1 runs 0.1.0"),
-            ("0.5.0", "0.5.0", Some(6), "d1 runs 0.5.0"),
-            (PREVIOUS_RELEASE, "0.5.0", Some(6), "d2 runs 0.5.0"),
-            (PREVIOUS_RELEASE, PREVIOUS_RELEASE, Some(5), "still at level 5"),
+            ("0.1.0", "0.1.0", 1, "d1 runs 0.1.0"),
+            ("0.5.0", "0.5.0", 6, "d1 runs 0.5.0"),
+            (PREVIOUS_RELEASE, "0.5.0", 6, "d2 runs 0.5.0"),
+            (PREVIOUS_RELEASE, PREVIOUS_RELEASE, 5, "still at level 5"),
         ] {
             let reason = check_with(agent, member, level).unwrap_err();
             for phrase in [cause, "install 0.6.0 on every node", "stop all agents"] {
@@ -87,7 +86,7 @@ mod tests {
 
     #[test]
     fn finished_upgrade_refuses_a_downgrade() {
-        let reason = check_with("9.0.0", "9.0.0", Some(Level::MAX.0 + 1)).unwrap_err();
+        let reason = check_with("9.0.0", "9.0.0", Level::MAX.0 + 1).unwrap_err();
         assert!(reason.contains("the upgrade was finished"), "{reason}");
     }
 }

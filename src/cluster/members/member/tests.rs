@@ -200,8 +200,8 @@ struct Cluster {
 }
 
 /// A request that any member may make.
-const EMPTY_PARCEL: crate::rpc::BulkRequest =
-    crate::rpc::BulkRequest { session: 0, body: Vec::new() };
+const POSITION: raft::message::FetchState =
+    raft::message::FetchState { snapshot: false, entry: None };
 
 impl Cluster {
     /// Directors `n1` and up, and then real servers, of which those that can vote do.

@@ -103,6 +103,8 @@ fn director_needs_role_in_certificate_and_record() {
 fn removed_and_later_nodes_are_distinguished() {
     let mut state = cluster();
     state.apply(&Command::NodeLeft(name("r1"))).unwrap();
+    // No CA has signed the certificates of these tests.
+    state.security.authorities.issuing = None;
     let server = [Role::RealServer];
     assert_eq!(
         status(&state, &certificate("r1", 3, &server), 3),

@@ -111,15 +111,6 @@ fn active_director_needs_a_successor() {
 }
 
 #[test]
-fn older_agent_falls_back_to_reachability() {
-    let mut status = healthy();
-    status.vips[0].could_hold = None;
-    assert_eq!(waits(&status, Duration::ZERO), [""; 0]);
-    node_mut(&mut status, "d2").reachable = false;
-    assert_eq!(waits(&status, SETTLE_TIME).len(), 1);
-}
-
-#[test]
 fn wait_for_other_restarts_is_bounded() {
     let mut status = healthy();
     node_mut(&mut status, "r2").reachable = false;

@@ -156,8 +156,8 @@ async fn reports_of_a_removal_are_not_believed() {
     let director = cluster.members[0].node();
     for server in &cluster.members[1..] {
         let called =
-            director.peers().call_at(Some(server.id()), server.addr, &EMPTY_PARCEL, TIMEOUT).await;
-        assert_matches!(called, Err(CallError::Refused { .. }));
+            director.peers().call_at(Some(server.id()), server.addr, &POSITION, TIMEOUT).await;
+        assert_matches!(called.map(drop), Err(CallError::Refused { .. }));
     }
     assert_eq!(*director.peers().removed().borrow(), None);
     cluster.stop().await;
@@ -182,7 +182,7 @@ async fn connections_and_request_sizes_are_bounded() {
     let clients = [(); 40].map(|()| server.peers_as(server.id()));
     let mut served = 0;
     for peers in &clients {
-        served += usize::from(call(peers, addr, &EMPTY_PARCEL).await.is_ok());
+        served += usize::from(call(peers, addr, &POSITION).await.is_ok());
     }
     assert!((1..=16).contains(&served), "{served}");
     let director = cluster.members[0].peers_as(NodeId(1));

@@ -78,7 +78,7 @@ async fn anonymous_client_may_only_join_and_certify() {
         hello_refusal(call(&peers, addr, &Propose(packed(&apply(0, 1)))).await),
         HelloRefusal::NoCertificate
     );
-    assert_eq!(hello_refusal(call(&peers, addr, &EMPTY_PARCEL).await), HelloRefusal::NoCertificate);
+    assert_eq!(hello_refusal(call(&peers, addr, &POSITION).await), HelloRefusal::NoCertificate);
     assert_eq!(hello_refusal(call(&peers, addr, &key).await), HelloRefusal::NoCertificate);
     let nonsense = SignedJoin {
         request: vec![1, 2, 3],
@@ -142,7 +142,7 @@ async fn real_server_cannot_impersonate_or_change_cluster() {
         matches!(call(&peers, addr, &vote_for(id.0)).await, Err(CallError::Failed { .. })),
         "it does not vote"
     );
-    assert!(call(&peers, addr, &EMPTY_PARCEL).await.is_ok(), "any member may send gossip");
+    assert!(call(&peers, addr, &POSITION).await.is_ok(), "any member may ask for the position");
 
     let verdicts = Command::Verdicts(Vec::<VerdictChange>::new());
     for change in [apply(0, 1), verdicts, Command::NodeLeft("n1".parse().unwrap())] {
@@ -183,7 +183,7 @@ async fn removed_node_is_rejected_at_its_next_request() {
     let addr = cluster.members[0].addr;
     let id = server.id();
     let peers = server.peers_as(id);
-    assert!(call(&peers, addr, &EMPTY_PARCEL).await.is_ok());
+    assert!(call(&peers, addr, &POSITION).await.is_ok());
     let running = server.member().clone();
     cluster.members[0]
         .node()

@@ -3,7 +3,7 @@
 use super::*;
 use crate::kernel::sysctls::settings::expire_templates;
 use lvs_model::{
-    Floor, Level, MaintenanceChange, Persistence, Ports, Protocol, Scheduler, SchedulerFlags,
+    Floor, MaintenanceChange, Persistence, Ports, Protocol, Scheduler, SchedulerFlags,
     state::{
         FailureKind::{self, Hung, Silent, Slow, Standby, Stopped, Unhealthy, Unready},
         Target, VerdictReason,
@@ -45,8 +45,7 @@ impl Pool {
         pool
     }
 
-    fn with_r3_on_ipv6(mut self, level: u16) -> Self {
-        self.state.level = Level(level);
+    fn with_r3_on_ipv6(mut self) -> Self {
         let group = self.state.rules.vips.get_mut(&vip_name()).unwrap();
         group.addresses.insert(name("2001:db8::100"));
         server(&mut self.state, "r3").address = name("2001:db8::23");
@@ -370,18 +369,16 @@ fn hashing_sends_no_client_to_a_waiting_reserve() {
 }
 
 #[test]
-fn each_family_has_its_own_rotation_from_level_6() {
-    for (level, kind, expected) in
-        [(5, Stopped, &[][..]), (6, Stopped, &[21]), (6, Slow, &[21, 22])]
-    {
-        let mut pool = Pool::new(|_| ()).with_r3_on_ipv6(level);
-        assert_eq!(pool.fail(&[("r1", kind), ("r2", kind)]).active(), expected, "{level}");
+fn each_family_has_its_own_rotation() {
+    for (kind, expected) in [(Stopped, &[21][..]), (Slow, &[21, 22])] {
+        let mut pool = Pool::new(|_| ()).with_r3_on_ipv6();
+        assert_eq!(pool.fail(&[("r1", kind), ("r2", kind)]).active(), expected, "{kind:?}");
     }
 }
 
 #[test]
 fn sorry_server_serves_only_its_own_family() {
-    let mut pool = Pool::new(with_sorry_server).with_r3_on_ipv6(6);
+    let mut pool = Pool::new(with_sorry_server).with_r3_on_ipv6();
     assert_eq!(pool.fail(&[("r1", Stopped), ("r2", Stopped)]).active(), [SORRY]);
     assert_eq!(pool.pass("r1").fail(&[("r3", Stopped)]).active(), [21]);
     assert_eq!(presence(&pool.desired(), "r3"), Presence::Floor { weight: Weight(23) });
@@ -389,7 +386,7 @@ fn sorry_server_serves_only_its_own_family() {
 
 #[test]
 fn tunnelled_reserve_serves_only_the_family_that_needs_it() {
-    let mut pool = Pool::new(|_| ()).with_r3_on_ipv6(6);
+    let mut pool = Pool::new(|_| ()).with_r3_on_ipv6();
     server(&mut pool.state, "r2").forward = ForwardMethod::Tun(lvs_model::Tunnel::Ipip);
     server(&mut pool.state, "r2").backup = true;
     let desired = pool.fail(&[("r3", Stopped)]).desired();

@@ -17,7 +17,7 @@ fn ipvs_only_vips(change: impl FnOnce(&mut ClusterState)) -> Option<String> {
 
 #[test]
 fn vips_are_ipvs_only_unless_owned_or_served() {
-    assert_eq!(ipvs_only_vips(|_| {}), Some(vip().to_string()));
+    assert_eq!(ipvs_only_vips(|_| {}), Some(format!("vips={}", vip())));
     assert_eq!(
         ipvs_only_vips(|state| state.rules.vips.get_mut(&vip_name()).unwrap().vrrp =
             Some(VrrpInstance::new(51))),
