@@ -8,7 +8,7 @@
 . "$(dirname "$0")/../lib/packaged-cluster.sh"
 
 mkdir "$SCRATCH/old"
-git -C "$project" archive d68edf08 Cargo.toml scripts | tar -x -C "$SCRATCH/old" || give_up "d68edf08 is not in the history"
+git -C "$project" archive d68edf08 Cargo.toml scripts examples | tar -x -C "$SCRATCH/old" || give_up "d68edf08 is not in the history"
 build_package old "$SCRATCH/old" "$LVS_LAB_RELEASED_d68edf08"
 build_package new "$project" "$agent"
 declare -A VERSION=()
