@@ -1,6 +1,6 @@
 //! Small utilities shared by all other crates. Nothing here knows about clusters or IPVS.
 //!
-//! - Time: [`clock`], [`debounce`], [`backoff`] and [`budget`].
+//! - Time: [`clock`], [`debounce`], [`lasting`], [`backoff`] and [`budget`].
 //! - Tasks: [`tasks`] supervises them.
 //! - Limits per peer: [`allowance`], [`host`], [`per_source`] and [`rate_limit`].
 //! - Messages: [`errors`] formats error chains. [`repeats`] and [`log_filter`] limit the log.
@@ -19,6 +19,7 @@ pub mod debounce;
 pub mod errors;
 pub mod host;
 pub mod io;
+pub mod lasting;
 pub mod log_filter;
 pub mod per_source;
 pub mod rate_limit;

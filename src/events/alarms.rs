@@ -1,8 +1,9 @@
 //! Alarms: the states that a pair of events starts and ends. Pure.
 //!
-//! An alarm is a critical condition, a warning or an unreachable member. Each node keeps its own
-//! record in step with what it sees, also across restarts.
+//! An alarm is a critical condition, a warning or an unreachable member. It starts once it has
+//! [lasted](Lasting). Each node keeps its own record in step with what it sees, also across restarts.
 
+use lvs_base::lasting::Lasting;
 use lvs_model::{Code, Condition, Event, EventKind, NodeName, Severity};
 use serde::{Deserialize, Serialize};
 use std::{
@@ -10,8 +11,7 @@ use std::{
     time::Duration,
 };
 
-/// After a start, conditions need this long to be detected again and pass their grace periods, and
-/// members to be heard.
+/// After a start, conditions need this long to be detected again, and members to be heard.
 const SETTLE: Duration = Duration::from_secs(10);
 /// The last event of an alarm that this node does not see is remembered for a day.
 const MEMORY_MS: u64 = 24 * 3600 * 1000;
@@ -149,6 +149,9 @@ pub struct Alarms {
     recorded: BTreeMap<AlarmKey, Event>,
     seen: BTreeMap<AlarmKey, Texts>,
     covered: BTreeMap<AlarmKey, Cover>,
+    /// By severity and [`Condition::name`]. A critical condition counts as a warning too.
+    conditions: Lasting<(Severity, String)>,
+    silences: Lasting<NodeName>,
     /// For each member, the time from which its silence counts.
     expected: BTreeMap<NodeName, Duration>,
     /// The time from which a condition of an earlier run has ended, unless it is seen again.
@@ -164,12 +167,41 @@ impl Alarms {
             recorded: recorded.collect(),
             seen: BTreeMap::new(),
             covered: BTreeMap::new(),
+            conditions: Lasting::default(),
+            silences: Lasting::default(),
             expected: BTreeMap::new(),
             settled_at: None,
         }
     }
 
-    /// Returns the events to record, given the current conditions and whether each member is
+    /// Keeps those of the current `conditions` that have lasted, as those of an earlier run have if
+    /// they are still raised. No other may reach a receiver or the log.
+    pub fn retain_lasting(&mut self, conditions: &mut Vec<Condition>, now: Duration) {
+        conditions.retain(|condition| condition.severity > Severity::Info);
+        let keys = |condition: &Condition| {
+            [Severity::Warning, condition.severity].map(|severity| (severity, condition.name()))
+        };
+        self.conditions.observe(conditions.iter().flat_map(keys).collect(), now);
+        conditions.retain_mut(|condition| {
+            let has_lasted = |condition: &Condition| {
+                self.conditions.has_lasted(&(condition.severity, condition.name()))
+                    || AlarmKey::for_condition(condition).is_some_and(|key| self.is_raised(&key))
+            };
+            if has_lasted(condition) {
+                return true;
+            }
+            // A warning that has just become critical stays a warning meanwhile.
+            condition.severity = Severity::Warning;
+            let key = AlarmKey::for_condition(condition);
+            key.is_some_and(|key| self.is_raised(&key))
+        });
+    }
+
+    fn is_raised(&self, key: &AlarmKey) -> bool {
+        self.recorded.get(key).is_some_and(is_raise)
+    }
+
+    /// Returns the events to record, given the lasting conditions and whether each member is
     /// reachable. `now` is monotonic.
     pub fn update(
         &mut self,
@@ -198,7 +230,7 @@ impl Alarms {
         // A restart repeats the conditions that still hold, for the log. A consequence that has
         // outlasted its cause starts again as a fault of its own.
         let started = self.seen.iter().filter(|(key, _)| {
-            !self.recorded.get(key).is_some_and(is_raise)
+            !self.is_raised(key)
                 || key.member().is_none() && !before.contains_key(key)
                 || covered_before.contains(key) && !self.covered.contains_key(key)
         });
@@ -274,12 +306,14 @@ impl Alarms {
         now: Duration,
     ) -> BTreeMap<AlarmKey, Texts> {
         self.expected.retain(|name, _| members.contains_key(name));
+        let unreachable = members.iter().filter(|(_, is_reachable)| !**is_reachable);
+        self.silences.observe(unreachable.map(|(name, _)| name.clone()).collect(), now);
         let mut silent = BTreeMap::new();
         for (name, is_reachable) in members {
             let expected = self.expected.entry(name.clone()).or_insert(now + SETTLE);
             if *is_reachable {
                 *expected = now;
-            } else if now >= *expected {
+            } else if now >= *expected && self.silences.has_lasted(name) {
                 let key = AlarmKey::new(EventKind::NodeSilent, name.as_str());
                 let end = key.end_text().to_owned();
                 silent.insert(key, Texts { start: "is unreachable".to_owned(), end });
@@ -325,7 +359,8 @@ impl Alarms {
     pub fn next_due(&self, now: Duration) -> Option<Duration> {
         let uncovered = self.covered.values().filter_map(|cover| cover.until.as_ref());
         let deadlines = self.expected.values().chain(&self.settled_at).chain(uncovered);
-        deadlines.filter(|at| **at > now).min().map(|at| at.saturating_sub(now))
+        let waits = deadlines.filter(|at| **at > now).map(|at| at.saturating_sub(now));
+        waits.chain(self.conditions.next_due()).chain(self.silences.next_due()).min()
     }
 }
 
@@ -383,6 +418,43 @@ pub(crate) mod tests {
         assert_eq!(lines(13, None), ["warning-cleared resolved: a"]);
         let server_down = Condition { code: Code::ServerDown.name().to_owned(), ..warning };
         assert_eq!(lines(14, Some(server_down)), [""; 0], "it has `server-down`");
+    }
+
+    /// The kinds of the events in each second, in which the condition has that severity.
+    fn kinds(alarms: &mut Alarms, severities: &[Severity]) -> Vec<(u64, EventKind)> {
+        let mut kinds = Vec::new();
+        for (second, severity) in (0..).zip(severities) {
+            let now = Duration::from_secs(second);
+            let own = Condition { node: Some(name("d1")), ..down("http", *severity, "a") };
+            let mut conditions = vec![own];
+            alarms.retain_lasting(&mut conditions, now);
+            let events = alarms.update(&conditions, &BTreeMap::new(), now, second);
+            kinds.extend(events.iter().map(|event| (second, event.kind)));
+        }
+        kinds
+    }
+
+    #[test]
+    fn condition_is_raised_only_once_it_has_lasted() {
+        use {EventKind::*, Severity::*};
+        let raised =
+            |history: &[&[Severity]]| kinds(&mut Alarms::new(name("d1"), &[]), &history.concat());
+        assert_eq!(raised(&[&[Critical; 4], &[Info; 9]]), []);
+        let twice: &[&[Severity]] = &[&[Critical; 3], &[Info; 9], &[Critical; 3], &[Info]];
+        assert_eq!(raised(twice), [(14, ConditionRaised), (15, ConditionCleared)]);
+        assert_eq!(raised(&[&[Warning; 6], &[Critical; 2], &[Warning]]), [(5, WarningRaised)]);
+        assert_eq!(
+            raised(&[&[Warning; 6], &[Critical; 6]]),
+            [(5, WarningRaised), (11, ConditionRaised)]
+        );
+    }
+
+    #[test]
+    fn restart_does_not_wait_for_what_is_still_raised() {
+        let key = AlarmKey::new(EventKind::ConditionRaised, "service_down http");
+        let mut alarms = Alarms::new(name("d1"), &[key.event(true, "a", &name("d1"), 0)]);
+        let history = [&[Severity::Info; 8][..], &[Severity::Critical; 9]].concat();
+        assert_eq!(kinds(&mut alarms, &history), [(8, EventKind::ConditionRaised)]);
     }
 
     #[test]
@@ -446,8 +518,9 @@ pub(crate) mod tests {
             events.iter().map(|of| format!("{} {}", of.subject, of.text)).collect::<Vec<_>>()
         };
         assert_eq!(texts(0, &[("d1", true), ("r1", false), ("r9", true)]), [""; 0]);
-        assert_eq!(texts(1, &[("d1", false), ("r1", false)]), ["d1 is unreachable"]);
-        assert_eq!(texts(2, &[("d1", true), ("r1", false)]), ["d1 is reachable again"]);
+        assert_eq!(texts(1, &[("d1", false), ("r1", false)]), [""; 0]);
+        assert_eq!(texts(6, &[("d1", false), ("r1", false)]), ["d1 is unreachable"]);
+        assert_eq!(texts(7, &[("d1", true), ("r1", false)]), ["d1 is reachable again"]);
         assert_eq!(texts(10, &[("r1", false)]), ["r1 is unreachable"]);
         assert_eq!(texts(11, &[]), [""; 0], "r1 was removed");
         assert_eq!(texts(12, &[("r1", true)]), ["r1 is reachable again"]);

@@ -13,7 +13,6 @@ mod service;
 mod vip;
 mod vrrp_lists;
 
-pub use new_group::NEW_GROUP_GRACE;
 pub(super) use service::PoolFaults;
 
 use super::{StatusInput, maintenance, majority, placement, server_warnings, upgrade, vip_probe};
@@ -22,17 +21,17 @@ use lvs_base::clock::unix_ms;
 use lvs_cluster::raft::RaftView;
 use lvs_diagnostics::disagreements;
 use lvs_model::{Code, Condition, ConditionKey, Fault, NodeName, Severity, state::ClusterState};
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The start times of the conditions that a node has seen, in Unix milliseconds.
 pub type StartTimes = BTreeMap<ConditionKey, u64>;
 
-/// The longest [`Fault::grace`], except for [`NEW_GROUP_GRACE`].
-pub const LONGEST_GRACE: Duration = Duration::from_secs(5);
+/// The names of the conditions that have lasted. `None` rates all as if they had.
+pub type Lasted = Option<BTreeSet<String>>;
 
 /// Fills in `conditions`, `health`, `problems` and `notes`.
 pub(super) fn add_to(status: &mut Status, input: &StatusInput<'_>, pools: PoolFaults) {
-    let mut list = ConditionList { input, conditions: Vec::new(), timings: Vec::new() };
+    let mut list = ConditionList { input, conditions: Vec::new() };
     list.derived(cluster::faults(input, &status.vips));
     list.derived(node::faults(input, status));
     list.derived(own::faults(input));
@@ -40,11 +39,11 @@ pub(super) fn add_to(status: &mut Status, input: &StatusInput<'_>, pools: PoolFa
     list.derived(vip::faults(input, &status.vips));
     list.derived(vip::rule_faults(input, &status.vips));
     list.derived(vrrp_lists::faults(input));
-    list.add(readiness::faults(input, &status.vips), LineVisibility::AfterGrace);
+    list.add(readiness::faults(input, &status.vips), LineVisibility::OnceLasted);
     list.derived(disagreements(input.state, input.view));
     let (services, servers) = pools.finish(input.state);
     list.derived(services);
-    list.add(vip_probe::faults(input.state, input.view), LineVisibility::AfterGrace);
+    list.add(vip_probe::faults(input.state, input.view), LineVisibility::OnceLasted);
     list.derived(server_warnings::faults(input));
     list.derived(notes(input.state, input.raft));
     list.derived(changes::faults(input.state, input.view));
@@ -77,22 +76,20 @@ fn located(node: &NodeName, condition: &Condition) -> Condition {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum LineVisibility {
     Always,
-    AfterGrace,
+    OnceLasted,
     Never,
 }
 
-struct ConditionTiming {
-    /// The end of the condition's grace period, if it has one.
-    due_unix_ms: Option<u64>,
+struct ListedCondition {
+    /// With the severity that it has once it has lasted.
+    condition: Condition,
+    is_transient: bool,
     line: LineVisibility,
 }
 
 struct ConditionList<'a, 'b> {
     input: &'a StatusInput<'b>,
-    /// Each with the severity that it has after its grace period.
-    conditions: Vec<Condition>,
-    /// One for each condition.
-    timings: Vec<ConditionTiming>,
+    conditions: Vec<ListedCondition>,
 }
 
 impl ConditionList<'_, '_> {
@@ -104,15 +101,13 @@ impl ConditionList<'_, '_> {
     fn add(&mut self, faults: impl IntoIterator<Item = Fault>, line: LineVisibility) {
         let now = unix_ms(self.input.unix_now);
         for fault in faults {
-            let grace = Some(unix_ms(fault.grace)).filter(|grace| *grace > 0);
+            let is_transient = fault.is_transient;
             let knows_start = fault.since_unix_ms.is_some();
             let mut condition = Condition::new(fault, self.input.me, now);
             if !knows_start && let Some(since) = self.input.start_times.get(&condition.key()) {
                 condition.since_unix_ms = now.min(*since);
             }
-            let due_unix_ms = grace.map(|grace| condition.since_unix_ms.saturating_add(grace));
-            self.conditions.push(condition);
-            self.timings.push(ConditionTiming { due_unix_ms, line });
+            self.conditions.push(ListedCondition { condition, is_transient, line });
         }
     }
 
@@ -131,44 +126,27 @@ impl ConditionList<'_, '_> {
         let problems = own.chain(remote).filter(|condition| !condition.advice);
         let advice = advice::merged(reports.iter().copied().chain([(*me, *posted)]));
         for condition in problems.chain(advice) {
-            self.conditions.push(condition);
-            self.timings.push(ConditionTiming { due_unix_ms: None, line: LineVisibility::Always });
+            let line = LineVisibility::Always;
+            self.conditions.push(ListedCondition { condition, is_transient: false, line });
         }
-    }
-
-    /// Returns for each condition whether it is still in its grace period.
-    ///
-    /// A critical condition also waits for a cause that appeared during that period. Otherwise it
-    /// would page a moment before its cause does.
-    fn waiting(&self, causes: &causes::CauseContext<'_>) -> Vec<bool> {
-        let now = unix_ms(self.input.unix_now);
-        let is_early = |index: usize| self.timings[index].due_unix_ms.is_some_and(|due| now < due);
-        let waits = |(index, root): (usize, Option<usize>)| {
-            let due = self.timings[index].due_unix_ms;
-            let awaits = |root: usize| {
-                is_early(root) && due.is_some_and(|due| due >= self.conditions[root].since_unix_ms)
-            };
-            let is_critical = self.conditions[index].severity == Severity::Critical;
-            is_early(index) || (is_critical && root.is_some_and(awaits))
-        };
-        causes.roots(&self.conditions).into_iter().enumerate().map(waits).collect()
     }
 
     fn finish(self, status: &mut Status) {
         let causes = causes::CauseContext::new(self.input, &status.vips);
-        let waiting = self.waiting(&causes);
-        let Self { mut conditions, timings, .. } = self;
+        let mut conditions = Vec::new();
         status.problems.clear();
-        for ((condition, timing), is_waiting) in conditions.iter_mut().zip(timings).zip(waiting) {
-            effects::prefix(condition);
-            if timing.line == LineVisibility::Always
-                || (timing.line == LineVisibility::AfterGrace && !is_waiting)
+        for ListedCondition { mut condition, is_transient, line } in self.conditions {
+            let lasted = self.input.lasted.as_ref().filter(|_| is_transient);
+            let is_waiting = lasted.is_some_and(|lasted| !lasted.contains(&condition.name()));
+            effects::prefix(&mut condition);
+            if line == LineVisibility::Always || (line == LineVisibility::OnceLasted && !is_waiting)
             {
-                status.add_line(condition);
+                status.add_line(&condition);
             }
             if is_waiting {
                 condition.severity = Severity::Info;
             }
+            conditions.push(condition);
         }
         causes.mark(&mut conditions);
         effects::sort(&mut conditions);

@@ -30,7 +30,7 @@ mod warnings;
 pub mod world;
 
 pub use conditions::{
-    LONGEST_GRACE, NEW_GROUP_GRACE, StartTimes,
+    Lasted, StartTimes,
     changes::unsafe_rollback,
     notes,
     own::{RETRIES, kernel_fault},
@@ -80,6 +80,7 @@ pub struct StatusInput<'a> {
     pub posted: &'a [Condition],
     /// The start times of the conditions in the last status.
     pub start_times: &'a StartTimes,
+    pub lasted: &'a Lasted,
     pub unix_now: Duration,
     /// Limits the status to this service.
     pub service: Option<&'a ServiceName>,

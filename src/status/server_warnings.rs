@@ -14,14 +14,10 @@ use lvs_model::{
         fingerprint_or_zero,
     },
 };
-use std::{cell::LazyCell, collections::BTreeMap, time::Duration};
+use std::{cell::LazyCell, collections::BTreeMap};
 
 /// Maximum number of lines.
 const MAX_LINES: usize = 8;
-/// Servers need a moment to follow a failover or an `apply`.
-const FOLLOWING: Duration = Duration::from_secs(3);
-/// Within this time, other members replace a checker that abstains.
-const REPLACING: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Note {
@@ -113,7 +109,7 @@ fn no_return_path(service: &ServiceName, servers: &str) -> Fault {
     let fix = "route their responses through the VIP group's address, or set `in_path = false` in \
                the check if clients are served anyway";
     Fault::critical(Code::NatNoReturnPath, Subject::Service(service.clone()), message, fix)
-        .with_grace(FOLLOWING)
+        .into_transient()
 }
 
 fn wrong_address(service: &ServiceName, servers: &str, listening: Listening) -> Fault {
@@ -128,7 +124,7 @@ fn wrong_address(service: &ServiceName, servers: &str, listening: Listening) -> 
     };
     let message = format!("service {service} {effect} {servers}: the program there {listening}");
     Fault::warning(Code::ServerNotListening, Subject::Service(service.clone()), message, fix)
-        .with_grace(FOLLOWING)
+        .into_transient()
 }
 
 /// The servers whose own agents find them on the wrong addresses, where that explains a fault.
@@ -220,7 +216,7 @@ fn unchecked(input: &StatusInput<'_>) -> Vec<Fault> {
         );
         let fix = "correct that on the checkers, or change the check";
         Fault::warning(Code::CheckCannotRun, Subject::Service(service.clone()), message, fix)
-            .with_grace(REPLACING)
+            .into_transient()
     };
     found.into_iter().take(MAX_LINES).map(warning).collect()
 }

@@ -13,13 +13,7 @@ use lvs_model::{
     shared::Shared,
     state::{ClusterState, join_abbreviated},
 };
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
-
-/// Outlasts the restart of a prober's agent.
-const UNPROBED_GRACE: Duration = Duration::from_secs(5);
+use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) fn faults(state: &ClusterState, view: &ClusterView) -> Vec<Fault> {
     let mut faults = Vec::new();
@@ -161,7 +155,7 @@ fn unprobed(state: &ClusterState, view: &ClusterView, outcomes: &Outcomes<'_>) -
         );
         let fix = format!("repair {prober}, or add a member that is not one of the servers");
         let fault = Fault::warning(Code::ServiceUnprobed, Subject::Vip(vip.clone()), message, fix);
-        faults.push(fault.on_node(prober).with_grace(UNPROBED_GRACE));
+        faults.push(fault.on_node(prober).into_transient());
     }
     faults
 }

@@ -1,6 +1,10 @@
 //! The inputs of a status, for tests.
 
-use super::{StatusInput, conditions::StartTimes, status};
+use super::{
+    StatusInput,
+    conditions::{Lasted, StartTimes},
+    status,
+};
 use lvs_api::status::{ServerStatus, Status, VipStatus};
 use lvs_cluster::{
     fixture::Cluster,
@@ -30,6 +34,7 @@ pub struct World {
     pub own: BTreeMap<Target, Observation>,
     pub posted: Vec<Condition>,
     pub start_times: StartTimes,
+    pub lasted: Lasted,
 }
 
 impl World {
@@ -55,6 +60,7 @@ impl World {
             own,
             posted: Vec::new(),
             start_times: StartTimes::new(),
+            lasted: Some(Default::default()),
         }
     }
 
@@ -117,7 +123,7 @@ impl World {
         service: Option<&ServiceName>,
         with_input: impl FnOnce(&StatusInput<'_>) -> T,
     ) -> T {
-        let Self { me, state, view, raft, report, own, posted, start_times } = self;
+        let Self { me, state, view, raft, report, own, posted, start_times, lasted } = self;
         let director = Roles::new([Role::Director]).expect("one role");
         let configured = state.nodes.get(me).map_or(&director, |node| &node.roles);
         let unix_now = Duration::from_millis(NOW_MS);
@@ -133,6 +139,7 @@ impl World {
             interfaces: &[],
             posted,
             start_times,
+            lasted,
             unix_now,
             service,
         })

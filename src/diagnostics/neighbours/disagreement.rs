@@ -11,15 +11,12 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     fmt::Display,
     net::IpAddr,
-    time::Duration,
 };
 
 /// Maximum names or addresses in one line.
 const NAMED: usize = 4;
 /// The thing to check when a machine answers ARP for an address on another of its interfaces.
 const ARP_HINT: &str = "whether `net.ipv4.conf.*.arp_ignore` was changed";
-/// Covers a failover, when neighbours report the new holder before gossip does.
-const GRACE: Duration = Duration::from_secs(2);
 
 /// The way in which neighbours disagree with the holder.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -196,7 +193,7 @@ impl From<Disagreement> for Fault {
             )
             .on_node(holder),
         };
-        fault.with_grace(GRACE)
+        fault.into_transient()
     }
 }
 

@@ -342,7 +342,7 @@ fn alarm_ends_when_its_last_witness_says_so() {
 #[test]
 fn failover_and_restart_repeat_nothing() {
     let mut world = World::after(&[Step::See(1, 7), Step::Run(2)]);
-    world.apply(&[Step::Stop(0), Step::Run(2), Step::Start(0), Step::Run(12)]);
+    world.apply(&[Step::Stop(0), Step::Run(7), Step::Start(0), Step::Run(12)]);
     let subjects: Vec<&str> = world.received.iter().map(|event| event.subject.as_str()).collect();
     assert_eq!(subjects, ["service_down http", "d1", "d1"]);
 }
@@ -351,7 +351,7 @@ fn failover_and_restart_repeat_nothing() {
 fn successor_clears_what_the_dead_sender_may_have_raised() {
     let raise = [Step::See(1, 7), Step::Poll(1), Step::Poll(0), Step::Deliver(0)];
     let mut world = World::after(&raise);
-    world.apply(&[Step::PowerOff(0), Step::See(1, 0), Step::Run(2)]);
+    world.apply(&[Step::PowerOff(0), Step::See(1, 0), Step::Run(7)]);
     assert_eq!((world.http(), open(&world.received)), ("+-".to_owned(), ["d1".to_owned()].into()));
 }
 

@@ -20,7 +20,7 @@ const RESEND_MINOR: Duration = Duration::from_mins(10);
 /// the sender repeats a resolution, with the same end, this many seconds after that end.
 const RESOLVE_AGAIN_S: [u64; 4] = [3, 10, 30, 90];
 const ALERTMANAGER_BATCH: usize = 64;
-/// After a restart, conditions need this long to be detected again and pass their grace periods.
+/// After a restart, conditions need this long to be detected again and to last.
 const SETTLE: Duration = Duration::from_secs(15);
 /// A standby remembers an ended alert for this long, in case the sender dies before resolving it.
 const STANDBY_MEMORY: Duration = Duration::from_hours(1);

@@ -271,7 +271,7 @@ catalogue! {
         effect: SomeFail,
         causes: [],
         severities: [Critical],
-        rating: "critical after 3 s",
+        rating: "critical after 5 s",
         explanation: "a NAT server's responses to other networks bypass the active director",
     }
     NatReturnWithoutNftables = "nat_return_without_nftables" {
@@ -329,7 +329,7 @@ catalogue! {
         effect: SomeFail,
         causes: [],
         severities: [Warning],
-        rating: "warning after 3 s",
+        rating: "warning after 5 s",
         explanation: "a server's own agent finds that its program listens only on the VIP, which \
             fails its check; or that a UDP server passes its check but does not listen where \
             clients arrive, unless `in_path = false`",
@@ -377,7 +377,7 @@ catalogue! {
         effect: VipDown,
         causes: [REJECTED, NO_DIRECTORS, &[(NoQuorum, ClusterIfReleased)]],
         severities: [Critical],
-        rating: "critical after 3 s",
+        rating: "critical after 5 s",
         explanation: "the group has no active director; a new BGP or VRRP group gets 20 s to start",
     }
     VipSeveralHolders = "vip_several_holders" {
@@ -385,7 +385,7 @@ catalogue! {
         effect: SomeFail,
         causes: [],
         severities: [Critical],
-        rating: "critical after 3 s",
+        rating: "critical after 5 s",
         explanation: "the group is active on more than one director; a lease that a later one has \
             replaced does not count",
     }
@@ -394,7 +394,7 @@ catalogue! {
         effect: SomeFail,
         causes: [&[(VipSeveralHolders, Group), (StrayVip, Group)]],
         severities: [Critical],
-        rating: "critical after 2 s",
+        rating: "critical after 5 s",
         explanation: "another machine answers ARP or neighbour discovery for a VIP",
         lead: "VIP {} may fail for some clients",
     }
@@ -403,7 +403,7 @@ catalogue! {
         effect: SomeFail,
         causes: [],
         severities: [Critical],
-        rating: "critical after 2 s",
+        rating: "critical after 5 s",
         explanation: "a gateway sends a VIP's packets to the wrong MAC address",
         lead: "VIP {} may fail for some clients",
     }
@@ -421,7 +421,7 @@ catalogue! {
         effect: SomeFail,
         causes: [],
         severities: [Warning],
-        rating: "warning after 2 s",
+        rating: "warning after 5 s",
         explanation: "a member gets no ARP or neighbour discovery reply for a VIP",
     }
     VipNotInPlace = "vip_not_in_place" {
@@ -429,7 +429,7 @@ catalogue! {
         effect: AtRisk,
         causes: [&[(NodeUnreachable, Node)]],
         severities: [Warning],
-        rating: "warning after 3 s",
+        rating: "warning after 5 s",
         explanation: "a real server is not configured to accept the group's packets",
     }
     VipFallback = "vip_fallback" {
@@ -1002,7 +1002,7 @@ catalogue! {
         effect: VipDown,
         causes: [REJECTED],
         severities: [Critical],
-        rating: "critical after 3 s",
+        rating: "critical after 5 s",
         explanation: "every director is unreachable, so every VIP is down, unless the responding \
             node is the one that is cut off",
     }

@@ -2,7 +2,7 @@
 
 use super::{Code, Severity, Subject};
 use crate::name::NodeName;
-use std::{fmt, time::Duration};
+use std::fmt;
 
 /// A problem or a note. A [`Condition`](super::Condition) adds who has seen it, and since when.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -19,9 +19,9 @@ pub struct Fault {
     pub node: Option<NodeName>,
     /// The start time in Unix milliseconds, if known. Otherwise the time of first sight is used.
     pub since_unix_ms: Option<u64>,
-    /// A fault that is normal for a moment, as during a failover, has the severity `info` until it
-    /// has lasted this long. Only faults that `status` derives itself have a grace period.
-    pub grace: Duration,
+    /// It is normal for a moment, as during a failover, so `status` rates it `info` until it has
+    /// lasted. Only faults that `status` derives itself can be transient.
+    pub is_transient: bool,
     /// It is standing advice on the cluster's design, which `status` shows on request.
     pub is_advice: bool,
 }
@@ -44,7 +44,7 @@ impl Fault {
             fix: fix.into(),
             node: None,
             since_unix_ms: None,
-            grace: Duration::ZERO,
+            is_transient: false,
             is_advice: false,
         }
     }
@@ -87,8 +87,8 @@ impl Fault {
     }
 
     #[must_use]
-    pub fn with_grace(self, grace: Duration) -> Self {
-        Self { grace, ..self }
+    pub fn into_transient(self) -> Self {
+        Self { is_transient: true, ..self }
     }
 
     #[must_use]

@@ -65,7 +65,7 @@ impl<'a> CauseContext<'a> {
     }
 
     /// Returns for each condition the index of the uncovered one that covers it, if any.
-    pub(super) fn roots(&self, conditions: &[Condition]) -> Vec<Option<usize>> {
+    fn roots(&self, conditions: &[Condition]) -> Vec<Option<usize>> {
         let mut by_name = BTreeMap::<(&str, Scope, &str), Vec<usize>>::new();
         for (index, of) in conditions.iter().enumerate() {
             by_name

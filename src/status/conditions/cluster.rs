@@ -1,6 +1,5 @@
 //! Problems of the cluster as a whole: quorum, directors and CA keys.
 
-use super::{LONGEST_GRACE, vip::GRACE};
 use crate::StatusInput;
 use lvs_api::status::VipStatus;
 use lvs_cluster::{gossip::NodeView, members::RemovalCheck};
@@ -53,7 +52,7 @@ fn without_directors(input: &StatusInput<'_>) -> Option<Fault> {
     let doubt = if is_alone { format!(", unless {me} is cut off") } else { String::new() };
     let message = format!("{}{doubt}: {}", are_down(&vips), are_unreachable(&directors));
     let fix = "start a director, or repair the network to one";
-    Some(Fault::critical(Code::DirectorsDown, Subject::Cluster, message, fix).with_grace(GRACE))
+    Some(Fault::critical(Code::DirectorsDown, Subject::Cluster, message, fix).into_transient())
 }
 
 fn no_director(vips: &[VipName]) -> Fault {
@@ -71,9 +70,9 @@ fn no_quorum(input: &StatusInput<'_>, vips: &[VipStatus]) -> Option<Fault> {
         return None;
     }
     let fault = |severity, message: &str, fix: &str| {
-        // The grace period covers the election after a leader has failed.
+        // It is normal during the election after a leader has failed.
         let fault = Fault::new(severity, Code::NoQuorum, Subject::Cluster, message, fix);
-        Some(fault.with_grace(LONGEST_GRACE))
+        Some(fault.into_transient())
     };
     let frozen = "no quorum: the configuration cannot be changed";
     if input.raft.untrusted.is_some() || input.raft.refused.is_some() {

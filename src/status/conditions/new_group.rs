@@ -6,8 +6,9 @@ use lvs_cluster::directors::Unable;
 use lvs_model::{Holding, NodeName, VipName};
 use std::{cell::OnceCell, collections::BTreeSet, net::IpAddr, time::Duration};
 
-/// Directors wait up to 15 s for the first health checks, and then for the routing daemon.
-pub const NEW_GROUP_GRACE: Duration = Duration::from_secs(20);
+/// Directors wait this long for the first health checks. The routing daemon then has the time for
+/// which any fault must last.
+const NEW_GROUP_GRACE: Duration = Duration::from_secs(15);
 
 /// Reads the history at most once, since that copies the configuration.
 #[derive(Default)]

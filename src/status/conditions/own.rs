@@ -87,7 +87,7 @@ fn lost_address(input: &StatusInput<'_>) -> Option<Fault> {
                lvs-agent`; do not run `recover`";
     // A restart of the network removes the address for a moment.
     let fault = Fault::critical(Code::NodeAddressLost, Subject::ThisNode, message, fix);
-    Some(fault.with_grace(super::LONGEST_GRACE))
+    Some(fault.into_transient())
 }
 
 /// The last failure to program this node's kernel, or else what an earlier change has left behind.

@@ -1,6 +1,5 @@
 //! Finds directors through which a VIP would not work, before a failover needs them.
 
-use super::LONGEST_GRACE;
 use crate::StatusInput;
 use lvs_api::status::VipStatus;
 use lvs_cluster::{directors::Unable, gossip::NodeView};
@@ -53,8 +52,8 @@ pub(super) fn faults(input: &StatusInput<'_>, vips: &[VipStatus]) -> Vec<Fault> 
         faults.extend(subnets.faults(input, group, &able));
         faults.extend(tracks_too_light(input, group, vip));
     }
-    // The grace period covers the start of an agent.
-    faults.into_iter().map(|fault| fault.with_grace(LONGEST_GRACE)).collect()
+    // They are normal while an agent starts.
+    faults.into_iter().map(Fault::into_transient).collect()
 }
 
 fn standby_unable(group: &VipName, node: &NodeName, why: &str) -> Fault {

@@ -1,6 +1,5 @@
 //! Problems of services and their servers, derived from the decisions on each pool.
 
-use super::LONGEST_GRACE;
 use crate::StatusInput;
 use crate::down_cause::{cause_first, down_cause};
 use lvs_cluster::gossip::NodeView;
@@ -66,7 +65,7 @@ impl PoolFaults {
             if is_requested || self.services.len() < NAMED {
                 self.services.push(fault);
             } else {
-                // A count has no grace period, so it leaves out services that are starting.
+                // A count is not transient, so it leaves out services that are starting.
                 self.more_services += usize::from(fault.code == Code::ServiceDown);
             }
         }
@@ -189,7 +188,7 @@ impl PoolTrouble {
                     "{is_down}: no server in rotation until the first health check results"
                 );
                 Fault::critical(Code::ServiceStarting, subject, message, see_service(service))
-                    .with_grace(LONGEST_GRACE)
+                    .into_transient()
             }
             Self::DeadServersKept(servers) => {
                 let message = format!(
@@ -216,8 +215,7 @@ impl PoolTrouble {
                 );
                 let fix = "demote or disable all but one; if several may pass the check, remove \
                            its `selects_role`";
-                Fault::critical(Code::ServiceRoleConflict, subject, message, fix)
-                    .with_grace(LONGEST_GRACE)
+                Fault::critical(Code::ServiceRoleConflict, subject, message, fix).into_transient()
             }
         }
     }
@@ -307,7 +305,7 @@ fn unused_servers<'a>(
             }
             (Class::Unknown, Presence::Out(OutReason::NoVerdict)) => {
                 let fault = unused("gets no clients: it has no health check result yet");
-                Some(fault.with_grace(LONGEST_GRACE))
+                Some(fault.into_transient())
             }
             (Class::Healthy | Class::Unreachable, _) => {
                 active.iter().find_map(|(director, peer)| {
@@ -319,7 +317,7 @@ fn unused_servers<'a>(
                         "cannot be reached from the active director {director} ({})",
                         own.reason
                     );
-                    Some(unused(&state).with_grace(LONGEST_GRACE))
+                    Some(unused(&state).into_transient())
                 })
             }
             _ => None,

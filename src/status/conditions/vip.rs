@@ -1,14 +1,11 @@
 //! Problems of VIP groups: their holders, and the real servers that need their addresses.
 
-use super::new_group::{NEW_GROUP_GRACE, NewGroups};
+use super::new_group::NewGroups;
 use crate::{StatusInput, degraded::is_only_copying, warnings::warnings};
 use lvs_api::status::{DegradedDirector, MissingVip, VipMode, VipStatus};
 use lvs_cluster::directors::Unable;
-use lvs_model::{Code, Fault, NodeName, Subject, VipName, state::Warning};
-use std::time::Duration;
+use lvs_model::{Code, Fault, NodeName, Severity, Subject, VipName, state::Warning};
 
-/// Covers a failover or an `apply`, during which the nodes' reports disagree for a moment.
-pub(super) const GRACE: Duration = Duration::from_secs(3);
 /// The IPVS sysctls that were added after Linux 5.10. They only tune its cost.
 const NEWER_SYSCTLS: [&str; 5] =
     ["run_estimation", "est_cpulist", "est_nice", "conn_lfactor", "svc_lfactor"];
@@ -51,12 +48,13 @@ fn unheld(input: &StatusInput<'_>, vip: &VipStatus, new_groups: &NewGroups) -> O
             input.me
         );
         let fix = "run `lvs-agent status` on another director";
-        return Some(Fault::critical(Code::VipUnheld, subject, message, fix).with_grace(GRACE));
+        return Some(Fault::critical(Code::VipUnheld, subject, message, fix).into_transient());
     }
     let message = format!("VIP {group} is down: no active director ({why})");
     let fix = format!("see `lvs-agent explain {group}`");
-    let grace = if new_groups.is_starting(input, group) { NEW_GROUP_GRACE } else { GRACE };
-    Some(Fault::critical(Code::VipUnheld, subject, message, fix).with_grace(grace))
+    let fault = Fault::critical(Code::VipUnheld, subject, message, fix).into_transient();
+    let is_starting = new_groups.is_starting(input, group);
+    Some(if is_starting { Fault { severity: Severity::Info, ..fault } } else { fault })
 }
 
 fn in_fallback_mode(vip: &VipStatus, holder: &NodeName) -> Fault {
@@ -76,7 +74,7 @@ fn several_holders(vip: &VipStatus) -> Fault {
     let fix = "check that these directors can reach each other; VRRP needs IP protocol 112, and \
                multicast or `peers`";
     Fault::critical(Code::VipSeveralHolders, Subject::Vip(vip.name.clone()), message, fix)
-        .with_grace(GRACE)
+        .into_transient()
 }
 
 fn several_with_role(input: &StatusInput<'_>, group: &VipName) -> Option<Fault> {
@@ -93,7 +91,7 @@ fn several_with_role(input: &StatusInput<'_>, group: &VipName) -> Option<Fault> 
     let fix = "demote all but one; if several may pass the track, remove its `selects_role`";
     let fault = Fault::critical(Code::VipRoleConflict, Subject::Vip(group.clone()), message, fix);
     // The tracks of the old and the new primary change at different moments.
-    Some(fault.with_grace(super::LONGEST_GRACE))
+    Some(fault.into_transient())
 }
 
 fn not_in_place(group: &VipName, MissingVip { node, why }: &MissingVip) -> Fault {
@@ -101,7 +99,7 @@ fn not_in_place(group: &VipName, MissingVip { node, why }: &MissingVip) -> Fault
     let fix = format!("run `lvs-agent verify --node {node}`");
     Fault::warning(Code::VipNotInPlace, Subject::Vip(group.clone()), message, fix)
         .on_node(node.clone())
-        .with_grace(GRACE)
+        .into_transient()
 }
 
 fn degraded(input: &StatusInput<'_>, group: &VipName, director: &DegradedDirector) -> Fault {

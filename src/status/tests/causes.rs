@@ -76,19 +76,6 @@ fn isolated_node_doubts_its_view() {
 }
 
 #[test]
-fn effect_waits_for_its_cause_unless_it_has_paged() {
-    for (quorum_lost_ms, pages) in [(6_000, 0), (9_000, 1)] {
-        let mut world = seen_by("r1");
-        world.loses(&["d1", "d2"]);
-        world.lasts(2_000);
-        let all = world.status().conditions;
-        let no_quorum = all.iter().find(|of| of.code == "no_quorum").unwrap();
-        world.start_times.insert(no_quorum.key(), NOW_MS - quorum_lost_ms);
-        assert_eq!(world.pages().len(), pages);
-    }
-}
-
-#[test]
 fn lost_quorum_covers_only_a_vip_that_needs_it() {
     let mut world = World::healthy();
     world.loses(&["d2", "r1"]);
@@ -115,7 +102,7 @@ fn dead_pool_covers_its_symptoms_until_the_vip_is_down() {
     assert_eq!(world.status().conditions.iter().filter(|of| uncovered(of)).count(), 1);
     world.node("d1").holding.clear();
     assert_eq!(world.pages(), pages, "a failover covers nothing");
-    world.lasts(3_000);
+    world.lasts(5_000);
     assert_matches!(&world.pages()[..], [one] if one.starts_with("VIP front is down"));
 }
 

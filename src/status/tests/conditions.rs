@@ -28,12 +28,9 @@ impl World {
 
     /// Pretends that the current conditions were first seen `ms` ago.
     pub(super) fn lasts(&mut self, ms: u64) {
-        self.start_times = self
-            .status()
-            .conditions
-            .iter()
-            .map(|condition| (condition.key(), NOW_MS - ms))
-            .collect();
+        let conditions = self.status().conditions;
+        self.start_times = conditions.iter().map(|of| (of.key(), NOW_MS - ms)).collect();
+        self.lasted = Some(conditions.iter().filter(|_| ms >= 5_000).map(|of| of.name()).collect());
     }
 }
 

@@ -131,7 +131,7 @@ fn only_a_new_vrrp_group_gets_time_for_its_election() {
         for node in ["d1", "d2"] {
             world.node(node).holding.insert(name("front"), holding);
         }
-        world.lasts(4_000);
+        world.lasts(5_000);
         world.alarms().contains(&"critical vip_unheld front".to_owned())
     };
     let electing = Holding::Backup { priority: 100, master: None };

@@ -41,7 +41,7 @@ use lvs_model::{
     verdict::Observation,
 };
 use lvs_queries::{Machine, MachineQuery, MachineResponse, ZeroCounters};
-use lvs_status::{StartTimes, StatusInput, TableResult};
+use lvs_status::{Lasted, StartTimes, StatusInput, TableResult};
 use lvs_transport::files;
 use lvs_vip::guard::{GuardChannel, GuardProblem};
 use lvs_web::{GossipLosses, NodeReadings, TableLoad};
@@ -113,6 +113,7 @@ pub struct Member {
     timing: TimingProfile,
     /// Only the condition task writes them.
     start_times: watch::Sender<Arc<StartTimes>>,
+    lasted: watch::Sender<Arc<Lasted>>,
 }
 
 impl Member {
@@ -342,6 +343,13 @@ impl Member {
         self.build_status(None, lvs_status::summary).conditions
     }
 
+    /// Like [`Self::conditions`], but each with the severity that it has once it has lasted.
+    fn conditions_if_lasting(&self) -> Vec<Condition> {
+        let summary =
+            |input: &StatusInput<'_>| lvs_status::summary(&StatusInput { lasted: &None, ..*input });
+        self.build_status(None, summary).conditions
+    }
+
     /// The notes that `plan` and `apply` repeat.
     pub fn notes(&self) -> Vec<String> {
         let notes = lvs_status::notes(&self.state(), &self.raft_view.borrow());
@@ -363,6 +371,7 @@ impl Member {
         let host = self.host.borrow().clone();
         raft.refused.take_if(|_| self.raft().is_leaving());
         let start_times = self.start_times.borrow().clone();
+        let lasted = self.lasted.borrow().clone();
         build(&StatusInput {
             me: &self.config.node,
             state: &state,
@@ -375,6 +384,7 @@ impl Member {
             interfaces: &interface_problems(&state, &self.loaded(), &host),
             posted: &self.machine.conditions.all(),
             start_times: &start_times,
+            lasted: &lasted,
             unix_now: BootClock.unix_now(),
             service,
         })
@@ -488,6 +498,7 @@ impl Member {
             started_unix_s: unix_ms / 1000,
             timing: identity.timing,
             start_times: Default::default(),
+            lasted: watch::Sender::new(Arc::new(Some(Default::default()))),
         });
         let parts = MemberParts {
             config,

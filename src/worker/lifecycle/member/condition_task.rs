@@ -14,7 +14,7 @@ use lvs_base::{
 };
 use lvs_events::{Alarms, CarryOver, EventQuery};
 use lvs_model::{Code, Condition, Event, EventKind, NodeName, Severity};
-use lvs_status::{LONGEST_GRACE, NEW_GROUP_GRACE, start_times};
+use lvs_status::start_times;
 use std::{future::poll_fn, sync::Arc, task::Poll, time::Duration};
 use tokio::{
     sync::watch,
@@ -49,21 +49,25 @@ pub async fn run(
             // The state is incomplete while the log is being replayed.
             let loaded = member.raft_view.borrow().loaded.then(|| member.clone());
             let (mut conditions, cost) =
-                blocking(|| cpu_time_of(|| loaded.map(|member| member.conditions()))).await;
-            if let Some(conditions) = &conditions {
-                member.start_times.send_replace(Arc::new(start_times(conditions)));
-            }
+                blocking(|| cpu_time_of(|| loaded.map(|member| member.conditions_if_lasting())))
+                    .await;
             let now = start.elapsed();
+            let has_new_group = conditions.iter().flatten().any(is_new_group);
+            if let Some(conditions) = &mut conditions {
+                member.start_times.send_replace(Arc::new(start_times(conditions)));
+                alarms.retain_lasting(conditions, now);
+                let lasted = conditions.iter().map(Condition::name).collect();
+                member.lasted.send_replace(Arc::new(Some(lasted)));
+            }
             let unix_ms = unix_ms(BootClock.unix_now());
             // Members stop talking to a node that leaves, so all of them would seem to have failed.
             if let Some(conditions) = conditions.as_mut().filter(|_| !member.raft().is_leaving()) {
                 add_hidden(&mut carry_over, conditions, (&member.state(), &member.view()), now);
                 update(&member, &mut alarms, conditions, now, unix_ms);
             }
-            let may_escalate = conditions.iter().flatten().any(|of| is_in_grace(of, unix_ms));
             send_if_changed(&out, conditions.and_then(|all| alarms.confirmed(all, now)));
             let due = alarms.next_due(now).into_iter().chain(carry_over.next_due()).min();
-            let idle = if may_escalate { DEBOUNCE } else { due.unwrap_or(IDLE) };
+            let idle = if has_new_group { DEBOUNCE } else { due.unwrap_or(IDLE) };
             sleep(BUDGET.pause_after(cost).clamp(DEBOUNCE, LONGEST_PAUSE)).await;
             // Cancel-safe: a change that is not seen now is seen by the next call.
             tokio::select! {
@@ -169,8 +173,7 @@ impl InputChanges {
     }
 }
 
-fn is_in_grace(condition: &Condition, now_unix_ms: u64) -> bool {
-    let longest = if condition.is(Code::VipUnheld) { NEW_GROUP_GRACE } else { LONGEST_GRACE };
-    condition.severity == Severity::Info
-        && Duration::from_millis(now_unix_ms.saturating_sub(condition.since_unix_ms)) <= longest
+/// The time in which a new group may start ends without any input changing.
+fn is_new_group(condition: &Condition) -> bool {
+    condition.is(Code::VipUnheld) && condition.severity == Severity::Info
 }
