@@ -11,6 +11,7 @@ pub mod holder;
 pub mod kernel;
 pub mod logs;
 pub mod planned;
+pub mod quiet;
 pub mod service;
 pub mod survival;
 pub mod tenure;

@@ -4,7 +4,7 @@ use crate::{
     invariants::{
         cluster, disks, edits, heal, holder, kernel, logs,
         planned::Period,
-        service,
+        quiet, service,
         survival::{self, Connections},
         tenure::{SETTLING, Tenures},
     },
@@ -144,6 +144,7 @@ impl Player {
             Step::File(step) => edits::play(run, step)?,
             Step::Disk(step) => disks::play(run, step)?,
             Step::Absent { kind, time, nodes } => absence::play(run, *kind, *time, nodes)?,
+            Step::Noise { kind, size } => quiet::play(run, *kind, *size).map(|()| true)?,
             Step::Plant { host, words } => {
                 system::shell(run.resolve(*host), &words.join(" ")).map(|_| true)?
             }
@@ -220,6 +221,7 @@ impl Player {
             | Step::File(_)
             | Step::Disk(_)
             | Step::Absent { .. }
+            | Step::Noise { .. }
             | Step::Plant { .. } => unreachable!("these are not checks"),
         }
         Ok(true)

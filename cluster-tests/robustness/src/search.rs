@@ -3,7 +3,10 @@
 use crate::{
     lab::site::OLD_VARIABLE,
     output,
-    plan::{generate::generate, step::Plan},
+    plan::{
+        generate::{generate, generate_noise},
+        step::Plan,
+    },
     run::report::{COUNT, VIOLATION},
     shrink::shrink,
 };
@@ -35,6 +38,9 @@ pub struct Options {
     /// Give every seed the topology of two nodes.
     #[arg(long)]
     pairs: bool,
+    /// Give every seed nothing but noise.
+    #[arg(long, conflicts_with_all = ["pairs", "rounds"])]
+    noise: bool,
     /// Print the plans without running them.
     #[arg(long)]
     print: bool,
@@ -118,7 +124,11 @@ fn cases(options: &Options) -> Result<Vec<Case>> {
             );
             cases.extend((first..=last).map(|seed| Case {
                 name: seed.to_string(),
-                plan: generate(seed, options.rounds, options.pairs),
+                plan: if options.noise {
+                    generate_noise(seed)
+                } else {
+                    generate(seed, options.rounds, options.pairs)
+                },
             }));
             continue;
         }

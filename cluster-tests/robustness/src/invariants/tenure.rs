@@ -203,7 +203,9 @@ fn reach(run: &mut Run, step: &Step) -> Reach {
             | Lifecycle::Withdraw { node },
         ) => Reach::DependentOn(vec![run.resolve(*node)]),
         Step::Lifecycle(Lifecycle::Reload { .. }) => Reach::Nothing,
-        Step::Lifecycle(_) | Step::Disk(_) | Step::Dismantle => Reach::Everything,
+        Step::Lifecycle(_) | Step::Disk(_) | Step::Dismantle | Step::Noise { .. } => {
+            Reach::Everything
+        }
         _ => Reach::Nothing,
     }
 }

@@ -15,9 +15,16 @@ use std::{
 
 pub const ADDRESS: &str = "10.0.0.10:9000";
 
-/// The subjects whose last notification was `condition-raised`.
 #[derive(Clone, Default)]
-pub struct Receiver(Arc<Mutex<BTreeSet<String>>>);
+pub struct Receiver(Arc<Mutex<Subjects>>);
+
+#[derive(Default)]
+struct Subjects {
+    /// Those whose last notification was `condition-raised`.
+    critical: BTreeSet<String>,
+    /// Those that were raised since [`Receiver::take_pages`].
+    paged: BTreeSet<String>,
+}
 
 impl Receiver {
     /// Starts to listen, and appends every notification to `notifications.log`.
@@ -38,7 +45,11 @@ impl Receiver {
     }
 
     pub fn critical(&self) -> BTreeSet<String> {
-        self.0.lock().expect("no holder panics").clone()
+        self.0.lock().expect("no holder panics").critical.clone()
+    }
+
+    pub fn take_pages(&self) -> BTreeSet<String> {
+        std::mem::take(&mut self.0.lock().expect("no holder panics").paged)
     }
 
     fn serve(&self, mut stream: &TcpStream, mut log: &File) -> Result<()> {
@@ -57,11 +68,12 @@ impl Receiver {
         let event: Value = serde_json::from_reader(reader.take(length))?;
         log.write_all(format!("{:.3} {event}\n", system::now().as_secs_f64()).as_bytes())?;
         let subject = event["subject"].as_str().unwrap_or_default();
-        let mut critical = self.0.lock().expect("no holder panics");
+        let mut subjects = self.0.lock().expect("no holder panics");
         if event["kind"] == "condition-raised" {
-            critical.insert(subject.into());
+            subjects.critical.insert(subject.into());
+            subjects.paged.insert(subject.into());
         } else {
-            critical.remove(subject);
+            subjects.critical.remove(subject);
         }
         Ok(stream.write_all(b"HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n")?)
     }

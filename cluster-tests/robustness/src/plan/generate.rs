@@ -24,6 +24,9 @@ macro_rules! steps {
 }
 
 mod files;
+mod noise;
+
+pub use noise::generate_noise;
 
 /// Returns the text of a plan. Each round ends with `heal`. Extra rounds have passing faults of
 /// servers, interrupted work, reloads, absent nodes, and starved and wiped directors. A pair from
@@ -509,7 +512,8 @@ mod tests {
 
     #[test]
     fn plans_parse_and_use_every_step() {
-        let plans: Vec<String> = (0..150).map(|seed| generate(seed, 2, seed >= 100)).collect();
+        let mut plans: Vec<String> = (0..150).map(|seed| generate(seed, 2, seed >= 100)).collect();
+        plans.extend((0..20).map(generate_noise));
         let mut used = vec!["plant".to_owned(), "inspect".into(), "expect".into()];
         for plan in &plans {
             let lines = Plan::parse(plan).unwrap().lines;

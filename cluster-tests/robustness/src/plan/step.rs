@@ -123,6 +123,12 @@ pub enum Step {
         #[arg(value_delimiter = ',')]
         nodes: Vec<Host>,
     },
+    /// Plays noise on a healthy cluster, and judges it after 10 s of calm.
+    Noise {
+        kind: Noise,
+        /// Seconds; for `loss` a percentage, and for `jitter` milliseconds.
+        size: f64,
+    },
     /// Waits until every command has ended, and its repetition too.
     Finish,
     /// Starts planned work: until `heal`, steps run one at a time and must lose no request.
@@ -164,6 +170,20 @@ pub enum Absence {
     Restart,
     Reboot,
     PowerLoss,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Noise {
+    /// The holder's link is silent.
+    Gap,
+    /// Every link is silent.
+    Outage,
+    /// The holder's machine is paused.
+    Pause,
+    /// Every path loses frames, for 20 s.
+    Loss,
+    /// Every path delays frames by up to that time, for 20 s.
+    Jitter,
 }
 
 #[derive(Clone, Debug, Subcommand)]
@@ -495,6 +515,7 @@ pub enum Invariant {
     Truth,
     Files,
     Cluster,
+    Quiet,
 }
 
 impl fmt::Display for Invariant {

@@ -44,7 +44,7 @@ pub fn play(run: &mut Run, kind: Absence, time: Duration, listed: &[Host]) -> Re
 }
 
 /// A paused machine neither runs nor responds.
-fn pause(run: &mut Run, nodes: &[Host], time: Duration) -> Result<()> {
+pub fn pause(run: &mut Run, nodes: &[Host], time: Duration) -> Result<()> {
     let mut pids = Vec::new();
     for &node in nodes {
         pids.extend(system::parse_pids(&system::run(&["ip", "netns", "pids", node.name()])?));
