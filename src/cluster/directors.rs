@@ -3,7 +3,10 @@
 //! What is committed, such as roles, maintenance and `only`, is read from the state. Gossip lags
 //! behind it, and adds only what a director alone can know.
 
-use crate::gossip::{ClusterView, NodeView};
+use crate::{
+    cut_off::cut_off,
+    gossip::{ClusterView, NodeView},
+};
 use lvs_model::{
     Fitness, Holding, NodeName, Track, TrackHealth, TrackName, VipGroup, VipName,
     state::ClusterState,
@@ -60,6 +63,9 @@ pub enum Unable<'a> {
     /// It has a fault of its own, or is not ready.
     #[error("{0}")]
     Blocked(&'a str),
+    /// It would take the group only from a holder that fails.
+    #[error("it is cut off from one of the group's networks")]
+    CutOff,
     /// It still gossips a reason that the state no longer has.
     #[error("it has not applied the latest change yet")]
     Lagging,
@@ -152,11 +158,16 @@ impl<'a> Directors<'a> {
             Some(Unable::Standby(name))
         };
         let blocker = || Some(Unable::reported(node, peer.hold_blockers.get(&group.name)?));
+        // It degrades itself once the evidence has lasted.
+        let is_cut_off = peer.degraded.contains_key(&group.name)
+            && !self.view.holds(node, &group.name)
+            && cut_off(self.state, self.view, node, group).is_some();
         // An anycast group has no holder, so the director's route is its report.
         let has_reported = peer.holding.contains_key(&group.name) || peer.announces(&group.name);
         Unable::by_state(self.state, node, group)
             .or_else(standby)
             .or_else(blocker)
+            .or(is_cut_off.then_some(Unable::CutOff))
             .or((!has_reported || peer.info.is_none()).then_some(Unable::Unreported))
     }
 

@@ -1,7 +1,7 @@
 //! Decides which VIP groups this director should hold, and where groups move.
 //!
-//! - `policy` combines `readiness`, `fitness`, `track_order`, `path_grace`, `sync_restarts` and
-//!   `repeated_moves`.
+//! - `policy` combines `readiness`, `fitness`, `track_order`, `path_grace`, `sync_restarts`,
+//!   `lost_networks` and `repeated_moves`.
 //! - `groups`, `interfaces`, `omitted` and `new_addresses` derive the VIP groups for the guard.
 //! - `relocation` plans automatic moves.
 //! - `withdrawal` has what a withdrawn node reports.
@@ -11,6 +11,7 @@
 mod fitness;
 mod groups;
 mod interfaces;
+mod lost_networks;
 mod new_addresses;
 mod omitted;
 mod path_grace;

@@ -2,6 +2,7 @@
 
 use super::{
     fitness::{FitnessEvidence, FitnessTracker},
+    lost_networks::LostNetworks,
     path_grace::PathGrace,
     readiness::{Readiness, has_informed_director},
     repeated_moves::RepeatedMoves,
@@ -85,6 +86,7 @@ pub struct Policy {
     leaderless: Leaderless,
     first_sync_round: FirstSyncRound,
     path_grace: PathGrace,
+    lost_networks: LostNetworks,
     fitness: FitnessTracker,
     readiness: Readiness,
     track_order: TrackOrder,
@@ -97,6 +99,7 @@ impl Policy {
             leaderless: Leaderless::default(),
             first_sync_round: FirstSyncRound::default(),
             path_grace: PathGrace::default(),
+            lost_networks: LostNetworks::default(),
             fitness: FitnessTracker::new(timing, now),
             readiness: Readiness::default(),
             track_order: TrackOrder::default(),
@@ -150,6 +153,7 @@ impl Policy {
             self.leaderless.deadline(),
             self.first_sync_round.deadline(),
             self.path_grace.deadline(),
+            self.lost_networks.deadline(),
             self.fitness.deadline(),
             self.readiness.deadline(),
             self.track_order.deadline(),
@@ -190,6 +194,7 @@ impl Policy {
         let me = &config.node;
         let ownership = inputs.ownership;
         let has_peers = view.others(me).next().is_some();
+        let lost_networks = self.lost_networks.step(me, state, view, now);
         if !state.is_director(me) {
             let lost = &BTreeMap::new();
             let down = &BTreeSet::new();
@@ -208,11 +213,13 @@ impl Policy {
             checker_reports,
         };
         self.path_grace.step(path_graces(&reach), observations, now);
+        let mut penalties = penalties(inputs, tracks, self.first_sync_round.deadline().is_some());
+        penalties.extend(lost_networks);
         let evidence = FitnessEvidence {
             state,
             lost: &unreachable_pools(&reach),
             down: &pools_found_down(&reach),
-            penalties: &penalties(inputs, tracks, self.first_sync_round.deadline().is_some()),
+            penalties: &penalties,
             has_peers,
             ownership,
         };

@@ -63,6 +63,9 @@ pub struct NodeNetwork {
     /// The interfaces that belong to a VRF.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub in_vrf: BTreeSet<String>,
+    /// The interfaces of VIPs on which the other hosts have stopped responding.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub silent: BTreeSet<String>,
     /// On directors of a group without services: the ports that listen. `None` if unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tcp_ports: Option<BTreeSet<u16>>,
@@ -108,6 +111,7 @@ impl NodeNetwork {
                 || known.len() < self.interfaces.len()
                 || self.called.len() > MAX_INTERFACE_ALIASES,
             in_vrf: self.in_vrf.intersection(&known).take(MAX_IN_VRF).cloned().collect(),
+            silent: self.silent.intersection(&known).cloned().collect(),
             interfaces: known,
             addresses: self.addresses.iter().take(MAX_ADDRESSES).copied().collect(),
             more_addresses: self.more_addresses || self.addresses.len() > MAX_ADDRESSES,
@@ -142,6 +146,7 @@ impl NodeNetwork {
             && self.addresses.len() <= MAX_ADDRESSES
             && self.called.len() <= MAX_INTERFACE_ALIASES
             && self.in_vrf.is_subset(&self.interfaces)
+            && self.silent.is_subset(&self.interfaces)
             && self.missing_modules.len() <= MAX_MODULES
             && self
                 .interfaces

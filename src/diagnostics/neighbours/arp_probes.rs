@@ -57,6 +57,14 @@ impl ArpProbes {
                     == (&assignment.holder, assignment.tenure)
             };
             let (schedule, unexpected) = match former.remove(&part).filter(same) {
+                // The holder cannot tell an empty network from a lost one until it is probed.
+                Some(probed)
+                    if assignment.is_holder_silent
+                        && !probed.assignment.is_holder_silent
+                        && probed.unexpected.is_empty() =>
+                {
+                    (Schedule::new(now), probed.unexpected)
+                }
                 Some(probed) => (probed.schedule, probed.unexpected),
                 None if assignment.is_first => (Schedule::new(now + FIRST_DELAY), Replies::new()),
                 None => (Schedule::new(now + SECONDARY_DELAY), Replies::new()),
@@ -156,6 +164,7 @@ mod tests {
             tenure,
             expected: [mac(holder)].into(),
             holder_address: None,
+            is_holder_silent: false,
             interface: "eth0".to_owned(),
             addresses: vips.map(vip).collect(),
             is_first: true,

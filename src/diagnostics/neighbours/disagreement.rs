@@ -3,6 +3,7 @@
 
 use super::lookup::owner;
 use lvs_cluster::{
+    cut_off::cut_off,
     directors::Directors,
     gossip::{ClusterView, NodeView},
 };
@@ -84,7 +85,13 @@ pub fn reported(state: &ClusterState, view: &ClusterView) -> Vec<Disagreement> {
         };
         for (vip, macs) in &peer.neighbours.answers {
             if let Some((group, holder)) = held.get(vip).filter(|(_, holder)| *holder != node) {
-                let virtual_mac = state.rules.vips.get(*group).and_then(VipGroup::virtual_mac);
+                let rules = state.rules.vips.get(*group);
+                // That director's own fault is reported instead.
+                if macs.is_empty() && rules.and_then(|of| cut_off(state, view, node, of)).is_some()
+                {
+                    continue;
+                }
+                let virtual_mac = rules.and_then(VipGroup::virtual_mac);
                 classify(view, (*holder, virtual_mac), macs)
                     .into_iter()
                     .for_each(|who| note(vip, *group, *holder, who));

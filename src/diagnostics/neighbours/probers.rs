@@ -28,6 +28,8 @@ pub struct ArpAssignment {
     pub holder: NodeName,
     /// Distinguishes this tenure from earlier ones.
     pub tenure: u64,
+    /// True if the holder has stopped hearing other hosts on that network.
+    pub is_holder_silent: bool,
     /// The holder's MAC addresses, one of which should reply.
     pub expected: BTreeSet<Mac>,
     /// The holder's own address on that network, if known.
@@ -60,16 +62,19 @@ pub fn assignments(
         let reaches =
             |node: &NodeName, peer| interface(state, node, peer, (on, &addresses), one_interface);
         let interface = reaches(me, own)?.to_owned();
-        let own_weight = weight(&group.name, me);
+        let own_weight = weight(state, &group.name, me);
         let others = view.others(me).filter(|(node, _)| *node != holder);
         let before = others.filter(|(node, peer)| {
-            weight(&group.name, node) > own_weight && reaches(node, peer).is_some()
+            weight(state, &group.name, node) > own_weight && reaches(node, peer).is_some()
         });
         let before = before.take(PROBERS).count();
+        let network = view.nodes.get(holder)?.network.as_ref();
         (before < PROBERS).then_some(ArpAssignment {
             holder: holder.clone(),
             holder_address: address_on_link(view, me, &interface, holder),
             tenure,
+            is_holder_silent: network
+                .is_some_and(|of| of.silent.contains(of.local_interface(on, one_interface))),
             expected,
             interface,
             addresses,
@@ -115,9 +120,14 @@ fn interface<'a>(
     here.or_else(|| lans.iter().find(|(_, lan)| has(lan)).map(|(name, _)| name.as_str()))
 }
 
-/// Rendezvous hashing: a node's failure moves only its own assignments.
-fn weight<'a>(group: &VipName, node: &'a NodeName) -> (u64, &'a NodeName) {
-    (stable_hash(format!("{group}\0{node}").as_bytes()), node)
+/// Standbys come first, since their probes also test their own paths. The rest is rendezvous
+/// hashing: a node's failure moves only its own assignments.
+fn weight<'a>(
+    state: &ClusterState,
+    group: &VipName,
+    node: &'a NodeName,
+) -> (bool, u64, &'a NodeName) {
+    (state.is_director(node), stable_hash(format!("{group}\0{node}").as_bytes()), node)
 }
 
 #[cfg(test)]

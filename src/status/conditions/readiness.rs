@@ -44,6 +44,7 @@ pub(super) fn faults(input: &StatusInput<'_>, vips: &[VipStatus]) -> Vec<Fault> 
                     | Unable::Withdrawn
                     | Unable::NotAllowed
                     | Unable::OwnServer
+                    | Unable::CutOff
                     | Unable::InMaintenance(_)
                     | Unable::Standby(_),
                 ) => {}

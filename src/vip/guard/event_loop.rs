@@ -100,6 +100,8 @@ pub(super) struct EventLoop {
     greeted: bool,
     /// The ownership last sent to the worker.
     last_sent: Option<(Ownership, HoldBlockers, Option<String>)>,
+    /// The silent interfaces that the worker knows of.
+    known_silent: BTreeSet<String>,
     /// Something beyond routine renewals happened, so there may be changes to report.
     dirty: bool,
     /// The worker is waiting for [`ToWorker::Released`].
@@ -181,6 +183,7 @@ impl EventLoop {
             supervisor: Supervisor::new(started),
             greeted: false,
             last_sent: None,
+            known_silent: BTreeSet::new(),
             dirty: true,
             leaving: false,
             withdrawn: false,
@@ -613,6 +616,7 @@ impl EventLoop {
         self.greeted = true;
         self.last_sent = None;
         self.watcher.last_sent = None;
+        self.known_silent.clear();
         let is_new_timing = std::mem::replace(&mut self.stored_timing, timing) != timing;
         if self.identity.as_ref() == Some(&identity) {
             if is_new_timing {
@@ -954,6 +958,7 @@ impl EventLoop {
         self.notify_manager(&state.0);
         self.send_ownership(state);
         self.send_problems();
+        self.send_silent();
     }
 
     /// Sent on every change and after `Hello`.
@@ -961,6 +966,14 @@ impl EventLoop {
         if self.greeted && self.last_sent.as_ref() != Some(&state) {
             self.last_sent = Some(state.clone());
             self.send(ToWorker::Ownership(state.0, state.1, state.2));
+        }
+    }
+
+    fn send_silent(&mut self) {
+        let silent = self.groups.as_ref().map_or_default(Groups::silent_interfaces);
+        if self.greeted && self.known_silent != silent {
+            self.known_silent.clone_from(&silent);
+            self.send(ToWorker::Silent(silent));
         }
     }
 

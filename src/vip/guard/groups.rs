@@ -917,6 +917,10 @@ impl Groups {
 
     // --- Reception ---
 
+    pub fn silent_interfaces(&self) -> BTreeSet<String> {
+        self.reception.fallen_silent()
+    }
+
     /// The addresses whose networks to listen on now.
     pub fn arp_interest(&self) -> ArpInterest {
         let watched = self.reception.watched();

@@ -16,7 +16,7 @@ use zeroize::Zeroizing;
 
 /// Version of all messages between guard, worker and script runner. Increment it with every change:
 /// after a package upgrade, the running guard starts the new binary.
-pub const GUARD_CHANNEL: u32 = 21;
+pub const GUARD_CHANNEL: u32 = 22;
 /// Exit status of a worker whose guard has a different channel version (`EX_PROTOCOL` in
 /// sysexits.h). It is the only signal that any two builds share.
 pub const OTHER_BUILD: u8 = 76;
@@ -182,6 +182,9 @@ pub enum ToWorker {
     AboutToStop,
     /// Response to [`ToGuard::ArpFrames`].
     ArpGranted(ArpGrant),
+    /// The interfaces on which other hosts have stopped responding. Sent on every change and after
+    /// `Hello`.
+    Silent(BTreeSet<String>),
 }
 
 /// The name of the worker's thread that sends the heartbeats.

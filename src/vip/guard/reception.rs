@@ -56,6 +56,7 @@ struct ReceptionWatch {
     /// The ARP budget had no room for the last solicitation.
     is_held_back: bool,
     hearing: Hearing,
+    has_heard: bool,
     /// Valid while it is deaf.
     alone_at: BootInstant,
     /// Set for a while after a solicitation went unanswered.
@@ -85,6 +86,7 @@ impl Reception {
                 unanswered: 0,
                 is_held_back: false,
                 hearing: Hearing::Good,
+                has_heard: false,
                 alone_at: now,
                 both_families_until: None,
             });
@@ -104,6 +106,13 @@ impl Reception {
         self.watches.values().all(|watch| watch.hearing == Hearing::Good)
     }
 
+    /// The interfaces on which other hosts used to respond, and no longer do.
+    pub fn fallen_silent(&self) -> BTreeSet<String> {
+        let silent =
+            self.watches.iter().filter(|(_, of)| of.has_heard && of.hearing != Hearing::Good);
+        silent.map(|(interface, _)| interface.clone()).collect()
+    }
+
     /// Records frames on these interfaces. Returns true if the hearing of one has changed.
     pub fn heard(&mut self, interfaces: &BTreeSet<String>, now: BootInstant) -> bool {
         let mut has_changed = false;
@@ -111,6 +120,7 @@ impl Reception {
             watch.both_families_until.take_if(|until| *until <= now);
             has_changed |= watch.hearing != Hearing::Good;
             watch.hearing = Hearing::Good;
+            watch.has_heard = true;
             watch.unanswered = 0;
             watch.next = now + QUIET;
         }

@@ -25,6 +25,7 @@ pub struct NodeStateTask {
     /// The state of the servers on this machine.
     pub self_reports: watch::Receiver<SelfReports>,
     pub host: watch::Receiver<Arc<HostFacts>>,
+    pub silent_interfaces: watch::Receiver<BTreeSet<String>>,
     pub neighbours: watch::Receiver<Arc<NeighbourReport>>,
     /// The groups that an administrator has moved away from this director.
     pub moved_off: watch::Receiver<BTreeSet<VipName>>,
@@ -60,6 +61,7 @@ impl NodeStateTask {
         let mut observations = results.records.clone();
         self.self_reports.borrow_and_update().add_to(&mut observations);
         let host = self.host.borrow_and_update().clone();
+        let silent = self.silent_interfaces.borrow_and_update().clone();
         let started = self.units.borrow_and_update().started.clone();
         let with_units = config.resources.iter().map(|resource| resource.vip.clone());
         let mut claims = self.claims.borrow_and_update().clone();
@@ -81,7 +83,10 @@ impl NodeStateTask {
             degraded: vips.degraded,
             moved_off: self.moved_off.borrow_and_update().clone(),
             claims,
-            network: host.network.as_ref().map(NodeNetwork::for_gossip),
+            network: host
+                .network
+                .clone()
+                .map(|network| NodeNetwork { silent, ..network }.for_gossip()),
             neighbours: NeighbourReport {
                 lans: host.lans.clone(),
                 ..NeighbourReport::clone(&self.neighbours.borrow_and_update())
@@ -110,6 +115,7 @@ impl NodeStateTask {
             changed = self.check_results.changed() => changed,
             changed = self.self_reports.changed() => changed,
             changed = self.host.changed() => changed,
+            changed = self.silent_interfaces.changed() => changed,
             changed = self.neighbours.changed() => changed,
             changed = self.moved_off.changed() => changed,
             changed = self.claims.changed() => changed,

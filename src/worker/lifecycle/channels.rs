@@ -59,6 +59,7 @@ pub struct Channels {
     pub reconcile: Watch<ReconcileInputs>,
     pub ownership: watch::Receiver<Ownership>,
     pub blockers: watch::Receiver<HoldBlockers>,
+    pub silent_interfaces: watch::Receiver<BTreeSet<String>>,
     pub drifts: broadcast::Receiver<AddressDrift>,
     pub withdrawn: watch::Receiver<bool>,
     pub vips: OwnVips,
@@ -165,6 +166,7 @@ impl Channels {
             reconcile: watch::channel(inputs),
             ownership: guard.ownership.clone(),
             blockers: guard.blockers.clone(),
+            silent_interfaces: guard.silent.clone(),
             drifts: guard.drifts.resubscribe(),
             withdrawn: withdrawn.subscribe(),
             vips: OwnVips {

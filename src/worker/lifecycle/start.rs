@@ -654,6 +654,7 @@ impl MemberParts {
             check_results: channels.check_results.1.clone(),
             self_reports: channels.self_reports.1.clone(),
             host: channels.host.clone(),
+            silent_interfaces: channels.silent_interfaces.clone(),
             neighbours: lvs_diagnostics::start_neighbours(&self.tasks, neighbours, &self.shutdown),
             moved_off: channels.vips.moved_off.subscribe(),
             claims: channels.claims.1.clone(),

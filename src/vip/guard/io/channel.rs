@@ -79,6 +79,8 @@ pub struct GuardChannel {
     pub drifts: broadcast::Receiver<AddressDrift>,
     /// The reason why the kernel fence is unavailable, if it is.
     pub no_fence: watch::Receiver<Option<String>>,
+    /// The interfaces on which other hosts have stopped responding.
+    pub silent: watch::Receiver<BTreeSet<String>>,
     /// The last switched-over group and its ARP gap.
     pub switched_over: watch::Receiver<Option<(VipName, Duration)>>,
     /// Fires when the guard requests a stop or exits.
@@ -132,6 +134,7 @@ impl GuardChannel {
         let (problems_in, problems) = watch::channel(Vec::new());
         let (drifts_in, drifts) = broadcast::channel(DRIFTS_QUEUED);
         let (no_fence_in, no_fence) = watch::channel(None);
+        let (silent_in, silent) = watch::channel(BTreeSet::new());
         let (switched_over_in, switched_over) = watch::channel(None);
         let stop = CancellationToken::new();
         let waiters = Waiters::default();
@@ -150,6 +153,7 @@ impl GuardChannel {
             problems: problems_in,
             drifts: drifts_in,
             no_fence: no_fence_in,
+            silent: silent_in,
             switched_over: switched_over_in,
             ending: ending.clone(),
             about_to_stop: about_to_stop.clone(),
@@ -165,6 +169,7 @@ impl GuardChannel {
             problems,
             drifts,
             no_fence,
+            silent,
             switched_over,
             stop,
             ending,
@@ -355,6 +360,7 @@ struct Outputs {
     problems: watch::Sender<Vec<GuardProblem>>,
     drifts: broadcast::Sender<AddressDrift>,
     no_fence: watch::Sender<Option<String>>,
+    silent: watch::Sender<BTreeSet<String>>,
     switched_over: watch::Sender<Option<(VipName, Duration)>>,
     ending: CancellationToken,
     about_to_stop: CancellationToken,
@@ -387,6 +393,7 @@ async fn read_responses(
             Ok(Some(ToWorker::Problems(problems))) => {
                 outputs.problems.send_replace(problems);
             }
+            Ok(Some(ToWorker::Silent(silent))) => drop(outputs.silent.send_replace(silent)),
             // There is no receiver outside a cluster.
             Ok(Some(ToWorker::Drift(drift))) => drop(outputs.drifts.send(drift)),
             Ok(Some(ToWorker::SwitchedOver { group, gap })) => {
