@@ -171,6 +171,8 @@ fn order(group: usize) -> GroupSpec {
         is_silent: false,
         may_be_gateway: false,
         priority: VrrpPriority::default(),
+        head_start: 0,
+        failover_wait: Duration::ZERO,
     }
 }
 

@@ -1,5 +1,5 @@
 //! Every subset of the nodes pauses or restarts together. There is never a second holder, and a
-//! holder that runs keeps its address throughout.
+//! holder that runs keeps its address throughout. One that pauses keeps a group that waits for it.
 
 use cluster_tests::sim::{
     Nanos, Options, TTL,
@@ -8,6 +8,7 @@ use cluster_tests::sim::{
     world::{Event, World},
 };
 use lvs_model::{NodeId, OnQuorumLoss};
+use std::time::Duration;
 
 const SEEDS: u64 = if cfg!(debug_assertions) { 1 } else { 30 };
 
@@ -49,10 +50,12 @@ fn play_every_subset(
     candidates: &[usize],
     voters: &[u64],
     absence: Absence,
+    wait: Nanos,
     seed: u64,
 ) {
     let mut groups = one_group(candidates);
     groups[0].group.on_quorum_loss = OnQuorumLoss::Fallback;
+    groups[0].failover_wait = Duration::from_nanos(wait);
     let options = Options { kernel_failures: false, liar: false, ..Options::default() };
     let voters = vec![voters.iter().copied().map(NodeId).collect()];
     let mut world = World::new(count, voters, groups, options, SimRng::new(seed));
@@ -65,13 +68,14 @@ fn play_every_subset(
             let holder = world.holders()[0];
             let takeovers = world.takeovers.len();
             take_away(&mut world, &away, absence, time);
+            world.run_until(world.now + wait);
             let case = format!("seed {seed}: {away:?} of {count} for {time} ns, holder {holder}");
             let having: Vec<usize> = (0..count).filter(|node| has_address(&world, *node)).collect();
             assert_eq!(world.violation, None, "{case}");
             assert_eq!((having.len(), world.holders()), (1, having), "{case}");
             if !away.contains(&holder) {
                 assert_eq!(world.takeovers[takeovers..], [], "{case}");
-            } else if away.len() == count && absence != Absence::Reboot {
+            } else if (away.len() == count || time < wait) && absence != Absence::Reboot {
                 assert_eq!(world.holders(), [holder], "{case}");
             }
         }
@@ -80,10 +84,13 @@ fn play_every_subset(
 
 fn play(absence: Absence) {
     for seed in 0..SEEDS {
-        play_every_subset(3, &[0, 1, 2], &[0, 1, 2], absence, seed);
-        // A director without a vote.
-        play_every_subset(4, &[0, 1], &[1, 2, 3], absence, seed);
-        play_every_subset(5, &[0, 1], &[0, 1, 2, 3, 4], absence, seed);
+        // The wait is to the lease as in the profile `lan`.
+        for wait in [0, TTL * 26 / 3] {
+            play_every_subset(3, &[0, 1, 2], &[0, 1, 2], absence, wait, seed);
+            // A director without a vote.
+            play_every_subset(4, &[0, 1], &[1, 2, 3], absence, wait, seed);
+            play_every_subset(5, &[0, 1], &[0, 1, 2, 3, 4], absence, wait, seed);
+        }
     }
 }
 

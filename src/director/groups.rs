@@ -6,7 +6,7 @@ use lvs_dataplane::kernel::fence::Packets;
 use lvs_health::priority_delta_of;
 use lvs_model::{
     ForwardMethod, GroupMode, HoldBlockers, Holding, NodeId, NodeName, OnQuorumLoss, Ownership,
-    Role, SyncName, Track, VipGroup, VipName, state::ClusterState,
+    Role, SyncName, Track, VipGroup, VipName, VrrpPriority, state::ClusterState,
 };
 use lvs_vip::guard::protocol::GroupSpec;
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,28 +25,11 @@ pub fn group_specs(
     interfaces: &BTreeMap<String, String>,
     absent: &BTreeSet<String>,
 ) -> Vec<GroupSpec> {
-    let mut directors: Vec<(NodeId, &NodeName)> =
-        state.directors().map(|node| (node.id, &node.name)).collect();
-    directors.sort_by_key(|(_, name)| *name);
     let own = state.nodes.get(me).map(|node| node.id);
     let may_be_gateway = is_nat_server(state, me);
-    let is_elected = |group: &&VipGroup| group.mode != GroupMode::Anycast && !group.is_external();
-    let groups = state.rules.vips.values().filter(is_elected).enumerate();
-    groups
-        .map(|(position, group)| {
-            let mut directors = directors.clone();
-            let position = sync_group_position(&state.rules.vips, group).unwrap_or(position);
-            let first = position.checked_rem(directors.len()).unwrap_or(0);
-            directors.rotate_left(first);
-            let named = directors
-                .iter()
-                .map(|(_, name)| *name)
-                .filter(|name| group.preference.allows(name));
-            let priority = group
-                .vrrp
-                .as_ref()
-                .map(|instance| instance.priority_of(me, &named.collect::<Vec<_>>()));
-            let priority = priority.unwrap_or_default();
+    rotations(state)
+        .map(|(group, mut directors)| {
+            let priority = priority_of(me, group, &directors);
             directors.sort_by_key(|(_, name)| group.preference.rank(name));
             let may = |name: &NodeName| Unable::by_state(state, name, group).is_none();
             let mut candidates: Vec<NodeId> =
@@ -67,9 +50,45 @@ pub fn group_specs(
             }
             let packets = packets(state, me, &group.name);
             let is_silent = state.is_local_server(me, &group.name);
-            GroupSpec { group, candidates, packets, is_silent, may_be_gateway, priority }
+            let failover_wait = state.failover_wait(&group.name);
+            GroupSpec {
+                group,
+                candidates,
+                packets,
+                is_silent,
+                may_be_gateway,
+                priority,
+                head_start: 0,
+                failover_wait,
+            }
         })
         .collect()
+}
+
+/// The directors in one group's default order.
+pub type Rotation<'a> = Vec<(NodeId, &'a NodeName)>;
+
+/// Each group that elects a holder, with its order of directors.
+pub fn rotations(state: &ClusterState) -> impl Iterator<Item = (&VipGroup, Rotation<'_>)> {
+    let mut directors: Rotation<'_> = state.directors().map(|node| (node.id, &node.name)).collect();
+    directors.sort_by_key(|(_, name)| *name);
+    let is_elected = |group: &&VipGroup| group.mode != GroupMode::Anycast && !group.is_external();
+    let groups = state.rules.vips.values().filter(is_elected).enumerate();
+    groups.map(move |(position, group)| {
+        let mut directors = directors.clone();
+        let position = sync_group_position(&state.rules.vips, group).unwrap_or(position);
+        let first = position.checked_rem(directors.len()).unwrap_or(0);
+        directors.rotate_left(first);
+        (group, directors)
+    })
+}
+
+/// A director's VRRP priority without its tracks.
+pub fn priority_of(director: &NodeName, group: &VipGroup, rotation: &Rotation<'_>) -> VrrpPriority {
+    let Some(instance) = &group.vrrp else { return VrrpPriority::default() };
+    let names = rotation.iter().map(|(_, name)| *name);
+    let allowed: Vec<&NodeName> = names.filter(|name| group.preference.allows(name)).collect();
+    instance.priority_of(director, &allowed)
 }
 
 fn is_nat_server(state: &ClusterState, me: &NodeName) -> bool {

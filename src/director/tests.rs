@@ -13,7 +13,8 @@ use lvs_dataplane::{kernel::fence::Packets, reconcile::ReconcileReport};
 use lvs_diagnostics::local_names;
 use lvs_health::{TrackState, TrackStates};
 use lvs_model::{
-    ForwardMethod, HoldBlockers, Holding, Ownership, Role, Roles, VipName, VrrpInstance,
+    ForwardMethod, HoldBlockers, Holding, Ownership, Role, Roles, TimingProfile, VipName,
+    VrrpInstance,
     config::AgentConfig,
     state::{
         ClusterState, Command,
@@ -21,7 +22,10 @@ use lvs_model::{
     },
 };
 use lvs_vip::guard::protocol::GroupSpec;
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 /// A cluster with these directors, in join order, and these VIP groups.
 fn directors_and_groups(directors: &[&str], groups: &[&str]) -> ClusterState {
@@ -53,6 +57,39 @@ fn groups_start_at_different_directors() {
         ["a: [n1, n2, n3]", "b: [n2, n3, n1]", "c: [n3, n1, n2]", "d: [n1, n2, n3]"]
     );
     assert_eq!(specs(&directors_and_groups(&["d1"], &["a", "b"])), ["a: [n1]", "b: [n1]"]);
+}
+
+#[test]
+fn group_waits_where_a_move_would_break_connections() {
+    let wait_ms = |change: &dyn Fn(&mut ClusterState)| {
+        let mut state = cluster();
+        change(&mut state);
+        group_specs(&state, &name("d1"), &[].into(), &[].into())[0].failover_wait.as_millis()
+    };
+    let floating = |state: &mut ClusterState| state.rules.services.clear();
+    let masquerade = |state: &mut ClusterState| {
+        server_of(&mut state.rules, "r2").forward = ForwardMethod::SourceNat;
+    };
+    let sorry = |state: &mut ClusterState| {
+        let mut server = server_of(&mut state.rules, "r2").clone();
+        server.forward = ForwardMethod::SourceNat;
+        state.rules.services.values_mut().next().unwrap().when_down.sorry_server = Some(server);
+    };
+    assert_eq!([wait_ms(&|_| ()), wait_ms(&sorry)], [0, 0]);
+    assert_eq!([wait_ms(&floating), wait_ms(&masquerade)], [2600, 2600]);
+    let floating_with = |timing, failover_wait, vrrp: Option<VrrpInstance>| {
+        wait_ms(&|state| {
+            floating(state);
+            state.timing = timing;
+            let group = state.rules.vips.get_mut(&name("front")).unwrap();
+            group.failover_wait = failover_wait;
+            group.vrrp.clone_from(&vrrp);
+        })
+    };
+    assert_eq!(floating_with(TimingProfile::Fast, None, None), 0);
+    assert_eq!(floating_with(TimingProfile::Fast, Some(Duration::from_secs(1)), None), 1000);
+    assert_eq!(floating_with(TimingProfile::Lan, Some(Duration::ZERO), None), 0);
+    assert_eq!(floating_with(TimingProfile::Lan, None, Some(VrrpInstance::new(51))), 0);
 }
 
 #[test]

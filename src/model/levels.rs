@@ -93,6 +93,7 @@ const ADDITIONS: &[Addition] = &[
     added(6, &["Security"], "former_directors", "the addresses of former directors"),
     added(6, &["ProcessCheck"], "NameWithUser", "[service.check] user of a process"),
     added(6, &["RealServer"], "backup", "[[service.server]] backup"),
+    added(7, &["VipGroup"], "failover_wait", "[[vip]] failover_wait"),
 ];
 
 /// A field or variant that older builds do not know.

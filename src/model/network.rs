@@ -73,9 +73,6 @@ pub struct NodeNetwork {
     /// Gossiped separately.
     #[serde(skip)]
     pub local_clients: BTreeMap<SocketAddr, BTreeSet<IpAddr>>,
-    /// The time that a bond below the node's cluster address needs to replace a failed link.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub bond_failover_ms: Option<u64>,
 }
 
 impl NodeNetwork {
@@ -117,7 +114,6 @@ impl NodeNetwork {
             more_addresses: self.more_addresses || self.addresses.len() > MAX_ADDRESSES,
             vips_on: self.vips_on.clone(),
             mtu: self.mtu,
-            bond_failover_ms: self.bond_failover_ms,
             called: self
                 .called
                 .iter()

@@ -2,6 +2,7 @@
 
 use super::{
     address_options::AddressOptions,
+    duration::DurationText,
     level::is_default,
     mac::Mac,
     name::VipName,
@@ -47,6 +48,10 @@ pub struct VipGroup {
     /// Options of the addresses that are not plain host addresses.
     #[serde(default, skip_serializing_if = "is_default")]
     pub address_options: BTreeMap<IpAddr, AddressOptions>,
+    /// How long the standbys wait for a silent lease holder. `None` leaves that to
+    /// [`ClusterState::failover_wait`](crate::state::ClusterState::failover_wait).
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub failover_wait: Option<Duration>,
 }
 
 impl VipGroup {
@@ -63,6 +68,7 @@ impl VipGroup {
             preference: Preference::default(),
             mode: GroupMode::default(),
             address_options: BTreeMap::new(),
+            failover_wait: None,
         }
     }
 
@@ -148,6 +154,7 @@ impl fmt::Display for VipGroup {
             preference,
             mode,
             address_options,
+            failover_wait,
         } = self;
         let describe = |address: &IpAddr| {
             let options = address_options.get(address).cloned().unwrap_or_default();
@@ -166,6 +173,9 @@ impl fmt::Display for VipGroup {
         }
         if *on_quorum_loss == OnQuorumLoss::Release {
             f.write_str(", released on quorum loss")?;
+        }
+        if let Some(wait) = failover_wait {
+            write!(f, ", failover wait {}", DurationText(*wait))?;
         }
         if let Some(instance) = vrrp {
             write!(f, ", by {instance}")?;
@@ -259,6 +269,16 @@ impl TimingProfile {
             TimingProfile::Fast => Duration::from_millis(100),
             TimingProfile::Lan => Duration::from_millis(300),
             TimingProfile::Wan => Duration::from_secs(2),
+        }
+    }
+
+    /// The default wait for a silent holder, where a move would break connections. It outlasts a
+    /// gap of 2 s, the renewal interval before it, and the holder's return.
+    pub const fn failover_wait(self) -> Duration {
+        match self {
+            TimingProfile::Fast => Duration::ZERO,
+            TimingProfile::Lan => Duration::from_millis(2600),
+            TimingProfile::Wan => Duration::from_secs(5),
         }
     }
 

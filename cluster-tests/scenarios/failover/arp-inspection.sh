@@ -8,6 +8,8 @@
 
 SECOND=10.0.0.101
 group() { printf '[[vip]]\nname = "%s"\naddresses = ["%s"]\ninterface = "eth0"\n' "$1" "$2"; }
+# Without the failover wait, the bounds below show what the ARP limit costs.
+leased() { group "$@" && echo 'failover_wait = "0s"'; }
 vrrp() { printf '[vip.vrrp]\nvrid = %s\ninterval = "100ms"\npriorities = { d1 = 150, d2 = 100 }\n' "$1"; }
 vips_on() { on "$1" ip -o -4 address show dev eth0 | grep -c ' 10\.0\.0\.1[0-9][0-9]/'; }
 has_vips() { [ "$(vips_on "$1")" = "$2" ]; }
@@ -35,7 +37,7 @@ isolate() {
 }
 
 capture_arp
-{ group web "$VIP" && group second $SECOND; } >"$SCRATCH/cluster.toml"
+{ leased web "$VIP" && leased second $SECOND; } >"$SCRATCH/cluster.toml"
 form-cluster --hosts d1,d2,r1 "$SCRATCH/cluster.toml" || give_up "no cluster"
 settle
 within_limit start

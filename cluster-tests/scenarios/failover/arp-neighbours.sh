@@ -51,7 +51,8 @@ expect "plan does not take it for an owner" not plan_says 10.0.0.101 "is in use\
 expect "it advises the pair against a lease" plan_says 10.0.0.101 "vip more: with two nodes"
 fail_over proxied_vrrp 500
 settle
-group web "$VIP" | on d1 lvs-agent apply - || give_up "no lease"
+# Without the failover wait, the bounds below show what the search for a host costs.
+{ group web "$VIP" && echo 'failover_wait = "0s"'; } | on d1 lvs-agent apply - || give_up "no lease"
 take_turns
 fail_over proxied_fallback 1500
 proxy_arp 0

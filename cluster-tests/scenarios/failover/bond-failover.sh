@@ -1,6 +1,7 @@
 #!/bin/bash
 # The active link of the holder's bond fails. The bond needs as long as a lease to replace it, yet
-# the VIP stays, and connections with source NAT survive. A crash still causes a failover.
+# all connections survive: a group with source NAT stays, and one with direct routing may move.
+# A crash still causes a failover.
 # lab: --cluster none
 . "$(dirname "$0")/../lib.sh"
 . "$(dirname "$0")/../lib/services.sh"
@@ -18,23 +19,31 @@ done
 sleep 1
 vips_alone >"$SCRATCH/vips.toml"
 form-cluster "$SCRATCH/vips.toml" >/dev/null || give_up "no cluster"
-applied "a service with source NAT" < <(group "$VIP" && service web 'port = 80' 'forward = "nat"' 'source_nat = true' "addresses = [\"$VIP\"]" && server r1 && server r2)
+DIRECT=10.0.0.101
+applied "both services" < <(
+  group "$VIP" && service web 'port = 80' 'forward = "nat"' 'source_nat = true' "addresses = [\"$VIP\"]" && server r1 && server r2
+  { group $DIRECT && service direct 'port = 80' "addresses = [\"$DIRECT\"]" && server r3; } | sed 's/"web"/"direct"/'
+)
 wait_until 20 serves_client || give_up "the VIP does not serve"
 active=$(holder)
 
 for turn in 1 2 3 4; do
   port=$active-1
   [ "$(on "$active" cat /sys/class/net/bond0/bonding/active_slave)" = eth1 ] || port=$active-0
+  [ "$(holder $DIRECT)" = "$active" ] || on d1 lvs-agent switchover direct --to "$active" --wait >/dev/null
+  start direct on c probe tcp "$DIRECT:80" --connections 6 --every 50 --timeout 3000 --for 4
   start open on c probe tcp "$VIP:80" --connections 6 --every 50 --timeout 3000 --for 4
   sleep "0.5$turn"
   ip link set "$port" down
   collect open
   expect_eq "$port fails: connections that survive" "$(value alive "$LINE")" 6
+  collect direct
+  expect_eq "$port fails: forwarded connections that survive" "$(value alive "$LINE")" 6
   expect "the VIP stays" holds "$active"
   ip link set "$port" up
   sleep 1
 done
 
 power-off "$active"
-expect "a crash moves the VIP" wait_until 2 holds "$(other "$active")"
+expect "a crash moves the VIP" wait_until 3 holds "$(other "$active")"
 expect "which serves" wait_until 5 serves_client

@@ -23,7 +23,7 @@ wait_until 5 has_holder || give_up "the new group has no holder"
 dead=$(holder $NEW) && survivor=$(other "$dead")
 sleep 2
 power-off "$dead"
-expect "the survivor takes the VIP" wait_until 2 has_holder
+expect "the survivor takes the VIP after the failover wait" wait_until 3 has_holder
 names_voter() { status "$survivor" '.vips[] | select(.name == "strict") | .why_unheld' | grep "needs the vote of $voter"; }
 expect "a group without fallback names the voter" wait_until 3 names_voter
 sleep 5

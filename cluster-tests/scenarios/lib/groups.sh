@@ -1,5 +1,5 @@
 # Library for scenarios with many VIP groups: three directors (d1, d2, r1), two more nodes, and
-# groups of four addresses without services.
+# groups of four addresses without services. They fail over at once, like groups with services.
 # shellcheck shell=bash
 
 DIRECTORS=(d1 d2 r1)
@@ -9,7 +9,7 @@ groups() {
   for ((group = 0; group < $1; group++)); do
     list=''
     for ((address = group * 4; address < group * 4 + 4; address++)); do list+="\"10.0.$((1 + address / 200)).$((1 + address % 200))\", "; done
-    printf '[[vip]]\nname = "g%d"\naddresses = [%s]\ninterface = "eth0"\n' "$group" "${list%, }"
+    printf '[[vip]]\nname = "g%d"\naddresses = [%s]\ninterface = "eth0"\nfailover_wait = "0s"\n' "$group" "${list%, }"
   done
 }
 # held_by HOST…: prints the group addresses on these hosts, one per line.

@@ -42,6 +42,12 @@ ready() { wait_until 30 all_fit || give_up "the standby is not fit: $(less_fit r
 expect "the standby stops the units that it finds running" wait_until 30 settled
 a=$(holder) && b=$(other "$a")
 
+ready
+started=$(inside "$a" systemctl show -P InvocationID app)
+cut "$a" && sleep 2 && heal && sleep 3
+expect_eq "the run of the unit after a gap of 2 s" "$(inside "$a" systemctl show -P InvocationID app)" "$started"
+expect "the group has stayed" settled_on "$a"
+
 # A package upgrade stops the units, and starts them again whether or not the VIP is still there.
 ready && sleep 2
 inside "$a" systemctl stop app
@@ -59,7 +65,7 @@ refused "a switchover whose units hang" "units have not started on $b" agent "$a
 expect "app hangs while it starts" wait_until 5 are "$b" 'active activating'
 ready
 on "$b" ip link set eth0 down
-expect "a lost link ends the start at once" wait_until 3 idle "$b"
+expect "a lost link ends the start with the failover wait" wait_until 4 idle "$b"
 on "$b" ip link set eth0 up
 expect "the other director runs the units" wait_until 10 settled_on "$a"
 

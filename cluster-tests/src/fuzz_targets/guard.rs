@@ -13,7 +13,9 @@ use lvs_model::{
 use lvs_vip::{
     guard::{
         ClockStamp,
-        protocol::{AddressDrift, GroupSpec, MAX_FRAME_BYTES, Pkcs8, ToGuard, ToWorker},
+        protocol::{
+            AddressDrift, GroupSpec, MAX_FRAME_BYTES, OwnershipReport, Pkcs8, ToGuard, ToWorker,
+        },
     },
     lease::{AdvertState, LeaseMessage, RefusalReason},
 };
@@ -168,6 +170,8 @@ fn to_guard() -> Vec<Vec<u8>> {
             is_silent: false,
             may_be_gateway: false,
             priority: VrrpPriority::default(),
+            head_start: 0,
+            failover_wait: Duration::ZERO,
         }]),
         ToGuard::Ready(true),
         ToGuard::Fitness([(sample::name("web"), Fitness(333))].into()),
@@ -183,11 +187,12 @@ fn to_worker() -> Vec<Vec<u8>> {
     let held = [(sample::name("web"), Holding::Held { epoch: 3, since_unix_ms: 1 << 40 })];
     let messages = [
         ToWorker::MembershipKnown(sample::membership().id),
-        ToWorker::Ownership(
-            held.into(),
-            [(sample::name("db"), "no such device".to_owned())].into(),
-            Some("no nftables".to_owned()),
-        ),
+        ToWorker::Ownership(OwnershipReport {
+            ownership: held.clone().into(),
+            tenures: held.into(),
+            blockers: [(sample::name("db"), "no such device".to_owned())].into(),
+            fence_error: Some("no nftables".to_owned()),
+        }),
         ToWorker::Drift(AddressDrift {
             step: "put 10.0.0.100 on eth0".to_owned(),
             found: "nothing".to_owned(),

@@ -444,6 +444,7 @@ impl World {
         };
         let unanswered = director.unanswered.filter(|since| *since <= self.now);
         let circumstances = FallbackContext {
+            waits_until: None,
             eligible: Some(director.fitness),
             lease,
             unanswered_since: unanswered.map(|since| self.clock_at(node, since)),

@@ -5,7 +5,7 @@ use super::rng::SimRng;
 use lvs_dataplane::kernel::fence::Packets;
 use lvs_model::{NodeId, OnQuorumLoss, VipGroup, VipName, VrrpPriority};
 use lvs_vip::guard::{Placement, protocol::GroupSpec};
-use std::{collections::BTreeSet, net::IpAddr};
+use std::{collections::BTreeSet, net::IpAddr, time::Duration};
 
 const INTERFACE: &str = "eth0";
 pub(super) const NAMES: [&str; 5] = ["web", "mail", "db", "www", "ldap"];
@@ -61,7 +61,7 @@ pub fn placement(address: IpAddr) -> Placement {
     (INTERFACE.to_owned(), address)
 }
 
-/// The third group has no services.
+/// The third group has no services, so it waits for a silent holder.
 pub(super) fn group_spec(
     group: usize,
     addresses: BTreeSet<IpAddr>,
@@ -79,6 +79,8 @@ pub(super) fn group_spec(
         is_silent: false,
         may_be_gateway: false,
         priority: VrrpPriority::default(),
+        head_start: 0,
+        failover_wait: Duration::from_nanos(if has_services { 0 } else { 2 * super::TTL }),
     }
 }
 

@@ -19,7 +19,6 @@ use lvs_base::{
 use lvs_dataplane::kernel::io::{
     Modules,
     address::{AddressError, Addresses},
-    bonds,
     changes::{DrainedChanges, LinkEvents, NetworkChange},
     has_ipv4_default_route, ipvs_sysctls, node_network, tcp_sockets,
 };
@@ -193,9 +192,7 @@ impl HostWatch {
         let netlink = self.netlink.insert(netlink);
         let own = self.config.address.ip();
         let addresses = netlink.list().await?;
-        let carriers = addresses.iter().filter(|found| found.address == own);
         facts.network = Some(NodeNetwork {
-            bond_failover_ms: carriers.filter_map(|own| bonds::failover_ms(&own.interface)).max(),
             off_network: !netlink.is_on_network(own).await?,
             mtu: netlink.mtu_at(own).await?,
             vips_on: self.config.interface.clone(),

@@ -18,9 +18,10 @@ use super::{
     verdicts::{FailureKind, Verdict, VerdictReason, Verdicts},
 };
 use crate::{
-    Claim, Halt, LabelName, Labels, Level, Listener, MAX_LABELS, Maintenance, MaintenanceChange,
-    NodeId, NodeName, NodeRecord, PoolQuorum, RealServer, Role, Roles, ServerSelector, Service,
-    ServiceName, TimingProfile, VipGroup, VipName, ZoneName, level::is_default, shared::Shared,
+    Claim, ForwardMethod, Halt, LabelName, Labels, Level, Listener, MAX_LABELS, Maintenance,
+    MaintenanceChange, NodeId, NodeName, NodeRecord, PoolQuorum, RealServer, Role, Roles,
+    ServerSelector, Service, ServiceName, TimingProfile, VipGroup, VipName, ZoneName,
+    level::is_default, shared::Shared,
 };
 use serde::{Deserialize, Serialize};
 use std::{
@@ -199,6 +200,29 @@ impl ClusterState {
         service: &'a Service,
     ) -> impl Iterator<Item = &'a RealServer> + Clone {
         self.connected_servers(service).chain(&service.when_down.sorry_server)
+    }
+
+    /// How long the standbys wait for a silent holder of this group, from its last renewal. By
+    /// default a leased group waits if its connections cannot survive a move.
+    pub fn failover_wait(&self, vip: &VipName) -> Duration {
+        let Some(group) = self.rules.vips.get(vip).filter(|group| group.needs_lease()) else {
+            return Duration::ZERO;
+        };
+        match group.failover_wait {
+            Some(wait) => wait,
+            None if self.connections_survive_move(vip) => Duration::ZERO,
+            None => self.timing.failover_wait(),
+        }
+    }
+
+    /// Connections are bound to the holder if they end there, or if servers know it as their peer.
+    /// Those of a sorry server are not worth a slower failover.
+    fn connections_survive_move(&self, vip: &VipName) -> bool {
+        let services = self.rules.services.values();
+        let mut services = services.filter(|service| service.vip == *vip).peekable();
+        let has_services = services.peek().is_some();
+        let mut servers = services.flat_map(|service| self.connected_servers(service));
+        has_services && servers.all(|server| server.forward != ForwardMethod::SourceNat)
     }
 
     /// The member with this address.

@@ -23,7 +23,9 @@ use super::{
     options::GuardOptions,
     other_routers::OtherRouters,
     problem::GuardProblem,
-    protocol::{AddressDrift, ArpGrant, GroupSpec, PREPARE_STOP, ToGuard, ToWorker},
+    protocol::{
+        AddressDrift, ArpGrant, GroupSpec, OwnershipReport, PREPARE_STOP, ToGuard, ToWorker,
+    },
     report::{GuardStatus, StatusReporter},
     supervisor::{Supervisor, SupervisorEffect, WorkerEvent},
     switchover::{SwitchoverTimer, arp_interest},
@@ -99,9 +101,7 @@ pub(super) struct EventLoop {
     /// True once the current worker has sent `Hello`.
     greeted: bool,
     /// The ownership last sent to the worker.
-    last_sent: Option<(Ownership, HoldBlockers, Option<String>)>,
-    /// The silent interfaces that the worker knows of.
-    known_silent: BTreeSet<String>,
+    last_sent: Option<OwnershipReport>,
     /// Something beyond routine renewals happened, so there may be changes to report.
     dirty: bool,
     /// The worker is waiting for [`ToWorker::Released`].
@@ -183,7 +183,6 @@ impl EventLoop {
             supervisor: Supervisor::new(started),
             greeted: false,
             last_sent: None,
-            known_silent: BTreeSet::new(),
             dirty: true,
             leaving: false,
             withdrawn: false,
@@ -412,6 +411,7 @@ impl EventLoop {
             groups.step(result, current_moment(), &mut self.effects);
         }
         self.dirty |= groups.take_hearing_changed();
+        self.dirty |= groups.take_tenure_ended();
         self.executor.flush();
         self.switchover.take_if(|switchover| switchover.is_over(BootClock.now()));
         self.executor.arp.listen(&arp_interest(groups, self.switchover.as_ref()));
@@ -552,7 +552,6 @@ impl EventLoop {
                     self.group_event(GroupEvent::Groups(specs));
                 }
             }
-            ToGuard::BondFailovers(times) => self.group_event(GroupEvent::BondFailovers(times)),
             ToGuard::LivingDirectors(living) => {
                 self.group_event(GroupEvent::LivingDirectors(living))
             }
@@ -616,7 +615,6 @@ impl EventLoop {
         self.greeted = true;
         self.last_sent = None;
         self.watcher.last_sent = None;
-        self.known_silent.clear();
         let is_new_timing = std::mem::replace(&mut self.stored_timing, timing) != timing;
         if self.identity.as_ref() == Some(&identity) {
             if is_new_timing {
@@ -952,28 +950,24 @@ impl EventLoop {
     fn publish_state(&mut self) {
         self.record_placements();
         self.log_fallbacks();
-        let (ownership, obstacles) =
-            self.groups.as_ref().map_or_default(|groups| (groups.ownership(), groups.blockers()));
-        let state = (ownership, obstacles, self.executor.fence_error());
-        self.notify_manager(&state.0);
-        self.send_ownership(state);
+        let groups = self.groups.as_ref();
+        let report = OwnershipReport {
+            ownership: groups.map_or_default(Groups::ownership),
+            tenures: groups.map_or_default(Groups::tenures),
+            blockers: groups.map_or_default(Groups::blockers),
+            silent: groups.map_or_default(Groups::silent_interfaces),
+            fence_error: self.executor.fence_error(),
+        };
+        self.notify_manager(&report.ownership);
+        self.send_ownership(report);
         self.send_problems();
-        self.send_silent();
     }
 
     /// Sent on every change and after `Hello`.
-    fn send_ownership(&mut self, state: (Ownership, HoldBlockers, Option<String>)) {
-        if self.greeted && self.last_sent.as_ref() != Some(&state) {
-            self.last_sent = Some(state.clone());
-            self.send(ToWorker::Ownership(state.0, state.1, state.2));
-        }
-    }
-
-    fn send_silent(&mut self) {
-        let silent = self.groups.as_ref().map_or_default(Groups::silent_interfaces);
-        if self.greeted && self.known_silent != silent {
-            self.known_silent.clone_from(&silent);
-            self.send(ToWorker::Silent(silent));
+    fn send_ownership(&mut self, report: OwnershipReport) {
+        if self.greeted && self.last_sent.as_ref() != Some(&report) {
+            self.last_sent = Some(report.clone());
+            self.send(ToWorker::Ownership(report));
         }
     }
 

@@ -6,6 +6,7 @@ mod election;
 mod installer;
 mod lease_election;
 mod takeover_check;
+mod tenure;
 mod virtual_router;
 mod vrrp_election;
 
@@ -18,6 +19,7 @@ pub use vrrp_election::VrrpElection;
 
 use self::{
     installer::{Held, Installer},
+    tenure::Tenure,
     vrrp_election::VrrpStage,
 };
 use super::{
@@ -26,11 +28,11 @@ use super::{
     protocol::GroupSpec,
 };
 use crate::{
-    lease::{FallbackEvent, HolderEffect, HolderEvent},
+    lease::{AdvertState, ArpKind, FallbackEvent, HolderEffect, HolderEvent},
     vrrp::RouterState,
 };
 use lvs_base::clock::BootInstant;
-use lvs_model::{Holding, NodeId};
+use lvs_model::{Holding, NodeId, OnQuorumLoss};
 use std::{collections::BTreeSet, mem, net::IpAddr, time::Duration};
 
 #[derive(Clone, Debug)]
@@ -38,11 +40,12 @@ pub struct GroupState {
     spec: GroupSpec,
     pub election: Election,
     pub installer: Installer,
+    tenure: Option<Tenure>,
 }
 
 impl GroupState {
     pub fn new(spec: GroupSpec, election: Election) -> Self {
-        Self { spec, election, installer: Installer::default() }
+        Self { spec, election, installer: Installer::default(), tenure: None }
     }
 
     // --- Steps ---
@@ -65,13 +68,23 @@ impl GroupState {
 
     /// Carries out an effect of the holder.
     pub fn apply(&mut self, effect: HolderEffect, now: BootInstant) -> Option<GroupEffect> {
+        if let HolderEffect::HandOver { .. } = effect {
+            self.tenure = None;
+        }
         self.election.lease_mut()?.apply(effect, &mut self.installer, &self.spec, now)
     }
 
     /// Also call this after every holder step.
     pub fn step_fallback(&mut self, event: FallbackEvent, now: BootInstant) -> Vec<GroupEffect> {
         let Some(lease) = self.election.lease_mut() else { return Vec::new() };
-        lease.step_fallback(event, &mut self.installer, &self.spec, now)
+        let effects = lease.step_fallback(event, &mut self.installer, &self.spec, now);
+        if let Some(tenure) = &mut self.tenure
+            && !self.installer.is_held()
+            && shows_other_holder(event)
+        {
+            tenure.cut_short();
+        }
+        effects
     }
 
     /// Also call this after every holder step. `unix` is for signatures.
@@ -103,6 +116,7 @@ impl GroupState {
             self.election.router_deadline(),
             self.election.transition_deadline(),
             self.installer.deadline(),
+            self.tenure.filter(|_| !self.installer.is_held()).map(Tenure::awaited_until),
         ];
         deadlines.into_iter().flatten().min()
     }
@@ -160,7 +174,7 @@ impl GroupState {
             self.election = Election::Vrrp(vrrp.clone());
         }
         if let Some(lease) = self.election.lease_mut() {
-            lease.fallback.set_candidates(spec.candidates.clone());
+            lease.set_spec(&spec);
         }
         if let Some(vrrp) = self.election.vrrp_mut() {
             vrrp.is_succeeded = false;
@@ -346,6 +360,43 @@ impl GroupState {
         self.election.scope(&self.spec).vips()
     }
 
+    // --- Tenure ---
+
+    /// Call this after each step. Returns true if the tenure has ended.
+    pub fn update_tenure(&mut self, now: BootInstant) -> bool {
+        if !self.installer.is_held() {
+            let is_awaited = |tenure: Tenure| now < tenure.awaited_until() && self.may_return(now);
+            return !self.tenure.is_some_and(is_awaited) && self.tenure.take().is_some();
+        }
+        let awaited_until = self.expiry().unwrap_or(now) + self.wait_beyond_lease();
+        self.tenure = Some(Tenure::renew(self.tenure, self.holding(), awaited_until));
+        false
+    }
+
+    /// Like [`Self::holding`], but it ignores a release that ends within the failover wait.
+    pub fn tenure(&self) -> Option<Holding> {
+        self.tenure.map(Tenure::holding)
+    }
+
+    fn wait_beyond_lease(&self) -> Duration {
+        let beyond =
+            |lease: &LeaseElection| self.spec.failover_wait.saturating_sub(lease.holder.ttl());
+        self.election.lease().map_or_default(beyond)
+    }
+
+    /// Returns true if the standbys may still be waiting for this node, which wants the group back.
+    fn may_return(&self, now: BootInstant) -> bool {
+        let Some(LeaseElection { holder, .. }) = self.election.lease() else { return false };
+        // A link that is down may have swallowed the handover. If it has not, the successor says
+        // so, but only in a group with fallback mode.
+        let awaits_link = self.installer.blocker.is_some()
+            && self.spec.group.on_quorum_loss == OnQuorumLoss::Fallback;
+        let is_eligible = holder.fallback_fitness(now).is_some();
+        !self.wait_beyond_lease().is_zero()
+            && !holder.is_held_elsewhere()
+            && (is_eligible || awaits_link)
+    }
+
     // --- Reception ---
 
     /// Records frames from other hosts. One of the group's interfaces is enough, since another
@@ -397,4 +448,12 @@ impl GroupState {
             && self.spec.group.virtual_mac().is_none()
             && self.election.may_announce()
     }
+}
+
+fn shows_other_holder(event: FallbackEvent) -> bool {
+    matches!(
+        event,
+        FallbackEvent::Advert { state: AdvertState::Leased | AdvertState::Fallback, .. }
+            | FallbackEvent::Arp(ArpKind::Claim)
+    )
 }

@@ -128,6 +128,8 @@ struct GroupsSummary {
     has_standby: bool,
     /// See [`Groups::take_hearing_changed`].
     hearing_changed: bool,
+    /// See [`Groups::take_tenure_ended`].
+    tenure_ended: bool,
 }
 
 impl Groups {
@@ -226,10 +228,6 @@ impl Groups {
             GroupEvent::Members(members) => {
                 self.senders.retain(|node| members.contains_key(node));
                 self.peers.set_members(members);
-            }
-            GroupEvent::BondFailovers(times) => {
-                self.terms.bond_failovers = times.clone();
-                self.broadcast(&HolderEvent::BondFailovers(times), step);
             }
             GroupEvent::LivingDirectors(living) => {
                 self.terms.living_directors = Some(living.clone());
@@ -413,7 +411,7 @@ impl Groups {
     fn listen_after_pause(&mut self, step: &mut StepState) {
         let now = step.at.now;
         for state in self.groups.values_mut() {
-            if state.installer.is_held() {
+            if state.tenure().is_some() {
                 state.election.listen(now + self.terms.timing.ttl / 2, now);
             } else {
                 state.election.listen(self.waking.listens_until(), now);
@@ -430,7 +428,8 @@ impl Groups {
         self.summary.is_probing = false;
         self.summary.has_standby = false;
         let mut first_expiry = None;
-        for state in self.groups.values() {
+        for state in self.groups.values_mut() {
+            self.summary.tenure_ended |= state.update_tenure(step.at.now);
             self.summary.deadline = earlier(self.summary.deadline, state.deadline());
             first_expiry = earlier(first_expiry, state.expiry());
             self.summary.is_probing |= state.election.is_probing();
@@ -517,8 +516,8 @@ impl Groups {
     /// the group to another node.
     fn due_event(&mut self, group: &VipName, now: BootInstant) -> HolderEvent {
         match self.promised_elsewhere(group, now) {
-            Some(until) if now < self.clock_messages.last_keepalive + MAX_PAUSE => {
-                HolderEvent::PromisedUntil(until)
+            Some((to, until)) if now < self.clock_messages.last_keepalive + MAX_PAUSE => {
+                HolderEvent::Promised { to, until }
             }
             Some(_) => {
                 self.clock_messages.last_keepalive = now;
@@ -532,17 +531,20 @@ impl Groups {
     fn on_promise_released(&self, group: &VipName, now: BootInstant) -> Option<HolderEvent> {
         let waits =
             self.groups.contains_key(group) && self.promised_elsewhere(group, now).is_none();
-        // Wait briefly: a `HandOver` may follow and set the order.
-        waits.then(|| HolderEvent::PromisedUntil(now + self.terms.timing.step * 2))
+        waits.then_some(HolderEvent::PromiseReleased)
     }
 
-    fn promised_elsewhere(&self, group: &VipName, now: BootInstant) -> Option<BootInstant> {
+    fn promised_elsewhere(
+        &self,
+        group: &VipName,
+        now: BootInstant,
+    ) -> Option<(NodeId, BootInstant)> {
         let votes = self.terms.is_voter(self.peers.me);
         let (by, until) = self
             .voter
             .promise(group)
             .filter(|(by, until)| votes && *by != self.peers.me && *until > now)?;
-        self.groups.get(group)?.election.lease()?.holder.may_pause(by, now).then_some(until)
+        self.groups.get(group)?.election.lease()?.holder.may_pause(by, now).then_some((by, until))
     }
 
     // --- Creating and retiring groups ---
@@ -550,6 +552,7 @@ impl Groups {
     fn set_groups(&mut self, specs: Vec<GroupSpec>, step: &mut StepState) {
         step.groups_changed = true;
         self.senders.set_groups(&specs);
+        self.reception.set_waits(specs.iter().map(|spec| spec.failover_wait));
         self.waking.configured(self.terms.timing.ttl, step.at.now);
         let transition_ends = step.at.now + transition_time(self.terms.timing.ttl);
         self.transfers.until = Some(transition_ends);
@@ -973,8 +976,9 @@ impl Groups {
             .chain([group])
             .filter_map(|tied| self.configured.specs.get(tied));
         let places = tied.flat_map(|spec| spec.group.placements());
+        let wait = self.configured.specs.get(group).map_or_default(|spec| spec.failover_wait);
         places
-            .map(|(interface, _)| self.reception.hearing(interface))
+            .map(|(interface, _)| self.reception.hearing_after(wait, interface))
             .min()
             .unwrap_or(Hearing::Good)
     }
@@ -1288,6 +1292,20 @@ impl Groups {
             .map(|group| (group.clone(), holding(group)))
             .filter(is_known)
             .collect()
+    }
+
+    /// Like [`Self::ownership`], but without the releases that end within a failover wait.
+    pub fn tenures(&self) -> Ownership {
+        let mut tenures = self.ownership();
+        for (group, holding) in &mut tenures {
+            *holding = self.groups.get(group).and_then(GroupState::tenure).unwrap_or(*holding);
+        }
+        tenures
+    }
+
+    /// Returns true once after a tenure has ended, which needs no effect.
+    pub fn take_tenure_ended(&mut self) -> bool {
+        std::mem::take(&mut self.summary.tenure_ended)
     }
 
     /// Reasons why this node cannot hold groups: kernel errors, its clock, VRRP faults and

@@ -38,6 +38,10 @@ pub struct GroupSpec {
     pub may_be_gateway: bool,
     /// This node's priority, for a VRRP group.
     pub priority: VrrpPriority,
+    /// The part of that priority which is no reason to preempt the present MASTER.
+    pub head_start: u8,
+    /// How long a silent lease holder is awaited, from its last renewal.
+    pub failover_wait: std::time::Duration,
 }
 
 impl GroupSpec {
@@ -79,6 +83,18 @@ pub struct ArpGrant {
     pub frames: usize,
     /// An address of the interface that is not a VIP.
     pub sender: Option<Ipv4Addr>,
+}
+
+/// What the guard holds, and what keeps it from holding more.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct OwnershipReport {
+    pub ownership: Ownership,
+    /// Like `ownership`, but without the releases that end within a group's failover wait.
+    pub tenures: Ownership,
+    pub blockers: HoldBlockers,
+    /// The interfaces on which other hosts have stopped responding.
+    pub silent: BTreeSet<String>,
+    pub fence_error: Option<String>,
 }
 
 /// From worker to guard.
@@ -148,9 +164,6 @@ pub enum ToGuard {
     /// Machines that answer for a leased address and are no directors, sent on every change.
     /// Fallback mode does not yield to them.
     Bystanders(BTreeSet<(IpAddr, Mac)>),
-    /// The time that each other director's bond needs to replace a failed link, sent on every
-    /// change.
-    BondFailovers(BTreeMap<NodeId, std::time::Duration>),
 }
 
 /// From guard to worker.
@@ -160,9 +173,8 @@ pub enum ToWorker {
     MembershipKnown(lvs_model::MembershipId),
     /// The guard's current problems. Sent on every change and after `Hello`.
     Problems(Vec<GuardProblem>),
-    /// The held groups, the blockers of others, and the fence error if any. Sent on every change
-    /// and after `Hello`.
-    Ownership(Ownership, HoldBlockers, Option<String>),
+    /// Sent on every change and after `Hello`.
+    Ownership(OwnershipReport),
     /// The guard reverted an address change. Sent once, and only after `Hello`.
     Drift(AddressDrift),
     /// Another machine announced a group that was being switched over.
@@ -182,9 +194,6 @@ pub enum ToWorker {
     AboutToStop,
     /// Response to [`ToGuard::ArpFrames`].
     ArpGranted(ArpGrant),
-    /// The interfaces on which other hosts have stopped responding. Sent on every change and after
-    /// `Hello`.
-    Silent(BTreeSet<String>),
 }
 
 /// The name of the worker's thread that sends the heartbeats.

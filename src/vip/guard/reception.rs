@@ -46,6 +46,8 @@ pub type SampleVips = BTreeMap<IpAddr, VipName>;
 #[derive(Clone, Debug, Default)]
 pub struct Reception {
     watches: BTreeMap<String, ReceptionWatch>,
+    /// The failover waits of the groups, as numbers of solicitations.
+    waits: BTreeSet<u32>,
 }
 
 #[derive(Clone, Debug)]
@@ -102,14 +104,29 @@ impl Reception {
         self.watches.get(interface).map_or(Hearing::Good, |watch| watch.hearing)
     }
 
+    /// Announces the waits that [`Self::hearing_after`] will be asked about.
+    pub fn set_waits(&mut self, waits: impl Iterator<Item = Duration>) {
+        self.waits = waits.map(solicitations_in).collect();
+    }
+
+    /// Like [`Self::hearing`], but a silence counts only once it has outlasted `wait`.
+    pub fn hearing_after(&self, wait: Duration, interface: &str) -> Hearing {
+        let watch = self.watches.get(interface);
+        let outlasted = watch.filter(|watch| watch.unanswered >= solicitations_in(wait));
+        outlasted.map_or(Hearing::Good, |watch| watch.hearing)
+    }
+
     pub fn is_all_good(&self) -> bool {
         self.watches.values().all(|watch| watch.hearing == Hearing::Good)
     }
 
-    /// The interfaces on which other hosts used to respond, and no longer do.
+    /// The interfaces on which other hosts used to respond, and have not for the longest wait.
     pub fn fallen_silent(&self) -> BTreeSet<String> {
-        let silent =
-            self.watches.iter().filter(|(_, of)| of.has_heard && of.hearing != Hearing::Good);
+        let longest = self.waits.last().copied().unwrap_or(0);
+        let is_silent = |watch: &ReceptionWatch| {
+            watch.has_heard && watch.hearing != Hearing::Good && watch.unanswered >= longest
+        };
+        let silent = self.watches.iter().filter(|(_, watch)| is_silent(watch));
         silent.map(|(interface, _)| interface.clone()).collect()
     }
 
@@ -155,7 +172,7 @@ impl Reception {
         let mut effects = Vec::new();
         let mut has_changed = false;
         for (interface, watch) in self.watches.iter_mut().filter(|(_, watch)| now >= watch.next) {
-            has_changed |= watch.count_unanswered(now);
+            has_changed |= watch.count_unanswered(&self.waits, now);
             effects.push(GuardEffect::Solicit {
                 vips: [(interface.clone(), watch.used_samples().into_keys().collect())].into(),
                 as_holder: watch.samples.values().all(&answers_for),
@@ -173,13 +190,15 @@ impl ReceptionWatch {
         self.samples.iter().take(count).map(|(vip, group)| (*vip, group.clone())).collect()
     }
 
-    /// Returns true if the hearing has changed.
-    fn count_unanswered(&mut self, now: BootInstant) -> bool {
+    /// Returns true if the hearing has changed, or if the silence has just outlasted one of `waits`.
+    fn count_unanswered(&mut self, waits: &BTreeSet<u32>, now: BootInstant) -> bool {
         if self.unanswered > 0 {
             self.both_families_until = Some(now + ALONE_AFTER);
         }
         let before = self.hearing;
         let was_held_back = std::mem::take(&mut self.is_held_back);
+        let is_awaited = waits.last().is_some_and(|longest| self.unanswered < *longest);
+        let mut ends_wait = false;
         match before {
             Hearing::Good if was_held_back => {}
             Hearing::Good if self.unanswered >= DEAF_AFTER => {
@@ -187,12 +206,20 @@ impl ReceptionWatch {
                 self.alone_at = now + ALONE_AFTER;
             }
             Hearing::Good => self.unanswered += 1,
+            Hearing::Deaf | Hearing::Alone if is_awaited => {
+                self.unanswered += 1;
+                ends_wait = waits.contains(&self.unanswered);
+            }
             Hearing::Deaf if now >= self.alone_at => self.hearing = Hearing::Alone,
             Hearing::Deaf | Hearing::Alone => {}
         }
-        self.next = now + if self.hearing == Hearing::Good { RETRY } else { QUIET };
-        self.hearing != before
+        self.next = now + if self.hearing == Hearing::Good || is_awaited { RETRY } else { QUIET };
+        self.hearing != before || ends_wait
     }
+}
+
+fn solicitations_in(time: Duration) -> u32 {
+    u32::try_from(time.as_millis() / RETRY.as_millis()).unwrap_or(u32::MAX)
 }
 
 #[cfg(test)]

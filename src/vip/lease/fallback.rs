@@ -15,6 +15,7 @@ use self::{
 use super::{LeaseTiming, message::AdvertState};
 use lvs_base::clock::BootInstant;
 use lvs_model::{Fitness, NodeId};
+use std::time::Duration;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Phase {
@@ -56,6 +57,8 @@ enum Phase {
 pub struct Fallback {
     me: NodeId,
     timing: FallbackTiming,
+    /// How long a silent holder is awaited.
+    failover_wait: Duration,
     candidates: Vec<NodeId>,
     context: FallbackContext,
     phase: Phase,
@@ -85,10 +88,12 @@ impl Fallback {
             lease: LeaseSide::Busy,
             unanswered_since: None,
             was_answered: false,
+            waits_until: None,
         };
         Self {
             me,
             timing: FallbackTiming::new(timing),
+            failover_wait: Duration::ZERO,
             candidates: Vec::new(),
             context,
             phase: Phase::Off,
@@ -106,6 +111,10 @@ impl Fallback {
 
     pub fn set_timing(&mut self, timing: LeaseTiming) {
         self.timing = FallbackTiming::new(timing);
+    }
+
+    pub fn set_failover_wait(&mut self, wait: Duration) {
+        self.failover_wait = wait;
     }
 
     /// Sets the candidates, best first.
@@ -177,7 +186,8 @@ impl Fallback {
     pub fn deadline(&self) -> Option<BootInstant> {
         match self.phase {
             Phase::Off => self.begins_at(),
-            Phase::Standby { next } | Phase::Probing { next, .. } => Some(next),
+            Phase::Standby { next } => Some(next.max(self.turn_after_wait())),
+            Phase::Probing { next, .. } => Some(next),
             Phase::Holding { until, renew_at } => {
                 Some(renew_at.min(until.saturating_sub(self.timing.removal)))
             }
@@ -209,9 +219,7 @@ impl Fallback {
     /// the lease and the VIP does not move.
     pub fn pre_vote_until(&self) -> BootInstant {
         match self.phase {
-            Phase::Standby { .. } | Phase::Probing { .. } => {
-                BootInstant::from_boot(std::time::Duration::MAX)
-            }
+            Phase::Standby { .. } | Phase::Probing { .. } => BootInstant::from_boot(Duration::MAX),
             Phase::Off => self.deference.until(self.last_advert, &self.timing),
             Phase::Holding { .. } | Phase::Removing { .. } => BootInstant::default(),
         }
@@ -378,7 +386,7 @@ impl Fallback {
     fn yield_to(
         &mut self,
         why: &'static str,
-        wait: std::time::Duration,
+        wait: Duration,
         now: BootInstant,
         effects: &mut Vec<FallbackEffect>,
     ) {
@@ -424,6 +432,7 @@ impl Fallback {
                 self.deference = Deference::default();
                 self.deference.begin(now);
             }
+            Phase::Standby { .. } if now < self.turn_after_wait() => {}
             Phase::Probing { sent, next }
                 if now >= next && self.may_be_deaf && self.is_unsolicited =>
             {
@@ -490,7 +499,8 @@ impl Fallback {
         if self.is_unsolicited {
             self.listens_until = renew_at + self.timing.advert;
         }
-        if now >= (self.heard_at + self.timing.deaf).max(self.listens_until) {
+        let deaf_after = self.timing.deaf.max(self.timing.quiet + self.failover_wait);
+        if now >= (self.heard_at + deaf_after).max(self.listens_until) {
             self.may_be_deaf = true;
             return self.remove("nothing is received on the VIP's network", true, effects);
         }
@@ -523,7 +533,7 @@ impl Fallback {
     /// Start of fallback mode if no majority responds first. `None` if one responds or this node is
     /// not eligible.
     fn begins_at(&self) -> Option<BootInstant> {
-        let FallbackContext { eligible, lease, unanswered_since, was_answered } = self.context;
+        let FallbackContext { eligible, lease, unanswered_since, was_answered, .. } = self.context;
         let wait = if was_answered {
             self.timing.quorum_timeout
         } else {
@@ -538,6 +548,13 @@ impl Fallback {
     /// 9568 §6.1).
     fn holder_down_at(&self, now: BootInstant) -> BootInstant {
         (now + self.timing.master_down + self.skew()).max(self.not_before)
+    }
+
+    /// The earliest time to probe while a silent holder is awaited, of a lease or in fallback mode.
+    fn turn_after_wait(&self) -> BootInstant {
+        let last_advert = self.last_advert.filter(|_| !self.failover_wait.is_zero());
+        let after_advert = last_advert.map(|at| at + self.failover_wait);
+        after_advert.max(self.context.waits_until).map_or_default(|until| until + self.skew())
     }
 
     fn rank(&self, node: NodeId) -> usize {
@@ -555,7 +572,7 @@ impl Fallback {
         u32::try_from(before.min(64)).expect("at most 64")
     }
 
-    fn skew(&self) -> std::time::Duration {
+    fn skew(&self) -> Duration {
         self.timing.skew * self.directors_before()
     }
 }

@@ -2,15 +2,15 @@
 //! the lease expires.
 
 mod addresses;
-mod bond_wait;
 mod events;
+mod failover_wait;
 mod quorum_watch;
 
 pub use events::{HolderEffect, HolderEvent, HolderState};
 
 use self::{
     addresses::LeaseAddresses,
-    bond_wait::BondWait,
+    failover_wait::FailoverWait,
     quorum_watch::{LeaseVote, QuorumWatch, Responses},
 };
 use super::{
@@ -103,7 +103,7 @@ pub struct Holder {
     listens_until: Option<BootInstant>,
     /// A majority has named another holder, which goes first after the next silence.
     follows_holder: bool,
-    bond_wait: BondWait,
+    wait: FailoverWait,
     retiring: bool,
     /// See [`HolderEvent::Deleted`].
     is_deleted: bool,
@@ -205,7 +205,7 @@ impl Holder {
             new_since: None,
             listens_until: None,
             follows_holder: false,
-            bond_wait: BondWait::default(),
+            wait: FailoverWait::default(),
             retiring: false,
             is_deleted: false,
             rounds: Rounds::new(first_round),
@@ -215,9 +215,18 @@ impl Holder {
         }
     }
 
+    pub fn ttl(&self) -> Duration {
+        self.timing.ttl
+    }
+
     /// Changes the timing of future requests. The present lease keeps its end.
     pub fn set_timing(&mut self, timing: LeaseTiming) {
         self.timing = timing;
+    }
+
+    /// Sets how long this node waits for a silent holder, from that holder's last renewal.
+    pub fn set_failover_wait(&mut self, wait: Duration) {
+        self.wait.set_duration(wait);
     }
 
     /// Leaves the VIP in place at startup. Only for a VRRP group, whose addresses no promise
@@ -295,7 +304,7 @@ impl Holder {
                 self.membership.set_reported(membership);
             }
             HolderEvent::Candidates(candidates) => {
-                self.bond_wait.set_candidates(&candidates);
+                self.wait.set_candidates(&candidates);
                 self.rank.set_candidates(candidates);
             }
             HolderEvent::Addresses(wanted) => self.set_addresses(&wanted, now, effects),
@@ -303,7 +312,6 @@ impl Holder {
                 self.set_awaits_transfer(awaits_transfer, now)
             }
             HolderEvent::LivingDirectors(living) => self.quorum.living = Some(living),
-            HolderEvent::BondFailovers(times) => self.bond_wait.set_failovers(times),
             HolderEvent::Ready(ready) => self.ready = ready,
             HolderEvent::Fitness(fitness) => self.set_fitness(fitness, effects),
             HolderEvent::Received { from, message } => self.receive(from, message, now, effects),
@@ -318,7 +326,12 @@ impl Holder {
             HolderEvent::Retire => self.retiring = true,
             HolderEvent::Deleted => self.is_deleted = true,
             HolderEvent::Renew => self.renew_early(now, effects),
-            HolderEvent::PromisedUntil(until) => self.on_promised_until(until, now),
+            HolderEvent::Promised { to, until } => {
+                self.follow(to, until, now);
+                self.on_promised_until(until, now);
+            }
+            // A `HandOver` may follow and set the order.
+            HolderEvent::PromiseReleased => self.on_promised_until(now + self.timing.step * 2, now),
             HolderEvent::Installed | HolderEvent::Tick => {}
         }
     }
@@ -734,6 +747,7 @@ impl Holder {
             HolderPhase::Requesting | HolderPhase::Waiting { .. } => {
                 self.epoch = self.epoch.saturating_add(1);
                 self.epoch_unknown_until = Some(self.rounds.last());
+                self.held_elsewhere = false;
                 self.stop_following();
                 self.addresses.lease(addresses);
                 self.phase = HolderPhase::Holding { until, epoch: self.epoch };
@@ -822,6 +836,7 @@ impl Holder {
         let is_newest = self.rounds.newest().is_some_and(|tally| tally.round == round);
         if self.phase == HolderPhase::Requesting && is_newest {
             self.silent_since = None;
+            self.held_elsewhere = false;
             if now < self.pre_vote_until() {
                 return self.defer_to_fallback_holder(now);
             }
@@ -852,17 +867,24 @@ impl Holder {
         self.held_elsewhere =
             self.rounds.newest().is_some_and(|tally| tally.is_promised_to_another(self.rank.me()));
         self.follows_holder |= self.held_elsewhere;
-        if let Some(tally) = self.rounds.newest().filter(|_| self.held_elsewhere) {
-            let may_return =
-                |by: &NodeId| self.rank.is_other(*by) && !self.rank.has_handed_over(*by, now);
-            self.bond_wait.follow(tally.named_holders().filter(may_return), self.timing.ttl);
-            self.bond_wait.set_promised_until(retry_at);
+        if let Some(tally) = self.rounds.newest().filter(|_| self.held_elsewhere)
+            && let Some(holder) = tally.most_named_holder()
+            && let Some(free_at) = tally.free_at(now, |_| None)
+        {
+            self.follow(holder, free_at, now);
         }
         if let Some(last) = self.rounds.newest().and_then(|tally| tally.hints.plausible_round()) {
             self.rounds.catch_up(last);
         }
         self.release(false, effects);
         self.phase = HolderPhase::Waiting { retry_at: self.turn(retry_at) };
+    }
+
+    /// Waits for `holder`, whose promises end at `free_at`, unless it has given the group up.
+    fn follow(&mut self, holder: NodeId, free_at: BootInstant, now: BootInstant) {
+        if self.rank.is_other(holder) && !self.rank.has_handed_over(holder, now) {
+            self.wait.follow(holder, free_at.saturating_sub(promise_duration(self.timing.ttl)));
+        }
     }
 
     fn on_handover(
@@ -873,7 +895,7 @@ impl Holder {
         effects: &mut Vec<HolderEffect>,
     ) {
         self.listens_until = None;
-        self.bond_wait.end();
+        self.wait.end();
         self.rank.record_handover(from, first, now + self.timing.renewal);
         if matches!(self.phase, HolderPhase::Holding { .. }) {
             return self.request_missing_addresses();
@@ -1017,7 +1039,6 @@ impl Holder {
         // that cannot reach a majority.
         if self.is_held_elsewhere() {
             self.quorum.reset();
-            self.bond_wait.set_promised_until(turn);
         }
         self.phase = HolderPhase::Waiting {
             retry_at: if now >= retry_at { turn } else { retry_at.min(turn) },
@@ -1188,9 +1209,14 @@ impl Holder {
     // --- Quorum loss ---
 
     /// Time since which requests have had no timely majority. `None` if the last one did, or none
-    /// was sent. The wait for a holder's bond does not count.
+    /// was sent.
     pub fn unanswered_since(&self) -> Option<BootInstant> {
-        Some(self.quorum.unanswered_since()?.max(self.bond_wait.until()))
+        self.quorum.unanswered_since()
+    }
+
+    /// The end of the wait for the last known holder, if there is one.
+    pub fn waits_until(&self) -> Option<BootInstant> {
+        self.wait.until()
     }
 
     /// Returns true if a majority has ever responded in time.
@@ -1215,10 +1241,10 @@ impl Holder {
         self.listens_until = Some(until);
     }
 
-    /// This node has the VIP, by lease or in fallback mode, so it waits for no other holder.
+    /// Waits for no other holder, because this node has the VIP or that one has given it up.
     pub fn stop_following(&mut self) {
         self.follows_holder = false;
-        self.bond_wait.end();
+        self.wait.end();
     }
 
     /// Fallback mode has taken over the addresses after [`HolderEffect::Expire`].
@@ -1230,7 +1256,9 @@ impl Holder {
 
     fn pre_vote_until(&self) -> BootInstant {
         let has_rivals = self.rank.others().next().is_some();
-        let for_others = self.quorum.pre_vote_until.max(self.bond_wait.until());
+        let after_wait = |until| self.turn(self.rank.turn(until, self.timing));
+        let for_others =
+            self.quorum.pre_vote_until.max(self.wait.until().map_or_default(after_wait));
         match self.listens_until {
             Some(until) if has_rivals => self.rank.turn(until, self.timing).max(for_others),
             Some(_) | None => for_others,

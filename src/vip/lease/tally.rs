@@ -196,8 +196,14 @@ impl Tally {
     }
 
     /// The nodes that the refusals name as holders.
-    pub fn named_holders(&self) -> impl Iterator<Item = NodeId> + '_ {
+    fn named_holders(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.refused.values().filter_map(|refusal| refusal.held_by)
+    }
+
+    /// The holder that most refusals name.
+    pub fn most_named_holder(&self) -> Option<NodeId> {
+        let mentions = |node: &NodeId| self.named_holders().filter(|named| named == node).count();
+        self.named_holders().max_by_key(mentions)
     }
 
     pub fn has_grants(&self) -> bool {

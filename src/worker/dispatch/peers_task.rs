@@ -16,13 +16,7 @@ use lvs_model::{
     state::{ClusterState, security::PeerKeys},
 };
 use lvs_vip::guard::{GuardGone, GuardHandle};
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    mem,
-    net::SocketAddr,
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeSet, mem, net::SocketAddr, sync::Arc, time::Duration};
 use tokio::{sync::watch, time::Instant};
 use tokio_util::sync::CancellationToken;
 
@@ -51,7 +45,6 @@ impl PeersTask {
         let mut voters = BTreeSet::new();
         let mut pulses = Pulses::default();
         let mut sent_living = None;
-        let mut sent_bonds = None;
         let started = Instant::now();
         let mut config = self.config.borrow().clone();
         loop {
@@ -76,10 +69,6 @@ impl PeersTask {
                 let living = pulses.living(&config.node, &state, &view, BootClock.now());
                 if sent_living.replace(living.clone()).as_ref() != Some(&living) {
                     self.guard.living_directors(living)?;
-                }
-                let bonds = bond_failovers(&config.node, &state, &view);
-                if sent_bonds.replace(bonds.clone()).as_ref() != Some(&bonds) {
-                    self.guard.bond_failovers(bonds)?;
                 }
             }
             let change = debounced(state.verdicts.len(), async {
@@ -120,18 +109,4 @@ impl PeersTask {
         }
         Ok(())
     }
-}
-
-/// The time that each other director's bond needs to replace a failed link.
-fn bond_failovers(
-    me: &NodeName,
-    state: &ClusterState,
-    view: &ClusterView,
-) -> BTreeMap<NodeId, Duration> {
-    let others = state.directors().filter(|node| node.name != *me);
-    let times = others.filter_map(|node| {
-        let millis = view.nodes.get(&node.name)?.network.as_ref()?.bond_failover_ms?;
-        Some((node.id, Duration::from_millis(millis)))
-    });
-    times.collect()
 }

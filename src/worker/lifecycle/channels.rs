@@ -58,6 +58,8 @@ pub struct Channels {
     pub health: Watch<HealthInputs>,
     pub reconcile: Watch<ReconcileInputs>,
     pub ownership: watch::Receiver<Ownership>,
+    /// See [`GuardChannel::tenures`].
+    pub tenures: watch::Receiver<Ownership>,
     pub blockers: watch::Receiver<HoldBlockers>,
     pub silent_interfaces: watch::Receiver<BTreeSet<String>>,
     pub drifts: broadcast::Receiver<AddressDrift>,
@@ -165,6 +167,7 @@ impl Channels {
             health: watch::channel(HealthInputs::default()),
             reconcile: watch::channel(inputs),
             ownership: guard.ownership.clone(),
+            tenures: guard.tenures.clone(),
             blockers: guard.blockers.clone(),
             silent_interfaces: guard.silent.clone(),
             drifts: guard.drifts.resubscribe(),

@@ -302,7 +302,7 @@ impl MemberParts {
         let sources = MoveSources {
             earlier_claims: lvs_events::earlier_claims(&config.node, &record),
             other_claims,
-            ownership: channels.ownership.clone(),
+            ownership: channels.tenures.clone(),
             obstacles: channels.blockers.clone(),
             priorities: channels.priorities.1.clone(),
             state: raft.state(),
@@ -358,7 +358,7 @@ impl MemberParts {
         });
         let resources = ResourcesTask {
             resources: channels.vips.resources.clone(),
-            ownership: channels.ownership.clone(),
+            ownership: channels.tenures.clone(),
             scripts: self.scripts.clone(),
             errors: channels.hook_errors.0.clone(),
         };

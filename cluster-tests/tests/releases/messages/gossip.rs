@@ -51,7 +51,7 @@ fn every_key() -> Entries {
     let network = json!({
         "interfaces": ["ens4", "eth0"], "more": true, "addresses": ["192.0.2.11"], "more_addresses": true, "vips_on": "eth0",
         "called": { "eth1": "ens4" }, "mtu": 1500, "missing_modules": ["fou"],
-        "off_network": true, "in_vrf": ["eth0"], "tcp_ports": [80, 443], "bond_failover_ms": 300,
+        "off_network": true, "in_vrf": ["eth0"], "tcp_ports": [80, 443],
     });
     let announcement = json!({
         "route": "last-resort", "why": "a track fails", "has_session": true, "is_eligible": true,

@@ -8,7 +8,8 @@ use super::{
     vrrp::{self, DraftVrrp},
 };
 use crate::{
-    AddressOptions, GroupMode, OnQuorumLoss, Preference, VipGroup, VipName, VrrpInstance,
+    AddressOptions, DurationText, GroupMode, OnQuorumLoss, Preference, VipGroup, VipName,
+    VrrpInstance,
     config::{
         document::{Decoded, Located, TableReader, clip, parsed, text, valid_or_absent},
         problem::ProblemCollector,
@@ -20,7 +21,10 @@ use std::{
     collections::BTreeMap,
     fmt::{self, Write},
     net::IpAddr,
+    time::Duration,
 };
+
+const MAX_FAILOVER_WAIT: Duration = Duration::from_secs(60);
 
 /// A partly validated VIP group.
 pub(super) struct DraftVip {
@@ -32,6 +36,7 @@ pub(super) struct DraftVip {
     address_options: BTreeMap<IpAddr, AddressOptions>,
     pub(super) interface: Option<String>,
     on_quorum_loss: OnQuorumLoss,
+    failover_wait: Option<Duration>,
     pub(super) preference: Preference,
     pub(super) vrrp: Option<DraftVrrp>,
     pub(super) routing: DraftRouting,
@@ -67,6 +72,10 @@ pub(super) fn read(mut table: TableReader<'_>, problems: &mut ProblemCollector<'
         problems
             .add(at, "`on_quorum_loss` is for leased groups: VRRP does not use the Raft quorum");
     }
+    let failover_wait = failover_wait(&mut table, problems);
+    if vrrp.is_some() && table.has("failover_wait") {
+        problems.add(at, "`failover_wait` is for leased groups: with [vip.vrrp], use `interval`");
+    }
     let preference = preference::read(&mut table, vrrp.is_some(), problems);
     let GroupAddressList { all, mut elsewhere, address_options } =
         expand(addresses.map_or_default(|list| list.items), problems);
@@ -87,6 +96,7 @@ pub(super) fn read(mut table: TableReader<'_>, problems: &mut ProblemCollector<'
         address_options,
         interface: interface.map(|found| found.value),
         on_quorum_loss: on_quorum_loss.unwrap_or_default(),
+        failover_wait,
         preference,
         vrrp,
         routing,
@@ -131,7 +141,9 @@ fn announced(
     problems: &mut ProblemCollector<'_>,
 ) -> DraftVip {
     let of_lease: &[&'static str] = match mode {
-        GroupMode::Anycast => &["on_quorum_loss", "prefer", "preempt", "preempt_delay"],
+        GroupMode::Anycast => {
+            &["on_quorum_loss", "failover_wait", "prefer", "preempt", "preempt_delay"]
+        }
         _ => &[],
     };
     for key in ["vrrp", "route", "rule"].iter().chain(of_lease) {
@@ -147,11 +159,12 @@ fn announced(
     ranges.iter().for_each(|range| value::spend_range(range.at, &range.value, problems));
     // Ignored, so that changing a group's mode is a change of one line.
     table.optional("interface", text(value::interface), problems);
-    let (on_quorum_loss, preference) = if mode == GroupMode::Anycast {
-        (None, preference::read_only(&mut table, problems))
+    let (on_quorum_loss, failover_wait, preference) = if mode == GroupMode::Anycast {
+        (None, None, preference::read_only(&mut table, problems))
     } else {
         let policy = table.optional("on_quorum_loss", text(on_quorum_loss), problems);
-        (policy, preference::read(&mut table, false, problems))
+        let wait = failover_wait(&mut table, problems);
+        (policy, wait, preference::read(&mut table, false, problems))
     };
     let at = table.at;
     table.finish_with_hints(&MISPLACED_TABLE_HINTS, problems);
@@ -164,6 +177,7 @@ fn announced(
         elsewhere: BTreeMap::new(),
         interface: Some(String::new()),
         on_quorum_loss: on_quorum_loss.map_or_default(|policy| policy.value),
+        failover_wait,
         preference,
         vrrp: None,
         routing: DraftRouting::default(),
@@ -177,8 +191,17 @@ fn external(
     name: Option<Located<VipName>>,
     problems: &mut ProblemCollector<'_>,
 ) -> DraftVip {
-    let of_failover =
-        ["on_quorum_loss", "prefer", "only", "preempt", "preempt_delay", "vrrp", "route", "rule"];
+    let of_failover = [
+        "on_quorum_loss",
+        "failover_wait",
+        "prefer",
+        "only",
+        "preempt",
+        "preempt_delay",
+        "vrrp",
+        "route",
+        "rule",
+    ];
     for key in of_failover {
         if let Some(at) = table.unread(key) {
             problems.add(at, format!("`{key}` has no effect with mode = \"external\": remove it"));
@@ -201,6 +224,7 @@ fn external(
         address_options: BTreeMap::new(),
         interface: Some(String::new()),
         on_quorum_loss: OnQuorumLoss::default(),
+        failover_wait: None,
         preference: Preference::default(),
         vrrp: None,
         routing: DraftRouting::default(),
@@ -226,6 +250,7 @@ fn without_address(
         }
     }
     let at = table.at;
+    let failover_wait = failover_wait(&mut table, problems);
     let preference = preference::read(&mut table, false, problems);
     table.finish_with_hints(&MISPLACED_TABLE_HINTS, problems);
     DraftVip {
@@ -238,6 +263,7 @@ fn without_address(
         interface: Some(String::new()),
         // Without an address, fallback mode could not detect another holder.
         on_quorum_loss: OnQuorumLoss::Release,
+        failover_wait,
         preference,
         vrrp: None,
         routing: DraftRouting::default(),
@@ -281,6 +307,7 @@ impl DraftVip {
             preference: self.preference,
             mode: self.mode,
             address_options: self.address_options,
+            failover_wait: self.failover_wait,
         })
     }
 }
@@ -302,6 +329,14 @@ fn on_quorum_loss(text: &str) -> Decoded<OnQuorumLoss> {
     }
 }
 
+fn failover_wait(
+    table: &mut TableReader<'_>,
+    problems: &mut ProblemCollector<'_>,
+) -> Option<Duration> {
+    let duration = text(value::duration(Duration::ZERO..=MAX_FAILOVER_WAIT));
+    table.optional("failover_wait", duration, problems).map(|wait| wait.value)
+}
+
 pub(super) fn write(out: &mut String, vip: &VipGroup) -> fmt::Result {
     let place = |address: &IpAddr| {
         let options = vip.address_options.get(address).cloned().unwrap_or_default();
@@ -320,6 +355,9 @@ pub(super) fn write(out: &mut String, vip: &VipGroup) -> fmt::Result {
     }
     if vip.on_quorum_loss != OnQuorumLoss::default() && !vip.addresses.is_empty() {
         writeln!(out, "on_quorum_loss = {}", quoted(&vip.on_quorum_loss.to_string()))?;
+    }
+    if let Some(wait) = vip.failover_wait {
+        writeln!(out, "failover_wait = {}", quoted(&DurationText(wait).to_string()))?;
     }
     preference::write(out, &vip.preference)?;
     vip.vrrp.iter().try_for_each(|instance| vrrp::write(out, instance))?;

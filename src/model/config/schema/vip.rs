@@ -32,6 +32,12 @@ pub(super) fn keys() -> Vec<Key> {
             "Behaviour without Raft quorum. `\"fallback\"`: directors that reach each other \
              elect one to hold the group. `\"release\"`: no director holds it.",
         ),
+        Key::new("failover_wait", duration()).if_absent("by its services").about(
+            "How long standbys [wait for a silent active \
+             director](failover.md#wait-for-a-silent-director), up to 1 min. By default only a \
+             group without services or with `source_nat` waits: 2.6 s with `lan` timing, 5 s with \
+             `wan`, and not at all with `fast`. Not for VRRP.",
+        ),
         Key::new("prefer", list(name()))
             .about("Preferred directors, best first: `[\"lb2\", \"lb1\"]`."),
         Key::new("only", list(name())).if_absent("all").about(
@@ -71,7 +77,8 @@ fn vrrp() -> Vec<Key> {
         ),
         Key::new("priorities", map(integer(1..=255))).if_absent("150, 140, …").about(
             "Per director, 1 to 254: `{ lb1 = 200, lb2 = 100 }`. 255 marks the address owner, \
-             which is always MASTER.",
+             which is always MASTER. Without this key, equally healthy directors do not preempt \
+             each other.",
         ),
         Key::new("preempt", by_director(switch())).default(true).about(
             "Take over from a router of lower priority. May differ by director: `{ lb1 = \

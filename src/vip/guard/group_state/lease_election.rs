@@ -11,8 +11,8 @@ use crate::{
         protocol::GroupSpec,
     },
     lease::{
-        Fallback, FallbackContext, FallbackEffect, FallbackEvent, Holder, HolderEffect,
-        HolderState, LeaseMessage, LeaseSide,
+        AdvertState, Fallback, FallbackContext, FallbackEffect, FallbackEvent, Holder,
+        HolderEffect, HolderState, LeaseMessage, LeaseSide,
     },
 };
 use lvs_base::clock::BootInstant;
@@ -37,6 +37,12 @@ pub enum FallbackRole {
 impl LeaseElection {
     pub fn new(holder: Holder, fallback: Fallback) -> Self {
         Self { holder, fallback, probes: ProbeRotation::default() }
+    }
+
+    pub fn set_spec(&mut self, spec: &GroupSpec) {
+        self.holder.set_failover_wait(spec.failover_wait);
+        self.fallback.set_failover_wait(spec.failover_wait);
+        self.fallback.set_candidates(spec.candidates.clone());
     }
 
     pub fn has_lease(&self) -> bool {
@@ -106,6 +112,11 @@ impl LeaseElection {
         spec: &GroupSpec,
         now: BootInstant,
     ) -> Vec<GroupEffect> {
+        if let FallbackEvent::Advert { from, state: AdvertState::Released, .. } = event
+            && spec.candidates.contains(&from)
+        {
+            self.holder.stop_following();
+        }
         let context = self.fallback_context(spec, now);
         let effects = self.fallback.step(event, context, now);
         self.holder.set_pre_vote_until(self.fallback.pre_vote_until());
@@ -132,6 +143,7 @@ impl LeaseElection {
             },
             unanswered_since: self.holder.unanswered_since(),
             was_answered: self.holder.has_been_answered(),
+            waits_until: self.holder.waits_until(),
         }
     }
 

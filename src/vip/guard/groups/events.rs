@@ -33,8 +33,6 @@ pub enum GroupEvent {
     Members(BTreeMap<NodeId, SocketAddr>),
     /// The other directors that are known to run, from the worker.
     LivingDirectors(BTreeSet<NodeId>),
-    /// The time that each other director's bond needs to replace a failed link, from the worker.
-    BondFailovers(BTreeMap<NodeId, Duration>),
     /// All VIP groups, from the worker.
     Groups(Vec<GroupSpec>),
     /// VRRP groups in the next `Groups` whose addresses keepalived has left on this machine.

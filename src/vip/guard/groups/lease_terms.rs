@@ -5,10 +5,7 @@ use crate::{
     lease::{Fallback, Holder, HolderEvent, HolderIncarnation, LeaseTiming, RuleToggles},
 };
 use lvs_model::{LeaseMembership, NodeId};
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::{collections::BTreeSet, time::Duration};
 
 #[derive(Clone, Debug)]
 pub(super) struct LeaseTerms {
@@ -17,8 +14,6 @@ pub(super) struct LeaseTerms {
     pub membership: Option<LeaseMembership>,
     /// The other directors that are known to run.
     pub living_directors: Option<BTreeSet<NodeId>>,
-    /// The time that each other director's bond needs to replace a failed link.
-    pub bond_failovers: BTreeMap<NodeId, Duration>,
     next_incarnation: HolderIncarnation,
 }
 
@@ -29,7 +24,6 @@ impl LeaseTerms {
             toggles,
             membership: None,
             living_directors: None,
-            bond_failovers: BTreeMap::new(),
             next_incarnation: incarnation,
         }
     }
@@ -53,16 +47,15 @@ impl LeaseTerms {
         if spec.group.addresses.is_empty() {
             holder.set_name_only();
         }
-        let mut fallback = Fallback::new(me, self.timing);
-        fallback.set_candidates(spec.candidates.clone());
-        Box::new(LeaseElection::new(holder, fallback))
+        let mut election = LeaseElection::new(holder, Fallback::new(me, self.timing));
+        election.set_spec(spec);
+        Box::new(election)
     }
 
     pub fn first_events(&self, spec: &GroupSpec) -> impl Iterator<Item = HolderEvent> {
         let events = [
             self.membership.clone().map(HolderEvent::Membership),
             self.living_directors.clone().map(HolderEvent::LivingDirectors),
-            Some(HolderEvent::BondFailovers(self.bond_failovers.clone())),
             Some(HolderEvent::Candidates(spec.candidates.clone())),
         ];
         events.into_iter().flatten()

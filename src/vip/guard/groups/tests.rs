@@ -1,7 +1,7 @@
 //! Tests of `Groups` and `GroupState` on three simulated nodes.
 
-mod bonds;
 mod epoch;
+mod failover_wait;
 mod fallback;
 mod fitness;
 mod handover;
@@ -93,6 +93,8 @@ fn spec(vips: &[&str]) -> GroupSpec {
         is_silent: false,
         may_be_gateway: false,
         priority: VrrpPriority::default(),
+        head_start: 0,
+        failover_wait: Duration::ZERO,
     }
 }
 
@@ -102,6 +104,10 @@ fn web() -> VipName {
 
 impl World {
     fn new(voters: &[NodeId]) -> Self {
+        Self::with_timing(voters, TimingProfile::Lan)
+    }
+
+    fn with_timing(voters: &[NodeId], timing: TimingProfile) -> Self {
         let mut world = World {
             now: START,
             one_holder_only: true,
@@ -110,7 +116,7 @@ impl World {
         };
         for id in [D1, D2, WITNESS] {
             let started = BootInstant::from_boot(START.saturating_sub(Duration::from_secs(60)));
-            let mut leases = Groups::new(id, TimingProfile::Lan, started, id.0 << 32);
+            let mut leases = Groups::new(id, timing, started, id.0 << 32);
             let at = Moment { now: started, unix: started.since_boot() };
             leases.step(GroupEvent::Groups(Vec::new()), at, &mut VecDeque::new());
             let node = Node {

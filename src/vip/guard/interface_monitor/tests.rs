@@ -46,6 +46,8 @@ fn specs(candidates: &[NodeId]) -> Vec<GroupSpec> {
         is_silent: false,
         may_be_gateway: false,
         priority: lvs_model::VrrpPriority::default(),
+        head_start: 0,
+        failover_wait: Duration::ZERO,
     }]
 }
 

@@ -71,6 +71,8 @@ pub struct GuardChannel {
     pub handle: GuardHandle,
     /// The groups that this node holds.
     pub ownership: watch::Receiver<Ownership>,
+    /// The same for units, hooks and move scripts, which ignore a short release.
+    pub tenures: watch::Receiver<Ownership>,
     /// Reasons why it cannot hold others.
     pub blockers: watch::Receiver<HoldBlockers>,
     /// Problems with interfaces, clocks, the fence and VRRP.
@@ -130,6 +132,7 @@ impl GuardChannel {
         let (reader, writer) = UnixStream::from_std(stream)?.into_split();
         let (requests, requests_out) = mpsc::channel(REQUESTS_QUEUED);
         let (ownership_in, ownership) = watch::channel(Ownership::new());
+        let (tenures_in, tenures) = watch::channel(Ownership::new());
         let (blockers_in, blockers) = watch::channel(HoldBlockers::new());
         let (problems_in, problems) = watch::channel(Vec::new());
         let (drifts_in, drifts) = broadcast::channel(DRIFTS_QUEUED);
@@ -149,6 +152,7 @@ impl GuardChannel {
         );
         let outputs = Outputs {
             ownership: ownership_in,
+            tenures: tenures_in,
             blockers: blockers_in,
             problems: problems_in,
             drifts: drifts_in,
@@ -165,6 +169,7 @@ impl GuardChannel {
         Ok(Self {
             handle,
             ownership,
+            tenures,
             blockers,
             problems,
             drifts,
@@ -211,11 +216,6 @@ impl GuardHandle {
     /// Sends the other directors that are known to run.
     pub fn living_directors(&self, living: BTreeSet<NodeId>) -> Result<(), GuardGone> {
         self.send(ToGuard::LivingDirectors(living))
-    }
-
-    /// Sends the time that each other director's bond needs to replace a failed link.
-    pub fn bond_failovers(&self, times: BTreeMap<NodeId, Duration>) -> Result<(), GuardGone> {
-        self.send(ToGuard::BondFailovers(times))
     }
 
     /// Makes the guard start these groups as VRRP MASTER. Call before [`Self::groups`].
@@ -356,6 +356,7 @@ async fn write_requests(
 /// Destinations for the guard's reports.
 struct Outputs {
     ownership: watch::Sender<Ownership>,
+    tenures: watch::Sender<Ownership>,
     blockers: watch::Sender<HoldBlockers>,
     problems: watch::Sender<Vec<GuardProblem>>,
     drifts: broadcast::Sender<AddressDrift>,
@@ -384,16 +385,17 @@ async fn read_responses(
             Ok(Some(response @ ToWorker::ArpGranted(_))) => {
                 wake_waiter(&waiters, ExpectedReply::ArpGrant, response)
             }
-            Ok(Some(ToWorker::Ownership(held, blockers, why))) => {
-                outputs.no_fence.send_replace(why);
-                outputs.blockers.send_replace(blockers);
-                // Last, so that a task woken by it sees the matching blockers.
-                outputs.ownership.send_replace(held);
+            Ok(Some(ToWorker::Ownership(report))) => {
+                outputs.no_fence.send_replace(report.fence_error);
+                outputs.silent.send_replace(report.silent);
+                outputs.blockers.send_replace(report.blockers);
+                // Last, so that a task woken by them sees the matching blockers.
+                outputs.ownership.send_replace(report.ownership);
+                outputs.tenures.send_replace(report.tenures);
             }
             Ok(Some(ToWorker::Problems(problems))) => {
                 outputs.problems.send_replace(problems);
             }
-            Ok(Some(ToWorker::Silent(silent))) => drop(outputs.silent.send_replace(silent)),
             // There is no receiver outside a cluster.
             Ok(Some(ToWorker::Drift(drift))) => drop(outputs.drifts.send(drift)),
             Ok(Some(ToWorker::SwitchedOver { group, gap })) => {

@@ -14,6 +14,8 @@ pub struct FallbackContext {
     pub unanswered_since: Option<BootInstant>,
     /// True if a majority has responded at least once.
     pub was_answered: bool,
+    /// The end of the wait for a silent lease holder.
+    pub waits_until: Option<BootInstant>,
 }
 
 /// State of this node's `Holder`, as far as fallback is concerned.

@@ -28,6 +28,7 @@ impl Director {
             lease: LeaseSide::Free,
             unanswered_since: Some(at(0)),
             was_answered: true,
+            waits_until: None,
         };
         Self { fallback, context, is_deaf: false }
     }

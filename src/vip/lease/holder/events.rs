@@ -3,11 +3,7 @@
 use crate::lease::message::LeaseMessage;
 use lvs_base::clock::BootInstant;
 use lvs_model::{Fitness, LeaseMembership, NodeId};
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    net::IpAddr,
-    time::Duration,
-};
+use std::{collections::BTreeSet, net::IpAddr};
 
 /// An input of the holder.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -18,8 +14,6 @@ pub enum HolderEvent {
     Candidates(Vec<NodeId>),
     /// The other directors that are known to run, from the worker.
     LivingDirectors(BTreeSet<NodeId>),
-    /// The time that each other director's bond needs to replace a failed link, from the worker.
-    BondFailovers(BTreeMap<NodeId, Duration>),
     /// The addresses to request: those configured for the group, plus any still on the interface
     /// for it.
     Addresses(BTreeSet<IpAddr>),
@@ -47,9 +41,11 @@ pub enum HolderEvent {
     Deleted,
     /// Another lease of this node is being renewed. Renew this one too, unless it was just renewed.
     Renew,
-    /// The local voter has promised the group to another node until this time. Sent when a request
-    /// is due and `Holder::may_pause` is true, and when such a promise ends early.
-    PromisedUntil(BootInstant),
+    /// The local voter has promised the group to another node. Sent when a request is due and
+    /// `Holder::may_pause` is true.
+    Promised { to: NodeId, until: BootInstant },
+    /// Such a promise has been released early.
+    PromiseReleased,
     /// A deadline passed.
     Tick,
 }

@@ -63,6 +63,8 @@ fn rules() -> impl Strategy<Value = RuleSet> {
                     elsewhere,
                     on_quorum_loss,
                     preference,
+                    failover_wait: (count > 1)
+                        .then(|| Duration::from_millis(if release { 0 } else { 1500 })),
                     ..VipGroup::new(name, interface, addresses)
                 },
             )

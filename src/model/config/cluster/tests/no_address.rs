@@ -18,6 +18,19 @@ fn addressless_group_is_leased_and_round_trips() {
 }
 
 #[test]
+fn failover_wait_needs_a_lease_but_no_address() {
+    let text = format!("{CLOUD}failover_wait = \"5s\"\n");
+    assert_eq!(to_toml(&parse("f", &text).unwrap()), text);
+    for (lines, expected) in [
+        ("interface = 'eth0'\nvrrp.vrid = 1", "`failover_wait` is for leased groups"),
+        ("mode = 'external'", "`failover_wait` has no effect"),
+    ] {
+        let errors = problems(&format!("{text}{lines}\n"));
+        assert!(errors[0].contains(expected), "{errors:?}");
+    }
+}
+
+#[test]
 fn keys_that_need_an_address_are_rejected() {
     for (key, lines) in [
         ("interface", "interface = \"eth0\""),

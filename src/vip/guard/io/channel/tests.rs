@@ -69,7 +69,12 @@ async fn guard_messages_reach_their_receivers() {
     let blockers: HoldBlockers = [("db".parse().unwrap(), "no such device".to_owned())].into();
     send(
         &mut guard,
-        ToWorker::Ownership(held.clone(), blockers.clone(), Some("no nftables".to_owned())),
+        ToWorker::Ownership(crate::guard::protocol::OwnershipReport {
+            ownership: held.clone(),
+            tenures: held.clone(),
+            blockers: blockers.clone(),
+            fence_error: Some("no nftables".to_owned()),
+        }),
     )
     .await;
     channel.blockers.changed().await.unwrap();

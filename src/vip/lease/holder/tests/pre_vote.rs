@@ -76,6 +76,6 @@ fn late_majority_counts_as_lost() {
 #[test]
 fn local_promise_does_not_prove_quorum() {
     let mut holder = unanswered();
-    holder.step(HolderEvent::PromisedUntil(at(1085)), at(1075));
+    holder.step(HolderEvent::PromiseReleased, at(1075));
     assert_eq!(holder.unanswered_since(), Some(at(1000)));
 }
