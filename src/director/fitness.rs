@@ -78,7 +78,7 @@ struct PoolLoss {
     /// The most recent counts.
     pool: UnreachablePool,
     since: BootInstant,
-    /// Extra settling time: see [`observer_lag`].
+    /// Extra settling time: see [`settling_lag`].
     lag: Duration,
     /// True once other observers would have noticed too, had the servers really failed.
     is_settled: bool,
@@ -205,10 +205,7 @@ impl FitnessTracker {
                 .get(service)
                 .is_some_and(|since| *since + self.settle < now || was_alone(*since));
             let loss = self.pools.entry(service.clone()).or_insert_with(|| {
-                let checks = evidence.state.rules.services.get(service).into_iter();
-                let lags =
-                    checks.flat_map(|of| of.all_checks()).map(|of| observer_lag(of, was_down));
-                let lag = lags.max().unwrap_or_default();
+                let lag = settling_lag(evidence.state, service, was_down);
                 PoolLoss {
                     pool: *pool,
                     since: now,
@@ -300,6 +297,15 @@ const fn may_be_shared(penalty: &Penalty) -> bool {
         penalty,
         Penalty::Unprogrammed { .. } | Penalty::Interface { .. } | Penalty::NoDefaultRoute
     )
+}
+
+/// The extra time for which a pool must stay lost. A gap of this director's link loses every pool,
+/// so a group that waits for a silent holder also waits here, and then for the next probe.
+fn settling_lag(state: &ClusterState, service: &ServiceName, was_down: bool) -> Duration {
+    let Some(service) = state.rules.services.get(service) else { return Duration::ZERO };
+    let wait = state.failover_wait(&service.vip);
+    let lags = service.all_checks().map(|check| observer_lag(check, was_down || !wait.is_zero()));
+    wait + lags.max().unwrap_or_default()
 }
 
 /// How long this director's result may differ from the others' without a fault of its path.

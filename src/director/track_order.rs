@@ -2,15 +2,17 @@
 //! first. A fault that all directors share thus never makes a standby look better than the holder.
 //!
 //! Directors gossip their tracks without this delay, so no two can wait for each other.
+//!
+//! In a group that waits for a silent holder, a failure that a silence explains waits as long.
 
 use lvs_base::clock::BootInstant;
 use lvs_cluster::{directors::Directors, gossip::ClusterView};
 use lvs_health::{TrackStates, TrackStatus};
 use lvs_model::{
-    Holding, NodeName, Ownership, Track, TrackHealth, TrackName, TrackReport, TrackTest, Trend,
-    VipGroup, VipName, state::ClusterState,
+    Holding, NodeName, Ownership, Track, TrackHealth, TrackKind, TrackName, TrackReport, TrackTest,
+    Trend, VipGroup, VipName, state::ClusterState,
 };
-use std::{cmp::Ordering, collections::BTreeMap, time::Duration};
+use std::{cmp::Ordering, collections::BTreeMap, net::IpAddr, time::Duration};
 
 /// The time for another director's answer, besides its test. It covers lost gossip.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
@@ -35,7 +37,7 @@ pub struct TrackSituation<'a> {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Wait {
     Nothing,
-    /// Another director's next step, for this long at most.
+    /// Another director's next step or the end of a silence, for this long at most.
     Answer(Duration),
     /// A track that is counting to its `fall` or `rise`.
     Hysteresis,
@@ -50,6 +52,10 @@ pub struct TrackOrder {
 struct GroupOrder {
     /// The holder, or the last one while there is none.
     holder: Option<NodeName>,
+    /// This director was the last holder, and is cut off from the others or has lost the group.
+    is_silent: bool,
+    /// The last time at which that was true.
+    silent_at: Option<BootInstant>,
     in_effect: TrackStates,
     /// The start and the limit of each [`Wait::Answer`].
     waits: BTreeMap<TrackName, (BootInstant, Duration)>,
@@ -89,6 +95,11 @@ impl GroupOrder {
             self.holder = Some(holder.clone());
         }
         let other_holder = self.holder.as_ref().filter(|holder| *holder != me);
+        let is_last_holder = self.holder.as_ref() == Some(me);
+        let is_silent = is_last_holder && !(is_held && situation.hears_another_director());
+        if std::mem::replace(&mut self.is_silent, is_silent) || is_silent {
+            self.silent_at = Some(now);
+        }
         // A reload may have removed tracks.
         let exists = |name: &TrackName| situation.tracks.iter().any(|track| track.name == *name);
         self.in_effect.retain(|name, _| exists(name));
@@ -96,14 +107,22 @@ impl GroupOrder {
         for track in situation.tracks {
             let Some(own) = situation.states.get(&track.name) else { continue };
             let before = self.in_effect.get(&track.name).unwrap_or(own);
+            let since = self.waits.remove(&track.name).map_or(now, |(since, _)| since);
             let wait = match (own.state.rank().cmp(&before.state.rank()), other_holder) {
-                (Ordering::Less, _) if is_held => situation.wait_to_fall(rules, track, own),
+                (Ordering::Less, _) if is_last_holder => {
+                    let was_silent = self.silent_at.is_some_and(|at| since <= at + track.timeout);
+                    let for_silence = situation.wait_for_silence(rules, track, own, was_silent);
+                    if is_held {
+                        for_silence.max(situation.wait_to_fall(rules, track, own))
+                    } else {
+                        for_silence
+                    }
+                }
                 (Ordering::Greater, Some(holder)) => {
                     situation.wait_to_rise(rules, track, own, holder)
                 }
                 _ => Wait::Nothing,
             };
-            let since = self.waits.remove(&track.name).map_or(now, |(since, _)| since);
             match wait {
                 Wait::Hysteresis => {}
                 Wait::Answer(limit) if now < since + limit => {
@@ -120,6 +139,48 @@ impl GroupOrder {
 impl<'a> TrackSituation<'a> {
     pub const fn directors(self) -> Directors<'a> {
         Directors::new(self.state, self.view)
+    }
+
+    /// A failure that a gap of the network would explain must outlast the group's failover wait,
+    /// and the test after it. A program of this machine fails for a cause of its own, unless it may
+    /// use the network and this director `was_silent` during the test.
+    fn wait_for_silence(
+        self,
+        group: &VipGroup,
+        track: &Track,
+        own: &TrackStatus,
+        was_silent: bool,
+    ) -> Wait {
+        let is_explained = match &track.kind {
+            TrackKind::Ping(_) => true,
+            TrackKind::Check { address, .. } => was_silent || !self.is_own(address.ip()),
+            TrackKind::Script { .. } | TrackKind::Command(_) => was_silent,
+            TrackKind::File { .. } | TrackKind::Interface(_) | TrackKind::Process(_) => false,
+        };
+        // The loss of a role is an explicit answer.
+        if !is_explained || track.selects_role {
+            return Wait::Nothing;
+        }
+        let wait = self.state.failover_wait(&group.name);
+        if wait.is_zero() {
+            Wait::Nothing
+        } else if own.last_test.is_some_and(|test| test.trend == Trend::Rising) {
+            Wait::Hysteresis
+        } else {
+            Wait::Answer(wait + track.interval)
+        }
+    }
+
+    fn is_own(self, address: IpAddr) -> bool {
+        let network = self.view.nodes.get(self.me).and_then(|node| node.network.as_ref());
+        address.is_loopback()
+            || self.state.node_at(address).is_some_and(|node| node.name == *self.me)
+            || network.is_some_and(|network| network.addresses.contains(&address))
+    }
+
+    fn hears_another_director(self) -> bool {
+        let mut others = self.view.others(self.me);
+        others.any(|(name, _)| self.state.is_director(name))
     }
 
     /// The holder waits until a standby proves to be better, or all have fallen.

@@ -2,8 +2,8 @@
 
 use super::*;
 use lvs_model::{
-    VrrpInstance,
-    state::fixture::{cluster, name},
+    ForwardMethod, VrrpInstance,
+    state::fixture::{cluster, name, server_of},
 };
 
 const START: Duration = Duration::from_secs(100);
@@ -115,6 +115,15 @@ fn lost_pool_lowers_fitness_after_settling() {
         degraded(1, "reaches 0 of 3 servers of http"),
         "once settled, it falls immediately"
     );
+}
+
+#[test]
+fn lost_pool_must_outlast_the_failover_wait() {
+    let mut fixture = Fixture::holder();
+    server_of(&mut fixture.state.rules, "r2").forward = ForwardMethod::SourceNat;
+    fixture.reaches(0);
+    assert_eq!([fixture.reported(1000), fixture.reported(4899)], [None, None]);
+    assert_eq!(fixture.reported(4900), degraded(1, "reaches 0 of 3 servers of http"));
 }
 
 #[test]

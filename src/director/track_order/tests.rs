@@ -16,6 +16,7 @@ const INTERVAL_MS: u64 = 500;
 const NODES: [&str; 2] = ["d1", "d2"];
 const GROUPS: [&str; 2] = ["front", "back"];
 const MASTER: Holding = Holding::Master { since_unix_ms: 0, priority: 100, rivals: 0 };
+const LEASED: Holding = Holding::Held { epoch: 1, since_unix_ms: 0 };
 const BACKUP: Holding = Holding::Backup { priority: 100, master: None };
 
 struct Director {
@@ -207,4 +208,45 @@ fn alternating_results_cause_few_extra_tests() {
         pair.run(STEP_MS, pair.directors.each_ref().map(next));
     }
     assert!(pair.directors.iter().all(|director| director.polls <= 3 * 20));
+}
+
+/// d1 holds `front` by lease, with a wait of 2 s.
+fn waiting_pair(kind: TrackKind) -> Pair {
+    let mut pair = Pair::new("fall = 1\nrise = 2", 0, &TrackResult::Passed);
+    pair.tracks[0].kind = kind;
+    pair.tracks[0].interval = Duration::from_millis(INTERVAL_MS);
+    let group = pair.cluster.state.rules.vips.get_mut(&name("front")).unwrap();
+    group.vrrp = None;
+    group.failover_wait = Some(Duration::from_secs(2));
+    pair.cluster.node("d1").holding.insert(name("front"), LEASED);
+    pair
+}
+
+fn script() -> TrackKind {
+    TrackKind::Script { script: name("ping-gateway"), args: Vec::new() }
+}
+
+fn ping() -> TrackKind {
+    TrackKind::Ping(vec![[192, 0, 2, 1].into()])
+}
+
+#[test]
+fn failed_ping_waits_but_a_crashed_program_does_not() {
+    let results = [Some(&failed()), Some(&TrackResult::Passed)];
+    assert!((2500..2700).contains(&waiting_pair(ping()).ms_until_d2_is_better(results)));
+    assert!(waiting_pair(script()).ms_until_d2_is_better(results) < 300);
+}
+
+#[test]
+fn track_that_fails_during_a_gap_moves_nothing() {
+    for kind in [ping(), script()] {
+        let mut pair = waiting_pair(kind);
+        pair.cluster.node("d1").holding.insert(name("front"), Holding::NotHeld);
+        pair.run(2000, [Some(&failed()), Some(&TrackResult::Passed)]);
+        pair.cluster.node("d1").holding.insert(name("front"), LEASED);
+        for _ in 0..60 {
+            assert!(!pair.is_standby_better(0));
+            pair.run(STEP_MS, [Some(&TrackResult::Passed); 2]);
+        }
+    }
 }
