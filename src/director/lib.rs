@@ -2,7 +2,8 @@
 //!
 //! - `policy` combines `readiness`, `fitness`, `track_order`, `path_grace`, `sync_restarts`,
 //!   `lost_networks` and `repeated_moves`.
-//! - `groups`, `interfaces`, `omitted` and `new_addresses` derive the VIP groups for the guard.
+//! - `groups`, `interfaces`, `omitted`, `head_start` and `new_addresses` derive the VIP groups for
+//!   the guard.
 //! - `relocation` plans automatic moves.
 //! - `withdrawal` has what a withdrawn node reports.
 //! - `renames` keeps the tables of agent.toml attached to a renamed group.
@@ -10,6 +11,7 @@
 
 mod fitness;
 mod groups;
+mod head_start;
 mod interfaces;
 mod lost_networks;
 mod new_addresses;
@@ -28,6 +30,7 @@ mod track_order;
 mod withdrawal;
 
 pub use groups::{apply_tracks, group_specs, hold_blockers, in_maintenance};
+pub use head_start::with_head_starts;
 pub use interfaces::{interface_problems, sync_interface, virtual_mac_parents};
 pub use new_addresses::NewAddresses;
 pub use omitted::allow_for_omitted;

@@ -148,11 +148,9 @@ pub fn remembers_move(
     holds: bool,
 ) -> bool {
     let spreads = state.rules.rebalance.after.is_some();
-    let comes_back = state
-        .rules
-        .vips
-        .get(group)
-        .is_some_and(|group| spreads || group.preference.preempt_after.is_some());
+    let comes_back = state.rules.vips.get(group).is_some_and(|group| {
+        spreads || group.preference.preempt_after.is_some() || group.vrrp.is_some()
+    });
     comes_back && !holds && !state.is_in_maintenance(director)
 }
 

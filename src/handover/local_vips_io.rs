@@ -3,7 +3,7 @@
 use lvs_base::clock::{BootClock, BootInstant, Clock};
 use lvs_cluster::rpc::{Method, Rpc};
 use lvs_director::Resources;
-use lvs_model::{Holding, NodeId, Ownership, TimingProfile, VipGroup, VipName};
+use lvs_model::{NodeId, Ownership, TimingProfile, VipGroup, VipName};
 use lvs_vip::{guard::GuardHandle, lease::OFFERS_WITHIN_TTLS};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeSet, time::Duration};
@@ -68,7 +68,6 @@ impl OwnVips {
         if !holds(&ownership.borrow()) {
             return Err(format!("it is no longer active for VIP group {group}"));
         }
-        let is_by_vrrp = matches!(ownership.borrow().get(&group), Some(Holding::Master { .. }));
         let _units_stopped = self.resources.pause(Some(&group)).await;
         let offer_timeout = timing.ttl() * (OFFERS_WITHIN_TTLS + 1);
         self.planned_until.send_replace(BootClock.now() + offer_timeout);
@@ -84,8 +83,7 @@ impl OwnVips {
                 ));
             }
         }
-        // Under VRRP the priorities decide whether it returns.
-        if by_hand && !is_by_vrrp {
+        if by_hand {
             self.moved_off.send_if_modified(|groups| groups.insert(group.clone()));
         }
         let announced = async {

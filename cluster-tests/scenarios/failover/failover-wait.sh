@@ -57,4 +57,4 @@ sleep 0.5 && power-off d2
 collect 100 && expect_le forwarded_outage_ms "$(value outage_ms "$LINE")" 350
 collect 101 && expect_le floating_outage_ms "$(value outage_ms "$LINE")" 3000
 collect 102 && expect_le source_nat_outage_ms "$(value outage_ms "$LINE")" 3000
-expect_eq "calls of the hooks after a power loss" "$(xargs <"$SCRATCH/hooks")" d1:MASTER
+expect_eq "calls of the successor's hook" "$(grep ^d1 "$SCRATCH/hooks" | xargs)" d1:MASTER

@@ -119,13 +119,15 @@ show_output on d1 lvs-agent maintenance off r1
 show_output on d1 lvs-agent maintenance off r2
 expect "the previously drained server stays drained" wait_until 5 drained r2
 
-# With VRRP the next router takes over, and the higher priority preempts it after 30 s.
+# With VRRP the next router takes over, and stays although its priority is lower.
 sed '/^interface = /a [vip.vrrp]\nvrid = 51\npriorities = { d1 = 200, d2 = 100 }' "$LVS_LAB_CLUSTER" >"$SCRATCH/vrrp.toml"
 expect "VRRP is applied" show_output on d1 lvs-agent apply "$SCRATCH/vrrp.toml"
 expect "d1 is master" wait_until 15 holds d1
 expect "the master yields" wait_until 10 show_output on d2 lvs-agent switchover web --to d2
 expect "d2 has the VIP" wait_until 1 holds d2
-expect "d1 takes it back" wait_until 45 holds d1
+POLL=2 expect "d1 does not take it back" not wait_until 45 holds d1
+stop-agent d1 && start-agent d1
+expect "until its agent restarts" wait_until 20 holds d1
 
 summary switchover 10 10
 summary switchover.failed 0 0

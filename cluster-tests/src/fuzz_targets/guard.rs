@@ -191,6 +191,7 @@ fn to_worker() -> Vec<Vec<u8>> {
             ownership: held.clone().into(),
             tenures: held.into(),
             blockers: [(sample::name("db"), "no such device".to_owned())].into(),
+            silent: ["eth1".to_owned()].into(),
             fence_error: Some("no nftables".to_owned()),
         }),
         ToWorker::Drift(AddressDrift {

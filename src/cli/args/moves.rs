@@ -97,9 +97,9 @@ new one announce them.
 The group stays on the new director. With `preempt`, it returns after the old director has been \
 out of service and has recovered.
 
-A VRRP group goes to the router with the next lower priority, and returns after about 35 \
-advertisement intervals if `preempt` is set. If only a non-member such as keepalived can take \
-over, pass --force. If no router does, the director takes the group back after \
+A VRRP group goes to the router with the next lower priority. If only a non-member such as \
+keepalived can take over, pass --force. The group then returns after about 35 advertisement \
+intervals if `preempt` is set. If no router takes over, the director takes the group back after \
 three advertisement intervals.
 
 The command is refused if the target cannot take the group, if it is less fit than another \

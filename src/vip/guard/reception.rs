@@ -237,4 +237,19 @@ mod tests {
         }
         assert_eq!(reception.hearing("eth0"), Hearing::Good);
     }
+
+    #[test]
+    fn only_a_network_that_was_heard_falls_silent() {
+        let samples = SampleVips::from([([192, 0, 2, 100].into(), "web".parse().unwrap())]);
+        let mut reception = Reception::default();
+        let wanted = ["eth0", "eth1"].map(|interface| (interface.to_owned(), samples.clone()));
+        reception.watch(wanted.into(), BootInstant::default());
+        reception.heard(&["eth0".to_owned()].into(), BootInstant::default());
+        for _ in 0..=DEAF_AFTER {
+            assert_eq!(reception.fallen_silent(), [].into());
+            reception.tick(|_| true, reception.deadline().unwrap());
+        }
+        assert_eq!(reception.hearing("eth1"), Hearing::Deaf);
+        assert_eq!(reception.fallen_silent(), ["eth0".to_owned()].into());
+    }
 }

@@ -53,6 +53,8 @@ pub struct Router {
     source: IpAddr,
     /// Effective priority, after tracks and fitness.
     priority: u8,
+    /// The part of `priority` that is no reason to preempt.
+    head_start: u8,
     /// The priority in the last advertisement.
     advertised: u8,
     phase: Phase,
@@ -72,6 +74,7 @@ impl Router {
         Self {
             source,
             priority: settings.priority,
+            head_start: 0,
             advertised: settings.priority,
             phase: Phase::Down,
             not_before: BootInstant::default(),
@@ -149,6 +152,15 @@ impl Router {
         self.settings = settings;
     }
 
+    pub fn set_head_start(&mut self, head_start: u8) {
+        self.head_start = head_start;
+    }
+
+    /// Returns true if this router outranks a Master of this priority by more than its head start.
+    pub fn outranks(&self, priority: u8) -> bool {
+        priority < self.priority.saturating_sub(self.head_start)
+    }
+
     pub fn defer_preemption(&mut self, defers: bool) {
         self.defers_preemption = defers;
     }
@@ -221,7 +233,7 @@ impl Router {
         let is_owner = self.settings.is_owner();
         if received.priority == RESIGN_PRIORITY {
             timer.on_resignation(now);
-        } else if received.priority >= self.priority
+        } else if !self.outranks(received.priority)
             || now < self.no_preempt_until
             || !(self.settings.preempts || is_owner)
         {

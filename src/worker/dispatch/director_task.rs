@@ -23,6 +23,7 @@ use lvs_diagnostics::{ConditionBoard, HostFacts, Replica, local_names};
 use lvs_director::{
     NewAddresses, Policy, PolicyDecisions, PolicyInputs, SyncRestarts, UnitStates,
     allow_for_omitted, group_specs, hold_blockers, in_maintenance, not_ready_reason,
+    with_head_starts,
 };
 use lvs_events::VrrpPriorities;
 use lvs_health::TrackStates;
@@ -337,6 +338,8 @@ impl DirectorTask {
             let groups = &self.new_addresses.step(wanted, &current.state, &current.report);
             let groups =
                 &allow_for_omitted(groups, &self.config.node, &current.state, &current.view);
+            let groups =
+                &with_head_starts(groups, &self.config.node, &current.state, &current.view);
             self.guard.send_groups(groups, tracks, &decisions.tracks, &current.ownership)?;
             let degraded = decisions.degraded.as_ref();
             let degraded = degraded.map(|all| current.units.for_guard(all, &current.state.rules));

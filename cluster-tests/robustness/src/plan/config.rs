@@ -241,24 +241,9 @@ impl Config {
     pub fn preemptors(&self, group: Group, topology: Topology) -> Vec<Host> {
         match self.group(group).mode {
             Mode::Lease | Mode::Release => self.group(group).prefer.into_iter().collect(),
-            Mode::Anycast => Vec::new(),
-            Mode::Vrrp if topology == Topology::Floating => Vec::new(),
+            // Only this file ranks its routers.
             Mode::Vrrp if topology == Topology::Ports => topology.directors(),
-            Mode::Vrrp => {
-                // In the order of their names, each group's priorities start at the next director.
-                let position = match group {
-                    Group::Aux => 0,
-                    Group::Web => {
-                        let aux = self.group(Group::Aux);
-                        usize::from(aux.on && aux.mode != Mode::Anycast)
-                            + usize::from(self.has(Spare::Vip))
-                    }
-                };
-                let mut directors = topology.directors();
-                let first = position % directors.len();
-                directors.rotate_left(first);
-                directors
-            }
+            Mode::Vrrp | Mode::Anycast => Vec::new(),
         }
     }
 

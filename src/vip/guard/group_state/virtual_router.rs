@@ -587,7 +587,7 @@ impl VirtualRouter {
         self.check.iter_mut().for_each(TakeoverCheck::master_runs);
         let Some(check) = self.check.as_mut().filter(|check| check.is_answered()) else { return };
         let is_unheard = check.is_master_unheard(now);
-        if priority >= self.priority || !self.router.settings().preempts {
+        if !self.router.outranks(priority) || !self.router.settings().preempts {
             self.confirmed_until = check.confirm(now);
             self.master = Some(source);
         }
@@ -668,6 +668,9 @@ impl VirtualRouter {
         };
         let is_restrained = self.restraint != Restraint::None && !spec.priority.is_owner();
         self.priority = if is_restrained { 1 } else { spec.priority.effective(fitness) };
+        // The priorities of degraded directors tell only their fitness.
+        let has_head_start = fitness == Fitness::FULL && !spec.priority.is_owner();
+        self.router.set_head_start(if has_head_start { spec.head_start } else { 0 });
         self.source = source;
         self.is_unlisted = spec.candidates.len() > 1
             && spec.group.vrrp.as_ref().is_some_and(|instance| {

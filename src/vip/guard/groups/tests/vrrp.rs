@@ -120,6 +120,28 @@ fn advertised(world: &World, node: NodeId) -> Vec<u8> {
 }
 
 #[test]
+fn head_start_preempts_only_a_less_healthy_master() {
+    let degrade = |world: &mut World| {
+        world.event(D2, GroupEvent::Fitness([(web(), Fitness(900))].into()));
+    };
+    let fail_track = |world: &mut World| world.event(D2, GroupEvent::Groups(vec![by_vrrp(99)]));
+    for fault in [degrade, fail_track] {
+        let mut world = world();
+        world.event(D1, GroupEvent::Groups(vec![GroupSpec { head_start: 100, ..by_vrrp(200) }]));
+        run(&mut world, 5000);
+        deliver_after(&mut world, |world| {
+            world.event(D1, GroupEvent::SwitchOver { group: web(), to: D2 });
+        });
+        run(&mut world, 45_000);
+        assert_eq!(world.holders(), [D2]);
+        fault(&mut world);
+        run(&mut world, 5000);
+        assert_eq!(world.holders(), [D1]);
+        assert_eq!(advertised(&world, D1).last(), Some(&200));
+    }
+}
+
+#[test]
 fn sole_director_advertises_once_more_to_a_better_master() {
     let mut world = world();
     world.event(D2, GroupEvent::Groups(vec![GroupSpec { candidates: vec![D2], ..by_vrrp(100) }]));

@@ -73,6 +73,7 @@ async fn guard_messages_reach_their_receivers() {
             ownership: held.clone(),
             tenures: held.clone(),
             blockers: blockers.clone(),
+            silent: BTreeSet::new(),
             fence_error: Some("no nftables".to_owned()),
         }),
     )
