@@ -1,4 +1,6 @@
 //! Tells a fault from a hiccup: a fault has held for 5 s in total within the last minute. Pure.
+//!
+//! A short period with calm on both sides is forgotten, or three hiccups would add up to a fault.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -7,6 +9,8 @@ use std::{
 };
 
 const TOTAL: Duration = Duration::from_secs(5);
+const HICCUP: Duration = Duration::from_secs(3);
+const CALM: Duration = Duration::from_secs(8);
 const WINDOW: Duration = Duration::from_mins(1);
 
 /// Records when each of several things has held. Time is monotonic.
@@ -32,6 +36,7 @@ impl<K: Ord + Clone> Lasting<K> {
                 last.end = now;
             }
         }
+        self.periods.values_mut().for_each(|periods| forget_hiccup(periods, now));
         for key in present.difference(&self.present) {
             self.periods.entry(key.clone()).or_default().push(now..now);
         }
@@ -61,6 +66,14 @@ impl<K: Ord + Clone> Lasting<K> {
     }
 }
 
+fn forget_hiccup(periods: &mut Vec<Range<Duration>>, now: Duration) {
+    let [earlier @ .., last] = &periods[..] else { return };
+    let follows_calm = earlier.last().is_none_or(|before| before.end + CALM <= last.start);
+    if follows_calm && last.end < last.start + HICCUP && last.end + CALM <= now {
+        periods.pop();
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -81,6 +94,13 @@ mod tests {
         assert_eq!(lasted("xxxx...."), "xxxx....");
         assert_eq!(lasted("xxxxxxx."), "xxxxx!!.");
         assert_eq!(lasted("xx..xx..xx..x"), "xx..xx..x!..!");
+    }
+
+    #[test]
+    fn lone_hiccups_do_not_add_up() {
+        assert!(!lasted(&"xx........".repeat(9)).contains('!'));
+        assert!(lasted(&"xx.......".repeat(3)).contains('!'));
+        assert!(lasted(&"xxx..........".repeat(2)).contains('!'));
     }
 
     #[test]

@@ -34,7 +34,7 @@ expect_eq "the first line of status" "$(first_word d1)" CRITICAL
 expect "status still exits 0" answers d1
 expect "problems lists it" problem d1 'service http is down: it has no healthy server'
 expect "verify fails" not ask d1 verify
-expect "it is logged" wait_until 2 logged 'ERROR.*critical condition.*service_down' d1
+expect "it is logged once it has lasted 5 s" wait_until 7 logged 'ERROR.*critical condition.*service_down' d1
 expect_eq "the start of the first warning" "$(status d2 '.conditions[] | select(.subject == "http/r1") | .since_unix_ms')" "$since"
 
 for server in r1 r2 r3; do start-web $server; done
