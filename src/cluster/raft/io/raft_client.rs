@@ -44,7 +44,7 @@ pub struct RaftNetwork {
     peers: Peers,
     /// Knows the voters. `None` while founding, when there are no peers.
     directory: Option<Directory>,
-    /// Bounds how long a follower may take to store entries.
+    /// Bounds how long a peer may take to respond.
     timing: RaftTiming,
     recipients: Recipients,
     quorum_flag: QuorumFlag,
@@ -120,6 +120,9 @@ impl RaftClient {
         // openraft keeps this client when the node's address in the membership changes.
         let peers = &self.network.peers;
         let addr = peers.address_of(self.to).unwrap_or(self.addr);
+        // A timeout closes the connections to that peer. openraft's own limits are shorter than a
+        // slow disk or a slow network needs, and it still counts a late response.
+        let within = within.max(self.network.timing.election_max);
         match peers.call(Some(self.to), addr, &request, within).await {
             Ok(response) => Ok(response),
             Err(CallError::Failed { reason: why, .. }) => Err(Unreachable::from_string(why)),
@@ -210,15 +213,12 @@ impl RaftNetworkV2<TypeConfig> for RaftClient {
         request: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<AppendResult<TypeConfig>, Failed> {
-        let RaftNetwork { peers, timing, recipients, quorum_flag, directors_first, .. } =
+        let RaftNetwork { peers, recipients, quorum_flag, directors_first, .. } =
             &self.network;
         if self.sends_heartbeats && !recipients.contains(self.to) {
             // Return an error, because openraft would count success as an acknowledgement.
             return Err(Unreachable::from_string("this heartbeat is only for voters").into());
         }
-        // openraft allows one heartbeat interval, which a slow disk exceeds for every entry. It
-        // enforces the timeout of heartbeats itself.
-        let within = option.hard_ttl().max(timing.election_min);
         let ours = request.vote;
         let previous = request.prev_log_id;
         let standing = self.standing();
@@ -228,7 +228,7 @@ impl RaftNetworkV2<TypeConfig> for RaftClient {
         }
         peers.require_level(request.entries.iter().map(level_of).max().unwrap_or_default());
         let request = RaftRequest::Append { request, leader_has_quorum: quorum_flag.get() };
-        let response = self.call(request, within).await;
+        let response = self.call(request, option.hard_ttl()).await;
         match response {
             Ok(RaftResponse::Append(AppendResponse::Success))
                 if standing == ElectionRole::Electable =>
