@@ -1214,6 +1214,13 @@ impl Holder {
         self.quorum.unanswered_since()
     }
 
+    /// True if a majority has responded to any request within the last half of a lease.
+    pub fn hears_majority(&self, now: BootInstant) -> bool {
+        let since = now.saturating_sub(self.timing.ttl / 2);
+        let membership = self.membership.at(now);
+        membership.is_some_and(|membership| self.responses.has_majority_since(membership, since))
+    }
+
     /// The end of the wait for the last known holder, if there is one.
     pub fn waits_until(&self) -> Option<BootInstant> {
         self.wait.until()

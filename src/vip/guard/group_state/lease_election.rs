@@ -91,7 +91,9 @@ impl LeaseElection {
                     && installer.is_held()
                     && !spec.group.addresses.is_empty()
                     && spec.group.addresses == *self.holder.leased();
-                if is_serving && self.fallback.continue_lease(self.fallback_context(spec, now), now)
+                let context = self.fallback_context(spec, now);
+                let voters_are_late = self.holder.hears_majority(now);
+                if is_serving && self.fallback.continue_lease(context, voters_are_late, now)
                 {
                     self.holder.on_continued(now);
                     return None;

@@ -112,6 +112,14 @@ fn inactive_with_quorum_lease_or_when_ineligible() {
 }
 
 #[test]
+fn late_voters_are_enough_to_continue_a_lease() {
+    let Director { mut fallback, context, .. } = Director::unanswered();
+    assert!(!fallback.continue_lease(context, false, at(285)), "nothing was received");
+    assert!(fallback.continue_lease(context, true, at(285)));
+    assert_eq!(fallback.until(), Some(at(585)));
+}
+
+#[test]
 fn waits_ten_ttl_if_quorum_never_responded() {
     let mut director = Director::unanswered();
     director.context.was_answered = false;
