@@ -42,7 +42,8 @@ ready() { wait_until 30 all_fit || give_up "the standby is not fit: $(less_fit r
 expect "the standby stops the units that it finds running" wait_until 30 settled
 a=$(holder) && b=$(other "$a")
 
-ready
+# The standby has just started, and waits only for a holder that it has heard of.
+ready && sleep 2
 started=$(inside "$a" systemctl show -P InvocationID app)
 cut "$a" && sleep 2 && heal && sleep 3
 expect_eq "the run of the unit after a gap of 2 s" "$(inside "$a" systemctl show -P InvocationID app)" "$started"

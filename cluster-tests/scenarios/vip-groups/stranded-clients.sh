@@ -14,7 +14,8 @@ for host in d1 d2; do
   set_roles $host 'director", "real-server' && start web-$host on $host web $host 80 7
   on $host nft "add table ip published; add chain ip published in { type nat hook prerouting priority -100; }; add rule ip published in tcp dport 8 dnat to $(address $host):7"
 done
-{ dual_group web 100 && dual_group own 101 && dual_group vrrp 102 vrrp; } >"$SCRATCH/cluster.toml"
+# The group `web` is to leave during a pause.
+{ dual_group web 100 && echo 'failover_wait = "0s"' && dual_group own 101 && dual_group vrrp 102 vrrp; } >"$SCRATCH/cluster.toml"
 form-cluster "$SCRATCH/cluster.toml" || give_up "no cluster"
 printf '%s\n' '[[service]]' 'name = "own"' 'vip = "own"' 'addresses = ["10.0.0.101"]' 'port = 80' 'check = { type = "tcp" }' \
   'server = [{ name = "d1", address = "10.0.0.11" }]' >>"$SCRATCH/cluster.toml"
