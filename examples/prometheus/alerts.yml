@@ -85,7 +85,7 @@ groups:
           and on (job, cluster, env, code, subject) job:lvs_condition:covered
           or ALERTS{
             alertname=~"Lvs.+", alertstate="firing", severity="critical",
-            code=~"vip_probe_failed|connections_stall|service_full|mark_rule_missing|ftp_helper_missing|nat_no_return_path|vip_address_conflict|gateway_entry_stale"
+            code=~"vip_probe_failed|service_full|mark_rule_missing|ftp_helper_missing|nat_no_return_path|vip_address_conflict|gateway_entry_stale"
           } and on (job, cluster, env, subject) (
             label_replace(job:lvs:moving_vips, "subject", "$1", "vip", "(.+)")
             or job:lvs_service_info:subject and on (job, cluster, env, vip) job:lvs:moving_vips
@@ -189,7 +189,7 @@ groups:
                 code!~"directors_down|service_down|vip_unheld|vip_probe_failed|no_quorum|member_not_started"
               }, "found_on", "$1", "node", "(.+)"),
               "node", "", "code",
-              "vip_probe_failed|connections_stall|service_full|mark_rule_missing|ftp_helper_missing|nat_no_return_path|vip_address_conflict|gateway_entry_stale"
+              "vip_probe_failed|service_full|mark_rule_missing|ftp_helper_missing|nat_no_return_path|vip_address_conflict|gateway_entry_stale"
             )
             or job:lvs:hidden_pages{alertname="LvsCriticalCondition"}
           )

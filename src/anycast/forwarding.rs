@@ -1,8 +1,8 @@
 //! Turns the results of a director's probes through its own VIPs into faults.
 
 use lvs_base::clock::BootInstant;
-use lvs_diagnostics::{ConnectionSample, Members, Regulars};
-use lvs_model::{Fitness, Penalty, Protocol, ServiceName, VipName};
+use lvs_diagnostics::{ClientWatch, ConnectionSample, Members};
+use lvs_model::{Clients, Fitness, Penalty, Protocol, ServiceName, VipName};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::{IpAddr, SocketAddr},
@@ -13,14 +13,6 @@ use std::{
 const MIN_SILENCES: u32 = 3;
 /// The range of the fitness after a failure, as with the VIP probes of other groups.
 const FITNESS: (Fitness, Fitness) = (Fitness(100), Fitness(300));
-/// A probe that clients have refuted may have hit a rate limit. It slows down to this interval,
-/// and its silence means nothing until it has had this many answers in a row, or clients fail too.
-const DISTRUST: (Duration, u32) = (Duration::from_secs(10), 6);
-/// The interval of such a probe while clients are unanswered, since each brings a sample of them.
-const WHILE_CLIENTS_WAIT: Duration = Duration::from_secs(1);
-/// Without its route a director has no clients, and its probe may be blocked for good. So clients
-/// test the route again after this time.
-const RETRY_WITH_CLIENTS: Duration = Duration::from_mins(10);
 
 /// The result of one probe.
 #[derive(Clone, Debug)]
@@ -61,42 +53,7 @@ pub struct ForwardingReport {
 struct Silence {
     since: BootInstant,
     count: u32,
-    /// The clients in the previous sample.
-    clients: BTreeSet<SocketAddr>,
-    /// A new client has been served meanwhile.
-    is_refuted: bool,
-    regulars: Regulars,
-    /// The last sample with an unanswered client.
-    unanswered_at: BootInstant,
-}
-
-impl Silence {
-    fn new(since: BootInstant, clients: &SampledClients) -> Self {
-        Self {
-            since,
-            count: 0,
-            clients: clients.all.clone(),
-            is_refuted: false,
-            regulars: Regulars::default(),
-            unanswered_at: since,
-        }
-    }
-
-    fn record(&mut self, clients: SampledClients, now: BootInstant) {
-        let completes = !clients.served.is_subset(&self.clients);
-        clients.served.iter().for_each(|client| self.regulars.add(client.ip()));
-        let new_attempts = clients.half_open.difference(&self.clients);
-        let unanswered = new_attempts.filter(|client| self.regulars.contains(client.ip())).count();
-        self.regulars.record(completes, unanswered, now);
-        if unanswered > 0 {
-            self.unanswered_at = now;
-        } else if now >= self.unanswered_at + RETRY_WITH_CLIENTS {
-            self.regulars.forget_past_failure(now);
-        }
-        self.is_refuted |= completes;
-        self.count += 1;
-        self.clients = clients.all;
-    }
+    clients: ClientWatch,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -106,9 +63,8 @@ struct ProbeHistory {
     /// It has passed while the agent's own port did not answer, so that port tells nothing.
     has_own_way: bool,
     silence: Option<Silence>,
-    /// The answers that it still needs to be trusted again.
-    distrust: u32,
-    is_shut_out: bool,
+    /// A firewall keeps it out, but maybe not the clients.
+    is_blocked: bool,
     is_confirmed: bool,
 }
 
@@ -116,65 +72,29 @@ impl ProbeHistory {
     fn record(&mut self, result: &ForwardingResult, round: &ProbeRound<'_>) {
         if result.is_answered {
             let has_own_way = !round.is_way_open;
-            let distrust = self.distrust.saturating_sub(1);
-            *self = Self { has_passed: true, has_own_way, distrust, ..Self::default() };
+            *self = Self { has_passed: true, has_own_way, ..Self::default() };
             return;
         }
-        let clients = SampledClients::new(result, round);
-        let mut silence =
-            self.silence.take().unwrap_or_else(|| Silence::new(round.started, &clients));
-        silence.record(clients, round.started);
+        let silence = self.silence.get_or_insert_with(|| Silence {
+            since: round.started,
+            count: 0,
+            clients: ClientWatch::default(),
+        });
+        let mut entries = Vec::from_iter(round.table.clients(round.members));
+        // The probe may use an address that gossip does not list.
+        entries.retain(|entry| {
+            (entry.service, entry.protocol) == (result.address, result.protocol)
+                && entry.client.ip() != result.source
+        });
+        silence.clients.observe(&entries, round.table.at);
+        silence.count += 1;
         let has_lasted =
             silence.count >= MIN_SILENCES && round.started >= silence.since + result.isolation_time;
-        if has_lasted && silence.is_refuted || self.distrust > 0 {
-            self.distrust = DISTRUST.1;
-        }
-        self.is_shut_out = !round.is_way_open && !self.has_own_way;
-        self.silence = Some(silence);
+        let is_shut_out = !round.is_way_open && !self.has_own_way;
+        let is_excused = has_lasted && silence.clients.clients() == Clients::Served;
+        self.is_blocked = is_shut_out || is_excused;
         self.is_confirmed =
-            has_lasted && !self.is_blocked() && (self.has_passed || result.is_expected);
-    }
-
-    fn has_waiting_clients(&self, now: BootInstant) -> bool {
-        self.silence.as_ref().is_some_and(|silence| silence.regulars.waiting(now) > 0)
-    }
-
-    fn is_blocked(&self) -> bool {
-        let clients_fail =
-            self.silence.as_ref().is_some_and(|silence| silence.regulars.are_failing());
-        self.is_shut_out || (self.distrust > 0 && !clients_fail)
-    }
-}
-
-/// This director's own clients of the probed address, in one sample.
-#[derive(Default)]
-struct SampledClients {
-    all: BTreeSet<SocketAddr>,
-    served: BTreeSet<SocketAddr>,
-    half_open: BTreeSet<SocketAddr>,
-}
-
-impl SampledClients {
-    fn new(result: &ForwardingResult, round: &ProbeRound<'_>) -> Self {
-        let mut clients = Self::default();
-        for entry in round.table.entries.iter().filter(|entry| !entry.is_synced) {
-            let opening = entry.opening;
-            let client = opening.client;
-            // The probe may use an address that gossip does not list.
-            let is_client = round.members.is_client(client) && client.ip() != result.source;
-            if !is_client
-                || (opening.service, opening.protocol) != (result.address, result.protocol)
-            {
-                continue;
-            }
-            clients.all.insert(client);
-            if entry.is_early && entry.is_completed() {
-                clients.served.insert(client);
-            } else if entry.is_early && entry.is_half_open() {
-                clients.half_open.insert(client);
-            }
-        }
-        clients
+            has_lasted && !self.is_blocked && (self.has_passed || result.is_expected);
     }
 }
 
@@ -217,17 +137,7 @@ impl Forwarding {
 
     /// Returns true if the service's last probe is at least `interval` old.
     pub fn is_due(&self, service: &ServiceName, interval: Duration, now: BootInstant) -> bool {
-        self.0.get(service).is_none_or(|ProbedAddress { at, histories, .. }| {
-            let distrusted = || histories.values().filter(|history| history.distrust > 0);
-            let interval = if distrusted().any(|history| history.has_waiting_clients(now)) {
-                WHILE_CLIENTS_WAIT
-            } else if distrusted().next().is_some() {
-                interval.max(DISTRUST.0)
-            } else {
-                interval
-            };
-            now >= *at + interval
-        })
+        self.0.get(service).is_none_or(|probed| now >= probed.at + interval)
     }
 
     /// The services that have passed before, and whose last probe was not answered.
@@ -243,7 +153,7 @@ impl Forwarding {
         for (service, ProbedAddress { vip, histories, .. }) in &self.0 {
             for history in histories.values() {
                 groups.entry(vip).or_default().push((service, history));
-                report.blocked.extend(history.is_blocked().then(|| service.clone()));
+                report.blocked.extend(history.is_blocked.then(|| service.clone()));
             }
         }
         for (vip, all) in groups {
@@ -264,7 +174,7 @@ impl Forwarding {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use lvs_dataplane::kernel::Connection;
+    use lvs_diagnostics::fixture::Table;
     use lvs_model::state::fixture::{host, name};
 
     /// Probes once a second. `+` is answered and `-` is not. With `w` and `W` likewise, but the way
@@ -272,6 +182,7 @@ mod tests {
     /// each second with a fault, and `b` if the probe is blocked.
     fn faults(answers: &str, is_expected: bool) -> String {
         let mut forwarding = Forwarding::default();
+        let mut table = Table::default();
         let step = |(second, answer): (u16, char)| {
             let address = SocketAddr::new(host(100), 80);
             let result = ForwardingResult {
@@ -282,17 +193,15 @@ mod tests {
                 is_expected,
                 isolation_time: Duration::from_millis(2500),
             };
-            let client = "cs".contains(answer).then(|| Connection {
-                protocol: "TCP".to_owned(),
-                expires_s: 60,
-                state: if answer == 'c' { "ESTABLISHED" } else { "SYN_RECV" }.to_owned(),
-                ends: [SocketAddr::new(host(10), 1000 + second), address, address],
-                engine: None,
-            });
+            let letters = match answer {
+                'c' => "a",
+                's' => "A",
+                _ => "",
+            };
             let round = ProbeRound {
                 started: BootInstant::from_boot(Duration::from_secs(second.into())),
                 is_way_open: !"wW".contains(answer),
-                table: &ConnectionSample::new(client.map(|client| (client, false))),
+                table: &table.second(letters),
                 members: &Members::default(),
             };
             forwarding.record((&name("http"), &name("web")), &[result], &round);
@@ -323,16 +232,16 @@ mod tests {
     }
 
     #[test]
-    fn served_clients_refute_the_probe_until_it_passes_steadily() {
-        assert_eq!(faults("+-c---+-++++++", false), "....bbbbbbbbb.");
+    fn served_clients_excuse_one_silence() {
+        assert_eq!(faults("+-c---+-----", false), "....bb....!!");
         assert_eq!(faults("+csssss", false), "....!!!", "no new client gets through");
     }
 
     #[test]
-    fn refuted_probe_counts_again_once_clients_fail() {
+    fn excused_probe_counts_again_once_clients_fail() {
         assert_eq!(faults("+-c---ssssss", false), "....bbbbbb!!");
         assert_eq!(faults("+-c---sssscssss", false), "....bbbbbbbbbbb");
-        let without_clients = faults(&format!("+-c---ssssss{}", "-".repeat(600)), false);
+        let without_clients = faults(&format!("+-c---ssssss{}", "-".repeat(605)), false);
         assert!(without_clients.ends_with("!!b"), "clients get another try");
     }
 

@@ -12,12 +12,13 @@ use super::{
 use lvs_base::{
     clock::{BootClock, Clock},
     errors::with_sources,
-    tasks::{blocking, send_if_changed},
+    tasks::send_if_changed,
 };
 use lvs_cluster::gossip::ClusterView;
 use lvs_dataplane::kernel::io::{PacketSocket, address::InstalledAddress};
 use lvs_diagnostics::{
-    ConnectionSample, Members, ProbeMode, Unprobed, endpoints, healthy_servers, read_table,
+    ConnectionSample, Members, ProbeMode, TableHistory, Unprobed, endpoints, healthy_servers,
+    read_table,
 };
 use lvs_health::path_probe::{IngressProber, ProbeDestination, Segment, source};
 use lvs_model::{
@@ -46,6 +47,7 @@ struct ForwardingProber {
     /// Opened on first use, since most clusters have no BGP group.
     socket: Option<PacketSocket>,
     forwarding: Forwarding,
+    history: TableHistory,
     /// The position of the next service in turn.
     next: usize,
 }
@@ -138,7 +140,7 @@ impl ForwardingProber {
         let table = if results.iter().flatten().all(|result| result.is_answered) {
             ConnectionSample::default()
         } else {
-            blocking(read_table).await
+            self.history.date(read_table().await.0)
         };
         let is_way_open = answered.contains(&control.sequence);
         let round = ProbeRound {

@@ -1,23 +1,20 @@
-//! The one source of evidence about real clients on a director.
+//! The one answer to "are clients being served?", from IPVS's connection table.
 //!
-//! `table` alone defines "client" and "completed", `attempts` "unanswered", and `regulars` "failing".
-//! `io` owns the packet tap and reads IPVS's connection table. Six judges draw their conclusions:
+//! `io` reads a sample of the table, `table` interprets and dates its entries, and `watch` gives the
+//! answer. Its callers choose only which entries they ask about:
 //!
-//! | judge | question |
-//! |---|---|
-//! | `served` | does a server serve clients, although its checks cannot connect? |
-//! | `vip_probe` | does a service serve clients, although its probe fails? |
-//! | anycast's `forwarding` | the same, for a director's probes of itself |
-//! | `monitors::stalls` | do clients' handshakes get stuck, or never reach IPVS? |
-//! | `monitors::floating` | do programs on a floating address still accept their clients? |
-//! | `monitors::firewall` | does the firewall shut out the clients, but not the nodes? |
+//! | caller | entries | use |
+//! |---|---|---|
+//! | `vip_probe`, and anycast's `forwarding` | of the probed address and port | excuses a probe |
+//! | `served` | of servers that fail a probe | excuses a check |
+//! | `monitors::stalls` | of a service, or of one server | warns |
 
-mod attempts;
+#[cfg(any(test, feature = "testing"))]
+pub(crate) mod fixture;
 mod io;
-mod regulars;
 mod table;
+mod watch;
 
-pub use attempts::{Attempt, AttemptSample, Fate};
-pub use io::sampler::{ClientTap, Sampler, read_table};
-pub use regulars::Regulars;
-pub use table::{ConnectionEntry, ConnectionSample, Members};
+pub use io::read_table;
+pub use table::{ConnectionEntry, ConnectionSample, Members, TableHistory};
+pub use watch::ClientWatch;

@@ -8,7 +8,7 @@
 //! - `served` finds servers that serve clients although their checks are kept out.
 //! - `neighbours` finds hosts and gateways that disagree about a VIP.
 //! - `vrrp_lists` finds directors that `priorities` or `peers` omits.
-//! - `clients` is the one source of evidence about real clients.
+//! - `clients` tells whether real clients are being served.
 //! - `gossiped` is the evidence from which any member judges a pool.
 //! - `host` is the one reading of this machine's network.
 //! - `board` collects the problems that this node's tasks find.
@@ -26,7 +26,7 @@ mod vip_probe;
 mod vrrp_lists;
 
 pub use board::{ConditionBoard, LocalConditions};
-pub use clients::{ClientTap, ConnectionSample, Members, Regulars, read_table};
+pub use clients::{ClientWatch, ConnectionSample, Members, TableHistory, read_table};
 pub use gossiped::Gossiped;
 pub use host::{
     HostFacts, HostWatch, InterfaceProblem, local_names, names_in, peer_on_other_interface, traffic,
@@ -53,5 +53,6 @@ pub use vrrp_lists::{ListMismatch, VrrpLists};
 /// A healthy cluster, for the tests of other crates.
 #[cfg(feature = "testing")]
 pub mod fixture {
+    pub use crate::clients::fixture::Table;
     pub use crate::vip_probe::fixture::{START, agent_config, failure, healthy, node, reports};
 }

@@ -8,7 +8,6 @@ mod data_dir;
 mod drift;
 mod enrol_list;
 mod firewall;
-mod floating;
 mod ftp;
 mod host_name;
 mod interfaces;
@@ -24,7 +23,6 @@ mod table_load;
 mod task;
 mod thresholds;
 mod tracks;
-mod used_ports;
 
 pub use task::{MonitorInputs, run as run_monitors};
 pub use tracks::reports as track_reports;

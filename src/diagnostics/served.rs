@@ -2,8 +2,8 @@
 //!
 //! | step | pure | I/O |
 //! |---|---|---|
-//! | find the servers that serve clients but not their checks | `servers` | `task` |
-//! | count those servers as up | `excuses` | `task` |
+//! | find the servers that serve clients but not their probes | `servers` | `task` |
+//! | count those servers as up, and their NAT return path as working | `excuses` | `task` |
 
 mod excuses;
 mod servers;

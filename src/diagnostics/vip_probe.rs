@@ -4,21 +4,18 @@
 //! | step | pure | I/O |
 //! |---|---|---|
 //! | choose the probers, and the probe of each service | `probers`, `plan`, `route` | |
-//! | probe, and confirm a failure | `diagnosis`, `tracker`, `limits` | `io/`, `task/prober` |
-//! | look for real clients on the active director | `filter`, `arrivals`, `clients` | `task/holder` |
+//! | probe, and confirm a failure | `diagnosis`, `tracker` | `io/`, `task/prober` |
+//! | look for real clients on the active director | `clients` | `task/holder` |
 //! | combine all nodes' reports | `roster`, `outcome` | |
 //! | believe or doubt a failure | `belief` | |
 //! | lower a director's fitness, and restore it | `reaction`, `suspicion` | `task/holder` |
 
-mod arrivals;
 mod belief;
 mod clients;
 mod diagnosis;
-mod filter;
 #[cfg(any(test, feature = "testing"))]
 pub(crate) mod fixture;
 mod io;
-mod limits;
 mod misses;
 mod outcome;
 mod plan;

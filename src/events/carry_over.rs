@@ -7,9 +7,8 @@ use lvs_model::{Code, Condition, NodeName, Severity, VipName};
 use std::{collections::BTreeMap, time::Duration};
 
 /// examples/prometheus/alerts.yml has the same list.
-const FOLLOW_HOLDER: [Code; 8] = [
+const FOLLOW_HOLDER: [Code; 7] = [
     Code::VipProbeFailed,
-    Code::ConnectionsStall,
     Code::ServiceFull,
     Code::MarkRuleMissing,
     Code::FtpHelperMissing,

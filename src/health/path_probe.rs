@@ -8,23 +8,16 @@
 mod demand;
 mod destinations;
 mod io;
-mod pacing;
 pub(crate) mod packets;
 mod task;
 
 pub use io::{
     ingress::IngressProber,
-    openings::{
-        Opening, OpeningTap, TappedPort,
-        handshakes::{HandshakeTap, Handshakes},
-    },
     reply_socket::ReplySocket,
     route::{LocalLinks, ProbeRoute, RouteError, address_towards, source},
-    stand_in::{is_stand_in, send_as_stand_in, stand_in_address},
 };
-pub use pacing::PathReply;
 pub use packets::{ProbeDestination, SOURCE_PORT, Segment, ServerReply};
-pub use task::{PathProbe, PathProber, run};
+pub use task::{PathProbe, PathProber, PathReply, run};
 
 use lvs_model::{
     ForwardMethod, Listener, Protocol, RealServer, Service, Tunnel, state::ClusterState,

@@ -110,8 +110,8 @@ pub use vip::{
     describe_address,
 };
 pub use vip_probe::{
-    Caveat, Clients, GroupProbes, HolderEvidence, Layer, ProbeFailure, ProbeObstacle, Suspicion,
-    Symptom, VipProbeReport, WorkingShare,
+    Caveat, Clients, GroupProbes, HolderEvidence, Layer, ProbeFailure, ProbeObstacle,
+    RETURN_PATH_SOURCE, Suspicion, Symptom, VipProbeReport, WorkingShare,
 };
 pub use vip_routing::{VipRoute, VipRouting, VipRule};
 pub use vrrp::{Preemption, VrrpChecksum, VrrpInstance, VrrpPriority, VrrpProtocol};

@@ -5,7 +5,7 @@ use super::check::ProbeAddress;
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},
-    net::{IpAddr, SocketAddr},
+    net::IpAddr,
 };
 
 /// Maximum interfaces in gossip.
@@ -69,10 +69,6 @@ pub struct NodeNetwork {
     /// On directors of a group without services: the ports that listen. `None` if unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tcp_ports: Option<BTreeSet<u16>>,
-    /// A few recent clients of each TCP port that a local program serves on the VIPs of such a group.
-    /// Gossiped separately.
-    #[serde(skip)]
-    pub local_clients: BTreeMap<SocketAddr, BTreeSet<IpAddr>>,
 }
 
 impl NodeNetwork {
@@ -128,7 +124,6 @@ impl NodeNetwork {
                 .cloned()
                 .collect(),
             ipvs_sysctls: self.ipvs_sysctls.clone(),
-            local_clients: self.local_clients.clone(),
             off_network: self.off_network,
             tcp_ports: self.tcp_ports.clone().filter(|ports| ports.len() <= MAX_TCP_PORTS),
         }

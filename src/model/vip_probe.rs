@@ -9,8 +9,13 @@ use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
-    net::{IpAddr, SocketAddr},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
 };
+
+/// The sources of the probe of a NAT return path. No network uses these benchmarking addresses
+/// (RFC 2544, RFC 5180), so replies to them take the default route.
+pub const RETURN_PATH_SOURCE: (Ipv4Addr, Ipv6Addr) =
+    (Ipv4Addr::new(198, 18, 0, 1), Ipv6Addr::new(0x2001, 2, 0, 0, 0, 0, 0, 1));
 
 /// One node's part in VIP probes. It changes only when a result does.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -75,9 +80,6 @@ pub struct ProbeFailure {
     pub passed_before: bool,
     /// The start of the first failed attempt, in Unix milliseconds.
     pub since_unix_ms: u64,
-    /// The unused address from which the prober has tried too, as a client that no limit knows.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub stand_in: Option<IpAddr>,
 }
 
 /// `tcp 192.0.2.100:80: no response`
@@ -145,7 +147,7 @@ pub enum Caveat {
 pub enum ProbeObstacle {
     /// The VIP is one of its own addresses.
     HasVip,
-    /// It has no route to the VIP.
+    /// It has no route to the VIP, or no host of the VIP's network answers its ARP requests.
     NoRoute,
     /// NAT servers without an agent would respond to it directly, bypassing the director.
     BesideServers,
@@ -155,15 +157,13 @@ pub enum ProbeObstacle {
     NoBypass,
     /// It cannot open a socket, or lacks a file that the check needs.
     Local,
-    /// A firewall or server limits its connections, so it probes rarely.
-    Limited,
 }
 
 impl fmt::Display for ProbeObstacle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::HasVip => "has the VIP itself",
-            Self::NoRoute => "has no route to the VIP",
+            Self::NoRoute => "has no route to the VIP, or gets no ARP reply on its network",
             Self::BesideServers => {
                 "shares a network with agentless NAT servers, which would respond to it directly"
             }
@@ -172,7 +172,6 @@ impl fmt::Display for ProbeObstacle {
                 "cannot install the nftables rules that take probes past its own IPVS"
             }
             Self::Local => "cannot open a socket or a file for the probe",
-            Self::Limited => "probes rarely, because its connections are limited",
         })
     }
 }
@@ -188,12 +187,6 @@ pub struct HolderEvidence {
     pub passed_before: bool,
     /// No server has a weight above 0.
     pub is_pool_empty: bool,
-    /// IPVS schedules the prober's stand-in but not its probes, so a firewall singles it out.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub admits_others: bool,
-    /// Clients have just tried in vain, so that a rare probe should run now.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub clients_wait: bool,
 }
 
 /// Completed connections of real clients.

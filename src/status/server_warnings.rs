@@ -5,8 +5,8 @@
 use super::StatusInput;
 use lvs_dataplane::reconcile::takes_new;
 use lvs_model::{
-    Check, CheckKind, Code, Fault, ForwardMethod, NodeName, Service, ServiceName, Severity,
-    Subject,
+    Check, CheckKind, Code, Fault, ForwardMethod, NodeName, RETURN_PATH_SOURCE, Service,
+    ServiceName, Severity, Subject,
     check::steps::{Step, Transport},
     state::{Target, Verdict, join_abbreviated},
     verdict::{
@@ -14,7 +14,7 @@ use lvs_model::{
         fingerprint_or_zero,
     },
 };
-use std::{cell::LazyCell, collections::BTreeMap};
+use std::{cell::LazyCell, collections::BTreeMap, net::IpAddr};
 
 /// Maximum number of lines.
 const MAX_LINES: usize = 8;
@@ -22,7 +22,8 @@ const MAX_LINES: usize = 8;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Note {
     Certificate(CertificateExpiry),
-    NoReturnPath,
+    /// With the source of the probe.
+    NoReturnPath(IpAddr),
 }
 
 /// One fault per service and kind of warning, from the observers' reports.
@@ -65,8 +66,10 @@ pub(super) fn faults(input: &StatusInput<'_>) -> Vec<Fault> {
                 .map(|observed| observed.reason.notes())
                 .fold(Notes::default(), Notes::merge);
             let certificate = notes.certificate.filter(|_| watches_expiry).map(Note::Certificate);
+            let (v4, v6) = RETURN_PATH_SOURCE;
+            let source = if server.address.is_ipv4() { v4.into() } else { v6.into() };
             let return_path =
-                (notes.no_return_path && !is_up_to_others).then_some(Note::NoReturnPath);
+                (notes.no_return_path && !is_up_to_others).then_some(Note::NoReturnPath(source));
             for note in certificate.into_iter().chain(return_path) {
                 found.entry((&service.name, note)).or_default().push(server.name.as_str());
             }
@@ -77,7 +80,9 @@ pub(super) fn faults(input: &StatusInput<'_>) -> Vec<Fault> {
     for ((service, note), servers) in found.into_iter().take(MAX_LINES) {
         faults.push(match note {
             Note::Certificate(end) => certificate(service, &join_abbreviated(&servers), end),
-            Note::NoReturnPath => no_return_path(service, &join_abbreviated(&servers)),
+            Note::NoReturnPath(source) => {
+                no_return_path(service, &join_abbreviated(&servers), source)
+            }
         });
     }
     if more > 0 {
@@ -101,13 +106,15 @@ fn certificate(service: &ServiceName, servers: &str, end: CertificateExpiry) -> 
     Fault::new(severity, Code::ServerCertificateExpiring, subject, message, "renew it")
 }
 
-fn no_return_path(service: &ServiceName, servers: &str) -> Fault {
+fn no_return_path(service: &ServiceName, servers: &str, source: IpAddr) -> Fault {
     let message = format!(
         "service {service} fails for clients on other networks: responses from {servers} do not \
-         return through the director"
+         return through the director (probed from {source})"
     );
-    let fix = "route their responses through the VIP group's address, or set `in_path = false` in \
-               the check if clients are served anyway";
+    let fix = format!(
+        "route their responses through the VIP group's address, and admit {source} in their \
+         firewalls; or set `in_path = false` in the check"
+    );
     Fault::critical(Code::NatNoReturnPath, Subject::Service(service.clone()), message, fix)
         .into_transient()
 }

@@ -2,7 +2,7 @@
 
 use super::StatusInput;
 use lvs_api::status::{ServiceStatus, VipProbeState, VipProbeStatus};
-use lvs_cluster::gossip::ClusterView;
+use lvs_cluster::gossip::{ClusterView, NodeView};
 use lvs_diagnostics::{
     ConfirmedFailure, Doubt, Outcome, Outcomes, ProbeMode, Rosters, Unprobed, is_absent_prober,
     is_quiet, may_probe,
@@ -13,7 +13,10 @@ use lvs_model::{
     shared::Shared,
     state::{ClusterState, join_abbreviated},
 };
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+};
 
 pub(super) fn faults(state: &ClusterState, view: &ClusterView) -> Vec<Fault> {
     let mut faults = Vec::new();
@@ -28,10 +31,6 @@ pub(super) fn faults(state: &ClusterState, view: &ClusterView) -> Vec<Fault> {
                 .into_iter()
                 .filter_map(|service| failing(&service.name, outcomes.for_service(service))),
         );
-        let limited = outcomes.limited_services().into_iter();
-        let slowed = limited
-            .filter(|(service, _)| matches!(outcomes.for_service(service), Outcome::Passing(_)));
-        faults.extend(slowed.map(|(service, prober)| slowed_down(&service.name, prober)));
         faults.extend(unprobed(state, view, &outcomes));
     }
     for (director, peer) in
@@ -39,22 +38,14 @@ pub(super) fn faults(state: &ClusterState, view: &ClusterView) -> Vec<Fault> {
     {
         let lost = peer.vip_probes.suspicions.iter().filter(|(vip, _)| !view.holds(director, vip));
         faults.extend(lost.map(|(vip, suspicion)| suspected(director, vip, &suspicion.service)));
-        let serving = peer.vip_probes.serving.iter();
-        let known = serving.filter(|(service, _)| state.rules.services.contains_key(*service));
-        faults.extend(known.map(|(service, servers)| check_blocked(director, service, servers)));
+        for (name, servers) in &peer.vip_probes.serving {
+            let Some(service) = state.rules.services.get(name) else { continue };
+            let source = check_source(state, peer, director, service, servers);
+            faults.extend(source.map(|source| check_blocked(director, source, name, servers)));
+        }
     }
     faults.extend(partial(state, view));
     faults
-}
-
-fn slowed_down(service: &ServiceName, prober: &NodeName) -> Fault {
-    let message = format!(
-        "a forwarding fault of service {service} may be noticed late: {prober} {}",
-        ProbeObstacle::Limited
-    );
-    let fix = format!("exempt {prober} from the limit");
-    Fault::info(Code::VipProbeSlowed, Subject::Service(service.clone()), message, fix)
-        .on_node(prober.clone())
 }
 
 /// A standby director lost its VIP because a probe failed.
@@ -71,15 +62,37 @@ fn suspected(director: &NodeName, vip: &VipName, service: &ServiceName) -> Fault
         .on_node(director.clone())
 }
 
+/// The address from which a director checks the first of these servers.
+fn check_source(
+    state: &ClusterState,
+    peer: &NodeView,
+    director: &NodeName,
+    service: &Service,
+    servers: &BTreeSet<ServerName>,
+) -> Option<IpAddr> {
+    let server = service.servers.get(servers.first()?)?;
+    let bind = service.checks_of(server).find_map(|check| check.source.bind);
+    let lan = peer.neighbours.lans.values().find(|lan| lan.contains(server.address));
+    let mut own = peer.network.iter().flat_map(|network| &network.addresses).copied();
+    let chosen = own.find(|own| match bind {
+        Some(bind) => bind.matches(*own),
+        None => {
+            own.is_ipv4() == server.address.is_ipv4() && lan.is_some_and(|lan| lan.contains(*own))
+        }
+    });
+    chosen.or_else(|| Some(state.nodes.get(director)?.addr.ip()))
+}
+
 /// Servers count as up although a director's checks cannot connect to them.
 fn check_blocked(
     director: &NodeName,
+    source: IpAddr,
     service: &ServiceName,
     servers: &BTreeSet<ServerName>,
 ) -> Fault {
     let message = format!(
         "service {service} serves clients on {}, but the health checks of {director} cannot \
-         connect there",
+         connect there from {source}",
         join_abbreviated(&Vec::from_iter(servers))
     );
     let fix = "exempt the checkers from the servers' firewall and rate limits, or raise the \
@@ -93,7 +106,8 @@ fn check_blocked(
 fn fails_in_part(service: &ServiceName, prober: &NodeName, failure: &ProbeFailure) -> Fault {
     let message = format!(
         "service {service} fails for some connections through its VIP, although its servers pass \
-         their checks (from {prober}, {failure})"
+         their checks (from {prober} at {}, {failure})",
+        failure.source
     );
     let fix = "find the server that treats the VIP differently from its own address, in its \
                listening addresses, virtual hosts or firewall: `drain` one at a time";
@@ -175,7 +189,7 @@ fn failing(service: &ServiceName, outcome: Outcome<'_>) -> Option<Fault> {
             severity,
             code,
             Subject::Service(service.clone()),
-            format!("service {service} {what} (from {prober}, {failure})"),
+            format!("service {service} {what} (from {prober} at {}, {failure})", failure.source),
             fix,
         )
     };
@@ -204,20 +218,12 @@ fn failing(service: &ServiceName, outcome: Outcome<'_>) -> Option<Fault> {
         Some(Doubt::Disputed) => {
             let what = "fails through its VIP for some probers only";
             let fix = format!("check the firewall and routes between {prober} and the VIP");
-            fault(Severity::Warning, Code::VipProbeDisputed, what, &fix).on_node(prober.clone())
+            fault(Severity::Warning, Code::VipProbeBlocked, what, &fix).on_node(prober.clone())
         }
         Some(Doubt::ClientsServed) => {
             let severity = if passed_before { Severity::Warning } else { Severity::Info };
             let what = format!("serves clients through {holder}, but not its VIP probe");
-            let mut fault = blocked(severity, &what);
-            fault.fix = format!("check that {prober} is on the VIP's network; then {}", fault.fix);
-            fault
-        }
-        Some(Doubt::SingledOut) => {
-            let what = format!(
-                "admits clients through {holder}, but a firewall limits or blocks its VIP probe"
-            );
-            blocked(Severity::Warning, &what)
+            blocked(severity, &what)
         }
         Some(Doubt::TurnedAway) => {
             let what =
@@ -228,7 +234,7 @@ fn failing(service: &ServiceName, outcome: Outcome<'_>) -> Option<Fault> {
             let what = format!("has never passed its probe through the VIP on {holder}");
             let fix = "run `lvs-agent verify`; if clients are served, set `vip_probe = false` for \
                        the service";
-            fault(Severity::Warning, Code::VipProbeNeverPassed, &what, fix)
+            fault(Severity::Warning, Code::VipProbeBlocked, &what, fix)
         }
     })
 }
@@ -300,16 +306,18 @@ mod tests {
     }
 
     #[test]
-    fn limits_and_blocked_checks_are_not_critical() {
+    fn warnings_name_the_source_of_the_probe() {
         let (state, mut view) = healthy();
-        reports(&state, &mut view, "d2", Some(failure(Layer::Forwarding)));
-        node(&mut view, "d2").vip_probes.obstacles.insert(name("http"), ProbeObstacle::Limited);
-        let admits = HolderEvidence { admits_others: true, ..HolderEvidence::default() };
-        node(&mut view, "d1").vip_probes.evidence.insert(name("http"), admits);
-        assert_eq!(listed(&state, &view), ["warning vip_probe_blocked d1"]);
-        reports(&state, &mut view, "d2", None);
+        let never_passed = ProbeFailure { passed_before: false, ..failure(Layer::Forwarding) };
+        reports(&state, &mut view, "d2", Some(never_passed));
         node(&mut view, "d1").vip_probes.serving.insert(name("http"), [name("r1")].into());
-        assert_eq!(listed(&state, &view), ["info vip_probe_slowed d2", "warning check_blocked d1"]);
+        assert_eq!(
+            listed(&state, &view),
+            ["warning vip_probe_blocked d1", "warning check_blocked d1"]
+        );
+        for (fault, source) in faults(&state, &view).iter().zip(["192.0.2.12", "192.0.2.11"]) {
+            assert!(fault.message.contains(source), "{}", fault.message);
+        }
     }
 
     #[test]

@@ -37,23 +37,6 @@ warns "$standby" "service nat would fail after a failover to $standby: chain .in
 wall "$master" input "$AGENTS; tcp dport 80 accept"
 warns "$master" "VIP routers would be active on two directors .* on $master drops VRRP"
 
-echo "== The holder trusts the nodes, and loses the clients' port"
-active=$(holder)
-NODES_ONLY="$AGENTS; meta l4proto 112 accept; ip saddr 10.0.0.11-10.0.0.23 accept"
-SHUT_OUT="service nat fails for its recent clients: chain .inet wall input. on $active drops TCP port 80"
-wall "$active" input "$NODES_ONLY"
-sleep 9
-expect "without any client, health is OK" is_ok
-expect "a single attempt fails" not serves_client
-sleep 13
-expect "and may be a scanner's" is_ok
-start tries on c probe http "http://$VIP/" --every 200 --timeout 500 --for 2
-# One check more, which collects the attempts.
-warns "$active" "$SHUT_OUT" 16
-expect "it is served after the repair" serves_client
-wall "$active" input "$NODES_ONLY"
-warns "$active" "$SHUT_OUT"
-
 echo "== Rules for the clients' network, VRRP's multicast group and translated connections"
 for host in d1 d2; do
   wall $host input "$AGENTS; ip daddr 224.0.0.18 accept; ip saddr 10.0.0.0/24 meta l4proto tcp accept"

@@ -1,7 +1,6 @@
 #!/bin/bash
-# Per-source limits and firewalls that keep out probes or checks move no VIP and degrade no
-# director. Probes slow down and follow the check's interval, and real faults behind such firewalls
-# still move the VIP within 5 s.
+# While clients are served, per-source limits and firewalls that keep out probes or checks move no VIP
+# and degrade no director. Real faults behind such firewalls still move the VIP within 5 s.
 # lab: --packages nft:nftables --timeout 600 -- it waits for limits to trip and to end
 . "$(dirname "$0")/../lib.sh"
 . "$(dirname "$0")/../lib/vip-probe.sh"
@@ -29,9 +28,8 @@ limit() {
 }
 has_tripped() { on "$1" nft list chain inet fw input | grep -q 'counter packets [1-9]'; }
 connections() { on "$first" ipvsadm -Lnc | awk -v from="$(address "$second"):" 'index($4, from) && $5 ~ /:7$/' | wc -l; }
-slowed() { status r1 '[.conditions[] | select(.code == "vip_probe_slowed") | .subject] | join(" ")' | grep -qx "$1"; }
 
-for host in d1 d2 r1 r2 r3; do add_v6_address $host; done
+for host in c d1 d2 r1 r2 r3; do add_v6_address $host; done
 first=$(holder) && second=$(other "$first")
 apply < <(
   group "\"$VIP\", \"$V6\""
@@ -45,6 +43,7 @@ expect "the probes pass" wait_until 15 probes_are "passing passing passing"
 mark && client
 for server in r1 r2 r3; do firewall $server input "ip saddr $(address "$first") tcp dport 80 drop"; done
 expect "banned checks are a warning" wait_until 5 has r1 "warning check_blocked $first"
+expect "it names their source" problem r1 "cannot connect there from $(address "$first")"
 sleep 4
 unharmed ban
 expect "$first sends to all servers" sends_to_all "$first"
@@ -58,18 +57,16 @@ end client
 expect "all servers return" wait_until 15 serves
 expect_le probes_at_an_interval_of_20_s "$(connections)" 2
 
-# Nobody uses the services, so only the stand-in tells the limits from a fault.
-mark
+mark && client
+start client6 ip netns exec c sh -c "while :; do curl -gs -m 1 -o /dev/null 'http://[$V6]/'; sleep 0.25; done"
 limit "$first" ip "ip daddr $VIP ip saddr != $(address c) tcp dport 80" drop
-limit "$first" ip6 "ip6 daddr $V6" "reject with tcp reset"
+limit "$first" ip6 "ip6 daddr $V6 ip6 saddr != 2001:db8::10" "reject with tcp reset"
 POLL=0.2 wait_until 20 has_tripped "$first" || give_up "the probes do not reach the limit"
-# The warning needs three throttled diagnoses, and the limit admits one attempt in 5 s.
 expect "a limit is a warning" wait_until 15 has r1 "warning vip_probe_blocked $first"
-POLL=1 expect "the probes slow down and pass" wait_until 30 slowed "http six"
+sleep 12
 unharmed limit
-client && sleep 1
 moves limit
-end client
+end client client6
 
 no_firewall "$first"
 stop-agent "$first"

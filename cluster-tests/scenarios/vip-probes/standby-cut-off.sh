@@ -1,7 +1,6 @@
 #!/bin/bash
-# The standby loses the VIP's network but keeps its carrier, so its probes fail. The active director
-# has only old connections, but they carry packets, and it keeps the VIP. If it loses that
-# network itself, the VIP moves.
+# The standby loses the VIP's network but keeps its carrier. It gets no ARP reply and abstains, so the
+# active director keeps the VIP and its old connections. If that one loses the network, the VIP moves.
 # lab: --cluster none
 . "$(dirname "$0")/../lib.sh"
 . "$(dirname "$0")/../lib/services.sh"
@@ -13,6 +12,8 @@ for host in c d1 d2; do
   ip -n "$host" link set eth1 up && ip -n "$host" addr add "10.0.1.$(address $host | sed "s/.*[.]//")/24" dev eth1
 done
 for host in d1 d2; do on $host sed -i '/^interface = /d' /etc/lvs-agent/agent.toml; done
+# The client is also the gateway of that network.
+for host in d1 d2; do ip -n $host route add 192.0.2.0/24 via 10.0.1.10; done
 SERVICE_ADDRESSES="\"$FRONT\""
 group $FRONT | sed s/eth0/eth1/ >"$SCRATCH/vips.toml"
 form-cluster "$SCRATCH/vips.toml" >/dev/null || give_up "no cluster"
@@ -25,7 +26,8 @@ start open on c probe tcp "$FRONT:80" --connections 6 --every 100 --timeout 3000
 sleep 1
 mark
 ip link set "$standby-1" nomaster
-expect "a warning names the standby" wait_until 10 problem r1 "not its VIP probe .from $standby"
+abstains() { status r1 '.services[].vip_probe.reason' | grep -q "^$standby .*no ARP reply"; }
+expect "the standby abstains" wait_until 10 abstains
 sleep 10
 ip link set "$standby-1" master br1
 POLL=1 expect "it ends with the repair" wait_until 30 is_ok
@@ -35,9 +37,8 @@ expect_eq "connections that survive" "$(value alive "$LINE")" 6
 expect_eq "the holder" "$(holder $FRONT)" "$active"
 
 echo "== The holder's port moves to a VLAN with other hosts, while its servers retransmit"
-# A probe that was blocked stays slow for a while, unless its worker restarts.
-on "$standby" lvs-agent restart >/dev/null && sleep 5
-POLL=1 wait_until 20 is_ok || give_up "the cluster is not healthy: $(problems d1)"
+probe_passes() { [ "$(status r1 '.services[].vip_probe.state')" = passing ]; }
+expect "the probe passes again" wait_until 5 probe_passes
 ip link add br2 type bridge stp_state 0 forward_delay 0 && ip link set br2 up
 ip link add r3-1 type veth peer name eth1 netns r3 && ip link set r3-1 master br2 up
 on r3 sh -c 'ip link set eth1 up && ip addr add 10.0.2.23/24 dev eth1'

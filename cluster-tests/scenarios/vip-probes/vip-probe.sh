@@ -1,7 +1,7 @@
 #!/bin/bash
 # A director that fails to forward while its servers are healthy loses the VIP within 5 s; if both
 # directors fail alike, the VIP stays and status is critical.
-# lab: --both-kernels --packages nft:nftables --timeout 900 -- nine faults, and waits to see that the VIP does not bounce
+# lab: --both-kernels --packages nft:nftables --timeout 900 -- eleven faults, and waits to see that the VIP does not bounce
 . "$(dirname "$0")/../lib.sh"
 . "$(dirname "$0")/../lib/vip-probe.sh"
 
@@ -54,6 +54,17 @@ repair
 
 # With direct routing, conntrack sees one direction only. A bare connect would still succeed.
 fault ipv6_after_syn input "ip6 daddr $V6 tcp flags != syn drop"
+repair
+
+# Neither open connections nor the clients of the other family excuse the probe.
+start open on c probe tcp "$VIP:80" --connections 3 --every 100 --timeout 3000 --for 60
+sleep 1
+fault new_clients input "ip daddr $VIP tcp flags == syn drop"
+end open
+repair
+start client on c probe http "http://$VIP/" --every 100 --for 60
+fault ipv6_with_discovery input "ip6 daddr { $V6, ff02::1:ff00:100 } drop"
+end client
 repair
 
 apply < <(group "\"$VIP\"" && service http 'port = 80' "$HTTP")

@@ -31,6 +31,9 @@ fn message_problems(recorded: &str) -> Vec<String> {
 /// Messages that the previous release knows, but does not send in a cluster at its own level.
 const RETIRED: [&str; 2] = [r#""kind":"voters-"#, r#"{"Table":"#];
 
+/// Gossip keys of the previous release that are accepted, and ignored.
+const RETIRED_GOSSIP_KEYS: [&str; 1] = ["gossip-keys.used/"];
+
 /// Names are not sent, so a field or variant of a message may be renamed.
 fn is_rename(problem: &str, current: &str) -> bool {
     let former_value =
@@ -49,6 +52,7 @@ fn messages_of_the_previous_release_keep_their_bytes_and_content() {
     let sent: Vec<&str> = recorded.lines().filter(is_sent).collect();
     let current = messages::record();
     let mut problems = message_problems(&sent.join("\n"));
+    problems.retain(|problem| !RETIRED_GOSSIP_KEYS.iter().any(|key| problem.starts_with(key)));
     problems.retain(|problem| !is_rename(problem, &current));
     assert_none(&release, problems);
 }

@@ -115,10 +115,6 @@ pub fn entries(node_state: &NodeState) -> (BTreeMap<String, String>, Vec<String>
     all.extend(sysctls.map(|names| {
         ("vs".to_owned(), names.iter().map(String::as_str).collect::<Vec<_>>().join(" "))
     }));
-    for (port, clients) in node_state.network.iter().flat_map(|network| &network.local_clients) {
-        let clients: Vec<String> = clients.iter().map(ToString::to_string).collect();
-        all.insert(format!("used/{port}"), clients.join(" "));
-    }
     let announcements = node_state.announcements.iter();
     all.extend(announcements.map(|(vip, own)| (format!("bgp/{vip}"), announcement_text(own))));
     all.extend(node_state.tracks.iter().map(|(name, track)| {
@@ -209,11 +205,9 @@ fn read_entry(view: &mut NodeView, key: &str, value: &str) -> Option<()> {
                     .filter(NodeNetwork::is_valid_gossip)?,
             );
         }
-        // These sort after `net`, so the network is already set.
-        ["used", port] => {
-            let clients = value.split(' ').map(str::parse).collect::<Result<_, _>>().ok()?;
-            view.network.as_mut()?.local_clients.insert(port.parse().ok()?, clients);
-        }
+        // Release 0.6.0 lists the clients of floating addresses.
+        ["used", _] => {}
+        // This sorts after `net`, so the network is already set.
         ["vs"] => view.network.as_mut()?.ipvs_sysctls = value.split(' ').map(one_line).collect(),
         [kind @ ("lan" | "arp" | "stale"), of] => {
             neighbours::read_entry(&mut view.neighbours, kind, of, value)?

@@ -3,7 +3,6 @@
 //! - `linux` implements `DataPlane` with the parts of [`super`].
 //! - `modules` and `restrictions` find what the kernel lacks or withholds from this process.
 //! - `processes` and `tcp_sockets` list other programs' state, within a `cpu_deadline`.
-//! - `ipsec` tells whether outgoing packets may be encrypted.
 //! - `process_control` signals and starts processes for the commands.
 //! - `replaced_keepalived` notices a keepalived that starts again after a takeover.
 //! - `records` keeps the files that describe this boot's kernel settings.
@@ -11,7 +10,6 @@
 #[cfg(test)]
 pub(crate) mod contract;
 pub mod cpu_deadline;
-pub mod ipsec;
 mod linux;
 mod modules;
 pub(crate) mod proc_table;

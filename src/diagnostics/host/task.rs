@@ -3,11 +3,7 @@
 
 use super::{
     facts::HostFacts,
-    io::{
-        settings::{obstacles, relevant_lans},
-        vip_clients::{floating_addresses, sample_clients},
-    },
-    local_clients::LocalClients,
+    io::settings::{obstacles, relevant_lans},
 };
 use lvs_base::{
     budget::CpuBudget,
@@ -56,8 +52,6 @@ pub struct HostWatch {
     /// The time of the next reading; `None` means now.
     links_due: Option<Instant>,
     listeners_due: Option<Instant>,
-    clients_due: Option<Instant>,
-    clients: LocalClients,
     /// The CPU time of the last reading of the LANs, which runs on another thread.
     lans_cost: Duration,
     failing: LogThrottles<()>,
@@ -78,8 +72,6 @@ impl HostWatch {
             modules: Modules::default(),
             links_due: None,
             listeners_due: None,
-            clients_due: None,
-            clients: LocalClients::default(),
             lans_cost: Duration::ZERO,
             failing: LogThrottles::default(),
         };
@@ -138,12 +130,7 @@ impl HostWatch {
             self.listeners_due = Some(now + MAX_AGE);
             read_listeners(&mut facts, &state, &config);
         }
-        if self.clients_due <= Some(now) {
-            let cost = self.read_clients(&facts).await;
-            self.clients_due = Some(now + MAX_AGE.max(REREAD_BUDGET.pause_after(cost)));
-        }
         if let Some(network) = &mut facts.network {
-            network.local_clients = self.clients.by_port();
             network.missing_modules.clone_from(self.modules.missing());
             if config.roles.has(Role::Director) {
                 network.ipvs_sysctls = ipvs_sysctls();
@@ -154,21 +141,6 @@ impl HostWatch {
         let forwards = is_director && !state.rules.services.is_empty();
         facts.has_default_route = forwards.then(has_ipv4_default_route).and_then(Result::ok);
         send_if_changed(&self.out, Arc::new(facts));
-    }
-
-    /// Returns the CPU time that the reading took.
-    async fn read_clients(&mut self, facts: &HostFacts) -> Duration {
-        let state = self.state.borrow().clone();
-        let vips = floating_addresses(facts, &state);
-        let (clients, cost) = if vips.is_empty() {
-            Default::default()
-        } else {
-            let facts = facts.clone();
-            let own = self.config.address.ip();
-            blocking(move || cpu_time_of(|| sample_clients(&vips, &facts, &state, own))).await
-        };
-        self.clients.record(clients, &facts.listeners, BootClock.now());
-        cost
     }
 
     fn max_age_of_links(&self, facts: &HostFacts) -> Duration {

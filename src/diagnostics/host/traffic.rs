@@ -308,7 +308,6 @@ impl ExaminedNode<'_> {
             input: self.device_to(destination),
             output: None,
             has_reverse_path: true,
-            may_be_redirected: false,
         };
         RequiredTraffic { opening, flow: TrafficKind::Ordinary, packet }
     }

@@ -1,10 +1,10 @@
 //! Makes the readings that monitors ask for. Slow ones run on the blocking pool, so that one monitor
 //! does not delay another.
 
-use super::monitor::{Facts, FirewallVersion, IpvsLoad, Reading, Readings, Senders};
+use super::monitor::{Facts, FirewallVersion, IpvsLoad, Reading, Readings};
 use crate::{
-    clients::{Members, Sampler, read_table},
-    host::{filter_drops, filtered_interfaces},
+    clients::read_table,
+    host::{certain_blocks, filter_drops, filtered_interfaces},
 };
 use lvs_base::{
     io::write_failures,
@@ -13,9 +13,8 @@ use lvs_base::{
 use lvs_dataplane::kernel::{
     ListedService,
     io::{
-        Block, Firewall, Ipvs, NftError, Packet, Ruleset,
-        cpu_deadline::{CpuDeadline, TIME_LIMIT},
-        ipsec, ipvs_uses_conntrack, replaced_keepalived, table_size, tcp_sockets,
+        Firewall, Ipvs, NftError, Ruleset, ipvs_uses_conntrack, replaced_keepalived, table_size,
+        tcp_sockets,
     },
 };
 use lvs_model::config::default_node_name;
@@ -47,13 +46,7 @@ pub(super) struct KernelReader {
 
 impl KernelReader {
     /// Adds one reading. Returns the CPU time that it took on another thread.
-    pub async fn read(
-        &self,
-        reading: &Reading,
-        facts: &Facts,
-        sampler: &mut Sampler,
-        into: &mut Readings,
-    ) -> Duration {
+    pub async fn read(&self, reading: &Reading, facts: &Facts, into: &mut Readings) -> Duration {
         let mut cost = Duration::ZERO;
         match reading {
             Reading::Counters => into.counters = self.counters().await,
@@ -62,20 +55,10 @@ impl KernelReader {
                 into.servers = listed.ok().flatten();
             }
             Reading::Connections => {
-                let timeouts = Ipvs::default().timeouts().await.ok().flatten();
-                let table = match &into.attempts {
-                    Some(sample) => sample.table.clone(),
-                    None => slow(&mut cost, read_table).await,
-                };
-                into.connections = Some(table).zip(timeouts);
+                let (sample, took) = read_table().await;
+                into.connections = Some(sample);
+                cost += took;
             }
-            Reading::Attempts(ports) if ports.is_empty() => sampler.pause(),
-            Reading::Attempts(ports) => {
-                let members = Members::collect(&facts.state, &facts.view);
-                into.attempts = sampler.sample_clients(ports, &members).await;
-                cost += into.attempts.as_ref().map_or(Duration::ZERO, |sample| sample.cost);
-            }
-            Reading::Handshakes(services) => into.handshakes = sampler.sample_local(services),
             &Reading::TcpConnections(port) => {
                 let sample = slow(&mut cost, move || tcp_sockets::connections_to(port)).await;
                 let sockets = sample.unwrap_or_default().entries;
@@ -95,10 +78,6 @@ impl KernelReader {
             Reading::FtpHelper => {
                 into.has_ftp_helper =
                     fs::read_to_string(HELPERS).ok().map(|all| all.contains("ftp"));
-            }
-            Reading::Ipsec => {
-                into.uses_ipsec =
-                    slow(&mut cost, ipsec::has_outgoing_policy).await.unwrap_or(false);
             }
             Reading::IpvsLoad => into.ipvs_load = ipvs_load().await,
             Reading::ConntrackLoad => into.conntrack_load = table_size::conntrack(),
@@ -156,17 +135,6 @@ async fn slow<T: Send + 'static>(
     let (found, took) = blocking(|| cpu_time_of(read)).await;
     *cost += took;
     found
-}
-
-fn certain_blocks(packets: &[(Packet, Senders)]) -> Vec<Option<Block>> {
-    let Ok(rules) = Ruleset::read_small() else { return Vec::new() };
-    let deadline = CpuDeadline::after(TIME_LIMIT);
-    let in_time = packets.iter().take_while(|_| !deadline.has_passed());
-    let block = |(packet, senders): &(Packet, Senders)| match senders {
-        Senders::Anybody => rules.certain_block(packet),
-        Senders::Clients(clients) => rules.block_of_clients(packet, clients),
-    };
-    in_time.map(block).collect()
 }
 
 async fn ipvs_load() -> Option<IpvsLoad> {

@@ -1,26 +1,24 @@
 //! What a monitor is, and what it can look at.
 
 use crate::{
-    clients::{AttemptSample, ConnectionSample},
+    clients::ConnectionSample,
     host::{HostFacts, ReversePath},
 };
 use lvs_base::clock::BootInstant;
 use lvs_cluster::gossip::ClusterView;
 use lvs_dataplane::{
     kernel::{
-        ListedService, Listing, ServiceKey, Timeouts,
+        ListedService, Listing, ServiceKey,
         io::{Block, Firewall, Packet},
         table_size::LoadedTable,
     },
     reconcile::Drift,
 };
-use lvs_health::{TrackStates, path_probe::Handshakes};
-use lvs_model::{
-    Fault, NodeName, Penalties, Protocol, Service, config::AgentConfig, state::ClusterState,
-};
+use lvs_health::TrackStates;
+use lvs_model::{Fault, NodeName, Penalties, Service, config::AgentConfig, state::ClusterState};
 use std::{
     collections::{BTreeMap, BTreeSet},
-    net::{IpAddr, SocketAddr},
+    net::SocketAddr,
     sync::Arc,
     time::Duration,
 };
@@ -94,20 +92,15 @@ pub enum Reading {
     /// Of these services.
     Servers(BTreeSet<ServiceKey>),
     Connections,
-    /// Of clients, to these addresses and ports. They are watched until the next such reading.
-    Attempts(BTreeSet<(Protocol, SocketAddr)>),
-    /// With local programs, at these addresses and ports. They are watched in the same way.
-    Handshakes(BTreeSet<SocketAddr>),
     /// Of this local port.
     TcpConnections(u16),
     Firewall,
     FirewallVersion,
-    Blocks(Vec<(Packet, Senders)>),
+    Blocks(Vec<Packet>),
     FilterDrops,
     /// Of the routed interfaces, and of these.
     Filters(BTreeSet<String>),
     FtpHelper,
-    Ipsec,
     IpvsLoad,
     ConntrackLoad,
     Keepalived,
@@ -118,14 +111,6 @@ pub enum Reading {
     },
 }
 
-/// Those from whom the firewall must drop a packet for that to count.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Senders {
-    Anybody,
-    /// Each of these, and any whom no rule trusts.
-    Clients(BTreeSet<IpAddr>),
-}
-
 /// The readings of one check. One that was not asked for, or has failed, is empty. The reconciler
 /// reports an unreadable kernel.
 #[derive(Default)]
@@ -133,10 +118,7 @@ pub struct Readings {
     /// IPVS's services, without their servers.
     pub counters: Arc<Vec<ListedService>>,
     pub servers: Option<Listing>,
-    /// A sample of IPVS's connection table, and the timeouts of its entries.
-    pub connections: Option<(ConnectionSample, Timeouts)>,
-    pub attempts: Option<AttemptSample>,
-    pub handshakes: Handshakes,
+    pub connections: Option<ConnectionSample>,
     /// The local ends of some of this machine's own connections.
     pub tcp_ends: BTreeSet<SocketAddr>,
     pub firewall: Option<Firewall>,
@@ -147,8 +129,6 @@ pub struct Readings {
     pub filter_drops: Option<u64>,
     pub filters: BTreeMap<String, ReversePath>,
     pub has_ftp_helper: Option<bool>,
-    /// A policy may encrypt outgoing packets.
-    pub uses_ipsec: bool,
     pub ipvs_load: Option<IpvsLoad>,
     /// The entries of conntrack, and their limit.
     pub conntrack_load: Option<(u64, u64)>,
@@ -157,14 +137,6 @@ pub struct Readings {
     pub has_identity_file: Option<bool>,
     /// Of a recent write to the data directory.
     pub write_error: Option<String>,
-}
-
-impl Readings {
-    /// The sample of IPVS's connection table, from either reading that has one.
-    pub fn table(&self) -> Option<&ConnectionSample> {
-        let sampled = self.attempts.as_ref().map(|sample| &sample.table);
-        sampled.or(self.connections.as_ref().map(|(table, _)| table))
-    }
 }
 
 /// The size and use of IPVS's connection table.

@@ -5,7 +5,6 @@ use super::{
     drift::RepeatedDrift,
     enrol_list::EnrolList,
     firewall::FirewallMonitor,
-    floating::FloatingPorts,
     ftp::FtpHelper,
     host_name::HostName,
     interfaces::InterfaceSettingsMonitor,
@@ -21,11 +20,7 @@ use super::{
     thresholds::ThresholdMonitor,
     tracks::Tracks,
 };
-use crate::{
-    board::ConditionBoard,
-    clients::{ClientTap, Sampler},
-    host::HostFacts,
-};
+use crate::{board::ConditionBoard, host::HostFacts};
 use futures_util::{FutureExt, future::join_all};
 use lvs_base::{
     budget::CpuBudget,
@@ -112,7 +107,6 @@ pub async fn run(
         runner.run::<DefaultRouteMonitor>().boxed(),
         runner.run::<ReversePathFilter>().boxed(),
         runner.run::<Stalls>().boxed(),
-        runner.run::<FloatingPorts>().boxed(),
         runner.run::<FirewallMonitor>().boxed(),
         runner.run::<MarkRules>().boxed(),
         runner.run::<ThresholdMonitor>().boxed(),
@@ -143,11 +137,9 @@ struct MonitorRunner {
 impl MonitorRunner {
     async fn run<M: Monitor>(&self) {
         let mut monitor = M::default();
-        // In a shared tap, a long watch of a busy port would crowd out the samples of others.
-        let mut sampler = ClientTap::default().sampler();
         let mut inputs = self.inputs.clone();
         loop {
-            let checking = self.check(&mut monitor, &mut sampler, inputs.facts());
+            let checking = self.check(&mut monitor, inputs.facts());
             let ((applies, cost_elsewhere), cost) = with_cpu_time(checking).await;
             let pause = CpuBudget::BACKGROUND.pause_after(cost + cost_elsewhere);
             let rested_at = Instant::now() + pause.max(DEBOUNCE);
@@ -162,15 +154,9 @@ impl MonitorRunner {
     }
 
     /// Returns whether the monitor applies, and the CPU time of its readings on other threads.
-    async fn check<M: Monitor>(
-        &self,
-        monitor: &mut M,
-        sampler: &mut Sampler,
-        facts: Facts,
-    ) -> (bool, Duration) {
+    async fn check<M: Monitor>(&self, monitor: &mut M, facts: Facts) -> (bool, Duration) {
         if !M::applies(&facts) {
             *monitor = M::default();
-            sampler.pause();
             self.post::<M>(Vec::new(), Vec::new());
             return (false, Duration::ZERO);
         }
@@ -180,7 +166,7 @@ impl MonitorRunner {
         while let Some(next) =
             monitor.needs(&facts, &readings).into_iter().find(|reading| !made.contains(reading))
         {
-            cost += self.reader.read(&next, &facts, sampler, &mut readings).await;
+            cost += self.reader.read(&next, &facts, &mut readings).await;
             made.push(next);
         }
         let faults = monitor.check(&facts, &readings);

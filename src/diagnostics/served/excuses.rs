@@ -5,7 +5,7 @@
 
 use lvs_cluster::gossip::ClusterView;
 use lvs_model::{
-    Listener, NodeName, Protocol, RealServer, Service,
+    Listener, NodeName, Protocol, RealServer, Service, ServiceName,
     state::{ClusterState, Target},
     verdict::{Cause, HealthState, Observation},
 };
@@ -92,6 +92,18 @@ pub fn excused<'a>(
         }
     }
     results
+}
+
+/// Removes the missing NAT return paths of these services from this node's results.
+pub fn excuse_return_paths(results: &mut Observations, services: &BTreeSet<ServiceName>) {
+    if services.is_empty() {
+        return;
+    }
+    for (target, own) in Arc::make_mut(results) {
+        if services.contains(&target.service) && own.reason.notes().no_return_path {
+            own.reason = own.reason.with_return_path();
+        }
+    }
 }
 
 #[cfg(test)]

@@ -1,8 +1,8 @@
-//! Decides whether a server serves clients at the addresses where its checks cannot connect. Pure.
+//! Decides whether servers serve clients at the addresses where their probes fail. Pure.
 
-use crate::clients::{Attempt, AttemptSample, Fate, Members};
+use crate::clients::{ClientWatch, ConnectionEntry};
 use lvs_base::clock::BootInstant;
-use lvs_model::Protocol;
+use lvs_model::{Clients, ForwardMethod, RealServer};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::{IpAddr, SocketAddr},
@@ -11,160 +11,160 @@ use std::{
 
 /// A client's connection is evidence for this long, unless others fail.
 const VALIDITY: Duration = Duration::from_secs(30);
-/// Each unanswered attempt cancels this many completed ones, so that an overloaded server which
-/// accepts only some clients is not excused.
-const FAILURE_WEIGHT: u32 = 4;
-/// Completed attempts count up to this number, so that four failures outweigh any history.
-const MAX_CREDIT: u32 = 4 * FAILURE_WEIGHT;
-/// A single unanswered attempt ends the evidence if none completes within this time. Schedulers
-/// that count connections send such a server no further clients.
-const PATIENCE: Duration = Duration::from_secs(1);
 
 /// Tracks the clients of one server whose checks get no connection.
 #[derive(Clone, Debug)]
 pub struct ServerWatch {
     server: IpAddr,
+    forward: ForwardMethod,
     /// The VIPs and ports of its service.
     vips: BTreeSet<SocketAddr>,
-    /// The addresses that refuse the checks, each with the time of its last client. One may be a
-    /// VIP or the server's own.
-    blocked: BTreeMap<SocketAddr, Option<BootInstant>>,
-    /// The first sample. Only later attempts say anything about the failure.
-    began: Option<BootInstant>,
-    credit: u32,
-    /// Unanswered attempts that completed ones have yet to make up for.
-    debt: u32,
-    /// The first unanswered attempt since the last completed one.
-    unanswered_at: Option<BootInstant>,
+    /// The addresses that refuse the latest checks. Each is a VIP or the server's own.
+    blocked: Vec<SocketAddr>,
+    /// For every address that has refused one: its clients, and whether some of them fail.
+    clients: BTreeMap<SocketAddr, (ClientWatch, bool)>,
+    has_begun: bool,
 }
 
 impl ServerWatch {
-    pub fn new(server: IpAddr, vips: BTreeSet<SocketAddr>) -> Self {
+    pub fn new(server: &RealServer, vips: BTreeSet<SocketAddr>) -> Self {
         Self {
-            server,
+            server: server.address,
+            forward: server.forward,
             vips,
-            blocked: BTreeMap::new(),
-            began: None,
-            credit: 0,
-            debt: 0,
-            unanswered_at: None,
+            blocked: Vec::new(),
+            clients: BTreeMap::new(),
+            has_begun: false,
         }
     }
 
     /// Sets the addresses at which the latest checks failed.
-    pub fn set_blocked(&mut self, addresses: &[SocketAddr]) {
-        let last = |address: &SocketAddr| (*address, self.blocked.get(address).copied().flatten());
-        self.blocked = addresses.iter().map(last).collect();
-    }
-
-    pub fn ports(&self) -> impl Iterator<Item = (Protocol, u16)> {
-        self.vips.iter().map(|vip| (Protocol::Tcp, vip.port()))
-    }
-
-    pub fn has_begun(&self) -> bool {
-        self.began.is_some()
-    }
-
-    pub fn observe(&mut self, sample: &AttemptSample, members: &Members) {
-        let began = *self.began.get_or_insert(sample.at);
-        let is_relevant = |attempt: &&Attempt| {
-            attempt.after >= began
-                && attempt.opening.protocol == Protocol::Tcp
-                && self.vips.contains(&attempt.opening.service)
-                && members.is_client(attempt.opening.client)
-        };
-        let mut gained = self.credit;
-        let mut lost = self.debt;
-        for attempt in sample.attempts.iter().filter(is_relevant) {
-            match attempt.fate {
-                Fate::Completed(server) if server.ip() == self.server => {
-                    gained += 1;
-                    for end in [server, attempt.opening.service] {
-                        self.blocked.entry(end).and_modify(|last| *last = Some(sample.at));
-                    }
-                }
-                Fate::Unanswered(Some(server)) if server.ip() == self.server => {
-                    lost += FAILURE_WEIGHT
-                }
-                Fate::Completed(_) | Fate::Unanswered(_) | Fate::Unseen => {}
-            }
+    pub fn set_blocked(&mut self, addresses: Vec<SocketAddr>) {
+        for address in &addresses {
+            self.clients.entry(*address).or_default();
         }
-        if gained > self.credit {
-            self.unanswered_at = None;
-        } else if lost > self.debt {
-            self.unanswered_at.get_or_insert(sample.at);
+        self.blocked = addresses;
+    }
+
+    pub const fn has_begun(&self) -> bool {
+        self.has_begun
+    }
+
+    /// Takes the clients' TCP connections in the sample of this time.
+    pub fn observe(&mut self, entries: &[&ConnectionEntry], now: BootInstant) {
+        self.has_begun = true;
+        for (address, (watch, some_fail)) in &mut self.clients {
+            let mut own = entries.to_vec();
+            own.retain(|entry| {
+                // A crashed NAT server resets every client, and must not count as up for that.
+                let may_be_refused = entry.is_reset() && self.forward.is_nat();
+                entry.server.ip() == self.server
+                    && self.vips.contains(&entry.service)
+                    && [entry.server, entry.service].contains(address)
+                    && !may_be_refused
+            });
+            watch.observe(&own, now);
+            *some_fail = watch.fail_in_part(&own);
         }
-        self.credit = gained.saturating_sub(lost).min(MAX_CREDIT);
-        self.debt = lost.saturating_sub(gained).min(MAX_CREDIT);
     }
 
     pub fn is_serving(&self, now: BootInstant) -> bool {
-        let is_recent = |last: &Option<BootInstant>| last.is_some_and(|at| now < at + VALIDITY);
-        self.credit > 0
-            && self.unanswered_at.is_none_or(|at| now < at + PATIENCE)
-            && self.blocked.values().all(is_recent)
+        self.blocked.iter().all(|address| {
+            let (watch, some_fail) = &self.clients[address];
+            let is_recent = watch.served_at().is_some_and(|at| now < at + VALIDITY);
+            watch.clients() == Clients::Served && is_recent && !some_fail
+        })
+    }
+}
+
+/// Tracks the clients of those NAT servers of one service that do not answer the probe of their
+/// return path. A client that one of them serves shows that a firewall keeps out only the probe. That
+/// excuses all of them, since the scheduler may send the others no client.
+#[derive(Clone, Debug, Default)]
+pub struct ReturnPathWatch {
+    /// The addresses and ports that were probed.
+    pub servers: BTreeSet<SocketAddr>,
+    pub vips: BTreeSet<IpAddr>,
+    clients: ClientWatch,
+    has_begun: bool,
+}
+
+impl ReturnPathWatch {
+    pub const fn has_begun(&self) -> bool {
+        self.has_begun
+    }
+
+    /// Takes the clients' TCP connections in the sample of this time.
+    pub fn observe(&mut self, entries: &[&ConnectionEntry], now: BootInstant) {
+        self.has_begun = true;
+        let mut own = entries.to_vec();
+        own.retain(|entry| {
+            self.servers.contains(&entry.server) && self.vips.contains(&entry.service.ip())
+        });
+        self.clients.observe(&own, now);
+    }
+
+    pub fn is_excused(&self) -> bool {
+        self.clients.clients() == Clients::Served
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use lvs_health::path_probe::Opening;
-    use lvs_model::state::fixture::host;
+    use crate::clients::fixture::Table;
+    use lvs_model::state::fixture::{host, server_of, web};
 
-    fn at(second: u64) -> BootInstant {
-        BootInstant::from_boot(Duration::from_secs(second))
-    }
-
-    /// One sample a second. In each, `+` is a served client, `-` a failed one and `m` a member.
-    fn is_serving(blocked: (u8, u16), samples: &[&str]) -> bool {
-        let vip = (host(100), 80).into();
-        let server = (host(21), 80).into();
-        let mut watch = ServerWatch::new(host(21), [vip].into());
-        watch.set_blocked(&[(host(blocked.0), blocked.1).into()]);
-        for (second, letters) in (1..).zip(samples) {
-            let attempt = |letter| Attempt {
-                opening: Opening {
-                    client: (host(if letter == 'm' { 12 } else { 10 }), 7).into(),
-                    service: vip,
-                    protocol: Protocol::Tcp,
-                },
-                after: at(second - 1),
-                fate: if letter == '-' {
-                    Fate::Unanswered(Some(server))
-                } else {
-                    Fate::Completed(server)
-                },
-            };
-            let attempts = letters.chars().map(attempt).collect();
-            watch.observe(
-                &AttemptSample { at: at(second), attempts, ..AttemptSample::default() },
-                &[host(12)].into(),
-            );
+    /// Whether r1 serves after these seconds, in the letters of [`Table::second`].
+    fn is_serving(forward: ForwardMethod, blocked: (u8, u16), seconds: &str) -> bool {
+        let server = RealServer { forward, ..server_of(&mut web(), "r1").clone() };
+        let mut watch = ServerWatch::new(&server, [(host(100), 80).into()].into());
+        watch.set_blocked(vec![(host(blocked.0), blocked.1).into()]);
+        let mut table = Table::default();
+        let mut now = BootInstant::default();
+        for letters in seconds.split(' ') {
+            let sample = table.second(letters);
+            now = sample.at;
+            watch.observe(&Vec::from_iter(sample.clients(&Table::members())), now);
         }
-        watch.is_serving(at(samples.len() as u64))
+        watch.is_serving(now)
     }
 
     #[test]
     fn clients_excuse_only_the_address_that_they_use() {
         let blocked = [(21, 80), (100, 80), (21, 8080), (101, 80)];
-        assert_eq!(blocked.map(|to| is_serving(to, &["", "+"])), [true, true, false, false]);
+        let excused = blocked.map(|to| is_serving(ForwardMethod::Dr, to, " a"));
+        assert_eq!(excused, [true, true, false, false]);
     }
 
     #[test]
     fn earlier_own_and_outnumbered_connections_are_no_evidence() {
-        let busy = "+".repeat(100);
-        let stale: Vec<&str> = ["", "+"].into_iter().chain([""; 30]).collect();
-        for samples in [
-            &["+", ""][..],
-            &["", "m"],
-            &["", "++-", "+"],
-            &["", &busy, "----"],
-            &["", &busy, "-", ""],
-            &stale,
-        ] {
-            assert!(!is_serving((21, 80), samples), "{samples:?}");
+        let is_serving = |seconds: &str| is_serving(ForwardMethod::Dr, (21, 80), seconds);
+        let stale = format!(" a{}", " ".repeat(30));
+        for seconds in ["a ", " m", " 2a", " aaA a", " aaaaaaaaa A", &stale] {
+            assert!(!is_serving(seconds), "{seconds}");
         }
-        assert!(is_serving((21, 80), &["", &busy, "+-"]));
+        assert!(is_serving(" aaaaaA") && is_serving(" ab BBB BBB aBBB"));
+    }
+
+    #[test]
+    fn reset_excuses_a_server_unless_it_may_be_its_refusal() {
+        let methods = [ForwardMethod::Dr, ForwardMethod::Nat];
+        assert_eq!(methods.map(|forward| is_serving(forward, (21, 80), " r")), [true, false]);
+    }
+
+    #[test]
+    fn return_path_is_excused_by_a_client_of_a_silent_server() {
+        for (seconds, expected) in [(" a", true), (" r", true), ("a ", false), (" A2a", false)] {
+            let servers = [21, 23].map(|last| (host(last), 80).into()).into();
+            let mut watch =
+                ReturnPathWatch { servers, vips: [host(100)].into(), ..Default::default() };
+            let mut table = Table::default();
+            for letters in seconds.split(' ') {
+                let sample = table.second(letters);
+                watch.observe(&Vec::from_iter(&sample.entries), sample.at);
+            }
+            assert_eq!(watch.is_excused(), expected, "{seconds}");
+        }
     }
 }

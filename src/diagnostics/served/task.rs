@@ -1,22 +1,24 @@
 //! Stands between the health checks and their consumers, and excuses servers that serve clients.
 
 use super::{
-    excuses::{Observations, excused, forwards, refutable, reported},
-    servers::ServerWatch,
+    excuses::{Observations, excuse_return_paths, excused, forwards, refutable, reported},
+    servers::{ReturnPathWatch, ServerWatch},
 };
-use crate::clients::{ClientTap, Members};
+use crate::clients::{Members, TableHistory, read_table};
 use lvs_base::{
+    budget::CpuBudget,
     clock::{BootClock, Clock},
     tasks::{send_if_changed, sleep_until_some},
 };
 use lvs_cluster::gossip::ClusterView;
 use lvs_dataplane::reconcile::ReconcileReport;
 use lvs_model::{
-    NodeName, ServerName, ServiceName, VipProbeReport,
+    NodeName, Protocol, ServerName, ServiceName, VipProbeReport,
     state::{ClusterState, Target},
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
+    net::SocketAddr,
     sync::Arc,
     time::Duration,
 };
@@ -29,7 +31,9 @@ const FAST: Duration = Duration::from_millis(80);
 const NEW_FOR: Duration = Duration::from_secs(1);
 /// Time between later samples, and between looks at failing servers that get no clients here.
 const SLOW: Duration = Duration::from_millis(500);
-/// Maximum servers that are watched.
+/// A firewall may keep probes out for good, so later samples must be cheap.
+const BUDGET: CpuBudget = CpuBudget::one_part_in(20);
+/// Maximum servers, and maximum services, that are watched.
 const MAX_WATCHES: usize = 256;
 /// Maximum services in gossip.
 const MAX_SERVICES: usize = 32;
@@ -43,9 +47,15 @@ pub struct ServedInputs {
     pub state: watch::Receiver<Arc<ClusterState>>,
     pub view: watch::Receiver<Arc<ClusterView>>,
     pub reconciled: watch::Receiver<ReconcileReport>,
-    pub tap: ClientTap,
     /// This node's results, as the health checks found them.
     pub found: watch::Receiver<Observations>,
+}
+
+/// What this director's own clients excuse.
+#[derive(Clone, PartialEq, Eq, Default)]
+struct Excused {
+    servers: BTreeSet<Target>,
+    return_paths: BTreeSet<ServiceName>,
 }
 
 /// Publishes this node's results on `out`, and its evidence in `report`, until `shutdown`.
@@ -55,7 +65,7 @@ pub async fn run(
     report: watch::Sender<VipProbeReport>,
     shutdown: CancellationToken,
 ) {
-    let (serving, own) = watch::channel(BTreeSet::new());
+    let (serving, own) = watch::channel(Excused::default());
     // Separate, so that reading the connection table never delays a result.
     let both =
         async { tokio::join!(publish(inputs.clone(), own, out), observe(inputs, serving, report)) };
@@ -64,20 +74,22 @@ pub async fn run(
 
 async fn publish(
     mut inputs: ServedInputs,
-    mut own: watch::Receiver<BTreeSet<Target>>,
+    mut own: watch::Receiver<Excused>,
     out: watch::Sender<Observations>,
 ) {
     let mut last_found = Observations::default();
-    let mut last_serving = BTreeSet::new();
+    let mut last_excused = Excused::default();
     loop {
         let state = inputs.state.borrow().clone();
         let found = inputs.found.borrow_and_update().clone();
-        let mut serving = reported(&inputs.me, &state, &inputs.view.borrow_and_update());
-        serving.extend(own.borrow_and_update().iter().cloned());
-        if !Arc::ptr_eq(&found, &last_found) || serving != last_serving {
-            out.send_replace(excused(&state, &found, serving.iter()));
+        let mut all = own.borrow_and_update().clone();
+        all.servers.extend(reported(&inputs.me, &state, &inputs.view.borrow_and_update()));
+        if !Arc::ptr_eq(&found, &last_found) || all != last_excused {
+            let mut results = excused(&state, &found, all.servers.iter());
+            excuse_return_paths(&mut results, &all.return_paths);
+            out.send_replace(results);
             last_found = found;
-            last_serving = serving;
+            last_excused = all;
         }
         // All arms are cancel-safe.
         tokio::select! {
@@ -92,11 +104,12 @@ async fn publish(
 
 async fn observe(
     mut inputs: ServedInputs,
-    serving: watch::Sender<BTreeSet<Target>>,
+    serving: watch::Sender<Excused>,
     report: watch::Sender<VipProbeReport>,
 ) {
     let mut watches = BTreeMap::new();
-    let mut sampler = inputs.tap.sampler();
+    let mut paths = BTreeMap::new();
+    let mut history = TableHistory::default();
     let mut new_until = Instant::now();
     let mut sample_at = Instant::now();
     loop {
@@ -104,18 +117,24 @@ async fn observe(
         let state = inputs.state.borrow().clone();
         let view = inputs.view.borrow().clone();
         let has_failures = update(&mut watches, &inputs, &state, &view, &found);
-        let is_new = watches.values().any(|watch| !watch.has_begun());
-        if watches.is_empty() {
-            sampler.pause();
+        update_paths(&mut paths, &state, &found);
+        let is_idle = watches.is_empty() && paths.is_empty();
+        let is_new = !watches.values().all(ServerWatch::has_begun)
+            || !paths.values().all(ReturnPathWatch::has_begun);
+        if is_idle {
+            history = TableHistory::default();
         } else if is_new || sample_at <= Instant::now() {
-            let ports = watches.values().flat_map(ServerWatch::ports).collect();
-            if let Some(sample) = sampler.sample(ports, is_new).await {
-                let members = Members::collect(&state, &view);
-                watches.values_mut().for_each(|watch| watch.observe(&sample, &members));
-            }
+            let (sample, cost) = read_table().await;
+            let sample = history.date(sample);
+            let members = Members::collect(&state, &view);
+            let mut entries = Vec::from_iter(sample.clients(&members));
+            entries.retain(|entry| entry.protocol == Protocol::Tcp);
+            watches.values_mut().for_each(|watch| watch.observe(&entries, sample.at));
+            paths.values_mut().for_each(|watch| watch.observe(&entries, sample.at));
             let now = Instant::now();
             new_until = if is_new { now + NEW_FOR } else { new_until };
-            sample_at = now + if now < new_until { FAST } else { SLOW };
+            sample_at =
+                now + if now < new_until { FAST } else { SLOW.max(BUDGET.pause_after(cost)) };
         }
         let now = BootClock.now();
         let proven = watches.iter().filter(|(_, watch)| watch.is_serving(now));
@@ -124,12 +143,14 @@ async fn observe(
         report.send_if_modified(|report| {
             std::mem::replace(&mut report.serving, listed) != report.serving
         });
-        send_if_changed(&serving, proven);
-        let due = if watches.is_empty() { Instant::now() + SLOW } else { sample_at };
+        let excused_paths = paths.iter().filter(|(_, watch)| watch.is_excused());
+        let return_paths = excused_paths.map(|(service, _)| service.clone()).collect();
+        send_if_changed(&serving, Excused { servers: proven, return_paths });
+        let due = if is_idle { Instant::now() + SLOW } else { sample_at };
         // Both arms are cancel-safe.
         tokio::select! {
             Ok(()) = inputs.found.changed() => {}
-            () = sleep_until_some(has_failures.then_some(due)) => {}
+            () = sleep_until_some((has_failures || !is_idle).then_some(due)) => {}
         }
     }
 }
@@ -164,14 +185,32 @@ fn update(
         let watch = if failure.blocked.is_empty() {
             known
         } else {
-            let mut watch =
-                known.unwrap_or_else(|| ServerWatch::new(failure.server.address, failure.vips));
-            watch.set_blocked(&failure.blocked);
+            let mut watch = known.unwrap_or_else(|| ServerWatch::new(failure.server, failure.vips));
+            watch.set_blocked(failure.blocked);
             Some(watch)
         };
         watches.extend(watch.map(|watch| (target.clone(), watch)));
     }
     has_failures
+}
+
+/// Watches the services with a silent return path, which only the active director probes.
+fn update_paths(
+    paths: &mut BTreeMap<ServiceName, ReturnPathWatch>,
+    state: &ClusterState,
+    found: &Observations,
+) {
+    paths.values_mut().for_each(|watch| watch.servers.clear());
+    for (target, _) in found.iter().filter(|(_, own)| own.reason.notes().no_return_path) {
+        let Some((service, server)) = state.rules.server(target) else { continue };
+        let Some(port) = server.port.or_else(|| service.listener.first_port()) else { continue };
+        if paths.len() < MAX_WATCHES || paths.contains_key(&service.name) {
+            let watch = paths.entry(service.name.clone()).or_default();
+            watch.servers.insert(SocketAddr::new(server.address, port));
+            watch.vips = state.rules.addresses_of(service);
+        }
+    }
+    paths.retain(|_, watch| !watch.servers.is_empty());
 }
 
 fn for_gossip(serving: &BTreeSet<Target>) -> BTreeMap<ServiceName, BTreeSet<ServerName>> {

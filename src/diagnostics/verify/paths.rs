@@ -4,7 +4,7 @@ use lvs_api::verification::Finding;
 use lvs_cluster::gossip::ClusterView;
 use lvs_dataplane::reconcile::{OutReason, Presence, ReconcileReport};
 use lvs_health::path_probe::{ProbeDestination, describe_path, probe_destinations};
-use lvs_model::{ForwardMethod, NodeName, state::ClusterState};
+use lvs_model::{ForwardMethod, NodeName, RETURN_PATH_SOURCE, state::ClusterState};
 use std::{collections::BTreeMap, net::IpAddr};
 
 /// Maximum servers probed across all services, so that the replies arrive within a second.
@@ -135,6 +135,8 @@ pub fn evaluate(me: &NodeName, path: &ForwardingPath, result: &PathResult) -> Op
                 "the agent must be running, no `ip rule` before 7400 may capture the \
                      responses, `nft -t list ruleset` must show lvs-agent-reply"
             };
+            let (v4, v6) = RETURN_PATH_SOURCE;
+            let source = if to.address().is_ipv4() { v4.to_string() } else { v6.to_string() };
             let dropped = if matches!(to, ProbeDestination::Echo(_)) {
                 "echo requests"
             } else {
@@ -143,7 +145,7 @@ pub fn evaluate(me: &NodeName, path: &ForwardingPath, result: &PathResult) -> Op
             (
                 format!(
                     "responses from {to} to clients in other networks do not return through the \
-                     director"
+                     director (probed from {source})"
                 ),
                 format!("on {on}: {route}, and no firewall may drop {dropped}"),
             )

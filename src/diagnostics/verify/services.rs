@@ -29,7 +29,7 @@ pub fn evaluate_probes(
         };
         if matches!(
             outcomes.for_service(state.rules.services.get(service)?),
-            Outcome::Doubtful(_, Doubt::ClientsServed | Doubt::SingledOut)
+            Outcome::Doubtful(_, Doubt::ClientsServed)
         ) {
             return None;
         }
@@ -108,9 +108,6 @@ pub fn with_services(
             (None, Outcome::Unable(prober, obstacle)) => format!("{prober} {obstacle}"),
             (None, Outcome::Doubtful(trouble, Doubt::ClientsServed)) => {
                 format!("it serves clients, but not {}", trouble.prober)
-            }
-            (None, Outcome::Doubtful(trouble, Doubt::SingledOut)) => {
-                format!("a firewall admits others, but not {}", trouble.prober)
             }
             (None, _) => return None,
         };

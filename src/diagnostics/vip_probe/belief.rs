@@ -15,8 +15,6 @@ pub enum Doubt {
     Disputed,
     /// The active director sees real clients complete new connections.
     ClientsServed,
-    /// The active director's firewall admits other sources than the prober.
-    SingledOut,
     /// The servers respond through the VIP, and refuse this client.
     TurnedAway,
     /// The probe has never passed, and it may differ from real clients.
@@ -28,7 +26,7 @@ pub(super) struct FailureFacts<'a> {
     pub failure: &'a ProbeFailure,
     /// The probe has passed earlier, through any director.
     pub passed_before: bool,
-    /// What the holder sees. `None` from an older holder, and for the first second of a failure.
+    /// What the holder sees. `None` for the first second of a failure.
     pub evidence: Option<HolderEvidence>,
     /// Another prober has no complaint.
     pub is_disputed: bool,
@@ -39,9 +37,8 @@ pub(super) struct FailureFacts<'a> {
 impl FailureFacts<'_> {
     /// The first case that applies decides.
     pub fn judge(&self) -> Belief {
-        let ProbeFailure { symptom, layer, .. } = self.failure;
-        // The connection table cannot show whether responses are right.
-        let evidence = self.evidence.filter(|_| *layer != Some(Layer::Response));
+        let symptom = &self.failure.symptom;
+        let evidence = self.evidence;
         let clients = evidence.map(|evidence| evidence.clients);
 
         // 1. One passing prober is a veto, however many fail.
@@ -60,15 +57,10 @@ impl FailureFacts<'_> {
         if clients == Some(Clients::Served) {
             return Belief::Doubted(Doubt::ClientsServed);
         }
-        if clients == Some(Clients::Failing) {
+        if clients == Some(Clients::Failing) && self.failure.layer != Some(Layer::Response) {
             return Belief::Believed;
         }
-        // 5. The holder's firewall keeps out only the prober. A probe that stalls was admitted.
-        let is_kept_out = *layer == Some(Layer::Forwarding) && *symptom != Symptom::Stalled;
-        if is_kept_out && evidence.is_some_and(|evidence| evidence.admits_others) {
-            return Belief::Doubted(Doubt::SingledOut);
-        }
-        // 6. Otherwise the probe counts if it has ever passed, or is known to be like a client.
+        // 5. Otherwise the probe counts if it has ever passed, or is known to be like a client.
         if self.passed_before || evidence.is_some_and(|evidence| self.is_like_a_client(evidence)) {
             Belief::Believed
         } else {
@@ -78,7 +70,8 @@ impl FailureFacts<'_> {
 
     fn is_like_a_client(&self, evidence: HolderEvidence) -> bool {
         // With direct routing, a firewall that drops `invalid` packets drops only the probe's FIN.
-        if self.failure.symptom == Symptom::Stalled {
+        // Servers may also respond differently to the probe's request.
+        if self.failure.symptom == Symptom::Stalled || self.failure.layer == Some(Layer::Response) {
             return false;
         }
         match self.failure.caveat {
@@ -128,7 +121,7 @@ mod tests {
         assert_eq!(
             doubt(&failure(Layer::Forwarding), false, None),
             Some(Doubt::NeverPassed),
-            "an older holder"
+            "no evidence yet"
         );
     }
 
@@ -144,8 +137,6 @@ mod tests {
 
     #[test]
     fn limits_are_no_outage_but_failing_clients_are() {
-        let admits = Some(HolderEvidence { admits_others: true, ..HolderEvidence::default() });
-        assert_eq!(doubt(&failure(Layer::Forwarding), true, admits), Some(Doubt::SingledOut));
         let symptom = Symptom::TurnedAway("status 429".to_owned());
         let refused = ProbeFailure { symptom, ..failure(Layer::Response) };
         assert_eq!(doubt(&refused, true, None), Some(Doubt::TurnedAway));
@@ -154,9 +145,9 @@ mod tests {
     }
 
     #[test]
-    fn clients_do_not_excuse_wrong_responses() {
+    fn clients_excuse_slow_and_wrong_responses_too() {
         let served = Some(HolderEvidence { clients: Clients::Served, ..HolderEvidence::default() });
-        assert_eq!(doubt(&failure(Layer::Response), true, served), None);
+        assert_eq!(doubt(&failure(Layer::Response), true, served), Some(Doubt::ClientsServed));
         assert_eq!(doubt(&failure(Layer::Forwarding), true, served), Some(Doubt::ClientsServed));
     }
 }

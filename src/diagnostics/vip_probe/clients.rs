@@ -1,220 +1,155 @@
-//! Finds out on the active director whether others get through where a probe does not, as behind a
+//! Finds out on the active director whether clients get through where a probe does not, as behind a
 //! firewall that limits each source or admits only clients. Pure.
-//!
-//! A failing probe alone would move the VIP, which helps nobody if only the prober is kept out. So
-//! the director answers two questions from its own connection table. `arrivals` tells whether the
-//! probes arrive. This file tells whether clients are served:
-//!
-//! ```text
-//! Absent ── a completed entry ──▶ Earlier ── a new connection completes ──▶ Served
-//!                                    │                                      │  ▲
-//!                                    │ regular clients stay unanswered      │  │ one completes
-//!                                    └─────────────────▶ Failing ◀──────────┘──┘
-//! ```
-//!
-//! If the probes do not reach this machine at all, the prober may be cut off. Any client's packets
-//! to the VIP then count as `Served`, since they show that this director is not.
-//!
-//! A new failure of the probe starts a new episode, in which `Served` must be earned again.
 
-use super::{
-    arrivals::{FIRST_SAMPLES, ProbeArrivals},
-    filter::ConnectionFilter,
-};
-use crate::clients::{AttemptSample, Fate, Members, Regulars};
-use lvs_base::clock::BootInstant;
-use lvs_model::{Clients, HolderEvidence, ProbeFailure, Protocol, Symptom};
-use std::{
-    collections::BTreeSet,
-    net::{IpAddr, SocketAddr},
-    time::Duration,
-};
+use crate::clients::{ClientWatch, ConnectionEntry, ConnectionSample, Members};
+use lvs_model::{Clients, HolderEvidence, ProbeFailure, Symptom};
 
-/// Unanswered attempts after which a limited probe is brought forward.
-const WAITING: usize = 2;
-/// After this many samples in a row with served clients, their absence from a part of a large table
-/// means that they fail.
-const STEADY: u32 = 4;
-/// A client's packet shows for this long that the director is connected. Clients may be rare.
-const TRAFFIC_COUNTS_FOR: Duration = Duration::from_secs(30);
+/// Samples that are compared before there is a result.
+const FIRST_SAMPLES: u32 = 3;
+/// A failure is new for this many samples.
+const NEW_SAMPLES: u32 = 12;
 
-/// What has been seen since the probe began to fail.
+/// Tracks the connections to one address and port since its probe began to fail.
 #[derive(Clone, Debug, Default)]
-struct Episode {
-    began: Option<BootInstant>,
+pub struct FailureWatch {
+    /// One for each prober, all at the same address.
+    failures: Vec<ProbeFailure>,
     samples: u32,
-    is_served: bool,
-    /// When a client's packet for any port of the VIP last arrived.
-    traffic_at: Option<BootInstant>,
-    probes: ProbeArrivals,
+    clients: ClientWatch,
+    /// The same without the connections that were reset.
+    unreset_clients: ClientWatch,
+    probes_arrive: bool,
+    /// A NAT server has reset a probe. The entries of refused clients would look the same.
+    is_probe_reset: bool,
+    /// Whether the firewall is certain to drop everybody. `None` until the rules have been read.
+    is_port_closed: Option<bool>,
 }
 
-/// Tracks the clients of one service whose probe fails or is limited.
-#[derive(Clone, Debug)]
-pub struct ClientWatch {
-    filter: ConnectionFilter,
-    episode: Episode,
-    /// The sources of the clients' completed connections in the previous sample.
-    known: BTreeSet<SocketAddr>,
-    regulars: Regulars,
-    steady_samples: u32,
-}
-
-impl ClientWatch {
-    pub fn new(filter: ConnectionFilter) -> Self {
-        Self {
-            filter,
-            episode: Episode::default(),
-            known: BTreeSet::new(),
-            regulars: Regulars::default(),
-            steady_samples: 0,
+impl FailureWatch {
+    /// Follows the probers' reports. A new failure needs new evidence.
+    pub fn follow(&mut self, failures: Vec<ProbeFailure>) {
+        let key = |failure: &ProbeFailure| (failure.address, failure.since_unix_ms);
+        if !failures.iter().any(|new| self.failures.iter().any(|old| key(old) == key(new))) {
+            *self = Self::default();
         }
+        self.failures = failures;
     }
 
-    pub fn port(&self) -> (Protocol, u16) {
-        (self.filter.protocol, self.filter.address.port())
-    }
-
-    /// Follows the probers' reports; `None`: no probe fails. A new failure needs new evidence.
-    pub fn set_filter(&mut self, filter: Option<ConnectionFilter>, now: BootInstant) {
-        let filter = filter
-            .unwrap_or_else(|| ConnectionFilter { failures: Vec::new(), ..self.filter.clone() });
-        if (filter.address, filter.protocol) != (self.filter.address, self.filter.protocol) {
-            *self = Self::new(filter);
-            return;
-        }
-        let has = |is_same: fn(&ProbeFailure, &ProbeFailure) -> bool, new: &ProbeFailure| {
-            self.filter.failures.iter().any(|old| is_same(old, new))
+    pub fn observe(&mut self, sample: &ConnectionSample, members: &Members) {
+        let Some(ProbeFailure { address, protocol, .. }) = self.failures.first() else { return };
+        let is_probed =
+            |entry: &&ConnectionEntry| (entry.service, entry.protocol) == (*address, *protocol);
+        // A prober may use an address that gossip does not list.
+        let is_probe = |entry: &&ConnectionEntry| {
+            self.failures.iter().any(|failure| failure.source == entry.client.ip())
         };
-        let continues = |new| has(|old, new| old.since_unix_ms == new.since_unix_ms, new);
-        let is_repeated = |new| has(|old, new| old.stand_in == new.stand_in, new);
-        if !filter.failures.is_empty() && !filter.failures.iter().any(continues) {
-            self.episode = Episode::default();
-            self.regulars.forget_past_failure(now);
-        } else if !filter.failures.iter().all(is_repeated) {
-            self.episode.probes.expect_new_stand_in();
-        }
-        self.episode.probes.retain(|source| {
-            filter.failures.iter().any(|failure| failure.source == source && continues(failure))
-        });
-        self.filter = filter;
-    }
-
-    pub fn observe(&mut self, sample: &AttemptSample, members: &Members) {
-        let began = *self.episode.began.get_or_insert(sample.at);
-        self.episode.probes.observe(sample, &self.filter);
-        let has_other_new = self.note_completed(sample, members);
-        let mut completes = has_other_new;
-        let mut unanswered = 0;
-        self.episode.is_served |= has_other_new;
-        for attempt in sample.attempts.iter().filter(|it| self.filter.is_probed(&it.opening)) {
-            let client = attempt.opening.client;
-            let is_regular = self.regulars.contains(client.ip());
-            match attempt.fate {
-                _ if !self.is_client(client, members) => {}
-                Fate::Completed(_) => {
-                    completes = true;
-                    self.episode.is_served |= attempt.after >= began;
-                }
-                Fate::Unanswered(_) => unanswered += usize::from(is_regular),
-                Fate::Unseen => {
-                    unanswered += usize::from(is_regular && self.steady_samples >= STEADY)
-                }
+        for probe in sample.entries.iter().filter(is_probed).filter(is_probe) {
+            if self.clients.appeared_at(probe).is_some() {
+                self.probes_arrive = true;
+                self.is_probe_reset |= probe.is_reset();
             }
         }
-        self.regulars.record(completes, unanswered, sample.at);
-        if completes {
-            self.steady_samples = self.steady_samples.saturating_add(1);
-        } else if self.regulars.waiting(sample.at) == 0 {
-            self.steady_samples = 0;
-        }
-        self.episode.samples = self.episode.samples.saturating_add(1);
+        let mut entries = Vec::from_iter(sample.clients(members));
+        entries.retain(|entry| is_probed(entry) && !is_probe(entry));
+        self.clients.observe(&entries, sample.at);
+        entries.retain(|entry| !entry.is_reset());
+        self.unreset_clients.observe(&entries, sample.at);
+        self.samples = self.samples.saturating_add(1);
     }
 
-    /// The VIP, while the probes do not reach this machine. The tap does not see SCTP.
-    pub fn unreached_vip(&self, now: BootInstant) -> Option<IpAddr> {
-        let is_unreached = !self.filter.failures.is_empty()
-            && self.filter.protocol != Protocol::Sctp
-            && self.episode.probes.is_off_wire(self.episode.began.unwrap_or(now), now);
-        is_unreached.then_some(self.filter.address.ip())
-    }
-
-    /// Takes the sources and destinations of packets that have just arrived.
-    pub fn observe_packets(
-        &mut self,
-        packets: &[(IpAddr, IpAddr)],
-        members: &Members,
-        now: BootInstant,
-    ) {
-        let is_from_client = |&(source, destination): &(IpAddr, IpAddr)| {
-            destination == self.filter.address.ip() && self.is_client((source, 0).into(), members)
-        };
-        if packets.iter().any(is_from_client) {
-            self.episode.traffic_at = Some(now);
+    fn clients(&self) -> Clients {
+        let is_refused = self.failures.iter().any(|failure| failure.symptom == Symptom::Refused);
+        if is_refused && self.is_probe_reset {
+            self.unreset_clients.clients()
+        } else {
+            self.clients.clients()
         }
     }
 
-    /// A prober may use an address that gossip does not list.
-    fn is_client(&self, source: SocketAddr, members: &Members) -> bool {
-        members.is_client(source) && !self.filter.is_prober(source.ip())
+    /// The failure, if the firewall's rules are due to be read for it.
+    pub fn untraced(&self, have_rules_changed: bool) -> Option<&ProbeFailure> {
+        let is_due = have_rules_changed || self.is_port_closed.is_none();
+        self.failures.first().filter(|_| is_due)
     }
 
-    /// Remembers the clients that have completed connections. Returns whether there is a new one of
-    /// a kind that the tap does not see: to another port, or by SCTP.
-    fn note_completed(&mut self, sample: &AttemptSample, members: &Members) -> bool {
-        let known = std::mem::take(&mut self.known);
-        let mut has_other_new = false;
-        for entry in sample.table.entries.iter().filter(|entry| entry.is_completed()) {
-            let opening = &entry.opening;
-            let client = entry.opening.client;
-            if !self.filter.is_relevant(opening) || !self.is_client(client, members) {
-                continue;
-            }
-            let is_new = self.episode.samples > 0 && entry.is_early && !known.contains(&client);
-            let is_tapped = self.filter.is_probed(opening) && opening.protocol != Protocol::Sctp;
-            has_other_new |= is_new && !is_tapped;
-            self.known.insert(client);
-            self.regulars.add(client.ip());
+    /// Dropped clients leave no entry, and look like no clients. So a firewall that closes the port
+    /// to everybody begins a new failure, which earlier clients do not excuse.
+    pub fn set_port_closed(&mut self, is_closed: bool) {
+        if is_closed && self.is_port_closed == Some(false) {
+            *self = Self { failures: std::mem::take(&mut self.failures), ..Self::default() };
         }
-        has_other_new
+        self.is_port_closed = Some(is_closed);
     }
 
     /// The part of the holder's evidence that concerns traffic. `None` before there are enough
     /// samples.
-    pub fn result(&self, now: BootInstant) -> Option<HolderEvidence> {
-        let Episode { began, samples, is_served, traffic_at, ref probes } = self.episode;
-        let stalls = self.filter.failures.iter().any(|failure| failure.symptom == Symptom::Stalled);
-        let clients_excuse_probe = match self.filter.protocol {
-            // An entry shows only that a client is admitted, which tells nothing if probes are too.
-            Protocol::Udp => probes.is_kept_out(began?, now),
-            Protocol::Tcp | Protocol::Sctp => !(stalls && probes.fin_passes),
-        };
-        let is_prober_cut_off = self.unreached_vip(now).is_some()
-            && traffic_at.is_some_and(|at| now < at + TRAFFIC_COUNTS_FOR);
-        let clients = if self.regulars.are_failing() {
-            Clients::Failing
-        } else if is_served && clients_excuse_probe || is_prober_cut_off {
-            Clients::Served
-        } else if !self.known.is_empty() {
-            Clients::Earlier
-        } else {
-            Clients::Absent
-        };
-        (samples >= FIRST_SAMPLES).then(|| HolderEvidence {
-            clients,
-            probes_arrive: probes.arrived_at().is_some(),
-            admits_others: probes.admits_others && !self.regulars.are_failing(),
-            clients_wait: self.regulars.waiting(now) >= WAITING,
+    pub fn result(&self) -> Option<HolderEvidence> {
+        (self.samples >= FIRST_SAMPLES).then(|| HolderEvidence {
+            clients: self.clients(),
+            probes_arrive: self.probes_arrive,
             ..HolderEvidence::default()
         })
     }
 
-    /// The result is about to change, so samples should follow each other quickly.
-    pub fn is_young(&self, now: BootInstant) -> bool {
-        self.episode.probes.is_young()
-            || (self.regulars.waiting(now) > 0 && !self.regulars.are_failing())
+    /// The result is about to decide, so samples should follow each other quickly.
+    pub const fn is_new(&self) -> bool {
+        self.samples < NEW_SAMPLES
     }
 }
 
 #[cfg(test)]
-mod tests;
+mod tests {
+    use super::*;
+    use crate::{clients::fixture::Table, vip_probe::fixture::failure};
+    use lvs_model::Layer;
+
+    /// The watch of a failure after these seconds, in the letters of [`Table::second`].
+    fn watch(edit: fn(&mut ProbeFailure), seconds: &str) -> FailureWatch {
+        let mut failure = failure(Layer::Forwarding);
+        edit(&mut failure);
+        let mut watch = FailureWatch::default();
+        watch.follow(vec![failure]);
+        let mut table = Table::default();
+        for letters in seconds.split(' ') {
+            watch.observe(&table.second(letters), &Members::default());
+        }
+        watch
+    }
+
+    #[test]
+    fn only_new_clients_of_the_same_address_and_port_excuse() {
+        assert_eq!(watch(|_| (), " a").clients(), Clients::Served);
+        assert_eq!(watch(|_| (), "a m").clients(), Clients::Earlier);
+        assert_eq!(watch(|it| it.address.set_port(443), " a").clients(), Clients::Absent);
+        let ipv6 = |it: &mut ProbeFailure| it.address.set_ip("2001:db8::100".parse().unwrap());
+        assert_eq!(watch(ipv6, " a").clients(), Clients::Absent);
+    }
+
+    #[test]
+    fn resets_excuse_unless_the_servers_refuse_the_probe() {
+        let refused = |failure: &mut ProbeFailure| failure.symptom = Symptom::Refused;
+        assert_eq!(watch(refused, " r").clients(), Clients::Served);
+        assert_eq!(watch(refused, " r R").clients(), Clients::Absent);
+        assert_eq!(watch(refused, " a R").clients(), Clients::Served);
+    }
+
+    #[test]
+    fn new_failure_needs_new_clients() {
+        let mut watch = watch(|_| (), " a ");
+        watch.follow(vec![failure(Layer::Response)]);
+        assert_eq!(watch.result().map(|seen| seen.clients), Some(Clients::Served));
+        watch.follow(vec![ProbeFailure { since_unix_ms: 8, ..failure(Layer::Response) }]);
+        assert_eq!(watch.result(), None);
+    }
+
+    #[test]
+    fn closing_the_port_ends_the_excuse() {
+        for (was_closed, expected) in [(false, Clients::Absent), (true, Clients::Served)] {
+            let mut watch = watch(|_| (), " a");
+            watch.set_port_closed(was_closed);
+            assert!(watch.untraced(false).is_none() && watch.untraced(true).is_some());
+            watch.set_port_closed(true);
+            assert_eq!(watch.clients(), expected);
+        }
+    }
+}

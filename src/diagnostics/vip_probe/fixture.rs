@@ -80,7 +80,6 @@ pub fn failure(layer: Layer) -> ProbeFailure {
         caveat: None,
         passed_before: true,
         since_unix_ms: 7,
-        stand_in: None,
     }
 }
 

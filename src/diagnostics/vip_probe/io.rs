@@ -2,4 +2,5 @@
 
 pub(super) mod connect;
 pub(super) mod host;
+pub(super) mod link;
 pub(super) mod probe;

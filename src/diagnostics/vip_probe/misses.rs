@@ -66,7 +66,6 @@ mod tests {
             caveat: None,
             passed_before: true,
             since_unix_ms: 0,
-            stand_in: None,
         };
         let mut misses = Misses::default();
         for probe in probes.chars() {

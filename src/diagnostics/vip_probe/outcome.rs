@@ -149,21 +149,6 @@ impl<'a> Outcomes<'a> {
         services.filter(|service| self.failures(service).next().is_some()).collect()
     }
 
-    /// The services that are probed rarely because of a limit, each with a prober that it applies to.
-    pub fn limited_services(&self) -> Vec<(&'a Service, &'a NodeName)> {
-        let mut limited = BTreeMap::new();
-        for prober in self.reports.values().flatten() {
-            let obstacles = prober.report.obstacles.iter();
-            for (name, _) in obstacles.filter(|(_, why)| **why == ProbeObstacle::Limited) {
-                let Some(service) = self.state.rules.services.get(name) else { continue };
-                if self.reports(service).any(|counted| counted.node == prober.node) {
-                    limited.entry(name).or_insert((&**service, prober.node));
-                }
-            }
-        }
-        limited.into_values().collect()
-    }
-
     /// Each prober's failure of a service, confirmed or not.
     pub(super) fn failures(&self, service: &Service) -> impl Iterator<Item = &'a ProbeFailure> {
         self.reports(service).filter_map(|prober| prober.report.failures.get(&service.name))
@@ -221,9 +206,8 @@ impl<'a> Outcomes<'a> {
                 .map(|prober| prober.node)
                 .collect();
             let unable = reports.clone().find_map(|prober| {
-                let obstacle = *prober.report.obstacles.get(&service.name)?;
-                (obstacle != ProbeObstacle::Limited)
-                    .then_some(Outcome::Unable(prober.node, obstacle))
+                let obstacle = prober.report.obstacles.get(&service.name)?;
+                Some(Outcome::Unable(prober.node, *obstacle))
             });
             return if passing.is_empty() {
                 unable.unwrap_or(Outcome::Unknown)

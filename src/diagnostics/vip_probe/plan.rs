@@ -155,6 +155,12 @@ impl Endpoint {
         of_checks.unwrap_or_default().max(MIN_INTERVAL)
     }
 
+    /// The timeout of a check through the VIP, whose packets cross the network twice. Where the check
+    /// must also find a forwarding fault, a longer timeout would delay the failover.
+    pub fn timeout_of(&self, check: &Check) -> Duration {
+        if self.allows_bare_connections() { check.timeout * 2 } else { check.timeout }
+    }
+
     /// The time that health checks need to take a crashed server out.
     pub fn isolation_time(&self) -> Duration {
         isolation_time(&self.service)

@@ -6,36 +6,36 @@
 
 use super::{
     belief::Doubt,
-    clients::ClientWatch,
-    filter::ConnectionFilter,
+    clients::FailureWatch,
     outcome::{Outcome, Outcomes},
     plan::{ProbeMode, Unprobed, endpoints},
     roster::Rosters,
     suspicion::{Situation, Suspicions},
 };
 use crate::{
-    clients::{AttemptSample, Members},
+    clients::{ConnectionSample, Members, TableHistory},
     neighbours::disagreement::groups_in_conflict,
 };
-use lvs_base::clock::BootInstant;
+use lvs_base::{budget::CpuBudget, clock::BootInstant};
 use lvs_cluster::gossip::ClusterView;
 use lvs_dataplane::reconcile::Decisions;
 use lvs_model::{
-    HolderEvidence, Listener, NodeName, Protocol, Service, ServiceName, Suspicion, VipName,
+    HolderEvidence, NodeName, ProbeFailure, Service, ServiceName, Suspicion, VipName,
     state::ClusterState,
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
-    net::IpAddr,
     sync::Arc,
     time::Duration,
 };
 
 /// Time between samples of the clients while a failure is new.
 const FAST: Duration = Duration::from_millis(250);
-/// Time between later samples. The connection table is read only if someone has tried to connect.
+/// Time between later samples.
 const STEADY: Duration = Duration::from_millis(500);
-/// Time between checks of the back-offs, and between readings of the table in any case.
+/// A firewall may keep probes out for good, so later samples must be cheap.
+const BUDGET: CpuBudget = CpuBudget::one_part_in(20);
+/// Time between checks of the back-offs.
 const SLOW: Duration = Duration::from_secs(3);
 /// The time that probers get to find this director again after an address conflict has ended.
 const AFTER_CONFLICT: Duration = Duration::from_secs(10);
@@ -47,18 +47,6 @@ pub struct StepInput<'a> {
     pub view: &'a ClusterView,
     pub rosters: &'a Arc<Rosters>,
     pub outcomes: &'a Outcomes<'a>,
-}
-
-/// The sample of the clients that a step needs.
-pub enum Sampling {
-    /// No service is watched.
-    Off,
-    NotDue,
-    Due {
-        ports: BTreeSet<(Protocol, u16)>,
-        /// The table must be read even if nobody has tried to connect.
-        is_forced: bool,
-    },
 }
 
 /// This director's part of its report.
@@ -74,17 +62,20 @@ pub struct Reaction {
     pruned_for: Arc<Rosters>,
     /// The shapes of services that have passed, through any director.
     passed: BTreeSet<u64>,
-    /// Failing and limited services of the groups that it holds, by tenure.
-    watches: BTreeMap<(ServiceName, u64), ClientWatch>,
+    /// Failing services of the groups that it holds, by tenure.
+    watches: BTreeMap<(ServiceName, u64), FailureWatch>,
     sampled_at: Option<BootInstant>,
-    table_read_at: Option<BootInstant>,
+    /// The CPU time of the last sample.
+    cost: Duration,
+    history: TableHistory,
     suspicions: Suspicions,
     /// The groups with a recent address conflict, and when it was last seen.
     conflicts: BTreeMap<VipName, BootInstant>,
 }
 
 impl Reaction {
-    pub fn follow(&mut self, input: &StepInput<'_>, now: BootInstant) -> Sampling {
+    /// Returns whether a sample of the connection table is due.
+    pub fn follow(&mut self, input: &StepInput<'_>, now: BootInstant) -> bool {
         let StepInput { state, view, rosters, outcomes, .. } = *input;
         if !Arc::ptr_eq(rosters, &self.pruned_for) {
             self.passed = &self.passed & &rosters.shapes();
@@ -93,47 +84,33 @@ impl Reaction {
         self.passed.extend(outcomes.passing_shapes());
         self.conflicts.retain(|_, seen| now < *seen + AFTER_CONFLICT);
         self.conflicts.extend(groups_in_conflict(state, view).into_iter().map(|vip| (vip, now)));
-        self.update_watches(input, now);
-        match self.sample_due(now) {
-            None => Sampling::Off,
-            Some(due) if due > now => Sampling::NotDue,
-            Some(_) => Sampling::Due {
-                ports: self.watches.values().map(ClientWatch::port).collect(),
-                is_forced: self.is_urgent(now)
-                    || self.table_read_at.is_none_or(|at| now >= at + SLOW),
-            },
-        }
+        self.update_watches(input);
+        self.sample_due(now).is_some_and(|due| due <= now)
     }
 
-    /// Takes the result of [`Sampling::Due`]; `None` if the table was spared.
-    pub fn observe(
-        &mut self,
-        input: &StepInput<'_>,
-        sample: Option<&AttemptSample>,
-        now: BootInstant,
-    ) {
-        if let Some(sample) = sample {
-            let members = Members::collect(input.state, input.view);
-            self.watches.values_mut().for_each(|watch| watch.observe(sample, &members));
-            self.table_read_at = Some(sample.at);
-        }
-        self.sampled_at = Some(now);
-    }
-
-    /// The VIPs whose packets [`Self::observe_packets`] needs.
-    pub fn unreached_vips(&self, now: BootInstant) -> BTreeSet<IpAddr> {
-        self.watches.values().filter_map(|watch| watch.unreached_vip(now)).collect()
-    }
-
-    /// Takes the sources and destinations of packets that have just arrived.
-    pub fn observe_packets(
-        &mut self,
-        input: &StepInput<'_>,
-        packets: &[(IpAddr, IpAddr)],
-        now: BootInstant,
-    ) {
+    pub fn observe(&mut self, input: &StepInput<'_>, sample: ConnectionSample, cost: Duration) {
+        let sample = self.history.date(sample);
         let members = Members::collect(input.state, input.view);
-        self.watches.values_mut().for_each(|watch| watch.observe_packets(packets, &members, now));
+        self.watches.values_mut().for_each(|watch| watch.observe(&sample, &members));
+        self.sampled_at = Some(sample.at);
+        self.cost = cost;
+    }
+
+    /// The failures for which the firewall's rules are due to be read.
+    pub fn untraced(&self, have_rules_changed: bool) -> Vec<(ServiceName, ProbeFailure)> {
+        let mut untraced = Vec::new();
+        for ((name, _), watch) in &self.watches {
+            let failure = watch.untraced(have_rules_changed);
+            untraced.extend(failure.map(|failure| (name.clone(), failure.clone())));
+        }
+        untraced
+    }
+
+    /// Records whether the firewall is certain to drop all clients of a service's failing port.
+    pub fn set_port_closed(&mut self, service: &ServiceName, is_closed: bool) {
+        for (_, watch) in self.watches.iter_mut().filter(|((name, _), _)| name == service) {
+            watch.set_port_closed(is_closed);
+        }
     }
 
     /// `rotation` is the reconciler's.
@@ -147,7 +124,7 @@ impl Reaction {
         let mut situations = BTreeMap::new();
         for ((name, _), watch) in &self.watches {
             let service = input.state.rules.services.get(name);
-            let Some((service, seen)) = service.zip(watch.result(now)) else { continue };
+            let Some((service, seen)) = service.zip(watch.result()) else { continue };
             let mut weights =
                 rotation.for_service(name).iter().filter_map(|it| it.presence.weight());
             let found = HolderEvidence {
@@ -177,27 +154,20 @@ impl Reaction {
         self.sample_due(now).or_else(|| self.suspicions.is_backing_off().then(|| now + SLOW))
     }
 
-    fn update_watches(&mut self, input: &StepInput<'_>, now: BootInstant) {
-        let StepInput { me, state, view, outcomes, .. } = *input;
-        let limited = outcomes.limited_services().into_iter().map(|(service, _)| service);
-        let mut suspects = BTreeMap::new();
-        for service in outcomes.suspect_services().into_iter().chain(limited) {
-            let own = outcomes.holder(&service.vip).filter(|claim| claim.node == me);
-            suspects.extend(own.map(|claim| ((service.name.clone(), claim.tenure()), service)));
-        }
+    fn update_watches(&mut self, input: &StepInput<'_>) {
+        let StepInput { me, outcomes, .. } = *input;
         let mut previous = std::mem::take(&mut self.watches);
-        for (key, service) in suspects {
-            let failing = filter(state, outcomes, service, self.has_passed(input, service));
-            let watch = match previous.remove(&key) {
-                Some(mut watch) => {
-                    watch.set_filter(failing, now);
-                    Some(watch)
-                }
-                None => {
-                    failing.or_else(|| first_endpoint(state, view, &key.0)).map(ClientWatch::new)
-                }
-            };
-            self.watches.extend(watch.map(|watch| (key, watch)));
+        for service in outcomes.suspect_services() {
+            let own = outcomes.holder(&service.vip).filter(|claim| claim.node == me);
+            let Some((claim, first)) = own.zip(outcomes.failures(service).next()) else { continue };
+            let key = (service.name.clone(), claim.tenure());
+            let mut watch = previous.remove(&key).unwrap_or_default();
+            let alike = outcomes.failures(service).filter(|other| other.address == first.address);
+            watch.follow(alike.cloned().collect());
+            self.watches.insert(key, watch);
+        }
+        if self.watches.is_empty() {
+            self.history = TableHistory::default();
         }
     }
 
@@ -222,13 +192,10 @@ impl Reaction {
         input.rosters.find(service).is_some_and(|(_, _, shape)| self.passed.contains(&shape))
     }
 
-    fn is_urgent(&self, now: BootInstant) -> bool {
-        self.watches.values().any(|watch| watch.is_young(now))
-    }
-
     fn sample_due(&self, now: BootInstant) -> Option<BootInstant> {
         self.watches.values().next()?;
-        let pause = if self.is_urgent(now) { FAST } else { STEADY };
+        let is_urgent = self.watches.values().any(FailureWatch::is_new);
+        let pause = if is_urgent { FAST } else { STEADY.max(BUDGET.pause_after(self.cost)) };
         Some(self.sampled_at.map_or(now, |at| at + pause))
     }
 }
@@ -253,57 +220,11 @@ fn retest(input: &StepInput<'_>, vip: &VipName, service: &ServiceName) -> Situat
     }
     match outcomes.for_service(service) {
         Outcome::Passing(_)
-        | Outcome::Doubtful(
-            _,
-            Doubt::ClientsServed | Doubt::SingledOut | Doubt::TurnedAway | Doubt::Disputed,
-        ) => Situation::Cleared,
+        | Outcome::Doubtful(_, Doubt::ClientsServed | Doubt::TurnedAway | Doubt::Disputed) => {
+            Situation::Cleared
+        }
         _ => Situation::Holding,
     }
-}
-
-fn filter(
-    state: &ClusterState,
-    outcomes: &Outcomes<'_>,
-    service: &Service,
-    has_passed: bool,
-) -> Option<ConnectionFilter> {
-    let failure = outcomes.failures(service).next()?;
-    // The table does not show marks, so other ports can be credited to a service only if it is
-    // the group's one service without a list of ports.
-    let any_port_but = (service.listener.first_port().is_none() && !has_passed).then(|| {
-        let others = state
-            .rules
-            .services
-            .values()
-            .filter(|other| other.vip == service.vip && other.name != service.name);
-        let mut taken = BTreeSet::new();
-        for other in others {
-            match &other.listener {
-                Listener::Ports(_, ports) if !ports.is_all() => taken.extend(ports.iter()),
-                Listener::Ports(..) | Listener::Mark(_) => return None,
-            }
-        }
-        Some(taken)
-    });
-    let alike = outcomes.failures(service).filter(|other| other.address == failure.address);
-    Some(ConnectionFilter {
-        address: failure.address,
-        protocol: failure.protocol,
-        failures: alike.cloned().collect(),
-        any_port_but: any_port_but.flatten(),
-    })
-}
-
-/// The filter for a service whose probe was limited before this director held it.
-fn first_endpoint(
-    state: &ClusterState,
-    view: &ClusterView,
-    name: &ServiceName,
-) -> Option<ConnectionFilter> {
-    let all =
-        endpoints(state, view, state.rules.services.get(name)?, ProbeMode::Continuous).ok()?;
-    let (address, protocol) = all.first().map(|first| (first.address, first.protocol))?;
-    Some(ConnectionFilter { address, protocol, failures: Vec::new(), any_port_but: None })
 }
 
 #[cfg(test)]

@@ -2,7 +2,6 @@
 
 use super::{
     diagnosis::{Conclusion, tick_of},
-    limits::{Limits, SLOW_INTERVAL},
     misses::Misses,
     plan::{self, Endpoint, MIN_INTERVAL, ProbeMode},
     probers::{Duties, may_probe},
@@ -11,8 +10,8 @@ use super::{
 use lvs_base::clock::BootInstant;
 use lvs_cluster::gossip::ClusterView;
 use lvs_model::{
-    Clients, GroupProbes, HolderEvidence, NodeName, ProbeFailure, ProbeObstacle, Protocol,
-    ServiceName, Symptom, VipProbeReport, WorkingShare, state::ClusterState,
+    GroupProbes, NodeName, ProbeFailure, ProbeObstacle, Protocol, ServiceName, VipProbeReport,
+    WorkingShare, state::ClusterState,
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -97,8 +96,8 @@ pub struct Job {
     pub endpoint: Arc<Endpoint>,
     /// The time between the attempts of a diagnosis.
     pub tick: Duration,
-    /// Selects the second address that a diagnosis tries from.
-    pub stand_in: u8,
+    /// This node has abstained, so it tests its link before it probes again.
+    pub was_cut_off: bool,
     /// Whether a failure is to be diagnosed.
     pub diagnoses: bool,
     /// The failure is already confirmed, so the diagnosis is not urgent.
@@ -126,10 +125,6 @@ struct TrackedEndpoint {
     /// No diagnosis starts before this.
     paused_until: Option<BootInstant>,
     started_at: Option<BootInstant>,
-    /// When the last job started, the holder already knew that others get through.
-    was_excused: bool,
-    /// When waiting clients last brought a probe forward.
-    woken_at: Option<BootInstant>,
     misses: Misses,
 }
 
@@ -154,21 +149,11 @@ pub struct EndpointTracker {
     /// Endpoints that jump the queue, because another prober finds them failing.
     urgent: BTreeSet<EndpointKey>,
     alarms: BTreeSet<ServiceName>,
-    /// What the holders see of the services that fail or are limited.
-    evidence: BTreeMap<ServiceName, HolderEvidence>,
-    limits: Limits<EndpointKey>,
-    /// The number of the next stand-in. It changes after each use, so that no limit counts it.
-    stand_in: u8,
     cursor: Option<EndpointKey>,
     serial: u64,
 }
 
 impl EndpointTracker {
-    /// `stand_in` should differ between probers, and between the runs of one.
-    pub fn new(stand_in: u8) -> Self {
-        Self { stand_in, ..Self::default() }
-    }
-
     /// Adopts a new plan. Results count only for the director that they went through.
     pub fn replan(&mut self, ProbePlan { duties, rosters, endpoints }: ProbePlan) {
         let mut previous = std::mem::take(&mut self.entries);
@@ -198,8 +183,6 @@ impl EndpointTracker {
                 failing_since,
                 paused_until: None,
                 started_at,
-                was_excused: false,
-                woken_at: None,
                 misses: Misses::default(),
             };
             self.entries.insert(key, entry);
@@ -207,7 +190,6 @@ impl EndpointTracker {
         if !Arc::ptr_eq(&self.rosters, &rosters) {
             let shapes = rosters.shapes();
             self.passed.retain(|key| shapes.contains(&key.shape));
-            self.limits.retain(|key| shapes.contains(&key.shape));
         }
         self.duties = duties;
         self.rosters = rosters;
@@ -224,45 +206,11 @@ impl EndpointTracker {
         self.alarms = alarms;
     }
 
-    /// Records the holders' evidence. Waiting clients bring a limited probe forward, but at most
-    /// once in its interval.
-    pub fn learn(&mut self, view: &ClusterView, now: BootInstant) {
-        let holders: BTreeSet<&NodeName> = self.duties.values().map(|duty| &duty.holder).collect();
-        let reports = holders.into_iter().filter_map(|holder| view.nodes.get(holder));
-        let evidence = reports.flat_map(|holder| holder.vip_probes.evidence.clone()).collect();
-        self.evidence = evidence;
-        if !self.evidence.values().any(|evidence| evidence.clients_wait) {
-            return;
-        }
-        for (key, entry) in self.entries.iter_mut().filter(|(key, _)| self.limits.contains(key)) {
-            let interval = entry.endpoint.interval().max(SLOW_INTERVAL);
-            if self.evidence.get(&key.service).is_some_and(|evidence| evidence.clients_wait)
-                && entry.woken_at.is_none_or(|at| now >= at + interval)
-            {
-                entry.woken_at = Some(now);
-                self.urgent.insert(key.clone());
-            }
-        }
-    }
-
     /// The time from one job to the next. `None`: there is nothing to probe.
     pub fn gap(&self) -> Option<Duration> {
         let gap =
             MIN_INTERVAL.checked_div(u32::try_from(self.entries.len()).unwrap_or(u32::MAX))?;
         Some(if self.urgent.is_empty() { gap.max(SHORTEST_GAP) } else { SHORTEST_GAP })
-    }
-
-    /// The time between the routine probes of an endpoint.
-    fn interval(&self, key: &EndpointKey) -> Duration {
-        let usual = self.entries.get(key).map_or(MIN_INTERVAL, |entry| entry.endpoint.interval());
-        if self.limits.contains(key) { usual.max(SLOW_INTERVAL) } else { usual }
-    }
-
-    /// Whether the holder sees others get through.
-    fn is_excused(&self, key: &EndpointKey) -> bool {
-        self.evidence
-            .get(&key.service)
-            .is_some_and(|evidence| evidence.clients == Clients::Served || evidence.admits_others)
     }
 
     pub fn addresses(&self) -> impl Iterator<Item = SocketAddr> {
@@ -292,9 +240,8 @@ impl EndpointTracker {
                 self.cursor.insert(key.clone()).clone()
             }
         };
-        let interval = self.interval(&key);
-        let is_excused = self.is_excused(&key);
         let entry = self.entries.get_mut(&key).filter(|entry| entry.running.is_none())?;
+        let interval = entry.endpoint.interval();
         // Turns come once in the shortest interval, a little early or late.
         let is_due = interval == MIN_INTERVAL
             || entry.started_at.is_none_or(|at| now + MIN_INTERVAL / 10 >= at + interval);
@@ -304,10 +251,9 @@ impl EndpointTracker {
         self.serial += 1;
         entry.running = Some((self.serial, now));
         entry.started_at = Some(now);
-        entry.was_excused = is_excused;
         Some(Job {
             tick: tick_of(&entry.endpoint),
-            stand_in: self.stand_in,
+            was_cut_off: matches!(entry.latest, Latest::Unable(ProbeObstacle::NoRoute)),
             serial: self.serial,
             endpoint: entry.endpoint.clone(),
             diagnoses: entry.paused_until.is_none_or(|until| now >= until),
@@ -320,7 +266,6 @@ impl EndpointTracker {
 
     /// A running job finds a failure likely.
     pub fn suspect(&mut self, key: &EndpointKey, serial: u64, failure: ProbeFailure) {
-        self.stand_in = self.stand_in.wrapping_add(1);
         if self.is_running(key, serial)
             && let Some(entry) =
                 self.entries.get_mut(key).filter(|entry| entry.confirmed().is_none())
@@ -338,32 +283,12 @@ impl EndpointTracker {
         conclusion: Option<Conclusion>,
         now: BootInstant,
     ) -> bool {
-        let was_limited = self.limits.contains(key);
-        let is_excused = self.is_excused(key);
         let Some(entry) = self.entries.get_mut(key) else { return false };
         let Some((_, started)) = entry.running.take_if(|(running, _)| *running == serial) else {
             return false;
         };
         let since = *entry.failing_since.get_or_insert(started);
-        let turns_away = |failure: &ProbeFailure| matches!(failure.symptom, Symptom::TurnedAway(_));
-        match &conclusion {
-            // Evidence that came later may only mean that a fault has ended.
-            None if entry.was_excused && entry.confirmed().is_some() => {
-                self.limits.refused(key, now)
-            }
-            Some(Conclusion::Failed(failure)) if is_excused || turns_away(failure) => {
-                self.limits.refused(key, now);
-            }
-            Some(Conclusion::Throttled { .. }) => self.limits.throttled(key, now),
-            Some(Conclusion::Passed | Conclusion::PassedOnRetry(_)) => {
-                self.limits.passed(key, started.saturating_since(since), now)
-            }
-            None
-            | Some(Conclusion::Failed(_) | Conclusion::Inconclusive(_) | Conclusion::Unable(_)) => {
-            }
-        }
-        let is_limited = self.limits.contains(key);
-        let Some(conclusion) = conclusion else { return is_limited != was_limited };
+        let Some(conclusion) = conclusion else { return false };
         let is_news = match &conclusion {
             Conclusion::Passed => entry.misses.record(None),
             Conclusion::PassedOnRetry(missed) => entry.misses.record(Some(missed)),
@@ -372,8 +297,7 @@ impl EndpointTracker {
             | Conclusion::Inconclusive(_)
             | Conclusion::Unable(_) => true,
         };
-        let changed =
-            is_news || is_limited != was_limited || !matches!(entry.latest, Latest::Passed(_));
+        let changed = is_news || !matches!(entry.latest, Latest::Passed(_));
         let usual = entry.endpoint.interval();
         let shortest = usual * SHORTEST_PAUSE;
         let longest = usual * LONGEST_PAUSE;
@@ -387,11 +311,8 @@ impl EndpointTracker {
             }
             Conclusion::Failed(failure) => {
                 let since_unix_ms = entry.confirmed().unwrap_or(&failure).since_unix_ms;
-                // A limit counts refused attempts too, so it needs a longer rest to end.
-                let needs_rest = is_limited && !turns_away(&failure);
-                let interval = if needs_rest { usual.max(SLOW_INTERVAL) } else { usual };
                 let failure = ProbeFailure { since_unix_ms, ..failure };
-                (Latest::Failed(failure), Some(now + interval * LONGEST_PAUSE))
+                (Latest::Failed(failure), Some(now + longest))
             }
             Conclusion::Inconclusive(_) | Conclusion::Throttled { has_passed: false } => (
                 Latest::Unknown,
@@ -455,13 +376,8 @@ impl EndpointTracker {
             };
             report.groups.extend((!of_group.is_empty()).then(|| (vip.clone(), summary)));
         }
-        for key in self.entries.keys().filter(|key| self.limits.contains(key)) {
-            if report.obstacles.len() < MAX_REPORTED {
-                report.obstacles.entry(key.service.clone()).or_insert(ProbeObstacle::Limited);
-            }
-        }
-        let unlimited = self.entries.iter().filter(|(key, _)| !self.limits.contains(key));
-        let partial = unlimited
+        let entries = self.entries.iter();
+        let partial = entries
             .filter_map(|(key, entry)| Some((key.service.clone(), entry.misses.fault()?.clone())));
         report.partial = partial.take(MAX_REPORTED).collect();
         // The most certain first, and among those the oldest, so that the list is stable.

@@ -50,7 +50,6 @@ impl DestinationTable {
             DestinationState {
                 sequence,
                 mac: None,
-                has_accepted: false,
                 has_replied: false,
                 is_silent: false,
                 since: Duration::ZERO,
@@ -69,8 +68,6 @@ pub(super) struct DestinationState {
     /// The server's MAC address, which a tunnel does not need. The outer `None` means not resolved
     /// yet.
     pub(super) mac: Option<Option<Mac>>,
-    /// The server has accepted a connection before.
-    pub(super) has_accepted: bool,
     has_replied: bool,
     is_silent: bool,
     /// Start of the current silence, or else the time of the last reply.

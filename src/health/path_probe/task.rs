@@ -7,7 +7,6 @@ use super::{
         reply_socket::ReplySocket,
         route::{LocalLinks, ProbeRoute, RouteError, address_towards, source},
     },
-    pacing::{Pacing, PathReply, ProbePace},
     packets::{ProbeDestination, Segment, ServerReply},
 };
 use lvs_base::{
@@ -57,6 +56,26 @@ impl PathProbe {
     const fn destination(&self) -> Destination {
         (self.server, self.forward, self.to)
     }
+}
+
+/// The outcome of a path probe.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum PathReply {
+    /// The server accepted the connection or answered the ping.
+    Open,
+    /// The server refused the connection, so it has the VIP.
+    Refused {
+        /// True if some server has accepted one from this node on this VIP and port.
+        others_accepted: bool,
+    },
+    /// No reply.
+    Silence {
+        /// True if some server has replied to this node on this VIP.
+        others_replied: bool,
+    },
+    /// This node cannot tell: it is not on the server's network, has no address of the VIP's
+    /// family, or lacks the capability.
+    Unknown,
 }
 
 type PathRequest = (PathProbe, oneshot::Sender<PathReply>);
@@ -138,7 +157,6 @@ struct ProbeExchange {
     /// The origin of the times in `destinations`.
     began: Instant,
     destinations: DestinationTable,
-    pacing: Pacing,
     waiting: BTreeMap<ProbeId, PendingProbe>,
     due: BTreeSet<(Instant, ProbeId)>,
     last_serial: u64,
@@ -158,7 +176,6 @@ impl ProbeExchange {
             links_read_at: None,
             began: Instant::now(),
             destinations: DestinationTable::default(),
-            pacing: Pacing::default(),
             waiting: BTreeMap::new(),
             due: BTreeSet::new(),
             last_serial: 0,
@@ -189,28 +206,7 @@ impl ProbeExchange {
         for (_, reply_to) in requests.extract_if(.., is_confirmed) {
             let _ = reply_to.send(PathReply::Open);
         }
-        let mut once = Vec::new();
-        for (probe, reply_to) in std::mem::take(requests) {
-            match self.pacing.pace(&probe.destination(), now) {
-                ProbePace::Full => requests.push((probe, reply_to)),
-                ProbePace::Once => once.push((probe, reply_to)),
-                ProbePace::Rest(last) => drop(reply_to.send(last)),
-            }
-        }
         self.send(requests, false).await;
-        self.send(&mut once, true).await;
-    }
-
-    /// Passes the outcome of a probe that was sent to its caller. `at` is its last known time.
-    fn conclude(&mut self, (probe, reply_to): PathRequest, reply: PathReply, at: Instant) {
-        let known = self.destinations.entry(probe.destination());
-        known.has_accepted |= reply == PathReply::Open;
-        // Pings open no connection, and NAT return paths have a rest of their own.
-        let is_syn = matches!(probe.to, ProbeDestination::Connection(_));
-        if known.has_accepted && is_syn && probe.forward != ForwardMethod::Nat {
-            self.pacing.record(probe.destination(), &reply, at - self.began);
-        }
-        let _ = reply_to.send(reply);
     }
 
     /// Repeats unanswered probes, and fails those that were already repeated.
@@ -231,7 +227,7 @@ impl ProbeExchange {
                 // minute.
                 self.socket.iter().for_each(|socket| route.reset(socket));
                 let silence = self.silence(&probe, now);
-                self.conclude((probe, reply_to), silence, now);
+                let _ = reply_to.send(silence);
             } else {
                 again.push((probe, reply_to));
             }
@@ -284,7 +280,7 @@ impl ProbeExchange {
             } else {
                 PathReply::Refused { others_accepted }
             };
-            self.conclude((probe, reply_to), outcome, sent);
+            let _ = reply_to.send(outcome);
         }
     }
 

@@ -202,14 +202,6 @@ catalogue! {
         explanation: "some connections through the VIP fail, although the servers pass their \
             checks",
     }
-    VipProbeSlowed = "vip_probe_slowed" {
-        topic: Services,
-        effect: Unaffected,
-        causes: [FAILS_PROBES],
-        severities: [Info],
-        explanation: "the VIP probe runs every 10 s, because of a [rate \
-            limit](probes.md#rate-limits-and-firewalls)",
-    }
     CheckBlocked = "check_blocked" {
         topic: Services,
         effect: AtRisk,
@@ -218,33 +210,20 @@ catalogue! {
         explanation: "health checks cannot connect to servers that serve clients, which therefore \
             count as up",
     }
-    VipProbeDisputed = "vip_probe_disputed" {
-        topic: Services,
-        effect: SomeFail,
-        causes: [FAILS_PROBES],
-        severities: [Warning],
-        explanation: "the VIP probe fails, but another prober passes",
-    }
-    VipProbeNeverPassed = "vip_probe_never_passed" {
-        topic: Services,
-        effect: SomeFail,
-        causes: [FAILS_PROBES],
-        severities: [Warning],
-        explanation: "the VIP probe has never passed, and may differ from clients' traffic",
-    }
     VipProbeBlocked = "vip_probe_blocked" {
         topic: Services,
         effect: AtRisk,
         causes: [FAILS_PROBES],
         severities: [Warning, Info],
-        explanation: "a firewall or rate limit seems to reject the VIP probe, but not clients",
+        explanation: "the VIP probe fails, but [clients may be served](probes.md#rate-limits-and-firewalls): \
+            new ones get through, another prober passes, the servers refuse only the prober, or the \
+            probe has never passed",
     }
     ConnectionsStall = "connections_stall" {
         topic: Services,
         effect: SomeFail,
         causes: [FAILS_PROBES, &[(VipProbeFailed, Service)]],
-        severities: [Critical, Warning],
-        rating: "critical; warning for single servers, a firewall or a mark",
+        severities: [Warning],
         explanation: "clients start connections that never complete: see [stalled \
             connections](#stalled-connections)",
     }
@@ -272,7 +251,9 @@ catalogue! {
         causes: [],
         severities: [Critical],
         rating: "critical after 5 s",
-        explanation: "a NAT server's responses to other networks bypass the active director",
+        explanation: "a NAT server's response to a [probe from another \
+            network](probes.md#in-path-checks) does not reach the active director, and no client \
+            has been served since",
     }
     NatReturnWithoutNftables = "nat_return_without_nftables" {
         topic: Services,
@@ -463,9 +444,9 @@ catalogue! {
         effect: AtRisk,
         causes: [],
         severities: [Warning],
-        explanation: "a running director has lost the group twice in the last 10 minutes for the \
-            same reason: a track, its path to the servers, or pauses of a machine or the network. \
-            Planned moves and failbacks do not count. A change of the group or the timing profile \
+        explanation: "a running director has lost the group twice in the last 10 minutes; \
+            `lvs-agent events --kind vip` has the causes. Planned moves, changes of a role and \
+            failbacks do not count. A change of the group or the timing profile \
             resets the count, as does a restart of that agent",
     }
     DefaultRouteLost = "default_route_lost" {

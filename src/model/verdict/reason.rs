@@ -186,6 +186,24 @@ impl Reason {
         }
     }
 
+    /// The same reason without [`Cause::NoReturnPath`].
+    pub fn with_return_path(&self) -> Self {
+        match self.cause() {
+            Cause::NoReturnPath => {
+                Cause::Passed("NAT responses return to clients, but not to the probe".to_owned())
+            }
+            Cause::Labelled(label, inner) => {
+                Cause::Labelled(label.clone(), inner.with_return_path())
+            }
+            Cause::PassedIn(inner, ms) => Cause::PassedIn(inner.with_return_path(), *ms),
+            Cause::Busy(inner) => Cause::Busy(inner.with_return_path()),
+            Cause::Classified(kind, inner) => Cause::Classified(*kind, inner.with_return_path()),
+            Cause::All(reasons) => Cause::All(reasons.iter().map(Self::with_return_path).collect()),
+            _ => return self.clone(),
+        }
+        .into()
+    }
+
     pub fn notes(&self) -> Notes {
         match self.cause() {
             Cause::Certificate(end) => Notes { certificate: Some(*end), ..Notes::default() },

@@ -93,8 +93,8 @@ fn lost_quorum_covers_only_a_vip_that_needs_it() {
 #[test]
 fn dead_pool_covers_its_symptoms_until_the_vip_is_down() {
     let mut world = seen_by("r1");
-    world.posts("d1", "connections_stall", Scope::Service, "http");
-    assert_eq!(world.pages(), ["on d1: connections_stall"]);
+    world.posts("d1", "vip_probe_failed", Scope::Service, "http");
+    assert_eq!(world.pages(), ["on d1: vip_probe_failed"]);
     ["r1", "r2"].into_iter().for_each(|server| world.set_verdict(server, Verdict::Down));
     let pages = world.pages();
     assert!(matches!(&pages[..], [one] if one.starts_with("service http is down")), "{pages:?}");

@@ -63,7 +63,7 @@ fn missing_return_path_counts_only_on_the_holder() {
         Cause::NoReturnPath.into();
     let problems = world.problems();
     let begins = "service http fails for clients on other networks: responses from r1 do not \
-        return through the director: ";
+        return through the director (probed from 198.18.0.1): ";
     assert!(problems.len() == 1 && problems[0].starts_with(begins), "{problems:?}");
     world.node("d1").holding.clear();
     world.holds("d2", 2, 5_000);

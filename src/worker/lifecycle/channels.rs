@@ -7,7 +7,7 @@ use lvs_cluster::{
     raft::{MembershipObserver, MembershipObserverError, RaftNode},
 };
 use lvs_dataplane::reconcile::{ReconcileInputs, ReconcileReport};
-use lvs_diagnostics::{ClientTap, ConditionBoard, HostFacts, Replica, VipProber};
+use lvs_diagnostics::{ConditionBoard, HostFacts, Replica, VipProber};
 use lvs_director::SyncRestarts;
 use lvs_events::{ClaimTimes, EventLog, NotifyErrors, ProgressByReceiver, VrrpPriorities};
 use lvs_handover::{Handovers, Mover, OwnVips};
@@ -38,7 +38,6 @@ pub struct Channels {
     pub host: watch::Receiver<Arc<HostFacts>>,
     /// The penalties that the monitors find.
     pub host_penalties: Watch<Penalties>,
-    pub client_tap: ClientTap,
     pub probe_stats: ProbeStats,
     pub gossip_losses: Arc<LossCounters>,
     pub report: Watch<ReconcileReport>,
@@ -151,7 +150,6 @@ impl Channels {
             self_reports: watch::channel(SelfReports::default()),
             host,
             host_penalties: watch::channel(Vec::new()),
-            client_tap: ClientTap::default(),
             report,
             tracks: watch::channel(Arc::default()),
             resynced: watch::channel(SyncRestarts::default()),

@@ -431,7 +431,6 @@ impl MemberParts {
             state: raft.state(),
             view: channels.view.1.clone(),
             reconciled: channels.report.1.clone(),
-            tap: channels.client_tap.clone(),
             found,
         };
         let results = channels.observations.0.clone();
@@ -487,9 +486,7 @@ impl MemberParts {
         self.run("vip probes", |stop| {
             run_prober(inputs.clone(), channels.vip_prober.clone(), stop)
         });
-        self.run("vip probe reaction", |stop| {
-            run_holder(inputs, channels.client_tap.sampler(), channels.report.1.clone(), stop)
-        });
+        self.run("vip probe reaction", |stop| run_holder(inputs, channels.report.1.clone(), stop));
     }
 
     fn start_bgp(&self, channels: &Channels) {

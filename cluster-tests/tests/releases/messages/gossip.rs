@@ -81,7 +81,6 @@ fn every_key() -> Entries {
         ("facts", &*facts.to_string()),
         ("net", &network.to_string()),
         ("vs", "conntrack sloppy_tcp"),
-        ("used/192.0.2.100:443", "198.51.100.7 198.51.100.8"),
         ("rev", "7"),
         ("informed", ""),
         ("obs/http/r1", "up:5 0000abcd 1800000000000 200 OK"),

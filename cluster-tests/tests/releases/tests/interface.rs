@@ -97,9 +97,12 @@ fn the_command_line_loses_nothing() {
 
 #[test]
 fn condition_codes_are_still_defined() {
+    let retired = ["vip_probe_disputed", "vip_probe_never_passed", "vip_probe_slowed"];
     let release = previous_release();
     let lost = items(&release).into_iter().filter(|[_, kind, code]| {
-        kind == "condition" && lvs_model::Code::from_name(code).is_none()
+        kind == "condition"
+            && !retired.contains(&code.as_str())
+            && lvs_model::Code::from_name(code).is_none()
     });
     assert_none(&release, lost.map(|[.., code]| format!("condition {code} is gone")).collect());
 }

@@ -44,7 +44,6 @@ async fn find_block(from: SocketAddr, to: SocketAddr) -> Option<Block> {
         input: Device { name: own.interface, index: own.index },
         output: None,
         has_reverse_path: true,
-        may_be_redirected: false,
     };
     rules.blocks(&packet).into_iter().next()
 }

@@ -208,12 +208,10 @@ fn ipvs_sysctls_require_the_network_key() {
 }
 
 #[test]
-fn local_clients_are_read_with_the_network() {
-    let net = ("net", "{\"interfaces\":[],\"addresses\":[]}");
-    let parsed = read([net, ("used/[2001:db8::1]:443", "2001:db8::7 2001:db8::8")].into_iter());
-    let clients = parsed.view.network.unwrap().local_clients;
-    assert_eq!(clients[&"[2001:db8::1]:443".parse().unwrap()].len(), 2);
-    assert!(read([net, ("used/192.0.2.1:443", "nobody")].into_iter()).junk.is_some());
+fn retired_keys_of_the_previous_release_are_no_junk() {
+    let retired = [("probe/obstacle/http", "\"limited\""), ("used/192.0.2.1:443", "192.0.2.7")];
+    let parsed = read(retired.into_iter());
+    assert!(parsed.junk.is_none() && parsed.view.vip_probes.obstacles.is_empty());
 }
 
 #[test]

@@ -37,6 +37,8 @@ pub(super) fn read_entry(
         "group" => read(&mut report.groups, name, value).map(drop),
         "failure" => read(&mut report.failures, name, value).map(make_printable),
         "partial" => read(&mut report.partial, name, value).map(make_printable),
+        // Release 0.6.0 reports that it probes slowly.
+        "obstacle" if value == "\"limited\"" => Some(()),
         "obstacle" => read(&mut report.obstacles, name, value).map(drop),
         "evidence" => read(&mut report.evidence, name, value).map(drop),
         "suspicion" => read(&mut report.suspicions, name, value).map(drop),
@@ -86,7 +88,6 @@ mod tests {
             caveat: None,
             passed_before: true,
             since_unix_ms: 5,
-            stand_in: Some(host(1)),
         };
         VipProbeReport {
             groups: [(name("front"), group)].into(),

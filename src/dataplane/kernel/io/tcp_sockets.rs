@@ -51,9 +51,6 @@ const SEGMENTS_AT: usize = 140;
 const TICKS: Duration = Duration::from_millis(50);
 /// Per port and address family.
 const SAMPLED_CONNECTIONS: usize = 256;
-/// Per address family. The table is in hash order, so the first ones are a random sample.
-const RECENT_CONNECTIONS: usize = 4096;
-const RECENT_TIME_LIMIT: Duration = Duration::from_millis(100);
 /// A filter for this many addresses fits an attribute.
 const ADDRESSES_PER_FILTER: usize = 1024;
 
@@ -162,26 +159,11 @@ pub(crate) fn connections_on(
     time_limit: Duration,
     is_wanted: impl Fn(&Ends) -> bool,
 ) -> io::Result<Sample<TcpSocket>> {
-    sample_on(addresses, OPEN, limit, time_limit, is_wanted)
-}
-
-/// Some open or recently closed connections on the local `addresses`.
-pub fn recent_connections_on(addresses: &[IpAddr]) -> io::Result<Sample<TcpSocket>> {
-    sample_on(addresses, OPEN | TIME_WAIT, RECENT_CONNECTIONS, RECENT_TIME_LIMIT, |_| true)
-}
-
-fn sample_on(
-    addresses: &[IpAddr],
-    states: u32,
-    limit: usize,
-    time_limit: Duration,
-    is_wanted: impl Fn(&Ends) -> bool,
-) -> io::Result<Sample<TcpSocket>> {
     let select = |message: &[u8]| parse(message).filter(|socket| is_wanted(&socket.ends));
     let mut found = Sample::whole(Vec::new());
     for addresses in addresses.chunks(ADDRESSES_PER_FILTER) {
         let program = Attributes::default().put(BYTECODE, &filter(addresses));
-        for dump in dumps(states, &[0; ID_BYTES], &program) {
+        for dump in dumps(OPEN, &[0; ID_BYTES], &program) {
             found.append(dump.within(time_limit).sample(limit, |frame| select(frame.payload))?);
         }
     }

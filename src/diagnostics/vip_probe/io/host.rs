@@ -27,6 +27,10 @@ const LINGER: Duration = Duration::from_secs(10);
 pub struct ProbeOrigin {
     /// The addresses that probes may come from.
     pub addresses: Arc<Vec<InstalledAddress>>,
+    /// The address by which this node talks to the cluster.
+    pub cluster_address: Option<IpAddr>,
+    /// The live members' addresses, those of directors first.
+    pub members: Arc<Vec<IpAddr>>,
     /// True if the services are in this node's own IPVS.
     pub is_director: bool,
     /// The families whose bypass is in place.

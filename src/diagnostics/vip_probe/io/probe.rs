@@ -3,6 +3,7 @@
 use super::{
     connect::{Attempted, connect},
     host::ProbeOrigin,
+    link::is_cut_off,
 };
 use crate::vip_probe::{
     diagnosis::{Conclusion, Control, Diagnosis, DiagnosisEnd, DiagnosisStep},
@@ -13,10 +14,7 @@ use crate::vip_probe::{
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use lvs_base::clock::{BootClock, Clock, unix_ms};
 use lvs_dataplane::kernel::{Family, io::probe_bypass::PROBE_MARK};
-use lvs_health::{
-    ProbeOutcome, ScriptRunner,
-    path_probe::{send_as_stand_in, stand_in_address},
-};
+use lvs_health::{ProbeOutcome, ScriptRunner};
 use lvs_model::{
     Check, Layer, ProbeFailure, ProbeObstacle, ProbeSource, RealServer, Symptom,
     state::Target,
@@ -38,7 +36,7 @@ const OVERDUE_TICKS: u32 = 4;
 const ABOUT_THE_CLIENT: [u16; 3] = [401, 403, 429];
 /// The status of nginx's `limit_req` and `limit_conn`, and also of a broken service.
 const UNAVAILABLE: u16 = 503;
-/// That status counts as a limit until it has lasted this long, at a slow pace. This is just below
+/// That status counts as a limit until it has lasted this long. This is just below
 /// the tracker's `LONGEST_PAUSE` at one probe a second, so that the second diagnosis decides.
 const LIMIT_ENDS: Duration = Duration::from_secs(25);
 /// Keeps a failure well within one gossip value.
@@ -64,11 +62,11 @@ struct Probe<'a> {
     source: ProbeSource,
     started: Instant,
     since_unix_ms: u64,
-    stand_in: IpAddr,
+    origin: &'a ProbeOrigin,
 }
 
 impl<'a> Probe<'a> {
-    fn new(job: &'a Job, origin: &ProbeOrigin) -> Result<Self, ProbeObstacle> {
+    fn new(job: &'a Job, origin: &'a ProbeOrigin) -> Result<Self, ProbeObstacle> {
         let endpoint = &*job.endpoint;
         let route =
             EndpointRoute::choose(endpoint, &origin.addresses, routed_source(endpoint.address))?;
@@ -77,8 +75,7 @@ impl<'a> Probe<'a> {
         }
         let source = route.options(origin.is_director.then_some(PROBE_MARK));
         let since_unix_ms = unix_ms(BootClock.unix_now().saturating_sub(job.age));
-        let stand_in = stand_in_address(endpoint.address.ip(), job.stand_in);
-        Ok(Self { job, endpoint, route, source, started: Instant::now(), since_unix_ms, stand_in })
+        Ok(Self { job, endpoint, route, source, started: Instant::now(), since_unix_ms, origin })
     }
 
     async fn run(
@@ -86,6 +83,13 @@ impl<'a> Probe<'a> {
         slots: &Semaphore,
         suspect: impl Fn(ProbeFailure),
     ) -> Result<Option<Conclusion>, ProbeObstacle> {
+        let vip = self.endpoint.address.ip();
+        if self.job.was_cut_off {
+            let _slot = slots.acquire().await;
+            if is_cut_off(self.origin, vip).await {
+                return Err(ProbeObstacle::NoRoute);
+            }
+        }
         let attempt = |attempt: DiagnosisStep, control: Option<Control>| async move {
             (attempt, self.attempt(attempt, control).await)
         };
@@ -118,15 +122,18 @@ impl<'a> Probe<'a> {
         };
         let mut diagnosis = Diagnosis::new(self.endpoint);
         let mut has_warned = false;
+        // It runs beside the confirmation, and so delays no failover.
+        let mut link_test = FuturesUnordered::new();
         if let Some(symptom) = symptom {
             diagnosis.record(routine, Err(symptom));
         }
         let mut ticks = interval_at(Instant::now(), self.job.tick);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
-            // Cancel-safe: attempts stay in their set, and a tick comes again.
+            // Cancel-safe: attempts and tests stay in their sets, and a tick comes again.
             tokio::select! {
                 Some((done, result)) = attempts.next() => diagnosis.record(done, result?),
+                Some(true) = link_test.next() => return Err(ProbeObstacle::NoRoute),
                 _ = ticks.tick() => {
                     for next in diagnosis.tick() {
                         let control = match next {
@@ -138,21 +145,16 @@ impl<'a> Probe<'a> {
                 }
             }
             if let Some(end) = diagnosis.end(self.job.age.saturating_add(self.started.elapsed())) {
+                if matches!(end, DiagnosisEnd::Failed(..)) && link_test.next().await == Some(true) {
+                    return Err(ProbeObstacle::NoRoute);
+                }
                 return Ok(Some(self.conclude(end, diagnosis.missed())));
             }
             if let Some(symptom) = diagnosis.likely_symptom().filter(|_| !has_warned) {
                 has_warned = true;
-                self.send_stand_in();
+                link_test.push(is_cut_off(self.origin, vip));
                 suspect(self.failure(symptom, None));
             }
-        }
-    }
-
-    /// Lets the active director see whether its firewall admits other sources than this node.
-    fn send_stand_in(&self) {
-        let Endpoint { address, protocol, .. } = *self.endpoint;
-        if let Err(error) = send_as_stand_in(self.stand_in, address, protocol, &self.source) {
-            tracing::debug!(%error, %address, "cannot probe from a second address");
         }
     }
 
@@ -168,8 +170,6 @@ impl<'a> Probe<'a> {
             }
             DiagnosisEnd::Throttled { has_passed } => Conclusion::Throttled { has_passed },
             DiagnosisEnd::Failed(layer, symptom) => {
-                // The first may have been lost, or have expired.
-                self.send_stand_in();
                 Conclusion::Failed(self.failure(symptom, Some(layer)))
             }
             DiagnosisEnd::Inconclusive(symptom) => {
@@ -190,7 +190,6 @@ impl<'a> Probe<'a> {
             caveat: *caveat,
             passed_before: self.job.passed_before,
             since_unix_ms: self.since_unix_ms,
-            stand_in: Some(self.stand_in),
         }
     }
 
@@ -203,7 +202,7 @@ impl<'a> Probe<'a> {
         if let Some(check) = self.endpoint.check().filter(|_| attempt == DiagnosisStep::Check) {
             let source =
                 ProbeSource { proxy_protocol: check.source.proxy_protocol, ..self.source.clone() };
-            let check = Check { source, ..check.clone() };
+            let check = Check { source, timeout: self.endpoint.timeout_of(check), ..check.clone() };
             let result = self.check(self.server(0), address, &check).await;
             // This node may lack the check's password file.
             if result.is_ok() || !self.endpoint.allows_bare_connections() {

@@ -2,87 +2,65 @@
 
 use super::inputs::{CachedRosters, ProbeInputs};
 use crate::{
-    clients::Sampler,
+    clients::read_table,
+    host::{
+        certain_blocks,
+        traffic::{ExaminedNode, one_port},
+    },
     vip_probe::{
         outcome::Outcomes,
-        reaction::{HolderJudgement, Reaction, Sampling, StepInput},
+        reaction::{HolderJudgement, Reaction, StepInput},
     },
 };
 use lvs_base::{
     clock::{BootClock, Clock},
     debounce::debounce_interval,
-    tasks::sleep_until_some,
+    tasks::{blocking, sleep_until_some},
 };
-use lvs_dataplane::{kernel::io::Arrivals, reconcile::ReconcileReport};
-use std::{collections::BTreeSet, net::IpAddr, time::Duration};
+use lvs_dataplane::{
+    kernel::io::{NftError, Ruleset, ipvs_uses_conntrack},
+    reconcile::ReconcileReport,
+};
+use lvs_model::state::ClusterState;
+use std::time::Duration;
 use tokio::{sync::watch, time::Instant};
 use tokio_util::sync::CancellationToken;
 
 /// Debounce interval for changes of the view.
 const DEBOUNCE: Duration = Duration::from_millis(100);
 
-/// Sees packets for the VIPs that probes do not reach. IPVS's table cannot tell them from a NAT
-/// server's responses.
-#[derive(Default)]
-struct VipTraffic {
-    vips: BTreeSet<IpAddr>,
-    /// If it cannot be opened, the probes decide alone.
-    socket: Option<Arrivals>,
-}
-
-impl VipTraffic {
-    fn watch(&mut self, vips: BTreeSet<IpAddr>) {
-        if vips != self.vips {
-            self.socket = None;
-            if !vips.is_empty() {
-                match Arrivals::watch(vips.iter().copied()) {
-                    Ok(socket) => self.socket = Some(socket),
-                    Err(error) => {
-                        tracing::warn!(%error, "cannot watch VIPs, so failing probes decide alone");
-                    }
-                }
-            }
-            self.vips = vips;
-        }
-    }
-
-    fn take(&self) -> Vec<(IpAddr, IpAddr)> {
-        self.socket.iter().flat_map(Arrivals::take_addresses).collect()
-    }
-}
-
 /// Runs until `shutdown`. Idle on nodes that are not directors.
 pub async fn run_holder(
     mut inputs: ProbeInputs,
-    mut sampler: Sampler,
     reconciled: watch::Receiver<ReconcileReport>,
     shutdown: CancellationToken,
 ) {
     let mut reaction = Reaction::default();
     let mut rosters = CachedRosters::default();
-    let mut traffic = VipTraffic::default();
+    let mut generation = None;
+    // Without nftables, each further request would search for a module.
+    let mut has_nftables = true;
     loop {
         let (state, view) = &inputs.latest();
         let judgement = if state.is_director(&inputs.me) {
             let rosters = &rosters.get(state);
             let outcomes = &Outcomes::new(state, view, rosters);
             let input = StepInput { me: &inputs.me, state, view, rosters, outcomes };
-            match reaction.follow(&input, BootClock.now()) {
-                Sampling::Off => sampler.pause(),
-                Sampling::NotDue => {}
-                Sampling::Due { ports, is_forced } => {
-                    let sample = sampler.sample(ports, is_forced).await;
-                    reaction.observe(&input, sample.as_ref(), BootClock.now());
-                    reaction.observe_packets(&input, &traffic.take(), BootClock.now());
+            if reaction.follow(&input, BootClock.now()) {
+                let (sample, cost) = read_table().await;
+                reaction.observe(&input, sample, cost);
+                let read = if has_nftables { Ruleset::generation() } else { Ok(None) };
+                has_nftables &= !matches!(read, Err(NftError::Refused(..)));
+                if let Ok(Some(current)) = read {
+                    let has_changed = generation.replace(current) != Some(current);
+                    trace_failing_ports(&mut reaction, &inputs, state, has_changed).await;
                 }
             }
             reaction.judge(&input, &reconciled.borrow().decisions, BootClock.now())
         } else {
             (reaction, rosters) = Default::default();
-            sampler.pause();
             HolderJudgement::default()
         };
-        traffic.watch(reaction.unreached_vips(BootClock.now()));
         publish(&inputs, judgement);
         let now = Instant::now();
         let boot_now = BootClock.now();
@@ -93,6 +71,38 @@ pub async fn run_holder(
             () = shutdown.cancelled() => return,
             () = inputs.changed(not_before) => {}
             () = sleep_until_some(due) => {}
+        }
+    }
+}
+
+/// Tells the reaction which failing ports the firewall closes to everybody.
+async fn trace_failing_ports(
+    reaction: &mut Reaction,
+    inputs: &ProbeInputs,
+    state: &ClusterState,
+    have_rules_changed: bool,
+) {
+    let Some(me) = state.nodes.get(&inputs.me) else { return };
+    let host = inputs.host.borrow().clone();
+    let node = ExaminedNode {
+        own: me.addr.ip(),
+        peer: None,
+        networks: &host.addresses,
+        ipvs_uses_conntrack: ipvs_uses_conntrack(),
+    };
+    let mut services = Vec::new();
+    let mut packets = Vec::new();
+    for (name, failure) in reaction.untraced(have_rules_changed) {
+        let service = state.rules.services.get(&name);
+        let Some(group) = service.and_then(|it| state.rules.vips.get(&it.vip)) else { continue };
+        let port = one_port(failure.protocol, failure.address.port());
+        packets.extend(node.requests(group, port, failure.address.ip()).packets().next());
+        services.push(name);
+    }
+    if !packets.is_empty() {
+        let blocks = blocking(move || certain_blocks(&packets)).await;
+        for (position, service) in services.iter().enumerate() {
+            reaction.set_port_closed(service, blocks.get(position).is_some_and(Option::is_some));
         }
     }
 }

@@ -97,7 +97,7 @@ pub(super) fn jobs(
                 serial: 0,
                 endpoint,
                 tick: TICK,
-                stand_in: rand::random(),
+                was_cut_off: false,
                 diagnoses: true,
                 is_confirmed: false,
                 age: Duration::MAX,

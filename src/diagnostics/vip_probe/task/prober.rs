@@ -6,7 +6,7 @@ use super::{
 };
 use crate::vip_probe::{
     diagnosis::{Conclusion, TICK},
-    io::{host::ProbeHost, probe},
+    io::{host::ProbeHost, link::member_addresses, probe},
     probers::{Duties, duties},
     tracker::{EndpointKey, EndpointTracker, ProbePlan},
 };
@@ -71,7 +71,7 @@ pub async fn run_prober(inputs: ProbeInputs, handle: VipProber, shutdown: Cancel
     let now = Instant::now();
     let mut prober = ProberTask {
         inputs,
-        tracker: EndpointTracker::new(rand::random()),
+        tracker: EndpointTracker::default(),
         rosters: CachedRosters::default(),
         basis: None,
         host: ProbeHost::default(),
@@ -170,7 +170,6 @@ impl ProberTask {
                 .flat_map(|(_, peer)| peer.vip_probes.failures.keys().cloned())
                 .collect(),
         );
-        self.tracker.learn(&view, BootClock.now());
         self.replan_at =
             Instant::now() + REPLAN.max(CpuBudget::one_part_in(20).pause_after(started.elapsed()));
         if !is_current {
@@ -201,6 +200,8 @@ impl ProberTask {
     async fn prepare(&mut self, more: &BTreeSet<Family>) {
         let state = self.inputs.state.borrow().clone();
         let facts = self.inputs.host.borrow().clone();
+        self.host.origin.cluster_address = state.nodes.get(&self.inputs.me).map(|me| me.addr.ip());
+        self.host.origin.members = Arc::new(member_addresses(&state, &self.inputs.view.borrow()));
         self.host
             .prepare((&state, facts), state.is_director(&self.inputs.me), &(&self.families | more))
             .await;

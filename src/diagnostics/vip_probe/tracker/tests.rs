@@ -125,12 +125,6 @@ fn passes(_: &Job) -> Option<Conclusion> {
     Some(Conclusion::Passed)
 }
 
-fn learn(tracker: &mut EndpointTracker, second: u64, evidence: HolderEvidence) {
-    let (_, mut view) = healthy();
-    node(&mut view, "d1").vip_probes.evidence.insert(name("http"), evidence);
-    tracker.learn(&view, START + Duration::from_secs(second));
-}
-
 #[test]
 fn probes_and_confirmations_follow_the_checks_interval() {
     let (mut state, view) = healthy();
@@ -143,30 +137,15 @@ fn probes_and_confirmations_follow_the_checks_interval() {
 }
 
 #[test]
-fn limited_probe_slows_down_until_clients_wait() {
-    let mut tracker = tracker(0);
-    learn(&mut tracker, 0, HolderEvidence { admits_others: true, ..HolderEvidence::default() });
-    assert_eq!(starts(&mut tracker, 0..15, |job| job.diagnoses.then(failed)), [0, 10]);
-    assert_eq!(starts(&mut tracker, 15..33, passes), [20, 30]);
-    assert_eq!(tracker.report().obstacles[&name("http")], ProbeObstacle::Limited);
-    for (second, expected) in [(33, &[33][..]), (35, &[])] {
-        let waiting = HolderEvidence { clients_wait: true, ..HolderEvidence::default() };
-        learn(&mut tracker, second, waiting);
-        assert_eq!(starts(&mut tracker, second..second + 2, passes), expected);
-    }
-    assert_eq!(starts(&mut tracker, 3700..3703, passes), [3700, 3701, 3702]);
+fn limited_probe_keeps_its_pace() {
+    let throttled = |_: &Job| Some(Conclusion::Throttled { has_passed: true });
+    assert_eq!(starts(&mut tracker(0), 0..5, throttled), [0, 1, 2, 3, 4]);
 }
 
 #[test]
-fn clients_that_notice_a_repair_first_do_not_slow_the_probe() {
+fn prober_without_arp_reply_withdraws_its_failure() {
     let mut tracker = tracker(0);
     probe(&mut tracker, 0, failed());
-    learn(&mut tracker, 0, HolderEvidence { clients: Clients::Served, ..Default::default() });
-    assert_eq!(starts(&mut tracker, 1..4, passes), [1, 2, 3]);
-}
-
-#[test]
-fn repeated_throttling_slows_the_probe() {
-    let throttled = |_: &Job| Some(Conclusion::Throttled { has_passed: true });
-    assert_eq!(starts(&mut tracker(0), 0..15, throttled), [0, 1, 2, 12]);
+    probe(&mut tracker, 1000, Conclusion::Unable(ProbeObstacle::NoRoute));
+    assert!(tracker.report().failures.is_empty() && tracker.next(START).unwrap().was_cut_off);
 }

@@ -133,7 +133,7 @@ fn reply_filter(port: u16) -> [SockFilter; 24] {
     ]
 }
 
-pub(super) fn ignore_outgoing(socket: &Socket) -> io::Result<()> {
+fn ignore_outgoing(socket: &Socket) -> io::Result<()> {
     let on: libc::c_int = 1;
     let length = libc::socklen_t::try_from(size_of_val(&on)).expect("an int is a few bytes");
     // SAFETY: the pointer refers to an int that outlives the call, and `length` is its size.

@@ -7,21 +7,17 @@ use lvs_dataplane::kernel::{
     bpf::RETURN,
     io::{address::InstalledAddress, link_address},
 };
-use lvs_model::{ForwardMethod, Mac, Tunnel, TunnelChecksum};
+use lvs_model::{ForwardMethod, Mac, RETURN_PATH_SOURCE, Tunnel, TunnelChecksum};
 use socket2::{Domain, Protocol, SockFilter, Socket, Type};
 use std::{
     collections::BTreeMap,
     fs, io,
-    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+    net::{IpAddr, SocketAddr},
 };
 
 const IPV4_IN_IP: i32 = 4;
 const IPV6_IN_IP: i32 = 41;
 const GRE: i32 = 47;
-/// Benchmarking addresses (RFC 2544, RFC 5180) that no network uses, so replies to them take the
-/// default route.
-const REMOTE_SOURCE: (Ipv4Addr, Ipv6Addr) =
-    (Ipv4Addr::new(198, 18, 0, 1), Ipv6Addr::new(0x2001, 2, 0, 0, 0, 0, 0, 1));
 
 /// One probe packet and how to send it.
 #[derive(Debug)]
@@ -127,7 +123,11 @@ pub fn source(
     vip: IpAddr,
 ) -> Option<IpAddr> {
     if forward == ForwardMethod::Nat {
-        return Some(if vip.is_ipv4() { REMOTE_SOURCE.0.into() } else { REMOTE_SOURCE.1.into() });
+        return Some(if vip.is_ipv4() {
+            RETURN_PATH_SOURCE.0.into()
+        } else {
+            RETURN_PATH_SOURCE.1.into()
+        });
     }
     let is_link_local =
         |address| matches!(address, IpAddr::V6(address) if address.is_unicast_link_local());

@@ -55,17 +55,6 @@ impl Arrivals {
         };
         (0..MAX_READS).map_while(read).collect()
     }
-
-    /// Like [`Self::take`], but only each packet's source and destination.
-    pub fn take_addresses(&self) -> Vec<(IpAddr, IpAddr)> {
-        self.take().iter().filter_map(|packet| addresses_of(packet)).collect()
-    }
-}
-
-fn addresses_of(packet: &[u8]) -> Option<(IpAddr, IpAddr)> {
-    let v4 = |at: usize| Some(IpAddr::from(*packet.get(at..)?.first_chunk::<4>()?));
-    let v6 = |at: usize| Some(IpAddr::from(*packet.get(at..)?.first_chunk::<16>()?));
-    if packet.first()? >> 4 == 4 { v4(12).zip(v4(16)) } else { v6(8).zip(v6(24)) }
 }
 
 fn filter(addresses: impl Iterator<Item = IpAddr>, ignored_interface: u32) -> Vec<SockFilter> {

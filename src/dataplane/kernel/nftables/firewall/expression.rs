@@ -23,8 +23,6 @@ pub(super) enum Expression {
         is_inverted: bool,
     },
     Verdict(RuleVerdict),
-    /// Changes the destination of a connection.
-    Redirect,
     /// A condition that is not understood.
     Unknown,
 }

@@ -23,8 +23,6 @@ use std::{collections::BTreeMap, sync::Arc};
 pub struct Ruleset {
     /// By name, as `nft list chain` takes it.
     pub(super) chains: BTreeMap<String, FirewallChain>,
-    /// Some rule changes the destination of connections.
-    pub(super) redirects: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -84,9 +82,7 @@ impl Ruleset {
                 Ok(())
             })?;
         }
-        let mut rules = chains.values().flat_map(|chain| &chain.rules);
-        let redirects = rules.any(|rule| rule.contains(&Expression::Redirect));
-        Ok(Self { chains, redirects })
+        Ok(Self { chains })
     }
 }
 
@@ -130,11 +126,8 @@ impl FirewallTable<'_> {
             "target" if ["NFQUEUE", "SYNPROXY"].contains(&extension().as_str()) => {
                 decided_elsewhere()
             }
-            // `NFTA_NAT_TYPE` is 1 for `dnat`.
-            "nat" if number(data, &[1]) == Some(1) => vec![Expression::Redirect],
-            "redir" => vec![Expression::Redirect],
             "target" if ["DNAT", "REDIRECT"].contains(&extension().as_str()) => {
-                vec![Expression::Redirect]
+                vec![Expression::Unknown]
             }
             "counter" | "log" | "notrack" | "target" => Vec::new(),
             name => vec![self.native(name, data).unwrap_or(Expression::Unknown)],

@@ -9,10 +9,7 @@ use super::{
     ruleset::Ruleset,
 };
 use crate::kernel::nftables::expr::octets;
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    net::IpAddr,
-};
+use std::{collections::BTreeMap, net::IpAddr};
 
 /// The values are the bits of `ct state`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -47,8 +44,6 @@ pub struct Packet {
     pub output: Option<Device>,
     /// False if the route back to the source leaves by another interface.
     pub has_reverse_path: bool,
-    /// The port is that of a socket. If any rule redirects, the client may have named another.
-    pub may_be_redirected: bool,
 }
 
 /// The place where a packet is dropped or rejected.
@@ -85,16 +80,6 @@ impl Ruleset {
         self.base_chains(packet).find_map(|name| self.block(name, packet, Doubt::Accepts))
     }
 
-    /// The block of a port that no rule opens, if it holds for each of these `clients`. They show
-    /// whether rules for trusted sources matter.
-    pub fn block_of_clients(&self, packet: &Packet, clients: &BTreeSet<IpAddr>) -> Option<Block> {
-        let block = self.blocks(packet).into_iter().next()?;
-        let is_blocked = |client: &IpAddr| {
-            self.certain_block(&Packet { source: Some(*client), ..packet.clone() }).is_some()
-        };
-        clients.iter().all(is_blocked).then_some(block)
-    }
-
     fn base_chains(&self, packet: &Packet) -> impl Iterator<Item = &str> {
         let hooks =
             [HOOK_PREROUTING, if packet.output.is_some() { HOOK_FORWARD } else { HOOK_INPUT }];
@@ -115,8 +100,6 @@ impl Ruleset {
     }
 
     fn block(&self, base: &str, packet: &Packet, doubt: Doubt) -> Option<Block> {
-        let may_be_redirected = packet.may_be_redirected && self.redirects;
-        let packet = &Packet { may_be_redirected, ..packet.clone() };
         let mut trace = Trace { ruleset: self, packet, doubt, path: Vec::new() };
         let (chain, reason) = match trace.run(base, Match::ALWAYS, 0) {
             Some(TraceEnd::Dropped(chain, reason)) => (chain, reason),
@@ -238,7 +221,7 @@ impl Packet {
                     }
                 }
                 Expression::Verdict(verdict) => return Some((verdict, found)),
-                Expression::Redirect | Expression::Unknown => {
+                Expression::Unknown => {
                     registers.clear();
                     found.is_certain = false;
                 }
@@ -290,8 +273,9 @@ impl Packet {
             (FirewallField::OutputName, _) => name(&self.output.as_ref()?.name),
             (FirewallField::State, _) => word(self.state as u32),
             // An established connection may have been translated.
-            (FirewallField::Status, _) => word(0)
-                .filter(|_| self.state != ConntrackState::Established && !self.may_be_redirected),
+            (FirewallField::Status, _) => {
+                word(0).filter(|_| self.state != ConntrackState::Established)
+            }
             (FirewallField::ReversePath, _) => Some(vec![self.has_reverse_path.into(), 0, 0, 0]),
             (
                 FirewallField::Network(_) | FirewallField::Transport(_) | FirewallField::Unknown,
@@ -362,7 +346,7 @@ mod tests {
             FirewallChain { hook: Some(HOOK_INPUT), drops_by_default: true, rules: input.to_vec() };
         let other = FirewallChain { rules: other.to_vec(), ..FirewallChain::default() };
         let chains = [(INPUT_CHAIN.to_owned(), base), ("other".to_owned(), other)].into();
-        Ruleset { chains, redirects: false }
+        Ruleset { chains }
     }
 
     fn syn(port: u16) -> Packet {
@@ -378,7 +362,6 @@ mod tests {
             input: Device { name: "eth0".to_owned(), index: 2 },
             output: None,
             has_reverse_path: true,
-            may_be_redirected: false,
         }
     }
 
@@ -394,14 +377,6 @@ mod tests {
         };
         assert!(is_certain(&[&from_office, &to_ssh]));
         assert!(!is_certain(&[&from_office]));
-
-        let trusts_office = ruleset(&[rule(&[&from_office], RuleVerdict::Accept)], &[]);
-        let shuts_out = |clients: &[[u8; 4]]| {
-            let clients = clients.iter().map(|client| IpAddr::from(*client)).collect();
-            trusts_office.block_of_clients(&any_client, &clients).is_some()
-        };
-        assert!(shuts_out(&[[192, 0, 2, 1]]));
-        assert!(!shuts_out(&[[192, 0, 2, 1], [10, 9, 0, 1]]));
 
         let entry = |last: u8, verdict| Range {
             verdict: Some(verdict),

@@ -31,7 +31,6 @@ use std::{
 /// Size of `struct rtmsg` and of `struct fib_rule_hdr`, and offsets in the former.
 const HEADER_BYTES: usize = 12;
 const PREFIX_LENGTH_AT: usize = 1;
-const SOURCE_LENGTH_AT: usize = 2;
 const PROTOCOL_AT: usize = 5;
 
 #[derive(Clone, Copy, Debug)]
@@ -116,27 +115,9 @@ impl RouteQuery {
 
 /// Looks up the route to `address`, optionally through one interface.
 pub fn route_to(address: IpAddr, interface: Option<u32>) -> Option<RouteMessage> {
-    look_up(address, None, interface)
-}
-
-/// The indexes of the interfaces by which packets from the local address `source` reach `address`.
-pub fn interfaces_to(address: IpAddr, source: IpAddr) -> Vec<u32> {
-    let route = look_up(address, Some(source), None);
-    route.iter().flat_map(next_hops).map(|(index, _)| index).collect()
-}
-
-fn look_up(
-    address: IpAddr,
-    source: Option<IpAddr>,
-    interface: Option<u32>,
-) -> Option<RouteMessage> {
     let mut request = header(Family::from_address(&address));
     request[PREFIX_LENGTH_AT] = host_prefix(&address);
-    let mut attributes = Attributes::default().put(libc::RTA_DST, &octets(address));
-    if let Some(source) = source {
-        request[SOURCE_LENGTH_AT] = host_prefix(&source);
-        attributes = attributes.put(libc::RTA_SRC, &octets(source));
-    }
+    let attributes = Attributes::default().put(libc::RTA_DST, &octets(address));
     request.extend(attributes.put_u32(libc::RTA_OIF, interface.unwrap_or(0)).bytes());
     let response =
         Exchange::open(NETLINK_ROUTE).ok()?.request(libc::RTM_GETROUTE, &request).ok()??;
