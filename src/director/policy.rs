@@ -121,8 +121,7 @@ impl Policy {
         };
         let tracks = self.track_order.step(situation, now);
         let (degraded, kept_whole) = self.step_fitness(inputs, &tracks, now);
-        let repeated_moves =
-            self.repeated_moves.step(situation, degraded.as_ref(), inputs.planned_until, now);
+        let repeated_moves = self.repeated_moves.step(situation, inputs.planned_until, now);
         let yielding = degraded.iter().flatten().filter(|(vip, entry)| {
             let has_fitter =
                 || Directors::new(state, view).has_fitter(&config.node, vip, entry.fitness);

@@ -1,16 +1,13 @@
-//! Reports groups that this director keeps losing to the same fault.
+//! Reports groups that this director keeps losing. The events of the moves have the causes.
 //!
-//! The director that loses a group counts, since only it knows the cause. A crash or a power loss
-//! thus never counts, and no setting would prevent that move.
+//! The director that loses a group counts, since only it knows whether that was planned. A crash or
+//! a power loss thus never counts.
 
 use crate::track_order::TrackSituation;
 use lvs_base::clock::BootInstant;
 use lvs_cluster::directors::Unable;
 use lvs_health::TrackState;
-use lvs_model::{
-    Code, Degraded, DegradedGroups, Fault, Holding, NodeName, Penalty, ServiceName, Subject,
-    TimingProfile, TrackName, VipGroup, VipName,
-};
+use lvs_model::{Code, Fault, Holding, NodeName, Subject, TimingProfile, VipGroup, VipName};
 use std::{collections::BTreeMap, time::Duration};
 
 /// Losses count for this long.
@@ -19,44 +16,16 @@ const WINDOW: Duration = Duration::from_mins(10);
 const REPEATED: usize = 2;
 /// A loss is judged once gossip has had this long to show the successor.
 const GOSSIP_TIME: Duration = Duration::from_secs(1);
-/// A fault explains a loss for this long after its end, since a release takes a moment.
-const RELEASE_TIME: Duration = Duration::from_secs(1);
 /// A loss is planned for this long after a change of the group.
 const CHANGE_TIME: Duration = Duration::from_secs(2);
 
-#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-enum MoveCause {
-    #[error("track {0} failed")]
-    Track(TrackName),
-    #[error("it could not reach the servers of {0}")]
-    Path(ServiceName),
-    #[error("VRRP advertisements were missed")]
-    MissedAdvertisements,
-    #[error("its lease was not renewed")]
-    MissedRenewals(TimingProfile),
-}
-
-fn keeps_moving(group: &VipName, node: &NodeName, losses: usize, cause: &MoveCause) -> Fault {
+fn keeps_moving(group: &VipName, node: &NodeName, losses: usize) -> Fault {
     let minutes = WINDOW.as_secs() / 60;
     let message = format!(
         "VIP {group} keeps moving, which can break connections: {node} lost it {losses} times in \
-         {minutes} minutes because {cause}"
+         {minutes} minutes"
     );
-    let fix = match cause {
-        MoveCause::Track(_) => "raise the track's `fall` in agent.toml, or repair what it watches",
-        MoveCause::Path(_) => "raise `fall` of the service's check, or repair that network path",
-        MoveCause::MissedAdvertisements => {
-            "raise `interval` in [vip.vrrp] to half of the longest pause of a machine or the \
-             network"
-        }
-        MoveCause::MissedRenewals(TimingProfile::Fast | TimingProfile::Lan) => {
-            "run `lvs-agent timing wan` to tolerate longer pauses of a machine or the network"
-        }
-        MoveCause::MissedRenewals(TimingProfile::Wan) => {
-            "look for pauses of the machine or the network; [vip.vrrp] with a long `interval` \
-             tolerates more"
-        }
-    };
+    let fix = format!("find the causes with `lvs-agent events --kind vip --since {minutes}m`");
     Fault::warning(Code::VipFlapping, Subject::Vip(group.clone()), message, fix)
 }
 
@@ -73,13 +42,13 @@ struct MoveHistory {
     timing: TimingProfile,
     configured_at: BootInstant,
     own: Holding,
-    /// The latest fault of a track or a path, and its end.
-    fault: Option<(MoveCause, Option<BootInstant>)>,
+    /// The VRRP priority with which this director last took the group.
+    priority: Option<u8>,
     /// The holder before this director.
     predecessor: Option<OtherHolder>,
     pending: Option<Loss>,
-    /// Each with the time at which it stops counting.
-    losses: Vec<(BootInstant, MoveCause)>,
+    /// The times at which they stop counting.
+    losses: Vec<BootInstant>,
 }
 
 /// Another machine that holds the group.
@@ -93,19 +62,20 @@ enum OtherHolder {
 #[derive(Debug)]
 struct Loss {
     at: BootInstant,
-    held: Holding,
-    cause: MoveCause,
+    /// The priority with which it had taken the group.
+    priority: Option<u8>,
+    /// It became BACKUP, and its priority had not fallen.
+    was_outranked: bool,
     predecessor: Option<OtherHolder>,
     successor: Option<OtherHolder>,
 }
 
 impl RepeatedMoves {
-    /// Returns one problem for each cause, since a fault often moves all groups. This director is
+    /// Returns at most one problem, since a fault often moves all groups. This director is
     /// handing groups over on request until `planned_until`.
     pub fn step(
         &mut self,
         situation: TrackSituation<'_>,
-        degraded: Option<&DegradedGroups>,
         planned_until: BootInstant,
         now: BootInstant,
     ) -> Vec<Fault> {
@@ -113,22 +83,16 @@ impl RepeatedMoves {
         self.groups.retain(|vip, group| {
             state.rules.vips.get(vip) == Some(&group.rules) && state.timing == group.timing
         });
-        let mut problems = Vec::new();
-        let mut reported_causes = Vec::<MoveCause>::new();
         for (vip, rules) in &state.rules.vips {
             let new = || MoveHistory::new(rules.clone(), state.timing, now);
             let group = self.groups.entry(vip.clone()).or_insert_with(new);
-            group.step(situation, degraded.and_then(|groups| groups.get(vip)), planned_until, now);
-            if let Some((cause, losses)) = group.repeated_cause()
-                && !reported_causes.contains(cause)
-            {
-                reported_causes.push(cause.clone());
-                problems.push(keeps_moving(&rules.name, situation.me, losses, cause));
-            }
+            group.step(situation, planned_until, now);
         }
         let deadlines = self.groups.values().flat_map(MoveHistory::deadlines);
         self.deadline = deadlines.filter(|deadline| *deadline > now).min();
-        problems
+        let counts = self.groups.iter().map(|(vip, group)| (vip, group.losses.len()));
+        let worst = counts.filter(|(_, losses)| *losses >= REPEATED).max_by_key(|(_, n)| *n);
+        Vec::from_iter(worst.map(|(vip, losses)| keeps_moving(vip, situation.me, losses)))
     }
 
     /// The time at which [`Self::step`] must run even if nothing changes.
@@ -144,7 +108,7 @@ impl MoveHistory {
             timing,
             configured_at: now,
             own: Holding::NotHeld,
-            fault: None,
+            priority: None,
             predecessor: None,
             pending: None,
             losses: Vec::new(),
@@ -154,19 +118,21 @@ impl MoveHistory {
     fn step(
         &mut self,
         situation: TrackSituation<'_>,
-        degraded: Option<&Degraded>,
         planned_until: BootInstant,
         now: BootInstant,
     ) {
         let own = situation.ownership.get(&self.rules.name).copied().unwrap_or(Holding::NotHeld);
         let before = std::mem::replace(&mut self.own, own);
         let is_planned = now < planned_until || now < self.configured_at + CHANGE_TIME;
-        let cause = self.recent_cause(self.cause(situation, degraded), now);
-        if before.is_held() && !own.is_held() && !is_planned {
-            self.pending = cause.map(|cause| Loss {
+        if !before.is_held() && own.is_held() {
+            self.priority = priority(own);
+        }
+        if before.is_held() && !own.is_held() && !is_planned && !self.has_lost_role(situation) {
+            self.pending = Some(Loss {
                 at: now,
-                held: before,
-                cause,
+                priority: self.priority,
+                was_outranked: matches!(own, Holding::Backup { priority, .. }
+                    if Some(priority) >= self.priority),
                 predecessor: self.predecessor.take(),
                 successor: None,
             });
@@ -183,21 +149,9 @@ impl MoveHistory {
         if let Some(loss) = self.pending.take_if(is_decided)
             && loss.is_unplanned_move(&self.rules)
         {
-            self.losses.push((loss.at + WINDOW, loss.cause));
+            self.losses.push(loss.at + WINDOW);
         }
-        self.losses.retain(|(until, _)| now < *until);
-    }
-
-    /// Prefers a fault that has just ended to a pause.
-    fn recent_cause(&mut self, present: Option<MoveCause>, now: BootInstant) -> Option<MoveCause> {
-        if let Some(cause @ (MoveCause::Track(_) | MoveCause::Path(_))) = &present {
-            self.fault = Some((cause.clone(), None));
-        } else if let Some((cause, ended)) = &mut self.fault
-            && now < *ended.get_or_insert(now) + RELEASE_TIME
-        {
-            return Some(cause.clone());
-        }
-        present
+        self.losses.retain(|until| now < *until);
     }
 
     fn note_holder(&mut self, situation: TrackSituation<'_>) {
@@ -224,43 +178,20 @@ impl MoveHistory {
         !matches!(unable, None | Some(Unable::Blocked(_)))
     }
 
-    /// `None` for a change of roles, and for faults that no setting tolerates. Those have their
-    /// own conditions.
-    fn cause(
-        &self,
-        situation: TrackSituation<'_>,
-        degraded: Option<&Degraded>,
-    ) -> Option<MoveCause> {
+    /// Whether the group follows a role, such as a database's primary, that is no longer here.
+    fn has_lost_role(&self, situation: TrackSituation<'_>) -> bool {
         let is_tied = self.rules.vrrp.as_ref().is_some_and(|instance| instance.sync.is_some());
-        for track in situation.tracks {
+        situation.tracks.iter().any(|track| {
             let state = situation.states.get(&track.name).map(|status| &status.state);
-            let fails = matches!(state, Some(TrackState::Fails { cost, .. }) if *cost != Some(0));
-            if fails && (is_tied || track.applies_to(&self.rules.name)) {
-                return (!track.selects_role).then(|| MoveCause::Track(track.name.clone()));
-            }
-        }
-        match degraded.and_then(|degraded| degraded.penalties.first()) {
-            Some(Penalty::Unreachable { service, .. }) => Some(MoveCause::Path(service.clone())),
-            Some(penalty) if *penalty != Penalty::Unsynced => None,
-            _ if self.rules.vrrp.is_some() => Some(MoveCause::MissedAdvertisements),
-            _ => Some(MoveCause::MissedRenewals(self.timing)),
-        }
-    }
-
-    /// The latest cause that has repeated, and the number of its losses.
-    fn repeated_cause(&self) -> Option<(&MoveCause, usize)> {
-        for (_, cause) in self.losses.iter().rev() {
-            let losses = self.losses.iter().filter(|(_, other)| other == cause).count();
-            if losses >= REPEATED {
-                return Some((cause, losses));
-            }
-        }
-        None
+            track.selects_role
+                && (is_tied || track.applies_to(&self.rules.name))
+                && matches!(state, Some(TrackState::Fails { .. }))
+        })
     }
 
     fn deadlines(&self) -> impl Iterator<Item = BootInstant> {
         let judgement = self.pending.as_ref().map(|loss| loss.at + GOSSIP_TIME);
-        self.losses.iter().map(|(until, _)| *until).chain(judgement)
+        self.losses.iter().copied().chain(judgement)
     }
 }
 
@@ -268,14 +199,13 @@ impl Loss {
     fn is_unplanned_move(&self, rules: &VipGroup) -> bool {
         match &self.successor {
             None => false,
-            Some(_) if self.cause != MoveCause::MissedAdvertisements => true,
             // Its priority is unknown, so this may be a failback.
-            Some(OtherHolder::NonMember) => false,
+            Some(OtherHolder::NonMember) => !self.was_outranked,
             // It was MASTER all along, so this director had taken over needlessly.
             Some(OtherHolder::Director(..)) if self.successor == self.predecessor => true,
             Some(OtherHolder::Director(node, holding)) => {
                 let preemption = rules.vrrp.as_ref().and_then(|vrrp| vrrp.preemption_of(node));
-                let is_failback = preemption.is_some() && priority(*holding) > priority(self.held);
+                let is_failback = preemption.is_some() && priority(*holding) > self.priority;
                 !is_failback
             }
         }

@@ -53,7 +53,7 @@ for _ in 1 2; do
   figure failover_ms "$WAITED"
   repair weighted
 done
-expect "the second failover is reported" wait_until 5 problem d2 'keeps moving.*track weighted.*`fall`'
+expect "the second failover is reported" wait_until 5 problem d2 'keeps moving.*d1 lost it 2 times'
 
 # A BACKUP takes over only while it hears some host.
 on c curl -s -m 1 "http://$(address d2)/"
@@ -65,5 +65,5 @@ for _ in 1 2; do
   expect "a pause moves the VIP" wait_until 10 logged 'VIP acquired as VRRP master' d2
   kill -CONT "${pids[@]}" && sleep 2
 done
-expect "so are missed advertisements" wait_until 10 problem d2 'keeps moving.*`interval`'
+expect "so are missed advertisements" wait_until 10 problem d2 'web keeps moving.*d1 lost it 4 times'
 expect "health is not OK" not show_output ask d2 health

@@ -36,7 +36,7 @@ impl Fixture {
         let ownership = &view.nodes[me].holding;
         let situation = TrackSituation { me, tracks, states: &self.states, state, view, ownership };
         let now = BootInstant::from_boot(Duration::from_secs(self.seconds));
-        let faults = self.moves.step(situation, None, self.planned_until, now);
+        let faults = self.moves.step(situation, self.planned_until, now);
         faults.into_iter().map(|fault| fault.fix).collect()
     }
 
@@ -63,7 +63,7 @@ const fn lease(epoch: u64) -> Holding {
 fn second_loss_warns_until_the_first_is_old() {
     let mut fixture = Fixture::new(Some(VrrpInstance::new(51)));
     assert_eq!(fixture.lose(master(100, 1)), "");
-    assert!(fixture.lose(master(100, 2)).contains("`interval`"));
+    assert!(fixture.lose(master(100, 2)).contains("events"));
     assert_eq!(fixture.moves.deadline(), Some(BootInstant::from_boot(Duration::from_secs(610))));
     assert_eq!(fixture.wait(588), "");
 }
@@ -72,19 +72,18 @@ fn second_loss_warns_until_the_first_is_old() {
 fn changed_setting_ends_the_warning() {
     let mut fixture = Fixture::new(None);
     fixture.lose(lease(1));
-    assert!(fixture.lose(lease(2)).contains("timing wan"));
+    assert!(fixture.lose(lease(2)).contains("events"));
     fixture.cluster.state.timing = TimingProfile::Wan;
     assert_eq!(fixture.wait(0), "");
 }
 
 #[test]
-fn causes_are_counted_apart() {
+fn moves_count_whatever_their_causes() {
     let mut fixture = Fixture::new(None);
     fixture.lose(lease(1));
     let fails = TrackState::Fails { cost: None, priority_delta: 0, why: String::new() };
     fixture.states.insert(name("a"), fails.into());
-    assert_eq!(fixture.lose(lease(2)), "");
-    assert!(fixture.lose(lease(3)).contains("track's `fall`"));
+    assert!(fixture.lose(lease(2)).contains("events"));
 }
 
 #[test]
@@ -108,5 +107,5 @@ fn takeovers_beside_a_living_master_count() {
     let mut fixture = Fixture::new(Some(VrrpInstance::new(51)));
     fixture.lose(master(101, 1));
     assert_eq!(fixture.lose(master(101, 1)), "");
-    assert!(fixture.lose(master(101, 1)).contains("`interval`"));
+    assert!(fixture.lose(master(101, 1)).contains("events"));
 }
