@@ -32,7 +32,7 @@ fn message_problems(recorded: &str) -> Vec<String> {
 const RETIRED: [&str; 2] = [r#""kind":"voters-"#, r#"{"Table":"#];
 
 /// Gossip keys of the previous release that are accepted, and ignored.
-const RETIRED_GOSSIP_KEYS: [&str; 1] = ["gossip-keys.used/"];
+const RETIRED_GOSSIP_KEYS: [&str; 2] = ["gossip-keys.used/", "gossip-keys.net.bond_failover_ms"];
 
 /// Names are not sent, so a field or variant of a message may be renamed.
 fn is_rename(problem: &str, current: &str) -> bool {

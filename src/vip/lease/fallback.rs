@@ -162,7 +162,12 @@ impl Fallback {
     /// Takes over the addresses of an expiring lease, if the voters are only late, or if they fell
     /// silent but other hosts did not. Nobody else can have them yet, so this needs no probe. Returns
     /// true if it did.
-    pub fn continue_lease(&mut self, context: FallbackContext, voters_are_late: bool, now: BootInstant) -> bool {
+    pub fn continue_lease(
+        &mut self,
+        context: FallbackContext,
+        voters_are_late: bool,
+        now: BootInstant,
+    ) -> bool {
         let Some(unanswered_since) = context.unanswered_since else { return false };
         // An only candidate does not test its reception, since nobody could do better.
         let receives = self.heard_at > unanswered_since || self.candidates == [self.me];

@@ -7,6 +7,7 @@ use crate::{
         system,
     },
     plan::{
+        config::Group,
         step::{Invariant, Noise, Who},
         topology::Host,
     },
@@ -18,6 +19,8 @@ use std::time::Duration;
 /// The duration of loss and jitter.
 const SPELL: Duration = Duration::from_secs(20);
 const CALM: Duration = Duration::from_secs(10);
+/// So many moves of a group are worth a warning, even if they were harmless.
+const FLAPPING: usize = 3;
 
 /// Opens connections, plays the noise, and judges after the calm that follows.
 pub fn play(run: &mut Run, kind: Noise, size: f64) -> Result<()> {
@@ -31,16 +34,28 @@ pub fn play(run: &mut Run, kind: Noise, size: f64) -> Result<()> {
         .map(|(group, count)| format!("{count} connections of {} broke", group.name()))
         .collect();
     found.extend(run.receiver.take_pages().iter().map(|subject| format!("{subject} has paged")));
+    let keeps_moving = Group::ALL.into_iter().any(|group| moves(run, group) >= FLAPPING);
     for director in run.topology.directors() {
         let status = http::api(director, "status");
         found.extend(status.is_null().then(|| format!("{director} has no status")));
-        let warnings = items(&status["conditions"]).iter().filter(|of| of["severity"] != "info");
+        let warnings = items(&status["conditions"]).iter().filter(|of| {
+            of["severity"] != "info" && !(keeps_moving && of["code"] == "vip_flapping")
+        });
         found.extend(warnings.map(|of| format!("{director} still shows {}", of["message"])));
     }
     if !found.is_empty() {
         run.report.violation(Invariant::Quiet, found.join("; "));
     }
     Ok(())
+}
+
+/// Counts the changes of the only director that answers for the group.
+fn moves(run: &Run, group: Group) -> usize {
+    let seen = run.client.seen(group);
+    let sole = seen.history.iter().filter(|answers| answers.hosts.len() == 1);
+    let mut holders: Vec<_> = sole.map(|answers| &answers.hosts).collect();
+    holders.dedup();
+    holders.len().saturating_sub(1)
 }
 
 fn make_noise(run: &mut Run, kind: Noise, size: f64) -> Result<()> {

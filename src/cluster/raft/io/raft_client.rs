@@ -213,8 +213,7 @@ impl RaftNetworkV2<TypeConfig> for RaftClient {
         request: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<AppendResult<TypeConfig>, Failed> {
-        let RaftNetwork { peers, recipients, quorum_flag, directors_first, .. } =
-            &self.network;
+        let RaftNetwork { peers, recipients, quorum_flag, directors_first, .. } = &self.network;
         if self.sends_heartbeats && !recipients.contains(self.to) {
             // Return an error, because openraft would count success as an acknowledgement.
             return Err(Unreachable::from_string("this heartbeat is only for voters").into());

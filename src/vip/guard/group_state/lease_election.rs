@@ -93,8 +93,7 @@ impl LeaseElection {
                     && spec.group.addresses == *self.holder.leased();
                 let context = self.fallback_context(spec, now);
                 let voters_are_late = self.holder.hears_majority(now);
-                if is_serving && self.fallback.continue_lease(context, voters_are_late, now)
-                {
+                if is_serving && self.fallback.continue_lease(context, voters_are_late, now) {
                     self.holder.on_continued(now);
                     return None;
                 }
