@@ -1,25 +1,43 @@
 //! Tells a fault from a hiccup: a fault has held for 5 s in total within the last minute. Pure.
 //!
-//! A short period with calm on both sides is forgotten, or three hiccups would add up to a fault.
+//! A short period with calm on both sides counts only in part. Otherwise three pauses of 2 s would
+//! add up to a fault.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    ops::Range,
     time::Duration,
 };
 
 const TOTAL: Duration = Duration::from_secs(5);
-const HICCUP: Duration = Duration::from_secs(3);
-const CALM: Duration = Duration::from_secs(8);
 const WINDOW: Duration = Duration::from_mins(1);
+/// A hiccup is shorter than this, and has [`CALM`] before and after it.
+const HICCUP: Duration = Duration::from_secs(3);
+const CALM: Duration = Duration::from_secs(5);
+const HICCUP_DIVISOR: u32 = 5;
 
 /// Records when each of several things has held. Time is monotonic.
 #[derive(Debug)]
 pub struct Lasting<K> {
     /// The periods within the window, oldest first.
-    periods: BTreeMap<K, Vec<Range<Duration>>>,
+    periods: BTreeMap<K, Vec<Period>>,
     /// What held at the last observation.
     present: BTreeSet<K>,
+}
+
+#[derive(Debug)]
+struct Period {
+    start: Duration,
+    end: Duration,
+    follows_calm: bool,
+    /// Decided when the next period starts.
+    is_hiccup: bool,
+}
+
+impl Period {
+    fn counted(&self) -> Duration {
+        let length = self.end.saturating_sub(self.start);
+        if self.is_hiccup { length / HICCUP_DIVISOR } else { length }
+    }
 }
 
 impl<K> Default for Lasting<K> {
@@ -36,9 +54,14 @@ impl<K: Ord + Clone> Lasting<K> {
                 last.end = now;
             }
         }
-        self.periods.values_mut().for_each(|periods| forget_hiccup(periods, now));
         for key in present.difference(&self.present) {
-            self.periods.entry(key.clone()).or_default().push(now..now);
+            let periods = self.periods.entry(key.clone()).or_default();
+            let follows_calm = periods.last().is_none_or(|last| last.end + CALM <= now);
+            if let Some(last) = periods.last_mut() {
+                last.is_hiccup =
+                    last.follows_calm && follows_calm && last.end < last.start + HICCUP;
+            }
+            periods.push(Period { start: now, end: now, follows_calm, is_hiccup: false });
         }
         self.present = present;
         let window_start = now.saturating_sub(WINDOW);
@@ -62,15 +85,7 @@ impl<K: Ord + Clone> Lasting<K> {
 
     fn remaining(&self, key: &K) -> Duration {
         let periods = self.periods.get(key).into_iter().flatten();
-        TOTAL.saturating_sub(periods.map(|period| period.end.saturating_sub(period.start)).sum())
-    }
-}
-
-fn forget_hiccup(periods: &mut Vec<Range<Duration>>, now: Duration) {
-    let [earlier @ .., last] = &periods[..] else { return };
-    let follows_calm = earlier.last().is_none_or(|before| before.end + CALM <= last.start);
-    if follows_calm && last.end < last.start + HICCUP && last.end + CALM <= now {
-        periods.pop();
+        TOTAL.saturating_sub(periods.map(Period::counted).sum())
     }
 }
 
@@ -97,10 +112,11 @@ mod tests {
     }
 
     #[test]
-    fn lone_hiccups_do_not_add_up() {
-        assert!(!lasted(&"xx........".repeat(9)).contains('!'));
-        assert!(lasted(&"xx.......".repeat(3)).contains('!'));
+    fn lone_hiccups_count_only_in_part() {
+        assert!(!lasted(&"xx......".repeat(20)).contains('!'));
+        assert!(lasted(&"xx....".repeat(3)).contains('!'));
         assert!(lasted(&"xxx..........".repeat(2)).contains('!'));
+        assert!(lasted(&("xx......".repeat(7) + "xxxx")).ends_with("xxx!"));
     }
 
     #[test]

@@ -3,10 +3,11 @@
 //! What is committed, such as roles, maintenance and `only`, is read from the state. Gossip lags
 //! behind it, and adds only what a director alone can know.
 
-use crate::{
-    cut_off::cut_off,
-    gossip::{ClusterView, NodeView},
-};
+mod cut_off;
+
+pub use cut_off::{CutOff, cut_off};
+
+use crate::gossip::{ClusterView, NodeView};
 use lvs_model::{
     Fitness, Holding, NodeName, Track, TrackHealth, TrackName, VipGroup, VipName,
     state::ClusterState,

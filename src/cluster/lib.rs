@@ -2,13 +2,11 @@
 //!
 //! - [`gossip`] spreads each node's state and health check results (chitchat).
 //! - [`directors`] says who holds a VIP group, and who could take it.
-//! - [`cut_off`] finds a director that one of its networks does not reach.
 //! - [`rpc`] carries requests between nodes over mutual TLS.
 //! - [`raft`] replicates the cluster state and selects the voters (openraft).
 //! - [`members`] bootstraps a cluster, admits and removes nodes, and renews certificates.
 
 mod allowances;
-pub mod cut_off;
 pub mod directors;
 #[cfg(feature = "testing")]
 pub mod fixture;

@@ -2,7 +2,7 @@
 
 use lvs_base::{clock::BootInstant, lasting::Lasting};
 use lvs_cluster::{
-    cut_off::{CutOff, cut_off},
+    directors::{CutOff, cut_off},
     gossip::ClusterView,
 };
 use lvs_model::{NodeName, Penalties, Penalty, VipName, state::ClusterState};

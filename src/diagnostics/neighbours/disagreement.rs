@@ -3,8 +3,7 @@
 
 use super::lookup::owner;
 use lvs_cluster::{
-    cut_off::cut_off,
-    directors::Directors,
+    directors::{Directors, cut_off},
     gossip::{ClusterView, NodeView},
 };
 use lvs_model::{Code, Fault, Mac, NodeName, Subject, VipGroup, VipName, state::ClusterState};

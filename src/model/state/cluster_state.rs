@@ -38,6 +38,8 @@ pub const MAX_MEMBERS: usize = 280;
 const FOLLOWS_FROM: Level = Level(3);
 /// From this level on, a rollback to an identical configuration still evicts rejected servers.
 const IDLE_ROLLBACK_FROM: Level = Level(5);
+/// Earlier standbys do not wait for a silent holder, so a holder must stop its units at once.
+const WAITS_FROM: Level = Level(7);
 /// A server that returns within this many seconds gets its overrides back. Later it is more likely
 /// a new machine with the old name or address.
 const REMEMBERED_S: u64 = 3600;
@@ -208,6 +210,9 @@ impl ClusterState {
         let Some(group) = self.rules.vips.get(vip).filter(|group| group.needs_lease()) else {
             return Duration::ZERO;
         };
+        if self.level < WAITS_FROM {
+            return Duration::ZERO;
+        }
         match group.failover_wait {
             Some(wait) => wait,
             None if self.connections_survive_move(vip) => Duration::ZERO,

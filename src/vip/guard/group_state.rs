@@ -77,10 +77,13 @@ impl GroupState {
     /// Also call this after every holder step.
     pub fn step_fallback(&mut self, event: FallbackEvent, now: BootInstant) -> Vec<GroupEffect> {
         let Some(lease) = self.election.lease_mut() else { return Vec::new() };
+        let was_held = self.installer.is_held();
         let effects = lease.step_fallback(event, &mut self.installer, &self.spec, now);
+        // A fallback holder has already outlasted the wait when it gives up as deaf.
+        let has_given_up = was_held && lease.fallback.may_be_deaf();
         if let Some(tenure) = &mut self.tenure
             && !self.installer.is_held()
-            && shows_other_holder(event)
+            && (has_given_up || shows_other_holder(event))
         {
             tenure.cut_short();
         }

@@ -201,6 +201,11 @@ impl Fallback {
         }
     }
 
+    /// True if this node has heard nothing since it gave up for that reason.
+    pub const fn may_be_deaf(&self) -> bool {
+        self.may_be_deaf
+    }
+
     /// End of the current fallback hold, if any.
     pub fn until(&self) -> Option<BootInstant> {
         match self.phase {

@@ -31,7 +31,7 @@ impl Tenure {
         Self { holding, awaited_until }
     }
 
-    /// Another machine has the group, so nobody waits any more.
+    /// Nobody waits for this node any more.
     pub fn cut_short(&mut self) {
         self.awaited_until = BootInstant::default();
     }

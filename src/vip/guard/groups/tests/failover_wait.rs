@@ -110,6 +110,8 @@ fn fallback_holder_is_awaited_too() {
         assert_survives(&mut world, &[D2], is_pause, 2000, "without a quorum");
         set_links(&mut world, &[D2], false);
         assert!((2600..3000).contains(&takeover_ms(&mut world)));
+        world.run_ms(400);
+        assert_eq!(tenure(&mut world, D2), None, "its units would run beside its successor's");
     }
 }
 

@@ -4,10 +4,8 @@
 //! A standby's unanswered probe shows that it or the holder is cut off. The holder's test of
 //! reception tells which.
 
-use crate::{
-    directors::Directors,
-    gossip::{ClusterView, NodeView},
-};
+use super::Directors;
+use crate::gossip::{ClusterView, NodeView};
 use lvs_model::{NodeName, VipGroup, state::ClusterState};
 use std::{collections::BTreeSet, net::IpAddr};
 
