@@ -13,7 +13,7 @@ use lvs_dataplane::{kernel::fence::Packets, reconcile::ReconcileReport};
 use lvs_diagnostics::local_names;
 use lvs_health::{TrackState, TrackStates};
 use lvs_model::{
-    ForwardMethod, HoldBlockers, Holding, Ownership, Role, Roles, TimingProfile, VipName,
+    ForwardMethod, HoldBlockers, Holding, Level, Ownership, Role, Roles, TimingProfile, VipName,
     VrrpInstance,
     config::AgentConfig,
     state::{
@@ -62,7 +62,7 @@ fn groups_start_at_different_directors() {
 #[test]
 fn group_waits_where_a_move_would_break_connections() {
     let wait_ms = |change: &dyn Fn(&mut ClusterState)| {
-        let mut state = cluster();
+        let mut state = ClusterState { level: Level::MAX, ..cluster() };
         change(&mut state);
         group_specs(&state, &name("d1"), &[].into(), &[].into())[0].failover_wait.as_millis()
     };
@@ -77,6 +77,11 @@ fn group_waits_where_a_move_would_break_connections() {
     };
     assert_eq!([wait_ms(&|_| ()), wait_ms(&sorry)], [0, 0]);
     assert_eq!([wait_ms(&floating), wait_ms(&masquerade)], [2600, 2600]);
+    let beside_older_standby = |state: &mut ClusterState| {
+        floating(state);
+        state.level = Level(6);
+    };
+    assert_eq!(wait_ms(&beside_older_standby), 0);
     let floating_with = |timing, failover_wait, vrrp: Option<VrrpInstance>| {
         wait_ms(&|state| {
             floating(state);

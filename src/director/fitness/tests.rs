@@ -120,6 +120,7 @@ fn lost_pool_lowers_fitness_after_settling() {
 #[test]
 fn lost_pool_must_outlast_the_failover_wait() {
     let mut fixture = Fixture::holder();
+    fixture.state.level = lvs_model::Level::MAX;
     server_of(&mut fixture.state.rules, "r2").forward = ForwardMethod::SourceNat;
     fixture.reaches(0);
     assert_eq!([fixture.reported(1000), fixture.reported(4899)], [None, None]);

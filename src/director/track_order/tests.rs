@@ -215,6 +215,7 @@ fn waiting_pair(kind: TrackKind) -> Pair {
     let mut pair = Pair::new("fall = 1\nrise = 2", 0, &TrackResult::Passed);
     pair.tracks[0].kind = kind;
     pair.tracks[0].interval = Duration::from_millis(INTERVAL_MS);
+    pair.cluster.state.level = lvs_model::Level::MAX;
     let group = pair.cluster.state.rules.vips.get_mut(&name("front")).unwrap();
     group.vrrp = None;
     group.failover_wait = Some(Duration::from_secs(2));

@@ -4,6 +4,7 @@ use lvs_api::{
     AdminError,
     status::{VipMode, VipStatus, VrrpRouterStatus},
 };
+use lvs_cluster::directors::Unable;
 use lvs_model::{Fitness, NodeName, Role, VipName};
 use lvs_status::{StatusInput, hindrance, vip_statuses};
 use std::{cmp::Reverse, collections::BTreeMap};
@@ -180,8 +181,9 @@ fn next_master(
     wanted: Option<&NodeName>,
     choice: AcceptableHolders,
 ) -> Result<Option<NodeName>, AdminError> {
-    let routers =
-        vip.vrrp.iter().flat_map(|vrrp| &vrrp.routers).filter(|router| router.node != *from);
+    let routers = vip.vrrp.iter().flat_map(|vrrp| &vrrp.routers);
+    let routers = routers
+        .filter(|router| router.node != *from && !is_cut_off(input, &router.node, &vip.name));
     // Addresses break ties, so the requested director may win one.
     let next = routers.max_by_key(|router| (router.priority, Some(&router.node) == wanted));
     let Some(VrrpRouterStatus { node, priority, .. }) = next else {
@@ -267,6 +269,16 @@ fn best(
 
 fn fitness(input: &StatusInput<'_>, vip: &VipStatus, director: &NodeName) -> Fitness {
     input.directors().fitness(director, &vip.name)
+}
+
+/// True if `director` lacks a network of this VRRP group, or of one that moves with it.
+fn is_cut_off(input: &StatusInput<'_>, director: &NodeName, vip: &VipName) -> bool {
+    let groups = &input.state.rules.vips;
+    let sync_of = |name: &VipName| groups.get(name)?.vrrp.as_ref()?.sync.as_ref();
+    let moves_too =
+        |name: &VipName| name == vip || sync_of(vip).is_some() && sync_of(name) == sync_of(vip);
+    let mut moving = groups.values().filter(|group| moves_too(&group.name));
+    moving.any(|group| input.directors().unable(director, group) == Some(Unable::CutOff))
 }
 
 fn no_successor(input: &StatusInput<'_>, vip: &VipStatus, holder: &NodeName) -> String {

@@ -337,12 +337,18 @@ async fn accept_hello(
     match accepted {
         Ok(identity) => Ok((stream, identity)),
         Err(HelloRefusal::WrongNode { .. }) => Err(HelloError::Harmless),
-        // A node that does not know the cluster's level yet retries at once.
+        // A node that does not know the cluster's level yet retries at once. The previous release
+        // begins with the first version.
         Err(HelloRefusal::WrongVersion { .. })
-            if wrong_version(hello.version, Level::MIN).is_none() =>
+            if hello.version == PROTOCOL_VERSION
+                || wrong_version(hello.version, Level::MIN).is_none() =>
         {
             Err(HelloError::Harmless)
         }
+        // The refusal that was sent has this node's version.
+        Err(HelloRefusal::WrongVersion { .. }) => Err(HelloError::Rejected(
+            HelloRefusal::WrongVersion { theirs: hello.version }.to_string(),
+        )),
         Err(refusal) => Err(HelloError::Rejected(
             name.map_or_else(|| refusal.to_string(), |name| refusal.naming(&name)),
         )),
