@@ -7,7 +7,8 @@
 
 GATEWAY=10.0.0.1
 on c ip addr add $GATEWAY/24 dev eth0
-vips_alone >"$SCRATCH/cluster.toml"
+# With a wait, a killed agent would be back before its standby takes over.
+vips_alone | sed '/^interface = /a failover_wait = "0s"' >"$SCRATCH/cluster.toml"
 form-cluster --hosts d1,d2,r1 "$SCRATCH/cluster.toml" || give_up "no cluster"
 
 on d1 cat /etc/lvs-agent/agent.toml >"$SCRATCH/disk.toml"
