@@ -36,7 +36,7 @@ use std::{
 };
 use tokio::{
     sync::{oneshot, watch},
-    time::{Instant, timeout},
+    time::{Instant, error::Elapsed, timeout, timeout_at},
 };
 
 /// Idle connections per peer: enough for entries, heartbeats, a snapshot and a proposal at once.
@@ -203,7 +203,7 @@ impl Peers {
             RpcRequest::encode(rpc).map_err(|source| CallError::TooLong { addr, source })?;
         // Allow extra time for large requests, such as a whole configuration or a snapshot.
         let within = within + transfer_time(request.body.len());
-        let reply = timeout(within, self.send((to, addr), &request)).await.unwrap_or_else(|_| {
+        let reply = self.send((to, addr), &request, within).await.unwrap_or_else(|_| {
             // The other pooled connections to this address are probably dead too.
             self.idle().remove(&(to, addr));
             Err(CallError::Timeout { addr, within })
@@ -230,18 +230,29 @@ impl Peers {
         decode_response::<Q>(addr, reply?)
     }
 
-    async fn send(&self, key: PoolKey, request: &RpcRequest) -> Result<RpcResponse, CallError> {
+    /// A new connection has the whole time again for its exchange. Otherwise, on a slow network, the
+    /// timeout would close every connection during its first request.
+    async fn send(
+        &self,
+        key: PoolKey,
+        request: &RpcRequest,
+        within: Duration,
+    ) -> Result<Result<RpcResponse, CallError>, Elapsed> {
+        let deadline = Instant::now() + within;
         if let Some(mut pooled) = self.take_idle(key) {
-            match self.exchange(key, &mut pooled.open, request).await {
+            match timeout_at(deadline, self.exchange(key, &mut pooled.open, request)).await? {
                 Ok(RpcResponse::Refused(HelloRefusal::Stale)) | Err(_) => {
                     drop(self.idle().remove(&key))
                 }
-                Ok(reply) => return self.finish_call(key, pooled, reply),
+                Ok(reply) => return Ok(self.finish_call(key, pooled, reply)),
             }
         }
-        let mut pooled = PooledConnection::new(self.connect_detached(key).await?);
-        let reply = self.exchange(key, &mut pooled.open, request).await?;
-        self.finish_call(key, pooled, reply)
+        let mut pooled = match timeout_at(deadline, self.connect_detached(key)).await? {
+            Ok(open) => PooledConnection::new(open),
+            Err(error) => return Ok(Err(error)),
+        };
+        let reply = timeout(within, self.exchange(key, &mut pooled.open, request)).await?;
+        Ok(reply.and_then(|reply| self.finish_call(key, pooled, reply)))
     }
 
     async fn exchange(
