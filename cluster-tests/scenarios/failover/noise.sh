@@ -124,8 +124,8 @@ keepalived_teardown
 start_agents d1,d2,r1,r2 '' && play lease
 [ -n "${LVS_LONG:-}" ] || exit 0
 for setup in pair-lease pair-vrrp; do
-  forget_all && keepalived_teardown
-  direct_routing "$VIP" "r1 r2"
+  forget_all
+  vip_on_lo r1 || direct_routing "$VIP" "r1 r2"
   start_agents d1,d2 ', agentless = true' "$([ $setup = pair-lease ] || echo 'vrrp = { vrid = 51 }')"
   play $setup
 done
