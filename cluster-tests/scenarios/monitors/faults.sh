@@ -1,6 +1,6 @@
 #!/bin/bash
 # For each of many faults that make clients fail, `health` exits 2 or the service recovers by
-# itself, and `verify` names the causes that it can see.
+# itself, and `verify` names the causes that it can see. A fault that no probe meets is a warning.
 # lab: --timeout 1200 --packages nft:nftables,iptables:iptables -- it injects and repairs eighteen faults in turn
 . "$(dirname "$0")/../lib.sh"
 
@@ -33,6 +33,13 @@ planted() {
   POLL=0.2 expect "$1: it is handled" wait_until 12 handled
   echo "    after $WAITED ms: ${OUTCOME:-$(cat "$SCRATCH/health")}"
 }
+# unprobed NAME: clients fail now, but every probe passes. Soon their stuck connections are a warning.
+unprobed() {
+  PLANTED=$((PLANTED + 1))
+  expect "$1: clients fail" not served
+  POLL=0.2 expect "$1: it is a warning" wait_until 12 stalls
+}
+stalls() { ! served && [ "$(status r3 'any(.conditions[]; .code == "connections_stall" and .severity == "warning")')" = true ]; }
 # names WORDS: `verify` fails and names this cause.
 names() {
   on d1 lvs-agent verify >"$SCRATCH/verify" 2>&1 && verdict no "verify passes"
@@ -89,16 +96,16 @@ planted "the servers drop packets for the VIP"
 unfiltered "$SERVERS"
 
 chain "$SERVERS" input "ip saddr 10.0.0.10 drop"
-planted "the servers admit the probes but no client"
+unprobed "the servers admit the probes but no client"
 unfiltered "$SERVERS"
 
 each "$SERVERS" ip route add blackhole 10.0.0.10
-planted "the servers have no route to the clients"
+unprobed "the servers have no route to the clients"
 each "$SERVERS" ip route del blackhole 10.0.0.10 && settles
 
 rules 'port = 80' 'vip_probe = false'
 chain "$SERVERS" output "ip saddr $VIP ip daddr 10.0.0.10 drop"
-planted "responses are dropped, and nobody probes"
+unprobed "responses are dropped, and nobody probes"
 unfiltered "$SERVERS"
 
 rules 'port = 80' 'floor = 3'
