@@ -148,8 +148,14 @@ pub fn remembers_move(
     holds: bool,
 ) -> bool {
     let spreads = state.rules.rebalance.after.is_some();
+    let is_ranked = |instance: &VrrpInstance| {
+        let listed = state.directors().map(|node| instance.priorities.get(&node.name));
+        listed.collect::<BTreeSet<_>>().len() > 1
+    };
     let comes_back = state.rules.vips.get(group).is_some_and(|group| {
-        spreads || group.preference.preempt_after.is_some() || group.vrrp.is_some()
+        spreads
+            || group.preference.preempt_after.is_some()
+            || group.vrrp.as_ref().is_some_and(is_ranked)
     });
     comes_back && !holds && !state.is_in_maintenance(director)
 }
