@@ -79,6 +79,8 @@ pub struct Fallback {
     listens_until: BootInstant,
     /// Another host has answered for the VIP since the last probe for a claim.
     is_answered: bool,
+    /// End of the standbys' wait, if nothing has been received since the lease expired.
+    awaited_until: Option<BootInstant>,
 }
 
 impl Fallback {
@@ -106,6 +108,7 @@ impl Fallback {
             is_unsolicited: false,
             listens_until: BootInstant::default(),
             is_answered: false,
+            awaited_until: None,
         }
     }
 
@@ -144,6 +147,7 @@ impl Fallback {
     pub fn heard(&mut self, now: BootInstant) {
         self.heard_at = now;
         self.may_be_deaf = false;
+        self.awaited_until = None;
     }
 
     /// The probe of the last step was not sent, so the next step repeats it.
@@ -159,9 +163,9 @@ impl Fallback {
         self.is_unsolicited = true;
     }
 
-    /// Takes over the addresses of an expiring lease, if the voters are only late, or if they fell
-    /// silent but other hosts did not. Nobody else can have them yet, so this needs no probe. Returns
-    /// true if it did.
+    /// Takes over the addresses of an expiring lease, if the voters are only late, if they fell
+    /// silent but other hosts did not, or for as long as the standbys wait. Nobody else can have
+    /// the addresses yet, so this needs no probe. Returns true if it did.
     pub fn continue_lease(
         &mut self,
         context: FallbackContext,
@@ -171,10 +175,13 @@ impl Fallback {
         let Some(unanswered_since) = context.unanswered_since else { return false };
         // An only candidate does not test its reception, since nobody could do better.
         let receives = self.heard_at > unanswered_since || self.candidates == [self.me];
-        if context.eligible.is_none() || !(receives || voters_are_late) {
+        let is_connected = receives || voters_are_late;
+        let rest_of_wait = self.failover_wait.saturating_sub(self.timing.ttl);
+        if context.eligible.is_none() || (!is_connected && rest_of_wait.is_zero()) {
             return false;
         }
         self.heard(now);
+        self.awaited_until = (!is_connected).then_some(now + rest_of_wait);
         self.answered_since = None;
         self.phase = Phase::Holding { until: now + self.timing.ttl, renew_at: now };
         true
@@ -195,7 +202,8 @@ impl Fallback {
             Phase::Standby { next } => Some(next.max(self.turn_after_wait())),
             Phase::Probing { next, .. } => Some(next),
             Phase::Holding { until, renew_at } => {
-                Some(renew_at.min(until.saturating_sub(self.timing.removal)))
+                let next = renew_at.min(until.saturating_sub(self.timing.removal));
+                Some(self.awaited_until.map_or(next, |awaited_until| awaited_until.min(next)))
             }
             Phase::Removing { .. } => None,
         }
@@ -464,6 +472,7 @@ impl Fallback {
             }
             Phase::Probing { next, .. } if now >= next => {
                 self.answered_since = None;
+                self.awaited_until = None;
                 self.extend(true, now, effects);
             }
             Phase::Off => self.deference.expire(self.last_advert, &self.timing, now),
@@ -511,7 +520,8 @@ impl Fallback {
             self.listens_until = renew_at + self.timing.advert;
         }
         let deaf_after = self.timing.deaf.max(self.timing.quiet + self.failover_wait);
-        if now >= (self.heard_at + deaf_after).max(self.listens_until) {
+        let deaf_at = (self.heard_at + deaf_after).max(self.listens_until);
+        if now >= self.awaited_until.unwrap_or(deaf_at) {
             self.may_be_deaf = true;
             return self.remove("nothing is received on the VIP's network", true, effects);
         }

@@ -133,13 +133,15 @@ fn tenure_ends_before_the_successor_begins() {
     let mut world = held_by_d2(ALL, Lan);
     set_links(&mut world, &[D2], false);
     world.run_ms(2400);
-    assert!(world.holders().is_empty() && tenure(&mut world, D2).is_some());
+    assert_eq!(world.holders(), [D2], "late responses may still arrive");
     while tenure(&mut world, D2).is_some() {
-        assert_eq!(world.holders(), []);
+        assert!(!world.holders().contains(&D1));
         world.run_ms(1);
     }
     assert!(world.node(D2).leases.take_tenure_ended());
-    assert!(takeover_ms(&mut world) <= 20);
+    let removal_ms = world.node(D2).leases.terms.timing.removal.as_millis() as u64;
+    assert!(takeover_ms(&mut world) <= removal_ms + 20);
+    assert_eq!(world.holders(), [D1]);
 }
 
 #[test]
