@@ -11,6 +11,7 @@ name = "leased"
 addresses = ["$VIP"]
 interface = "eth0"
 prefer = ["d1"]
+failover_wait = "0s"
 
 [[vip]]
 name = "routed"

@@ -1066,6 +1066,11 @@ impl Groups {
 
     fn step_fallback(&mut self, group: &VipName, event: FallbackEvent, step: &mut StepState) {
         let Some(state) = self.groups.get_mut(group) else { return };
+        if let Some((lease, (to, until))) =
+            state.election.lease_mut().zip(self.voter.promise(group))
+        {
+            lease.holder.note_promise(to, until);
+        }
         let from = step.effects.len();
         step.deadlines_changed = true;
         step.apply(&self.peers, state.step_fallback(event, step.at.now));

@@ -79,6 +79,8 @@ pub struct Fallback {
     listens_until: BootInstant,
     /// Another host has answered for the VIP since the last probe for a claim.
     is_answered: bool,
+    /// Time at which another host last answered for the VIP.
+    last_claim: Option<BootInstant>,
     /// End of the standbys' wait, if nothing has been received since the lease expired.
     awaited_until: Option<BootInstant>,
 }
@@ -108,6 +110,7 @@ impl Fallback {
             is_unsolicited: false,
             listens_until: BootInstant::default(),
             is_answered: false,
+            last_claim: None,
             awaited_until: None,
         }
     }
@@ -297,6 +300,7 @@ impl Fallback {
             FallbackEvent::Advert { .. } | FallbackEvent::Tick => {}
             FallbackEvent::Arp(ArpKind::Claim) => {
                 self.is_answered = true;
+                self.last_claim = Some(now);
                 self.yield_to("another host answers for the VIP", self.timing.quiet, now, effects)
             }
             FallbackEvent::Arp(ArpKind::Probe) => self.on_conflicting_probe(now),
@@ -575,7 +579,11 @@ impl Fallback {
     fn turn_after_wait(&self) -> BootInstant {
         let last_advert = self.last_advert.filter(|_| !self.failover_wait.is_zero());
         let after_advert = last_advert.map(|at| at + self.failover_wait);
-        after_advert.max(self.context.waits_until).map_or_default(|until| until + self.skew())
+        let Some(until) = after_advert.max(self.context.waits_until) else {
+            return BootInstant::default();
+        };
+        // A late answer to a probe shows that the awaited holder is alive.
+        until.max(self.last_claim.map_or_default(|at| at + self.failover_wait)) + self.skew()
     }
 
     fn rank(&self, node: NodeId) -> usize {

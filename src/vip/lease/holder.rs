@@ -1221,6 +1221,12 @@ impl Holder {
         membership.is_some_and(|membership| self.responses.has_majority_since(membership, since))
     }
 
+    /// The local voter has promised the group `to` a node. It sees a holder's renewals even while
+    /// the responses to this node's own requests come too late.
+    pub fn note_promise(&mut self, to: NodeId, until: BootInstant) {
+        self.wait.renew(to, until.saturating_sub(promise_duration(self.timing.ttl)));
+    }
+
     /// The end of the wait for the last known holder, if there is one.
     pub fn waits_until(&self) -> Option<BootInstant> {
         self.wait.until()

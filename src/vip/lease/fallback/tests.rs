@@ -120,6 +120,17 @@ fn late_voters_are_enough_to_continue_a_lease() {
 }
 
 #[test]
+fn late_answer_restarts_the_wait_for_a_holder() {
+    let mut director = Director::unanswered();
+    director.fallback.set_failover_wait(Duration::from_millis(2600));
+    director.context.waits_until = Some(at(1000));
+    director.run(1100);
+    director.step(FallbackEvent::Arp(ArpKind::Claim), 1100);
+    assert_eq!(director.run(3600), []);
+    assert_ne!(director.run(3800), []);
+}
+
+#[test]
 fn waits_ten_ttl_if_quorum_never_responded() {
     let mut director = Director::unanswered();
     director.context.was_answered = false;

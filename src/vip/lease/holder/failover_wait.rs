@@ -21,6 +21,13 @@ impl FailoverWait {
         self.awaited = Some((holder, renewed_at));
     }
 
+    /// Records a later renewal, if it is one of the awaited holder.
+    pub fn renew(&mut self, node: NodeId, at: BootInstant) {
+        if let Some((_, renewed_at)) = self.awaited.as_mut().filter(|(holder, _)| *holder == node) {
+            *renewed_at = at.max(*renewed_at);
+        }
+    }
+
     /// A holder that is no candidate any more will not return.
     pub fn set_candidates(&mut self, candidates: &[NodeId]) {
         self.awaited.take_if(|(holder, _)| !candidates.contains(holder));
