@@ -107,7 +107,9 @@ fn no_quorum(input: &StatusInput<'_>, vips: &[VipStatus]) -> Option<Fault> {
         let message = format!("{}: no quorum, and no fallback mode", are_down(&released));
         return fault(Severity::Critical, &message, &fix);
     }
-    let severity = if lost_partner.is_some() { Severity::Warning } else { Severity::Critical };
+    // Voters that reach each other are slow to elect, as in a noisy network.
+    let is_lost = lost_partner.is_none() && !has_majority(input);
+    let severity = if is_lost { Severity::Critical } else { Severity::Warning };
     if !vips.is_empty() && vips.iter().all(|vip| vip.why_unheld.is_none()) {
         let message = "no quorum: VIPs stay active, but the configuration cannot be changed";
         return fault(severity, message, &fix);
